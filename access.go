@@ -97,7 +97,8 @@ func ParseGrant(text string) (Role, []string, error) {
 	}
 	var groups []string
 	for group := range strings.SplitSeq(groupList, ",") {
-		if group = strings.TrimSpace(group); !slices.Contains(groups, group) {
+		group = strings.TrimSpace(group)
+		if !slices.Contains(groups, group) {
 			groups = append(groups, group)
 		}
 	}
@@ -130,7 +131,9 @@ func (t *Token) Good(millis int64) bool {
 // and the characters "._-@".
 func CheckTokenName(name string) error {
 	hasInvalidChar := strings.ContainsFunc(name, func(c rune) bool {
-		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && !strings.ContainsRune("._-@", c)
+		isLetter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+		isDigit := '0' <= c && c <= '9'
+		return !isLetter && !isDigit && !strings.ContainsRune("._-@", c)
 	})
 	if name == "" || len(name) > MaxTokenName || hasInvalidChar {
 		return fmt.Errorf("%q can't name a token (letters, digits, . _ - @, at most %d)", name, MaxTokenName)

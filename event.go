@@ -264,7 +264,8 @@ func (p JobProblems) String() string {
 	size := 0
 	for _, job := range slices.Sorted(maps.Keys(p)) {
 		line := job + "\t" + p[job]
-		if size += len(line) + 1; size > maxJobProblemsBytes {
+		size += len(line) + 1
+		if size > maxJobProblemsBytes {
 			break
 		}
 		lines = append(lines, line)

@@ -340,7 +340,8 @@ const Whole Share = 100_00
 func ParseShare(text string) (Share, error) {
 	number, hasPercent := strings.CutSuffix(strings.TrimSpace(text), "%")
 	integer, decimals, hasDot := strings.Cut(strings.TrimSpace(number), ".")
-	if !hasPercent || hasDot && decimals == "" || len(decimals) > 2 || strings.ContainsAny(integer+decimals, "+-_ ") {
+	badDecimals := (hasDot && decimals == "") || len(decimals) > 2
+	if !hasPercent || badDecimals || strings.ContainsAny(integer+decimals, "+-_ ") {
 		return 0, fmt.Errorf("%q is no percentage with up to two decimals", text)
 	}
 	n, err := strconv.ParseUint(integer+(decimals + "00")[:2], 10, 16)
@@ -365,7 +366,13 @@ type Limit struct {
 
 // Reached reports whether n out of total machines reach or exceed the limit.
 func (l Limit) Reached(n, total int) bool {
-	return n > 0 && (l.Machines > 0 && n >= l.Machines || l.Share > 0 && l.Share.Of(n, total) >= 0)
+	if n <= 0 {
+		return false
+	}
+	if l.Machines > 0 && n >= l.Machines {
+		return true
+	}
+	return l.Share > 0 && l.Share.Of(n, total) >= 0
 }
 
 // String formats the limit as it is written in the configuration. It returns "" if there is no limit.

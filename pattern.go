@@ -29,7 +29,8 @@ func MatchPattern(pattern, name string) bool {
 			continue
 		}
 		if patternLen, nameLen := matchFirstChar(pattern[patternPos:], name[namePos:]); nameLen > 0 {
-			patternPos, namePos = patternPos+patternLen, namePos+nameLen
+			patternPos += patternLen
+			namePos += nameLen
 			continue
 		}
 		if lastStar < 0 {
@@ -84,7 +85,7 @@ func matchClass(pattern string, r rune) (matched bool, length int) {
 	chars := []rune(pattern[start:end])
 	for i := 0; i < len(chars); i++ {
 		if i+2 < len(chars) && chars[i+1] == '-' {
-			matched = matched || chars[i] <= r && r <= chars[i+2]
+			matched = matched || (chars[i] <= r && r <= chars[i+2])
 			i += 2
 			continue
 		}

@@ -212,15 +212,24 @@ const KilledByNextStart = "the next start, "
 
 // Passes reports whether r matches the filter. It ignores the filter's Machine field.
 func (f *RunFilter) Passes(r *Run) bool {
-	return (f.Before == 0 || r.Num < f.Before) && f.PassesJob(r.Job, r.Group) && f.PassesCause(r.Cause) && (f.State == nil || f.State(r.State)) &&
-		r.ClaimedMillis >= f.SinceMillis && (f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
-		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) && (!f.NotAllOK || r.Counts.NotAllOK()) &&
-		r.Num >= f.Lowest && (!f.Killed || r.KilledBy != "") && (!f.OutputDropped || r.OutputDropped)
+	return (f.Before == 0 || r.Num < f.Before) &&
+		f.PassesJob(r.Job, r.Group) &&
+		f.PassesCause(r.Cause) &&
+		(f.State == nil || f.State(r.State)) &&
+		r.ClaimedMillis >= f.SinceMillis &&
+		(f.UntilMillis == 0 || r.ClaimedMillis < f.UntilMillis) &&
+		(f.Person == "" || r.Actor == f.Person || r.KilledBy == f.Person) &&
+		(!f.NotAllOK || r.Counts.NotAllOK()) &&
+		r.Num >= f.Lowest &&
+		(!f.Killed || r.KilledBy != "") &&
+		(!f.OutputDropped || r.OutputDropped)
 }
 
 // PassesJob reports whether runs of the given job and group can match the filter.
 func (f *RunFilter) PassesJob(job, group string) bool {
-	return (f.Job == "" || job == f.Job) && (f.Group == "" || group == f.Group) && (f.Jobs == nil || f.Jobs(job))
+	return (f.Job == "" || job == f.Job) &&
+		(f.Group == "" || group == f.Group) &&
+		(f.Jobs == nil || f.Jobs(job))
 }
 
 // PassesCause reports whether runs with the given cause can match the filter.

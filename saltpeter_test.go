@@ -239,9 +239,18 @@ func TestShareOf(t *testing.T) {
 		total int
 		above bool
 		below bool
-	}{{200, 1, 50, false, false}, {200, 1, 49, true, false}, {200, 80, 4000, false, false}, {200, 81, 4000, true, false}, {9950, 199, 200, false, false},
-		{9950, 198, 200, false, true}, {Whole, 3, 3, false, false}, {Whole, 2, 3, false, true}, {200, 1_000_000, 1_000_000, true, false}} {
-		if got := test.share.Of(test.n, test.total); got > 0 != test.above || got < 0 != test.below {
+	}{
+		{200, 1, 50, false, false},
+		{200, 1, 49, true, false},
+		{200, 80, 4000, false, false},
+		{200, 81, 4000, true, false},
+		{9950, 199, 200, false, false},
+		{9950, 198, 200, false, true},
+		{Whole, 3, 3, false, false},
+		{Whole, 2, 3, false, true},
+		{200, 1_000_000, 1_000_000, true, false},
+	} {
+		if got := test.share.Of(test.n, test.total); (got > 0) != test.above || (got < 0) != test.below {
 			t.Errorf("%d of %d against %s: %d", test.n, test.total, test.share, got)
 		}
 	}
@@ -250,12 +259,19 @@ func TestShareOf(t *testing.T) {
 // Users plan around each machine's splay delay, so the delays must not change between versions.
 func TestSplayDelayIsStableAndUniform(t *testing.T) {
 	job := &Job{Name: "backup", Splay: 10 * time.Minute}
-	sum, shortest, longest := time.Duration(0), job.Splay, time.Duration(0)
+	sum := time.Duration(0)
+	shortest := job.Splay
+	longest := time.Duration(0)
 	for i := range 5000 {
 		delay := job.Moment(fmt.Sprintf("web-%04d", i))
-		sum, shortest, longest = sum+delay, min(shortest, delay), max(longest, delay)
+		sum += delay
+		shortest = min(shortest, delay)
+		longest = max(longest, delay)
 	}
-	if mean := sum / 5000; shortest < 0 || shortest > time.Second || longest >= job.Splay || longest < job.Splay-time.Second || mean < 290*time.Second || mean > 310*time.Second {
+	mean := sum / 5000
+	if shortest < 0 || shortest > time.Second ||
+		longest >= job.Splay || longest < job.Splay-time.Second ||
+		mean < 290*time.Second || mean > 310*time.Second {
 		t.Errorf("from %s to %s, mean %s", shortest, longest, mean)
 	}
 	for machine, want := range map[string]string{"web-0001": "1m6.491s", "db07": "2m13.221s"} {

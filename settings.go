@@ -173,7 +173,10 @@ func (s *Settings) SecretVariables() []string {
 			names = append(names, name)
 		}
 	}
-	candidates := []string{s.ElasticsearchAccess.PasswordEnv, s.ElasticsearchAccess.APIKeyEnv, s.OpensearchAccess.PasswordEnv, s.OpensearchAccess.APIKeyEnv}
+	candidates := []string{
+		s.ElasticsearchAccess.PasswordEnv, s.ElasticsearchAccess.APIKeyEnv,
+		s.OpensearchAccess.PasswordEnv, s.OpensearchAccess.APIKeyEnv,
+	}
 	for i := range s.Channels {
 		channel := &s.Channels[i]
 		candidates = append(candidates, channel.URLEnv, channel.Access.PasswordEnv, channel.Access.APIKeyEnv)
@@ -191,7 +194,8 @@ func (s *Settings) SecretVariables() []string {
 
 // Shadows reports whether another scheduler still runs the jobs in group, in which case this cluster must not run them.
 func (s *Settings) Shadows(group string) bool {
-	return s.Shadow && !slices.ContainsFunc(s.TakenOver, func(name string) bool { return name == group || MatchPattern(name, group) })
+	isTakenOver := func(name string) bool { return name == group || MatchPattern(name, group) }
+	return s.Shadow && !slices.ContainsFunc(s.TakenOver, isTakenOver)
 }
 
 // DeletionDelay returns the history_delay setting or its default. It is how long the cluster waits before it deletes

@@ -149,7 +149,7 @@ const executionNoncePrefix = "granted by its launch "
 func ExecutionNonce(launch LaunchID) Nonce {
 	var n Nonce
 	copy(n[:], executionNoncePrefix)
-	binary.BigEndian.PutUint64(n[len(n)-8:], uint64(launch)) //nolint:gosec // bits, not a number
+	binary.BigEndian.PutUint64(n[len(n)-8:], uint64(launch)) //nolint:gosec // only the bits matter, not the sign
 	return n
 }
 
@@ -190,10 +190,15 @@ type Target struct {
 	// Killing reports that a kill is committed, but the machine has not responded to it yet.
 	Killing bool
 
-	Launch                                                    LaunchID // 0 until the target is launched
-	LaunchedMillis, GrantedMillis, StartedMillis, EndedMillis int64
-	Nonce                                                     Nonce
-	BootID, Host, WrapperVersion                              string
+	Launch         LaunchID // 0 until the target is launched
+	LaunchedMillis int64
+	GrantedMillis  int64
+	StartedMillis  int64
+	EndedMillis    int64
+	Nonce          Nonce
+	BootID         string
+	Host           string
+	WrapperVersion string
 
 	// NextSeq is the sequence number that the next output or result update must have. It starts at 1.
 	NextSeq uint64

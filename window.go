@@ -71,7 +71,8 @@ func (w *Window) UntilText(millis int64) string {
 	if w.UntilMillis == 0 {
 		return ""
 	}
-	until, layout := time.UnixMilli(w.UntilMillis).UTC(), " until 2006-01-02 15:04:05 UTC"
+	until := time.UnixMilli(w.UntilMillis).UTC()
+	layout := " until 2006-01-02 15:04:05 UTC"
 	if until.Truncate(24 * time.Hour).Equal(time.UnixMilli(millis).UTC().Truncate(24 * time.Hour)) {
 		layout = " until 15:04:05 UTC"
 	}
@@ -104,5 +105,5 @@ func (w *Window) CoversMachine(machine string) bool {
 }
 
 func (w *Window) matchesName(name string) bool {
-	return w.Name == name || w.Pattern && MatchPattern(w.Name, name)
+	return w.Name == name || (w.Pattern && MatchPattern(w.Name, name))
 }

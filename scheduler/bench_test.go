@@ -67,7 +67,9 @@ func BenchmarkSync(b *testing.B) {
 func BenchmarkTakeover(b *testing.B) {
 	n := 0
 	m := newModelWithJobs(10_000, func(j *saltpeter.Job) {
-		j.Schedule.Sec, j.Schedule.Min, j.Schedule.Hour = fmt.Sprint(n%60), fmt.Sprint(n/60%60), fmt.Sprint(n/3600)
+		j.Schedule.Sec = fmt.Sprint(n % 60)
+		j.Schedule.Min = fmt.Sprint(n / 60 % 60)
+		j.Schedule.Hour = fmt.Sprint(n / 3600)
 		n++
 	})
 	for b.Loop() {
@@ -162,7 +164,9 @@ func BenchmarkStep(b *testing.B) {
 // newGrantedRunDriver returns the driver of a run with n granted targets, and a counter of its target lookups.
 func newGrantedRunDriver(t testing.TB, n int) (r *runDriver, lookups *int) {
 	m := newModel(time.Now)
-	m.quiet, m.term, lookups = true, 1, new(int)
+	m.quiet = true
+	m.term = 1
+	lookups = new(int)
 	m.putJob(newTestJob("j"), time.Now().Unix())
 	num := m.createRun(m.jobs["j"], 0, "manual")
 	state := memoryState{m, 1}

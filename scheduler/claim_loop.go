@@ -106,7 +106,7 @@ func (c *claimLoop) close() {
 func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	now, jumped, err := c.wallClock.trustedNow(ctx)
 	if ctx.Err() != nil {
-		return 0, nil //nolint:nilerr // the end of the leadership is no error
+		return 0, nil //nolint:nilerr // losing the leadership is not an error
 	}
 	if err != nil {
 		return 0, err
@@ -130,15 +130,14 @@ func (c *claimLoop) runOnce(ctx context.Context) (time.Duration, error) {
 	if err != nil {
 		return 0, err
 	}
-	switch {
-	case replan || retried:
+	if replan || retried {
 		// Configurations must wait until all earlier ticks are decided.
 		return replanDelay, nil
-	case ctx.Err() == nil && c.applyConfigs(ctx, now):
-		return 0, nil
-	default:
-		return c.nextWait(), nil
 	}
+	if ctx.Err() == nil && c.applyConfigs(ctx, now) {
+		return 0, nil
+	}
+	return c.nextWait(), nil
 }
 
 // claimDue proposes claims for all ticks that are due at now. It reports whether a claim was rejected and must be
@@ -211,7 +210,10 @@ func (c *claimLoop) nextWait() time.Duration {
 func (c *claimLoop) fillStatus(status *Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	status.Jobs, status.NextTick, status.NextJob, status.Alarm = c.lastStatus.Jobs, c.lastStatus.NextTick, c.lastStatus.NextJob, c.wallClock.alarmText()
+	status.Jobs = c.lastStatus.Jobs
+	status.NextTick = c.lastStatus.NextTick
+	status.NextJob = c.lastStatus.NextJob
+	status.Alarm = c.wallClock.alarmText()
 }
 
 // syncJobs updates the planner from all active jobs in the replicated state.

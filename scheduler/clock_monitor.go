@@ -101,7 +101,8 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 		}
 		next := c.sample()
 		jumped := next.driftSince(previous).Abs() > maxDrift
-		if jumpedBack := next.driftSince(c.lastTrusted).Abs() <= maxDrift; jumpedBack || trusted && !jumped {
+		jumpedBack := next.driftSince(c.lastTrusted).Abs() <= maxDrift
+		if jumpedBack || (trusted && !jumped) {
 			c.log.Info("wall clock is trusted again", "back", jumpedBack, "by", next.driftSince(c.lastTrusted))
 			c.lastTrusted = next
 			return nil

@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// maxChunkBytes is the maximum output in one update, and maxUpdatesPerReport is the maximum number of updates in
-	// one report.
-	maxChunkBytes, maxUpdatesPerReport = 32 << 10, 4
+	// maxChunkBytes is the maximum amount of output in one update.
+	maxChunkBytes = 32 << 10
+	// maxUpdatesPerReport is the maximum number of updates in one report.
+	maxUpdatesPerReport = 4
 )
 
 // pollReturns polls the launcher for results and records them in the replicated state. It also assumes a result for
@@ -26,14 +27,16 @@ func (d *directRun) pollReturns(ctx context.Context) {
 			return
 		}
 		unconfirmed := d.filterTargets(func(t *saltpeter.Target) bool { return !t.State.Final() || t.Presumed })
-		unfinished, now := d.unfinishedTargets(), d.leader.clock.now()
+		unfinished := d.unfinishedTargets()
+		now := d.leader.clock.now()
 		switch {
 		case len(unconfirmed) == 0:
 			return
 		case len(unfinished) > 0:
 			interval = min(interval*5/4, maxPollInterval)
 		case stopAt == never:
-			stopAt, interval = now+latePollPeriod, latePollInterval
+			stopAt = now + latePollPeriod
+			interval = latePollInterval
 		case now >= stopAt:
 			return
 		}
@@ -102,7 +105,8 @@ func updatesFromReturn(ret *saltpeter.Returned, limit int64) (updates []saltpete
 	}
 	end := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: ret.Code, Text: ret.Text}
 	if ret.Code < 0 { // the command was ended by a signal
-		end.Signal, end.Code = -ret.Code, 128-ret.Code
+		end.Signal = -ret.Code
+		end.Code = 128 - ret.Code
 	}
 	if ret.TimedOut {
 		end.Cause = saltpeter.EndTimeout
@@ -121,12 +125,12 @@ func (d *directRun) endOverdue(ctx context.Context, unfinished []saltpeter.Targe
 			kill = &killProgress{noticedAt: now, softStopAt: never}
 			d.kills[target.Machine] = kill
 		}
-		switch {
-		case kill == nil:
-		case kill.softStopAt == never:
-			soft = append(soft, target.Machine)
-		case !kill.hardStopSent && now >= kill.softStopAt+d.job.KillGrace:
-			hard = append(hard, target.Machine)
+		if kill != nil {
+			if kill.softStopAt == never {
+				soft = append(soft, target.Machine)
+			} else if !kill.hardStopSent && now >= kill.softStopAt+d.job.KillGrace {
+				hard = append(hard, target.Machine)
+			}
 		}
 		if end := d.overdueEnd(target, now); end != nil && now >= d.nextForceAt[target.Machine] {
 			d.nextForceAt[target.Machine] = now + endRetryDelay

@@ -36,9 +36,14 @@ const (
 	maxProofAge = 2 * time.Second
 	// forceEndDelay is how long to wait for a result after a timeout or kill before the result is assumed.
 	forceEndDelay = 30 * time.Second
-	// minPollInterval and maxPollInterval bound the growing interval between polls for results.
-	minPollInterval, maxPollInterval = 200 * time.Millisecond, 2 * time.Second
-	latePollInterval, latePollPeriod = 30 * time.Second, 15 * time.Minute
+	// minPollInterval is the initial interval between polls for results.
+	minPollInterval = 200 * time.Millisecond
+	// maxPollInterval is the limit up to which the interval between polls grows while targets are unfinished.
+	maxPollInterval = 2 * time.Second
+	// latePollInterval is the interval between polls once all targets have a result, but some results are only assumed.
+	latePollInterval = 30 * time.Second
+	// latePollPeriod is how long polling continues for results that could replace the assumed results.
+	latePollPeriod = 15 * time.Minute
 	// maxRunningCheckInterval is the longest time between checks of whether the command is still running.
 	maxRunningCheckInterval = 15 * time.Second
 )
@@ -92,8 +97,17 @@ func (r *runDriver) startDirectRun(ctx context.Context, launch *saltpeter.Launch
 	batch.direct = true
 	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
 	direct := &directRun{
-		leader: r.leader, launch: launch, job: job, batch: batch, proposeEnds: r.ends.add, provedAt: provedAt, startedAt: r.leader.clock.now(), publishedAt: r.leader.clock.now(),
-		unpublished: make(map[string]bool), kills: make(map[string]*killProgress), nextForceAt: make(map[string]time.Duration),
+		leader:      r.leader,
+		launch:      launch,
+		job:         job,
+		batch:       batch,
+		proposeEnds: r.ends.add,
+		provedAt:    provedAt,
+		startedAt:   r.leader.clock.now(),
+		publishedAt: r.leader.clock.now(),
+		unpublished: make(map[string]bool),
+		kills:       make(map[string]*killProgress),
+		nextForceAt: make(map[string]time.Duration),
 	}
 	if !provedAt.IsZero() {
 		direct.unpublished = toSet(launch.Machines)
@@ -109,7 +123,8 @@ func (r *runDriver) launchDirect(ctx context.Context, run *saltpeter.Run, job *s
 	switch {
 	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeConflict:
 		// A node in the cluster is too old to support ExecuteBatch.
-		return stepAgain, r.leader.state.EndTargets(ctx, r.num, notStartedEnds(r.leader.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting))
+		ends := notStartedEnds(r.leader.state.View(), r.num, "launch: "+err.Error(), saltpeter.Waiting)
+		return stepAgain, r.leader.state.EndTargets(ctx, r.num, ends)
 	case err != nil:
 		return stepAgain, fmt.Errorf("launch batch %d: %w", len(run.Batches), err)
 	case launch == nil:
@@ -132,7 +147,8 @@ func (r *runDriver) adoptDirectRun(ctx context.Context, run *saltpeter.Run, job 
 	for _, i := range newest.Targets {
 		t, ok := view.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
 		if ok && t.Won && t.Nonce.OfExecution() {
-			launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, i)
+			launch.Machines = append(launch.Machines, t.Machine)
+			launch.Targets = append(launch.Targets, i)
 		}
 	}
 	if len(launch.Targets) > 0 {
@@ -194,7 +210,10 @@ func (d *directRun) publish(ctx context.Context) {
 // batchNumber returns the index of the launch among the run's batches, or 0 if it is not found.
 func (d *directRun) batchNumber() int {
 	run, ok := d.leader.state.View().Run(d.launch.Run)
-	for i := 0; ok && i < len(run.Batches); i++ {
+	if !ok {
+		return 0
+	}
+	for i := range run.Batches {
 		if run.Batches[i].Launch == d.launch.ID {
 			return i
 		}
@@ -239,15 +258,19 @@ func (d *directRun) unpublishedLaunch(killing bool) *saltpeter.Launch {
 	unfinished := d.unfinishedTargets()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.launchFor(slices.DeleteFunc(unfinished, func(t saltpeter.Target) bool { return !d.unpublished[t.Machine] || t.Killing != killing }))
+	excluded := func(t saltpeter.Target) bool { return !d.unpublished[t.Machine] || t.Killing != killing }
+	return d.launchFor(slices.DeleteFunc(unfinished, excluded))
 }
 
 // launchFor returns a copy of the launch that contains only the given targets.
 func (d *directRun) launchFor(targets []saltpeter.Target) *saltpeter.Launch {
 	part := *d.launch
-	part.Machines, part.Targets, part.AllMatched = nil, nil, false
+	part.Machines = nil
+	part.Targets = nil
+	part.AllMatched = false
 	for i := range targets {
-		part.Machines, part.Targets = append(part.Machines, targets[i].Machine), append(part.Targets, targets[i].Ref.Target)
+		part.Machines = append(part.Machines, targets[i].Machine)
+		part.Targets = append(part.Targets, targets[i].Ref.Target)
 	}
 	return &part
 }
@@ -271,13 +294,15 @@ func (d *directRun) declineKilled(ctx context.Context) {
 // are never published to, even if recording the decline fails. The caller has just committed an entry, so the view is
 // up to date.
 func (d *directRun) declineInMaintenance(ctx context.Context) {
-	view, now := d.leader.state.View(), d.leader.options.Wall().UnixMilli()
+	view := d.leader.state.View()
+	now := d.leader.options.Wall().UnixMilli()
 	remaining := d.unpublishedLaunch(false)
 	var reports []saltpeter.Report
 	d.mu.Lock()
 	for i, machine := range remaining.Machines {
 		if reason := view.KeptFrom(machine, now); reason != "" {
-			reports = append(reports, d.newReport(remaining.Targets[i], saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: reason}))
+			declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: reason}
+			reports = append(reports, d.newReport(remaining.Targets[i], declined))
 			delete(d.unpublished, machine)
 		}
 	}
@@ -302,7 +327,8 @@ func (d *directRun) proposeReports(ctx context.Context, reports []saltpeter.Repo
 
 // filterTargets returns the launch's targets that have no confirmed result yet and for which keep returns true.
 func (d *directRun) filterTargets(keep func(*saltpeter.Target) bool) (targets []saltpeter.Target) {
-	view, nonce := d.leader.state.View(), saltpeter.ExecutionNonce(d.launch.ID)
+	view := d.leader.state.View()
+	nonce := saltpeter.ExecutionNonce(d.launch.ID)
 	for _, i := range d.launch.Targets {
 		t, ok := view.Target(saltpeter.TargetRef{Run: d.launch.Run, Target: i})
 		if ok && t.Won && t.Nonce == nonce && keep(&t) {
@@ -318,7 +344,8 @@ func (d *directRun) unfinishedTargets() []saltpeter.Target {
 
 // recordContact records a sign of life for the launch's targets on the given machines.
 func (d *directRun) recordContact(machines []string) {
-	now, alive := d.leader.clock.now(), toSet(machines)
+	now := d.leader.clock.now()
+	alive := toSet(machines)
 	for i, machine := range d.launch.Machines {
 		if alive[machine] {
 			d.leader.silence.recordContact(saltpeter.TargetRef{Run: d.launch.Run, Target: d.launch.Targets[i]}, now)
@@ -344,15 +371,14 @@ func (d *directRun) pollRunning(ctx context.Context) {
 			names[i] = unfinished[i].Machine
 		}
 		running, err := d.queryRunning(ctx, interval, names)
-		switch {
-		case ctx.Err() != nil:
+		if ctx.Err() != nil {
 			return
-		case errors.Is(err, errNotDirect):
-		case err != nil:
-			d.recordContact(names)
-		default:
+		}
+		if err == nil {
 			d.recordContact(running)
 			d.proposeReports(ctx, d.startedReports(unfinished, running))
+		} else if !errors.Is(err, errNotDirect) {
+			d.recordContact(names)
 		}
 	}
 }

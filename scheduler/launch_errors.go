@@ -14,8 +14,10 @@ func (t *silenceTracker) unreportedByLaunch(selectTargets func() []*watchedTarge
 	defer t.mu.Unlock()
 	unreported := make(map[saltpeter.LaunchID][]string)
 	for _, target := range selectTargets() {
-		batch, ping := target.batch, &target.machine.ping
-		if ping.answered && target.reachedAt != never && target.reachedAt <= ping.startedAt && !target.reported && target.failReason == "" && !batch.direct {
+		batch := target.batch
+		ping := &target.machine.ping
+		upSincePublish := ping.answered && target.reachedAt != never && target.reachedAt <= ping.startedAt
+		if upSincePublish && !target.reported && target.failReason == "" && !batch.direct {
 			unreported[batch.launch] = append(unreported[batch.launch], target.machine.name)
 		}
 	}
@@ -51,7 +53,8 @@ func (t *silenceTracker) failTargetLocked(key launchMachine, outcome saltpeter.T
 	if target == nil {
 		return
 	}
-	target.failReason, target.failState = reason, outcome
+	target.failReason = reason
+	target.failState = outcome
 	// A target that is not in the heap is being checked right now.
 	if target.heapIndex >= 0 {
 		target.nextCheck = now

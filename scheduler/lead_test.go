@@ -128,7 +128,7 @@ func TestRejectedProposalsDoNotBlockOtherRuns(t *testing.T) {
 		h.model.mu.Lock()
 		first, second := h.model.runs[1].State, h.model.runs[2].State
 		h.model.mu.Unlock()
-		if rejections < 8 || first != saltpeter.RunClaimed || second == saltpeter.RunClaimed && rejections < 10 {
+		if rejections < 8 || first != saltpeter.RunClaimed || (second == saltpeter.RunClaimed && rejections < 10) {
 			t.Errorf("refused %d times; first run %s, second %s", rejections, first, second)
 		}
 		time.Sleep(120 * time.Second)
@@ -355,7 +355,9 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHarness(t)
 		defer h.depose()
-		h.launcher.uncertain, h.model.quiet, h.launcher.machines = true, true, machineNames(1)
+		h.launcher.uncertain = true
+		h.model.quiet = true
+		h.launcher.machines = machineNames(1)
 		var mu sync.Mutex
 		sent := make(map[saltpeter.LaunchID]bool)
 		connected := 0

@@ -30,10 +30,16 @@ type leadership struct {
 
 func newLeadership(s *Scheduler, term uint64) *leadership {
 	l := &leadership{
-		options: &s.options, term: term, state: s.options.State(term),
-		log: s.options.Logger.With("component", "scheduler", "term", term), clock: newRunningClock(), silence: newSilenceTracker(),
+		options: &s.options,
+		term:    term,
+		state:   s.options.State(term),
+		log:     s.options.Logger.With("component", "scheduler", "term", term),
+		clock:   newRunningClock(),
+		silence: newSilenceTracker(),
 	}
-	l.drivers, l.prefetcher, l.newStandbys = newDriverPool(l), newPrefetcher(l), newInbox[string]()
+	l.drivers = newDriverPool(l)
+	l.prefetcher = newPrefetcher(l)
+	l.newStandbys = newInbox[string]()
 	l.localResolves = make(chan struct{}, maxLocalResolves)
 	l.reboots = newRebootDetector(l)
 	l.loop = newClaimLoop(l, newPlanner())

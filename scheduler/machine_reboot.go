@@ -20,9 +20,11 @@ import (
 const (
 	// rebootText is the explanation that is stored with a target whose machine rebooted.
 	rebootText = "the machine was restarted while the command ran"
-	// A machine is first probed when its wrapper goes silent. The interval is then a quarter of the time since, within
-	// these limits.
-	minProbeInterval, maxProbeInterval = 10 * time.Second, 2 * time.Minute
+	// minProbeInterval is the shortest time between two probes of a machine. A machine is first probed when its wrapper
+	// goes silent. The interval then grows to a quarter of the time that has passed since.
+	minProbeInterval = 10 * time.Second
+	// maxProbeInterval is the longest time between two probes of a machine.
+	maxProbeInterval = 2 * time.Minute
 	// rebootCheckPeriod is how long after the end of a run its lost machines are still checked for a reboot.
 	rebootCheckPeriod = time.Hour
 	// minSuspectSilence is the minimum silence before a reboot is suspected, however short lost_after is.
@@ -117,16 +119,18 @@ func (r *rebootDetector) run(ctx context.Context) {
 func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64][]saltpeter.TargetEnd {
 	silent := make(map[saltpeter.TargetRef]saltpeter.Target)
 	consider := func(t saltpeter.Target) {
-		if t.Won && t.BootID != "" && !t.TwoHosts && !t.Back && (t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost) {
+		mayBeRunning := t.State == saltpeter.Granted || t.State == saltpeter.Started || t.State == saltpeter.Lost
+		if mayBeRunning && t.Won && t.BootID != "" && !t.TwoHosts && !t.Back {
 			silent[t.Ref] = t
 		}
 	}
-	for _, ref := range r.leader.silence.silentTargets(now, func(num uint64) time.Duration {
+	maxSilence := func(num uint64) time.Duration {
 		if run, ok := view.Run(num); ok {
 			return max(saltpeter.GrantLimit(run.LostAfter()), 3*run.Heartbeat())
 		}
 		return 0
-	}) {
+	}
+	for _, ref := range r.leader.silence.silentTargets(now, maxSilence) {
 		if t, ok := view.Target(ref); ok {
 			consider(t)
 		}
@@ -155,7 +159,8 @@ func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64
 			suspect = &rebootSuspect{lastProbe: never, suspectedAt: now}
 			r.suspects[ref] = suspect
 		}
-		if suspect.target = t; suspect.newBootID != "" && suspect.newBootID != t.BootID {
+		suspect.target = t
+		if suspect.newBootID != "" && suspect.newBootID != t.BootID {
 			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText})
 		}
 	}
@@ -167,7 +172,9 @@ func (r *rebootDetector) takeDueProbes(now time.Duration) (targets []saltpeter.T
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, suspect := range r.suspects {
-		if interval := min(max((now-suspect.suspectedAt)/4, minProbeInterval), maxProbeInterval); len(targets) < maxProbesPerRound && (suspect.lastProbe == never || now >= suspect.lastProbe+interval) {
+		interval := min(max((now-suspect.suspectedAt)/4, minProbeInterval), maxProbeInterval)
+		due := suspect.lastProbe == never || now >= suspect.lastProbe+interval
+		if due && len(targets) < maxProbesPerRound {
 			suspect.lastProbe = now
 			targets = append(targets, suspect.target)
 		}
@@ -206,7 +213,8 @@ func (r *rebootDetector) probe(ctx context.Context, view View, targets []saltpet
 			launch = &saltpeter.Launch{ID: t.Launch, Run: run.Num, RunID: run.ID, Job: run.Job}
 			launches[t.Launch] = launch
 		}
-		launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, t.Ref.Target)
+		launch.Machines = append(launch.Machines, t.Machine)
+		launch.Targets = append(launch.Targets, t.Ref.Target)
 	}
 	for _, launch := range launches {
 		run, _ := view.Run(launch.Run)

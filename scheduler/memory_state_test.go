@@ -101,7 +101,9 @@ func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpe
 		if run.State != saltpeter.RunClaimed {
 			return nil, false
 		}
-		limit, selected, up := s.model.defs[run.Digest].NumberOfTargets, 0, 0
+		limit := s.model.defs[run.Digest].NumberOfTargets
+		selected := 0
+		up := 0
 		if len(run.Machines) > 0 { // a user named the machines explicitly
 			limit = 0
 		}
@@ -171,7 +173,10 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 			}
 			t.State, t.Launch = saltpeter.Launched, launch.ID
 			if granted {
-				t.State, t.Won, t.Nonce, t.NextSeq = saltpeter.Granted, true, saltpeter.ExecutionNonce(launch.ID), 1
+				t.State = saltpeter.Granted
+				t.Won = true
+				t.Nonce = saltpeter.ExecutionNonce(launch.ID)
+				t.NextSeq = 1
 			}
 			launch.Machines, launch.Targets = append(launch.Machines, t.Machine), append(launch.Targets, t.Ref.Target)
 		}
@@ -240,7 +245,10 @@ func (m *model) applyUpdate(run *modelRun, t *saltpeter.Target, update *saltpete
 			t.State = saltpeter.Failed
 		}
 	}
-	t.Code, t.Text, t.Presumed, t.Won = update.Code, update.Text, false, false
+	t.Code = update.Code
+	t.Text = update.Text
+	t.Presumed = false
+	t.Won = false
 	m.logfLocked("result %d %s %s %d, %d bytes, %d left out: %s", run.Num, t.Machine, t.State, update.Code, t.Stored, t.LeftOut, update.Text)
 }
 
@@ -255,11 +263,14 @@ func (s memoryState) EndTargets(_ context.Context, num uint64, ends []saltpeter.
 				continue
 			}
 			rebooted := end.State == saltpeter.Failed && end.Text == rebootText
-			if t.State != end.From || !rebooted && !end.From.CanBecome(end.State) {
+			if t.State != end.From || (!rebooted && !end.From.CanBecome(end.State)) {
 				s.model.logfLocked("end %d %s refused: is %s", num, t.Machine, t.State)
 				continue
 			}
-			t.State, t.Code, t.Text, t.Presumed = end.State, end.State.Code(), end.Text, !rebooted && end.From > saltpeter.Launched
+			t.State = end.State
+			t.Code = end.State.Code()
+			t.Text = end.Text
+			t.Presumed = !rebooted && end.From > saltpeter.Launched
 			s.model.logfLocked("end %d %s %d: %s", num, t.Machine, t.Code, end.Text)
 		}
 		run.recount()
@@ -368,7 +379,9 @@ func (m *model) confirmResult(num uint64, name string) {
 		run := m.runs[num]
 		for i := range run.targets {
 			if t := &run.targets[i]; t.Machine == name && t.Back {
-				t.Back, t.State, t.Presumed = false, saltpeter.OK, false
+				t.Back = false
+				t.State = saltpeter.OK
+				t.Presumed = false
 			}
 		}
 		run.recount()

@@ -62,7 +62,8 @@ func (r *pingRound) checkResponders(ctx context.Context) {
 
 // collectResponders returns first together with the machines that respond within pingCollectDelay.
 func (r *pingRound) collectResponders(first string) []string {
-	machines, timeout := []string{first}, time.After(pingCollectDelay)
+	machines := []string{first}
+	timeout := time.After(pingCollectDelay)
 	for {
 		select {
 		case machine, ok := <-r.responders:

@@ -15,8 +15,9 @@ const (
 	// maxMarkLead is how far in the future a high-water mark may be. A later mark must have come from a wrong clock.
 	maxMarkLead = 5 * time.Second
 
-	// A plan ends after maxClaims claims or maxSkippedTicks skipped ticks. The remaining ticks go into the next plan.
-	maxClaims       = 20_000
+	// maxClaims is the maximum number of claims in one plan. The remaining ticks go into the next plan.
+	maxClaims = 20_000
+	// maxSkippedTicks is the maximum number of ticks that one plan skips. The remaining ticks go into the next plan.
 	maxSkippedTicks = 1_000_000
 )
 
@@ -35,7 +36,7 @@ type plannedJob struct {
 }
 
 func (j *plannedJob) less(other *plannedJob) bool {
-	return j.nextTick < other.nextTick || j.nextTick == other.nextTick && j.rank < other.rank
+	return j.nextTick < other.nextTick || (j.nextTick == other.nextTick && j.rank < other.rank)
 }
 
 func (j *plannedJob) indexPtr() *int { return &j.heapIndex }
@@ -109,7 +110,9 @@ func (p *planner) setJob(status saltpeter.JobStatus, onBadSchedule func(job stri
 			onBadSchedule(j.name, fmt.Errorf("compile schedule: %w", err))
 		}
 	}
-	j.digest, j.mark, j.misfireGrace = status.Digest, status.Mark, status.Job.MisfireGrace
+	j.digest = status.Digest
+	j.mark = status.Mark
+	j.misfireGrace = status.Job.MisfireGrace
 	p.enqueue(j)
 }
 
@@ -227,9 +230,11 @@ func ceilUnix(t time.Time) int64 {
 
 // extendSkip extends a skip claim over the job's ticks up to and including until, but over at most limit ticks.
 func (j *plannedJob) extendSkip(claim *saltpeter.Claim, until int64, limit int) {
-	for hasNext := true; hasNext && j.nextTick <= until && claim.Count < uint64(limit); hasNext = j.advance() {
+	hasNext := true
+	for hasNext && j.nextTick <= until && claim.Count < uint64(limit) {
 		claim.Last = j.nextTick
 		claim.Count++
+		hasNext = j.advance()
 	}
 }
 

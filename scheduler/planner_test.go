@@ -56,7 +56,8 @@ func TestPlanAges(t *testing.T) {
 				// With the longest delays, the next minute's tick is due as well.
 				continue
 			}
-			if got = claim.Cause; claim.Skip != 0 {
+			got = claim.Cause
+			if claim.Skip != 0 {
 				got = claim.Skip.String()
 			}
 		}
@@ -139,7 +140,8 @@ func TestPlanSplitsLargeBacklog(t *testing.T) {
 			if c.Tick != marks[c.Job]+1 {
 				t.Fatalf("%s: %d after %d", c.Job, c.Tick, marks[c.Job])
 			}
-			if marks[c.Job] = max(c.Tick, c.Last); c.Count > maxSkippedTicks || c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1 {
+			marks[c.Job] = max(c.Tick, c.Last)
+			if c.Count > maxSkippedTicks || (c.Skip != 0 && int64(c.Count) != c.Last-c.Tick+1) {
 				t.Fatalf("series %+v", c)
 			}
 		}

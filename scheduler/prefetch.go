@@ -15,18 +15,23 @@ const (
 	prefetchLead = 15 * time.Second
 	// prefetchIntervalSeconds is the minimum time between two prefetches for the same job.
 	prefetchIntervalSeconds = 10
-	// A cached match is refreshed if it would be older than matchRefreshAge when the job is due. Runs use it up to
-	// maxMatchAge.
-	matchRefreshAge, maxMatchAge = 20 * time.Second, 30 * time.Second
+	// matchRefreshAge triggers a new query for a cached match that would be older than this when its job is due.
+	matchRefreshAge = 20 * time.Second
+	// maxMatchAge is the maximum age of a cached match that a run may use.
+	maxMatchAge = 30 * time.Second
 	// maxFallbackAge is how long old information, such as the machines of a job's last run, may be used as the job's
 	// targets while the launcher is unavailable.
 	maxFallbackAge = time.Hour
-	// Machines check their own data again after confirmRefreshAge. The result is valid up to maxConfirmAge.
-	confirmRefreshAge, maxConfirmAge = 8 * time.Minute, 10 * time.Minute
+	// confirmRefreshAge is how often machines are asked to confirm that their own grains or pillar match a job.
+	confirmRefreshAge = 8 * time.Minute
+	// maxConfirmAge is how long a machine's confirmation of its grains or pillar is valid while the launcher responds.
+	maxConfirmAge = 10 * time.Minute
 	// maxConcurrentPrefetches is the number of target expressions that are prefetched at the same time.
 	maxConcurrentPrefetches = 8
-	// Wrappers that are started together spread their connections over spreadPerWrapper each, up to maxConnectSpread.
-	maxConnectSpread, spreadPerWrapper = 5 * time.Second, 2 * time.Millisecond
+	// maxConnectSpread is the longest period over which standby wrappers that start together spread their connections.
+	maxConnectSpread = 5 * time.Second
+	// spreadPerWrapper is how much each standby wrapper adds to the period over which they all connect.
+	spreadPerWrapper = 2 * time.Millisecond
 	// maxSubsetPrestarts applies to jobs that run on only some of their matching machines. If such a job matches more
 	// machines than this, no standby wrappers are started for it.
 	maxSubsetPrestarts = 50
@@ -85,7 +90,13 @@ type prestartBackoff struct {
 }
 
 func newPrefetcher(l *leadership) *prefetcher {
-	return &prefetcher{leader: l, upcoming: newInbox[*upcomingTick](), semaphore: make(chan struct{}, maxConcurrentPrefetches), matches: make(map[string]*matchEntry), backoffs: make(map[standbyKey]*prestartBackoff)}
+	return &prefetcher{
+		leader:    l,
+		upcoming:  newInbox[*upcomingTick](),
+		semaphore: make(chan struct{}, maxConcurrentPrefetches),
+		matches:   make(map[string]*matchEntry),
+		backoffs:  make(map[standbyKey]*prestartBackoff),
+	}
 }
 
 // run prefetches for upcoming ticks until ctx is done.
@@ -126,12 +137,17 @@ func (p *prefetcher) groupByExpression(due []*upcomingTick) map[string]*prefetch
 			continue
 		}
 		_, wrapperPath := p.leader.prestarterFor(settings, job)
-		// Without standby wrappers, prefetching doesn't help if the launcher matches instantly, or if the run must ask
-		// which machines are up anyway.
-		if launcher == nil || wrapperPath == "" && (launcher.Certain() || job.NumberOfTargets > 0 || job.Batch.Size > 0) {
+		if launcher == nil {
 			continue
 		}
-		key, dueAt := expressionKey(job), time.Unix(upcoming.tick, 0)
+		// Without standby wrappers, prefetching doesn't help if the launcher matches instantly, or if the run must ask
+		// which machines are up anyway.
+		needsUp := job.NumberOfTargets > 0 || job.Batch.Size > 0
+		if wrapperPath == "" && (launcher.Certain() || needsUp) {
+			continue
+		}
+		key := expressionKey(job)
+		dueAt := time.Unix(upcoming.tick, 0)
 		task := tasks[key]
 		if task == nil {
 			task = &prefetchTask{due: dueAt, jobs: make(map[string]*saltpeter.Job)}
@@ -167,7 +183,8 @@ func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask
 	if !ok {
 		return
 	}
-	if prestarter, wrapperPath := p.leader.prestarterFor(p.leader.state.View().Settings(), anyJob); wrapperPath != "" && prestarter.Judged(anyJob) {
+	prestarter, wrapperPath := p.leader.prestarterFor(p.leader.state.View().Settings(), anyJob)
+	if wrapperPath != "" && prestarter.Judged(anyJob) {
 		matched = p.confirmOnMinions(ctx, prestarter, key, anyJob, matched)
 	}
 	for wrapperPath, job := range task.jobs {
@@ -188,16 +205,19 @@ func (p *prefetcher) resolveTargets(ctx context.Context, key string, job *saltpe
 	}
 	now := time.Now()
 	cached := !entry.resolvedAt.IsZero()
-	if entry.querying || cached && now.Sub(entry.resolvedAt)+max(0, due.Sub(p.leader.options.Wall())) <= matchRefreshAge {
+	ageWhenDue := func() time.Duration { return now.Sub(entry.resolvedAt) + max(0, due.Sub(p.leader.options.Wall())) }
+	if entry.querying || (cached && ageWhenDue() <= matchRefreshAge) {
 		defer p.mu.Unlock()
 		return entry.machines, cached
 	}
-	entry.querying, entry.lastQueryAt = true, now
+	entry.querying = true
+	entry.lastQueryAt = now
 	p.mu.Unlock()
 	matched, err := p.leader.queryLauncher(ctx, p.leader.state.View().Settings(), job, nil, false)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	entry.querying, entry.failed = false, err != nil && !isPermanentError(err)
+	entry.querying = false
+	entry.failed = err != nil && !isPermanentError(err)
 	switch {
 	case !entry.failed:
 		entry.failingSince = time.Time{}
@@ -208,7 +228,8 @@ func (p *prefetcher) resolveTargets(ctx context.Context, key string, job *saltpe
 		p.leader.log.Debug("match targets before they are due", "job", job.Name, "err", err)
 		return nil, false
 	}
-	entry.machines, entry.resolvedAt = matched, now
+	entry.machines = matched
+	entry.resolvedAt = now
 	return matched, true
 }
 
@@ -232,8 +253,11 @@ func (p *prefetcher) confirmOnMinions(ctx context.Context, prestarter Prestarter
 		p.mu.Unlock()
 		confirmed, err := prestarter.Judge(callCtx, job, machines)
 		p.mu.Lock()
-		if entry.confirmingSince, entry.confirmFailed = (time.Time{}), err != nil; err == nil {
-			entry.confirmed, entry.confirmedAt = toSet(confirmed), start
+		entry.confirmingSince = time.Time{}
+		entry.confirmFailed = err != nil
+		if err == nil {
+			entry.confirmed = toSet(confirmed)
+			entry.confirmedAt = start
 		}
 		p.mu.Unlock()
 	}
@@ -253,7 +277,10 @@ func (p *prefetcher) confirmedMachines(job *saltpeter.Job) map[string]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[expressionKey(job)]
-	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge || time.Since(entry.confirmedAt) > maxConfirmAge && !entry.unresponsive() {
+	if entry == nil || time.Since(entry.confirmedAt) > maxFallbackAge {
+		return nil
+	}
+	if time.Since(entry.confirmedAt) > maxConfirmAge && !entry.unresponsive() {
 		return nil
 	}
 	return entry.confirmed
@@ -265,12 +292,18 @@ func (p *prefetcher) confirmUnavailable(job *saltpeter.Job) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[expressionKey(job)]
-	return entry != nil && (entry.confirmFailed || entry.unresponsive() || !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout)
+	if entry == nil {
+		return false
+	}
+	if entry.confirmFailed || entry.unresponsive() {
+		return true
+	}
+	return !entry.confirmingSince.IsZero() && time.Since(entry.confirmingSince) >= minResolveTimeout
 }
 
 // unresponsive reports whether the last query to the launcher failed, or the current query is overdue.
 func (e *matchEntry) unresponsive() bool {
-	return e.failed || e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout
+	return e.failed || (e.querying && time.Since(e.lastQueryAt) >= minResolveTimeout)
 }
 
 // prune removes cache entries and backoffs that have not been used for maxFallbackAge. It does so at most once a
@@ -302,7 +335,10 @@ func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.Reso
 	if !entry.resolvedAt.IsZero() && time.Since(entry.resolvedAt) < maxMatchAge {
 		return entry.machines, true, false
 	}
-	return nil, false, entry.unresponsive() && (entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge)
+	if !entry.unresponsive() {
+		return nil, false, false
+	}
+	return nil, false, entry.failingSince.IsZero() || time.Since(entry.failingSince) < maxFallbackAge
 }
 
 // prestartWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
@@ -314,7 +350,8 @@ func (p *prefetcher) prestartWrappers(ctx context.Context, job *saltpeter.Job, w
 	}
 	var machines []string
 	for i := range matched {
-		if name := matched[i].Machine; p.reservePrestart(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
+		name := matched[i].Machine
+		if p.reservePrestart(name, wrapperPath) && view.KeptFrom(name, p.leader.options.Wall().UnixMilli()) == "" {
 			machines = append(machines, name)
 		}
 	}
@@ -323,7 +360,8 @@ func (p *prefetcher) prestartWrappers(ctx context.Context, job *saltpeter.Job, w
 	}
 	callCtx, cancel := context.WithTimeout(ctx, prefetchLead)
 	defer cancel()
-	if err := prestarter.Summon(callCtx, job, machines, min(maxConnectSpread, time.Duration(len(machines))*spreadPerWrapper)); err != nil && ctx.Err() == nil {
+	spread := min(maxConnectSpread, time.Duration(len(machines))*spreadPerWrapper)
+	if err := prestarter.Summon(callCtx, job, machines, spread); err != nil && ctx.Err() == nil {
 		p.leader.log.Info("can't start waiting wrappers", "job", job.Name, "machines", len(machines), "err", err)
 	}
 }

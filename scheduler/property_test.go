@@ -134,7 +134,7 @@ func (s *plannerSim) checkAges(t *rapid.T, claims []saltpeter.Claim) {
 		for _, tick := range []int64{c.Tick, max(c.Tick, c.Last)} {
 			age := s.now.Sub(time.Unix(tick, 0))
 			missed := age > 2*time.Second && age >= oracle.grace
-			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) || !missed && (c.Cause == "misfire") != (age > 2*time.Second) {
+			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) || (!missed && (c.Cause == "misfire") != (age > 2*time.Second)) {
 				t.Fatalf("%+v at age %s, grace %s", c, age, oracle.grace)
 			}
 		}

@@ -44,13 +44,18 @@ func (p *publisher) stop() {
 // starts the wrappers itself within milliseconds.
 func (p *publisher) waitForCapacity(ctx context.Context) {
 	leader := p.driver.leader
-	for start := leader.clock.now(); ctx.Err() == nil; {
-		settings, now := leader.state.View().Settings(), leader.clock.now()
+	start := leader.clock.now()
+	for ctx.Err() == nil {
+		settings := leader.state.View().Settings()
+		now := leader.clock.now()
 		launcher := leader.launcherFor(settings)
 		if batcher, ok := launcher.(BatchLauncher); ok && batcher.Gathers() {
 			return
 		}
-		if launcher == nil || launcher.Certain() || now >= p.batch.startedAt+settings.StartWindow/2 || leader.silence.admit(p.batch, now, settings.SilenceToPing) {
+		if launcher == nil || launcher.Certain() || now >= p.batch.startedAt+settings.StartWindow/2 {
+			return
+		}
+		if leader.silence.admit(p.batch, now, settings.SilenceToPing) {
 			return
 		}
 		sleep.For(ctx, min(max((now-start)/8, 50*time.Millisecond), time.Second))
@@ -86,8 +91,10 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 			repeated = 0
 		}
 		_, partial := errors.AsType[saltpeter.Unreached](err)
-		switch isLast := certain || repeated == len(republishFactors); {
-		case (err == nil || partial) && !isLast:
+		reachedAny := err == nil || partial
+		isLast := certain || repeated == len(republishFactors)
+		switch {
+		case reachedAny && !isLast:
 			sleep.For(ctx, republishFactors[repeated]*settings.SilenceToPing)
 			repeated++
 			// Check for launch errors again, because a busy machine responds late.
@@ -107,7 +114,8 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 // publishOnce makes one attempt to publish launch, and reports whether the launcher is certain of delivery. The timeout
 // is a third of the start window, so that a hanging attempt leaves time for another.
 func (p *publisher) publishOnce(ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch) (certain bool, err error) {
-	launcher := p.driver.leader.launcherFor(settings)
+	leader := p.driver.leader
+	launcher := leader.launcherFor(settings)
 	switch {
 	case launcher == nil:
 		return false, errNoLauncher
@@ -119,11 +127,11 @@ func (p *publisher) publishOnce(ctx context.Context, settings *saltpeter.Setting
 	defer cancel()
 	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
 	if unstarted, ok := errors.AsType[*saltpeter.Unstarted](err); ok {
-		p.driver.leader.silence.recordFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, p.driver.leader.clock.now())
+		leader.silence.recordFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
 		err = unstarted.Rest
 	}
 	if unknown, ok := errors.AsType[Unknown](err); ok {
-		p.driver.leader.silence.recordFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), p.driver.leader.clock.now())
+		leader.silence.recordFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
 		err = nil
 	}
 	if errors.Is(err, context.DeadlineExceeded) && callCtx.Err() != nil {
@@ -135,7 +143,8 @@ func (p *publisher) publishOnce(ctx context.Context, settings *saltpeter.Setting
 // unreportedPart narrows part to the targets that are still launched and whose wrapper has not reported. The result has
 // the same launch ID. It is nil if there are no such targets.
 func (p *publisher) unreportedPart(part *saltpeter.Launch) *saltpeter.Launch {
-	view, reported := p.driver.leader.state.View(), p.driver.leader.silence.reportedTargets(p.batch)
+	view := p.driver.leader.state.View()
+	reported := p.driver.leader.silence.reportedTargets(p.batch)
 	remaining := filterLaunch(part, func(target uint32) bool {
 		t, ok := view.Target(saltpeter.TargetRef{Run: p.launch.Run, Target: target})
 		return ok && !reported[target] && t.State == saltpeter.Launched
@@ -162,7 +171,8 @@ func filterLaunch(launch *saltpeter.Launch, keep func(target uint32) bool) *salt
 	part.Machines, part.Targets = nil, nil
 	for i, target := range launch.Targets {
 		if keep(target) {
-			part.Machines, part.Targets = append(part.Machines, launch.Machines[i]), append(part.Targets, target)
+			part.Machines = append(part.Machines, launch.Machines[i])
+			part.Targets = append(part.Targets, target)
 		}
 	}
 	return &part

@@ -15,7 +15,8 @@ import (
 // For jobs that were deleted or rescheduled, Replace records the ticks that are due as skipped. For all other jobs,
 // Lead catches up on those ticks with the new definition.
 func (s *Scheduler) Replace(ctx context.Context, term uint64, candidate Candidate, newSchedule func(job string) (saltpeter.Schedule, bool)) error {
-	state, now := s.options.State(term), s.options.Wall()
+	state := s.options.State(term)
+	now := s.options.Wall()
 	logBadSchedule := func(job string, err error) { s.options.Logger.Error("compile schedule", "job", job, "err", err) }
 	p := newPlanner()
 	state.View().Jobs("", func(status saltpeter.JobStatus) bool {
@@ -40,7 +41,10 @@ func (s *Scheduler) Replace(ctx context.Context, term uint64, candidate Candidat
 	if err := state.ApplyConfig(ctx, candidate, now); err != nil {
 		return err
 	}
-	return endRunsOfDeletedJobs(ctx, state, func(job string) bool { _, exists := newSchedule(job); return exists })
+	return endRunsOfDeletedJobs(ctx, state, func(job string) bool {
+		_, exists := newSchedule(job)
+		return exists
+	})
 }
 
 // endRunsOfDeletedJobs ends the parts of deleted jobs' runs that have not started yet, such as later batches. Commands
@@ -49,14 +53,13 @@ func endRunsOfDeletedJobs(ctx context.Context, state ReplicatedState, exists fun
 	const reason = "the job was deleted while no node led"
 	view := state.View()
 	view.Unfinished(func(run *saltpeter.Run) bool {
-		switch {
-		case exists(run.Job), run.Cause == saltpeter.CauseExec:
-		case run.State == saltpeter.RunClaimed:
+		if exists(run.Job) || run.Cause == saltpeter.CauseExec {
+			return true
+		}
+		if run.State == saltpeter.RunClaimed {
 			err = state.EndRun(ctx, run.Num, saltpeter.RunNoTargets, reason)
-		default:
-			if ends := notStartedEnds(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
-				err = state.EndTargets(ctx, run.Num, ends)
-			}
+		} else if ends := notStartedEnds(view, run.Num, reason, saltpeter.Waiting, saltpeter.Launched); len(ends) > 0 {
+			err = state.EndTargets(ctx, run.Num, ends)
 		}
 		return err == nil
 	})

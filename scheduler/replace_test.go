@@ -53,7 +53,8 @@ func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 			for _, skip := range j.skips {
 				got, ticks = append(got, skip.Reason), ticks+skip.Count
 			}
-			if ticks += uint64(len(j.ticks)); len(j.ticks) != want.runs || !slices.Equal(got, want.skips) || ticks != 2 {
+			ticks += uint64(len(j.ticks))
+			if len(j.ticks) != want.runs || !slices.Equal(got, want.skips) || ticks != 2 {
 				t.Errorf("%s: %d runs, skips %v\n%s", name, len(j.ticks), j.skips, strings.Join(h.model.log, "\n"))
 			}
 			for _, run := range j.ticks {
@@ -82,7 +83,8 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 			if name == "claimed" {
 				continue
 			}
-			if err := state.SetTargets(t.Context(), runs[name], []saltpeter.Resolved{{Machine: "a", Up: true}, {Machine: "b", Up: true}}); err != nil {
+			machines := []saltpeter.Resolved{{Machine: "a", Up: true}, {Machine: "b", Up: true}}
+			if err := state.SetTargets(t.Context(), runs[name], machines); err != nil {
 				t.Fatal(err)
 			}
 			// ExecuteBatch moves machine a to Granted.

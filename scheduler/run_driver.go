@@ -110,14 +110,14 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 	deadline, reason := view.StartBy(r.num)
 	late := deadline != 0 && r.leader.options.Wall().UnixMilli() >= deadline
 	if run.State == saltpeter.RunClaimed {
-		switch blocker := view.Held(r.num); {
-		case blocker == nil:
+		if view.Held(r.num) == nil {
 			return r.resolveTargets(ctx, run, job)
-		case late:
-			return stepAgain, r.checkLeftClaimed(r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason))
-		default:
-			return stepIdle, nil
 		}
+		if late {
+			err := r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, reason)
+			return stepAgain, r.checkLeftClaimed(err)
+		}
+		return stepIdle, nil
 	}
 	if !r.watchingInherited {
 		r.watchInherited(view)
@@ -137,7 +137,8 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 		return r.ensurePublished(ctx, run, job)
 	case run.Splay != nil:
 		r.publisher.stop()
-		if next := run.Splay.NextMillis; next != 0 && next <= r.leader.options.Wall().UnixMilli() || view.FindsPlace(r.num) {
+		splayDue := run.Splay.NextMillis != 0 && run.Splay.NextMillis <= r.leader.options.Wall().UnixMilli()
+		if splayDue || view.FindsPlace(r.num) {
 			return r.launchNextBatch(ctx, run, job)
 		}
 		return stepIdle, nil
@@ -164,7 +165,11 @@ func (r *runDriver) step(ctx context.Context) (stepResult, error) {
 func (r *runDriver) startDeadlineTimer() <-chan time.Time {
 	view := r.leader.state.View()
 	deadline, _ := view.StartBy(r.num)
-	if run, ok := view.Run(r.num); deadline == 0 || !ok || run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
+	run, ok := view.Run(r.num)
+	if deadline == 0 || !ok {
+		return nil
+	}
+	if run.State != saltpeter.RunClaimed && run.Counts[saltpeter.Waiting] == 0 {
 		return nil
 	}
 	return time.After(max(time.UnixMilli(deadline).Sub(r.leader.options.Wall()), sweepInterval))
@@ -215,7 +220,8 @@ func (r *runDriver) watchInherited(view View) {
 				launch = new(saltpeter.Launch)
 				launches[t.Launch] = launch
 			}
-			launch.Targets, launch.Machines = append(launch.Targets, t.Ref.Target), append(launch.Machines, t.Machine)
+			launch.Targets = append(launch.Targets, t.Ref.Target)
+			launch.Machines = append(launch.Machines, t.Machine)
 		}
 		return true
 	})
@@ -237,7 +243,8 @@ func (r *runDriver) setSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 	for _, launched := range run.Batches {
 		if launched.Launch == batch.launch {
 			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
-			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), func(machine string) time.Duration { return job.Moment(machine) - elapsed })
+			remainingDelay := func(machine string) time.Duration { return job.Moment(machine) - elapsed }
+			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
 		}
 	}
 }
@@ -268,7 +275,7 @@ func (r *runDriver) afterEmptyLaunch(before *saltpeter.Run) stepResult {
 // ensurePublished starts publishing the run's newest batch, unless this driver has already done so.
 func (r *runDriver) ensurePublished(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
 	newest := len(run.Batches) - 1
-	if newest < 0 || r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch {
+	if newest < 0 || (r.publisher != nil && r.publisher.launch.ID == run.Batches[newest].Launch) {
 		return stepIdle, nil
 	}
 	launch, err := r.leader.state.LaunchBatch(ctx, r.num, newest)
@@ -308,17 +315,18 @@ func (r *runDriver) batchFor(id saltpeter.LaunchID) *watchedBatch {
 // matches, or if the launcher keeps failing.
 func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
 	settings := r.leader.state.View().Settings()
-	picksSubset := job.NumberOfTargets > 0 && len(run.Machines) == 0 || job.Batch.Size > 0
+	picksSubset := (job.NumberOfTargets > 0 && len(run.Machines) == 0) || job.Batch.Size > 0
 	machines, err := r.matchMachines(ctx, settings, run, job, picksSubset)
 	if current, ok := r.leader.state.View().Run(r.num); !ok || current.State != saltpeter.RunClaimed {
 		return stepAgain, nil // the run was killed in the meantime
 	}
 	retryTimeLeft := r.firstSeen + settings.ResolveRetry - r.leader.clock.now()
+	// Even a permanent error is retried once, because the master may have been reloading its files.
+	retryable := r.resolveFailures == 0 || !isPermanentError(err)
 	switch {
 	case ctx.Err() != nil:
-		return stepDone, nil //nolint:nilerr // the end of the leadership is no error of the run
-	case err != nil && retryTimeLeft > 0 && (r.resolveFailures == 0 || !isPermanentError(err)):
-		// Even a permanent error is retried once, because the master may have been reloading its files.
+		return stepDone, nil //nolint:nilerr // losing the leadership is not an error of the run
+	case err != nil && retryTimeLeft > 0 && retryable:
 		r.resolveFailures++
 		r.leader.log.Log(ctx, failureLogLevel(r.resolveFailures), "resolve targets", "run", run.ID, "err", err)
 		sleep.For(ctx, min(retryDelay(r.resolveFailures, r.num), retryTimeLeft))
@@ -327,13 +335,14 @@ func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job 
 		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+errorText(err))
 		return stepAgain, r.checkLeftClaimed(err)
 	case len(machines) == 0:
-		return stepAgain, r.checkLeftClaimed(r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMatchText(run, job)))
+		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMatchText(run, job))
+		return stepAgain, r.checkLeftClaimed(err)
 	}
 	switch {
 	case len(run.Machines) > 0:
 		// Keep the requested order. A retry lists the failed machines before the machines that never had a turn.
 		sortByNameOrder(machines, run.Machines)
-	case picksSubset || mayEndEarly(job) && len(r.leader.state.View().UsesOf(r.num)) > 0:
+	case picksSubset || (mayEndEarly(job) && len(r.leader.state.View().UsesOf(r.num)) > 0):
 		// Shuffle, so that the same machines don't miss their turn every time.
 		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
 	}
@@ -371,7 +380,8 @@ func isPermanentError(err error) bool { return saltpeter.CodeOf(err) == saltpete
 func (r *runDriver) checkLeftClaimed(err error) error {
 	view := r.leader.state.View()
 	blocked := view.Held(r.num) != nil
-	if err != nil && !(blocked && saltpeter.CodeOf(err) == saltpeter.CodeConflict) {
+	expectedConflict := blocked && saltpeter.CodeOf(err) == saltpeter.CodeConflict
+	if err != nil && !expectedConflict {
 		return err
 	}
 	if current, ok := view.Run(r.num); ok && current.State == saltpeter.RunClaimed && !blocked {
@@ -407,7 +417,8 @@ func (r *runDriver) matchMachines(ctx context.Context, settings *saltpeter.Setti
 // are up. It returns false if the machines must check their own grains or pillar.
 func (r *runDriver) allHaveStandby(settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.Resolved) bool {
 	prestarter, wrapperPath := r.leader.prestarterFor(settings, job)
-	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, func(m saltpeter.Resolved) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) })
+	lacksStandby := func(m saltpeter.Resolved) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) }
+	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
 }
 
 // recentRun returns the job's last finished run if that run still indicates which machines the job matches. It must
@@ -526,7 +537,8 @@ func errorText(err error) string { return truncate(err.Error(), maxReasonBytes) 
 func noMatchText(run *saltpeter.Run, job *saltpeter.Job) string {
 	expression := truncate(strings.Join(job.Targets, ","), maxExpressionBytes)
 	if len(run.Machines) > 0 {
-		return fmt.Sprintf("%s %q matches none of the machines asked for: %s", job.TargetType, expression, truncate(strings.Join(run.Machines, ","), maxExpressionBytes))
+		requested := truncate(strings.Join(run.Machines, ","), maxExpressionBytes)
+		return fmt.Sprintf("%s %q matches none of the machines asked for: %s", job.TargetType, expression, requested)
 	}
 	return fmt.Sprintf("no machine matches %s %q", job.TargetType, expression)
 }

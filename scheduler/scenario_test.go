@@ -266,7 +266,8 @@ func (h *harness) addReturn(args []string) error {
 func (h *harness) setFault(fault *string, args []string) {
 	h.launcher.mu.Lock()
 	defer h.launcher.mu.Unlock()
-	if *fault = strings.Join(args, " "); *fault == "ok" {
+	*fault = strings.Join(args, " ")
+	if *fault == "ok" {
 		*fault = ""
 	}
 }
@@ -295,7 +296,10 @@ func (h *harness) addJob(args []string) (err error) {
 		case "batch":
 			j.Batch.Size, err = strconv.Atoi(value)
 		case "direct":
-			j.UseWrapper, j.Start, j.OutputLimit, j.KillGrace = false, saltpeter.StartDirect, 100_000, 10*time.Second
+			j.UseWrapper = false
+			j.Start = saltpeter.StartDirect
+			j.OutputLimit = 100_000
+			j.KillGrace = 10 * time.Second
 		case "splay":
 			j.Splay, err = time.ParseDuration(value)
 		case "timeout":

@@ -35,8 +35,8 @@ func evaluateSilence(target *watchedTarget, state saltpeter.TargetState, setting
 			text += "; publish: " + target.publishFailure
 		}
 	}
-	// The grant holder had reconnected and is silent again, so it no longer counts as running.
 	if state.Final() {
+		// The grant holder had reconnected and is silent again, so it no longer counts as running.
 		return endDecision(target, state, state, now, text)
 	}
 	return endDecision(target, state, saltpeter.Lost, now, text)
@@ -57,7 +57,8 @@ func evaluateLaunched(target *watchedTarget, settings *saltpeter.Settings, lostA
 		return silenceDecision{nextCheck: latestCheck}
 	}
 	silentSince := max(target.machine.lastContact, target.reachedAt)
-	pingAt, unreachableAt := silentSince+settings.SilenceToPing, silentSince+settings.SilenceToPing+settings.PingTimeout
+	pingAt := silentSince + settings.SilenceToPing
+	unreachableAt := silentSince + settings.SilenceToPing + settings.PingTimeout
 	ping := &target.machine.ping
 	switch {
 	case now < pingAt:
@@ -90,7 +91,8 @@ func endDecision(target *watchedTarget, from, to saltpeter.TargetState, now time
 
 // notStartedReason explains to the user why a target did not start within the start window, and what to check.
 func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) string {
-	name, ping := target.machine.name, &target.machine.ping
+	name := target.machine.name
+	ping := &target.machine.ping
 	switch {
 	case target.reported:
 		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s", name, settings.StartWindow)

@@ -25,7 +25,8 @@ func (l *leadership) watchSilence(ctx context.Context) {
 			return
 		case <-ticker.C:
 		}
-		view, now := l.state.View(), l.clock.advance()
+		view := l.state.View()
+		now := l.clock.advance()
 		seen = l.watchReconnected(view, seen, now)
 		result := l.silence.sweep(view, now)
 		for run, ends := range result.ends {
@@ -72,7 +73,8 @@ func (l *leadership) ping(ctx context.Context, machines []string) {
 	defer wg.Wait()
 	wg.Go(func() { round.checkResponders(ctx) })
 	defer close(round.responders)
-	start, realStart := l.clock.now(), time.Now()
+	start := l.clock.now()
+	realStart := time.Now()
 	err := errNoLauncher
 	if launcher != nil {
 		ctx, cancel := context.WithTimeout(ctx, settings.PingTimeout)
@@ -83,7 +85,9 @@ func (l *leadership) ping(ctx context.Context, machines []string) {
 	if err != nil && ctx.Err() == nil {
 		l.log.Warn("ping failed", "machines", len(machines), "err", err)
 	}
-	l.silence.recordPing(round.unresponsive(machines), nil, err == nil && time.Since(realStart)-(now-start) <= maxPingClockLag, now)
+	unresponsive := round.unresponsive(machines)
+	conclusive := err == nil && time.Since(realStart)-(now-start) <= maxPingClockLag
+	l.silence.recordPing(unresponsive, nil, conclusive, now)
 }
 
 // fetchLaunchErrors asks the launcher why no wrapper has reported from machines that are up, and records the reasons.

@@ -94,7 +94,9 @@ type silenceTracker struct {
 
 func newSilenceTracker() *silenceTracker {
 	return &silenceTracker{
-		targets: make(map[saltpeter.TargetRef]*watchedTarget), byLaunch: make(map[launchMachine]*watchedTarget), machines: make(map[string]*watchedMachine),
+		targets:  make(map[saltpeter.TargetRef]*watchedTarget),
+		byLaunch: make(map[launchMachine]*watchedTarget),
+		machines: make(map[string]*watchedMachine),
 	}
 }
 
@@ -121,7 +123,8 @@ func (t *silenceTracker) recordConnect(launch saltpeter.LaunchID, name string, n
 	}
 	if m := t.machines[name]; m != nil {
 		m.lastContact = max(m.lastContact, now)
-		m.lastLaunch, m.lastConnect = launch, now
+		m.lastLaunch = launch
+		m.lastConnect = now
 	}
 }
 
@@ -131,7 +134,8 @@ func (w *watchedTarget) recordContact(now time.Duration) {
 	if w == nil {
 		return
 	}
-	w.lastContact, w.reported = max(w.lastContact, now), true
+	w.lastContact = max(w.lastContact, now)
+	w.reported = true
 	w.machine.lastContact = max(w.machine.lastContact, now)
 }
 
@@ -172,7 +176,8 @@ func (t *silenceTracker) watch(batch *watchedBatch, run uint64, targets []uint32
 			t.machines[m.name] = m
 		}
 		target := &watchedTarget{ref: ref, machine: m, batch: batch, lastContact: now, admittedAt: never, reachedAt: never, nextCheck: now, heapIndex: -1}
-		batch.targets, m.targets = append(batch.targets, target), append(m.targets, target)
+		batch.targets = append(batch.targets, target)
+		m.targets = append(m.targets, target)
 		t.targets[ref] = target
 		t.byLaunch[launchMachine{batch.launch, m.name}] = target
 		t.heap.push(target)
@@ -255,7 +260,10 @@ func (t *silenceTracker) busyTargets(batch *watchedBatch, now time.Duration) map
 	busy := make(map[uint32]bool)
 	for _, target := range batch.targets {
 		m := target.machine
-		if lag := batch.launch.Time().Sub(m.lastLaunch.Time()); target.reachedAt != never && m.lastConnect != never && now < m.lastConnect+busyPeriod && lag >= -maxLaunchReorder && lag < time.Minute {
+		recentlyConnected := m.lastConnect != never && now < m.lastConnect+busyPeriod
+		lag := batch.launch.Time().Sub(m.lastLaunch.Time())
+		catchingUp := lag >= -maxLaunchReorder && lag < time.Minute
+		if target.reachedAt != never && recentlyConnected && catchingUp {
 			busy[target.ref.Target] = true
 		}
 	}
@@ -278,7 +286,8 @@ func (t *silenceTracker) admit(batch *watchedBatch, now, timeout time.Duration) 
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	hasCapacity := func(target *watchedTarget) bool { return target.machine.hasCapacity(now, timeout) }
-	if n := len(batch.targets); 0 < n && n <= maxQueuedBatchSize && !slices.ContainsFunc(batch.targets, hasCapacity) {
+	mayWait := len(batch.targets) > 0 && len(batch.targets) <= maxQueuedBatchSize
+	if mayWait && !slices.ContainsFunc(batch.targets, hasCapacity) {
 		return false
 	}
 	for _, target := range batch.targets {
@@ -292,7 +301,8 @@ func (m *watchedMachine) hasCapacity(now, timeout time.Duration) bool {
 	pending := 0
 	for _, target := range m.targets {
 		if target.isPending(now, timeout) {
-			if pending++; pending == maxPendingLaunches {
+			pending++
+			if pending == maxPendingLaunches {
 				return false
 			}
 		}
@@ -306,9 +316,16 @@ func (m *watchedMachine) hasCapacity(now, timeout time.Duration) bool {
 // connecting, because the machine is then just busy. If wrappers that were admitted much later connect, this launch has
 // probably failed and must not hold up the others.
 func (w *watchedTarget) isPending(now, timeout time.Duration) bool {
+	if w.admittedAt == never || w.reported || w.failReason != "" {
+		return false
+	}
+	deadline := w.admittedAt + timeout
+	if now < deadline {
+		return true
+	}
 	m := w.machine
-	return w.admittedAt != never && !w.reported && w.failReason == "" &&
-		(now < w.admittedAt+timeout || m.lastConnect != never && now < m.lastConnect+timeout && m.connectedUpTo < w.admittedAt+timeout)
+	recentlyConnected := m.lastConnect != never && now < m.lastConnect+timeout
+	return recentlyConnected && m.connectedUpTo < deadline
 }
 
 // unwatchBatch stops watching all targets of batch.
@@ -358,17 +375,19 @@ func (t *silenceTracker) recordPublish(batch *watchedBatch, part *saltpeter.Laun
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, target := range batch.targets {
-		if target.reachedAt != never || inPart != nil && !inPart[target.ref.Target] {
+		if target.reachedAt != never || (inPart != nil && !inPart[target.ref.Target]) {
 			continue
 		}
 		if err != nil && !partial {
 			target.publishFailure = errorText(err)
 			continue
 		}
-		if target.publishFailure = truncate(unreached[target.machine.name], maxReasonBytes); target.publishFailure != "" {
+		target.publishFailure = truncate(unreached[target.machine.name], maxReasonBytes)
+		if target.publishFailure != "" {
 			continue
 		}
-		target.reachedAt, reachedAny = now, true
+		target.reachedAt = now
+		reachedAny = true
 		// Check the target again now, because the delay before a ping starts when the launch reaches the machine.
 		if target.heapIndex >= 0 {
 			target.nextCheck = now
@@ -411,18 +430,19 @@ func (t *silenceTracker) sweep(view View, now time.Duration) (result sweepResult
 	for i, target := range due {
 		run, runExists := view.Run(target.ref.Run)
 		if current, ok := view.Target(target.ref); ok && runExists {
-			stored[i], lostAfter[i] = &current, max(run.LostAfter(), settings.LostAfter)
+			stored[i] = &current
+			lostAfter[i] = max(run.LostAfter(), settings.LostAfter)
 		}
 	}
 	result.ends = make(map[uint64][]saltpeter.TargetEnd)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i, target := range due {
-		// The target was removed while the lock was not held.
 		if t.targets[target.ref] != target {
+			// The target was removed while the lock was not held.
 			continue
 		}
-		if stored[i] == nil || stored[i].State.Final() && !stored[i].Back {
+		if stored[i] == nil || (stored[i].State.Final() && !stored[i].Back) {
 			t.removeLocked(target)
 			continue
 		}
@@ -450,7 +470,10 @@ func (t *silenceTracker) recordPing(machines []string, answered map[string]bool,
 		if m == nil {
 			continue
 		}
-		m.ping.running, m.ping.endedAt, m.ping.conclusive, m.ping.answered = false, now, conclusive, answered[name]
+		m.ping.running = false
+		m.ping.endedAt = now
+		m.ping.conclusive = conclusive
+		m.ping.answered = answered[name]
 		if m.ping.answered {
 			m.lastContact = max(m.lastContact, now)
 		}

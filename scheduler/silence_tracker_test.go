@@ -222,7 +222,8 @@ func TestLongStartWindowDoesNotDelayLossCheck(t *testing.T) {
 	settings := saltpeter.DefaultSettings()
 	settings.StartWindow = 10 * time.Minute
 	_, b := newTrackerWithBatch("a")
-	if decision := evaluateSilence(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second); decision.nextCheck != 67*time.Second {
+	decision := evaluateSilence(b.targets[0], saltpeter.Launched, &settings, time.Minute, 7*time.Second)
+	if decision.nextCheck != 67*time.Second {
 		t.Errorf("looked at again at %s", decision.nextCheck)
 	}
 }

@@ -86,7 +86,8 @@ func (p *publisher) dispatchToStandby(ctx context.Context, launch *saltpeter.Lau
 	if wrapperPath == "" || !ok {
 		return nil, launch
 	}
-	eligible, restTargets := launch, []uint32(nil)
+	eligible := launch
+	var restTargets []uint32
 	if prestarter.Judged(p.job) {
 		confirmed := leader.prefetcher.confirmedMachines(p.job)
 		if confirmed == nil && leader.prefetcher.confirmUnavailable(p.job) {
@@ -95,7 +96,8 @@ func (p *publisher) dispatchToStandby(ctx context.Context, launch *saltpeter.Lau
 		eligible = filterLaunch(launch, func(uint32) bool { return false })
 		for i, machine := range launch.Machines {
 			if confirmed[machine] {
-				eligible.Machines, eligible.Targets = append(eligible.Machines, machine), append(eligible.Targets, launch.Targets[i])
+				eligible.Machines = append(eligible.Machines, machine)
+				eligible.Targets = append(eligible.Targets, launch.Targets[i])
 			} else {
 				restTargets = append(restTargets, launch.Targets[i])
 			}
@@ -104,10 +106,17 @@ func (p *publisher) dispatchToStandby(ctx context.Context, launch *saltpeter.Lau
 	if len(eligible.Targets) == 0 {
 		return nil, launch
 	}
-	restTargets = append(restTargets, leader.options.Waiters.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
-		Ref: saltpeter.TargetRef{Run: launch.Run}, Run: launch.RunID, Job: launch.Job, Lockfile: p.job.Lockfile, AllowOverlap: p.job.AllowOverlap,
-		State: saltpeter.Launched, Heartbeat: run.Heartbeat(), StartWindow: settings.StartWindow,
-	})...)
+	undelivered := leader.options.Waiters.Hand(ctx, wrapperPath, eligible, saltpeter.LaunchedRun{
+		Ref:          saltpeter.TargetRef{Run: launch.Run},
+		Run:          launch.RunID,
+		Job:          launch.Job,
+		Lockfile:     p.job.Lockfile,
+		AllowOverlap: p.job.AllowOverlap,
+		State:        saltpeter.Launched,
+		Heartbeat:    run.Heartbeat(),
+		StartWindow:  settings.StartWindow,
+	})
+	restTargets = append(restTargets, undelivered...)
 	if len(restTargets) == len(launch.Targets) {
 		return nil, launch
 	}
@@ -115,8 +124,12 @@ func (p *publisher) dispatchToStandby(ctx context.Context, launch *saltpeter.Lau
 		return launch, nil
 	}
 	slices.Sort(restTargets)
-	inRest := func(target uint32) bool { _, ok := slices.BinarySearch(restTargets, target); return ok }
-	dispatched, rest = filterLaunch(launch, func(target uint32) bool { return !inRest(target) }), filterLaunch(launch, inRest)
+	inRest := func(target uint32) bool {
+		_, ok := slices.BinarySearch(restTargets, target)
+		return ok
+	}
+	dispatched = filterLaunch(launch, func(target uint32) bool { return !inRest(target) })
+	rest = filterLaunch(launch, inRest)
 	// Publishing to the expression also reaches the dispatched machines, so allow it only if they are the minority.
 	rest.AllMatched = rest.AllMatched && len(rest.Targets) > len(dispatched.Targets)
 	return dispatched, rest
@@ -148,7 +161,11 @@ func (l *leadership) dispatchToNewStandbys(ctx context.Context) {
 	l.newStandbys.consume(ctx, func(machines []string) {
 		for p, targets := range l.silence.unreportedByPublisher(machines) {
 			slices.Sort(targets)
-			part := p.unreportedPart(filterLaunch(p.launch, func(target uint32) bool { _, ok := slices.BinarySearch(targets, target); return ok }))
+			inTargets := func(target uint32) bool {
+				_, ok := slices.BinarySearch(targets, target)
+				return ok
+			}
+			part := p.unreportedPart(filterLaunch(p.launch, inTargets))
 			if part != nil {
 				wg.Go(func() { p.dispatchToStandby(ctx, part) })
 			}

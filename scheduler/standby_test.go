@@ -217,7 +217,9 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			time.Sleep(65 * time.Second)
 			h.depose()
 			h.launcher.mu.Lock()
-			h.launcher.resolveFault, h.launcher.confirmFault, h.launcher.publishFault = faults[0], faults[1], "salt is down"
+			h.launcher.resolveFault = faults[0]
+			h.launcher.confirmFault = faults[1]
+			h.launcher.publishFault = "salt is down"
 			h.launcher.mu.Unlock()
 			h.lead()
 			time.Sleep(5 * time.Minute)
@@ -274,7 +276,7 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 			}
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
-			if state := h.model.runs[3].State; hasStandby != (state == saltpeter.RunOK) || !hasStandby && state != saltpeter.RunLaunchFailed {
+			if state := h.model.runs[3].State; hasStandby != (state == saltpeter.RunOK) || (!hasStandby && state != saltpeter.RunLaunchFailed) {
 				t.Errorf("waits %t: run 3 is %s", hasStandby, state)
 			}
 		})
