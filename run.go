@@ -260,8 +260,13 @@ const (
 )
 
 var skipReasonNames = [...]string{
-	SkipMaintenance: "maintenance", SkipOverlap: "overlap", SkipPaused: "paused", SkipMissed: "missed", SkipNoLauncher: "no-launcher",
-	SkipShadow: "shadow", SkipChanged: "changed",
+	SkipMaintenance: "maintenance",
+	SkipOverlap:     "overlap",
+	SkipPaused:      "paused",
+	SkipMissed:      "missed",
+	SkipNoLauncher:  "no-launcher",
+	SkipShadow:      "shadow",
+	SkipChanged:     "changed",
 }
 
 // String returns the reason's name as used in messages, the API and the manual.

@@ -26,7 +26,9 @@ func TestLaunchIDFormatsAsSaltJID(t *testing.T) {
 			t.Fatalf("%s does not lie after %s", next, id)
 		}
 	})
-	for _, bad := range []string{"", "2026112313473012345", "20261323134730123456", "2026112313473012345x", "202611231347301234567"} {
+	for _, bad := range []string{
+		"", "2026112313473012345", "20261323134730123456", "2026112313473012345x", "202611231347301234567",
+	} {
 		if _, err := ParseLaunchID(bad); err == nil {
 			t.Errorf("%q was taken", bad)
 		}
@@ -131,7 +133,9 @@ func TestDigestIgnoresJobSource(t *testing.T) {
 }
 
 func TestGrantLimitStaysBelowLostAfter(t *testing.T) {
-	for lostAfter, want := range map[time.Duration]time.Duration{time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second} {
+	for lostAfter, want := range map[time.Duration]time.Duration{
+		time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second,
+	} {
 		if got := GrantLimit(lostAfter); got != want {
 			t.Errorf("lost after %s: got %s, want %s", lostAfter, got, want)
 		}
@@ -139,13 +143,22 @@ func TestGrantLimitStaysBelowLostAfter(t *testing.T) {
 }
 
 func TestParseGrant(t *testing.T) {
-	for text, want := range map[string]string{"viewer": "viewer", "admin": "admin", "operator": "operator", "operator:db": "operator:db", "operator: db, web ,db": "operator:db,web"} {
+	for text, want := range map[string]string{
+		"viewer":                "viewer",
+		"admin":                 "admin",
+		"operator":              "operator",
+		"operator:db":           "operator:db",
+		"operator: db, web ,db": "operator:db,web",
+	} {
 		role, groups, err := ParseGrant(text)
 		if got := GrantText(role, groups); err != nil || got != want {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "root", "viewer:db", "admin:db", "operator:", "operator:db,,web", "operator:a\nb", "operator:" + strings.Repeat("a", MaxJobName+1)} {
+	for _, text := range []string{
+		"", "root", "viewer:db", "admin:db", "operator:", "operator:db,,web", "operator:a\nb",
+		"operator:" + strings.Repeat("a", MaxJobName+1),
+	} {
 		if role, groups, err := ParseGrant(text); err == nil {
 			t.Errorf("%q is taken as %s", text, GrantText(role, groups))
 		}
@@ -215,7 +228,9 @@ func TestNumbersKeepsMostRecent(t *testing.T) {
 }
 
 func TestParseShare(t *testing.T) {
-	for text, want := range map[string]Share{"0%": 0, "2%": 200, " 2 % ": 200, "99.5%": 9950, "0.25%": 25, "100%": Whole, "007%": 700} {
+	for text, want := range map[string]Share{
+		"0%": 0, "2%": 200, " 2 % ": 200, "99.5%": 9950, "0.25%": 25, "100%": Whole, "007%": 700,
+	} {
 		got, err := ParseShare(text)
 		if err != nil || got != want {
 			t.Errorf("%q: %v, %v", text, got, err)
@@ -224,7 +239,10 @@ func TestParseShare(t *testing.T) {
 			t.Errorf("%q comes back as %v, %v", got, reparsed, err)
 		}
 	}
-	for _, text := range []string{"", "%", "2", "-1%", "+1%", "101%", "100.01%", "1.234%", "1.%", ".5%", "1e1%", "1_0%", "1 0%", "٢%", "99999999999999999999%"} {
+	for _, text := range []string{
+		"", "%", "2", "-1%", "+1%", "101%", "100.01%", "1.234%", "1.%", ".5%", "1e1%", "1_0%", "1 0%", "٢%",
+		"99999999999999999999%",
+	} {
 		if got, err := ParseShare(text); err == nil {
 			t.Errorf("%q is taken as %v", text, got)
 		}

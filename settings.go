@@ -234,8 +234,9 @@ func DefaultSettings() Settings {
 		APIPort: 8888, APIBind: "0.0.0.0", WrapperPort: 8889, WrapperBind: "0.0.0.0", WrapperIdentity: IdentitySaltKey,
 		SaltLaunch: SaltLaunchRunAll,
 		Heartbeat:  5 * time.Second, LostAfter: time.Minute, StartWindow: time.Minute, MisfireGrace: time.Minute,
-		KillGrace: 10 * time.Second, SilenceToPing: 5 * time.Second, PingTimeout: 15 * time.Second, ResolveRetry: time.Minute,
-		OutputLimit: 1 << 20, HistoryAge: 30 * 24 * time.Hour, HistoryRuns: 1000, HistoryTargets: 1_000_000,
+		KillGrace: 10 * time.Second, SilenceToPing: 5 * time.Second, PingTimeout: 15 * time.Second,
+		ResolveRetry: time.Minute,
+		OutputLimit:  1 << 20, HistoryAge: 30 * 24 * time.Hour, HistoryRuns: 1000, HistoryTargets: 1_000_000,
 		OutputTotal: 2 << 30, FeedTotal: 256 << 20,
 		ElasticsearchIndex: "saltpeter", OpensearchIndex: "saltpeter",
 	}

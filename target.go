@@ -52,8 +52,10 @@ var targetStates = [...]struct {
 	code  int
 	next  []TargetState
 }{
-	Waiting:       {"waiting", false, 0, []TargetState{Launched, Killed, NotStarted, Unreachable, Lost, InMaintenance}},
-	Launched:      {"launched", false, 0, []TargetState{Granted, Killed, NotStarted, Unreachable, Lost, InMaintenance, Unmatched}},
+	Waiting: {"waiting", false, 0, []TargetState{Launched, Killed, NotStarted, Unreachable, Lost, InMaintenance}},
+	Launched: {"launched", false, 0, []TargetState{
+		Granted, Killed, NotStarted, Unreachable, Lost, InMaintenance, Unmatched,
+	}},
 	Granted:       {"granted", false, 0, []TargetState{Started, Killed, NotStarted, Lost, Unmatched}},
 	Started:       {"started", false, 0, []TargetState{OK, Failed, TimedOut, Killed, Lost}},
 	OK:            {"ok", true, 0, nil},

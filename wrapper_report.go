@@ -121,7 +121,8 @@ const (
 
 // TooOldCommand is the command that a wrapper runs if it is too old for a job. It prints an error and fails. See
 // [Spec.Script].
-const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; exit 78"
+const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; " +
+	"exit 78"
 
 // MaxExecWithin is the maximum time between a grant request and the start of the command, regardless of lost_after.
 const MaxExecWithin = 20 * time.Second

@@ -126,7 +126,10 @@ func BenchmarkSweepIdle(b *testing.B) {
 // wrapper. Such a response arrives every 15 s.
 func BenchmarkStillRunning(b *testing.B) {
 	tracker, refs := newTrackerWithTargets(10_000)
-	direct := &directRun{leader: &leadership{clock: newRunningClock(), silence: tracker}, launch: &saltpeter.Launch{Run: 1, Machines: machineNames(len(refs))}}
+	direct := &directRun{
+		leader: &leadership{clock: newRunningClock(), silence: tracker},
+		launch: &saltpeter.Launch{Run: 1, Machines: machineNames(len(refs))},
+	}
 	unfinished := make([]saltpeter.Target, len(refs))
 	for i, ref := range refs {
 		direct.launch.Targets = append(direct.launch.Targets, ref.Target)
@@ -217,8 +220,10 @@ func driveTenThousandRuns(b *testing.B) {
 	launcher := &fakeLauncher{model: m, machines: []string{"a"}}
 	var finished atomic.Int64
 	s := New(Options{
-		State: func(term uint64) ReplicatedState { return memoryState{m, term} }, Launcher: func(*saltpeter.Settings) Launcher { return launcher },
-		Clocks: singleNodeClocks{}, Wall: m.wall,
+		State:    func(term uint64) ReplicatedState { return memoryState{m, term} },
+		Launcher: func(*saltpeter.Settings) Launcher { return launcher },
+		Clocks:   singleNodeClocks{},
+		Wall:     m.wall,
 	})
 	m.onChange = s.Changed
 	ctx, cancel := context.WithCancel(b.Context())

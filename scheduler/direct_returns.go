@@ -158,10 +158,13 @@ func (d *directRun) overdueEnd(t *saltpeter.Target, now time.Duration) *saltpete
 	switch {
 	case kill != nil && now >= kill.noticedAt+forceEndDelay:
 		end.State = saltpeter.Killed
-		end.Text = fmt.Sprintf("killed; nothing came back from %s within %s, the command may still run there", t.Machine, forceEndDelay)
+		end.Text = fmt.Sprintf("killed; nothing came back from %s within %s, the command may still run there",
+			t.Machine, forceEndDelay)
 	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublishedAt()+d.job.Timeout+forceEndDelay:
 		end.State = saltpeter.TimedOut
-		end.Text = fmt.Sprintf("nothing came back from %s within %s after the timeout of %s, the command may still run there", t.Machine, forceEndDelay, d.job.Timeout)
+		end.Text = fmt.Sprintf(
+			"nothing came back from %s within %s after the timeout of %s, the command may still run there",
+			t.Machine, forceEndDelay, d.job.Timeout)
 	default:
 		return nil
 	}

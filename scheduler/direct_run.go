@@ -18,7 +18,9 @@ type DirectLauncher interface {
 	// Execute runs the job's command at most once on each of the launch's machines, and does not begin after until. It
 	// returns the machines that it certainly did not reach, and the error. It may be called again for those machines
 	// with the same launch ID.
-	Execute(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, until time.Time) (unreached []string, err error)
+	Execute(
+		ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, until time.Time,
+	) (unreached []string, err error)
 	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
 	// may be omitted.
 	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.Returned, error)
@@ -92,7 +94,9 @@ type killProgress struct {
 
 // startDirectRun starts tracking a launch that has no wrapper. provedAt is the time when the launch was proposed, or
 // zero if it was inherited from an earlier leader.
-func (r *runDriver) startDirectRun(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, provedAt time.Time) {
+func (r *runDriver) startDirectRun(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, provedAt time.Time,
+) {
 	batch := r.batchFor(launch.ID)
 	batch.direct = true
 	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
@@ -194,7 +198,8 @@ func (d *directRun) publish(ctx context.Context) {
 			d.decline(ctx, remaining, saltpeter.Update{Text: "launch failed: " + errorText(err)})
 			return
 		}
-		d.leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+		d.leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", d.launch.RunID, "launch",
+			d.launch.ID.String(), "err", err)
 		sleep.For(ctx, retryDelay(attempt, d.launch.Run))
 		// These machines are silent only because the launch has not reached them.
 		d.recordContact(remaining.Machines)
@@ -287,7 +292,9 @@ func (d *directRun) decline(ctx context.Context, remaining *saltpeter.Launch, up
 
 // declineKilled declines the targets that were killed before the launch reached them.
 func (d *directRun) declineKilled(ctx context.Context) {
-	d.decline(ctx, d.unpublishedLaunch(true), saltpeter.Update{Cause: saltpeter.EndKill, Text: "killed before it was started"})
+	d.decline(ctx, d.unpublishedLaunch(true), saltpeter.Update{
+		Cause: saltpeter.EndKill, Text: "killed before it was started",
+	})
 }
 
 // declineInMaintenance declines the unpublished targets whose machines have entered maintenance since the launch. They
@@ -311,7 +318,11 @@ func (d *directRun) declineInMaintenance(ctx context.Context) {
 }
 
 func (d *directRun) newReport(target uint32, updates ...saltpeter.Update) saltpeter.Report {
-	return saltpeter.Report{Ref: saltpeter.TargetRef{Run: d.launch.Run, Target: target}, Nonce: saltpeter.ExecutionNonce(d.launch.ID), Updates: updates}
+	return saltpeter.Report{
+		Ref:     saltpeter.TargetRef{Run: d.launch.Run, Target: target},
+		Nonce:   saltpeter.ExecutionNonce(d.launch.ID),
+		Updates: updates,
+	}
 }
 
 // proposeReports records reports in the replicated state. It only logs errors, because anything that was not recorded

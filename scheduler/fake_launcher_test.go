@@ -32,7 +32,9 @@ type fakeLauncher struct {
 }
 
 // Refused implements LaunchErrorSource.
-func (f *fakeLauncher) Refused(_ context.Context, id saltpeter.LaunchID, machines []string) (refusals []saltpeter.Returned) {
+func (f *fakeLauncher) Refused(
+	_ context.Context, id saltpeter.LaunchID, machines []string,
+) (refusals []saltpeter.Returned) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.refusals != nil {
@@ -40,7 +42,9 @@ func (f *fakeLauncher) Refused(_ context.Context, id saltpeter.LaunchID, machine
 	}
 	for _, name := range machines {
 		if text := f.refusals[name]; text != "" {
-			refusals = append(refusals, saltpeter.Returned{Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data")})
+			refusals = append(refusals, saltpeter.Returned{
+				Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data"),
+			})
 		}
 	}
 	return refusals
@@ -48,7 +52,9 @@ func (f *fakeLauncher) Refused(_ context.Context, id saltpeter.LaunchID, machine
 
 // Execute fails if publishFault is set. A fault that starts with "unreached" means that the machines were certainly not
 // reached. With any other fault, the outcome is unknown.
-func (f *fakeLauncher) Execute(ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, until time.Time) ([]string, error) {
+func (f *fakeLauncher) Execute(
+	ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, until time.Time,
+) ([]string, error) {
 	err := f.injectFault(ctx, &f.publishFault)
 	switch {
 	case err != nil && strings.HasPrefix(err.Error(), "unreached"):
@@ -64,13 +70,17 @@ func (f *fakeLauncher) Execute(ctx context.Context, launch *saltpeter.Launch, _ 
 	return nil, nil
 }
 
-func (f *fakeLauncher) Returned(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job) ([]saltpeter.Returned, error) {
+func (f *fakeLauncher) Returned(
+	_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job,
+) ([]saltpeter.Returned, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.returned[launch.ID]), nil
 }
 
-func (f *fakeLauncher) Running(ctx context.Context, _ *saltpeter.Launch, machines []string) (running []string, err error) {
+func (f *fakeLauncher) Running(
+	ctx context.Context, _ *saltpeter.Launch, machines []string,
+) (running []string, err error) {
 	if err := f.injectFault(ctx, &f.pingFault); err != nil {
 		return nil, err
 	}
@@ -114,7 +124,9 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 	}
 }
 
-func (f *fakeLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) (matched []saltpeter.Resolved, err error) {
+func (f *fakeLauncher) Resolve(
+	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
+) (matched []saltpeter.Resolved, err error) {
 	if err := f.injectFault(ctx, &f.resolveFault); err != nil {
 		f.model.logf("resolve %s: error", job.Name)
 		return nil, err
@@ -129,7 +141,9 @@ func (f *fakeLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []
 	return matched, nil
 }
 
-func (f *fakeLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
+func (f *fakeLauncher) Publish(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) error {
 	names := strings.Join(launch.Machines, " ")
 	if job.Batch.Size > 0 || job.NumberOfTargets > 0 || len(launch.Machines) > 5 {
 		names = fmt.Sprintf("%d machines", len(launch.Machines))

@@ -38,7 +38,9 @@ func (t *silenceTracker) recordRefusals(launch saltpeter.LaunchID, refusals []sa
 }
 
 // recordFailures marks the launch's targets on the machines in reasons to be ended with outcome.
-func (t *silenceTracker) recordFailures(launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasons map[string]string, now time.Duration) {
+func (t *silenceTracker) recordFailures(
+	launch saltpeter.LaunchID, outcome saltpeter.TargetState, reasons map[string]string, now time.Duration,
+) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for name, text := range reasons {
@@ -48,7 +50,9 @@ func (t *silenceTracker) recordFailures(launch saltpeter.LaunchID, outcome saltp
 
 // failTargetLocked marks a target without a wrapper to be ended with outcome, and schedules an immediate check. The
 // caller must hold t.mu.
-func (t *silenceTracker) failTargetLocked(key launchMachine, outcome saltpeter.TargetState, reason string, now time.Duration) {
+func (t *silenceTracker) failTargetLocked(
+	key launchMachine, outcome saltpeter.TargetState, reason string, now time.Duration,
+) {
 	target := t.byLaunch[key]
 	if target == nil {
 		return

@@ -146,7 +146,9 @@ type concurrencyCountingLauncher struct {
 	current, peak atomic.Int32
 }
 
-func (c *concurrencyCountingLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+func (c *concurrencyCountingLauncher) Resolve(
+	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
+) ([]saltpeter.Resolved, error) {
 	if current := c.current.Add(1); current > c.peak.Load() {
 		c.peak.Store(current)
 	}
@@ -201,7 +203,8 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 		}
 		h.lead()
 		time.Sleep(121 * time.Second)
-		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 { // the unfinished run belongs to the second tick
+		// the unfinished run belongs to the second tick
+		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 {
 			t.Errorf("forgotten %d runs: %+v", removed, status)
 		}
 		if strings.Contains(log.String(), "drive run") {
@@ -309,7 +312,8 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 			return []uint64{num}, false
 		})
 		synctest.Wait()
-		if r, _ := (modelView{h.model}).Run(2); r.State != saltpeter.RunNoTargets || r.Text != `glob "*" matches none of the machines asked for: x` {
+		if r, _ := (modelView{h.model}).Run(2); r.State != saltpeter.RunNoTargets ||
+			r.Text != `glob "*" matches none of the machines asked for: x` {
 			t.Errorf("%s: %s", r.State, r.Text)
 		}
 	})
@@ -318,7 +322,8 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 func TestNoMatchTextTruncatesLongList(t *testing.T) {
 	job := newTestJob("j")
 	job.TargetType, job.Targets = "list", machineNames(1000)
-	if text := noMatchText(&saltpeter.Run{}, job); len(text) > maxExpressionBytes+50 || !strings.HasPrefix(text, `no machine matches list "m00000,m00001,`) || !strings.HasSuffix(text, `…"`) {
+	if text := noMatchText(&saltpeter.Run{}, job); len(text) > maxExpressionBytes+50 ||
+		!strings.HasPrefix(text, `no machine matches list "m00000,m00001,`) || !strings.HasSuffix(text, `…"`) {
 		t.Error(text)
 	}
 }
@@ -367,7 +372,9 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			sent[l.ID] = true
 			if connected < maxPendingLaunches { // the wrappers of later launches never connect
 				connected++
-				time.AfterFunc(time.Second, func() { h.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]}) })
+				time.AfterFunc(time.Second, func() {
+					h.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]})
+				})
 			}
 		}
 		for i := range 10 * maxPendingLaunches {
@@ -379,8 +386,13 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			after time.Duration
 			want  int
 		}{
-			{900 * time.Millisecond, maxPendingLaunches}, {1900 * time.Millisecond, 2 * maxPendingLaunches}, {5900 * time.Millisecond, 2 * maxPendingLaunches},
-			{7 * time.Second, 3 * maxPendingLaunches}, {29 * time.Second, 7 * maxPendingLaunches}, {32 * time.Second, 10 * maxPendingLaunches},
+			{900 * time.Millisecond, maxPendingLaunches},
+			{1900 * time.Millisecond, 2 * maxPendingLaunches},
+			{5900 * time.Millisecond, 2 * maxPendingLaunches},
+			{7 * time.Second, 3 * maxPendingLaunches},
+			{29 * time.Second, 7 * maxPendingLaunches},
+			{32 * time.Second,
+				10 * maxPendingLaunches},
 		} {
 			time.Sleep(time.Until(due.Add(c.after)))
 			mu.Lock()
@@ -399,7 +411,9 @@ func TestRepublishSkipsBusyMachines(t *testing.T) {
 		defer h.depose()
 		h.launcher.uncertain = true
 		var published []string
-		h.launcher.onPublish = func(l *saltpeter.Launch) { published = append(published, fmt.Sprint(l.Machines, l.AllMatched)) }
+		h.launcher.onPublish = func(l *saltpeter.Launch) {
+			published = append(published, fmt.Sprint(l.Machines, l.AllMatched))
+		}
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
 		h.lead()
 		time.Sleep(64 * time.Second)
@@ -457,7 +471,8 @@ func TestDirectLaunchFailsWhileNodeIsTooOld(t *testing.T) {
 		time.Sleep(61 * time.Second)
 		r, _ := (modelView{h.model}).Run(1)
 		target, _ := (modelView{h.model}).Target(saltpeter.TargetRef{Run: 1})
-		if r.State != saltpeter.RunFailed || target.State != saltpeter.NotStarted || !strings.Contains(target.Text, "node b") {
+		if r.State != saltpeter.RunFailed || target.State != saltpeter.NotStarted ||
+			!strings.Contains(target.Text, "node b") {
 			t.Errorf("%+v, %+v", r, target)
 		}
 	})
@@ -483,7 +498,8 @@ func TestTargetSubsetIsShuffled(t *testing.T) {
 			firstMachines[r.Job][r.targets[0].Machine] = true
 		}
 		if len(firstMachines["some"]) < 5 || len(firstMachines["all"]) != 1 {
-			t.Errorf("first machines of 20 runs: %d different drawn, %d without a draw", len(firstMachines["some"]), len(firstMachines["all"]))
+			t.Errorf("first machines of 20 runs: %d different drawn, %d without a draw",
+				len(firstMachines["some"]), len(firstMachines["all"]))
 		}
 	})
 }
@@ -519,7 +535,10 @@ func TestManyRunsFinishWithoutLeaks(t *testing.T) {
 		h.lead()
 		time.Sleep(60*time.Second + time.Millisecond)
 		for i := range 1000 { // pause the jobs so that each runs only once
-			h.model.applyExternal(func() ([]uint64, bool) { h.model.jobs[fmt.Sprint("j", i)].paused = true; return nil, true })
+			h.model.applyExternal(func() ([]uint64, bool) {
+				h.model.jobs[fmt.Sprint("j", i)].paused = true
+				return nil, true
+			})
 		}
 		synctest.Wait()
 		if status := h.sched.Status(); status.Unfinished != 1000 || status.Watched > 3000 || status.Watched < 1000 {
@@ -553,7 +572,8 @@ func TestLongResolveErrorIsTruncated(t *testing.T) {
 		h.lead()
 		time.Sleep(3 * time.Minute)
 		r, ok := modelView{h.model}.Run(1)
-		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxReasonBytes || !utf8.ValidString(r.Text) || !strings.Contains(r.Text, "Invalid compound target: web-ü") {
+		if !ok || r.State != saltpeter.RunLaunchFailed || len(r.Text) > 2*maxReasonBytes || !utf8.ValidString(r.Text) ||
+			!strings.Contains(r.Text, "Invalid compound target: web-ü") {
 			t.Errorf("run is %s: %.100q", r.State, r.Text)
 		}
 	})

@@ -51,7 +51,9 @@ type rebootDetector struct {
 }
 
 func newRebootDetector(l *leadership) *rebootDetector {
-	return &rebootDetector{leader: l, wake: make(chan struct{}, 1), suspects: make(map[saltpeter.TargetRef]*rebootSuspect)}
+	return &rebootDetector{
+		leader: l, wake: make(chan struct{}, 1), suspects: make(map[saltpeter.TargetRef]*rebootSuspect),
+	}
 }
 
 // recordWrapper records the boot ID of a wrapper that connected. It reports whether the grant for the wrapper's launch
@@ -100,7 +102,8 @@ func (r *rebootDetector) run(ctx context.Context) {
 		ends := r.updateSuspects(view, r.leader.clock.now())
 		for run, runEnds := range ends {
 			if err := r.leader.state.EndTargets(ctx, run, runEnds); err != nil && ctx.Err() == nil {
-				r.leader.log.Warn("can't record yet that a command ended when its machine restarted", "run", run, "err", err)
+				r.leader.log.Warn("can't record yet that a command ended when its machine restarted",
+					"run", run, "err", err)
 			}
 		}
 		select {
@@ -161,7 +164,9 @@ func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64
 		}
 		suspect.target = t
 		if suspect.newBootID != "" && suspect.newBootID != t.BootID {
-			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText})
+			ends[ref.Run] = append(ends[ref.Run], saltpeter.TargetEnd{
+				Target: ref.Target, From: t.State, State: saltpeter.Failed, Text: rebootText,
+			})
 		}
 	}
 	return ends
@@ -222,7 +227,8 @@ func (r *rebootDetector) probe(ctx context.Context, view View, targets []saltpet
 			callCtx, cancel := context.WithTimeout(ctx, settings.StartWindow/3)
 			err := launcher.Publish(callCtx, launch, job, settings.StartWindow)
 			cancel()
-			r.leader.log.Debug("machines with a silent wrapper are asked whether they were restarted", "run", launch.RunID, "machines", len(launch.Machines), "err", err)
+			r.leader.log.Debug("machines with a silent wrapper are asked whether they were restarted",
+				"run", launch.RunID, "machines", len(launch.Machines), "err", err)
 		}
 	}
 }

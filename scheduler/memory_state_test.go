@@ -47,7 +47,8 @@ func (m *model) claim(c *saltpeter.Claim) saltpeter.ClaimResult {
 	case j.ticks[c.Tick] != 0:
 		j.mark = max(j.mark, c.Tick) // the mark may have been moved back
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimRun, Run: j.ticks[c.Tick]}
-	case c.Tick <= j.mark && slices.ContainsFunc(j.skips, func(s saltpeter.Skip) bool { return s.First <= c.Tick && c.Tick <= s.Last }):
+	case c.Tick <= j.mark &&
+		slices.ContainsFunc(j.skips, func(s saltpeter.Skip) bool { return s.First <= c.Tick && c.Tick <= s.Last }):
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped}
 	case c.Tick <= j.mark:
 		m.logfLocked("claim %s %s: decided", c.Job, tickText)
@@ -63,7 +64,8 @@ func (m *model) claim(c *saltpeter.Claim) saltpeter.ClaimResult {
 	}
 	if reason != 0 {
 		j.skips = append(j.skips, saltpeter.Skip{Reason: reason, First: c.Tick, Last: last, Count: max(c.Count, 1)})
-		m.logfLocked("skip %s %s..%s %d %s", c.Job, tickText, time.Unix(last, 0).UTC().Format("15:04:05"), max(c.Count, 1), reason)
+		m.logfLocked("skip %s %s..%s %d %s",
+			c.Job, tickText, time.Unix(last, 0).UTC().Format("15:04:05"), max(c.Count, 1), reason)
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
 	}
 	num := m.createRun(j, c.Tick, c.Cause)
@@ -76,7 +78,12 @@ func (m *model) createRun(j *modelJob, tick int64, cause string) uint64 {
 	num := uint64(len(m.order) + 1)
 	m.order = append(m.order, num)
 	m.runs[num] = &modelRun{Run: saltpeter.Run{
-		Num: num, ID: fmt.Sprintf("%s_%d", j.job.Name, tick), Job: j.job.Name, Digest: j.digest, Tick: tick, Cause: cause,
+		Num:             num,
+		ID:              fmt.Sprintf("%s_%d", j.job.Name, tick),
+		Job:             j.job.Name,
+		Digest:          j.digest,
+		Tick:            tick,
+		Cause:           cause,
 		LostAfterMillis: m.settings.LostAfter.Milliseconds(),
 	}}
 	return num
@@ -115,7 +122,9 @@ func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpe
 		// If enough machines are up, the machines that are down are not needed.
 		enough := limit > 0 && up >= limit
 		for _, machine := range machines {
-			t := saltpeter.Target{Ref: saltpeter.TargetRef{Run: num, Target: uint32(len(run.targets))}, Machine: machine.Machine}
+			t := saltpeter.Target{
+				Ref: saltpeter.TargetRef{Run: num, Target: uint32(len(run.targets))}, Machine: machine.Machine,
+			}
 			switch {
 			case !machine.Up && enough:
 				continue
@@ -154,14 +163,21 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 		if run.State != saltpeter.RunRunning {
 			return nil, false
 		}
-		if batch > len(run.launches) || run.Counts[saltpeter.Launched]+run.Counts[saltpeter.Granted]+run.Counts[saltpeter.Started] > 0 {
+		if batch > len(run.launches) ||
+			run.Counts[saltpeter.Launched]+run.Counts[saltpeter.Granted]+run.Counts[saltpeter.Started] > 0 {
 			conflictErr = saltpeter.Errorf(saltpeter.CodeConflict, "batch %d of %s is not next", batch, run.ID)
 			return nil, false
 		}
 		job := s.model.defs[run.Digest]
 		// The launch ID is derived from the run number, so that the log does not depend on goroutine order.
 		s.model.launches++
-		launch = &saltpeter.Launch{ID: saltpeter.LaunchID(10*int(num) + len(run.launches)), Run: num, RunID: run.ID, Job: run.Job, AllMatched: job.Batch.Size == 0}
+		launch = &saltpeter.Launch{
+			ID:         saltpeter.LaunchID(10*int(num) + len(run.launches)),
+			Run:        num,
+			RunID:      run.ID,
+			Job:        run.Job,
+			AllMatched: job.Batch.Size == 0,
+		}
 		for i := range run.targets {
 			t := &run.targets[i]
 			if t.State != saltpeter.Waiting || len(launch.Targets) == job.Batch.Of(len(run.targets)) {
@@ -187,7 +203,9 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 			return []uint64{num}, false
 		}
 		run.launches = append(run.launches, launch)
-		run.Batches = append(slices.Clone(run.Batches), saltpeter.RunBatch{Launch: launch.ID, Millis: s.model.wall().UnixMilli(), Targets: launch.Targets})
+		run.Batches = append(slices.Clone(run.Batches), saltpeter.RunBatch{
+			Launch: launch.ID, Millis: s.model.wall().UnixMilli(), Targets: launch.Targets,
+		})
 		run.recount()
 		s.model.logfLocked("launch %d of run %d: %d machines", launch.ID, num, len(launch.Targets))
 		return []uint64{num}, false
@@ -249,7 +267,8 @@ func (m *model) applyUpdate(run *modelRun, t *saltpeter.Target, update *saltpete
 	t.Text = update.Text
 	t.Presumed = false
 	t.Won = false
-	m.logfLocked("result %d %s %s %d, %d bytes, %d left out: %s", run.Num, t.Machine, t.State, update.Code, t.Stored, t.LeftOut, update.Text)
+	m.logfLocked("result %d %s %s %d, %d bytes, %d left out: %s",
+		run.Num, t.Machine, t.State, update.Code, t.Stored, t.LeftOut, update.Text)
 }
 
 func (s memoryState) EndTargets(_ context.Context, num uint64, ends []saltpeter.TargetEnd) error {
@@ -345,7 +364,8 @@ func (m *model) setTargetState(num uint64, name string, state saltpeter.TargetSt
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
-			if t := &run.targets[i]; (t.Machine == name || name == "*") && t.State.CanBecome(state) && t.State != saltpeter.Waiting {
+			if t := &run.targets[i]; (t.Machine == name || name == "*") && t.State.CanBecome(state) &&
+				t.State != saltpeter.Waiting {
 				t.State = state
 				moved = append(moved, t.Ref)
 			}

@@ -31,8 +31,9 @@ type model struct {
 	start       time.Time
 	onChange    func(runs []uint64, jobs bool) // called after each change
 	injectErr   func(command string) error     // called before a proposal is applied; an error rejects it
-	gate        chan struct{}                  // blocks views and proposals until closed, to simulate a suspended process
-	revision    int
+	// blocks views and proposals until closed, to simulate a suspended process
+	gate     chan struct{}
+	revision int
 }
 
 type modelJob struct {
@@ -52,9 +53,16 @@ type modelRun struct {
 
 func newModel(wall func() time.Time) *model {
 	m := &model{
-		wall: wall, settings: saltpeter.DefaultSettings(), jobs: map[string]*modelJob{}, defs: map[saltpeter.Digest]*saltpeter.Job{},
-		maintenance: map[string]bool{}, retries: map[uint64]int64{},
-		runs: map[uint64]*modelRun{}, start: time.Now(), onChange: func([]uint64, bool) {}, gate: make(chan struct{}),
+		wall:        wall,
+		settings:    saltpeter.DefaultSettings(),
+		jobs:        map[string]*modelJob{},
+		defs:        map[saltpeter.Digest]*saltpeter.Job{},
+		maintenance: map[string]bool{},
+		retries:     map[uint64]int64{},
+		runs:        map[uint64]*modelRun{},
+		start:       time.Now(),
+		onChange:    func([]uint64, bool) {},
+		gate:        make(chan struct{}),
 	}
 	close(m.gate)
 	return m

@@ -70,7 +70,8 @@ func (v modelView) Doubtful(after int64, yield func(*saltpeter.Run) bool) {
 	var all []*saltpeter.Run
 	for _, num := range slices.Backward(v.model.order) {
 		r := v.model.runs[num]
-		if r.State.Final() && r.EndedMillis > after && slices.ContainsFunc(r.targets, func(t saltpeter.Target) bool { return t.Presumed }) {
+		if r.State.Final() && r.EndedMillis > after &&
+			slices.ContainsFunc(r.targets, func(t saltpeter.Target) bool { return t.Presumed }) {
 			copied := r.Run
 			all = append(all, &copied)
 		}

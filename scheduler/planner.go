@@ -241,7 +241,9 @@ func (j *plannedJob) extendSkip(claim *saltpeter.Claim, until int64, limit int) 
 // applyResults corrects the planner with the results of claims, and reports whether a claim was rejected and must be
 // planned again. It does not start drivers for new runs, which are announced through [Scheduler.Changed] like any other
 // change.
-func (p *planner) applyResults(view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error)) (replan bool) {
+func (p *planner) applyResults(
+	view View, claims []saltpeter.Claim, results []saltpeter.ClaimResult, onBadSchedule func(job string, err error),
+) (replan bool) {
 	for i, result := range results {
 		switch result.Outcome {
 		case saltpeter.ClaimRun, saltpeter.ClaimSkipped:

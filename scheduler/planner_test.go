@@ -77,9 +77,11 @@ func TestPlanOrder(t *testing.T) {
 	}
 	var got []string
 	p := newSyncedPlanner(t, m)
-	for claims := p.planDue(timeAfterTick(1300, 0), true); len(claims) > 0; claims = p.planDue(timeAfterTick(1300, 0), true) {
+	for claims := p.planDue(timeAfterTick(1300, 0), true); len(claims) > 0; claims = p.planDue(timeAfterTick(1300, 0),
+		true) {
 		for _, c := range claims {
-			got = append(got, fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipName(c.Skip)))
+			got = append(got,
+				fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipName(c.Skip)))
 		}
 		acceptClaims(t, p, m, claims)
 	}
@@ -185,7 +187,8 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 	if latest := p.sync(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
 		t.Errorf("latest mark %d, compiled %d, jobs %d", latest, compiled(), len(p.jobs))
 	}
-	if got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}; !slices.Equal(got, []int64{1024, 1053, 5047}) {
+	if got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}; !slices.Equal(got,
+		[]int64{1024, 1053, 5047}) {
 		t.Errorf("next ticks %v", got)
 	}
 	for _, j := range p.jobs {
@@ -223,7 +226,9 @@ func TestPlanIgnoresJobsWithoutTicks(t *testing.T) {
 
 // After each kind of rejection, the planner continues from the job's status in the replicated state.
 func TestApplyResultsReloadsRejectedJobs(t *testing.T) {
-	for _, outcome := range []saltpeter.ClaimOutcome{saltpeter.ClaimDecided, saltpeter.ClaimStale, saltpeter.ClaimEarly} {
+	for _, outcome := range []saltpeter.ClaimOutcome{
+		saltpeter.ClaimDecided, saltpeter.ClaimStale, saltpeter.ClaimEarly,
+	} {
 		m := newModel(time.Now)
 		j := newTestJob("j")
 		j.MisfireGrace = 2 * time.Minute
@@ -275,9 +280,11 @@ func TestApplyResultsContinuesPartlyDecidedSkip(t *testing.T) {
 		t.Fatalf("claims %+v", claims)
 	}
 	m.jobs["j"].mark = claims[0].Tick
-	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}}, failOnBadSchedule(t))
+	p.applyResults(modelView{m}, claims, []saltpeter.ClaimResult{{Outcome: saltpeter.ClaimRun, Run: 7}},
+		failOnBadSchedule(t))
 	rest := p.planDue(timeAfterTick(1400, 0), true)
-	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last || rest[0].Count != claims[0].Count-1 {
+	if len(rest) != 1 || rest[0].Tick <= claims[0].Tick || rest[0].Last != claims[0].Last ||
+		rest[0].Count != claims[0].Count-1 {
 		t.Fatalf("rest %+v of %+v", rest, claims)
 	}
 	acceptClaims(t, p, m, rest)

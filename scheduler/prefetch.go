@@ -196,7 +196,9 @@ func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask
 
 // resolveTargets returns the machines that job matches, and whether they are known. It queries the launcher unless the
 // cached result will still be fresh at due, or another query is in progress.
-func (p *prefetcher) resolveTargets(ctx context.Context, key string, job *saltpeter.Job, due time.Time) (matched []saltpeter.Resolved, ok bool) {
+func (p *prefetcher) resolveTargets(
+	ctx context.Context, key string, job *saltpeter.Job, due time.Time,
+) (matched []saltpeter.Resolved, ok bool) {
 	p.mu.Lock()
 	entry := p.matches[key]
 	if entry == nil {
@@ -235,7 +237,9 @@ func (p *prefetcher) resolveTargets(ctx context.Context, key string, job *saltpe
 
 // confirmOnMinions returns the matched machines whose own grains or pillar match the job's targets. It queries the
 // machines again if their last confirmation is too old.
-func (p *prefetcher) confirmOnMinions(ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.Resolved) (result []saltpeter.Resolved) {
+func (p *prefetcher) confirmOnMinions(
+	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.Resolved,
+) (result []saltpeter.Resolved) {
 	p.mu.Lock()
 	entry := p.matches[key]
 	stale := entry != nil && time.Since(entry.confirmedAt) > confirmRefreshAge
@@ -342,7 +346,9 @@ func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.Reso
 }
 
 // prestartWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
-func (p *prefetcher) prestartWrappers(ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.Resolved) {
+func (p *prefetcher) prestartWrappers(
+	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.Resolved,
+) {
 	view := p.leader.state.View()
 	prestarter, currentPath := p.leader.prestarterFor(view.Settings(), job)
 	if prestarter == nil || currentPath != wrapperPath {

@@ -134,7 +134,8 @@ func (s *plannerSim) checkAges(t *rapid.T, claims []saltpeter.Claim) {
 		for _, tick := range []int64{c.Tick, max(c.Tick, c.Last)} {
 			age := s.now.Sub(time.Unix(tick, 0))
 			missed := age > 2*time.Second && age >= oracle.grace
-			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) || (!missed && (c.Cause == "misfire") != (age > 2*time.Second)) {
+			if age < 0 || missed != (c.Skip == saltpeter.SkipMissed) ||
+				(!missed && (c.Cause == "misfire") != (age > 2*time.Second)) {
 				t.Fatalf("%+v at age %s, grace %s", c, age, oracle.grace)
 			}
 		}
@@ -200,7 +201,9 @@ func TestNoTickLost(t *testing.T) {
 		latest := sim.now
 		for range rapid.IntRange(1, 30).Draw(t, "rounds") {
 			name := fmt.Sprint("job", rapid.IntRange(0, len(sim.jobs)-1).Draw(t, "which"))
-			switch rapid.SampledFrom([]string{"go", "go", "go", "wait", "elect", "put", "pause", "lift", "back"}).Draw(t, "what") {
+			switch rapid.SampledFrom([]string{
+				"go", "go", "go", "wait", "elect", "put", "pause", "lift", "back",
+			}).Draw(t, "what") {
 			case "go":
 				sim.now = sim.now.Add(time.Duration(rapid.IntRange(1, 90_000).Draw(t, "ms")) * time.Millisecond)
 				sim.claimDue(t, rapid.SampledFrom([]string{"", "", "lost", "unknown", "lifted"}).Draw(t, "trouble"))

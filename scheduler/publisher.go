@@ -102,7 +102,8 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 		case err == nil:
 			return
 		default:
-			leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", launch.RunID, "launch", launch.ID.String(), "err", err)
+			leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", launch.RunID, "launch",
+				launch.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may qualify if it is now known that the machines can't
 			// confirm their own grains or pillar.
 			p.dispatchToStandby(ctx, launch)
@@ -113,7 +114,9 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 
 // publishOnce makes one attempt to publish launch, and reports whether the launcher is certain of delivery. The timeout
 // is a third of the start window, so that a hanging attempt leaves time for another.
-func (p *publisher) publishOnce(ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch) (certain bool, err error) {
+func (p *publisher) publishOnce(
+	ctx context.Context, settings *saltpeter.Settings, launch *saltpeter.Launch,
+) (certain bool, err error) {
 	leader := p.driver.leader
 	launcher := leader.launcherFor(settings)
 	switch {

@@ -24,7 +24,9 @@ func TestReplaceSkipsTicksOfChangedJobs(t *testing.T) {
 		now := time.Now().Unix()
 		moved, corrected := newTestJob("moved"), newTestJob("corrected")
 		moved.Schedule.Sec, corrected.Command = "30", "new"
-		newSchedules := map[string]saltpeter.Schedule{"moved": moved.Schedule, "corrected": corrected.Schedule, "stays": newTestJob("stays").Schedule}
+		newSchedules := map[string]saltpeter.Schedule{
+			"moved": moved.Schedule, "corrected": corrected.Schedule, "stays": newTestJob("stays").Schedule,
+		}
 		h.model.term = 1
 		err := h.sched.Replace(t.Context(), 1, func() {
 			h.model.putJob(moved, now)
@@ -92,7 +94,9 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		err := h.sched.Replace(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) { return newTestJob("stays").Schedule, job == "stays" })
+		err := h.sched.Replace(t.Context(), 1, nil, func(job string) (saltpeter.Schedule, bool) {
+			return newTestJob("stays").Schedule, job == "stays"
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +105,9 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 		if r := h.model.runs[runs["claimed"]]; r.State != saltpeter.RunNoTargets || r.Text == "" {
 			t.Errorf("the claimed run is %s: %s", r.State, r.Text)
 		}
-		for name, want := range map[string]saltpeter.TargetState{"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting} {
+		for name, want := range map[string]saltpeter.TargetState{
+			"rollout": saltpeter.NotStarted, "stays": saltpeter.Waiting,
+		} {
 			if got := h.model.runs[runs[name]].targets; got[0].State != saltpeter.Granted || got[1].State != want {
 				t.Errorf("%s: %s on a, %s on b", name, got[0].State, got[1].State)
 			}

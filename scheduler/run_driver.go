@@ -189,10 +189,14 @@ func (r *runDriver) splayTimer() <-chan time.Time {
 const minSplayDelay = 20 * time.Millisecond
 
 // notStartedEnds returns a NotStarted outcome for each of the run's targets that is in one of the given states.
-func notStartedEnds(view View, run uint64, reason string, states ...saltpeter.TargetState) (ends []saltpeter.TargetEnd) {
+func notStartedEnds(
+	view View, run uint64, reason string, states ...saltpeter.TargetState,
+) (ends []saltpeter.TargetEnd) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if slices.Contains(states, t.State) {
-			ends = append(ends, saltpeter.TargetEnd{Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: reason})
+			ends = append(ends, saltpeter.TargetEnd{
+				Target: t.Ref.Target, From: t.State, State: saltpeter.NotStarted, Text: reason,
+			})
 		}
 		return true
 	})
@@ -366,7 +370,9 @@ func sortByNameOrder(machines []saltpeter.Resolved, names []string) {
 	for i, name := range names {
 		position[name] = i
 	}
-	slices.SortStableFunc(machines, func(a, b saltpeter.Resolved) int { return position[a.Machine] - position[b.Machine] })
+	slices.SortStableFunc(machines, func(a, b saltpeter.Resolved) int {
+		return position[a.Machine] - position[b.Machine]
+	})
 }
 
 // isPermanentError reports whether the launcher rejected a request as invalid, so that retrying would not help.
@@ -393,7 +399,9 @@ func (r *runDriver) checkLeftClaimed(err error) error {
 // matchMachines returns the machines that the run's job matches. A scheduled run uses the prefetched result if
 // possible, so that it does not wait for the launcher. If the launcher is not responding, it falls back to the machines
 // of the job's last run, provided that some of them have a standby wrapper.
-func (r *runDriver) matchMachines(ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool) ([]saltpeter.Resolved, error) {
+func (r *runDriver) matchMachines(
+	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
+) ([]saltpeter.Resolved, error) {
 	if run.Tick == 0 || len(run.Machines) > 0 {
 		return r.leader.queryLauncher(ctx, settings, job, run.Machines, needUp)
 	}
@@ -402,12 +410,14 @@ func (r *runDriver) matchMachines(ctx context.Context, settings *saltpeter.Setti
 		return normalizeMachines(matched, false), nil
 	}
 	if last := r.lastRunMachines(settings, run, job); unresponsive && len(last) > 0 {
-		r.leader.log.Debug("the launcher is silent: targets are those of the last run", "run", run.ID, "machines", len(last))
+		r.leader.log.Debug("the launcher is silent: targets are those of the last run",
+			"run", run.ID, "machines", len(last))
 		return last, nil
 	}
 	matched, err := r.leader.queryLauncher(ctx, settings, job, nil, needUp)
 	if last := r.lastRunMachines(settings, run, job); err != nil && !isPermanentError(err) && len(last) > 0 {
-		r.leader.log.Warn("targets can't be matched: using those of the last run", "run", run.ID, "machines", len(last), "err", err)
+		r.leader.log.Warn("targets can't be matched: using those of the last run",
+			"run", run.ID, "machines", len(last), "err", err)
 		return last, nil
 	}
 	return matched, err
@@ -415,7 +425,9 @@ func (r *runDriver) matchMachines(ctx context.Context, settings *saltpeter.Setti
 
 // allHaveStandby reports whether every matched machine has a standby wrapper for job, which proves that the machines
 // are up. It returns false if the machines must check their own grains or pillar.
-func (r *runDriver) allHaveStandby(settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.Resolved) bool {
+func (r *runDriver) allHaveStandby(
+	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.Resolved,
+) bool {
 	prestarter, wrapperPath := r.leader.prestarterFor(settings, job)
 	lacksStandby := func(m saltpeter.Resolved) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) }
 	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
@@ -426,7 +438,8 @@ func (r *runDriver) allHaveStandby(settings *saltpeter.Settings, job *saltpeter.
 func recentRun(view View, run *saltpeter.Run) *saltpeter.Run {
 	status, ok := view.Job(run.Job)
 	last := status.LastEnd
-	if !ok || last == nil || last.Digest != run.Digest || run.ClaimedMillis-last.ClaimedMillis > maxFallbackAge.Milliseconds() {
+	if !ok || last == nil || last.Digest != run.Digest ||
+		run.ClaimedMillis-last.ClaimedMillis > maxFallbackAge.Milliseconds() {
 		return nil
 	}
 	return last
@@ -434,7 +447,9 @@ func recentRun(view View, run *saltpeter.Run) *saltpeter.Run {
 
 // lastRunMachines returns the machines of the job's last run, if at least one of them has a standby wrapper. The list
 // lacks machines that were added since, so it is used only for maxFallbackAge.
-func (r *runDriver) lastRunMachines(settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job) []saltpeter.Resolved {
+func (r *runDriver) lastRunMachines(
+	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
+) []saltpeter.Resolved {
 	view := r.leader.state.View()
 	last := recentRun(view, run)
 	_, wrapperPath := r.leader.prestarterFor(settings, job)
@@ -469,7 +484,9 @@ const (
 
 // queryLauncher asks the launcher once which machines job matches. It uses a timeout, so that a hanging query leaves
 // time for a retry.
-func (l *leadership) queryLauncher(ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+func (l *leadership) queryLauncher(
+	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
+) ([]saltpeter.Resolved, error) {
 	launcher := l.launcherFor(settings)
 	if launcher == nil {
 		return nil, errNoLauncher

@@ -211,7 +211,8 @@ func (h *harness) runCommand(fields []string) error {
 		h.applyConfig()
 	case "status":
 		status := h.sched.Status()
-		h.model.logf("leading=%v jobs=%d unfinished=%d watched=%d alarm=%q", status.Leading, status.Jobs, status.Unfinished, status.Watched, status.Alarm)
+		h.model.logf("leading=%v jobs=%d unfinished=%d watched=%d alarm=%q",
+			status.Leading, status.Jobs, status.Unfinished, status.Watched, status.Alarm)
 	case "advance", "freeze", "jump", "clock":
 		return h.runTimeCommand(fields[0], args)
 	default:
@@ -275,8 +276,15 @@ func (h *harness) setFault(fault *string, args []string) {
 // newTestJob returns a job with default settings that runs on all machines every minute.
 func newTestJob(name string) *saltpeter.Job {
 	return &saltpeter.Job{
-		Name: name, Schedule: saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		Targets: []string{"*"}, TargetType: "glob", UseWrapper: true, Start: saltpeter.StartClaim, MisfireGrace: time.Minute,
+		Name:     name,
+		Schedule: saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		Targets: []string{
+			"*",
+		},
+		TargetType:   "glob",
+		UseWrapper:   true,
+		Start:        saltpeter.StartClaim,
+		MisfireGrace: time.Minute,
 	}
 }
 
@@ -334,7 +342,11 @@ func (h *harness) changeSettings(options []string) error {
 	defer h.model.mu.Unlock()
 	settings := &h.model.settings
 	keys := map[string]*time.Duration{
-		"lost": &settings.LostAfter, "window": &settings.StartWindow, "silence": &settings.SilenceToPing, "ping": &settings.PingTimeout, "retry": &settings.ResolveRetry,
+		"lost":    &settings.LostAfter,
+		"window":  &settings.StartWindow,
+		"silence": &settings.SilenceToPing,
+		"ping":    &settings.PingTimeout,
+		"retry":   &settings.ResolveRetry,
 	}
 	for _, option := range options {
 		key, value, _ := strings.Cut(option, "=")
@@ -380,7 +392,9 @@ func (h *harness) runTimeCommand(command string, args []string) error {
 	case "clock":
 		h.clockMu.Lock()
 		defer h.clockMu.Unlock()
-		errs := map[string]error{"alone": nil, "agreed": nil, "apart": nil, "none": errors.New("2 of 3 nodes do not answer")}
+		errs := map[string]error{
+			"alone": nil, "agreed": nil, "apart": nil, "none": errors.New("2 of 3 nodes do not answer"),
+		}
 		h.agreed = func() (time.Duration, bool, error) { return d, args[0] == "alone", errs[args[0]] }
 	}
 	return nil

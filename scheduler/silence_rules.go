@@ -21,16 +21,20 @@ const endRetryDelay = 5 * time.Second
 // evaluateSilence decides what to do about a target's silence. A target that has the grant is assumed lost after it has
 // been silent for lostAfter. The function is pure. All times are on the running clock, so none is earlier than the
 // start of this leadership.
-func evaluateSilence(target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration) silenceDecision {
+func evaluateSilence(
+	target *watchedTarget, state saltpeter.TargetState, settings *saltpeter.Settings, lostAfter, now time.Duration,
+) silenceDecision {
 	if state == saltpeter.Launched {
 		return evaluateLaunched(target, settings, lostAfter, now)
 	}
 	if deadline := target.lastContact + lostAfter; now < deadline {
 		return silenceDecision{nextCheck: deadline}
 	}
-	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there", target.machine.name, lostAfter)
+	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there",
+		target.machine.name, lostAfter)
 	if target.batch.direct {
-		text = fmt.Sprintf("nothing came back from %s, and for %s no sign that the command runs there; it may still", target.machine.name, lostAfter)
+		text = fmt.Sprintf("nothing came back from %s, and for %s no sign that the command runs there; it may still",
+			target.machine.name, lostAfter)
 		if target.publishFailure != "" {
 			text += "; publish: " + target.publishFailure
 		}
@@ -43,7 +47,9 @@ func evaluateSilence(target *watchedTarget, state saltpeter.TargetState, setting
 }
 
 // evaluateLaunched is the part of evaluateSilence for a target that was launched but has no grant yet.
-func evaluateLaunched(target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration) silenceDecision {
+func evaluateLaunched(
+	target *watchedTarget, settings *saltpeter.Settings, lostAfter, now time.Duration,
+) silenceDecision {
 	if target.failReason != "" && !target.reported {
 		return endDecision(target, saltpeter.Launched, target.failState, now, target.failReason)
 	}
@@ -85,8 +91,13 @@ func evaluateLaunched(target *watchedTarget, settings *saltpeter.Settings, lostA
 }
 
 // endDecision returns a decision that moves target to a final state.
-func endDecision(target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string) silenceDecision {
-	return silenceDecision{nextCheck: now + endRetryDelay, end: &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text}}
+func endDecision(
+	target *watchedTarget, from, to saltpeter.TargetState, now time.Duration, text string,
+) silenceDecision {
+	return silenceDecision{
+		nextCheck: now + endRetryDelay,
+		end:       &saltpeter.TargetEnd{Target: target.ref.Target, From: from, State: to, Text: text},
+	}
 }
 
 // notStartedReason explains to the user why a target did not start within the start window, and what to check.
@@ -95,12 +106,15 @@ func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) strin
 	ping := &target.machine.ping
 	switch {
 	case target.reported:
-		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s", name, settings.StartWindow)
+		return fmt.Sprintf("sp_wrapper on %s reported but did not start the command within %s",
+			name, settings.StartWindow)
 	case target.publishFailure != "":
 		return "launch failed: " + target.publishFailure
 	case ping.answered && ping.startedAt >= target.reachedAt:
-		return fmt.Sprintf("%s answered ping but sp_wrapper did not report within %s: is it installed there, can it reach the wrapper port of a node, did one turn it away? "+
-			"spctl doctor %s tells", name, settings.StartWindow, name)
+		return fmt.Sprintf(
+			"%s answered ping but sp_wrapper did not report within %s: is it installed there, "+
+				"can it reach the wrapper port of a node, did one turn it away? "+
+				"spctl doctor %s tells", name, settings.StartWindow, name)
 	default:
 		return fmt.Sprintf("sp_wrapper on %s did not report within %s of the launch", name, settings.StartWindow)
 	}

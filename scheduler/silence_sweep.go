@@ -43,7 +43,9 @@ func (l *leadership) watchSilence(ctx context.Context) {
 //
 // It scans a run's targets only if the run differs from its entry in seen, so even a run with 10,000 targets is scanned
 // at most once per sweep. It returns the map to pass as seen in the next call.
-func (l *leadership) watchReconnected(view View, seen map[uint64]*saltpeter.Run, now time.Duration) map[uint64]*saltpeter.Run {
+func (l *leadership) watchReconnected(
+	view View, seen map[uint64]*saltpeter.Run, now time.Duration,
+) map[uint64]*saltpeter.Run {
 	var current map[uint64]*saltpeter.Run
 	view.Backs(func(run *saltpeter.Run) bool {
 		if current == nil {

@@ -162,7 +162,9 @@ func (t *silenceTracker) unreportedByPublisher(machines []string) map[*publisher
 
 // watch starts watching the given targets of a batch, and measures their silence from now. It ignores targets that are
 // already watched.
-func (t *silenceTracker) watch(batch *watchedBatch, run uint64, targets []uint32, machines []string, now time.Duration) {
+func (t *silenceTracker) watch(
+	batch *watchedBatch, run uint64, targets []uint32, machines []string, now time.Duration,
+) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i, index := range targets {
@@ -172,10 +174,25 @@ func (t *silenceTracker) watch(batch *watchedBatch, run uint64, targets []uint32
 		}
 		m := t.machines[machines[i]]
 		if m == nil {
-			m = &watchedMachine{name: machines[i], lastContact: never, lastConnect: never, connectedUpTo: never, ping: pingState{startedAt: never}}
+			m = &watchedMachine{
+				name:          machines[i],
+				lastContact:   never,
+				lastConnect:   never,
+				connectedUpTo: never,
+				ping:          pingState{startedAt: never},
+			}
 			t.machines[m.name] = m
 		}
-		target := &watchedTarget{ref: ref, machine: m, batch: batch, lastContact: now, admittedAt: never, reachedAt: never, nextCheck: now, heapIndex: -1}
+		target := &watchedTarget{
+			ref:         ref,
+			machine:     m,
+			batch:       batch,
+			lastContact: now,
+			admittedAt:  never,
+			reachedAt:   never,
+			nextCheck:   now,
+			heapIndex:   -1,
+		}
 		batch.targets = append(batch.targets, target)
 		m.targets = append(m.targets, target)
 		t.targets[ref] = target
@@ -186,7 +203,9 @@ func (t *silenceTracker) watch(batch *watchedBatch, run uint64, targets []uint32
 
 // setSplayDelays makes the silence of each target in batch count from the end of its splay delay. remainingDelay
 // returns how much of a machine's delay is left at now.
-func (t *silenceTracker) setSplayDelays(batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration) {
+func (t *silenceTracker) setSplayDelays(
+	batch *watchedBatch, now time.Duration, remainingDelay func(machine string) time.Duration,
+) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, target := range batch.targets {
@@ -212,7 +231,9 @@ func (t *silenceTracker) watchReconnected(target *saltpeter.Target, now time.Dur
 
 // silentTargets returns the targets that have been silent for at least their run's maxSilence, and at least
 // minSuspectSilence. It omits direct launches, which have no wrapper that could make contact.
-func (t *silenceTracker) silentTargets(now time.Duration, maxSilence func(run uint64) time.Duration) (refs []saltpeter.TargetRef) {
+func (t *silenceTracker) silentTargets(
+	now time.Duration, maxSilence func(run uint64) time.Duration,
+) (refs []saltpeter.TargetRef) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	limits := make(map[uint64]time.Duration)
@@ -363,7 +384,9 @@ func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 
 // recordPublish records the result of an attempt to publish part of batch, or all of it if part is nil. It updates only
 // the targets that no earlier attempt reached, and reports whether this attempt reached any of them.
-func (t *silenceTracker) recordPublish(batch *watchedBatch, part *saltpeter.Launch, now time.Duration, err error) (reachedAny bool) {
+func (t *silenceTracker) recordPublish(
+	batch *watchedBatch, part *saltpeter.Launch, now time.Duration, err error,
+) (reachedAny bool) {
 	unreached, partial := errors.AsType[saltpeter.Unreached](err)
 	var inPart map[uint32]bool // nil means all targets
 	if part != nil && len(part.Targets) < len(batch.targets) {

@@ -44,30 +44,46 @@ func TestEvaluateSilence(t *testing.T) {
 		{"started and reported lately", saltpeter.Started, 60*s - 1, nil, "wait 1m0s"},
 		{"started and silent", saltpeter.Started, 60 * s, nil, "end 253"},
 		{"granted and silent", saltpeter.Granted, 60 * s, nil, "end 253"},
-		{"granted, a heartbeat moves the deadline", saltpeter.Granted, 60 * s, func(target *watchedTarget) { target.recordContact(10 * s) }, "wait 1m10s"},
+		{"granted, a heartbeat moves the deadline", saltpeter.Granted, 60 * s,
+			func(target *watchedTarget) { target.recordContact(10 * s) }, "wait 1m10s"},
 		{"not published yet", saltpeter.Launched, 20 * s, nil, "wait 50s"},
-		{"not published in the window", saltpeter.Launched, 50 * s, func(target *watchedTarget) { target.publishFailure = "no route" }, "end 254 launch failed: no route"},
-		{"the window runs from the first attempt", saltpeter.Launched, 50 * s, func(target *watchedTarget) { target.reachedAt = 49 * s }, "end 254"},
+		{"not published in the window", saltpeter.Launched, 50 * s,
+			func(target *watchedTarget) { target.publishFailure = "no route" }, "end 254 launch failed: no route"},
+		{"the window runs from the first attempt", saltpeter.Launched, 50 * s,
+			func(target *watchedTarget) { target.reachedAt = 49 * s }, "end 254"},
 		{"published, before the ping", saltpeter.Launched, 5 * s, markReached, "wait 6s"},
 		{"published and silent", saltpeter.Launched, 6 * s, markReached, "ping"},
-		{"it said hello: no ping", saltpeter.Launched, 20 * s, func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "wait 53s"},
-		{"hello and then nothing", saltpeter.Launched, 53 * s, func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
-		{"its machine reported for another run", saltpeter.Launched, 6 * s, func(target *watchedTarget) { markReached(target); target.machine.lastContact = 4 * s }, "wait 9s"},
-		{"another run's ping is under way", saltpeter.Launched, 6 * s, withPing(pingState{running: true, startedAt: 0}), "wait 15.25s"},
-		{"another run's ping was before this publish", saltpeter.Launched, 16 * s, withPing(pingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
-		{"unanswered, too early", saltpeter.Launched, 21*s - 1, withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "wait 21s"},
-		{"unanswered for 20 s", saltpeter.Launched, 21 * s, withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "end 255"},
-		{"unanswered, but the launcher could not ask", saltpeter.Launched, 26 * s, withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "ping"},
-		{"the launcher could not ask just now", saltpeter.Launched, 22 * s, withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "wait 26s"},
+		{"it said hello: no ping", saltpeter.Launched, 20 * s,
+			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "wait 53s"},
+		{"hello and then nothing", saltpeter.Launched, 53 * s,
+			func(target *watchedTarget) { markReached(target); target.recordContact(3 * s) }, "end 254 reported"},
+		{"its machine reported for another run", saltpeter.Launched, 6 * s,
+			func(target *watchedTarget) { markReached(target); target.machine.lastContact = 4 * s }, "wait 9s"},
+		{"another run's ping is under way", saltpeter.Launched, 6 * s, withPing(pingState{running: true, startedAt: 0}),
+			"wait 15.25s"},
+		{"another run's ping was before this publish", saltpeter.Launched, 16 * s,
+			withPing(pingState{startedAt: 0, endedAt: 15 * s, conclusive: true}), "ping"},
+		{"unanswered, too early", saltpeter.Launched, 21*s - 1,
+			withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "wait 21s"},
+		{"unanswered for 20 s", saltpeter.Launched, 21 * s,
+			withPing(pingState{startedAt: 6 * s, endedAt: 20 * s, conclusive: true}), "end 255"},
+		{"unanswered, but the launcher could not ask", saltpeter.Launched, 26 * s,
+			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "ping"},
+		{"the launcher could not ask just now", saltpeter.Launched, 22 * s,
+			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s}), "wait 26s"},
 		{"unanswered, then a heartbeat of another run", saltpeter.Launched, 30 * s, func(target *watchedTarget) {
 			withPing(pingState{startedAt: 6 * s, endedAt: 21 * s, conclusive: true})(target)
 			target.machine.lastContact = 22 * s
 		}, "ping"},
-		{"answered", saltpeter.Launched, 30 * s, withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}), "wait 50s"},
-		{"answered, and the window is over", saltpeter.Launched, 50 * s, withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}),
+		{"answered", saltpeter.Launched, 30 * s,
+			withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}), "wait 50s"},
+		{"answered, and the window is over", saltpeter.Launched, 50 * s,
+			withPing(pingState{startedAt: 6 * s, endedAt: 7 * s, conclusive: true, answered: true}),
 			"end 254 answered ping"},
 		{"nothing known, and the window is over", saltpeter.Launched, 50 * s, markReached, "end 254 did not report"},
-		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(target *watchedTarget) { target.batch.direct, target.publishFailure = true, "broken pipe" }, "end 253 broken pipe"},
+		{"publishing is executing, and failed", saltpeter.Granted, 60 * s, func(target *watchedTarget) {
+			target.batch.direct, target.publishFailure = true, "broken pipe"
+		}, "end 253 broken pipe"},
 	} {
 		tracker, _ := newTrackerWithBatch("web-1")
 		target := tracker.targets[saltpeter.TargetRef{Run: 1}]
@@ -193,7 +209,8 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 		{errors.New("fourth"), 2 * time.Second, "", 2 * time.Second},
 	} {
 		changed := tracker.recordPublish(b, nil, time.Duration(i)*time.Second, c.err)
-		if target.reachedAt != c.reachedAt || target.publishFailure != c.publishFailure || target.nextCheck != c.nextCheck || changed != (i == 2) {
+		if target.reachedAt != c.reachedAt || target.publishFailure != c.publishFailure ||
+			target.nextCheck != c.nextCheck || changed != (i == 2) {
 			t.Errorf("after %v: %+v, changed: %v", c.err, target, changed)
 		}
 	}
@@ -321,8 +338,11 @@ func TestBusyTargets(t *testing.T) {
 		connectedAgo time.Duration
 		busy         bool
 	}{
-		{-10 * time.Second, time.Second, true}, {500 * time.Millisecond, time.Second, true}, {0, 3 * time.Second, false},
-		{2 * time.Second, time.Second, false}, {-time.Hour, time.Second, false},
+		{-10 * time.Second, time.Second, true},
+		{500 * time.Millisecond, time.Second, true},
+		{0, 3 * time.Second, false},
+		{2 * time.Second, time.Second, false},
+		{-time.Hour, time.Second, false},
 	} {
 		tracker, b := newTrackerWithBatch("a")
 		b.launch = launchIDAt(0)
@@ -357,9 +377,11 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 	// This entry causes a panic if it is examined.
 	tracker.targets[saltpeter.TargetRef{Run: 2}] = nil
 	for name, selectTargets := range map[string]func() []*watchedTarget{
-		"a batch": func() []*watchedTarget { return b.targets }, "machines": func() []*watchedTarget { return tracker.targetsOnLocked([]string{"a", "b", "unknown"}) },
+		"a batch":  func() []*watchedTarget { return b.targets },
+		"machines": func() []*watchedTarget { return tracker.targetsOnLocked([]string{"a", "b", "unknown"}) },
 	} {
-		if unreported := tracker.unreportedByLaunch(selectTargets); len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
+		if unreported := tracker.unreportedByLaunch(selectTargets); len(unreported) != 1 ||
+			!slices.Equal(unreported[7], []string{"a"}) {
 			t.Errorf("of %s: %v", name, unreported)
 		}
 	}

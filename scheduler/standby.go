@@ -77,7 +77,9 @@ func (p *publisher) deliver(ctx context.Context) {
 
 // dispatchToStandby sends launch to the standby wrappers on its machines. It returns the part that was dispatched and
 // the rest. An empty part is returned as nil.
-func (p *publisher) dispatchToStandby(ctx context.Context, launch *saltpeter.Launch) (dispatched, rest *saltpeter.Launch) {
+func (p *publisher) dispatchToStandby(
+	ctx context.Context, launch *saltpeter.Launch,
+) (dispatched, rest *saltpeter.Launch) {
 	leader := p.driver.leader
 	view := leader.state.View()
 	settings := view.Settings()

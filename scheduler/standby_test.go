@@ -29,7 +29,9 @@ func (f *fakeStandbys) Waits(machine, place string) bool {
 	return ok && place == "here"
 }
 
-func (f *fakeStandbys) Hand(_ context.Context, _ string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (undelivered []uint32) {
+func (f *fakeStandbys) Hand(
+	_ context.Context, _ string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+) (undelivered []uint32) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var dispatched []string
@@ -152,7 +154,8 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 		h.lead()
 		time.Sleep(11*time.Minute + time.Second) // just past the 11th tick
 		got := drainLogLines(h, "judge", "hand", "publish")
-		if !strings.HasPrefix(got, "+45 judge a b for j\n+60 hand 10 to b\n+60 publish 10 to a\n") || strings.Count(got, "judge") != 2 || strings.Count(got, "to b") != 11 {
+		if !strings.HasPrefix(got, "+45 judge a b for j\n+60 hand 10 to b\n+60 publish 10 to a\n") ||
+			strings.Count(got, "judge") != 2 || strings.Count(got, "to b") != 11 {
 			t.Error(got)
 		}
 	})
@@ -161,9 +164,11 @@ func TestDispatchRequiresGrainConfirmation(t *testing.T) {
 // If the settings or the job rule out standby wrappers, launches go only through the launcher.
 func TestStandbyWrappersAreNotUsedWhenDisabled(t *testing.T) {
 	for name, change := range map[string]func(h *harness, j *saltpeter.Job){
-		"switched off":      func(h *harness, _ *saltpeter.Job) { h.model.settings.NoneWaits = true },
-		"token as identity": func(h *harness, _ *saltpeter.Job) { h.model.settings.WrapperIdentity = saltpeter.IdentityToken },
-		"no wrapper":        func(_ *harness, j *saltpeter.Job) { j.UseWrapper = false },
+		"switched off": func(h *harness, _ *saltpeter.Job) { h.model.settings.NoneWaits = true },
+		"token as identity": func(h *harness, _ *saltpeter.Job) {
+			h.model.settings.WrapperIdentity = saltpeter.IdentityToken
+		},
+		"no wrapper": func(_ *harness, j *saltpeter.Job) { j.UseWrapper = false },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -276,7 +281,8 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 			}
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
-			if state := h.model.runs[3].State; hasStandby != (state == saltpeter.RunOK) || (!hasStandby && state != saltpeter.RunLaunchFailed) {
+			if state := h.model.runs[3].State; hasStandby != (state == saltpeter.RunOK) ||
+				(!hasStandby && state != saltpeter.RunLaunchFailed) {
 				t.Errorf("waits %t: run 3 is %s", hasStandby, state)
 			}
 		})
