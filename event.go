@@ -54,15 +54,29 @@ const (
 )
 
 var eventTypeNames = [...]string{
-	EventRunClaimed: "run-claimed", EventMachineStarted: "machine-started", EventMachineResult: "machine-result",
-	EventRunFinished: "run-finished", EventOverlap: "overlap", EventNoTargets: "no-targets",
-	EventLauncherError: "launcher-error", EventMachineMaintenance: "machine-maintenance", EventSkipped: "skipped",
-	EventWindowSet: "window-set", EventWindowLifted: "window-lifted", EventRunKilled: "run-killed",
-	EventConfigApplied: "config-applied", EventSoftTimeout: "soft-timeout", EventNodeChanged: "node-changed",
-	EventEpochBegun: "epoch-begun", EventTokenCreated: "token-created", EventTokenRevoked: "token-revoked",
-	EventKnownSet: "known-set", EventKnownLifted: "known-lifted",
-	EventRetryDropped: "retry-dropped",
-	EventAlertRaised:  "alert-raised", EventAlertEnded: "alert-ended",
+	EventRunClaimed:         "run-claimed",
+	EventMachineStarted:     "machine-started",
+	EventMachineResult:      "machine-result",
+	EventRunFinished:        "run-finished",
+	EventOverlap:            "overlap",
+	EventNoTargets:          "no-targets",
+	EventLauncherError:      "launcher-error",
+	EventMachineMaintenance: "machine-maintenance",
+	EventSkipped:            "skipped",
+	EventWindowSet:          "window-set",
+	EventWindowLifted:       "window-lifted",
+	EventRunKilled:          "run-killed",
+	EventConfigApplied:      "config-applied",
+	EventSoftTimeout:        "soft-timeout",
+	EventNodeChanged:        "node-changed",
+	EventEpochBegun:         "epoch-begun",
+	EventTokenCreated:       "token-created",
+	EventTokenRevoked:       "token-revoked",
+	EventKnownSet:           "known-set",
+	EventKnownLifted:        "known-lifted",
+	EventRetryDropped:       "retry-dropped",
+	EventAlertRaised:        "alert-raised",
+	EventAlertEnded:         "alert-ended",
 }
 
 // String returns the event type's name as used in messages and the API.

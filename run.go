@@ -31,8 +31,13 @@ const (
 )
 
 var runStateNames = [...]string{
-	RunClaimed: "claimed", RunRunning: "running", RunOK: "ok", RunFailed: "failed", RunKilled: "killed",
-	RunLaunchFailed: "launch-failed", RunNoTargets: "no-targets",
+	RunClaimed:      "claimed",
+	RunRunning:      "running",
+	RunOK:           "ok",
+	RunFailed:       "failed",
+	RunKilled:       "killed",
+	RunLaunchFailed: "launch-failed",
+	RunNoTargets:    "no-targets",
 }
 
 // String returns the state's name as used in messages, the API and the manual.

@@ -52,7 +52,9 @@ var targetStates = [...]struct {
 	code  int
 	next  []TargetState
 }{
-	Waiting: {"waiting", false, 0, []TargetState{Launched, Killed, NotStarted, Unreachable, Lost, InMaintenance}},
+	Waiting: {"waiting", false, 0, []TargetState{
+		Launched, Killed, NotStarted, Unreachable, Lost, InMaintenance,
+	}},
 	Launched: {"launched", false, 0, []TargetState{
 		Granted, Killed, NotStarted, Unreachable, Lost, InMaintenance, Unmatched,
 	}},

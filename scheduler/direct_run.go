@@ -198,8 +198,8 @@ func (d *directRun) publish(ctx context.Context) {
 			d.decline(ctx, remaining, saltpeter.Update{Text: "launch failed: " + errorText(err)})
 			return
 		}
-		d.leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", d.launch.RunID, "launch",
-			d.launch.ID.String(), "err", err)
+		d.leader.log.Log(ctx, failureLogLevel(attempt), "publish",
+			"run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
 		sleep.For(ctx, retryDelay(attempt, d.launch.Run))
 		// These machines are silent only because the launch has not reached them.
 		d.recordContact(remaining.Machines)

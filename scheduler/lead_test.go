@@ -203,7 +203,7 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 		}
 		h.lead()
 		time.Sleep(121 * time.Second)
-		// the unfinished run belongs to the second tick
+		// The unfinished run belongs to the second tick.
 		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 {
 			t.Errorf("forgotten %d runs: %+v", removed, status)
 		}
@@ -312,8 +312,8 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 			return []uint64{num}, false
 		})
 		synctest.Wait()
-		if r, _ := (modelView{h.model}).Run(2); r.State != saltpeter.RunNoTargets ||
-			r.Text != `glob "*" matches none of the machines asked for: x` {
+		r, _ := (modelView{h.model}).Run(2)
+		if r.State != saltpeter.RunNoTargets || r.Text != `glob "*" matches none of the machines asked for: x` {
 			t.Errorf("%s: %s", r.State, r.Text)
 		}
 	})
@@ -322,7 +322,8 @@ func TestManualRunUsesRequestedMachines(t *testing.T) {
 func TestNoMatchTextTruncatesLongList(t *testing.T) {
 	job := newTestJob("j")
 	job.TargetType, job.Targets = "list", machineNames(1000)
-	if text := noMatchText(&saltpeter.Run{}, job); len(text) > maxExpressionBytes+50 ||
+	text := noMatchText(&saltpeter.Run{}, job)
+	if len(text) > maxExpressionBytes+50 ||
 		!strings.HasPrefix(text, `no machine matches list "m00000,m00001,`) || !strings.HasSuffix(text, `…"`) {
 		t.Error(text)
 	}
@@ -391,8 +392,7 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			{5900 * time.Millisecond, 2 * maxPendingLaunches},
 			{7 * time.Second, 3 * maxPendingLaunches},
 			{29 * time.Second, 7 * maxPendingLaunches},
-			{32 * time.Second,
-				10 * maxPendingLaunches},
+			{32 * time.Second, 10 * maxPendingLaunches},
 		} {
 			time.Sleep(time.Until(due.Add(c.after)))
 			mu.Lock()

@@ -61,8 +61,8 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 				h.model.mu.Lock()
 				defer h.model.mu.Unlock()
 				for _, r := range h.model.runs {
-					if got := r.targets[0]; got.State != c.state ||
-						(c.state == saltpeter.Failed && got.Text != rebootText) {
+					got := r.targets[0]
+					if got.State != c.state || (c.state == saltpeter.Failed && got.Text != rebootText) {
 						t.Errorf("%s: %s", got.State, got.Text)
 					}
 				}

@@ -364,8 +364,8 @@ func (m *model) setTargetState(num uint64, name string, state saltpeter.TargetSt
 	m.applyExternal(func() ([]uint64, bool) {
 		run := m.runs[num]
 		for i := range run.targets {
-			if t := &run.targets[i]; (t.Machine == name || name == "*") && t.State.CanBecome(state) &&
-				t.State != saltpeter.Waiting {
+			t := &run.targets[i]
+			if (t.Machine == name || name == "*") && t.State.CanBecome(state) && t.State != saltpeter.Waiting {
 				t.State = state
 				moved = append(moved, t.Ref)
 			}

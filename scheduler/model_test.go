@@ -31,7 +31,7 @@ type model struct {
 	start       time.Time
 	onChange    func(runs []uint64, jobs bool) // called after each change
 	injectErr   func(command string) error     // called before a proposal is applied; an error rejects it
-	// blocks views and proposals until closed, to simulate a suspended process
+	// gate blocks views and proposals until it is closed, to simulate a suspended process.
 	gate     chan struct{}
 	revision int
 }

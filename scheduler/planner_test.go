@@ -77,8 +77,8 @@ func TestPlanOrder(t *testing.T) {
 	}
 	var got []string
 	p := newSyncedPlanner(t, m)
-	for claims := p.planDue(timeAfterTick(1300, 0), true); len(claims) > 0; claims = p.planDue(timeAfterTick(1300, 0),
-		true) {
+	now := timeAfterTick(1300, 0)
+	for claims := p.planDue(now, true); len(claims) > 0; claims = p.planDue(now, true) {
 		for _, c := range claims {
 			got = append(got,
 				fmt.Sprintf("%s %d-%d %d %s%s", c.Job, c.Tick, c.Last, c.Count, c.Cause, skipName(c.Skip)))
@@ -187,8 +187,8 @@ func TestSyncTouchesOnlyChanges(t *testing.T) {
 	if latest := p.sync(modelView{m}, failOnBadSchedule(t)); latest != 5000 || compiled() != 11 || len(p.jobs) != 99 {
 		t.Errorf("latest mark %d, compiled %d, jobs %d", latest, compiled(), len(p.jobs))
 	}
-	if got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}; !slices.Equal(got,
-		[]int64{1024, 1053, 5047}) {
+	got := []int64{p.jobs["j4"].nextTick, p.jobs["j5"].nextTick, p.jobs["j7"].nextTick}
+	if !slices.Equal(got, []int64{1024, 1053, 5047}) {
 		t.Errorf("next ticks %v", got)
 	}
 	for _, j := range p.jobs {

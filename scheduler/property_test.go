@@ -201,9 +201,8 @@ func TestNoTickLost(t *testing.T) {
 		latest := sim.now
 		for range rapid.IntRange(1, 30).Draw(t, "rounds") {
 			name := fmt.Sprint("job", rapid.IntRange(0, len(sim.jobs)-1).Draw(t, "which"))
-			switch rapid.SampledFrom([]string{
-				"go", "go", "go", "wait", "elect", "put", "pause", "lift", "back",
-			}).Draw(t, "what") {
+			actions := []string{"go", "go", "go", "wait", "elect", "put", "pause", "lift", "back"}
+			switch rapid.SampledFrom(actions).Draw(t, "what") {
 			case "go":
 				sim.now = sim.now.Add(time.Duration(rapid.IntRange(1, 90_000).Draw(t, "ms")) * time.Millisecond)
 				sim.claimDue(t, rapid.SampledFrom([]string{"", "", "lost", "unknown", "lifted"}).Draw(t, "trouble"))

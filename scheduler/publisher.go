@@ -102,8 +102,8 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 		case err == nil:
 			return
 		default:
-			leader.log.Log(ctx, failureLogLevel(attempt), "publish", "run", launch.RunID, "launch",
-				launch.ID.String(), "err", err)
+			leader.log.Log(ctx, failureLogLevel(attempt), "publish",
+				"run", launch.RunID, "launch", launch.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may qualify if it is now known that the machines can't
 			// confirm their own grains or pillar.
 			p.dispatchToStandby(ctx, launch)

@@ -276,11 +276,9 @@ func (h *harness) setFault(fault *string, args []string) {
 // newTestJob returns a job with default settings that runs on all machines every minute.
 func newTestJob(name string) *saltpeter.Job {
 	return &saltpeter.Job{
-		Name:     name,
-		Schedule: saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
-		Targets: []string{
-			"*",
-		},
+		Name:         name,
+		Schedule:     saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		Targets:      []string{"*"},
 		TargetType:   "glob",
 		UseWrapper:   true,
 		Start:        saltpeter.StartClaim,

@@ -113,8 +113,8 @@ func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) strin
 	case ping.answered && ping.startedAt >= target.reachedAt:
 		return fmt.Sprintf(
 			"%s answered ping but sp_wrapper did not report within %s: is it installed there, "+
-				"can it reach the wrapper port of a node, did one turn it away? "+
-				"spctl doctor %s tells", name, settings.StartWindow, name)
+				"can it reach the wrapper port of a node, did one turn it away? spctl doctor %s tells",
+			name, settings.StartWindow, name)
 	default:
 		return fmt.Sprintf("sp_wrapper on %s did not report within %s of the launch", name, settings.StartWindow)
 	}

@@ -380,8 +380,8 @@ func TestUnreportedByLaunchScansOnlySelectedTargets(t *testing.T) {
 		"a batch":  func() []*watchedTarget { return b.targets },
 		"machines": func() []*watchedTarget { return tracker.targetsOnLocked([]string{"a", "b", "unknown"}) },
 	} {
-		if unreported := tracker.unreportedByLaunch(selectTargets); len(unreported) != 1 ||
-			!slices.Equal(unreported[7], []string{"a"}) {
+		unreported := tracker.unreportedByLaunch(selectTargets)
+		if len(unreported) != 1 || !slices.Equal(unreported[7], []string{"a"}) {
 			t.Errorf("of %s: %v", name, unreported)
 		}
 	}

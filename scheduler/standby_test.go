@@ -281,8 +281,8 @@ func TestStandbyWrappersRunJobsWhileMastersAreDown(t *testing.T) {
 			}
 			h.model.mu.Lock()
 			defer h.model.mu.Unlock()
-			if state := h.model.runs[3].State; hasStandby != (state == saltpeter.RunOK) ||
-				(!hasStandby && state != saltpeter.RunLaunchFailed) {
+			state := h.model.runs[3].State
+			if hasStandby != (state == saltpeter.RunOK) || (!hasStandby && state != saltpeter.RunLaunchFailed) {
 				t.Errorf("waits %t: run 3 is %s", hasStandby, state)
 			}
 		})
