@@ -1,0 +1,89 @@
+package scheduler
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/internal/sleep"
+)
+
+// resolveTargets gets the run's machines from the launcher and records them as targets. It ends the run if no machine
+// matches, or if the launcher keeps failing.
+func (r *runDriver) resolveTargets(ctx context.Context, run *saltpeter.Run, job *saltpeter.Job) (stepResult, error) {
+	settings := r.leader.state.View().Settings()
+	picksSubset := (job.NumberOfTargets > 0 && len(run.Machines) == 0) || job.Batch.Size > 0
+	machines, err := r.matchMachines(ctx, settings, run, job, picksSubset)
+	if current, ok := r.leader.state.View().Run(r.num); !ok || current.State != saltpeter.RunClaimed {
+		return stepAgain, nil // the run was killed in the meantime
+	}
+	retryTimeLeft := r.firstSeen + settings.ResolveRetry - r.leader.clock.now()
+	// Even a permanent error is retried once, because the master may have been reloading its files.
+	retryable := r.resolveFailures == 0 || !isPermanentError(err)
+	switch {
+	case ctx.Err() != nil:
+		return stepDone, nil //nolint:nilerr // losing the leadership is not an error of the run
+	case err != nil && retryTimeLeft > 0 && retryable:
+		r.resolveFailures++
+		r.leader.log.Log(ctx, failureLogLevel(r.resolveFailures), "resolve targets", "run", run.ID, "err", err)
+		sleep.For(ctx, min(retryDelay(r.resolveFailures, r.num), retryTimeLeft))
+		return stepAgain, nil
+	case err != nil:
+		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunLaunchFailed, "resolve targets: "+errorText(err))
+		return stepAgain, r.checkLeftClaimed(err)
+	case len(machines) == 0:
+		err = r.leader.state.EndRun(ctx, r.num, saltpeter.RunNoTargets, noMatchText(run, job))
+		return stepAgain, r.checkLeftClaimed(err)
+	}
+	switch {
+	case len(run.Machines) > 0:
+		// Keep the requested order. A retry lists the failed machines before the machines that never had a turn.
+		sortByNameOrder(machines, run.Machines)
+	case picksSubset || (mayEndEarly(job) && len(r.leader.state.View().UsesOf(r.num)) > 0):
+		// Shuffle, so that the same machines don't miss their turn every time.
+		rand.Shuffle(len(machines), func(i, j int) { machines[i], machines[j] = machines[j], machines[i] })
+	}
+	r.watchingInherited = true // nothing has been launched, so nothing is inherited
+	err = r.leader.state.SetTargets(ctx, r.num, machines)
+	if err == nil && job.Queue == saltpeter.QueueReplace {
+		// If the list was only used to kill an earlier run's commands, the run stays claimed and is resolved again.
+		return stepAgain, nil
+	}
+	return stepAgain, r.checkLeftClaimed(err)
+}
+
+// mayEndEarly reports whether a run of job can end before all its machines have had a turn.
+func mayEndEarly(job *saltpeter.Job) bool {
+	return job.Queue == saltpeter.QueueReplace || job.StartWithin > 0
+}
+
+// sortByNameOrder sorts machines into the order in which they appear in names.
+func sortByNameOrder(machines []saltpeter.Resolved, names []string) {
+	position := make(map[string]int, len(names))
+	for i, name := range names {
+		position[name] = i
+	}
+	slices.SortStableFunc(machines, func(a, b saltpeter.Resolved) int {
+		return position[a.Machine] - position[b.Machine]
+	})
+}
+
+// checkLeftClaimed checks the result of a proposal that should have moved the run out of RunClaimed. It returns an
+// error if the run is still claimed, so that the driver does not query the launcher in a tight loop.
+//
+// A run that is waiting for another run may stay claimed. This can happen when a lost machine reconnects during the
+// proposal.
+func (r *runDriver) checkLeftClaimed(err error) error {
+	view := r.leader.state.View()
+	blocked := view.Held(r.num) != nil
+	expectedConflict := blocked && saltpeter.CodeOf(err) == saltpeter.CodeConflict
+	if err != nil && !expectedConflict {
+		return err
+	}
+	if current, ok := view.Run(r.num); ok && current.State == saltpeter.RunClaimed && !blocked {
+		return errors.New("run is still without targets after they were set")
+	}
+	return nil
+}
