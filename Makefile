@@ -12,7 +12,7 @@ GOLANGCI_VERSION := v2.15.0
 GOLANGCI := bin/tools/$(GOLANGCI_VERSION)/golangci-lint
 UI := integration/ui
 
-# The packages whose tests have the build tag "system" or use internal/test/testenv, except those with a target of their own.
+# The packages whose tests have the build tag "system" or use testenv, except those with a target of their own.
 SYSTEM_TESTS = $(shell grep -rlE --include='*_test.go' --exclude-dir=node_modules '^//go:build system|/testenv"' .)
 OWN_TARGET = $(addprefix ./integration/,ui/ salt/% search/ migration/)
 SYSTEM_PACKAGES = $(filter-out $(OWN_TARGET),$(sort $(dir $(SYSTEM_TESTS))))

@@ -1,4 +1,4 @@
-# Runs what every change has to pass, as `.ci/run` does it anywhere.
+# Runs .ci/run, the checks that every change must pass.
 name: ci
 on:
   push:
@@ -13,7 +13,7 @@ jobs:
   run:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
-    # The tests hurt networks and disks of their own: they need root, namespaces and loop devices.
+    # The tests inject faults into their own networks and disks, so they need root, namespaces and loop devices.
     container:
       image: golang:1.26-bookworm
       options: --privileged --volume /dev:/dev

@@ -1,4 +1,4 @@
-# A tag such as v1.2.3 makes a release: packages for two families of systems and two architectures, and a container image.
+# A tag such as v1.2.3 builds a release: deb and rpm packages for two architectures, and a container image.
 name: release
 on:
   push:
@@ -14,7 +14,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the version is that of the tag
+          fetch-depth: 0 # the version comes from the tag
       - uses: actions/setup-go@v6
         with:
           go-version-file: go.mod

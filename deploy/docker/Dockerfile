@@ -1,13 +1,14 @@
-# From a checkout, without Go:   make image, or
-#   docker build -f deploy/docker/Dockerfile -t saltpeter .        podman and buildah take the same line
-# The nodes need no file of the base image; its shell is there for `launcher: local` and for people.
+# Builds the image from a checkout, without Go on the host. Run make image, or (also with podman and buildah):
+#   docker build -f deploy/docker/Dockerfile -t saltpeter .
+# The nodes need nothing from the base image. Its shell is there for `launcher: local` and for operators.
 FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG VERSION=devel TARGETARCH
-RUN GOARCH=$TARGETARCH CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$VERSION" -o /out/ ./cmd/...
+RUN GOARCH=$TARGETARCH CGO_ENABLED=0 go build -trimpath -buildvcs=false \
+    -ldflags "-s -w -X github.com/syscollective/saltpeter/internal/buildinfo.version=$VERSION" -o /out/ ./cmd/...
 
 FROM docker.io/library/busybox:stable-musl
 COPY --from=build /out/ /usr/bin/

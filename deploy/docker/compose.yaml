@@ -1,8 +1,8 @@
-# Three nodes that play the machines themselves:
-#   docker compose -f deploy/docker/compose.yaml up -d --build        from a checkout; podman-compose takes the same
+# Three nodes with simulated machines. From a checkout, also with podman-compose:
+#   docker compose -f deploy/docker/compose.yaml up -d --build
 #   docker compose -f deploy/docker/compose.yaml exec n1 spctl cluster status
 #   docker compose -f deploy/docker/compose.yaml exec n1 spctl start hello --follow
-#   docker compose -f deploy/docker/compose.yaml kill n1              the leader dies; n2 or n3 leads within about a second
+#   docker compose -f deploy/docker/compose.yaml kill n1        n2 or n3 becomes the leader within about a second
 # API: http://127.0.0.1:8881/api/v1/status, 8882 and 8883 for the others
 name: saltpeter
 x-image: &image
@@ -17,7 +17,7 @@ x-node: &node
     SALTPETER_KEY_FILE: /shared/key
     SALTPETER_API: "true"
 services:
-  # Makes the key that the nodes share, once.
+  # Generates the nodes' shared key, unless it exists.
   key:
     <<: *image
     entrypoint: [sh, -c, "umask 077; test -s /shared/key || spctl keygen > /shared/key"]
@@ -43,7 +43,7 @@ services:
     depends_on: {key: {condition: service_completed_successfully}}
     volumes: ["./config:/etc/saltpeter:ro", "shared:/shared:ro", "n3:/var/lib/saltpeter"]
     ports: ["127.0.0.1:8883:8888"]
-  # Begins the cluster, over the socket of n1, once: a second `up` finds it begun.
+  # Creates the cluster through the socket of n1. A second `up` changes nothing.
   init:
     <<: *image
     entrypoint: [sh, -c, "until spctl cluster init; do sleep 1; done"]

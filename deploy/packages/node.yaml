@@ -1,4 +1,4 @@
-# The node and its CLI, as nfpm packs them. VERSION, ARCH, BIN and STAGE come from ./build.
+# The nfpm configuration for the node and its CLI. ./build sets VERSION, ARCH, BIN and STAGE.
 name: saltpeter
 arch: ${ARCH}
 platform: linux
@@ -23,12 +23,16 @@ contents:
   - {src: "../systemd/saltpeter.service", dst: /usr/lib/systemd/system/saltpeter.service, file_info: {mode: 0644}}
   - {src: saltpeter.sysusers, dst: /usr/lib/sysusers.d/saltpeter.conf, file_info: {mode: 0644}}
   - {dst: /etc/saltpeter, type: dir, file_info: {mode: 0755}}
-  - {src: "${STAGE}/completion.bash", expand: true, dst: /usr/share/bash-completion/completions/spctl, file_info: {mode: 0644}}
-  - {src: "${STAGE}/completion.zsh", expand: true, dst: /usr/share/zsh/vendor-completions/_spctl, file_info: {mode: 0644}, packager: deb}
-  - {src: "${STAGE}/completion.zsh", expand: true, dst: /usr/share/zsh/site-functions/_spctl, file_info: {mode: 0644}, packager: rpm}
-  - {src: "${STAGE}/completion.fish", expand: true, dst: /usr/share/fish/vendor_completions.d/spctl.fish, file_info: {mode: 0644}}
+  - {src: "${STAGE}/completion.bash", expand: true, dst: /usr/share/bash-completion/completions/spctl,
+     file_info: {mode: 0644}}
+  - {src: "${STAGE}/completion.zsh", expand: true, dst: /usr/share/zsh/vendor-completions/_spctl,
+     file_info: {mode: 0644}, packager: deb}
+  - {src: "${STAGE}/completion.zsh", expand: true, dst: /usr/share/zsh/site-functions/_spctl,
+     file_info: {mode: 0644}, packager: rpm}
+  - {src: "${STAGE}/completion.fish", expand: true, dst: /usr/share/fish/vendor_completions.d/spctl.fish,
+     file_info: {mode: 0644}}
   - {src: "${STAGE}/man", expand: true, dst: /usr/share/man, type: tree}
-  # What a Salt master serves so that its minions get the wrapper: docs/quickstart.md says where to link it.
+  # The files with which a Salt master installs the wrapper on its minions; see docs/quickstart.md.
   - {src: "${STAGE}/salt", expand: true, dst: /usr/share/saltpeter/salt, type: tree}
   - {src: ../prometheus/saltpeter.rules.yaml, dst: /usr/share/saltpeter/saltpeter.rules.yaml, file_info: {mode: 0644}}
   - {src: ../haproxy/haproxy.cfg, dst: /usr/share/saltpeter/haproxy.cfg, file_info: {mode: 0644}}

@@ -1,4 +1,4 @@
-# What a machine needs to run jobs, for sites that bring programs by their package manager, not by Salt's file server.
+# The nfpm configuration for the wrapper, for sites that install it by package instead of from Salt's file server.
 name: saltpeter-wrapper
 arch: ${ARCH}
 platform: linux

@@ -1,4 +1,4 @@
-# A Salt master with a node of Saltpeter beside it, and minions: one image for both, started by the role that is its argument.
+# One image for a Salt master with a Saltpeter node, and for minions. Its argument selects the role.
 #   docker build -f deploy/docker/salt/Dockerfile -t saltpeter-salt .
 FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
 WORKDIR /src

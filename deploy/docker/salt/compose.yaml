@@ -1,5 +1,6 @@
-# A Salt master with a node of Saltpeter, and two minions that it accepts by itself and that run the sample jobs:
-#   docker compose -f deploy/docker/salt/compose.yaml up -d --build        from a checkout; podman-compose takes the same
+# A Salt master with a Saltpeter node, and two minions that run the sample jobs. Their keys are accepted automatically.
+# From a checkout, also with podman-compose:
+#   docker compose -f deploy/docker/salt/compose.yaml up -d --build
 #   docker compose -f deploy/docker/salt/compose.yaml exec master spctl doctor web1 web2
 #   docker compose -f deploy/docker/salt/compose.yaml exec master spctl start hello --follow
 # API: http://127.0.0.1:8888/api/v1/status

@@ -1,9 +1,9 @@
 """
 Starts Saltpeter's wrapper on this machine.
 
-Saltpeter publishes ``saltpeter.launch`` where this module is installed, and ``cmd.run_all`` with the same meaning elsewhere. What it
-gives is the same for all minions and holds no command: the wrapper proves with this minion's key who it is and gets its
-command from a Saltpeter node.
+Saltpeter publishes ``saltpeter.launch`` where this module is installed, and an equivalent ``cmd.run_all`` elsewhere.
+The arguments are the same for all minions and contain no command: the wrapper authenticates with this minion's key and
+fetches its command from a Saltpeter node.
 """
 
 import os
@@ -14,7 +14,7 @@ from salt.exceptions import CommandExecutionError
 __virtualname__ = "saltpeter"
 
 WRAPPER = "/usr/local/bin/sp_wrapper"
-PACKAGED = "/usr/bin/sp_wrapper"  # where a package puts it; either place will do
+PACKAGED = "/usr/bin/sp_wrapper"  # the path in the package; either path is accepted
 
 
 def __virtual__():
@@ -23,10 +23,13 @@ def __virtual__():
     return False, "sp_wrapper runs on Linux only"
 
 
-def launch(launch_id, cluster, urls, token, pin, window="1m", identity="salt-key", wrapper=WRAPPER, limit=30, match=None, **kwargs):
+def launch(
+    launch_id, cluster, urls, token, pin, window="1m", identity="salt-key", wrapper=WRAPPER, limit=30, match=None,
+    **kwargs
+):
     """
-    Start the wrapper of a launch, detached: it outlives this job and the minion. Returns at once, ``{"ok": True}``, and an error
-    where it can't be started. Meant for Saltpeter, not for people.
+    Start the wrapper for a launch. It detaches, so it outlives this job and the minion. Returns ``{"ok": True}`` at
+    once, or raises an error if it can't be started. Only Saltpeter should call this.
 
     CLI Example:
 
@@ -39,13 +42,14 @@ def launch(launch_id, cluster, urls, token, pin, window="1m", identity="salt-key
             "its own data does not match the targets, what a Salt master remembers of it is old or missing: "
             f"salt {__opts__['id']} saltutil.refresh_pillar"
         )
-    _run([wrapper, "launch", "--id", str(launch_id), "--token", token, "--window", window] + _own(cluster, urls, pin, identity), limit)
+    argv = [wrapper, "launch", "--id", str(launch_id), "--token", token, "--window", window]
+    _run(argv + _common_args(cluster, urls, pin, identity), limit)
     return {"ok": True}
 
 
 def wait(cluster, urls, pin, place="", spread="0s", wrapper=WRAPPER, limit=30, **kwargs):
     """
-    Start a wrapper that waits for whatever is launched on this machine. Meant for Saltpeter, not for people.
+    Start a standby wrapper, which waits for launches on this machine. Only Saltpeter should call this.
 
     CLI Example:
 
@@ -53,13 +57,14 @@ def wait(cluster, urls, pin, place="", spread="0s", wrapper=WRAPPER, limit=30, *
 
         salt web01 saltpeter.wait UUID wss://10.0.0.5:8889 PIN
     """
-    _run([wrapper, "wait", "--place", place, "--spread", spread] + _own(cluster, urls, pin, "salt-key"), limit)
+    _run([wrapper, "wait", "--place", place, "--spread", spread] + _common_args(cluster, urls, pin, "salt-key"), limit)
     return {"ok": True}
 
 
-def _own(cluster, urls, pin, identity):
-    """Gives the arguments that all wrappers have, with this machine's own."""
-    argv = ["--machine", str(__opts__["id"]), "--cluster", cluster, "--urls", urls, "--pin", pin, "--identity", identity]
+def _common_args(cluster, urls, pin, identity):
+    """Return the arguments that every wrapper needs, including this minion's id and paths."""
+    argv = ["--machine", str(__opts__["id"]), "--cluster", cluster, "--urls", urls]
+    argv += ["--pin", pin, "--identity", identity]
     if identity == "salt-key":
         argv += ["--key", os.path.join(__opts__["pki_dir"], "minion.pem")]
     state = __opts__.get("sp_wrapper_state")
@@ -70,7 +75,7 @@ def _own(cluster, urls, pin, identity):
 
 def version(wrapper=WRAPPER):
     """
-    Tell the version of the wrapper on this machine.
+    Return the version of the wrapper on this machine.
 
     CLI Example:
 
@@ -81,18 +86,19 @@ def version(wrapper=WRAPPER):
     return _run([wrapper, "version"], 10).split(" ", 1)[-1]
 
 
-def _usable(path):
+def _is_executable(path):
     return os.access(path, os.X_OK) and not os.path.isdir(path)
 
 
 def _run(argv, limit):
-    """Runs the wrapper in the environment that cmd.run gives, and gives its output."""
+    """Run the wrapper in the environment of cmd.run, and return its output."""
     wrapper = argv[0]
-    if not _usable(wrapper) and wrapper in (WRAPPER, PACKAGED):
+    if not _is_executable(wrapper) and wrapper in (WRAPPER, PACKAGED):
         other = PACKAGED if wrapper == WRAPPER else WRAPPER
-        if _usable(other):
-            wrapper, argv = other, [other] + argv[1:]
-    if not _usable(wrapper):
+        if _is_executable(other):
+            wrapper = other
+            argv = [other] + argv[1:]
+    if not _is_executable(wrapper):
         apply = f"salt {__opts__['id']} state.apply saltpeter.wrapper"
         if os.path.isdir(wrapper):
             raise CommandExecutionError(f"{wrapper} is a directory: remove it, then {apply}")
@@ -103,7 +109,7 @@ def _run(argv, limit):
         got = __salt__["cmd.run_all"](
             argv, python_shell=False, shell="/bin/sh", cwd="/", timeout=limit, output_loglevel="quiet"
         )
-    except CommandExecutionError:  # its text may hold the minion's whole environment
+    except CommandExecutionError:  # its message may contain the minion's whole environment
         raise CommandExecutionError(f"{wrapper} can't be executed here: is it for another architecture?") from None
     if got["retcode"]:
         raise CommandExecutionError(got["stderr"] or got["stdout"] or f"{wrapper} ended with code {got['retcode']}")

@@ -2,9 +2,9 @@
 #   saltpeter:
 #     wrapper:
 #       path: /usr/local/bin/sp_wrapper
-#       source: salt://saltpeter/files/sp_wrapper-linux-{arch}   # or https://...; {arch} is amd64 or arm64, {version} the one below
-#       source_hash: ...                                         # of an https source; also a URL of a list of hashes
-#       version: 1.2.3                                           # only takes the place of {version}
+#       source: salt://saltpeter/files/sp_wrapper-linux-{arch}   # or https://...; {arch} is amd64 or arm64
+#       source_hash: ...                                         # for an https source: a hash, or the URL of a list
+#       version: 1.2.3                                           # only replaces {version} in source
 #       user: root
 #       group: root
 {%- set conf = salt['pillar.get']('saltpeter:wrapper', {}) or {} %}
@@ -33,14 +33,14 @@ sp_wrapper:
     - mode: '0755'
     - makedirs: True
 
-# A file for another machine, or on a file system without execution, is noticed here and not at the first run.
+# Fails now, not at the first run, if the file is for another architecture or on a noexec file system.
 sp_wrapper works:
   cmd.run:
     - name: {{ (path | quote ~ ' version') | tojson }}
     - onchanges:
       - file: sp_wrapper
 
-# A highstate does this by itself, state.apply of one file does not.
+# A highstate syncs modules automatically, but state.apply of one file doesn't.
 saltpeter module:
   saltutil.sync_modules: []
 
