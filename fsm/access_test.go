@@ -11,69 +11,70 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-func putToken(w *world, name string, hash byte) any {
-	return w.do(&PutToken{Token: saltpeter.Token{Name: name, Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{hash}}})
+func putToken(h *harness, name string, hash byte) any {
+	return h.apply(&PutToken{Token: saltpeter.Token{Name: name, Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{hash}}})
 }
 
-func TestTokensAreMadeOnceAndRevokedForGood(t *testing.T) {
-	w := newWorld(t)
-	made := putToken(w, "ci", 1).(TokenTaken).Token
-	if made.Actor != "tester" || made.Origin != "test" || made.CreatedMillis != w.now || made.RevokedMillis != 0 {
-		t.Fatalf("made %+v", made)
+func TestTokenCreationAndRevocation(t *testing.T) {
+	h := newHarness(t)
+	created := putToken(h, "ci", 1).(TokenTaken).Token
+	if created.Actor != "tester" || created.Origin != "test" || created.CreatedMillis != h.now || created.RevokedMillis != 0 {
+		t.Fatalf("made %+v", created)
 	}
-	w.now += 1000
-	if again := putToken(w, "ci", 1).(TokenTaken).Token; !reflect.DeepEqual(again, made) {
+	h.now += 1000
+	if again := putToken(h, "ci", 1).(TokenTaken).Token; !reflect.DeepEqual(again, created) {
 		t.Fatalf("the same command gave %+v", again)
 	}
-	mustRefuse(t, putToken(w, "ci", 2), saltpeter.CodeConflict)  // the name is taken
-	mustRefuse(t, putToken(w, "bot", 1), saltpeter.CodeConflict) // the secret is another's
-	revoked := w.do(&RevokeToken{Hash: made.Hash}).(TokenTaken).Token
-	if revoked.RevokedMillis != w.now || revoked.RevokedBy != "tester" || revoked.Good(w.now) {
+	mustReject(t, putToken(h, "ci", 2), saltpeter.CodeConflict)  // the name is already used
+	mustReject(t, putToken(h, "bot", 1), saltpeter.CodeConflict) // the secret belongs to another token
+	revoked := h.apply(&RevokeToken{Hash: created.Hash}).(TokenTaken).Token
+	if revoked.RevokedMillis != h.now || revoked.RevokedBy != "tester" || revoked.Good(h.now) {
 		t.Fatalf("revoked %+v", revoked)
 	}
-	mustRefuse(t, putToken(w, "ci", 1), saltpeter.CodeConflict) // the command that made it comes late
-	if got, ok := w.m.View().Token(made.Hash); !ok || !reflect.DeepEqual(got, revoked) {
+	mustReject(t, putToken(h, "ci", 1), saltpeter.CodeConflict) // a delayed copy of the original command
+	if got, ok := h.store.View().Token(created.Hash); !ok || !reflect.DeepEqual(got, revoked) {
 		t.Fatalf("the record has %+v", got)
 	}
-	next := putToken(w, "ci", 3).(TokenTaken).Token
-	if !reflect.DeepEqual(w.do(&RevokeToken{Hash: made.Hash}).(TokenTaken).Token, revoked) { // a revocation comes late
+	next := putToken(h, "ci", 3).(TokenTaken).Token
+	// A delayed copy of the revocation must not affect the new token with the same name.
+	if !reflect.DeepEqual(h.apply(&RevokeToken{Hash: created.Hash}).(TokenTaken).Token, revoked) {
 		t.Fatal("a token was revoked twice")
 	}
-	if got, _ := w.m.View().Token(next.Hash); !got.Good(w.now) {
+	if got, _ := h.store.View().Token(next.Hash); !got.Good(h.now) {
 		t.Fatal("a late revocation ended the next token of that name")
 	}
-	mustRefuse(t, w.do(&RevokeToken{Hash: saltpeter.Digest{9}}), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(&RevokeToken{Hash: saltpeter.Digest{9}}), saltpeter.CodeNotFound)
 	types := map[saltpeter.EventType]int{}
-	for _, e := range w.events() {
+	for _, e := range h.events() {
 		types[e.Type]++
 	}
 	if types[saltpeter.EventTokenCreated] != 2 || types[saltpeter.EventTokenRevoked] != 1 {
 		t.Errorf("events %v", types)
 	}
-	m := restored(t, outlog.NewLossy(1), "/d", encodeState(t, w.m))
-	if got, _ := m.View().Token(made.Hash); !reflect.DeepEqual(got, revoked) || len(m.View().Tokens()) != 2 {
-		t.Errorf("after a restart: %+v of %d", got, len(m.View().Tokens()))
+	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))
+	if got, _ := store.View().Token(created.Hash); !reflect.DeepEqual(got, revoked) || len(store.View().Tokens()) != 2 {
+		t.Errorf("after a restart: %+v of %d", got, len(store.View().Tokens()))
 	}
-	if err := m.Close(); err != nil {
+	if err := store.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// What a person asked for can be found again by its request; what nobody asked for names none.
-func TestEventsNameTheRequest(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	env := w.env()
+// An event that a user's request caused carries the request's ID. Other events have no request ID.
+func TestEventsCarryRequestID(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	env := h.envelope()
 	env.Request = "r-1"
-	run := w.doAs(env, &StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
+	run := h.applyWith(env, &StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted).Run
 	env.Request = "r-2"
-	w.doAs(env, &Kill{Run: run})
+	h.applyWith(env, &Kill{Run: run})
 	env.Request = "r-3"
-	w.doAs(env, &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	h.applyWith(env, &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
 	env.Request = "r-4"
-	w.doAs(env, &LiftWindow{Scope: saltpeter.ScopeAll})
+	h.applyWith(env, &LiftWindow{Scope: saltpeter.ScopeAll})
 	var got []string
-	for _, e := range w.events() {
+	for _, e := range h.events() {
 		got = append(got, e.Type.String()+" "+e.Request)
 	}
 	want := []string{"config-applied ", "run-claimed r-1", "run-killed r-2", "run-finished r-2", "window-set r-3", "window-lifted r-4"}
@@ -82,10 +83,10 @@ func TestEventsNameTheRequest(t *testing.T) {
 	}
 }
 
-func TestTokensThatMakeNoSenseAreRefused(t *testing.T) {
-	w := newWorld(t)
+func TestPutTokenRejectsInvalidTokens(t *testing.T) {
+	h := newHarness(t)
 	good := saltpeter.Token{Name: "ci", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}}
-	for what, spoil := range map[string]func(*saltpeter.Token){
+	for name, corrupt := range map[string]func(*saltpeter.Token){
 		"no name":         func(t *saltpeter.Token) { t.Name = "" },
 		"a space":         func(t *saltpeter.Token) { t.Name = "c i" },
 		"a line end":      func(t *saltpeter.Token) { t.Name = "ci\n" },
@@ -93,137 +94,137 @@ func TestTokensThatMakeNoSenseAreRefused(t *testing.T) {
 		"no role":         func(t *saltpeter.Token) { t.Role = 0 },
 		"an unknown role": func(t *saltpeter.Token) { t.Role = saltpeter.RoleAdmin + 1 },
 		"no hash":         func(t *saltpeter.Token) { t.Hash = saltpeter.Digest{} },
-		"over already":    func(t *saltpeter.Token) { t.ExpiresMillis = w.now },
+		"over already":    func(t *saltpeter.Token) { t.ExpiresMillis = h.now },
 		"before 1970":     func(t *saltpeter.Token) { t.ExpiresMillis = -1 },
 		"after 9999":      func(t *saltpeter.Token) { t.ExpiresMillis = maxMillis + 1 },
 	} {
 		bad := good
-		spoil(&bad)
-		if r, ok := w.do(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != saltpeter.CodeInvalid {
-			t.Errorf("%s: %+v", what, r)
+		corrupt(&bad)
+		if r, ok := h.apply(&PutToken{Token: bad}).(*Refusal); !ok || r.Code != saltpeter.CodeInvalid {
+			t.Errorf("%s: %+v", name, r)
 		}
 	}
-	if n := len(w.m.View().Tokens()); n != 0 {
+	if n := len(h.store.View().Tokens()); n != 0 {
 		t.Fatalf("%d tokens", n)
 	}
-	good.ExpiresMillis = w.now + 1
-	mustDone(t, w.do(&PutToken{Token: good}))
-	if got, _ := w.m.View().Token(good.Hash); !got.Good(w.now) || got.Good(w.now+1) {
+	good.ExpiresMillis = h.now + 1
+	mustAccept(t, h.apply(&PutToken{Token: good}))
+	if got, _ := h.store.View().Token(good.Hash); !got.Good(h.now) || got.Good(h.now+1) {
 		t.Errorf("expiry of %+v", got)
 	}
 }
 
-func TestTokensAreBounded(t *testing.T) {
-	w := newWorld(t)
+func TestTokenLimits(t *testing.T) {
+	h := newHarness(t)
 	hash := func(i int) saltpeter.Digest { return saltpeter.DigestOf(fmt.Append(nil, i)) }
 	put := func(i int) any {
-		return w.do(&PutToken{Token: saltpeter.Token{Name: fmt.Sprint("t", i), Role: saltpeter.RoleViewer, Hash: hash(i)}})
+		return h.apply(&PutToken{Token: saltpeter.Token{Name: fmt.Sprint("t", i), Role: saltpeter.RoleViewer, Hash: hash(i)}})
 	}
 	for i := range saltpeter.MaxTokens {
-		mustDone(t, put(i))
+		mustAccept(t, put(i))
 	}
-	mustRefuse(t, put(saltpeter.MaxTokens), saltpeter.CodeTooMany)
+	mustReject(t, put(saltpeter.MaxTokens), saltpeter.CodeTooMany)
 	for i := range maxRevokedTokens + 20 {
-		w.now++
-		mustDone(t, w.do(&RevokeToken{Hash: hash(i)}))
+		h.now++
+		mustAccept(t, h.apply(&RevokeToken{Hash: hash(i)}))
 	}
-	if n := w.m.state.countRevokedTokens(); n != maxRevokedTokens {
+	if n := h.store.state.countRevokedTokens(); n != maxRevokedTokens {
 		t.Errorf("%d revoked tokens are kept, want %d", n, maxRevokedTokens)
 	}
-	if _, ok := w.m.View().Token(hash(19)); ok {
+	if _, ok := h.store.View().Token(hash(19)); ok {
 		t.Error("the oldest revoked tokens are still there")
 	}
-	if _, ok := w.m.View().Token(hash(20)); !ok {
+	if _, ok := h.store.View().Token(hash(20)); !ok {
 		t.Error("a newer one went first")
 	}
-	mustDone(t, put(saltpeter.MaxTokens))
+	mustAccept(t, put(saltpeter.MaxTokens))
 }
 
-// TestTokensSurviveAnEpoch: what a restored record holds of tokens stays good.
-func TestTokensSurviveAnEpoch(t *testing.T) {
-	w := newWorld(t)
-	made := putToken(w, "ci", 1).(TokenTaken).Token
-	mustDone(t, w.do(&BeginEpoch{Epoch: 2, Reason: "restored"}))
-	if got, _ := w.m.View().Token(made.Hash); !reflect.DeepEqual(got, made) {
+func TestTokensSurviveNewEpoch(t *testing.T) {
+	h := newHarness(t)
+	created := putToken(h, "ci", 1).(TokenTaken).Token
+	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
+	if got, _ := h.store.View().Token(created.Hash); !reflect.DeepEqual(got, created) {
 		t.Fatalf("got %+v", got)
 	}
 }
 
-func TestLaunchesKeepTheirKey(t *testing.T) {
-	w := newWorld(t)
+func TestLaunchKeyRotation(t *testing.T) {
+	h := newHarness(t)
 	long, short := testJob("long"), testJob("short")
-	w.config(saltpeter.DefaultSettings(), long, short)
-	key := func(l *saltpeter.Launch) string { return w.m.View().LaunchKey(l.ID) }
-	_, none := w.running("long", t0+1, "m1")
-	if key(none) != "" || w.m.View().NewestLaunchKey() != "" {
-		t.Fatalf("a key before one was named: %q", key(none))
+	h.configure(saltpeter.DefaultSettings(), long, short)
+	key := func(launch *saltpeter.Launch) string { return h.store.View().LaunchKey(launch.ID) }
+	_, keylessLaunch := h.launchRun("long", t0+1, "m1")
+	if key(keylessLaunch) != "" || h.store.View().NewestLaunchKey() != "" {
+		t.Fatalf("a key before one was named: %q", key(keylessLaunch))
 	}
-	end := func(l *saltpeter.Launch) {
-		w.ask(l, 0, 1)
-		w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	end := func(launch *saltpeter.Launch) {
+		h.requestGrant(launch, 0, 1)
+		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
 	}
-	end(none)
-	mustDone(t, w.plan(&SetLaunchKey{Key: "old"}))
-	mustDone(t, w.plan(&SetLaunchKey{Key: "old"}))
-	_, under := w.running("long", t0+2, "m1")
-	mustDone(t, w.plan(&SetLaunchKey{Key: "new"}))
-	_, quick := w.running("short", t0+3, "m1")
-	if key(under) != "old" || key(quick) != "new" || w.m.View().NewestLaunchKey() != "new" {
-		t.Fatalf("keys %q, %q, now %q", key(under), key(quick), w.m.View().NewestLaunchKey())
+	end(keylessLaunch)
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+	_, longLaunch := h.launchRun("long", t0+2, "m1")
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
+	_, shortLaunch := h.launchRun("short", t0+3, "m1")
+	if key(longLaunch) != "old" || key(shortLaunch) != "new" || h.store.View().NewestLaunchKey() != "new" {
+		t.Fatalf("keys %q, %q, now %q", key(longLaunch), key(shortLaunch), h.store.View().NewestLaunchKey())
 	}
-	end(quick)
-	// Back and forth, as leaders change between files: only what unfinished runs need stays.
+	end(shortLaunch)
+	// Switch back and forth, as leaders with different key files would. Only the keys that unfinished runs need are
+	// kept.
 	for range 3 {
-		mustDone(t, w.plan(&SetLaunchKey{Key: "old"}))
-		if got := w.m.View().NewestLaunchKey(); got != "old" || key(under) != "old" {
-			t.Fatalf("now %q, the long run's %q", got, key(under))
+		mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+		if got := h.store.View().NewestLaunchKey(); got != "old" || key(longLaunch) != "old" {
+			t.Fatalf("now %q, the long run's %q", got, key(longLaunch))
 		}
-		mustDone(t, w.plan(&SetLaunchKey{Key: "new"}))
+		mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
 	}
-	if n := len(w.m.state.LaunchKeys); n != 2 || key(under) != "old" {
-		t.Fatalf("%d series, the long run's %q", n, key(under))
+	if n := len(h.store.state.LaunchKeys); n != 2 || key(longLaunch) != "old" {
+		t.Fatalf("%d series, the long run's %q", n, key(longLaunch))
 	}
-	if use := w.m.View().KeysInUse(w.now); len(use) != 1 || len(use["old"]) != 1 || use["old"][0].Job != "long" {
-		t.Fatalf("in use: %v", use)
+	if inUse := h.store.View().KeysInUse(h.now); len(inUse) != 1 || len(inUse["old"]) != 1 || inUse["old"][0].Job != "long" {
+		t.Fatalf("in use: %v", inUse)
 	}
-	mustRefuse(t, w.plan(&SetLaunchKey{}), saltpeter.CodeInvalid)
-	stale := w.env()
-	stale.Term = w.term + 1
-	mustRefuse(t, w.doAs(stale, &SetLaunchKey{Key: "other"}), saltpeter.CodeNoLeader)
-	m := restored(t, outlog.NewLossy(1), "/d", encodeState(t, w.m))
-	if m.View().LaunchKey(under.ID) != "old" || m.View().NewestLaunchKey() != "new" {
+	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), saltpeter.CodeInvalid)
+	stale := h.envelope()
+	stale.Term = h.term + 1
+	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), saltpeter.CodeNoLeader)
+	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))
+	if store.View().LaunchKey(longLaunch.ID) != "old" || store.View().NewestLaunchKey() != "new" {
 		t.Error("the snapshot lacks the keys")
 	}
-	if err := m.Close(); err != nil {
+	if err := store.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// A lost machine may go on and come back with its result: the key of its launch is needed until it has told, somebody has killed it, or
-// a week is over.
-func TestALostMachineKeepsItsKey(t *testing.T) {
+// A lost machine may still be running the command, and may reconnect with its result. The key of its launch stays in
+// use until the result arrives, the run is killed, or a week has passed.
+func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 	for name, test := range map[string]struct {
-		then func(w *world, ref saltpeter.TargetRef)
-		used bool
+		afterLoss func(h *harness, ref saltpeter.TargetRef)
+		wantInUse bool
 	}{
-		"silent":          {func(*world, saltpeter.TargetRef) {}, true},
-		"silent for long": {func(w *world, _ saltpeter.TargetRef) { w.now += lostResultTimeoutMillis + 1 }, false},
-		"killed":          {func(w *world, ref saltpeter.TargetRef) { w.do(&Kill{Run: ref.Run}) }, false},
-		"back":            {func(w *world, ref saltpeter.TargetRef) { w.say(ref, 1, out(1, "x")) }, true},
-		"has told": {func(w *world, ref saltpeter.TargetRef) {
-			w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+		"silent":          {func(*harness, saltpeter.TargetRef) {}, true},
+		"silent for long": {func(h *harness, _ saltpeter.TargetRef) { h.now += lostResultTimeoutMillis + 1 }, false},
+		"killed":          {func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }, false},
+		"back":            {func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, outputUpdate(1, "x")) }, true},
+		"has told": {func(h *harness, ref saltpeter.TargetRef) {
+			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.config(saltpeter.DefaultSettings(), testJob("j"))
-			mustDone(t, w.plan(&SetLaunchKey{Key: "old"}))
-			_, l := w.running("j", t0+1, "m1")
-			w.ask(l, 0, 1)
-			w.lose(refOf(l, 0))
-			test.then(w, refOf(l, 0))
-			mustDone(t, w.plan(&SetLaunchKey{Key: "new"}))
-			if runs := w.m.View().KeysInUse(w.now)["old"]; len(runs) == 1 != test.used {
+			h := newHarness(t)
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
+			_, launch := h.launchRun("j", t0+1, "m1")
+			h.requestGrant(launch, 0, 1)
+			h.markLost(targetRef(launch, 0))
+			test.afterLoss(h, targetRef(launch, 0))
+			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
+			if runs := h.store.View().KeysInUse(h.now)["old"]; len(runs) == 1 != test.wantInUse {
 				t.Errorf("needed for %d runs", len(runs))
 			}
 		})

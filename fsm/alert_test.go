@@ -10,10 +10,10 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// told gives the alerts of the change feed, in short.
-func (w *world) told() (all []string) {
-	w.t.Helper()
-	for _, e := range w.events() {
+// alerts returns one summary line for each event in the change feed that is sent to a notification channel.
+func (h *harness) alerts() (all []string) {
+	h.t.Helper()
+	for _, e := range h.events() {
 		if len(e.Channels) > 0 {
 			all = append(all, fmt.Sprint(e.Type, " ", e.State, " ", e.Job, " ", strings.Join(e.Channels, ",")))
 		}
@@ -21,162 +21,167 @@ func (w *world) told() (all []string) {
 	return all
 }
 
-func (w *world) wantTold(want ...string) {
-	w.t.Helper()
-	if got := w.told(); !slices.Equal(got, want) {
-		w.t.Fatalf("told\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+func (h *harness) assertAlerts(want ...string) {
+	h.t.Helper()
+	if got := h.alerts(); !slices.Equal(got, want) {
+		h.t.Fatalf("told\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 
-func newRules(t *testing.T) *world {
-	w := newWorld(t)
-	mustDone(t, w.do(NewestRules()))
-	return w
+func newHarnessWithNewestRules(t *testing.T) *harness {
+	h := newHarness(t)
+	mustAccept(t, h.apply(NewestRules()))
+	return h
 }
 
-func telling(name string, after int, channels ...string) *saltpeter.Job {
+func notifyingJob(name string, notifyAfter int, channels ...string) *saltpeter.Job {
 	j := testJob(name)
-	j.Notify, j.NotifyAfter = channels, after
+	j.Notify, j.NotifyAfter = channels, notifyAfter
 	return j
 }
 
-// People are told when a job begins to fail and when it is ok again, and of nothing in between; through a snapshot too.
-func TestAJobIsToldOfWhenItsStateChanges(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), telling("j", 0, "ops", "chat"), testJob("silent"), telling("third", 3, "ops"))
+// Users are notified when a job starts failing and when it recovers, but not in between. The failure streak and the
+// alert events survive a snapshot.
+func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"), notifyingJob("third", 3, "ops"))
 	for _, code := range []int{0, 1, 1, 0, 0} {
-		w.ended("j", code)
-		w.ended("silent", code)
+		h.runToEnd("j", code)
+		h.runToEnd("silent", code)
 	}
-	w.wantTold("alert-raised failed j ops,chat", "alert-ended failed j ops,chat")
+	h.assertAlerts("alert-raised failed j ops,chat", "alert-ended failed j ops,chat")
 	for _, code := range []int{1, 1, 0, 1, 1} {
-		w.ended("third", code)
+		h.runToEnd("third", code)
 	}
-	w.wantTold(w.told()[:2]...)
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
+	h.assertAlerts(h.alerts()[:2]...)
+	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if j, _ := s.jobs.Get("third"); j.FailureStreak != 2 || len(s.AlertEvents) != 2 {
 		t.Errorf("in a snapshot: %d failures in a row, told %+v", j.FailureStreak, s.AlertEvents)
 	}
-	w.ended("third", 1)
-	w.wantTold("alert-raised failed j ops,chat", "alert-ended failed j ops,chat", "alert-raised failed third ops")
-	last := w.m.View().Told()[2]
+	h.runToEnd("third", 1)
+	h.assertAlerts("alert-raised failed j ops,chat", "alert-ended failed j ops,chat", "alert-raised failed third ops")
+	last := h.store.View().Told()[2]
 	if last.Code != 3 || last.Counted != 1 || last.OK != 0 || last.Run == "" || last.Ref.Run == 0 || last.Since == 0 {
 		t.Errorf("%+v", last)
 	}
-	w.config(saltpeter.DefaultSettings(), telling("j", 0, "ops"))
-	w.wantTold(append(w.told()[:3], "alert-ended failed third ops")...) // nobody waits for a job that is no more
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	// Removing a job ends its alert.
+	h.assertAlerts(append(h.alerts()[:3], "alert-ended failed third ops")...)
 }
 
-// What is known, or under maintenance, is told to nobody, and what is still wrong afterwards is.
-func TestNobodyIsToldOfWhatIsKnownOrMaintained(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), telling("j", 2, "ops"))
-	w.ended("j", 1)
-	mustDone(t, w.do(&MarkKnown{Job: "j"}))
-	w.ended("j", 1)
-	mustDone(t, w.do(&MarkKnown{Job: "j", Off: true}))
-	w.wantTold()
-	_, l := w.running("j", w.now/1000+1, "m", "n")
-	mustDone(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"}}))
-	w.end(l, 1, 1)
-	w.wantTold()
-	mustDone(t, w.do(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}))
-	_, l = w.running("j", w.now/1000+1, "m", "n")
-	mustDone(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "n"}}))
-	w.end(l, 0, -1)
-	if r := w.run(l.Run); r.State != saltpeter.RunFailed {
+// A known failure, or a failure under maintenance, raises no alert. If the job still fails afterward, the alert is
+// raised then.
+func TestAlertIsSuppressedByKnownFailureAndMaintenance(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 2, "ops"))
+	h.runToEnd("j", 1)
+	mustAccept(t, h.apply(&MarkKnown{Job: "j"}))
+	h.runToEnd("j", 1)
+	mustAccept(t, h.apply(&MarkKnown{Job: "j", Off: true}))
+	h.assertAlerts()
+	_, launch := h.launchRun("j", h.now/1000+1, "m", "n")
+	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g"}}))
+	h.endTargets(launch, 1, 1)
+	h.assertAlerts()
+	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}))
+	_, launch = h.launchRun("j", h.now/1000+1, "m", "n")
+	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "n"}}))
+	h.endTargets(launch, 0, -1)
+	if r := h.run(launch.Run); r.State != saltpeter.RunFailed {
 		t.Fatalf("%+v", r)
 	}
-	w.wantTold() // only a machine under maintenance went wrong
-	w.ended("j", 1)
-	w.wantTold("alert-raised failed j ops")
+	h.assertAlerts() // only a machine under maintenance failed
+	h.runToEnd("j", 1)
+	h.assertAlerts("alert-raised failed j ops")
 }
 
-// A late result may turn a failure into a success: people hear of it.
-func TestALateResultEndsTheAlert(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), telling("j", 0, "ops"))
-	_, l := w.running("j", w.now/1000+1, "m")
-	w.end(l, -2)
-	w.wantTold("alert-raised failed j ops")
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	w.wantTold("alert-raised failed j ops", "alert-ended failed j ops")
-	if j, _ := w.m.state.jobs.Get("j"); j.FailureStreak != 0 {
+// A late result can turn a failure into a success, which ends the alert.
+func TestLateResultEndsAlert(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	_, launch := h.launchRun("j", h.now/1000+1, "m")
+	h.endTargets(launch, -2)
+	h.assertAlerts("alert-raised failed j ops")
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
+	if j, _ := h.store.state.jobs.Get("j"); j.FailureStreak != 0 {
 		t.Errorf("%d failures", j.FailureStreak)
 	}
 }
 
-// A start that nobody could make in time is told once, however many follow; a job that ran nowhere has failed.
-func TestMissedStartsAreTold(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), telling("j", 0, "ops"))
-	st := w.job("j")
-	w.now += 100_000
+// Missed starts raise one alert, however many follow. A run without targets counts as a failure.
+func TestMissedStartsRaiseOneAlert(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
+	status := h.jobStatus("j")
+	h.now += 100_000
 	skip := func(from, to int64) {
-		w.plan(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: st.Digest, Tick: from, Last: to, Count: uint64(to - from + 1), Skip: saltpeter.SkipMissed}}})
+		h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: from, Last: to, Count: uint64(to - from + 1), Skip: saltpeter.SkipMissed}}})
 	}
 	skip(t0+1, t0+10)
 	skip(t0+11, t0+20)
-	w.wantTold("alert-raised missed j ops")
-	if e := w.m.View().Told()[0]; e.Code != t0+1 || e.Counted != 10 {
+	h.assertAlerts("alert-raised missed j ops")
+	if e := h.store.View().Told()[0]; e.Code != t0+1 || e.Counted != 10 {
 		t.Errorf("%+v", e)
 	}
-	res := w.claim("j", w.now/1000)
-	w.plan(&EndRun{Run: res.Run, State: saltpeter.RunNoTargets})
-	w.wantTold("alert-raised missed j ops", "alert-raised failed j ops")
-	w.ended("j", 0)
-	w.wantTold("alert-raised missed j ops", "alert-raised failed j ops", "alert-ended failed j ops")
+	res := h.claim("j", h.now/1000)
+	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunNoTargets})
+	h.assertAlerts("alert-raised missed j ops", "alert-raised failed j ops")
+	h.runToEnd("j", 0)
+	h.assertAlerts("alert-raised missed j ops", "alert-raised failed j ops", "alert-ended failed j ops")
 }
 
-// Readers of channels begin and end with the settings, and no restored backup takes back what people were told.
-func TestChannelsAreReadersOfTheEvents(t *testing.T) {
-	w := newRules(t)
-	set := saltpeter.DefaultSettings()
-	set.Channels = []saltpeter.Channel{{Name: "chat"}, {Name: "ops"}}
-	w.config(set, telling("j", 0, "ops"))
-	parts := w.save(false)
-	began := w.next(saltpeter.ReaderOfChannel("ops"))
-	w.ended("j", 1)
-	if e := w.m.View().Told()[0]; began == 0 || e.Seq < began {
-		t.Errorf("event %d is told from %d on", e.Seq, began)
+// Each notification channel has a change feed reader for as long as it is in the settings. Restoring a backup does not
+// undo the alerts that were already sent.
+func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	settings := saltpeter.DefaultSettings()
+	settings.Channels = []saltpeter.Channel{{Name: "chat"}, {Name: "ops"}}
+	h.configure(settings, notifyingJob("j", 0, "ops"))
+	parts := h.takeBackup(false)
+	firstSeq := h.readerCursor(saltpeter.ReaderOfChannel("ops"))
+	h.runToEnd("j", 1)
+	if e := h.store.View().Told()[0]; firstSeq == 0 || e.Seq < firstSeq {
+		t.Errorf("event %d is told from %d on", e.Seq, firstSeq)
 	}
-	w.restore("r", parts)
-	told := w.told()
-	mustDone(t, w.do(&LiftWindow{Scope: saltpeter.ScopeAll}))
-	w.ended("j", 1)
-	w.wantTold(told...)
-	w.ended("j", 0)
-	w.wantTold(append(told, "alert-ended failed j ops")...)
-	set.Channels = set.Channels[:1]
-	w.config(set, testJob("j"))
-	if w.next(saltpeter.ReaderOfChannel("chat")) != began || w.next(saltpeter.ReaderOfChannel("ops")) != 0 {
-		t.Errorf("readers: %+v", w.m.View().Readers())
+	h.restore("r", parts)
+	alerts := h.alerts()
+	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}))
+	h.runToEnd("j", 1)
+	h.assertAlerts(alerts...)
+	h.runToEnd("j", 0)
+	h.assertAlerts(append(alerts, "alert-ended failed j ops")...)
+	settings.Channels = settings.Channels[:1]
+	h.configure(settings, testJob("j"))
+	if h.readerCursor(saltpeter.ReaderOfChannel("chat")) != firstSeq || h.readerCursor(saltpeter.ReaderOfChannel("ops")) != 0 {
+		t.Errorf("readers: %+v", h.store.View().Readers())
 	}
 }
 
-// Of several attempts people hear what the last one came to, as of one run.
-func TestRetriesAreToldAsOne(t *testing.T) {
-	w := newRules(t)
-	j := telling("j", 0, "ops")
+// A run and its retries raise at most one alert, which describes the outcome after the last attempt.
+func TestAlertIsRaisedOnlyAfterLastRetry(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	j := notifyingJob("j", 0, "ops")
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Second}
-	w.config(saltpeter.DefaultSettings(), j)
-	first, l := w.running("j", w.now/1000+1, "m", "n")
-	w.end(l, 0, 1)
-	w.wantTold()
-	w.now += 1000
-	next, l := w.again(first.Num)
-	w.end(l, 1)
-	w.wantTold("alert-raised failed j ops")
-	if e := w.m.View().Told()[0]; e.Ref.Run != next.Num || e.OK != 1 || e.Counted != 2 || e.Code != 1 {
+	h.configure(saltpeter.DefaultSettings(), j)
+	first, launch := h.launchRun("j", h.now/1000+1, "m", "n")
+	h.endTargets(launch, 0, 1)
+	h.assertAlerts()
+	h.now += 1000
+	next, launch := h.launchRetry(first.Num)
+	h.endTargets(launch, 1)
+	h.assertAlerts("alert-raised failed j ops")
+	if e := h.store.View().Told()[0]; e.Ref.Run != next.Num || e.OK != 1 || e.Counted != 2 || e.Code != 1 {
 		t.Errorf("%+v", e)
 	}
-	w.ended("j", 0)
-	_, l = w.running("j", w.now/1000+1, "m")
-	w.end(l, 1)
-	w.wantTold("alert-raised failed j ops", "alert-ended failed j ops")
-	w.running("j", w.now/1000+1, "m") // takes the retry's place: the failure stands
-	w.wantTold("alert-raised failed j ops", "alert-ended failed j ops", "alert-raised failed j ops")
+	h.runToEnd("j", 0)
+	_, launch = h.launchRun("j", h.now/1000+1, "m")
+	h.endTargets(launch, 1)
+	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
+	// The next run cancels the pending retry, so the failure becomes final.
+	h.launchRun("j", h.now/1000+1, "m")
+	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops", "alert-raised failed j ops")
 }

@@ -8,143 +8,146 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// drawn is a job that runs on some of the machines that it matches, and is tried again at once.
-func drawn(n, times int, lost bool) *saltpeter.Job {
+// subsetJob returns a job that runs on only numberOfTargets of its matching machines, and is retried without delay.
+func subsetJob(numberOfTargets, retries int, retryLost bool) *saltpeter.Job {
 	j := testJob("j")
-	j.NumberOfTargets, j.Retry = n, saltpeter.Retry{Times: times, Lost: lost}
+	j.NumberOfTargets, j.Retry = numberOfTargets, saltpeter.Retry{Times: retries, Lost: retryLost}
 	return j
 }
 
-// redraw tries a run again, with machines that match in an order; those after a "-" are down. It gives the machines that are taken.
-func (w *world) redraw(num uint64, matched ...string) (*saltpeter.Launch, []string) {
-	w.t.Helper()
-	next := w.plan(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
+// retryOnMatched retries a run and lets the retry pick from matched, in that order. A "-" prefix marks a machine as
+// down. It returns the launch and the machines that were picked, or nil if nothing was launched.
+func (h *harness) retryOnMatched(num uint64, matched ...string) (*saltpeter.Launch, []string) {
+	h.t.Helper()
+	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
 	if next == 0 {
-		w.t.Fatalf("run %d is not tried again: %+v", num, w.run(num).Attempt)
+		h.t.Fatalf("run %d is not tried again: %+v", num, h.run(num).Attempt)
 	}
-	if len(w.run(next).Machines) > 0 {
-		w.t.Fatalf("it is for %v only", w.run(next).Machines)
+	if len(h.run(next).Machines) > 0 {
+		h.t.Fatalf("it is for %v only", h.run(next).Machines)
 	}
-	set := &SetTargets{Run: next, Attempt: "1", Last: true, Machines: matched}
+	setTargets := &SetTargets{Run: next, Attempt: "1", Last: true, Machines: matched}
 	for i, name := range matched {
 		if strings.HasPrefix(name, "-") {
-			set.Machines[i] = name[1:]
-			set.Down = append(set.Down, i)
+			setTargets.Machines[i] = name[1:]
+			setTargets.Down = append(setTargets.Down, i)
 		}
 	}
-	mustDone(w.t, w.plan(set))
-	l := w.plan(&LaunchBatch{Run: next}).(BatchLaunched).Launch
-	if l == nil {
+	mustAccept(h.t, h.applyAsLeader(setTargets))
+	launch := h.applyAsLeader(&LaunchBatch{Run: next}).(BatchLaunched).Launch
+	if launch == nil {
 		return nil, nil
 	}
-	return l, l.Machines
+	return launch, launch.Machines
 }
 
-// A run may end after its job was changed and then deleted: nobody needs that definition any more, and it is forgotten.
-func TestARunOutlivesTheDefinitionOfItsJob(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), retried(1))
-	_, l := w.running("j", t0+1, "a")
-	changed := retried(2)
-	w.config(saltpeter.DefaultSettings(), changed)
-	w.config(saltpeter.DefaultSettings(), testJob("other"))
-	w.config(saltpeter.DefaultSettings(), testJob("another"))
-	w.end(l, 1)
-	if got := w.run(l.Run); got.State != saltpeter.RunFailed || got.Attempt.Dropped != "the job is no longer there" {
+// A run can end after its job was edited and then removed. By then, the job's last definition has been deleted, because
+// nothing refers to it.
+func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	_, launch := h.launchRun("j", t0+1, "a")
+	changed := retryingJob(2)
+	h.configure(saltpeter.DefaultSettings(), changed)
+	h.configure(saltpeter.DefaultSettings(), testJob("other"))
+	h.configure(saltpeter.DefaultSettings(), testJob("another"))
+	h.endTargets(launch, 1)
+	if got := h.run(launch.Run); got.State != saltpeter.RunFailed || got.Attempt.Dropped != "the job is no longer there" {
 		t.Errorf("%s, %+v", got.State, got.Attempt)
 	}
 }
 
-func TestARetryPicksAgain(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), drawn(1, 4, true))
-	_, l := w.running("j", t0+1, "a", "b", "c", "d")
+func TestRetryPicksNewMachines(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), subsetJob(1, 4, true))
+	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
 	for i, step := range []struct {
 		code    int
 		matched []string
 		want    string
 	}{
-		{1, []string{"a", "b", "c"}, "b"},   // who has not failed
-		{-2, []string{"b", "-c", "a"}, "a"}, // who was lost comes last, who is down is left out
+		{1, []string{"a", "b", "c"}, "b"},   // a machine that has not failed comes first
+		{-2, []string{"b", "-c", "a"}, "a"}, // lost machines come last; down machines are skipped
 		{-1, []string{"a", "b"}, "b"},
 		{1, []string{"b", "a"}, "b"}, // a was lost, b failed twice
 	} {
-		w.end(l, step.code)
+		h.endTargets(launch, step.code)
 		var got []string
-		if l, got = w.redraw(l.Run, step.matched...); !slices.Equal(got, []string{step.want}) {
+		if launch, got = h.retryOnMatched(launch.Run, step.matched...); !slices.Equal(got, []string{step.want}) {
 			t.Fatalf("retry %d is on %v, want %s", i+1, got, step.want)
 		}
-		if w.m.View().s.namedMachines != 0 {
-			t.Errorf("%d machines are still named", w.m.View().s.namedMachines)
+		if h.store.View().s.namedMachines != 0 {
+			t.Errorf("%d machines are still named", h.store.View().s.namedMachines)
 		}
 	}
-	w.end(l, 0)
-	if r := w.run(l.Run); r.State != saltpeter.RunOK || r.Text != "1 of 1 machines ok, after 4 retries" {
+	h.endTargets(launch, 0)
+	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "1 of 1 machines ok, after 4 retries" {
 		t.Errorf("%s, %s", r.State, r.Text)
 	}
 }
 
-// Where a start has succeeded it does not run again, nor where its command may still run.
-func TestARetryPicksNobodyTwice(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), drawn(4, 2, false))
-	r, l := w.running("j", t0+1, "ok", "fails", "lost", "away")
-	w.end(l, 0, 1, -2, -1)
+// A retry does not pick a machine that has already succeeded, or where the command may still be running.
+func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), subsetJob(4, 2, false))
+	r, launch := h.launchRun("j", t0+1, "ok", "fails", "lost", "away")
+	h.endTargets(launch, 0, 1, -2, -1)
 	lost := saltpeter.TargetRef{Run: r.Num, Target: 2}
-	l, got := w.redraw(l.Run, "ok", "lost", "fails", "away", "new")
+	launch, got := h.retryOnMatched(launch.Run, "ok", "lost", "fails", "away", "new")
 	if !slices.Equal(got, []string{"new", "fails"}) {
 		t.Fatalf("it is on %v", got)
 	}
-	w.say(lost, 3, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}) // it is ok after all
-	w.end(l, 0, 0)
-	if r := w.run(l.Run); r.State != saltpeter.RunOK || r.Text != "4 of 4 machines ok, after a retry" {
+	// The lost machine reports a late success.
+	h.report(lost, 3, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.endTargets(launch, 0, 0)
+	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "4 of 4 machines ok, after a retry" {
 		t.Errorf("%s, %s", r.State, r.Text)
 	}
 }
 
-func TestARetryFindsNobody(t *testing.T) {
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), drawn(2, 1, false))
-	_, l := w.running("j", t0+1, "ok", "gone")
-	w.end(l, 0, 1)
-	if l, _ := w.redraw(l.Run, "ok"); l != nil {
-		t.Errorf("it runs on %v", l.Machines)
+func TestRetryFailsWhenNoMachineIsLeft(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), subsetJob(2, 1, false))
+	_, launch := h.launchRun("j", t0+1, "ok", "gone")
+	h.endTargets(launch, 0, 1)
+	if launch, _ := h.retryOnMatched(launch.Run, "ok"); launch != nil {
+		t.Errorf("it runs on %v", launch.Machines)
 	}
-	if r := w.m.View().newest("j"); r.State != saltpeter.RunFailed {
+	if r := h.store.View().newestRun("j"); r.State != saltpeter.RunFailed {
 		t.Errorf("%s, %s", r.State, r.Text)
 	}
 }
 
-// newest gives a job's newest run.
-func (v *View) newest(job string) *saltpeter.Run {
+// newestRun returns the job's newest run.
+func (v *View) newestRun(job string) *saltpeter.Run {
 	j, _ := v.s.jobs.Get(job)
 	r, _ := v.Run(j.Runs[len(j.Runs)-1])
 	return r
 }
 
-// Machines that a person named, and those of older entries, are tried again themselves.
-func TestNamedMachinesAreTriedAgain(t *testing.T) {
-	for name, w := range map[string]*world{"named": newRules(t), "old rules": newWorld(t)} {
-		w.config(saltpeter.DefaultSettings(), drawn(1, 1, false))
+// A retry stays on the same machines if a user named them, or if the old rules are active.
+func TestRetryKeepsNamedMachines(t *testing.T) {
+	for name, h := range map[string]*harness{"named": newHarnessWithNewestRules(t), "old rules": newHarness(t)} {
+		h.configure(saltpeter.DefaultSettings(), subsetJob(1, 1, false))
 		var r *saltpeter.Run
 		if name == "named" {
-			started := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}}}).(RunStarted)
-			mustDone(t, w.plan(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}}))
-			w.end(w.plan(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch, 1)
-			r = w.run(started.Run)
+			started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}}}).(RunStarted)
+			mustAccept(t, h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}}))
+			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch, 1)
+			r = h.run(started.Run)
 		} else {
-			var l *saltpeter.Launch
-			r, l = w.running("j", t0+1, "a", "b")
-			w.end(l, 1)
+			var launch *saltpeter.Launch
+			r, launch = h.launchRun("j", t0+1, "a", "b")
+			h.endTargets(launch, 1)
 		}
-		if next, _ := w.again(r.Num); !slices.Equal(next.Machines, []string{"a"}) {
+		if next, _ := h.launchRetry(r.Num); !slices.Equal(next.Machines, []string{"a"}) {
 			t.Errorf("%s: %v", name, next.Machines)
 		}
 	}
 }
 
-func TestWhyARunIsNotTriedAgain(t *testing.T) {
-	const lost = ", and the command may still run there (`retry: {lost: true}` retries those too)"
+func TestNoRetryReason(t *testing.T) {
+	const lostHint = ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	for _, c := range []struct {
 		name  string
 		times int
@@ -152,36 +155,36 @@ func TestWhyARunIsNotTriedAgain(t *testing.T) {
 		kill  bool
 		want  string
 	}{
-		{"lost", 2, []int{0, -2}, false, "b was lost" + lost},
-		{"several lost", 2, []int{-2, -2, -2}, false, "a and 2 more were lost" + lost},
+		{"lost", 2, []int{0, -2}, false, "b was lost" + lostHint},
+		{"several lost", 2, []int{-2, -2, -2}, false, "a and 2 more were lost" + lostHint},
 		{"killed", 2, []int{1}, true, "killed by tester"},
 		{"no retries", 0, []int{1}, false, ""},
 		{"all is well", 2, []int{0}, false, ""},
 	} {
-		w := newRules(t)
-		w.config(saltpeter.DefaultSettings(), retried(c.times))
-		r, l := w.running("j", t0+1, []string{"a", "b", "c"}[:len(c.codes)]...)
+		h := newHarnessWithNewestRules(t)
+		h.configure(saltpeter.DefaultSettings(), retryingJob(c.times))
+		r, launch := h.launchRun("j", t0+1, []string{"a", "b", "c"}[:len(c.codes)]...)
 		if c.kill {
-			w.do(&Kill{Run: r.Num})
+			h.apply(&Kill{Run: r.Num})
 		} else {
-			w.end(l, c.codes...)
+			h.endTargets(launch, c.codes...)
 		}
 		got := ""
-		if a := w.run(r.Num).Attempt; a != nil {
+		if a := h.run(r.Num).Attempt; a != nil {
 			got = a.Dropped
 		}
 		if got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
-	w := newRules(t)
-	w.config(saltpeter.DefaultSettings(), retried(1))
-	_, l := w.running("j", t0+1, "a", "b")
-	w.end(l, 1, -2)
-	w.now += 300_000
-	next, l := w.again(l.Run)
-	w.end(l, 1)
-	if got := w.run(next.Num).Attempt.Dropped; got != "its job is tried again once at most" {
+	h := newHarnessWithNewestRules(t)
+	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	_, launch := h.launchRun("j", t0+1, "a", "b")
+	h.endTargets(launch, 1, -2)
+	h.now += 300_000
+	next, launch := h.launchRetry(launch.Run)
+	h.endTargets(launch, 1)
+	if got := h.run(next.Num).Attempt.Dropped; got != "its job is tried again once at most" {
 		t.Errorf("after the last: %q", got)
 	}
 }

@@ -18,14 +18,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// benchWorld has jobs j0, j1, … , on a disk that is thrown away.
-func benchWorld(b *testing.B, jobs int, set saltpeter.Settings) *world {
+// newBenchHarness returns a harness with the given number of jobs, named job-00000, job-00001 and so on. Its store uses
+// a temporary directory.
+func newBenchHarness(b *testing.B, jobs int, settings saltpeter.Settings) *harness {
 	b.Helper()
-	w := &world{t: b, term: 1, now: t0 * 1000}
-	w.m = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(spill.Open(b.TempDir() + "/shelf"))})
-	w.do(&Rules4{})
+	h := &harness{t: b, term: 1, now: t0 * 1000}
+	h.store = New(Options{FS: outlog.OS(), Dir: b.TempDir(), Shelf: must(spill.Open(b.TempDir() + "/shelf"))})
+	h.apply(&Rules4{})
 	b.Cleanup(func() {
-		if err := w.m.Close(); err != nil {
+		if err := h.store.Close(); err != nil {
 			b.Error(err)
 		}
 	})
@@ -34,11 +35,11 @@ func benchWorld(b *testing.B, jobs int, set saltpeter.Settings) *world {
 		list[i] = testJob(fmt.Sprintf("job-%05d", i))
 		list[i].AllowOverlap = true
 	}
-	w.config(set, list...)
-	return w
+	h.configure(settings, list...)
+	return h
 }
 
-func machines(n int) []string {
+func machineNames(n int) []string {
 	list := make([]string, n)
 	for i := range list {
 		list[i] = fmt.Sprintf("web-%05d.example.com", i)
@@ -46,63 +47,63 @@ func machines(n int) []string {
 	return list
 }
 
-// entryOf encodes commands as one entry.
-func (w *world) entryOf(cmds ...Command) []byte {
-	w.t.Helper()
+// encodeEntry encodes commands as one log entry.
+func (h *harness) encodeEntry(cmds ...Command) []byte {
+	h.t.Helper()
 	var data []byte
 	for _, c := range cmds {
-		b, err := Encode(w.env(), c)
+		b, err := Encode(h.envelope(), c)
 		if err != nil {
-			w.t.Fatal(err)
+			h.t.Fatal(err)
 		}
 		data = entry.Append(data, b)
 	}
 	return data
 }
 
-func (w *world) applyEntry(data []byte) {
-	w.index++
-	if err, bad := w.m.Apply(&raft.Log{Index: w.index, Term: w.term, Data: data}).(error); bad {
-		w.t.Fatal(err)
+func (h *harness) applyEntry(data []byte) {
+	h.index++
+	if err, failed := h.store.Apply(&raft.Log{Index: h.index, Term: h.term, Data: data}).(error); failed {
+		h.t.Fatal(err)
 	}
 }
 
 // startAll grants and starts every target of a launch.
-func (w *world) startAll(l *saltpeter.Launch) {
-	w.t.Helper()
-	for i := range l.Targets {
-		w.applyEntry(w.entryOf(&StartTarget{Ask: askOf(l, i, 1)},
-			&Report{Reports: []saltpeter.Report{{Ref: refOf(l, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}}}}))
+func (h *harness) startAll(launch *saltpeter.Launch) {
+	h.t.Helper()
+	for i := range launch.Targets {
+		h.applyEntry(h.encodeEntry(&StartTarget{Ask: newGrantRequest(launch, i, 1)},
+			&Report{Reports: []saltpeter.Report{{Ref: targetRef(launch, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}}}}))
 	}
 }
 
-// BenchmarkApplyReport is one entry of n words of 200 bytes, each of another machine of a run on 10,000. Decoding is part of
-// it; a view is taken before each entry, as readers do.
+// BenchmarkApplyReport measures decoding and applying one entry with n output chunks of 200 bytes. Each chunk comes
+// from a different machine of a run on 10,000 machines. A view is taken between entries, as readers would.
 func BenchmarkApplyReport(b *testing.B) {
 	for _, n := range []int{256, 1024} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			w := benchWorld(b, 1, saltpeter.DefaultSettings())
-			_, l := w.running("job-00000", t0+1, machines(10_000)...)
-			w.startAll(l)
+			h := newBenchHarness(b, 1, saltpeter.DefaultSettings())
+			_, launch := h.launchRun("job-00000", t0+1, machineNames(10_000)...)
+			h.startAll(launch)
 			data := bytes.Repeat([]byte("x"), 200)
 			seq := uint64(0)
-			at := len(l.Targets)
+			next := len(launch.Targets)
 			b.ResetTimer()
 			for b.Loop() {
 				b.StopTimer()
-				if at+n > len(l.Targets) {
-					at, seq = 0, seq+1
+				if next+n > len(launch.Targets) {
+					next, seq = 0, seq+1
 				}
 				c := &Report{}
-				for i := at; i < at+n; i++ {
-					c.Reports = append(c.Reports, saltpeter.Report{Ref: refOf(l, i), Nonce: saltpeter.Nonce{1},
+				for i := next; i < next+n; i++ {
+					c.Reports = append(c.Reports, saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.Nonce{1},
 						Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}})
 				}
-				at += n
-				e := w.entryOf(c)
+				next += n
+				encoded := h.encodeEntry(c)
 				b.StartTimer()
-				w.applyEntry(e)
-				w.m.View()
+				h.applyEntry(encoded)
+				h.store.View()
 			}
 			b.ReportMetric(float64(b.N*n)/b.Elapsed().Seconds(), "words/s")
 		})
@@ -112,84 +113,86 @@ func BenchmarkApplyReport(b *testing.B) {
 // BenchmarkClaimTicks claims one tick of each of 10,000 jobs in one command.
 func BenchmarkClaimTicks(b *testing.B) {
 	const jobs = 10_000
-	w := benchWorld(b, jobs, saltpeter.DefaultSettings())
+	h := newBenchHarness(b, jobs, saltpeter.DefaultSettings())
 	var claims []saltpeter.Claim
-	w.m.View().Jobs("", func(st saltpeter.JobStatus) bool {
-		claims = append(claims, saltpeter.Claim{Job: st.Job.Name, Digest: st.Digest, Cause: "tick"})
+	h.store.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		claims = append(claims, saltpeter.Claim{Job: status.Job.Name, Digest: status.Digest, Cause: "tick"})
 		return true
 	})
 	b.ResetTimer()
 	for b.Loop() {
 		b.StopTimer()
-		w.now += 1000
+		h.now += 1000
 		for i := range claims {
-			claims[i].Tick = w.now / 1000
+			claims[i].Tick = h.now / 1000
 		}
-		e := w.entryOf(&ClaimRuns{Claims: claims})
-		w.m.View()
+		encoded := h.encodeEntry(&ClaimRuns{Claims: claims})
+		h.store.View()
 		b.StartTimer()
-		w.applyEntry(e)
+		h.applyEntry(encoded)
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*jobs), "ns/claim")
 }
 
-// BenchmarkPausedJobs is what jobs that are paused cost the others: one more pause, a look at all jobs, and the claim of a tick of each.
+// BenchmarkPausedJobs measures how paused jobs slow down three operations: adding another pause, listing all jobs, and
+// claiming one tick of every job.
 func BenchmarkPausedJobs(b *testing.B) {
 	const jobs = 10_000
 	for _, paused := range []int{0, jobs} {
 		b.Run(fmt.Sprintf("paused=%d", paused), func(b *testing.B) {
-			w := benchWorld(b, jobs, saltpeter.DefaultSettings())
+			h := newBenchHarness(b, jobs, saltpeter.DefaultSettings())
 			pause := func(i int) []byte {
-				return w.entryOf(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", i), Pause: true}})
+				return h.encodeEntry(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", i), Pause: true}})
 			}
 			for i := range paused {
-				w.applyEntry(pause(i))
+				h.applyEntry(pause(i))
 			}
-			var set, look, claim time.Duration
+			var pauseTime, listTime, claimTime time.Duration
 			for b.Loop() {
-				w.now += 1000
-				one := pause(jobs / 2)
-				set += timed(func() { w.applyEntry(one) })
-				v, claims := w.m.View(), make([]saltpeter.Claim, 0, jobs)
-				look += timed(func() {
-					v.Jobs("", func(st saltpeter.JobStatus) bool {
-						claims = append(claims, saltpeter.Claim{Job: st.Job.Name, Digest: st.Digest, Tick: w.now / 1000})
+				h.now += 1000
+				pauseEntry := pause(jobs / 2)
+				pauseTime += timeCall(func() { h.applyEntry(pauseEntry) })
+				v, claims := h.store.View(), make([]saltpeter.Claim, 0, jobs)
+				listTime += timeCall(func() {
+					v.Jobs("", func(status saltpeter.JobStatus) bool {
+						claims = append(claims, saltpeter.Claim{Job: status.Job.Name, Digest: status.Digest, Tick: h.now / 1000})
 						return true
 					})
 				})
-				all := w.entryOf(&ClaimRuns{Claims: claims})
-				claim += timed(func() { w.applyEntry(all) })
-				w.applyEntry(w.entryOf(&LiftWindow{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", jobs/2), Pause: true}))
+				claimEntry := h.encodeEntry(&ClaimRuns{Claims: claims})
+				claimTime += timeCall(func() { h.applyEntry(claimEntry) })
+				h.applyEntry(h.encodeEntry(&LiftWindow{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", jobs/2), Pause: true}))
 			}
-			b.ReportMetric(float64(set.Microseconds())/float64(b.N), "µs/pause")
-			b.ReportMetric(float64(look.Microseconds())/float64(b.N)/1000, "ms/look")
-			b.ReportMetric(float64(claim.Microseconds())/float64(b.N)/1000, "ms/claims")
+			b.ReportMetric(float64(pauseTime.Microseconds())/float64(b.N), "µs/pause")
+			b.ReportMetric(float64(listTime.Microseconds())/float64(b.N)/1000, "ms/look")
+			b.ReportMetric(float64(claimTime.Microseconds())/float64(b.N)/1000, "ms/claims")
 		})
 	}
 }
 
-// BenchmarkViewThenWrite is a view, and the first change after it, of a run on 10,000 machines: what copy-on-write costs.
+// BenchmarkViewThenWrite measures the cost of copy-on-write. It takes a view, and then changes one target of a run on
+// 10,000 machines.
 func BenchmarkViewThenWrite(b *testing.B) {
-	w := benchWorld(b, 1, saltpeter.DefaultSettings())
-	_, l := w.running("job-00000", t0+1, machines(10_000)...)
-	w.startAll(l)
-	e := w.entryOf(&Report{Reports: []saltpeter.Report{{Ref: refOf(l, 5000), Nonce: saltpeter.Nonce{1},
+	h := newBenchHarness(b, 1, saltpeter.DefaultSettings())
+	_, launch := h.launchRun("job-00000", t0+1, machineNames(10_000)...)
+	h.startAll(launch)
+	encoded := h.encodeEntry(&Report{Reports: []saltpeter.Report{{Ref: targetRef(launch, 5000), Nonce: saltpeter.Nonce{1},
 		Updates: []saltpeter.Update{{Kind: saltpeter.UpdateRemark, Text: "x"}}}}})
 	b.ReportAllocs()
 	for b.Loop() {
-		w.m.View()
-		w.applyEntry(e)
+		h.store.View()
+		h.applyEntry(encoded)
 	}
 }
 
-// finishedRuns makes finished runs of n machines each, as a state of its own: driving a million targets by commands takes
-// minutes, and what is measured is what the replicated state costs.
-func finishedRuns(w *world, runs, n int) {
-	names := machines(n)
-	s := w.m.state
+// addFinishedRuns adds finished runs with machineCount targets each. It calls the commands' apply methods directly,
+// because encoding entries for a million targets takes minutes, and callers only need the resulting state.
+func addFinishedRuns(h *harness, runs, machineCount int) {
+	names := machineNames(machineCount)
+	s := h.store.state
 	j := s.mutJob("job-00000")
 	def := s.definition(j.Digest).job
-	a := &applier{s: s, env: &Envelope{Millis: w.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{}}
+	a := &applier{s: s, env: &Envelope{Millis: h.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{}}
 	for range runs {
 		a.env.Millis += 1000
 		tick := a.env.Millis / 1000
@@ -199,18 +202,19 @@ func finishedRuns(w *world, runs, n int) {
 		r.Tick, r.Cause, r.Actor, r.Origin = tick, "tick", a.env.Actor, a.env.Origin
 		a.beginRun(j, r)
 		(&SetTargets{Run: r.Num, Attempt: "1", Last: true, Machines: names}).apply(a)
-		l := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
-		for i := range l.Targets {
-			(&StartTarget{Ask: askOf(l, i, 1)}).apply(a)
-			rep := saltpeter.Report{Ref: refOf(l, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}}}
+		launch := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
+		for i := range launch.Targets {
+			(&StartTarget{Ask: newGrantRequest(launch, i, 1)}).apply(a)
+			rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}}}
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
 		a.changed = Change{}
 		s.packRuns()
 	}
-	w.now = a.env.Millis
+	h.now = a.env.Millis
 }
 
+// noEffects is an implementation of the applier's side effects that does nothing.
 type noEffects struct{}
 
 func (noEffects) markSegmentsLost(bool, []outlog.SegmentInfo) {}
@@ -223,8 +227,8 @@ func (noEffects) trimFeed(int64)                              {}
 func (noEffects) halt(error)                                  {}
 func (noEffects) reportProgress()                             {}
 
-// shapes are the ways in which a million targets come.
-var shapes = []struct {
+// historyShapes lists the history sizes to benchmark. Each name has the form runs x targets per run.
+var historyShapes = []struct {
 	name       string
 	jobs, runs int
 	targets    int
@@ -235,13 +239,13 @@ var shapes = []struct {
 	{"1000000x1", 10_000, 1_000_000, 1},
 }
 
-// BenchmarkMillionTargets is what 1,000,000 targets cost. Budgets for the first shape: memory < 300 MiB, pause of Snapshot
-// < 5 ms, Restore < 10 s.
+// BenchmarkMillionTargets measures the memory and the snapshot times for up to 1,000,000 targets. The budgets for the
+// first shape are 300 MiB of memory, 5 ms for the call to Snapshot, and 10 s for Restore.
 func BenchmarkMillionTargets(b *testing.B) {
-	for _, shape := range shapes {
+	for _, shape := range historyShapes {
 		b.Run(shape.name, func(b *testing.B) {
-			w := benchWorld(b, shape.jobs, saltpeter.DefaultSettings())
-			finishedRuns(w, shape.runs, shape.targets)
+			h := newBenchHarness(b, shape.jobs, saltpeter.DefaultSettings())
+			addFinishedRuns(h, shape.runs, shape.targets)
 			debug.FreeOSMemory()
 			heap, rss := heapMiB(), residentMiB()
 			var snap raft.FSMSnapshot
@@ -249,12 +253,12 @@ func BenchmarkMillionTargets(b *testing.B) {
 			file := b.TempDir() + "/snapshot"
 			for b.Loop() {
 				var err error
-				pause += timed(func() { snap, err = w.m.Snapshot() })
+				pause += timeCall(func() { snap, err = h.store.Snapshot() })
 				if err != nil {
 					b.Fatal(err)
 				}
-				write += timed(func() { persistTo(b, snap, file) })
-				read += timed(func() { restoreFrom(b, file, w.m.state.targetCount) })
+				write += timeCall(func() { persistToFile(b, snap, file) })
+				read += timeCall(func() { restoreFromFile(b, file, h.store.state.targetCount) })
 			}
 			info, err := os.Stat(file)
 			if err != nil {
@@ -266,46 +270,46 @@ func BenchmarkMillionTargets(b *testing.B) {
 			b.ReportMetric(float64(info.Size())/(1<<20), "file-MiB")
 			b.ReportMetric(heap, "heap-MiB")
 			b.ReportMetric(rss, "rss-MiB")
-			runtime.KeepAlive(w)
+			runtime.KeepAlive(h)
 		})
 	}
 }
 
-// BenchmarkRestoreMillionTargets is how long the apply of Restore holds everything else, on every node at the same entry, with
-// a record of the same size to be replaced.
+// BenchmarkRestoreMillionTargets measures how long applying a Restore command blocks the state machine, which happens
+// on every node at the same entry. The state that is replaced is as large as the backup.
 func BenchmarkRestoreMillionTargets(b *testing.B) {
-	for _, shape := range shapes {
+	for _, shape := range historyShapes {
 		b.Run(shape.name, func(b *testing.B) {
-			w := benchWorld(b, shape.jobs, saltpeter.DefaultSettings())
-			finishedRuns(w, shape.runs, shape.targets)
-			parts := saveParts(b, w.m, false)
-			a := &applier{s: w.m.state, env: &Envelope{Millis: w.now}, term: 1, effects: noEffects{}}
-			var held time.Duration
+			h := newBenchHarness(b, shape.jobs, saltpeter.DefaultSettings())
+			addFinishedRuns(h, shape.runs, shape.targets)
+			parts := backupParts(b, h.store, false)
+			a := &applier{s: h.store.state, env: &Envelope{Millis: h.now}, term: 1, effects: noEffects{}}
+			var blocked time.Duration
 			for i := 0; b.Loop(); i++ {
 				id := fmt.Sprintf("r%d", i)
 				for _, p := range parts {
 					p.ID = id
 					p.apply(a)
 				}
-				held += timed(func() {
+				blocked += timeCall(func() {
 					if got, ok := (&Restore{ID: id, Parts: len(parts)}).apply(a).(Restored); !ok {
 						b.Fatalf("%+v", got)
 					}
 				})
 			}
-			b.ReportMetric(held.Seconds()/float64(b.N), "held-s")
+			b.ReportMetric(blocked.Seconds()/float64(b.N), "held-s")
 			b.ReportMetric(float64(len(parts)), "parts")
 		})
 	}
 }
 
-func timed(f func()) time.Duration {
+func timeCall(f func()) time.Duration {
 	begin := time.Now()
 	f()
 	return time.Since(begin)
 }
 
-func persistTo(b *testing.B, snap raft.FSMSnapshot, name string) {
+func persistToFile(b *testing.B, snap raft.FSMSnapshot, name string) {
 	f, err := os.Create(name)
 	if err != nil {
 		b.Fatal(err)
@@ -320,27 +324,27 @@ func persistTo(b *testing.B, snap raft.FSMSnapshot, name string) {
 	}
 }
 
-func restoreFrom(b *testing.B, name string, targets int) {
+func restoreFromFile(b *testing.B, name string, targets int) {
 	f, err := os.Open(name)
 	if err != nil {
 		b.Fatal(err)
 	}
-	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
-	if err := m.Restore(f); err != nil {
+	store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
+	if err := store.Restore(f); err != nil {
 		b.Fatal(err)
 	}
-	if m.View().TargetCount() != targets {
-		b.Fatalf("%d targets", m.View().TargetCount())
+	if store.View().TargetCount() != targets {
+		b.Fatalf("%d targets", store.View().TargetCount())
 	}
 }
 
 func heapMiB() float64 {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return float64(m.HeapAlloc) / (1 << 20)
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return float64(stats.HeapAlloc) / (1 << 20)
 }
 
-// residentMiB gives the process's resident memory in MiB, 0 where the system doesn't tell.
+// residentMiB returns the process's resident memory in MiB, or 0 if the system does not report it.
 func residentMiB() float64 {
 	b, err := os.ReadFile("/proc/self/status")
 	if err != nil {
@@ -354,28 +358,28 @@ func residentMiB() float64 {
 	return kib / 1024
 }
 
-// BenchmarkRetain drops history beyond a limit, in rounds of 2,000 targets: the cost of a dropped target must not grow with
-// what is kept.
+// BenchmarkRetain measures deleting history beyond a limit, in rounds of 2,000 targets. The cost per deleted target
+// must not grow with the size of the history.
 func BenchmarkRetain(b *testing.B) {
 	for _, kept := range []int{10_000, 100_000, 400_000} {
 		b.Run(fmt.Sprintf("kept=%d", kept), func(b *testing.B) {
-			set := saltpeter.DefaultSettings()
-			set.HistoryTargets, set.HistoryRuns = kept, 1<<30
-			w := benchWorld(b, 1000, set)
-			finishedRuns(w, kept, 1)
+			settings := saltpeter.DefaultSettings()
+			settings.HistoryTargets, settings.HistoryRuns = kept, 1<<30
+			h := newBenchHarness(b, 1000, settings)
+			addFinishedRuns(h, kept, 1)
 			dropped := 0
 			var longest time.Duration
 			b.ResetTimer()
 			for b.Loop() {
 				b.StopTimer()
-				finishedRuns(w, maxDropsPerRound, 1)
-				w.m.View()
-				e := w.entryOf(&Retain{})
+				addFinishedRuns(h, maxDropsPerRound, 1)
+				h.store.View()
+				encoded := h.encodeEntry(&Retain{})
 				b.StartTimer()
-				longest = max(longest, timed(func() { w.applyEntry(e) }))
+				longest = max(longest, timeCall(func() { h.applyEntry(encoded) }))
 				dropped += maxDropsPerRound
 			}
-			if got := w.m.state.targetCount; got != kept {
+			if got := h.store.state.targetCount; got != kept {
 				b.Fatalf("%d targets are kept, want %d", got, kept)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(dropped), "ns/dropped")
@@ -384,22 +388,22 @@ func BenchmarkRetain(b *testing.B) {
 	}
 }
 
-// BenchmarkRetainNothing is a round that finds nothing to do, with every job over its limit, all runs young, and the idempotency keys
-// of a day with 6 starts a second.
+// BenchmarkRetainNothing measures a retention round that can delete nothing. Every job exceeds history_runs, but all
+// runs are too young. The state also holds a day's idempotency keys, at 6 manual runs per second.
 func BenchmarkRetainNothing(b *testing.B) {
-	set := saltpeter.DefaultSettings()
-	set.HistoryRuns = 1
-	w := benchWorld(b, 1000, set)
-	finishedRuns(w, 100_000, 1)
-	w.now -= 99_000_000 // all ends lie ahead
+	settings := saltpeter.DefaultSettings()
+	settings.HistoryRuns = 1
+	h := newBenchHarness(b, 1000, settings)
+	addFinishedRuns(h, 100_000, 1)
+	h.now -= 99_000_000 // now all runs end in the future
 	for i := range 500_000 {
-		w.m.state.addStartKey(startKey{Key: fmt.Sprint("key-", i), Millis: w.now})
+		h.store.state.addStartKey(startKey{Key: fmt.Sprint("key-", i), Millis: h.now})
 	}
-	e := w.entryOf(&Retain{})
+	encoded := h.encodeEntry(&Retain{})
 	for b.Loop() {
-		w.applyEntry(e)
+		h.applyEntry(encoded)
 	}
-	if w.m.state.targetCount != 100_000 {
+	if h.store.state.targetCount != 100_000 {
 		b.Fatal("something was dropped")
 	}
 }

@@ -8,21 +8,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// wonUnder gives a world with one target that nonce 1 has won, and the rules that a command begins.
-func wonUnder(t *testing.T, rules Command) (*world, saltpeter.TargetRef) {
-	w, ref := won(t)
+// newGrantedTargetWithRules is like newGrantedTarget, but then applies the given Rules command, unless it is nil.
+func newGrantedTargetWithRules(t *testing.T, rules Command) (*harness, saltpeter.TargetRef) {
+	h, ref := newGrantedTarget(t)
 	if rules != nil {
-		mustDone(t, w.do(rules))
+		mustAccept(t, h.apply(rules))
 	}
-	return w, ref
+	return h, ref
 }
 
-// onDisk gives the bytes of the world's segments of output.
-func (w *world) onDisk() int64 { return w.m.Output().Usage().Total }
+// outputBytesOnDisk returns the total size of the output segments.
+func (h *harness) outputBytesOnDisk() int64 { return h.store.Output().Usage().Total }
 
-// However many pieces a machine sends, the store grows by a bounded number of bytes; all that was sent is counted.
-func TestPiecesOfOutputAreBounded(t *testing.T) {
-	pieces := map[string]func(seq uint64) saltpeter.Update{
+// However many chunks a machine sends, the output store grows only by a bounded amount. Every byte that was sent is
+// counted as either stored or truncated.
+func TestOutputChunksHaveBoundedStorage(t *testing.T) {
+	chunkKinds := map[string]func(seq uint64) saltpeter.Update{
 		"what was left out": func(seq uint64) saltpeter.Update {
 			return saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: 1, AtMillis: 1 << 63}
 		},
@@ -31,114 +32,117 @@ func TestPiecesOfOutputAreBounded(t *testing.T) {
 		},
 		"nothing each": func(seq uint64) saltpeter.Update { return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq} },
 	}
-	for name, piece := range pieces {
+	for name, newChunk := range chunkKinds {
 		t.Run(name, func(t *testing.T) {
-			w, ref := wonUnder(t, NewestRules())
-			job := w.m.state.definition(w.run(ref.Run).Digest).job
+			h, ref := newGrantedTargetWithRules(t, NewestRules())
+			job := h.store.state.definition(h.run(ref.Run).Digest).job
 			const sent = 5000
-			before, words := w.onDisk(), make([]saltpeter.Update, sent)
-			for i := range words {
-				words[i] = piece(uint64(i) + 1)
+			before, updates := h.outputBytesOnDisk(), make([]saltpeter.Update, sent)
+			for i := range updates {
+				updates[i] = newChunk(uint64(i) + 1)
 			}
-			ans := w.say(ref, 1, words...)
-			got := w.target(ref)
-			one := piece(1)
-			if size := one.Skipped + uint64(len(one.Data)); ans.Next != sent+1 || got.Stored+got.LeftOut != sent*size {
-				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out", sent, size, ans.Next, got.Stored, got.LeftOut)
+			resp := h.report(ref, 1, updates...)
+			got := h.target(ref)
+			sample := newChunk(1)
+			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 || got.Stored+got.LeftOut != sent*size {
+				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out", sent, size, resp.Next, got.Stored, got.LeftOut)
 			}
-			if grown, most := w.onDisk()-before, int64(maxStoredChunks(job)*45+MostStored(job)); grown > most {
-				t.Errorf("the store grew by %d bytes, more than %d", grown, most)
+			if growth, maxGrowth := h.outputBytesOnDisk()-before, int64(maxStoredChunks(job)*45+MostStored(job)); growth > maxGrowth {
+				t.Errorf("the store grew by %d bytes, more than %d", growth, maxGrowth)
 			}
-			if r := w.m.state.mutRun(ref.Run); int64(r.outputSize()) != w.onDisk()-before {
-				t.Errorf("%d bytes are counted of %d on disk", r.outputSize(), w.onDisk()-before)
+			if r := h.store.state.mutRun(ref.Run); int64(r.outputSize()) != h.outputBytesOnDisk()-before {
+				t.Errorf("%d bytes are counted of %d on disk", r.outputSize(), h.outputBytesOnDisk()-before)
 			}
-			if ans := w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: sent + 1}); !ans.Done {
-				t.Errorf("the result is not taken: %+v", ans)
+			if resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: sent + 1}); !resp.Done {
+				t.Errorf("the result is not taken: %+v", resp)
 			}
 		})
 	}
 }
 
-// The most pieces that an honest wrapper can make are all stored: a byte each, of one and a half limits.
-func TestHonestPiecesAreStored(t *testing.T) {
-	w, job := newWorld(t), testJob("j")
-	mustDone(t, w.do(NewestRules()))
+// The largest number of chunks that a correct wrapper can send is stored completely. That is 1.5 times output_limit, in
+// chunks of one byte.
+func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
+	h, job := newHarness(t), testJob("j")
+	mustAccept(t, h.apply(NewestRules()))
 	job.OutputLimit = 4000
-	w.config(saltpeter.DefaultSettings(), job)
-	_, l := w.running("j", t0+1, "m")
-	w.ask(l, 0, 1)
-	ref := refOf(l, 0)
+	h.configure(saltpeter.DefaultSettings(), job)
+	_, launch := h.launchRun("j", t0+1, "m")
+	h.requestGrant(launch, 0, 1)
+	ref := targetRef(launch, 0)
 	for seq := uint64(1); seq <= uint64(job.OutputLimit)*3/2; seq++ {
-		w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")})
+		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")})
 	}
-	if got := w.target(ref); got.LeftOut != 0 || got.Stored != uint64(job.OutputLimit)*3/2 {
+	if got := h.target(ref); got.LeftOut != 0 || got.Stored != uint64(job.OutputLimit)*3/2 {
 		t.Errorf("%+v", got)
 	}
 }
 
-// What pieces take counts for output_total, and goes with their run. Before the rules it does not, on any node.
-func TestPiecesCountForTheTotal(t *testing.T) {
+// Since Rules2, the storage overhead of each chunk counts toward output_total, until its run is deleted. Before Rules2,
+// no node counts it.
+func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 	for name, rules := range map[string]Command{"before": &Rules1{}, "after": &Rules2{}} {
 		t.Run(name, func(t *testing.T) {
-			w, ref := wonUnder(t, rules)
-			w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
-			r := w.m.state.mutRun(ref.Run)
-			key := outKey(ref)
+			h, ref := newGrantedTargetWithRules(t, rules)
+			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
+			r := h.store.state.mutRun(ref.Run)
+			key := outputKeyOf(ref)
 			want := 1 + uint64(outlog.Overhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+outlog.Overhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
-			if !w.m.View().Follows(CodeRules2) {
+			if !h.store.View().Follows(CodeRules2) {
 				want = 1
 			}
-			if r.outputSize() != want || w.m.state.outputBytes != want {
-				t.Errorf("%d bytes for the run, %d in all, want %d", r.outputSize(), w.m.state.outputBytes, want)
+			if r.outputSize() != want || h.store.state.outputBytes != want {
+				t.Errorf("%d bytes for the run, %d in all, want %d", r.outputSize(), h.store.state.outputBytes, want)
 			}
-			s, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking)
+			s, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
 			if err != nil || s.outputBytes != want {
 				t.Errorf("after a snapshot %d, want %d: %v", s.outputBytes, want, err)
 			}
-			w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
-			(&applier{s: w.m.state, env: &Envelope{}, effects: (*storeEffects)(w.m)}).dropRun(w.m.state.mutRun(ref.Run))
-			if w.m.state.outputBytes != 0 {
-				t.Errorf("%d bytes are counted once the run is gone", w.m.state.outputBytes)
+			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+			(&applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}).dropRun(h.store.state.mutRun(ref.Run))
+			if h.store.state.outputBytes != 0 {
+				t.Errorf("%d bytes are counted once the run is gone", h.store.state.outputBytes)
 			}
 		})
 	}
 }
 
-// Settled answers as the entry would, and leaves to the entry what changes something.
-func TestSettledAnswersAsTheEntry(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	_, l := w.running("j", t0+1, "m")
+// View.Settled returns the same result as a StartTarget command would. It declines to answer if the command would
+// change the state.
+func TestSettledMatchesStartTarget(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	_, launch := h.launchRun("j", t0+1, "m")
 	settled := func(nonce byte) (TargetAsked, bool) {
-		ask := askOf(l, 0, nonce)
-		return w.m.View().Settled(ask.Ref, &ask.Sight, ask.Nonce)
+		request := newGrantRequest(launch, 0, nonce)
+		return h.store.View().Settled(request.Ref, &request.Sight, request.Nonce)
 	}
 	if _, ok := settled(1); ok {
 		t.Fatal("a start that can be granted is settled")
 	}
-	w.ask(l, 0, 1)
+	h.requestGrant(launch, 0, 1)
 	steps := []func(){
 		func() {},
-		func() { w.do(&Kill{Run: l.Run}) },
-		func() { w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}) },
-		func() { w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}) },
+		func() { h.apply(&Kill{Run: launch.Run}) },
+		func() { h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}) },
+		func() { h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}) },
 	}
 	for i, step := range steps {
 		step()
 		for _, nonce := range []byte{1, 2} {
 			got, ok := settled(nonce)
-			if want := w.ask(l, 0, nonce); !ok || got != want {
+			if want := h.requestGrant(launch, 0, nonce); !ok || got != want {
 				t.Errorf("step %d, nonce %d: %+v (%t), the entry says %+v", i, nonce, got, ok, want)
 			}
 		}
 	}
-	other := askOf(l, 0, 2)
+	other := newGrantRequest(launch, 0, 2)
 	other.Sight.BootID = "another"
-	if _, ok := w.m.View().Settled(other.Ref, &other.Sight, other.Nonce); ok {
+	if _, ok := h.store.View().Settled(other.Ref, &other.Sight, other.Nonce); ok {
 		t.Error("nobody notes a second host")
 	}
 	other.Sight.Machine = "n"
-	if got, ok := w.m.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok || got.Refusal != rejectUnknownLaunch {
+	if got, ok := h.store.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok || got.Refusal != rejectUnknownLaunch {
 		t.Errorf("another machine: %+v", got)
 	}
 }

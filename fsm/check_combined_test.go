@@ -6,30 +6,30 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// checkCombinedKeys checks what one command did against the promises of uses, splay and overlap: replace.
-func checkCombinedKeys(t failer, before, after *state, c Command, env Envelope) {
+// checkCombinedKeys checks that one command kept the guarantees of the job keys "uses", "splay" and "overlap: replace".
+func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope) {
 	t.Helper()
 	if c.Code() == CodeRestore || c.Code() == CodeBeginEpoch {
 		return
 	}
 	for _, r := range after.runs.all() {
-		was, ok := before.runs.Get(r.Num)
-		for i := uint32(0); ok && i < was.numTargets(); i++ {
-			old, now := was.targetAt(i), r.targetAt(i)
-			if old.State == saltpeter.Waiting && now.holdsSlots() {
-				checkLaunchedTarget(t, after, r, now.machine.Value(), env)
+		oldRun, ok := before.runs.Get(r.Num)
+		for i := uint32(0); ok && i < oldRun.numTargets(); i++ {
+			old, current := oldRun.targetAt(i), r.targetAt(i)
+			if old.State == saltpeter.Waiting && current.holdsSlots() {
+				checkLaunchedTarget(t, after, r, current.machine.Value(), env)
 			}
-			killed := now.hasFlag(flagKilling) && !old.hasFlag(flagKilling) ||
-				now.State == saltpeter.Killed && old.State == saltpeter.Waiting
+			killed := current.hasFlag(flagKilling) && !old.hasFlag(flagKilling) ||
+				current.State == saltpeter.Killed && old.State == saltpeter.Waiting
 			if killed && c.Code() != CodeKill && before.follows(CodeRules5) {
-				checkReplacedTarget(t, before, r, now.machine.Value(), c, env)
+				checkReplacedTarget(t, before, r, current.machine.Value(), c, env)
 			}
 		}
 	}
 }
 
-// checkLaunchedTarget checks that a launch exceeds no limit, and takes no place before the splay delay is over.
-func checkLaunchedTarget(t failer, s *state, r *run, machine string, env Envelope) {
+// checkLaunchedTarget checks that a newly launched target exceeds no resource limit, and that its splay delay is over.
+func checkLaunchedTarget(t testingT, s *state, r *run, machine string, env Envelope) {
 	t.Helper()
 	for _, name := range s.resourcesOf(r) {
 		limit, limited := s.revision.Settings.Resources[name]
@@ -48,25 +48,26 @@ func checkLaunchedTarget(t failer, s *state, r *run, machine string, env Envelop
 	if r.Splay == nil {
 		return
 	}
-	// The clock of a random world can go back, so only the recorded progress says that the delay was over.
+	// The simulation's clock can go backward, so only the recorded progress shows whether the delay was over.
 	if i, _ := r.findMachine(machine); i >= r.Splay.Due {
 		t.Fatalf("%s was launched on %s at %d during its delay: %+v", r.ID, machine, env.Millis, r.Splay)
 	}
 }
 
-// checkReplacedTarget checks that a command that nobody killed by hand makes room for a start on its machine.
-func checkReplacedTarget(t failer, before *state, r *run, machine string, c Command, env Envelope) {
+// checkReplacedTarget checks a target that was killed without a Kill command. The only valid cause is a replacing run
+// of the same job that starts on the target's machine, or that may pick any machine.
+func checkReplacedTarget(t testingT, before *state, r *run, machine string, c Command, env Envelope) {
 	t.Helper()
-	set, ok := c.(*SetTargets)
+	setTargets, ok := c.(*SetTargets)
 	if !ok {
 		t.Fatalf("%T killed %s on %s", c, r.ID, machine)
 	}
-	next, _ := before.runs.Get(set.Run)
-	listed := slices.Contains(set.Machines, machine) ||
+	next, _ := before.runs.Get(setTargets.Run)
+	listed := slices.Contains(setTargets.Machines, machine) ||
 		next.draft != nil && slices.Contains(next.draft.Machines, machine)
-	starts := listed && before.windows.activeForMachine(machine, env.Millis) == nil
-	anywhere := before.definition(next.Digest).job.NumberOfTargets > 0 && len(next.Machines) == 0
-	if next.Job != r.Job || !before.isReplacing(next) || !starts && !anywhere {
+	startsHere := listed && before.windows.activeForMachine(machine, env.Millis) == nil
+	picksAnyMachine := before.definition(next.Digest).job.NumberOfTargets > 0 && len(next.Machines) == 0
+	if next.Job != r.Job || !before.isReplacing(next) || !startsHere && !picksAnyMachine {
 		t.Fatalf("%s killed %s on %s, where it doesn't start", next.ID, r.ID, machine)
 	}
 }

@@ -15,14 +15,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// failer is what checkers need of *testing.T and *rapid.T.
-type failer interface {
+// testingT has the methods that the invariant checks need. Both *testing.T and *rapid.T implement it.
+type testingT interface {
 	Helper()
 	Fatalf(format string, args ...any)
 }
 
-// stateBytes gives a state as a snapshot's records, without the manifests: they are another on a node that lacks segments.
-func stateBytes(t failer, s *state) []byte {
+// stateBytes encodes a state as snapshot records. It omits the segment manifests, because they differ on a node that
+// lacks segments.
+func stateBytes(t testingT, s *state) []byte {
 	t.Helper()
 	var buf bytes.Buffer
 	sw := &snapshotWriter{w: bufio.NewWriter(&buf), sum: sha256.New()}
@@ -33,16 +34,17 @@ func stateBytes(t failer, s *state) []byte {
 	return buf.Bytes()
 }
 
-// checkConsistent compares what the state keeps with what follows from its runs.
-func checkConsistent(t failer, s *state) {
+// checkConsistent recomputes the state's counters and indexes from its runs, and checks that they match the stored
+// ones.
+func checkConsistent(t testingT, s *state) {
 	t.Helper()
 	active := make(map[string]int)
 	runs := make(map[string][]uint64)
 	refs := make(map[saltpeter.Digest]int)
 	targets, empty, finished, unfinished, launches, named, retries := 0, 0, 0, 0, 0, 0, 0
 	var output uint64
-	outputOf := make(map[string]uint64)
-	byEnd, withOutput := endsOf(t, s, false), endsOf(t, s, true)
+	outputByJob := make(map[string]uint64)
+	byEnd, withOutput := finishedRunKeys(t, s, false), finishedRunKeys(t, s, true)
 	for _, r := range s.runs.all() {
 		checkRun(t, r, s.definition(r.Digest).job)
 		targets += int(r.numTargets())
@@ -55,11 +57,11 @@ func checkConsistent(t failer, s *state) {
 		if r.isActive() {
 			active[r.Job]++
 		}
-		if _, going := s.activeRuns.Get(jobRunKey{r.Job, r.Num}); going != r.isActive() {
-			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.isActive(), going)
+		if _, indexed := s.activeRuns.Get(jobRunKey{r.Job, r.Num}); indexed != r.isActive() {
+			t.Fatalf("run %d counts for overlap: %t, and is found among those: %t", r.Num, r.isActive(), indexed)
 		}
-		ok := byEnd[r.endKey()]
-		outputOf[r.Job] += r.outputSize()
+		inFinished := byEnd[r.endKey()]
+		outputByJob[r.Job] += r.outputSize()
 		if j, _ := s.jobs.Get(r.Job); r.outputSize() > 0 && r.Num < j.trimCursor && !slices.Contains(j.untrimmed, r.Num) {
 			t.Fatalf("retention would overlook the output of run %d", r.Num)
 		}
@@ -69,16 +71,16 @@ func checkConsistent(t failer, s *state) {
 		if _, found := s.assumedRuns.Get(r.endTimeKey()); found != (r.State.Final() && r.assumedCount > 0) {
 			t.Fatalf("run %d in state %s with %d assumed outcomes is found among those with some: %t", r.Num, r.State, r.assumedCount, found)
 		}
-		if _, back := s.reconnectedRuns.Get(r.Num); back != (r.Backs > 0) {
-			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, back)
+		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
+			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, indexed)
 		}
-		if _, waits := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); waits != r.awaitsRetry() || waits && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State) {
-			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t", r.Num, r.State, r.Attempt, waits)
+		if _, indexed := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); indexed != r.awaitsRetry() || indexed && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State) {
+			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t", r.Num, r.State, r.Attempt, indexed)
 		}
 		retries += boolToInt(r.awaitsRetry())
-		_, open := s.unfinished.Get(r.Num)
-		if r.State.Final() == open || r.State.Final() != ok {
-			t.Fatalf("run %d in state %s: unfinished %t, finished %t", r.Num, r.State, open, ok)
+		_, inUnfinished := s.unfinished.Get(r.Num)
+		if r.State.Final() == inUnfinished || r.State.Final() != inFinished {
+			t.Fatalf("run %d in state %s: unfinished %t, finished %t", r.Num, r.State, inUnfinished, inFinished)
 		}
 		if r.State.Final() {
 			finished++
@@ -95,8 +97,8 @@ func checkConsistent(t failer, s *state) {
 			if found := s.runs.findByLaunch(b.Launch); found == nil || found.Num != r.Num {
 				t.Fatalf("launch %d of run %d is not found", b.Launch, r.Num)
 			}
-			_, loose := s.runs.unpacked.Get(r.Num)
-			launches += boolToInt(loose)
+			_, isUnpacked := s.runs.unpacked.Get(r.Num)
+			launches += boolToInt(isUnpacked)
 		}
 	}
 	if s.targetCount != targets || s.namedMachines != named || s.emptyRuns != empty || s.outputBytes != output || len(byEnd) != finished || s.unfinished.Len() != unfinished ||
@@ -104,8 +106,8 @@ func checkConsistent(t failer, s *state) {
 		t.Fatalf("targets %d want %d, empty %d want %d, output %d want %d, finished %d want %d, unfinished %d want %d, launches %d want %d",
 			s.targetCount, targets, s.emptyRuns, empty, s.outputBytes, output, len(byEnd), finished, s.unfinished.Len(), unfinished, s.runs.byLaunch.Len(), launches)
 	}
-	for _, jd := range s.revision.Jobs {
-		refs[jd.Digest]++
+	for _, jobDigest := range s.revision.Jobs {
+		refs[jobDigest.Digest]++
 	}
 	for _, d := range s.definitions.Values() {
 		if d.refs != refs[d.digest] {
@@ -123,22 +125,23 @@ func checkConsistent(t failer, s *state) {
 		}
 	}
 	for _, j := range s.jobs.Values() {
-		if j.outputBytes != outputOf[j.Name] {
-			t.Fatalf("the output of job %s counts as %d bytes, want %d", j.Name, j.outputBytes, outputOf[j.Name])
+		if j.outputBytes != outputByJob[j.Name] {
+			t.Fatalf("the output of job %s counts as %d bytes, want %d", j.Name, j.outputBytes, outputByJob[j.Name])
 		}
 	}
 	checkJobs(t, s, active, runs)
-	checkUsage(t, s)
+	checkResourceUsage(t, s)
 }
 
-// eagerPacking packs every run as soon as it can, in small blocks; lazyPacking some, from time to time; noPacking none.
+// These are the packing configurations for tests. eagerPacking packs every run as early as possible, in small blocks.
+// lazyPacking packs some runs from time to time. noPacking never packs.
 var (
 	eagerPacking = packingConfig{runsPerBlock: 4, minLargeTargets: 3, sweepThreshold: 1, eager: true}
 	lazyPacking  = packingConfig{runsPerBlock: 2, minLargeTargets: 2, sweepThreshold: 3 * runWeight}
 	noPacking    = packingConfig{runsPerBlock: 128, minLargeTargets: math.MaxUint32, sweepThreshold: math.MaxInt / 2}
 )
 
-// all gives the runs, unpacked.
+// all returns all runs, with their targets unpacked.
 func (h *history) all() (runs []*run) {
 	h.Scan(func(r *run) bool {
 		if r.packed != nil {
@@ -151,7 +154,7 @@ func (h *history) all() (runs []*run) {
 	return runs
 }
 
-func (h *history) numbers() (nums []uint64) {
+func (h *history) runNumbers() (nums []uint64) {
 	h.Scan(func(r *run) bool {
 		nums = append(nums, r.Num)
 		return true
@@ -159,8 +162,9 @@ func (h *history) numbers() (nums []uint64) {
 	return nums
 }
 
-// endsOf lists the finished runs as retention sees them, which must be in order.
-func endsOf(t failer, s *state, withOutput bool) map[endKey]bool {
+// finishedRunKeys returns the keys of the finished runs that retention would scan, and checks that the scan is ordered
+// by end time.
+func finishedRunKeys(t testingT, s *state, withOutput bool) map[endKey]bool {
 	ends, last := make(map[endKey]bool), endKey{}
 	s.runs.scanByEnd(withOutput, func(r *run) bool {
 		if len(ends) > 0 && !last.less(r.endKey()) {
@@ -172,16 +176,16 @@ func endsOf(t failer, s *state, withOutput bool) map[endKey]bool {
 	return ends
 }
 
-// checkUsage holds who has places and who waits to what follows from the runs.
-func checkUsage(t failer, s *state) {
+// checkResourceUsage rebuilds the resource slots and queues from the runs, and checks that they match the stored ones.
+func checkResourceUsage(t testingT, s *state) {
 	t.Helper()
-	c := s.freeze()
-	c.gen = s.gen + 1
-	c.rebuildUsage()
-	if got, want := s.usage.inUse.Keys(), c.usage.inUse.Keys(); !slices.Equal(got, want) || !slices.Equal(s.usage.inUse.Values(), c.usage.inUse.Values()) {
-		t.Fatalf("places are held of %q: %v, want %q: %v", got, s.usage.inUse.Values(), want, c.usage.inUse.Values())
+	rebuilt := s.freeze()
+	rebuilt.gen = s.gen + 1
+	rebuilt.rebuildUsage()
+	if got, want := s.usage.inUse.Keys(), rebuilt.usage.inUse.Keys(); !slices.Equal(got, want) || !slices.Equal(s.usage.inUse.Values(), rebuilt.usage.inUse.Values()) {
+		t.Fatalf("places are held of %q: %v, want %q: %v", got, s.usage.inUse.Values(), want, rebuilt.usage.inUse.Values())
 	}
-	if got, want := s.usage.queues.Items(), c.usage.queues.Items(); !slices.Equal(got, want) {
+	if got, want := s.usage.queues.Items(), rebuilt.usage.queues.Items(); !slices.Equal(got, want) {
 		t.Fatalf("in line are %v, want %v", got, want)
 	}
 }
@@ -193,34 +197,34 @@ func retryMillis(r *run) int64 {
 	return r.Attempt.RetryMillis
 }
 
-func checkRun(t failer, r *run, job *saltpeter.Job) {
+func checkRun(t testingT, r *run, job *saltpeter.Job) {
 	t.Helper()
 	var counts saltpeter.Counts
-	assumed, backs, stored, seen := 0, 0, uint64(0), make(map[string]bool)
+	assumed, reconnected, stored, seen := 0, 0, uint64(0), make(map[string]bool)
 	for i := range r.numTargets() {
-		tg := r.targetAt(i)
-		counts[tg.State]++
-		assumed += boolToInt(tg.hasFlag(flagAssumed))
-		backs += boolToInt(tg.hasFlag(flagReconnected))
-		stored += tg.StoredBytes
+		tgt := r.targetAt(i)
+		counts[tgt.State]++
+		assumed += boolToInt(tgt.hasFlag(flagAssumed))
+		reconnected += boolToInt(tgt.hasFlag(flagReconnected))
+		stored += tgt.StoredBytes
 		checkTarget(t, r, i)
-		if m := tg.machine.Value(); seen[m] {
-			t.Fatalf("run %d has machine %q twice", r.Num, m)
-		} else if at, ok := r.findMachine(m); !ok || at != i {
-			t.Fatalf("machine %q of run %d is found at %d, want %d", m, r.Num, at, i)
+		if machine := tgt.machine.Value(); seen[machine] {
+			t.Fatalf("run %d has machine %q twice", r.Num, machine)
+		} else if at, ok := r.findMachine(machine); !ok || at != i {
+			t.Fatalf("machine %q of run %d is found at %d, want %d", machine, r.Num, at, i)
 		} else {
-			seen[m] = true
+			seen[machine] = true
 		}
 	}
-	if counts != r.Counts || assumed != r.assumedCount || backs != r.Backs || stored != r.storedBytes {
+	if counts != r.Counts || assumed != r.assumedCount || reconnected != r.Backs || stored != r.storedBytes {
 		t.Fatalf("run %d: counts %v want %v, assumed %d want %d, backs %d want %d, stored %d want %d",
-			r.Num, r.Counts, counts, r.assumedCount, assumed, r.Backs, backs, r.storedBytes, stored)
+			r.Num, r.Counts, counts, r.assumedCount, assumed, r.Backs, reconnected, r.storedBytes, stored)
 	}
 	if r.State == saltpeter.RunRunning && counts.Unfinished() == 0 || r.State.Final() && counts.Unfinished() > 0 {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
-	if v := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0 && (r.State != v.state || r.Ignored != v.ignored) {
-		t.Fatalf("run %d is %s with %d ignored, its targets make it %+v", r.Num, r.State, r.Ignored, v)
+	if outcome := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0 && (r.State != outcome.state || r.Ignored != outcome.ignored) {
+		t.Fatalf("run %d is %s with %d ignored, its targets make it %+v", r.Num, r.State, r.Ignored, outcome)
 	}
 	for i := range r.launchCursor {
 		if r.targetAt(i).State == saltpeter.Waiting {
@@ -229,56 +233,56 @@ func checkRun(t failer, r *run, job *saltpeter.Job) {
 	}
 }
 
-// forcedEnd says that a target of an execution was taken to have been ended, by its timeout or a kill.
-func forcedEnd(tg *target) bool {
-	return tg.hasFlag(flagAssumed) && tg.nonce != nil && tg.nonce.OfExecution() && (tg.State == saltpeter.TimedOut || tg.State == saltpeter.Killed)
+// isAssumedTimeoutOrKill reports whether a target without a wrapper is assumed to have timed out or been killed.
+func isAssumedTimeoutOrKill(tgt *target) bool {
+	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.OfExecution() && (tgt.State == saltpeter.TimedOut || tgt.State == saltpeter.Killed)
 }
 
-func checkTarget(t failer, r *run, i uint32) {
+func checkTarget(t testingT, r *run, i uint32) {
 	t.Helper()
-	tg := r.targetAt(i)
-	final := tg.State.Final()
-	bad := ""
+	tgt := r.targetAt(i)
+	final := tgt.State.Final()
+	problem := ""
 	switch {
-	case final != (tg.EndedMillis != 0):
-		bad = "has an end without an outcome, or the reverse"
-	case tg.hasFlag(flagAssumed) && !final, tg.hasFlag(flagReconnected) && !tg.hasFlag(flagAssumed), tg.hasFlag(flagReplaced) && (tg.hasFlag(flagAssumed) || !final):
-		bad = "has flags that contradict each other"
-	case tg.hasFlag(flagDone) && (!final || tg.hasFlag(flagAssumed) || tg.nonce != nil):
-		bad = "is done and yet awaits a word"
-	case tg.nonce != nil && tg.GrantedMillis == 0, (tg.State == saltpeter.Granted || tg.State == saltpeter.Started) && tg.nonce == nil:
-		bad = "has a winner without a grant, or the reverse"
-	case tg.hasFlag(flagKilling) && tg.nonce == nil:
-		bad = "is to be killed, and nobody runs it"
-	case tg.State == saltpeter.Waiting && tg.Batch >= 0, tg.State == saltpeter.Launched && tg.Batch < 0, tg.GrantedMillis != 0 && tg.Batch < 0:
-		bad = "has a batch that does not fit its state"
-	case final && tg.State != saltpeter.Failed && int(tg.Code) != tg.State.Code(), !final && tg.Code != 0:
-		bad = fmt.Sprintf("has code %d", tg.Code)
-	case final && (tg.State == saltpeter.Lost) != tg.hasFlag(flagAssumed) && !forcedEnd(tg):
-		bad = "rests on the wrong thing"
+	case final != (tgt.EndedMillis != 0):
+		problem = "has an end without an outcome, or the reverse"
+	case tgt.hasFlag(flagAssumed) && !final, tgt.hasFlag(flagReconnected) && !tgt.hasFlag(flagAssumed), tgt.hasFlag(flagReplaced) && (tgt.hasFlag(flagAssumed) || !final):
+		problem = "has flags that contradict each other"
+	case tgt.hasFlag(flagDone) && (!final || tgt.hasFlag(flagAssumed) || tgt.nonce != nil):
+		problem = "is done and yet awaits a word"
+	case tgt.nonce != nil && tgt.GrantedMillis == 0, (tgt.State == saltpeter.Granted || tgt.State == saltpeter.Started) && tgt.nonce == nil:
+		problem = "has a winner without a grant, or the reverse"
+	case tgt.hasFlag(flagKilling) && tgt.nonce == nil:
+		problem = "is to be killed, and nobody runs it"
+	case tgt.State == saltpeter.Waiting && tgt.Batch >= 0, tgt.State == saltpeter.Launched && tgt.Batch < 0, tgt.GrantedMillis != 0 && tgt.Batch < 0:
+		problem = "has a batch that does not fit its state"
+	case final && tgt.State != saltpeter.Failed && int(tgt.Code) != tgt.State.Code(), !final && tgt.Code != 0:
+		problem = fmt.Sprintf("has code %d", tgt.Code)
+	case final && (tgt.State == saltpeter.Lost) != tgt.hasFlag(flagAssumed) && !isAssumedTimeoutOrKill(tgt):
+		problem = "rests on the wrong thing"
 	}
-	if bad != "" {
-		t.Fatalf("target %d of run %d (%s) %s: %+v", i, r.Num, tg.State, bad, *tg)
+	if problem != "" {
+		t.Fatalf("target %d of run %d (%s) %s: %+v", i, r.Num, tgt.State, problem, *tgt)
 	}
 }
 
-func checkJobs(t failer, s *state, active map[string]int, runs map[string][]uint64) {
+func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]uint64) {
 	t.Helper()
 	for _, j := range s.jobs.Values() {
 		if j.ActiveRuns != active[j.Name] || !slices.Equal(j.Runs, runs[j.Name]) {
 			t.Fatalf("job %s: active %d want %d, runs %v want %v", j.Name, j.ActiveRuns, active[j.Name], j.Runs, runs[j.Name])
 		}
-		if _, noted := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.Runs && !noted {
+		if _, indexed := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.Runs && !indexed {
 			t.Fatalf("job %s has %d runs and is not noted as overfull", j.Name, len(j.Runs))
 		}
-		if _, gone := s.removedJobs.Get(j.Name); gone != (!j.Active && len(j.Runs) == 0) {
-			t.Fatalf("job %s: gone %t, active %t, runs %v", j.Name, gone, j.Active, j.Runs)
+		if _, indexed := s.removedJobs.Get(j.Name); indexed != (!j.Active && len(j.Runs) == 0) {
+			t.Fatalf("job %s: gone %t, active %t, runs %v", j.Name, indexed, j.Active, j.Runs)
 		}
 		delete(active, j.Name)
-		checkAhead(t, s, j)
-		for _, sk := range j.skipSeries() {
-			if sk.First > sk.Last || sk.Count == 0 || sk.Count > uint64(sk.Last-sk.First)+1 {
-				t.Fatalf("job %s: series %+v", j.Name, sk)
+		checkTicksAhead(t, s, j)
+		for _, skip := range j.skipSeries() {
+			if skip.First > skip.Last || skip.Count == 0 || skip.Count > uint64(skip.Last-skip.First)+1 {
+				t.Fatalf("job %s: series %+v", j.Name, skip)
 			}
 		}
 		for i, num := range j.Runs {
@@ -299,143 +303,148 @@ func checkJobs(t failer, s *state, active map[string]int, runs map[string][]uint
 	}
 }
 
-// checkAhead holds that a tick that is claimed for the first time has no run that is not found.
-func checkAhead(t failer, s *state, j *job) {
+// checkTicksAhead checks that runOfTick finds each of the job's runs whose tick is above the high-water mark. Otherwise
+// that tick could get a second run.
+func checkTicksAhead(t testingT, s *state, j *job) {
 	t.Helper()
 	for _, num := range j.Runs {
 		r, _ := s.runs.Get(num)
-		if r.Tick > max(j.HighWaterMark, 0) && cmp.Or(s.runOfTick(j, r.Tick), new(run)).Num != num { // 0 is a start by hand
+		// Manual runs have tick 0.
+		if r.Tick > max(j.HighWaterMark, 0) && cmp.Or(s.runOfTick(j, r.Tick), new(run)).Num != num {
 			t.Fatalf("job %s: run %d of tick %d, above the mark %d, is not found", j.Name, num, r.Tick, j.HighWaterMark)
 		}
 	}
 }
 
-// seenBefore is what a checker remembers of all states that it has seen.
-type seenBefore struct {
-	granted map[saltpeter.TargetRef]saltpeter.Nonce
-	ticks   map[string]uint64 // job@tick → run
-	targets map[saltpeter.TargetRef]target
-	marks   map[string]int64
-	ends    map[uint64]int64 // run → its end
-	lastRun uint64
-	launch  saltpeter.LaunchID
-	owed    *owedModel
+// transitionChecker checks the invariants that span several states, by remembering facts from all earlier states.
+type transitionChecker struct {
+	granted        map[saltpeter.TargetRef]saltpeter.Nonce
+	ticks          map[string]uint64 // run number by "job@tick"
+	targets        map[saltpeter.TargetRef]target
+	highWaterMarks map[string]int64
+	endTimes       map[uint64]int64 // by run number
+	lastRun        uint64
+	lastLaunch     saltpeter.LaunchID
+	failureModel   *openFailureModel
 }
 
-func newSeen() *seenBefore {
-	return &seenBefore{granted: make(map[saltpeter.TargetRef]saltpeter.Nonce), ticks: make(map[string]uint64),
-		targets: make(map[saltpeter.TargetRef]target), marks: make(map[string]int64), ends: make(map[uint64]int64)}
+func newTransitionChecker() *transitionChecker {
+	return &transitionChecker{granted: make(map[saltpeter.TargetRef]saltpeter.Nonce), ticks: make(map[string]uint64),
+		targets: make(map[saltpeter.TargetRef]target), highWaterMarks: make(map[string]int64), endTimes: make(map[uint64]int64)}
 }
 
-// check compares a state with what was seen before, now being a tick. mayFall says that marks may have been pulled back.
-func (h *seenBefore) check(t failer, s *state, now int64, mayFall bool) {
+// check compares s with the earlier states, and remembers it. now is in Unix seconds. marksMayDrop allows high-water
+// marks to decrease, as they do after PullMarks.
+func (c *transitionChecker) check(t testingT, s *state, now int64, marksMayDrop bool) {
 	t.Helper()
 	for _, r := range s.runs.all() {
 		if r.Tick != 0 {
 			key := fmt.Sprintf("%s@%d", r.Job, r.Tick)
-			if num, ok := h.ticks[key]; ok && num != r.Num {
+			if num, ok := c.ticks[key]; ok && num != r.Num {
 				t.Fatalf("%s has runs %d and %d", key, num, r.Num)
 			}
-			h.ticks[key] = r.Num
+			c.ticks[key] = r.Num
 		}
-		if end, ok := h.ends[r.Num]; ok && end != r.EndedMillis {
+		if end, ok := c.endTimes[r.Num]; ok && end != r.EndedMillis {
 			t.Fatalf("run %d ended at %d, now at %d", r.Num, end, r.EndedMillis)
 		}
 		if r.State.Final() {
-			h.ends[r.Num] = r.EndedMillis
+			c.endTimes[r.Num] = r.EndedMillis
 		}
 		for i := range r.numTargets() {
-			h.checkTarget(t, saltpeter.TargetRef{Run: r.Num, Target: i}, *r.targetAt(i))
+			c.checkTarget(t, saltpeter.TargetRef{Run: r.Num, Target: i}, *r.targetAt(i))
 		}
 	}
-	for name, mark := range h.marks {
+	for name, mark := range c.highWaterMarks {
 		if _, ok := s.jobs.Get(name); !ok && mark >= now-removedJobTTLSeconds {
 			t.Fatalf("job %s was forgotten at once", name)
 		} else if !ok {
-			delete(h.marks, name)
+			delete(c.highWaterMarks, name)
 		}
 	}
 	for _, j := range s.jobs.Values() {
-		if !mayFall && j.HighWaterMark < h.marks[j.Name] {
-			t.Fatalf("mark of %s fell from %d to %d", j.Name, h.marks[j.Name], j.HighWaterMark)
+		if !marksMayDrop && j.HighWaterMark < c.highWaterMarks[j.Name] {
+			t.Fatalf("mark of %s fell from %d to %d", j.Name, c.highWaterMarks[j.Name], j.HighWaterMark)
 		}
-		h.marks[j.Name] = j.HighWaterMark
+		c.highWaterMarks[j.Name] = j.HighWaterMark
 	}
-	if h.owed == nil && s.follows(CodeRules3) {
-		h.owed = newOwedModel(s)
+	if c.failureModel == nil && s.follows(CodeRules3) {
+		c.failureModel = newOpenFailureModel(s)
 	}
-	if h.owed != nil {
-		h.owed.check(t, s)
+	if c.failureModel != nil {
+		c.failureModel.check(t, s)
 	}
-	if s.LastRun < h.lastRun || s.LastLaunch < h.launch {
+	if s.LastRun < c.lastRun || s.LastLaunch < c.lastLaunch {
 		t.Fatalf("run numbers or launch ids fell")
 	}
-	h.lastRun, h.launch = s.LastRun, s.LastLaunch
+	c.lastRun, c.lastLaunch = s.LastRun, s.LastLaunch
 }
 
-func (h *seenBefore) checkTarget(t failer, ref saltpeter.TargetRef, now target) {
+func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, current target) {
 	t.Helper()
-	if now.nonce != nil {
-		if first, ok := h.granted[ref]; ok && first != *now.nonce {
+	if current.nonce != nil {
+		if first, ok := c.granted[ref]; ok && first != *current.nonce {
 			t.Fatalf("%v was granted to two", ref)
 		}
-		h.granted[ref] = *now.nonce
+		c.granted[ref] = *current.nonce
 	}
-	was, ok := h.targets[ref]
-	h.targets[ref] = now
+	previous, ok := c.targets[ref]
+	c.targets[ref] = current
 	if !ok {
 		return
 	}
 	switch {
-	case was.State.Final() && !was.hasFlag(flagAssumed):
-		if now.State != was.State || now.Code != was.Code || now.hasFlag(flagAssumed) || now.EndedMillis != was.EndedMillis {
-			t.Fatalf("the confirmed outcome of %v changed: %+v, %+v", ref, was, now)
+	case previous.State.Final() && !previous.hasFlag(flagAssumed):
+		if current.State != previous.State || current.Code != previous.Code || current.hasFlag(flagAssumed) || current.EndedMillis != previous.EndedMillis {
+			t.Fatalf("the confirmed outcome of %v changed: %+v, %+v", ref, previous, current)
 		}
-	case was.State.Final() && (now.State != was.State || !now.hasFlag(flagAssumed)):
-		if was.GrantedMillis == 0 || now.hasFlag(flagAssumed) || !now.hasFlag(flagReplaced) || now.EndedMillis != was.EndedMillis {
-			t.Fatalf("the assumed outcome of %v changed: %+v, %+v", ref, was, now)
+	case previous.State.Final() && (current.State != previous.State || !current.hasFlag(flagAssumed)):
+		if previous.GrantedMillis == 0 || current.hasFlag(flagAssumed) || !current.hasFlag(flagReplaced) || current.EndedMillis != previous.EndedMillis {
+			t.Fatalf("the assumed outcome of %v changed: %+v, %+v", ref, previous, current)
 		}
-	case !reachable(was.State, now.State):
-		t.Fatalf("%v went from %s to %s", ref, was.State, now.State)
+	case !isReachableState(previous.State, current.State):
+		t.Fatalf("%v went from %s to %s", ref, previous.State, current.State)
 	}
-	if now.NextSeq < was.NextSeq || now.StoredBytes+now.TruncatedBytes < was.StoredBytes+was.TruncatedBytes || now.TruncatedBytes < was.TruncatedBytes {
-		t.Fatalf("output of %v shrank: %+v, %+v", ref, was, now)
+	if current.NextSeq < previous.NextSeq || current.StoredBytes+current.TruncatedBytes < previous.StoredBytes+previous.TruncatedBytes || current.TruncatedBytes < previous.TruncatedBytes {
+		t.Fatalf("output of %v shrank: %+v, %+v", ref, previous, current)
 	}
-	if was.GrantedMillis != 0 && now.GrantedMillis != was.GrantedMillis {
+	if previous.GrantedMillis != 0 && current.GrantedMillis != previous.GrantedMillis {
 		t.Fatalf("%v was granted twice", ref)
 	}
 }
 
-// reachable reports whether the table of states leads from one to the other.
-func reachable(from, to saltpeter.TargetState) bool {
-	return from == to || slices.ContainsFunc(from.Nexts(), func(s saltpeter.TargetState) bool { return reachable(s, to) })
+// isReachableState reports whether a target can get from one state to the other in any number of allowed transitions.
+func isReachableState(from, to saltpeter.TargetState) bool {
+	return from == to || slices.ContainsFunc(from.Nexts(), func(s saltpeter.TargetState) bool { return isReachableState(s, to) })
 }
 
-// checkOutput compares the store with what was taken.
-func checkOutput(t failer, m *Store, taken map[saltpeter.TargetRef][]byte) {
+// checkOutput checks that the output store holds exactly the output that was accepted for each target.
+func checkOutput(t testingT, store *Store, accepted map[saltpeter.TargetRef][]byte) {
 	t.Helper()
-	for ref, want := range taken {
-		r, ok := m.state.runs.Get(ref.Run)
-		if ok && r.OutputDropped { // only what a lost machine has sent since is there
+	for ref, want := range accepted {
+		r, ok := store.state.runs.Get(ref.Run)
+		// After retention dropped the output, only what a lost machine has sent since is stored.
+		if ok && r.OutputDropped {
 			want = want[len(want)-int(r.targetAt(ref.Target).StoredBytes):]
 		}
 		if !ok || r.OutputDropped && r.outputSize() == 0 {
-			if st, ok := m.Output().Stat(outKey(ref)); ok {
-				t.Fatalf("output of %v, which was dropped, is there: %+v", ref, st)
+			if stat, ok := store.Output().Stat(outputKeyOf(ref)); ok {
+				t.Fatalf("output of %v, which was dropped, is there: %+v", ref, stat)
 			}
 			continue
 		}
 		got := make([]byte, len(want)+1)
-		key, _ := m.View().OutputKey(ref)
-		n, err := m.Output().ReadAt(key, got, 0)
+		key, _ := store.View().OutputKey(ref)
+		n, err := store.Output().ReadAt(key, got, 0)
 		if !bytes.Equal(got[:n], want) || len(want) > 0 && errors.Is(err, outlog.ErrNoOutput) {
 			t.Fatalf("output of %v is %q, want %q (%v)", ref, got[:n], want, err)
 		}
 	}
 }
 
-// checkSameTargets compares targets as they are in memory: what a snapshot doesn't write, its bytes don't show.
-func checkSameTargets(t failer, a, b *state) {
+// checkSameTargets compares the in-memory targets of two states. Comparing snapshots is not enough, because that would
+// miss a field that snapshots fail to store.
+func checkSameTargets(t testingT, a, b *state) {
 	t.Helper()
 	for _, r := range a.runs.all() {
 		other, ok := b.runs.Get(r.Num)

@@ -10,146 +10,148 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// claims makes one ClaimRuns and gives its answers.
-func (w *world) claims(list ...saltpeter.Claim) []saltpeter.ClaimResult {
-	w.t.Helper()
-	return w.plan(&ClaimRuns{Claims: list}).(Claimed).Results
+// applyClaims applies one ClaimRuns command, and returns its results.
+func (h *harness) applyClaims(claims ...saltpeter.Claim) []saltpeter.ClaimResult {
+	h.t.Helper()
+	return h.applyAsLeader(&ClaimRuns{Claims: claims}).(Claimed).Results
 }
 
-func (w *world) job(name string) saltpeter.JobStatus {
-	w.t.Helper()
-	st, ok := w.m.View().Job(name)
+func (h *harness) jobStatus(name string) saltpeter.JobStatus {
+	h.t.Helper()
+	status, ok := h.store.View().Job(name)
 	if !ok {
-		w.t.Fatalf("job %s is not in force", name)
+		h.t.Fatalf("job %s is not in force", name)
 	}
-	return st
+	return status
 }
 
-func TestClaimsThatMakeNoSense(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 100) * 1000
-	d := w.job("j").Digest
-	mark := w.job("j").Mark
+func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 100) * 1000
+	digest := h.jobStatus("j").Digest
+	mark := h.jobStatus("j").Mark
 	tests := map[string]struct {
 		claim saltpeter.Claim
 		want  saltpeter.ClaimResult
 	}{
 		"another definition":    {saltpeter.Claim{Job: "j", Tick: t0 + 1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
-		"unknown job":           {saltpeter.Claim{Job: "x", Digest: d, Tick: t0 + 1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
-		"a manual run's tick":   {saltpeter.Claim{Job: "j", Digest: d}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
-		"before 1970":           {saltpeter.Claim{Job: "j", Digest: d, Tick: -1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
-		"the end of time":       {saltpeter.Claim{Job: "j", Digest: d, Tick: math.MaxInt64}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
-		"a skip beyond now":     {saltpeter.Claim{Job: "j", Digest: d, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
-		"a skip without an end": {saltpeter.Claim{Job: "j", Digest: d, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"unknown job":           {saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
+		"a manual run's tick":   {saltpeter.Claim{Job: "j", Digest: digest}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
+		"before 1970":           {saltpeter.Claim{Job: "j", Digest: digest, Tick: -1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
+		"the end of time":       {saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"a skip beyond now":     {saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"a skip without an end": {saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
 	}
-	w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 	for name, test := range tests {
-		if got := w.claims(test.claim)[0]; got != test.want {
+		if got := h.applyClaims(test.claim)[0]; got != test.want {
 			t.Errorf("%s: %+v, want %+v", name, got, test.want)
 		}
 	}
-	if w.job("j").Mark != mark {
-		t.Errorf("the mark moved to %d", w.job("j").Mark)
+	if h.jobStatus("j").Mark != mark {
+		t.Errorf("the mark moved to %d", h.jobStatus("j").Mark)
 	}
 }
 
-// TestOnlyTheReasonsOfThePlannerAreTaken: a claim can't say by itself that there was maintenance, and a run never stands for
-// more than its own tick.
-func TestOnlyTheReasonsOfThePlannerAreTaken(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 100) * 1000
-	d := w.job("j").Digest
-	res := w.claims(saltpeter.Claim{Job: "j", Digest: d, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: saltpeter.SkipMaintenance})[0]
-	if res.Outcome != saltpeter.ClaimRun || w.job("j").Mark != t0+1 {
-		t.Fatalf("%+v, mark %d", res, w.job("j").Mark)
+// A claim may only supply the skip reasons that the planner knows, so it can't declare maintenance by itself. A claim
+// that becomes a run covers only its own tick.
+func TestClaimRunsAcceptsOnlyPlannerSkipReasons(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 100) * 1000
+	digest := h.jobStatus("j").Digest
+	res := h.applyClaims(saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: saltpeter.SkipMaintenance})[0]
+	if res.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+1 {
+		t.Fatalf("%+v, mark %d", res, h.jobStatus("j").Mark)
 	}
-	res = w.claims(saltpeter.Claim{Job: "j", Digest: d, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: saltpeter.SkipNoLauncher})[0]
-	if res.Skip != saltpeter.SkipNoLauncher || w.job("j").Mark != t0+19 {
-		t.Fatalf("%+v, mark %d", res, w.job("j").Mark)
+	res = h.applyClaims(saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: saltpeter.SkipNoLauncher})[0]
+	if res.Skip != saltpeter.SkipNoLauncher || h.jobStatus("j").Mark != t0+19 {
+		t.Fatalf("%+v, mark %d", res, h.jobStatus("j").Mark)
 	}
-	if sk := w.m.View().Skips("j"); len(sk) != 1 || sk[0].Count != 10 || w.job("j").Skipped != 10 {
-		t.Fatalf("%+v", sk)
+	if skips := h.store.View().Skips("j"); len(skips) != 1 || skips[0].Count != 10 || h.jobStatus("j").Skipped != 10 {
+		t.Fatalf("%+v", skips)
 	}
 }
 
-func TestSeriesOfSkips(t *testing.T) {
-	w := newWorld(t)
+func TestConsecutiveSkipsFormSeries(t *testing.T) {
+	h := newHarness(t)
 	j := testJob("j")
-	w.config(saltpeter.DefaultSettings(), j)
-	w.now = (t0 + 1000) * 1000
-	first := w.claim("j", t0+1)
-	w.claim("j", t0+2)
-	before := w.m.View().Skips("j")
-	w.claim("j", t0+3)
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.now = (t0 + 1000) * 1000
+	first := h.claim("j", t0+1)
+	h.claim("j", t0+2)
+	before := h.store.View().Skips("j")
+	h.claim("j", t0+3)
 	if before[0].Count != 1 || before[0].Last != t0+2 {
 		t.Fatalf("a view changed: %+v", before)
 	}
 	want := saltpeter.Skip{Reason: saltpeter.SkipOverlap, First: t0 + 2, Last: t0 + 3, Count: 2, Detail: first.RunID}
-	if got := w.m.View().Skips("j"); len(got) != 1 || got[0] != want {
+	if got := h.store.View().Skips("j"); len(got) != 1 || got[0] != want {
 		t.Fatalf("%+v", got)
 	}
-	// A run between two skips with one reason makes two series of them.
-	w.do(&Kill{Run: first.Run})
-	second := w.claim("j", t0+4)
-	w.claim("j", t0+5)
-	if got := w.m.View().Skips("j"); second.Outcome != saltpeter.ClaimRun || len(got) != 2 || got[1].First != t0+5 {
+	// A run between two skips with the same reason splits them into two series.
+	h.apply(&Kill{Run: first.Run})
+	second := h.claim("j", t0+4)
+	h.claim("j", t0+5)
+	if got := h.store.View().Skips("j"); second.Outcome != saltpeter.ClaimRun || len(got) != 2 || got[1].First != t0+5 {
 		t.Fatalf("%+v", got)
 	}
-	// So do marks that were pulled back, for its ticks come again.
-	w.plan(&PullMarks{To: t0 + 4})
-	w.claim("j", t0+5)
-	if got := w.m.View().Skips("j"); len(got) != 3 || got[2].First != t0+5 || got[2].Last != t0+5 {
+	// Lowering the high-water mark also starts a new series, because the same ticks are decided again.
+	h.applyAsLeader(&PullMarks{To: t0 + 4})
+	h.claim("j", t0+5)
+	if got := h.store.View().Skips("j"); len(got) != 3 || got[2].First != t0+5 || got[2].Last != t0+5 {
 		t.Fatalf("%+v", got)
 	}
 }
 
-// TestSkipsOfTheHourAreKept: the last hundred series, and all of the last hour; but no more than so many, should a wrong clock have made them.
-func TestSkipsOfTheHourAreKept(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	d := w.job("j").Digest
-	skip := func(n, every int64) []saltpeter.Skip {
+// A job keeps its last 100 series of skips, and all series of the last hour. The latter are capped, because a wrong
+// clock could create any number of them.
+func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	digest := h.jobStatus("j").Digest
+	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
 		claims := make([]saltpeter.Claim, n)
 		for i := range claims {
-			w.now += every * 1000
-			claims[i] = saltpeter.Claim{Job: "j", Digest: d, Tick: w.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2)}
+			h.now += intervalSeconds * 1000
+			claims[i] = saltpeter.Claim{Job: "j", Digest: digest, Tick: h.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2)}
 		}
-		w.claims(claims...)
-		return w.m.View().Skips("j")
+		h.applyClaims(claims...)
+		return h.store.View().Skips("j")
 	}
 	if got := skip(1800, 2); len(got) != 1800 || got[0].First != t0+2 {
 		t.Errorf("%d series of an hour are kept", len(got))
 	}
-	w.now += 2 * hour
-	if got := skip(2, 2); len(got) != minSkipSeries || got[minSkipSeries-1].Last != w.now/1000 {
+	h.now += 2 * hourMillis
+	if got := skip(2, 2); len(got) != minSkipSeries || got[minSkipSeries-1].Last != h.now/1000 {
 		t.Errorf("%d series are kept two hours later, the last is %+v", len(got), got[len(got)-1])
 	}
-	right := w.now
-	w.now += 100 * hour
+	correctTime := h.now
+	h.now += 100 * hourMillis
 	skip(3000, 1)
-	w.now = right
-	w.plan(&PullMarks{To: w.now / 1000})
+	h.now = correctTime
+	h.applyAsLeader(&PullMarks{To: h.now / 1000})
 	if got := skip(3000, 1); len(got) != maxRecentSkipSeries {
 		t.Errorf("%d series are kept", len(got))
 	}
 }
 
-// TestSkipsAreTold: each overlap is an event, as the Python program logged it; of another series only its first tick.
-func TestSkipsAreTold(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 100) * 1000
-	d := w.job("j").Digest
+// Every overlap emits an event, because the Python Saltpeter logged each one. Other skips emit an event only for the
+// first tick of a series.
+func TestSkipEvents(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 100) * 1000
+	digest := h.jobStatus("j").Digest
 	for i := range int64(3) {
-		w.claims(saltpeter.Claim{Job: "j", Digest: d, Tick: t0 + 1 + i, Skip: saltpeter.SkipNoLauncher})
+		h.applyClaims(saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1 + i, Skip: saltpeter.SkipNoLauncher})
 	}
-	run := w.claim("j", t0+10)
-	w.claim("j", t0+11)
-	w.claim("j", t0+12)
+	run := h.claim("j", t0+10)
+	h.claim("j", t0+11)
+	h.claim("j", t0+12)
 	count := make(map[string]int)
-	for _, e := range w.events() {
+	for _, e := range h.events() {
 		count[fmt.Sprint(e.Type, " ", e.Text)]++
 	}
 	if count["skipped "] != 1 || count["overlap "+run.RunID] != 2 {
@@ -157,74 +159,75 @@ func TestSkipsAreTold(t *testing.T) {
 	}
 }
 
-func TestPausedJobsAreSkippedButStartByHand(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 10) * 1000
+func TestPauseSkipsTicksButAllowsManualRuns(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 10) * 1000
 	pause := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}
-	mustDone(t, w.do(pause))
-	if res := w.claim("j", t0+10); res.Skip != saltpeter.SkipPaused || w.job("j").Paused == nil {
+	mustAccept(t, h.apply(pause))
+	if res := h.claim("j", t0+10); res.Skip != saltpeter.SkipPaused || h.jobStatus("j").Paused == nil {
 		t.Fatalf("%+v", res)
 	}
-	mustDone(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
-	w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
-	if res := w.claim("j", t0+9); res.Outcome != saltpeter.ClaimDecided {
+	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
+	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeAll}})
+	if res := h.claim("j", t0+9); res.Outcome != saltpeter.ClaimDecided {
 		t.Fatalf("%+v", res)
 	}
-	w.now += 1000
-	if res := w.claim("j", t0+11); res.Skip != saltpeter.SkipMaintenance {
+	h.now += 1000
+	if res := h.claim("j", t0+11); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("maintenance goes before a pause: %+v", res)
 	}
 }
 
-// TestStartKeys: a key gives its run for a day, also when the run has ended.
-func TestStartKeys(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	mustRefuse(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j"}}), saltpeter.CodeInvalid)
-	first := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
-	if r := w.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 || r.Key != "k" {
+// An idempotency key returns the same run for a day, even after that run has ended.
+func TestStartKeyExpiresAfterOneDay(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j"}}), saltpeter.CodeInvalid)
+	first := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
+	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 || r.Key != "k" {
 		t.Fatalf("%+v", r)
 	}
-	w.do(&Kill{Run: first.Run})
+	h.apply(&Kill{Run: first.Run})
 	start := func() any {
-		return w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}})
+		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}})
 	}
-	w.now += startKeyTTLMillis
-	w.do(&Retain{})
+	h.now += startKeyTTLMillis
+	h.apply(&Retain{})
 	if got := start(); got != first {
 		t.Fatalf("within a day: %+v", got)
 	}
-	w.now++
-	w.do(&Retain{})
+	h.now++
+	h.apply(&Retain{})
 	if got := start().(RunStarted); got.Run == first.Run {
 		t.Fatal("a key older than a day gives its run")
 	}
 }
 
-// TestRefusalSaysUntilWhen: who is refused a start by a maintenance wants to know how long to wait.
-func TestRefusalSaysUntilWhen(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC).UnixMilli()
+// If maintenance blocks a manual run, the error says when the maintenance ends, so that the user knows how long to
+// wait.
+func TestStartRunRejectionIncludesEndOfMaintenance(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = time.Date(2026, 11, 23, 7, 5, 0, 0, time.UTC).UnixMilli()
 	for length, want := range map[time.Duration]string{
 		0:              "not started: maintenance of all by tester (SAN)",
 		2 * time.Hour:  "not started: maintenance of all by tester (SAN) until 09:05:00 UTC",
 		17 * time.Hour: "not started: maintenance of all by tester (SAN) until 2026-11-24 00:05:00 UTC",
 	} {
-		win := saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: w.now, Reason: "SAN"}
+		win := saltpeter.Window{Scope: saltpeter.ScopeAll, FromMillis: h.now, Reason: "SAN"}
 		if length > 0 {
-			win.UntilMillis = w.now + length.Milliseconds()
+			win.UntilMillis = h.now + length.Milliseconds()
 		}
-		w.do(&SetWindow{Window: win})
-		refused := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(*Refusal)
-		if refused.Message != want {
-			t.Errorf("%s: %q, want %q", length, refused.Message, want)
+		h.apply(&SetWindow{Window: win})
+		refusal := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(*Refusal)
+		if refusal.Message != want {
+			t.Errorf("%s: %q, want %q", length, refusal.Message, want)
 		}
 	}
 }
 
-func TestHintsSayHowToLift(t *testing.T) {
+func TestEndWindowHintAndDescribeWindow(t *testing.T) {
 	tests := map[string]saltpeter.Window{
 		"spctl maintenance off --all":     {Scope: saltpeter.ScopeAll},
 		"spctl maintenance off --group g": {Scope: saltpeter.ScopeGroup, Name: "g"},
@@ -236,28 +239,29 @@ func TestHintsSayHowToLift(t *testing.T) {
 			t.Errorf("%+v: %q", win, got)
 		}
 	}
-	w := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, Actor: "ann", Reason: "SAN"}
-	if got := describeWindow(&w); got != `pause of job "j" by ann (SAN)` {
+	pause := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, Actor: "ann", Reason: "SAN"}
+	if got := describeWindow(&pause); got != `pause of job "j" by ann (SAN)` {
 		t.Errorf("%q", got)
 	}
 }
 
-// TestTimesThatAConfigurationDropped: why they have no run is in the claim. Before the rules that know this reason it means nothing, as ever.
-func TestTimesThatAConfigurationDropped(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 100) * 1000
-	claim := saltpeter.Claim{Job: "j", Digest: w.job("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: saltpeter.SkipChanged}
-	if got := w.claims(claim)[0]; got.Outcome != saltpeter.ClaimRun || w.job("j").Mark != t0+10 {
+// A claim with SkipChanged records ticks that a configuration change dropped. Before Rules3, that reason is ignored,
+// and the claim becomes a run.
+func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 100) * 1000
+	claim := saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: saltpeter.SkipChanged}
+	if got := h.applyClaims(claim)[0]; got.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+10 {
 		t.Errorf("before the rules: %+v", got)
 	}
-	w.do(&Rules3{})
+	h.apply(&Rules3{})
 	claim.Tick, claim.Last = t0+20, t0+22
-	got, skips := w.claims(claim)[0], w.m.View().Skips("j")
+	got, skips := h.applyClaims(claim)[0], h.store.View().Skips("j")
 	if want := (saltpeter.Skip{Reason: saltpeter.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3}); got.Skip != saltpeter.SkipChanged || len(skips) != 1 || skips[0] != want {
 		t.Errorf("%+v, %+v", got, skips)
 	}
-	if w.job("j").Mark != t0+22 {
-		t.Errorf("the mark is %d", w.job("j").Mark)
+	if h.jobStatus("j").Mark != t0+22 {
+		t.Errorf("the mark is %d", h.jobStatus("j").Mark)
 	}
 }

@@ -12,15 +12,16 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-var update = flag.Bool("update", false, "write golden files anew (codes.golden only grows)")
+var updateGolden = flag.Bool("update", false, "write golden files anew (codes.golden only grows)")
 
-// goldenEnvelope and goldenCommands have every field set, so that their encodings show every field's number.
+// goldenEnvelope is the envelope for goldenCommands. Both have their fields set, so that the encodings show the field
+// numbers.
 var goldenEnvelope = Envelope{Millis: 1795392000123, Term: 7, Actor: "ann", Origin: "unix socket", Request: "r-1"}
 
 func goldenCommands() []Command {
 	digest := saltpeter.DigestOf([]byte("definition"))
 	ref := saltpeter.TargetRef{Run: 9, Target: 3}
-	sight := saltpeter.WrapperInfo{Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r"}
+	wrapper := saltpeter.WrapperInfo{Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r"}
 	return []Command{
 		&InitCluster{ClusterID: "c-1"},
 		&PutDefinitions{Encoded: [][]byte{[]byte("definition")}},
@@ -31,8 +32,8 @@ func goldenCommands() []Command {
 		&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"}},
 		&SetTargets{Run: 9, Attempt: "a", Part: 1, Last: true, Machines: []string{"m", "n"}, Down: []int{1}},
 		&LaunchBatch{Run: 9, Batch: 1},
-		&StartTarget{Ask: saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}},
-		&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: sight, Ref: ref, Text: "held"}},
+		&StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}},
+		&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: wrapper, Ref: ref, Text: "held"}},
 		&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
 			{Kind: saltpeter.UpdateOutput, Seq: 1, AtMillis: 2, Data: []byte("x")},
 			{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 3, Covers: 4},
@@ -74,9 +75,9 @@ func goldenCommands() []Command {
 	}
 }
 
-// TestCommandsKeepTheirEncoding holds numbers, names and encodings to the golden table: raft logs hold them. Lines may be
-// added, never changed.
-func TestCommandsKeepTheirEncoding(t *testing.T) {
+// TestCommandEncodingIsStable compares the code, name and encoding of each command with the golden file. Raft logs
+// contain these encodings, so lines may be added to the file, but never changed.
+func TestCommandEncodingIsStable(t *testing.T) {
 	const file = "testdata/codes.golden"
 	var lines []string
 	for i, c := range goldenCommands() {
@@ -93,7 +94,7 @@ func TestCommandsKeepTheirEncoding(t *testing.T) {
 		t.Fatalf("%d golden commands, newest code %d", len(lines), NewestCode)
 	}
 	golden, err := os.ReadFile(file)
-	if err != nil && !*update {
+	if err != nil && !*updateGolden {
 		t.Fatal(err)
 	}
 	old := strings.Fields(strings.ReplaceAll(strings.TrimSpace(string(golden)), " ", "\x00"))
@@ -105,7 +106,7 @@ func TestCommandsKeepTheirEncoding(t *testing.T) {
 	switch {
 	case t.Failed():
 		t.Fatal("the encoding of a released command changed")
-	case *update:
+	case *updateGolden:
 		if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -114,10 +115,10 @@ func TestCommandsKeepTheirEncoding(t *testing.T) {
 	}
 }
 
-func TestCommandsDecodeToWhatTheyWere(t *testing.T) {
+func TestCommandRoundTrip(t *testing.T) {
 	for _, c := range goldenCommands() {
-		if v := reflect.ValueOf(c).Elem(); zeroField(v) != "" {
-			t.Errorf("%T: field %s of the golden value is not set", c, zeroField(v))
+		if v := reflect.ValueOf(c).Elem(); firstUnsetField(v) != "" {
+			t.Errorf("%T: field %s of the golden value is not set", c, firstUnsetField(v))
 		}
 		b, err := Encode(goldenEnvelope, c)
 		if err != nil {
@@ -138,8 +139,9 @@ func TestCommandsDecodeToWhatTheyWere(t *testing.T) {
 	}
 }
 
-// zeroField names a direct field that is not set, but for those that came to a command after its release: its line stays as it was.
-func zeroField(v reflect.Value) string {
+// firstUnsetField returns the name of the first top-level field of v that is zero, or "" if there is none. It ignores
+// fields with a `since` tag, because they were added after the command's line in the golden file was fixed.
+func firstUnsetField(v reflect.Value) string {
 	for i := range v.NumField() {
 		if v.Field(i).IsZero() && v.Type().Field(i).Tag.Get("since") == "" {
 			return v.Type().Field(i).Name
@@ -148,40 +150,40 @@ func zeroField(v reflect.Value) string {
 	return ""
 }
 
-func TestUnknownCommandsAreTold(t *testing.T) {
+func TestDecodeRejectsUnknownCommands(t *testing.T) {
 	b, err := Encode(goldenEnvelope, &Retain{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, head := range [][2]byte{{0, 1}, {byte(NewestCode) + 1, 1}, {255, 1}, {byte(CodeRetain), 2}, {byte(CodeRetain), 0}} {
 		c := append([]byte{head[0], head[1]}, b[2:]...)
-		if _, _, err := Decode(c); !isUnknown(err) {
+		if _, _, err := Decode(c); !isUnknownCommand(err) {
 			t.Errorf("code %d version %d: %v", head[0], head[1], err)
 		}
 	}
-	if _, err := DecodeBody(NewestCode+1, []byte{0xa0}); !isUnknown(err) {
+	if _, err := DecodeBody(NewestCode+1, []byte{0xa0}); !isUnknownCommand(err) {
 		t.Errorf("body of an unknown code: %v", err)
 	}
-	if _, err := DecodeBody(CodeKill, []byte{0xff}); err == nil || isUnknown(err) {
+	if _, err := DecodeBody(CodeKill, []byte{0xff}); err == nil || isUnknownCommand(err) {
 		t.Errorf("malformed body: %v", err)
 	}
 }
 
-// TestTextThatIsNotUTF8IsTaken: what was encoded must be decodable by every node, or the cluster halts.
-func TestTextThatIsNotUTF8IsTaken(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now += 1000
-	res := w.claim("j", t0+1)
-	w.plan(&EndRun{Run: res.Run, State: saltpeter.RunLaunchFailed, Text: "stderr: \xff\xfe"})
-	if got := w.run(res.Run); got.State != saltpeter.RunLaunchFailed || got.Text != "stderr: \xff\xfe" {
+// Every node must be able to decode whatever was encoded, including invalid UTF-8. Otherwise the cluster would halt.
+func TestCommandWithInvalidUTF8IsAccepted(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now += 1000
+	res := h.claim("j", t0+1)
+	h.applyAsLeader(&EndRun{Run: res.Run, State: saltpeter.RunLaunchFailed, Text: "stderr: \xff\xfe"})
+	if got := h.run(res.Run); got.State != saltpeter.RunLaunchFailed || got.Text != "stderr: \xff\xfe" {
 		t.Fatalf("%+v", got)
 	}
-	snap := encodeState(t, w.m)
+	snap := snapshotBytes(t, h.store)
 	if _, _, err := readSnapshot(strings.NewReader(string(snap)), eagerPacking); err != nil {
 		t.Fatal(err)
 	}
-	for _, e := range w.events() {
+	for _, e := range h.events() {
 		if strings.ToValidUTF8(e.Text, "") != e.Text {
 			t.Fatalf("event %+v is not UTF-8", e)
 		}

@@ -18,100 +18,100 @@ func encodedJob(t testing.TB, j *saltpeter.Job) ([]byte, saltpeter.JobDigest) {
 	return b, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(b)}
 }
 
-func TestConfigurationInParts(t *testing.T) {
-	w := newWorld(t)
-	a, da := encodedJob(t, testJob("a"))
-	b, db := encodedJob(t, testJob("b"))
-	mustDone(t, w.do(&PutDefinitions{Encoded: [][]byte{a, b}}))
-	part := func(id string, n int, last bool, jobs ...saltpeter.JobDigest) any {
-		return w.plan(&ApplyConfig{ID: id, Part: n, Last: last, Jobs: jobs, Settings: []byte("{}"), FilesDigest: "f-" + id})
+func TestApplyConfigInParts(t *testing.T) {
+	h := newHarness(t)
+	a, digestA := encodedJob(t, testJob("a"))
+	b, digestB := encodedJob(t, testJob("b"))
+	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
+	applyPart := func(id string, n int, last bool, jobs ...saltpeter.JobDigest) any {
+		return h.applyAsLeader(&ApplyConfig{ID: id, Part: n, Last: last, Jobs: jobs, Settings: []byte("{}"), FilesDigest: "f-" + id})
 	}
-	mustRefuse(t, part("x", 1, true, db), saltpeter.CodeConflict)
-	mustRefuse(t, part("x", -1, true, db), saltpeter.CodeConflict)
-	mustDone(t, part("x", 0, false, da))
-	mustRefuse(t, part("y", 1, true, db), saltpeter.CodeConflict)
-	mustRefuse(t, part("x", 2, true, db), saltpeter.CodeConflict)
-	mustDone(t, part("x", 0, false, da))
-	if w.m.View().JobCount() != 0 {
+	mustReject(t, applyPart("x", 1, true, digestB), saltpeter.CodeConflict)
+	mustReject(t, applyPart("x", -1, true, digestB), saltpeter.CodeConflict)
+	mustAccept(t, applyPart("x", 0, false, digestA))
+	mustReject(t, applyPart("y", 1, true, digestB), saltpeter.CodeConflict)
+	mustReject(t, applyPart("x", 2, true, digestB), saltpeter.CodeConflict)
+	mustAccept(t, applyPart("x", 0, false, digestA))
+	if h.store.View().JobCount() != 0 {
 		t.Fatal("in force before its last part")
 	}
-	mustDone(t, part("x", 1, false, db))
-	mustDone(t, part("x", 1, false, db)) // again
-	mustDone(t, part("x", 2, true))
-	v := w.m.View()
+	mustAccept(t, applyPart("x", 1, false, digestB))
+	mustAccept(t, applyPart("x", 1, false, digestB)) // a repeated part
+	mustAccept(t, applyPart("x", 2, true))
+	v := h.store.View()
 	if v.JobCount() != 2 || v.Revision().Number != 1 || v.Revision().FilesDigest != "f-x" || !v.KnowsFiles("f-x") || v.KnowsFiles("f-y") {
 		t.Fatalf("%+v", v.Revision())
 	}
-	mustDone(t, part("x", 2, true))
-	mustDone(t, part("x", 0, false))
-	if w.m.View().Revision().Number != 1 || w.m.state.configDraft != nil {
+	mustAccept(t, applyPart("x", 2, true))
+	mustAccept(t, applyPart("x", 0, false))
+	if h.store.View().Revision().Number != 1 || h.store.state.configDraft != nil {
 		t.Fatal("a revision that is in force was applied again")
 	}
-	mustDone(t, part("z", 0, true, db))
-	if w.m.View().JobCount() != 1 || w.m.View().Revision().Number != 2 || !w.m.View().KnowsFiles("f-x") {
-		t.Fatalf("%+v", w.m.View().Revision())
+	mustAccept(t, applyPart("z", 0, true, digestB))
+	if h.store.View().JobCount() != 1 || h.store.View().Revision().Number != 2 || !h.store.View().KnowsFiles("f-x") {
+		t.Fatalf("%+v", h.store.View().Revision())
 	}
 }
 
-// Machines under maintenance come in parts, too: a list of all may be larger than an entry.
-func TestMaintenanceInParts(t *testing.T) {
-	w := newWorld(t)
-	part := func(n int, fm saltpeter.FileMaintenance) {
-		mustDone(t, w.plan(&ApplyConfig{ID: "x", Part: n, Last: n == 2, Settings: []byte("{}"), Maintenance: fm}))
+// The machines under maintenance can also be split into parts, because the full list may not fit in one log entry.
+func TestApplyConfigMaintenanceInParts(t *testing.T) {
+	h := newHarness(t)
+	applyPart := func(n int, maintenance saltpeter.FileMaintenance) {
+		mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "x", Part: n, Last: n == 2, Settings: []byte("{}"), Maintenance: maintenance}))
 	}
-	part(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}})
-	part(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}}) // again
-	part(1, saltpeter.FileMaintenance{Global: true})
-	if len(w.m.View().Windows()) != 0 {
+	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}})
+	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}}) // a repeated part
+	applyPart(1, saltpeter.FileMaintenance{Global: true})
+	if len(h.store.View().Windows()) != 0 {
 		t.Fatal("in force before its last part")
 	}
-	part(2, saltpeter.FileMaintenance{Machines: []string{"c"}})
-	if fm := w.m.View().Revision().Maintenance; !fm.Global || strings.Join(fm.Machines, " ") != "a b c" || len(w.m.View().Windows()) != 4 {
-		t.Fatalf("%+v", fm)
+	applyPart(2, saltpeter.FileMaintenance{Machines: []string{"c"}})
+	if maintenance := h.store.View().Revision().Maintenance; !maintenance.Global || strings.Join(maintenance.Machines, " ") != "a b c" || len(h.store.View().Windows()) != 4 {
+		t.Fatalf("%+v", maintenance)
 	}
 }
 
-func TestConfigurationsThatMakeNoSense(t *testing.T) {
-	w := newWorld(t)
-	a, da := encodedJob(t, testJob("a"))
-	b, db := encodedJob(t, testJob("b"))
-	mustRefuse(t, w.do(&PutDefinitions{Encoded: [][]byte{a, []byte("{")}}), saltpeter.CodeInvalid)
-	if w.m.state.definitions.Len() != 0 {
+func TestInvalidConfigurationIsRejected(t *testing.T) {
+	h := newHarness(t)
+	a, digestA := encodedJob(t, testJob("a"))
+	b, digestB := encodedJob(t, testJob("b"))
+	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, []byte("{")}}), saltpeter.CodeInvalid)
+	if h.store.state.definitions.Len() != 0 {
 		t.Fatal("a refused command put a definition")
 	}
-	mustRefuse(t, w.do(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), saltpeter.CodeInvalid)
-	mustDone(t, w.do(&PutDefinitions{Encoded: [][]byte{a, b}}))
+	mustReject(t, h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"a\n"}`)}}), saltpeter.CodeInvalid)
+	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
 	tests := map[string]struct {
 		jobs     []saltpeter.JobDigest
 		settings string
 		want     saltpeter.ErrorCode
 	}{
 		"no definition":     {[]saltpeter.JobDigest{{Name: "c"}}, "{}", saltpeter.CodeConflict},
-		"another's":         {[]saltpeter.JobDigest{{Name: "a", Digest: db.Digest}}, "{}", saltpeter.CodeInvalid},
-		"not in order":      {[]saltpeter.JobDigest{db, da}, "{}", saltpeter.CodeInvalid},
-		"twice":             {[]saltpeter.JobDigest{da, da}, "{}", saltpeter.CodeInvalid},
-		"no settings":       {[]saltpeter.JobDigest{da}, "", saltpeter.CodeInvalid},
-		"wrong settings":    {[]saltpeter.JobDigest{da}, "[]", saltpeter.CodeInvalid},
-		"settings' numbers": {[]saltpeter.JobDigest{da}, `{"history_runs":"many"}`, saltpeter.CodeInvalid},
+		"another's":         {[]saltpeter.JobDigest{{Name: "a", Digest: digestB.Digest}}, "{}", saltpeter.CodeInvalid},
+		"not in order":      {[]saltpeter.JobDigest{digestB, digestA}, "{}", saltpeter.CodeInvalid},
+		"twice":             {[]saltpeter.JobDigest{digestA, digestA}, "{}", saltpeter.CodeInvalid},
+		"no settings":       {[]saltpeter.JobDigest{digestA}, "", saltpeter.CodeInvalid},
+		"wrong settings":    {[]saltpeter.JobDigest{digestA}, "[]", saltpeter.CodeInvalid},
+		"settings' numbers": {[]saltpeter.JobDigest{digestA}, `{"history_runs":"many"}`, saltpeter.CodeInvalid},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			mustRefuse(t, w.plan(&ApplyConfig{ID: name, Last: true, Jobs: test.jobs, Settings: []byte(test.settings)}), test.want)
+			mustReject(t, h.applyAsLeader(&ApplyConfig{ID: name, Last: true, Jobs: test.jobs, Settings: []byte(test.settings)}), test.want)
 		})
 	}
-	if w.m.View().Revision().Number != 0 || w.m.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
+	if h.store.View().Revision().Number != 0 || h.store.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
 		t.Fatal("a refused configuration changed something")
 	}
-	mustRefuse(t, w.do(&InitCluster{}), saltpeter.CodeInvalid)
-	mustDone(t, w.do(&InitCluster{ClusterID: "c"}))
-	mustRefuse(t, w.do(&InitCluster{ClusterID: "d"}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&InitCluster{}), saltpeter.CodeInvalid)
+	mustAccept(t, h.apply(&InitCluster{ClusterID: "c"}))
+	mustReject(t, h.apply(&InitCluster{ClusterID: "d"}), saltpeter.CodeConflict)
 }
 
-// TestSettingsComeBackAsTheyWereCommitted: a value that equals no default must not become one by a snapshot.
-func TestSettingsComeBackAsTheyWereCommitted(t *testing.T) {
-	w := newWorld(t)
-	mustDone(t, w.plan(&ApplyConfig{ID: "x", Last: true, Settings: []byte(`{"elasticsearch_index":"","history_runs":7}`)}))
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
+// A setting that was explicitly set to its zero value must not revert to its default when a snapshot is loaded.
+func TestSnapshotPreservesCommittedSettings(t *testing.T) {
+	h := newHarness(t)
+	mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "x", Last: true, Settings: []byte(`{"elasticsearch_index":"","history_runs":7}`)}))
+	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -120,88 +120,89 @@ func TestSettingsComeBackAsTheyWereCommitted(t *testing.T) {
 	}
 }
 
-// TestRunsKeepTheirDefinition: a change of configuration never changes a run in progress.
+// A configuration change never affects a run in progress.
 func TestRunsKeepTheirDefinition(t *testing.T) {
-	w := newWorld(t)
-	set := saltpeter.DefaultSettings()
+	h := newHarness(t)
+	settings := saltpeter.DefaultSettings()
 	old := testJob("j")
-	w.config(set, old)
-	r, _ := w.running("j", t0+1, "m")
+	h.configure(settings, old)
+	r, _ := h.launchRun("j", t0+1, "m")
 	for i := range 3 {
 		j := testJob("j")
 		j.Command = fmt.Sprint(i)
-		w.config(set, j)
+		h.configure(settings, j)
 	}
-	if def, ok := w.m.View().Definition(r.Digest); !ok || def.Command != "true" {
+	if def, ok := h.store.View().Definition(r.Digest); !ok || def.Command != "true" {
 		t.Fatal("the run's definition is gone")
 	}
-	if n := w.m.state.definitions.Len(); n != 2 {
+	if n := h.store.state.definitions.Len(); n != 2 {
 		t.Fatalf("%d definitions, want 2", n)
 	}
-	// Whoever has seen a definition here doesn't bring it again: it stays until the next revision, needed or not.
-	w.do(&Kill{Run: r.Num})
-	w.now += 2 * minAssumedRunAgeMillis
-	w.m.state.limits.Targets = 0
-	w.do(&Retain{})
-	if _, ok := w.m.View().Run(r.Num); ok || w.m.state.definitions.Len() != 2 {
-		t.Fatalf("run kept: %t, %d definitions", ok, w.m.state.definitions.Len())
+	// An unreferenced definition stays until the next revision, because a proposer that has seen it will not upload it
+	// again.
+	h.apply(&Kill{Run: r.Num})
+	h.now += 2 * minAssumedRunAgeMillis
+	h.store.state.limits.Targets = 0
+	h.apply(&Retain{})
+	if _, ok := h.store.View().Run(r.Num); ok || h.store.state.definitions.Len() != 2 {
+		t.Fatalf("run kept: %t, %d definitions", ok, h.store.state.definitions.Len())
 	}
-	b, err := json.Marshal(set)
+	b, err := json.Marshal(settings)
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustDone(t, w.plan(&ApplyConfig{ID: "back", Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: r.Digest}}}))
-	if w.m.state.definitions.Len() != 1 {
-		t.Fatalf("%d definitions, want 1", w.m.state.definitions.Len())
+	mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "back", Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: r.Digest}}}))
+	if h.store.state.definitions.Len() != 1 {
+		t.Fatalf("%d definitions, want 1", h.store.state.definitions.Len())
 	}
 }
 
-func TestRemovedJobs(t *testing.T) {
-	w := newWorld(t)
-	set := saltpeter.DefaultSettings()
-	w.config(set, testJob("a"), testJob("b"))
-	w.now = (t0 + 20) * 1000
-	first := w.claim("a", t0+20)
-	w.config(set)
-	mustRefuse(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeNotFound)
+func TestRemovedJobKeepsHistoryAndHighWaterMark(t *testing.T) {
+	h := newHarness(t)
+	settings := saltpeter.DefaultSettings()
+	h.configure(settings, testJob("a"), testJob("b"))
+	h.now = (t0 + 20) * 1000
+	first := h.claim("a", t0+20)
+	h.configure(settings)
+	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeNotFound)
 	count := 0
-	w.m.View().RunsOfJob("a", 0, func(*saltpeter.Run) bool { count++; return true })
+	h.store.View().RunsOfJob("a", 0, func(*saltpeter.Run) bool { count++; return true })
 	if count != 1 {
 		t.Fatal("the history of a removed job is gone")
 	}
-	w.now += 10_000
-	w.config(set, testJob("a"))
-	if st := w.job("a"); st.Mark != t0+30 || st.Active != 1 || st.LastRun.Num != first.Run {
-		t.Fatalf("%+v", st)
+	h.now += 10_000
+	h.configure(settings, testJob("a"))
+	if status := h.jobStatus("a"); status.Mark != t0+30 || status.Active != 1 || status.LastRun.Num != first.Run {
+		t.Fatalf("%+v", status)
 	}
-	if got := w.claim("a", t0+25); got.Outcome != saltpeter.ClaimDecided {
+	if got := h.claim("a", t0+25); got.Outcome != saltpeter.ClaimDecided {
 		t.Fatalf("%+v", got)
 	}
-	// b had no run. Its mark is kept for a while, for a clock that goes back.
-	w.now = (t0 + removedJobTTLSeconds) * 1000
-	w.do(&Retain{})
-	if _, ok := w.m.state.jobs.Get("b"); !ok {
+	// Job b never ran. Its high-water mark is still kept for a while, in case the clock goes backward.
+	h.now = (t0 + removedJobTTLSeconds) * 1000
+	h.apply(&Retain{})
+	if _, ok := h.store.state.jobs.Get("b"); !ok {
 		t.Fatal("b was forgotten within a day")
 	}
-	w.now += 2000
-	w.do(&Retain{})
-	if _, ok := w.m.state.jobs.Get("b"); ok || w.m.state.removedJobs.Len() != 0 {
+	h.now += 2000
+	h.apply(&Retain{})
+	if _, ok := h.store.state.jobs.Get("b"); ok || h.store.state.removedJobs.Len() != 0 {
 		t.Fatal("b was not forgotten")
 	}
 }
 
-func TestHistoryOfRevisions(t *testing.T) {
-	w := newWorld(t)
-	set := saltpeter.DefaultSettings()
+func TestRevisionHistory(t *testing.T) {
+	h := newHarness(t)
+	settings := saltpeter.DefaultSettings()
 	a := testJob("a")
-	w.config(set, a, testJob("b"))
-	w.config(set, a, testJob("c"))
+	h.configure(settings, a, testJob("b"))
+	h.configure(settings, a, testJob("c"))
 	a.Command = "false"
-	w.config(set, a, testJob("b"), testJob("c"))
+	h.configure(settings, a, testJob("b"), testJob("c"))
 	var got []string
-	for _, r := range w.m.View().History() {
+	for _, r := range h.store.View().History() {
 		got = append(got, fmt.Sprint(r.Number, ": ", r.Jobs, " jobs, ", r.Added, " ", r.Changed, " ", r.Removed))
-		if r.Millis == 0 || r.Actor != w.m.View().Revision().Actor || r.FilesDigest != "f" {
+		if r.Millis == 0 || r.Actor != h.store.View().Revision().Actor || r.FilesDigest != "f" {
 			t.Errorf("%+v", r)
 		}
 	}
@@ -209,14 +210,14 @@ func TestHistoryOfRevisions(t *testing.T) {
 		t.Errorf("%q, want %q", got, want)
 	}
 	for range maxPastRevisions {
-		w.config(set)
+		h.configure(settings)
 	}
-	if h := w.m.View().History(); len(h) != maxPastRevisions || h[0].Number != 4 {
-		t.Errorf("%d revisions from %d on", len(h), h[0].Number)
+	if revisions := h.store.View().History(); len(revisions) != maxPastRevisions || revisions[0].Number != 4 {
+		t.Errorf("%d revisions from %d on", len(revisions), revisions[0].Number)
 	}
 }
 
-func TestFilesAreRememberedInOrder(t *testing.T) {
+func TestRecordFilesDigestEvictsOldest(t *testing.T) {
 	s := newState(eagerPacking)
 	for i := range maxFilesDigests + 2 {
 		s.recordFilesDigest(fmt.Sprint(i))
@@ -228,46 +229,47 @@ func TestFilesAreRememberedInOrder(t *testing.T) {
 	}
 }
 
-// A node tells every hour how long its log is. That is no news for people.
-func TestANodesLogIsNoEvent(t *testing.T) {
-	w := newWorld(t)
-	n := NodeRecord{ID: "n1", Name: "sp-1"}
+// Each node publishes its log position every hour. That emits no event, because it is of no interest to users.
+func TestSetNodeEmitsNoEventForLogPosition(t *testing.T) {
+	h := newHarness(t)
+	node := NodeRecord{ID: "n1", Name: "sp-1"}
 	for _, step := range []struct {
 		change func()
 		events int
-	}{{func() {}, 1}, {func() { n.Log = 7 }, 1}, {func() { n.Version = "2" }, 2}, {func() { n.Log = 9 }, 2}} {
+	}{{func() {}, 1}, {func() { node.Log = 7 }, 1}, {func() { node.Version = "2" }, 2}, {func() { node.Log = 9 }, 2}} {
 		step.change()
-		mustDone(t, w.do(&SetNode{Node: n}))
-		if got := w.m.View().Nodes(); len(got) != 1 || got[0] != n {
-			t.Errorf("recorded: %+v, want %+v", got, n)
+		mustAccept(t, h.apply(&SetNode{Node: node}))
+		if got := h.store.View().Nodes(); len(got) != 1 || got[0] != node {
+			t.Errorf("recorded: %+v, want %+v", got, node)
 		}
-		if got := len(w.events()); got != step.events {
-			t.Errorf("%+v: %d events, want %d", n, got, step.events)
+		if got := len(h.events()); got != step.events {
+			t.Errorf("%+v: %d events, want %d", node, got, step.events)
 		}
 	}
 }
 
-// A proposal names the revision that it was made from: if another one came between, it changes nothing. Who brought a revision is kept.
-func TestAConfigurationNamesWhatItWasMadeFrom(t *testing.T) {
-	w := newWorld(t)
+// A proposal specifies the revision that it is based on, and is rejected if another revision was activated in the
+// meantime. The history records which user activated each revision.
+func TestApplyConfigChecksBaseRevision(t *testing.T) {
+	h := newHarness(t)
 	apply := func(id string, from uint64, pushed bool) any {
-		return w.plan(&ApplyConfig{ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, From: from, Pushed: pushed, By: "by-" + id})
+		return h.applyAsLeader(&ApplyConfig{ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, From: from, Pushed: pushed, By: "by-" + id})
 	}
-	mustRefuse(t, apply("early", 1, true), saltpeter.CodeConflict)
-	mustDone(t, apply("a", 0, false))
-	mustRefuse(t, apply("late", 0, true), saltpeter.CodeConflict) // it was made when there was none
-	mustDone(t, apply("b", 1, true))
-	mustDone(t, apply("b", 1, true)) // again
-	mustRefuse(t, apply("c", 1, false), saltpeter.CodeConflict)
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
+	mustReject(t, apply("early", 1, true), saltpeter.CodeConflict)
+	mustAccept(t, apply("a", 0, false))
+	mustReject(t, apply("late", 0, true), saltpeter.CodeConflict) // based on no revision, but now there is one
+	mustAccept(t, apply("b", 1, true))
+	mustAccept(t, apply("b", 1, true)) // a repeated proposal
+	mustReject(t, apply("c", 1, false), saltpeter.CodeConflict)
+	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if rev, past := s.revision, s.PastRevisions; rev.Number != 2 || !rev.Pushed || len(past) != 2 || past[0].Pushed || !past[1].Pushed || past[0].By != "by-a" {
 		t.Fatalf("%+v %+v", rev, past)
 	}
-	mustDone(t, apply("c", 2, false))
-	if w.m.View().Revision().Pushed {
+	mustAccept(t, apply("c", 2, false))
+	if h.store.View().Revision().Pushed {
 		t.Error("files count again, and it is still pushed")
 	}
 }

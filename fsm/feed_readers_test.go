@@ -6,8 +6,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func (w *world) next(name string) uint64 {
-	for _, r := range w.m.View().Readers() {
+func (h *harness) readerCursor(name string) uint64 {
+	for _, r := range h.store.View().Readers() {
 		if r.Name == name {
 			return r.Next
 		}
@@ -15,54 +15,55 @@ func (w *world) next(name string) uint64 {
 	return 0
 }
 
-func TestReadersGoOnAndNeverBack(t *testing.T) {
-	w := newWorld(t)
+func TestMoveReaderNeverMovesBackward(t *testing.T) {
+	h := newHarness(t)
 	move := func(name string, next uint64) any {
-		return w.plan(&MoveReader{Reader: saltpeter.Reader{Name: name, Next: next}})
+		return h.applyAsLeader(&MoveReader{Reader: saltpeter.Reader{Name: name, Next: next}})
 	}
-	mustDone(t, move("b", 5))
-	mustDone(t, move("a", 7))
-	mustDone(t, move("b", 9))
-	mustDone(t, move("b", 6)) // a proposal that comes late
-	if w.next("a") != 7 || w.next("b") != 9 {
-		t.Errorf("readers: %v", w.m.View().Readers())
+	mustAccept(t, move("b", 5))
+	mustAccept(t, move("a", 7))
+	mustAccept(t, move("b", 9))
+	mustAccept(t, move("b", 6)) // a delayed proposal
+	if h.readerCursor("a") != 7 || h.readerCursor("b") != 9 {
+		t.Errorf("readers: %v", h.store.View().Readers())
 	}
-	mustDone(t, move("a", 0))
-	if len(w.m.View().Readers()) != 1 {
-		t.Errorf("an ended reader is there: %v", w.m.View().Readers())
+	mustAccept(t, move("a", 0))
+	if len(h.store.View().Readers()) != 1 {
+		t.Errorf("an ended reader is there: %v", h.store.View().Readers())
 	}
-	mustRefuse(t, move("", 1), saltpeter.CodeInvalid)
+	mustReject(t, move("", 1), saltpeter.CodeInvalid)
 }
 
-// Documents begin with the first event after a search server was set, and a restored backup takes none of them back.
-func TestSearchServersAreReadersOfTheEvents(t *testing.T) {
-	w := newWorld(t)
-	set := func(id, settings string) {
-		mustDone(t, w.plan(&ApplyConfig{ID: id, Last: true, Settings: []byte(settings)}))
+// A search server's reader starts at the first event after the server was configured. Restoring a backup does not move
+// the reader back.
+func TestSearchServersHaveFeedReaders(t *testing.T) {
+	h := newHarness(t)
+	applySettings := func(id, settings string) {
+		mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: id, Last: true, Settings: []byte(settings)}))
 	}
-	set("before", `{"elasticsearch":"http://a"}`)
-	if len(w.m.View().Readers()) != 0 {
+	applySettings("before", `{"elasticsearch":"http://a"}`)
+	if len(h.store.View().Readers()) != 0 {
 		t.Fatal("a program of the first release would not have this reader")
 	}
-	mustDone(t, w.do(NewestRules()))
-	set("none", `{}`)
-	set("one", `{"elasticsearch":"http://a"}`)
-	began := w.next(saltpeter.ReaderElasticsearch)
-	if began != w.m.View().FeedNext() {
-		t.Errorf("it begins with event %d, not %d", began, w.m.View().FeedNext())
+	mustAccept(t, h.apply(NewestRules()))
+	applySettings("none", `{}`)
+	applySettings("one", `{"elasticsearch":"http://a"}`)
+	firstSeq := h.readerCursor(saltpeter.ReaderElasticsearch)
+	if firstSeq != h.store.View().FeedNext() {
+		t.Errorf("it begins with event %d, not %d", firstSeq, h.store.View().FeedNext())
 	}
-	parts := w.save(false)
-	set("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
-	if w.next(saltpeter.ReaderElasticsearch) != began || w.next(saltpeter.ReaderOpensearch) <= began {
-		t.Errorf("readers: %v", w.m.View().Readers())
+	parts := h.takeBackup(false)
+	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
+	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq || h.readerCursor(saltpeter.ReaderOpensearch) <= firstSeq {
+		t.Errorf("readers: %v", h.store.View().Readers())
 	}
-	mustDone(t, w.plan(&MoveReader{Reader: saltpeter.Reader{Name: saltpeter.ReaderElasticsearch, Next: began + 1}}))
-	w.restore("r", parts)
-	if w.next(saltpeter.ReaderElasticsearch) != began+1 {
-		t.Errorf("after a restore it stands at %d, not %d", w.next(saltpeter.ReaderElasticsearch), began+1)
+	mustAccept(t, h.applyAsLeader(&MoveReader{Reader: saltpeter.Reader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1}}))
+	h.restore("r", parts)
+	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
+		t.Errorf("after a restore it stands at %d, not %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)
 	}
-	set("off", `{}`)
-	if len(w.m.View().Readers()) != 0 {
-		t.Errorf("readers without a server: %v", w.m.View().Readers())
+	applySettings("off", `{}`)
+	if len(h.store.View().Readers()) != 0 {
+		t.Errorf("readers without a server: %v", h.store.View().Readers())
 	}
 }

@@ -7,23 +7,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// An actor that is bounded to groups starts, kills, pauses and holds only their jobs, whoever passes its request on.
-func TestAnActorIsBoundedToItsGroups(t *testing.T) {
-	w := newWorld(t)
+// An actor that is limited to groups can start, kill, pause and set maintenance only for the jobs of those groups. The
+// state machine checks this, so it does not matter which node forwards the request.
+func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
+	h := newHarness(t)
 	own, foreign := testJob("own"), testJob("foreign")
 	own.Group, foreign.Group = "db", "web"
 	own.AllowOverlap, foreign.AllowOverlap = true, true
-	w.config(saltpeter.DefaultSettings(), foreign, own)
-	ownRun, _ := w.running("own", t0+1, "a")
-	foreignRun, _ := w.running("foreign", t0+1, "a")
+	h.configure(saltpeter.DefaultSettings(), foreign, own)
+	ownRun, _ := h.launchRun("own", t0+1, "a")
+	foreignRun, _ := h.launchRun("foreign", t0+1, "a")
 	window := func(scope saltpeter.Scope, name string, pause bool) Command {
 		return &SetWindow{Window: saltpeter.Window{Scope: scope, Name: name, Pause: pause}}
 	}
-	env := w.env()
+	env := h.envelope()
 	env.Groups = []string{"ops", "db"}
 	for name, test := range map[string]struct {
-		cmd  Command
-		only bool // refused
+		cmd          Command
+		wantRejected bool
 	}{
 		"start":                      {&StartRun{Request: saltpeter.StartRequest{Job: "own", Key: "1"}}, false},
 		"start another's":            {&StartRun{Request: saltpeter.StartRequest{Job: "foreign", Key: "2"}}, true},
@@ -46,34 +47,35 @@ func TestAnActorIsBoundedToItsGroups(t *testing.T) {
 		"release everything":         {&LiftWindow{Scope: saltpeter.ScopeAll}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w.t = t
-			before := len(w.events())
-			got := w.doAs(env, test.cmd)
-			r, refused := got.(*Refusal)
+			h.t = t
+			before := len(h.events())
+			got := h.applyWith(env, test.cmd)
+			r, rejected := got.(*Refusal)
 			switch {
-			case refused != test.only:
+			case rejected != test.wantRejected:
 				t.Fatalf("%+v", got)
-			case refused && (r.Code != saltpeter.CodeForbidden || !strings.HasPrefix(r.Message, "tester may act on jobs of the groups ops, db only, and ")):
+			case rejected && (r.Code != saltpeter.CodeForbidden || !strings.HasPrefix(r.Message, "tester may act on jobs of the groups ops, db only, and ")):
 				t.Errorf("%s: %s", r.Code, r.Message)
-			case refused && len(w.events()) != before:
+			case rejected && len(h.events()) != before:
 				t.Error("something was changed")
 			}
-			if r, refused := w.do(test.cmd).(*Refusal); test.only && refused && r.Code == saltpeter.CodeForbidden { // everybody else may
+			// An actor without a group limit may apply the same command.
+			if r, rejected := h.apply(test.cmd).(*Refusal); test.wantRejected && rejected && r.Code == saltpeter.CodeForbidden {
 				t.Error(r.Message)
 			}
-			for _, win := range w.m.View().Windows() {
-				w.do(&LiftWindow{Scope: win.Scope, Name: win.Name, Pause: win.Pause})
+			for _, win := range h.store.View().Windows() {
+				h.apply(&LiftWindow{Scope: win.Scope, Name: win.Name, Pause: win.Pause})
 			}
 		})
 	}
-	w.t = t
+	h.t = t
 }
 
-func TestOnlyOperatorsAreBounded(t *testing.T) {
-	w := newWorld(t)
-	mustRefuse(t, w.do(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}), saltpeter.CodeInvalid)
-	mustRefuse(t, w.do(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{""}}}), saltpeter.CodeInvalid)
-	if got := w.do(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}).(TokenTaken).Token; got.Grant() != "operator:db" {
+func TestPutTokenAllowsGroupsOnlyForOperators(t *testing.T) {
+	h := newHarness(t)
+	mustReject(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{""}}}), saltpeter.CodeInvalid)
+	if got := h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}).(TokenTaken).Token; got.Grant() != "operator:db" {
 		t.Error(got.Grant())
 	}
 }

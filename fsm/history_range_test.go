@@ -7,48 +7,48 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestSkipsAreKeptForAMonthWithinABound(t *testing.T) {
-	w := monthWorld(t, 0)
-	w.config(saltpeter.DefaultSettings(), testJob("small"))
-	digest := w.job("small").Digest
-	skip := func(n, every int64) []saltpeter.Skip {
+func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
+	h := newHarnessWithHistory(t, 0)
+	h.configure(saltpeter.DefaultSettings(), testJob("small"))
+	digest := h.jobStatus("small").Digest
+	skip := func(n, intervalSeconds int64) []saltpeter.Skip {
 		claims := make([]saltpeter.Claim, n)
 		for i := range claims {
-			w.now += every * 1000
-			claims[i] = saltpeter.Claim{Job: "small", Digest: digest, Tick: w.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2)}
+			h.now += intervalSeconds * 1000
+			claims[i] = saltpeter.Claim{Job: "small", Digest: digest, Tick: h.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2)}
 		}
-		w.claims(claims...)
-		return w.m.View().Skips("small")
+		h.applyClaims(claims...)
+		return h.store.View().Skips("small")
 	}
 	all := skip(40*24, 3600)
-	if len(all) != 35*24+1 || w.job("small").Trimmed {
+	if len(all) != 35*24+1 || h.jobStatus("small").Trimmed {
 		t.Errorf("%d series of 40 days are kept", len(all))
 	}
-	for _, c := range []struct{ back, few, want int }{{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)}} {
-		if got := w.m.View().LastSkips("small", w.now/1000-int64(c.back)*3600, c.few); !slices.Equal(got, all[len(all)-c.want:]) {
+	for _, c := range []struct{ hoursAgo, minCount, want int }{{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)}} {
+		if got := h.store.View().LastSkips("small", h.now/1000-int64(c.hoursAgo)*3600, c.minCount); !slices.Equal(got, all[len(all)-c.want:]) {
 			t.Errorf("%+v: %d series", c, len(got))
 		}
 	}
 	for range 6 {
 		all = skip(2000, 60)
 	}
-	if from := w.m.View().HistoryFrom("small"); len(all) != maxSkipSeriesShare || !w.job("small").Trimmed || from != all[0].First*1000 {
+	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesShare || !h.jobStatus("small").Trimmed || from != all[0].First*1000 {
 		t.Errorf("%d series are kept from %d on, and the history begins at %d", len(all), all[0].First, from)
 	}
 }
 
-func TestAnOldLastSuccessIsNotWhereTheHistoryBegins(t *testing.T) {
-	w := monthWorld(t, 0)
-	if from := w.m.View().HistoryFrom(""); from != 0 {
+func TestHistoryFromIgnoresOldLastSuccess(t *testing.T) {
+	h := newHarnessWithHistory(t, 0)
+	if from := h.store.View().HistoryFrom(""); from != 0 {
 		t.Errorf("an empty history begins at %d", from)
 	}
 	for _, code := range []int{0, 1, 1, 1, 1} {
-		w.now += hour
-		w.ended("small", code)
+		h.now += hourMillis
+		h.runToEnd("small", code)
 	}
-	check := func(num uint64) {
+	assertStartsAtRun := func(num uint64) {
 		t.Helper()
-		v := w.m.View()
+		v := h.store.View()
 		want, _ := v.Run(num)
 		for _, job := range []string{"", "small", "large"} {
 			if got := v.HistoryFrom(job); got != want.ClaimedMillis {
@@ -56,12 +56,12 @@ func TestAnOldLastSuccessIsNotWhereTheHistoryBegins(t *testing.T) {
 			}
 		}
 	}
-	check(1)
-	second, _ := w.m.View().Run(2)
-	w.now = second.EndedMillis + w.m.View().HistoryLimits().AgeMillis + 1000
-	w.plan(&Retain{})
-	if _, kept := w.m.View().Run(1); !kept {
+	assertStartsAtRun(1)
+	second, _ := h.store.View().Run(2)
+	h.now = second.EndedMillis + h.store.View().HistoryLimits().AgeMillis + 1000
+	h.applyAsLeader(&Retain{})
+	if _, kept := h.store.View().Run(1); !kept {
 		t.Fatal("the last success is gone")
 	}
-	check(3)
+	assertStartsAtRun(3)
 }

@@ -21,10 +21,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// checkSameAnswers holds what a view says of its runs against a plain search in another, which has packed none.
-func checkSameAnswers(t failer, got, plain *View) {
+// checkSameQueryResults checks that the run queries of got return the same results as a linear search in unpacked, a
+// view of the same state in which no run is packed.
+func checkSameQueryResults(t testingT, got, unpacked *View) {
 	t.Helper()
-	all := plain.s.runs.all()
+	all := unpacked.s.runs.all()
 	slices.Reverse(all)
 	filters := []saltpeter.RunFilter{{}, {Job: "a"}, {Machine: "m1"}, {Job: "b", Machine: "m2"}, {Machine: "nobody"}, {NotAllOK: true}, {Job: "a", NotAllOK: true},
 		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}}, {Jobs: func(name string) bool { return name > "a" }},
@@ -46,7 +47,7 @@ func checkSameAnswers(t failer, got, plain *View) {
 			t.Fatalf("run %d is not ok on %v, want %v", r.Num, notOK, want)
 		}
 		found, _ := got.RunByID(r.ID)
-		if found == nil || !reflect.DeepEqual(asWritten(found), asWritten(&r.Run)) {
+		if found == nil || !reflect.DeepEqual(canonicalRun(found), canonicalRun(&r.Run)) {
 			t.Fatalf("run %d is %+v, want %+v", r.Num, found, r.Run)
 		}
 		n := uint32(0)
@@ -81,32 +82,34 @@ func checkSameAnswers(t failer, got, plain *View) {
 	}
 }
 
-// asWritten leaves out of a run what packing may change: the targets of batches, and whether an empty list is nil.
-func asWritten(r *saltpeter.Run) string {
+// canonicalRun encodes a run for comparison. It omits what packing may change: the targets of each batch, and whether
+// an empty list is nil.
+func canonicalRun(r *saltpeter.Run) string {
 	c := run{Run: *r}
 	c.setPackedTargets(nil)
 	return fmt.Sprintf("%v %x", c.Counts, must(encMode.Marshal(c.Run)))
 }
 
-// fill gives every field that a snapshot has a value of its own.
-func fill(v reflect.Value, next *int) {
+// fillFields recursively sets every exported field of v to a nonzero value. It uses the counter next to make numbers
+// and strings distinct.
+func fillFields(v reflect.Value, next *int) {
 	*next++
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if v.Type().Field(i).IsExported() {
-				fill(v.Field(i), next)
+				fillFields(v.Field(i), next)
 			}
 		}
 	case reflect.Pointer:
 		v.Set(reflect.New(v.Type().Elem()))
-		fill(v.Elem(), next)
+		fillFields(v.Elem(), next)
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
 		fallthrough
 	case reflect.Array:
 		for i := range v.Len() {
-			fill(v.Index(i), next)
+			fillFields(v.Index(i), next)
 		}
 	case reflect.Map:
 		v.Set(reflect.ValueOf(map[string]string{"k": "v"}))
@@ -119,18 +122,18 @@ func fill(v reflect.Value, next *int) {
 	}
 }
 
-// TestRowsKeepEveryField also covers the fields that are added later.
-func TestRowsKeepEveryField(t *testing.T) {
+// TestPackedRowKeepsEveryField fills a run by reflection, so it also covers fields that are added later.
+func TestPackedRowKeepsEveryField(t *testing.T) {
 	for _, id := range []string{"", "j", "j_0", "j_007", "j_-5", "j_1795392000", "j_1", "other_1795392000", "j_99999999999999999999"} {
 		r := &run{storedBytes: 7, assumedCount: 8}
-		fill(reflect.ValueOf(r).Elem(), new(int))
+		fillFields(reflect.ValueOf(r).Elem(), new(int))
 		r.ID, r.Job = id, "j"
 		r.setPackedTargets(nil)
-		words := newStringTable()
-		var w packedRow
-		w.parse(appendRow(nil, r, words))
+		symbols := newStringTable()
+		var row packedRow
+		row.parse(appendRow(nil, r, symbols))
 		got := new(run)
-		err := w.decodeInto(got, words.list)
+		err := row.decodeInto(got, symbols.list)
 		if got.Num = r.Num; err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%v\n got %+v\nwant %+v", err, got, r)
 		}
@@ -144,13 +147,14 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 		list := make([]target, size)
 		for i := range list {
 			list[i] = target{machine: unique.Make(fmt.Sprint("m", i)), host: unique.Make(hostInfo{"b", "h", fmt.Sprint(i % 3)}), nonce: &saltpeter.Nonce{byte(i)}}
-			fill(reflect.ValueOf(&list[i].targetStatus).Elem(), &next)
+			fillFields(reflect.ValueOf(&list[i].targetStatus).Elem(), &next)
 			list[i].State, list[i].Batch, list[i].Code = saltpeter.TargetState(i%14), int32(i%2-1), int32(i-3)
-			list[i].StartedMillis = list[i].GrantedMillis - int64(i%3) // clocks go back
+			// Clocks can go backward, so a start may precede its grant.
+			list[i].StartedMillis = list[i].GrantedMillis - int64(i%3)
 		}
 		r.setTargets(list)
-		h := newHistory(eagerPacking)
-		packed := h.withSpilledTargets(r)
+		runs := newHistory(eagerPacking)
+		packed := runs.withSpilledTargets(r)
 		for i := range list {
 			if got := packed.targetAt(uint32(i)); !reflect.DeepEqual(*got, list[i]) {
 				t.Fatalf("target %d of %d is %+v, want %+v", i, size, *got, list[i])
@@ -159,70 +163,72 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 	}
 }
 
-// monthWorld has runs of all sizes under the newest rules, packed as nodes do, on a real shelf.
-func monthWorld(t testing.TB, small int) *world {
-	w := newWorld(t)
-	w.m.state.runs.packingConfig = defaultPacking(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
-	w.unchecked = true
-	w.do(&Rules4{})
-	w.config(limits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
+// newHarnessWithHistory returns a harness under Rules4 with smallRuns runs on one machine, and one run on 20 machines
+// for every 100 of them. It packs runs as in production, into a real spill file.
+func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
+	h := newHarness(t)
+	h.store.state.runs.packingConfig = defaultPacking(must(spill.Open(filepath.Join(t.TempDir(), "shelf"))))
+	h.skipChecks = true
+	h.apply(&Rules4{})
+	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("large"), testJob("small"))
 	var machines []string
 	for i := range 20 {
 		machines = append(machines, fmt.Sprint("web-", i))
 	}
-	for n := range small {
-		if w.ended("small", n%7/6); n%100 != 0 {
+	for n := range smallRuns {
+		if h.runToEnd("small", n%7/6); n%100 != 0 {
 			continue
 		}
-		w.now += 1000
-		_, l := w.running("large", w.now/1000, machines...)
+		h.now += 1000
+		_, launch := h.launchRun("large", h.now/1000, machines...)
 		for i := range machines {
-			w.now += 3
-			if w.ask(l, i, 1); i > 0 {
-				w.say(refOf(l, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19)})
+			h.now += 3
+			if h.requestGrant(launch, i, 1); i > 0 {
+				h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19)})
 			}
 		}
-		w.plan(&EndTargets{Run: l.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Granted, State: saltpeter.Lost}}})
+		h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Granted, State: saltpeter.Lost}}})
 	}
-	return w
+	return h
 }
 
-func TestALateResultReachesAPackedRun(t *testing.T) {
-	w := monthWorld(t, 700)
-	first := w.m.state.runs.findByID(fmt.Sprint("large_", t0+2))
-	if _, loose := w.m.state.runs.unpacked.Get(first.Num); loose || w.m.state.runs.unpacked.Len() > 300 {
-		t.Fatalf("the first large run is loose: %t; so are %d of %d", loose, w.m.state.runs.unpacked.Len(), w.m.state.runs.Len())
+func TestLateResultUpdatesPackedRun(t *testing.T) {
+	h := newHarnessWithHistory(t, 700)
+	first := h.store.state.runs.findByID(fmt.Sprint("large_", t0+2))
+	if _, isUnpacked := h.store.state.runs.unpacked.Get(first.Num); isUnpacked || h.store.state.runs.unpacked.Len() > 300 {
+		t.Fatalf("the first large run is loose: %t; so are %d of %d", isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
 	}
-	before, ref := w.m.View(), saltpeter.TargetRef{Run: first.Num}
+	before, ref := h.store.View(), saltpeter.TargetRef{Run: first.Num}
 	if got := before.LaunchedOn(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed || !got[0].Won {
 		t.Fatalf("its lost machine is found as %+v", got)
 	}
-	w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	if got := w.target(ref); got.State != saltpeter.OK || !got.Replaced {
+	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced {
 		t.Errorf("after its result: %+v", got)
 	}
 	if got, _ := before.Target(ref); got.State != saltpeter.Lost {
 		t.Errorf("an older view has changed: %+v", got)
 	}
-	checkConsistent(t, w.m.state)
-	plain, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), noPacking)
+	checkConsistent(t, h.store.state)
+	unpacked, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), noPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(stateBytes(t, plain), stateBytes(t, w.m.state)) {
+	if !bytes.Equal(stateBytes(t, unpacked), stateBytes(t, h.store.state)) {
 		t.Error("the state that a snapshot gives is another")
 	}
 }
 
-// TestPackedSnapshotsKeepTheirBytes pins the format of rows: the golden file must load for ever.
-func TestPackedSnapshotsKeepTheirBytes(t *testing.T) {
+// TestPackedSnapshotFormatIsStable pins the format of packed rows. Every future version must be able to load the golden
+// file.
+func TestPackedSnapshotFormatIsStable(t *testing.T) {
 	const file = "testdata/snapshot-rows.snap"
-	w := monthWorld(t, 110)
+	h := newHarnessWithHistory(t, 110)
 	var got bytes.Buffer
-	if err := (&snapshot{state: w.m.state}).write(&got); err != nil {
+	if err := (&snapshot{state: h.store.state}).write(&got); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(file); *update && errors.Is(err, os.ErrNotExist) {
+	if _, err := os.Stat(file); *updateGolden && errors.Is(err, os.ErrNotExist) {
 		os.WriteFile(file, got.Bytes(), 0o644)
 	}
 	want := must(os.ReadFile(file))
@@ -231,19 +237,20 @@ func TestPackedSnapshotsKeepTheirBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	checkConsistent(t, s)
-	checkSameTargets(t, w.m.state, s)
+	checkSameTargets(t, h.store.state, s)
 	if !bytes.Equal(got.Bytes(), want) {
 		t.Errorf("a snapshot has %d bytes and other ones than before, which were %d", got.Len(), len(want))
 	}
 }
 
-// FuzzRows: whatever a backup has for rows is refused, or can be read and written.
+// FuzzRows corrupts the packed rows of a snapshot. The loader must either reject them, or produce a state that can be
+// read and written again.
 func FuzzRows(f *testing.F) {
-	base := monthWorld(f, 3).m.state
+	base := newHarnessWithHistory(f, 3).store.state
 	var rows rowsRecord
 	var others [][]byte
-	sr := recordsOf(stateBytes(f, base))
-	for kind, body := sr.readRecord(); sr.err == nil; kind, body = sr.readRecord() {
+	reader := newRecordReader(stateBytes(f, base))
+	for kind, body := reader.readRecord(); reader.err == nil; kind, body = reader.readRecord() {
 		if kind == kindRows {
 			snapshotDecMode.Unmarshal(body, &rows)
 		} else {
@@ -257,73 +264,74 @@ func FuzzRows(f *testing.F) {
 	f.Fuzz(func(t *testing.T, at int, to byte) {
 		changed := rowsRecord{Symbols: rows.Symbols, Rows: slices.Clone(rows.Rows)}
 		changed.Rows[uint(at)%uint(len(changed.Rows))] = to
-		b := newSnapshotLoader(eagerPacking)
+		loader := newSnapshotLoader(eagerPacking)
 		for _, record := range others {
-			if err := b.addRecord(recordKind(record[0]), record[1:]); err != nil {
+			if err := loader.addRecord(recordKind(record[0]), record[1:]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if b.addRecord(kindRows, must(encMode.Marshal(&changed))) == nil && b.finish() == nil {
-			b.s.runs.all()
-			stateBytes(t, b.s)
+		if loader.addRecord(kindRows, must(encMode.Marshal(&changed))) == nil && loader.finish() == nil {
+			loader.s.runs.all()
+			stateBytes(t, loader.s)
 		}
 	})
 }
 
-func TestOlderProgramsCanReadSnapshotsUntilRules4(t *testing.T) {
-	w := newWorld(t)
-	w.do(&Rules3{})
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.ended("j", 0)
+func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
+	h := newHarness(t)
+	h.apply(&Rules3{})
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.runToEnd("j", 0)
 	kinds := func() (kinds []recordKind) {
-		sr := recordsOf(stateBytes(t, w.m.state))
-		for kind, _ := sr.readRecord(); sr.err == nil; kind, _ = sr.readRecord() {
+		reader := newRecordReader(stateBytes(t, h.store.state))
+		for kind, _ := reader.readRecord(); reader.err == nil; kind, _ = reader.readRecord() {
 			kinds = append(kinds, kind)
 		}
 		return kinds
 	}
-	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) || w.m.state.runs.blocks.Len() != 1 {
-		t.Errorf("before: records %v of %d blocks", got, w.m.state.runs.blocks.Len())
+	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) || h.store.state.runs.blocks.Len() != 1 {
+		t.Errorf("before: records %v of %d blocks", got, h.store.state.runs.blocks.Len())
 	}
-	w.do(&Rules4{})
+	h.apply(&Rules4{})
 	if got := kinds(); !slices.Contains(got, kindRows) || slices.Contains(got, kindPage) {
 		t.Errorf("after: records %v", got)
 	}
 }
 
-func TestLimitsThatNoFileSetsRiseWithRules4(t *testing.T) {
-	w := newWorld(t)
-	set := saltpeter.DefaultSettings()
-	set.Written = []byte(`{"history_runs": 1000}`)
-	w.config(set, testJob("j"))
-	if got := w.m.View().HistoryLimits(); got.Targets != 1_000_000 || got.AgeMillis != 30*24*hour {
+func TestDefaultHistoryLimitsRiseWithRules4(t *testing.T) {
+	h := newHarness(t)
+	settings := saltpeter.DefaultSettings()
+	settings.Written = []byte(`{"history_runs": 1000}`)
+	h.configure(settings, testJob("j"))
+	if got := h.store.View().HistoryLimits(); got.Targets != 1_000_000 || got.AgeMillis != 30*24*hourMillis {
 		t.Errorf("while an older node may be a member: %+v", got)
 	}
-	w.do(&Rules4{})
-	want := HistoryLimits{AgeMillis: 35 * 24 * hour, Runs: 1000, Targets: 50_000_000, AllRuns: 2_000_000}
+	h.apply(&Rules4{})
+	want := HistoryLimits{AgeMillis: 35 * 24 * hourMillis, Runs: 1000, Targets: 50_000_000, AllRuns: 2_000_000}
 	restarted := New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
-	if err := restarted.Restore(io.NopCloser(bytes.NewReader(encodeState(t, w.m)))); err != nil {
+	if err := restarted.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
 	}
-	if got, again := w.m.View().HistoryLimits(), restarted.View().HistoryLimits(); got != want || again != want {
+	if got, again := h.store.View().HistoryLimits(), restarted.View().HistoryLimits(); got != want || again != want {
 		t.Errorf("%+v, and after a restart %+v; want %+v", got, again, want)
 	}
 }
 
-func recordsOf(b []byte) *snapshotReader {
+func newRecordReader(b []byte) *snapshotReader {
 	return &snapshotReader{r: bufio.NewReader(bytes.NewReader(b)), sum: sha256.New()}
 }
 
-// A settled run with more than mostRowTargets is stored in pages. If it is the oldest run, no rows precede it.
-func TestSnapshotKeepsAnOldestRunThatIsTooLargeForARow(t *testing.T) {
-	w := monthWorld(t, 0)
-	w.ended("small", 0)
-	w.now += 1000
-	w.running("large", w.now/1000, "web-1")
+// A finished run with more than maxRowTargets targets is stored in pages. If it is the oldest run, no rows precede it
+// in the snapshot.
+func TestSnapshotKeepsOldestRunTooLargeForRow(t *testing.T) {
+	h := newHarnessWithHistory(t, 0)
+	h.runToEnd("small", 0)
+	h.now += 1000
+	h.launchRun("large", h.now/1000, "web-1")
 	for range 300 {
-		w.ended("small", 0)
+		h.runToEnd("small", 0)
 	}
-	oldest := w.m.state.mutRun(1)
+	oldest := h.store.state.mutRun(1)
 	oldest.unpackTargets()
 	targets := make([]target, maxRowTargets+1)
 	for i := range targets {
@@ -334,7 +342,7 @@ func TestSnapshotKeepsAnOldestRunThatIsTooLargeForARow(t *testing.T) {
 		oldest.addPage(page)
 	}
 
-	loaded, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), defaultPacking(nil))
+	loaded, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), defaultPacking(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -343,13 +351,13 @@ func TestSnapshotKeepsAnOldestRunThatIsTooLargeForARow(t *testing.T) {
 	}
 }
 
-func TestFailedHistoryReadHaltsTheStore(t *testing.T) {
+func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "history.tmp")
-	file := must(os.Create(path)) // stays usable after the shelf has unlinked it
+	file := must(os.Create(path)) // stays usable after spill.Open unlinks it
 	defer file.Close()
-	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(path))})
-	defer m.Close()
-	if err := m.Restore(io.NopCloser(bytes.NewReader(encodeState(t, monthWorld(t, 1).m)))); err != nil {
+	store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(path))})
+	defer store.Close()
+	if err := store.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, newHarnessWithHistory(t, 1).store)))); err != nil {
 		t.Fatal(err)
 	}
 	if err := file.Truncate(0); err != nil {
@@ -357,14 +365,14 @@ func TestFailedHistoryReadHaltsTheStore(t *testing.T) {
 	}
 	func() {
 		defer func() { _ = recover() }() // as an API handler does
-		m.View().Runs(0, func(r *saltpeter.Run) bool {
-			m.View().TargetsOf(r.Num, 0, func(saltpeter.Target) bool { return true })
+		store.View().Runs(0, func(r *saltpeter.Run) bool {
+			store.View().TargetsOf(r.Num, 0, func(saltpeter.Target) bool { return true })
 			return true
 		})
 		t.Fatal("the history was read from an empty file")
 	}()
-	<-m.Halted()
-	if err := m.Err(); !errors.Is(err, ErrHalted) || !errors.Is(err, io.EOF) {
+	<-store.Halted()
+	if err := store.Err(); !errors.Is(err, ErrHalted) || !errors.Is(err, io.EOF) {
 		t.Errorf("halted with %v", err)
 	}
 }

@@ -7,100 +7,103 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// People are told once that a job is not done in its time, which counts from when it was due, retries included, and when it is.
-func TestLateJobsAreTold(t *testing.T) {
-	w := newRules(t)
-	j := telling("j", 3, "ops")
+// A job that exceeds finish_within raises one alert, which ends when the job finishes. The time counts from when the
+// run was due, and includes its retries.
+func TestMarkLateRaisesOneAlert(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	j := notifyingJob("j", 3, "ops")
 	j.FinishWithin, j.Retry = time.Hour, saltpeter.Retry{Times: 1, Delay: 2 * time.Hour}
-	w.config(saltpeter.DefaultSettings(), j)
-	r, l := w.running("j", w.now/1000+1, "m")
-	late := func() []uint64 { return w.m.View().Late(w.now, 9) }
-	w.now = r.Tick*1000 + 3599_000
-	if got := late(); len(got) != 0 {
+	h.configure(saltpeter.DefaultSettings(), j)
+	r, launch := h.launchRun("j", h.now/1000+1, "m")
+	lateRuns := func() []uint64 { return h.store.View().Late(h.now, 9) }
+	h.now = r.Tick*1000 + 3599_000
+	if got := lateRuns(); len(got) != 0 {
 		t.Fatalf("late before its time: %v", got)
 	}
-	mustDone(t, w.plan(&MarkLate{Runs: []uint64{r.Num, 99}}))
-	w.wantTold()
-	w.end(l, 1) // and waits for its retry
-	w.now += 1000
+	mustAccept(t, h.applyAsLeader(&MarkLate{Runs: []uint64{r.Num, 99}}))
+	h.assertAlerts()
+	h.endTargets(launch, 1) // the run now awaits its retry
+	h.now += 1000
 	for range 2 {
-		mustDone(t, w.plan(&MarkLate{Runs: late()}))
+		mustAccept(t, h.applyAsLeader(&MarkLate{Runs: lateRuns()}))
 	}
-	w.wantTold("alert-raised late j ops")
-	if e := w.m.View().Told()[0]; int64(e.Code) != r.Tick || len(late()) != 0 {
-		t.Errorf("%+v, late %v", e, late())
+	h.assertAlerts("alert-raised late j ops")
+	if e := h.store.View().Told()[0]; int64(e.Code) != r.Tick || len(lateRuns()) != 0 {
+		t.Errorf("%+v, late %v", e, lateRuns())
 	}
-	w.now += 2 * 3600_000
-	_, l = w.again(r.Num)
-	w.end(l, 0)
-	w.wantTold("alert-raised late j ops", "alert-ended late j ops")
+	h.now += 2 * 3600_000
+	_, launch = h.launchRetry(r.Num)
+	h.endTargets(launch, 0)
+	h.assertAlerts("alert-raised late j ops", "alert-ended late j ops")
 }
 
-// A run that ends late is told of though no leader saw it. A job that is late each time is told of once an hour, until a run ends in time.
-func TestRunsThatEndedLateAreTold(t *testing.T) {
-	w := newRules(t)
-	j := telling("j", 0, "ops")
+// A run that finishes late raises an alert even if the leader never saw it overdue. A job that is always late raises
+// one alert per hour, until a run finishes on time.
+func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	j := notifyingJob("j", 0, "ops")
 	j.FinishWithin = time.Minute
-	w.config(saltpeter.DefaultSettings(), j)
-	run := func(took int64, look bool) {
-		r, l := w.running("j", w.now/1000+1, "m")
-		w.now = r.Tick*1000 + took
-		if look {
-			mustDone(t, w.plan(&MarkLate{Runs: w.m.View().Late(w.now, 9)}))
-			w.now += 1000
+	h.configure(saltpeter.DefaultSettings(), j)
+	run := func(durationMillis int64, leaderChecks bool) {
+		r, launch := h.launchRun("j", h.now/1000+1, "m")
+		h.now = r.Tick*1000 + durationMillis
+		if leaderChecks {
+			mustAccept(t, h.applyAsLeader(&MarkLate{Runs: h.store.View().Late(h.now, 9)}))
+			h.now += 1000
 		}
-		w.end(l, 0)
+		h.endTargets(launch, 0)
 	}
 	run(59_999, false)
-	w.wantTold()
+	h.assertAlerts()
 	run(61_900, false)
-	if e := w.m.View().Told()[0]; e.Text != "finished 2s late" {
+	if e := h.store.View().Told()[0]; e.Text != "finished 2s late" {
 		t.Errorf("%+v", e)
 	}
 	want := []string{"alert-raised late j ops"}
 	run(70_000, true)
 	run(70_000, false)
-	w.wantTold(want...)
+	h.assertAlerts(want...)
 	run(3600_000, false)
 	want = append(want, want[0])
-	w.wantTold(want...)
+	h.assertAlerts(want...)
 	run(10_000, false)
 	want = append(want, "alert-ended late j ops")
-	w.wantTold(want...)
-	run(70_000, true) // who was told that it is not done hears that it is
+	h.assertAlerts(want...)
+	run(70_000, true) // an alert about a run in progress ends with that run
 	want = append(want, "alert-raised late j ops", "alert-ended late j ops")
-	w.wantTold(want...)
-	if e := w.m.View().Told()[len(want)-1]; e.Text != "finished 11s late" {
+	h.assertAlerts(want...)
+	if e := h.store.View().Told()[len(want)-1]; e.Text != "finished 11s late" {
 		t.Errorf("%+v", e)
 	}
 	run(7200_000, false)
-	if e := w.m.View().Told()[len(want)]; e.Text != "finished 1h59m late" {
+	if e := h.store.View().Told()[len(want)]; e.Text != "finished 1h59m late" {
 		t.Errorf("%+v", e)
 	}
 }
 
-// What is wrong with the cluster is told once, when it begins and when it is over, whoever leads.
-func TestTheClustersAlertsAreTold(t *testing.T) {
-	w := newRules(t)
-	set := saltpeter.DefaultSettings()
+// A cluster alert notifies users once when it begins and once when it ends, even across leader changes.
+func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
+	h := newHarnessWithNewestRules(t)
+	settings := saltpeter.DefaultSettings()
 	salt, window := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}, saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: "all"}
-	mustDone(t, w.plan(&SetAlerts{Alerts: []saltpeter.Alert{salt}})) // nobody is to be told
-	set.Notify = []string{"ops"}
-	w.config(set)
+	// No channel is configured yet, so this notifies no one.
+	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt}}))
+	settings.Notify = []string{"ops"}
+	h.configure(settings)
 	for range 2 {
-		mustDone(t, w.plan(&SetAlerts{Alerts: []saltpeter.Alert{salt, window}}))
-		w.term++
+		mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt, window}}))
+		h.term++
 	}
-	w.wantTold("alert-raised salt  ops", "alert-raised maintenance  ops")
-	mustDone(t, w.plan(&SetAlerts{Alerts: []saltpeter.Alert{window}}))
-	w.wantTold("alert-raised salt  ops", "alert-raised maintenance  ops", "alert-ended salt  ops")
-	left := 0
-	w.m.View().Alerts(func(a saltpeter.JobAlert) bool {
-		left++
+	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops")
+	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{window}}))
+	h.assertAlerts("alert-raised salt  ops", "alert-raised maintenance  ops", "alert-ended salt  ops")
+	remaining := 0
+	h.store.View().Alerts(func(a saltpeter.JobAlert) bool {
+		remaining++
 		return a.Name == "all" && a.Millis != 0
 	})
-	if left != 1 {
-		t.Errorf("%d are left", left)
+	if remaining != 1 {
+		t.Errorf("%d are left", remaining)
 	}
-	mustRefuse(t, w.plan(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}), saltpeter.CodeTooLarge)
+	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}), saltpeter.CodeTooLarge)
 }

@@ -8,146 +8,146 @@ import (
 )
 
 func TestRunFromClaimToResult(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	r, l := w.running("j", t0+1, "a", "b")
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	r, launch := h.launchRun("j", t0+1, "a", "b")
 	if r.ID != "j_1795392001" || r.State != saltpeter.RunRunning {
 		t.Fatalf("run %+v", r)
 	}
 	for i, n := range []byte{1, 2} {
-		if ans := w.ask(l, i, n); !ans.Granted {
-			t.Fatalf("machine %d: %+v", i, ans)
+		if resp := h.requestGrant(launch, i, n); !resp.Granted {
+			t.Fatalf("machine %d: %+v", i, resp)
 		}
 	}
-	a, b := refOf(l, 0), refOf(l, 1)
-	ans := w.say(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")},
+	a, b := targetRef(launch, 0), targetRef(launch, 1)
+	resp := h.report(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")},
 		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
-	if !ans.Done || ans.Next != 3 {
-		t.Fatalf("answer %+v", ans)
+	if !resp.Done || resp.Next != 3 {
+		t.Fatalf("answer %+v", resp)
 	}
-	if w.run(r.Num).State != saltpeter.RunRunning {
+	if h.run(r.Num).State != saltpeter.RunRunning {
 		t.Fatal("finished before its last target")
 	}
-	w.say(b, 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 3})
-	if got := w.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 || got.Counts[saltpeter.Failed] != 1 {
+	h.report(b, 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 3})
+	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 || got.Counts[saltpeter.Failed] != 1 {
 		t.Fatalf("run %+v", got)
 	}
-	out := make([]byte, 10)
-	n, _ := w.m.Output().ReadAt(outKey(a), out, 0)
-	if string(out[:n]) != "hello" {
-		t.Fatalf("output %q", out[:n])
+	output := make([]byte, 10)
+	n, _ := h.store.Output().ReadAt(outputKeyOf(a), output, 0)
+	if string(output[:n]) != "hello" {
+		t.Fatalf("output %q", output[:n])
 	}
-	st, _ := w.m.View().Job("j")
-	if st.Active != 0 || st.LastEnd.Num != r.Num {
-		t.Fatalf("job %+v", st)
+	status, _ := h.store.View().Job("j")
+	if status.Active != 0 || status.LastEnd.Num != r.Num {
+		t.Fatalf("job %+v", status)
 	}
 }
 
-func TestSecondNonceIsRefused(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	_, l := w.running("j", t0+1, "a")
+func TestStartTargetRejectsSecondNonce(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	_, launch := h.launchRun("j", t0+1, "a")
 	for range 2 {
-		if !w.ask(l, 0, 1).Granted {
+		if !h.requestGrant(launch, 0, 1).Granted {
 			t.Fatal("the winner was refused")
 		}
 	}
-	if w.ask(l, 0, 2).Granted {
+	if h.requestGrant(launch, 0, 2).Granted {
 		t.Fatal("a second nonce was granted")
 	}
-	if w.target(refOf(l, 0)).TwoHosts {
+	if h.target(targetRef(launch, 0)).TwoHosts {
 		t.Fatal("one boot id was taken for two")
 	}
-	if ans := w.say(refOf(l, 0), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted}); ans.Refused == "" {
+	if resp := h.report(targetRef(launch, 0), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted}); resp.Refused == "" {
 		t.Fatal("a stranger's word was taken")
 	}
-	other := askOf(l, 0, 3)
+	other := newGrantRequest(launch, 0, 3)
 	other.Sight.BootID = "another"
-	w.do(&StartTarget{Ask: other})
-	if !w.target(refOf(l, 0)).TwoHosts {
+	h.apply(&StartTarget{Ask: other})
+	if !h.target(targetRef(launch, 0)).TwoHosts {
 		t.Fatal("two boot ids for one machine were not marked")
 	}
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	if w.ask(l, 0, 1).Granted {
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	if h.requestGrant(launch, 0, 1).Granted {
 		t.Fatal("granted again after it was started")
 	}
 }
 
-func TestGapInNumbersIsNotTaken(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	_, l := w.running("j", t0+1, "a")
-	w.ask(l, 0, 1)
-	ref := refOf(l, 0)
-	word := func(seq uint64, s string) saltpeter.Update {
+func TestReportStopsAtSequenceGap(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	_, launch := h.launchRun("j", t0+1, "a")
+	h.requestGrant(launch, 0, 1)
+	ref := targetRef(launch, 0)
+	chunk := func(seq uint64, s string) saltpeter.Update {
 		return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte(s)}
 	}
-	if ans := w.say(ref, 1, word(1, "a"), word(3, "c"), saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 4}); ans.Next != 2 || ans.Done {
-		t.Fatalf("answer %+v, want next 2", ans)
+	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 4}); resp.Next != 2 || resp.Done {
+		t.Fatalf("answer %+v, want next 2", resp)
 	}
-	if ans := w.say(ref, 1, word(1, "a"), word(2, "b"), word(3, "c")); ans.Next != 4 {
-		t.Fatalf("answer %+v, want next 4", ans)
+	if resp := h.report(ref, 1, chunk(1, "a"), chunk(2, "b"), chunk(3, "c")); resp.Next != 4 {
+		t.Fatalf("answer %+v, want next 4", resp)
 	}
 	skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 4, Covers: 3, Skipped: 100}
-	if ans := w.say(ref, 1, skip, word(7, "d")); ans.Next != 8 {
-		t.Fatalf("answer %+v, want next 8", ans)
+	if resp := h.report(ref, 1, skip, chunk(7, "d")); resp.Next != 8 {
+		t.Fatalf("answer %+v, want next 8", resp)
 	}
-	got := w.target(ref)
+	got := h.target(ref)
 	if got.Stored != 4 || got.LeftOut != 100 {
 		t.Fatalf("stored %d, left out %d", got.Stored, got.LeftOut)
 	}
 }
 
 func TestTickIsClaimedOnce(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 10) * 1000
-	first := w.claim("j", t0+5)
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 10) * 1000
+	first := h.claim("j", t0+5)
 	if first.Outcome != saltpeter.ClaimRun {
 		t.Fatalf("%+v", first)
 	}
-	if again := w.claim("j", t0+5); again != first {
+	if again := h.claim("j", t0+5); again != first {
 		t.Fatalf("again %+v, first %+v", again, first)
 	}
-	if late := w.claim("j", t0+4); late.Outcome != saltpeter.ClaimDecided {
+	if late := h.claim("j", t0+4); late.Outcome != saltpeter.ClaimDecided {
 		t.Fatalf("a tick below the mark: %+v", late)
 	}
-	if early := w.claim("j", t0+11); early.Outcome != saltpeter.ClaimEarly {
+	if early := h.claim("j", t0+11); early.Outcome != saltpeter.ClaimEarly {
 		t.Fatalf("a tick of the future: %+v", early)
 	}
-	if over := w.claim("j", t0+6); over.Skip != saltpeter.SkipOverlap {
-		t.Fatalf("overlap: %+v", over)
+	if overlapping := h.claim("j", t0+6); overlapping.Skip != saltpeter.SkipOverlap {
+		t.Fatalf("overlap: %+v", overlapping)
 	}
-	w.plan(&PullMarks{To: t0})
-	if again := w.claim("j", t0+5); again != first {
+	h.applyAsLeader(&PullMarks{To: t0})
+	if again := h.claim("j", t0+5); again != first {
 		t.Fatalf("after marks were pulled back: %+v", again)
 	}
 }
 
 func TestMissedTicksAreRecorded(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	st, _ := w.m.View().Job("j")
-	w.now = (t0 + 100) * 1000
-	res := w.plan(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: st.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: saltpeter.SkipMissed}}}).(Claimed).Results[0]
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	status, _ := h.store.View().Job("j")
+	h.now = (t0 + 100) * 1000
+	res := h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: saltpeter.SkipMissed}}}).(Claimed).Results[0]
 	if res.Skip != saltpeter.SkipMissed {
 		t.Fatalf("%+v", res)
 	}
-	skips := w.m.View().Skips("j")
+	skips := h.store.View().Skips("j")
 	if len(skips) != 1 || skips[0].Count != 40 || skips[0].First != t0+1 || skips[0].Last != t0+40 {
 		t.Fatalf("%+v", skips)
 	}
 }
 
-// TestMissedUnderMaintenance: ticks that would not have run anyway are not missed.
-func TestMissedUnderMaintenance(t *testing.T) {
+// Ticks that would not have run anyway, because of maintenance or a pause, are not recorded as missed.
+func TestMissedTicksUnderMaintenance(t *testing.T) {
 	all, paused := saltpeter.Window{Scope: saltpeter.ScopeAll}, saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}
 	for name, test := range map[string]struct {
-		win         saltpeter.Window // from 10 s on
-		lifted      bool             // at 30 s
-		first, last int64
-		planned     saltpeter.SkipReason
-		want        saltpeter.SkipReason
+		win           saltpeter.Window // set at t0+10
+		canceled      bool             // at t0+30
+		first, last   int64
+		plannerReason saltpeter.SkipReason
+		want          saltpeter.SkipReason
 	}{
 		"within a maintenance":       {all, false, 11, 40, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
 		"within one that is over":    {all, true, 10, 29, saltpeter.SkipMissed, saltpeter.SkipMaintenance},
@@ -158,18 +158,18 @@ func TestMissedUnderMaintenance(t *testing.T) {
 		"launcherless before it all": {all, false, 1, 9, saltpeter.SkipNoLauncher, saltpeter.SkipNoLauncher},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.config(saltpeter.DefaultSettings(), testJob("j"))
-			w.now = (t0 + 10) * 1000
-			mustDone(t, w.do(&SetWindow{Window: test.win}))
-			if test.lifted {
-				w.now = (t0 + 30) * 1000
-				w.do(&LiftWindow{Scope: test.win.Scope})
+			h := newHarness(t)
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.now = (t0 + 10) * 1000
+			mustAccept(t, h.apply(&SetWindow{Window: test.win}))
+			if test.canceled {
+				h.now = (t0 + 30) * 1000
+				h.apply(&LiftWindow{Scope: test.win.Scope})
 			}
-			w.now = (t0 + 100) * 1000
-			c := saltpeter.Claim{Job: "j", Digest: w.job("j").Digest, Tick: t0 + test.first, Last: t0 + test.last, Count: uint64(test.last - test.first + 1), Skip: test.planned}
+			h.now = (t0 + 100) * 1000
+			c := saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + test.first, Last: t0 + test.last, Count: uint64(test.last - test.first + 1), Skip: test.plannerReason}
 			for range 2 {
-				if got := w.claims(c)[0]; got.Skip != test.want {
+				if got := h.applyClaims(c)[0]; got.Skip != test.want {
 					t.Errorf("%+v, want %s", got, test.want)
 				}
 			}
@@ -177,170 +177,170 @@ func TestMissedUnderMaintenance(t *testing.T) {
 	}
 }
 
-func TestStalePlanIsRefused(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	env := w.env()
-	env.Term = w.term
-	w.term++
-	st, _ := w.m.View().Job("j")
-	w.now += 5000
-	mustRefuse(t, w.doAs(env, &ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: st.Digest, Tick: t0 + 1}}}), saltpeter.CodeNoLeader)
+func TestClaimFromEarlierTermIsRejected(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	env := h.envelope()
+	env.Term = h.term
+	h.term++
+	status, _ := h.store.View().Job("j")
+	h.now += 5000
+	mustReject(t, h.applyWith(env, &ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}}), saltpeter.CodeNoLeader)
 }
 
-func TestMaintenanceKeepsEverythingFromStarting(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now = (t0 + 10) * 1000
-	mustDone(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}}))
-	// The tick lies before the window began, but is decided inside it.
-	if res := w.claim("j", t0+9); res.Skip != saltpeter.SkipMaintenance {
+func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now = (t0 + 10) * 1000
+	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}}))
+	// The tick is before the window, but is decided during it.
+	if res := h.claim("j", t0+9); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("%+v", res)
 	}
-	mustRefuse(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
-	w.now = (t0 + 20) * 1000
-	if got := w.do(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(Lifted); got.Count != 1 {
+	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
+	h.now = (t0 + 20) * 1000
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(Lifted); got.Count != 1 {
 		t.Fatalf("lifted %+v", got)
 	}
-	// The tick lies inside the window, but is decided after it.
-	if res := w.claim("j", t0+15); res.Skip != saltpeter.SkipMaintenance {
+	// The tick is within the window, but is decided after it.
+	if res := h.claim("j", t0+15); res.Skip != saltpeter.SkipMaintenance {
 		t.Fatalf("%+v", res)
 	}
-	if res := w.claim("j", t0+20); res.Outcome != saltpeter.ClaimRun {
+	if res := h.claim("j", t0+20); res.Outcome != saltpeter.ClaimRun {
 		t.Fatalf("%+v", res)
 	}
 }
 
-func TestMachineMaintenanceAtEveryStep(t *testing.T) {
-	w := newWorld(t)
+func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
+	h := newHarness(t)
 	j := testJob("j")
 	j.Batch = saltpeter.Batch{Size: 1}
-	w.config(saltpeter.DefaultSettings(), j)
-	on := func(m string) {
-		mustDone(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: m}}))
+	h.configure(saltpeter.DefaultSettings(), j)
+	startMaintenance := func(machine string) {
+		mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: machine}}))
 	}
-	on("a")
-	r, l := w.running("j", t0+1, "a", "b", "c", "d") // a ends at SetTargets, b is launched
-	on("c")
-	if w.target(saltpeter.TargetRef{Run: r.Num}).State != saltpeter.InMaintenance {
+	startMaintenance("a")
+	r, launch := h.launchRun("j", t0+1, "a", "b", "c", "d") // SetTargets skips a, and b is launched
+	startMaintenance("c")
+	if h.target(saltpeter.TargetRef{Run: r.Num}).State != saltpeter.InMaintenance {
 		t.Fatal("SetTargets took a machine under maintenance")
 	}
-	w.ask(l, 0, 1)
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	l2 := w.plan(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
-	if len(l2.Machines) != 1 || l2.Machines[0] != "d" {
-		t.Fatalf("LaunchBatch launched %v", l2.Machines)
+	h.requestGrant(launch, 0, 1)
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	secondLaunch := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
+	if len(secondLaunch.Machines) != 1 || secondLaunch.Machines[0] != "d" {
+		t.Fatalf("LaunchBatch launched %v", secondLaunch.Machines)
 	}
-	on("d")
-	if ans := w.ask(l2, 0, 2); ans.Granted {
+	startMaintenance("d")
+	if resp := h.requestGrant(secondLaunch, 0, 2); resp.Granted {
 		t.Fatal("StartTarget granted under maintenance")
 	}
-	if v := w.m.View(); v.KeptFrom("d", w.now) == "" || v.KeptFrom("b", w.now) != "" {
-		t.Fatalf("d is kept by %q, b by %q", v.KeptFrom("d", w.now), v.KeptFrom("b", w.now))
+	if v := h.store.View(); v.KeptFrom("d", h.now) == "" || v.KeptFrom("b", h.now) != "" {
+		t.Fatalf("d is kept by %q, b by %q", v.KeptFrom("d", h.now), v.KeptFrom("b", h.now))
 	}
-	if got := w.run(r.Num); got.State != saltpeter.RunOK || got.Counts[saltpeter.InMaintenance] != 3 {
+	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Counts[saltpeter.InMaintenance] != 3 {
 		t.Fatalf("%+v", got)
 	}
 }
 
-func TestAssumedOutcomeIsReplacedOnce(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	r, l := w.running("j", t0+1, "a")
-	ref := refOf(l, 0)
-	w.ask(l, 0, 1)
-	w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	w.plan(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}}})
-	ended := w.run(r.Num)
-	if got := w.target(ref); got.Code != 253 || !got.Presumed || ended.State != saltpeter.RunFailed {
+func TestAssumedResultIsReplacedOnce(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	r, launch := h.launchRun("j", t0+1, "a")
+	ref := targetRef(launch, 0)
+	h.requestGrant(launch, 0, 1)
+	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}}})
+	ended := h.run(r.Num)
+	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != saltpeter.RunFailed {
 		t.Fatalf("%+v", got)
 	}
-	if w.claim("j", t0+1).Run != r.Num {
+	if h.claim("j", t0+1).Run != r.Num {
 		t.Fatal("the tick got another run")
 	}
-	w.now += 60_000
-	ans := w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")})
-	if ans.Next != 2 || !w.target(ref).Back {
-		t.Fatalf("the winner is not back: %+v", ans)
+	h.now += 60_000
+	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")})
+	if resp.Next != 2 || !h.target(ref).Back {
+		t.Fatalf("the winner is not back: %+v", resp)
 	}
-	if res := w.claim("j", t0+30); res.Skip != saltpeter.SkipOverlap {
+	if res := h.claim("j", t0+30); res.Skip != saltpeter.SkipOverlap {
 		t.Fatalf("overlap doesn't count the command that came back: %+v", res)
 	}
-	w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
-	got, after := w.target(ref), w.run(r.Num)
+	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+	got, after := h.target(ref), h.run(r.Num)
 	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK || after.EndedMillis != ended.EndedMillis {
 		t.Fatalf("target %+v, run %+v", got, after)
 	}
-	w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3, Code: 9})
-	if got := w.target(ref); got.State != saltpeter.OK {
+	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3, Code: 9})
+	if got := h.target(ref); got.State != saltpeter.OK {
 		t.Fatalf("a confirmed outcome changed: %+v", got)
 	}
-	if res := w.claim("j", t0+40); res.Outcome != saltpeter.ClaimRun {
+	if res := h.claim("j", t0+40); res.Outcome != saltpeter.ClaimRun {
 		t.Fatalf("still counted for overlap: %+v", res)
 	}
 }
 
-func TestKill(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	r, l := w.running("j", t0+1, "a", "b", "c")
-	w.ask(l, 0, 1)
-	w.ask(l, 1, 2)
-	w.say(refOf(l, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	if got := w.do(&Kill{Run: r.Num}).(KillTaken); got != (KillTaken{Ended: 1, Pending: 2}) {
+func TestKillWholeRun(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
+	h.requestGrant(launch, 0, 1)
+	h.requestGrant(launch, 1, 2)
+	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	if got := h.apply(&Kill{Run: r.Num}).(KillTaken); got != (KillTaken{Ended: 1, Pending: 2}) {
 		t.Fatalf("%+v", got)
 	}
-	if w.ask(l, 2, 3).Granted {
+	if h.requestGrant(launch, 2, 3).Granted {
 		t.Fatal("granted after the kill")
 	}
-	if ans := w.ask(l, 0, 1); !ans.Granted || !ans.Kill {
-		t.Fatalf("the grant doesn't carry the kill: %+v", ans)
+	if resp := h.requestGrant(launch, 0, 1); !resp.Granted || !resp.Kill {
+		t.Fatalf("the grant doesn't carry the kill: %+v", resp)
 	}
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill})
-	w.say(refOf(l, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
-	if got := w.run(r.Num); got.State != saltpeter.RunKilled || got.Counts[saltpeter.Killed] != 3 {
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill})
+	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
+	if got := h.run(r.Num); got.State != saltpeter.RunKilled || got.Counts[saltpeter.Killed] != 3 {
 		t.Fatalf("%+v", got)
 	}
-	w.now++ // in the same instant it would be the same command again
-	mustRefuse(t, w.do(&Kill{Run: r.Num}), saltpeter.CodeConflict)
+	h.now++ // with the same timestamp, it would count as a repeat of the first Kill
+	mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
 }
 
-func TestStartByHandIsIdempotentByKey(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
+func TestStartRunIsIdempotentByKey(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	req := saltpeter.StartRequest{Job: "j", Key: "k", Note: "n"}
-	first := w.do(&StartRun{Request: req})
+	first := h.apply(&StartRun{Request: req})
 	if _, ok := first.(RunStarted); !ok {
 		t.Fatalf("%+v", first)
 	}
-	if again := w.do(&StartRun{Request: req}); again != first || w.run(1).Cause != "manual" {
-		t.Fatalf("again %+v, first %+v, %+v", again, first, w.run(1))
+	if again := h.apply(&StartRun{Request: req}); again != first || h.run(1).Cause != "manual" {
+		t.Fatalf("again %+v, first %+v, %+v", again, first, h.run(1))
 	}
 	req.Note = "another"
-	mustRefuse(t, w.do(&StartRun{Request: req}), saltpeter.CodeMismatch)
+	mustReject(t, h.apply(&StartRun{Request: req}), saltpeter.CodeMismatch)
 	req.Key = "k2"
-	mustRefuse(t, w.do(&StartRun{Request: req}), saltpeter.CodeConflict) // overlap
-	mustRefuse(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "x", Key: "k3"}}), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(&StartRun{Request: req}), saltpeter.CodeConflict) // overlaps the first run
+	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "x", Key: "k3"}}), saltpeter.CodeNotFound)
 }
 
-func TestRunNamesAreBumped(t *testing.T) {
-	w := newWorld(t)
+func TestRunIDCollisionUsesNextSecond(t *testing.T) {
+	h := newHarness(t)
 	j := testJob("j")
 	j.AllowOverlap = true
-	w.config(saltpeter.DefaultSettings(), j)
-	w.now = (t0 + 5) * 1000
-	by := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted)
-	tick := w.claim("j", t0+5)
-	if by.RunID != "j_1795392005" || tick.RunID != "j_1795392006" {
-		t.Fatalf("%s, %s", by.RunID, tick.RunID)
+	h.configure(saltpeter.DefaultSettings(), j)
+	h.now = (t0 + 5) * 1000
+	manual := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(RunStarted)
+	scheduled := h.claim("j", t0+5)
+	if manual.RunID != "j_1795392005" || scheduled.RunID != "j_1795392006" {
+		t.Fatalf("%s, %s", manual.RunID, scheduled.RunID)
 	}
 }
 
-// TestNamesOfManyRunsInASecond: each gets the next free name, and finding it does not take longer and longer.
-func TestNamesOfManyRunsInASecond(t *testing.T) {
+// Each run in the same second gets the next free ID, and finding that ID stays cheap as the runs add up.
+func TestUnusedRunIDWithManyRunsPerSecond(t *testing.T) {
 	const runs = 5000
-	w := newWorld(t)
-	s := w.m.state
+	h := newHarness(t)
+	s := h.store.state
 	for i := range int64(runs) {
 		name := s.unusedRunID("j", t0)
 		if want := fmt.Sprint("j_", t0+i); name != want {
@@ -351,38 +351,38 @@ func TestNamesOfManyRunsInASecond(t *testing.T) {
 	if n := testing.AllocsPerRun(1, func() { s.unusedRunID("j", t0) }); n > 100 {
 		t.Errorf("%v allocations for the name after %d others", n, runs)
 	}
-	s.runs.remove(s.runs.findByID(fmt.Sprint("j_", t0+7))) // its run was dropped
+	s.runs.remove(s.runs.findByID(fmt.Sprint("j_", t0+7))) // as if retention had deleted the run
 	if name := s.unusedRunID("j", t0+7); name != fmt.Sprint("j_", t0+7) {
 		t.Errorf("%s, although the run's own second is free", name)
 	}
 }
 
-func TestConfigMarks(t *testing.T) {
-	w := newWorld(t)
-	set := saltpeter.DefaultSettings()
+func TestApplyConfigSetsHighWaterMarks(t *testing.T) {
+	h := newHarness(t)
+	settings := saltpeter.DefaultSettings()
 	a, b := testJob("a"), testJob("b")
-	w.config(set, a, b)
-	w.now += 10_000
-	same := *a
-	same.Command = "false"
-	moved := *b
-	moved.Schedule.Sec = "5"
-	w.config(set, &same, &moved, testJob("c"))
+	h.configure(settings, a, b)
+	h.now += 10_000
+	sameSchedule := *a
+	sameSchedule.Command = "false"
+	rescheduled := *b
+	rescheduled.Schedule.Sec = "5"
+	h.configure(settings, &sameSchedule, &rescheduled, testJob("c"))
 	mark := func(name string) int64 {
-		st, ok := w.m.View().Job(name)
+		status, ok := h.store.View().Job(name)
 		if !ok {
 			t.Fatalf("no job %s", name)
 		}
-		return st.Mark - t0
+		return status.Mark - t0
 	}
 	if mark("a") != 0 || mark("b") != 10 || mark("c") != 10 {
 		t.Fatalf("marks %d %d %d", mark("a"), mark("b"), mark("c"))
 	}
-	w.config(set, &same)
-	if _, ok := w.m.View().Job("b"); ok {
+	h.configure(settings, &sameSchedule)
+	if _, ok := h.store.View().Job("b"); ok {
 		t.Fatal("a removed job is in force")
 	}
-	if n := w.m.state.definitions.Len(); n != 1 {
+	if n := h.store.state.definitions.Len(); n != 1 {
 		t.Fatalf("%d definitions are kept, want 1", n)
 	}
 }

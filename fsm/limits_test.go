@@ -9,62 +9,62 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// ruled is a world in which the newest rules are active.
-func ruled(t *testing.T, set saltpeter.Settings, jobs ...*saltpeter.Job) *world {
+// newConfiguredHarness returns a harness with the given settings and jobs, in which the newest rules are active.
+func newConfiguredHarness(t *testing.T, settings saltpeter.Settings, jobs ...*saltpeter.Job) *harness {
 	t.Helper()
-	w := newWorld(t)
-	w.config(set, jobs...)
-	mustDone(t, w.do(NewestRules()))
-	return w
+	h := newHarness(t)
+	h.configure(settings, jobs...)
+	mustAccept(t, h.apply(NewestRules()))
+	return h
 }
 
-func TestMaintenancesHaveALimit(t *testing.T) {
-	w := ruled(t, saltpeter.DefaultSettings(), testJob("j"))
-	many := func(prefix string) *SetWindows {
+func TestOpenWindowLimit(t *testing.T) {
+	h := newConfiguredHarness(t, saltpeter.DefaultSettings(), testJob("j"))
+	halfOfLimit := func(prefix string) *SetWindows {
 		c := &SetWindows{}
 		for i := range maxOpenWindows / 2 {
 			c.Windows = append(c.Windows, saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint(prefix, i)})
 		}
 		return c
 	}
-	for range 2 { // again, they need no more room
-		mustDone(t, w.do(many("a")))
-		mustDone(t, w.do(many("b")))
+	for range 2 { // setting the same windows again does not count twice
+		mustAccept(t, h.apply(halfOfLimit("a")))
+		mustAccept(t, h.apply(halfOfLimit("b")))
 	}
-	one := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "c"}}
-	mustRefuse(t, w.do(one), saltpeter.CodeTooMany)
-	mustRefuse(t, w.do(&SetWindows{Windows: []saltpeter.Window{one.Window}}), saltpeter.CodeTooMany)
-	mustRefuse(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}), saltpeter.CodeTooMany)
-	mustDone(t, w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a0", Reason: "another"}}))
-	mustDone(t, w.do(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a0"}))
-	mustDone(t, w.do(one))
+	extra := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "c"}}
+	mustReject(t, h.apply(extra), saltpeter.CodeTooMany)
+	mustReject(t, h.apply(&SetWindows{Windows: []saltpeter.Window{extra.Window}}), saltpeter.CodeTooMany)
+	mustReject(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}), saltpeter.CodeTooMany)
+	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a0", Reason: "another"}}))
+	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a0"}))
+	mustAccept(t, h.apply(extra))
 }
 
-func TestStartsByHandHaveLimits(t *testing.T) {
+func TestManualRunLimits(t *testing.T) {
 	job := testJob("j")
 	job.AllowOverlap = true
-	set := saltpeter.DefaultSettings()
-	set.HistoryTargets = 150
-	w := ruled(t, set, job)
+	settings := saltpeter.DefaultSettings()
+	settings.HistoryTargets = 150
+	h := newConfiguredHarness(t, settings, job)
 	n := 0
 	start := func(machines ...string) any {
 		n++
-		return w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(n), Machines: machines}})
+		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(n), Machines: machines}})
 	}
 	names := strings.Split(strings.Repeat("m,", 99)+"m", ",")
-	mustDone(t, start(names...))
-	mustRefuse(t, start(names...), saltpeter.CodeTooMany)
+	mustAccept(t, start(names...))
+	mustReject(t, start(names...), saltpeter.CodeTooMany)
 	for range 149 {
-		mustDone(t, start())
+		mustAccept(t, start())
 	}
-	mustRefuse(t, start(), saltpeter.CodeTooMany)
-	w.now += 1000
-	if res := w.claim("j", t0+1); res.Skip != saltpeter.SkipOverlap {
+	mustReject(t, start(), saltpeter.CodeTooMany)
+	h.now += 1000
+	if res := h.claim("j", t0+1); res.Skip != saltpeter.SkipOverlap {
 		t.Errorf("%+v", res)
 	}
 }
 
-// docs/limits.md says what the limits are.
+// The limits in the code must match docs/limits.md.
 func TestLimitsAreDocumented(t *testing.T) {
 	page, err := os.ReadFile("../docs/limits.md")
 	if err != nil {

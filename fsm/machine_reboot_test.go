@@ -6,83 +6,87 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func (w *world) restart(ref saltpeter.TargetRef, from saltpeter.TargetState) {
-	w.t.Helper()
+func (h *harness) endByReboot(ref saltpeter.TargetRef, from saltpeter.TargetState) {
+	h.t.Helper()
 	end := &EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: from, State: saltpeter.Failed, Text: "restarted"}}}
-	for range 2 { // the second time nothing happens
-		mustDone(w.t, w.plan(end))
+	for range 2 { // the second command must have no effect
+		mustAccept(h.t, h.applyAsLeader(end))
 	}
 }
 
-// askFrom has a wrapper of another boot ask to start the first target of a launch.
-func (w *world) askFrom(l *saltpeter.Launch, boot string) {
-	w.do(&StartTarget{Ask: saltpeter.GrantRequest{Ref: refOf(l, 0), Nonce: saltpeter.Nonce{9}, Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0], BootID: boot}}})
+// requestGrantWithBootID requests the grant for a launch's first target, as a second wrapper with the given boot ID
+// would.
+func (h *harness) requestGrantWithBootID(launch *saltpeter.Launch, bootID string) {
+	h.apply(&StartTarget{Ask: saltpeter.GrantRequest{Ref: targetRef(launch, 0), Nonce: saltpeter.Nonce{9}, Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[0], BootID: bootID}}})
 }
 
-// What ran on a machine that was restarted has certainly ended, and is tried again; also where it was taken for lost before.
-func TestTheEndOfACommandWhoseMachineWasRestarted(t *testing.T) {
+// A command on a machine that rebooted has certainly ended, so it is retried. This also applies if the machine was
+// first assumed lost.
+func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 	for _, from := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.Lost} {
-		w := newRules(t)
-		w.config(saltpeter.DefaultSettings(), retried(1))
-		r, l := w.running("j", t0+1, "a")
-		ref := refOf(l, 0)
+		h := newHarnessWithNewestRules(t)
+		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+		r, launch := h.launchRun("j", t0+1, "a")
+		ref := targetRef(launch, 0)
 		if from == saltpeter.Lost {
-			w.end(l, -2)
-			if a := w.run(r.Num).Attempt; a.RetryMillis != 0 || a.Dropped == "" {
+			h.endTargets(launch, -2)
+			if a := h.run(r.Num).Attempt; a.RetryMillis != 0 || a.Dropped == "" {
 				t.Fatalf("a lost machine is tried again: %+v", a)
 			}
-		} else if w.ask(l, 0, 1); from == saltpeter.Started {
-			w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		} else if h.requestGrant(launch, 0, 1); from == saltpeter.Started {
+			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 		}
-		w.restart(ref, from)
-		got, _ := w.m.View().Target(ref)
-		run := w.run(r.Num)
+		h.endByReboot(ref, from)
+		got, _ := h.store.View().Target(ref)
+		run := h.run(r.Num)
 		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" || got.StartedMillis == 0 && from != saltpeter.Lost || run.State != saltpeter.RunFailed {
 			t.Errorf("%s: %+v, %s", from, got, run.State)
 		}
 		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {
 			t.Errorf("%s: it is not tried again: %+v", from, a)
 		}
-		if w.askFrom(l, "another"); w.target(ref).TwoHosts {
+		if h.requestGrantWithBootID(launch, "another"); h.target(ref).TwoHosts {
 			t.Errorf("%s: the machine that was restarted counts as two", from)
 		}
 	}
 }
 
-// Where two hosts have one id, where the winner is back, and by older rules a new boot id proves nothing.
-func TestWhatANewBootIDDoesNotProve(t *testing.T) {
-	for name, prepare := range map[string]func(w *world, l *saltpeter.Launch){
-		"two hosts": func(w *world, l *saltpeter.Launch) { w.askFrom(l, "another") },
+// A new boot ID does not prove a reboot if two hosts share the machine's ID, if the grant holder has reconnected, or
+// under the old rules.
+func TestRebootIsIgnoredForTwoHostsAndOldRules(t *testing.T) {
+	for name, prepare := range map[string]func(h *harness, launch *saltpeter.Launch){
+		"two hosts": func(h *harness, launch *saltpeter.Launch) { h.requestGrantWithBootID(launch, "another") },
 		"old rules": nil,
 	} {
-		w := newWorld(t)
+		h := newHarness(t)
 		if prepare != nil {
-			w = newRules(t)
+			h = newHarnessWithNewestRules(t)
 		}
-		w.config(saltpeter.DefaultSettings(), retried(1))
-		_, l := w.running("j", t0+1, "a")
-		if w.ask(l, 0, 1); prepare != nil {
-			prepare(w, l)
+		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+		_, launch := h.launchRun("j", t0+1, "a")
+		if h.requestGrant(launch, 0, 1); prepare != nil {
+			prepare(h, launch)
 		}
-		if w.restart(refOf(l, 0), saltpeter.Granted); w.target(refOf(l, 0)).State != saltpeter.Granted {
+		if h.endByReboot(targetRef(launch, 0), saltpeter.Granted); h.target(targetRef(launch, 0)).State != saltpeter.Granted {
 			t.Errorf("%s: it has ended", name)
 		}
 	}
 }
 
-// TestDoubtfulRunsByTheirEnds: who looks for them asks for those of the last hour alone, however many there were before.
-func TestDoubtfulRunsByTheirEnds(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
+// View.Doubtful skips the runs that ended up to the given time. Its caller only needs the last hour, however many older
+// runs have assumed results.
+func TestDoubtfulFiltersByEndTime(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	var ends []int64
 	for i := range 3 {
-		r, l := w.running("j", t0+1+int64(10*i), "a", "b")
-		w.end(l, -2, 0)
-		ends = append(ends, w.run(r.Num).EndedMillis)
+		r, launch := h.launchRun("j", t0+1+int64(10*i), "a", "b")
+		h.endTargets(launch, -2, 0)
+		ends = append(ends, h.run(r.Num).EndedMillis)
 	}
 	found := 0
-	w.m.View().Doubtful(ends[0], func(r *saltpeter.Run) bool {
+	h.store.View().Doubtful(ends[0], func(r *saltpeter.Run) bool {
 		found++
 		if r.EndedMillis != ends[found] {
 			t.Errorf("run %d ended at %d, want %d", r.Num, r.EndedMillis, ends[found])

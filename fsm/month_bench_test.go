@@ -18,16 +18,16 @@ import (
 
 var monthBackup = flag.String("month-backup", "", "file to which BenchmarkMonth writes a backup of its history, for bench history")
 
-// BenchmarkMonth is what the last 30 days cost in the heap, and how long a page of one machine's runs takes.
+// BenchmarkMonth measures the heap size for 30 days of history, and the time to list one page of a machine's runs.
 func BenchmarkMonth(b *testing.B) {
 	for name, shape := range map[string]struct{ jobs, runs, machines int }{"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1}} {
 		b.Run(name, func(b *testing.B) {
-			set := saltpeter.DefaultSettings()
-			set.Auth = "none" // the node that restores it is asked at once
-			w := benchWorld(b, shape.jobs, set)
-			w.month(shape.runs, shape.machines)
-			heap, v := heapMiB(), w.m.View()
-			collection := timed(runtime.GC)
+			settings := saltpeter.DefaultSettings()
+			settings.Auth = "none" // so that a node that restores the backup can be queried at once
+			h := newBenchHarness(b, shape.jobs, settings)
+			h.addMonthOfRuns(shape.runs, shape.machines)
+			heap, v := heapMiB(), h.store.View()
+			gcTime := timeCall(runtime.GC)
 			for b.Loop() {
 				found := 0
 				v.FindRuns(saltpeter.RunFilter{Machine: "m-0"}, func(*saltpeter.Run, *saltpeter.Target) bool {
@@ -36,38 +36,41 @@ func BenchmarkMonth(b *testing.B) {
 				})
 			}
 			b.ReportMetric(heap, "heap-MiB")
-			b.ReportMetric(collection.Seconds()*1000, "collection-ms")
+			b.ReportMetric(gcTime.Seconds()*1000, "collection-ms")
 			if *monthBackup == "" {
 				return
 			}
 			f := must(os.Create(*monthBackup))
 			defer f.Close()
-			out := bufio.NewWriter(f)
-			if _, err := w.m.WriteBackup(out, backup.About{Output: true, Created: time.Now().UnixMilli()}); err != nil || out.Flush() != nil {
+			writer := bufio.NewWriter(f)
+			if _, err := h.store.WriteBackup(writer, backup.About{Output: true, Created: time.Now().UnixMilli()}); err != nil || writer.Flush() != nil {
 				b.Fatal(err)
 			}
 		})
 	}
 }
 
-// month adds finished runs as apply would leave them, which itself would take ten minutes: machines in drawn order, each rebooted once, times
-// that differ, one result in a hundred a failure. A run on one machine has a line of output.
-func (w *world) month(runs, machines int) {
-	s, random := w.m.state, rand.New(rand.NewPCG(1, 2))
-	const span = 30 * 24 * hour
+// addMonthOfRuns adds finished runs that span 30 days. It builds them directly, because applying their commands would
+// take ten minutes.
+//
+// The runs are realistic: machines are in random order and reboot about once each, times vary, and one result in a
+// hundred is a failure. If machines is 1, each run also has a line of output.
+func (h *harness) addMonthOfRuns(runs, machines int) {
+	s, rng := h.store.state, rand.New(rand.NewPCG(1, 2))
+	const span = 30 * 24 * hourMillis
 	a := &applier{s: s, env: &Envelope{}, term: 1, effects: noEffects{}}
 	fleet := make([]target, machines)
-	boot := func(t *target) {
-		t.host = unique.Make(hostInfo{fmt.Sprintf("%016x-%016x", random.Uint64(), random.Uint64()), t.machine.Value() + ".example.org", "1.0"})
+	reboot := func(t *target) {
+		t.host = unique.Make(hostInfo{fmt.Sprintf("%016x-%016x", rng.Uint64(), rng.Uint64()), t.machine.Value() + ".example.org", "1.0"})
 	}
 	for i := range fleet {
 		fleet[i] = newWaitingTarget(fmt.Sprint("m-", i))
-		boot(&fleet[i])
+		reboot(&fleet[i])
 	}
-	first := time.Now().UnixMilli() - span - hour
+	first := time.Now().UnixMilli() - span - hourMillis
 	for n := range runs {
 		tick := (first + int64(n)*span/int64(runs)) / 1000
-		a.env.Millis, a.changed = tick*1000+random.Int64N(20), Change{}
+		a.env.Millis, a.changed = tick*1000+rng.Int64N(20), Change{}
 		j := s.mutJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
 		r := a.newRun(j, s.definition(j.Digest).job, tick)
 		j.HighWaterMark, r.Tick, r.Cause, r.Actor, r.Origin = max(j.HighWaterMark, tick), tick, "tick", "schedule", "node sp-1"
@@ -75,25 +78,25 @@ func (w *world) month(runs, machines int) {
 		r.State, r.StartedMillis, r.Selected, r.BatchSize, r.AllSelected = saltpeter.RunRunning, a.env.Millis+5, machines, machines, true
 		s.LastLaunch = saltpeter.LaunchID(r.StartedMillis * 1000)
 		r.Batches = []saltpeter.RunBatch{{Launch: s.LastLaunch, Millis: r.StartedMillis}}
-		if random.IntN(runs) < machines {
-			boot(&fleet[random.IntN(machines)])
+		if rng.IntN(runs) < machines {
+			reboot(&fleet[rng.IntN(machines)])
 		}
-		random.Shuffle(machines, func(i, k int) { fleet[i], fleet[k] = fleet[k], fleet[i] })
+		rng.Shuffle(machines, func(i, k int) { fleet[i], fleet[k] = fleet[k], fleet[i] })
 		for i := range fleet {
 			t := &fleet[i]
-			t.targetStatus = targetStatus{State: saltpeter.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + random.Int64N(1000)}
-			t.StartedMillis = t.GrantedMillis + random.Int64N(30)
-			t.EndedMillis = t.StartedMillis + 2000 + random.Int64N(1000)
-			if random.IntN(100) == 0 {
+			t.targetStatus = targetStatus{State: saltpeter.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + rng.Int64N(1000)}
+			t.StartedMillis = t.GrantedMillis + rng.Int64N(30)
+			t.EndedMillis = t.StartedMillis + 2000 + rng.Int64N(1000)
+			if rng.IntN(100) == 0 {
 				t.State, t.Code = saltpeter.Failed, 1
 			}
 			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.EndedMillis), append(r.Batches[0].Targets, uint32(i))
 		}
 		r.setTargets(fleet)
 		if s.targetCount += machines; machines == 1 {
-			a.effects = (*storeEffects)(w.m)
+			a.effects = (*storeEffects)(h.store)
 			r.mutTarget(0).NextSeq++
-			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", random.IntN(1000))})
+			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", rng.IntN(1000))})
 			a.effects = noEffects{}
 		}
 		a.finishIfDone(r)

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// cutParts cuts a pack into smaller parts.
-func cutParts(whole []PackPart, size int) (parts []PackPart) {
+// splitPackParts splits a pack into parts of at most size bytes.
+func splitPackParts(whole []PackPart, size int) (parts []PackPart) {
 	for _, p := range whole {
 		for data := range slices.Chunk(p.Data, size) {
 			parts = append(parts, PackPart{Run: p.Run, Key: p.Key, Takes: p.Takes, Part: len(parts), Data: data})
@@ -23,174 +23,178 @@ func cutParts(whole []PackPart, size int) (parts []PackPart) {
 	return parts
 }
 
-var fleetText = strings.Repeat("all is well\n", 50)
+var machineOutput = strings.Repeat("all is well\n", 50)
 
-// fleetRun is a settled run on ten machines that printed fleetText. The last one is lost.
-type fleetRun struct {
-	*world
+// packFixture holds a finished run on ten machines that each printed machineOutput. The last machine is lost.
+type packFixture struct {
+	*harness
 	first, lost saltpeter.TargetRef
 }
 
-func newFleetRun(t *testing.T, total int64) fleetRun {
-	w := outputWorld(t, total)
+func newPackFixture(t *testing.T, outputTotal int64) packFixture {
+	h := newHarnessWithOutputTotal(t, outputTotal)
 	var machines []string
 	for i := range 10 {
 		machines = append(machines, fmt.Sprint("m", i))
 	}
-	r, l := w.running("chatty", t0+1, machines...)
+	r, launch := h.launchRun("chatty", t0+1, machines...)
 	for i := range machines {
-		w.ask(l, i, 1)
-		w.say(refOf(l, i), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte(fleetText)})
+		h.requestGrant(launch, i, 1)
+		h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte(machineOutput)})
 		if i < 9 {
-			w.say(refOf(l, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+			h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
 		}
 	}
-	if parts, wait, err := w.m.PackParts(r.Num); parts != nil || !wait || err != nil {
+	if parts, wait, err := h.store.PackParts(r.Num); parts != nil || !wait || err != nil {
 		t.Fatalf("a run that goes on: %d parts, wait is %t, %v", len(parts), wait, err)
 	}
-	w.plan(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 9, From: saltpeter.Started, State: saltpeter.Lost}}})
-	return fleetRun{w, refOf(l, 0), refOf(l, 9)}
+	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 9, From: saltpeter.Started, State: saltpeter.Lost}}})
+	return packFixture{h, targetRef(launch, 0), targetRef(launch, 9)}
 }
 
-func (w fleetRun) parts() []PackPart {
-	whole, _, err := w.m.PackParts(w.first.Run)
+func (f packFixture) buildParts() []PackPart {
+	whole, _, err := f.store.PackParts(f.first.Run)
 	if err != nil || len(whole) != 1 {
-		w.t.Fatalf("%d parts: %v", len(whole), err)
+		f.t.Fatalf("%d parts: %v", len(whole), err)
 	}
-	return cutParts(whole, 200)
+	return splitPackParts(whole, 200)
 }
 
-func (w fleetRun) pack(parts []PackPart) { mustDone(w.t, w.plan(&PackOutput{Parts: parts})) }
-
-func (w fleetRun) comeBack() {
-	w.say(w.lost, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("late")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+func (f packFixture) applyParts(parts []PackPart) {
+	mustAccept(f.t, f.applyAsLeader(&PackOutput{Parts: parts}))
 }
 
-// want checks the outputs, how many keys they have in the store, and that the replicated state counts the bytes that live there.
-func (w fleetRun) want(keys int, first, lost string) {
-	w.t.Helper()
+func (f packFixture) reportLateOutput() {
+	f.report(f.lost, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("late")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+}
+
+// assertOutput checks the output of the first and of the lost target, and the number of keys in the output store. It
+// also checks that the replicated state counts exactly the store's live bytes.
+func (f packFixture) assertOutput(keys int, first, lost string) {
+	f.t.Helper()
 	read := func(ref saltpeter.TargetRef) string {
-		key, _ := w.m.View().OutputKey(ref)
+		key, _ := f.store.View().OutputKey(ref)
 		b := make([]byte, 1000)
-		n, _ := w.m.Output().ReadAt(key, b, 0)
+		n, _ := f.store.Output().ReadAt(key, b, 0)
 		return string(b[:n])
 	}
-	if a, b := read(w.first), read(w.lost); a != first || b != lost {
-		w.t.Errorf("outputs of %d and %d bytes, want %d and %d", len(a), len(b), len(first), len(lost))
+	if a, b := read(f.first), read(f.lost); a != first || b != lost {
+		f.t.Errorf("outputs of %d and %d bytes, want %d and %d", len(a), len(b), len(first), len(lost))
 	}
-	r, _ := w.m.state.runs.Get(w.first.Run)
-	counted := int64(w.m.state.outputBytes + w.m.state.PackDraft.Bytes)
-	if u := w.m.Output().Usage(); u.Keys != keys || r.OutputKey == 0 && u.Live != counted { // restored output has longer keys
-		w.t.Errorf("%d keys, want %d; %d bytes live and %d are counted", u.Keys, keys, u.Live, counted)
+	r, _ := f.store.state.runs.Get(f.first.Run)
+	counted := int64(f.store.state.outputBytes + f.store.state.PackDraft.Bytes)
+	// The sizes are not compared after a restore, because restored output has longer keys.
+	if u := f.store.Output().Usage(); u.Keys != keys || r.OutputKey == 0 && u.Live != counted {
+		f.t.Errorf("%d keys, want %d; %d bytes live and %d are counted", u.Keys, keys, u.Live, counted)
 	}
 }
 
-func (w fleetRun) restoreFrom(parts []RestorePart) {
+func (f packFixture) restoreFrom(parts []RestorePart) {
 	for _, p := range parts {
 		p.ID = "r"
-		mustDone(w.t, w.do(&p))
+		mustAccept(f.t, f.apply(&p))
 	}
-	mustDone(w.t, w.do(&Restore{ID: "r", Parts: len(parts), Foreign: true}))
+	mustAccept(f.t, f.apply(&Restore{ID: "r", Parts: len(parts), Foreign: true}))
 }
 
 func TestPackedOutput(t *testing.T) {
-	const roomy = 1 << 20
+	const largeTotal = 1 << 20
 	for name, c := range map[string]struct {
 		total int64
-		steps func(w fleetRun)
+		steps func(f packFixture)
 	}{
-		"comes twice, then a lost machine sends more": {roomy, func(w fleetRun) {
-			parts := w.parts()
-			w.pack(parts[:2])
-			w.pack(parts[1:2])
-			w.pack(parts[2:])
-			w.pack(parts)
-			w.want(1, fleetText, fleetText)
-			w.comeBack()
-			w.want(2, fleetText, fleetText+"late")
+		"comes twice, then a lost machine sends more": {largeTotal, func(f packFixture) {
+			parts := f.buildParts()
+			f.applyParts(parts[:2])
+			f.applyParts(parts[1:2])
+			f.applyParts(parts[2:])
+			f.applyParts(parts)
+			f.assertOutput(1, machineOutput, machineOutput)
+			f.reportLateOutput()
+			f.assertOutput(2, machineOutput, machineOutput+"late")
 		}},
-		"is overtaken by late output": {roomy, func(w fleetRun) {
-			parts := w.parts()
-			w.pack(parts[:2])
-			w.comeBack()
-			w.pack(parts[2:])
-			w.want(11, fleetText, fleetText+"late")
-			w.pack(w.parts())
-			w.want(1, fleetText, fleetText+"late")
+		"is overtaken by late output": {largeTotal, func(f packFixture) {
+			parts := f.buildParts()
+			f.applyParts(parts[:2])
+			f.reportLateOutput()
+			f.applyParts(parts[2:])
+			f.assertOutput(11, machineOutput, machineOutput+"late")
+			f.applyParts(f.buildParts())
+			f.assertOutput(1, machineOutput, machineOutput+"late")
 		}},
-		"lacks a part": {roomy, func(w fleetRun) {
-			w.pack(slices.Delete(w.parts(), 1, 2))
-			w.want(11, fleetText, fleetText)
+		"lacks a part": {largeTotal, func(f packFixture) {
+			f.applyParts(slices.Delete(f.buildParts(), 1, 2))
+			f.assertOutput(11, machineOutput, machineOutput)
 		}},
-		"comes from a deposed leader": {roomy, func(w fleetRun) {
-			env := w.env()
-			env.Term, w.term = w.term, w.term+1
-			mustRefuse(w.t, w.doAs(env, &PackOutput{Parts: w.parts()}), saltpeter.CodeNoLeader)
-			w.want(10, fleetText, fleetText)
+		"comes from a deposed leader": {largeTotal, func(f packFixture) {
+			env := f.envelope()
+			env.Term, f.term = f.term, f.term+1
+			mustReject(f.t, f.applyWith(env, &PackOutput{Parts: f.buildParts()}), saltpeter.CodeNoLeader)
+			f.assertOutput(10, machineOutput, machineOutput)
 		}},
-		"is overtaken by retention": {2000, func(w fleetRun) {
-			parts := w.parts()
-			w.do(&Retain{})
-			w.pack(parts)
-			w.want(0, "", "")
+		"is overtaken by retention": {2000, func(f packFixture) {
+			parts := f.buildParts()
+			f.apply(&Retain{})
+			f.applyParts(parts)
+			f.assertOutput(0, "", "")
 		}},
-		"counts with its packed size": {2000, func(w fleetRun) {
-			w.pack(w.parts())
-			w.do(&Retain{})
-			w.want(1, fleetText, fleetText)
+		"counts with its packed size": {2000, func(f packFixture) {
+			f.applyParts(f.buildParts())
+			f.apply(&Retain{})
+			f.assertOutput(1, machineOutput, machineOutput)
 		}},
-		"is dropped": {100, func(w fleetRun) {
-			w.pack(w.parts())
-			w.do(&Retain{})
-			w.comeBack()
-			w.want(1, "", "late")
+		"is dropped": {100, func(f packFixture) {
+			f.applyParts(f.buildParts())
+			f.apply(&Retain{})
+			f.reportLateOutput()
+			f.assertOutput(1, "", "late")
 		}},
-		"stays packed in a backup": {roomy, func(w fleetRun) {
-			w.pack(w.parts())
-			w.comeBack()
-			w.restoreFrom(saveParts(w.t, w.m, true))
-			w.want(2, fleetText, fleetText+"late")
+		"stays packed in a backup": {largeTotal, func(f packFixture) {
+			f.applyParts(f.buildParts())
+			f.reportLateOutput()
+			f.restoreFrom(backupParts(f.t, f.store, true))
+			f.assertOutput(2, machineOutput, machineOutput+"late")
 		}},
-		"is kept by the restore of an earlier backup without output": {roomy, func(w fleetRun) {
-			saved := saveParts(w.t, w.m, false)
-			w.pack(w.parts())
-			w.restoreFrom(saved)
-			w.want(1, fleetText, fleetText)
+		"is kept by the restore of an earlier backup without output": {largeTotal, func(f packFixture) {
+			saved := backupParts(f.t, f.store, false)
+			f.applyParts(f.buildParts())
+			f.restoreFrom(saved)
+			f.assertOutput(1, machineOutput, machineOutput)
 		}},
-		"is overtaken by a restore": {roomy, func(w fleetRun) {
-			parts := w.parts()
-			w.pack(parts[:2])
-			w.restoreFrom(saveParts(w.t, w.m, true))
-			w.pack(parts)
-			w.want(10, fleetText, fleetText)
-			w.pack(w.parts())
-			w.want(1, fleetText, fleetText)
+		"is overtaken by a restore": {largeTotal, func(f packFixture) {
+			parts := f.buildParts()
+			f.applyParts(parts[:2])
+			f.restoreFrom(backupParts(f.t, f.store, true))
+			f.applyParts(parts)
+			f.assertOutput(10, machineOutput, machineOutput)
+			f.applyParts(f.buildParts())
+			f.assertOutput(1, machineOutput, machineOutput)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newFleetRun(t, c.total)
-			c.steps(w)
-			loaded := restored(t, outlog.NewLossy(1), "/d", encodeState(t, w.m))
-			if loaded.state.outputBytes != w.m.state.outputBytes || loaded.SnapshotSize() != w.m.SnapshotSize() || loaded.SnapshotSize() == 0 {
-				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d", loaded.SnapshotSize(), loaded.state.outputBytes, w.m.SnapshotSize(), w.m.state.outputBytes)
+			f := newPackFixture(t, c.total)
+			c.steps(f)
+			loaded := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, f.store))
+			if loaded.state.outputBytes != f.store.state.outputBytes || loaded.SnapshotSize() != f.store.SnapshotSize() || loaded.SnapshotSize() == 0 {
+				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d", loaded.SnapshotSize(), loaded.state.outputBytes, f.store.SnapshotSize(), f.store.state.outputBytes)
 			}
 		})
 	}
 }
 
-func TestDisksRaiseOutputTotalOnlyIfNoFileSetsIt(t *testing.T) {
-	usual := saltpeter.DefaultSettings().OutputTotal
+func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
+	defaultTotal := saltpeter.DefaultSettings().OutputTotal
 	for _, c := range []struct {
 		rules   Command
 		written string
 		want    int64
-	}{{&Rules4{}, `{}`, 3 * usual}, {&Rules4{}, `{"output_total":"2GiB"}`, usual}, {&Rules3{}, `{}`, usual}} {
-		w, set := newWorld(t), saltpeter.DefaultSettings()
-		set.Written = []byte(c.written)
-		w.do(c.rules)
-		w.config(set)
-		if s := w.m.state; s.outputLimitFor(&Retain{Output: 3 * usual}) != c.want || s.outputLimitFor(&Retain{Output: 5}) != 5 {
-			t.Errorf("%T with %s: %d bytes may stay", c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * usual}))
+	}{{&Rules4{}, `{}`, 3 * defaultTotal}, {&Rules4{}, `{"output_total":"2GiB"}`, defaultTotal}, {&Rules3{}, `{}`, defaultTotal}} {
+		h, settings := newHarness(t), saltpeter.DefaultSettings()
+		settings.Written = []byte(c.written)
+		h.apply(c.rules)
+		h.configure(settings)
+		if s := h.store.state; s.outputLimitFor(&Retain{Output: 3 * defaultTotal}) != c.want || s.outputLimitFor(&Retain{Output: 5}) != 5 {
+			t.Errorf("%T with %s: %d bytes may stay", c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * defaultTotal}))
 		}
 	}
 }

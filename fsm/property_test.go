@@ -16,41 +16,42 @@ import (
 	"pgregory.net/rapid"
 )
 
-// replica is one node's machine in the property test.
+// replica is one node's state machine in the simulation.
 type replica struct {
-	fs outlog.FS
-	m  *Store
+	fs    outlog.FS
+	store *Store
 }
 
 func newReplica(p packingConfig) *replica {
 	r := &replica{fs: outlog.NewLossy(1)}
-	r.m = New(propertyOptions(r.fs))
-	r.m.state.runs.packingConfig = p
+	r.store = New(replicaOptions(r.fs))
+	r.store.state.runs.packingConfig = p
 	return r
 }
 
-// propertyOptions make segments so small that they roll, are dropped and compacted.
-func propertyOptions(fs outlog.FS) Options {
+// replicaOptions returns options with segments so small that the simulation rolls over, deletes and compacts them.
+func replicaOptions(fs outlog.FS) Options {
 	return Options{FS: fs, Dir: "/d", Output: outlog.Options{SegmentBytes: 2 << 10}, Feed: outlog.Options{SegmentBytes: 4 << 10}}
 }
 
-func (r *replica) snapshot(t failer) []byte {
-	snap, err := r.m.Snapshot()
+func (r *replica) snapshot(t testingT) []byte {
+	snap, err := r.store.Snapshot()
 	if err != nil {
 		t.Fatalf("snapshot: %v", err)
 	}
-	var s sink
+	var s memorySink
 	if err := snap.Persist(&s); err != nil {
 		t.Fatalf("persist: %v", err)
 	}
 	return slices.Clone(s.Bytes())
 }
 
-// restart makes a machine of a snapshot, on the same files or, fed by another node, on none.
-func restart(t failer, fs outlog.FS, snap []byte) *replica {
-	r := &replica{fs: fs, m: New(propertyOptions(fs))}
-	r.m.state.runs.packingConfig = lazyPacking
-	if err := r.m.Restore(readCloser{bytes.NewReader(snap)}); err != nil {
+// restoreReplica creates a replica from a snapshot. fs holds the node's old files for a restart, or is empty if the
+// snapshot comes from another node.
+func restoreReplica(t testingT, fs outlog.FS, snap []byte) *replica {
+	r := &replica{fs: fs, store: New(replicaOptions(fs))}
+	r.store.state.runs.packingConfig = lazyPacking
+	if err := r.store.Restore(readCloser{bytes.NewReader(snap)}); err != nil {
 		t.Fatalf("restore: %v", err)
 	}
 	return r
@@ -60,81 +61,85 @@ type readCloser struct{ *bytes.Reader }
 
 func (readCloser) Close() error { return nil }
 
-func (r *replica) apply(t failer, l *raft.Log) []any {
-	res, ok := r.m.Apply(l).([]any)
+func (r *replica) apply(t testingT, logEntry *raft.Log) []any {
+	res, ok := r.store.Apply(logEntry).([]any)
 	if !ok {
-		t.Fatalf("entry %d: %v", l.Index, r.m.Err())
+		t.Fatalf("entry %d: %v", logEntry.Index, r.store.Err())
 	}
 	return res
 }
 
-// seenView is a view and what it showed when it was taken.
-type seenView struct {
-	v    *View
+// savedView holds a view and its encoded state at the time when the view was taken.
+type savedView struct {
+	view *View
 	want []byte
 }
 
-// random is one random world: four replicas that get the same commands.
-type random struct {
-	t      *rapid.T
-	direct *replica // every command once; packs at once
-	twice  *replica // every command twice in a row; never packs
-	again  *replica // restarted from its own snapshots
-	fed    *replica // fed by a snapshot at a random point; has no segments from before
-	since  []raft.Log
-	snap   []byte // of again, before since
+// simulation applies the same random commands to four replicas, and checks that they agree.
+type simulation struct {
+	t                    *rapid.T
+	primary              *replica // applies each command once, and packs runs immediately
+	twice                *replica // applies each command twice in a row, and never packs
+	restarted            *replica // is restarted from its own snapshots
+	joined               *replica // starts from a snapshot of primary, without older segments
+	entriesSinceSnapshot []raft.Log
+	lastSnapshot         []byte // the last snapshot of restarted
 
-	index, term uint64
-	now         int64
-	hist        *seenBefore
-	views       []seenView
-	taken       map[saltpeter.TargetRef][]byte
-	saved       []RestorePart // a backup with output, and what was taken then
-	savedTaken  map[saltpeter.TargetRef][]byte
-	restores    int
-	launches    []*saltpeter.Launch
-	configs     int
-	commands    map[Code]int
+	index, term    uint64
+	now            int64
+	transitions    *transitionChecker
+	views          []savedView
+	acceptedOutput map[saltpeter.TargetRef][]byte
+	backupParts    []RestorePart // a backup that includes output
+	outputAtBackup map[saltpeter.TargetRef][]byte
+	restores       int
+	launches       []*saltpeter.Launch
+	configs        int
+	commandCounts  map[Code]int
 }
 
-func newRandom(t *rapid.T) *random {
-	return &random{t: t, direct: newReplica(eagerPacking), twice: newReplica(noPacking), again: newReplica(lazyPacking), term: 1, now: t0 * 1000, hist: newSeen(),
-		taken: make(map[saltpeter.TargetRef][]byte), commands: make(map[Code]int)}
+func newSimulation(t *rapid.T) *simulation {
+	return &simulation{t: t, primary: newReplica(eagerPacking), twice: newReplica(noPacking), restarted: newReplica(lazyPacking), term: 1, now: t0 * 1000, transitions: newTransitionChecker(),
+		acceptedOutput: make(map[saltpeter.TargetRef][]byte), commandCounts: make(map[Code]int)}
 }
 
-func (w *random) intn(n int, what string) int { return rapid.IntRange(0, n-1).Draw(w.t, what) }
-func (w *random) chance(percent int, what string) bool {
-	return w.intn(100, what) < percent
+func (sim *simulation) intn(n int, label string) int {
+	return rapid.IntRange(0, n-1).Draw(sim.t, label)
+}
+func (sim *simulation) chance(percent int, label string) bool {
+	return sim.intn(100, label) < percent
 }
 
-func pick[T any](w *random, what string, from ...T) T { return from[w.intn(len(from), what)] }
+func pick[T any](sim *simulation, label string, choices ...T) T {
+	return choices[sim.intn(len(choices), label)]
+}
 
-// do applies a command on all replicas and checks everything.
-func (w *random) do(c Command) any {
-	w.t.Helper()
-	env := Envelope{Millis: w.now, Actor: pick(w, "actor", "ann", "bob", ""), Origin: "test"}
-	if w.chance(50, "planned") {
-		env.Term = w.term - uint64(boolToInt(w.chance(5, "stale")))
+// apply applies a command to all replicas, checks all invariants, and returns the result.
+func (sim *simulation) apply(c Command) any {
+	sim.t.Helper()
+	env := Envelope{Millis: sim.now, Actor: pick(sim, "actor", "ann", "bob", ""), Origin: "test"}
+	if sim.chance(50, "planned") {
+		env.Term = sim.term - uint64(boolToInt(sim.chance(5, "stale")))
 	}
 	b, err := Encode(env, c)
 	if err != nil {
-		w.t.Fatalf("encode: %v", err)
+		sim.t.Fatalf("encode: %v", err)
 	}
-	w.commands[c.Code()]++
-	if w.chance(20, "view") {
-		v := w.direct.m.View()
-		w.views = append(w.views, seenView{v, stateBytes(w.t, v.s)})
+	sim.commandCounts[c.Code()]++
+	if sim.chance(20, "view") {
+		v := sim.primary.store.View()
+		sim.views = append(sim.views, savedView{v, stateBytes(sim.t, v.s)})
 	}
-	held, before := w.starting(), w.direct.m.View()
-	w.index++
-	once := &raft.Log{Index: w.index, Term: w.term, Data: entry.Append(nil, b)}
-	res := w.direct.apply(w.t, once)[0]
-	w.compare(c, once, b, res)
-	s := w.direct.m.state
-	checkConsistent(w.t, s)
-	w.hist.check(w.t, s, w.now/1000, c.Code() == CodePullMarks)
-	w.nothingStarts(c, env, held)
-	checkCombinedKeys(w.t, before.s, s, c, env)
+	startsBefore, before := sim.countStarts(), sim.primary.store.View()
+	sim.index++
+	once := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.Append(nil, b)}
+	res := sim.primary.apply(sim.t, once)[0]
+	sim.compareReplicas(c, once, b, res)
+	s := sim.primary.store.state
+	checkConsistent(sim.t, s)
+	sim.transitions.check(sim.t, s, sim.now/1000, c.Code() == CodePullMarks)
+	sim.checkMaintenance(c, env, startsBefore)
+	checkCombinedKeys(sim.t, before.s, s, c, env)
 	return res
 }
 
@@ -150,92 +155,96 @@ func isIdempotent(c Command) bool {
 	}
 }
 
-func (w *random) compare(c Command, once *raft.Log, b []byte, want any) {
-	double := &raft.Log{Index: w.index, Term: w.term, Data: entry.Append(entry.Append(nil, b), b)}
+// compareReplicas applies the command to the other replicas, and checks that their results and states match the
+// primary's.
+func (sim *simulation) compareReplicas(c Command, once *raft.Log, encoded []byte, want any) {
+	double := &raft.Log{Index: sim.index, Term: sim.term, Data: entry.Append(entry.Append(nil, encoded), encoded)}
 	if !isIdempotent(c) {
 		double = once
 	}
-	for i, res := range w.twice.apply(w.t, double) {
+	for i, res := range sim.twice.apply(sim.t, double) {
 		if !reflect.DeepEqual(res, want) {
-			w.t.Fatalf("%T %+v: application %d of two gave %+v, once gave %+v", c, c, i+1, res, want)
+			sim.t.Fatalf("%T %+v: application %d of two gave %+v, once gave %+v", c, c, i+1, res, want)
 		}
 	}
-	w.since = append(w.since, *once)
-	for _, r := range []*replica{w.again, w.fed} {
+	sim.entriesSinceSnapshot = append(sim.entriesSinceSnapshot, *once)
+	for _, r := range []*replica{sim.restarted, sim.joined} {
 		if r == nil {
 			continue
 		}
-		if res := r.apply(w.t, once)[0]; !reflect.DeepEqual(res, want) {
-			w.t.Fatalf("%T %+v: a restored replica gave %+v, want %+v", c, c, res, want)
+		if res := r.apply(sim.t, once)[0]; !reflect.DeepEqual(res, want) {
+			sim.t.Fatalf("%T %+v: a restored replica gave %+v, want %+v", c, c, res, want)
 		}
 	}
-	bytesOf := stateBytes(w.t, w.direct.m.state)
-	for name, r := range map[string]*replica{"applied twice": w.twice, "restarted": w.again, "fed": w.fed} {
+	primaryBytes := stateBytes(sim.t, sim.primary.store.state)
+	for name, r := range map[string]*replica{"applied twice": sim.twice, "restarted": sim.restarted, "fed": sim.joined} {
 		if r == nil {
 			continue
 		}
-		checkConsistent(w.t, r.m.state)
-		checkSameTargets(w.t, w.direct.m.state, r.m.state)
-		if !bytes.Equal(stateBytes(w.t, r.m.state), bytesOf) {
-			w.t.Fatalf("after %T %+v the state of the replica that was %s is another", c, c, name)
+		checkConsistent(sim.t, r.store.state)
+		checkSameTargets(sim.t, sim.primary.store.state, r.store.state)
+		if !bytes.Equal(stateBytes(sim.t, r.store.state), primaryBytes) {
+			sim.t.Fatalf("after %T %+v the state of the replica that was %s is another", c, c, name)
 		}
 	}
 }
 
-// snapshots takes a snapshot of the replica that is restarted from time to time, restarts it, or feeds a new one.
-func (w *random) snapshots() {
-	switch w.intn(3, "snapshot") {
+// snapshotStep randomly takes a snapshot of the restarted replica, restarts that replica from its last snapshot, or
+// creates a new joined replica.
+func (sim *simulation) snapshotStep() {
+	switch sim.intn(3, "snapshot") {
 	case 0:
-		w.snap, w.since = w.again.snapshot(w.t), nil
+		sim.lastSnapshot, sim.entriesSinceSnapshot = sim.restarted.snapshot(sim.t), nil
 	case 1:
-		if w.snap == nil {
+		if sim.lastSnapshot == nil {
 			return
 		}
-		before := w.again.snapshotWithoutRelease(w.t)
-		if err := w.again.m.Close(); err != nil {
-			w.t.Fatalf("close: %v", err)
+		before := sim.restarted.snapshotWithoutRelease(sim.t)
+		if err := sim.restarted.store.Close(); err != nil {
+			sim.t.Fatalf("close: %v", err)
 		}
-		w.again = restart(w.t, w.again.fs, w.snap)
-		for i := range w.since {
-			w.again.apply(w.t, &w.since[i])
+		sim.restarted = restoreReplica(sim.t, sim.restarted.fs, sim.lastSnapshot)
+		for i := range sim.entriesSinceSnapshot {
+			sim.restarted.apply(sim.t, &sim.entriesSinceSnapshot[i])
 		}
-		if !bytes.Equal(w.again.snapshotWithoutRelease(w.t), before) {
-			w.t.Fatalf("snapshot and replay of %d entries differ from direct application", len(w.since))
+		if !bytes.Equal(sim.restarted.snapshotWithoutRelease(sim.t), before) {
+			sim.t.Fatalf("snapshot and replay of %d entries differ from direct application", len(sim.entriesSinceSnapshot))
 		}
 	case 2:
-		w.fed = restart(w.t, outlog.NewLossy(1), w.direct.snapshot(w.t))
+		sim.joined = restoreReplica(sim.t, outlog.NewLossy(1), sim.primary.snapshot(sim.t))
 	}
 }
 
-// snapshotWithoutRelease gives a snapshot's bytes, manifests included, without its being durable.
-func (r *replica) snapshotWithoutRelease(t failer) []byte {
-	snap, err := r.m.Snapshot()
+// snapshotWithoutRelease returns the bytes of a snapshot, including its manifests. The store does not treat that
+// snapshot as durable.
+func (r *replica) snapshotWithoutRelease(t testingT) []byte {
+	snap, err := r.store.Snapshot()
 	if err != nil {
 		t.Fatalf("snapshot: %v", err)
 	}
-	var s sink
+	var s memorySink
 	if err := snap.(*snapshot).persist(&s); err != nil {
 		t.Fatalf("persist: %v", err)
 	}
 	return slices.Clone(s.Bytes())
 }
 
-// starting gives what has started so far: claimed runs and grants.
-func (w *random) starting() (held struct{ runs, grants int }) {
-	held.runs = int(w.direct.m.state.LastRun)
-	for _, r := range w.direct.m.state.runs.all() {
+// countStarts returns the highest run number so far, and the number of targets that were granted.
+func (sim *simulation) countStarts() (counts struct{ runs, grants int }) {
+	counts.runs = int(sim.primary.store.state.LastRun)
+	for _, r := range sim.primary.store.state.runs.all() {
 		for i := range r.numTargets() {
-			held.grants += boolToInt(r.targetAt(i).GrantedMillis != 0)
+			counts.grants += boolToInt(r.targetAt(i).GrantedMillis != 0)
 		}
 	}
-	return held
+	return counts
 }
 
-// nothingStarts checks G5: what a maintenance covers didn't start in the command.
-func (w *random) nothingStarts(c Command, env Envelope, before struct{ runs, grants int }) {
-	s := w.direct.m.state
-	after := w.starting()
-	on := func(match func(*saltpeter.Window) bool) bool {
+// checkMaintenance checks that the command started nothing that a maintenance window covers (G5 in docs/promises.md).
+func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ runs, grants int }) {
+	s := sim.primary.store.state
+	after := sim.countStarts()
+	anyActiveWindow := func(match func(*saltpeter.Window) bool) bool {
 		return slices.ContainsFunc(s.windows.list, func(win *saltpeter.Window) bool {
 			return win.OffMillis == 0 && (win.UntilMillis == 0 || env.Millis < win.UntilMillis) && (!win.Planned || win.FromMillis <= env.Millis) && match(win)
 		})
@@ -243,43 +252,44 @@ func (w *random) nothingStarts(c Command, env Envelope, before struct{ runs, gra
 	if c.Code() != CodeBeginEpoch && c.Code() != CodeRestore && after.runs > before.runs {
 		for num := uint64(before.runs) + 1; num <= uint64(after.runs); num++ {
 			r, ok := s.runs.Get(num)
-			if ok && on(func(win *saltpeter.Window) bool {
+			if ok && anyActiveWindow(func(win *saltpeter.Window) bool {
 				return win.CoversJob(r.Job, r.Group) && (!win.Pause || r.Tick != 0)
 			}) {
-				w.t.Fatalf("run %s started under maintenance", r.ID)
+				sim.t.Fatalf("run %s started under maintenance", r.ID)
 			}
 		}
 	}
-	ask, ok := c.(*StartTarget)
-	if ok && after.grants > before.grants && on(func(win *saltpeter.Window) bool {
-		return win.CoversMachine(ask.Ask.Sight.Machine)
+	start, ok := c.(*StartTarget)
+	if ok && after.grants > before.grants && anyActiveWindow(func(win *saltpeter.Window) bool {
+		return win.CoversMachine(start.Ask.Sight.Machine)
 	}) {
-		w.t.Fatalf("machine %s was granted a start under maintenance", ask.Ask.Sight.Machine)
+		sim.t.Fatalf("machine %s was granted a start under maintenance", start.Ask.Sight.Machine)
 	}
 }
 
-// finish checks what is only looked at in the end.
-func (w *random) finish() {
-	for i, v := range w.views {
-		if !bytes.Equal(stateBytes(w.t, v.v.s), v.want) {
-			w.t.Fatalf("view %d of %d changed", i, len(w.views))
+// finish runs the checks that are only done at the end of a simulation, and closes the replicas.
+func (sim *simulation) finish() {
+	for i, saved := range sim.views {
+		if !bytes.Equal(stateBytes(sim.t, saved.view.s), saved.want) {
+			sim.t.Fatalf("view %d of %d changed", i, len(sim.views))
 		}
 	}
-	for _, r := range []*replica{w.direct, w.twice, w.again} {
-		checkOutput(w.t, r.m, w.taken)
-		checkSameAnswers(w.t, r.m.View(), w.twice.m.View())
+	for _, r := range []*replica{sim.primary, sim.twice, sim.restarted} {
+		checkOutput(sim.t, r.store, sim.acceptedOutput)
+		checkSameQueryResults(sim.t, r.store.View(), sim.twice.store.View())
 	}
-	for _, r := range []*replica{w.direct, w.twice, w.again, w.fed} {
+	for _, r := range []*replica{sim.primary, sim.twice, sim.restarted, sim.joined} {
 		if r != nil {
-			if err := r.m.Close(); err != nil {
-				w.t.Fatalf("close: %v", err)
+			if err := r.store.Close(); err != nil {
+				sim.t.Fatalf("close: %v", err)
 			}
 		}
 	}
 }
 
-// TestRandomWorlds draws worlds until every command was made in one. That may take more than one series, hardly ever more than two.
-func TestRandomWorlds(t *testing.T) {
+// TestRandomSimulations runs simulations until every command type has been applied at least once. That may take more
+// than one series of simulations, but rarely more than two.
+func TestRandomSimulations(t *testing.T) {
 	seen := make(map[Code]int)
 	missing := func() (codes []Code) {
 		for code := Code(1); code <= NewestCode; code++ {
@@ -293,94 +303,94 @@ func TestRandomWorlds(t *testing.T) {
 		if series == 10 {
 			t.Fatalf("no command with a code of %v was made", missing())
 		}
-		randomWorlds(t, seen)
+		runSimulations(t, seen)
 	}
 }
 
-// randomWorlds checks a series of worlds and counts the commands that were made in them.
-func randomWorlds(t *testing.T, seen map[Code]int) {
+// runSimulations runs one series of simulations, and counts the applied commands in seen.
+func runSimulations(t *testing.T, seen map[Code]int) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := newRandom(t)
-		if w.chance(60, "new rules") {
-			w.do(pick[Command](w, "rules", &Rules3{}, &Rules4{}, NewestRules(), NewestRules()))
+		sim := newSimulation(t)
+		if sim.chance(60, "new rules") {
+			sim.apply(pick[Command](sim, "rules", &Rules3{}, &Rules4{}, NewestRules(), NewestRules()))
 		}
-		w.config()
+		sim.configure()
 		for range rapid.IntRange(20, 120).Draw(t, "steps") {
-			w.step()
+			sim.step()
 		}
-		w.finish()
-		for code, n := range w.commands {
+		sim.finish()
+		for code, n := range sim.commandCounts {
 			seen[code] += n
 		}
 	})
 }
 
-func (w *random) config() {
-	set := saltpeter.DefaultSettings()
-	set.HistoryAge = pick(w, "age", 2*time.Hour, 30*24*time.Hour)
-	set.HistoryRuns = pick(w, "runs", 1, 3, 100)
-	set.HistoryTargets = pick(w, "targets", 5, 20, 1000)
-	set.OutputTotal = pick(w, "output", int64(20), 1<<20)
-	set.HistoryDelay = pick(w, "delay", 0, time.Second)
-	set.FeedTotal = pick(w, "feed", int64(8<<10), 16<<10)
-	set.Resources = pick(w, "resources", nil, map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}}, map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
-	settings, err := json.Marshal(set)
+func (sim *simulation) configure() {
+	settings := saltpeter.DefaultSettings()
+	settings.HistoryAge = pick(sim, "age", 2*time.Hour, 30*24*time.Hour)
+	settings.HistoryRuns = pick(sim, "runs", 1, 3, 100)
+	settings.HistoryTargets = pick(sim, "targets", 5, 20, 1000)
+	settings.OutputTotal = pick(sim, "output", int64(20), 1<<20)
+	settings.HistoryDelay = pick(sim, "delay", 0, time.Second)
+	settings.FeedTotal = pick(sim, "feed", int64(8<<10), 16<<10)
+	settings.Resources = pick(sim, "resources", nil, map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}}, map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
+	settingsJSON, err := json.Marshal(settings)
 	if err != nil {
-		w.t.Fatalf("settings: %v", err)
+		sim.t.Fatalf("settings: %v", err)
 	}
-	w.configs++
-	put, conf := &PutDefinitions{}, &ApplyConfig{ID: fmt.Sprint("c", w.configs), FilesDigest: fmt.Sprint("f", w.intn(3, "files"))}
+	sim.configs++
+	put, conf := &PutDefinitions{}, &ApplyConfig{ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files"))}
 	for _, name := range []string{"a", "b", "c"} {
-		if w.configs > 1 && w.chance(15, "removed") {
+		if sim.configs > 1 && sim.chance(15, "removed") {
 			continue
 		}
 		j := testJob(name)
 		j.AllowOverlap = name == "b"
-		j.Command = pick(w, "command", "true", "false")
-		j.Schedule.Sec = pick(w, "sec", "*", "5")
-		j.OutputLimit = pick(w, "limit", int64(10), 1<<20)
+		j.Command = pick(sim, "command", "true", "false")
+		j.Schedule.Sec = pick(sim, "sec", "*", "5")
+		j.OutputLimit = pick(sim, "limit", int64(10), 1<<20)
 		if name == "c" {
 			j.NumberOfTargets, j.Batch = 3, saltpeter.Batch{Size: 1}
-			j.Overlap, j.StopAfter = pick(w, "overlap", "", saltpeter.OverlapMachine), pick(w, "stop", saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
+			j.Overlap, j.StopAfter = pick(sim, "overlap", "", saltpeter.OverlapMachine), pick(sim, "stop", saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
 		}
 		if name != "c" {
-			j.Retry = pick(w, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1}, saltpeter.Retry{Times: 3, Delay: time.Second, Lost: true})
+			j.Retry = pick(sim, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1}, saltpeter.Retry{Times: 3, Delay: time.Second, Lost: true})
 		}
-		if name != "a" && w.chance(30, "after") {
+		if name != "a" && sim.chance(30, "after") {
 			j.After = "a"
 		}
 		if name == "a" {
-			j.Unreachable, j.Success = pick(w, "unreachable", 0, 3000, saltpeter.Whole), pick(w, "success", saltpeter.Share(0), 5000)
+			j.Unreachable, j.Success = pick(sim, "unreachable", 0, 3000, saltpeter.Whole), pick(sim, "success", saltpeter.Share(0), 5000)
 		}
-		if name != "b" && w.direct.m.View().Follows(CodeRules2) {
-			j.Notify, j.NotifyAfter, j.FinishWithin = pick(w, "notify", nil, []string{"ops"}), w.intn(3, "after"), pick(w, "within", 0, time.Second)
-			set.Notify = j.Notify
+		if name != "b" && sim.primary.store.View().Follows(CodeRules2) {
+			j.Notify, j.NotifyAfter, j.FinishWithin = pick(sim, "notify", nil, []string{"ops"}), sim.intn(3, "after"), pick(sim, "within", 0, time.Second)
+			settings.Notify = j.Notify
 		}
-		if w.direct.m.View().Follows(CodeRules3) && w.chance(70, "control") {
-			j.Uses = pick(w, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
-			j.Queue = pick(w, "queue", "", saltpeter.QueueWait, saltpeter.QueueReplace)
-			j.Splay = pick(w, "splay", 0, 0, 2*time.Second)
-			j.StartWithin = pick(w, "start within", 0, time.Second, time.Hour)
+		if sim.primary.store.View().Follows(CodeRules3) && sim.chance(70, "control") {
+			j.Uses = pick(sim, "uses", nil, []string{"db"}, []string{"db", "heavy"}, []string{"heavy"})
+			j.Queue = pick(sim, "queue", "", saltpeter.QueueWait, saltpeter.QueueReplace)
+			j.Splay = pick(sim, "splay", 0, 0, 2*time.Second)
+			j.StartWithin = pick(sim, "start within", 0, time.Second, time.Hour)
 			if name != "a" && j.After == "" {
-				j.AfterAll, j.AfterFailure = pick(w, "after all", nil, []string{"a", "b"}), pick(w, "after failure", "", "a")
+				j.AfterAll, j.AfterFailure = pick(sim, "after all", nil, []string{"a", "b"}), pick(sim, "after failure", "", "a")
 			}
 		}
 		enc, err := j.Encode()
 		if err != nil {
-			w.t.Fatalf("encode: %v", err)
+			sim.t.Fatalf("encode: %v", err)
 		}
 		put.Encoded = append(put.Encoded, enc)
 		conf.Jobs = append(conf.Jobs, saltpeter.JobDigest{Name: name, Digest: saltpeter.DigestOf(enc)})
 	}
-	w.do(put)
-	conf.Maintenance = saltpeter.FileMaintenance{Global: w.chance(5, "global"), Machines: pick(w, "machines", nil, nil, []string{"m1"})}
-	if len(conf.Jobs) > 1 && w.chance(50, "parts") {
-		w.do(&ApplyConfig{ID: conf.ID, Jobs: conf.Jobs[:1], Maintenance: conf.Maintenance})
+	sim.apply(put)
+	conf.Maintenance = saltpeter.FileMaintenance{Global: sim.chance(5, "global"), Machines: pick(sim, "machines", nil, nil, []string{"m1"})}
+	if len(conf.Jobs) > 1 && sim.chance(50, "parts") {
+		sim.apply(&ApplyConfig{ID: conf.ID, Jobs: conf.Jobs[:1], Maintenance: conf.Maintenance})
 		conf.Part, conf.Jobs, conf.Maintenance = 1, conf.Jobs[1:], saltpeter.FileMaintenance{}
-		if w.chance(20, "half") {
+		if sim.chance(20, "half") {
 			return
 		}
 	}
-	conf.Last, conf.Settings = true, settings
-	w.do(conf)
+	conf.Last, conf.Settings = true, settingsJSON
+	sim.apply(conf)
 }

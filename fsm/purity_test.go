@@ -15,12 +15,12 @@ import (
 	"testing"
 )
 
-// impure are the packages by which the world outside of (state, command) could get into apply. "maps" is here because what
-// it gives comes in the order of a map.
-var impure = []string{"time", "math/rand", "math/rand/v2", "crypto/rand", "os", "os/exec", "net", "net/http", "log", "log/slog",
+// impurePackages lists the packages through which anything other than the state and the command could affect apply.
+// "maps" is included because its iterators follow map order.
+var impurePackages = []string{"time", "math/rand", "math/rand/v2", "crypto/rand", "os", "os/exec", "net", "net/http", "log", "log/slog",
 	"runtime", "syscall", "maps", "io/fs", "path/filepath"}
 
-// TestApplyIsPure reads the package's source.
+// TestApplyIsPure checks the package's source code for anything that is not deterministic.
 func TestApplyIsPure(t *testing.T) {
 	names, err := filepath.Glob("*.go")
 	if err != nil {
@@ -40,12 +40,12 @@ func TestApplyIsPure(t *testing.T) {
 	if len(src) < 10 {
 		t.Fatalf("read only %d files", len(src))
 	}
-	for _, v := range violations(t, src) {
+	for _, v := range purityViolations(t, src) {
 		t.Error(v)
 	}
 }
 
-func TestPurityTestSees(t *testing.T) {
+func TestPurityCheckDetectsViolations(t *testing.T) {
 	tests := map[string]string{
 		`import "time"; var _ = time.Now`:                                           "imports time",
 		`import "math/rand/v2"; var _ = rand.Int`:                                   "imports math/rand/v2",
@@ -60,15 +60,15 @@ func TestPurityTestSees(t *testing.T) {
 		`func f(l []int, n uint32) { for range l {}; for range n {}; for {break} }`: "",
 	}
 	for src, want := range tests {
-		got := violations(t, map[string]string{"x.go": "package fsm\n" + src})
+		got := purityViolations(t, map[string]string{"x.go": "package fsm\n" + src})
 		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
 			t.Errorf("%s: got %q, want %q", src, got, want)
 		}
 	}
 }
 
-// violations lists what in the sources is not pure.
-func violations(t *testing.T, src map[string]string) []string {
+// purityViolations returns a message for each impure construct in src, which maps file names to source code.
+func purityViolations(t *testing.T, src map[string]string) []string {
 	t.Helper()
 	fset := token.NewFileSet()
 	imp := &shallowImporter{fset: fset, pkgs: make(map[string]*types.Package)}
@@ -91,50 +91,50 @@ func violations(t *testing.T, src map[string]string) []string {
 	if err != nil && pkg == nil {
 		t.Fatal(err)
 	}
-	p := purity{fset: fset, info: info, pkg: pkg}
+	p := purityChecker{fset: fset, info: info, pkg: pkg}
 	for _, f := range files {
-		ast.Inspect(f, p.node)
+		ast.Inspect(f, p.visit)
 	}
-	return p.found
+	return p.violations
 }
 
-type purity struct {
-	fset  *token.FileSet
-	info  *types.Info
-	pkg   *types.Package
-	found []string
+type purityChecker struct {
+	fset       *token.FileSet
+	info       *types.Info
+	pkg        *types.Package
+	violations []string
 }
 
-func (p *purity) report(n ast.Node, format string, args ...any) {
-	p.found = append(p.found, p.fset.Position(n.Pos()).String()+": "+fmt.Sprintf(format, args...))
+func (p *purityChecker) report(n ast.Node, format string, args ...any) {
+	p.violations = append(p.violations, p.fset.Position(n.Pos()).String()+": "+fmt.Sprintf(format, args...))
 }
 
-func (p *purity) node(n ast.Node) bool {
+func (p *purityChecker) visit(n ast.Node) bool {
 	switch n := n.(type) {
 	case *ast.ImportSpec:
 		path, err := strconv.Unquote(n.Path.Value)
-		if err != nil || slices.Contains(impure, path) {
+		if err != nil || slices.Contains(impurePackages, path) {
 			p.report(n, "imports %s", path)
 		}
 	case *ast.GoStmt:
 		p.report(n, "starts a goroutine")
 	case *ast.RangeStmt:
-		p.ranges(n)
+		p.checkRange(n)
 	case *ast.AssignStmt:
 		for _, lhs := range n.Lhs {
-			p.assigns(lhs)
+			p.checkAssignment(lhs)
 		}
 	case *ast.IncDecStmt:
-		p.assigns(n.X)
+		p.checkAssignment(n.X)
 	}
 	return true
 }
 
-func (p *purity) ranges(n *ast.RangeStmt) {
+func (p *purityChecker) checkRange(n *ast.RangeStmt) {
 	typ := p.info.Types[n.X].Type
 	if call, ok := n.X.(*ast.CallExpr); ok {
 		if fun, ok := call.Fun.(*ast.SelectorExpr); ok && fmt.Sprint(fun.X) == "slices" {
-			return // over a slice, by its iterators
+			return // the iterators of package slices are ordered
 		}
 	}
 	switch {
@@ -147,8 +147,8 @@ func (p *purity) ranges(n *ast.RangeStmt) {
 	}
 }
 
-// assigns reports a change of a package's variable.
-func (p *purity) assigns(lhs ast.Expr) {
+// checkAssignment reports a violation if lhs is a package-level variable, or an element of one.
+func (p *purityChecker) checkAssignment(lhs ast.Expr) {
 	for {
 		switch x := lhs.(type) {
 		case *ast.IndexExpr:
@@ -163,7 +163,8 @@ func (p *purity) assigns(lhs ast.Expr) {
 	}
 }
 
-// shallowImporter knows the root package from its source, of some others signatures, of the rest their names.
+// shallowImporter is a minimal types.Importer. It loads the root package from source, and the packages in stubSources
+// from their stubs. All other packages are empty.
 type shallowImporter struct {
 	fset *token.FileSet
 	pkgs map[string]*types.Package
@@ -176,9 +177,9 @@ func (s *shallowImporter) Import(path string) (*types.Package, error) {
 	pkg, err := types.NewPackage(path, filepath.Base(path)), error(nil)
 	switch {
 	case path == "github.com/syscollective/saltpeter":
-		pkg, err = s.root(path)
-	case signatures[path] != "":
-		pkg, err = s.sign(path)
+		pkg, err = s.importRoot(path)
+	case stubSources[path] != "":
+		pkg, err = s.importStub(path)
 	}
 	if err != nil {
 		return nil, err
@@ -188,8 +189,8 @@ func (s *shallowImporter) Import(path string) (*types.Package, error) {
 	return pkg, nil
 }
 
-// signatures tell of other packages what ranges need.
-var signatures = map[string]string{
+// stubSources holds just enough of some imported packages to determine the types in range statements.
+var stubSources = map[string]string{
 	"slices": `package slices
 		func Clone[S ~[]E, E any](s S) S
 		func Concat[S ~[]E, E any](s ...S) S
@@ -201,8 +202,8 @@ var signatures = map[string]string{
 		func Split(data []byte) ([][]byte, error)`,
 }
 
-func (s *shallowImporter) sign(path string) (*types.Package, error) {
-	f, err := parser.ParseFile(s.fset, path, signatures[path], parser.SkipObjectResolution)
+func (s *shallowImporter) importStub(path string) (*types.Package, error) {
+	f, err := parser.ParseFile(s.fset, path, stubSources[path], parser.SkipObjectResolution)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +215,7 @@ func (s *shallowImporter) sign(path string) (*types.Package, error) {
 	return pkg, nil
 }
 
-func (s *shallowImporter) root(path string) (*types.Package, error) {
+func (s *shallowImporter) importRoot(path string) (*types.Package, error) {
 	names, err := filepath.Glob("../*.go")
 	if err != nil {
 		return nil, err

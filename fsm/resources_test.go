@@ -12,220 +12,223 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// crowd is a world whose runs are driven as a leader does it: only a run that apply has touched is looked at.
-type crowd struct {
-	*world
-	rnd     *rand.Rand
-	touched map[uint64]bool
-	flying  []flight
+// fakeLeader drives runs in random order, the way the leader does. It only examines a run after the store has reported
+// a change to it.
+type fakeLeader struct {
+	*harness
+	rnd         *rand.Rand
+	changedRuns map[uint64]bool
+	inFlight    []launchedTarget
 }
 
-// flight is a machine on which a command was launched, and may have been granted the start.
-type flight struct {
+// launchedTarget is a target that was launched and has not ended yet.
+type launchedTarget struct {
 	launch  *saltpeter.Launch
-	at      int
+	index   int
 	granted bool
 }
 
-func newCrowd(t *testing.T, seed uint64, rules Command) *crowd {
-	c := &crowd{world: newWorld(t), rnd: rand.New(rand.NewPCG(seed, 7)), touched: make(map[uint64]bool)}
-	c.m = New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(ch Change) {
+func newFakeLeader(t *testing.T, seed uint64, rules Command) *fakeLeader {
+	ld := &fakeLeader{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 7)), changedRuns: make(map[uint64]bool)}
+	ld.store = New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(ch Change) {
 		for _, num := range ch.Runs {
-			c.touched[num] = true
+			ld.changedRuns[num] = true
 		}
 	}})
-	c.do(rules)
-	return c
+	ld.apply(rules)
+	return ld
 }
 
-// look does for a touched run what its driver would.
-func (c *crowd) look() {
-	nums := slices.Sorted(maps.Keys(c.touched))
-	num := nums[c.rnd.IntN(len(nums))]
-	delete(c.touched, num)
-	splay := c.run(num).Splay
-	isDue := splay != nil && splay.NextMillis != 0 && splay.NextMillis <= c.now
-	if !c.m.View().FindsPlace(num) && !(isDue && c.run(num).Counts[saltpeter.Launched] == 0) {
+// driveChangedRun picks one of the changed runs, and launches its next batch if the scheduler would.
+func (ld *fakeLeader) driveChangedRun() {
+	nums := slices.Sorted(maps.Keys(ld.changedRuns))
+	num := nums[ld.rnd.IntN(len(nums))]
+	delete(ld.changedRuns, num)
+	splay := ld.run(num).Splay
+	isDue := splay != nil && splay.NextMillis != 0 && splay.NextMillis <= ld.now
+	if !ld.store.View().FindsPlace(num) && !(isDue && ld.run(num).Counts[saltpeter.Launched] == 0) {
 		return
 	}
-	answer, ok := c.plan(&LaunchBatch{Run: num, Batch: len(c.run(num).Batches)}).(BatchLaunched)
-	if !ok || answer.Launch == nil {
+	result, ok := ld.applyAsLeader(&LaunchBatch{Run: num, Batch: len(ld.run(num).Batches)}).(BatchLaunched)
+	if !ok || result.Launch == nil {
 		return
 	}
-	for i := range answer.Launch.Targets {
-		c.flying = append(c.flying, flight{launch: answer.Launch, at: i})
+	for i := range result.Launch.Targets {
+		ld.inFlight = append(ld.inFlight, launchedTarget{launch: result.Launch, index: i})
 	}
 }
 
 // awaitSplay advances the clock to the end of the next splay delay, if there is one, and wakes that run.
-func (c *crowd) awaitSplay() {
+func (ld *fakeLeader) awaitSplay() {
 	var next *saltpeter.Run
-	c.m.View().Unfinished(func(r *saltpeter.Run) bool {
+	ld.store.View().Unfinished(func(r *saltpeter.Run) bool {
 		if r.Splay != nil && r.Splay.NextMillis != 0 && (next == nil || r.Splay.NextMillis < next.Splay.NextMillis) {
 			next = r
 		}
 		return true
 	})
 	if next != nil {
-		c.now, c.touched[next.Num] = max(c.now, next.Splay.NextMillis), true
+		ld.now, ld.changedRuns[next.Num] = max(ld.now, next.Splay.NextMillis), true
 	}
 }
 
-// proceed has something happen to a launched machine: it gets the start, ends, or is lost; now and then a person kills a run that waits.
-func (c *crowd) proceed() {
-	if c.rnd.IntN(15) == 0 {
-		for _, num := range c.m.state.unfinished.Keys() {
-			if r := c.run(num); r.Counts.Unfinished() == int(r.Counts[saltpeter.Waiting]) {
-				c.plan(&Kill{Run: num})
+// advanceTarget moves a random launched target one step forward: it gets its grant, ends, or is lost. Occasionally, it
+// kills a waiting run instead.
+func (ld *fakeLeader) advanceTarget() {
+	if ld.rnd.IntN(15) == 0 {
+		for _, num := range ld.store.state.unfinished.Keys() {
+			if r := ld.run(num); r.Counts.Unfinished() == int(r.Counts[saltpeter.Waiting]) {
+				ld.applyAsLeader(&Kill{Run: num})
 				return
 			}
 		}
 	}
-	i := c.rnd.IntN(len(c.flying))
-	f := &c.flying[i]
-	if !f.granted {
-		c.ask(f.launch, f.at, 1)
-		f.granted = true
+	i := ld.rnd.IntN(len(ld.inFlight))
+	launched := &ld.inFlight[i]
+	if !launched.granted {
+		ld.requestGrant(launched.launch, launched.index, 1)
+		launched.granted = true
 		return
 	}
-	ref := refOf(f.launch, f.at)
-	if c.rnd.IntN(5) == 0 {
-		c.plan(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Granted, State: saltpeter.Lost}}})
+	ref := targetRef(launched.launch, launched.index)
+	if ld.rnd.IntN(5) == 0 {
+		ld.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Granted, State: saltpeter.Lost}}})
 	} else {
-		c.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: c.rnd.IntN(2)})
+		ld.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: ld.rnd.IntN(2)})
 	}
-	c.flying = slices.Delete(c.flying, i, i+1)
+	ld.inFlight = slices.Delete(ld.inFlight, i, i+1)
 }
 
-// Whoever waits for a place gets one, in whatever order things happen, and no limit is exceeded.
-func TestWaitingRunsFindTheirPlaces(t *testing.T) {
+// Every waiting run eventually gets its resource slots, and no limit is exceeded, regardless of the order of events.
+func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 	limits := map[string]saltpeter.Resource{"db": {Most: 3}, "licence": {Most: 1}, "disk": {Most: 1, Each: true}}
 	for seed := range uint64(1000) {
-		c := newCrowd(t, seed, []Command{&Rules3{}, &Rules5{}, &Rules5{}, &Rules5{}}[seed%4])
-		set := saltpeter.DefaultSettings()
-		set.Resources = maps.Clone(limits)
+		ld := newFakeLeader(t, seed, []Command{&Rules3{}, &Rules5{}, &Rules5{}, &Rules5{}}[seed%4])
+		settings := saltpeter.DefaultSettings()
+		settings.Resources = maps.Clone(limits)
 		if seed%3 == 0 {
-			set.Resources[saltpeter.EveryJob] = saltpeter.Resource{Most: 4}
+			settings.Resources[saltpeter.EveryJob] = saltpeter.Resource{Most: 4}
 		}
 		var jobs []*saltpeter.Job
 		for i := range 8 {
 			j := testJob(fmt.Sprint("j", i))
 			for _, name := range []string{"db", "disk", "licence"} {
-				if c.rnd.IntN(2) == 0 {
+				if ld.rnd.IntN(2) == 0 {
 					j.Uses = append(j.Uses, name)
 				}
 			}
-			if c.rnd.IntN(3) == 0 {
+			if ld.rnd.IntN(3) == 0 {
 				j.Batch.Size = 2
 			}
-			if c.rnd.IntN(4) == 0 {
+			if ld.rnd.IntN(4) == 0 {
 				j.Splay = time.Minute
 			}
 			jobs = append(jobs, j)
 		}
-		c.config(set, jobs...)
-		c.now += 1000
+		ld.configure(settings, jobs...)
+		ld.now += 1000
 		for _, j := range jobs {
 			machines := []string{"m0"}
 			for i := 1; i < 6; i++ {
-				if c.rnd.IntN(2) == 0 {
+				if ld.rnd.IntN(2) == 0 {
 					machines = append(machines, fmt.Sprint("m", i))
 				}
 			}
-			mustDone(t, c.plan(&SetTargets{Run: c.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines}))
+			mustAccept(t, ld.applyAsLeader(&SetTargets{Run: ld.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines}))
 		}
-		for steps := 0; c.m.state.unfinished.Len() > 0; steps++ {
-			if len(c.touched)+len(c.flying) == 0 || c.rnd.IntN(10) == 0 {
-				c.awaitSplay()
+		for steps := 0; ld.store.state.unfinished.Len() > 0; steps++ {
+			if len(ld.changedRuns)+len(ld.inFlight) == 0 || ld.rnd.IntN(10) == 0 {
+				ld.awaitSplay()
 			}
 			switch {
-			case steps > 5000, len(c.touched)+len(c.flying) == 0:
-				t.Fatalf("seed %d: after %d steps %d runs are left, and nobody is woken", seed, steps, c.m.state.unfinished.Len())
-			case len(c.touched) > 0 && (len(c.flying) == 0 || c.rnd.IntN(3) > 0):
-				c.look()
+			case steps > 5000, len(ld.changedRuns)+len(ld.inFlight) == 0:
+				t.Fatalf("seed %d: after %d steps %d runs are left, and nobody is woken", seed, steps, ld.store.state.unfinished.Len())
+			case len(ld.changedRuns) > 0 && (len(ld.inFlight) == 0 || ld.rnd.IntN(3) > 0):
+				ld.driveChangedRun()
 			default:
-				c.proceed()
+				ld.advanceTarget()
 			}
-			for name, limit := range set.Resources {
+			for name, limit := range settings.Resources {
 				for i := range 6 {
 					machine := fmt.Sprint("m", i)
 					if !limit.Each {
 						machine = ""
 					}
-					if n, _ := c.m.state.usage.inUse.Get(inUseKey(name, machine)); n > limit.Most {
+					if n, _ := ld.store.state.usage.inUse.Get(inUseKey(name, machine)); n > limit.Most {
 						t.Fatalf("seed %d: %d places of %s are held on %q, of %d", seed, n, name, machine, limit.Most)
 					}
 				}
 			}
 		}
-		if n := c.m.state.usage.inUse.Len() + c.m.state.usage.queues.Len(); n != 0 {
+		if n := ld.store.state.usage.inUse.Len() + ld.store.state.usage.queues.Len(); n != 0 {
 			t.Fatalf("seed %d: %d are held or waited for after the end", seed, n)
 		}
 	}
 }
 
-// A free place goes to the run that holds fewest, then to the oldest: one on many machines doesn't keep a small one out.
-func TestASmallRunGetsTheFirstFreePlace(t *testing.T) {
-	c := newCrowd(t, 1, &Rules3{})
-	set := saltpeter.DefaultSettings()
-	set.Resources = map[string]saltpeter.Resource{"db": {Most: 2}}
+// A free slot goes to the run that holds the fewest slots, and then to the oldest. A run on many machines therefore
+// can't starve a small one.
+func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
+	ld := newFakeLeader(t, 1, &Rules3{})
+	settings := saltpeter.DefaultSettings()
+	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 2}}
 	big, small := testJob("big"), testJob("small")
 	big.Uses, small.Uses = []string{"db"}, []string{"db"}
-	c.config(set, big, small)
-	c.now += 1000
-	first := c.claim("big", t0+1).Run
-	mustDone(t, c.plan(&SetTargets{Run: first, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d"}}))
-	l := c.plan(&LaunchBatch{Run: first}).(BatchLaunched).Launch
-	second := c.claim("small", t0+1).Run
-	mustDone(t, c.plan(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
-	if len(l.Targets) != 2 || c.m.View().FindsPlace(second) {
-		t.Fatalf("%d machines are launched, and another finds a place", len(l.Targets))
+	ld.configure(settings, big, small)
+	ld.now += 1000
+	first := ld.claim("big", t0+1).Run
+	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: first, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d"}}))
+	launch := ld.applyAsLeader(&LaunchBatch{Run: first}).(BatchLaunched).Launch
+	second := ld.claim("small", t0+1).Run
+	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
+	if len(launch.Targets) != 2 || ld.store.View().FindsPlace(second) {
+		t.Fatalf("%d machines are launched, and another finds a place", len(launch.Targets))
 	}
-	c.ask(l, 0, 1)
-	c.ask(l, 1, 1)
-	c.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	if !c.m.View().FindsPlace(second) || c.m.View().FindsPlace(first) {
+	ld.requestGrant(launch, 0, 1)
+	ld.requestGrant(launch, 1, 1)
+	ld.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	if !ld.store.View().FindsPlace(second) || ld.store.View().FindsPlace(first) {
 		t.Error("the free place is not the small run's")
 	}
-	set.Resources = map[string]saltpeter.Resource{"db": {Most: 4}}
-	clear(c.touched)
-	c.config(set, big, small)
-	if !c.touched[first] || !c.touched[second] || !c.m.View().FindsPlace(first) {
+	settings.Resources = map[string]saltpeter.Resource{"db": {Most: 4}}
+	clear(ld.changedRuns)
+	ld.configure(settings, big, small)
+	if !ld.changedRuns[first] || !ld.changedRuns[second] || !ld.store.View().FindsPlace(first) {
 		t.Error("a raised limit wakes nobody")
 	}
 }
 
-// Looking for a place costs as much with a thousand runs in line as with a hundred.
-func TestTheLineCostsTheSameHoweverLongItIs(t *testing.T) {
+// FindsPlace takes about as long with 1,000 waiting runs as with 100.
+func TestFindsPlaceCostIsIndependentOfQueueLength(t *testing.T) {
 	cost := func(runs int) time.Duration {
-		w := newWorld(t)
-		w.unchecked = true
-		w.do(&Rules3{})
-		set := saltpeter.DefaultSettings()
-		set.Resources = map[string]saltpeter.Resource{"db": {Most: 3}}
+		h := newHarness(t)
+		h.skipChecks = true
+		h.apply(&Rules3{})
+		settings := saltpeter.DefaultSettings()
+		settings.Resources = map[string]saltpeter.Resource{"db": {Most: 3}}
 		var jobs []*saltpeter.Job
 		for i := range runs {
 			j := testJob(fmt.Sprintf("j%04d", i))
 			j.Uses = []string{"db"}
 			jobs = append(jobs, j)
 		}
-		w.config(set, jobs...)
-		w.now += 1000
+		h.configure(settings, jobs...)
+		h.now += 1000
 		var last uint64
 		for i, j := range jobs {
-			last = w.claim(j.Name, t0+1).Run
-			mustDone(t, w.plan(&SetTargets{Run: last, Attempt: "1", Last: true, Machines: []string{"m"}}))
+			last = h.claim(j.Name, t0+1).Run
+			mustAccept(t, h.applyAsLeader(&SetTargets{Run: last, Attempt: "1", Last: true, Machines: []string{"m"}}))
 			if i < 3 {
-				w.plan(&LaunchBatch{Run: last})
+				h.applyAsLeader(&LaunchBatch{Run: last})
 			}
 		}
-		v, best := w.m.View(), time.Hour
+		v, best := h.store.View(), time.Hour
 		for range 20 {
-			began := time.Now()
+			start := time.Now()
 			for range 1000 {
 				v.FindsPlace(last)
 			}
-			best = min(best, time.Since(began))
+			best = min(best, time.Since(start))
 		}
 		return best
 	}

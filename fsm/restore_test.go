@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-func framesOf(t testing.TB, list ...backup.Frame) []byte {
+func encodeFrames(t testing.TB, list ...backup.Frame) []byte {
 	t.Helper()
 	b, err := cbor.Marshal(list)
 	if err != nil {
@@ -22,13 +22,15 @@ func framesOf(t testing.TB, list ...backup.Frame) []byte {
 	return b
 }
 
-// save gives a backup's parts.
-func (w *world) save(output bool) []RestorePart { return saveParts(w.t, w.m, output) }
+// takeBackup returns a backup of the store, as the parts to upload for a restore.
+func (h *harness) takeBackup(withOutput bool) []RestorePart {
+	return backupParts(h.t, h.store, withOutput)
+}
 
-func saveParts(t failer, m *Store, output bool) (parts []RestorePart) {
+func backupParts(t testingT, store *Store, withOutput bool) (parts []RestorePart) {
 	t.Helper()
 	var b bytes.Buffer
-	if _, err := m.WriteBackup(&b, backup.About{Output: output}); err != nil {
+	if _, err := store.WriteBackup(&b, backup.About{Output: withOutput}); err != nil {
 		t.Fatalf("save: %v", err)
 	}
 	_, totals, err := backup.Read(&b, func(k backup.Kind, body []byte) error {
@@ -41,161 +43,164 @@ func saveParts(t failer, m *Store, output bool) (parts []RestorePart) {
 	return parts
 }
 
-// restore brings parts under an id and activates them.
-func (w *world) restore(id string, parts []RestorePart) any {
-	w.t.Helper()
+// restore uploads the parts under the given ID, applies Restore, and returns its result.
+func (h *harness) restore(id string, parts []RestorePart) any {
+	h.t.Helper()
 	for _, p := range parts {
 		p.ID = id
-		if got := w.do(&p); got != (PartTaken{Next: p.Part + 1}) {
-			w.t.Fatalf("part %d: %+v", p.Part, got)
+		if got := h.apply(&p); got != (PartTaken{Next: p.Part + 1}) {
+			h.t.Fatalf("part %d: %+v", p.Part, got)
 		}
 	}
-	return w.do(&Restore{ID: id, Parts: len(parts)})
+	return h.apply(&Restore{ID: id, Parts: len(parts)})
 }
 
-func out(seq uint64, text string) saltpeter.Update {
+func outputUpdate(seq uint64, text string) saltpeter.Update {
 	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte(text)}
 }
 
-func result(seq uint64, code int) saltpeter.Update {
+func resultUpdate(seq uint64, code int) saltpeter.Update {
 	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: code}
 }
 
-// stored reads a target's output where the replicated state says that it is.
-func (w *world) stored(ref saltpeter.TargetRef) string {
-	w.t.Helper()
-	key, ok := w.m.View().OutputKey(ref)
+// readOutput returns a target's output, using the key that the replicated state has for it.
+func (h *harness) readOutput(ref saltpeter.TargetRef) string {
+	h.t.Helper()
+	key, ok := h.store.View().OutputKey(ref)
 	if !ok {
-		w.t.Fatalf("no key of %+v", ref)
+		h.t.Fatalf("no key of %+v", ref)
 	}
 	var b strings.Builder
-	err := w.m.Output().Frames(key, 0, func(f outlog.Frame) bool { b.Write(f.Data); return true })
+	err := h.store.Output().Frames(key, 0, func(f outlog.Frame) bool { b.Write(f.Data); return true })
 	if err != nil && !errors.Is(err, outlog.ErrNoOutput) {
-		w.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	return b.String()
 }
 
-// past is a world with a finished run 1 and a running run 2 of which a backup is made, and what came after.
-func past(t *testing.T, output bool) (w *world, parts []RestorePart, done, live saltpeter.TargetRef) {
-	w = newWorld(t)
-	mustDone(t, w.do(&InitCluster{ClusterID: "cluster-1"}))
-	w.config(saltpeter.DefaultSettings(), testJob("a"), testJob("b"))
-	_, la := w.running("a", t0+1, "m1")
-	_, lb := w.running("b", t0+1, "m1", "m2")
-	done, live = refOf(la, 0), refOf(lb, 0)
-	w.ask(la, 0, 1)
-	w.say(done, 1, out(1, "all of a"), result(2, 0))
-	w.ask(lb, 0, 2)
-	w.say(live, 2, out(1, "b's beginning, "))
-	parts = w.save(output)
-	w.say(live, 2, out(2, "middle, "))
-	w.now += 3_600_000
-	w.running("a", t0+1800, "m3")
-	mustDone(t, w.do(&SetNode{Node: NodeRecord{ID: "n9", Name: "new"}}))
-	return w, parts, done, live
+// newHarnessWithBackup returns a harness and a backup of it, which was taken while run 1 was finished and run 2 was
+// running. After the backup, the harness gets more output, another run and a node. finished and running are the first
+// targets of runs 1 and 2.
+func newHarnessWithBackup(t *testing.T, withOutput bool) (h *harness, parts []RestorePart, finished, running saltpeter.TargetRef) {
+	h = newHarness(t)
+	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
+	h.configure(saltpeter.DefaultSettings(), testJob("a"), testJob("b"))
+	_, launchA := h.launchRun("a", t0+1, "m1")
+	_, launchB := h.launchRun("b", t0+1, "m1", "m2")
+	finished, running = targetRef(launchA, 0), targetRef(launchB, 0)
+	h.requestGrant(launchA, 0, 1)
+	h.report(finished, 1, outputUpdate(1, "all of a"), resultUpdate(2, 0))
+	h.requestGrant(launchB, 0, 2)
+	h.report(running, 2, outputUpdate(1, "b's beginning, "))
+	parts = h.takeBackup(withOutput)
+	h.report(running, 2, outputUpdate(2, "middle, "))
+	h.now += 3_600_000
+	h.launchRun("a", t0+1800, "m3")
+	mustAccept(t, h.apply(&SetNode{Node: NodeRecord{ID: "n9", Name: "new"}}))
+	return h, parts, finished, running
 }
 
-func TestRestoreBeginsANewEpoch(t *testing.T) {
-	w, parts, done, live := past(t, true)
-	before := w.m.View()
-	got, ok := w.restore("r1", parts).(Restored)
-	if !ok || got.Epoch != 2 || got.Ended != 2 || got.LeftOut != 0 || got.Index != w.index {
+func TestRestoreBeginsNewEpoch(t *testing.T) {
+	h, parts, finished, running := newHarnessWithBackup(t, true)
+	before := h.store.View()
+	got, ok := h.restore("r1", parts).(Restored)
+	if !ok || got.Epoch != 2 || got.Ended != 2 || got.LeftOut != 0 || got.Index != h.index {
 		t.Fatalf("%+v", got)
 	}
-	if w.m.Worked() == 0 {
+	if h.store.Worked() == 0 {
 		t.Error("a large one would be taken for a disk that hangs")
 	}
-	v := w.m.View()
-	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != w.index || v.FeedNext() <= before.FeedNext() {
+	v := h.store.View()
+	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != h.index || v.FeedNext() <= before.FeedNext() {
 		t.Errorf("epoch %d, cluster %q, %d nodes, index %d", v.Epoch(), v.ClusterID(), len(v.Nodes()), v.Index())
 	}
 	if _, ok := v.Run(3); ok || v.UnfinishedCount() != 0 {
 		t.Error("a run that began after the backup is there, or one is unfinished")
 	}
 	for i := range uint32(2) {
-		tg := w.target(saltpeter.TargetRef{Run: live.Run, Target: i})
-		if tg.State != saltpeter.Lost || tg.Code != 253 || !tg.Presumed || tg.Text != "restored" {
-			t.Errorf("target %d: %+v", i, tg)
+		tgt := h.target(saltpeter.TargetRef{Run: running.Run, Target: i})
+		if tgt.State != saltpeter.Lost || tgt.Code != 253 || !tgt.Presumed || tgt.Text != "restored" {
+			t.Errorf("target %d: %+v", i, tgt)
 		}
 	}
-	if tg := w.target(done); tg.State != saltpeter.OK || tg.Presumed {
-		t.Errorf("the finished one: %+v", tg)
+	if tgt := h.target(finished); tgt.State != saltpeter.OK || tgt.Presumed {
+		t.Errorf("the finished one: %+v", tgt)
 	}
-	if a, b := w.stored(done), w.stored(live); a != "all of a" || b != "b's beginning, " {
+	if a, b := h.readOutput(finished), h.readOutput(running); a != "all of a" || b != "b's beginning, " {
 		t.Errorf("output %q, %q", a, b)
 	}
-	if ws := v.Windows(); len(ws) != 1 || ws[0].Scope != saltpeter.ScopeAll || !ws[0].ActiveAt(w.now) {
+	if ws := v.Windows(); len(ws) != 1 || ws[0].Scope != saltpeter.ScopeAll || !ws[0].ActiveAt(h.now) {
 		t.Errorf("maintenance %+v", ws)
 	}
-	st, _ := v.Job("a")
-	if st.Mark != w.now/1000 || w.claim("a", t0+1801).Outcome != saltpeter.ClaimDecided {
-		t.Errorf("mark %d: a tick of before would be made up", st.Mark)
+	status, _ := v.Job("a")
+	if status.Mark != h.now/1000 || h.claim("a", t0+1801).Outcome != saltpeter.ClaimDecided {
+		t.Errorf("mark %d: a tick of before would be made up", status.Mark)
 	}
-	if res := w.claim("a", w.now/1000+1); res.Outcome == saltpeter.ClaimRun {
+	if res := h.claim("a", h.now/1000+1); res.Outcome == saltpeter.ClaimRun {
 		t.Error("something starts under the maintenance of a restore")
 	}
 }
 
-// TestTheWinnerResumesAfterARestore: the secret's owner goes on from the number that the restored record expects.
-func TestTheWinnerResumesAfterARestore(t *testing.T) {
-	for _, output := range []bool{true, false} {
-		w, parts, _, live := past(t, output)
-		w.restore("r1", parts)
-		if ans := w.say(live, 2, out(3, "end")); ans.Next != 2 || ans.Refused != "" {
-			t.Fatalf("%+v", ans)
+// After a restore, the grant holder continues from the sequence number that the restored state expects.
+func TestGrantHolderResumesAfterRestore(t *testing.T) {
+	for _, withOutput := range []bool{true, false} {
+		h, parts, _, running := newHarnessWithBackup(t, withOutput)
+		h.restore("r1", parts)
+		if resp := h.report(running, 2, outputUpdate(3, "end")); resp.Next != 2 || resp.Refused != "" {
+			t.Fatalf("%+v", resp)
 		}
 		skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
-		if ans := w.say(live, 2, skip, out(3, "end"), result(4, 7)); ans.Next != 5 || !ans.Done {
-			t.Fatalf("%+v", ans)
+		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 || !resp.Done {
+			t.Fatalf("%+v", resp)
 		}
-		tg := w.target(live)
-		if tg.State != saltpeter.Failed || tg.Code != 7 || !tg.Replaced || tg.Presumed {
-			t.Errorf("%+v", tg)
+		tgt := h.target(running)
+		if tgt.State != saltpeter.Failed || tgt.Code != 7 || !tgt.Replaced || tgt.Presumed {
+			t.Errorf("%+v", tgt)
 		}
-		want, leftOut := "b's beginning, end", uint64(8)
-		if !output {
-			want, leftOut = "end", 8+15
+		want, truncated := "b's beginning, end", uint64(8)
+		if !withOutput {
+			want, truncated = "end", 8+15
 		}
-		if got := w.stored(live); got != want || tg.LeftOut != leftOut || tg.Stored != uint64(len(want)) {
-			t.Errorf("with output %t: %q, %d left out, %d stored", output, got, tg.LeftOut, tg.Stored)
+		if got := h.readOutput(running); got != want || tgt.LeftOut != truncated || tgt.Stored != uint64(len(want)) {
+			t.Errorf("with output %t: %q, %d left out, %d stored", withOutput, got, tgt.LeftOut, tgt.Stored)
 		}
 	}
 }
 
-// TestRestoreWithoutOutputKeepsWhatIsHere: the output of a run that has not changed since stays; what nobody has is said.
-func TestRestoreWithoutOutputKeepsWhatIsHere(t *testing.T) {
-	w, parts, done, live := past(t, false)
-	got := w.restore("r1", parts).(Restored)
-	if got.LeftOut != 15 || w.stored(done) != "all of a" || w.stored(live) != "" {
-		t.Errorf("%+v, %q, %q", got, w.stored(done), w.stored(live))
+// When a backup without output is restored, a run that has not changed since keeps its output. Output that is no longer
+// available is counted as truncated.
+func TestRestoreWithoutOutputKeepsExistingOutput(t *testing.T) {
+	h, parts, finished, running := newHarnessWithBackup(t, false)
+	got := h.restore("r1", parts).(Restored)
+	if got.LeftOut != 15 || h.readOutput(finished) != "all of a" || h.readOutput(running) != "" {
+		t.Errorf("%+v, %q, %q", got, h.readOutput(finished), h.readOutput(running))
 	}
-	if tg := w.target(live); tg.Stored != 0 || tg.LeftOut != 15 {
-		t.Errorf("%+v", tg)
+	if tgt := h.target(running); tgt.Stored != 0 || tgt.LeftOut != 15 {
+		t.Errorf("%+v", tgt)
 	}
 }
 
 func TestRestoreMarksRunsWhoseOutputIsMissing(t *testing.T) {
 	for _, rules := range []Command{&Rules4{}, &Rules5{}} {
-		w, parts, done, live := past(t, false)
-		w.do(rules)
-		w.restore("r1", parts)
-		packed, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking)
+		h, parts, finished, running := newHarnessWithBackup(t, false)
+		h.apply(rules)
+		h.restore("r1", parts)
+		packed, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var want []uint64
 		if rules.Code() == CodeRules5 {
-			want = []uint64{live.Run}
+			want = []uint64{running.Run}
 		}
-		for _, v := range []*View{w.m.View(), {s: packed}} {
+		for _, v := range []*View{h.store.View(), {s: packed}} {
 			var got []uint64
 			v.FindRuns(saltpeter.RunFilter{OutputDropped: true}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 				got = append(got, r.Num)
 				return true
 			})
-			kept, _ := v.Run(done.Run)
-			lacking, _ := v.Run(live.Run)
+			kept, _ := v.Run(finished.Run)
+			lacking, _ := v.Run(running.Run)
 			if !slices.Equal(got, want) || kept.OutputNotRestored || lacking.OutputNotRestored != (want != nil) {
 				t.Errorf("%T: runs %v lack output, want %v\n%+v\n%+v", rules, got, want, kept, lacking)
 			}
@@ -203,160 +208,160 @@ func TestRestoreMarksRunsWhoseOutputIsMissing(t *testing.T) {
 	}
 }
 
-// TestRestoreTwice: the second restore of one backup is an epoch of its own and gives no number twice.
+// Restoring the same backup a second time starts another epoch, and reuses no run number.
 func TestRestoreTwice(t *testing.T) {
-	w, parts, done, live := past(t, true)
-	first := w.restore("r1", parts).(Restored)
-	if again := w.do(&Restore{ID: "r1", Parts: len(parts)}); again != first {
+	h, parts, finished, running := newHarnessWithBackup(t, true)
+	first := h.restore("r1", parts).(Restored)
+	if again := h.apply(&Restore{ID: "r1", Parts: len(parts)}); again != first {
 		t.Errorf("asked again: %+v", again)
 	}
-	w.do(&LiftWindow{Scope: saltpeter.ScopeAll})
-	r, _ := w.running("a", w.now/1000+5, "m1")
-	second, ok := w.restore("r2", parts).(Restored)
+	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	r, _ := h.launchRun("a", h.now/1000+5, "m1")
+	second, ok := h.restore("r2", parts).(Restored)
 	if !ok || second.Epoch != first.Epoch+1 {
 		t.Fatalf("%+v", second)
 	}
-	w.do(&LiftWindow{Scope: saltpeter.ScopeAll})
-	if r2, _ := w.running("a", w.now/1000+10, "m1"); r2.Num <= r.Num {
+	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
+	if r2, _ := h.launchRun("a", h.now/1000+10, "m1"); r2.Num <= r.Num {
 		t.Errorf("run %d after run %d", r2.Num, r.Num)
 	}
-	if w.stored(done) != "all of a" || w.stored(live) != "b's beginning, " {
+	if h.readOutput(finished) != "all of a" || h.readOutput(running) != "b's beginning, " {
 		t.Error("output is not what the backup holds")
 	}
 }
 
-func TestRestoreIsRefused(t *testing.T) {
-	w, parts, _, _ := past(t, true)
-	plain := func() []byte {
-		c := w.m.state.freeze()
+func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
+	h, parts, _, _ := newHarnessWithBackup(t, true)
+	comparableState := func() []byte {
+		c := h.store.state.freeze()
 		c.Index, c.HighestCode, c.LastOutputKey, c.restoreDraft = 0, 0, 0, nil
 		return stateBytes(t, c)
 	}
-	before := plain()
-	same := func(what string) {
+	before := comparableState()
+	assertUnchanged := func(name string) {
 		t.Helper()
-		if !bytes.Equal(plain(), before) {
-			t.Errorf("%s: the state changed", what)
+		if !bytes.Equal(comparableState(), before) {
+			t.Errorf("%s: the state changed", name)
 		}
 	}
-	mustRefuse(t, w.do(&Restore{ID: "x", Parts: 1}), saltpeter.CodeConflict)
-	mustRefuse(t, w.do(&RestorePart{ID: "x", Part: 1, Kind: backup.KindRecord}), saltpeter.CodeConflict)
-	mustRefuse(t, w.do(&RestorePart{ID: "x", Kind: backup.KindEnd}), saltpeter.CodeInvalid)
-	mustRefuse(t, w.do(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: []byte("nonsense")}), saltpeter.CodeInvalid)
-	mustRefuse(t, w.do(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: framesOf(t, backup.Frame{Run: 1})}), saltpeter.CodeInvalid)
-	mustRefuse(t, w.restore("short", parts[:len(parts)-1]), saltpeter.CodeInvalid)
-	same("a record that is not whole")
-	foreign := newWorld(t)
-	mustDone(t, foreign.do(&InitCluster{ClusterID: "another"}))
-	theirs := foreign.save(true)
-	mustRefuse(t, w.restore("foreign", theirs), saltpeter.CodeConflict)
-	same("a foreign record")
-	for _, p := range theirs {
+	mustReject(t, h.apply(&Restore{ID: "x", Parts: 1}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindRecord}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindEnd}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: []byte("nonsense")}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1})}), saltpeter.CodeInvalid)
+	mustReject(t, h.restore("short", parts[:len(parts)-1]), saltpeter.CodeInvalid)
+	assertUnchanged("a record that is not whole")
+	foreign := newHarness(t)
+	mustAccept(t, foreign.apply(&InitCluster{ClusterID: "another"}))
+	foreignParts := foreign.takeBackup(true)
+	mustReject(t, h.restore("foreign", foreignParts), saltpeter.CodeConflict)
+	assertUnchanged("a foreign record")
+	for _, p := range foreignParts {
 		p.ID = "foreign"
-		mustDone(t, w.do(&p))
+		mustAccept(t, h.apply(&p))
 	}
-	if got, ok := w.do(&Restore{ID: "foreign", Parts: len(theirs), Foreign: true}).(Restored); !ok || w.m.View().ClusterID() != "cluster-1" {
-		t.Errorf("%+v, cluster %s", got, w.m.View().ClusterID())
+	if got, ok := h.apply(&Restore{ID: "foreign", Parts: len(foreignParts), Foreign: true}).(Restored); !ok || h.store.View().ClusterID() != "cluster-1" {
+		t.Errorf("%+v, cluster %s", got, h.store.View().ClusterID())
 	}
 }
 
-// TestARestoreThatIsGivenUpLeavesNothing: the next one drops what it has brought.
-func TestARestoreThatIsGivenUpLeavesNothing(t *testing.T) {
-	w, parts, _, _ := past(t, true)
+// A new restore deletes the parts that an abandoned restore has uploaded.
+func TestRestoreDiscardsAbandonedRestore(t *testing.T) {
+	h, parts, _, _ := newHarnessWithBackup(t, true)
 	first := parts[0]
 	first.ID = "given up"
-	mustDone(t, w.do(&first))
-	if n := w.m.Output().Usage().Keys; n != 4 {
+	mustAccept(t, h.apply(&first))
+	if n := h.store.Output().Usage().Keys; n != 4 {
 		t.Fatalf("%d keys", n)
 	}
-	w.restore("r1", parts)
-	if n := w.m.Output().Usage().Keys; n != 2 {
+	h.restore("r1", parts)
+	if n := h.store.Output().Usage().Keys; n != 2 {
 		t.Errorf("%d keys are left", n)
 	}
-	mustRefuse(t, w.do(&Restore{ID: "given up", Parts: 1}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&Restore{ID: "given up", Parts: 1}), saltpeter.CodeConflict)
 }
 
-// TestARestoreThatIsBrokenOffGoesAfterAnHour: with all that it has brought, also if nobody restores again.
-func TestARestoreThatIsBrokenOffGoesAfterAnHour(t *testing.T) {
-	w, parts, _, _ := past(t, true)
+// Retention deletes the parts of an abandoned restore after an hour, even if no other restore follows.
+func TestAbandonedRestoreExpiresAfterOneHour(t *testing.T) {
+	h, parts, _, _ := newHarnessWithBackup(t, true)
 	for _, p := range parts[:len(parts)-1] {
 		p.ID = "broken off"
-		mustDone(t, w.do(&p))
-		w.now += restoreDraftTTLMillis
-		w.do(&Retain{})
+		mustAccept(t, h.apply(&p))
+		h.now += restoreDraftTTLMillis
+		h.apply(&Retain{})
 	}
-	if n := w.m.Output().Usage().Keys; n != 4 {
+	if n := h.store.Output().Usage().Keys; n != 4 {
 		t.Fatalf("%d keys while parts come", n)
 	}
-	w.now++
-	w.do(&Retain{})
-	if n := w.m.Output().Usage().Keys; n != 2 || w.m.state.restoreDraft != nil {
-		t.Errorf("%d keys are left, %+v", n, w.m.state.restoreDraft)
+	h.now++
+	h.apply(&Retain{})
+	if n := h.store.Output().Usage().Keys; n != 2 || h.store.state.restoreDraft != nil {
+		t.Errorf("%d keys are left, %+v", n, h.store.state.restoreDraft)
 	}
 	last := parts[len(parts)-1]
 	last.ID = "broken off"
-	mustRefuse(t, w.do(&last), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&last), saltpeter.CodeConflict)
 }
 
-// TestARestoreOfAnEarlierEpochIsRefused: what began before another restore was active can't begin again after it.
-func TestARestoreOfAnEarlierEpochIsRefused(t *testing.T) {
-	w, parts, done, _ := past(t, true)
+// A restore that was requested before another restore completed can't be resumed or restarted afterward.
+func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
+	h, parts, finished, _ := newHarnessWithBackup(t, true)
 	late := append([]RestorePart{}, parts...)
 	for i := range late {
 		late[i].ID, late[i].Epoch = "late", 1
 	}
-	mustDone(t, w.do(&late[0])) // and its client leaves
-	if got, ok := w.restore("r1", parts).(Restored); !ok || got.Epoch != 2 {
+	mustAccept(t, h.apply(&late[0])) // then its client disconnects
+	if got, ok := h.restore("r1", parts).(Restored); !ok || got.Epoch != 2 {
 		t.Fatalf("%+v", got)
 	}
-	plain := func() []byte {
-		c := w.m.state.freeze()
+	comparableState := func() []byte {
+		c := h.store.state.freeze()
 		c.Index = 0
 		return stateBytes(t, c)
 	}
-	before := plain()
+	before := comparableState()
 	for i := range late {
-		mustRefuse(t, w.do(&late[i]), saltpeter.CodeConflict)
+		mustReject(t, h.apply(&late[i]), saltpeter.CodeConflict)
 	}
-	mustRefuse(t, w.do(&Restore{ID: "late", Parts: len(late)}), saltpeter.CodeConflict)
-	if n := w.m.Output().Usage().Keys; n != 2 || w.stored(done) != "all of a" || w.m.View().Epoch() != 2 {
-		t.Errorf("%d keys, epoch %d", n, w.m.View().Epoch())
+	mustReject(t, h.apply(&Restore{ID: "late", Parts: len(late)}), saltpeter.CodeConflict)
+	if n := h.store.Output().Usage().Keys; n != 2 || h.readOutput(finished) != "all of a" || h.store.View().Epoch() != 2 {
+		t.Errorf("%d keys, epoch %d", n, h.store.View().Epoch())
 	}
-	if !bytes.Equal(plain(), before) {
+	if !bytes.Equal(comparableState(), before) {
 		t.Error("something of it is left")
 	}
 	for i := range late {
 		late[i].ID, late[i].Epoch = "anew", 2
-		mustDone(t, w.do(&late[i]))
+		mustAccept(t, h.apply(&late[i]))
 	}
-	if got, ok := w.do(&Restore{ID: "anew", Parts: len(late)}).(Restored); !ok || got.Epoch != 3 {
+	if got, ok := h.apply(&Restore{ID: "anew", Parts: len(late)}).(Restored); !ok || got.Epoch != 3 {
 		t.Errorf("begun again: %+v", got)
 	}
 }
 
-// TestRestoreSurvivesSnapshots: parts that were brought before a snapshot are there after it.
-func TestRestoreSurvivesSnapshots(t *testing.T) {
-	w, parts, done, _ := past(t, true)
-	half := len(parts) - 1
-	for _, p := range parts[:half] {
+// Parts that were uploaded before a snapshot are still there after that snapshot is loaded.
+func TestRestorePartsSurviveSnapshot(t *testing.T) {
+	h, parts, finished, _ := newHarnessWithBackup(t, true)
+	lastIndex := len(parts) - 1
+	for _, p := range parts[:lastIndex] {
 		p.ID = "r1"
-		mustDone(t, w.do(&p))
+		mustAccept(t, h.apply(&p))
 	}
 	fs := outlog.NewLossy(1)
-	replica := &world{t: t, index: w.index, term: 1, now: w.now, m: restored(t, fs, "/d", encodeState(t, w.m))}
-	defer func() { _ = replica.m.Close() }()
-	for _, x := range []*world{w, replica} {
-		last := parts[half]
+	replica := &harness{t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, fs, "/d", snapshotBytes(t, h.store))}
+	defer func() { _ = replica.store.Close() }()
+	for _, node := range []*harness{h, replica} {
+		last := parts[lastIndex]
 		last.ID = "r1"
-		mustDone(t, x.do(&last))
-		if _, ok := x.do(&Restore{ID: "r1", Parts: len(parts)}).(Restored); !ok {
+		mustAccept(t, node.apply(&last))
+		if _, ok := node.apply(&Restore{ID: "r1", Parts: len(parts)}).(Restored); !ok {
 			t.Fatal("refused")
 		}
 	}
-	if !bytes.Equal(stateBytes(t, w.m.state), stateBytes(t, replica.m.state)) {
+	if !bytes.Equal(stateBytes(t, h.store.state), stateBytes(t, replica.store.state)) {
 		t.Error("the replica that was fed by a snapshot has another state")
 	}
-	if w.stored(done) != "all of a" {
+	if h.readOutput(finished) != "all of a" {
 		t.Error("output is gone")
 	}
 }

@@ -10,20 +10,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/backup"
 )
 
-// passTime lets the clock and the state's age advance, with a round of retention every ten minutes.
-func (w *world) passTime(d time.Duration) {
-	for end := w.now + d.Milliseconds(); w.now < end; {
-		w.now = min(w.now+maxClockStepMillis, end)
-		w.do(&Retain{Round: w.m.View().NextRetain()})
+// advanceTime advances the clock and the retention clock by d, with a retention round every ten minutes.
+func (h *harness) advanceTime(d time.Duration) {
+	for end := h.now + d.Milliseconds(); h.now < end; {
+		h.now = min(h.now+maxClockStepMillis, end)
+		h.apply(&Retain{Round: h.store.View().NextRetain()})
 	}
 }
 
 // storedHistory returns the number of runs and the bytes of their output.
-func (w *world) storedHistory() Deletion {
-	return Deletion{Runs: len(w.kept()), Output: w.m.View().OutputBytes()}
+func (h *harness) storedHistory() Deletion {
+	return Deletion{Runs: len(h.keptRuns()), Output: h.store.View().OutputBytes()}
 }
 
-var lowerLimits = map[string]func(*saltpeter.Settings){
+var limitReductions = map[string]func(*saltpeter.Settings){
 	"history_age":     func(s *saltpeter.Settings) { s.HistoryAge = time.Hour },
 	"history_runs":    func(s *saltpeter.Settings) { s.HistoryRuns = 2 },
 	"history_targets": func(s *saltpeter.Settings) { s.HistoryTargets = 5 },
@@ -31,29 +31,29 @@ var lowerLimits = map[string]func(*saltpeter.Settings){
 }
 
 // fillHistory stores ten runs with output, which end two hours before it returns.
-func (w *world) fillHistory() {
-	w.config(limits(func(*saltpeter.Settings) {}), testJob("j"))
+func (h *harness) fillHistory() {
+	h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("j"))
 	for range 10 {
-		w.printed("j", 1000, 0)
+		h.runWithOutput("j", 1000, 0)
 	}
-	w.passTime(2 * time.Hour)
+	h.advanceTime(2 * time.Hour)
 }
 
-func TestLoweredLimitDeletesWhatWasEstimatedAfterDelay(t *testing.T) {
-	for name, lower := range lowerLimits {
-		forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
-			w.fillHistory()
-			before, estimate := w.storedHistory(), w.m.View().WouldDelete(limits(lower), w.now)
-			w.config(limits(lower), testJob("j"))
-			w.passTime(59 * time.Minute)
-			if kept := w.storedHistory() == before; kept != isNew {
+func TestLoweredLimitDeletesEstimatedAmountAfterDelay(t *testing.T) {
+	for name, lower := range limitReductions {
+		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+			h.fillHistory()
+			before, estimate := h.storedHistory(), h.store.View().WouldDelete(settingsWithLimits(lower), h.now)
+			h.configure(settingsWithLimits(lower), testJob("j"))
+			h.advanceTime(59 * time.Minute)
+			if kept := h.storedHistory() == before; kept != isRules5 {
 				t.Errorf("%s: everything is kept during the delay: %t", name, kept)
 			}
-			w.passTime(time.Minute)
-			after := w.storedHistory()
+			h.advanceTime(time.Minute)
+			after := h.storedHistory()
 			runs, output := before.Runs-after.Runs, before.Output-after.Output
-			miss := max(output-estimate.Output, estimate.Output-output)
-			if output == 0 || runs != estimate.Runs || miss > before.Output/10 {
+			estimateError := max(output-estimate.Output, estimate.Output-output)
+			if output == 0 || runs != estimate.Runs || estimateError > before.Output/10 {
 				t.Errorf("%s: deleted %d runs and %d bytes, estimated %+v", name, runs, output, estimate)
 			}
 		})
@@ -62,124 +62,127 @@ func TestLoweredLimitDeletesWhatWasEstimatedAfterDelay(t *testing.T) {
 
 func TestEstimateCountsOldestRunsFirst(t *testing.T) {
 	for _, runs := range []int{60, 2 * maxSamples} {
-		w := newWorld(t)
-		w.do(&Rules5{})
-		w.unchecked, w.m.state.runs.packingConfig = true, defaultPacking(nil)
-		w.config(limits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
+		h := newHarness(t)
+		h.apply(&Rules5{})
+		h.skipChecks, h.store.state.runs.packingConfig = true, defaultPacking(nil)
+		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("narrow"), testJob("wide"))
 		for range runs {
-			w.endAll(w.launchNext(w.resolveTo(w.startManually("narrow", nil), "m1")), 0)
+			h.endAll(h.launchNext(h.resolveTo(h.startManually("narrow", nil), "m1")), 0)
 		}
 		for range runs / 10 {
-			w.endAll(w.launchNext(w.resolveTo(w.startManually("wide", nil), "a", "b", "c", "d", "e")), 0)
+			h.endAll(h.launchNext(h.resolveTo(h.startManually("wide", nil), "a", "b", "c", "d", "e")), 0)
 		}
-		lower := limits(func(s *saltpeter.Settings) { s.HistoryTargets = runs })
-		if got := w.m.View().WouldDelete(lower, w.now); got.Runs != runs/2 {
+		lower := settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = runs })
+		if got := h.store.View().WouldDelete(lower, h.now); got.Runs != runs/2 {
 			t.Errorf("estimated %+v, want %d of the narrow runs", got, runs/2)
 		}
 	}
 }
 
-func TestLoweredLimitCanBeTakenBack(t *testing.T) {
-	for name, lower := range lowerLimits {
-		w := newWorld(t)
-		w.do(&Rules5{})
-		w.fillHistory()
-		before := w.storedHistory()
-		w.config(limits(lower), testJob("j"))
-		w.passTime(30 * time.Minute)
-		w.config(limits(func(*saltpeter.Settings) {}), testJob("j"))
-		ends := w.m.View().DelayEnds()
-		w.passTime(2 * time.Hour)
-		if got := w.storedHistory(); got != before || ends != 0 {
+func TestLoweredLimitCanBeReverted(t *testing.T) {
+	for name, lower := range limitReductions {
+		h := newHarness(t)
+		h.apply(&Rules5{})
+		h.fillHistory()
+		before := h.storedHistory()
+		h.configure(settingsWithLimits(lower), testJob("j"))
+		h.advanceTime(30 * time.Minute)
+		h.configure(settingsWithLimits(func(*saltpeter.Settings) {}), testJob("j"))
+		ends := h.store.View().DelayEnds()
+		h.advanceTime(2 * time.Hour)
+		if got := h.storedHistory(); got != before || ends != 0 {
 			t.Errorf("%s: %+v is left of %+v, and the delay ends at %d", name, got, before, ends)
 		}
 	}
 }
 
 func TestOnlyLoweringRestartsDelay(t *testing.T) {
-	w := newWorld(t)
-	w.do(&Rules5{})
-	w.fillHistory()
+	h := newHarness(t)
+	h.apply(&Rules5{})
+	h.fillHistory()
 	for _, step := range []struct {
 		runs     int
 		restarts bool
 	}{{5, true}, {5, false}, {6, false}, {2, true}} {
-		want := w.m.View().DelayEnds()
+		want := h.store.View().DelayEnds()
 		if step.restarts {
-			want = w.now + hour
+			want = h.now + hourMillis
 		}
-		w.config(limits(func(s *saltpeter.Settings) { s.HistoryRuns = step.runs }), testJob("j"))
-		if got := w.m.View().DelayEnds(); got != want {
+		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = step.runs }), testJob("j"))
+		if got := h.store.View().DelayEnds(); got != want {
 			t.Errorf("history_runs: %d: the delay ends at %d, want %d", step.runs, got, want)
 		}
-		w.passTime(10 * time.Minute)
+		h.advanceTime(10 * time.Minute)
 	}
 }
 
 func TestRaisingHistoryTargetsEndsItsWarning(t *testing.T) {
-	forOldAndNewRules(t, func(t *testing.T, w *world, isNew bool) {
-		w.config(limits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }), testJob("j"))
-		w.ended("j", 0)
-		w.ended("j", 0)
-		w.do(&Retain{})
-		w.config(limits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), testJob("j"))
-		if got := w.m.View().DroppedEarly(); got != uint64(boolToInt(!isNew)) {
+	forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
+		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 1 }), testJob("j"))
+		h.runToEnd("j", 0)
+		h.runToEnd("j", 0)
+		h.apply(&Retain{})
+		h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets = 100 }), testJob("j"))
+		if got := h.store.View().DroppedEarly(); got != uint64(boolToInt(!isRules5)) {
 			t.Errorf("%d runs count as deleted early", got)
 		}
 	})
 }
 
-func TestOlderOutputOfLargeJobsGoesBeforeNewest(t *testing.T) {
-	w := outputWorld(t, 10_000)
-	w.do(&Rules5{})
-	tiny := []uint64{w.printed("quiet", 10, 0), w.printed("quiet", 10, 0)} // the oldest, but not worth deleting
+func TestOutputTotalDeletesOlderOutputBeforeNewest(t *testing.T) {
+	h := newHarnessWithOutputTotal(t, 10_000)
+	h.apply(&Rules5{})
+	// These are the oldest runs, but too small to be worth deleting.
+	tiny := []uint64{h.runWithOutput("quiet", 10, 0), h.runWithOutput("quiet", 10, 0)}
 	var routine []uint64
 	for range 4 {
-		routine = append(routine, w.printed("chatty", 1000, 0)) // within its share
+		routine = append(routine, h.runWithOutput("chatty", 1000, 0)) // within the job's fair share
 	}
-	large := w.printed("flood", 7000, 0)
-	w.wantOutput(slices.Concat(tiny, routine[2:], []uint64{large})...)
+	large := h.runWithOutput("flood", 7000, 0)
+	h.assertOutputAfterRetain(slices.Concat(tiny, routine[2:], []uint64{large})...)
 }
 
 func TestLastSuccessLosesOutputBeforeLastFailure(t *testing.T) {
-	w := outputWorld(t, 10_000)
-	w.do(&Rules5{})
-	failure := w.printed("quiet", 4000, 1)
-	w.printed("chatty", 4000, 0)
-	newest := w.printed("flood", 4000, 1)
-	w.wantOutput(failure, newest)
+	h := newHarnessWithOutputTotal(t, 10_000)
+	h.apply(&Rules5{})
+	failure := h.runWithOutput("quiet", 4000, 1)
+	h.runWithOutput("chatty", 4000, 0)
+	newest := h.runWithOutput("flood", 4000, 1)
+	h.assertOutputAfterRetain(failure, newest)
 }
 
-func TestNewestFailureStaysAboveTotal(t *testing.T) {
-	w := outputWorld(t, 10_000)
-	w.do(&Rules5{})
-	old, newer := w.printed("quiet", 1000, 0), w.printed("quiet", 1000, 0)
-	flood := w.printing("flood", 50_000)
-	w.wantOutput(old, newer, flood.Run)
-	w.say(flood, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: 1})
-	w.wantOutput(old, newer, flood.Run)
-	next := w.printed("chatty", 1000, 1)
-	w.wantOutput(old, newer, next)
+func TestNewestFailureKeepsOutputAboveTotal(t *testing.T) {
+	h := newHarnessWithOutputTotal(t, 10_000)
+	h.apply(&Rules5{})
+	old, newer := h.runWithOutput("quiet", 1000, 0), h.runWithOutput("quiet", 1000, 0)
+	flood := h.startWithOutput("flood", 50_000)
+	h.assertOutputAfterRetain(old, newer, flood.Run)
+	h.report(flood, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: 1})
+	h.assertOutputAfterRetain(old, newer, flood.Run)
+	next := h.runWithOutput("chatty", 1000, 1)
+	h.assertOutputAfterRetain(old, newer, next)
 }
 
 func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
-	keepRuns := func(n int) saltpeter.Settings { return limits(func(s *saltpeter.Settings) { s.HistoryRuns = n }) }
+	keepRuns := func(n int) saltpeter.Settings {
+		return settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryRuns = n })
+	}
 	for pushed, wantDeleted := range map[bool]int{false: 8, true: 3} {
-		w := newWorld(t)
-		w.do(&Rules5{})
-		w.fillHistory()
-		active := w.m.View().Revision()
-		mustDone(t, w.plan(&ApplyConfig{
+		h := newHarness(t)
+		h.apply(&Rules5{})
+		h.fillHistory()
+		active := h.store.View().Revision()
+		mustAccept(t, h.applyAsLeader(&ApplyConfig{
 			ID: "new", Last: true, From: active.Number, Pushed: pushed,
 			Jobs: active.Jobs, Settings: must(json.Marshal(keepRuns(7))),
 		}))
 		var chunks [][]byte
-		for _, part := range w.save(false) {
+		for _, part := range h.takeBackup(false) {
 			if part.Kind == backup.KindRecord {
 				chunks = append(chunks, part.Data)
 			}
 		}
-		got, err := PreviewBackup(chunks, keepRuns(2), w.now)
+		got, err := PreviewBackup(chunks, keepRuns(2), h.now)
 		if err != nil || got.Pushed != pushed || got.Deletes.Runs != wantDeleted {
 			t.Errorf("pushed %t: got %+v, %v; want %d runs deleted", pushed, got, err, wantDeleted)
 		}

@@ -9,82 +9,84 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// retried is a job that is tried again 5 minutes after it failed.
-func retried(times int) *saltpeter.Job {
+// retryingJob returns a job "j" that is retried up to the given number of times, five minutes after each failure.
+func retryingJob(times int) *saltpeter.Job {
 	j := testJob("j")
 	j.Retry = saltpeter.Retry{Times: times, Delay: 5 * time.Minute}
 	return j
 }
 
-// end has the machines of a launch end with these codes; -1 = unreachable, -2 = lost.
-func (w *world) end(l *saltpeter.Launch, codes ...int) {
-	w.t.Helper()
+// endTargets ends the first targets of a launch with the given exit codes, one code per target. The code -1 makes a
+// target unreachable, and -2 makes it lost. Target i uses nonce i+1.
+func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
+	h.t.Helper()
 	for i, code := range codes {
 		if code == -1 {
-			w.plan(&EndTargets{Run: l.Run, Ends: []saltpeter.TargetEnd{{Target: l.Targets[i], From: saltpeter.Launched, State: saltpeter.Unreachable}}})
+			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: launch.Targets[i], From: saltpeter.Launched, State: saltpeter.Unreachable}}})
 			continue
 		}
-		w.ask(l, i, byte(i+1))
+		h.requestGrant(launch, i, byte(i+1))
 		if code == -2 {
-			w.plan(&EndTargets{Run: l.Run, Ends: []saltpeter.TargetEnd{{Target: l.Targets[i], From: saltpeter.Granted, State: saltpeter.Lost}}})
+			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: launch.Targets[i], From: saltpeter.Granted, State: saltpeter.Lost}}})
 			continue
 		}
-		w.say(refOf(l, i), byte(i+1), saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: code})
+		h.report(targetRef(launch, i), byte(i+1), saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: code})
 	}
 }
 
-// again tries a run again, and launches that on the machines that it names.
-func (w *world) again(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
-	w.t.Helper()
-	next := w.plan(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
+// launchRetry starts the retry of a run, and launches it on the machines that the retry names.
+func (h *harness) launchRetry(num uint64) (*saltpeter.Run, *saltpeter.Launch) {
+	h.t.Helper()
+	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
 	if next == 0 {
-		w.t.Fatalf("run %d is not tried again: %+v", num, w.run(num).Attempt)
+		h.t.Fatalf("run %d is not tried again: %+v", num, h.run(num).Attempt)
 	}
-	mustDone(w.t, w.plan(&SetTargets{Run: next, Attempt: "1", Last: true, Machines: w.run(next).Machines}))
-	return w.run(next), w.plan(&LaunchBatch{Run: next}).(BatchLaunched).Launch
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: next, Attempt: "1", Last: true, Machines: h.run(next).Machines}))
+	return h.run(next), h.applyAsLeader(&LaunchBatch{Run: next}).(BatchLaunched).Launch
 }
 
-func TestARunIsTriedAgainWhereItFailed(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), retried(2))
-	_, l := w.running("j", t0+1, "a", "b", "c", "d")
-	w.end(l, 0, 3, -1, -2)
-	first := w.run(l.Run)
-	due := w.now + 300_000
-	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due || w.job("j").LastEnd != nil {
-		t.Fatalf("%s, %+v, decided %+v", first.State, a, w.job("j").LastEnd)
+func TestRetryRunsOnFailedMachines(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), retryingJob(2))
+	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
+	h.endTargets(launch, 0, 3, -1, -2)
+	first := h.run(launch.Run)
+	due := h.now + 300_000
+	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due || h.jobStatus("j").LastEnd != nil {
+		t.Fatalf("%s, %+v, decided %+v", first.State, a, h.jobStatus("j").LastEnd)
 	}
-	if got, next := w.m.View().Retries(due-1, 9); len(got) != 0 || next != due {
+	if got, next := h.store.View().Retries(due-1, 9); len(got) != 0 || next != due {
 		t.Errorf("due are %v, next %d", got, next)
 	}
-	w.now = due - 1
-	if got := w.plan(&RetryRuns{Runs: []uint64{l.Run}}).(Retried); got.Runs[0] != 0 || w.run(l.Run).Attempt.RetryMillis != due {
+	h.now = due - 1
+	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 || h.run(launch.Run).Attempt.RetryMillis != due {
 		t.Fatalf("before its time: %+v", got)
 	}
-	w.now = due
-	second, l2 := w.again(l.Run)
+	h.now = due
+	second, secondLaunch := h.launchRetry(launch.Run)
 	if !slices.Equal(second.Machines, []string{"b", "c"}) || second.Parent != first.ID || second.Cause != "retry" || second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
 		t.Fatalf("%+v", second)
 	}
-	if got := w.plan(&RetryRuns{Runs: []uint64{l.Run, 77}}).(Retried); !slices.Equal(got.Runs, []uint64{second.Num, 0}) || w.m.View().s.runs.Len() != 2 {
+	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried); !slices.Equal(got.Runs, []uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
 		t.Fatalf("again: %+v", got)
 	}
-	w.end(l2, 0, 1)
-	w.now += 300_000
-	third, l3 := w.again(second.Num)
+	h.endTargets(secondLaunch, 0, 1)
+	h.now += 300_000
+	third, thirdLaunch := h.launchRetry(second.Num)
 	if !slices.Equal(third.Machines, []string{"c"}) {
 		t.Fatalf("%+v", third)
 	}
-	w.end(l3, 0)
-	if got := w.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" || got.TriedAgain() {
+	h.endTargets(thirdLaunch, 0)
+	if got := h.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" || got.TriedAgain() {
 		t.Fatalf("with a machine that is lost: %s, %s, %+v", got.State, got.Text, got.Attempt)
 	}
-	w.say(refOf(l, 3), 4, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}) // it was ok
-	if got := w.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" || w.job("j").LastEnd.Num != third.Num {
+	// The lost machine reports a late success.
+	h.report(targetRef(launch, 3), 4, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" || h.jobStatus("j").LastEnd.Num != third.Num {
 		t.Fatalf("with its late result: %s, %s", got.State, got.Text)
 	}
 	var ends []int64
-	for _, e := range w.events() {
+	for _, e := range h.events() {
 		if e.Type == saltpeter.EventRunFinished {
 			ends = append(ends, e.RetryMillis)
 		}
@@ -94,146 +96,149 @@ func TestARunIsTriedAgainWhereItFailed(t *testing.T) {
 	}
 }
 
-// What is tried again where the outcome is only assumed: nothing, unless the job puts up with a command that runs twice.
-func TestLostMachinesAreTriedAgainOnlyIfTheJobSaysSo(t *testing.T) {
-	for _, lost := range []bool{false, true} {
-		w := newWorld(t)
-		j := retried(1)
-		j.Retry.Lost = lost
-		w.config(saltpeter.DefaultSettings(), j)
-		_, l := w.running("j", t0+1, "a", "b")
-		w.end(l, -2, -2)
-		if got := w.run(l.Run); got.TriedAgain() != lost {
-			t.Fatalf("lost: %v: %+v", lost, got.Attempt)
+// A machine with an assumed result is retried only if the job sets retry.lost, and so accepts that the command may run
+// twice.
+func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
+	for _, retryLost := range []bool{false, true} {
+		h := newHarness(t)
+		j := retryingJob(1)
+		j.Retry.Lost = retryLost
+		h.configure(saltpeter.DefaultSettings(), j)
+		_, launch := h.launchRun("j", t0+1, "a", "b")
+		h.endTargets(launch, -2, -2)
+		if got := h.run(launch.Run); got.TriedAgain() != retryLost {
+			t.Fatalf("lost: %v: %+v", retryLost, got.Attempt)
 		}
-		if !lost {
+		if !retryLost {
 			continue
 		}
-		w.say(refOf(l, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted}) // it is back, and runs
-		w.now += 300_000
-		next, _ := w.again(l.Run)
+		// Machine b reconnects, and is still running the command.
+		h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		h.now += 300_000
+		next, _ := h.launchRetry(launch.Run)
 		if !slices.Equal(next.Machines, []string{"a"}) {
 			t.Errorf("%v", next.Machines)
 		}
 	}
 }
 
-func TestWhatKeepsARunFromBeingTriedAgain(t *testing.T) {
-	window := func(win saltpeter.Window) func(*world, *saltpeter.Launch) {
-		return func(w *world, _ *saltpeter.Launch) { w.do(&SetWindow{Window: win}) }
+func TestPendingRetryIsDropped(t *testing.T) {
+	window := func(win saltpeter.Window) func(*harness, *saltpeter.Launch) {
+		return func(h *harness, _ *saltpeter.Launch) { h.apply(&SetWindow{Window: win}) }
 	}
-	for why, before := range map[string]func(w *world, l *saltpeter.Launch){
-		"the next start came first: j_": func(w *world, _ *saltpeter.Launch) { w.now += 60_000; w.claim("j", w.now/1000) },
-		"another start came first: j_": func(w *world, _ *saltpeter.Launch) {
-			w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+	for reason, cancelRetry := range map[string]func(h *harness, launch *saltpeter.Launch){
+		"the next start came first: j_": func(h *harness, _ *saltpeter.Launch) { h.now += 60_000; h.claim("j", h.now/1000) },
+		"another start came first: j_": func(h *harness, _ *saltpeter.Launch) {
+			h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		},
 		"maintenance of all by tester": window(saltpeter.Window{Scope: saltpeter.ScopeAll}),
 		`pause of job "j" by tester`:   window(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}),
-		"killed by tester": func(w *world, l *saltpeter.Launch) {
-			mustDone(w.t, w.do(&Kill{Run: l.Run}))
-			mustDone(w.t, w.do(&Kill{Run: l.Run}))
+		"killed by tester": func(h *harness, launch *saltpeter.Launch) {
+			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
+			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 		},
-		"the job is no longer there":     func(w *world, _ *saltpeter.Launch) { w.config(saltpeter.DefaultSettings(), testJob("other")) },
-		"the job is not tried again any": func(w *world, _ *saltpeter.Launch) { w.config(saltpeter.DefaultSettings(), testJob("j")) },
-		restoredText:                     func(w *world, _ *saltpeter.Launch) { w.do(&BeginEpoch{Epoch: 9, Reason: "r"}) },
-		"it is ok after all": func(w *world, l *saltpeter.Launch) {
-			w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+		"the job is no longer there":     func(h *harness, _ *saltpeter.Launch) { h.configure(saltpeter.DefaultSettings(), testJob("other")) },
+		"the job is not tried again any": func(h *harness, _ *saltpeter.Launch) { h.configure(saltpeter.DefaultSettings(), testJob("j")) },
+		restoredText:                     func(h *harness, _ *saltpeter.Launch) { h.apply(&BeginEpoch{Epoch: 9, Reason: "r"}) },
+		"it is ok after all": func(h *harness, launch *saltpeter.Launch) {
+			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
 		},
 	} {
-		t.Run(why, func(t *testing.T) {
-			w := newWorld(t)
-			j := retried(1)
+		t.Run(reason, func(t *testing.T) {
+			h := newHarness(t)
+			j := retryingJob(1)
 			codes := []int{1}
-			if why == "it is ok after all" {
+			if reason == "it is ok after all" {
 				codes[0], j.Retry.Lost = -2, true
 			}
-			w.config(saltpeter.DefaultSettings(), j)
-			_, l := w.running("j", t0+1, "a")
-			w.end(l, codes...)
-			before(w, l)
-			runs := w.m.View().s.runs.Len()
-			w.now += 300_000
-			if got := w.plan(&RetryRuns{Runs: []uint64{l.Run}}).(Retried); got.Runs[0] != 0 || w.m.View().s.runs.Len() != runs {
+			h.configure(saltpeter.DefaultSettings(), j)
+			_, launch := h.launchRun("j", t0+1, "a")
+			h.endTargets(launch, codes...)
+			cancelRetry(h, launch)
+			runs := h.store.View().s.runs.Len()
+			h.now += 300_000
+			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 || h.store.View().s.runs.Len() != runs {
 				t.Fatalf("%+v", got)
 			}
-			if got := w.run(l.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, why) {
+			if got := h.run(launch.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, reason) {
 				t.Errorf("%+v", got.Attempt)
 			}
-			all := w.events()
+			all := h.events()
 			i := slices.IndexFunc(all, func(e saltpeter.Event) bool { return e.Type == saltpeter.EventRetryDropped })
-			if i < 0 || all[i].State != w.run(l.Run).State.String() || !strings.HasPrefix(all[i].Text, why) {
+			if i < 0 || all[i].State != h.run(launch.Run).State.String() || !strings.HasPrefix(all[i].Text, reason) {
 				t.Errorf("event %d of %+v", i, all)
 			}
 		})
 	}
 }
 
-// A run that is over only after the next one began is not tried again, and one that a person ended is not either.
-func TestNoRetryIsPlannedInVain(t *testing.T) {
-	w := newWorld(t)
-	j := retried(1)
+// No retry is planned for a run that ends after the next run has begun, or for a run that a user killed.
+func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
+	h := newHarness(t)
+	j := retryingJob(1)
 	j.AllowOverlap = true
-	w.config(saltpeter.DefaultSettings(), j)
-	_, l := w.running("j", t0+1, "a")
-	second, l2 := w.running("j", t0+2, "a")
-	w.end(l, 1)
-	if got := w.run(l.Run).Attempt; got == nil || got.RetryMillis != 0 || got.Dropped != "the next start came first: "+second.ID {
+	h.configure(saltpeter.DefaultSettings(), j)
+	_, launch := h.launchRun("j", t0+1, "a")
+	second, secondLaunch := h.launchRun("j", t0+2, "a")
+	h.endTargets(launch, 1)
+	if got := h.run(launch.Run).Attempt; got == nil || got.RetryMillis != 0 || got.Dropped != "the next start came first: "+second.ID {
 		t.Errorf("%+v", got)
 	}
-	w.do(&Kill{Run: l2.Run})
-	if got := w.run(l2.Run); got.State != saltpeter.RunKilled || got.Attempt != nil {
+	h.apply(&Kill{Run: secondLaunch.Run})
+	if got := h.run(secondLaunch.Run); got.State != saltpeter.RunKilled || got.Attempt != nil {
 		t.Errorf("killed: %s, %+v", got.State, got.Attempt)
 	}
 }
 
-// A new leader finds what is to be tried again, also one that was given a snapshot; retention leaves it alone.
-func TestARetryOutlivesSnapshotAndRetention(t *testing.T) {
-	w := newWorld(t)
-	j := retried(1)
+// A new leader finds pending retries even if it loaded its state from a snapshot. Retention does not delete a run that
+// awaits a retry.
+func TestPendingRetrySurvivesSnapshotAndRetention(t *testing.T) {
+	h := newHarness(t)
+	j := retryingJob(1)
 	j.Retry.Delay = 7 * 24 * time.Hour
-	w.config(limits(func(s *saltpeter.Settings) { s.HistoryAge, s.HistoryTargets = time.Hour, 1 }), j, testJob("other"))
-	_, l := w.running("j", t0+1, "a")
-	w.end(l, 1)
-	w.ended("other", 0)
-	w.now += 6 * 24 * hour
-	w.do(&Retain{})
-	if s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking); err != nil {
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge, s.HistoryTargets = time.Hour, 1 }), j, testJob("other"))
+	_, launch := h.launchRun("j", t0+1, "a")
+	h.endTargets(launch, 1)
+	h.runToEnd("other", 0)
+	h.now += 6 * 24 * hourMillis
+	h.apply(&Retain{})
+	if s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); err != nil {
 		t.Fatal(err)
-	} else if due, _ := (&View{s}).Retries(w.now+2*24*hour, 9); !slices.Equal(due, []uint64{l.Run}) {
+	} else if due, _ := (&View{s}).Retries(h.now+2*24*hourMillis, 9); !slices.Equal(due, []uint64{launch.Run}) {
 		t.Errorf("due are %v", due)
 	}
 }
 
-// The share of machines that must be ok is that of the whole start.
-func TestARetryIsJudgedWithWhatWentBefore(t *testing.T) {
-	w := newWorld(t)
-	j := retried(1)
+// The success threshold applies to the machines of all attempts together, not only to those of the retry.
+func TestRetryOutcomeIncludesEarlierAttempts(t *testing.T) {
+	h := newHarness(t)
+	j := retryingJob(1)
 	j.Success = 7500
-	w.config(saltpeter.DefaultSettings(), j)
-	_, l := w.running("j", t0+1, "a", "b", "c", "d")
-	w.end(l, 0, 0, 1, 1)
-	w.now += 300_000
-	next, l2 := w.again(l.Run)
-	w.end(l2, 0, 1)
-	if got := w.run(next.Num); got.State != saltpeter.RunOK || got.Text != "3 of 4 machines ok, after a retry" {
+	h.configure(saltpeter.DefaultSettings(), j)
+	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
+	h.endTargets(launch, 0, 0, 1, 1)
+	h.now += 300_000
+	next, secondLaunch := h.launchRetry(launch.Run)
+	h.endTargets(secondLaunch, 0, 1)
+	if got := h.run(next.Num); got.State != saltpeter.RunOK || got.Text != "3 of 4 machines ok, after a retry" {
 		t.Errorf("%s: %s", got.State, got.Text)
 	}
 }
 
-// A run that found no machines is tried again as a whole.
-func TestARunThatCouldNotBeLaunchedIsTriedAgain(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), retried(1))
-	w.now += 1000
-	num := w.claim("j", w.now/1000).Run
-	w.plan(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "no master"})
-	w.now += 300_000
-	next := w.plan(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
-	if next == 0 || w.run(next).Machines != nil || !w.run(next).Attempt.Whole {
-		t.Fatalf("%+v", w.run(num).Attempt)
+// A run that failed before it had any targets is retried for the whole job.
+func TestFailedLaunchIsRetried(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
+	h.now += 1000
+	num := h.claim("j", h.now/1000).Run
+	h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "no master"})
+	h.now += 300_000
+	next := h.applyAsLeader(&RetryRuns{Runs: []uint64{num}}).(Retried).Runs[0]
+	if next == 0 || h.run(next).Machines != nil || !h.run(next).Attempt.Whole {
+		t.Fatalf("%+v", h.run(num).Attempt)
 	}
-	w.plan(&EndRun{Run: next, State: saltpeter.RunLaunchFailed, Text: "no master"})
-	if got := w.run(next); got.TriedAgain() || w.job("j").LastEnd.Num != next {
+	h.applyAsLeader(&EndRun{Run: next, State: saltpeter.RunLaunchFailed, Text: "no master"})
+	if got := h.run(next); got.TriedAgain() || h.jobStatus("j").LastEnd.Num != next {
 		t.Errorf("%+v", got)
 	}
 }

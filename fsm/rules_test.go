@@ -12,17 +12,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/since"
 )
 
-func TestRulesBeginWithTheirCommand(t *testing.T) {
-	w := newWorld(t)
-	if w.m.View().Follows(CodeRules1) {
+func TestRulesAreActivatedByTheirCommand(t *testing.T) {
+	h := newHarness(t)
+	if h.store.View().Follows(CodeRules1) {
 		t.Fatal("new rules were in force from the first entry on")
 	}
-	before := w.m.View()
-	mustDone(t, w.do(NewestRules()))
-	if !w.m.View().Follows(CodeRules1) || before.Follows(CodeRules1) {
+	before := h.store.View()
+	mustAccept(t, h.apply(NewestRules()))
+	if !h.store.View().Follows(CodeRules1) || before.Follows(CodeRules1) {
 		t.Fatal("the command did not begin them, or did so for what was before")
 	}
-	s, _, err := readSnapshot(strings.NewReader(string(encodeState(t, w.m))), eagerPacking)
+	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil || !s.follows(CodeRules1) {
 		t.Fatalf("a snapshot forgot them: %v", err)
 	}
@@ -31,60 +31,63 @@ func TestRulesBeginWithTheirCommand(t *testing.T) {
 	}
 }
 
-// TestNewFieldsSayWhenTheyCame holds the fields of what is replicated against those of the last release: programs of that time read a field
-// that they don't know as if it was not there, so that each new one needs its tag (internal/since), and nothing new may stand in an array.
-// With new rules the golden file is deleted and written anew.
-func TestNewFieldsSayWhenTheyCame(t *testing.T) {
+// TestNewFieldsHaveSinceTags compares the fields of all commands, jobs and settings with those of the last release.
+// Older versions silently ignore fields that they don't know, so each new field needs a `since` tag (see
+// internal/since). A struct that is encoded as an array must not get new fields at all.
+//
+// When new rules are added, delete the golden file and regenerate it with -update.
+func TestNewFieldsHaveSinceTags(t *testing.T) {
 	var lines []string
 	seen := map[reflect.Type]bool{}
 	released, err := os.ReadFile("testdata/fields.golden")
-	if err != nil && !*update {
+	if err != nil && !*updateGolden {
 		t.Fatal(err)
 	}
-	old := strings.Split(strings.TrimSpace(string(released)), "\n")
-	var look func(reflect.Type)
-	look = func(in reflect.Type) {
-		switch in.Kind() {
+	releasedLines := strings.Split(strings.TrimSpace(string(released)), "\n")
+	var visit func(reflect.Type)
+	visit = func(typ reflect.Type) {
+		switch typ.Kind() {
 		case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-			look(in.Elem())
+			visit(typ.Elem())
 			return
 		case reflect.Struct:
 		default:
 			return
 		}
-		if seen[in] {
+		if seen[typ] {
 			return
 		}
-		seen[in] = true
+		seen[typ] = true
 		inArray := false
-		for i := range in.NumField() {
-			f := in.Field(i)
-			inArray = inArray || strings.Contains(f.Tag.Get("cbor"), "toarray")
-			line := fmt.Sprintf("%s.%s", in, f.Name)
-			code, name := since.Tag(f)
+		for i := range typ.NumField() {
+			field := typ.Field(i)
+			inArray = inArray || strings.Contains(field.Tag.Get("cbor"), "toarray")
+			line := fmt.Sprintf("%s.%s", typ, field.Name)
+			code, name := since.Tag(field)
 			if code > 0 {
 				line += fmt.Sprint(" ", code)
 			}
 			lines = append(lines, line)
 			switch {
-			case slices.Contains(old, line), f.Tag.Get("json") == "-":
+			case slices.Contains(releasedLines, line), field.Tag.Get("json") == "-":
 			case inArray:
 				t.Errorf("%s is new in what is encoded as an array: older programs can't read it", line)
-			case f.Tag.Get("since") == "-": // older programs may well do without it
+			case field.Tag.Get("since") == "-": // older versions can safely ignore this field
 			case code != int(NewestRules().Code()) || name == "":
 				t.Errorf("%s is new: give it a tag `since:\"%d,its name for people\"`", line, NewestRules().Code())
 			}
-			if code == 0 { // who does not know a field never sees what is in it
-				look(f.Type)
+			// A version that doesn't know a field never sees its contents, so only untagged fields are visited.
+			if code == 0 {
+				visit(field.Type)
 			}
 		}
 	}
-	for _, empty := range commandFactories[1:] {
-		look(reflect.TypeOf(empty()))
+	for _, newCommand := range commandFactories[1:] {
+		visit(reflect.TypeOf(newCommand()))
 	}
-	look(reflect.TypeFor[saltpeter.Job]())
-	look(reflect.TypeFor[saltpeter.Settings]())
-	if len(released) == 0 && *update {
+	visit(reflect.TypeFor[saltpeter.Job]())
+	visit(reflect.TypeFor[saltpeter.Settings]())
+	if len(released) == 0 && *updateGolden {
 		if err := os.WriteFile("testdata/fields.golden", []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}

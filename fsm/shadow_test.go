@@ -7,58 +7,60 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A shadow notes each start that is due, and makes none: nothing overlaps, fails or is written about runs. What was taken over runs.
-func TestAShadowNotesAndStartsNothing(t *testing.T) {
-	w := newWorld(t)
-	theirs, ours := testJob("theirs"), testJob("ours")
-	theirs.Group, ours.Group = "web", "db-1"
-	set := saltpeter.DefaultSettings()
-	w.config(set, ours, theirs)
-	mustDone(t, w.do(NewestRules()))
-	before, _ := w.running("theirs", t0+1, "a") // goes on
-	set.Shadow, set.TakenOver = true, []string{"db-*"}
-	w.config(set, ours, theirs)
-	from := len(w.events())
+// In shadow mode, every due tick is recorded as skipped, and nothing starts. There are no overlaps, failures or run
+// events. Jobs in groups that were taken over run normally.
+func TestShadowModeSkipsEveryTick(t *testing.T) {
+	h := newHarness(t)
+	shadowed, takenOver := testJob("theirs"), testJob("ours")
+	shadowed.Group, takenOver.Group = "web", "db-1"
+	settings := saltpeter.DefaultSettings()
+	h.configure(settings, takenOver, shadowed)
+	mustAccept(t, h.apply(NewestRules()))
+	// This run is still in progress when shadow mode begins.
+	earlierRun, _ := h.launchRun("theirs", t0+1, "a")
+	settings.Shadow, settings.TakenOver = true, []string{"db-*"}
+	h.configure(settings, takenOver, shadowed)
+	eventsBefore := len(h.events())
 	for tick := int64(t0 + 2); tick < t0+5; tick++ {
-		w.now = tick * 1000
-		if r := w.claim("theirs", tick); r.Outcome != saltpeter.ClaimSkipped || r.Skip != saltpeter.SkipShadow {
+		h.now = tick * 1000
+		if r := h.claim("theirs", tick); r.Outcome != saltpeter.ClaimSkipped || r.Skip != saltpeter.SkipShadow {
 			t.Errorf("%+v", r)
 		}
 	}
-	w.now = (t0 + 7) * 1000
-	st := w.job("theirs")
-	w.claims(saltpeter.Claim{Job: "theirs", Digest: st.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: saltpeter.SkipNoLauncher},
-		saltpeter.Claim{Job: "theirs", Digest: st.Digest, Tick: t0 + 7, Last: t0 + 7, Count: 1, Skip: saltpeter.SkipMissed})
-	if got := w.skips("theirs"); !slices.Equal(got, []string{"shadow 5", "missed 1"}) {
+	h.now = (t0 + 7) * 1000
+	status := h.jobStatus("theirs")
+	h.applyClaims(saltpeter.Claim{Job: "theirs", Digest: status.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: saltpeter.SkipNoLauncher},
+		saltpeter.Claim{Job: "theirs", Digest: status.Digest, Tick: t0 + 7, Last: t0 + 7, Count: 1, Skip: saltpeter.SkipMissed})
+	if got := h.skipSummaries("theirs"); !slices.Equal(got, []string{"shadow 5", "missed 1"}) {
 		t.Errorf("%q", got)
 	}
-	for _, e := range w.events()[from:] {
+	for _, e := range h.events()[eventsBefore:] {
 		if e.Type != saltpeter.EventSkipped {
 			t.Errorf("it tells of %+v", e)
 		}
 	}
-	mustRefuse(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "theirs", Key: "1"}}), saltpeter.CodeConflict)
-	if r := w.claim("ours", t0+7); r.Outcome != saltpeter.ClaimRun {
+	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "theirs", Key: "1"}}), saltpeter.CodeConflict)
+	if r := h.claim("ours", t0+7); r.Outcome != saltpeter.ClaimRun {
 		t.Errorf("a job that was taken over: %+v", r)
 	}
-	if _, refused := w.do(&Kill{Run: before.Num}).(*Refusal); refused {
+	if _, rejected := h.apply(&Kill{Run: earlierRun.Num}).(*Refusal); rejected {
 		t.Error("what runs since before can't be killed")
 	}
-	set.Shadow = false
-	w.config(set, ours, theirs)
-	if w.m.View().Settings().Shadows("web") {
+	settings.Shadow = false
+	h.configure(settings, takenOver, shadowed)
+	if h.store.View().Settings().Shadows("web") {
 		t.Error("it is a shadow after that was taken out")
 	}
 }
 
-// Entries from before all nodes knew it are applied as they always were.
-func TestAShadowBeginsWithItsRules(t *testing.T) {
-	w := newWorld(t)
-	set := saltpeter.DefaultSettings()
-	set.Shadow = true
-	w.config(set, testJob("j"))
-	w.now += 1000
-	if r := w.claim("j", t0+1); r.Outcome != saltpeter.ClaimRun {
+// The shadow setting is ignored until the rules that introduce it are active, so that old entries replay unchanged.
+func TestShadowModeIsIgnoredUnderOldRules(t *testing.T) {
+	h := newHarness(t)
+	settings := saltpeter.DefaultSettings()
+	settings.Shadow = true
+	h.configure(settings, testJob("j"))
+	h.now += 1000
+	if r := h.claim("j", t0+1); r.Outcome != saltpeter.ClaimRun {
 		t.Errorf("%+v", r)
 	}
 }

@@ -8,40 +8,41 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// claimLate claims ticks that nobody could claim when they were due, as a new leader does.
-func (w *world) claimLate(name string, from, to int64) {
-	w.t.Helper()
-	st, _ := w.m.View().Job(name)
+// claimLate claims the ticks in the inclusive range as misfires, as a new leader does after an outage.
+func (h *harness) claimLate(name string, from, to int64) {
+	h.t.Helper()
+	status, _ := h.store.View().Job(name)
 	cmd := &ClaimRuns{}
 	for tick := from; tick <= to; tick++ {
-		cmd.Claims = append(cmd.Claims, saltpeter.Claim{Job: name, Digest: st.Digest, Tick: tick, Cause: saltpeter.CauseMisfire})
+		cmd.Claims = append(cmd.Claims, saltpeter.Claim{Job: name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseMisfire})
 	}
-	w.plan(cmd)
+	h.applyAsLeader(cmd)
 }
 
-func (w *world) skips(name string) (told []string) {
-	for _, s := range w.m.View().Skips(name) {
-		told = append(told, fmt.Sprintf("%s %d", s.Reason, s.Count))
+func (h *harness) skipSummaries(name string) (summaries []string) {
+	for _, s := range h.store.View().Skips(name) {
+		summaries = append(summaries, fmt.Sprintf("%s %d", s.Reason, s.Count))
 	}
-	return told
+	return summaries
 }
 
-// finished runs a tick's command, which takes some ms.
-func (w *world) finished(name string, tick, millis int64) {
-	w.t.Helper()
-	_, l := w.running(name, tick, "a")
-	w.ask(l, 0, 1)
-	w.now += millis
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+// runForMillis runs a job's tick on one machine, where the command succeeds after the given time.
+func (h *harness) runForMillis(name string, tick, millis int64) {
+	h.t.Helper()
+	_, launch := h.launchRun(name, tick, "a")
+	h.requestGrant(launch, 0, 1)
+	h.now += millis
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
 }
 
-// After an outage one run makes up for it. That the others' ticks have none is no fault of the command, unless it takes longer than from one to the next.
-func TestAnOutageIsNoOverlap(t *testing.T) {
+// After an outage, one run catches up, and the other ticks are recorded as missed. They count as overlaps only if the
+// command takes longer than the interval between ticks.
+func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 	for name, test := range map[string]struct {
-		rules  bool
-		takes  int64 // ms
-		during bool  // a run is in progress when the outage begins
-		want   []string
+		newRules        bool
+		durationMillis  int64
+		runningAtOutage bool
+		want            []string
 	}{
 		"a short command":                            {true, 300, false, []string{"missed 19"}},
 		"one that was in progress":                   {true, 300, true, []string{"missed 20"}},
@@ -49,55 +50,56 @@ func TestAnOutageIsNoOverlap(t *testing.T) {
 		"before all nodes know the difference":       {false, 300, false, []string{"overlap 19"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.config(saltpeter.DefaultSettings(), testJob("j"))
-			if test.rules {
-				mustDone(t, w.do(NewestRules()))
+			h := newHarness(t)
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			if test.newRules {
+				mustAccept(t, h.apply(NewestRules()))
 			}
-			w.finished("j", t0+1, test.takes)
+			h.runForMillis("j", t0+1, test.durationMillis)
 			last := int64(t0 + 1)
-			if test.during {
+			if test.runningAtOutage {
 				last = t0 + 3
-				w.running("j", last, "a")
+				h.launchRun("j", last, "a")
 			}
-			w.now = (last + 21) * 1000
-			w.claimLate("j", last+1, last+20)
-			if got := w.skips("j"); !slices.Equal(got, test.want) {
+			h.now = (last + 21) * 1000
+			h.claimLate("j", last+1, last+20)
+			if got := h.skipSummaries("j"); !slices.Equal(got, test.want) {
 				t.Errorf("%v, want %v", got, test.want)
 			}
-			w.now += 1000
-			if w.claim("j", last+21); w.skips("j")[len(w.skips("j"))-1] != "overlap 1" && test.takes < 1000 && test.rules {
-				t.Errorf("a tick in time behind an unfinished run: %v", w.skips("j"))
+			h.now += 1000
+			if h.claim("j", last+21); h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 && test.newRules {
+				t.Errorf("a tick in time behind an unfinished run: %v", h.skipSummaries("j"))
 			}
 		})
 	}
 }
 
-// Each maintenance that kept ticks from running is named, in the replicated state and by an event.
-func TestSkipsKeepTheirReasons(t *testing.T) {
-	for _, rules := range []bool{true, false} {
-		w := newWorld(t)
-		w.config(saltpeter.DefaultSettings(), testJob("j"))
-		if rules {
-			mustDone(t, w.do(NewestRules()))
+// Each maintenance window that caused skips gets its own series and its own event. Under the old rules, the series are
+// merged.
+func TestSkipSeriesAreSplitByReason(t *testing.T) {
+	for _, newRules := range []bool{true, false} {
+		h := newHarness(t)
+		h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		if newRules {
+			mustAccept(t, h.apply(NewestRules()))
 		}
 		for i, reason := range []string{"new disk", "old kernel"} {
-			w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Reason: reason}})
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Reason: reason}})
 			for tick := range int64(3) {
-				w.now += 1000
-				w.claim("j", t0+int64(i)*3+tick+1)
+				h.now += 1000
+				h.claim("j", t0+int64(i)*3+tick+1)
 			}
 		}
-		told := 0
-		for _, e := range w.events() {
-			told += boolToInt(e.Type == saltpeter.EventSkipped)
+		eventCount := 0
+		for _, e := range h.events() {
+			eventCount += boolToInt(e.Type == saltpeter.EventSkipped)
 		}
 		want := []string{"maintenance 3", "maintenance 3"}
-		if !rules {
+		if !newRules {
 			want = []string{"maintenance 6"}
 		}
-		if got := w.skips("j"); !slices.Equal(got, want) || told != len(want) {
-			t.Errorf("with new rules %t: %v, %d events", rules, got, told)
+		if got := h.skipSummaries("j"); !slices.Equal(got, want) || eventCount != len(want) {
+			t.Errorf("with new rules %t: %v, %d events", newRules, got, eventCount)
 		}
 	}
 }

@@ -18,62 +18,63 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// fullWorld has something of everything that a snapshot holds.
-func fullWorld(t testing.TB) *world {
-	w := liveWorld(t)
-	mustDone(t, w.do(&InitCluster{ClusterID: "cluster-1"}))
-	mustDone(t, w.do(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}}}))
-	w.plan(&SetTargets{Run: 5, Attempt: "1", Machines: []string{"m2", "m3"}, Down: []int{1}})
-	st, _ := w.m.View().Job("a")
-	w.now += 100_000
-	w.plan(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Digest: st.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: saltpeter.SkipMissed}}})
-	w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}})
-	w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "a", Pause: true}})
-	w.do(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "a", Pause: true})
-	w.do(&SetNode{Node: NodeRecord{ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f", Envelope: 1, Snapshot: 1, Salt: true, Log: 9, FilesOver: "g"}})
-	w.do(&Retain{Round: 1})
-	w.plan(&ApplyConfig{ID: "half", Jobs: []saltpeter.JobDigest{{Name: "a", Digest: st.Digest}}, Maintenance: saltpeter.FileMaintenance{Machines: []string{"m1"}}})
-	w.do(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"not in force"}`)}})
-	return w
+// newHarnessWithAllRecords returns a harness whose snapshot has records of all the usual kinds, including unfinished
+// drafts.
+func newHarnessWithAllRecords(t testing.TB) *harness {
+	h := newHarnessWithActiveRuns(t)
+	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
+	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}}}))
+	h.applyAsLeader(&SetTargets{Run: 5, Attempt: "1", Machines: []string{"m2", "m3"}, Down: []int{1}})
+	status, _ := h.store.View().Job("a")
+	h.now += 100_000
+	h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Digest: status.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: saltpeter.SkipMissed}}})
+	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}})
+	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "a", Pause: true}})
+	h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "a", Pause: true})
+	h.apply(&SetNode{Node: NodeRecord{ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f", Envelope: 1, Snapshot: 1, Salt: true, Log: 9, FilesOver: "g"}})
+	h.apply(&Retain{Round: 1})
+	h.applyAsLeader(&ApplyConfig{ID: "half", Jobs: []saltpeter.JobDigest{{Name: "a", Digest: status.Digest}}, Maintenance: saltpeter.FileMaintenance{Machines: []string{"m1"}}})
+	h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"not in force"}`)}})
+	return h
 }
 
-func TestDamagedSnapshotsAreRefused(t *testing.T) {
-	w := fullWorld(t)
-	snap := encodeState(t, w.m)
-	other := liveWorld(t)
-	before, view := stateBytes(t, other.m.state), other.m.View()
-	refused := func(what string, b []byte) {
+func TestDamagedSnapshotsAreRejected(t *testing.T) {
+	h := newHarnessWithAllRecords(t)
+	snap := snapshotBytes(t, h.store)
+	other := newHarnessWithActiveRuns(t)
+	before, view := stateBytes(t, other.store.state), other.store.View()
+	assertRejected := func(name string, b []byte) {
 		t.Helper()
-		if err := other.m.Restore(io.NopCloser(bytes.NewReader(b))); !errors.Is(err, ErrSnapshot) {
-			t.Fatalf("%s: %v", what, err)
+		if err := other.store.Restore(io.NopCloser(bytes.NewReader(b))); !errors.Is(err, ErrSnapshot) {
+			t.Fatalf("%s: %v", name, err)
 		}
 	}
 	for n := 0; n < len(snap); n += 1 + n%13 {
-		refused("truncated", snap[:n])
+		assertRejected("truncated", snap[:n])
 		flipped := slices.Clone(snap)
 		flipped[n] ^= 1 << (n % 8)
-		refused("flipped", flipped)
+		assertRejected("flipped", flipped)
 	}
-	refused("a byte too many", append(slices.Clone(snap), 0))
-	refused("another format", sealed(append([]byte(snapshotMagic), snapshotVersion+1)))
-	refused("a record kind of later", sealed(append([]byte(snapshotMagic), snapshotVersion, 2, 99, 0xa0)))
-	refused("a huge record", sealed(append([]byte(snapshotMagic), snapshotVersion, 0xff, 0xff, 0xff, 0xff, 0x7f)))
-	if other.m.View() != view || !bytes.Equal(stateBytes(t, other.m.state), before) {
+	assertRejected("a byte too many", append(slices.Clone(snap), 0))
+	assertRejected("another format", withChecksum(append([]byte(snapshotMagic), snapshotVersion+1)))
+	assertRejected("a record kind of later", withChecksum(append([]byte(snapshotMagic), snapshotVersion, 2, 99, 0xa0)))
+	assertRejected("a huge record", withChecksum(append([]byte(snapshotMagic), snapshotVersion, 0xff, 0xff, 0xff, 0xff, 0x7f)))
+	if other.store.View() != view || !bytes.Equal(stateBytes(t, other.store.state), before) {
 		t.Fatal("a refused snapshot changed the state")
 	}
-	if other.m.Err() != nil || other.claim("a", t0+3).Outcome != saltpeter.ClaimRun {
+	if other.store.Err() != nil || other.claim("a", t0+3).Outcome != saltpeter.ClaimRun {
 		t.Fatal("the machine doesn't go on after a refused snapshot")
 	}
 }
 
-// sealed gives bytes with their checksum, as a snapshot ends.
-func sealed(b []byte) []byte {
+// withChecksum appends the checksum that ends a snapshot.
+func withChecksum(b []byte) []byte {
 	sum := sha256.Sum256(b)
 	return append(b, sum[:]...)
 }
 
-// TestContradictingSnapshotsAreRefused: what has a right checksum may still not be what apply trusts.
-func TestContradictingSnapshotsAreRefused(t *testing.T) {
+// A snapshot with a valid checksum is still rejected if it violates the invariants that apply relies on.
+func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 	tests := map[string]func(s *state){
 		"run without definition": func(s *state) { s.mutRun(1).Digest[0]++ },
 		"job without definition": func(s *state) { s.mutJob("a").Digest[0]++ },
@@ -85,88 +86,90 @@ func TestContradictingSnapshotsAreRefused(t *testing.T) {
 		"settings":               func(s *state) { s.settingsJSON = []byte("{") },
 		"definition":             func(s *state) { s.definitions.Set("x", &definition{encoded: []byte("{")}) },
 	}
-	for name, spoil := range tests {
+	for name, corrupt := range tests {
 		t.Run(name, func(t *testing.T) {
-			w := liveWorld(t)
-			spoil(w.m.state)
-			if _, _, err := readSnapshot(bytes.NewReader(encodeState(t, w.m)), eagerPacking); !errors.Is(err, ErrSnapshot) {
+			h := newHarnessWithActiveRuns(t)
+			corrupt(h.store.state)
+			if _, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking); !errors.Is(err, ErrSnapshot) {
 				t.Fatalf("got %v", err)
 			}
 		})
 	}
 }
 
-func TestRestoreTellsWhoWaits(t *testing.T) {
-	w := fullWorld(t)
-	var told []Change
-	m := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(c Change) { told = append(told, c) }})
-	empty := m.View()
-	if err := m.Restore(io.NopCloser(bytes.NewReader(encodeState(t, w.m)))); err != nil {
+func TestStoreRestoreCallsChanged(t *testing.T) {
+	h := newHarnessWithAllRecords(t)
+	var changes []Change
+	store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(c Change) { changes = append(changes, c) }})
+	empty := store.View()
+	if err := store.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
 	}
-	if len(told) != 1 || !told[0].Plan || told[0].Index != w.index || m.AppliedIndex() != w.index {
-		t.Fatalf("told %+v at index %d", told, m.AppliedIndex())
+	if len(changes) != 1 || !changes[0].Plan || changes[0].Index != h.index || store.AppliedIndex() != h.index {
+		t.Fatalf("told %+v at index %d", changes, store.AppliedIndex())
 	}
-	if m.View() == empty || empty.JobCount() != 0 || m.View().JobCount() != 2 {
+	if store.View() == empty || empty.JobCount() != 0 || store.View().JobCount() != 2 {
 		t.Fatal("the view is the old one, or the old one changed")
 	}
-	if err := m.Close(); err != nil {
+	if err := store.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestAnOlderSnapshotTakesNothingBack: a node that has replayed its log may know more than the snapshot that its leader sends it.
-func TestAnOlderSnapshotTakesNothingBack(t *testing.T) {
-	w := fullWorld(t)
-	older := encodeState(t, w.m)
-	mustDone(t, w.do(&SetNode{Node: NodeRecord{ID: "later"}}))
-	now, view := w.m.AppliedIndex(), w.m.View()
-	if err := w.m.Restore(io.NopCloser(bytes.NewReader(older))); err != nil || w.m.AppliedIndex() != now || w.m.View() != view {
-		t.Errorf("%v: at %d after %d", err, w.m.AppliedIndex(), now)
+// A node that has replayed its log may be ahead of the snapshot that its leader sends. That snapshot must not roll the
+// state back.
+func TestStoreRestoreIgnoresOlderSnapshot(t *testing.T) {
+	h := newHarnessWithAllRecords(t)
+	older := snapshotBytes(t, h.store)
+	mustAccept(t, h.apply(&SetNode{Node: NodeRecord{ID: "later"}}))
+	index, view := h.store.AppliedIndex(), h.store.View()
+	if err := h.store.Restore(io.NopCloser(bytes.NewReader(older))); err != nil || h.store.AppliedIndex() != index || h.store.View() != view {
+		t.Errorf("%v: at %d after %d", err, h.store.AppliedIndex(), index)
 	}
 }
 
-// failingSink fails after some bytes and notes how it was ended.
+// failingSink is a snapshot sink that fails after a number of bytes, and records whether it was canceled or closed.
 type failingSink struct {
-	sink
-	left             int
+	memorySink
+	remaining        int
 	canceled, closed bool
 }
 
 var errSink = errors.New("disk full")
 
 func (s *failingSink) Write(p []byte) (int, error) {
-	if s.left -= len(p); s.left < 0 {
+	if s.remaining -= len(p); s.remaining < 0 {
 		return 0, errSink
 	}
-	return s.sink.Write(p)
+	return s.memorySink.Write(p)
 }
 
 func (s *failingSink) Cancel() error { s.canceled = true; return nil }
 func (s *failingSink) Close() error  { s.closed = true; return nil }
 
-func TestSnapshotThatCannotBeWrittenIsCanceled(t *testing.T) {
-	w := fullWorld(t)
-	whole := len(encodeState(t, w.m))
-	for _, left := range []int{0, whole / 2, whole - 1, whole} {
-		snap, err := w.m.Snapshot()
+func TestPersistCancelsSinkOnWriteError(t *testing.T) {
+	h := newHarnessWithAllRecords(t)
+	size := len(snapshotBytes(t, h.store))
+	for _, capacity := range []int{0, size / 2, size - 1, size} {
+		snap, err := h.store.Snapshot()
 		if err != nil {
 			t.Fatal(err)
 		}
-		s := &failingSink{left: left}
+		s := &failingSink{remaining: capacity}
 		err = snap.Persist(s)
-		if fails := left < whole; errors.Is(err, errSink) != fails || s.canceled != fails || s.closed == fails {
-			t.Fatalf("%d of %d bytes: %v, canceled %t, closed %t", left, whole, err, s.canceled, s.closed)
+		if fails := capacity < size; errors.Is(err, errSink) != fails || s.canceled != fails || s.closed == fails {
+			t.Fatalf("%d of %d bytes: %v, canceled %t, closed %t", capacity, size, err, s.canceled, s.closed)
 		}
 		snap.Release()
 	}
 }
 
-// TestSnapshotOfVersion1LoadsForEver: the file is never written again; a later format gets a file of its own.
-func TestSnapshotOfVersion1LoadsForEver(t *testing.T) {
+// Every future version must load the version 1 snapshot. Never regenerate its golden file; add a new file for a new
+// format.
+func TestSnapshotVersion1Loads(t *testing.T) {
 	const file = "testdata/snapshot-v1.snap"
-	if _, err := os.Stat(file); *update && errors.Is(err, os.ErrNotExist) {
-		if err := os.WriteFile(file, encodeState(t, fullWorld(t).m), 0o644); err != nil {
+	if _, err := os.Stat(file); *updateGolden && errors.Is(err, os.ErrNotExist) {
+		if err := os.WriteFile(file, snapshotBytes(t, newHarnessWithAllRecords(t).store), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -174,27 +177,27 @@ func TestSnapshotOfVersion1LoadsForEver(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := restored(t, outlog.NewLossy(1), "/d", b)
-	checkConsistent(t, m.state)
-	checkVersion1(t, m.View())
-	if s := m.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 || s.definitions.Len() != 3 {
+	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", b)
+	checkConsistent(t, store.state)
+	checkVersion1Contents(t, store.View())
+	if s := store.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 || s.definitions.Len() != 3 {
 		t.Errorf("draft %+v, %d definitions", s.configDraft, s.definitions.Len())
 	}
-	if d := m.state.mutRun(5).draft; d == nil || d.NextPart != 1 || !slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
+	if d := store.state.mutRun(5).draft; d == nil || d.NextPart != 1 || !slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
 		t.Errorf("targets' draft %+v", d)
 	}
-	if err := m.Close(); err != nil {
+	if err := store.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// checkVersion1 says what testdata/snapshot-v1.snap holds.
-func checkVersion1(t *testing.T, v *View) {
+// checkVersion1Contents checks that v has the contents of testdata/snapshot-v1.snap.
+func checkVersion1Contents(t *testing.T, v *View) {
 	t.Helper()
-	check := func(what string, got, want any) {
+	check := func(name string, got, want any) {
 		t.Helper()
 		if got != want {
-			t.Errorf("%s: %v, want %v", what, got, want)
+			t.Errorf("%s: %v, want %v", name, got, want)
 		}
 	}
 	check("cluster", v.ClusterID(), "cluster-1")
@@ -236,103 +239,105 @@ func checkVersion1(t *testing.T, v *View) {
 	check("presumed", lost.Presumed, true)
 	check("launch", v.LaunchedOn(r.Batches[0].Launch, "m3")[0].State, saltpeter.Launched)
 
-	hand, _ := v.Run(5)
-	check("note", hand.Note, "by hand")
-	check("key", hand.Key, "key-1")
+	manual, _ := v.Run(5)
+	check("note", manual.Note, "by hand")
+	check("key", manual.Key, "key-1")
 	check("windows", len(v.Windows()), 2)
 	check("reason", v.Windows()[0].Reason, "SAN")
 	check("lifted", v.Windows()[1].OffMillis, int64(t0+103)*1000)
 	check("node", v.Nodes()[0], NodeRecord{ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f"})
 }
 
-// TestTheWinnerSurvivesARestart: who won, what is expected next and what is to be told are in the snapshot.
-func TestTheWinnerSurvivesARestart(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	r, l := w.running("j", t0+1, "a", "b")
-	w.ask(l, 0, 1)
-	w.ask(l, 1, 1)
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout})
-	w.do(&Kill{Run: r.Num, Machines: []string{"b"}})
-	again := &world{t: t, index: w.index, term: 1, now: w.now, m: restored(t, outlog.NewLossy(1), "/d", encodeState(t, w.m))}
-	for _, x := range []*world{w, again} {
-		if x.ask(l, 1, 2).Granted || x.ask(l, 1, 1) != (TargetAsked{Granted: true, Kill: true}) {
+// A snapshot preserves the grant holder, the next expected sequence number, a pending kill, and whether the soft
+// timeout was already reported.
+func TestGrantHolderSurvivesSnapshot(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	r, launch := h.launchRun("j", t0+1, "a", "b")
+	h.requestGrant(launch, 0, 1)
+	h.requestGrant(launch, 1, 1)
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout})
+	h.apply(&Kill{Run: r.Num, Machines: []string{"b"}})
+	restarted := &harness{t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))}
+	for _, node := range []*harness{h, restarted} {
+		if node.requestGrant(launch, 1, 2).Granted || node.requestGrant(launch, 1, 1) != (TargetAsked{Granted: true, Kill: true}) {
 			t.Fatal("another is the winner, or the kill is forgotten")
 		}
-		if x.say(refOf(l, 0), 2).Refused == "" || x.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout}).Next != 2 {
+		if node.report(targetRef(launch, 0), 2).Refused == "" || node.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout}).Next != 2 {
 			t.Fatal("another resumes, or another number is expected")
 		}
 	}
-	if w.m.View().FeedNext() != again.m.View().FeedNext() {
+	if h.store.View().FeedNext() != restarted.store.View().FeedNext() {
 		t.Fatal("the soft timeout was told twice")
 	}
-	if err := again.m.Close(); err != nil {
+	if err := restarted.store.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// TestARestartFromASnapshotKeepsOutputAndFeed: what lies before the snapshot is not in the log any more.
-func TestARestartFromASnapshotKeepsOutputAndFeed(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	_, l := w.running("j", t0+1, "a")
-	w.ask(l, 0, 1)
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")})
-	told := len(w.events())
-	snap := encodeState(t, w.m)
-	if err := w.m.Close(); err != nil {
+// Output and events from before a snapshot must survive a restart, because the log no longer contains their entries.
+func TestRestartFromSnapshotKeepsOutputAndFeed(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	_, launch := h.launchRun("j", t0+1, "a")
+	h.requestGrant(launch, 0, 1)
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")})
+	eventCount := len(h.events())
+	snap := snapshotBytes(t, h.store)
+	if err := h.store.Close(); err != nil {
 		t.Fatal(err)
 	}
-	w.m = restored(t, w.m.opts.FS, "/d", snap)
-	out := make([]byte, 10)
-	if n, _ := w.m.Output().ReadAt(outKey(refOf(l, 0)), out, 0); string(out[:n]) != "hello" {
-		t.Errorf("output %q", out[:n])
+	h.store = storeFromSnapshot(t, h.store.opts.FS, "/d", snap)
+	output := make([]byte, 10)
+	if n, _ := h.store.Output().ReadAt(outputKeyOf(targetRef(launch, 0)), output, 0); string(output[:n]) != "hello" {
+		t.Errorf("output %q", output[:n])
 	}
-	if got := len(w.events()); got != told || told == 0 {
-		t.Errorf("%d events of %d", got, told)
+	if got := len(h.events()); got != eventCount || eventCount == 0 {
+		t.Errorf("%d events of %d", got, eventCount)
 	}
 }
 
-// richWorld is fullWorld with something in each field of each record.
-func richWorld(t testing.TB) *world {
-	w := fullWorld(t)
-	w.now += 1000
-	w.m.state.HighestCode, w.m.state.RetainCursor, w.m.state.DroppedEarly, w.m.state.LastRetain.Retained = CodeRules3, "a", 1, Retained{Runs: 1, Targets: 1, Early: 1, More: true}
-	w.m.state.overfullJobs.Set("a", struct{}{})
-	w.m.state.Readers = []saltpeter.Reader{{Name: "search", Next: 1}}
-	w.m.state.revision.Maintenance.Global, w.m.state.revision.Pushed = true, true
-	mustDone(t, w.do(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
-	mustDone(t, w.plan(&SetLaunchKey{Key: "k1"}))
-	mustDone(t, w.do(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
-	j := w.m.state.mutJob("b")
+// newHarnessWithAllFields is like newHarnessWithAllRecords, but also sets every field of those records to a nonzero
+// value.
+func newHarnessWithAllFields(t testing.TB) *harness {
+	h := newHarnessWithAllRecords(t)
+	h.now += 1000
+	h.store.state.HighestCode, h.store.state.RetainCursor, h.store.state.DroppedEarly, h.store.state.LastRetain.Retained = CodeRules3, "a", 1, Retained{Runs: 1, Targets: 1, Early: 1, More: true}
+	h.store.state.overfullJobs.Set("a", struct{}{})
+	h.store.state.Readers = []saltpeter.Reader{{Name: "search", Next: 1}}
+	h.store.state.revision.Maintenance.Global, h.store.state.revision.Pushed = true, true
+	mustAccept(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
+	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "k1"}))
+	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
+	j := h.store.state.mutJob("b")
 	j.LastFail, j.KnownFailure = j.LastOK, &saltpeter.KnownFailure{Remark: "r"}
-	w.m.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
-	j.Alert, j.FailureStreak, w.m.state.AlertEvents = &saltpeter.Alert{Kind: saltpeter.AlertFailed}, 1, []saltpeter.Event{{Seq: 1}}
-	w.m.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
-	w.m.state.lastRestore = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
-	mustDone(t, w.do(&RestorePart{ID: "draft", Kind: backup.KindOutput, Data: framesOf(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")})}))
-	r := w.m.state.mutRun(4)
+	h.store.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
+	j.Alert, j.FailureStreak, h.store.state.AlertEvents = &saltpeter.Alert{Kind: saltpeter.AlertFailed}, 1, []saltpeter.Event{{Seq: 1}}
+	h.store.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
+	h.store.state.lastRestore = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
+	mustAccept(t, h.apply(&RestorePart{ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")})}))
+	r := h.store.state.mutRun(4)
 	r.OutputKey, r.OutputOverhead, r.DownAtStart = 1, 1, 1
 	r.Attempt, r.Followed = &saltpeter.Attempt{Number: 1}, true
 	r.Command, r.OutputDropped, r.PackedBytes = "c", true, 1
-	w.m.state.PackDraft = packDraft{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
+	h.store.state.PackDraft = packDraft{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
 	r.Parameters, r.OnFailureStarted, r.EndReason, j.SucceededDeps = map[string]string{"A": "1"}, true, endReplaced, []string{"a"}
-	w.m.state.DelayedLimits = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
-	w.m.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
+	h.store.state.DelayedLimits = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
+	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
 	r.After, r.ReplaceAttempt = "a", "u"
 	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
 	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1
 	*r.mutTarget(0) = target{machine: r.targetAt(0).machine, host: unique.Make(hostInfo{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, targetStatus: targetStatus{
 		State: saltpeter.Failed, Flags: 0x7f, Code: 1, Signal: 9, GrantedMillis: 1, StartedMillis: 1, EndedMillis: 1, NextSeq: 2, StoredBytes: 1, TruncatedBytes: 1, Text: "t"}}
-	return w
+	return h
 }
 
-// TestSnapshotsKeepTheirBytes: equal states have equal snapshots, whichever program writes them. The golden file changes only where
-// something new is written (delete it, and run with -update).
-func TestSnapshotsKeepTheirBytes(t *testing.T) {
+// Equal states must have equal snapshots, whichever version writes them. The golden file may change only when snapshots
+// store something new. To regenerate it, delete it and run with -update.
+func TestSnapshotFormatIsStable(t *testing.T) {
 	const file = "testdata/snapshot-rich.snap"
-	got := encodeState(t, richWorld(t).m)
-	if _, err := os.Stat(file); *update && errors.Is(err, os.ErrNotExist) {
+	got := snapshotBytes(t, newHarnessWithAllFields(t).store)
+	if _, err := os.Stat(file); *updateGolden && errors.Is(err, os.ErrNotExist) {
 		if err := os.WriteFile(file, got, 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -344,69 +349,71 @@ func TestSnapshotsKeepTheirBytes(t *testing.T) {
 	if !bytes.Equal(got, want) {
 		t.Errorf("a snapshot has %d bytes and other ones than before, which were %d", len(got), len(want))
 	}
-	s, h, err := readSnapshot(bytes.NewReader(want), eagerPacking)
+	s, head, err := readSnapshot(bytes.NewReader(want), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var again bytes.Buffer
-	if err := (&snapshot{state: s, outputManifest: h.Outputs, feedManifest: h.Events}).write(&again); err != nil || !bytes.Equal(again.Bytes(), want) {
-		t.Errorf("what was read is written in %d other bytes: %v", again.Len(), err)
+	var rewritten bytes.Buffer
+	if err := (&snapshot{state: s, outputManifest: head.Outputs, feedManifest: head.Events}).write(&rewritten); err != nil || !bytes.Equal(rewritten.Bytes(), want) {
+		t.Errorf("what was read is written in %d other bytes: %v", rewritten.Len(), err)
 	}
 }
 
-// TestSnapshotHoldsEverything: each field of each record is written for something in a world that has everything.
-func TestSnapshotHoldsEverything(t *testing.T) {
-	w := richWorld(t)
-	w.m.state.mutRun(4).OutputNotRestored = true // newer than the golden file of richWorld
-	sr := &snapshotReader{r: bufio.NewReader(bytes.NewReader(encodeState(t, w.m))), sum: sha256.New()}
-	sr.readBytes(len(snapshotMagic) + 1)
-	set := make(map[string]bool)
-	all := map[recordKind]any{kindHead: headRecord{}, kindJob: jobRecord{}, kindRun: runRecord{}, kindPage: pageRecord{}, kindStartKey: startKey{}, kindNode: NodeRecord{}}
-	for _, v := range all {
-		noteFields(set, reflect.ValueOf(v))
+// Every field of every record type must have a nonzero value somewhere in the snapshot of a fully populated state.
+func TestSnapshotWritesEveryField(t *testing.T) {
+	h := newHarnessWithAllFields(t)
+	// This field is newer than testdata/snapshot-rich.snap, so it is only set here.
+	h.store.state.mutRun(4).OutputNotRestored = true
+	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
+	reader.readBytes(len(snapshotMagic) + 1)
+	isSet := make(map[string]bool)
+	recordTypes := map[recordKind]any{kindHead: headRecord{}, kindJob: jobRecord{}, kindRun: runRecord{}, kindPage: pageRecord{}, kindStartKey: startKey{}, kindNode: NodeRecord{}}
+	for _, v := range recordTypes {
+		collectSetFields(isSet, reflect.ValueOf(v))
 	}
 	for {
-		kind, body := sr.readRecord()
-		if sr.err != nil {
-			t.Fatal(sr.err)
+		kind, body := reader.readRecord()
+		if reader.err != nil {
+			t.Fatal(reader.err)
 		}
 		if kind == kindEnd {
 			break
 		}
-		if all[kind] == nil {
+		if recordTypes[kind] == nil {
 			continue
 		}
-		v := reflect.New(reflect.TypeOf(all[kind]))
+		v := reflect.New(reflect.TypeOf(recordTypes[kind]))
 		if err := snapshotDecMode.Unmarshal(body, v.Interface()); err != nil {
 			t.Fatal(err)
 		}
-		noteFields(set, v.Elem())
+		collectSetFields(isSet, v.Elem())
 	}
-	for name, written := range set {
+	for name, written := range isSet {
 		if !written {
 			t.Errorf("%s is never written", name)
 		}
 	}
 }
 
-// noteFields notes which encoded fields a record has and which of them are set, also in the packed structures inside.
-func noteFields(set map[string]bool, v reflect.Value) {
+// collectSetFields adds each encoded field of the record v to isSet, and records whether it has a nonzero value. It
+// descends into embedded structs, this package's structs and target records.
+func collectSetFields(isSet map[string]bool, v reflect.Value) {
 	for i := range v.NumField() {
-		f, field := v.Field(i), v.Type().Field(i)
-		inside := field.Anonymous || f.Kind() == reflect.Struct && f.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath()
+		value, field := v.Field(i), v.Type().Field(i)
+		isNested := field.Anonymous || value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath()
 		switch {
 		case field.Tag.Get("cbor") == "-", !field.IsExported() && !field.Anonymous:
 			continue
-		case inside:
-			noteFields(set, f)
+		case isNested:
+			collectSetFields(isSet, value)
 			continue
-		case f.Type() == reflect.TypeFor[[]targetRecord]():
-			noteFields(set, reflect.Zero(f.Type().Elem()))
-			for k := range f.Len() {
-				noteFields(set, f.Index(k))
+		case value.Type() == reflect.TypeFor[[]targetRecord]():
+			collectSetFields(isSet, reflect.Zero(value.Type().Elem()))
+			for k := range value.Len() {
+				collectSetFields(isSet, value.Index(k))
 			}
 		}
 		name := v.Type().Name() + "." + field.Name
-		set[name] = set[name] || !f.IsZero()
+		isSet[name] = isSet[name] || !value.IsZero()
 	}
 }

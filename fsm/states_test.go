@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/manual"
 )
 
-// TestStatesDoc holds docs/states.md to the code: what stands between its markers is written by this test (-update).
+// TestStatesDoc checks that the tables in docs/states.md match the code. Run it with -update to regenerate them.
 func TestStatesDoc(t *testing.T) {
 	manual.Keep(t, "../docs/states.md", "go test ./fsm -update", map[string]string{"runs": runTable(), "targets": targetTable(), "silence": silenceTable()})
 }
@@ -19,7 +19,7 @@ func runTable() string {
 	var out strings.Builder
 	out.WriteString("| state | final |\n|---|---|\n")
 	for s := saltpeter.RunClaimed; s <= saltpeter.RunNoTargets; s++ {
-		fmt.Fprintf(&out, "| %s | %s |\n", s, yes(s.Final()))
+		fmt.Fprintf(&out, "| %s | %s |\n", s, yesOrBlank(s.Final()))
 	}
 	return out.String()
 }
@@ -35,7 +35,7 @@ func targetTable() string {
 		if s == saltpeter.Failed {
 			code = "the command's"
 		}
-		fmt.Fprintf(&out, "| %s | %s | %s | %s |\n", s, yes(s.Final()), code, words(s.Nexts()))
+		fmt.Fprintf(&out, "| %s | %s | %s | %s |\n", s, yesOrBlank(s.Final()), code, joinStates(s.Nexts()))
 	}
 	return out.String()
 }
@@ -48,23 +48,23 @@ func silenceTable() string {
 			continue
 		}
 		to := slices.DeleteFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool { return !canEndBySilence(from, s) })
-		rests := "confirmed"
+		certainty := "confirmed"
 		if commandMayHaveRun(from) {
-			rests = "assumed"
+			certainty = "assumed"
 		}
-		fmt.Fprintf(&out, "| %s | %s | %s |\n", from, words(to), rests)
+		fmt.Fprintf(&out, "| %s | %s | %s |\n", from, joinStates(to), certainty)
 	}
 	return out.String()
 }
 
-func yes(b bool) string {
+func yesOrBlank(b bool) string {
 	if b {
 		return "yes"
 	}
 	return ""
 }
 
-func words(states []saltpeter.TargetState) string {
+func joinStates(states []saltpeter.TargetState) string {
 	var list []string
 	for _, s := range states {
 		list = append(list, s.String())
@@ -72,8 +72,8 @@ func words(states []saltpeter.TargetState) string {
 	return strings.Join(list, ", ")
 }
 
-// TestTableOfStates holds what must be true of the table, whatever it says in detail.
-func TestTableOfStates(t *testing.T) {
+// TestTargetStateTransitions checks the properties that the table of target states must always have.
+func TestTargetStateTransitions(t *testing.T) {
 	for _, s := range saltpeter.TargetStates() {
 		if s.Final() != (len(s.Nexts()) == 0) {
 			t.Errorf("%s: final %t, followed by %v", s, s.Final(), s.Nexts())
@@ -92,7 +92,7 @@ func TestTableOfStates(t *testing.T) {
 			}
 		}
 	}
-	if saltpeter.Waiting.CanBecome(saltpeter.Granted) || reachable(saltpeter.NotStarted, saltpeter.Granted) {
+	if saltpeter.Waiting.CanBecome(saltpeter.Granted) || isReachableState(saltpeter.NotStarted, saltpeter.Granted) {
 		t.Error("a start is granted without a launch")
 	}
 }

@@ -8,159 +8,163 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestTargetsInParts(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now += 1000
-	num := w.claim("j", t0+1).Run
-	part := func(attempt string, n int, last bool, down []int, machines ...string) any {
-		return w.plan(&SetTargets{Run: num, Attempt: attempt, Part: n, Last: last, Down: down, Machines: machines})
+func TestSetTargetsInParts(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now += 1000
+	num := h.claim("j", t0+1).Run
+	applyPart := func(attempt string, n int, last bool, down []int, machines ...string) any {
+		return h.applyAsLeader(&SetTargets{Run: num, Attempt: attempt, Part: n, Last: last, Down: down, Machines: machines})
 	}
-	mustRefuse(t, part("1", 1, true, nil, "x"), saltpeter.CodeConflict)
-	mustRefuse(t, part("1", -1, true, nil, "x"), saltpeter.CodeConflict)
-	mustDone(t, part("1", 0, false, nil, "a", "b"))
-	mustRefuse(t, part("1", 2, true, nil, "x"), saltpeter.CodeConflict)
-	mustRefuse(t, part("2", 1, true, nil, "x"), saltpeter.CodeConflict)
-	mustDone(t, part("2", 0, false, []int{1, -1, 9}, "c", "d"))
-	mustDone(t, part("2", 1, false, []int{0}, "e", "c"))
-	mustDone(t, part("2", 1, false, []int{0}, "e", "c")) // again
-	mustDone(t, part("2", 2, true, nil, "f"))
+	mustReject(t, applyPart("1", 1, true, nil, "x"), saltpeter.CodeConflict)
+	mustReject(t, applyPart("1", -1, true, nil, "x"), saltpeter.CodeConflict)
+	mustAccept(t, applyPart("1", 0, false, nil, "a", "b"))
+	mustReject(t, applyPart("1", 2, true, nil, "x"), saltpeter.CodeConflict)
+	mustReject(t, applyPart("2", 1, true, nil, "x"), saltpeter.CodeConflict)
+	mustAccept(t, applyPart("2", 0, false, []int{1, -1, 9}, "c", "d"))
+	mustAccept(t, applyPart("2", 1, false, []int{0}, "e", "c"))
+	mustAccept(t, applyPart("2", 1, false, []int{0}, "e", "c")) // a repeated part
+	mustAccept(t, applyPart("2", 2, true, nil, "f"))
 	var got []string
-	w.m.View().TargetsOf(num, 0, func(tg saltpeter.Target) bool {
-		got = append(got, fmt.Sprint(tg.Machine, " ", tg.State))
+	h.store.View().TargetsOf(num, 0, func(tgt saltpeter.Target) bool {
+		got = append(got, fmt.Sprint(tgt.Machine, " ", tgt.State))
 		return true
 	})
 	if want := []string{"c waiting", "d unreachable", "e unreachable", "f waiting"}; !slices.Equal(got, want) {
 		t.Fatalf("%v, want %v", got, want)
 	}
-	mustDone(t, part("2", 2, true, nil, "f"))
-	mustDone(t, part("3", 0, true, nil, "z"))
-	if w.run(num).Counts.Total() != 4 {
+	mustAccept(t, applyPart("2", 2, true, nil, "f"))
+	mustAccept(t, applyPart("3", 0, true, nil, "z"))
+	if h.run(num).Counts.Total() != 4 {
 		t.Fatal("a second list was taken")
 	}
-	mustRefuse(t, w.plan(&SetTargets{Run: 99, Last: true}), saltpeter.CodeNotFound)
+	mustReject(t, h.applyAsLeader(&SetTargets{Run: 99, Last: true}), saltpeter.CodeNotFound)
 }
 
-// A machine that is down is a reason for a run to fail only where too few others are up.
+// With number_of_targets, a machine that is down fails the run only if too few other machines are up.
 func TestNumberOfTargets(t *testing.T) {
 	for name, test := range map[string]struct {
 		down    []int
-		taken   []string
+		picked  []string
 		targets int
 		state   saltpeter.RunState
 	}{
-		"enough are up":  {[]int{1, 5}, []string{"c", "d"}, 3, saltpeter.RunOK}, // a is under maintenance
+		// Machine a is under maintenance in both cases.
+		"enough are up":  {[]int{1, 5}, []string{"c", "d"}, 3, saltpeter.RunOK},
 		"too few are up": {[]int{1, 2, 3, 5}, []string{"e"}, 6, saltpeter.RunFailed},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			h := newHarness(t)
 			j := testJob("j")
 			j.NumberOfTargets = 2
-			w.config(saltpeter.DefaultSettings(), j)
-			w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
-			w.now += 1000
-			num := w.claim("j", t0+1).Run
-			w.plan(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d", "e", "f"}, Down: test.down})
-			l := w.plan(&LaunchBatch{Run: num}).(BatchLaunched).Launch
-			if !slices.Equal(l.Machines, test.taken) || l.AllMatched || w.run(num).Counts.Total() != test.targets {
-				t.Fatalf("%+v, %+v", l, w.run(num))
+			h.configure(saltpeter.DefaultSettings(), j)
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
+			h.now += 1000
+			num := h.claim("j", t0+1).Run
+			h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d", "e", "f"}, Down: test.down})
+			launch := h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch
+			if !slices.Equal(launch.Machines, test.picked) || launch.AllMatched || h.run(num).Counts.Total() != test.targets {
+				t.Fatalf("%+v, %+v", launch, h.run(num))
 			}
-			for i := range l.Machines {
-				w.ask(l, i, 1)
-				w.say(refOf(l, i), 1, result(1, 0))
+			for i := range launch.Machines {
+				h.requestGrant(launch, i, 1)
+				h.report(targetRef(launch, i), 1, resultUpdate(1, 0))
 			}
-			if got := w.run(num); got.State != test.state {
+			if got := h.run(num); got.State != test.state {
 				t.Errorf("%+v", got)
 			}
 		})
 	}
 }
 
-// Whoever names machines means all of them.
-func TestNamedMachinesAreNotDrawn(t *testing.T) {
-	w := newWorld(t)
+// If a user names the machines, the run uses all of them, regardless of number_of_targets.
+func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
+	h := newHarness(t)
 	j := testJob("j")
 	j.NumberOfTargets = 1
-	w.config(saltpeter.DefaultSettings(), j)
+	h.configure(saltpeter.DefaultSettings(), j)
 	machines := []string{"a", "b", "c"}
-	started := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
-	w.plan(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
-	if l := w.plan(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch; !slices.Equal(l.Machines, machines) {
-		t.Errorf("launched on %v", l.Machines)
+	started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
+	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
+	if launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch; !slices.Equal(launch.Machines, machines) {
+		t.Errorf("launched on %v", launch.Machines)
 	}
 }
 
-// Who was asked for by name and is not matched by the job does not run it, and the run does not pass for one that did all it was to.
-func TestNamedMachinesThatDoNotMatch(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	started := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}}}).(RunStarted)
-	w.plan(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}})
-	l := w.plan(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
-	x := w.target(saltpeter.TargetRef{Run: started.Run, Target: 1})
-	if !slices.Equal(l.Machines, []string{"a"}) || x.Machine != "x" || x.State != saltpeter.NotStarted || x.Code != 254 || x.Presumed || x.Text != "not matched by the job's targets" {
-		t.Fatalf("launched on %v; %+v", l.Machines, x)
+// A named machine that the job does not match is not launched, and the run fails because it did less than was
+// requested.
+func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}}}).(RunStarted)
+	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}})
+	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
+	unmatched := h.target(saltpeter.TargetRef{Run: started.Run, Target: 1})
+	if !slices.Equal(launch.Machines, []string{"a"}) || unmatched.Machine != "x" || unmatched.State != saltpeter.NotStarted || unmatched.Code != 254 || unmatched.Presumed || unmatched.Text != "not matched by the job's targets" {
+		t.Fatalf("launched on %v; %+v", launch.Machines, unmatched)
 	}
-	w.ask(l, 0, 1)
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	if r := w.run(started.Run); r.State != saltpeter.RunFailed || r.Counts[saltpeter.OK] != 1 {
+	h.requestGrant(launch, 0, 1)
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	if r := h.run(started.Run); r.State != saltpeter.RunFailed || r.Counts[saltpeter.OK] != 1 {
 		t.Errorf("%+v", r)
 	}
 }
 
-func TestLaunches(t *testing.T) {
-	w := newWorld(t)
+func TestLaunchBatchOrder(t *testing.T) {
+	h := newHarness(t)
 	j := testJob("j")
 	j.AllowOverlap, j.Batch = true, saltpeter.Batch{Size: 2}
-	w.config(saltpeter.DefaultSettings(), j)
-	r, first := w.running("j", t0+1, "a", "b", "c")
-	if again := w.plan(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID || !slices.Equal(again.Machines, []string{"a", "b"}) {
+	h.configure(saltpeter.DefaultSettings(), j)
+	r, first := h.launchRun("j", t0+1, "a", "b", "c")
+	if again := h.applyAsLeader(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID || !slices.Equal(again.Machines, []string{"a", "b"}) {
 		t.Fatalf("%+v, first %+v", again, first)
 	}
-	mustRefuse(t, w.plan(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict) // the first has not ended
-	w.ask(first, 0, 1)
-	w.say(refOf(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	w.plan(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}}})
-	mustRefuse(t, w.plan(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict) // started still counts
-	w.say(refOf(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	mustRefuse(t, w.plan(&LaunchBatch{Run: r.Num, Batch: 2}), saltpeter.CodeConflict)
-	mustRefuse(t, w.plan(&LaunchBatch{Run: r.Num, Batch: -1}), saltpeter.CodeConflict)
-	w.now -= 10_000 // ids rise whatever the clock says
-	second := w.plan(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
+	// The first batch has not ended.
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
+	h.requestGrant(first, 0, 1)
+	h.report(targetRef(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}}})
+	// A started target still blocks the next batch.
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
+	h.report(targetRef(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 2}), saltpeter.CodeConflict)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: -1}), saltpeter.CodeConflict)
+	h.now -= 10_000 // launch IDs increase even if the clock goes backward
+	second := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
 	if second.ID != first.ID+1 || !slices.Equal(second.Targets, []uint32{2}) || second.AllMatched || second.RunID != r.ID {
 		t.Fatalf("%+v", second)
 	}
-	if got := w.m.View().LaunchedOn(second.ID, "c"); len(got) != 1 || w.m.View().LaunchedOn(second.ID, "a") != nil || w.m.View().LaunchedOn(first.ID, "c") != nil {
+	if got := h.store.View().LaunchedOn(second.ID, "c"); len(got) != 1 || h.store.View().LaunchedOn(second.ID, "a") != nil || h.store.View().LaunchedOn(first.ID, "c") != nil {
 		t.Fatalf("%+v", got)
 	}
-	mustRefuse(t, w.plan(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)
+	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)
 }
 
-// TestALaunchOfAnotherTermIsRefused: what a deposed leader decided to publish is not launched, and its successor's launch is
-// no second one.
-func TestALaunchOfAnotherTermIsRefused(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	w.now += 1000
-	run := w.claim("j", t0+1).Run
-	old := w.env()
-	old.Term = w.term
-	w.plan(&SetTargets{Run: run, Attempt: "a", Last: true, Machines: []string{"m"}})
-	w.term++
-	mustRefuse(t, w.doAs(old, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
-	if got := w.run(run); len(got.Batches) != 0 || got.Counts[saltpeter.Launched] != 0 {
+// A launch that a deposed leader planned is rejected, so the new leader's launch is the only one.
+func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	h.now += 1000
+	run := h.claim("j", t0+1).Run
+	staleEnv := h.envelope()
+	staleEnv.Term = h.term
+	h.applyAsLeader(&SetTargets{Run: run, Attempt: "a", Last: true, Machines: []string{"m"}})
+	h.term++
+	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
+	if got := h.run(run); len(got.Batches) != 0 || got.Counts[saltpeter.Launched] != 0 {
 		t.Fatalf("%+v", got)
 	}
-	first := w.plan(&LaunchBatch{Run: run}).(BatchLaunched).Launch
-	if first == nil || len(w.run(run).Batches) != 1 {
+	first := h.applyAsLeader(&LaunchBatch{Run: run}).(BatchLaunched).Launch
+	if first == nil || len(h.run(run).Batches) != 1 {
 		t.Fatalf("%+v", first)
 	}
-	mustRefuse(t, w.doAs(old, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
-	mustRefuse(t, w.doAs(old, &EndTargets{Run: run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}}}), saltpeter.CodeNoLeader)
+	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
+	mustReject(t, h.applyWith(staleEnv, &EndTargets{Run: run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}}}), saltpeter.CodeNoLeader)
 }
 
-// TestAllMatched: a launcher may publish to the job's expression only where the batch is all that it matched.
-func TestAllMatched(t *testing.T) {
+// A launcher may publish to the job's target expression only if the batch contains every machine that the expression
+// matched.
+func TestLaunchAllMatched(t *testing.T) {
 	tests := map[string]struct {
 		subset, machines []string
 		down             []int
@@ -173,41 +177,41 @@ func TestAllMatched(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.config(saltpeter.DefaultSettings(), testJob("j"))
-			w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
-			r := w.do(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset}}).(RunStarted)
-			w.plan(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
-			if l := w.plan(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch; l.AllMatched != test.want {
-				t.Fatalf("%+v", l)
+			h := newHarness(t)
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+			r := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset}}).(RunStarted)
+			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
+			if launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch; launch.AllMatched != test.want {
+				t.Fatalf("%+v", launch)
 			}
 		})
 	}
 }
 
-func TestSilenceIsHeldToTheTable(t *testing.T) {
+func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 	states := []saltpeter.TargetState{saltpeter.Waiting, saltpeter.Launched, saltpeter.Granted, saltpeter.Started}
-	for _, is := range states {
+	for _, actual := range states {
 		for _, from := range states {
 			for _, to := range saltpeter.TargetStates() {
-				w := newWorld(t)
+				h := newHarness(t)
 				j := testJob("j")
 				j.Batch = saltpeter.Batch{Size: 1}
-				w.config(saltpeter.DefaultSettings(), j)
-				_, l := w.running("j", t0+1, "a", "b")
-				ref := saltpeter.TargetRef{Run: l.Run, Target: uint32(boolToInt(is == saltpeter.Waiting))}
-				if is >= saltpeter.Granted {
-					w.ask(l, 0, 1)
+				h.configure(saltpeter.DefaultSettings(), j)
+				_, launch := h.launchRun("j", t0+1, "a", "b")
+				ref := saltpeter.TargetRef{Run: launch.Run, Target: uint32(boolToInt(actual == saltpeter.Waiting))}
+				if actual >= saltpeter.Granted {
+					h.requestGrant(launch, 0, 1)
 				}
-				if is == saltpeter.Started {
-					w.say(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+				if actual == saltpeter.Started {
+					h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 				}
 				end := saltpeter.TargetEnd{Target: ref.Target, From: from, State: to, Text: "silent"}
-				mustDone(t, w.plan(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}}}))
-				early := is == saltpeter.Waiting || is == saltpeter.Launched
-				may := is == from && (early && (to == saltpeter.NotStarted || to == saltpeter.Unreachable) || !early && to == saltpeter.Lost)
-				if got := w.target(ref); (got.State != is) != may || may && (got.State != to || got.Presumed == early || got.Code != to.Code()) {
-					t.Fatalf("in %s, silence as %s from %s: %+v", is, to, from, got)
+				mustAccept(t, h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}}}))
+				beforeGrant := actual == saltpeter.Waiting || actual == saltpeter.Launched
+				allowed := actual == from && (beforeGrant && (to == saltpeter.NotStarted || to == saltpeter.Unreachable) || !beforeGrant && to == saltpeter.Lost)
+				if got := h.target(ref); (got.State != actual) != allowed || allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code()) {
+					t.Fatalf("in %s, silence as %s from %s: %+v", actual, to, from, got)
 				}
 			}
 		}
@@ -216,42 +220,46 @@ func TestSilenceIsHeldToTheTable(t *testing.T) {
 
 func TestRunsWithoutTargets(t *testing.T) {
 	tests := map[string]struct {
-		do    func(w *world, num uint64)
-		state saltpeter.RunState
-		text  string
+		endRun func(h *harness, num uint64)
+		state  saltpeter.RunState
+		text   string
 	}{
-		"nothing matched": {func(w *world, num uint64) { w.plan(&EndRun{Run: num, State: saltpeter.RunNoTargets}) }, saltpeter.RunNoTargets, "no machine matched"},
-		"an empty list":   {func(w *world, num uint64) { w.plan(&SetTargets{Run: num, Last: true}) }, saltpeter.RunNoTargets, "no machine matched"},
-		"an error":        {func(w *world, num uint64) { w.plan(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "why"}) }, saltpeter.RunLaunchFailed, "why"},
-		"maintenance":     {func(w *world, num uint64) { w.plan(&SetTargets{Run: num, Last: true, Machines: []string{"m"}}) }, saltpeter.RunNoTargets, "every machine that matched is under maintenance"},
-		"a kill":          {func(w *world, num uint64) { w.do(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
-		"another state":   {func(w *world, num uint64) { w.plan(&EndRun{Run: num, State: saltpeter.RunOK}) }, saltpeter.RunClaimed, ""},
+		"nothing matched": {func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets}) }, saltpeter.RunNoTargets, "no machine matched"},
+		"an empty list":   {func(h *harness, num uint64) { h.applyAsLeader(&SetTargets{Run: num, Last: true}) }, saltpeter.RunNoTargets, "no machine matched"},
+		"an error": {func(h *harness, num uint64) {
+			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "why"})
+		}, saltpeter.RunLaunchFailed, "why"},
+		"maintenance": {func(h *harness, num uint64) {
+			h.applyAsLeader(&SetTargets{Run: num, Last: true, Machines: []string{"m"}})
+		}, saltpeter.RunNoTargets, "every machine that matched is under maintenance"},
+		"a kill":        {func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
+		"another state": {func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunOK}) }, saltpeter.RunClaimed, ""},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
-			w.config(saltpeter.DefaultSettings(), testJob("j"))
-			w.do(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
-			w.now += 1000
-			num := w.claim("j", t0+1).Run
-			w.plan(&SetTargets{Run: num, Attempt: "1", Machines: []string{"half"}})
-			test.do(w, num)
-			if r := w.run(num); r.State != test.state || r.Text != test.text {
+			h := newHarness(t)
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
+			h.now += 1000
+			num := h.claim("j", t0+1).Run
+			h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Machines: []string{"half"}})
+			test.endRun(h, num)
+			if r := h.run(num); r.State != test.state || r.Text != test.text {
 				t.Fatalf("%+v", r)
 			}
-			if got := w.job("j").Active; got != boolToInt(test.state == saltpeter.RunClaimed) {
+			if got := h.jobStatus("j").Active; got != boolToInt(test.state == saltpeter.RunClaimed) {
 				t.Fatalf("%d active", got)
 			}
-			told := 0
-			for _, e := range w.events() {
-				told += boolToInt(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
+			eventCount := 0
+			for _, e := range h.events() {
+				eventCount += boolToInt(e.Type == saltpeter.EventNoTargets && e.Text == test.text)
 			}
-			if told != boolToInt(test.state == saltpeter.RunNoTargets) {
-				t.Fatalf("told %d times that there are no targets", told)
+			if eventCount != boolToInt(test.state == saltpeter.RunNoTargets) {
+				t.Fatalf("told %d times that there are no targets", eventCount)
 			}
 			if test.state.Final() {
-				w.plan(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "later"})
-				if r := w.run(num); r.State != test.state || w.m.state.mutRun(num).draft != nil {
+				h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "later"})
+				if r := h.run(num); r.State != test.state || h.store.state.mutRun(num).draft != nil {
 					t.Fatalf("%+v", r)
 				}
 			}
@@ -259,65 +267,65 @@ func TestRunsWithoutTargets(t *testing.T) {
 	}
 }
 
-func TestKillOfSomeMachines(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	r, l := w.running("j", t0+1, "a", "b", "c")
-	w.ask(l, 0, 1)
-	mustRefuse(t, w.do(&Kill{Run: r.Num, Machines: []string{"a", "x"}}), saltpeter.CodeNotFound)
-	mustRefuse(t, w.do(&Kill{Run: 99}), saltpeter.CodeNotFound)
+func TestKillSomeMachines(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
+	h.requestGrant(launch, 0, 1)
+	mustReject(t, h.apply(&Kill{Run: r.Num, Machines: []string{"a", "x"}}), saltpeter.CodeNotFound)
+	mustReject(t, h.apply(&Kill{Run: 99}), saltpeter.CodeNotFound)
 	kill := &Kill{Run: r.Num, Machines: []string{"a", "b"}}
 	for range 2 {
-		if got := w.do(kill); got != (KillTaken{Ended: 1, Pending: 1}) {
+		if got := h.apply(kill); got != (KillTaken{Ended: 1, Pending: 1}) {
 			t.Fatalf("%+v", got)
 		}
 	}
-	if got := w.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning || !w.ask(l, 2, 1).Granted {
+	if got := h.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning || !h.requestGrant(launch, 2, 1).Granted {
 		t.Fatalf("%+v", got)
 	}
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	w.say(refOf(l, 2), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	if got := w.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 2 {
-		t.Fatalf("%+v", got) // a run is killed only as a whole
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 2), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 2 {
+		t.Fatalf("%+v", got) // a run counts as killed only if the whole run was killed
 	}
-	w.now++
-	mustRefuse(t, w.do(kill), saltpeter.CodeConflict)
-	if w.run(r.Num).KilledBy != "" {
+	h.now++
+	mustReject(t, h.apply(kill), saltpeter.CodeConflict)
+	if h.run(r.Num).KilledBy != "" {
 		t.Fatal("a finished run was killed")
 	}
 }
 
-// TestKilledRunThatEndsWell: the command may end before the kill reaches it.
-func TestKilledRunThatEndsWell(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	r, l := w.running("j", t0+1, "a")
-	w.ask(l, 0, 1)
-	w.doAs(Envelope{Millis: w.now}, &Kill{Run: r.Num})
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	if got := w.run(r.Num); got.State != saltpeter.RunOK || got.KilledBy != "somebody" || got.KilledMillis != w.now {
+// The command may succeed before the kill reaches it.
+func TestKilledRunCanStillSucceed(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	r, launch := h.launchRun("j", t0+1, "a")
+	h.requestGrant(launch, 0, 1)
+	h.applyWith(Envelope{Millis: h.now}, &Kill{Run: r.Num})
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.KilledBy != "somebody" || got.KilledMillis != h.now {
 		t.Fatalf("%+v", got)
 	}
 }
 
-// TestNewestOutcomes: what retention keeps longest follows late words.
-func TestNewestOutcomes(t *testing.T) {
-	w := newWorld(t)
-	w.config(saltpeter.DefaultSettings(), testJob("j"))
-	good := w.ended("j", 0)
-	w.now += 1000
-	lost, l := w.running("j", w.now/1000, "m")
-	w.ask(l, 0, 1)
-	w.lose(refOf(l, 0))
+// A late result updates the job's newest success and newest failure, which are the runs that retention keeps longest.
+func TestLateResultUpdatesLastSuccessAndFailure(t *testing.T) {
+	h := newHarness(t)
+	h.configure(saltpeter.DefaultSettings(), testJob("j"))
+	good := h.runToEnd("j", 0)
+	h.now += 1000
+	lost, launch := h.launchRun("j", h.now/1000, "m")
+	h.requestGrant(launch, 0, 1)
+	h.markLost(targetRef(launch, 0))
 	newest := func() [3]uint64 {
-		j := w.m.state.mutJob("j")
+		j := h.store.state.mutJob("j")
 		return [3]uint64{j.LastOK, j.LastFail, j.StatusRun}
 	}
 	if got := newest(); got != [3]uint64{good, lost.Num, lost.Num} {
 		t.Fatalf("%v", got)
 	}
-	later := w.ended("j", 0)
-	w.say(refOf(l, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	later := h.runToEnd("j", 0)
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
 	if got := newest(); got != [3]uint64{later, 0, later} {
 		t.Fatalf("%v", got)
 	}

@@ -14,219 +14,230 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// t0 is the tests' first instant: 2026-11-23 00:00:00 UTC, in seconds.
+// t0 is the time at which the tests start, in Unix seconds: 2026-11-23 00:00:00 UTC.
 const t0 = 1795392000
 
-// world drives a machine as raft would.
-type world struct {
+// harness applies commands to a Store the way raft would, with a clock and a term that the test controls.
+type harness struct {
 	t     testing.TB
-	m     *Store
+	store *Store
 	index uint64
 	term  uint64
-	now   int64 // ms
+	now   int64 // Unix milliseconds
 	log   []raft.Log
-	// unchecked saves large worlds the check after each entry.
-	unchecked bool
+	// skipChecks turns off the consistency check after each entry, which is too slow for large states.
+	skipChecks bool
 }
 
-func newWorld(t testing.TB) *world {
-	w := &world{t: t, term: 1, now: t0 * 1000}
-	w.m = New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
-	w.m.state.runs.packingConfig = eagerPacking
+// newHarness returns a harness with an empty in-memory store, in which no Rules command has been applied.
+func newHarness(t testing.TB) *harness {
+	h := &harness{t: t, term: 1, now: t0 * 1000}
+	h.store = New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
+	h.store.state.runs.packingConfig = eagerPacking
 	t.Cleanup(func() {
-		if err := w.m.Close(); err != nil {
+		if err := h.store.Close(); err != nil {
 			t.Errorf("close: %v", err)
 		}
 	})
-	return w
+	return h
 }
 
-func (w *world) env() Envelope { return Envelope{Millis: w.now, Actor: "tester", Origin: "test"} }
-
-// do applies one command in an entry of its own.
-func (w *world) do(c Command) any {
-	w.t.Helper()
-	return w.doAs(w.env(), c)
+func (h *harness) envelope() Envelope {
+	return Envelope{Millis: h.now, Actor: "tester", Origin: "test"}
 }
 
-// plan applies a command that the leadership of the present term planned.
-func (w *world) plan(c Command) any {
-	w.t.Helper()
-	env := w.env()
-	env.Term = w.term
-	return w.doAs(env, c)
+// apply applies a command in its own log entry, and returns the result.
+func (h *harness) apply(c Command) any {
+	h.t.Helper()
+	return h.applyWith(h.envelope(), c)
 }
 
-func (w *world) doAs(env Envelope, c Command) any {
-	w.t.Helper()
+// applyAsLeader applies a command that is stamped with the current term, as the leader's own commands are.
+func (h *harness) applyAsLeader(c Command) any {
+	h.t.Helper()
+	env := h.envelope()
+	env.Term = h.term
+	return h.applyWith(env, c)
+}
+
+// applyWith applies a command with the given envelope, checks that the state is consistent, and returns the result.
+func (h *harness) applyWith(env Envelope, c Command) any {
+	h.t.Helper()
 	b, err := Encode(env, c)
 	if err != nil {
-		w.t.Fatalf("encode: %v", err)
+		h.t.Fatalf("encode: %v", err)
 	}
-	w.index++
-	l := raft.Log{Index: w.index, Term: w.term, Type: raft.LogCommand, Data: entry.Append(nil, b)}
-	w.log = append(w.log, l)
-	results, ok := w.m.Apply(&l).([]any)
+	h.index++
+	logEntry := raft.Log{Index: h.index, Term: h.term, Type: raft.LogCommand, Data: entry.Append(nil, b)}
+	h.log = append(h.log, logEntry)
+	results, ok := h.store.Apply(&logEntry).([]any)
 	if !ok || len(results) != 1 {
-		w.t.Fatalf("apply %T: %v", c, w.m.Err())
+		h.t.Fatalf("apply %T: %v", c, h.store.Err())
 	}
-	if !w.unchecked {
-		checkConsistent(w.t, w.m.state)
+	if !h.skipChecks {
+		checkConsistent(h.t, h.store.state)
 	}
 	return results[0]
 }
 
-// config activates jobs.
-func (w *world) config(set saltpeter.Settings, jobs ...*saltpeter.Job) {
-	w.t.Helper()
-	c := &ApplyConfig{ID: string(rune('a'+w.index%26)) + "cfg" + string(rune('0'+w.index%10)), Last: true, FilesDigest: "f"}
+// configure activates a new configuration revision with the given settings and jobs. The jobs must be sorted by name.
+func (h *harness) configure(settings saltpeter.Settings, jobs ...*saltpeter.Job) {
+	h.t.Helper()
+	c := &ApplyConfig{ID: string(rune('a'+h.index%26)) + "cfg" + string(rune('0'+h.index%10)), Last: true, FilesDigest: "f"}
 	put := &PutDefinitions{}
 	for _, j := range jobs {
 		b, err := j.Encode()
 		if err != nil {
-			w.t.Fatal(err)
+			h.t.Fatal(err)
 		}
 		put.Encoded = append(put.Encoded, b)
 		c.Jobs = append(c.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(b)})
 	}
 	var err error
-	if c.Settings, err = json.Marshal(set); err != nil {
-		w.t.Fatal(err)
+	if c.Settings, err = json.Marshal(settings); err != nil {
+		h.t.Fatal(err)
 	}
-	mustDone(w.t, w.do(put))
-	mustDone(w.t, w.plan(c))
+	mustAccept(h.t, h.apply(put))
+	mustAccept(h.t, h.applyAsLeader(c))
 }
 
+// testJob returns a job in group "g" that is due every second and targets all machines.
 func testJob(name string) *saltpeter.Job {
 	return &saltpeter.Job{Name: name, Group: "g", Command: "true", Targets: []string{"*"}, TargetType: "glob",
 		Schedule:    saltpeter.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		OutputLimit: 1 << 20, UseWrapper: true, Start: saltpeter.StartClaim}
 }
 
-// claim claims a tick of an active job and gives the answer.
-func (w *world) claim(name string, tick int64) saltpeter.ClaimResult {
-	w.t.Helper()
-	st, ok := w.m.View().Job(name)
+// claim claims one tick of an active job, and returns the result.
+func (h *harness) claim(name string, tick int64) saltpeter.ClaimResult {
+	h.t.Helper()
+	status, ok := h.store.View().Job(name)
 	if !ok {
-		w.t.Fatalf("job %s is not in force", name)
+		h.t.Fatalf("job %s is not in force", name)
 	}
-	return w.plan(&ClaimRuns{Claims: []saltpeter.Claim{{Job: name, Digest: st.Digest, Tick: tick, Cause: "tick"}}}).(Claimed).Results[0]
+	return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}}}).(Claimed).Results[0]
 }
 
-// running claims a run on machines and launches its first batch.
-func (w *world) running(name string, tick int64, machines ...string) (*saltpeter.Run, *saltpeter.Launch) {
-	w.t.Helper()
-	w.now = max(w.now, tick*1000)
-	res := w.claim(name, tick)
+// launchRun claims a run for tick, sets its machines and launches its first batch. It advances the clock to tick if
+// necessary.
+func (h *harness) launchRun(name string, tick int64, machines ...string) (*saltpeter.Run, *saltpeter.Launch) {
+	h.t.Helper()
+	h.now = max(h.now, tick*1000)
+	res := h.claim(name, tick)
 	if res.Outcome != saltpeter.ClaimRun {
-		w.t.Fatalf("claim %s@%d: %+v", name, tick, res)
+		h.t.Fatalf("claim %s@%d: %+v", name, tick, res)
 	}
-	mustDone(w.t, w.plan(&SetTargets{Run: res.Run, Attempt: "1", Last: true, Machines: machines}))
-	l := w.plan(&LaunchBatch{Run: res.Run}).(BatchLaunched).Launch
-	r, _ := w.m.View().Run(res.Run)
-	return r, l
+	mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: res.Run, Attempt: "1", Last: true, Machines: machines}))
+	launch := h.applyAsLeader(&LaunchBatch{Run: res.Run}).(BatchLaunched).Launch
+	r, _ := h.store.View().Run(res.Run)
+	return r, launch
 }
 
-func (w *world) ask(l *saltpeter.Launch, target int, nonce byte) TargetAsked {
-	w.t.Helper()
-	return w.do(&StartTarget{Ask: askOf(l, target, nonce)}).(TargetAsked)
+// requestGrant requests the grant for a target, as a wrapper with the given nonce would. target is an index in
+// launch.Targets.
+func (h *harness) requestGrant(launch *saltpeter.Launch, target int, nonce byte) TargetAsked {
+	h.t.Helper()
+	return h.apply(&StartTarget{Ask: newGrantRequest(launch, target, nonce)}).(TargetAsked)
 }
 
-func askOf(l *saltpeter.Launch, target int, nonce byte) saltpeter.GrantRequest {
-	return saltpeter.GrantRequest{Ref: refOf(l, target), Nonce: saltpeter.Nonce{nonce}, Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[target], BootID: "boot", Host: "host"}}
+func newGrantRequest(launch *saltpeter.Launch, target int, nonce byte) saltpeter.GrantRequest {
+	return saltpeter.GrantRequest{Ref: targetRef(launch, target), Nonce: saltpeter.Nonce{nonce}, Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[target], BootID: "boot", Host: "host"}}
 }
 
-func refOf(l *saltpeter.Launch, target int) saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: l.Run, Target: l.Targets[target]}
+func targetRef(launch *saltpeter.Launch, target int) saltpeter.TargetRef {
+	return saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[target]}
 }
 
-func (w *world) say(ref saltpeter.TargetRef, nonce byte, words ...saltpeter.Update) saltpeter.ReportResponse {
-	w.t.Helper()
-	return w.do(&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: words}}}).(Reported).Answers[0]
+// report sends updates for a target, as a wrapper with the given nonce would.
+func (h *harness) report(ref saltpeter.TargetRef, nonce byte, updates ...saltpeter.Update) saltpeter.ReportResponse {
+	h.t.Helper()
+	return h.apply(&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: updates}}}).(Reported).Answers[0]
 }
 
-func (w *world) target(ref saltpeter.TargetRef) saltpeter.Target {
-	w.t.Helper()
-	t, ok := w.m.View().Target(ref)
+func (h *harness) target(ref saltpeter.TargetRef) saltpeter.Target {
+	h.t.Helper()
+	t, ok := h.store.View().Target(ref)
 	if !ok {
-		w.t.Fatalf("no target %+v", ref)
+		h.t.Fatalf("no target %+v", ref)
 	}
 	return t
 }
 
-func (w *world) run(num uint64) *saltpeter.Run {
-	w.t.Helper()
-	r, ok := w.m.View().Run(num)
+func (h *harness) run(num uint64) *saltpeter.Run {
+	h.t.Helper()
+	r, ok := h.store.View().Run(num)
 	if !ok {
-		w.t.Fatalf("no run %d", num)
+		h.t.Fatalf("no run %d", num)
 	}
 	return r
 }
 
-func mustDone(t testing.TB, result any) {
+func mustAccept(t testing.TB, result any) {
 	t.Helper()
-	if r, bad := result.(*Refusal); bad {
-		t.Fatalf("refused: %s", r.Message)
+	if refusal, rejected := result.(*Refusal); rejected {
+		t.Fatalf("refused: %s", refusal.Message)
 	}
 }
 
-func mustRefuse(t testing.TB, result any, code saltpeter.ErrorCode) {
+func mustReject(t testing.TB, result any, code saltpeter.ErrorCode) {
 	t.Helper()
-	r, ok := result.(*Refusal)
-	if !ok || r.Code != code {
+	refusal, ok := result.(*Refusal)
+	if !ok || refusal.Code != code {
 		t.Fatalf("got %#v, want a refusal with code %s", result, code)
 	}
 }
 
-// sink is a raft.SnapshotSink in memory.
-type sink struct{ bytes.Buffer }
+// memorySink is an in-memory raft.SnapshotSink.
+type memorySink struct{ bytes.Buffer }
 
-func (*sink) ID() string    { return "test" }
-func (*sink) Cancel() error { return nil }
-func (*sink) Close() error  { return nil }
+func (*memorySink) ID() string    { return "test" }
+func (*memorySink) Cancel() error { return nil }
+func (*memorySink) Close() error  { return nil }
 
-// encodeState gives a machine's state as the bytes of a snapshot: equal states have equal bytes.
-func encodeState(t testing.TB, m *Store) []byte {
+// snapshotBytes returns a snapshot of the store. Equal states produce equal bytes.
+func snapshotBytes(t testing.TB, store *Store) []byte {
 	t.Helper()
-	snap, err := m.Snapshot()
+	snap, err := store.Snapshot()
 	if err != nil {
 		t.Fatalf("snapshot: %v", err)
 	}
-	var s sink
+	var s memorySink
 	if err := snap.Persist(&s); err != nil {
 		t.Fatalf("persist: %v", err)
 	}
 	return s.Bytes()
 }
 
-func restored(t testing.TB, fs outlog.FS, dir string, snap []byte) *Store {
+func storeFromSnapshot(t testing.TB, fs outlog.FS, dir string, snap []byte) *Store {
 	t.Helper()
-	m := New(Options{FS: fs, Dir: dir})
-	if err := m.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
+	store := New(Options{FS: fs, Dir: dir})
+	if err := store.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
 		t.Fatalf("restore: %v", err)
 	}
-	return m
+	return store
 }
 
-func outKey(ref saltpeter.TargetRef) outlog.Key { return outlog.Key{Run: ref.Run, Target: ref.Target} }
+func outputKeyOf(ref saltpeter.TargetRef) outlog.Key {
+	return outlog.Key{Run: ref.Run, Target: ref.Target}
+}
 
-// events reads the change feed.
-func (w *world) events() []saltpeter.Event {
-	w.t.Helper()
+// events returns all events in the change feed.
+func (h *harness) events() []saltpeter.Event {
+	h.t.Helper()
 	var all []saltpeter.Event
-	err := w.m.Feed().Read(1, func(_ uint64, rec []byte) bool {
+	err := h.store.Feed().Read(1, func(_ uint64, rec []byte) bool {
 		var e saltpeter.Event
 		if err := cbor.Unmarshal(rec, &e); err != nil {
-			w.t.Fatalf("decode event: %v", err)
+			h.t.Fatalf("decode event: %v", err)
 		}
 		all = append(all, e)
 		return true
 	})
 	if err != nil {
-		w.t.Fatalf("read feed: %v", err)
+		h.t.Fatalf("read feed: %v", err)
 	}
 	return all
 }
 
-func isUnknown(err error) bool { return errors.Is(err, ErrUnknownCommand) }
+func isUnknownCommand(err error) bool { return errors.Is(err, ErrUnknownCommand) }
