@@ -160,7 +160,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	}
 	end := func(launch *saltpeter.Launch) {
 		h.requestGrant(launch, 0, 1)
-		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	}
 	end(keylessLaunch)
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "old"}))
@@ -212,7 +212,7 @@ func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 		"killed":          {func(h *harness, ref saltpeter.TargetRef) { h.apply(&Kill{Run: ref.Run}) }, false},
 		"back":            {func(h *harness, ref saltpeter.TargetRef) { h.report(ref, 1, outputUpdate(1, "x")) }, true},
 		"has told": {func(h *harness, ref saltpeter.TargetRef) {
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+			h.report(ref, 1, resultUpdate(1, 0))
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -224,7 +224,7 @@ func TestLostTargetKeepsLaunchKeyInUse(t *testing.T) {
 			h.markLost(targetRef(launch, 0))
 			test.afterLoss(h, targetRef(launch, 0))
 			mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "new"}))
-			if runs := h.store.View().KeysInUse(h.now)["old"]; len(runs) == 1 != test.wantInUse {
+			if runs := h.store.View().KeysInUse(h.now)["old"]; (len(runs) == 1) != test.wantInUse {
 				t.Errorf("needed for %d runs", len(runs))
 			}
 		})

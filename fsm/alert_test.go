@@ -89,7 +89,7 @@ func TestAlertIsSuppressedByKnownFailureAndMaintenance(t *testing.T) {
 	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}))
 	_, launch = h.launchRun("j", h.now/1000+1, "m", "n")
 	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "n"}}))
-	h.endTargets(launch, 0, -1)
+	h.endTargets(launch, 0, asUnreachable)
 	if r := h.run(launch.Run); r.State != saltpeter.RunFailed {
 		t.Fatalf("%+v", r)
 	}
@@ -103,9 +103,9 @@ func TestLateResultEndsAlert(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops"))
 	_, launch := h.launchRun("j", h.now/1000+1, "m")
-	h.endTargets(launch, -2)
+	h.endTargets(launch, asLost)
 	h.assertAlerts("alert-raised failed j ops")
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
 	if j, _ := h.store.state.jobs.Get("j"); j.FailureStreak != 0 {
 		t.Errorf("%d failures", j.FailureStreak)

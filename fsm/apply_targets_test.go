@@ -104,7 +104,7 @@ func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
 		t.Fatalf("launched on %v; %+v", launch.Machines, unmatched)
 	}
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, resultUpdate(1, 0))
 	if r := h.run(started.Run); r.State != saltpeter.RunFailed || r.Counts[saltpeter.OK] != 1 {
 		t.Errorf("%+v", r)
 	}
@@ -126,7 +126,7 @@ func TestLaunchBatchOrder(t *testing.T) {
 	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}}})
 	// A started target still blocks the next batch.
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
-	h.report(targetRef(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 2}), saltpeter.CodeConflict)
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: -1}), saltpeter.CodeConflict)
 	h.now -= 10_000 // launch IDs increase even if the clock goes backward
@@ -209,8 +209,8 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 				end := saltpeter.TargetEnd{Target: ref.Target, From: from, State: to, Text: "silent"}
 				mustAccept(t, h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}}}))
 				beforeGrant := actual == saltpeter.Waiting || actual == saltpeter.Launched
-				allowed := actual == from && (beforeGrant && (to == saltpeter.NotStarted || to == saltpeter.Unreachable) || !beforeGrant && to == saltpeter.Lost)
-				if got := h.target(ref); (got.State != actual) != allowed || allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code()) {
+				allowed := actual == from && ((beforeGrant && (to == saltpeter.NotStarted || to == saltpeter.Unreachable)) || (!beforeGrant && to == saltpeter.Lost))
+				if got := h.target(ref); (got.State != actual) != allowed || (allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code())) {
 					t.Fatalf("in %s, silence as %s from %s: %+v", actual, to, from, got)
 				}
 			}
@@ -283,8 +283,8 @@ func TestKillSomeMachines(t *testing.T) {
 	if got := h.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning || !h.requestGrant(launch, 2, 1).Granted {
 		t.Fatalf("%+v", got)
 	}
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	h.report(targetRef(launch, 2), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
+	h.report(targetRef(launch, 2), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 2 {
 		t.Fatalf("%+v", got) // a run counts as killed only if the whole run was killed
 	}
@@ -302,7 +302,7 @@ func TestKilledRunCanStillSucceed(t *testing.T) {
 	r, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
 	h.applyWith(Envelope{Millis: h.now}, &Kill{Run: r.Num})
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.KilledBy != "somebody" || got.KilledMillis != h.now {
 		t.Fatalf("%+v", got)
 	}
@@ -325,7 +325,7 @@ func TestLateResultUpdatesLastSuccessAndFailure(t *testing.T) {
 		t.Fatalf("%v", got)
 	}
 	later := h.runToEnd("j", 0)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := newest(); got != [3]uint64{later, 0, later} {
 		t.Fatalf("%v", got)
 	}

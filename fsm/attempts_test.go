@@ -66,14 +66,15 @@ func TestRetryPicksNewMachines(t *testing.T) {
 		matched []string
 		want    string
 	}{
-		{1, []string{"a", "b", "c"}, "b"},   // a machine that has not failed comes first
-		{-2, []string{"b", "-c", "a"}, "a"}, // lost machines come last; down machines are skipped
-		{-1, []string{"a", "b"}, "b"},
+		{1, []string{"a", "b", "c"}, "b"},       // a machine that has not failed comes first
+		{asLost, []string{"b", "-c", "a"}, "a"}, // lost machines come last; down machines are skipped
+		{asUnreachable, []string{"a", "b"}, "b"},
 		{1, []string{"b", "a"}, "b"}, // a was lost, b failed twice
 	} {
 		h.endTargets(launch, step.code)
 		var got []string
-		if launch, got = h.retryOnMatched(launch.Run, step.matched...); !slices.Equal(got, []string{step.want}) {
+		launch, got = h.retryOnMatched(launch.Run, step.matched...)
+		if !slices.Equal(got, []string{step.want}) {
 			t.Fatalf("retry %d is on %v, want %s", i+1, got, step.want)
 		}
 		if h.store.View().s.namedMachines != 0 {
@@ -91,14 +92,14 @@ func TestRetrySkipsSucceededAndLostMachines(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), subsetJob(4, 2, false))
 	r, launch := h.launchRun("j", t0+1, "ok", "fails", "lost", "away")
-	h.endTargets(launch, 0, 1, -2, -1)
+	h.endTargets(launch, 0, 1, asLost, asUnreachable)
 	lost := saltpeter.TargetRef{Run: r.Num, Target: 2}
 	launch, got := h.retryOnMatched(launch.Run, "ok", "lost", "fails", "away", "new")
 	if !slices.Equal(got, []string{"new", "fails"}) {
 		t.Fatalf("it is on %v", got)
 	}
 	// The lost machine reports a late success.
-	h.report(lost, 3, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(lost, 3, resultUpdate(1, 0))
 	h.endTargets(launch, 0, 0)
 	if r := h.run(launch.Run); r.State != saltpeter.RunOK || r.Text != "4 of 4 machines ok, after a retry" {
 		t.Errorf("%s, %s", r.State, r.Text)
@@ -155,8 +156,8 @@ func TestNoRetryReason(t *testing.T) {
 		kill  bool
 		want  string
 	}{
-		{"lost", 2, []int{0, -2}, false, "b was lost" + lostHint},
-		{"several lost", 2, []int{-2, -2, -2}, false, "a and 2 more were lost" + lostHint},
+		{"lost", 2, []int{0, asLost}, false, "b was lost" + lostHint},
+		{"several lost", 2, []int{asLost, asLost, asLost}, false, "a and 2 more were lost" + lostHint},
 		{"killed", 2, []int{1}, true, "killed by tester"},
 		{"no retries", 0, []int{1}, false, ""},
 		{"all is well", 2, []int{0}, false, ""},
@@ -180,7 +181,7 @@ func TestNoRetryReason(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	h.configure(saltpeter.DefaultSettings(), retryingJob(1))
 	_, launch := h.launchRun("j", t0+1, "a", "b")
-	h.endTargets(launch, 1, -2)
+	h.endTargets(launch, 1, asLost)
 	h.now += 300_000
 	next, launch := h.launchRetry(launch.Run)
 	h.endTargets(launch, 1)

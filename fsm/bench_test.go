@@ -199,7 +199,10 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 		j = s.mutJob(fmt.Sprintf("job-%05d", int(tick)%s.jobs.Len()))
 		j.HighWaterMark = tick
 		r := a.newRun(j, def, tick)
-		r.Tick, r.Cause, r.Actor, r.Origin = tick, "tick", a.env.Actor, a.env.Origin
+		r.Tick = tick
+		r.Cause = "tick"
+		r.Actor = a.env.Actor
+		r.Origin = a.env.Origin
 		a.beginRun(j, r)
 		(&SetTargets{Run: r.Num, Attempt: "1", Last: true, Machines: names}).apply(a)
 		launch := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch

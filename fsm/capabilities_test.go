@@ -15,11 +15,13 @@ func TestReadSnapshotRejectsNewerVersion(t *testing.T) {
 		t.Fatalf("used %d", got)
 	}
 	h.store.state.HighestCode = maxSupportedCode
-	if s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); err != nil || s.HighestCode != maxSupportedCode {
+	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
+	if err != nil || s.HighestCode != maxSupportedCode {
 		t.Fatalf("the newest known: %v", err)
 	}
 	h.store.state.HighestCode = maxSupportedCode + 1
-	if _, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking); !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
+	_, _, err = readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
+	if !errors.Is(err, ErrNewer) || !errors.Is(err, ErrSnapshot) {
 		t.Fatalf("one above: %v", err)
 	}
 }

@@ -258,7 +258,8 @@ func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
 	h.apply(&Rules3{})
 	claim.Tick, claim.Last = t0+20, t0+22
 	got, skips := h.applyClaims(claim)[0], h.store.View().Skips("j")
-	if want := (saltpeter.Skip{Reason: saltpeter.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3}); got.Skip != saltpeter.SkipChanged || len(skips) != 1 || skips[0] != want {
+	want := (saltpeter.Skip{Reason: saltpeter.SkipChanged, First: t0 + 20, Last: t0 + 22, Count: 3})
+	if got.Skip != saltpeter.SkipChanged || len(skips) != 1 || skips[0] != want {
 		t.Errorf("%+v, %+v", got, skips)
 	}
 	if h.jobStatus("j").Mark != t0+22 {

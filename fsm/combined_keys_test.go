@@ -135,7 +135,9 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 	}
 	configure := func(h *harness, parameters map[string]string) {
 		j := testJob("clean")
-		j.Queue, j.Retry, j.Parameters = saltpeter.QueueWait, saltpeter.Retry{Times: 1}, parameters
+		j.Queue = saltpeter.QueueWait
+		j.Retry = saltpeter.Retry{Times: 1}
+		j.Parameters = parameters
 		h.configure(saltpeter.DefaultSettings(), j)
 	}
 	values := map[string]string{"DAYS": "2"}
@@ -228,7 +230,7 @@ func TestRetrySkipsMachineOfNewerRun(t *testing.T) {
 			first := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 			for i := range first.Targets {
 				h.requestGrant(first, i, 1)
-				h.report(targetRef(first, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1})
+				h.report(targetRef(first, i), 1, resultUpdate(1, 1))
 			}
 			h.launchNext(h.startOn([]string{"m1"}, "m1"))
 			retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first.Run}}).(Retried).Runs[0]
@@ -355,7 +357,9 @@ func TestStartWithinAddsSplayOfEachBatch(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules5{})
 	j := testJob("j")
-	j.StartWithin, j.Splay, j.Batch.Size = time.Second, time.Minute, 1
+	j.StartWithin = time.Second
+	j.Splay = time.Minute
+	j.Batch.Size = 1
 	h.configure(saltpeter.DefaultSettings(), j)
 	run := h.resolveTo(h.startManually("j", nil), "m1", "m2", "m3")
 	first, _ := h.store.View().StartBy(run)

@@ -99,7 +99,8 @@ func TestCommandEncodingIsStable(t *testing.T) {
 	}
 	old := strings.Fields(strings.ReplaceAll(strings.TrimSpace(string(golden)), " ", "\x00"))
 	for i, line := range old {
-		if line = strings.ReplaceAll(line, "\x00", " "); i >= len(lines) || lines[i] != line {
+		line = strings.ReplaceAll(line, "\x00", " ")
+		if i >= len(lines) || lines[i] != line {
 			t.Errorf("line %d was\n%s", i+1, line)
 		}
 	}

@@ -102,11 +102,11 @@ func TestDependentJobStartsOnceAfterRetryOrLateResult(t *testing.T) {
 	h = newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
 	r, launch := h.launchRun("j", t0+1, "a")
-	h.endTargets(launch, -2)
+	h.endTargets(launch, asLost)
 	if got := h.parentRunIDs("b"); got != nil {
 		t.Errorf("after a lost machine: %v", got)
 	}
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.parentRunIDs("b"); len(got) != 1 || got[0] != r.ID {
 		t.Errorf("after its late result: %v", got)
 	}

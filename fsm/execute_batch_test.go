@@ -38,14 +38,15 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	// No wrapper gets a grant for such a target, even if it presents the execution's own nonce.
 	forged := newGrantRequest(launch, 0, 1)
 	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.ExecutionNonce(launch.ID)} {
-		if forged.Nonce = nonce; h.apply(&StartTarget{Ask: forged}).(TargetAsked).Granted {
+		forged.Nonce = nonce
+		if h.apply(&StartTarget{Ask: forged}).(TargetAsked).Granted {
 			t.Errorf("%x was granted", nonce)
 		}
 	}
-	if resp := h.reportExecution(launch, 0, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hi")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: 3}); !resp.Done {
+	if resp := h.reportExecution(launch, 0, outputUpdate(1, "hi"), resultUpdate(2, 3)); !resp.Done {
 		t.Errorf("%+v", resp)
 	}
-	if resp := h.reportExecution(launch, 0, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}); !resp.Done || resp.Next != 3 {
+	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.Next != 3 {
 		t.Errorf("a second return: %+v", resp)
 	}
 	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != 3 || got.Stored != 2 || got.Presumed {
@@ -95,13 +96,13 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: from, State: c.to, Text: "silent"}}})
 			want := c.accepted && (!useWrapper || c.to == saltpeter.Lost)
 			got := h.target(targetRef(launch, 0))
-			if (got.State == c.to && got.Presumed) != want || !want && got.State != from {
+			if (got.State == c.to && got.Presumed) != want || (!want && got.State != from) {
 				t.Errorf("%s, wrapper %v: %+v", c.name, useWrapper, got)
 			}
 			if !want || useWrapper {
 				continue
 			}
-			h.reportExecution(launch, 0, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+			h.reportExecution(launch, 0, resultUpdate(1, 0))
 			if got := h.target(targetRef(launch, 0)); got.State != saltpeter.OK || got.Presumed || !got.Replaced {
 				t.Errorf("%s, then a return: %+v", c.name, got)
 			}
@@ -120,7 +121,7 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 		t.Errorf("%+v", launch)
 	}
 	h.reportExecution(&saltpeter.Launch{ID: h.run(num).Batches[0].Launch, Run: num, Targets: h.run(num).Batches[0].Targets}, 0,
-		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+		resultUpdate(1, 0))
 	h.now += 1000
 	num = h.claim("j", t0+2).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"b"}}))

@@ -75,7 +75,8 @@ func TestPutTokenAllowsGroupsOnlyForOperators(t *testing.T) {
 	h := newHarness(t)
 	mustReject(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}), saltpeter.CodeInvalid)
 	mustReject(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{""}}}), saltpeter.CodeInvalid)
-	if got := h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}).(TokenTaken).Token; got.Grant() != "operator:db" {
+	got := h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}).(TokenTaken).Token
+	if got.Grant() != "operator:db" {
 		t.Error(got.Grant())
 	}
 }

@@ -155,6 +155,14 @@ func (h *harness) report(ref saltpeter.TargetRef, nonce byte, updates ...saltpet
 	return h.apply(&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: updates}}}).(Reported).Answers[0]
 }
 
+func outputUpdate(seq uint64, text string) saltpeter.Update {
+	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte(text)}
+}
+
+func resultUpdate(seq uint64, code int) saltpeter.Update {
+	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: code}
+}
+
 func (h *harness) target(ref saltpeter.TargetRef) saltpeter.Target {
 	h.t.Helper()
 	t, ok := h.store.View().Target(ref)

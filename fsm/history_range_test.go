@@ -25,7 +25,8 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 		t.Errorf("%d series of 40 days are kept", len(all))
 	}
 	for _, c := range []struct{ hoursAgo, minCount, want int }{{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)}} {
-		if got := h.store.View().LastSkips("small", h.now/1000-int64(c.hoursAgo)*3600, c.minCount); !slices.Equal(got, all[len(all)-c.want:]) {
+		got := h.store.View().LastSkips("small", h.now/1000-int64(c.hoursAgo)*3600, c.minCount)
+		if !slices.Equal(got, all[len(all)-c.want:]) {
 			t.Errorf("%+v: %d series", c, len(got))
 		}
 	}

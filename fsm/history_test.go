@@ -134,7 +134,8 @@ func TestPackedRowKeepsEveryField(t *testing.T) {
 		row.parse(appendRow(nil, r, symbols))
 		got := new(run)
 		err := row.decodeInto(got, symbols.list)
-		if got.Num = r.Num; err != nil || !reflect.DeepEqual(got, r) {
+		got.Num = r.Num
+		if err != nil || !reflect.DeepEqual(got, r) {
 			t.Errorf("%v\n got %+v\nwant %+v", err, got, r)
 		}
 	}
@@ -148,7 +149,9 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 		for i := range list {
 			list[i] = target{machine: unique.Make(fmt.Sprint("m", i)), host: unique.Make(hostInfo{"b", "h", fmt.Sprint(i % 3)}), nonce: &saltpeter.Nonce{byte(i)}}
 			fillFields(reflect.ValueOf(&list[i].targetStatus).Elem(), &next)
-			list[i].State, list[i].Batch, list[i].Code = saltpeter.TargetState(i%14), int32(i%2-1), int32(i-3)
+			list[i].State = saltpeter.TargetState(i % 14)
+			list[i].Batch = int32(i%2 - 1)
+			list[i].Code = int32(i - 3)
 			// Clocks can go backward, so a start may precede its grant.
 			list[i].StartedMillis = list[i].GrantedMillis - int64(i%3)
 		}
@@ -176,14 +179,16 @@ func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
 		machines = append(machines, fmt.Sprint("web-", i))
 	}
 	for n := range smallRuns {
-		if h.runToEnd("small", n%7/6); n%100 != 0 {
+		h.runToEnd("small", n%7/6)
+		if n%100 != 0 {
 			continue
 		}
 		h.now += 1000
 		_, launch := h.launchRun("large", h.now/1000, machines...)
 		for i := range machines {
 			h.now += 3
-			if h.requestGrant(launch, i, 1); i > 0 {
+			h.requestGrant(launch, i, 1)
+			if i > 0 {
 				h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19)})
 			}
 		}
@@ -202,7 +207,7 @@ func TestLateResultUpdatesPackedRun(t *testing.T) {
 	if got := before.LaunchedOn(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed || !got[0].Won {
 		t.Fatalf("its lost machine is found as %+v", got)
 	}
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(ref, 1, resultUpdate(1, 0))
 	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced {
 		t.Errorf("after its result: %+v", got)
 	}
@@ -357,7 +362,8 @@ func TestFailedHistoryReadHaltsStore(t *testing.T) {
 	defer file.Close()
 	store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(path))})
 	defer store.Close()
-	if err := store.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, newHarnessWithHistory(t, 1).store)))); err != nil {
+	snap := snapshotBytes(t, newHarnessWithHistory(t, 1).store)
+	if err := store.Restore(io.NopCloser(bytes.NewReader(snap))); err != nil {
 		t.Fatal(err)
 	}
 	if err := file.Truncate(0); err != nil {

@@ -26,14 +26,14 @@ func newHarnessWithActiveRuns(t testing.TB) *harness {
 	for i := range 3 {
 		h.requestGrant(launch, i, 1)
 	}
-	h.report(targetRef(launch, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")})
+	h.report(targetRef(launch, 1), 1, outputUpdate(1, "x"))
 	h.report(targetRef(launch, 2), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Started, State: saltpeter.Lost}}})
 	h.launchRun("b", t0+2, "m0", "m1")
 	h.claim("a", t0+2)
 	done, launch := h.launchRun("b", t0+3, "m1")
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if h.run(done.Num).State != saltpeter.RunOK {
 		t.Fatal("the fourth run is not ok")
 	}
@@ -157,7 +157,8 @@ func FuzzApply(f *testing.F) {
 		h := newHarnessWithActiveRuns(t)
 		for range 2 {
 			h.index++
-			if err, failed := h.store.Apply(&raft.Log{Index: h.index, Term: h.term, Data: entry.Append(nil, b)}).(error); failed {
+			logEntry := &raft.Log{Index: h.index, Term: h.term, Data: entry.Append(nil, b)}
+			if err, failed := h.store.Apply(logEntry).(error); failed {
 				t.Fatalf("%v", err)
 			}
 			checkConsistent(t, h.store.state)

@@ -19,8 +19,8 @@ func checkCombinedKeys(t testingT, before, after *state, c Command, env Envelope
 			if old.State == saltpeter.Waiting && current.holdsSlots() {
 				checkLaunchedTarget(t, after, r, current.machine.Value(), env)
 			}
-			killed := current.hasFlag(flagKilling) && !old.hasFlag(flagKilling) ||
-				current.State == saltpeter.Killed && old.State == saltpeter.Waiting
+			killed := (current.hasFlag(flagKilling) && !old.hasFlag(flagKilling)) ||
+				(current.State == saltpeter.Killed && old.State == saltpeter.Waiting)
 			if killed && c.Code() != CodeKill && before.follows(CodeRules5) {
 				checkReplacedTarget(t, before, r, current.machine.Value(), c, env)
 			}
@@ -64,10 +64,10 @@ func checkReplacedTarget(t testingT, before *state, r *run, machine string, c Co
 	}
 	next, _ := before.runs.Get(setTargets.Run)
 	listed := slices.Contains(setTargets.Machines, machine) ||
-		next.draft != nil && slices.Contains(next.draft.Machines, machine)
+		(next.draft != nil && slices.Contains(next.draft.Machines, machine))
 	startsHere := listed && before.windows.activeForMachine(machine, env.Millis) == nil
 	picksAnyMachine := before.definition(next.Digest).job.NumberOfTargets > 0 && len(next.Machines) == 0
-	if next.Job != r.Job || !before.isReplacing(next) || !startsHere && !picksAnyMachine {
+	if next.Job != r.Job || !before.isReplacing(next) || (!startsHere && !picksAnyMachine) {
 		t.Fatalf("%s killed %s on %s, where it doesn't start", next.ID, r.ID, machine)
 	}
 }

@@ -41,7 +41,13 @@ func checkConsistent(t testingT, s *state) {
 	active := make(map[string]int)
 	runs := make(map[string][]uint64)
 	refs := make(map[saltpeter.Digest]int)
-	targets, empty, finished, unfinished, launches, named, retries := 0, 0, 0, 0, 0, 0, 0
+	targets := 0
+	empty := 0
+	finished := 0
+	unfinished := 0
+	launches := 0
+	named := 0
+	retries := 0
 	var output uint64
 	outputByJob := make(map[string]uint64)
 	byEnd, withOutput := finishedRunKeys(t, s, false), finishedRunKeys(t, s, true)
@@ -74,7 +80,7 @@ func checkConsistent(t testingT, s *state) {
 		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
 			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, indexed)
 		}
-		if _, indexed := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); indexed != r.awaitsRetry() || indexed && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State) {
+		if _, indexed := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); indexed != r.awaitsRetry() || (indexed && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State)) {
 			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t", r.Num, r.State, r.Attempt, indexed)
 		}
 		retries += boolToInt(r.awaitsRetry())
@@ -200,7 +206,10 @@ func retryMillis(r *run) int64 {
 func checkRun(t testingT, r *run, job *saltpeter.Job) {
 	t.Helper()
 	var counts saltpeter.Counts
-	assumed, reconnected, stored, seen := 0, 0, uint64(0), make(map[string]bool)
+	assumed := 0
+	reconnected := 0
+	stored := uint64(0)
+	seen := make(map[string]bool)
 	for i := range r.numTargets() {
 		tgt := r.targetAt(i)
 		counts[tgt.State]++
@@ -220,7 +229,7 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 		t.Fatalf("run %d: counts %v want %v, assumed %d want %d, backs %d want %d, stored %d want %d",
 			r.Num, r.Counts, counts, r.assumedCount, assumed, r.Backs, reconnected, r.storedBytes, stored)
 	}
-	if r.State == saltpeter.RunRunning && counts.Unfinished() == 0 || r.State.Final() && counts.Unfinished() > 0 {
+	if (r.State == saltpeter.RunRunning && counts.Unfinished() == 0) || (r.State.Final() && counts.Unfinished() > 0) {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
 	if outcome := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0 && (r.State != outcome.state || r.Ignored != outcome.ignored) {
@@ -427,7 +436,7 @@ func checkOutput(t testingT, store *Store, accepted map[saltpeter.TargetRef][]by
 		if ok && r.OutputDropped {
 			want = want[len(want)-int(r.targetAt(ref.Target).StoredBytes):]
 		}
-		if !ok || r.OutputDropped && r.outputSize() == 0 {
+		if !ok || (r.OutputDropped && r.outputSize() == 0) {
 			if stat, ok := store.Output().Stat(outputKeyOf(ref)); ok {
 				t.Fatalf("output of %v, which was dropped, is there: %+v", ref, stat)
 			}
@@ -436,7 +445,7 @@ func checkOutput(t testingT, store *Store, accepted map[saltpeter.TargetRef][]by
 		got := make([]byte, len(want)+1)
 		key, _ := store.View().OutputKey(ref)
 		n, err := store.Output().ReadAt(key, got, 0)
-		if !bytes.Equal(got[:n], want) || len(want) > 0 && errors.Is(err, outlog.ErrNoOutput) {
+		if !bytes.Equal(got[:n], want) || (len(want) > 0 && errors.Is(err, outlog.ErrNoOutput)) {
 			t.Fatalf("output of %v is %q, want %q (%v)", ref, got[:n], want, err)
 		}
 	}
@@ -453,10 +462,11 @@ func checkSameTargets(t testingT, a, b *state) {
 		}
 		for i := range r.numTargets() {
 			x, y := *r.targetAt(i), *other.targetAt(i)
-			if (x.nonce == nil) != (y.nonce == nil) || x.nonce != nil && *x.nonce != *y.nonce {
+			if (x.nonce == nil) != (y.nonce == nil) || (x.nonce != nil && *x.nonce != *y.nonce) {
 				t.Fatalf("target %d of run %d has another winner", i, r.Num)
 			}
-			if x.nonce, y.nonce = nil, nil; x != y {
+			x.nonce, y.nonce = nil, nil
+			if x != y {
 				t.Fatalf("target %d of run %d: %+v and %+v", i, r.Num, x, y)
 			}
 		}

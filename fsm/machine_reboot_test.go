@@ -30,23 +30,28 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		r, launch := h.launchRun("j", t0+1, "a")
 		ref := targetRef(launch, 0)
 		if from == saltpeter.Lost {
-			h.endTargets(launch, -2)
+			h.endTargets(launch, asLost)
 			if a := h.run(r.Num).Attempt; a.RetryMillis != 0 || a.Dropped == "" {
 				t.Fatalf("a lost machine is tried again: %+v", a)
 			}
-		} else if h.requestGrant(launch, 0, 1); from == saltpeter.Started {
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+		} else {
+			h.requestGrant(launch, 0, 1)
+			if from == saltpeter.Started {
+				h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
+			}
 		}
 		h.endByReboot(ref, from)
 		got, _ := h.store.View().Target(ref)
 		run := h.run(r.Num)
-		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" || got.StartedMillis == 0 && from != saltpeter.Lost || run.State != saltpeter.RunFailed {
+		lacksStartTime := got.StartedMillis == 0 && from != saltpeter.Lost
+		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" || lacksStartTime || run.State != saltpeter.RunFailed {
 			t.Errorf("%s: %+v, %s", from, got, run.State)
 		}
 		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {
 			t.Errorf("%s: it is not tried again: %+v", from, a)
 		}
-		if h.requestGrantWithBootID(launch, "another"); h.target(ref).TwoHosts {
+		h.requestGrantWithBootID(launch, "another")
+		if h.target(ref).TwoHosts {
 			t.Errorf("%s: the machine that was restarted counts as two", from)
 		}
 	}
@@ -65,10 +70,12 @@ func TestRebootIsIgnoredForTwoHostsAndOldRules(t *testing.T) {
 		}
 		h.configure(saltpeter.DefaultSettings(), retryingJob(1))
 		_, launch := h.launchRun("j", t0+1, "a")
-		if h.requestGrant(launch, 0, 1); prepare != nil {
+		h.requestGrant(launch, 0, 1)
+		if prepare != nil {
 			prepare(h, launch)
 		}
-		if h.endByReboot(targetRef(launch, 0), saltpeter.Granted); h.target(targetRef(launch, 0)).State != saltpeter.Granted {
+		h.endByReboot(targetRef(launch, 0), saltpeter.Granted)
+		if h.target(targetRef(launch, 0)).State != saltpeter.Granted {
 			t.Errorf("%s: it has ended", name)
 		}
 	}
@@ -82,7 +89,7 @@ func TestDoubtfulFiltersByEndTime(t *testing.T) {
 	var ends []int64
 	for i := range 3 {
 		r, launch := h.launchRun("j", t0+1+int64(10*i), "a", "b")
-		h.endTargets(launch, -2, 0)
+		h.endTargets(launch, asLost, 0)
 		ends = append(ends, h.run(r.Num).EndedMillis)
 	}
 	found := 0

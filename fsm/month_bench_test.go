@@ -43,7 +43,8 @@ func BenchmarkMonth(b *testing.B) {
 			f := must(os.Create(*monthBackup))
 			defer f.Close()
 			writer := bufio.NewWriter(f)
-			if _, err := h.store.WriteBackup(writer, backup.About{Output: true, Created: time.Now().UnixMilli()}); err != nil || writer.Flush() != nil {
+			_, err := h.store.WriteBackup(writer, backup.About{Output: true, Created: time.Now().UnixMilli()})
+			if err != nil || writer.Flush() != nil {
 				b.Fatal(err)
 			}
 		})
@@ -73,9 +74,17 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		a.env.Millis, a.changed = tick*1000+rng.Int64N(20), Change{}
 		j := s.mutJob(fmt.Sprintf("job-%05d", n%s.jobs.Len()))
 		r := a.newRun(j, s.definition(j.Digest).job, tick)
-		j.HighWaterMark, r.Tick, r.Cause, r.Actor, r.Origin = max(j.HighWaterMark, tick), tick, "tick", "schedule", "node sp-1"
+		j.HighWaterMark = max(j.HighWaterMark, tick)
+		r.Tick = tick
+		r.Cause = "tick"
+		r.Actor = "schedule"
+		r.Origin = "node sp-1"
 		a.beginRun(j, r)
-		r.State, r.StartedMillis, r.Selected, r.BatchSize, r.AllSelected = saltpeter.RunRunning, a.env.Millis+5, machines, machines, true
+		r.State = saltpeter.RunRunning
+		r.StartedMillis = a.env.Millis + 5
+		r.Selected = machines
+		r.BatchSize = machines
+		r.AllSelected = true
 		s.LastLaunch = saltpeter.LaunchID(r.StartedMillis * 1000)
 		r.Batches = []saltpeter.RunBatch{{Launch: s.LastLaunch, Millis: r.StartedMillis}}
 		if rng.IntN(runs) < machines {
@@ -93,7 +102,8 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.EndedMillis), append(r.Batches[0].Targets, uint32(i))
 		}
 		r.setTargets(fleet)
-		if s.targetCount += machines; machines == 1 {
+		s.targetCount += machines
+		if machines == 1 {
 			a.effects = (*storeEffects)(h.store)
 			r.mutTarget(0).NextSeq++
 			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", rng.IntN(1000))})

@@ -77,10 +77,11 @@ func (m *openFailureModel) check(t testingT, s *state) {
 	for _, r := range s.runs.all() {
 		for i := uint32(0); i < r.numTargets() && runFailed(r) && !m.finishedBefore[r.Num] && !m.overwritten[r.Job]; i++ {
 			tgt := r.targetAt(i)
-			if !tgt.isFailure() || tgt.State == saltpeter.Unreachable && r.Ignored > 0 || m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {
+			if !tgt.isFailure() || (tgt.State == saltpeter.Unreachable && r.Ignored > 0) || m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {
 				continue
 			}
-			if failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: tgt.machine.Value()}); failure.ConfirmedRun < r.Num {
+			failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: tgt.machine.Value()})
+			if failure.ConfirmedRun < r.Num {
 				t.Fatalf("%s was %s in %s and not ok since, and the job owes it %+v", tgt.machine.Value(), tgt.State, r.ID, failure)
 			}
 		}

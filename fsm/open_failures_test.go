@@ -32,7 +32,7 @@ func (h *harness) launchManually(job string, named []string, matched ...string) 
 func (h *harness) assertFailing(job string, statusRun uint64, machines ...string) {
 	h.t.Helper()
 	got := h.store.state.failingMachines(job)
-	if !slices.Equal(got, machines) || statusRun != 0 && h.jobStatus(job).LastEnd.Num != statusRun {
+	if !slices.Equal(got, machines) || (statusRun != 0 && h.jobStatus(job).LastEnd.Num != statusRun) {
 		h.t.Fatalf("%s fails on %v, by %+v; want %v, by %d", job, got, h.jobStatus(job).LastEnd, machines, statusRun)
 	}
 }
@@ -75,7 +75,8 @@ func TestOpenFailureIsClearedOnlyOnItsMachine(t *testing.T) {
 	if got := h.parentRunIDs("b"); h.lastEventSuccess() != "yes" || len(got) != 1 || got[0] != h.run(fixed.Run).ID {
 		t.Fatalf("once the machine that failed has succeeded: %s, after %v", h.lastEventSuccess(), got)
 	}
-	if h.endTargets(h.launchManually("j", []string{"m1"}), 0); h.lastEventSuccess() != "no" || len(h.parentRunIDs("b")) != 1 {
+	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
+	if h.lastEventSuccess() != "no" || len(h.parentRunIDs("b")) != 1 {
 		t.Error("a run on a machine of a job that is ok counts as a success of the whole")
 	}
 }
@@ -95,7 +96,8 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 	if !slices.Equal(next.Machines, []string{"m3"}) {
 		t.Fatalf("tried again on %v", next.Machines)
 	}
-	if h.endTargets(launch, 0); h.run(next.Num).Text != "3 of 3 machines ok, after a retry" || h.lastEventSuccess() != "yes" {
+	h.endTargets(launch, 0)
+	if h.run(next.Num).Text != "3 of 3 machines ok, after a retry" || h.lastEventSuccess() != "yes" {
 		t.Errorf("%+v", h.run(next.Num))
 	}
 	first = h.launchManually("j", nil, "m1", "m2")
@@ -116,12 +118,12 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 	long := h.launchManually("j", nil, "m1", "m2")
 	h.requestGrant(long, 0, 1)
 	h.requestGrant(long, 1, 1)
-	h.report(targetRef(long, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1})
+	h.report(targetRef(long, 1), 1, resultUpdate(1, 1))
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
 	if h.lastEventSuccess() != "no" {
 		t.Fatal("the long run has not ended")
 	}
-	h.report(targetRef(long, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(long, 0), 1, resultUpdate(1, 0))
 	if r := h.run(long.Run); r.State != saltpeter.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" || h.jobStatus("j").LastEnd.State != saltpeter.RunOK {
 		t.Errorf("%+v, %s", r, h.lastEventSuccess())
 	}
@@ -140,12 +142,12 @@ func TestOpenFailureStaysOnSkippedMachine(t *testing.T) {
 	hanging := h.launchManually("j", nil, "m1", "m2")
 	h.requestGrant(hanging, 0, 1)
 	h.requestGrant(hanging, 1, 1)
-	h.report(targetRef(hanging, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(hanging, 0), 1, resultUpdate(1, 0))
 	for range 3 {
 		h.endTargets(h.launchManually("j", nil, "m1", "m2"), 0)
 		h.assertFailing("j", first.Run, "m2")
 	}
-	h.report(targetRef(hanging, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1})
+	h.report(targetRef(hanging, 1), 1, resultUpdate(1, 1))
 	h.assertFailing("j", hanging.Run, "m2")
 	h.assertAlerts("alert-raised failed j ops")
 	h.endTargets(h.launchManually("j", nil, "m1", "m2"), 0, 0)
@@ -216,24 +218,25 @@ func TestLateResultClearsOnlyItsOwnFailure(t *testing.T) {
 	j.Retry = saltpeter.Retry{Times: 1, Delay: time.Minute}
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), j)
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
-	h.endTargets(first, 0, -2, 1)
+	h.endTargets(first, 0, asLost, 1)
 	h.now += 60_000
 	next, launch := h.launchRetry(first.Run)
 	h.endTargets(launch, 0)
 	h.assertFailing("j", next.Num, "m2")
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
-	h.report(targetRef(first, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(first, 1), 2, resultUpdate(1, 0))
 	h.assertFailing("j", next.Num)
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")
 	if got := h.parentRunIDs("b"); len(got) != 1 {
 		t.Errorf("started after %v", got)
 	}
 	first = h.launchManually("j", nil, "m1", "m2")
-	h.endTargets(first, 0, -2)
+	h.endTargets(first, 0, asLost)
 	newer := h.launchManually("j", []string{"m2"})
 	h.endTargets(newer, 1)
-	h.report(targetRef(first, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
-	if h.assertFailing("j", 0, "m2"); !h.run(newer.Run).TriedAgain() {
+	h.report(targetRef(first, 1), 2, resultUpdate(1, 0))
+	h.assertFailing("j", 0, "m2")
+	if !h.run(newer.Run).TriedAgain() {
 		t.Error("the newer failure was taken for settled")
 	}
 }
@@ -249,14 +252,14 @@ func TestRules3RebuildsOpenFailures(t *testing.T) {
 	h.endTargets(h.launchManually("ok", nil, "m1", "m2"), 0, 1)
 	h.endTargets(h.launchManually("ok", nil, "m1", "m2"), 0, 0)
 	first := h.launchManually("j", nil, "m1", "m2", "m3")
-	h.endTargets(first, 0, -2, 1)
+	h.endTargets(first, 0, asLost, 1)
 	h.now += 60_000
 	next, launch := h.launchRetry(first.Run)
 	h.endTargets(launch, 1)
 	hung := h.launchManually("hung", nil, "m1", "m2")
 	h.requestGrant(hung, 0, 1)
 	h.requestGrant(hung, 1, 1)
-	h.report(targetRef(hung, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 1})
+	h.report(targetRef(hung, 1), 1, resultUpdate(1, 1))
 	parts := h.takeBackup(false)
 	check := func() {
 		h.t.Helper()
@@ -265,7 +268,7 @@ func TestRules3RebuildsOpenFailures(t *testing.T) {
 	}
 	mustAccept(t, h.apply(NewestRules()))
 	check()
-	h.report(targetRef(hung, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(hung, 0), 1, resultUpdate(1, 0))
 	h.assertFailing("hung", hung.Run, "m2")
 	h.endTargets(h.launchManually("j", []string{"m2", "m3"}), 0, 0)
 	h.assertAlerts("alert-raised failed j ops", "alert-ended failed j ops")

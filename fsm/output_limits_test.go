@@ -28,7 +28,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			return saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: seq, Skipped: 1, AtMillis: 1 << 63}
 		},
 		"a byte each": func(seq uint64) saltpeter.Update {
-			return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")}
+			return outputUpdate(seq, "x")
 		},
 		"nothing each": func(seq uint64) saltpeter.Update { return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq} },
 	}
@@ -47,13 +47,14 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 || got.Stored+got.LeftOut != sent*size {
 				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out", sent, size, resp.Next, got.Stored, got.LeftOut)
 			}
-			if growth, maxGrowth := h.outputBytesOnDisk()-before, int64(maxStoredChunks(job)*45+MostStored(job)); growth > maxGrowth {
+			maxGrowth := int64(maxStoredChunks(job)*45 + MostStored(job))
+			if growth := h.outputBytesOnDisk() - before; growth > maxGrowth {
 				t.Errorf("the store grew by %d bytes, more than %d", growth, maxGrowth)
 			}
 			if r := h.store.state.mutRun(ref.Run); int64(r.outputSize()) != h.outputBytesOnDisk()-before {
 				t.Errorf("%d bytes are counted of %d on disk", r.outputSize(), h.outputBytesOnDisk()-before)
 			}
-			if resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: sent + 1}); !resp.Done {
+			if resp := h.report(ref, 1, resultUpdate(sent+1, 0)); !resp.Done {
 				t.Errorf("the result is not taken: %+v", resp)
 			}
 		})
@@ -71,7 +72,7 @@ func TestOutputChunksOfCorrectWrapperAreAllStored(t *testing.T) {
 	h.requestGrant(launch, 0, 1)
 	ref := targetRef(launch, 0)
 	for seq := uint64(1); seq <= uint64(job.OutputLimit)*3/2; seq++ {
-		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")})
+		h.report(ref, 1, outputUpdate(seq, "x"))
 	}
 	if got := h.target(ref); got.LeftOut != 0 || got.Stored != uint64(job.OutputLimit)*3/2 {
 		t.Errorf("%+v", got)
@@ -84,7 +85,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 	for name, rules := range map[string]Command{"before": &Rules1{}, "after": &Rules2{}} {
 		t.Run(name, func(t *testing.T) {
 			h, ref := newGrantedTargetWithRules(t, rules)
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
+			h.report(ref, 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
 			r := h.store.state.mutRun(ref.Run)
 			key := outputKeyOf(ref)
 			want := 1 + uint64(outlog.Overhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+outlog.Overhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
@@ -98,7 +99,7 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 			if err != nil || s.outputBytes != want {
 				t.Errorf("after a snapshot %d, want %d: %v", s.outputBytes, want, err)
 			}
-			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+			h.report(ref, 1, resultUpdate(3, 0))
 			(&applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}).dropRun(h.store.state.mutRun(ref.Run))
 			if h.store.state.outputBytes != 0 {
 				t.Errorf("%d bytes are counted once the run is gone", h.store.state.outputBytes)
@@ -125,7 +126,7 @@ func TestSettledMatchesStartTarget(t *testing.T) {
 		func() {},
 		func() { h.apply(&Kill{Run: launch.Run}) },
 		func() { h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}) },
-		func() { h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}) },
+		func() { h.report(targetRef(launch, 0), 1, resultUpdate(1, 0)) },
 	}
 	for i, step := range steps {
 		step()

@@ -46,7 +46,7 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 	if got := h.targetStates(afterReconnect.Num); !slices.Equal(got, []string{"c overlap"}) {
 		t.Errorf("of one that came back: %v", got)
 	}
-	h.report(targetRef(launch, 2), 3, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 2), 3, resultUpdate(1, 0))
 	last, _ := h.launchRun("j", t0+6, "c")
 	if got := h.targetStates(last.Num); !slices.Equal(got, []string{"c launched"}) {
 		t.Errorf("afterwards: %v", got)
@@ -62,7 +62,7 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 			launch := h.launchManually("j", nil, "m1", "m2")
 			for _, code := range m2Codes {
 				h.requestGrant(launch, 1, 1)
-				h.report(targetRef(launch, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: code})
+				h.report(targetRef(launch, 1), 1, resultUpdate(1, code))
 			}
 		}
 	}
@@ -88,13 +88,14 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHarnessWithNewestRules(t)
 			j := testJob("j")
-			if j.Targets = strings.Split(c.targets, ","); len(j.Targets) > 1 {
+			j.Targets = strings.Split(c.targets, ",")
+			if len(j.Targets) > 1 {
 				j.TargetType = "list"
 			}
 			h.configure(saltpeter.DefaultSettings(), j)
 			c.setup(h)
 			h.now += c.elapsedMillis
-			if got := h.claim("j", h.now/1000); got.Skip == saltpeter.SkipOverlap != c.skipped {
+			if got := h.claim("j", h.now/1000); (got.Skip == saltpeter.SkipOverlap) != c.skipped {
 				t.Errorf("%+v", got)
 			}
 		})
@@ -109,17 +110,19 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 		stops       bool
 	}{
 		"fewer fail":                   {saltpeter.Limit{Machines: 2}, 0, []int{0, 1}, false},
-		"so many fail":                 {saltpeter.Limit{Machines: 2}, 0, []int{1, -1}, true},
+		"so many fail":                 {saltpeter.Limit{Machines: 2}, 0, []int{1, asUnreachable}, true},
 		"exactly the share":            {saltpeter.Limit{Share: 2500}, 0, []int{0, 1}, true},
 		"less than the share":          {saltpeter.Limit{Share: 2600}, 0, []int{0, 1}, false},
-		"unreachable ones are ignored": {saltpeter.Limit{Machines: 1}, saltpeter.Whole, []int{0, -1}, false},
+		"unreachable ones are ignored": {saltpeter.Limit{Machines: 1}, saltpeter.Whole, []int{0, asUnreachable}, false},
 		"no limit":                     {saltpeter.Limit{}, 0, []int{1, 1}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t)
 			mustAccept(t, h.apply(NewestRules()))
 			j := testJob("j")
-			j.Batch, j.StopAfter, j.Unreachable = saltpeter.Batch{Size: 2}, test.limit, test.unreachable
+			j.Batch = saltpeter.Batch{Size: 2}
+			j.StopAfter = test.limit
+			j.Unreachable = test.unreachable
 			h.configure(saltpeter.DefaultSettings(), j)
 			h.now = (t0 + 1) * 1000
 			num := h.claim("j", t0+1).Run

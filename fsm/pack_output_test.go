@@ -40,9 +40,9 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 	r, launch := h.launchRun("chatty", t0+1, machines...)
 	for i := range machines {
 		h.requestGrant(launch, i, 1)
-		h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte(machineOutput)})
+		h.report(targetRef(launch, i), 1, outputUpdate(1, machineOutput))
 		if i < 9 {
-			h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+			h.report(targetRef(launch, i), 1, resultUpdate(2, 0))
 		}
 	}
 	if parts, wait, err := h.store.PackParts(r.Num); parts != nil || !wait || err != nil {
@@ -65,7 +65,7 @@ func (f packFixture) applyParts(parts []PackPart) {
 }
 
 func (f packFixture) reportLateOutput() {
-	f.report(f.lost, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("late")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+	f.report(f.lost, 1, outputUpdate(2, "late"), resultUpdate(3, 0))
 }
 
 // assertOutput checks the output of the first and of the lost target, and the number of keys in the output store. It
@@ -84,7 +84,7 @@ func (f packFixture) assertOutput(keys int, first, lost string) {
 	r, _ := f.store.state.runs.Get(f.first.Run)
 	counted := int64(f.store.state.outputBytes + f.store.state.PackDraft.Bytes)
 	// The sizes are not compared after a restore, because restored output has longer keys.
-	if u := f.store.Output().Usage(); u.Keys != keys || r.OutputKey == 0 && u.Live != counted {
+	if u := f.store.Output().Usage(); u.Keys != keys || (r.OutputKey == 0 && u.Live != counted) {
 		f.t.Errorf("%d keys, want %d; %d bytes live and %d are counted", u.Keys, keys, u.Live, counted)
 	}
 }

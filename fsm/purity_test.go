@@ -61,7 +61,7 @@ func TestPurityCheckDetectsViolations(t *testing.T) {
 	}
 	for src, want := range tests {
 		got := purityViolations(t, map[string]string{"x.go": "package fsm\n" + src})
-		if want == "" && len(got) > 0 || want != "" && (len(got) != 1 || !strings.Contains(got[0], want)) {
+		if (want == "" && len(got) > 0) || (want != "" && (len(got) != 1 || !strings.Contains(got[0], want))) {
 			t.Errorf("%s: got %q, want %q", src, got, want)
 		}
 	}

@@ -14,7 +14,9 @@ func newHarnessWithQueuedRun(t *testing.T, queue string) (h *harness, launch *sa
 	h = newHarness(t)
 	h.apply(&Rules3{})
 	j := testJob("j")
-	j.Queue, j.Notify, j.Retry = queue, []string{"ops"}, saltpeter.Retry{Times: 1}
+	j.Queue = queue
+	j.Notify = []string{"ops"}
+	j.Retry = saltpeter.Retry{Times: 1}
 	h.configure(saltpeter.DefaultSettings(), j)
 	_, launch = h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
@@ -72,7 +74,7 @@ func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
-	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutJob("j").FailureStreak != 1 || got.Attempt != nil && got.Attempt.RetryMillis != 0 {
+	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutJob("j").FailureStreak != 1 || (got.Attempt != nil && got.Attempt.RetryMillis != 0) {
 		t.Errorf("it is %s, after %d failures: %+v", got.State, h.store.state.mutJob("j").FailureStreak, got.Attempt)
 	}
 	if h.store.View().Held(second) != nil || h.run(second).State != saltpeter.RunClaimed {
@@ -113,7 +115,10 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 func TestAfterAllAndAfterFailure(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules3{})
-	a, b, both, ticket := testJob("a"), testJob("b"), testJob("both"), testJob("ticket")
+	a := testJob("a")
+	b := testJob("b")
+	both := testJob("both")
+	ticket := testJob("ticket")
 	a.Retry = saltpeter.Retry{Times: 1}
 	both.AfterAll, ticket.AfterFailure = []string{"a", "b"}, "a"
 	h.configure(saltpeter.DefaultSettings(), a, b, both, ticket)
@@ -176,7 +181,8 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 60, Count: 60, Skip: saltpeter.SkipMissed}}})
 	n := 0
 	h.store.View().RunsOfJob("ticket", 0, func(r *saltpeter.Run) bool {
-		if n++; r.Cause != saltpeter.CauseAfter || r.Parent != "" {
+		n++
+		if r.Cause != saltpeter.CauseAfter || r.Parent != "" {
 			t.Errorf("%+v", r)
 		}
 		return true

@@ -69,7 +69,7 @@ func TestReportDeclined(t *testing.T) {
 func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 	h, ref := newGrantedTarget(t)
 	for seq := range uint64(5) {
-		h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq + 1, Data: []byte("0123456789")})
+		h.report(ref, 1, outputUpdate(seq+1, "0123456789"))
 	}
 	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 || h.store.state.outputBytes != 30 {
 		t.Fatalf("%+v", got)
@@ -89,7 +89,8 @@ func TestReportIsIdempotent(t *testing.T) {
 		}
 	}
 	for range 2 { // every response reflects the state after all reports
-		if resp := h.apply(&Report{Reports: []saltpeter.Report{outputReport(1), outputReport(2)}}).(Reported).Answers; resp[0].Next != 3 || resp[1].Next != 3 {
+		resp := h.apply(&Report{Reports: []saltpeter.Report{outputReport(1), outputReport(2)}}).(Reported).Answers
+		if resp[0].Next != 3 || resp[1].Next != 3 {
 			t.Fatalf("%+v", resp)
 		}
 	}
@@ -100,7 +101,7 @@ func TestReportIsIdempotent(t *testing.T) {
 	for _, e := range h.events() {
 		eventCount += boolToInt(e.Type == saltpeter.EventSoftTimeout)
 	}
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+	h.report(ref, 1, resultUpdate(3, 0))
 	if got := h.target(ref); eventCount != 1 || got.Text != "look" || got.Stored != 2 {
 		t.Fatalf("told %d times, %+v", eventCount, got)
 	}
@@ -122,7 +123,9 @@ func TestReportResultStates(t *testing.T) {
 	for _, test := range tests {
 		t.Run(fmt.Sprintf("%d cause %d", test.update.Code, test.update.Cause), func(t *testing.T) {
 			h, ref := newGrantedTarget(t)
-			test.update.Kind, test.update.Seq, test.update.Text = saltpeter.UpdateResult, 1, "why"
+			test.update.Kind = saltpeter.UpdateResult
+			test.update.Seq = 1
+			test.update.Text = "why"
 			h.report(ref, 1, test.update)
 			got := h.target(ref)
 			if got.State != test.want || got.Code != test.code || got.Signal != test.update.Signal || got.Text != "why" || got.StartedMillis == 0 {
@@ -204,7 +207,8 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 		if got := h.apply(&StartTarget{Ask: request}).(TargetAsked); got.Granted || got.Refusal == "" {
 			t.Errorf("%s: %+v", name, got)
 		}
-		if got, ok := h.apply(&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref}}).(TargetAsked); !ok || got.Refusal == "" {
+		got, ok := h.apply(&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref}}).(TargetAsked)
+		if !ok || got.Refusal == "" {
 			t.Errorf("%s: a lock's refusal was taken", name)
 		}
 	}
@@ -214,7 +218,9 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	h.requestGrant(launch, 0, 1)
-	lock.Refusal.Ref, lock.Refusal.Sight.Machine, lock.Refusal.Sight.BootID = targetRef(launch, 0), "m", "another"
+	lock.Refusal.Ref = targetRef(launch, 0)
+	lock.Refusal.Sight.Machine = "m"
+	lock.Refusal.Sight.BootID = "another"
 	h.apply(lock)
 	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Granted || !got.TwoHosts {
 		t.Errorf("a lock's refusal ended a granted target, or a second boot id was not marked: %+v", got)
@@ -257,7 +263,7 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 			t.Fatal("something was told")
 		}
 	}
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(ref, 1, resultUpdate(1, 0))
 	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced || got.Back || h.run(ref.Run).State != saltpeter.RunOK {
 		t.Fatalf("%+v", got)
 	}
@@ -272,7 +278,7 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	h.requestGrant(launch, 1, 1)
 	h.markLost(targetRef(launch, 0))
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	h.report(targetRef(launch, 1), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 1), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Backs != 1 || h.jobStatus("j").Active != 1 {
 		t.Fatalf("%+v, %d active", got, h.jobStatus("j").Active)
 	}
@@ -280,7 +286,7 @@ func TestFinishedRunWithReconnectedTargetStaysActive(t *testing.T) {
 	if got := h.claim("j", t0+2); got.Skip != saltpeter.SkipOverlap || h.store.View().Skips("j")[0].Detail != r.ID {
 		t.Fatalf("%+v", got)
 	}
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || h.jobStatus("j").Active != 0 {
 		t.Fatalf("%+v", got)
 	}

@@ -186,7 +186,7 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	}
 	ld.requestGrant(launch, 0, 1)
 	ld.requestGrant(launch, 1, 1)
-	ld.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	ld.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	if !ld.store.View().FindsPlace(second) || ld.store.View().FindsPlace(first) {
 		t.Error("the free place is not the small run's")
 	}

@@ -55,14 +55,6 @@ func (h *harness) restore(id string, parts []RestorePart) any {
 	return h.apply(&Restore{ID: id, Parts: len(parts)})
 }
 
-func outputUpdate(seq uint64, text string) saltpeter.Update {
-	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte(text)}
-}
-
-func resultUpdate(seq uint64, code int) saltpeter.Update {
-	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq, Code: code}
-}
-
 // readOutput returns a target's output, using the key that the replicated state has for it.
 func (h *harness) readOutput(ref saltpeter.TargetRef) string {
 	h.t.Helper()
@@ -234,7 +226,10 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 	h, parts, _, _ := newHarnessWithBackup(t, true)
 	comparableState := func() []byte {
 		c := h.store.state.freeze()
-		c.Index, c.HighestCode, c.LastOutputKey, c.restoreDraft = 0, 0, 0, nil
+		c.Index = 0
+		c.HighestCode = 0
+		c.LastOutputKey = 0
+		c.restoreDraft = nil
 		return stateBytes(t, c)
 	}
 	before := comparableState()
@@ -260,7 +255,8 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 		p.ID = "foreign"
 		mustAccept(t, h.apply(&p))
 	}
-	if got, ok := h.apply(&Restore{ID: "foreign", Parts: len(foreignParts), Foreign: true}).(Restored); !ok || h.store.View().ClusterID() != "cluster-1" {
+	got, ok := h.apply(&Restore{ID: "foreign", Parts: len(foreignParts), Foreign: true}).(Restored)
+	if !ok || h.store.View().ClusterID() != "cluster-1" {
 		t.Errorf("%+v, cluster %s", got, h.store.View().ClusterID())
 	}
 }

@@ -157,7 +157,7 @@ func TestNewestFailureKeepsOutputAboveTotal(t *testing.T) {
 	old, newer := h.runWithOutput("quiet", 1000, 0), h.runWithOutput("quiet", 1000, 0)
 	flood := h.startWithOutput("flood", 50_000)
 	h.assertOutputAfterRetain(old, newer, flood.Run)
-	h.report(flood, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: 1})
+	h.report(flood, 1, resultUpdate(2, 1))
 	h.assertOutputAfterRetain(old, newer, flood.Run)
 	next := h.runWithOutput("chatty", 1000, 1)
 	h.assertOutputAfterRetain(old, newer, next)

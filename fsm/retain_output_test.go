@@ -21,7 +21,7 @@ func (h *harness) startWithOutput(job string, bytes int) saltpeter.TargetRef {
 func (h *harness) runWithOutput(job string, bytes, code int) uint64 {
 	h.t.Helper()
 	ref := h.startWithOutput(job, bytes)
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: code})
+	h.report(ref, 1, resultUpdate(2, code))
 	return ref.Run
 }
 
@@ -35,7 +35,7 @@ func (h *harness) assertOutputAfterRetain(want ...uint64) {
 	for _, num := range runs {
 		ref := saltpeter.TargetRef{Run: num}
 		_, stored := h.store.Output().Stat(outputKeyOf(ref))
-		if t := h.target(ref); stored != (t.Stored > 0) || !stored && (t.LeftOut == 0 || !h.run(num).OutputDropped) {
+		if t := h.target(ref); stored != (t.Stored > 0) || (!stored && (t.LeftOut == 0 || !h.run(num).OutputDropped)) {
 			h.t.Fatalf("the store has output of run %d: %t; its target is %+v", num, stored, t)
 		}
 		if stored {
@@ -59,7 +59,7 @@ func TestOutputFloodDoesNotEvictOtherJobs(t *testing.T) {
 	old, newer := h.runWithOutput("quiet", 1000, 0), h.runWithOutput("quiet", 1000, 0)
 	flood := h.startWithOutput("flood", 50_000)
 	h.assertOutputAfterRetain(old, newer, flood.Run) // the flooding run is still in progress
-	h.report(flood, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+	h.report(flood, 1, resultUpdate(2, 0))
 	h.assertOutputAfterRetain(old, newer)
 }
 

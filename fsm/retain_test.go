@@ -13,7 +13,10 @@ import (
 // sets.
 func settingsWithLimits(change func(*saltpeter.Settings)) saltpeter.Settings {
 	settings := saltpeter.DefaultSettings()
-	settings.HistoryRuns, settings.HistoryTargets, settings.OutputTotal, settings.HistoryAge = 1<<30, 1<<30, 1<<40, 1000*24*time.Hour
+	settings.HistoryRuns = 1 << 30
+	settings.HistoryTargets = 1 << 30
+	settings.OutputTotal = 1 << 40
+	settings.HistoryAge = 1000 * 24 * time.Hour
 	change(&settings)
 	return settings
 }
@@ -25,7 +28,7 @@ func (h *harness) runToEnd(name string, code int) uint64 {
 	h.now += 1000
 	r, launch := h.launchRun(name, h.now/1000, "m")
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("0123456789")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2, Code: code})
+	h.report(targetRef(launch, 0), 1, outputUpdate(1, "0123456789"), resultUpdate(2, code))
 	return r.Num
 }
 
@@ -71,7 +74,9 @@ func TestRetainEnforcesRunsPerJob(t *testing.T) {
 func TestRetainEnforcesHistoryAge(t *testing.T) {
 	h := newHarness(t)
 	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge = 2 * time.Hour }), testJob("a"))
-	first, second, last := h.runToEnd("a", 0), h.runToEnd("a", 0), h.runToEnd("a", 0)
+	first := h.runToEnd("a", 0)
+	second := h.runToEnd("a", 0)
+	last := h.runToEnd("a", 0)
 	h.now = h.run(first).EndedMillis + 2*hourMillis
 	h.apply(&Retain{})
 	h.assertKeptRuns(first, second, last)
@@ -206,7 +211,7 @@ func TestOutputTotalDeletesOnlyRunsWithOutput(t *testing.T) {
 		h.now += 1000
 		_, launch := h.launchRun("silent", h.now/1000, "m")
 		h.requestGrant(launch, 0, 1)
-		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	}
 	loud := h.runToEnd("loud", 0)
 	h.now += 1000
@@ -227,7 +232,11 @@ func TestRetainNeverDeletesRunsStillNeeded(t *testing.T) {
 	h := newHarness(t)
 	j := testJob("a")
 	j.AllowOverlap = true
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryTargets, s.HistoryAge, s.HistoryRuns = 0, 0, 0 }), j)
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) {
+		s.HistoryTargets = 0
+		s.HistoryAge = 0
+		s.HistoryRuns = 0
+	}), j)
 	claimed := h.claim("a", t0)
 	if claimed.Outcome == saltpeter.ClaimRun {
 		t.Fatal("claimed the tick of the job's own commit")
@@ -297,7 +306,8 @@ func TestRetainLimitsWorkPerRound(t *testing.T) {
 		{Runs: maxDropsPerRound / 2, Targets: maxDropsPerRound, Early: 200, More: true},
 	} {
 		got := h.apply(&Retain{}).(Retained)
-		if got.Early = min(got.Early, want.Early); got != want {
+		got.Early = min(got.Early, want.Early)
+		if got != want {
 			t.Fatalf("round %d: %+v, want %+v", round, got, want)
 		}
 		checkConsistent(t, h.store.state)
@@ -325,10 +335,12 @@ func TestEnforceRunsPerJobResumesAtCursor(t *testing.T) {
 		s.overfullJobs.Set("job-1"+string(rune('a'+i%26))+string(rune('a'+i/26)), struct{}{})
 	}
 	s.overfullJobs.Set("y", struct{}{})
-	if round.enforceRunsPerJob(); s.RetainCursor == "" {
+	round.enforceRunsPerJob()
+	if s.RetainCursor == "" {
 		t.Fatal("the look did not stop")
 	}
-	if round.enforceRunsPerJob(); s.RetainCursor != "" {
+	round.enforceRunsPerJob()
+	if s.RetainCursor != "" {
 		t.Fatalf("the look goes on at %q", s.RetainCursor)
 	}
 	if _, ok := s.overfullJobs.Get("y"); ok {
@@ -461,7 +473,7 @@ func TestRetainDue(t *testing.T) {
 	for i := range int64(3) {
 		r, launch := h.launchRun("j", t0+1+i, "m")
 		h.requestGrant(launch, 0, 1)
-		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, resultUpdate(2, 0))
 		if h.run(r.Num).State != saltpeter.RunOK {
 			t.Fatal("a run is not over")
 		}

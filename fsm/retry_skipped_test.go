@@ -11,8 +11,12 @@ import (
 // failOnBothMachines configures job "j" with retries, a job "verify" that depends on its success, and a job "ticket"
 // that depends on its failure. It returns a run of "j" that has failed on m1 and m2.
 func (h *harness) failOnBothMachines(retries int) uint64 {
-	j, verify, ticket := testJob("j"), testJob("verify"), testJob("ticket")
-	j.Retry, verify.After, ticket.AfterFailure = saltpeter.Retry{Times: retries}, "j", "j"
+	j := testJob("j")
+	verify := testJob("verify")
+	ticket := testJob("ticket")
+	j.Retry = saltpeter.Retry{Times: retries}
+	verify.After = "j"
+	ticket.AfterFailure = "j"
 	h.configure(saltpeter.DefaultSettings(), j, ticket, verify)
 	launch := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 	h.endAll(launch, 1)
@@ -63,7 +67,8 @@ func TestRetryKeepsFailureOfMachineUnderMaintenance(t *testing.T) {
 			launch := h.launchNext(retry)
 			maintainAt(2)
 			h.endAll(launch, 0)
-			if got, want := h.startedDependents(), map[bool]string{false: "verify", true: "ticket"}[isRules5]; got != want {
+			want := map[bool]string{false: "verify", true: "ticket"}[isRules5]
+			if got := h.startedDependents(); got != want {
 				t.Errorf("maintenance from step %d: the retry is %s, and %q started, want %q",
 					step, h.run(retry).State, got, want)
 			}
@@ -175,7 +180,9 @@ func TestReplacedRunDoesNotStartDependentsAgain(t *testing.T) {
 	h := newHarness(t)
 	h.apply(&Rules5{})
 	j, verify := testJob("j"), testJob("verify")
-	j.Queue, verify.After, verify.AllowOverlap = saltpeter.QueueReplace, "j", true
+	j.Queue = saltpeter.QueueReplace
+	verify.After = "j"
+	verify.AllowOverlap = true
 	h.configure(saltpeter.DefaultSettings(), j, verify)
 	first := h.launchNext(h.resolveTo(h.startManually("j", nil), "m1", "m2"))
 	h.requestGrant(first, 0, 1)

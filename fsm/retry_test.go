@@ -16,21 +16,27 @@ func retryingJob(times int) *saltpeter.Job {
 	return j
 }
 
-// endTargets ends the first targets of a launch with the given exit codes, one code per target. The code -1 makes a
-// target unreachable, and -2 makes it lost. Target i uses nonce i+1.
+// These values replace an exit code in endTargets, for a target that reports no result.
+const (
+	asUnreachable = -1
+	asLost        = -2
+)
+
+// endTargets ends the first targets of a launch, one for each element of codes. An element is an exit code,
+// asUnreachable or asLost. Target i uses nonce i+1.
 func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
 	h.t.Helper()
 	for i, code := range codes {
-		if code == -1 {
+		if code == asUnreachable {
 			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: launch.Targets[i], From: saltpeter.Launched, State: saltpeter.Unreachable}}})
 			continue
 		}
 		h.requestGrant(launch, i, byte(i+1))
-		if code == -2 {
+		if code == asLost {
 			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: launch.Targets[i], From: saltpeter.Granted, State: saltpeter.Lost}}})
 			continue
 		}
-		h.report(targetRef(launch, i), byte(i+1), saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: code})
+		h.report(targetRef(launch, i), byte(i+1), resultUpdate(1, code))
 	}
 }
 
@@ -49,7 +55,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), retryingJob(2))
 	_, launch := h.launchRun("j", t0+1, "a", "b", "c", "d")
-	h.endTargets(launch, 0, 3, -1, -2)
+	h.endTargets(launch, 0, 3, asUnreachable, asLost)
 	first := h.run(launch.Run)
 	due := h.now + 300_000
 	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due || h.jobStatus("j").LastEnd != nil {
@@ -81,7 +87,7 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 		t.Fatalf("with a machine that is lost: %s, %s, %+v", got.State, got.Text, got.Attempt)
 	}
 	// The lost machine reports a late success.
-	h.report(targetRef(launch, 3), 4, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 3), 4, resultUpdate(1, 0))
 	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" || h.jobStatus("j").LastEnd.Num != third.Num {
 		t.Fatalf("with its late result: %s, %s", got.State, got.Text)
 	}
@@ -105,7 +111,7 @@ func TestRetryOfLostMachinesIsOptIn(t *testing.T) {
 		j.Retry.Lost = retryLost
 		h.configure(saltpeter.DefaultSettings(), j)
 		_, launch := h.launchRun("j", t0+1, "a", "b")
-		h.endTargets(launch, -2, -2)
+		h.endTargets(launch, asLost, asLost)
 		if got := h.run(launch.Run); got.TriedAgain() != retryLost {
 			t.Fatalf("lost: %v: %+v", retryLost, got.Attempt)
 		}
@@ -141,7 +147,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 		"the job is not tried again any": func(h *harness, _ *saltpeter.Launch) { h.configure(saltpeter.DefaultSettings(), testJob("j")) },
 		restoredText:                     func(h *harness, _ *saltpeter.Launch) { h.apply(&BeginEpoch{Epoch: 9, Reason: "r"}) },
 		"it is ok after all": func(h *harness, launch *saltpeter.Launch) {
-			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+			h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 		},
 	} {
 		t.Run(reason, func(t *testing.T) {
@@ -149,7 +155,7 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			j := retryingJob(1)
 			codes := []int{1}
 			if reason == "it is ok after all" {
-				codes[0], j.Retry.Lost = -2, true
+				codes[0], j.Retry.Lost = asLost, true
 			}
 			h.configure(saltpeter.DefaultSettings(), j)
 			_, launch := h.launchRun("j", t0+1, "a")

@@ -68,12 +68,13 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 				line += fmt.Sprint(" ", code)
 			}
 			lines = append(lines, line)
+			isNew := !slices.Contains(releasedLines, line) && field.Tag.Get("json") != "-"
+			needsTag := field.Tag.Get("since") != "-" // "-" means that older versions can safely ignore the field
+			hasTag := code == int(NewestRules().Code()) && name != ""
 			switch {
-			case slices.Contains(releasedLines, line), field.Tag.Get("json") == "-":
-			case inArray:
+			case isNew && inArray:
 				t.Errorf("%s is new in what is encoded as an array: older programs can't read it", line)
-			case field.Tag.Get("since") == "-": // older versions can safely ignore this field
-			case code != int(NewestRules().Code()) || name == "":
+			case isNew && needsTag && !hasTag:
 				t.Errorf("%s is new: give it a tag `since:\"%d,its name for people\"`", line, NewestRules().Code())
 			}
 			// A version that doesn't know a field never sees its contents, so only untagged fields are visited.

@@ -20,15 +20,15 @@ func TestRunFromClaimToResult(t *testing.T) {
 		}
 	}
 	a, b := targetRef(launch, 0), targetRef(launch, 1)
-	resp := h.report(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")},
-		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+	resp := h.report(a, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "hello"),
+		resultUpdate(2, 0))
 	if !resp.Done || resp.Next != 3 {
 		t.Fatalf("answer %+v", resp)
 	}
 	if h.run(r.Num).State != saltpeter.RunRunning {
 		t.Fatal("finished before its last target")
 	}
-	h.report(b, 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 3})
+	h.report(b, 2, resultUpdate(1, 3))
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 || got.Counts[saltpeter.Failed] != 1 {
 		t.Fatalf("run %+v", got)
 	}
@@ -80,9 +80,9 @@ func TestReportStopsAtSequenceGap(t *testing.T) {
 	h.requestGrant(launch, 0, 1)
 	ref := targetRef(launch, 0)
 	chunk := func(seq uint64, s string) saltpeter.Update {
-		return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte(s)}
+		return outputUpdate(seq, s)
 	}
-	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 4}); resp.Next != 2 || resp.Done {
+	if resp := h.report(ref, 1, chunk(1, "a"), chunk(3, "c"), resultUpdate(4, 0)); resp.Next != 2 || resp.Done {
 		t.Fatalf("answer %+v, want next 2", resp)
 	}
 	if resp := h.report(ref, 1, chunk(1, "a"), chunk(2, "b"), chunk(3, "c")); resp.Next != 4 {
@@ -226,7 +226,7 @@ func TestMachineMaintenanceIsCheckedAtEveryStep(t *testing.T) {
 		t.Fatal("SetTargets took a machine under maintenance")
 	}
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	secondLaunch := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
 	if len(secondLaunch.Machines) != 1 || secondLaunch.Machines[0] != "d" {
 		t.Fatalf("LaunchBatch launched %v", secondLaunch.Machines)
@@ -259,19 +259,19 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 		t.Fatal("the tick got another run")
 	}
 	h.now += 60_000
-	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")})
+	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, outputUpdate(1, "x"))
 	if resp.Next != 2 || !h.target(ref).Back {
 		t.Fatalf("the winner is not back: %+v", resp)
 	}
 	if res := h.claim("j", t0+30); res.Skip != saltpeter.SkipOverlap {
 		t.Fatalf("overlap doesn't count the command that came back: %+v", res)
 	}
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2})
+	h.report(ref, 1, resultUpdate(2, 0))
 	got, after := h.target(ref), h.run(r.Num)
 	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK || after.EndedMillis != ended.EndedMillis {
 		t.Fatalf("target %+v, run %+v", got, after)
 	}
-	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3, Code: 9})
+	h.report(ref, 1, resultUpdate(3, 9))
 	if got := h.target(ref); got.State != saltpeter.OK {
 		t.Fatalf("a confirmed outcome changed: %+v", got)
 	}

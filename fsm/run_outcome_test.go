@@ -9,7 +9,10 @@ import (
 
 func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 	type counts = map[saltpeter.TargetState]uint32
-	ok, failed, unreachable, maintenance := saltpeter.OK, saltpeter.Failed, saltpeter.Unreachable, saltpeter.InMaintenance
+	ok := saltpeter.OK
+	failed := saltpeter.Failed
+	unreachable := saltpeter.Unreachable
+	maintenance := saltpeter.InMaintenance
 	for name, test := range map[string]struct {
 		unreachable, success saltpeter.Share
 		counts               counts
@@ -40,7 +43,8 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 				r.Counts[state] = n
 			}
 			want := runOutcome{test.want, test.ignored, test.text}
-			if got := r.computeOutcome(&saltpeter.Job{Unreachable: test.unreachable, Success: test.success}); got != want {
+			got := r.computeOutcome(&saltpeter.Job{Unreachable: test.unreachable, Success: test.success})
+			if got != want {
 				t.Errorf("%+v, want %+v", got, want)
 			}
 		})
@@ -62,13 +66,13 @@ func TestLateResultRecomputesOutcome(t *testing.T) {
 		h.requestGrant(launch, i, byte(i+1))
 		h.report(targetRef(launch, i), byte(i+1), saltpeter.Update{Kind: saltpeter.UpdateStarted})
 	}
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Started, State: saltpeter.Lost},
 		{Target: 2, From: saltpeter.Launched, State: saltpeter.Unreachable}}})
 	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Ignored != 1 || !strings.Contains(got.Text, "1 of 3 machines ok") {
 		t.Fatalf("%s, %d ignored: %s", got.State, got.Ignored, got.Text)
 	}
-	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 1), 2, resultUpdate(1, 0))
 	if got := h.run(r.Num); got.State != saltpeter.RunOK || got.Ignored != 1 || got.Text != "2 of 3 machines ok, 1 unreachable (not counted)" {
 		t.Fatalf("%s, %d ignored: %s", got.State, got.Ignored, got.Text)
 	}

@@ -13,7 +13,8 @@ import (
 
 // step performs one randomly chosen action.
 func (sim *simulation) step() {
-	switch n := sim.intn(100, "step"); {
+	n := sim.intn(100, "step")
+	switch {
 	case n < 8:
 		sim.advanceTime()
 	case n < 24:
@@ -66,7 +67,9 @@ func (sim *simulation) claim() {
 		claim := saltpeter.Claim{Job: j.Name, Digest: j.Digest, Tick: sim.now/1000 - int64(sim.intn(4, "late")) + int64(boolToInt(sim.chance(5, "early"))), Cause: "tick"}
 		switch sim.intn(10, "kind") {
 		case 0:
-			claim.Skip, claim.Last, claim.Count = pick(sim, "reason", saltpeter.SkipMissed, saltpeter.SkipNoLauncher), claim.Tick+2, 2
+			claim.Skip = pick(sim, "reason", saltpeter.SkipMissed, saltpeter.SkipNoLauncher)
+			claim.Last = claim.Tick + 2
+			claim.Count = 2
 		case 1:
 			claim.Digest[0]++
 		}
@@ -100,7 +103,7 @@ func (sim *simulation) driveRun() {
 	num := sim.pickRun()
 	r, ok := sim.primary.store.state.runs.Get(num)
 	switch {
-	case !ok || r.State == saltpeter.RunClaimed && sim.chance(80, "targets"):
+	case !ok || (r.State == saltpeter.RunClaimed && sim.chance(80, "targets")):
 		setTargets := &SetTargets{Run: num, Attempt: pick(sim, "attempt", "1", "2"), Last: sim.chance(70, "last"), Part: boolToInt(sim.chance(30, "part"))}
 		for i := range 1 + sim.intn(5, "machines") {
 			setTargets.Machines = append(setTargets.Machines, fmt.Sprint("m", (i+sim.intn(3, "machine"))%5))
@@ -442,16 +445,20 @@ func (sim *simulation) restore() {
 	sim.restores++
 	id := fmt.Sprint("restore ", sim.restores)
 	for _, p := range sim.backupParts {
-		if p.ID = id; sim.chance(5, "give up") {
+		p.ID = id
+		if sim.chance(5, "give up") {
 			return
 		}
 		sim.apply(&p)
 	}
 	// A restore may roll results back, so forget those. Grants and claimed ticks must still stay unique across the
 	// restore.
-	sim.transitions.targets, sim.transitions.endTimes, sim.transitions.failureModel = make(map[saltpeter.TargetRef]target), make(map[uint64]int64), nil
+	sim.transitions.targets = make(map[saltpeter.TargetRef]target)
+	sim.transitions.endTimes = make(map[uint64]int64)
+	sim.transitions.failureModel = nil
 	if got, ok := sim.apply(&Restore{ID: id, Parts: len(sim.backupParts), Foreign: true}).(Restored); ok {
-		if sim.acceptedOutput = maps.Clone(sim.outputAtBackup); got.LeftOut != 0 || sim.primary.store.state.unfinished.Len() != 0 {
+		sim.acceptedOutput = maps.Clone(sim.outputAtBackup)
+		if got.LeftOut != 0 || sim.primary.store.state.unfinished.Len() != 0 {
 			sim.t.Fatalf("%+v, %d unfinished", got, sim.primary.store.state.unfinished.Len())
 		}
 	}

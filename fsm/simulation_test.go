@@ -363,7 +363,9 @@ func (sim *simulation) configure() {
 			j.Unreachable, j.Success = pick(sim, "unreachable", 0, 3000, saltpeter.Whole), pick(sim, "success", saltpeter.Share(0), 5000)
 		}
 		if name != "b" && sim.primary.store.View().Follows(CodeRules2) {
-			j.Notify, j.NotifyAfter, j.FinishWithin = pick(sim, "notify", nil, []string{"ops"}), sim.intn(3, "after"), pick(sim, "within", 0, time.Second)
+			j.Notify = pick(sim, "notify", nil, []string{"ops"})
+			j.NotifyAfter = sim.intn(3, "after")
+			j.FinishWithin = pick(sim, "within", 0, time.Second)
 			settings.Notify = j.Notify
 		}
 		if sim.primary.store.View().Follows(CodeRules3) && sim.chance(70, "control") {
@@ -386,7 +388,9 @@ func (sim *simulation) configure() {
 	conf.Maintenance = saltpeter.FileMaintenance{Global: sim.chance(5, "global"), Machines: pick(sim, "machines", nil, nil, []string{"m1"})}
 	if len(conf.Jobs) > 1 && sim.chance(50, "parts") {
 		sim.apply(&ApplyConfig{ID: conf.ID, Jobs: conf.Jobs[:1], Maintenance: conf.Maintenance})
-		conf.Part, conf.Jobs, conf.Maintenance = 1, conf.Jobs[1:], saltpeter.FileMaintenance{}
+		conf.Part = 1
+		conf.Jobs = conf.Jobs[1:]
+		conf.Maintenance = saltpeter.FileMaintenance{}
 		if sim.chance(20, "half") {
 			return
 		}

@@ -32,7 +32,7 @@ func (h *harness) runForMillis(name string, tick, millis int64) {
 	_, launch := h.launchRun(name, tick, "a")
 	h.requestGrant(launch, 0, 1)
 	h.now += millis
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1})
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}, resultUpdate(1, 0))
 }
 
 // After an outage, one run catches up, and the other ticks are recorded as missed. They count as overlaps only if the
@@ -67,7 +67,8 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 				t.Errorf("%v, want %v", got, test.want)
 			}
 			h.now += 1000
-			if h.claim("j", last+21); h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 && test.newRules {
+			h.claim("j", last+21)
+			if h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 && test.newRules {
 				t.Errorf("a tick in time behind an unfinished run: %v", h.skipSummaries("j"))
 			}
 		})

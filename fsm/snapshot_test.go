@@ -138,7 +138,8 @@ type failingSink struct {
 var errSink = errors.New("disk full")
 
 func (s *failingSink) Write(p []byte) (int, error) {
-	if s.remaining -= len(p); s.remaining < 0 {
+	s.remaining -= len(p)
+	if s.remaining < 0 {
 		return 0, errSink
 	}
 	return s.memorySink.Write(p)
@@ -256,7 +257,7 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 	r, launch := h.launchRun("j", t0+1, "a", "b")
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout})
+	h.report(targetRef(launch, 0), 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout})
 	h.apply(&Kill{Run: r.Num, Machines: []string{"b"}})
 	restarted := &harness{t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))}
 	for _, node := range []*harness{h, restarted} {
@@ -281,7 +282,7 @@ func TestRestartFromSnapshotKeepsOutputAndFeed(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.requestGrant(launch, 0, 1)
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("hello")})
+	h.report(targetRef(launch, 0), 1, outputUpdate(1, "hello"))
 	eventCount := len(h.events())
 	snap := snapshotBytes(t, h.store)
 	if err := h.store.Close(); err != nil {
@@ -302,7 +303,10 @@ func TestRestartFromSnapshotKeepsOutputAndFeed(t *testing.T) {
 func newHarnessWithAllFields(t testing.TB) *harness {
 	h := newHarnessWithAllRecords(t)
 	h.now += 1000
-	h.store.state.HighestCode, h.store.state.RetainCursor, h.store.state.DroppedEarly, h.store.state.LastRetain.Retained = CodeRules3, "a", 1, Retained{Runs: 1, Targets: 1, Early: 1, More: true}
+	h.store.state.HighestCode = CodeRules3
+	h.store.state.RetainCursor = "a"
+	h.store.state.DroppedEarly = 1
+	h.store.state.LastRetain.Retained = Retained{Runs: 1, Targets: 1, Early: 1, More: true}
 	h.store.state.overfullJobs.Set("a", struct{}{})
 	h.store.state.Readers = []saltpeter.Reader{{Name: "search", Next: 1}}
 	h.store.state.revision.Maintenance.Global, h.store.state.revision.Pushed = true, true
@@ -312,21 +316,37 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	j := h.store.state.mutJob("b")
 	j.LastFail, j.KnownFailure = j.LastOK, &saltpeter.KnownFailure{Remark: "r"}
 	h.store.state.openFailures.Set(openFailure{Job: "b", Machine: "m", LastRun: 1, ConfirmedRun: 1})
-	j.Alert, j.FailureStreak, h.store.state.AlertEvents = &saltpeter.Alert{Kind: saltpeter.AlertFailed}, 1, []saltpeter.Event{{Seq: 1}}
+	j.Alert = &saltpeter.Alert{Kind: saltpeter.AlertFailed}
+	j.FailureStreak = 1
+	h.store.state.AlertEvents = []saltpeter.Event{{Seq: 1}}
 	h.store.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
 	h.store.state.lastRestore = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
 	mustAccept(t, h.apply(&RestorePart{ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")})}))
 	r := h.store.state.mutRun(4)
-	r.OutputKey, r.OutputOverhead, r.DownAtStart = 1, 1, 1
+	r.OutputKey = 1
+	r.OutputOverhead = 1
+	r.DownAtStart = 1
 	r.Attempt, r.Followed = &saltpeter.Attempt{Number: 1}, true
-	r.Command, r.OutputDropped, r.PackedBytes = "c", true, 1
+	r.Command = "c"
+	r.OutputDropped = true
+	r.PackedBytes = 1
 	h.store.state.PackDraft = packDraft{Key: 1, OutputSize: 1, NextPart: 1, Bytes: 1}
-	r.Parameters, r.OnFailureStarted, r.EndReason, j.SucceededDeps = map[string]string{"A": "1"}, true, endReplaced, []string{"a"}
+	r.Parameters = map[string]string{"A": "1"}
+	r.OnFailureStarted = true
+	r.EndReason = endReplaced
+	j.SucceededDeps = []string{"a"}
 	h.store.state.DelayedLimits = delayedLimits{retentionLimits{1, 1, 1, 1, true, 1}, 1}
 	h.store.state.DiskLimit = DiskLimit{Bytes: 1, Node: "n", Allows: 1, LowerTo: 1, SinceMillis: 1}
 	r.After, r.ReplaceAttempt = "a", "u"
 	r.Splay = &saltpeter.SplayProgress{BeganMillis: 1, NextMillis: 1, Due: 1, BatchEnd: 1}
-	r.Key, r.Note, r.Parent, r.Text, r.KilledBy, r.KilledMillis, r.Backs, r.Ignored = "k", "n", "p", "t", "b", 1, 1, 1
+	r.Key = "k"
+	r.Note = "n"
+	r.Parent = "p"
+	r.Text = "t"
+	r.KilledBy = "b"
+	r.KilledMillis = 1
+	r.Backs = 1
+	r.Ignored = 1
 	*r.mutTarget(0) = target{machine: r.targetAt(0).machine, host: unique.Make(hostInfo{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, targetStatus: targetStatus{
 		State: saltpeter.Failed, Flags: 0x7f, Code: 1, Signal: 9, GrantedMillis: 1, StartedMillis: 1, EndedMillis: 1, NextSeq: 2, StoredBytes: 1, TruncatedBytes: 1, Text: "t"}}
 	return h
@@ -354,7 +374,8 @@ func TestSnapshotFormatIsStable(t *testing.T) {
 		t.Fatal(err)
 	}
 	var rewritten bytes.Buffer
-	if err := (&snapshot{state: s, outputManifest: head.Outputs, feedManifest: head.Events}).write(&rewritten); err != nil || !bytes.Equal(rewritten.Bytes(), want) {
+	err = (&snapshot{state: s, outputManifest: head.Outputs, feedManifest: head.Events}).write(&rewritten)
+	if err != nil || !bytes.Equal(rewritten.Bytes(), want) {
 		t.Errorf("what was read is written in %d other bytes: %v", rewritten.Len(), err)
 	}
 }
@@ -400,7 +421,7 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 func collectSetFields(isSet map[string]bool, v reflect.Value) {
 	for i := range v.NumField() {
 		value, field := v.Field(i), v.Type().Field(i)
-		isNested := field.Anonymous || value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath()
+		isNested := field.Anonymous || (value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath())
 		switch {
 		case field.Tag.Get("cbor") == "-", !field.IsExported() && !field.Anonymous:
 			continue

@@ -27,7 +27,9 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 	h := newHarness(t)
 	mustAccept(t, h.apply(newSetWindows(append(machineWindows("web-*", "db-1"), saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "back*", Pattern: true},
 		saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "b?", Pattern: true})...)))
-	free, covered, grouped := testJob("free"), testJob("backup"), testJob("x")
+	free := testJob("free")
+	covered := testJob("backup")
+	grouped := testJob("x")
 	grouped.Group = "b1"
 	h.configure(saltpeter.DefaultSettings(), covered, free, grouped)
 	h.now += 10_000

@@ -105,7 +105,8 @@ func TestWindowCanceledByFastClockEndsAtOnce(t *testing.T) {
 		}
 	}
 	h.now = (t0 + 3700) * 1000
-	if got := h.applyClaims(saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 3690})[0]; got.Outcome != saltpeter.ClaimRun {
+	got := h.applyClaims(saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 3690})[0]
+	if got.Outcome != saltpeter.ClaimRun {
 		t.Errorf("a late one: %+v", got)
 	}
 }
@@ -225,7 +226,8 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 	h.now -= 60_000 // the next revision comes from a node whose clock lags behind
 	applyFiles(saltpeter.FileMaintenance{Machines: []string{"b", "c"}})
 	h.now += 120_000
-	if got, want := activeWindows(), []string{"machinebtrue", "machineafalse", "machinectrue"}; !reflect.DeepEqual(got, want) {
+	want := []string{"machinebtrue", "machineafalse", "machinectrue"}
+	if got := activeWindows(); !reflect.DeepEqual(got, want) {
 		t.Fatalf("on are %v, want %v", got, want)
 	}
 	applyFiles(saltpeter.FileMaintenance{})
@@ -281,7 +283,7 @@ func TestBeginEpoch(t *testing.T) {
 	}
 	// The new epoch begins under maintenance.
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}), saltpeter.CodeConflict)
-	if resp := h.report(granted, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1}); !resp.Done {
+	if resp := h.report(granted, 1, resultUpdate(1, 0)); !resp.Done {
 		t.Fatalf("a known winner doesn't resume: %+v", resp)
 	}
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeAll})
@@ -293,7 +295,8 @@ func TestBeginEpoch(t *testing.T) {
 		t.Fatal("an epoch began again")
 	}
 	// Run numbers jump ahead, because wrappers may still refer to numbers that the lost state had assigned.
-	if got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted); got.Run <= epochRunNumberGap {
+	got := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "k"}}).(RunStarted)
+	if got.Run <= epochRunNumberGap {
 		t.Fatalf("run %d", got.Run)
 	}
 }
