@@ -12,13 +12,16 @@ import (
 )
 
 func putToken(h *harness, name string, hash byte) any {
-	return h.apply(&PutToken{Token: saltpeter.Token{Name: name, Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{hash}}})
+	return h.apply(&PutToken{
+		Token: saltpeter.Token{Name: name, Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{hash}},
+	})
 }
 
 func TestTokenCreationAndRevocation(t *testing.T) {
 	h := newHarness(t)
 	created := putToken(h, "ci", 1).(TokenTaken).Token
-	if created.Actor != "tester" || created.Origin != "test" || created.CreatedMillis != h.now || created.RevokedMillis != 0 {
+	if created.Actor != "tester" || created.Origin != "test" || created.CreatedMillis != h.now ||
+		created.RevokedMillis != 0 {
 		t.Fatalf("made %+v", created)
 	}
 	h.now += 1000
@@ -77,7 +80,10 @@ func TestEventsCarryRequestID(t *testing.T) {
 	for _, e := range h.events() {
 		got = append(got, e.Type.String()+" "+e.Request)
 	}
-	want := []string{"config-applied ", "run-claimed r-1", "run-killed r-2", "run-finished r-2", "window-set r-3", "window-lifted r-4"}
+	want := []string{
+		"config-applied ", "run-claimed r-1", "run-killed r-2", "run-finished r-2", "window-set r-3",
+		"window-lifted r-4",
+	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -118,7 +124,9 @@ func TestTokenLimits(t *testing.T) {
 	h := newHarness(t)
 	hash := func(i int) saltpeter.Digest { return saltpeter.DigestOf(fmt.Append(nil, i)) }
 	put := func(i int) any {
-		return h.apply(&PutToken{Token: saltpeter.Token{Name: fmt.Sprint("t", i), Role: saltpeter.RoleViewer, Hash: hash(i)}})
+		return h.apply(&PutToken{
+			Token: saltpeter.Token{Name: fmt.Sprint("t", i), Role: saltpeter.RoleViewer, Hash: hash(i)},
+		})
 	}
 	for i := range saltpeter.MaxTokens {
 		mustAccept(t, put(i))
@@ -184,7 +192,8 @@ func TestLaunchKeyRotation(t *testing.T) {
 	if n := len(h.store.state.LaunchKeys); n != 2 || key(longLaunch) != "old" {
 		t.Fatalf("%d series, the long run's %q", n, key(longLaunch))
 	}
-	if inUse := h.store.View().KeysInUse(h.now); len(inUse) != 1 || len(inUse["old"]) != 1 || inUse["old"][0].Job != "long" {
+	if inUse := h.store.View().KeysInUse(h.now); len(inUse) != 1 || len(inUse["old"]) != 1 ||
+		inUse["old"][0].Job != "long" {
 		t.Fatalf("in use: %v", inUse)
 	}
 	mustReject(t, h.applyAsLeader(&SetLaunchKey{}), saltpeter.CodeInvalid)

@@ -44,7 +44,8 @@ func notifyingJob(name string, notifyAfter int, channels ...string) *saltpeter.J
 // alert events survive a snapshot.
 func TestAlertIsRaisedOnFailureAndEndedOnRecovery(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
-	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"), notifyingJob("third", 3, "ops"))
+	h.configure(saltpeter.DefaultSettings(), notifyingJob("j", 0, "ops", "chat"), testJob("silent"),
+		notifyingJob("third", 3, "ops"))
 	for _, code := range []int{0, 1, 1, 0, 0} {
 		h.runToEnd("j", code)
 		h.runToEnd("silent", code)
@@ -119,7 +120,18 @@ func TestMissedStartsRaiseOneAlert(t *testing.T) {
 	status := h.jobStatus("j")
 	h.now += 100_000
 	skip := func(from, to int64) {
-		h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: from, Last: to, Count: uint64(to - from + 1), Skip: saltpeter.SkipMissed}}})
+		h.applyAsLeader(&ClaimRuns{
+			Claims: []saltpeter.Claim{
+				{
+					Job:    "j",
+					Digest: status.Digest,
+					Tick:   from,
+					Last:   to,
+					Count:  uint64(to - from + 1),
+					Skip:   saltpeter.SkipMissed,
+				},
+			},
+		})
 	}
 	skip(t0+1, t0+10)
 	skip(t0+11, t0+20)
@@ -156,7 +168,8 @@ func TestNotificationChannelsHaveFeedReaders(t *testing.T) {
 	h.assertAlerts(append(alerts, "alert-ended failed j ops")...)
 	settings.Channels = settings.Channels[:1]
 	h.configure(settings, testJob("j"))
-	if h.readerCursor(saltpeter.ReaderOfChannel("chat")) != firstSeq || h.readerCursor(saltpeter.ReaderOfChannel("ops")) != 0 {
+	if h.readerCursor(saltpeter.ReaderOfChannel("chat")) != firstSeq ||
+		h.readerCursor(saltpeter.ReaderOfChannel("ops")) != 0 {
 		t.Errorf("readers: %+v", h.store.View().Readers())
 	}
 }

@@ -24,7 +24,9 @@ func TestApplyConfigInParts(t *testing.T) {
 	b, digestB := encodedJob(t, testJob("b"))
 	mustAccept(t, h.apply(&PutDefinitions{Encoded: [][]byte{a, b}}))
 	applyPart := func(id string, n int, last bool, jobs ...saltpeter.JobDigest) any {
-		return h.applyAsLeader(&ApplyConfig{ID: id, Part: n, Last: last, Jobs: jobs, Settings: []byte("{}"), FilesDigest: "f-" + id})
+		return h.applyAsLeader(&ApplyConfig{
+			ID: id, Part: n, Last: last, Jobs: jobs, Settings: []byte("{}"), FilesDigest: "f-" + id,
+		})
 	}
 	mustReject(t, applyPart("x", 1, true, digestB), saltpeter.CodeConflict)
 	mustReject(t, applyPart("x", -1, true, digestB), saltpeter.CodeConflict)
@@ -39,7 +41,8 @@ func TestApplyConfigInParts(t *testing.T) {
 	mustAccept(t, applyPart("x", 1, false, digestB)) // a repeated part
 	mustAccept(t, applyPart("x", 2, true))
 	v := h.store.View()
-	if v.JobCount() != 2 || v.Revision().Number != 1 || v.Revision().FilesDigest != "f-x" || !v.KnowsFiles("f-x") || v.KnowsFiles("f-y") {
+	if v.JobCount() != 2 || v.Revision().Number != 1 || v.Revision().FilesDigest != "f-x" || !v.KnowsFiles("f-x") ||
+		v.KnowsFiles("f-y") {
 		t.Fatalf("%+v", v.Revision())
 	}
 	mustAccept(t, applyPart("x", 2, true))
@@ -57,7 +60,9 @@ func TestApplyConfigInParts(t *testing.T) {
 func TestApplyConfigMaintenanceInParts(t *testing.T) {
 	h := newHarness(t)
 	applyPart := func(n int, maintenance saltpeter.FileMaintenance) {
-		mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "x", Part: n, Last: n == 2, Settings: []byte("{}"), Maintenance: maintenance}))
+		mustAccept(t, h.applyAsLeader(&ApplyConfig{
+			ID: "x", Part: n, Last: n == 2, Settings: []byte("{}"), Maintenance: maintenance,
+		}))
 	}
 	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}})
 	applyPart(0, saltpeter.FileMaintenance{Machines: []string{"a", "b"}}) // a repeated part
@@ -66,7 +71,8 @@ func TestApplyConfigMaintenanceInParts(t *testing.T) {
 		t.Fatal("in force before its last part")
 	}
 	applyPart(2, saltpeter.FileMaintenance{Machines: []string{"c"}})
-	if maintenance := h.store.View().Revision().Maintenance; !maintenance.Global || strings.Join(maintenance.Machines, " ") != "a b c" || len(h.store.View().Windows()) != 4 {
+	if maintenance := h.store.View().Revision().Maintenance; !maintenance.Global ||
+		strings.Join(maintenance.Machines, " ") != "a b c" || len(h.store.View().Windows()) != 4 {
 		t.Fatalf("%+v", maintenance)
 	}
 }
@@ -96,10 +102,13 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			mustReject(t, h.applyAsLeader(&ApplyConfig{ID: name, Last: true, Jobs: test.jobs, Settings: []byte(test.settings)}), test.want)
+			mustReject(t, h.applyAsLeader(&ApplyConfig{
+				ID: name, Last: true, Jobs: test.jobs, Settings: []byte(test.settings),
+			}), test.want)
 		})
 	}
-	if h.store.View().Revision().Number != 0 || h.store.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
+	if h.store.View().Revision().Number != 0 ||
+		h.store.View().Settings().HistoryRuns != saltpeter.DefaultSettings().HistoryRuns {
 		t.Fatal("a refused configuration changed something")
 	}
 	mustReject(t, h.apply(&InitCluster{}), saltpeter.CodeInvalid)
@@ -110,12 +119,15 @@ func TestInvalidConfigurationIsRejected(t *testing.T) {
 // A setting that was explicitly set to its zero value must not revert to its default when a snapshot is loaded.
 func TestSnapshotPreservesCommittedSettings(t *testing.T) {
 	h := newHarness(t)
-	mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "x", Last: true, Settings: []byte(`{"elasticsearch_index":"","history_runs":7}`)}))
+	mustAccept(t, h.applyAsLeader(&ApplyConfig{
+		ID: "x", Last: true, Settings: []byte(`{"elasticsearch_index":"","history_runs":7}`),
+	}))
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := s.revision.Settings; got.ElasticsearchIndex != "" || got.HistoryRuns != 7 || got.OpensearchIndex != "saltpeter" {
+	if got := s.revision.Settings; got.ElasticsearchIndex != "" || got.HistoryRuns != 7 ||
+		got.OpensearchIndex != "saltpeter" {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -151,7 +163,9 @@ func TestRunsKeepTheirDefinition(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mustAccept(t, h.applyAsLeader(&ApplyConfig{ID: "back", Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: r.Digest}}}))
+	mustAccept(t, h.applyAsLeader(&ApplyConfig{
+		ID: "back", Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: r.Digest}},
+	}))
 	if h.store.state.definitions.Len() != 1 {
 		t.Fatalf("%d definitions, want 1", h.store.state.definitions.Len())
 	}
@@ -224,7 +238,8 @@ func TestRecordFilesDigestEvictsOldest(t *testing.T) {
 		s.recordFilesDigest("2")
 	}
 	v := View{s}
-	if v.KnowsFiles("0") || v.KnowsFiles("1") || !v.KnowsFiles("2") || !v.KnowsFiles(fmt.Sprint(maxFilesDigests+1)) || len(s.FilesDigests) != maxFilesDigests {
+	if v.KnowsFiles("0") || v.KnowsFiles("1") || !v.KnowsFiles("2") || !v.KnowsFiles(fmt.Sprint(maxFilesDigests+1)) ||
+		len(s.FilesDigests) != maxFilesDigests {
 		t.Fatalf("%d digests are kept", len(s.FilesDigests))
 	}
 }
@@ -253,7 +268,9 @@ func TestSetNodeEmitsNoEventForLogPosition(t *testing.T) {
 func TestApplyConfigChecksBaseRevision(t *testing.T) {
 	h := newHarness(t)
 	apply := func(id string, from uint64, pushed bool) any {
-		return h.applyAsLeader(&ApplyConfig{ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, From: from, Pushed: pushed, By: "by-" + id})
+		return h.applyAsLeader(&ApplyConfig{
+			ID: id, Last: true, Settings: []byte("{}"), FilesDigest: id, From: from, Pushed: pushed, By: "by-" + id,
+		})
 	}
 	mustReject(t, apply("early", 1, true), saltpeter.CodeConflict)
 	mustAccept(t, apply("a", 0, false))
@@ -265,7 +282,8 @@ func TestApplyConfigChecksBaseRevision(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if rev, past := s.revision, s.PastRevisions; rev.Number != 2 || !rev.Pushed || len(past) != 2 || past[0].Pushed || !past[1].Pushed || past[0].By != "by-a" {
+	if rev, past := s.revision, s.PastRevisions; rev.Number != 2 || !rev.Pushed || len(past) != 2 || past[0].Pushed ||
+		!past[1].Pushed || past[0].By != "by-a" {
 		t.Fatalf("%+v %+v", rev, past)
 	}
 	mustAccept(t, apply("c", 2, false))

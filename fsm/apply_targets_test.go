@@ -14,7 +14,9 @@ func TestSetTargetsInParts(t *testing.T) {
 	h.now += 1000
 	num := h.claim("j", t0+1).Run
 	applyPart := func(attempt string, n int, last bool, down []int, machines ...string) any {
-		return h.applyAsLeader(&SetTargets{Run: num, Attempt: attempt, Part: n, Last: last, Down: down, Machines: machines})
+		return h.applyAsLeader(&SetTargets{
+			Run: num, Attempt: attempt, Part: n, Last: last, Down: down, Machines: machines,
+		})
 	}
 	mustReject(t, applyPart("1", 1, true, nil, "x"), saltpeter.CodeConflict)
 	mustReject(t, applyPart("1", -1, true, nil, "x"), saltpeter.CodeConflict)
@@ -61,9 +63,12 @@ func TestNumberOfTargets(t *testing.T) {
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
 			h.now += 1000
 			num := h.claim("j", t0+1).Run
-			h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d", "e", "f"}, Down: test.down})
+			h.applyAsLeader(&SetTargets{
+				Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d", "e", "f"}, Down: test.down,
+			})
 			launch := h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch
-			if !slices.Equal(launch.Machines, test.picked) || launch.AllMatched || h.run(num).Counts.Total() != test.targets {
+			if !slices.Equal(launch.Machines, test.picked) || launch.AllMatched ||
+				h.run(num).Counts.Total() != test.targets {
 				t.Fatalf("%+v, %+v", launch, h.run(num))
 			}
 			for i := range launch.Machines {
@@ -86,7 +91,8 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 	machines := []string{"a", "b", "c"}
 	started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
 	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
-	if launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch; !slices.Equal(launch.Machines, machines) {
+	if launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch; !slices.Equal(launch.Machines,
+		machines) {
 		t.Errorf("launched on %v", launch.Machines)
 	}
 }
@@ -96,11 +102,15 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 func TestUnmatchedNamedMachineFailsRun(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
-	started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}}}).(RunStarted)
+	started := h.apply(&StartRun{
+		Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a", "x"}},
+	}).(RunStarted)
 	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}})
 	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
 	unmatched := h.target(saltpeter.TargetRef{Run: started.Run, Target: 1})
-	if !slices.Equal(launch.Machines, []string{"a"}) || unmatched.Machine != "x" || unmatched.State != saltpeter.NotStarted || unmatched.Code != 254 || unmatched.Presumed || unmatched.Text != "not matched by the job's targets" {
+	if !slices.Equal(launch.Machines, []string{"a"}) || unmatched.Machine != "x" ||
+		unmatched.State != saltpeter.NotStarted || unmatched.Code != 254 || unmatched.Presumed ||
+		unmatched.Text != "not matched by the job's targets" {
 		t.Fatalf("launched on %v; %+v", launch.Machines, unmatched)
 	}
 	h.requestGrant(launch, 0, 1)
@@ -116,14 +126,17 @@ func TestLaunchBatchOrder(t *testing.T) {
 	j.AllowOverlap, j.Batch = true, saltpeter.Batch{Size: 2}
 	h.configure(saltpeter.DefaultSettings(), j)
 	r, first := h.launchRun("j", t0+1, "a", "b", "c")
-	if again := h.applyAsLeader(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID || !slices.Equal(again.Machines, []string{"a", "b"}) {
+	if again := h.applyAsLeader(&LaunchBatch{Run: r.Num}).(BatchLaunched).Launch; again.ID != first.ID ||
+		!slices.Equal(again.Machines, []string{"a", "b"}) {
 		t.Fatalf("%+v, first %+v", again, first)
 	}
 	// The first batch has not ended.
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
 	h.requestGrant(first, 0, 1)
 	h.report(targetRef(first, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}}})
+	h.applyAsLeader(&EndTargets{
+		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 1, From: saltpeter.Launched, State: saltpeter.NotStarted}},
+	})
 	// A started target still blocks the next batch.
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}), saltpeter.CodeConflict)
 	h.report(targetRef(first, 0), 1, resultUpdate(1, 0))
@@ -131,10 +144,12 @@ func TestLaunchBatchOrder(t *testing.T) {
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: -1}), saltpeter.CodeConflict)
 	h.now -= 10_000 // launch IDs increase even if the clock goes backward
 	second := h.applyAsLeader(&LaunchBatch{Run: r.Num, Batch: 1}).(BatchLaunched).Launch
-	if second.ID != first.ID+1 || !slices.Equal(second.Targets, []uint32{2}) || second.AllMatched || second.RunID != r.ID {
+	if second.ID != first.ID+1 || !slices.Equal(second.Targets, []uint32{2}) || second.AllMatched ||
+		second.RunID != r.ID {
 		t.Fatalf("%+v", second)
 	}
-	if got := h.store.View().LaunchedOn(second.ID, "c"); len(got) != 1 || h.store.View().LaunchedOn(second.ID, "a") != nil || h.store.View().LaunchedOn(first.ID, "c") != nil {
+	if got := h.store.View().LaunchedOn(second.ID, "c"); len(got) != 1 ||
+		h.store.View().LaunchedOn(second.ID, "a") != nil || h.store.View().LaunchedOn(first.ID, "c") != nil {
 		t.Fatalf("%+v", got)
 	}
 	mustReject(t, h.applyAsLeader(&LaunchBatch{Run: 99}), saltpeter.CodeNotFound)
@@ -159,7 +174,10 @@ func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
-	mustReject(t, h.applyWith(staleEnv, &EndTargets{Run: run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}}}), saltpeter.CodeNoLeader)
+	mustReject(t,
+		h.applyWith(staleEnv, &EndTargets{
+			Run: run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}},
+		}), saltpeter.CodeNoLeader)
 }
 
 // A launcher may publish to the job's target expression only if the batch contains every machine that the expression
@@ -180,9 +198,12 @@ func TestLaunchAllMatched(t *testing.T) {
 			h := newHarness(t)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
 			h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"}})
-			r := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset}}).(RunStarted)
+			r := h.apply(&StartRun{
+				Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset},
+			}).(RunStarted)
 			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
-			if launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch; launch.AllMatched != test.want {
+			if launch := h.applyAsLeader(
+				&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch; launch.AllMatched != test.want {
 				t.Fatalf("%+v", launch)
 			}
 		})
@@ -207,10 +228,15 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 					h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
 				}
 				end := saltpeter.TargetEnd{Target: ref.Target, From: from, State: to, Text: "silent"}
-				mustAccept(t, h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}}}))
+				mustAccept(t, h.applyAsLeader(&EndTargets{
+					Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}},
+				}))
 				beforeGrant := actual == saltpeter.Waiting || actual == saltpeter.Launched
-				allowed := actual == from && ((beforeGrant && (to == saltpeter.NotStarted || to == saltpeter.Unreachable)) || (!beforeGrant && to == saltpeter.Lost))
-				if got := h.target(ref); (got.State != actual) != allowed || (allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code())) {
+				allowed := actual == from &&
+					((beforeGrant && (to == saltpeter.NotStarted || to == saltpeter.Unreachable)) ||
+						(!beforeGrant && to == saltpeter.Lost))
+				if got := h.target(ref); (got.State != actual) != allowed ||
+					(allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code())) {
 					t.Fatalf("in %s, silence as %s from %s: %+v", actual, to, from, got)
 				}
 			}
@@ -224,16 +250,20 @@ func TestRunsWithoutTargets(t *testing.T) {
 		state  saltpeter.RunState
 		text   string
 	}{
-		"nothing matched": {func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets}) }, saltpeter.RunNoTargets, "no machine matched"},
-		"an empty list":   {func(h *harness, num uint64) { h.applyAsLeader(&SetTargets{Run: num, Last: true}) }, saltpeter.RunNoTargets, "no machine matched"},
+		"nothing matched": {func(h *harness, num uint64) {
+			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets})
+		}, saltpeter.RunNoTargets, "no machine matched"},
+		"an empty list": {func(h *harness, num uint64) { h.applyAsLeader(&SetTargets{Run: num, Last: true}) },
+			saltpeter.RunNoTargets, "no machine matched"},
 		"an error": {func(h *harness, num uint64) {
 			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunLaunchFailed, Text: "why"})
 		}, saltpeter.RunLaunchFailed, "why"},
 		"maintenance": {func(h *harness, num uint64) {
 			h.applyAsLeader(&SetTargets{Run: num, Last: true, Machines: []string{"m"}})
 		}, saltpeter.RunNoTargets, "every machine that matched is under maintenance"},
-		"a kill":        {func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
-		"another state": {func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunOK}) }, saltpeter.RunClaimed, ""},
+		"a kill": {func(h *harness, num uint64) { h.apply(&Kill{Run: num}) }, saltpeter.RunKilled, ""},
+		"another state": {func(h *harness, num uint64) { h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunOK}) },
+			saltpeter.RunClaimed, ""},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -280,7 +310,8 @@ func TestKillSomeMachines(t *testing.T) {
 			t.Fatalf("%+v", got)
 		}
 	}
-	if got := h.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning || !h.requestGrant(launch, 2, 1).Granted {
+	if got := h.run(r.Num); got.KilledBy != "" || got.State != saltpeter.RunRunning ||
+		!h.requestGrant(launch, 2, 1).Granted {
 		t.Fatalf("%+v", got)
 	}
 	h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))

@@ -52,7 +52,8 @@ func TestRunEndsAfterJobWasEditedAndRemoved(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("other"))
 	h.configure(saltpeter.DefaultSettings(), testJob("another"))
 	h.endTargets(launch, 1)
-	if got := h.run(launch.Run); got.State != saltpeter.RunFailed || got.Attempt.Dropped != "the job is no longer there" {
+	if got := h.run(launch.Run); got.State != saltpeter.RunFailed ||
+		got.Attempt.Dropped != "the job is no longer there" {
 		t.Errorf("%s, %+v", got.State, got.Attempt)
 	}
 }
@@ -132,8 +133,11 @@ func TestRetryKeepsNamedMachines(t *testing.T) {
 		h.configure(saltpeter.DefaultSettings(), subsetJob(1, 1, false))
 		var r *saltpeter.Run
 		if name == "named" {
-			started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}}}).(RunStarted)
-			mustAccept(t, h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}}))
+			started := h.apply(&StartRun{
+				Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}},
+			}).(RunStarted)
+			mustAccept(t,
+				h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: []string{"a"}}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch, 1)
 			r = h.run(started.Run)
 		} else {

@@ -73,7 +73,15 @@ func (h *harness) startAll(launch *saltpeter.Launch) {
 	h.t.Helper()
 	for i := range launch.Targets {
 		h.applyEntry(h.encodeEntry(&StartTarget{Ask: newGrantRequest(launch, i, 1)},
-			&Report{Reports: []saltpeter.Report{{Ref: targetRef(launch, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}}}}))
+			&Report{
+				Reports: []saltpeter.Report{
+					{
+						Ref:     targetRef(launch, i),
+						Nonce:   saltpeter.Nonce{1},
+						Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+					},
+				},
+			}))
 	}
 }
 
@@ -142,7 +150,9 @@ func BenchmarkPausedJobs(b *testing.B) {
 		b.Run(fmt.Sprintf("paused=%d", paused), func(b *testing.B) {
 			h := newBenchHarness(b, jobs, saltpeter.DefaultSettings())
 			pause := func(i int) []byte {
-				return h.encodeEntry(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", i), Pause: true}})
+				return h.encodeEntry(&SetWindow{
+					Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", i), Pause: true},
+				})
 			}
 			for i := range paused {
 				h.applyEntry(pause(i))
@@ -155,13 +165,17 @@ func BenchmarkPausedJobs(b *testing.B) {
 				v, claims := h.store.View(), make([]saltpeter.Claim, 0, jobs)
 				listTime += timeCall(func() {
 					v.Jobs("", func(status saltpeter.JobStatus) bool {
-						claims = append(claims, saltpeter.Claim{Job: status.Job.Name, Digest: status.Digest, Tick: h.now / 1000})
+						claims = append(claims, saltpeter.Claim{
+							Job: status.Job.Name, Digest: status.Digest, Tick: h.now / 1000,
+						})
 						return true
 					})
 				})
 				claimEntry := h.encodeEntry(&ClaimRuns{Claims: claims})
 				claimTime += timeCall(func() { h.applyEntry(claimEntry) })
-				h.applyEntry(h.encodeEntry(&LiftWindow{Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", jobs/2), Pause: true}))
+				h.applyEntry(h.encodeEntry(&LiftWindow{
+					Scope: saltpeter.ScopeJob, Name: fmt.Sprintf("job-%05d", jobs/2), Pause: true,
+				}))
 			}
 			b.ReportMetric(float64(pauseTime.Microseconds())/float64(b.N), "µs/pause")
 			b.ReportMetric(float64(listTime.Microseconds())/float64(b.N)/1000, "ms/look")
@@ -176,8 +190,10 @@ func BenchmarkViewThenWrite(b *testing.B) {
 	h := newBenchHarness(b, 1, saltpeter.DefaultSettings())
 	_, launch := h.launchRun("job-00000", t0+1, machineNames(10_000)...)
 	h.startAll(launch)
-	encoded := h.encodeEntry(&Report{Reports: []saltpeter.Report{{Ref: targetRef(launch, 5000), Nonce: saltpeter.Nonce{1},
-		Updates: []saltpeter.Update{{Kind: saltpeter.UpdateRemark, Text: "x"}}}}})
+	encoded := h.encodeEntry(&Report{
+		Reports: []saltpeter.Report{{Ref: targetRef(launch, 5000), Nonce: saltpeter.Nonce{1},
+			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateRemark, Text: "x"}}}},
+	})
 	b.ReportAllocs()
 	for b.Loop() {
 		h.store.View()
@@ -192,7 +208,9 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 	s := h.store.state
 	j := s.mutJob("job-00000")
 	def := s.definition(j.Digest).job
-	a := &applier{s: s, env: &Envelope{Millis: h.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{}}
+	a := &applier{
+		s: s, env: &Envelope{Millis: h.now, Actor: "schedule", Origin: "node sp-1"}, term: 1, effects: noEffects{},
+	}
 	for range runs {
 		a.env.Millis += 1000
 		tick := a.env.Millis / 1000
@@ -208,7 +226,11 @@ func addFinishedRuns(h *harness, runs, machineCount int) {
 		launch := (&LaunchBatch{Run: r.Num}).apply(a).(BatchLaunched).Launch
 		for i := range launch.Targets {
 			(&StartTarget{Ask: newGrantRequest(launch, i, 1)}).apply(a)
-			rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}}}
+			rep := saltpeter.Report{
+				Ref:     targetRef(launch, i),
+				Nonce:   saltpeter.Nonce{1},
+				Updates: []saltpeter.Update{{Kind: saltpeter.UpdateResult, Seq: 1}},
+			}
 			(&Report{Reports: []saltpeter.Report{rep}}).apply(a)
 		}
 		a.changed = Change{}

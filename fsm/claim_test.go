@@ -35,13 +35,22 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 		claim saltpeter.Claim
 		want  saltpeter.ClaimResult
 	}{
-		"another definition":    {saltpeter.Claim{Job: "j", Tick: t0 + 1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
-		"unknown job":           {saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
-		"a manual run's tick":   {saltpeter.Claim{Job: "j", Digest: digest}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
-		"before 1970":           {saltpeter.Claim{Job: "j", Digest: digest, Tick: -1}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
-		"the end of time":       {saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
-		"a skip beyond now":     {saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
-		"a skip without an end": {saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"another definition": {saltpeter.Claim{Job: "j", Tick: t0 + 1},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
+		"unknown job": {saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
+		"a manual run's tick": {saltpeter.Claim{Job: "j", Digest: digest},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
+		"before 1970": {saltpeter.Claim{Job: "j", Digest: digest, Tick: -1},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
+		"the end of time": {saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"a skip beyond now": {saltpeter.Claim{
+			Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed,
+		}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"a skip without an end": {saltpeter.Claim{
+			Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed,
+		}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
 	}
 	h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 	for name, test := range tests {
@@ -61,11 +70,15 @@ func TestClaimRunsAcceptsOnlyPlannerSkipReasons(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
 	digest := h.jobStatus("j").Digest
-	res := h.applyClaims(saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: saltpeter.SkipMaintenance})[0]
+	res := h.applyClaims(saltpeter.Claim{
+		Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 50, Count: 50, Skip: saltpeter.SkipMaintenance,
+	})[0]
 	if res.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+1 {
 		t.Fatalf("%+v, mark %d", res, h.jobStatus("j").Mark)
 	}
-	res = h.applyClaims(saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: saltpeter.SkipNoLauncher})[0]
+	res = h.applyClaims(saltpeter.Claim{
+		Job: "j", Digest: digest, Tick: t0 + 10, Last: t0 + 19, Count: 1000, Skip: saltpeter.SkipNoLauncher,
+	})[0]
 	if res.Skip != saltpeter.SkipNoLauncher || h.jobStatus("j").Mark != t0+19 {
 		t.Fatalf("%+v, mark %d", res, h.jobStatus("j").Mark)
 	}
@@ -115,7 +128,9 @@ func TestSkipSeriesOfLastHourAreKept(t *testing.T) {
 		claims := make([]saltpeter.Claim, n)
 		for i := range claims {
 			h.now += intervalSeconds * 1000
-			claims[i] = saltpeter.Claim{Job: "j", Digest: digest, Tick: h.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2)}
+			claims[i] = saltpeter.Claim{
+				Job: "j", Digest: digest, Tick: h.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2),
+			}
 		}
 		h.applyClaims(claims...)
 		return h.store.View().Skips("j")
@@ -185,7 +200,8 @@ func TestStartKeyExpiresAfterOneDay(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j"}}), saltpeter.CodeInvalid)
 	first := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Parent: "p"}}).(RunStarted)
-	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 || r.Key != "k" {
+	if r := h.run(first.Run); r.Cause != "rerun" || r.Parent != "p" || r.Actor != "tester" || r.Tick != 0 ||
+		r.Key != "k" {
 		t.Fatalf("%+v", r)
 	}
 	h.apply(&Kill{Run: first.Run})
@@ -251,7 +267,9 @@ func TestClaimWithSkipChangedNeedsRules3(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	h.now = (t0 + 100) * 1000
-	claim := saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: saltpeter.SkipChanged}
+	claim := saltpeter.Claim{
+		Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + 10, Last: t0 + 12, Count: 3, Skip: saltpeter.SkipChanged,
+	}
 	if got := h.applyClaims(claim)[0]; got.Outcome != saltpeter.ClaimRun || h.jobStatus("j").Mark != t0+10 {
 		t.Errorf("before the rules: %+v", got)
 	}

@@ -25,7 +25,9 @@ func forOldAndNewRules(t *testing.T, test func(t *testing.T, h *harness, isRules
 func (h *harness) startManually(job string, parameters map[string]string) uint64 {
 	h.t.Helper()
 	h.now += 1000
-	result := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: job, Key: formatRunID(job, h.now), Parameters: parameters}})
+	result := h.apply(&StartRun{
+		Request: saltpeter.StartRequest{Job: job, Key: formatRunID(job, h.now), Parameters: parameters},
+	})
 	mustAccept(h.t, result)
 	return result.(RunStarted).Run
 }
@@ -107,7 +109,8 @@ func TestWaitingMachinesEndWhenJobAndResourceAreRemoved(t *testing.T) {
 		h.launchNext(run)
 		h.configureResource("warehouse", "new")
 		counts := h.run(run).Counts
-		if want := uint32(2 * boolToInt(isRules5)); counts[saltpeter.NotStarted] != want || counts[saltpeter.Launched] != 1 {
+		if want := uint32(2 * boolToInt(isRules5)); counts[saltpeter.NotStarted] != want ||
+			counts[saltpeter.Launched] != 1 {
 			t.Errorf("counts %v, want %d not started and 1 launched", counts, want)
 		}
 	})
@@ -177,7 +180,9 @@ func TestParametersAreCheckedAgainAfterEdit(t *testing.T) {
 func TestAfterListForgetsOutdatedSuccess(t *testing.T) {
 	for name, outdate := range map[string]func(h *harness){
 		"later failure": func(h *harness) { h.runToEnd("copy", 1) },
-		"manual run":    func(h *harness) { h.endTargets(h.launchNext(h.resolveTo(h.startManually("prune", nil), "m")), 0) },
+		"manual run": func(h *harness) {
+			h.endTargets(h.launchNext(h.resolveTo(h.startManually("prune", nil), "m")), 0)
+		},
 	} {
 		forOldAndNewRules(t, func(t *testing.T, h *harness, isRules5 bool) {
 			prune := testJob("prune")
@@ -267,7 +272,8 @@ func TestFailedLaunchKeepsNewerFailure(t *testing.T) {
 		older := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"m"}}})
 		newer := h.runToEnd("j", 1)
 		h.applyAsLeader(&EndRun{Run: older.(RunStarted).Run, State: saltpeter.RunLaunchFailed})
-		if failures := h.store.state.openFailuresOf("j"); len(failures) != 1 || (failures[0].LastRun == newer) != isRules5 {
+		if failures := h.store.state.openFailuresOf("j"); len(failures) != 1 ||
+			(failures[0].LastRun == newer) != isRules5 {
 			t.Errorf("the job fails by %+v, and the newer run is %d", failures, newer)
 		}
 	})

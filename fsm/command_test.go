@@ -21,15 +21,30 @@ var goldenEnvelope = Envelope{Millis: 1795392000123, Term: 7, Actor: "ann", Orig
 func goldenCommands() []Command {
 	digest := saltpeter.DigestOf([]byte("definition"))
 	ref := saltpeter.TargetRef{Run: 9, Target: 3}
-	wrapper := saltpeter.WrapperInfo{Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r"}
+	wrapper := saltpeter.WrapperInfo{
+		Launch: 1795392000123456, Machine: "web-1", BootID: "b", Host: "h", Version: "1.0", Remark: "r",
+	}
 	return []Command{
 		&InitCluster{ClusterID: "c-1"},
 		&PutDefinitions{Encoded: [][]byte{[]byte("definition")}},
-		&ApplyConfig{ID: "p", Part: 1, Last: true, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: digest}}, FilesDigest: "f",
-			Settings: []byte("{}"), Maintenance: saltpeter.FileMaintenance{Global: true, Machines: []string{"m"}}},
-		&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: digest, Tick: 1795392000, Skip: saltpeter.SkipMissed, Last: 1795392009,
-			Count: 10, Cause: "tick"}}},
-		&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"}},
+		&ApplyConfig{
+			ID:          "p",
+			Part:        1,
+			Last:        true,
+			Jobs:        []saltpeter.JobDigest{{Name: "j", Digest: digest}},
+			FilesDigest: "f",
+			Settings:    []byte("{}"),
+			Maintenance: saltpeter.FileMaintenance{Global: true, Machines: []string{"m"}},
+		},
+		&ClaimRuns{
+			Claims: []saltpeter.Claim{
+				{Job: "j", Digest: digest, Tick: 1795392000, Skip: saltpeter.SkipMissed, Last: 1795392009,
+					Count: 10, Cause: "tick"},
+			},
+		},
+		&StartRun{
+			Request: saltpeter.StartRequest{Job: "j", Key: "k", Note: "n", Machines: []string{"m"}, Parent: "j_1"},
+		},
 		&SetTargets{Run: 9, Attempt: "a", Part: 1, Last: true, Machines: []string{"m", "n"}, Down: []int{1}},
 		&LaunchBatch{Run: 9, Batch: 1},
 		&StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}},
@@ -38,19 +53,44 @@ func goldenCommands() []Command {
 			{Kind: saltpeter.UpdateOutput, Seq: 1, AtMillis: 2, Data: []byte("x")},
 			{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 3, Covers: 4},
 			{Kind: saltpeter.UpdateResult, Seq: 6, Code: 143, Signal: 15, Cause: saltpeter.EndKill, Text: "t"}}}}},
-		&EndTargets{Run: 9, Ends: []saltpeter.TargetEnd{{Target: 3, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: "t"}}},
+		&EndTargets{
+			Run:  9,
+			Ends: []saltpeter.TargetEnd{{Target: 3, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: "t"}},
+		},
 		&EndRun{Run: 9, State: saltpeter.RunNoTargets, Text: "t"},
 		&Kill{Run: 9, Machines: []string{"m"}},
-		&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true, File: true, FromMillis: 1, UntilMillis: 2,
-			OffMillis: 3, Actor: "a", Reason: "r"}},
+		&SetWindow{
+			Window: saltpeter.Window{
+				Scope:       saltpeter.ScopeJob,
+				Name:        "j",
+				Pause:       true,
+				File:        true,
+				FromMillis:  1,
+				UntilMillis: 2,
+				OffMillis:   3,
+				Actor:       "a",
+				Reason:      "r",
+			},
+		},
 		&LiftWindow{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
 		&Retain{Round: 4, Doubt: true},
 		&CompactOutput{From: 1, To: 2},
 		&SetNode{Node: NodeRecord{ID: "i", Name: "n", Version: "v", Commands: 20, Gateway: "wss://h", Files: "f"}},
 		&PullMarks{To: 1795392000},
 		&BeginEpoch{Epoch: 2, Reason: "r"},
-		&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleOperator, Hash: digest, Actor: "a", Origin: "o", CreatedMillis: 1,
-			ExpiresMillis: 2, RevokedMillis: 3, RevokedBy: "b"}},
+		&PutToken{
+			Token: saltpeter.Token{
+				Name:          "ci",
+				Role:          saltpeter.RoleOperator,
+				Hash:          digest,
+				Actor:         "a",
+				Origin:        "o",
+				CreatedMillis: 1,
+				ExpiresMillis: 2,
+				RevokedMillis: 3,
+				RevokedBy:     "b",
+			},
+		},
 		&RevokeToken{Hash: digest},
 		&SetLaunchKey{Key: "k"},
 		&RestorePart{ID: "r", Part: 1, Kind: 2, Data: []byte("part"), Epoch: 5},
@@ -59,9 +99,28 @@ func goldenCommands() []Command {
 		&LoseSegments{Round: 2, Feed: true, Segments: []LostSegment{{No: 3, Last: 4, Gen: 1}}},
 		&ExecuteBatch{Run: 9, Batch: 1},
 		&Rules1{},
-		&SetWindows{Windows: []saltpeter.Window{{Scope: saltpeter.ScopeMachine, Name: "web-*", Pattern: true, Planned: true, FromMillis: 1, UntilMillis: 2, Reason: "r"}}},
-		&MaintainFiles{On: saltpeter.FileMaintenance{Global: true, Machines: []string{"m"}, Groups: []string{"g"}}, Off: saltpeter.FileMaintenance{Jobs: []string{"j"}}},
-		&MoveReader{Reader: saltpeter.Reader{Name: "n", Next: 5, Millis: 1, Refused: 2, Refusal: "r", Dropped: 3, Problem: "p", Since: 4}},
+		&SetWindows{
+			Windows: []saltpeter.Window{
+				{
+					Scope:       saltpeter.ScopeMachine,
+					Name:        "web-*",
+					Pattern:     true,
+					Planned:     true,
+					FromMillis:  1,
+					UntilMillis: 2,
+					Reason:      "r",
+				},
+			},
+		},
+		&MaintainFiles{
+			On:  saltpeter.FileMaintenance{Global: true, Machines: []string{"m"}, Groups: []string{"g"}},
+			Off: saltpeter.FileMaintenance{Jobs: []string{"j"}},
+		},
+		&MoveReader{
+			Reader: saltpeter.Reader{
+				Name: "n", Next: 5, Millis: 1, Refused: 2, Refusal: "r", Dropped: 3, Problem: "p", Since: 4,
+			},
+		},
 		&MarkKnown{Job: "j", Remark: "r", Off: true},
 		&Rules2{},
 		&RetryRuns{Runs: []uint64{9, 10}},
@@ -156,7 +215,9 @@ func TestDecodeRejectsUnknownCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, head := range [][2]byte{{0, 1}, {byte(NewestCode) + 1, 1}, {255, 1}, {byte(CodeRetain), 2}, {byte(CodeRetain), 0}} {
+	for _, head := range [][2]byte{
+		{0, 1}, {byte(NewestCode) + 1, 1}, {255, 1}, {byte(CodeRetain), 2}, {byte(CodeRetain), 0},
+	} {
 		c := append([]byte{head[0], head[1]}, b[2:]...)
 		if _, _, err := Decode(c); !isUnknownCommand(err) {
 			t.Errorf("code %d version %d: %v", head[0], head[1], err)

@@ -42,7 +42,8 @@ func TestSuccessStartsDependentJobs(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 	h.runToEnd("j", 0)
-	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != saltpeter.SkipOverlap || !strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " goes on; due after j_") {
+	if got := h.store.View().Skips("b"); len(got) != 1 || got[0].Reason != saltpeter.SkipOverlap ||
+		!strings.HasPrefix(got[0].Detail, "b_") || !strings.Contains(got[0].Detail, " goes on; due after j_") {
 		t.Errorf("while its last run goes on: %+v", got)
 	}
 }
@@ -77,7 +78,9 @@ func TestDependentJobIsNotStartedAfterPartialRunOrInWindow(t *testing.T) {
 	}
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), testJob("j"))
-	num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}}}).(RunStarted).Run
+	num := h.apply(&StartRun{
+		Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: []string{"a"}},
+	}).(RunStarted).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a"}}))
 	h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
 	if got := h.parentRunIDs("b"); got != nil || h.run(num).State != saltpeter.RunOK {

@@ -17,7 +17,9 @@ func (h *harness) executeRun(tick int64, machines ...string) (*saltpeter.Run, *s
 }
 
 // reportExecution sends updates for target i of a launch that runs without a wrapper.
-func (h *harness) reportExecution(launch *saltpeter.Launch, i int, updates ...saltpeter.Update) saltpeter.ReportResponse {
+func (h *harness) reportExecution(
+	launch *saltpeter.Launch, i int, updates ...saltpeter.Update,
+) saltpeter.ReportResponse {
 	h.t.Helper()
 	rep := saltpeter.Report{Ref: targetRef(launch, i), Nonce: saltpeter.ExecutionNonce(launch.ID), Updates: updates}
 	return h.apply(&Report{Reports: []saltpeter.Report{rep}}).(Reported).Answers[0]
@@ -27,11 +29,13 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	r, launch := h.executeRun(t0+1, "a", "b")
-	if got := h.applyAsLeader(&ExecuteBatch{Run: r.Num}).(BatchLaunched); got.Launch == nil || got.Launch.ID != launch.ID || len(h.run(r.Num).Batches) != 1 {
+	if got := h.applyAsLeader(&ExecuteBatch{Run: r.Num}).(BatchLaunched); got.Launch == nil ||
+		got.Launch.ID != launch.ID || len(h.run(r.Num).Batches) != 1 {
 		t.Fatalf("again: %+v", got)
 	}
 	for i := range 2 {
-		if got := h.target(targetRef(launch, i)); got.State != saltpeter.Granted || got.GrantedMillis == 0 || got.Nonce != saltpeter.ExecutionNonce(launch.ID) {
+		if got := h.target(targetRef(launch, i)); got.State != saltpeter.Granted || got.GrantedMillis == 0 ||
+			got.Nonce != saltpeter.ExecutionNonce(launch.ID) {
 			t.Fatalf("%+v", got)
 		}
 	}
@@ -49,7 +53,8 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	if resp := h.reportExecution(launch, 0, resultUpdate(1, 0)); !resp.Done || resp.Next != 3 {
 		t.Errorf("a second return: %+v", resp)
 	}
-	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != 3 || got.Stored != 2 || got.Presumed {
+	if got := h.target(targetRef(launch, 0)); got.State != saltpeter.Failed || got.Code != 3 || got.Stored != 2 ||
+		got.Presumed {
 		t.Errorf("%+v", got)
 	}
 }
@@ -88,12 +93,22 @@ func TestEndTargetsAssumesResultsWithoutWrapper(t *testing.T) {
 			}
 			if c.started {
 				from = saltpeter.Started
-				h.apply(&Report{Reports: []saltpeter.Report{{Ref: targetRef(launch, 0), Nonce: nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}}}})
+				h.apply(&Report{
+					Reports: []saltpeter.Report{
+						{
+							Ref:     targetRef(launch, 0),
+							Nonce:   nonce,
+							Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+						},
+					},
+				})
 			}
 			if c.killed {
 				h.apply(&Kill{Run: launch.Run})
 			}
-			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: from, State: c.to, Text: "silent"}}})
+			h.applyAsLeader(&EndTargets{
+				Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: from, State: c.to, Text: "silent"}},
+			})
 			want := c.accepted && (!useWrapper || c.to == saltpeter.Lost)
 			got := h.target(targetRef(launch, 0))
 			if (got.State == c.to && got.Presumed) != want || (!want && got.State != from) {
@@ -117,10 +132,13 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 	num := h.claim("j", t0+1).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"a", "b"}}))
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})
-	if launch := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched).Launch; launch == nil || len(launch.Machines) != 1 || launch.Machines[0] != "b" {
+	if launch := h.applyAsLeader(&ExecuteBatch{Run: num}).(BatchLaunched).Launch; launch == nil ||
+		len(launch.Machines) != 1 || launch.Machines[0] != "b" {
 		t.Errorf("%+v", launch)
 	}
-	h.reportExecution(&saltpeter.Launch{ID: h.run(num).Batches[0].Launch, Run: num, Targets: h.run(num).Batches[0].Targets}, 0,
+	h.reportExecution(&saltpeter.Launch{
+		ID: h.run(num).Batches[0].Launch, Run: num, Targets: h.run(num).Batches[0].Targets,
+	}, 0,
 		resultUpdate(1, 0))
 	h.now += 1000
 	num = h.claim("j", t0+2).Run

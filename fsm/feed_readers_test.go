@@ -54,10 +54,12 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 	}
 	parts := h.takeBackup(false)
 	applySettings("another", `{"elasticsearch":"http://b","opensearch":"http://c"}`)
-	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq || h.readerCursor(saltpeter.ReaderOpensearch) <= firstSeq {
+	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq ||
+		h.readerCursor(saltpeter.ReaderOpensearch) <= firstSeq {
 		t.Errorf("readers: %v", h.store.View().Readers())
 	}
-	mustAccept(t, h.applyAsLeader(&MoveReader{Reader: saltpeter.Reader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1}}))
+	mustAccept(t,
+		h.applyAsLeader(&MoveReader{Reader: saltpeter.Reader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1}}))
 	h.restore("r", parts)
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
 		t.Errorf("after a restore it stands at %d, not %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)

@@ -26,25 +26,35 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 		cmd          Command
 		wantRejected bool
 	}{
-		"start":                      {&StartRun{Request: saltpeter.StartRequest{Job: "own", Key: "1"}}, false},
-		"start another's":            {&StartRun{Request: saltpeter.StartRequest{Job: "foreign", Key: "2"}}, true},
-		"kill":                       {&Kill{Run: ownRun.Num}, false},
-		"kill another's":             {&Kill{Run: foreignRun.Num}, true},
-		"kill a machine of another":  {&Kill{Run: foreignRun.Num, Machines: []string{"a"}}, true},
-		"pause":                      {window(saltpeter.ScopeJob, "own", true), false},
-		"pause another's":            {window(saltpeter.ScopeJob, "foreign", true), true},
-		"resume another's":           {&LiftWindow{Scope: saltpeter.ScopeJob, Name: "foreign", Pause: true}, true},
-		"hold a job":                 {window(saltpeter.ScopeJob, "own", false), false},
-		"hold its group":             {window(saltpeter.ScopeGroup, "db", false), false},
-		"hold another group":         {window(saltpeter.ScopeGroup, "web", false), true},
-		"release another group":      {&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "web"}, true},
-		"hold its jobs by a pattern": {&SetWindows{Windows: []saltpeter.Window{{Scope: saltpeter.ScopeJob, Name: "ow*", Pattern: true}}}, true},
-		"hold both":                  {&SetWindows{Windows: []saltpeter.Window{{Scope: saltpeter.ScopeJob, Name: "own"}, {Scope: saltpeter.ScopeGroup, Name: "web"}}}, true},
-		"hold its own at once":       {&SetWindows{Windows: []saltpeter.Window{{Scope: saltpeter.ScopeJob, Name: "own"}, {Scope: saltpeter.ScopeGroup, Name: "db"}}}, false},
-		"hold a machine":             {window(saltpeter.ScopeMachine, "a", false), true},
-		"release a machine":          {&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a"}, true},
-		"hold everything":            {window(saltpeter.ScopeAll, "", false), true},
-		"release everything":         {&LiftWindow{Scope: saltpeter.ScopeAll}, true},
+		"start":                     {&StartRun{Request: saltpeter.StartRequest{Job: "own", Key: "1"}}, false},
+		"start another's":           {&StartRun{Request: saltpeter.StartRequest{Job: "foreign", Key: "2"}}, true},
+		"kill":                      {&Kill{Run: ownRun.Num}, false},
+		"kill another's":            {&Kill{Run: foreignRun.Num}, true},
+		"kill a machine of another": {&Kill{Run: foreignRun.Num, Machines: []string{"a"}}, true},
+		"pause":                     {window(saltpeter.ScopeJob, "own", true), false},
+		"pause another's":           {window(saltpeter.ScopeJob, "foreign", true), true},
+		"resume another's":          {&LiftWindow{Scope: saltpeter.ScopeJob, Name: "foreign", Pause: true}, true},
+		"hold a job":                {window(saltpeter.ScopeJob, "own", false), false},
+		"hold its group":            {window(saltpeter.ScopeGroup, "db", false), false},
+		"hold another group":        {window(saltpeter.ScopeGroup, "web", false), true},
+		"release another group":     {&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "web"}, true},
+		"hold its jobs by a pattern": {&SetWindows{
+			Windows: []saltpeter.Window{{Scope: saltpeter.ScopeJob, Name: "ow*", Pattern: true}},
+		}, true},
+		"hold both": {&SetWindows{
+			Windows: []saltpeter.Window{
+				{Scope: saltpeter.ScopeJob, Name: "own"}, {Scope: saltpeter.ScopeGroup, Name: "web"},
+			},
+		}, true},
+		"hold its own at once": {&SetWindows{
+			Windows: []saltpeter.Window{
+				{Scope: saltpeter.ScopeJob, Name: "own"}, {Scope: saltpeter.ScopeGroup, Name: "db"},
+			},
+		}, false},
+		"hold a machine":     {window(saltpeter.ScopeMachine, "a", false), true},
+		"release a machine":  {&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a"}, true},
+		"hold everything":    {window(saltpeter.ScopeAll, "", false), true},
+		"release everything": {&LiftWindow{Scope: saltpeter.ScopeAll}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h.t = t
@@ -54,13 +64,15 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 			switch {
 			case rejected != test.wantRejected:
 				t.Fatalf("%+v", got)
-			case rejected && (r.Code != saltpeter.CodeForbidden || !strings.HasPrefix(r.Message, "tester may act on jobs of the groups ops, db only, and ")):
+			case rejected && (r.Code != saltpeter.CodeForbidden ||
+				!strings.HasPrefix(r.Message, "tester may act on jobs of the groups ops, db only, and ")):
 				t.Errorf("%s: %s", r.Code, r.Message)
 			case rejected && len(h.events()) != before:
 				t.Error("something was changed")
 			}
 			// An actor without a group limit may apply the same command.
-			if r, rejected := h.apply(test.cmd).(*Refusal); test.wantRejected && rejected && r.Code == saltpeter.CodeForbidden {
+			if r, rejected := h.apply(test.cmd).(*Refusal); test.wantRejected && rejected &&
+				r.Code == saltpeter.CodeForbidden {
 				t.Error(r.Message)
 			}
 			for _, win := range h.store.View().Windows() {
@@ -73,9 +85,19 @@ func TestGroupLimitedActorAffectsOnlyOwnGroups(t *testing.T) {
 
 func TestPutTokenAllowsGroupsOnlyForOperators(t *testing.T) {
 	h := newHarness(t)
-	mustReject(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}), saltpeter.CodeInvalid)
-	mustReject(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{""}}}), saltpeter.CodeInvalid)
-	got := h.apply(&PutToken{Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}).(TokenTaken).Token
+	mustReject(t, h.apply(&PutToken{
+		Token: saltpeter.Token{Name: "x", Role: saltpeter.RoleAdmin, Hash: saltpeter.Digest{1}, Groups: []string{"db"}},
+	}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&PutToken{
+		Token: saltpeter.Token{
+			Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{""},
+		},
+	}), saltpeter.CodeInvalid)
+	got := h.apply(&PutToken{
+		Token: saltpeter.Token{
+			Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"},
+		},
+	}).(TokenTaken).Token
 	if got.Grant() != "operator:db" {
 		t.Error(got.Grant())
 	}

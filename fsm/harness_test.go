@@ -83,7 +83,9 @@ func (h *harness) applyWith(env Envelope, c Command) any {
 // configure activates a new configuration revision with the given settings and jobs. The jobs must be sorted by name.
 func (h *harness) configure(settings saltpeter.Settings, jobs ...*saltpeter.Job) {
 	h.t.Helper()
-	c := &ApplyConfig{ID: string(rune('a'+h.index%26)) + "cfg" + string(rune('0'+h.index%10)), Last: true, FilesDigest: "f"}
+	c := &ApplyConfig{
+		ID: string(rune('a'+h.index%26)) + "cfg" + string(rune('0'+h.index%10)), Last: true, FilesDigest: "f",
+	}
 	put := &PutDefinitions{}
 	for _, j := range jobs {
 		b, err := j.Encode()
@@ -115,7 +117,9 @@ func (h *harness) claim(name string, tick int64) saltpeter.ClaimResult {
 	if !ok {
 		h.t.Fatalf("job %s is not in force", name)
 	}
-	return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}}}).(Claimed).Results[0]
+	return h.applyAsLeader(&ClaimRuns{
+		Claims: []saltpeter.Claim{{Job: name, Digest: status.Digest, Tick: tick, Cause: "tick"}},
+	}).(Claimed).Results[0]
 }
 
 // launchRun claims a run for tick, sets its machines and launches its first batch. It advances the clock to tick if
@@ -152,7 +156,9 @@ func targetRef(launch *saltpeter.Launch, target int) saltpeter.TargetRef {
 // report sends updates for a target, as a wrapper with the given nonce would.
 func (h *harness) report(ref saltpeter.TargetRef, nonce byte, updates ...saltpeter.Update) saltpeter.ReportResponse {
 	h.t.Helper()
-	return h.apply(&Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: updates}}}).(Reported).Answers[0]
+	return h.apply(&Report{
+		Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{nonce}, Updates: updates}},
+	}).(Reported).Answers[0]
 }
 
 func outputUpdate(seq uint64, text string) saltpeter.Update {

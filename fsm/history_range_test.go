@@ -15,7 +15,12 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 		claims := make([]saltpeter.Claim, n)
 		for i := range claims {
 			h.now += intervalSeconds * 1000
-			claims[i] = saltpeter.Claim{Job: "small", Digest: digest, Tick: h.now / 1000, Skip: saltpeter.SkipMissed + saltpeter.SkipReason(i%2)}
+			claims[i] = saltpeter.Claim{
+				Job:    "small",
+				Digest: digest,
+				Tick:   h.now / 1000,
+				Skip:   saltpeter.SkipMissed + saltpeter.SkipReason(i%2),
+			}
 		}
 		h.applyClaims(claims...)
 		return h.store.View().Skips("small")
@@ -24,7 +29,9 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	if len(all) != 35*24+1 || h.jobStatus("small").Trimmed {
 		t.Errorf("%d series of 40 days are kept", len(all))
 	}
-	for _, c := range []struct{ hoursAgo, minCount, want int }{{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)}} {
+	for _, c := range []struct{ hoursAgo, minCount, want int }{
+		{9, 0, 10}, {9, 30, 30}, {-1, 0, 0}, {-1, 1, 1}, {-1, 5000, len(all)},
+	} {
 		got := h.store.View().LastSkips("small", h.now/1000-int64(c.hoursAgo)*3600, c.minCount)
 		if !slices.Equal(got, all[len(all)-c.want:]) {
 			t.Errorf("%+v: %d series", c, len(got))
@@ -33,7 +40,8 @@ func TestSkipSeriesAreKeptForHistoryAgeUpToLimit(t *testing.T) {
 	for range 6 {
 		all = skip(2000, 60)
 	}
-	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesShare || !h.jobStatus("small").Trimmed || from != all[0].First*1000 {
+	if from := h.store.View().HistoryFrom("small"); len(all) != maxSkipSeriesShare || !h.jobStatus("small").Trimmed ||
+		from != all[0].First*1000 {
 		t.Errorf("%d series are kept from %d on, and the history begins at %d", len(all), all[0].First, from)
 	}
 }

@@ -27,17 +27,31 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 	t.Helper()
 	all := unpacked.s.runs.all()
 	slices.Reverse(all)
-	filters := []saltpeter.RunFilter{{}, {Job: "a"}, {Machine: "m1"}, {Job: "b", Machine: "m2"}, {Machine: "nobody"}, {NotAllOK: true}, {Job: "a", NotAllOK: true},
-		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}}, {Jobs: func(name string) bool { return name > "a" }},
-		{OutputDropped: true}, {Job: "a", OutputDropped: true},
-		{State: func(s saltpeter.RunState) bool { return s == saltpeter.RunFailed }}}
+	filters := []saltpeter.RunFilter{
+		{},
+		{Job: "a"},
+		{Machine: "m1"},
+		{Job: "b", Machine: "m2"},
+		{Machine: "nobody"},
+		{NotAllOK: true},
+		{Job: "a", NotAllOK: true},
+		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}},
+		{
+			Jobs: func(name string) bool { return name > "a" },
+		},
+		{OutputDropped: true},
+		{Job: "a", OutputDropped: true},
+		{State: func(s saltpeter.RunState) bool { return s == saltpeter.RunFailed }},
+	}
 	for _, r := range all {
-		filters = append(filters, saltpeter.RunFilter{Before: r.Num}, saltpeter.RunFilter{Job: r.Job, Before: r.Num + 1},
+		filters = append(filters, saltpeter.RunFilter{Before: r.Num},
+			saltpeter.RunFilter{Job: r.Job, Before: r.Num + 1},
 			saltpeter.RunFilter{SinceMillis: r.ClaimedMillis}, saltpeter.RunFilter{UntilMillis: r.ClaimedMillis},
 			saltpeter.RunFilter{Job: r.Job, Lowest: r.Num},
 			saltpeter.RunFilter{Group: r.Group, Person: cmp.Or(r.KilledBy, r.Actor)})
 		var notOK, want []string
-		got.FindOutcomes(r.Num, func(s saltpeter.TargetState) bool { return s != saltpeter.OK }, func(machine string) { notOK = append(notOK, machine) })
+		got.FindOutcomes(r.Num, func(s saltpeter.TargetState) bool { return s != saltpeter.OK },
+			func(machine string) { notOK = append(notOK, machine) })
 		for i := range r.numTargets() {
 			if target := r.exportTarget(i); target.State != saltpeter.OK {
 				want = append(want, target.Machine)
@@ -52,7 +66,8 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 		}
 		n := uint32(0)
 		got.Outcomes(r.Num, func(i uint32, machine string, state saltpeter.TargetState) bool {
-			if target, _ := got.FindTarget(r.Num, machine); i != n || target != r.exportTarget(i) || state != target.State {
+			if target, _ := got.FindTarget(r.Num, machine); i != n || target != r.exportTarget(i) ||
+				state != target.State {
 				t.Fatalf("target %d of run %d is %s, %+v; want %+v", i, r.Num, state, target, r.exportTarget(n))
 			}
 			n++
@@ -124,7 +139,9 @@ func fillFields(v reflect.Value, next *int) {
 
 // TestPackedRowKeepsEveryField fills a run by reflection, so it also covers fields that are added later.
 func TestPackedRowKeepsEveryField(t *testing.T) {
-	for _, id := range []string{"", "j", "j_0", "j_007", "j_-5", "j_1795392000", "j_1", "other_1795392000", "j_99999999999999999999"} {
+	for _, id := range []string{
+		"", "j", "j_0", "j_007", "j_-5", "j_1795392000", "j_1", "other_1795392000", "j_99999999999999999999",
+	} {
 		r := &run{storedBytes: 7, assumedCount: 8}
 		fillFields(reflect.ValueOf(r).Elem(), new(int))
 		r.ID, r.Job = id, "j"
@@ -147,7 +164,11 @@ func TestPackedTargetsKeepEveryField(t *testing.T) {
 		r.ClaimedMillis, r.Batches = 5000, []saltpeter.RunBatch{{Millis: 7000}}
 		list := make([]target, size)
 		for i := range list {
-			list[i] = target{machine: unique.Make(fmt.Sprint("m", i)), host: unique.Make(hostInfo{"b", "h", fmt.Sprint(i % 3)}), nonce: &saltpeter.Nonce{byte(i)}}
+			list[i] = target{
+				machine: unique.Make(fmt.Sprint("m", i)),
+				host:    unique.Make(hostInfo{"b", "h", fmt.Sprint(i % 3)}),
+				nonce:   &saltpeter.Nonce{byte(i)},
+			}
 			fillFields(reflect.ValueOf(&list[i].targetStatus).Elem(), &next)
 			list[i].State = saltpeter.TargetState(i % 14)
 			list[i].Batch = int32(i%2 - 1)
@@ -189,10 +210,14 @@ func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
 			h.now += 3
 			h.requestGrant(launch, i, 1)
 			if i > 0 {
-				h.report(targetRef(launch, i), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19)})
+				h.report(targetRef(launch, i), 1, saltpeter.Update{
+					Kind: saltpeter.UpdateResult, Seq: 1, Code: i / 19, Text: strings.Repeat("disk full", i/19),
+				})
 			}
 		}
-		h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Granted, State: saltpeter.Lost}}})
+		h.applyAsLeader(&EndTargets{
+			Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 0, From: saltpeter.Granted, State: saltpeter.Lost}},
+		})
 	}
 	return h
 }
@@ -200,8 +225,10 @@ func newHarnessWithHistory(t testing.TB, smallRuns int) *harness {
 func TestLateResultUpdatesPackedRun(t *testing.T) {
 	h := newHarnessWithHistory(t, 700)
 	first := h.store.state.runs.findByID(fmt.Sprint("large_", t0+2))
-	if _, isUnpacked := h.store.state.runs.unpacked.Get(first.Num); isUnpacked || h.store.state.runs.unpacked.Len() > 300 {
-		t.Fatalf("the first large run is loose: %t; so are %d of %d", isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
+	if _, isUnpacked := h.store.state.runs.unpacked.Get(first.Num); isUnpacked ||
+		h.store.state.runs.unpacked.Len() > 300 {
+		t.Fatalf("the first large run is loose: %t; so are %d of %d",
+			isUnpacked, h.store.state.runs.unpacked.Len(), h.store.state.runs.Len())
 	}
 	before, ref := h.store.View(), saltpeter.TargetRef{Run: first.Num}
 	if got := before.LaunchedOn(first.Batches[0].Launch, "web-0"); len(got) != 1 || !got[0].Presumed || !got[0].Won {
@@ -294,7 +321,8 @@ func TestSnapshotHasNoPackedRowsBeforeRules4(t *testing.T) {
 		}
 		return kinds
 	}
-	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) || h.store.state.runs.blocks.Len() != 1 {
+	if got := kinds(); slices.Contains(got, kindRows) || !slices.Contains(got, kindPage) ||
+		h.store.state.runs.blocks.Len() != 1 {
 		t.Errorf("before: records %v of %d blocks", got, h.store.state.runs.blocks.Len())
 	}
 	h.apply(&Rules4{})

@@ -28,7 +28,9 @@ func newHarnessWithActiveRuns(t testing.TB) *harness {
 	}
 	h.report(targetRef(launch, 1), 1, outputUpdate(1, "x"))
 	h.report(targetRef(launch, 2), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Started, State: saltpeter.Lost}}})
+	h.applyAsLeader(&EndTargets{
+		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Started, State: saltpeter.Lost}},
+	})
 	h.launchRun("b", t0+2, "m0", "m1")
 	h.claim("a", t0+2)
 	done, launch := h.launchRun("b", t0+3, "m1")
@@ -49,7 +51,11 @@ func TestApplySurvivesArbitraryCommands(t *testing.T) {
 		for range 6 {
 			c := commandFactories[Code(1+sim.intn(int(NewestCode), "code"))]()
 			sim.fillArbitrary(reflect.ValueOf(c).Elem(), 0)
-			env := Envelope{Millis: pick(sim, "millis", h.now, h.now+1000, 0, math.MaxInt64, math.MinInt64), Term: uint64(sim.intn(2, "term")), Actor: "\xff"}
+			env := Envelope{
+				Millis: pick(sim, "millis", h.now, h.now+1000, 0, math.MaxInt64, math.MinInt64),
+				Term:   uint64(sim.intn(2, "term")),
+				Actor:  "\xff",
+			}
 			h.applyWith(env, c)
 			checkConsistent(rt, h.store.state)
 		}
@@ -83,16 +89,21 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 				t.Fatalf("answer %+v", resp)
 			}
 			for _, valid := range []saltpeter.Update{
-				{Kind: saltpeter.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")}, // Covers only applies to UpdateSkip
+				// Covers only applies to UpdateSkip
+				{Kind: saltpeter.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
 				{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: saltpeter.MaxCovers, Skipped: saltpeter.MaxSkipped},
 			} {
 				h.report(targetRef(launch, 0), 1, valid)
 			}
-			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+saltpeter.MaxCovers || got.LeftOut != saltpeter.MaxSkipped || got.Stored != 1 {
+			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+saltpeter.MaxCovers ||
+				got.LeftOut != saltpeter.MaxSkipped || got.Stored != 1 {
 				t.Fatalf("%+v", got)
 			}
-			resp := h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxCovers, Code: math.MaxInt64, Signal: 300})
-			if got := h.target(targetRef(launch, 0)); !resp.Done || got.Code != math.MaxInt32 || got.Signal != 255 || got.State != saltpeter.Failed {
+			resp := h.report(targetRef(launch, 0), 1, saltpeter.Update{
+				Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxCovers, Code: math.MaxInt64, Signal: 300,
+			})
+			if got := h.target(targetRef(launch, 0)); !resp.Done || got.Code != math.MaxInt32 || got.Signal != 255 ||
+				got.State != saltpeter.Failed {
 				t.Fatalf("%+v", got)
 			}
 		})
@@ -128,7 +139,8 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 			default:
 				t.Fatal("Halted is not closed")
 			}
-			if err, _ := store.Apply(&raft.Log{Index: 2, Data: entry.Append(nil, good)}).(error); !errors.Is(err, ErrHalted) {
+			if err, _ := store.Apply(&raft.Log{Index: 2, Data: entry.Append(nil, good)}).(error); !errors.Is(err,
+				ErrHalted) {
 				t.Fatalf("applied after it had halted: %v", err)
 			}
 			if _, err := store.Snapshot(); !errors.Is(err, ErrHalted) || store.AppliedIndex() != 0 || changed != 0 {

@@ -68,20 +68,27 @@ func checkConsistent(t testingT, s *state) {
 		}
 		inFinished := byEnd[r.endKey()]
 		outputByJob[r.Job] += r.outputSize()
-		if j, _ := s.jobs.Get(r.Job); r.outputSize() > 0 && r.Num < j.trimCursor && !slices.Contains(j.untrimmed, r.Num) {
+		if j, _ := s.jobs.Get(r.Job); r.outputSize() > 0 && r.Num < j.trimCursor &&
+			!slices.Contains(j.untrimmed, r.Num) {
 			t.Fatalf("retention would overlook the output of run %d", r.Num)
 		}
-		if found := withOutput[r.endKey()]; found != (r.State.Final() && r.outputSize() > 0) || s.runs.hasOutput(r.Num) != (r.outputSize() > 0) {
-			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t", r.Num, r.State, r.outputSize(), found)
+		if found := withOutput[r.endKey()]; found != (r.State.Final() && r.outputSize() > 0) ||
+			s.runs.hasOutput(r.Num) != (r.outputSize() > 0) {
+			t.Fatalf("run %d in state %s with %d bytes is found among those with output: %t",
+				r.Num, r.State, r.outputSize(), found)
 		}
 		if _, found := s.assumedRuns.Get(r.endTimeKey()); found != (r.State.Final() && r.assumedCount > 0) {
-			t.Fatalf("run %d in state %s with %d assumed outcomes is found among those with some: %t", r.Num, r.State, r.assumedCount, found)
+			t.Fatalf("run %d in state %s with %d assumed outcomes is found among those with some: %t",
+				r.Num, r.State, r.assumedCount, found)
 		}
 		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
 			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, indexed)
 		}
-		if _, indexed := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); indexed != r.awaitsRetry() || (indexed && !slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State)) {
-			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t", r.Num, r.State, r.Attempt, indexed)
+		if _, indexed := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); indexed != r.awaitsRetry() ||
+			(indexed &&
+				!slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State)) {
+			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t",
+				r.Num, r.State, r.Attempt, indexed)
 		}
 		retries += boolToInt(r.awaitsRetry())
 		_, inUnfinished := s.unfinished.Get(r.Num)
@@ -107,10 +114,15 @@ func checkConsistent(t testingT, s *state) {
 			launches += boolToInt(isUnpacked)
 		}
 	}
-	if s.targetCount != targets || s.namedMachines != named || s.emptyRuns != empty || s.outputBytes != output || len(byEnd) != finished || s.unfinished.Len() != unfinished ||
-		s.runs.byLaunch.Len() != launches || len(slices.Concat(s.runs.byID.Values()...)) != s.runs.Len() || s.runs.Len() != finished+unfinished || s.retriesByTime.Len() != retries {
-		t.Fatalf("targets %d want %d, empty %d want %d, output %d want %d, finished %d want %d, unfinished %d want %d, launches %d want %d",
-			s.targetCount, targets, s.emptyRuns, empty, s.outputBytes, output, len(byEnd), finished, s.unfinished.Len(), unfinished, s.runs.byLaunch.Len(), launches)
+	if s.targetCount != targets || s.namedMachines != named || s.emptyRuns != empty || s.outputBytes != output ||
+		len(byEnd) != finished || s.unfinished.Len() != unfinished ||
+		s.runs.byLaunch.Len() != launches || len(slices.Concat(s.runs.byID.Values()...)) != s.runs.Len() ||
+		s.runs.Len() != finished+unfinished || s.retriesByTime.Len() != retries {
+		t.Fatalf(
+			"targets %d want %d, empty %d want %d, output %d want %d, finished %d want %d, unfinished %d want %d, "+
+				"launches %d want %d",
+			s.targetCount, targets, s.emptyRuns, empty, s.outputBytes, output, len(byEnd), finished, s.unfinished.Len(),
+			unfinished, s.runs.byLaunch.Len(), launches)
 	}
 	for _, jobDigest := range s.revision.Jobs {
 		refs[jobDigest.Digest]++
@@ -126,8 +138,10 @@ func checkConsistent(t testingT, s *state) {
 	}
 	for _, key := range s.startKeys.Keys() {
 		k, _ := s.startKeys.Get(key)
-		if _, ok := s.startKeysByTime.Get(timeKey[string]{k.Millis, key}); !ok || s.startKeysByTime.Len() != s.startKeys.Len() {
-			t.Fatalf("key %q is not found by its age, or %d are for %d keys", key, s.startKeysByTime.Len(), s.startKeys.Len())
+		if _, ok := s.startKeysByTime.Get(timeKey[string]{k.Millis, key}); !ok ||
+			s.startKeysByTime.Len() != s.startKeys.Len() {
+			t.Fatalf("key %q is not found by its age, or %d are for %d keys",
+				key, s.startKeysByTime.Len(), s.startKeys.Len())
 		}
 	}
 	for _, j := range s.jobs.Values() {
@@ -188,8 +202,10 @@ func checkResourceUsage(t testingT, s *state) {
 	rebuilt := s.freeze()
 	rebuilt.gen = s.gen + 1
 	rebuilt.rebuildUsage()
-	if got, want := s.usage.inUse.Keys(), rebuilt.usage.inUse.Keys(); !slices.Equal(got, want) || !slices.Equal(s.usage.inUse.Values(), rebuilt.usage.inUse.Values()) {
-		t.Fatalf("places are held of %q: %v, want %q: %v", got, s.usage.inUse.Values(), want, rebuilt.usage.inUse.Values())
+	if got, want := s.usage.inUse.Keys(), rebuilt.usage.inUse.Keys(); !slices.Equal(got, want) ||
+		!slices.Equal(s.usage.inUse.Values(), rebuilt.usage.inUse.Values()) {
+		t.Fatalf("places are held of %q: %v, want %q: %v",
+			got, s.usage.inUse.Values(), want, rebuilt.usage.inUse.Values())
 	}
 	if got, want := s.usage.queues.Items(), rebuilt.usage.queues.Items(); !slices.Equal(got, want) {
 		t.Fatalf("in line are %v, want %v", got, want)
@@ -232,7 +248,8 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 	if (r.State == saltpeter.RunRunning && counts.Unfinished() == 0) || (r.State.Final() && counts.Unfinished() > 0) {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
-	if outcome := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0 && (r.State != outcome.state || r.Ignored != outcome.ignored) {
+	if outcome := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed &&
+		r.numTargets() > 0 && (r.State != outcome.state || r.Ignored != outcome.ignored) {
 		t.Fatalf("run %d is %s with %d ignored, its targets make it %+v", r.Num, r.State, r.Ignored, outcome)
 	}
 	for i := range r.launchCursor {
@@ -244,7 +261,8 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 
 // isAssumedTimeoutOrKill reports whether a target without a wrapper is assumed to have timed out or been killed.
 func isAssumedTimeoutOrKill(tgt *target) bool {
-	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.OfExecution() && (tgt.State == saltpeter.TimedOut || tgt.State == saltpeter.Killed)
+	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.OfExecution() &&
+		(tgt.State == saltpeter.TimedOut || tgt.State == saltpeter.Killed)
 }
 
 func checkTarget(t testingT, r *run, i uint32) {
@@ -255,15 +273,18 @@ func checkTarget(t testingT, r *run, i uint32) {
 	switch {
 	case final != (tgt.EndedMillis != 0):
 		problem = "has an end without an outcome, or the reverse"
-	case tgt.hasFlag(flagAssumed) && !final, tgt.hasFlag(flagReconnected) && !tgt.hasFlag(flagAssumed), tgt.hasFlag(flagReplaced) && (tgt.hasFlag(flagAssumed) || !final):
+	case tgt.hasFlag(flagAssumed) && !final, tgt.hasFlag(flagReconnected) && !tgt.hasFlag(flagAssumed),
+		tgt.hasFlag(flagReplaced) && (tgt.hasFlag(flagAssumed) || !final):
 		problem = "has flags that contradict each other"
 	case tgt.hasFlag(flagDone) && (!final || tgt.hasFlag(flagAssumed) || tgt.nonce != nil):
 		problem = "is done and yet awaits a word"
-	case tgt.nonce != nil && tgt.GrantedMillis == 0, (tgt.State == saltpeter.Granted || tgt.State == saltpeter.Started) && tgt.nonce == nil:
+	case tgt.nonce != nil && tgt.GrantedMillis == 0,
+		(tgt.State == saltpeter.Granted || tgt.State == saltpeter.Started) && tgt.nonce == nil:
 		problem = "has a winner without a grant, or the reverse"
 	case tgt.hasFlag(flagKilling) && tgt.nonce == nil:
 		problem = "is to be killed, and nobody runs it"
-	case tgt.State == saltpeter.Waiting && tgt.Batch >= 0, tgt.State == saltpeter.Launched && tgt.Batch < 0, tgt.GrantedMillis != 0 && tgt.Batch < 0:
+	case tgt.State == saltpeter.Waiting && tgt.Batch >= 0, tgt.State == saltpeter.Launched && tgt.Batch < 0,
+		tgt.GrantedMillis != 0 && tgt.Batch < 0:
 		problem = "has a batch that does not fit its state"
 	case final && tgt.State != saltpeter.Failed && int(tgt.Code) != tgt.State.Code(), !final && tgt.Code != 0:
 		problem = fmt.Sprintf("has code %d", tgt.Code)
@@ -279,7 +300,8 @@ func checkJobs(t testingT, s *state, active map[string]int, runs map[string][]ui
 	t.Helper()
 	for _, j := range s.jobs.Values() {
 		if j.ActiveRuns != active[j.Name] || !slices.Equal(j.Runs, runs[j.Name]) {
-			t.Fatalf("job %s: active %d want %d, runs %v want %v", j.Name, j.ActiveRuns, active[j.Name], j.Runs, runs[j.Name])
+			t.Fatalf("job %s: active %d want %d, runs %v want %v",
+				j.Name, j.ActiveRuns, active[j.Name], j.Runs, runs[j.Name])
 		}
 		if _, indexed := s.overfullJobs.Get(j.Name); len(j.Runs) > s.limits.Runs && !indexed {
 			t.Fatalf("job %s has %d runs and is not noted as overfull", j.Name, len(j.Runs))
@@ -338,8 +360,13 @@ type transitionChecker struct {
 }
 
 func newTransitionChecker() *transitionChecker {
-	return &transitionChecker{granted: make(map[saltpeter.TargetRef]saltpeter.Nonce), ticks: make(map[string]uint64),
-		targets: make(map[saltpeter.TargetRef]target), highWaterMarks: make(map[string]int64), endTimes: make(map[uint64]int64)}
+	return &transitionChecker{
+		granted:        make(map[saltpeter.TargetRef]saltpeter.Nonce),
+		ticks:          make(map[string]uint64),
+		targets:        make(map[saltpeter.TargetRef]target),
+		highWaterMarks: make(map[string]int64),
+		endTimes:       make(map[uint64]int64),
+	}
 }
 
 // check compares s with the earlier states, and remembers it. now is in Unix seconds. marksMayDrop allows high-water
@@ -404,17 +431,21 @@ func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, cur
 	}
 	switch {
 	case previous.State.Final() && !previous.hasFlag(flagAssumed):
-		if current.State != previous.State || current.Code != previous.Code || current.hasFlag(flagAssumed) || current.EndedMillis != previous.EndedMillis {
+		if current.State != previous.State || current.Code != previous.Code || current.hasFlag(flagAssumed) ||
+			current.EndedMillis != previous.EndedMillis {
 			t.Fatalf("the confirmed outcome of %v changed: %+v, %+v", ref, previous, current)
 		}
 	case previous.State.Final() && (current.State != previous.State || !current.hasFlag(flagAssumed)):
-		if previous.GrantedMillis == 0 || current.hasFlag(flagAssumed) || !current.hasFlag(flagReplaced) || current.EndedMillis != previous.EndedMillis {
+		if previous.GrantedMillis == 0 || current.hasFlag(flagAssumed) || !current.hasFlag(flagReplaced) ||
+			current.EndedMillis != previous.EndedMillis {
 			t.Fatalf("the assumed outcome of %v changed: %+v, %+v", ref, previous, current)
 		}
 	case !isReachableState(previous.State, current.State):
 		t.Fatalf("%v went from %s to %s", ref, previous.State, current.State)
 	}
-	if current.NextSeq < previous.NextSeq || current.StoredBytes+current.TruncatedBytes < previous.StoredBytes+previous.TruncatedBytes || current.TruncatedBytes < previous.TruncatedBytes {
+	if current.NextSeq < previous.NextSeq ||
+		current.StoredBytes+current.TruncatedBytes < previous.StoredBytes+previous.TruncatedBytes ||
+		current.TruncatedBytes < previous.TruncatedBytes {
 		t.Fatalf("output of %v shrank: %+v, %+v", ref, previous, current)
 	}
 	if previous.GrantedMillis != 0 && current.GrantedMillis != previous.GrantedMillis {
@@ -424,7 +455,8 @@ func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, cur
 
 // isReachableState reports whether a target can get from one state to the other in any number of allowed transitions.
 func isReachableState(from, to saltpeter.TargetState) bool {
-	return from == to || slices.ContainsFunc(from.Nexts(), func(s saltpeter.TargetState) bool { return isReachableState(s, to) })
+	return from == to ||
+		slices.ContainsFunc(from.Nexts(), func(s saltpeter.TargetState) bool { return isReachableState(s, to) })
 }
 
 // checkOutput checks that the output store holds exactly the output that was accepted for each target.

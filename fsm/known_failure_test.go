@@ -23,7 +23,8 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	mustAccept(t, h.apply(markKnown))
 	mustAccept(t, h.apply(markKnown)) // a repeated proposal
 	h.runToEnd("j", 1)
-	if got := h.jobStatus("j").Known; got == nil || got.Remark != "disk is ordered" || got.Actor != "tester" || got.Millis == 0 {
+	if got := h.jobStatus("j").Known; got == nil || got.Remark != "disk is ordered" || got.Actor != "tester" ||
+		got.Millis == 0 {
 		t.Fatalf("after another failure: %+v", got)
 	}
 	s, _, err := readSnapshot(strings.NewReader(string(snapshotBytes(t, h.store))), eagerPacking)
@@ -45,7 +46,8 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	for _, e := range h.events() {
 		eventCounts[e.Type]++
 	}
-	if h.jobStatus("j").Known != nil || eventCounts[saltpeter.EventKnownSet] != 2 || eventCounts[saltpeter.EventKnownLifted] != 2 {
+	if h.jobStatus("j").Known != nil || eventCounts[saltpeter.EventKnownSet] != 2 ||
+		eventCounts[saltpeter.EventKnownLifted] != 2 {
 		t.Errorf("%+v, %v", h.jobStatus("j").Known, eventCounts)
 	}
 }

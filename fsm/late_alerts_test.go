@@ -85,7 +85,9 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	settings := saltpeter.DefaultSettings()
-	salt, window := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}, saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: "all"}
+	salt, window := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}, saltpeter.Alert{
+		Kind: saltpeter.AlertMaintenance, Name: "all",
+	}
 	// No channel is configured yet, so this notifies no one.
 	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt}}))
 	settings.Notify = []string{"ops"}
@@ -105,5 +107,6 @@ func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	if remaining != 1 {
 		t.Errorf("%d are left", remaining)
 	}
-	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}), saltpeter.CodeTooLarge)
+	mustReject(t, h.applyAsLeader(&SetAlerts{Alerts: make([]saltpeter.Alert, maxClusterAlerts+1)}),
+		saltpeter.CodeTooLarge)
 }

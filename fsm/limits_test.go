@@ -34,8 +34,10 @@ func TestOpenWindowLimit(t *testing.T) {
 	extra := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "c"}}
 	mustReject(t, h.apply(extra), saltpeter.CodeTooMany)
 	mustReject(t, h.apply(&SetWindows{Windows: []saltpeter.Window{extra.Window}}), saltpeter.CodeTooMany)
-	mustReject(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}), saltpeter.CodeTooMany)
-	mustAccept(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a0", Reason: "another"}}))
+	mustReject(t, h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}}),
+		saltpeter.CodeTooMany)
+	mustAccept(t,
+		h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a0", Reason: "another"}}))
 	mustAccept(t, h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "a0"}))
 	mustAccept(t, h.apply(extra))
 }
@@ -71,13 +73,15 @@ func TestLimitsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, line := range []string{
-		"except those in files | 20,000 |", "with a pattern | 200 |", "manual runs per day | 500,000 |", "`allow_overlap` | 10,000, on a million machines", "but at least 100 runs",
+		"except those in files | 20,000 |", "with a pattern | 200 |", "manual runs per day | 500,000 |",
+		"`allow_overlap` | 10,000, on a million machines", "but at least 100 runs",
 	} {
 		if !strings.Contains(string(page), line) {
 			t.Errorf("there is no line with: %s", line)
 		}
 	}
-	if maxOpenWindows != 20_000 || maxPatternWindows != 200 || maxStartKeys != 500_000 || maxActiveRunsLimit != 10_000 || minActiveRunsLimit != 100 {
+	if maxOpenWindows != 20_000 || maxPatternWindows != 200 || maxStartKeys != 500_000 ||
+		maxActiveRunsLimit != 10_000 || minActiveRunsLimit != 100 {
 		t.Error("a limit changed: write it into docs/limits.md, and here")
 	}
 }

@@ -8,7 +8,10 @@ import (
 
 func (h *harness) endByReboot(ref saltpeter.TargetRef, from saltpeter.TargetState) {
 	h.t.Helper()
-	end := &EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: from, State: saltpeter.Failed, Text: "restarted"}}}
+	end := &EndTargets{
+		Run:  ref.Run,
+		Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: from, State: saltpeter.Failed, Text: "restarted"}},
+	}
 	for range 2 { // the second command must have no effect
 		mustAccept(h.t, h.applyAsLeader(end))
 	}
@@ -44,7 +47,8 @@ func TestRebootConfirmsFailureAndSchedulesRetry(t *testing.T) {
 		got, _ := h.store.View().Target(ref)
 		run := h.run(r.Num)
 		lacksStartTime := got.StartedMillis == 0 && from != saltpeter.Lost
-		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" || lacksStartTime || run.State != saltpeter.RunFailed {
+		if got.State != saltpeter.Failed || got.Presumed || got.Code != 137 || got.Text != "restarted" ||
+			lacksStartTime || run.State != saltpeter.RunFailed {
 			t.Errorf("%s: %+v, %s", from, got, run.State)
 		}
 		if a := run.Attempt; a.RetryMillis == 0 || a.Dropped != "" {

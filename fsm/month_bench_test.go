@@ -16,11 +16,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-var monthBackup = flag.String("month-backup", "", "file to which BenchmarkMonth writes a backup of its history, for bench history")
+var monthBackup = flag.String("month-backup", "",
+	"file to which BenchmarkMonth writes a backup of its history, for bench history")
 
 // BenchmarkMonth measures the heap size for 30 days of history, and the time to list one page of a machine's runs.
 func BenchmarkMonth(b *testing.B) {
-	for name, shape := range map[string]struct{ jobs, runs, machines int }{"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1}} {
+	for name, shape := range map[string]struct{ jobs, runs, machines int }{
+		"large": {1, 8750, 4000}, "small": {400, 1_000_000, 1},
+	} {
 		b.Run(name, func(b *testing.B) {
 			settings := saltpeter.DefaultSettings()
 			settings.Auth = "none" // so that a node that restores the backup can be queried at once
@@ -62,7 +65,9 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 	a := &applier{s: s, env: &Envelope{}, term: 1, effects: noEffects{}}
 	fleet := make([]target, machines)
 	reboot := func(t *target) {
-		t.host = unique.Make(hostInfo{fmt.Sprintf("%016x-%016x", rng.Uint64(), rng.Uint64()), t.machine.Value() + ".example.org", "1.0"})
+		t.host = unique.Make(hostInfo{
+			fmt.Sprintf("%016x-%016x", rng.Uint64(), rng.Uint64()), t.machine.Value() + ".example.org", "1.0",
+		})
 	}
 	for i := range fleet {
 		fleet[i] = newWaitingTarget(fmt.Sprint("m-", i))
@@ -93,20 +98,25 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 		rng.Shuffle(machines, func(i, k int) { fleet[i], fleet[k] = fleet[k], fleet[i] })
 		for i := range fleet {
 			t := &fleet[i]
-			t.targetStatus = targetStatus{State: saltpeter.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + rng.Int64N(1000)}
+			t.targetStatus = targetStatus{
+				State: saltpeter.OK, Flags: flagDone, NextSeq: 2, GrantedMillis: r.StartedMillis + rng.Int64N(1000),
+			}
 			t.StartedMillis = t.GrantedMillis + rng.Int64N(30)
 			t.EndedMillis = t.StartedMillis + 2000 + rng.Int64N(1000)
 			if rng.IntN(100) == 0 {
 				t.State, t.Code = saltpeter.Failed, 1
 			}
-			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.EndedMillis), append(r.Batches[0].Targets, uint32(i))
+			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.EndedMillis), append(r.Batches[0].Targets,
+				uint32(i))
 		}
 		r.setTargets(fleet)
 		s.targetCount += machines
 		if machines == 1 {
 			a.effects = (*storeEffects)(h.store)
 			r.mutTarget(0).NextSeq++
-			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", rng.IntN(1000))})
+			a.storeFrame(r, r.mutTarget(0), 0, &outlog.Frame{
+				Seq: 1, Kind: outlog.Data, Data: fmt.Appendf(nil, "copied %d files\n", rng.IntN(1000)),
+			})
 			a.effects = noEffects{}
 		}
 		a.finishIfDone(r)

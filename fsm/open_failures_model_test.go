@@ -22,7 +22,11 @@ type openFailureModel struct {
 }
 
 func newOpenFailureModel(s *state) *openFailureModel {
-	m := &openFailureModel{finishedBefore: make(map[uint64]bool), lastSuccess: make(map[[2]string]uint64), wholeJobSuccesses: make(map[string]map[uint64]map[string]bool)}
+	m := &openFailureModel{
+		finishedBefore:    make(map[uint64]bool),
+		lastSuccess:       make(map[[2]string]uint64),
+		wholeJobSuccesses: make(map[string]map[uint64]map[string]bool),
+	}
 	m.overwritten = make(map[string]bool)
 	m.firstAttempt = make(map[uint64]uint64)
 	for _, r := range s.runs.all() {
@@ -75,14 +79,17 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		m.recordRun(s, r)
 	}
 	for _, r := range s.runs.all() {
-		for i := uint32(0); i < r.numTargets() && runFailed(r) && !m.finishedBefore[r.Num] && !m.overwritten[r.Job]; i++ {
+		for i := uint32(0); i < r.numTargets() && runFailed(r) && !m.finishedBefore[r.Num] &&
+			!m.overwritten[r.Job]; i++ {
 			tgt := r.targetAt(i)
-			if !tgt.isFailure() || (tgt.State == saltpeter.Unreachable && r.Ignored > 0) || m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {
+			if !tgt.isFailure() || (tgt.State == saltpeter.Unreachable && r.Ignored > 0) ||
+				m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {
 				continue
 			}
 			failure, _ := s.openFailures.Get(openFailure{Job: r.Job, Machine: tgt.machine.Value()})
 			if failure.ConfirmedRun < r.Num {
-				t.Fatalf("%s was %s in %s and not ok since, and the job owes it %+v", tgt.machine.Value(), tgt.State, r.ID, failure)
+				t.Fatalf("%s was %s in %s and not ok since, and the job owes it %+v",
+					tgt.machine.Value(), tgt.State, r.ID, failure)
 			}
 		}
 	}
@@ -91,7 +98,8 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		// A run that began between two attempts may take a failure over, and is then older than the retry.
 		first := m.firstAttempt[failure.ConfirmedRun]
 		yielded := s.follows(CodeRules5) && first != 0 && first < failure.LastRun
-		if !ok || (failure.ConfirmedRun > failure.LastRun && !m.overwritten[failure.Job] && !yielded) || failure.LastRun > s.LastRun {
+		if !ok || (failure.ConfirmedRun > failure.LastRun && !m.overwritten[failure.Job] && !yielded) ||
+			failure.LastRun > s.LastRun {
 			t.Fatalf("%+v is owed by %+v", failure, j)
 		}
 		if num := m.newestClearingRun(failure.Job, failure.Machine); num >= failure.LastRun {
@@ -100,7 +108,8 @@ func (m *openFailureModel) check(t testingT, s *state) {
 	}
 	for _, j := range s.jobs.Values() {
 		if r, ok := s.runs.Get(j.StatusRun); ok && r.State == saltpeter.RunOK && s.newestFailedRun(j.Name) != 0 {
-			t.Fatalf("job %s owes %+v, and its last word is run %d, which is ok", j.Name, s.openFailuresOf(j.Name), r.Num)
+			t.Fatalf("job %s owes %+v, and its last word is run %d, which is ok",
+				j.Name, s.openFailuresOf(j.Name), r.Num)
 		}
 	}
 }

@@ -103,7 +103,8 @@ func TestRetrySkipsClearedFailures(t *testing.T) {
 	first = h.launchManually("j", nil, "m1", "m2")
 	h.endTargets(first, 0, 1)
 	h.endTargets(h.launchManually("j", []string{"m2"}), 0)
-	if a := h.run(first.Run).Attempt; a.RetryMillis != 0 || a.Dropped != nothingToRetryText || h.lastEventSuccess() != "yes" {
+	if a := h.run(first.Run).Attempt; a.RetryMillis != 0 || a.Dropped != nothingToRetryText ||
+		h.lastEventSuccess() != "yes" {
 		t.Errorf("%+v, %s", a, h.lastEventSuccess())
 	}
 	h.assertAlerts()
@@ -124,7 +125,8 @@ func TestOpenFailureIsClearedBeforeItsRunEnds(t *testing.T) {
 		t.Fatal("the long run has not ended")
 	}
 	h.report(targetRef(long, 0), 1, resultUpdate(1, 0))
-	if r := h.run(long.Run); r.State != saltpeter.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" || h.jobStatus("j").LastEnd.State != saltpeter.RunOK {
+	if r := h.run(long.Run); r.State != saltpeter.RunFailed || r.TriedAgain() || h.lastEventSuccess() != "yes" ||
+		h.jobStatus("j").LastEnd.State != saltpeter.RunOK {
 		t.Errorf("%+v, %s", r, h.lastEventSuccess())
 	}
 	h.assertAlerts()
@@ -161,14 +163,22 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 		nextRun func(h *harness)
 		want    []string
 	}{
-		"a success of the whole job settles what it no longer matches": {nil, func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1"), 0) }, nil},
-		"a failure of it settles the machines that are ok":             {nil, func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 1, 0, 1) }, []string{"m1", "m3"}},
-		"a run on two machines settles one and adds the other":         {nil, func(h *harness) { h.endTargets(h.launchManually("j", []string{"m1", "m2"}), 1, 0) }, []string{"m1", "m3"}},
+		"a success of the whole job settles what it no longer matches": {nil,
+			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1"), 0) }, nil},
+		"a failure of it settles the machines that are ok": {nil, func(h *harness) {
+			h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3"), 1, 0, 1)
+		}, []string{"m1", "m3"}},
+		"a run on two machines settles one and adds the other": {nil,
+			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m1", "m2"}), 1, 0) }, []string{"m1", "m3"}},
 		"a machine that doesn't exist is no failure": {nil, func(h *harness) {
 			h.now += 1000
-			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "typo", Machines: []string{"mm"}}}).(RunStarted).Run
+			num := h.apply(&StartRun{
+				Request: saltpeter.StartRequest{Job: "j", Key: "typo", Machines: []string{"mm"}},
+			}).(RunStarted).Run
 			h.applyAsLeader(&EndRun{Run: num, State: saltpeter.RunNoTargets})
-			num = h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "typos", Machines: []string{"mm", "m2"}}}).(RunStarted).Run
+			num = h.apply(&StartRun{
+				Request: saltpeter.StartRequest{Job: "j", Key: "typos", Machines: []string{"mm", "m2"}},
+			}).(RunStarted).Run
 			mustAccept(h.t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"m2"}}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, 0)
 		}, []string{"m3"}},
@@ -176,8 +186,10 @@ func TestOpenFailuresAfterNextRun(t *testing.T) {
 			launch := h.launchManually("j", nil, "m1", "m2", "m3")
 			h.apply(&Kill{Run: launch.Run})
 		}, []string{"m2", "m3"}},
-		"a success that the job puts up with settles all":        {func(j *saltpeter.Job) { j.Success = 5000 }, func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3", "m4"), 0, 1, 1, 0) }, nil},
-		"as many machines as the job asks for are the whole job": {func(j *saltpeter.Job) { j.NumberOfTargets = 3 }, func(h *harness) { h.endTargets(h.launchManually("j", []string{"m4", "m5", "m6"}), 0, 0, 0) }, nil},
+		"a success that the job puts up with settles all": {func(j *saltpeter.Job) { j.Success = 5000 },
+			func(h *harness) { h.endTargets(h.launchManually("j", nil, "m1", "m2", "m3", "m4"), 0, 1, 1, 0) }, nil},
+		"as many machines as the job asks for are the whole job": {func(j *saltpeter.Job) { j.NumberOfTargets = 3 },
+			func(h *harness) { h.endTargets(h.launchManually("j", []string{"m4", "m5", "m6"}), 0, 0, 0) }, nil},
 		"a launch that failed is of the whole job": {nil, func(h *harness) {
 			h.now += 1000
 			num := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "launch"}}).(RunStarted).Run
@@ -283,7 +295,18 @@ func TestMissedStartAlertEndsWithWholeJobSuccess(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), dependentJob("b"), notifyingJob("j", 0, "ops"))
 	before := h.launchManually("j", nil, "m1")
 	h.now += 10_000
-	h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: h.jobStatus("j").Digest, Tick: h.now/1000 - 5, Last: h.now/1000 - 5, Count: 1, Skip: saltpeter.SkipMissed}}})
+	h.applyAsLeader(&ClaimRuns{
+		Claims: []saltpeter.Claim{
+			{
+				Job:    "j",
+				Digest: h.jobStatus("j").Digest,
+				Tick:   h.now/1000 - 5,
+				Last:   h.now/1000 - 5,
+				Count:  1,
+				Skip:   saltpeter.SkipMissed,
+			},
+		},
+	})
 	h.endTargets(before, 0)
 	h.endTargets(h.launchManually("j", []string{"m1"}), 0)
 	h.assertAlerts("alert-raised missed j ops")

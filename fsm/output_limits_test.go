@@ -30,7 +30,9 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 		"a byte each": func(seq uint64) saltpeter.Update {
 			return outputUpdate(seq, "x")
 		},
-		"nothing each": func(seq uint64) saltpeter.Update { return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq} },
+		"nothing each": func(seq uint64) saltpeter.Update {
+			return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq}
+		},
 	}
 	for name, newChunk := range chunkKinds {
 		t.Run(name, func(t *testing.T) {
@@ -44,8 +46,10 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 			resp := h.report(ref, 1, updates...)
 			got := h.target(ref)
 			sample := newChunk(1)
-			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 || got.Stored+got.LeftOut != sent*size {
-				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out", sent, size, resp.Next, got.Stored, got.LeftOut)
+			if size := sample.Skipped + uint64(len(sample.Data)); resp.Next != sent+1 ||
+				got.Stored+got.LeftOut != sent*size {
+				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out",
+					sent, size, resp.Next, got.Stored, got.LeftOut)
 			}
 			maxGrowth := int64(maxStoredChunks(job)*45 + MostStored(job))
 			if growth := h.outputBytesOnDisk() - before; growth > maxGrowth {
@@ -88,7 +92,8 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 			h.report(ref, 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
 			r := h.store.state.mutRun(ref.Run)
 			key := outputKeyOf(ref)
-			want := 1 + uint64(outlog.Overhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+outlog.Overhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
+			want := 1 + uint64(outlog.Overhead(key, &outlog.Frame{Kind: outlog.Data, Seq: 1})+
+				outlog.Overhead(key, &outlog.Frame{Kind: outlog.Skip, Seq: 2, Skipped: 7}))
 			if !h.store.View().Follows(CodeRules2) {
 				want = 1
 			}
@@ -100,7 +105,8 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 				t.Errorf("after a snapshot %d, want %d: %v", s.outputBytes, want, err)
 			}
 			h.report(ref, 1, resultUpdate(3, 0))
-			(&applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}).dropRun(h.store.state.mutRun(ref.Run))
+			(&applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}).dropRun(
+				h.store.state.mutRun(ref.Run))
 			if h.store.state.outputBytes != 0 {
 				t.Errorf("%d bytes are counted once the run is gone", h.store.state.outputBytes)
 			}
@@ -143,7 +149,8 @@ func TestSettledMatchesStartTarget(t *testing.T) {
 		t.Error("nobody notes a second host")
 	}
 	other.Sight.Machine = "n"
-	if got, ok := h.store.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok || got.Refusal != rejectUnknownLaunch {
+	if got, ok := h.store.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok ||
+		got.Refusal != rejectUnknownLaunch {
 		t.Errorf("another machine: %+v", got)
 	}
 }

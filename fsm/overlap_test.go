@@ -32,15 +32,19 @@ func TestOverlapMachineSkipsOnlyBusyMachine(t *testing.T) {
 			t.Fatalf("%v", got)
 		}
 		h.endTargets(launch, 0, 0)
-		if got := h.run(r.Num); got.State != saltpeter.RunOK || h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" still goes on here" {
+		if got := h.run(r.Num); got.State != saltpeter.RunOK ||
+			h.target(saltpeter.TargetRef{Run: r.Num, Target: 2}).Text != first.ID+" still goes on here" {
 			t.Fatalf("%+v", got)
 		}
 	}
 	emptyRun, _ := h.launchRun("j", t0+4, "c")
-	if got := h.run(emptyRun.Num); got.State != saltpeter.RunNoTargets || got.Text != "the job still runs on every machine that matched" {
+	if got := h.run(emptyRun.Num); got.State != saltpeter.RunNoTargets ||
+		got.Text != "the job still runs on every machine that matched" {
 		t.Errorf("%s: %s", got.State, got.Text)
 	}
-	h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Granted, State: saltpeter.Lost}}})
+	h.applyAsLeader(&EndTargets{
+		Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Granted, State: saltpeter.Lost}},
+	})
 	h.report(targetRef(launch, 2), 3, saltpeter.Update{Kind: saltpeter.UpdateStarted}) // c reconnects
 	afterReconnect, _ := h.launchRun("j", t0+5, "c")
 	if got := h.targetStates(afterReconnect.Num); !slices.Equal(got, []string{"c overlap"}) {
@@ -75,7 +79,8 @@ func TestOverlapSkipsTickOnlyIfWholeJobIsBusy(t *testing.T) {
 		"a run on one machine of all":        {"*", runOnM1, 60_000, false},
 		"a run on the only machine of a job": {"m1", runOnM1, 60_000, true},
 		"a run on one machine of a list":     {"m1,m2", runOnM1, 60_000, false},
-		"a run on all machines of a list":    {"m1,m2", func(h *harness) { h.launchManually("j", []string{"m2", "m1"}) }, 60_000, true},
+		"a run on all machines of a list": {"m1,m2",
+			func(h *harness) { h.launchManually("j", []string{"m2", "m1"}) }, 60_000, true},
 		"a command that runs on one of all": {"*", func(h *harness) {
 			launch := h.launchManually("j", nil, "m1", "m2")
 			h.endTargets(launch, 0)
@@ -126,17 +131,21 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			h.configure(saltpeter.DefaultSettings(), j)
 			h.now = (t0 + 1) * 1000
 			num := h.claim("j", t0+1).Run
-			mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"down", "a", "b", "c"}, Down: []int{0}}))
+			mustAccept(t, h.applyAsLeader(&SetTargets{
+				Run: num, Attempt: "1", Last: true, Machines: []string{"down", "a", "b", "c"}, Down: []int{0},
+			}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, test.codes...)
 			next := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch
-			if again := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch; (again == nil) != (next == nil) || (next == nil) != test.stops {
+			if again := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch; (again == nil) !=
+				(next == nil) || (next == nil) != test.stops {
 				t.Fatalf("%+v, again %+v", next, again)
 			}
 			if !test.stops {
 				return
 			}
 			last := h.target(saltpeter.TargetRef{Run: num, Target: 3})
-			if r := h.run(num); r.State != saltpeter.RunFailed || last.State != saltpeter.NotStarted || !strings.Contains(last.Text, "stop_after_failures: "+test.limit.String()) {
+			if r := h.run(num); r.State != saltpeter.RunFailed || last.State != saltpeter.NotStarted ||
+				!strings.Contains(last.Text, "stop_after_failures: "+test.limit.String()) {
 				t.Errorf("%s, %+v", r.State, last)
 			}
 		})
@@ -151,20 +160,31 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 		state saltpeter.TargetState
 		run   saltpeter.RunState
 	}{
-		"older rules": {&Rules1{}, saltpeter.NotStarted, saltpeter.RunFailed}, "newer rules": {&Rules2{}, saltpeter.Unmatched, saltpeter.RunOK},
+		"older rules": {&Rules1{}, saltpeter.NotStarted, saltpeter.RunFailed},
+		"newer rules": {&Rules2{}, saltpeter.Unmatched, saltpeter.RunOK},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t)
 			h.apply(test.rules)
 			h.configure(saltpeter.DefaultSettings(), testJob("j"))
 			end := func(launch *saltpeter.Launch, target uint32) {
-				h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: target, From: saltpeter.Launched, State: saltpeter.Unmatched, Text: "no"}}})
+				h.applyAsLeader(&EndTargets{
+					Run: launch.Run,
+					Ends: []saltpeter.TargetEnd{
+						{Target: target, From: saltpeter.Launched, State: saltpeter.Unmatched, Text: "no"},
+					},
+				})
 				// Under the old rules, the proposer sends NotStarted instead.
 				if test.state == saltpeter.NotStarted {
 					if got := h.target(targetRef(launch, int(target))); got.State != saltpeter.Launched {
 						t.Errorf("older programs don't know that state: %+v", got)
 					}
-					h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: target, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: "no"}}})
+					h.applyAsLeader(&EndTargets{
+						Run: launch.Run,
+						Ends: []saltpeter.TargetEnd{
+							{Target: target, From: saltpeter.Launched, State: saltpeter.NotStarted, Text: "no"},
+						},
+					})
 				}
 			}
 			r, launch := h.launchRun("j", t0+1, "a", "b")
@@ -176,12 +196,15 @@ func TestUnmatchedMachinesDoNotCount(t *testing.T) {
 			}
 			r, launch = h.launchRun("j", t0+2, "c")
 			end(launch, 0)
-			if got := h.run(r.Num); test.run == saltpeter.RunOK && (got.State != saltpeter.RunNoTargets || got.Text != "no machine matched by its own data") {
+			if got := h.run(r.Num); test.run == saltpeter.RunOK &&
+				(got.State != saltpeter.RunNoTargets || got.Text != "no machine matched by its own data") {
 				t.Errorf("alone: %s, %s", got.State, got.Text)
 			}
 			_, launch = h.launchRun("j", t0+3, "d")
 			h.requestGrant(launch, 0, 9)
-			h.report(targetRef(launch, 0), 9, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndUnmatched, Text: "no"})
+			h.report(targetRef(launch, 0), 9, saltpeter.Update{
+				Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndUnmatched, Text: "no",
+			})
 			if d := h.target(targetRef(launch, 0)); d.State != test.state {
 				t.Errorf("by Salt alone: %+v", d)
 			}

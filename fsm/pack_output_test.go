@@ -48,7 +48,9 @@ func newPackFixture(t *testing.T, outputTotal int64) packFixture {
 	if parts, wait, err := h.store.PackParts(r.Num); parts != nil || !wait || err != nil {
 		t.Fatalf("a run that goes on: %d parts, wait is %t, %v", len(parts), wait, err)
 	}
-	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 9, From: saltpeter.Started, State: saltpeter.Lost}}})
+	h.applyAsLeader(&EndTargets{
+		Run: r.Num, Ends: []saltpeter.TargetEnd{{Target: 9, From: saltpeter.Started, State: saltpeter.Lost}},
+	})
 	return packFixture{h, targetRef(launch, 0), targetRef(launch, 9)}
 }
 
@@ -175,8 +177,10 @@ func TestPackedOutput(t *testing.T) {
 			f := newPackFixture(t, c.total)
 			c.steps(f)
 			loaded := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, f.store))
-			if loaded.state.outputBytes != f.store.state.outputBytes || loaded.SnapshotSize() != f.store.SnapshotSize() || loaded.SnapshotSize() == 0 {
-				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d", loaded.SnapshotSize(), loaded.state.outputBytes, f.store.SnapshotSize(), f.store.state.outputBytes)
+			if loaded.state.outputBytes != f.store.state.outputBytes ||
+				loaded.SnapshotSize() != f.store.SnapshotSize() || loaded.SnapshotSize() == 0 {
+				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d",
+					loaded.SnapshotSize(), loaded.state.outputBytes, f.store.SnapshotSize(), f.store.state.outputBytes)
 			}
 		})
 	}
@@ -188,13 +192,19 @@ func TestDiskSizeRaisesOnlyDefaultOutputTotal(t *testing.T) {
 		rules   Command
 		written string
 		want    int64
-	}{{&Rules4{}, `{}`, 3 * defaultTotal}, {&Rules4{}, `{"output_total":"2GiB"}`, defaultTotal}, {&Rules3{}, `{}`, defaultTotal}} {
+	}{
+		{&Rules4{}, `{}`, 3 * defaultTotal},
+		{&Rules4{}, `{"output_total":"2GiB"}`, defaultTotal},
+		{&Rules3{}, `{}`, defaultTotal},
+	} {
 		h, settings := newHarness(t), saltpeter.DefaultSettings()
 		settings.Written = []byte(c.written)
 		h.apply(c.rules)
 		h.configure(settings)
-		if s := h.store.state; s.outputLimitFor(&Retain{Output: 3 * defaultTotal}) != c.want || s.outputLimitFor(&Retain{Output: 5}) != 5 {
-			t.Errorf("%T with %s: %d bytes may stay", c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * defaultTotal}))
+		if s := h.store.state; s.outputLimitFor(&Retain{Output: 3 * defaultTotal}) != c.want ||
+			s.outputLimitFor(&Retain{Output: 5}) != 5 {
+			t.Errorf("%T with %s: %d bytes may stay",
+				c.rules, c.written, s.outputLimitFor(&Retain{Output: 3 * defaultTotal}))
 		}
 	}
 }

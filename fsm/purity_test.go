@@ -17,8 +17,10 @@ import (
 
 // impurePackages lists the packages through which anything other than the state and the command could affect apply.
 // "maps" is included because its iterators follow map order.
-var impurePackages = []string{"time", "math/rand", "math/rand/v2", "crypto/rand", "os", "os/exec", "net", "net/http", "log", "log/slog",
-	"runtime", "syscall", "maps", "io/fs", "path/filepath"}
+var impurePackages = []string{
+	"time", "math/rand", "math/rand/v2", "crypto/rand", "os", "os/exec", "net", "net/http", "log", "log/slog",
+	"runtime", "syscall", "maps", "io/fs", "path/filepath",
+}
 
 // TestApplyIsPure checks the package's source code for anything that is not deterministic.
 func TestApplyIsPure(t *testing.T) {
@@ -47,14 +49,15 @@ func TestApplyIsPure(t *testing.T) {
 
 func TestPurityCheckDetectsViolations(t *testing.T) {
 	tests := map[string]string{
-		`import "time"; var _ = time.Now`:                                           "imports time",
-		`import "math/rand/v2"; var _ = rand.Int`:                                   "imports math/rand/v2",
-		`func f() { go f() }`:                                                       "starts a goroutine",
-		`func f(m map[int]int) { for range m {} }`:                                  "ranges over a map",
-		`type s struct{ m map[int]bool }; func f(x *s) { for range x.m {} }`:        "ranges over a map",
-		`type n map[int]bool; func f(x n) { for range x {} }`:                       "ranges over a map",
-		`func f() { for range make(map[int]int) {} }`:                               "ranges over a map",
-		`import "x/y"; func f() { for range y.M {} }`:                               "ranges over what this test can't tell",
+		`import "time"; var _ = time.Now`:                                    "imports time",
+		`import "math/rand/v2"; var _ = rand.Int`:                            "imports math/rand/v2",
+		`func f() { go f() }`:                                                "starts a goroutine",
+		`func f(m map[int]int) { for range m {} }`:                           "ranges over a map",
+		`type s struct{ m map[int]bool }; func f(x *s) { for range x.m {} }`: "ranges over a map",
+		`type n map[int]bool; func f(x n) { for range x {} }`:                "ranges over a map",
+		`func f() { for range make(map[int]int) {} }`:                        "ranges over a map",
+		`import "x/y"; func f() { for range y.M {} }`: "ranges over what this test " +
+			"can't tell",
 		`var changed = 1; func f() { changed++ }`:                                   "changes a global",
 		`import "slices"; func f(l []int) { for range slices.Backward(l) {} }`:      "",
 		`func f(l []int, n uint32) { for range l {}; for range n {}; for {break} }`: "",

@@ -35,14 +35,16 @@ func TestQueueHoldsOneRun(t *testing.T) {
 		t.Fatalf("%+v", third)
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
-	mustReject(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}), saltpeter.CodeConflict)
+	mustReject(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}),
+		saltpeter.CodeConflict)
 
 	changed := testJob("j")
 	changed.Queue, changed.Command = saltpeter.QueueWait, "another"
 	h.configure(saltpeter.DefaultSettings(), changed)
 	h.endTargets(launch, 0)
 	r := h.run(second)
-	if def, _ := h.store.View().Definition(r.Digest); h.store.View().Held(second) != nil || r.Tick != t0+2 || def.Command != "another" {
+	if def, _ := h.store.View().Definition(r.Digest); h.store.View().Held(second) != nil || r.Tick != t0+2 ||
+		def.Command != "another" {
 		t.Errorf("after the end of the first run the second is %+v with command %q", r, def.Command)
 	}
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))
@@ -59,8 +61,10 @@ func TestQueuedRunEndsIfJobCannotStart(t *testing.T) {
 		h, launch, second := newHarnessWithQueuedRun(t, saltpeter.QueueWait)
 		blockJob(h)
 		h.endTargets(launch, 0)
-		if r := h.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" || h.store.state.mutJob("j").FailureStreak != 0 {
-			t.Errorf("%s: it is %s %q after %d failures", name, r.State, r.Text, h.store.state.mutJob("j").FailureStreak)
+		if r := h.run(second); r.State != saltpeter.RunNoTargets || r.Text == "" ||
+			h.store.state.mutJob("j").FailureStreak != 0 {
+			t.Errorf("%s: it is %s %q after %d failures",
+				name, r.State, r.Text, h.store.state.mutJob("j").FailureStreak)
 		}
 	}
 }
@@ -70,11 +74,15 @@ func TestQueuedRunEndsIfJobCannotStart(t *testing.T) {
 func TestQueueReplaceKillsPreviousRun(t *testing.T) {
 	h, launch, second := newHarnessWithQueuedRun(t, saltpeter.QueueReplace)
 	first := h.run(launch.Run)
-	if !strings.Contains(first.KilledBy, h.run(second).ID) || first.State.Final() || h.store.View().Held(second) == nil {
+	if !strings.Contains(first.KilledBy, h.run(second).ID) || first.State.Final() ||
+		h.store.View().Held(second) == nil {
 		t.Fatalf("%+v", first)
 	}
-	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
-	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutJob("j").FailureStreak != 1 || (got.Attempt != nil && got.Attempt.RetryMillis != 0) {
+	h.report(targetRef(launch, 0), 1, saltpeter.Update{
+		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
+	})
+	if got := h.run(launch.Run); got.State != saltpeter.RunKilled || h.store.state.mutJob("j").FailureStreak != 1 ||
+		(got.Attempt != nil && got.Attempt.RetryMillis != 0) {
 		t.Errorf("it is %s, after %d failures: %+v", got.State, h.store.state.mutJob("j").FailureStreak, got.Attempt)
 	}
 	if h.store.View().Held(second) != nil || h.run(second).State != saltpeter.RunClaimed {
@@ -90,7 +98,8 @@ func TestNoRetryAfterStartWithin(t *testing.T) {
 	j.StartWithin, j.Retry = time.Minute, saltpeter.Retry{Times: 5, Delay: 50 * time.Second}
 	h.configure(saltpeter.DefaultSettings(), j)
 	_, launch := h.launchRun("j", t0+1, "a")
-	if deadline, reason := h.store.View().StartBy(launch.Run); deadline != (t0+61)*1000 || !strings.Contains(reason, "1m") {
+	if deadline, reason := h.store.View().StartBy(launch.Run); deadline != (t0+61)*1000 ||
+		!strings.Contains(reason, "1m") {
 		t.Errorf("it must start by %d: %s", deadline, reason)
 	}
 	h.endTargets(launch, 1)
@@ -178,7 +187,11 @@ func TestMissedStartTriggersAfterFailureJobs(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), a, ticket)
 	h.now += 100_000
 	status, _ := h.store.View().Job("a")
-	h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 60, Count: 60, Skip: saltpeter.SkipMissed}}})
+	h.applyAsLeader(&ClaimRuns{
+		Claims: []saltpeter.Claim{
+			{Job: "a", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 60, Count: 60, Skip: saltpeter.SkipMissed},
+		},
+	})
 	n := 0
 	h.store.View().RunsOfJob("ticket", 0, func(r *saltpeter.Run) bool {
 		n++
@@ -220,7 +233,9 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	j.Queue, j.Retry = saltpeter.QueueReplace, saltpeter.Retry{Times: 1}
 	h.configure(saltpeter.DefaultSettings(), j)
 	start := func(key string, machines ...string) uint64 {
-		return h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key, Machines: machines}}).(RunStarted).Run
+		return h.apply(&StartRun{
+			Request: saltpeter.StartRequest{Job: "j", Key: key, Machines: machines},
+		}).(RunStarted).Run
 	}
 	launchAndGrant := func(run uint64, machines ...string) *saltpeter.Launch {
 		t.Helper()
@@ -246,7 +261,9 @@ func TestQueueIgnoresRunsOnOtherMachines(t *testing.T) {
 	if h.run(other.Run).KilledBy == "" || h.run(retry.Num).KilledBy == "" {
 		t.Error("a start on all machines replaces those on some")
 	}
-	h.report(targetRef(other, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
+	h.report(targetRef(other, 0), 1, saltpeter.Update{
+		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
+	})
 	if h.store.View().Held(all) == nil {
 		t.Error("it does not wait for the second of them")
 	}

@@ -21,7 +21,12 @@ func newGrantedTarget(t *testing.T) (*harness, saltpeter.TargetRef) {
 
 func (h *harness) markLost(ref saltpeter.TargetRef) {
 	h.t.Helper()
-	h.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: h.target(ref).State, State: saltpeter.Lost, Text: "silent"}}})
+	h.applyAsLeader(&EndTargets{
+		Run: ref.Run,
+		Ends: []saltpeter.TargetEnd{
+			{Target: ref.Target, From: h.target(ref).State, State: saltpeter.Lost, Text: "silent"},
+		},
+	})
 	if got := h.target(ref); got.State != saltpeter.Lost || !got.Presumed {
 		h.t.Fatalf("%+v", got)
 	}
@@ -37,7 +42,8 @@ func TestReportDeclined(t *testing.T) {
 	}{
 		"after the grant":   {func(*harness, saltpeter.TargetRef) {}, declined, saltpeter.NotStarted},
 		"because of a kill": {func(*harness, saltpeter.TargetRef) {}, kill, saltpeter.Killed},
-		"after silence":     {func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, declined, saltpeter.NotStarted},
+		"after silence": {func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, declined,
+			saltpeter.NotStarted},
 		"killed in silence": {func(h *harness, ref saltpeter.TargetRef) { h.markLost(ref) }, kill, saltpeter.Killed},
 		"after it started": {func(h *harness, ref saltpeter.TargetRef) {
 			h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
@@ -56,7 +62,8 @@ func TestReportDeclined(t *testing.T) {
 			test.setup(h, ref)
 			resp := h.report(ref, 1, test.update)
 			got := h.target(ref)
-			if got.State != test.want || resp.Done != got.Done || got.Done != (test.want == saltpeter.NotStarted || test.want == saltpeter.Killed) {
+			if got.State != test.want || resp.Done != got.Done ||
+				got.Done != (test.want == saltpeter.NotStarted || test.want == saltpeter.Killed) {
 				t.Fatalf("%+v, answer %+v", got, resp)
 			}
 			if got.Done && (got.Code != test.want.Code() || got.Presumed || got.Won) {
@@ -71,7 +78,8 @@ func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 	for seq := range uint64(5) {
 		h.report(ref, 1, outputUpdate(seq+1, "0123456789"))
 	}
-	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 || h.store.state.outputBytes != 30 {
+	if got := h.target(ref); got.Stored != 30 || got.LeftOut != 20 || got.NextSeq != 6 ||
+		h.store.state.outputBytes != 30 {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -79,7 +87,11 @@ func TestReportTruncatesOutputAtThreeTimesLimit(t *testing.T) {
 func TestReportIsIdempotent(t *testing.T) {
 	h, ref := newGrantedTarget(t)
 	outputReport := func(seq uint64) saltpeter.Report {
-		return saltpeter.Report{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte{byte('0' + seq)}}}}
+		return saltpeter.Report{
+			Ref:     ref,
+			Nonce:   saltpeter.Nonce{1},
+			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte{byte('0' + seq)}}},
+		}
 	}
 	// Nothing is accepted after a gap. Otherwise a repeat of this command would accept more than the original did.
 	c := &Report{Reports: []saltpeter.Report{outputReport(2), outputReport(1)}}
@@ -94,7 +106,9 @@ func TestReportIsIdempotent(t *testing.T) {
 			t.Fatalf("%+v", resp)
 		}
 	}
-	soft, remark := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}, saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "look"}
+	soft, remark := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}, saltpeter.Update{
+		Kind: saltpeter.UpdateRemark, Text: "look",
+	}
 	h.report(ref, 1, soft, remark)
 	h.report(ref, 1, soft, remark)
 	eventCount := 0
@@ -128,7 +142,8 @@ func TestReportResultStates(t *testing.T) {
 			test.update.Text = "why"
 			h.report(ref, 1, test.update)
 			got := h.target(ref)
-			if got.State != test.want || got.Code != test.code || got.Signal != test.update.Signal || got.Text != "why" || got.StartedMillis == 0 {
+			if got.State != test.want || got.Code != test.code || got.Signal != test.update.Signal ||
+				got.Text != "why" || got.StartedMillis == 0 {
 				t.Fatalf("%+v", got)
 			}
 		})
@@ -158,7 +173,8 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 	}
 	resp := h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Cause: saltpeter.EndKill})
 	got, r := h.target(ref), h.run(ref.Run)
-	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != saltpeter.RunKilled || r.Backs != 0 || r.EndedMillis != first.EndedMillis || h.jobStatus("j").Active != 0 {
+	if resp.Kill || !got.Replaced || got.Killing || got.Text != "" || r.State != saltpeter.RunKilled || r.Backs != 0 ||
+		r.EndedMillis != first.EndedMillis || h.jobStatus("j").Active != 0 {
 		t.Fatalf("%+v, %+v", got, r)
 	}
 	var results, replacements, ends int
@@ -181,7 +197,8 @@ func TestNotStartedTargetIsNeverGranted(t *testing.T) {
 		h.configure(saltpeter.DefaultSettings(), testJob("j"))
 		r, launch := h.launchRun("j", t0+1, "m")
 		h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: state}}})
-		if h.requestGrant(launch, 0, 1).Granted || h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}).Refused == "" {
+		if h.requestGrant(launch, 0, 1).Granted ||
+			h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateStarted}).Refused == "" {
 			t.Fatalf("started after %s", state)
 		}
 		mustReject(t, h.apply(&Kill{Run: r.Num}), saltpeter.CodeConflict)
@@ -207,12 +224,18 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 		if got := h.apply(&StartTarget{Ask: request}).(TargetAsked); got.Granted || got.Refusal == "" {
 			t.Errorf("%s: %+v", name, got)
 		}
-		got, ok := h.apply(&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref}}).(TargetAsked)
+		got, ok := h.apply(&RefuseLock{
+			Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref},
+		}).(TargetAsked)
 		if !ok || got.Refusal == "" {
 			t.Errorf("%s: a lock's refusal was taken", name)
 		}
 	}
-	lock := &RefuseLock{Refusal: saltpeter.LockRefusal{Sight: newGrantRequest(launch, 1, 1).Sight, Ref: targetRef(launch, 1), Text: "held"}}
+	lock := &RefuseLock{
+		Refusal: saltpeter.LockRefusal{
+			Sight: newGrantRequest(launch, 1, 1).Sight, Ref: targetRef(launch, 1), Text: "held",
+		},
+	}
 	h.apply(lock)
 	if got := h.target(targetRef(launch, 1)); got.State != saltpeter.NotStarted || got.Presumed || got.Text != "held" {
 		t.Errorf("%+v", got)
@@ -238,7 +261,9 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 		h.store.View().Backs(func(r *saltpeter.Run) bool { n += r.Backs; return true })
 		return n
 	}
-	silent := &EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Lost, State: saltpeter.Lost, Text: "again"}}}
+	silent := &EndTargets{
+		Run: ref.Run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Lost, State: saltpeter.Lost, Text: "again"}},
+	}
 	h.applyAsLeader(silent) // no effect, because the target has not reconnected
 	for range 2 {
 		h.now += 1000
@@ -255,7 +280,8 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 		}
 		for range 2 {
 			h.applyAsLeader(silent)
-			if got := h.target(ref); got != lost || countReconnected() != 0 || h.jobStatus("j").Active != 0 || h.run(ref.Run).Backs != 0 {
+			if got := h.target(ref); got != lost || countReconnected() != 0 || h.jobStatus("j").Active != 0 ||
+				h.run(ref.Run).Backs != 0 {
 				t.Fatalf("%+v, want %+v, %d found, %d active", got, lost, countReconnected(), h.jobStatus("j").Active)
 			}
 		}
@@ -264,7 +290,8 @@ func TestReconnectedTargetGoesSilentAgain(t *testing.T) {
 		}
 	}
 	h.report(ref, 1, resultUpdate(1, 0))
-	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced || got.Back || h.run(ref.Run).State != saltpeter.RunOK {
+	if got := h.target(ref); got.State != saltpeter.OK || !got.Replaced || got.Back ||
+		h.run(ref.Run).State != saltpeter.RunOK {
 		t.Fatalf("%+v", got)
 	}
 }

@@ -92,7 +92,10 @@ func (ld *fakeLeader) advanceTarget() {
 	}
 	ref := targetRef(launched.launch, launched.index)
 	if ld.rnd.IntN(5) == 0 {
-		ld.applyAsLeader(&EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Granted, State: saltpeter.Lost}}})
+		ld.applyAsLeader(&EndTargets{
+			Run:  ref.Run,
+			Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Granted, State: saltpeter.Lost}},
+		})
 	} else {
 		ld.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: ld.rnd.IntN(2)})
 	}
@@ -134,7 +137,9 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 					machines = append(machines, fmt.Sprint("m", i))
 				}
 			}
-			mustAccept(t, ld.applyAsLeader(&SetTargets{Run: ld.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines}))
+			mustAccept(t, ld.applyAsLeader(&SetTargets{
+				Run: ld.claim(j.Name, t0+1).Run, Attempt: "1", Last: true, Machines: machines,
+			}))
 		}
 		for steps := 0; ld.store.state.unfinished.Len() > 0; steps++ {
 			if len(ld.changedRuns)+len(ld.inFlight) == 0 || ld.rnd.IntN(10) == 0 {
@@ -142,7 +147,8 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 			}
 			switch {
 			case steps > 5000, len(ld.changedRuns)+len(ld.inFlight) == 0:
-				t.Fatalf("seed %d: after %d steps %d runs are left, and nobody is woken", seed, steps, ld.store.state.unfinished.Len())
+				t.Fatalf("seed %d: after %d steps %d runs are left, and nobody is woken",
+					seed, steps, ld.store.state.unfinished.Len())
 			case len(ld.changedRuns) > 0 && (len(ld.inFlight) == 0 || ld.rnd.IntN(3) > 0):
 				ld.driveChangedRun()
 			default:
@@ -177,7 +183,8 @@ func TestFreeSlotGoesToRunWithFewestSlots(t *testing.T) {
 	ld.configure(settings, big, small)
 	ld.now += 1000
 	first := ld.claim("big", t0+1).Run
-	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: first, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d"}}))
+	mustAccept(t,
+		ld.applyAsLeader(&SetTargets{Run: first, Attempt: "1", Last: true, Machines: []string{"a", "b", "c", "d"}}))
 	launch := ld.applyAsLeader(&LaunchBatch{Run: first}).(BatchLaunched).Launch
 	second := ld.claim("small", t0+1).Run
 	mustAccept(t, ld.applyAsLeader(&SetTargets{Run: second, Attempt: "1", Last: true, Machines: []string{"a"}}))

@@ -73,7 +73,9 @@ func (h *harness) readOutput(ref saltpeter.TargetRef) string {
 // newHarnessWithBackup returns a harness and a backup of it, which was taken while run 1 was finished and run 2 was
 // running. After the backup, the harness gets more output, another run and a node. finished and running are the first
 // targets of runs 1 and 2.
-func newHarnessWithBackup(t *testing.T, withOutput bool) (h *harness, parts []RestorePart, finished, running saltpeter.TargetRef) {
+func newHarnessWithBackup(
+	t *testing.T, withOutput bool,
+) (h *harness, parts []RestorePart, finished, running saltpeter.TargetRef) {
 	h = newHarness(t)
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
 	h.configure(saltpeter.DefaultSettings(), testJob("a"), testJob("b"))
@@ -103,7 +105,8 @@ func TestRestoreBeginsNewEpoch(t *testing.T) {
 		t.Error("a large one would be taken for a disk that hangs")
 	}
 	v := h.store.View()
-	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != h.index || v.FeedNext() <= before.FeedNext() {
+	if v.Epoch() != 2 || v.ClusterID() != "cluster-1" || len(v.Nodes()) != 1 || v.Index() != h.index ||
+		v.FeedNext() <= before.FeedNext() {
 		t.Errorf("epoch %d, cluster %q, %d nodes, index %d", v.Epoch(), v.ClusterID(), len(v.Nodes()), v.Index())
 	}
 	if _, ok := v.Run(3); ok || v.UnfinishedCount() != 0 {
@@ -142,7 +145,8 @@ func TestGrantHolderResumesAfterRestore(t *testing.T) {
 			t.Fatalf("%+v", resp)
 		}
 		skip := saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: 1, Skipped: 8}
-		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 || !resp.Done {
+		if resp := h.report(running, 2, skip, outputUpdate(3, "end"), resultUpdate(4, 7)); resp.Next != 5 ||
+			!resp.Done {
 			t.Fatalf("%+v", resp)
 		}
 		tgt := h.target(running)
@@ -242,8 +246,10 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 	mustReject(t, h.apply(&Restore{ID: "x", Parts: 1}), saltpeter.CodeConflict)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindRecord}), saltpeter.CodeConflict)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindEnd}), saltpeter.CodeInvalid)
-	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: []byte("nonsense")}), saltpeter.CodeInvalid)
-	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1})}), saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: []byte("nonsense")}),
+		saltpeter.CodeInvalid)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1})}),
+		saltpeter.CodeInvalid)
 	mustReject(t, h.restore("short", parts[:len(parts)-1]), saltpeter.CodeInvalid)
 	assertUnchanged("a record that is not whole")
 	foreign := newHarness(t)
@@ -320,7 +326,8 @@ func TestRestoreFromEarlierEpochIsRejected(t *testing.T) {
 		mustReject(t, h.apply(&late[i]), saltpeter.CodeConflict)
 	}
 	mustReject(t, h.apply(&Restore{ID: "late", Parts: len(late)}), saltpeter.CodeConflict)
-	if n := h.store.Output().Usage().Keys; n != 2 || h.readOutput(finished) != "all of a" || h.store.View().Epoch() != 2 {
+	if n := h.store.Output().Usage().Keys; n != 2 || h.readOutput(finished) != "all of a" ||
+		h.store.View().Epoch() != 2 {
 		t.Errorf("%d keys, epoch %d", n, h.store.View().Epoch())
 	}
 	if !bytes.Equal(comparableState(), before) {
@@ -344,7 +351,9 @@ func TestRestorePartsSurviveSnapshot(t *testing.T) {
 		mustAccept(t, h.apply(&p))
 	}
 	fs := outlog.NewLossy(1)
-	replica := &harness{t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, fs, "/d", snapshotBytes(t, h.store))}
+	replica := &harness{
+		t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, fs, "/d", snapshotBytes(t, h.store)),
+	}
 	defer func() { _ = replica.store.Close() }()
 	for _, node := range []*harness{h, replica} {
 		last := parts[lastIndex]

@@ -161,11 +161,15 @@ func TestUnreachableMachineDoesNotDelayRetention(t *testing.T) {
 	for range 10 {
 		h.now += 1000
 		num := h.claim("a", h.now/1000).Run
-		h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"up", "down", "silent"}, Down: []int{1}})
+		h.applyAsLeader(&SetTargets{
+			Run: num, Attempt: "1", Last: true, Machines: []string{"up", "down", "silent"}, Down: []int{1},
+		})
 		launch := h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch
 		h.requestGrant(launch, 0, 1)
 		h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
-		h.applyAsLeader(&EndTargets{Run: num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Launched, State: saltpeter.Unreachable}}})
+		h.applyAsLeader(&EndTargets{
+			Run: num, Ends: []saltpeter.TargetEnd{{Target: 2, From: saltpeter.Launched, State: saltpeter.Unreachable}},
+		})
 	}
 	h.now += 2 * hourMillis
 	h.apply(&Retain{})
@@ -191,7 +195,8 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 				h.runToEnd("a", 1)
 			}
 			res := h.apply(&Retain{}).(Retained)
-			if res.Runs != 5-len(test.kept) || res.Early != res.Runs || h.store.View().DroppedEarly() != uint64(res.Early) {
+			if res.Runs != 5-len(test.kept) || res.Early != res.Runs ||
+				h.store.View().DroppedEarly() != uint64(res.Early) {
 				t.Fatalf("%+v, %d early", res, h.store.View().DroppedEarly())
 			}
 			h.assertKeptRuns(test.kept...)
@@ -206,7 +211,8 @@ func TestRetainEnforcesTotalsOnYoungRuns(t *testing.T) {
 // output belongs to a run in progress.
 func TestOutputTotalDeletesOnlyRunsWithOutput(t *testing.T) {
 	h := newHarness(t)
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.OutputTotal = 100 }), testJob("long"), testJob("loud"), testJob("silent"))
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.OutputTotal = 100 }), testJob("long"),
+		testJob("loud"), testJob("silent"))
 	for range 5 {
 		h.now += 1000
 		_, launch := h.launchRun("silent", h.now/1000, "m")
@@ -467,13 +473,15 @@ func TestRetainDue(t *testing.T) {
 		t.Error("the first round is not due")
 	}
 	h.apply(&Retain{Round: h.store.View().NextRetain()})
-	if isDue(maxClockStepMillis-1, false) || !isDue(maxClockStepMillis, false) || isDue(maxClockStepMillis, true) || !isDue(-1, false) {
+	if isDue(maxClockStepMillis-1, false) || !isDue(maxClockStepMillis, false) || isDue(maxClockStepMillis, true) ||
+		!isDue(-1, false) {
 		t.Error("with nothing to drop it is due at another pace")
 	}
 	for i := range int64(3) {
 		r, launch := h.launchRun("j", t0+1+i, "m")
 		h.requestGrant(launch, 0, 1)
-		h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, resultUpdate(2, 0))
+		h.report(targetRef(launch, 0), 1,
+			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, 1000)}, resultUpdate(2, 0))
 		if h.run(r.Num).State != saltpeter.RunOK {
 			t.Fatal("a run is not over")
 		}
@@ -482,7 +490,8 @@ func TestRetainDue(t *testing.T) {
 		t.Error("a job with too many runs is looked at, at another pace")
 	}
 	for name, change := range map[string]func(*saltpeter.Settings){
-		"output_total": func(s *saltpeter.Settings) { s.OutputTotal = 1000 }, "history_targets": func(s *saltpeter.Settings) { s.HistoryTargets = 2 },
+		"output_total":    func(s *saltpeter.Settings) { s.OutputTotal = 1000 },
+		"history_targets": func(s *saltpeter.Settings) { s.HistoryTargets = 2 },
 	} {
 		lowered := settings
 		change(&lowered)
@@ -493,7 +502,8 @@ func TestRetainDue(t *testing.T) {
 	}
 	h.configure(settings, testJob("j"))
 	h.apply(&Rules3{})
-	if small := (&Retain{Output: 1000}); !h.store.View().RetainDue(h.now, small) || h.store.View().RetainDue(h.now, &Retain{Output: 1 << 20}) {
+	if small := (&Retain{Output: 1000}); !h.store.View().RetainDue(h.now, small) ||
+		h.store.View().RetainDue(h.now, &Retain{Output: 1 << 20}) {
 		t.Error("beyond what the smallest disk has room for it is not due at once, or always")
 	}
 }

@@ -202,7 +202,8 @@ func TestRetrySkipsMachineRemovedByEdit(t *testing.T) {
 		h.configure(saltpeter.DefaultSettings(), edited)
 		retry := h.applyAsLeader(&RetryRuns{Runs: []uint64{first}}).(Retried).Runs[0]
 		h.endAll(h.launchNext(h.resolveTo(retry, "m1")), 0)
-		if got := h.run(retry).State; (got == saltpeter.RunOK) != isRules5 || h.store.state.hasConfirmedFailure("j", 0) == isRules5 {
+		if got := h.run(retry).State; (got == saltpeter.RunOK) != isRules5 ||
+			h.store.state.hasConfirmedFailure("j", 0) == isRules5 {
 			t.Errorf("the retry is %s, and the job fails by %+v", got, h.store.state.openFailuresOf("j"))
 		}
 	})

@@ -28,12 +28,22 @@ func (h *harness) endTargets(launch *saltpeter.Launch, codes ...int) {
 	h.t.Helper()
 	for i, code := range codes {
 		if code == asUnreachable {
-			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: launch.Targets[i], From: saltpeter.Launched, State: saltpeter.Unreachable}}})
+			h.applyAsLeader(&EndTargets{
+				Run: launch.Run,
+				Ends: []saltpeter.TargetEnd{
+					{Target: launch.Targets[i], From: saltpeter.Launched, State: saltpeter.Unreachable},
+				},
+			})
 			continue
 		}
 		h.requestGrant(launch, i, byte(i+1))
 		if code == asLost {
-			h.applyAsLeader(&EndTargets{Run: launch.Run, Ends: []saltpeter.TargetEnd{{Target: launch.Targets[i], From: saltpeter.Granted, State: saltpeter.Lost}}})
+			h.applyAsLeader(&EndTargets{
+				Run: launch.Run,
+				Ends: []saltpeter.TargetEnd{
+					{Target: launch.Targets[i], From: saltpeter.Granted, State: saltpeter.Lost},
+				},
+			})
 			continue
 		}
 		h.report(targetRef(launch, i), byte(i+1), resultUpdate(1, code))
@@ -58,22 +68,26 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 	h.endTargets(launch, 0, 3, asUnreachable, asLost)
 	first := h.run(launch.Run)
 	due := h.now + 300_000
-	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due || h.jobStatus("j").LastEnd != nil {
+	if a := first.Attempt; first.State != saltpeter.RunFailed || a == nil || a.RetryMillis != due ||
+		h.jobStatus("j").LastEnd != nil {
 		t.Fatalf("%s, %+v, decided %+v", first.State, a, h.jobStatus("j").LastEnd)
 	}
 	if got, next := h.store.View().Retries(due-1, 9); len(got) != 0 || next != due {
 		t.Errorf("due are %v, next %d", got, next)
 	}
 	h.now = due - 1
-	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 || h.run(launch.Run).Attempt.RetryMillis != due {
+	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 ||
+		h.run(launch.Run).Attempt.RetryMillis != due {
 		t.Fatalf("before its time: %+v", got)
 	}
 	h.now = due
 	second, secondLaunch := h.launchRetry(launch.Run)
-	if !slices.Equal(second.Machines, []string{"b", "c"}) || second.Parent != first.ID || second.Cause != "retry" || second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
+	if !slices.Equal(second.Machines, []string{"b", "c"}) || second.Parent != first.ID || second.Cause != "retry" ||
+		second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
 		t.Fatalf("%+v", second)
 	}
-	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried); !slices.Equal(got.Runs, []uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
+	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried); !slices.Equal(got.Runs,
+		[]uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
 		t.Fatalf("again: %+v", got)
 	}
 	h.endTargets(secondLaunch, 0, 1)
@@ -83,12 +97,14 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 		t.Fatalf("%+v", third)
 	}
 	h.endTargets(thirdLaunch, 0)
-	if got := h.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" || got.TriedAgain() {
+	if got := h.run(third.Num); got.State != saltpeter.RunFailed || got.Text != "3 of 4 machines ok, after 2 retries" ||
+		got.TriedAgain() {
 		t.Fatalf("with a machine that is lost: %s, %s, %+v", got.State, got.Text, got.Attempt)
 	}
 	// The lost machine reports a late success.
 	h.report(targetRef(launch, 3), 4, resultUpdate(1, 0))
-	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" || h.jobStatus("j").LastEnd.Num != third.Num {
+	if got := h.run(third.Num); got.State != saltpeter.RunOK || got.Text != "4 of 4 machines ok, after 2 retries" ||
+		h.jobStatus("j").LastEnd.Num != third.Num {
 		t.Fatalf("with its late result: %s, %s", got.State, got.Text)
 	}
 	var ends []int64
@@ -133,7 +149,10 @@ func TestPendingRetryIsDropped(t *testing.T) {
 		return func(h *harness, _ *saltpeter.Launch) { h.apply(&SetWindow{Window: win}) }
 	}
 	for reason, cancelRetry := range map[string]func(h *harness, launch *saltpeter.Launch){
-		"the next start came first: j_": func(h *harness, _ *saltpeter.Launch) { h.now += 60_000; h.claim("j", h.now/1000) },
+		"the next start came first: j_": func(h *harness, _ *saltpeter.Launch) {
+			h.now += 60_000
+			h.claim("j", h.now/1000)
+		},
 		"another start came first: j_": func(h *harness, _ *saltpeter.Launch) {
 			h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		},
@@ -143,9 +162,15 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 			mustAccept(h.t, h.apply(&Kill{Run: launch.Run}))
 		},
-		"the job is no longer there":     func(h *harness, _ *saltpeter.Launch) { h.configure(saltpeter.DefaultSettings(), testJob("other")) },
-		"the job is not tried again any": func(h *harness, _ *saltpeter.Launch) { h.configure(saltpeter.DefaultSettings(), testJob("j")) },
-		restoredText:                     func(h *harness, _ *saltpeter.Launch) { h.apply(&BeginEpoch{Epoch: 9, Reason: "r"}) },
+		"the job is no longer there": func(h *harness, _ *saltpeter.Launch) {
+			h.configure(saltpeter.DefaultSettings(), testJob("other"))
+		},
+		"the job is not tried again any": func(h *harness, _ *saltpeter.Launch) {
+			h.configure(saltpeter.DefaultSettings(), testJob("j"))
+		},
+		restoredText: func(h *harness, _ *saltpeter.Launch) {
+			h.apply(&BeginEpoch{Epoch: 9, Reason: "r"})
+		},
 		"it is ok after all": func(h *harness, launch *saltpeter.Launch) {
 			h.report(targetRef(launch, 0), 1, resultUpdate(1, 0))
 		},
@@ -163,7 +188,8 @@ func TestPendingRetryIsDropped(t *testing.T) {
 			cancelRetry(h, launch)
 			runs := h.store.View().s.runs.Len()
 			h.now += 300_000
-			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 || h.store.View().s.runs.Len() != runs {
+			if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run}}).(Retried); got.Runs[0] != 0 ||
+				h.store.View().s.runs.Len() != runs {
 				t.Fatalf("%+v", got)
 			}
 			if got := h.run(launch.Run); got.TriedAgain() || !strings.HasPrefix(got.Attempt.Dropped, reason) {
@@ -187,7 +213,8 @@ func TestNoRetryForSupersededOrKilledRun(t *testing.T) {
 	_, launch := h.launchRun("j", t0+1, "a")
 	second, secondLaunch := h.launchRun("j", t0+2, "a")
 	h.endTargets(launch, 1)
-	if got := h.run(launch.Run).Attempt; got == nil || got.RetryMillis != 0 || got.Dropped != "the next start came first: "+second.ID {
+	if got := h.run(launch.Run).Attempt; got == nil || got.RetryMillis != 0 ||
+		got.Dropped != "the next start came first: "+second.ID {
 		t.Errorf("%+v", got)
 	}
 	h.apply(&Kill{Run: secondLaunch.Run})
@@ -202,7 +229,8 @@ func TestPendingRetrySurvivesSnapshotAndRetention(t *testing.T) {
 	h := newHarness(t)
 	j := retryingJob(1)
 	j.Retry.Delay = 7 * 24 * time.Hour
-	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge, s.HistoryTargets = time.Hour, 1 }), j, testJob("other"))
+	h.configure(settingsWithLimits(func(s *saltpeter.Settings) { s.HistoryAge, s.HistoryTargets = time.Hour, 1 }), j,
+		testJob("other"))
 	_, launch := h.launchRun("j", t0+1, "a")
 	h.endTargets(launch, 1)
 	h.runToEnd("other", 0)

@@ -29,7 +29,8 @@ func TestRunFromClaimToResult(t *testing.T) {
 		t.Fatal("finished before its last target")
 	}
 	h.report(b, 2, resultUpdate(1, 3))
-	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 || got.Counts[saltpeter.Failed] != 1 {
+	if got := h.run(r.Num); got.State != saltpeter.RunFailed || got.Counts[saltpeter.OK] != 1 ||
+		got.Counts[saltpeter.Failed] != 1 {
 		t.Fatalf("run %+v", got)
 	}
 	output := make([]byte, 10)
@@ -129,7 +130,11 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	status, _ := h.store.View().Job("j")
 	h.now = (t0 + 100) * 1000
-	res := h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: saltpeter.SkipMissed}}}).(Claimed).Results[0]
+	res := h.applyAsLeader(&ClaimRuns{
+		Claims: []saltpeter.Claim{
+			{Job: "j", Digest: status.Digest, Tick: t0 + 1, Last: t0 + 40, Count: 40, Skip: saltpeter.SkipMissed},
+		},
+	}).(Claimed).Results[0]
 	if res.Skip != saltpeter.SkipMissed {
 		t.Fatalf("%+v", res)
 	}
@@ -141,7 +146,9 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 
 // Ticks that would not have run anyway, because of maintenance or a pause, are not recorded as missed.
 func TestMissedTicksUnderMaintenance(t *testing.T) {
-	all, paused := saltpeter.Window{Scope: saltpeter.ScopeAll}, saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}
+	all, paused := saltpeter.Window{Scope: saltpeter.ScopeAll}, saltpeter.Window{
+		Scope: saltpeter.ScopeJob, Name: "j", Pause: true,
+	}
 	for name, test := range map[string]struct {
 		win           saltpeter.Window // set at t0+10
 		canceled      bool             // at t0+30
@@ -167,7 +174,14 @@ func TestMissedTicksUnderMaintenance(t *testing.T) {
 				h.apply(&LiftWindow{Scope: test.win.Scope})
 			}
 			h.now = (t0 + 100) * 1000
-			c := saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: t0 + test.first, Last: t0 + test.last, Count: uint64(test.last - test.first + 1), Skip: test.plannerReason}
+			c := saltpeter.Claim{
+				Job:    "j",
+				Digest: h.jobStatus("j").Digest,
+				Tick:   t0 + test.first,
+				Last:   t0 + test.last,
+				Count:  uint64(test.last - test.first + 1),
+				Skip:   test.plannerReason,
+			}
 			for range 2 {
 				if got := h.applyClaims(c)[0]; got.Skip != test.want {
 					t.Errorf("%+v, want %s", got, test.want)
@@ -185,7 +199,8 @@ func TestClaimFromEarlierTermIsRejected(t *testing.T) {
 	h.term++
 	status, _ := h.store.View().Job("j")
 	h.now += 5000
-	mustReject(t, h.applyWith(env, &ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}}), saltpeter.CodeNoLeader)
+	mustReject(t, h.applyWith(env,
+		&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}}), saltpeter.CodeNoLeader)
 }
 
 func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
@@ -250,7 +265,9 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	ref := targetRef(launch, 0)
 	h.requestGrant(launch, 0, 1)
 	h.report(ref, 1, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	h.applyAsLeader(&EndTargets{Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}}})
+	h.applyAsLeader(&EndTargets{
+		Run: r.Num, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}},
+	})
 	ended := h.run(r.Num)
 	if got := h.target(ref); got.Code != 253 || !got.Presumed || ended.State != saltpeter.RunFailed {
 		t.Fatalf("%+v", got)
@@ -268,7 +285,8 @@ func TestAssumedResultIsReplacedOnce(t *testing.T) {
 	}
 	h.report(ref, 1, resultUpdate(2, 0))
 	got, after := h.target(ref), h.run(r.Num)
-	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK || after.EndedMillis != ended.EndedMillis {
+	if got.State != saltpeter.OK || got.Presumed || !got.Replaced || got.Back || after.State != saltpeter.RunOK ||
+		after.EndedMillis != ended.EndedMillis {
 		t.Fatalf("target %+v, run %+v", got, after)
 	}
 	h.report(ref, 1, resultUpdate(3, 9))
@@ -297,7 +315,9 @@ func TestKillWholeRun(t *testing.T) {
 		t.Fatalf("the grant doesn't carry the kill: %+v", resp)
 	}
 	h.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateDeclined, Cause: saltpeter.EndKill})
-	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill})
+	h.report(targetRef(launch, 1), 2, saltpeter.Update{
+		Kind: saltpeter.UpdateResult, Seq: 1, Code: 143, Cause: saltpeter.EndKill,
+	})
 	if got := h.run(r.Num); got.State != saltpeter.RunKilled || got.Counts[saltpeter.Killed] != 3 {
 		t.Fatalf("%+v", got)
 	}

@@ -64,7 +64,12 @@ func (sim *simulation) claim() {
 		if !ok {
 			continue
 		}
-		claim := saltpeter.Claim{Job: j.Name, Digest: j.Digest, Tick: sim.now/1000 - int64(sim.intn(4, "late")) + int64(boolToInt(sim.chance(5, "early"))), Cause: "tick"}
+		claim := saltpeter.Claim{
+			Job:    j.Name,
+			Digest: j.Digest,
+			Tick:   sim.now/1000 - int64(sim.intn(4, "late")) + int64(boolToInt(sim.chance(5, "early"))),
+			Cause:  "tick",
+		}
 		switch sim.intn(10, "kind") {
 		case 0:
 			claim.Skip = pick(sim, "reason", saltpeter.SkipMissed, saltpeter.SkipNoLauncher)
@@ -82,8 +87,14 @@ func (sim *simulation) claim() {
 		sim.apply(&RetryRuns{Runs: append(due, sim.pickRun())})
 	}
 	if sim.chance(15, "by hand") {
-		sim.apply(&StartRun{Request: saltpeter.StartRequest{Job: pick(sim, "job", "a", "b", "c", "x"), Key: pick(sim, "key", "k1", "k2", "k3", ""),
-			Note: pick(sim, "note", "", "", "n"), Machines: pick(sim, "on", nil, []string{"m1"}, []string{"m1", "m2", "m4"})}})
+		sim.apply(&StartRun{
+			Request: saltpeter.StartRequest{
+				Job:      pick(sim, "job", "a", "b", "c", "x"),
+				Key:      pick(sim, "key", "k1", "k2", "k3", ""),
+				Note:     pick(sim, "note", "", "", "n"),
+				Machines: pick(sim, "on", nil, []string{"m1"}, []string{"m1", "m2", "m4"}),
+			},
+		})
 		return
 	}
 	sim.apply(c)
@@ -104,7 +115,12 @@ func (sim *simulation) driveRun() {
 	r, ok := sim.primary.store.state.runs.Get(num)
 	switch {
 	case !ok || (r.State == saltpeter.RunClaimed && sim.chance(80, "targets")):
-		setTargets := &SetTargets{Run: num, Attempt: pick(sim, "attempt", "1", "2"), Last: sim.chance(70, "last"), Part: boolToInt(sim.chance(30, "part"))}
+		setTargets := &SetTargets{
+			Run:     num,
+			Attempt: pick(sim, "attempt", "1", "2"),
+			Last:    sim.chance(70, "last"),
+			Part:    boolToInt(sim.chance(30, "part")),
+		}
 		for i := range 1 + sim.intn(5, "machines") {
 			setTargets.Machines = append(setTargets.Machines, fmt.Sprint("m", (i+sim.intn(3, "machine"))%5))
 			if sim.chance(10, "down") {
@@ -113,7 +129,11 @@ func (sim *simulation) driveRun() {
 		}
 		sim.apply(setTargets)
 	case r.State == saltpeter.RunClaimed:
-		sim.apply(&EndRun{Run: num, State: pick(sim, "end", saltpeter.RunLaunchFailed, saltpeter.RunNoTargets, saltpeter.RunOK), Text: pick(sim, "text", "", "why")})
+		sim.apply(&EndRun{
+			Run:   num,
+			State: pick(sim, "end", saltpeter.RunLaunchFailed, saltpeter.RunNoTargets, saltpeter.RunOK),
+			Text:  pick(sim, "text", "", "why"),
+		})
 	default:
 		batch := max(0, len(r.Batches)-boolToInt(sim.chance(20, "again")))
 		var c Command = &LaunchBatch{Run: num, Batch: batch}
@@ -138,7 +158,12 @@ func (sim *simulation) requestGrant() {
 	// Pick one of the newest launches, because older runs are usually finished or deleted.
 	launch := sim.launches[max(0, len(sim.launches)-1-sim.intn(4, "launch"))]
 	i := sim.intn(len(launch.Targets), "target")
-	wrapper := saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[i], BootID: pick(sim, "boot", "b1", "b1", "b2"), Remark: pick(sim, "remark", "", "may still run")}
+	wrapper := saltpeter.WrapperInfo{
+		Launch:  launch.ID,
+		Machine: launch.Machines[i],
+		BootID:  pick(sim, "boot", "b1", "b1", "b2"),
+		Remark:  pick(sim, "remark", "", "may still run"),
+	}
 	if sim.chance(5, "wrong machine") {
 		wrapper.Machine = "other"
 	}
@@ -146,7 +171,9 @@ func (sim *simulation) requestGrant() {
 		sim.apply(&RefuseLock{Refusal: saltpeter.LockRefusal{Sight: wrapper, Ref: targetRef(launch, i), Text: "held"}})
 		return
 	}
-	sim.apply(&StartTarget{Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: targetRef(launch, i), Nonce: sim.pickNonce(), Ask: 1}})
+	sim.apply(&StartTarget{
+		Ask: saltpeter.GrantRequest{Sight: wrapper, Ref: targetRef(launch, i), Nonce: sim.pickNonce(), Ask: 1},
+	})
 }
 
 // pickTarget returns a random target, usually one whose grant holder has not sent its result yet.
@@ -235,15 +262,20 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, 
 }
 
 func (sim *simulation) randomUpdate(seq *uint64) saltpeter.Update {
-	update := saltpeter.Update{Kind: pick(sim, "word", saltpeter.UpdateStarted, saltpeter.UpdateOutput, saltpeter.UpdateOutput, saltpeter.UpdateOutput,
-		saltpeter.UpdateSkip, saltpeter.UpdateResult, saltpeter.UpdateDeclined, saltpeter.UpdateRemark, saltpeter.UpdateSoftTimeout, 99)}
+	update := saltpeter.Update{
+		Kind: pick(sim, "word", saltpeter.UpdateStarted, saltpeter.UpdateOutput, saltpeter.UpdateOutput,
+			saltpeter.UpdateOutput,
+			saltpeter.UpdateSkip, saltpeter.UpdateResult, saltpeter.UpdateDeclined, saltpeter.UpdateRemark,
+			saltpeter.UpdateSoftTimeout, 99),
+	}
 	switch update.Kind {
 	case saltpeter.UpdateOutput:
 		update.Data = rapid.SliceOfN(rapid.Byte(), 0, 12).Draw(sim.t, "data")
 	case saltpeter.UpdateSkip:
 		update.Covers, update.Skipped = uint64(sim.intn(4, "covers")), 7
 	case saltpeter.UpdateResult:
-		update.Code, update.Cause = pick(sim, "code", 0, 0, 3), pick(sim, "cause", saltpeter.EndExit, saltpeter.EndExit, saltpeter.EndTimeout, saltpeter.EndKill)
+		update.Code, update.Cause = pick(sim, "code", 0, 0, 3), pick(sim, "cause", saltpeter.EndExit, saltpeter.EndExit,
+			saltpeter.EndTimeout, saltpeter.EndKill)
 	case saltpeter.UpdateDeclined:
 		update.Cause = pick(sim, "cause", saltpeter.EndExit, saltpeter.EndKill)
 	default:
@@ -291,8 +323,11 @@ func (sim *simulation) kill() {
 }
 
 func (sim *simulation) changeWindows() {
-	scope := pick(sim, "scope", saltpeter.ScopeAll, saltpeter.ScopeGroup, saltpeter.ScopeJob, saltpeter.ScopeMachine, saltpeter.ScopeMachine)
-	name := map[saltpeter.Scope]string{saltpeter.ScopeGroup: "g", saltpeter.ScopeJob: "a", saltpeter.ScopeMachine: "m1"}[scope]
+	scope := pick(sim, "scope", saltpeter.ScopeAll, saltpeter.ScopeGroup, saltpeter.ScopeJob, saltpeter.ScopeMachine,
+		saltpeter.ScopeMachine)
+	name := map[saltpeter.Scope]string{
+		saltpeter.ScopeGroup: "g", saltpeter.ScopeJob: "a", saltpeter.ScopeMachine: "m1",
+	}[scope]
 	pause := scope == saltpeter.ScopeJob && sim.chance(50, "pause")
 	if sim.chance(60, "lift") {
 		if name != "" && sim.chance(30, "wild") {
@@ -307,7 +342,9 @@ func (sim *simulation) changeWindows() {
 	}
 	switch {
 	case sim.chance(20, "files"):
-		patterns := saltpeter.FileMaintenance{Machines: []string{"m2", pick(sim, "pattern", "m[13]", "x*")}, Jobs: []string{"c"}}
+		patterns := saltpeter.FileMaintenance{
+			Machines: []string{"m2", pick(sim, "pattern", "m[13]", "x*")}, Jobs: []string{"c"},
+		}
 		c := &MaintainFiles{On: patterns}
 		if sim.chance(60, "off") {
 			c = &MaintainFiles{Off: patterns}
@@ -328,7 +365,13 @@ func (sim *simulation) changeWindows() {
 
 // moveReader moves a change feed reader forward or backward, or removes it.
 func (sim *simulation) moveReader() {
-	sim.apply(&MoveReader{Reader: saltpeter.Reader{Name: pick(sim, "reader", "a", "b"), Next: uint64(sim.intn(50, "next")), Refused: uint64(sim.intn(3, "refused"))}})
+	sim.apply(&MoveReader{
+		Reader: saltpeter.Reader{
+			Name:    pick(sim, "reader", "a", "b"),
+			Next:    uint64(sim.intn(50, "next")),
+			Refused: uint64(sim.intn(3, "refused")),
+		},
+	})
 }
 
 // retain applies one or several retention rounds, so that the retention clock can advance by more than one step.
@@ -341,8 +384,11 @@ func (sim *simulation) retain() {
 func (sim *simulation) retainOnce() {
 	before := sim.primary.store.View()
 	next := before.NextRetain()
-	res, _ := sim.apply(&Retain{Round: next + uint64(boolToInt(sim.chance(5, "overtaken"))), Doubt: sim.chance(5, "doubt"),
-		Disk: pick(sim, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"})}).(Retained)
+	res, _ := sim.apply(&Retain{
+		Round: next + uint64(boolToInt(sim.chance(5, "overtaken"))),
+		Doubt: sim.chance(5, "doubt"),
+		Disk:  pick(sim, "disk", DiskLimit{}, DiskLimit{Bytes: 20, Node: "n"}),
+	}).(Retained)
 	settings := before.Settings()
 	var kept saltpeter.Run
 	after, early := sim.primary.store.View(), 0
@@ -360,7 +406,8 @@ func (sim *simulation) retainOnce() {
 	if early > res.Early {
 		sim.t.Fatalf("%d runs younger than an hour went, %d were counted", early, res.Early)
 	}
-	if early > 0 && before.TargetCount()+before.s.emptyRuns <= settings.HistoryTargets && int64(before.s.outputBytes) <= settings.OutputTotal {
+	if early > 0 && before.TargetCount()+before.s.emptyRuns <= settings.HistoryTargets &&
+		int64(before.s.outputBytes) <= settings.OutputTotal {
 		sim.t.Fatalf("%d runs younger than an hour went, and no total was exceeded; %+v stayed", early, kept)
 	}
 }
@@ -369,11 +416,17 @@ func (sim *simulation) applyRareCommand() {
 	switch sim.intn(14, "rare") {
 	case 13:
 		sim.apply(&MarkLate{Runs: []uint64{sim.pickRun()}})
-		sim.apply(&SetAlerts{Alerts: []saltpeter.Alert{{Kind: saltpeter.AlertMaintenance, Name: pick(sim, "name", "a", "b")}, {Kind: saltpeter.AlertSalt}}[sim.intn(3, "alerts"):]})
+		sim.apply(&SetAlerts{
+			Alerts: []saltpeter.Alert{
+				{Kind: saltpeter.AlertMaintenance, Name: pick(sim, "name", "a", "b")}, {Kind: saltpeter.AlertSalt},
+			}[sim.intn(3, "alerts"):],
+		})
 	case 12:
 		sim.apply(NewestRules())
 	case 11:
-		sim.apply(&MarkKnown{Job: pick(sim, "job", "a", "b", "x"), Remark: pick(sim, "remark", "", "disk"), Off: sim.chance(30, "off")})
+		sim.apply(&MarkKnown{
+			Job: pick(sim, "job", "a", "b", "x"), Remark: pick(sim, "remark", "", "disk"), Off: sim.chance(30, "off"),
+		})
 	case 9:
 		sim.takeBackup()
 	case 10:
@@ -381,15 +434,28 @@ func (sim *simulation) applyRareCommand() {
 	case 0:
 		sim.apply(&PullMarks{To: sim.now/1000 - int64(sim.intn(100, "back"))})
 	case 1:
-		sim.apply(&SetNode{Node: NodeRecord{ID: pick(sim, "node", "n1", "n2"), Name: "sp", Version: pick(sim, "version", "1", "2"), Commands: int(NewestCode)}})
+		sim.apply(&SetNode{
+			Node: NodeRecord{
+				ID:       pick(sim, "node", "n1", "n2"),
+				Name:     "sp",
+				Version:  pick(sim, "version", "1", "2"),
+				Commands: int(NewestCode),
+			},
+		})
 	case 2:
 		sim.apply(&InitCluster{ClusterID: pick(sim, "cluster", "c1", "c1", "c2", "")})
 	case 3:
 		if sim.chance(30, "epoch") {
-			sim.apply(&BeginEpoch{Epoch: sim.primary.store.state.Epoch + uint64(sim.intn(2, "epoch")), Reason: "restored"})
+			sim.apply(&BeginEpoch{
+				Epoch: sim.primary.store.state.Epoch + uint64(sim.intn(2, "epoch")), Reason: "restored",
+			})
 		}
 	case 4:
-		t := saltpeter.Token{Name: pick(sim, "name", "ci", "bot", ""), Role: saltpeter.Role(sim.intn(5, "role")), Hash: saltpeter.Digest{byte(sim.intn(4, "hash"))}}
+		t := saltpeter.Token{
+			Name: pick(sim, "name", "ci", "bot", ""),
+			Role: saltpeter.Role(sim.intn(5, "role")),
+			Hash: saltpeter.Digest{byte(sim.intn(4, "hash"))},
+		}
 		if sim.chance(50, "expires") {
 			t.ExpiresMillis = sim.now + int64(sim.intn(5000, "expires")) - 100
 		}
@@ -398,7 +464,11 @@ func (sim *simulation) applyRareCommand() {
 		sim.apply(&RevokeToken{Hash: saltpeter.Digest{byte(sim.intn(5, "hash"))}})
 	case 7:
 		sim.apply(&ForgetNode{ID: pick(sim, "id", "n1", "n2", "")})
-		sim.apply(&LoseSegments{Round: sim.primary.store.state.LastLossRound + uint64(sim.intn(3, "loss")), Feed: sim.chance(50, "feed"), Segments: []LostSegment{{No: 900, Last: 900}}})
+		sim.apply(&LoseSegments{
+			Round:    sim.primary.store.state.LastLossRound + uint64(sim.intn(3, "loss")),
+			Feed:     sim.chance(50, "feed"),
+			Segments: []LostSegment{{No: 900, Last: 900}},
+		})
 	case 6:
 		sim.apply(&SetLaunchKey{Key: pick(sim, "key", "k1", "k2", "")})
 	default:
@@ -472,7 +542,9 @@ func (sim *simulation) arbitraryCommand() Command {
 		// These would make the rest of the simulation useless. TestApplySurvivesArbitraryCommands covers them.
 		return &Retain{Round: math.MaxUint64}
 	case CodeClaimRuns:
-		c = &ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Tick: math.MaxInt64, Last: math.MinInt64, Count: math.MaxUint64}}}
+		c = &ClaimRuns{
+			Claims: []saltpeter.Claim{{Job: "a", Tick: math.MaxInt64, Last: math.MinInt64, Count: math.MaxUint64}},
+		}
 	case CodePullMarks, CodeStartRun, CodeReport, CodePutDefinitions, CodeCompactOutput, CodePackOutput:
 		return c
 	}

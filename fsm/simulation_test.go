@@ -31,7 +31,9 @@ func newReplica(p packingConfig) *replica {
 
 // replicaOptions returns options with segments so small that the simulation rolls over, deletes and compacts them.
 func replicaOptions(fs outlog.FS) Options {
-	return Options{FS: fs, Dir: "/d", Output: outlog.Options{SegmentBytes: 2 << 10}, Feed: outlog.Options{SegmentBytes: 4 << 10}}
+	return Options{
+		FS: fs, Dir: "/d", Output: outlog.Options{SegmentBytes: 2 << 10}, Feed: outlog.Options{SegmentBytes: 4 << 10},
+	}
 }
 
 func (r *replica) snapshot(t testingT) []byte {
@@ -99,8 +101,17 @@ type simulation struct {
 }
 
 func newSimulation(t *rapid.T) *simulation {
-	return &simulation{t: t, primary: newReplica(eagerPacking), twice: newReplica(noPacking), restarted: newReplica(lazyPacking), term: 1, now: t0 * 1000, transitions: newTransitionChecker(),
-		acceptedOutput: make(map[saltpeter.TargetRef][]byte), commandCounts: make(map[Code]int)}
+	return &simulation{
+		t:              t,
+		primary:        newReplica(eagerPacking),
+		twice:          newReplica(noPacking),
+		restarted:      newReplica(lazyPacking),
+		term:           1,
+		now:            t0 * 1000,
+		transitions:    newTransitionChecker(),
+		acceptedOutput: make(map[saltpeter.TargetRef][]byte),
+		commandCounts:  make(map[Code]int),
+	}
 }
 
 func (sim *simulation) intn(n int, label string) int {
@@ -177,7 +188,9 @@ func (sim *simulation) compareReplicas(c Command, once *raft.Log, encoded []byte
 		}
 	}
 	primaryBytes := stateBytes(sim.t, sim.primary.store.state)
-	for name, r := range map[string]*replica{"applied twice": sim.twice, "restarted": sim.restarted, "fed": sim.joined} {
+	for name, r := range map[string]*replica{
+		"applied twice": sim.twice, "restarted": sim.restarted, "fed": sim.joined,
+	} {
 		if r == nil {
 			continue
 		}
@@ -208,7 +221,8 @@ func (sim *simulation) snapshotStep() {
 			sim.restarted.apply(sim.t, &sim.entriesSinceSnapshot[i])
 		}
 		if !bytes.Equal(sim.restarted.snapshotWithoutRelease(sim.t), before) {
-			sim.t.Fatalf("snapshot and replay of %d entries differ from direct application", len(sim.entriesSinceSnapshot))
+			sim.t.Fatalf("snapshot and replay of %d entries differ from direct application",
+				len(sim.entriesSinceSnapshot))
 		}
 	case 2:
 		sim.joined = restoreReplica(sim.t, outlog.NewLossy(1), sim.primary.snapshot(sim.t))
@@ -246,7 +260,8 @@ func (sim *simulation) checkMaintenance(c Command, env Envelope, before struct{ 
 	after := sim.countStarts()
 	anyActiveWindow := func(match func(*saltpeter.Window) bool) bool {
 		return slices.ContainsFunc(s.windows.list, func(win *saltpeter.Window) bool {
-			return win.OffMillis == 0 && (win.UntilMillis == 0 || env.Millis < win.UntilMillis) && (!win.Planned || win.FromMillis <= env.Millis) && match(win)
+			return win.OffMillis == 0 && (win.UntilMillis == 0 || env.Millis < win.UntilMillis) &&
+				(!win.Planned || win.FromMillis <= env.Millis) && match(win)
 		})
 	}
 	if c.Code() != CodeBeginEpoch && c.Code() != CodeRestore && after.runs > before.runs {
@@ -333,13 +348,17 @@ func (sim *simulation) configure() {
 	settings.OutputTotal = pick(sim, "output", int64(20), 1<<20)
 	settings.HistoryDelay = pick(sim, "delay", 0, time.Second)
 	settings.FeedTotal = pick(sim, "feed", int64(8<<10), 16<<10)
-	settings.Resources = pick(sim, "resources", nil, map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}}, map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
+	settings.Resources = pick(sim, "resources", nil, map[string]saltpeter.Resource{
+		"db": {Most: 2}, "heavy": {Most: 1, Each: true},
+	}, map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
 	settingsJSON, err := json.Marshal(settings)
 	if err != nil {
 		sim.t.Fatalf("settings: %v", err)
 	}
 	sim.configs++
-	put, conf := &PutDefinitions{}, &ApplyConfig{ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files"))}
+	put, conf := &PutDefinitions{}, &ApplyConfig{
+		ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files")),
+	}
 	for _, name := range []string{"a", "b", "c"} {
 		if sim.configs > 1 && sim.chance(15, "removed") {
 			continue
@@ -351,16 +370,19 @@ func (sim *simulation) configure() {
 		j.OutputLimit = pick(sim, "limit", int64(10), 1<<20)
 		if name == "c" {
 			j.NumberOfTargets, j.Batch = 3, saltpeter.Batch{Size: 1}
-			j.Overlap, j.StopAfter = pick(sim, "overlap", "", saltpeter.OverlapMachine), pick(sim, "stop", saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
+			j.Overlap, j.StopAfter = pick(sim, "overlap", "", saltpeter.OverlapMachine), pick(sim, "stop",
+				saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
 		}
 		if name != "c" {
-			j.Retry = pick(sim, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1}, saltpeter.Retry{Times: 3, Delay: time.Second, Lost: true})
+			j.Retry = pick(sim, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1},
+				saltpeter.Retry{Times: 3, Delay: time.Second, Lost: true})
 		}
 		if name != "a" && sim.chance(30, "after") {
 			j.After = "a"
 		}
 		if name == "a" {
-			j.Unreachable, j.Success = pick(sim, "unreachable", 0, 3000, saltpeter.Whole), pick(sim, "success", saltpeter.Share(0), 5000)
+			j.Unreachable, j.Success = pick(sim, "unreachable", 0, 3000, saltpeter.Whole), pick(sim, "success",
+				saltpeter.Share(0), 5000)
 		}
 		if name != "b" && sim.primary.store.View().Follows(CodeRules2) {
 			j.Notify = pick(sim, "notify", nil, []string{"ops"})
@@ -374,7 +396,8 @@ func (sim *simulation) configure() {
 			j.Splay = pick(sim, "splay", 0, 0, 2*time.Second)
 			j.StartWithin = pick(sim, "start within", 0, time.Second, time.Hour)
 			if name != "a" && j.After == "" {
-				j.AfterAll, j.AfterFailure = pick(sim, "after all", nil, []string{"a", "b"}), pick(sim, "after failure", "", "a")
+				j.AfterAll, j.AfterFailure = pick(sim, "after all", nil, []string{"a", "b"}), pick(sim, "after failure",
+					"", "a")
 			}
 		}
 		enc, err := j.Encode()
@@ -385,7 +408,9 @@ func (sim *simulation) configure() {
 		conf.Jobs = append(conf.Jobs, saltpeter.JobDigest{Name: name, Digest: saltpeter.DigestOf(enc)})
 	}
 	sim.apply(put)
-	conf.Maintenance = saltpeter.FileMaintenance{Global: sim.chance(5, "global"), Machines: pick(sim, "machines", nil, nil, []string{"m1"})}
+	conf.Maintenance = saltpeter.FileMaintenance{
+		Global: sim.chance(5, "global"), Machines: pick(sim, "machines", nil, nil, []string{"m1"}),
+	}
 	if len(conf.Jobs) > 1 && sim.chance(50, "parts") {
 		sim.apply(&ApplyConfig{ID: conf.ID, Jobs: conf.Jobs[:1], Maintenance: conf.Maintenance})
 		conf.Part = 1

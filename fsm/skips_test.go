@@ -14,7 +14,9 @@ func (h *harness) claimLate(name string, from, to int64) {
 	status, _ := h.store.View().Job(name)
 	cmd := &ClaimRuns{}
 	for tick := from; tick <= to; tick++ {
-		cmd.Claims = append(cmd.Claims, saltpeter.Claim{Job: name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseMisfire})
+		cmd.Claims = append(cmd.Claims, saltpeter.Claim{
+			Job: name, Digest: status.Digest, Tick: tick, Cause: saltpeter.CauseMisfire,
+		})
 	}
 	h.applyAsLeader(cmd)
 }
@@ -68,7 +70,8 @@ func TestTicksDuringOutageAreMissedNotOverlapping(t *testing.T) {
 			}
 			h.now += 1000
 			h.claim("j", last+21)
-			if h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 && test.newRules {
+			if h.skipSummaries("j")[len(h.skipSummaries("j"))-1] != "overlap 1" && test.durationMillis < 1000 &&
+				test.newRules {
 				t.Errorf("a tick in time behind an unfinished run: %v", h.skipSummaries("j"))
 			}
 		})

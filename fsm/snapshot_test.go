@@ -23,17 +23,41 @@ import (
 func newHarnessWithAllRecords(t testing.TB) *harness {
 	h := newHarnessWithActiveRuns(t)
 	mustAccept(t, h.apply(&InitCluster{ClusterID: "cluster-1"}))
-	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}}}))
+	mustAccept(t, h.apply(&StartRun{
+		Request: saltpeter.StartRequest{Job: "a", Key: "key-1", Note: "by hand", Machines: []string{"m2"}},
+	}))
 	h.applyAsLeader(&SetTargets{Run: 5, Attempt: "1", Machines: []string{"m2", "m3"}, Down: []int{1}})
 	status, _ := h.store.View().Job("a")
 	h.now += 100_000
-	h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{{Job: "a", Digest: status.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: saltpeter.SkipMissed}}})
+	h.applyAsLeader(&ClaimRuns{
+		Claims: []saltpeter.Claim{
+			{Job: "a", Digest: status.Digest, Tick: t0 + 10, Last: t0 + 19, Count: 10, Skip: saltpeter.SkipMissed},
+		},
+	})
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "g", Reason: "SAN"}})
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "a", Pause: true}})
 	h.apply(&LiftWindow{Scope: saltpeter.ScopeJob, Name: "a", Pause: true})
-	h.apply(&SetNode{Node: NodeRecord{ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f", Envelope: 1, Snapshot: 1, Salt: true, Log: 9, FilesOver: "g"}})
+	h.apply(&SetNode{
+		Node: NodeRecord{
+			ID:        "n1",
+			Name:      "sp-1",
+			Version:   "1.0",
+			Commands:  20,
+			Gateway:   "wss://h",
+			Files:     "f",
+			Envelope:  1,
+			Snapshot:  1,
+			Salt:      true,
+			Log:       9,
+			FilesOver: "g",
+		},
+	})
 	h.apply(&Retain{Round: 1})
-	h.applyAsLeader(&ApplyConfig{ID: "half", Jobs: []saltpeter.JobDigest{{Name: "a", Digest: status.Digest}}, Maintenance: saltpeter.FileMaintenance{Machines: []string{"m1"}}})
+	h.applyAsLeader(&ApplyConfig{
+		ID:          "half",
+		Jobs:        []saltpeter.JobDigest{{Name: "a", Digest: status.Digest}},
+		Maintenance: saltpeter.FileMaintenance{Machines: []string{"m1"}},
+	})
 	h.apply(&PutDefinitions{Encoded: [][]byte{[]byte(`{"name":"not in force"}`)}})
 	return h
 }
@@ -58,7 +82,8 @@ func TestDamagedSnapshotsAreRejected(t *testing.T) {
 	assertRejected("a byte too many", append(slices.Clone(snap), 0))
 	assertRejected("another format", withChecksum(append([]byte(snapshotMagic), snapshotVersion+1)))
 	assertRejected("a record kind of later", withChecksum(append([]byte(snapshotMagic), snapshotVersion, 2, 99, 0xa0)))
-	assertRejected("a huge record", withChecksum(append([]byte(snapshotMagic), snapshotVersion, 0xff, 0xff, 0xff, 0xff, 0x7f)))
+	assertRejected("a huge record",
+		withChecksum(append([]byte(snapshotMagic), snapshotVersion, 0xff, 0xff, 0xff, 0xff, 0x7f)))
 	if other.store.View() != view || !bytes.Equal(stateBytes(t, other.store.state), before) {
 		t.Fatal("a refused snapshot changed the state")
 	}
@@ -90,7 +115,8 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHarnessWithActiveRuns(t)
 			corrupt(h.store.state)
-			if _, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking); !errors.Is(err, ErrSnapshot) {
+			if _, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking); !errors.Is(err,
+				ErrSnapshot) {
 				t.Fatalf("got %v", err)
 			}
 		})
@@ -123,7 +149,8 @@ func TestStoreRestoreIgnoresOlderSnapshot(t *testing.T) {
 	older := snapshotBytes(t, h.store)
 	mustAccept(t, h.apply(&SetNode{Node: NodeRecord{ID: "later"}}))
 	index, view := h.store.AppliedIndex(), h.store.View()
-	if err := h.store.Restore(io.NopCloser(bytes.NewReader(older))); err != nil || h.store.AppliedIndex() != index || h.store.View() != view {
+	if err := h.store.Restore(io.NopCloser(bytes.NewReader(older))); err != nil || h.store.AppliedIndex() != index ||
+		h.store.View() != view {
 		t.Errorf("%v: at %d after %d", err, h.store.AppliedIndex(), index)
 	}
 }
@@ -181,10 +208,12 @@ func TestSnapshotVersion1Loads(t *testing.T) {
 	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", b)
 	checkConsistent(t, store.state)
 	checkVersion1Contents(t, store.View())
-	if s := store.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 || s.definitions.Len() != 3 {
+	if s := store.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 ||
+		s.definitions.Len() != 3 {
 		t.Errorf("draft %+v, %d definitions", s.configDraft, s.definitions.Len())
 	}
-	if d := store.state.mutRun(5).draft; d == nil || d.NextPart != 1 || !slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
+	if d := store.state.mutRun(5).draft; d == nil || d.NextPart != 1 ||
+		!slices.Equal(d.Machines, []string{"m2", "m3"}) || !slices.Equal(d.Down, []bool{false, true}) {
 		t.Errorf("targets' draft %+v", d)
 	}
 	if err := store.Close(); err != nil {
@@ -217,7 +246,9 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	check("command", a.Job.Command, "true")
 	check("mark", a.Mark, int64(t0+19))
 	check("active", a.Active, 3)
-	check("skips", v.Skips("a")[0], saltpeter.Skip{Reason: saltpeter.SkipMissed, First: t0 + 10, Last: t0 + 19, Count: 10})
+	check("skips", v.Skips("a")[0], saltpeter.Skip{
+		Reason: saltpeter.SkipMissed, First: t0 + 10, Last: t0 + 19, Count: 10,
+	})
 	b, _ := v.Job("b")
 	check("last end", b.LastEnd.ID, "b_1795392003")
 
@@ -246,7 +277,9 @@ func checkVersion1Contents(t *testing.T, v *View) {
 	check("windows", len(v.Windows()), 2)
 	check("reason", v.Windows()[0].Reason, "SAN")
 	check("lifted", v.Windows()[1].OffMillis, int64(t0+103)*1000)
-	check("node", v.Nodes()[0], NodeRecord{ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f"})
+	check("node", v.Nodes()[0], NodeRecord{
+		ID: "n1", Name: "sp-1", Version: "1.0", Commands: 20, Gateway: "wss://h", Files: "f",
+	})
 }
 
 // A snapshot preserves the grant holder, the next expected sequence number, a pending kill, and whether the soft
@@ -259,12 +292,20 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 	h.requestGrant(launch, 1, 1)
 	h.report(targetRef(launch, 0), 1, outputUpdate(1, "x"), saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout})
 	h.apply(&Kill{Run: r.Num, Machines: []string{"b"}})
-	restarted := &harness{t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))}
+	restarted := &harness{
+		t:     t,
+		index: h.index,
+		term:  1,
+		now:   h.now,
+		store: storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store)),
+	}
 	for _, node := range []*harness{h, restarted} {
-		if node.requestGrant(launch, 1, 2).Granted || node.requestGrant(launch, 1, 1) != (TargetAsked{Granted: true, Kill: true}) {
+		if node.requestGrant(launch, 1, 2).Granted ||
+			node.requestGrant(launch, 1, 1) != (TargetAsked{Granted: true, Kill: true}) {
 			t.Fatal("another is the winner, or the kill is forgotten")
 		}
-		if node.report(targetRef(launch, 0), 2).Refused == "" || node.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout}).Next != 2 {
+		if node.report(targetRef(launch, 0), 2).Refused == "" ||
+			node.report(targetRef(launch, 0), 1, saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout}).Next != 2 {
 			t.Fatal("another resumes, or another number is expected")
 		}
 	}
@@ -310,7 +351,8 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	h.store.state.overfullJobs.Set("a", struct{}{})
 	h.store.state.Readers = []saltpeter.Reader{{Name: "search", Next: 1}}
 	h.store.state.revision.Maintenance.Global, h.store.state.revision.Pushed = true, true
-	mustAccept(t, h.apply(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
+	mustAccept(t,
+		h.apply(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))
 	mustAccept(t, h.applyAsLeader(&SetLaunchKey{Key: "k1"}))
 	mustAccept(t, h.apply(&LoseSegments{Round: 1, Segments: []LostSegment{{No: 900, Last: 900}}}))
 	j := h.store.state.mutJob("b")
@@ -321,7 +363,9 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	h.store.state.AlertEvents = []saltpeter.Event{{Seq: 1}}
 	h.store.state.ClusterAlerts = []saltpeter.Alert{{Kind: saltpeter.AlertSalt}}
 	h.store.state.lastRestore = lastRestore{ID: "r", Restored: Restored{Epoch: 1, Index: 1, Ended: 1, LeftOut: 1}}
-	mustAccept(t, h.apply(&RestorePart{ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")})}))
+	mustAccept(t, h.apply(&RestorePart{
+		ID: "draft", Kind: backup.KindOutput, Data: encodeFrames(t, backup.Frame{Run: 1, Seq: 1, Data: []byte("x")}),
+	}))
 	r := h.store.state.mutRun(4)
 	r.OutputKey = 1
 	r.OutputOverhead = 1
@@ -347,8 +391,23 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	r.KilledMillis = 1
 	r.Backs = 1
 	r.Ignored = 1
-	*r.mutTarget(0) = target{machine: r.targetAt(0).machine, host: unique.Make(hostInfo{"b", "h", "v"}), nonce: &saltpeter.Nonce{1}, targetStatus: targetStatus{
-		State: saltpeter.Failed, Flags: 0x7f, Code: 1, Signal: 9, GrantedMillis: 1, StartedMillis: 1, EndedMillis: 1, NextSeq: 2, StoredBytes: 1, TruncatedBytes: 1, Text: "t"}}
+	*r.mutTarget(0) = target{
+		machine: r.targetAt(0).machine,
+		host:    unique.Make(hostInfo{"b", "h", "v"}),
+		nonce:   &saltpeter.Nonce{1},
+		targetStatus: targetStatus{
+			State:          saltpeter.Failed,
+			Flags:          0x7f,
+			Code:           1,
+			Signal:         9,
+			GrantedMillis:  1,
+			StartedMillis:  1,
+			EndedMillis:    1,
+			NextSeq:        2,
+			StoredBytes:    1,
+			TruncatedBytes: 1,
+			Text:           "t"},
+	}
 	return h
 }
 
@@ -388,7 +447,14 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 	reader := &snapshotReader{r: bufio.NewReader(bytes.NewReader(snapshotBytes(t, h.store))), sum: sha256.New()}
 	reader.readBytes(len(snapshotMagic) + 1)
 	isSet := make(map[string]bool)
-	recordTypes := map[recordKind]any{kindHead: headRecord{}, kindJob: jobRecord{}, kindRun: runRecord{}, kindPage: pageRecord{}, kindStartKey: startKey{}, kindNode: NodeRecord{}}
+	recordTypes := map[recordKind]any{
+		kindHead:     headRecord{},
+		kindJob:      jobRecord{},
+		kindRun:      runRecord{},
+		kindPage:     pageRecord{},
+		kindStartKey: startKey{},
+		kindNode:     NodeRecord{},
+	}
 	for _, v := range recordTypes {
 		collectSetFields(isSet, reflect.ValueOf(v))
 	}
@@ -421,7 +487,8 @@ func TestSnapshotWritesEveryField(t *testing.T) {
 func collectSetFields(isSet map[string]bool, v reflect.Value) {
 	for i := range v.NumField() {
 		value, field := v.Field(i), v.Type().Field(i)
-		isNested := field.Anonymous || (value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath())
+		isNested := field.Anonymous ||
+			(value.Kind() == reflect.Struct && value.Type().PkgPath() == reflect.TypeFor[headRecord]().PkgPath())
 		switch {
 		case field.Tag.Get("cbor") == "-", !field.IsExported() && !field.Anonymous:
 			continue

@@ -12,7 +12,8 @@ import (
 
 // TestStatesDoc checks that the tables in docs/states.md match the code. Run it with -update to regenerate them.
 func TestStatesDoc(t *testing.T) {
-	manual.Keep(t, "../docs/states.md", "go test ./fsm -update", map[string]string{"runs": runTable(), "targets": targetTable(), "silence": silenceTable()})
+	manual.Keep(t, "../docs/states.md", "go test ./fsm -update",
+		map[string]string{"runs": runTable(), "targets": targetTable(), "silence": silenceTable()})
 }
 
 func runTable() string {
@@ -47,7 +48,9 @@ func silenceTable() string {
 		if from.Final() {
 			continue
 		}
-		to := slices.DeleteFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool { return !canEndBySilence(from, s) })
+		to := slices.DeleteFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
+			return !canEndBySilence(from, s)
+		})
 		certainty := "confirmed"
 		if commandMayHaveRun(from) {
 			certainty = "assumed"

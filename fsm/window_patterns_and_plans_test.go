@@ -10,7 +10,9 @@ func newSetWindows(windows ...saltpeter.Window) *SetWindows { return &SetWindows
 
 func machineWindows(names ...string) (list []saltpeter.Window) {
 	for _, name := range names {
-		list = append(list, saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: name, Pattern: saltpeter.IsPattern(name)})
+		list = append(list, saltpeter.Window{
+			Scope: saltpeter.ScopeMachine, Name: name, Pattern: saltpeter.IsPattern(name),
+		})
 	}
 	return list
 }
@@ -25,8 +27,11 @@ func jobAllowingOverlap(name string) *saltpeter.Job {
 // docs/promises.md).
 func TestWindowPatternCoversNewNames(t *testing.T) {
 	h := newHarness(t)
-	mustAccept(t, h.apply(newSetWindows(append(machineWindows("web-*", "db-1"), saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "back*", Pattern: true},
-		saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "b?", Pattern: true})...)))
+	mustAccept(t,
+		h.apply(newSetWindows(append(machineWindows("web-*", "db-1"), saltpeter.Window{
+			Scope: saltpeter.ScopeJob, Name: "back*", Pattern: true,
+		},
+			saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "b?", Pattern: true})...)))
 	free := testJob("free")
 	covered := testJob("backup")
 	grouped := testJob("x")
@@ -44,7 +49,8 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 			t.Errorf("machine %d is %s, want %s", i, got, want)
 		}
 	}
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(Lifted); got.Count != 1 || h.store.View().KeptFrom("web-new", h.now) != "" {
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(Lifted); got.Count != 1 ||
+		h.store.View().KeptFrom("web-new", h.now) != "" {
 		t.Errorf("lifted %+v", got)
 	}
 }
@@ -53,7 +59,9 @@ func TestPlannedWindowStartsOnSchedule(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
 	h.now = (t0 + 10) * 1000
-	plan := newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 20) * 1000, UntilMillis: (t0 + 30) * 1000})
+	plan := newSetWindows(saltpeter.Window{
+		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 20) * 1000, UntilMillis: (t0 + 30) * 1000,
+	})
 	mustAccept(t, h.apply(plan))
 	mustAccept(t, h.apply(plan))
 	if n := len(h.store.View().Windows()); n != 1 {
@@ -79,7 +87,10 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
 	h.now = (t0 + 10) * 1000
-	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000})))
+	mustAccept(t,
+		h.apply(newSetWindows(saltpeter.Window{
+			Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
+		})))
 	h.now = (t0 + 12) * 1000
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(Lifted); got.Count != 1 {
 		t.Fatalf("%+v", got)
@@ -93,7 +104,9 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 		t.Errorf("when it was to begin: %+v", got)
 	}
 	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m"})))
-	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000})))
+	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
+		Scope: saltpeter.ScopeMachine, Name: "m", Planned: true, FromMillis: h.now + 1000,
+	})))
 	if h.store.View().KeptFrom("m", h.now) == "" {
 		t.Error("a plan has ended the maintenance that is on")
 	}
@@ -106,10 +119,14 @@ func TestSetWindowsIsAtomic(t *testing.T) {
 		last saltpeter.Window
 		want saltpeter.ErrorCode
 	}{
-		"a pause":              {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}, saltpeter.CodeInvalid},
-		"all with a name":      {saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
-		"a pattern without":    {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pattern: true}, saltpeter.CodeInvalid},
-		"over before it began": {saltpeter.Window{Scope: saltpeter.ScopeAll, Planned: true, FromMillis: h.now + 9, UntilMillis: h.now + 9}, saltpeter.CodeInvalid},
+		"a pause": {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true},
+			saltpeter.CodeInvalid},
+		"all with a name": {saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
+		"a pattern without": {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pattern: true},
+			saltpeter.CodeInvalid},
+		"over before it began": {saltpeter.Window{
+			Scope: saltpeter.ScopeAll, Planned: true, FromMillis: h.now + 9, UntilMillis: h.now + 9,
+		}, saltpeter.CodeInvalid},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -136,7 +153,14 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	jobs, settings := h.store.state.revision.Jobs, h.store.state.settingsJSON
 	apply := func(id string) {
-		mustAccept(t, h.apply(&ApplyConfig{ID: id, Last: true, Jobs: jobs, Settings: settings, FilesDigest: id, Maintenance: saltpeter.FileMaintenance{Machines: []string{"web-*"}}}))
+		mustAccept(t, h.apply(&ApplyConfig{
+			ID:          id,
+			Last:        true,
+			Jobs:        jobs,
+			Settings:    settings,
+			FilesDigest: id,
+			Maintenance: saltpeter.FileMaintenance{Machines: []string{"web-*"}},
+		}))
 	}
 	apply("1")
 	if h.store.View().KeptFrom("web-1", h.now) != "" {
@@ -151,7 +175,10 @@ func TestFileWindowWildcardsNeedRules1(t *testing.T) {
 		t.Fatal("web-1 may start")
 	}
 	h.now += 1000
-	mustAccept(t, h.apply(&MaintainFiles{On: saltpeter.FileMaintenance{Groups: []string{"g"}}, Off: saltpeter.FileMaintenance{Machines: []string{"web-*"}}}))
+	mustAccept(t, h.apply(&MaintainFiles{
+		On:  saltpeter.FileMaintenance{Groups: []string{"g"}},
+		Off: saltpeter.FileMaintenance{Machines: []string{"web-*"}},
+	}))
 	if h.store.View().KeptFrom("web-1", h.now) != "" || h.claim("j", t0+1).Skip != saltpeter.SkipMaintenance {
 		t.Errorf("%+v", h.store.View().Windows())
 	}

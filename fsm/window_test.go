@@ -135,13 +135,16 @@ func TestSetWindowRejectsInvalidWindows(t *testing.T) {
 		win  saltpeter.Window
 		want saltpeter.ErrorCode
 	}{
-		"no scope":             {saltpeter.Window{}, saltpeter.CodeInvalid},
-		"unknown scope":        {saltpeter.Window{Scope: 9, Name: "x"}, saltpeter.CodeInvalid},
-		"all with a name":      {saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
-		"a group without":      {saltpeter.Window{Scope: saltpeter.ScopeGroup}, saltpeter.CodeInvalid},
-		"a paused machine":     {saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Pause: true}, saltpeter.CodeInvalid},
-		"an unknown paused":    {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "x", Pause: true}, saltpeter.CodeNotFound},
-		"over before it began": {saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now}, saltpeter.CodeInvalid},
+		"no scope":        {saltpeter.Window{}, saltpeter.CodeInvalid},
+		"unknown scope":   {saltpeter.Window{Scope: 9, Name: "x"}, saltpeter.CodeInvalid},
+		"all with a name": {saltpeter.Window{Scope: saltpeter.ScopeAll, Name: "x"}, saltpeter.CodeInvalid},
+		"a group without": {saltpeter.Window{Scope: saltpeter.ScopeGroup}, saltpeter.CodeInvalid},
+		"a paused machine": {saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Pause: true},
+			saltpeter.CodeInvalid},
+		"an unknown paused": {saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "x", Pause: true},
+			saltpeter.CodeNotFound},
+		"over before it began": {saltpeter.Window{Scope: saltpeter.ScopeAll, UntilMillis: h.now},
+			saltpeter.CodeInvalid},
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -253,7 +256,12 @@ func TestRetainDeletesEndedWindows(t *testing.T) {
 	}
 	list := make([]*saltpeter.Window, maxStoredWindows+10)
 	for i := range list {
-		list[i] = &saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: fmt.Sprint(i), FromMillis: h.now, OffMillis: h.now - int64(boolToInt(i >= 5))}
+		list[i] = &saltpeter.Window{
+			Scope:      saltpeter.ScopeMachine,
+			Name:       fmt.Sprint(i),
+			FromMillis: h.now,
+			OffMillis:  h.now - int64(boolToInt(i >= 5)),
+		}
 	}
 	list[0].OffMillis = 0
 	h.store.state.windows = newWindowSet(list)
@@ -271,7 +279,8 @@ func TestBeginEpoch(t *testing.T) {
 	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
 	v := h.store.View()
 	if v.Epoch() != 2 || v.UnfinishedCount() != 0 || h.jobStatus("a").Mark != t0+50 || h.jobStatus("b").Mark != t0+50 {
-		t.Fatalf("epoch %d, %d unfinished, marks %d %d", v.Epoch(), v.UnfinishedCount(), h.jobStatus("a").Mark, h.jobStatus("b").Mark)
+		t.Fatalf("epoch %d, %d unfinished, marks %d %d",
+			v.Epoch(), v.UnfinishedCount(), h.jobStatus("a").Mark, h.jobStatus("b").Mark)
 	}
 	for _, ref := range []saltpeter.TargetRef{granted, launched, {Run: 2}, {Run: 2, Target: 1}} {
 		if got := h.target(ref); got.State != saltpeter.Lost || !got.Presumed || got.Text != "restored" {
@@ -337,7 +346,14 @@ func TestPullMarksThenSkipSeriesOverExistingRun(t *testing.T) {
 	h.applyAsLeader(&PullMarks{To: t0 + 10})
 	h.now = (t0 + 200) * 1000
 	missed := func(tick int64, count uint64) saltpeter.ClaimResult {
-		c := saltpeter.Claim{Job: "j", Digest: h.jobStatus("j").Digest, Tick: tick, Skip: saltpeter.SkipMissed, Last: t0 + 130, Count: count}
+		c := saltpeter.Claim{
+			Job:    "j",
+			Digest: h.jobStatus("j").Digest,
+			Tick:   tick,
+			Skip:   saltpeter.SkipMissed,
+			Last:   t0 + 130,
+			Count:  count,
+		}
 		return h.applyAsLeader(&ClaimRuns{Claims: []saltpeter.Claim{c}}).(Claimed).Results[0]
 	}
 	if got := missed(t0+100, 3); got != futureClaim || h.jobStatus("j").Mark != t0+100 {
