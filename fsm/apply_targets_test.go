@@ -91,8 +91,8 @@ func TestNamedMachinesOverrideNumberOfTargets(t *testing.T) {
 	machines := []string{"a", "b", "c"}
 	started := h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: machines}}).(RunStarted)
 	h.applyAsLeader(&SetTargets{Run: started.Run, Attempt: "1", Last: true, Machines: machines})
-	if launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch; !slices.Equal(launch.Machines,
-		machines) {
+	launch := h.applyAsLeader(&LaunchBatch{Run: started.Run}).(BatchLaunched).Launch
+	if !slices.Equal(launch.Machines, machines) {
 		t.Errorf("launched on %v", launch.Machines)
 	}
 }
@@ -174,10 +174,8 @@ func TestLaunchFromEarlierTermIsRejected(t *testing.T) {
 		t.Fatalf("%+v", first)
 	}
 	mustReject(t, h.applyWith(staleEnv, &LaunchBatch{Run: run}), saltpeter.CodeNoLeader)
-	mustReject(t,
-		h.applyWith(staleEnv, &EndTargets{
-			Run: run, Ends: []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}},
-		}), saltpeter.CodeNoLeader)
+	ends := []saltpeter.TargetEnd{{From: saltpeter.Launched, State: saltpeter.NotStarted}}
+	mustReject(t, h.applyWith(staleEnv, &EndTargets{Run: run, Ends: ends}), saltpeter.CodeNoLeader)
 }
 
 // A launcher may publish to the job's target expression only if the batch contains every machine that the expression
@@ -202,8 +200,8 @@ func TestLaunchAllMatched(t *testing.T) {
 				Request: saltpeter.StartRequest{Job: "j", Key: "k", Machines: test.subset},
 			}).(RunStarted)
 			h.applyAsLeader(&SetTargets{Run: r.Run, Attempt: "1", Last: true, Machines: test.machines, Down: test.down})
-			if launch := h.applyAsLeader(
-				&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch; launch.AllMatched != test.want {
+			launch := h.applyAsLeader(&LaunchBatch{Run: r.Run}).(BatchLaunched).Launch
+			if launch.AllMatched != test.want {
 				t.Fatalf("%+v", launch)
 			}
 		})
@@ -232,9 +230,11 @@ func TestEndTargetsAllowsOnlyValidTransitions(t *testing.T) {
 					Run: ref.Run, Ends: []saltpeter.TargetEnd{end, {Target: 9, From: from, State: to}},
 				}))
 				beforeGrant := actual == saltpeter.Waiting || actual == saltpeter.Launched
-				allowed := actual == from &&
-					((beforeGrant && (to == saltpeter.NotStarted || to == saltpeter.Unreachable)) ||
-						(!beforeGrant && to == saltpeter.Lost))
+				validEnd := to == saltpeter.Lost
+				if beforeGrant {
+					validEnd = to == saltpeter.NotStarted || to == saltpeter.Unreachable
+				}
+				allowed := actual == from && validEnd
 				if got := h.target(ref); (got.State != actual) != allowed ||
 					(allowed && (got.State != to || got.Presumed == beforeGrant || got.Code != to.Code())) {
 					t.Fatalf("in %s, silence as %s from %s: %+v", actual, to, from, got)

@@ -35,22 +35,34 @@ func TestClaimRunsIgnoresInvalidClaims(t *testing.T) {
 		claim saltpeter.Claim
 		want  saltpeter.ClaimResult
 	}{
-		"another definition": {saltpeter.Claim{Job: "j", Tick: t0 + 1},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
-		"unknown job": {saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale}},
-		"a manual run's tick": {saltpeter.Claim{Job: "j", Digest: digest},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
-		"before 1970": {saltpeter.Claim{Job: "j", Digest: digest, Tick: -1},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided}},
-		"the end of time": {saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64},
-			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
-		"a skip beyond now": {saltpeter.Claim{
-			Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed,
-		}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
-		"a skip without an end": {saltpeter.Claim{
-			Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed,
-		}, saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly}},
+		"another definition": {
+			saltpeter.Claim{Job: "j", Tick: t0 + 1},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale},
+		},
+		"unknown job": {
+			saltpeter.Claim{Job: "x", Digest: digest, Tick: t0 + 1},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimStale},
+		},
+		"a manual run's tick": {
+			saltpeter.Claim{Job: "j", Digest: digest},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided},
+		},
+		"before 1970": {
+			saltpeter.Claim{Job: "j", Digest: digest, Tick: -1},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimDecided},
+		},
+		"the end of time": {
+			saltpeter.Claim{Job: "j", Digest: digest, Tick: math.MaxInt64},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
+		},
+		"a skip beyond now": {
+			saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: t0 + 101, Skip: saltpeter.SkipMissed},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
+		},
+		"a skip without an end": {
+			saltpeter.Claim{Job: "j", Digest: digest, Tick: t0 + 1, Last: math.MaxInt64, Skip: saltpeter.SkipMissed},
+			saltpeter.ClaimResult{Outcome: saltpeter.ClaimEarly},
+		},
 	}
 	h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 	for name, test := range tests {

@@ -136,10 +136,8 @@ func TestExecuteBatchRespectsMaintenanceAndKill(t *testing.T) {
 		len(launch.Machines) != 1 || launch.Machines[0] != "b" {
 		t.Errorf("%+v", launch)
 	}
-	h.reportExecution(&saltpeter.Launch{
-		ID: h.run(num).Batches[0].Launch, Run: num, Targets: h.run(num).Batches[0].Targets,
-	}, 0,
-		resultUpdate(1, 0))
+	batch := h.run(num).Batches[0]
+	h.reportExecution(&saltpeter.Launch{ID: batch.Launch, Run: num, Targets: batch.Targets}, 0, resultUpdate(1, 0))
 	h.now += 1000
 	num = h.claim("j", t0+2).Run
 	mustAccept(t, h.applyAsLeader(&SetTargets{Run: num, Attempt: "1", Last: true, Machines: []string{"b"}}))

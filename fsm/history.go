@@ -12,7 +12,7 @@ import (
 // packed into a row of a block. A late result or a kill unpacks it again.
 //
 // Each node packs at its own pace, so no command result, event or snapshot may depend on whether a run is packed.
-// TestRandomWorlds checks this with replicas that pack immediately, late and never.
+// TestRandomSimulations checks this with replicas that pack immediately, late and never.
 //
 // Reading a packed run returns a copy, so all changes must go through state.mutRun.
 type history struct {

@@ -36,9 +36,7 @@ func checkSameQueryResults(t testingT, got, unpacked *View) {
 		{NotAllOK: true},
 		{Job: "a", NotAllOK: true},
 		{Causes: []string{saltpeter.CauseManual, saltpeter.CauseRetry}},
-		{
-			Jobs: func(name string) bool { return name > "a" },
-		},
+		{Jobs: func(name string) bool { return name > "a" }},
 		{OutputDropped: true},
 		{Job: "a", OutputDropped: true},
 		{State: func(s saltpeter.RunState) bool { return s == saltpeter.RunFailed }},

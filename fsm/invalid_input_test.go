@@ -89,7 +89,7 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 				t.Fatalf("answer %+v", resp)
 			}
 			for _, valid := range []saltpeter.Update{
-				// Covers only applies to UpdateSkip
+				// Covers is ignored here, because it only applies to UpdateSkip.
 				{Kind: saltpeter.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
 				{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: saltpeter.MaxCovers, Skipped: saltpeter.MaxSkipped},
 			} {
@@ -139,8 +139,8 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 			default:
 				t.Fatal("Halted is not closed")
 			}
-			if err, _ := store.Apply(&raft.Log{Index: 2, Data: entry.Append(nil, good)}).(error); !errors.Is(err,
-				ErrHalted) {
+			next := &raft.Log{Index: 2, Data: entry.Append(nil, good)}
+			if err, _ := store.Apply(next).(error); !errors.Is(err, ErrHalted) {
 				t.Fatalf("applied after it had halted: %v", err)
 			}
 			if _, err := store.Snapshot(); !errors.Is(err, ErrHalted) || store.AppliedIndex() != 0 || changed != 0 {

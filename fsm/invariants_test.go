@@ -41,13 +41,7 @@ func checkConsistent(t testingT, s *state) {
 	active := make(map[string]int)
 	runs := make(map[string][]uint64)
 	refs := make(map[saltpeter.Digest]int)
-	targets := 0
-	empty := 0
-	finished := 0
-	unfinished := 0
-	launches := 0
-	named := 0
-	retries := 0
+	var targets, empty, finished, unfinished, launches, named, retries int
 	var output uint64
 	outputByJob := make(map[string]uint64)
 	byEnd, withOutput := finishedRunKeys(t, s, false), finishedRunKeys(t, s, true)
@@ -84,11 +78,11 @@ func checkConsistent(t testingT, s *state) {
 		if _, indexed := s.reconnectedRuns.Get(r.Num); indexed != (r.Backs > 0) {
 			t.Fatalf("run %d with %d machines back is found as one: %t", r.Num, r.Backs, indexed)
 		}
-		if _, indexed := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num}); indexed != r.awaitsRetry() ||
-			(indexed &&
-				!slices.Contains([]saltpeter.RunState{saltpeter.RunFailed, saltpeter.RunLaunchFailed}, r.State)) {
+		_, inRetries := s.retriesByTime.Get(timeKey[uint64]{retryMillis(r), r.Num})
+		failed := r.State == saltpeter.RunFailed || r.State == saltpeter.RunLaunchFailed
+		if inRetries != r.awaitsRetry() || (inRetries && !failed) {
 			t.Fatalf("run %d is %s with %+v, and is found among those to be tried again: %t",
-				r.Num, r.State, r.Attempt, indexed)
+				r.Num, r.State, r.Attempt, inRetries)
 		}
 		retries += boolToInt(r.awaitsRetry())
 		_, inUnfinished := s.unfinished.Get(r.Num)
@@ -233,12 +227,13 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 		reconnected += boolToInt(tgt.hasFlag(flagReconnected))
 		stored += tgt.StoredBytes
 		checkTarget(t, r, i)
-		if machine := tgt.machine.Value(); seen[machine] {
+		machine := tgt.machine.Value()
+		if seen[machine] {
 			t.Fatalf("run %d has machine %q twice", r.Num, machine)
-		} else if at, ok := r.findMachine(machine); !ok || at != i {
+		}
+		seen[machine] = true
+		if at, ok := r.findMachine(machine); !ok || at != i {
 			t.Fatalf("machine %q of run %d is found at %d, want %d", machine, r.Num, at, i)
-		} else {
-			seen[machine] = true
 		}
 	}
 	if counts != r.Counts || assumed != r.assumedCount || reconnected != r.Backs || stored != r.storedBytes {
@@ -248,8 +243,9 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 	if (r.State == saltpeter.RunRunning && counts.Unfinished() == 0) || (r.State.Final() && counts.Unfinished() > 0) {
 		t.Fatalf("run %d is %s with %d unfinished targets", r.Num, r.State, counts.Unfinished())
 	}
-	if outcome := r.computeOutcome(job); r.State.Final() && r.State != saltpeter.RunLaunchFailed &&
-		r.numTargets() > 0 && (r.State != outcome.state || r.Ignored != outcome.ignored) {
+	outcome := r.computeOutcome(job)
+	decidedByTargets := r.State.Final() && r.State != saltpeter.RunLaunchFailed && r.numTargets() > 0
+	if decidedByTargets && (r.State != outcome.state || r.Ignored != outcome.ignored) {
 		t.Fatalf("run %d is %s with %d ignored, its targets make it %+v", r.Num, r.State, r.Ignored, outcome)
 	}
 	for i := range r.launchCursor {

@@ -85,9 +85,8 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 func TestSetAlertsNotifiesOncePerChange(t *testing.T) {
 	h := newHarnessWithNewestRules(t)
 	settings := saltpeter.DefaultSettings()
-	salt, window := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}, saltpeter.Alert{
-		Kind: saltpeter.AlertMaintenance, Name: "all",
-	}
+	salt := saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "no master"}
+	window := saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: "all"}
 	// No channel is configured yet, so this notifies no one.
 	mustAccept(t, h.applyAsLeader(&SetAlerts{Alerts: []saltpeter.Alert{salt}}))
 	settings.Notify = []string{"ops"}

@@ -106,8 +106,8 @@ func (h *harness) addMonthOfRuns(runs, machines int) {
 			if rng.IntN(100) == 0 {
 				t.State, t.Code = saltpeter.Failed, 1
 			}
-			a.env.Millis, r.Batches[0].Targets = max(a.env.Millis, t.EndedMillis), append(r.Batches[0].Targets,
-				uint32(i))
+			a.env.Millis = max(a.env.Millis, t.EndedMillis)
+			r.Batches[0].Targets = append(r.Batches[0].Targets, uint32(i))
 		}
 		r.setTargets(fleet)
 		s.targetCount += machines

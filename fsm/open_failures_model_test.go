@@ -79,8 +79,10 @@ func (m *openFailureModel) check(t testingT, s *state) {
 		m.recordRun(s, r)
 	}
 	for _, r := range s.runs.all() {
-		for i := uint32(0); i < r.numTargets() && runFailed(r) && !m.finishedBefore[r.Num] &&
-			!m.overwritten[r.Job]; i++ {
+		if !runFailed(r) || m.finishedBefore[r.Num] || m.overwritten[r.Job] {
+			continue
+		}
+		for i := range r.numTargets() {
 			tgt := r.targetAt(i)
 			if !tgt.isFailure() || (tgt.State == saltpeter.Unreachable && r.Ignored > 0) ||
 				m.newestClearingRun(r.Job, tgt.machine.Value()) >= r.Num {

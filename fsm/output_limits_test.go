@@ -105,8 +105,8 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 				t.Errorf("after a snapshot %d, want %d: %v", s.outputBytes, want, err)
 			}
 			h.report(ref, 1, resultUpdate(3, 0))
-			(&applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}).dropRun(
-				h.store.state.mutRun(ref.Run))
+			a := &applier{s: h.store.state, env: &Envelope{}, effects: (*storeEffects)(h.store)}
+			a.dropRun(h.store.state.mutRun(ref.Run))
 			if h.store.state.outputBytes != 0 {
 				t.Errorf("%d bytes are counted once the run is gone", h.store.state.outputBytes)
 			}

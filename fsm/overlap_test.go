@@ -136,8 +136,8 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 			}))
 			h.endTargets(h.applyAsLeader(&LaunchBatch{Run: num}).(BatchLaunched).Launch, test.codes...)
 			next := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch
-			if again := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch; (again == nil) !=
-				(next == nil) || (next == nil) != test.stops {
+			again := h.applyAsLeader(&LaunchBatch{Run: num, Batch: 1}).(BatchLaunched).Launch
+			if (again == nil) != (next == nil) || (next == nil) != test.stops {
 				t.Fatalf("%+v, again %+v", next, again)
 			}
 			if !test.stops {

@@ -56,8 +56,9 @@ func TestPurityCheckDetectsViolations(t *testing.T) {
 		`type s struct{ m map[int]bool }; func f(x *s) { for range x.m {} }`: "ranges over a map",
 		`type n map[int]bool; func f(x n) { for range x {} }`:                "ranges over a map",
 		`func f() { for range make(map[int]int) {} }`:                        "ranges over a map",
-		`import "x/y"; func f() { for range y.M {} }`: "ranges over what this test " +
-			"can't tell",
+
+		`import "x/y"; func f() { for range y.M {} }`: "ranges over what this test can't tell",
+
 		`var changed = 1; func f() { changed++ }`:                                   "changes a global",
 		`import "slices"; func f(l []int) { for range slices.Backward(l) {} }`:      "",
 		`func f(l []int, n uint32) { for range l {}; for range n {}; for {break} }`: "",

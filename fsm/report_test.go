@@ -106,9 +106,8 @@ func TestReportIsIdempotent(t *testing.T) {
 			t.Fatalf("%+v", resp)
 		}
 	}
-	soft, remark := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}, saltpeter.Update{
-		Kind: saltpeter.UpdateRemark, Text: "look",
-	}
+	soft := saltpeter.Update{Kind: saltpeter.UpdateSoftTimeout, Text: "slow"}
+	remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "look"}
 	h.report(ref, 1, soft, remark)
 	h.report(ref, 1, soft, remark)
 	eventCount := 0

@@ -86,9 +86,9 @@ func TestRetryRunsOnFailedMachines(t *testing.T) {
 		second.Key != "retry 1 of "+first.ID || second.Tick != 0 {
 		t.Fatalf("%+v", second)
 	}
-	if got := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried); !slices.Equal(got.Runs,
-		[]uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
-		t.Fatalf("again: %+v", got)
+	repeated := h.applyAsLeader(&RetryRuns{Runs: []uint64{launch.Run, 77}}).(Retried)
+	if !slices.Equal(repeated.Runs, []uint64{second.Num, 0}) || h.store.View().s.runs.Len() != 2 {
+		t.Fatalf("again: %+v", repeated)
 	}
 	h.endTargets(secondLaunch, 0, 1)
 	h.now += 300_000

@@ -146,9 +146,8 @@ func TestMissedTicksAreRecorded(t *testing.T) {
 
 // Ticks that would not have run anyway, because of maintenance or a pause, are not recorded as missed.
 func TestMissedTicksUnderMaintenance(t *testing.T) {
-	all, paused := saltpeter.Window{Scope: saltpeter.ScopeAll}, saltpeter.Window{
-		Scope: saltpeter.ScopeJob, Name: "j", Pause: true,
-	}
+	all := saltpeter.Window{Scope: saltpeter.ScopeAll}
+	paused := saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "j", Pause: true}
 	for name, test := range map[string]struct {
 		win           saltpeter.Window // set at t0+10
 		canceled      bool             // at t0+30
@@ -199,8 +198,8 @@ func TestClaimFromEarlierTermIsRejected(t *testing.T) {
 	h.term++
 	status, _ := h.store.View().Job("j")
 	h.now += 5000
-	mustReject(t, h.applyWith(env,
-		&ClaimRuns{Claims: []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}}), saltpeter.CodeNoLeader)
+	claims := []saltpeter.Claim{{Job: "j", Digest: status.Digest, Tick: t0 + 1}}
+	mustReject(t, h.applyWith(env, &ClaimRuns{Claims: claims}), saltpeter.CodeNoLeader)
 }
 
 func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {

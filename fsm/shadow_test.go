@@ -29,12 +29,14 @@ func TestShadowModeSkipsEveryTick(t *testing.T) {
 	}
 	h.now = (t0 + 7) * 1000
 	status := h.jobStatus("theirs")
-	h.applyClaims(saltpeter.Claim{
-		Job: "theirs", Digest: status.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: saltpeter.SkipNoLauncher,
-	},
+	h.applyClaims(
+		saltpeter.Claim{
+			Job: "theirs", Digest: status.Digest, Tick: t0 + 5, Last: t0 + 6, Count: 2, Skip: saltpeter.SkipNoLauncher,
+		},
 		saltpeter.Claim{
 			Job: "theirs", Digest: status.Digest, Tick: t0 + 7, Last: t0 + 7, Count: 1, Skip: saltpeter.SkipMissed,
-		})
+		},
+	)
 	if got := h.skipSummaries("theirs"); !slices.Equal(got, []string{"shadow 5", "missed 1"}) {
 		t.Errorf("%q", got)
 	}

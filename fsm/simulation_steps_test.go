@@ -263,8 +263,8 @@ func (sim *simulation) recordAcceptedOutput(before *View, rep saltpeter.Report, 
 
 func (sim *simulation) randomUpdate(seq *uint64) saltpeter.Update {
 	update := saltpeter.Update{
-		Kind: pick(sim, "word", saltpeter.UpdateStarted, saltpeter.UpdateOutput, saltpeter.UpdateOutput,
-			saltpeter.UpdateOutput,
+		Kind: pick(sim, "word",
+			saltpeter.UpdateStarted, saltpeter.UpdateOutput, saltpeter.UpdateOutput, saltpeter.UpdateOutput,
 			saltpeter.UpdateSkip, saltpeter.UpdateResult, saltpeter.UpdateDeclined, saltpeter.UpdateRemark,
 			saltpeter.UpdateSoftTimeout, 99),
 	}
@@ -274,8 +274,8 @@ func (sim *simulation) randomUpdate(seq *uint64) saltpeter.Update {
 	case saltpeter.UpdateSkip:
 		update.Covers, update.Skipped = uint64(sim.intn(4, "covers")), 7
 	case saltpeter.UpdateResult:
-		update.Code, update.Cause = pick(sim, "code", 0, 0, 3), pick(sim, "cause", saltpeter.EndExit, saltpeter.EndExit,
-			saltpeter.EndTimeout, saltpeter.EndKill)
+		update.Code = pick(sim, "code", 0, 0, 3)
+		update.Cause = pick(sim, "cause", saltpeter.EndExit, saltpeter.EndExit, saltpeter.EndTimeout, saltpeter.EndKill)
 	case saltpeter.UpdateDeclined:
 		update.Cause = pick(sim, "cause", saltpeter.EndExit, saltpeter.EndKill)
 	default:

@@ -348,17 +348,16 @@ func (sim *simulation) configure() {
 	settings.OutputTotal = pick(sim, "output", int64(20), 1<<20)
 	settings.HistoryDelay = pick(sim, "delay", 0, time.Second)
 	settings.FeedTotal = pick(sim, "feed", int64(8<<10), 16<<10)
-	settings.Resources = pick(sim, "resources", nil, map[string]saltpeter.Resource{
-		"db": {Most: 2}, "heavy": {Most: 1, Each: true},
-	}, map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
+	settings.Resources = pick(sim, "resources", nil,
+		map[string]saltpeter.Resource{"db": {Most: 2}, "heavy": {Most: 1, Each: true}},
+		map[string]saltpeter.Resource{"db": {Most: 1}, "*": {Most: 3}})
 	settingsJSON, err := json.Marshal(settings)
 	if err != nil {
 		sim.t.Fatalf("settings: %v", err)
 	}
 	sim.configs++
-	put, conf := &PutDefinitions{}, &ApplyConfig{
-		ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files")),
-	}
+	put := &PutDefinitions{}
+	conf := &ApplyConfig{ID: fmt.Sprint("c", sim.configs), FilesDigest: fmt.Sprint("f", sim.intn(3, "files"))}
 	for _, name := range []string{"a", "b", "c"} {
 		if sim.configs > 1 && sim.chance(15, "removed") {
 			continue
@@ -370,8 +369,8 @@ func (sim *simulation) configure() {
 		j.OutputLimit = pick(sim, "limit", int64(10), 1<<20)
 		if name == "c" {
 			j.NumberOfTargets, j.Batch = 3, saltpeter.Batch{Size: 1}
-			j.Overlap, j.StopAfter = pick(sim, "overlap", "", saltpeter.OverlapMachine), pick(sim, "stop",
-				saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
+			j.Overlap = pick(sim, "overlap", "", saltpeter.OverlapMachine)
+			j.StopAfter = pick(sim, "stop", saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
 		}
 		if name != "c" {
 			j.Retry = pick(sim, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1},
@@ -381,8 +380,8 @@ func (sim *simulation) configure() {
 			j.After = "a"
 		}
 		if name == "a" {
-			j.Unreachable, j.Success = pick(sim, "unreachable", 0, 3000, saltpeter.Whole), pick(sim, "success",
-				saltpeter.Share(0), 5000)
+			j.Unreachable = pick(sim, "unreachable", 0, 3000, saltpeter.Whole)
+			j.Success = pick(sim, "success", saltpeter.Share(0), 5000)
 		}
 		if name != "b" && sim.primary.store.View().Follows(CodeRules2) {
 			j.Notify = pick(sim, "notify", nil, []string{"ops"})
@@ -396,8 +395,8 @@ func (sim *simulation) configure() {
 			j.Splay = pick(sim, "splay", 0, 0, 2*time.Second)
 			j.StartWithin = pick(sim, "start within", 0, time.Second, time.Hour)
 			if name != "a" && j.After == "" {
-				j.AfterAll, j.AfterFailure = pick(sim, "after all", nil, []string{"a", "b"}), pick(sim, "after failure",
-					"", "a")
+				j.AfterAll = pick(sim, "after all", nil, []string{"a", "b"})
+				j.AfterFailure = pick(sim, "after failure", "", "a")
 			}
 		}
 		enc, err := j.Encode()

@@ -115,8 +115,8 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newHarnessWithActiveRuns(t)
 			corrupt(h.store.state)
-			if _, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking); !errors.Is(err,
-				ErrSnapshot) {
+			_, _, err := readSnapshot(bytes.NewReader(snapshotBytes(t, h.store)), eagerPacking)
+			if !errors.Is(err, ErrSnapshot) {
 				t.Fatalf("got %v", err)
 			}
 		})
@@ -406,7 +406,8 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 			NextSeq:        2,
 			StoredBytes:    1,
 			TruncatedBytes: 1,
-			Text:           "t"},
+			Text:           "t",
+		},
 	}
 	return h
 }

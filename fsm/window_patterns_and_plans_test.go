@@ -27,11 +27,10 @@ func jobAllowingOverlap(name string) *saltpeter.Job {
 // docs/promises.md).
 func TestWindowPatternCoversNewNames(t *testing.T) {
 	h := newHarness(t)
-	mustAccept(t,
-		h.apply(newSetWindows(append(machineWindows("web-*", "db-1"), saltpeter.Window{
-			Scope: saltpeter.ScopeJob, Name: "back*", Pattern: true,
-		},
-			saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "b?", Pattern: true})...)))
+	windows := append(machineWindows("web-*", "db-1"),
+		saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "back*", Pattern: true},
+		saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: "b?", Pattern: true})
+	mustAccept(t, h.apply(newSetWindows(windows...)))
 	free := testJob("free")
 	covered := testJob("backup")
 	grouped := testJob("x")
@@ -87,10 +86,9 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), jobAllowingOverlap("j"))
 	h.now = (t0 + 10) * 1000
-	mustAccept(t,
-		h.apply(newSetWindows(saltpeter.Window{
-			Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
-		})))
+	mustAccept(t, h.apply(newSetWindows(saltpeter.Window{
+		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
+	})))
 	h.now = (t0 + 12) * 1000
 	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(Lifted); got.Count != 1 {
 		t.Fatalf("%+v", got)
