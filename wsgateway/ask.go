@@ -15,174 +15,185 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// What is asked of the leader is asked in the session's reader: a wrapper has nothing else to say until it is answered, the
-// grant is in its outbox before the first update is read, and asks of one session can't overtake each other. Those of a wrapper that waits go
-// beside the reader (waiter.aside), and can. An ask ends after lim.Ask, so that heartbeats behind it are answered soon enough.
+// This file handles the requests that a gateway forwards to the leader: hello, start, resume and locked.
+//
+// The session's reader goroutine makes these calls itself. A wrapper has nothing else to send until it gets the
+// response, the grant is in the outbox before the first update is read, and the requests of one session stay in order.
+// Standby wrappers are the exception: their start requests run concurrently (see standbySession.runAsync) and may
+// complete in any order. Each request times out after Limits.Ask, so the heartbeats queued behind it are still answered
+// in time.
 
-// Bounds of what a wrapper may say of itself.
+// Limits on the fields of a wrapper's requests, and the pacing of those requests. Lengths are in bytes.
 const (
-	maxName   = 256 // machine, boot id, host, version
-	maxToken  = 1024
-	maxText   = 4 << 10
-	minSecret = 16
-	maxSecret = 64
-	// A wrapper asks again after retryAfter plus up to as much again, so that a fleet does not ask in step.
-	retryAfter = 300 * time.Millisecond
-	// askCost is what an ask costs in units of lim.Rate, beside its message: it is an entry of the log or a barrier, of high priority. The
-	// asks of a launch with as many runs as there may be are within lim.Burst.
-	askCost = 50
+	// maxNameLen applies to the machine name, boot ID, host name and wrapper version.
+	maxNameLen   = 256
+	maxTokenLen  = 1024
+	maxTextLen   = 4 << 10
+	minSecretLen = 16
+	maxSecretLen = 64
+	// minRetryDelay is the shortest time that a wrapper waits before it repeats a request. Random jitter of up to the
+	// same amount is added, so that a fleet does not retry all at once.
+	minRetryDelay = 300 * time.Millisecond
+	// requestCost is the number of Limits.Rate units that a request to the leader costs, on top of the cost of its
+	// message. A request is expensive because it becomes a high-priority log entry or a barrier. The requests of a
+	// launch with the maximum number of runs still fit in Limits.Burst.
+	requestCost = 50
 )
 
-// message does what a control message says.
-func (s *session) message(ctx context.Context, m *wire.Message) error {
-	var ask func(context.Context, *wire.Message) error
-	switch m.Type {
+// handleMessage dispatches a control message to the handler for its type.
+func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
+	var handler func(context.Context, *wire.Message) error
+	switch msg.Type {
 	case wire.TypeBeat:
-		if err := s.waits.proveAgain(ctx); err != nil {
+		if err := s.standby.recheckKeyIfDue(ctx); err != nil {
 			return err
 		}
-		return s.heartbeat(m)
+		return s.handleHeartbeat(msg)
 	case wire.TypeStarted, wire.TypeResult, wire.TypeDeclined, wire.TypeRemark, wire.TypeSoft:
-		return s.control(ctx, m)
+		return s.handleControlUpdate(ctx, msg)
 	case wire.TypeHello:
-		ask = s.hello
+		handler = s.handleHello
 	case wire.TypeStart:
-		ask = s.start
+		handler = s.handleStart
 	case wire.TypeResume:
-		ask = s.resume
+		handler = s.handleResume
 	case wire.TypeLocked:
-		ask = s.locked
+		handler = s.handleLocked
 	case wire.TypeWait:
-		ask = s.wait
+		handler = s.handleWait
 	default:
-		return violation("unexpected message")
+		return newViolationError("unexpected message")
 	}
-	if err := s.spend(s.waits.priceOf(m)); err != nil {
+	if err := s.throttle(s.standby.costOf(msg)); err != nil {
 		return err
 	}
-	return ask(ctx, m)
+	return handler(ctx, msg)
 }
 
-func (s *session) hello(ctx context.Context, m *wire.Message) error {
-	if s.told || s.helloOver || s.waits != nil {
-		return violation("second hello")
+// handleHello verifies the start token and the machine's identity, and then asks the leader for the runs of the launch.
+// After a retry response the wrapper may repeat the hello, with the same launch, machine and nonce.
+func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
+	if s.runsSent || s.helloRejected || s.standby != nil {
+		return newViolationError("second hello")
 	}
-	c, err := checkHello(m)
+	wrapper, err := parseHello(msg)
 	if err != nil {
 		return err
 	}
-	if again := s.claimed; again != nil && (again.sight.Launch != c.sight.Launch || again.sight.Machine != c.sight.Machine || again.nonce != c.nonce) {
-		return violation("hello changed")
+	if previous := s.wrapper; previous != nil && (previous.info.Launch != wrapper.info.Launch || previous.info.Machine != wrapper.info.Machine || previous.nonce != wrapper.nonce) {
+		return newViolationError("hello changed")
 	}
-	if err := s.checkToken(ctx, c.sight.Launch, m.Token); err != nil {
+	if err := s.verifyToken(ctx, wrapper.info.Launch, msg.Token); err != nil {
 		if errors.Is(err, ErrTokenUnchecked) {
-			return s.retry(0, "the token can't be checked here yet")
+			return s.sendRetry(0, "the token can't be checked here yet")
 		}
-		s.g.note(slog.LevelInfo, m.Machine, "start token refused", "launch", m.Launch, "machine", m.Machine, "err", err)
-		return s.turnDown("token refused")
+		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused", "launch", msg.Launch, "machine", msg.Machine, "err", err)
+		return s.rejectHello("token refused")
 	}
 	transcript := func(exporter []byte) []byte {
-		return wire.Transcript(s.g.cfg.Cluster, m.Launch, m.Machine, m.Nonce, s.challenge[:], exporter)
+		return wire.Transcript(s.gateway.cfg.Cluster, msg.Launch, msg.Machine, msg.Nonce, s.challenge[:], exporter)
 	}
-	if ok, err := s.identify(ctx, m, transcript); err != nil || !ok {
+	if ok, err := s.verifyIdentity(ctx, msg, transcript); err != nil || !ok {
 		return err
 	}
-	if s.claimed == nil {
-		if !s.g.addMachine(c.sight.Machine) {
-			return tooMany
+	if s.wrapper == nil {
+		if !s.gateway.reserveMachineSession(wrapper.info.Machine) {
+			return errTooManySessions
 		}
-		s.claimed = c
-		s.becomeKnown()
+		s.wrapper = wrapper
+		s.markAuthenticated()
 	}
-	return s.askHello(ctx)
+	return s.forwardHello(ctx)
 }
 
-func (s *session) checkToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
+func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, token string) error {
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	return s.g.cfg.Tokens.Verify(ctx, launch, token)
+	return s.gateway.cfg.Tokens.Verify(ctx, launch, token)
 }
 
-// checkHello reads what the wrapper says of itself.
-func checkHello(m *wire.Message) (*claimed, error) {
-	if m.Version != wire.Version {
-		return nil, violation("protocol version is not spoken here")
+// parseHello validates a hello message and returns the identity that the wrapper claims in it.
+func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
+	if msg.Version != wire.Version {
+		return nil, newViolationError("protocol version is not spoken here")
 	}
-	sight := sightOf(m)
-	if sight == nil || len(m.Nonce) != len(saltpeter.Nonce{}) {
-		return nil, malformed("hello without launch, machine or nonce")
+	info := parseWrapperInfo(msg)
+	if info == nil || len(msg.Nonce) != len(saltpeter.Nonce{}) {
+		return nil, newMalformedError("hello without launch, machine or nonce")
 	}
-	if len(m.Token) > maxToken || len(m.Text) > maxText {
-		return nil, malformed("hello is too long")
+	if len(msg.Token) > maxTokenLen || len(msg.Text) > maxTextLen {
+		return nil, newMalformedError("hello is too long")
 	}
-	sight.Remark = m.Text
-	return &claimed{sight: *sight, nonce: saltpeter.Nonce(m.Nonce)}, nil
+	info.Remark = msg.Text
+	return &wrapperIdentity{info: *info, nonce: saltpeter.Nonce(msg.Nonce)}, nil
 }
 
-// sightOf reads what hello and resume have in common, nil if it is not usable.
-func sightOf(m *wire.Message) *saltpeter.WrapperInfo {
-	launch, err := saltpeter.ParseLaunchID(m.Launch)
-	if err != nil || m.Machine == "" || max(len(m.Machine), len(m.BootID), len(m.Host), len(m.Build)) > maxName {
+// parseWrapperInfo extracts the fields that hello and resume messages share. It returns nil if they are invalid.
+func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
+	launch, err := saltpeter.ParseLaunchID(msg.Launch)
+	if err != nil || msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen {
 		return nil
 	}
-	return &saltpeter.WrapperInfo{Launch: launch, Machine: m.Machine, BootID: m.BootID, Host: m.Host, Version: m.Build}
+	return &saltpeter.WrapperInfo{Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build}
 }
 
-// identify checks the machine's proof. Without an error and without ok the wrapper was refused, or told to try another node: there
-// it goes on a new connection, so that one whose key can't be had is looked up once per connection.
-func (s *session) identify(ctx context.Context, m *wire.Message, transcript func(exporter []byte) []byte) (ok bool, err error) {
-	exporter, err := s.exporter()
+// verifyIdentity checks the machine's proof of identity. If it returns false and no error, the wrapper has already been
+// rejected or sent to another node. The wrapper then needs a new connection to try again, so an unavailable key is
+// looked up only once per connection.
+func (s *session) verifyIdentity(ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte) (ok bool, err error) {
+	exporter, err := s.tlsExporter()
 	if err != nil {
-		return false, violation("connection can't be bound to a proof")
+		return false, newViolationError("connection can't be bound to a proof")
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	err = s.g.cfg.Identity.Verify(ctx, m.Machine, m.Proof, transcript(exporter))
+	err = s.gateway.cfg.Identity.Verify(ctx, msg.Machine, msg.Proof, transcript(exporter))
 	switch {
 	case err == nil:
 		return true, nil
 	case errors.Is(err, ErrIdentityRefused):
-		s.g.note(slog.LevelWarn, m.Machine, "machine's proof refused", "machine", m.Machine, "launch", m.Launch, "err", err)
-		return false, s.turnDown("identity refused")
+		s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "machine's proof refused", "machine", msg.Machine, "launch", msg.Launch, "err", err)
+		return false, s.rejectHello("identity refused")
 	}
-	s.g.note(slog.LevelWarn, m.Machine, "can't get the machine's key", "machine", m.Machine, "err", err)
-	s.helloOver = true
+	s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "can't get the machine's key", "machine", msg.Machine, "err", err)
+	s.helloRejected = true
 	return false, s.send(&wire.Message{Type: wire.TypeRefused, Text: "identity can't be checked here: try another node"})
 }
 
-// exporter gives the bytes that bind a proof to this TLS connection; none on a plain one.
-func (s *session) exporter() ([]byte, error) {
-	c, ok := s.nc.(*tls.Conn)
+// tlsExporter returns the keying material that binds a proof to this TLS connection, or nil without TLS.
+func (s *session) tlsExporter() ([]byte, error) {
+	tlsConn, ok := s.conn.(*tls.Conn)
 	if !ok {
 		return nil, nil
 	}
-	state := c.ConnectionState()
+	state := tlsConn.ConnectionState()
 	return state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
 }
 
-func (s *session) askHello(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
+// forwardHello asks the leader for the runs of the wrapper's launch, and sends them to the wrapper.
+func (s *session) forwardHello(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	runs, err := s.g.cfg.Leader.Hello(ctx, s.claimed.sight)
+	runs, err := s.gateway.cfg.Leader.Hello(ctx, s.wrapper.info)
 	switch {
 	case err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNotFound:
-		return s.turnDown("no such launch")
+		return s.rejectHello("no such launch")
 	case err != nil:
-		s.g.log.Debug("hello not answered", "launch", s.claimed.sight.Launch.String(), "err", err)
-		return s.retry(0, "no answer from the leader")
-	case len(runs) > s.g.lim.Runs:
-		return violation("too many runs in one launch")
+		s.gateway.log.Debug("hello not answered", "launch", s.wrapper.info.Launch.String(), "err", err)
+		return s.sendRetry(0, "no answer from the leader")
+	case len(runs) > s.gateway.limits.Runs:
+		return newViolationError("too many runs in one launch")
 	}
-	s.told = true
+	s.runsSent = true
 	for i := range runs {
-		if _, err := s.bind(i, runs[i].Ref); err != nil {
+		if _, err := s.bindOrdinal(i, runs[i].Ref); err != nil {
 			return err
 		}
 	}
-	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: entriesOf(runs)})
+	return s.send(&wire.Message{Type: wire.TypeRuns, Runs: toRunEntries(runs)})
 }
 
-func entriesOf(runs []saltpeter.LaunchedRun) []wire.RunEntry {
+func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunEntry {
 	entries := make([]wire.RunEntry, len(runs))
 	for i := range runs {
 		r := &runs[i]
@@ -194,223 +205,239 @@ func entriesOf(runs []saltpeter.LaunchedRun) []wire.RunEntry {
 	return entries
 }
 
-// bind gives the target of an ordinal; an ordinal means one target for the whole session.
-func (s *session) bind(run int, ref saltpeter.TargetRef) (*targetSession, error) {
+// bindOrdinal returns the target that has the given ordinal on this session, and creates it if necessary. It fails if
+// the ordinal or ref is already bound differently, because an ordinal means one target for the whole session.
+func (s *session) bindOrdinal(ordinal int, ref saltpeter.TargetRef) (*targetSession, error) {
 	s.mu.Lock()
-	over := s.settled(run, ref)
+	pruned := s.pruneTargets(ordinal, ref)
 	s.mu.Unlock()
-	for _, l := range over {
-		s.g.detach(l)
+	for _, target := range pruned {
+		s.gateway.detach(target)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.waits == nil && run >= s.g.lim.Runs || s.waits != nil && len(s.targets) >= 2*s.g.lim.Waiting { // some may be over
-		return nil, violation("too many runs on one session")
+	// A standby session may have twice its limit, because some of its targets may already be finished.
+	if s.standby == nil && ordinal >= s.gateway.limits.Runs || s.standby != nil && len(s.targets) >= 2*s.gateway.limits.Waiting {
+		return nil, newViolationError("too many runs on one session")
 	}
-	for _, l := range s.targets {
-		if (l.run == run) != (l.ref == ref) {
-			return nil, violation("a run's number is taken")
+	for _, target := range s.targets {
+		if (target.ordinal == ordinal) != (target.ref == ref) {
+			return nil, newViolationError("a run's number is taken")
 		}
 	}
-	at, found := s.find(run)
+	index, found := s.searchOrdinal(ordinal)
 	if !found {
-		s.targets = slices.Insert(s.targets, at, &targetSession{s: s, run: run, ref: ref})
+		s.targets = slices.Insert(s.targets, index, &targetSession{session: s, ordinal: ordinal, ref: ref})
 	}
-	return s.targets[at], nil
+	return s.targets[index], nil
 }
 
-// find gives the place of an ordinal among the targets.
-func (s *session) find(run int) (at int, found bool) {
-	return slices.BinarySearchFunc(s.targets, run, func(l *targetSession, run int) int { return cmp.Compare(l.run, run) })
+// searchOrdinal returns the index in s.targets where the ordinal is or would be inserted, and whether it is there.
+func (s *session) searchOrdinal(ordinal int) (index int, found bool) {
+	return slices.BinarySearchFunc(s.targets, ordinal, func(target *targetSession, ordinal int) int { return cmp.Compare(target.ordinal, ordinal) })
 }
 
-// target gives the target of an ordinal that was bound, or nil. The reader alone changes targets.
-func (s *session) target(run int) *targetSession {
-	if at, found := s.find(run); found {
-		return s.targets[at]
+// targetByOrdinal returns the target that is bound to the ordinal, or nil. The reader goroutine can call it without
+// s.mu, because no other goroutine modifies s.targets.
+func (s *session) targetByOrdinal(ordinal int) *targetSession {
+	if index, found := s.searchOrdinal(ordinal); found {
+		return s.targets[index]
 	}
 	return nil
 }
 
-func (s *session) start(ctx context.Context, m *wire.Message) error {
-	l, err := s.named(m)
+// handleStart validates a wrapper's request for a grant and forwards it to the leader.
+func (s *session) handleStart(ctx context.Context, msg *wire.Message) error {
+	target, err := s.resolveTarget(msg)
 	if err != nil {
 		return err
 	}
-	c := s.speaker(l)
-	if l == nil || c == nil {
-		return violation("start without hello")
+	wrapper := s.requesterFor(target)
+	if target == nil || wrapper == nil {
+		return newViolationError("start without hello")
 	}
-	if m.Ask == 0 {
-		return malformed("start without a number")
+	if msg.Ask == 0 {
+		return newMalformedError("start without a number")
 	}
-	s.g.attach(l) // from here on a kill finds it
-	return s.waits.aside(ctx, func(ctx context.Context) error { return s.askStart(ctx, l, c, m) })
+	// Attach before calling the leader, so that a kill that arrives in the meantime finds the target.
+	s.gateway.attach(target)
+	return s.standby.runAsync(ctx, func(ctx context.Context) error { return s.requestGrant(ctx, target, wrapper, msg) })
 }
 
-func (s *session) askStart(ctx context.Context, l *targetSession, c *claimed, m *wire.Message) error {
-	switch may, err := s.waits.mayStart(ctx); {
+// requestGrant asks the leader for a grant, and responds to the wrapper with grant, refused or retry.
+func (s *session) requestGrant(ctx context.Context, target *targetSession, wrapper *wrapperIdentity, msg *wire.Message) error {
+	switch allowed, err := s.standby.mayStart(ctx); {
 	case err != nil:
 		return err
-	case !may:
-		return s.refuse(l, "the machine's key is not accepted any more")
+	case !allowed:
+		return s.rejectRun(target, "the machine's key is not accepted any more")
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	a, err := s.g.cfg.Leader.Start(ctx, saltpeter.GrantRequest{Sight: c.sight, Ref: l.ref, Nonce: c.nonce, Ask: m.Ask})
-	if err == nil && a.Granted && a.Spec == nil {
+	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{Sight: wrapper.info, Ref: target.ref, Nonce: wrapper.nonce, Ask: msg.Ask})
+	if err == nil && resp.Granted && resp.Spec == nil {
 		err = errNoSpec
 	}
 	if err != nil {
-		s.g.log.Debug("start not answered", "run", l.ref.Run, "target", l.ref.Target, "err", err)
-		return s.retry(m.Run, "no answer from the leader")
+		s.gateway.log.Debug("start not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
-	if a.After > 0 {
-		return s.send(&wire.Message{Type: wire.TypeRetry, Run: m.Run, Text: "the job spreads its starts", AfterMS: a.After.Milliseconds() + 1})
+	if resp.After > 0 {
+		return s.send(&wire.Message{Type: wire.TypeRetry, Run: msg.Run, Text: "the job spreads its starts", AfterMS: resp.After.Milliseconds() + 1})
 	}
-	if !a.Granted {
+	if !resp.Granted {
 		s.mu.Lock()
-		began := l.told[saltpeter.UpdateStarted]
+		alreadyStarted := target.seenKinds[saltpeter.UpdateStarted]
 		s.mu.Unlock()
-		if began { // on the grant of another ask, before this one was answered
+		// Don't reject a command that started under the grant of another request while this one was in flight.
+		if alreadyStarted {
 			return nil
 		}
-		s.g.stats.asks.WithLabelValues("refused").Inc()
-		return s.refuse(l, a.Refusal)
+		s.gateway.metrics.requests.WithLabelValues("refused").Inc()
+		return s.rejectRun(target, resp.Refusal)
 	}
-	s.g.stats.asks.WithLabelValues("granted").Inc()
-	return s.grant(l, c.nonce, m.Ask, &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: a.Spec, Kill: a.Kill})
+	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
+	return s.acceptGrantHolder(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill})
 }
 
-// speaker is who asks to start: the winner who resumed the run here, else the machine that said hello, else nobody.
-func (s *session) speaker(l *targetSession) *claimed {
+// requesterFor returns the identity to use in requests about target. It prefers the target's own requester (a standby
+// wrapper or a resumed grant holder), and falls back to the wrapper that sent hello. It returns nil if there is
+// neither.
+func (s *session) requesterFor(target *targetSession) *wrapperIdentity {
 	switch {
-	case l == nil:
+	case target == nil:
 		return nil
-	case l.asks != nil && (s.waits != nil || l.won):
-		return l.asks
-	case s.told:
-		return s.claimed
+	case target.requester != nil && (s.standby != nil || target.holdsGrant):
+		return target.requester
+	case s.runsSent:
+		return s.wrapper
 	}
 	return nil
 }
 
 var errNoSpec = errors.New("grant without a spec")
 
-// resume answers a wrapper that presents its secret. It needs no hello: who knows the secret is the winner.
-func (s *session) resume(ctx context.Context, m *wire.Message) error {
-	if m.RunNum == 0 || len(m.Secret) < minSecret || len(m.Secret) > maxSecret {
-		return malformed("resume without run or secret")
+// handleResume responds to a wrapper that presents its secret after reconnecting. No hello is needed, because only the
+// grant holder knows the secret.
+func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
+	if msg.RunNum == 0 || len(msg.Secret) < minSecretLen || len(msg.Secret) > maxSecretLen {
+		return newMalformedError("resume without run or secret")
 	}
-	l, err := s.bind(m.Run, saltpeter.TargetRef{Run: m.RunNum, Target: m.Target})
+	target, err := s.bindOrdinal(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {
 		return err
 	}
-	nonce := saltpeter.Nonce(sha256.Sum256(m.Secret))
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
+	nonce := saltpeter.Nonce(sha256.Sum256(msg.Secret))
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	a, err := s.g.cfg.Leader.Resume(ctx, saltpeter.ResumeRequest{Ref: l.ref, Nonce: nonce})
+	resp, err := s.gateway.cfg.Leader.Resume(ctx, saltpeter.ResumeRequest{Ref: target.ref, Nonce: nonce})
 	if err != nil {
-		s.g.log.Debug("resume not answered", "run", l.ref.Run, "target", l.ref.Target, "err", err)
-		if err := s.bearStranger(); err != nil { // it may be the winner, and is to ask again
+		s.gateway.log.Debug("resume not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+		// The peer may be the grant holder, so allow it enough time to repeat the request.
+		if err := s.resetAuthDeadline(); err != nil {
 			return err
 		}
-		return s.retry(m.Run, "no answer from the leader")
+		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
-	if !a.Unknown && a.Winner {
-		s.g.stats.asks.WithLabelValues("resumed").Inc()
-		s.becomeKnown()
-		if sight := sightOf(m); sight != nil {
-			l.asks = &claimed{sight: *sight, nonce: nonce}
+	if !resp.Unknown && resp.Winner {
+		s.gateway.metrics.requests.WithLabelValues("resumed").Inc()
+		s.markAuthenticated()
+		if info := parseWrapperInfo(msg); info != nil {
+			target.requester = &wrapperIdentity{info: *info, nonce: nonce}
 		}
-		return s.grant(l, nonce, m.Ask, &a)
+		return s.acceptGrantHolder(target, nonce, msg.Ask, &resp)
 	}
-	if s.strange++; s.strange > s.g.lim.Runs {
-		return violation("too many resumes of strangers")
+	if s.failedResumes++; s.failedResumes > s.gateway.limits.Runs {
+		return newViolationError("too many resumes of strangers")
 	}
 	switch {
-	case a.Unknown:
-		return s.send(&wire.Message{Type: wire.TypeResumed, Run: m.Run, State: wire.StateUnknown})
-	case a.Done: // with the last update the replicated state forgets its winner, who comes if the ack was lost
-		return s.send(&wire.Message{Type: wire.TypeResumed, Run: m.Run, State: a.State.String(), Done: true})
-	case a.State == saltpeter.Waiting || a.State == saltpeter.Launched:
-		return s.send(&wire.Message{Type: wire.TypeResumed, Run: m.Run, State: a.State.String()})
+	case resp.Unknown:
+		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: wire.StateUnknown})
+	case resp.Done:
+		// The replicated state forgets the grant holder at the final update, but the wrapper still resumes if it missed
+		// the last ack.
+		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String(), Done: true})
+	case resp.State == saltpeter.Waiting || resp.State == saltpeter.Launched:
+		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String()})
 	}
-	return s.refuse(l, "another wrapper holds this target, or none may any more: "+a.State.String())
+	return s.rejectRun(target, "another wrapper holds this target, or none may any more: "+resp.State.String())
 }
 
-// grant makes the session the winner's and says so: with the grant while the target is granted, else with the number to go
-// on from. The target is held and the message queued in one step, so that a kill comes after it.
-func (s *session) grant(l *targetSession, nonce saltpeter.Nonce, ask uint32, a *saltpeter.ResumeResponse) error {
-	for _, other := range s.g.attach(l) {
-		other.s.supersede(other, nonce)
+// acceptGrantHolder makes this session the grant holder's session for target and notifies the wrapper. It sends the
+// grant if the target is still in the Granted state, and otherwise the sequence number to continue from. It updates the
+// target and queues the message under one lock, so that a kill message always follows this message.
+func (s *session) acceptGrantHolder(target *targetSession, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse) error {
+	for _, other := range s.gateway.attach(target) {
+		other.session.supersede(other, nonce)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	queued, weight := l.queued && l.flying == nil, l.waitBytes
-	dropped := l.hold(nonce, a.Next)
-	if queued && len(dropped) > 0 {
-		s.g.batch.ready(-len(dropped), -weight)
+	wasReady, size := target.queued && target.inFlight == nil, target.pendingBytes
+	dropped := target.setGrantHolder(nonce, resp.Next)
+	if wasReady && len(dropped) > 0 {
+		s.gateway.batcher.adjustReady(-len(dropped), -size)
 	}
-	s.forget(dropped)
-	kill := a.Kill || l.killed
-	if a.State == saltpeter.Granted && a.Spec != nil {
-		l.killTold = kill
+	s.releaseUpdates(dropped)
+	kill := resp.Kill || target.killCommitted
+	if resp.State == saltpeter.Granted && resp.Spec != nil {
+		target.killSent = kill
 		return s.sendLocked(&wire.Message{
-			Type: wire.TypeGrant, Run: l.run, Ask: ask, Spec: a.Spec, Kill: kill, State: a.State.String(), Next: l.next,
+			Type: wire.TypeGrant, Run: target.ordinal, Ask: requestNum, Spec: resp.Spec, Kill: kill, State: resp.State.String(), Next: target.nextSeq,
 		})
 	}
-	if err := s.sendLocked(&wire.Message{Type: wire.TypeResumed, Run: l.run, State: a.State.String(), Next: l.next}); err != nil {
+	if err := s.sendLocked(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq}); err != nil {
 		return err
 	}
 	if kill {
-		return s.tellKill(l)
+		return s.sendKillLocked(target)
 	}
 	return nil
 }
 
-// locked takes the wrapper's word that the job's lock is held; the machine has proved who it is.
-func (s *session) locked(ctx context.Context, m *wire.Message) error {
-	l, err := s.named(m)
+// handleLocked forwards a wrapper's report that another run holds the job's lock. The machine must already have proved
+// its identity.
+func (s *session) handleLocked(ctx context.Context, msg *wire.Message) error {
+	target, err := s.resolveTarget(msg)
 	if err != nil {
 		return err
 	}
-	c := s.speaker(l)
-	if !s.told || l == nil || c == nil || l.won {
-		return violation("locked without hello, or after a grant")
+	wrapper := s.requesterFor(target)
+	if !s.runsSent || target == nil || wrapper == nil || target.holdsGrant {
+		return newViolationError("locked without hello, or after a grant")
 	}
-	if len(m.Text) > maxText {
-		return malformed("text is too long")
+	if len(msg.Text) > maxTextLen {
+		return newMalformedError("text is too long")
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Ask)
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	err = s.g.cfg.Leader.Lock(ctx, saltpeter.LockRefusal{Sight: c.sight, Ref: l.ref, Text: m.Text})
+	err = s.gateway.cfg.Leader.Lock(ctx, saltpeter.LockRefusal{Sight: wrapper.info, Ref: target.ref, Text: msg.Text})
 	if err != nil {
-		s.g.log.Debug("lock not answered", "run", l.ref.Run, "target", l.ref.Target, "err", err)
-		return s.retry(m.Run, "no answer from the leader")
+		s.gateway.log.Debug("lock not answered", "run", target.ref.Run, "target", target.ref.Target, "err", err)
+		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
-	return s.send(&wire.Message{Type: wire.TypeAck, Run: m.Run, Ended: true})
+	return s.send(&wire.Message{Type: wire.TypeAck, Run: msg.Run, Ended: true})
 }
 
-// retry tells the wrapper to ask again, here or elsewhere.
-func (s *session) retry(run int, text string) error {
-	after := retryAfter + rand.N(retryAfter)
-	return s.send(&wire.Message{Type: wire.TypeRetry, Run: run, Text: text, AfterMS: after.Milliseconds()})
+// sendRetry asks the wrapper to repeat its request after a short random delay, on this node or another.
+func (s *session) sendRetry(ordinal int, text string) error {
+	delay := minRetryDelay + rand.N(minRetryDelay)
+	return s.send(&wire.Message{Type: wire.TypeRetry, Run: ordinal, Text: text, AfterMS: delay.Milliseconds()})
 }
 
-// refuse tells that this wrapper will not execute the run.
-func (s *session) refuse(l *targetSession, text string) error {
-	s.g.detach(l)
+// rejectRun sends a final rejection for target, which means that this wrapper must not run the command.
+func (s *session) rejectRun(target *targetSession, text string) error {
+	s.gateway.detach(target)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.refused = time.Now()
-	return s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: l.run, Final: true, Text: text})
+	target.rejectedAt = time.Now()
+	return s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Final: true, Text: text})
 }
 
-// turnDown refuses a hello for good. The connection stays for a resume: an ask may have been granted before a break, and the
-// secret needs neither token nor proof. The limits for strangers go on counting.
-func (s *session) turnDown(text string) error {
-	s.g.stats.asks.WithLabelValues("turned down").Inc()
-	s.helloOver = true
+// rejectHello sends a final rejection of a hello. The connection stays open for a resume, because the wrapper may have
+// been granted a start before it was disconnected, and its secret needs neither token nor proof. The limits for
+// unauthenticated peers still apply.
+func (s *session) rejectHello(text string) error {
+	s.gateway.metrics.requests.WithLabelValues("turned down").Inc()
+	s.helloRejected = true
 	return s.send(&wire.Message{Type: wire.TypeRefused, Final: true, Text: text})
 }

@@ -16,135 +16,146 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// reporters is how many Report calls are in flight at most: one commits while the next is gathered.
-const reporters = 2
+// maxConcurrentReports is the number of Report calls that may be in flight. With two, one batch can commit while the
+// next is being collected.
+const maxConcurrentReports = 2
 
-// A target's share of one call, so that a chatty one leaves room for others.
+// Limits on one target's share of a Report call, so that a target with a lot of output cannot crowd out the others.
 const (
-	targetUpdates = 64
-	targetBytes   = wire.MaxOutput + 4<<10
+	maxUpdatesPerTarget = 64
+	maxBytesPerTarget   = wire.MaxOutput + 4<<10
 )
 
-// Pauses after a Report that failed: a new leader is there after one or two seconds, and two callers that ask it every
-// 200 ms are no load.
+// Bounds of the backoff after a failed Report call. The maximum is short because a new leader is elected within a
+// second or two, and two callers that retry every 200 ms are a negligible load.
 const (
-	pauseMin = 10 * time.Millisecond
-	pauseMax = 200 * time.Millisecond
+	minReportBackoff = 10 * time.Millisecond
+	maxReportBackoff = 200 * time.Millisecond
 )
 
-var errAnswers = errors.New("answers don't fit the reports")
+var errResponseMismatch = errors.New("answers don't fit the reports")
 
-// batcher gathers the updates of all sessions into Report calls. A target is in its queue, or in one call, or nowhere.
+// batcher combines the updates of all sessions into Report calls. A target is in the queue or in one call, but never in
+// both.
 type batcher struct {
-	leader  Leader
-	lim     Limits
-	log     *slog.Logger
-	stats   *metrics
-	release func(int64) // budget
+	leader        Leader
+	limits        Limits
+	log           *slog.Logger
+	metrics       *metrics
+	releaseBudget func(int64) // returns bytes to Gateway.queueBudget
 
-	updates, bytes           atomic.Int64 // of updates that wait or fly
-	readyUpdates, readyBytes atomic.Int64 // of those that the next call could take
+	// queuedUpdates and queuedBytes count the updates that are pending or in flight.
+	queuedUpdates, queuedBytes atomic.Int64
+	// readyUpdates and readyBytes count the updates that the next Report call could include.
+	readyUpdates, readyBytes atomic.Int64
 
-	gathering chan struct{} // 1 deep: one reporter gathers at a time
-	wake      chan struct{} // 1 deep: the queue is not empty
-	brim      chan struct{} // 1 deep: a call is full, don't linger
+	// collecting (capacity 1) is a lock that lets only one goroutine collect a batch at a time.
+	collecting chan struct{}
+	// wake (capacity 1) signals that the queue is not empty.
+	wake chan struct{}
+	// batchFull (capacity 1) signals that there are enough updates for a full batch, which ends the linger.
+	batchFull chan struct{}
 
 	mu    sync.Mutex // guards queue
-	queue list.List  // of *targetSession
+	queue list.List  // holds *targetSession values
 }
 
-func newBatcher(leader Leader, lim Limits, log *slog.Logger, stats *metrics, release func(int64)) *batcher {
+func newBatcher(leader Leader, limits Limits, log *slog.Logger, metrics *metrics, releaseBudget func(int64)) *batcher {
 	return &batcher{
-		leader: leader, lim: lim, log: log, stats: stats, release: release,
-		gathering: make(chan struct{}, 1), wake: make(chan struct{}, 1), brim: make(chan struct{}, 1),
+		leader: leader, limits: limits, log: log, metrics: metrics, releaseBudget: releaseBudget,
+		collecting: make(chan struct{}, 1), wake: make(chan struct{}, 1), batchFull: make(chan struct{}, 1),
 	}
 }
 
-// add puts a target that has updates at the queue's end. Called with the session's mu held; queued was false.
-func (b *batcher) add(l *targetSession) {
-	l.queued = true
+// enqueue appends a target that has pending updates to the queue. The caller must hold the session's mu, and
+// target.queued must be false.
+func (b *batcher) enqueue(target *targetSession) {
+	target.queued = true
 	b.mu.Lock()
-	b.queue.PushBack(l)
+	b.queue.PushBack(target)
 	b.mu.Unlock()
 	sleep.Wake(b.wake)
 }
 
-// came notes an update that was taken.
-func (b *batcher) came(weight int64) {
-	b.updates.Add(1)
-	b.bytes.Add(weight)
+// trackUpdate adds a newly accepted update of the given size to the totals.
+func (b *batcher) trackUpdate(size int64) {
+	b.queuedUpdates.Add(1)
+	b.queuedBytes.Add(size)
 }
 
-// settled notes updates that are done with.
-func (b *batcher) settled(updates int, weight int64) {
-	b.updates.Add(int64(-updates))
-	b.bytes.Add(-weight)
-	b.release(weight)
+// releaseUpdates subtracts committed or dropped updates from the totals, and returns their bytes to the budget.
+func (b *batcher) releaseUpdates(updates int, size int64) {
+	b.queuedUpdates.Add(int64(-updates))
+	b.queuedBytes.Add(-size)
+	b.releaseBudget(size)
 }
 
-// ready notes updates that entered or left the queue with their target.
-func (b *batcher) ready(updates int, weight int64) {
-	w, by := b.readyUpdates.Add(int64(updates)), b.readyBytes.Add(weight)
-	if w >= int64(b.lim.BatchUpdates) || by >= b.lim.BatchBytes {
-		sleep.Wake(b.brim)
+// adjustReady changes the count of updates that are ready for the next batch, and signals when there are enough for a
+// full one. The arguments are negative when updates leave the queue.
+func (b *batcher) adjustReady(updates int, size int64) {
+	totalUpdates, totalBytes := b.readyUpdates.Add(int64(updates)), b.readyBytes.Add(size)
+	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
+		sleep.Wake(b.batchFull)
 	}
 }
 
-func (b *batcher) pop() *targetSession {
+func (b *batcher) dequeue() *targetSession {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.queue.Len() == 0 {
 		return nil
 	}
-	l, _ := b.queue.Remove(b.queue.Front()).(*targetSession)
-	return l
+	target, _ := b.queue.Remove(b.queue.Front()).(*targetSession)
+	return target
 }
 
-// putBack puts a popped target in front again.
-func (b *batcher) putBack(l *targetSession) {
+// requeueFront puts a dequeued target back at the front of the queue.
+func (b *batcher) requeueFront(target *targetSession) {
 	b.mu.Lock()
-	b.queue.PushFront(l)
+	b.queue.PushFront(target)
 	b.mu.Unlock()
 	sleep.Wake(b.wake)
 }
 
-// call is what one Report carries.
-type call struct {
+// reportBatch holds the contents of one Report call. reports[i] belongs to targets[i].
+type reportBatch struct {
 	targets []*targetSession
 	reports []saltpeter.Report
 	updates int
 	bytes   int64
 }
 
-// run is one reporter.
+// run collects batches and sends them to the leader until ctx is canceled, backing off after failures. Serve runs it in
+// maxConcurrentReports goroutines.
 func (b *batcher) run(ctx context.Context) {
-	pause := pauseMin
+	backoff := minReportBackoff
 	for {
-		c, ok := b.gather(ctx)
+		batch, ok := b.nextBatch(ctx)
 		if !ok {
 			return
 		}
-		if err := b.report(ctx, c); err == nil {
-			pause = pauseMin
+		if err := b.sendBatch(ctx, batch); err == nil {
+			backoff = minReportBackoff
 			continue
 		} else if ctx.Err() == nil {
-			b.log.Debug("report not taken", "updates", c.updates, "err", err)
+			b.log.Debug("report not taken", "updates", batch.updates, "err", err)
 		}
-		if !sleep.For(ctx, pause/2+rand.N(pause/2)) {
+		if !sleep.For(ctx, backoff/2+rand.N(backoff/2)) {
 			return
 		}
-		pause = min(2*pause, pauseMax)
+		backoff = min(2*backoff, maxReportBackoff)
 	}
 }
 
-// gather waits for updates, lingers for more, and takes what fits one call.
-func (b *batcher) gather(ctx context.Context) (*call, bool) {
+// nextBatch waits for updates, lingers for more, and returns as many as fit in one Report call. It returns false if ctx
+// is canceled.
+func (b *batcher) nextBatch(ctx context.Context) (*reportBatch, bool) {
 	select {
-	case b.gathering <- struct{}{}:
+	case b.collecting <- struct{}{}:
 	case <-ctx.Done():
 		return nil, false
 	}
-	defer func() { <-b.gathering }()
+	defer func() { <-b.collecting }()
 	for {
 		select {
 		case <-b.wake:
@@ -154,117 +165,122 @@ func (b *batcher) gather(ctx context.Context) (*call, bool) {
 		if !b.linger(ctx) {
 			return nil, false
 		}
-		if c := b.take(); len(c.reports) > 0 {
-			return c, true
+		if batch := b.fillBatch(); len(batch.reports) > 0 {
+			return batch, true
 		}
 	}
 }
 
-// linger gives others time to join, unless there is enough for a whole call.
+// linger waits up to Limits.BatchLinger for more updates, unless a full batch is ready. It returns false if ctx is
+// canceled.
 func (b *batcher) linger(ctx context.Context) bool {
 	select {
-	case <-b.brim: // of a call that has gone
+	case <-b.batchFull: // discard a stale signal from an earlier batch
 	default:
 	}
-	if b.readyUpdates.Load() >= int64(b.lim.BatchUpdates) || b.readyBytes.Load() >= b.lim.BatchBytes {
+	if b.readyUpdates.Load() >= int64(b.limits.BatchUpdates) || b.readyBytes.Load() >= b.limits.BatchBytes {
 		return true
 	}
 	select {
-	case <-time.After(b.lim.BatchLinger):
-	case <-b.brim:
+	case <-time.After(b.limits.BatchLinger):
+	case <-b.batchFull:
 	case <-ctx.Done():
 		return false
 	}
 	return true
 }
 
-func (b *batcher) take() *call {
-	c := &call{}
-	for c.updates < b.lim.BatchUpdates {
-		l := b.pop()
-		if l == nil {
-			return c
+// fillBatch takes updates from the queued targets until the batch is full or the queue is empty.
+func (b *batcher) fillBatch() *reportBatch {
+	batch := &reportBatch{}
+	for batch.updates < b.limits.BatchUpdates {
+		target := b.dequeue()
+		if target == nil {
+			return batch
 		}
-		r, weight, fits := b.takeShare(l, b.lim.BatchUpdates-c.updates, b.lim.BatchBytes-c.bytes, len(c.reports) == 0)
+		report, size, fits := b.takeTargetUpdates(target, b.limits.BatchUpdates-batch.updates, b.limits.BatchBytes-batch.bytes, len(batch.reports) == 0)
 		if !fits {
-			b.putBack(l)
-			return c
+			b.requeueFront(target)
+			return batch
 		}
-		if len(r.Updates) == 0 {
+		if len(report.Updates) == 0 {
 			continue
 		}
-		c.targets = append(c.targets, l)
-		c.reports = append(c.reports, r)
-		c.updates += len(r.Updates)
-		c.bytes += weight
+		batch.targets = append(batch.targets, target)
+		batch.reports = append(batch.reports, report)
+		batch.updates += len(report.Updates)
+		batch.bytes += size
 	}
-	sleep.Wake(b.wake) // the queue may hold more
-	return c
+	sleep.Wake(b.wake) // the queue may hold more targets
+	return batch
 }
 
-// takeShare moves the target's share of a call from waiting to flying. fits is false if not even its first update has room;
-// alone, a first update always has.
-func (b *batcher) takeShare(l *targetSession, maxUpdates int, maxBytes int64, alone bool) (r saltpeter.Report, weight int64, fits bool) {
-	l.s.mu.Lock()
-	defer l.s.mu.Unlock()
-	if len(l.waiting) == 0 {
-		l.queued = false
-		return r, 0, true
+// takeTargetUpdates moves as many of the target's pending updates as fit within the limits to inFlight, and returns
+// them as a report. fits is false if not even the first update fits. If firstInBatch is true, the first update is taken
+// whatever its size.
+func (b *batcher) takeTargetUpdates(target *targetSession, maxUpdates int, maxBytes int64, firstInBatch bool) (report saltpeter.Report, size int64, fits bool) {
+	target.session.mu.Lock()
+	defer target.session.mu.Unlock()
+	if len(target.pending) == 0 {
+		target.queued = false
+		return report, 0, true
 	}
-	maxUpdates, maxBytes = min(maxUpdates, targetUpdates), min(maxBytes, targetBytes)
-	weight = reportOverhead
+	maxUpdates, maxBytes = min(maxUpdates, maxUpdatesPerTarget), min(maxBytes, maxBytesPerTarget)
+	size = reportOverhead
 	n := 0
-	ready, readyBytes := len(l.waiting), l.waitBytes
-	for ; n < len(l.waiting) && n < maxUpdates; n++ {
-		w := weigh(&l.waiting[n])
-		if weight+w > maxBytes && (n > 0 || !alone) {
+	pendingCount, pendingBytes := len(target.pending), target.pendingBytes
+	for ; n < len(target.pending) && n < maxUpdates; n++ {
+		nextSize := updateSize(&target.pending[n])
+		if size+nextSize > maxBytes && (n > 0 || !firstInBatch) {
 			break
 		}
-		weight += w
+		size += nextSize
 	}
 	if n == 0 {
-		return r, 0, false
+		return report, 0, false
 	}
-	b.ready(-ready, -readyBytes) // what stays waits for this call's end
-	l.waitBytes -= weight - reportOverhead
-	l.flying = l.waiting[:n:n]
-	if l.waiting = l.waiting[n:]; len(l.waiting) == 0 {
-		l.waiting = nil
+	// Updates that stay pending are not ready again until this Report call returns.
+	b.adjustReady(-pendingCount, -pendingBytes)
+	target.pendingBytes -= size - reportOverhead
+	target.inFlight = target.pending[:n:n]
+	if target.pending = target.pending[n:]; len(target.pending) == 0 {
+		target.pending = nil
 	}
-	return saltpeter.Report{Ref: l.ref, Nonce: l.nonce, Updates: l.flying}, weight, true
+	return saltpeter.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, true
 }
 
-// report makes the call and hands the answers to the targets.
-func (b *batcher) report(ctx context.Context, c *call) error {
-	began := time.Now()
-	answers, err := b.ask(ctx, c.reports)
-	b.stats.reported(began, c, err)
+// sendBatch reports a batch to the leader and passes each response, or the failure, to the target's session.
+func (b *batcher) sendBatch(ctx context.Context, batch *reportBatch) error {
+	start := time.Now()
+	responses, err := b.callLeader(ctx, batch.reports)
+	b.metrics.observeReport(start, batch, err)
 	if err != nil {
-		for _, l := range c.targets {
-			l.s.failed(l)
+		for _, target := range batch.targets {
+			target.session.onReportError(target)
 		}
 		return err
 	}
-	for i, l := range c.targets {
-		l.s.answered(l, &answers[i])
+	for i, target := range batch.targets {
+		target.session.onReportResponse(target, &responses[i])
 	}
 	return nil
 }
 
-func (b *batcher) ask(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, b.lim.Report)
+// callLeader makes one Report call and checks that the responses match the reports.
+func (b *batcher) callLeader(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, b.limits.Report)
 	defer cancel()
-	answers, err := b.leader.Report(ctx, reports)
+	responses, err := b.leader.Report(ctx, reports)
 	if err != nil {
 		return nil, fmt.Errorf("report updates: %w", err)
 	}
-	if len(answers) != len(reports) {
-		return nil, fmt.Errorf("report updates: %w: %d for %d", errAnswers, len(answers), len(reports))
+	if len(responses) != len(reports) {
+		return nil, fmt.Errorf("report updates: %w: %d for %d", errResponseMismatch, len(responses), len(reports))
 	}
-	for i := range answers {
-		if answers[i].Ref != reports[i].Ref {
-			return nil, fmt.Errorf("report updates: %w: another target", errAnswers)
+	for i := range responses {
+		if responses[i].Ref != reports[i].Ref {
+			return nil, fmt.Errorf("report updates: %w: another target", errResponseMismatch)
 		}
 	}
-	return answers, nil
+	return responses, nil
 }

@@ -17,8 +17,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// instant is a leader that grants every hello a run of its own and commits everything after a delay.
-type instant struct {
+// benchLeader is a fake Leader that creates a run for every hello, grants every start, and commits every report after a
+// fixed delay.
+type benchLeader struct {
 	delay time.Duration
 	runs  atomic.Uint64
 	calls atomic.Uint64
@@ -27,67 +28,68 @@ type instant struct {
 	next map[saltpeter.TargetRef]uint64
 }
 
-func newInstant(delay time.Duration) *instant {
-	return &instant{delay: delay, next: map[saltpeter.TargetRef]uint64{}}
+func newBenchLeader(delay time.Duration) *benchLeader {
+	return &benchLeader{delay: delay, next: map[saltpeter.TargetRef]uint64{}}
 }
 
-func (l *instant) Hello(context.Context, saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+func (l *benchLeader) Hello(context.Context, saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	return []saltpeter.LaunchedRun{{Ref: saltpeter.TargetRef{Run: l.runs.Add(1)}, Run: "job_1", Job: "job", State: saltpeter.Launched}}, nil
 }
 
-func (l *instant) Start(_ context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	return saltpeter.GrantResponse{Granted: true, Spec: &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}}, nil
+func (l *benchLeader) Start(_ context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	return saltpeter.GrantResponse{Granted: true, Spec: &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}}, nil
 }
 
-func (l *instant) Resume(context.Context, saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+func (l *benchLeader) Resume(context.Context, saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	return saltpeter.ResumeResponse{Unknown: true}, nil
 }
 
-func (l *instant) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (l *benchLeader) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	l.calls.Add(1)
 	if l.delay > 0 {
 		time.Sleep(l.delay)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	answers := make([]saltpeter.ReportResponse, len(reports))
+	responses := make([]saltpeter.ReportResponse, len(reports))
 	for i := range reports {
 		r := &reports[i]
 		next := max(l.next[r.Ref], 1)
 		for j := range r.Updates {
-			if numbered(r.Updates[j].Kind) && r.Updates[j].Seq == next {
-				next = after(&r.Updates[j])
+			if isNumbered(r.Updates[j].Kind) && r.Updates[j].Seq == next {
+				next = seqAfter(&r.Updates[j])
 			}
 		}
 		l.next[r.Ref] = next
-		answers[i] = saltpeter.ReportResponse{Ref: r.Ref, Next: next, Started: true}
+		responses[i] = saltpeter.ReportResponse{Ref: r.Ref, Next: next, Started: true}
 	}
-	return answers, nil
+	return responses, nil
 }
 
-func (l *instant) Lock(context.Context, saltpeter.LockRefusal) error         { return nil }
-func (l *instant) Heard(context.Context, []saltpeter.TargetRef) error        { return nil }
-func (l *instant) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
+func (l *benchLeader) Lock(context.Context, saltpeter.LockRefusal) error         { return nil }
+func (l *benchLeader) Heard(context.Context, []saltpeter.TargetRef) error        { return nil }
+func (l *benchLeader) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
 const benchWindow = 16
 
 var benchLine = make([]byte, 200)
 
-// BenchmarkAckedUpdates is how many updates of 200 bytes per second 1,000 sessions get acked with a window of 16, over plain
-// loopback, beside a bare echo of the same messages with the same library and window ("bare").
+// BenchmarkAckedUpdates measures how many 200-byte updates per second the gateway acknowledges. It uses 1,000 sessions
+// with a window of 16 over loopback, without TLS. The "bare" baseline echoes the same messages with the same library
+// and window.
 func BenchmarkAckedUpdates(b *testing.B) {
 	const sessions = 1000
 	b.Run("gateway", func(b *testing.B) {
-		leader := newInstant(time.Millisecond)
+		leader := newBenchLeader(time.Millisecond)
 		addr := serveTCP(b, leader)
-		conns := dialAll(b, addr, sessions, func(c *client) { c.win() })
-		drive(b, conns, func(m *wire.Message) uint64 { return m.Next })
+		conns := dialAll(b, addr, sessions, func(c *testClient) { c.obtainGrant() })
+		runUpdateBenchmark(b, conns, func(m *wire.Message) uint64 { return m.Next })
 		b.ReportMetric(float64(b.N)/float64(leader.calls.Load()), "words/call")
 	})
 	b.Run("bare", func(b *testing.B) {
 		addr := serveEcho(b)
-		conns := dialAll(b, addr, sessions, func(*client) {})
-		drive(b, conns, nil)
+		conns := dialAll(b, addr, sessions, func(*testClient) {})
+		runUpdateBenchmark(b, conns, nil)
 	})
 }
 
@@ -98,7 +100,7 @@ func serveTCP(b *testing.B, leader Leader) string {
 		b.Fatal(err)
 	}
 	g := New(Config{
-		Cluster: clusterID, Leader: leader, Tokens: tokens{}, Identity: AnyMachine{}, Contact: noContact,
+		Cluster: clusterID, Leader: leader, Tokens: fakeTokens{}, Identity: AnyMachine{}, Contact: noLeaderContact,
 		Limits: Limits{PerMachine: 1 << 20, Rate: 1e9, Burst: 1e9},
 	})
 	ctx, cancel := context.WithCancel(context.Background())
@@ -119,15 +121,15 @@ func serveEcho(b *testing.B) string {
 	if err != nil {
 		b.Fatal(err)
 	}
-	srv := &http.Server{Handler: http.HandlerFunc(bareEcho), ReadHeaderTimeout: time.Second}
+	srv := &http.Server{Handler: http.HandlerFunc(handleBareEcho), ReadHeaderTimeout: time.Second}
 	done := make(chan struct{})
 	go func() { _ = srv.Serve(ln); close(done) }()
 	b.Cleanup(func() { _ = srv.Close(); <-done })
 	return ln.Addr().String()
 }
 
-// bareEcho is the library as its documentation shows it.
-func bareEcho(w http.ResponseWriter, r *http.Request) {
+// handleBareEcho is the baseline: an echo handler written as in the WebSocket library's documentation.
+func handleBareEcho(w http.ResponseWriter, r *http.Request) {
 	ws, err := websocket.Accept(w, r, nil)
 	if err != nil {
 		return
@@ -143,56 +145,58 @@ func bareEcho(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func dialAll(b *testing.B, addr string, sessions int, ready func(*client)) []*client {
+func dialAll(b *testing.B, addr string, sessions int, setup func(*testClient)) []*testClient {
 	b.Helper()
-	clients := make([]*client, sessions)
+	clients := make([]*testClient, sessions)
 	for i := range clients {
 		ws, err := dialWS(b.Context(), "ws://"+addr, http.DefaultClient)
 		if err != nil {
 			b.Fatal(err)
 		}
-		clients[i] = &client{t: b, ws: ws}
-		b.Cleanup(clients[i].hangUp)
-		ready(clients[i])
+		clients[i] = &testClient{t: b, ws: ws}
+		b.Cleanup(clients[i].disconnect)
+		setup(clients[i])
 	}
 	return clients
 }
 
-// win goes from the challenge to the grant without a reader of its own.
-func (c *client) win() {
-	for _, m := range []*wire.Message{nil, helloOf(testLaunch, "web-1", "a"), {Type: wire.TypeStart, Ask: 1}} {
+// obtainGrant runs the protocol from the challenge to the grant. It reads synchronously, so the client needs no reader
+// goroutine.
+func (c *testClient) obtainGrant() {
+	for _, m := range []*wire.Message{nil, newHello(testLaunch, "web-1", "a"), {Type: wire.TypeStart, Ask: 1}} {
 		if m != nil {
 			c.send(m)
 		}
-		if _, err := c.readOne(); err != nil {
+		if _, err := c.readMessage(); err != nil {
 			c.t.Fatal(err)
 		}
 	}
 }
 
-// drive has all clients send b.N updates together and wait for what comes back; acked reads an ack, nil = one message per word.
-func drive(b *testing.B, clients []*client, acked func(*wire.Message) uint64) {
+// runUpdateBenchmark sends a total of b.N updates from all clients and waits for the responses. acked extracts the next
+// sequence number from an ack. If acked is nil, each update is expected to get one response.
+func runUpdateBenchmark(b *testing.B, clients []*testClient, acked func(*wire.Message) uint64) {
 	b.Helper()
 	b.ReportAllocs()
 	b.ResetTimer()
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, c := range clients {
 		n := uint64(b.N / len(clients))
 		if i < b.N%len(clients) {
 			n++
 		}
-		all.Go(func() {
-			if err := c.push(n, acked); err != nil {
+		wg.Go(func() {
+			if err := c.sendUpdates(n, acked); err != nil {
 				b.Error(err)
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 	b.StopTimer()
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "words/s")
 }
 
-func (c *client) push(n uint64, acked func(*wire.Message) uint64) error {
+func (c *testClient) sendUpdates(n uint64, acked func(*wire.Message) uint64) error {
 	sent, done := uint64(0), uint64(0)
 	var buf []byte
 	for done < n {

@@ -24,50 +24,50 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// The clients of these measurements live in a process of their own: this test binary, started again with clientsEnv set to
-// "address pin sessions KiB mode".
+// clientsEnv configures the child process that runs the clients for the memory and CPU measurements. The child is this
+// test binary, and the value has the form "address pin sessions KiB mode".
 const clientsEnv = "WSGATEWAY_TEST_CLIENTS"
 
-// TestClientsProcess is not a test but that other process. It dials, says "ready" when all sessions stand, and hangs up when
-// its standard input ends.
+// TestClientsProcess is the entry point of the child process, not a real test. It opens the sessions, prints "ready"
+// when all are established, and exits when its standard input is closed.
 func TestClientsProcess(t *testing.T) {
 	spec := os.Getenv(clientsEnv)
 	if spec == "" {
 		t.Skip("started by the measurements")
 	}
-	f := strings.Fields(spec)
-	pin, err := keys.ParsePin(f[1])
+	args := strings.Fields(spec)
+	pin, err := keys.ParsePin(args[1])
 	if err != nil {
 		t.Fatal(err)
 	}
-	sessions, _ := strconv.Atoi(f[2])
-	kib, _ := strconv.Atoi(f[3])
+	sessions, _ := strconv.Atoi(args[2])
+	kib, _ := strconv.Atoi(args[3])
 	conf := keys.PinnedClientTLS(pin)
-	var under sync.WaitGroup
+	var wg sync.WaitGroup
 	slots := make(chan struct{}, 64)
 	for range sessions {
 		slots <- struct{}{}
-		under.Go(func() {
+		wg.Go(func() {
 			defer func() { <-slots }()
-			if err := oneSession(t, f[0], conf, kib, f[4] == "bare"); err != nil {
+			if err := openSession(t, args[0], conf, kib, args[4] == "bare"); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	under.Wait()
+	wg.Wait()
 	fmt.Println("ready")
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-func oneSession(t *testing.T, addr string, conf *tls.Config, kib int, bare bool) error {
+func openSession(t *testing.T, addr string, conf *tls.Config, kib int, bare bool) error {
 	hc := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, TLSClientConfig: conf}}
 	ws, err := dialWS(context.Background(), "wss://"+addr, hc)
 	if err != nil {
 		return err
 	}
-	c := &client{t: t, ws: ws}
+	c := &testClient{t: t, ws: ws}
 	if !bare {
-		c.win()
+		c.obtainGrant()
 	}
 	data := make([]byte, 16<<10)
 	for sent := 0; sent < kib; sent += 16 {
@@ -79,15 +79,15 @@ func oneSession(t *testing.T, addr string, conf *tls.Config, kib int, bare bool)
 			if _, _, err := ws.Read(context.Background()); err != nil {
 				return err
 			}
-		} else if m, err := c.readOne(); err != nil || m.Type != wire.TypeAck {
+		} else if m, err := c.readMessage(); err != nil || m.Type != wire.TypeAck {
 			return fmt.Errorf("want an ack, got %+v: %w", m, err)
 		}
 	}
 	return nil
 }
 
-// clientsProcess starts the other process; wait returns when all its sessions stand, stop ends it.
-func clientsProcess(t testing.TB, addr string, pin keys.Pin, sessions, kib int, mode string) (wait, stop func()) {
+// startClientsProcess starts the child process. wait blocks until all its sessions are established, and stop ends it.
+func startClientsProcess(t testing.TB, addr string, pin keys.Pin, sessions, kib int, mode string) (wait, stop func()) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestClientsProcess$")
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%s %s %d %d %s", clientsEnv, addr, pin, sessions, kib, mode))
@@ -111,8 +111,8 @@ func clientsProcess(t testing.TB, addr string, pin keys.Pin, sessions, kib int, 
 	return wait, func() { _ = in.Close(); _, _ = io.Copy(io.Discard, out); _ = cmd.Wait() }
 }
 
-// bareTLS serves the bare echo under the same certificates.
-func bareTLS(t testing.TB) (addr string, pin keys.Pin, stop func()) {
+// serveBareTLS starts the baseline echo server with the same kind of certificates as a gateway.
+func serveBareTLS(t testing.TB) (addr string, pin keys.Pin, stop func()) {
 	t.Helper()
 	ring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
@@ -126,51 +126,52 @@ func bareTLS(t testing.TB) (addr string, pin keys.Pin, stop func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	srv := &http.Server{Handler: http.HandlerFunc(bareEcho), ReadHeaderTimeout: time.Minute}
+	srv := &http.Server{Handler: http.HandlerFunc(handleBareEcho), ReadHeaderTimeout: time.Minute}
 	done := make(chan struct{})
 	go func() { _ = srv.Serve(tls.NewListener(ln, conf)); close(done) }()
 	return ln.Addr().String(), ring.Pin(), func() { _ = srv.Close(); <-done }
 }
 
-func gatewayTLS(t testing.TB) (addr string, pin keys.Pin) {
+func serveBenchGatewayTLS(t testing.TB) (addr string, pin keys.Pin) {
 	t.Helper()
-	n := serveTLS(t, newInstant(0), func(c *Config) {
-		c.Tokens, c.Identity = tokens{}, AnyMachine{}
+	gw := startTLSGateway(t, newBenchLeader(0), func(c *Config) {
+		c.Tokens, c.Identity = fakeTokens{}, AnyMachine{}
 		c.Limits = Limits{PerMachine: 1 << 20}
 	})
-	return n.addr, n.ring.Pin()
+	return gw.addr, gw.ring.Pin()
 }
 
-// inUse is what the heap and the stacks hold after a collection.
-func inUse() uint64 {
+// memoryInUse returns the bytes of heap and stack in use after garbage collection.
+func memoryInUse() uint64 {
 	runtime.GC()
-	runtime.GC() // the first one empties the pools into their victims
+	runtime.GC() // the first collection only moves sync.Pool contents to the victim cache
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapInuse + m.StackInuse
 }
 
-// memoryPerSession gives bytes of heap and stack for each of n sessions that sent so many KiB and are idle.
+// memoryPerSession returns the bytes of heap and stack per session, for n sessions that each sent kib KiB and are now
+// idle.
 func memoryPerSession(t testing.TB, n, kib int, mode string) float64 {
 	t.Helper()
 	var addr string
 	var pin keys.Pin
 	if mode == "bare" {
 		var stop func()
-		addr, pin, stop = bareTLS(t)
+		addr, pin, stop = serveBareTLS(t)
 		defer stop()
 	} else {
-		addr, pin = gatewayTLS(t)
+		addr, pin = serveBenchGatewayTLS(t)
 	}
-	before := inUse()
-	wait, stop := clientsProcess(t, addr, pin, n, kib, mode)
+	before := memoryInUse()
+	wait, stop := startClientsProcess(t, addr, pin, n, kib, mode)
 	wait()
-	after := inUse()
+	after := memoryInUse()
 	stop()
 	return float64(after-before) / float64(n)
 }
 
-// The budget: an idle session that won its claim costs at most 1.5 times what the bare library costs under TLS.
+// An idle session that holds a grant may use at most 1.5 times the memory of a bare WebSocket connection over TLS.
 func TestSessionMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -185,7 +186,7 @@ func TestSessionMemory(t *testing.T) {
 	}
 }
 
-// BenchmarkSessionMemory is the same for 2,000 sessions, as figures.
+// BenchmarkSessionMemory reports the memory per idle session with 2,000 sessions, for the gateway and the baseline.
 func BenchmarkSessionMemory(b *testing.B) {
 	for _, kib := range []int{0, 64} {
 		for _, mode := range []string{"gateway", "bare"} {
@@ -200,8 +201,8 @@ func BenchmarkSessionMemory(b *testing.B) {
 	}
 }
 
-// BenchmarkTLSStart is what one TLS accept with hello and start claim costs this process's CPU, clients being elsewhere;
-// beside it the bare library's TLS accept and one small echo.
+// BenchmarkTLSStart measures the gateway's CPU time for one TLS accept, hello and grant request. The clients run in
+// another process. The "bare" baseline is the WebSocket library's TLS accept.
 func BenchmarkTLSStart(b *testing.B) {
 	for _, mode := range []string{"gateway", "bare"} {
 		b.Run(mode, func(b *testing.B) {
@@ -210,16 +211,16 @@ func BenchmarkTLSStart(b *testing.B) {
 			kib := 0
 			if mode == "bare" {
 				var stop func()
-				addr, pin, stop = bareTLS(b)
+				addr, pin, stop = serveBareTLS(b)
 				defer stop()
 			} else {
-				addr, pin = gatewayTLS(b)
+				addr, pin = serveBenchGatewayTLS(b)
 			}
-			wait, stop := clientsProcess(b, addr, pin, b.N, kib, mode)
+			wait, stop := startClientsProcess(b, addr, pin, b.N, kib, mode)
 			b.ResetTimer()
-			before := cpu(b)
+			before := processCPUTime(b)
 			wait()
-			used := cpu(b) - before
+			used := processCPUTime(b) - before
 			b.StopTimer()
 			stop()
 			b.ReportMetric(used.Seconds()*1e6/float64(b.N), "cpu-µs/start")
@@ -228,7 +229,7 @@ func BenchmarkTLSStart(b *testing.B) {
 	}
 }
 
-func cpu(t testing.TB) time.Duration {
+func processCPUTime(t testing.TB) time.Duration {
 	t.Helper()
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {

@@ -14,108 +14,137 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Leader is what the gateway needs of the cluster's leader, wherever that is.
+// Leader is the gateway's interface to the cluster's leader, which may be this node or another.
 type Leader interface {
-	// Hello tells which runs of a launch are meant for a machine. An error of code not-found is the leader's own answer,
-	// after a barrier, that there is no such launch; every other error means "not answered".
-	Hello(ctx context.Context, sight saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error)
-	// Start makes the start claim; an error means "not answered", the claim may have committed.
-	Start(ctx context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
-	// Resume tells, after a barrier, where a wrapper that presents a secret stands.
-	Resume(ctx context.Context, ask saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
-	// Report takes updates. Without an error they are committed, and there is one answer per report in the same order. An
-	// error means "not taken, or unknown": the gateway reports the same updates again. What is wrong with one report is said
-	// in its answer, never as an error of the call.
+	// Hello returns the runs of a launch that are meant for a machine. An error with code not-found is definitive: the
+	// leader found no such launch, even after a barrier. Any other error means that there was no response.
+	Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error)
+	// Start requests a grant. An error means that there was no response; the request may still have been committed.
+	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
+	// Resume returns the state of a target for a wrapper that presents its secret. The leader waits for a barrier
+	// first.
+	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
+	// Report commits updates and returns one response per report, in the same order. An error means that the updates
+	// may or may not have been committed, so the gateway sends them again. A problem with a single report is described
+	// in its response and never fails the whole call.
 	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
-	// Lock commits that the job's lock on the machine is held by another run.
+	// Lock records in the replicated state that another run holds the job's lock on the machine.
 	Lock(ctx context.Context, refusal saltpeter.LockRefusal) error
-	// Heard tells whose heartbeats came since the last call.
+	// Heard notifies the leader of the targets whose heartbeats have arrived since the previous call.
 	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
 }
 
-// Contact tells how long ago this node heard the leader; known is false if it never did.
+// Contact returns the time since this node last had contact with the leader. known is false if it never had any.
 type Contact func() (age time.Duration, known bool)
 
-// Tokens is what the gateway needs to know that a start token is good for a launch. Verify returns nil, an error under
-// ErrTokenUnchecked, or any other error, which is final.
+// Tokens checks start tokens. Verify returns nil if the token is valid for the launch, and an error that wraps
+// ErrTokenUnchecked if it cannot decide yet. Any other error is a final rejection.
 type Tokens interface {
 	Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error
 }
 
-// ErrTokenUnchecked says that this node can't tell by now whether a token is good: its record may be behind.
+// ErrTokenUnchecked means that this node cannot check a token yet, because its copy of the replicated state may be out
+// of date.
 var ErrTokenUnchecked = errors.New("start token can't be checked")
 
-// Identity verifies a machine's proof over wire.Transcript. It returns nil, an error under ErrIdentityRefused, or one under
-// ErrIdentityUnavailable; any other error counts as unavailable.
+// Identity checks a machine's proof, which is a signature over a wire.Transcript. Verify returns nil, or an error that
+// wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like ErrIdentityUnavailable.
 type Identity interface {
 	Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error
 }
 
-// What an Identity may say.
+// Errors returned by Identity.Verify.
 var (
-	ErrIdentityRefused     = errors.New("identity refused")     // final: the proof is not this machine's
-	ErrIdentityUnavailable = errors.New("identity unavailable") // the key can't be had here: another node may
-	ErrNoKey               = errors.New("no accepted key")      // why it can't: nobody who is asked here has accepted one
+	// ErrIdentityRefused means that the machine did not make the proof. The rejection is final.
+	ErrIdentityRefused = errors.New("identity refused")
+	// ErrIdentityUnavailable means that this node cannot get the machine's key. Another node may be able to.
+	ErrIdentityUnavailable = errors.New("identity unavailable")
+	// ErrNoKey is a cause of ErrIdentityUnavailable: none of the Salt masters that this node queries has accepted a key
+	// for the machine.
+	ErrNoKey = errors.New("no accepted key")
 )
 
-// What Serve refuses.
+// Errors returned by Serve.
 var (
-	errConfig = errors.New("incomplete configuration")
-	errServed = errors.New("served before")
+	errIncompleteConfig = errors.New("incomplete configuration")
+	errAlreadyServed    = errors.New("served before")
 )
 
-// Config is what a Gateway is made of. Leader, Contact, Tokens and Identity are needed.
+// Config configures a Gateway. Leader, Contact, Tokens and Identity are required.
 type Config struct {
-	Cluster string // UUID, part of what a machine signs
-	Node    string // this node's name, told in the challenge
+	Cluster string // the cluster's UUID, which machines sign as part of their proof
+	Node    string // this node's name, sent in the challenge
 
-	TLS *tls.Config // nil = plain, for tests
+	TLS *tls.Config // nil disables TLS, for tests
 
 	Leader   Leader
 	Contact  Contact
 	Tokens   Tokens
 	Identity Identity
-	// KeyMark gives what changes with the key that is accepted for a machine; it asks nobody. Nil = that can't be told.
+	// KeyMark returns a fingerprint that changes when the machine's accepted key changes. It must not query a Salt
+	// master. KeyMark is nil if no fingerprints are available.
 	KeyMark func(machine string) string
-	Waiters Waiters // nil = no wrapper may wait here
+	// Waiters tracks the standby wrappers on this node. If it is nil, standby wrappers are rejected.
+	Waiters Waiters
 
 	Limits     Limits
-	Log        *slog.Logger          // nil = discard
-	Registerer prometheus.Registerer // nil = no metrics
+	Log        *slog.Logger          // nil discards logs
+	Registerer prometheus.Registerer // nil disables metrics
 }
 
-// Limits bounds what wrappers, honest or not, can cost. Zero fields get the defaults of withDefaults.
+// Limits bounds the resources that wrappers can use, including broken or hostile ones. Zero fields get the default
+// values in withDefaults.
 type Limits struct {
-	Sessions   int // connections that were upgraded
-	Handshakes int // connections before that; more wait in the kernel's backlog
-	PerMachine int // sessions that said hello as one machine
-	Runs       int // ordinals on one session
-	Waiting    int // runs at a time of a wrapper that waits
+	Sessions   int // maximum number of WebSocket connections
+	Handshakes int // maximum number of connections not yet upgraded; more wait in the kernel's backlog
+	PerMachine int // maximum number of sessions that identified as the same machine
+	Runs       int // maximum number of runs on one session
+	Waiting    int // maximum number of concurrent runs on a standby wrapper's session
 
-	Handshake time.Duration // TLS, the request and its answer, each
-	Hello     time.Duration // from the challenge to a hello that was verified or a resume that won; a resume that nobody can answer begins it anew
-	Idle      time.Duration // without a message, or three heartbeats if that is more; also how long a session may be held back
-	Write     time.Duration // one write
-	Close     time.Duration // the closing handshake
-	Ask       time.Duration // Hello, Start, Resume, Lock and Heard of the leader
-	Report    time.Duration // one Report call
+	// Handshake is the timeout for each of the TLS handshake, the upgrade request and its response.
+	Handshake time.Duration
+	// Hello is the time that a peer has after the challenge to authenticate with a valid hello or resume. The time
+	// starts over when a resume gets no response from the leader.
+	Hello time.Duration
+	// Idle is how long a session may stay silent before it is closed. A session always gets at least three heartbeat
+	// intervals. Idle also limits how long backpressure may block a session.
+	Idle time.Duration
+	// Write is the timeout for one write.
+	Write time.Duration
+	// Close is the timeout for the WebSocket closing handshake.
+	Close time.Duration
+	// Ask is the timeout for the Leader's Hello, Start, Resume, Lock and Heard calls.
+	Ask time.Duration
+	// Report is the timeout for one Leader.Report call.
+	Report time.Duration
 
-	// Rate is in units per second, Burst in units: a message costs one unit, one more for each KiB, and askCost if the leader is asked.
+	// Rate (units per second) and Burst (units) limit the messages of each session. A message costs one unit plus one
+	// per KiB, and an additional requestCost if it causes a request to the leader.
 	Rate, Burst float64
 
-	SessionUpdates int   // updates of one session that are not acked; it is not read while it has more
-	SessionBytes   int64 // the same in bytes; wrappers keep their window below both
-	QueuedBytes    int64 // of all sessions together
-	Outbox         int   // messages that a session may be behind
+	// SessionUpdates limits the unacknowledged updates of one session. The gateway stops reading from a session that
+	// has more.
+	SessionUpdates int
+	// SessionBytes is like SessionUpdates, but in bytes. Wrappers keep their send window below both limits.
+	SessionBytes int64
+	// QueuedBytes limits the total size of the unacknowledged updates of all sessions.
+	QueuedBytes int64
+	// Outbox limits the messages that are waiting to be written to one session.
+	Outbox int
 
-	BatchUpdates int // of one Report call
-	BatchBytes   int64
-	BatchLinger  time.Duration // how long the first update of a call waits for others
-	HeardEvery   time.Duration
-	ProveEvery   time.Duration // how often the key of a machine is looked at on which a wrapper waits
+	// BatchUpdates limits the number of updates in one Report call.
+	BatchUpdates int
+	// BatchBytes limits the size of one Report call.
+	BatchBytes int64
+	// BatchLinger is how long the first update of a Report call waits for more updates.
+	BatchLinger time.Duration
+	// HeardEvery is the interval at which heartbeats are forwarded to the leader.
+	HeardEvery time.Duration
+	// ProveEvery is the interval at which the key of a standby wrapper's machine is verified again.
+	ProveEvery time.Duration
 }
 
-// withDefaults fills what is zero. The defaults are made for 20,000 sessions.
+// withDefaults returns l with default values in place of zero fields. The defaults are sized for 20,000 sessions.
 func (l Limits) withDefaults() Limits {
 	return Limits{
 		Sessions: cmp.Or(l.Sessions, 20_000), Handshakes: cmp.Or(l.Handshakes, 2048),
@@ -125,8 +154,8 @@ func (l Limits) withDefaults() Limits {
 		Ask: cmp.Or(l.Ask, 5*time.Second), Report: cmp.Or(l.Report, 5*time.Second),
 		Rate: cmp.Or(l.Rate, 8000), Burst: cmp.Or(l.Burst, 16_000),
 		SessionUpdates: cmp.Or(l.SessionUpdates, 2048), SessionBytes: cmp.Or(l.SessionBytes, 2<<20),
-		// One update must always fit, or its session would wait for ever.
-		QueuedBytes: max(cmp.Or(l.QueuedBytes, 128<<20), maxUpdate), Outbox: cmp.Or(l.Outbox, 512),
+		// The largest update must always fit, or its session would wait forever.
+		QueuedBytes: max(cmp.Or(l.QueuedBytes, 128<<20), maxUpdateSize), Outbox: cmp.Or(l.Outbox, 512),
 		BatchUpdates: cmp.Or(l.BatchUpdates, 1024), BatchBytes: cmp.Or(l.BatchBytes, 192<<10),
 		BatchLinger: cmp.Or(l.BatchLinger, time.Millisecond), HeardEvery: cmp.Or(l.HeardEvery, 500*time.Millisecond),
 		ProveEvery: cmp.Or(l.ProveEvery, 10*time.Minute),

@@ -7,10 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
-func TestRecordKeepsTheContract(t *testing.T) {
+func TestFakeLeaderSatisfiesContract(t *testing.T) {
 	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
-		r := oneTarget(t)
-		r.tolerate(true)
-		return r, saltpeter.GrantRequest{Ref: testRef, Sight: saltpeter.WrapperInfo{Launch: testLaunch, Machine: "web-1"}}
+		leader := newFakeLeaderWithTarget(t)
+		leader.setAllowGaps(true)
+		return leader, saltpeter.GrantRequest{Ref: testRef, Sight: saltpeter.WrapperInfo{Launch: testLaunch, Machine: "web-1"}}
 	})
 }

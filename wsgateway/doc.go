@@ -1,24 +1,31 @@
-// Package wsgateway terminates the wrappers' WebSockets on one node. It checks who a wrapper is, carries its asks to the
-// cluster's leader, gathers the updates of all its sessions into few Report calls, and tells each wrapper what is in the
-// record. It keeps nothing of its own: every grant, ack and refusal is the leader's answer.
+// Package wsgateway is the server side of the wrapper protocol (see internal/wire/PROTOCOL.md). A [Gateway] accepts the
+// WebSocket connections of wrappers on one node and authenticates them. It forwards their requests to the cluster's
+// [Leader], batches the updates of all sessions into a few Report calls, and acknowledges the updates once they are in
+// the replicated state. The gateway has no durable state of its own. It relays the leader's grants, acks and
+// rejections.
 //
 // # Goroutines
 //
-// Serve owns all of them and has waited for them when it returns: one reader per session; one writer per session only
-// while something is to be written (an idle session costs one small stack); two reporters; one that passes on
-// heartbeats. Handlers of net/http end as soon as the connection is upgraded, since their stacks are what costs.
+// [Gateway.Serve] owns all goroutines and waits for them before it returns. Each session has a reader, and has a writer
+// only while there is something to write, so an idle session costs one small stack. Two goroutines send Report calls,
+// and one forwards heartbeats. The net/http handler returns as soon as the connection is upgraded, because its stack is
+// expensive to keep.
 //
 // # Invariants
 //
-//   - Nothing is acked before the Report that carried it returned without an error, and never beyond the answer's Next.
-//   - Numbered updates are passed on without a gap; one that comes too early is dropped and "expect" names the one wanted.
-//   - The updates that a session tells of one target are in at most one Report call at a time. Two calls are in flight, but they
-//     carry different targets, so that the order in which they commit does not matter; with cumulative acks a target loses
-//     nothing, for what arrives meanwhile travels together in its next call.
-//   - A Report that failed may have committed. Its updates stay here and are reported again, in order, for as long as the
-//     session lives; the replicated state takes each number once. When the session has ended they are reported once more, and after
-//     that they are the wrapper's to send again on its next session: it keeps everything that was not acked.
-//   - Updates are taken only from a session that won the start claim or presented the winner's secret on this connection.
-//   - Asks (hello, start, resume, lock) go straight to the leader and never wait behind updates.
-//   - A session whose updates wait is not read further, and a peer that does not read is closed: neither holds up others.
+//   - An update is acknowledged only after its Report call has succeeded, and never beyond the Next of the response.
+//   - Numbered updates are forwarded without gaps. An update that arrives too early is dropped, and an expect message
+//     names the missing number.
+//   - A session's updates for one target are in at most one Report call at a time. Two calls can be in flight, but they
+//     contain different targets, so their commit order does not matter. This costs a target nothing: acks are
+//     cumulative, and all updates that arrive in the meantime go into its next call.
+//   - A failed Report call may have been committed. The gateway keeps its updates and reports them again, in order, for
+//     as long as the session lasts. The replicated state accepts each number only once. After the session ends, the
+//     updates are reported one last time. From then on the wrapper, which keeps all unacknowledged updates, has to
+//     resend them on its next session.
+//   - Updates are accepted only from a session that received the grant, or presented the grant holder's secret, on this
+//     connection.
+//   - Requests (hello, start, resume, locked) go straight to the leader and never wait behind updates.
+//   - The gateway stops reading from a session that has too many pending updates, and disconnects a peer that does not
+//     read. Neither delays other sessions.
 package wsgateway

@@ -10,68 +10,69 @@ import (
 	"sync/atomic"
 )
 
-// tlsHandshake is the first byte of everything that begins TLS.
-const tlsHandshake = 0x16
+// tlsHandshakeByte is the first byte that a client sends on a TLS connection.
+const tlsHandshakeByte = 0x16
 
-// eitherListener takes connections with TLS and without.
-type eitherListener struct {
+// sniffListener accepts both TLS and plaintext connections.
+type sniffListener struct {
 	net.Listener
-	conf *tls.Config
+	tlsConfig *tls.Config
 }
 
-func (l *eitherListener) Accept() (net.Conn, error) {
+func (l *sniffListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
 	if err != nil {
 		return nil, err
 	}
-	return &either{Conn: c, conf: l.conf}, nil
+	return &sniffConn{Conn: c, tlsConfig: l.tlsConfig}, nil
 }
 
-// either is a connection whose first byte says whether it speaks TLS. That byte is waited for where the connection is first read, so
-// that a silent one holds up nobody.
-type either struct {
-	net.Conn // as it was accepted
-	conf     *tls.Config
-	first    sync.Once
-	err      error
-	inner    net.Conn // what is read and written, once the first byte is there
-	tls      atomic.Pointer[tls.Conn]
+// sniffConn is a connection that detects from its first byte whether the client uses TLS. It waits for that byte on
+// first use and not in Accept, so a silent client does not block other clients.
+type sniffConn struct {
+	net.Conn  // the raw connection
+	tlsConfig *tls.Config
+	sniffOnce sync.Once
+	sniffErr  error
+	inner     net.Conn // used for reads and writes once the first byte has arrived
+	tlsConn   atomic.Pointer[tls.Conn]
 }
 
-func (c *either) open() error {
-	c.first.Do(func() {
-		b := make([]byte, 1)
-		if _, c.err = io.ReadFull(c.Conn, b); c.err != nil {
+// sniff reads the first byte and sets up c.inner. Later calls return the result of the first call.
+func (c *sniffConn) sniff() error {
+	c.sniffOnce.Do(func() {
+		first := make([]byte, 1)
+		if _, c.sniffErr = io.ReadFull(c.Conn, first); c.sniffErr != nil {
 			return
 		}
-		c.inner = &unread{Conn: c.Conn, all: io.MultiReader(bytes.NewReader(b), c.Conn)}
-		if b[0] == tlsHandshake {
-			secure := tls.Server(c.inner, c.conf)
-			c.tls.Store(secure)
-			c.inner = secure
+		c.inner = &replayConn{Conn: c.Conn, reader: io.MultiReader(bytes.NewReader(first), c.Conn)}
+		if first[0] == tlsHandshakeByte {
+			tlsConn := tls.Server(c.inner, c.tlsConfig)
+			c.tlsConn.Store(tlsConn)
+			c.inner = tlsConn
 		}
 	})
-	return c.err
+	return c.sniffErr
 }
 
-func (c *either) Read(p []byte) (int, error) {
-	if err := c.open(); err != nil {
+func (c *sniffConn) Read(p []byte) (int, error) {
+	if err := c.sniff(); err != nil {
 		return 0, err
 	}
 	return c.inner.Read(p)
 }
 
-func (c *either) Write(p []byte) (int, error) {
-	if err := c.open(); err != nil {
+func (c *sniffConn) Write(p []byte) (int, error) {
+	if err := c.sniff(); err != nil {
 		return 0, err
 	}
 	return c.inner.Write(p)
 }
 
-// Close ends TLS as it wants to be ended, if it has begun.
-func (c *either) Close() error {
-	if secure := c.tls.Load(); secure != nil {
-		return errors.Join(secure.Close(), ignoreClosed(c.Conn.Close()))
+// Close closes the connection. If the client uses TLS, Close shuts down TLS first.
+func (c *sniffConn) Close() error {
+	if tlsConn := c.tlsConn.Load(); tlsConn != nil {
+		return errors.Join(tlsConn.Close(), ignoreClosed(c.Conn.Close()))
 	}
 	return c.Conn.Close()
 }
@@ -83,10 +84,10 @@ func ignoreClosed(err error) error {
 	return err
 }
 
-// unread gives back what was read to look at it.
-type unread struct {
+// replayConn is a connection whose Read returns the sniffed byte before the rest of the stream.
+type replayConn struct {
 	net.Conn
-	all io.Reader
+	reader io.Reader
 }
 
-func (c *unread) Read(p []byte) (int, error) { return c.all.Read(p) }
+func (c *replayConn) Read(p []byte) (int, error) { return c.reader.Read(p) }

@@ -10,63 +10,67 @@ import (
 	"github.com/coder/websocket"
 )
 
-// Limits of the farewell. Nothing that comes this way is stored.
+// Limits for wrappers of the Python Saltpeter. Nothing that they send is stored.
 const (
-	farewells       = 5000            // connections at a time
-	farewellReads   = 16              // messages that are read at a time
-	farewellMessage = 4 << 20         // bytes: 500 KB of output take several times that as JSON
-	farewellIdle    = 2 * time.Minute // without a message: a heartbeat comes every 5 s
+	maxLegacyConns        = 5000            // concurrent connections
+	maxLegacyReads        = 16              // messages being read concurrently
+	maxLegacyMessageBytes = 4 << 20         // 500 KB of output is several times larger as JSON
+	legacyIdleTimeout     = 2 * time.Minute // these wrappers send a heartbeat every 5 s
 )
 
-// farewell speaks with wrappers that the Python program started before the switch. They connect without TLS. Without a server a
-// talkative command blocks, and holds the job's lock; so what they say is acknowledged and thrown away, and at the end they hear that
-// nobody knows their job: then the output goes into the wrapper's own log, and the lock is freed.
-type farewell struct {
-	places  chan struct{}
-	reading chan struct{}
+// legacyHandler serves the wrappers that the Python Saltpeter started before the migration. They connect without TLS.
+//
+// Without a server, a command that writes a lot of output would block while it holds the job's lock. So the handler
+// acknowledges the messages and discards them. When the command completes, the handler responds that the job is
+// unknown, which makes the wrapper write the output to its own log and release the lock.
+type legacyHandler struct {
+	connSlots chan struct{}
+	readSlots chan struct{}
 }
 
-func newFarewell() *farewell {
-	return &farewell{places: make(chan struct{}, farewells), reading: make(chan struct{}, farewellReads)}
+func newLegacyHandler() *legacyHandler {
+	return &legacyHandler{connSlots: make(chan struct{}, maxLegacyConns), readSlots: make(chan struct{}, maxLegacyReads)}
 }
 
-// oldMessage is what matters of a message of the Python program's wrapper.
-type oldMessage struct {
+// legacyMessage holds the fields that legacyHandler needs from a message of the Python Saltpeter's wrapper.
+type legacyMessage struct {
 	Type string          `json:"type"`
 	Seq  json.RawMessage `json:"seq"`
 	Next *int64          `json:"next_seq"`
 }
 
-// bid serves one such wrapper until it is done.
-func (f *farewell) bid(ctx context.Context, w http.ResponseWriter, r *http.Request, upgraded func()) {
+// serve handles one legacy wrapper until it disconnects or ctx is canceled. It calls onUpgrade once the connection is a
+// WebSocket.
+func (h *legacyHandler) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, onUpgrade func()) {
 	select {
-	case f.places <- struct{}{}:
-		defer func() { <-f.places }()
+	case h.connSlots <- struct{}{}:
+		defer func() { <-h.connSlots }()
 	default:
 		http.Error(w, "too many wrappers of the Python program", http.StatusServiceUnavailable)
 		return
 	}
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled}) // nobody gains anything here
+	// The origin check is skipped because this handler neither reveals nor changes anything.
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled})
 	if err != nil {
-		return // answered by Accept
+		return // Accept has already written the error response
 	}
-	upgraded()
+	onUpgrade()
 	defer ws.CloseNow()
-	ws.SetReadLimit(farewellMessage)
+	ws.SetReadLimit(maxLegacyMessageBytes)
 	for {
-		answer, err := f.next(ctx, ws)
+		resp, err := h.readMessage(ctx, ws)
 		if err != nil {
 			return
 		}
-		if answer == nil {
+		if resp == nil {
 			continue
 		}
-		text, err := json.Marshal(answer)
+		text, err := json.Marshal(resp)
 		if err != nil {
 			return
 		}
-		late, cancel := context.WithTimeout(ctx, farewellIdle)
-		err = ws.Write(late, websocket.MessageText, text)
+		writeCtx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
+		err = ws.Write(writeCtx, websocket.MessageText, text)
 		cancel()
 		if err != nil {
 			return
@@ -74,17 +78,17 @@ func (f *farewell) bid(ctx context.Context, w http.ResponseWriter, r *http.Reque
 	}
 }
 
-// next reads a message and gives the answer to it, nil if it wants none.
-func (f *farewell) next(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
-	ctx, cancel := context.WithTimeout(ctx, farewellIdle)
+// readMessage reads one message and returns the response to send, or nil if the message needs none.
+func (h *legacyHandler) readMessage(ctx context.Context, ws *websocket.Conn) (map[string]any, error) {
+	ctx, cancel := context.WithTimeout(ctx, legacyIdleTimeout)
 	defer cancel()
 	_, body, err := ws.Reader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	select {
-	case f.reading <- struct{}{}:
-		defer func() { <-f.reading }()
+	case h.readSlots <- struct{}{}:
+		defer func() { <-h.readSlots }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -92,14 +96,14 @@ func (f *farewell) next(ctx context.Context, ws *websocket.Conn) (map[string]any
 	if err != nil {
 		return nil, err
 	}
-	var m oldMessage
+	var m legacyMessage
 	if json.Unmarshal(text, &m) != nil {
 		return nil, nil
 	}
-	return m.answer(), nil
+	return m.response(), nil
 }
 
-func (m *oldMessage) answer() map[string]any {
+func (m *legacyMessage) response() map[string]any {
 	switch m.Type {
 	case "connect", "start":
 		return map[string]any{"type": "ack", "ack_type": m.Type}
@@ -108,7 +112,7 @@ func (m *oldMessage) answer() map[string]any {
 	case "sync_request":
 		last := int64(0)
 		if m.Next != nil {
-			last = max(*m.Next-1, 0) // -1 would have it throw output away
+			last = max(*m.Next-1, 0) // -1 would make the wrapper discard its output
 		}
 		return map[string]any{"type": "sync_response", "last_seq": last}
 	case "complete":

@@ -8,18 +8,19 @@ import (
 	"github.com/coder/websocket"
 )
 
-// A wrapper of the Python program, which speaks without TLS, is heard to its end.
-func TestFarewellToOldWrappers(t *testing.T) {
-	n := serveTLS(t, newInstant(0), nil)
-	ws, _, err := websocket.Dial(t.Context(), "ws://"+n.addr+"/any/path", nil)
+// A wrapper of the Python Saltpeter connects without TLS and gets the responses that it needs to finish.
+func TestLegacyWrapperResponses(t *testing.T) {
+	gw := startTLSGateway(t, newBenchLeader(0), nil)
+	ws, _, err := websocket.Dial(t.Context(), "ws://"+gw.addr+"/any/path", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ws.CloseNow()
-	if _, _, err := websocket.Dial(t.Context(), "ws://"+n.addr, nil); err != nil { // one that stays must not keep the gateway from ending
+	// A legacy wrapper that stays connected must not block the gateway's shutdown.
+	if _, _, err := websocket.Dial(t.Context(), "ws://"+gw.addr, nil); err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range []struct{ say, want string }{
+	for _, tc := range []struct{ request, want string }{
 		{`{"type":"connect","job_name":"backup","machine":"web-1"}`, `{"ack_type":"connect","type":"ack"}`},
 		{`{"type":"start","pid":5}`, `{"ack_type":"start","type":"ack"}`},
 		{`{"type":"output","seq":0,"data":"` + strings.Repeat(`\u0000`, 300_000) + `"}`, `{"ack_type":"output","seq":0,"type":"ack"}`},
@@ -29,15 +30,15 @@ func TestFarewellToOldWrappers(t *testing.T) {
 		{`{"type":"sync_request","next_seq":0}`, `{"last_seq":0,"type":"sync_response"}`},
 		{`{"type":"complete","retcode":0}`, `JOB_NOT_FOUND`},
 	} {
-		if err := ws.Write(t.Context(), websocket.MessageText, []byte(c.say)); err != nil {
+		if err := ws.Write(t.Context(), websocket.MessageText, []byte(tc.request)); err != nil {
 			t.Fatal(err)
 		}
-		if c.want == "" {
+		if tc.want == "" {
 			continue
 		}
 		_, got, err := ws.Read(t.Context())
-		if err != nil || !json.Valid(got) || !strings.Contains(string(got), c.want) {
-			t.Errorf("%.60s: %s, %v", c.say, got, err)
+		if err != nil || !json.Valid(got) || !strings.Contains(string(got), tc.want) {
+			t.Errorf("%.60s: %s, %v", tc.request, got, err)
 		}
 	}
 }

@@ -13,19 +13,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// FileKeys verifies proofs of kind wire.ProofFileKey by Ed25519 public keys that lie in a directory of this host, one PEM file
-// ("PUBLIC KEY", PKIX) per machine, named by wire.KeyFileName. It is for the machines that this host plays itself.
+// FileKeys verifies proofs of kind wire.ProofFileKey against Ed25519 public keys in a local directory. Each machine has
+// one PEM file ("PUBLIC KEY", PKIX), named by wire.KeyFileName. FileKeys is for the machines that this host simulates.
 type FileKeys struct{ dir string }
 
-// NewFileKeys gives an Identity over the keys in dir. Files are read when they are asked for.
+// NewFileKeys returns an Identity that uses the keys in dir. The files are read on demand.
 func NewFileKeys(dir string) FileKeys { return FileKeys{dir: dir} }
 
-// Verify checks the machine's signature. A key that can't be read is ErrIdentityUnavailable: another node may have it.
+// Verify checks the machine's signature. If the key cannot be read, it returns ErrIdentityUnavailable, because another
+// node may have the key.
 func (k FileKeys) Verify(_ context.Context, machine string, proof *wire.Proof, transcript []byte) error {
 	if proof == nil || proof.Kind != wire.ProofFileKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofFileKey)
 	}
-	key, err := k.read(machine)
+	key, err := k.readKey(machine)
 	if err != nil {
 		return fmt.Errorf("verify %q: %w: %w", machine, ErrIdentityUnavailable, err)
 	}
@@ -35,37 +36,38 @@ func (k FileKeys) Verify(_ context.Context, machine string, proof *wire.Proof, t
 	return nil
 }
 
-var errKeyFile = errors.New("not an Ed25519 public key in PEM")
+var errInvalidKeyFile = errors.New("not an Ed25519 public key in PEM")
 
-func (k FileKeys) read(machine string) (ed25519.PublicKey, error) {
-	b, err := os.ReadFile(filepath.Join(k.dir, wire.KeyFileName(machine)))
+func (k FileKeys) readKey(machine string) (ed25519.PublicKey, error) {
+	data, err := os.ReadFile(filepath.Join(k.dir, wire.KeyFileName(machine)))
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(b)
+	block, _ := pem.Decode(data)
 	if block == nil || block.Type != "PUBLIC KEY" {
-		return nil, errKeyFile
+		return nil, errInvalidKeyFile
 	}
 	parsed, err := x509.ParsePKIXPublicKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errKeyFile, err)
+		return nil, fmt.Errorf("%w: %w", errInvalidKeyFile, err)
 	}
 	key, ok := parsed.(ed25519.PublicKey)
 	if !ok {
-		return nil, errKeyFile
+		return nil, errInvalidKeyFile
 	}
 	return key, nil
 }
 
-// AnyMachine takes every machine's word for who it is: for clusters whose settings say "wrapper_identity: token", where the
-// start token alone decides.
+// AnyMachine is an Identity that trusts every machine's claimed name. It is for clusters with the setting
+// "wrapper_identity: token", where only the start token is checked.
 type AnyMachine struct{}
 
-// Verify accepts.
+// Verify always returns nil.
 func (AnyMachine) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
-// LocalMachineKeys verifies proofs of kind wire.ProofFileKey of machines that any node's host plays: by keys that all nodes can derive, or by those that
-// this host has made where older programs launched.
+// LocalMachineKeys verifies proofs of kind wire.ProofFileKey from machines that are simulated on any node's host. It
+// tries the Derived keys first, which every node can compute. It falls back to the keys in Made, which this host
+// generated for launches by older versions.
 type LocalMachineKeys struct {
 	Derived func(machine string) []ed25519.PublicKey
 	Made    FileKeys

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// writeKey makes a machine's key pair and puts the public half into dir.
-func writeKey(t testing.TB, dir, machine string) ed25519.PrivateKey {
+// mustWriteKey generates a key pair for a machine, writes the public key to dir, and returns the private key.
+func mustWriteKey(t testing.TB, dir, machine string) ed25519.PrivateKey {
 	t.Helper()
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -34,27 +34,27 @@ func TestFileKeys(t *testing.T) {
 	dir := t.TempDir()
 	keys := NewFileKeys(dir)
 	transcript := wire.Transcript(clusterID, testLaunch.String(), "web/1", []byte("nonce"), []byte("challenge"), nil)
-	mine, others := writeKey(t, dir, "web/1"), writeKey(t, dir, "..")
+	ownKey, otherKey := mustWriteKey(t, dir, "web/1"), mustWriteKey(t, dir, "..")
 	if err := os.WriteFile(filepath.Join(dir, wire.KeyFileName("broken")), []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	proof := func(k ed25519.PrivateKey, over []byte) *wire.Proof {
-		return &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(k, over)}
+	proof := func(k ed25519.PrivateKey, signed []byte) *wire.Proof {
+		return &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(k, signed)}
 	}
 	for name, tc := range map[string]struct {
 		machine string
 		proof   *wire.Proof
 		want    error
 	}{
-		"right":             {"web/1", proof(mine, transcript), nil},
-		"another's key":     {"web/1", proof(others, transcript), ErrIdentityRefused},
-		"another machine":   {"..", proof(mine, transcript), ErrIdentityRefused},
-		"another challenge": {"web/1", proof(mine, append([]byte("x"), transcript...)), ErrIdentityRefused},
+		"right":             {"web/1", proof(ownKey, transcript), nil},
+		"another's key":     {"web/1", proof(otherKey, transcript), ErrIdentityRefused},
+		"another machine":   {"..", proof(ownKey, transcript), ErrIdentityRefused},
+		"another challenge": {"web/1", proof(ownKey, append([]byte("x"), transcript...)), ErrIdentityRefused},
 		"no proof":          {"web/1", nil, ErrIdentityRefused},
-		"another kind":      {"web/1", &wire.Proof{Kind: "salt-key", Signature: ed25519.Sign(mine, transcript)}, ErrIdentityRefused},
+		"another kind":      {"web/1", &wire.Proof{Kind: "salt-key", Signature: ed25519.Sign(ownKey, transcript)}, ErrIdentityRefused},
 		"empty signature":   {"web/1", &wire.Proof{Kind: wire.ProofFileKey}, ErrIdentityRefused},
-		"key is not here":   {"web-2", proof(mine, transcript), ErrIdentityUnavailable},
-		"key file broken":   {"broken", proof(mine, transcript), ErrIdentityUnavailable},
+		"key is not here":   {"web-2", proof(ownKey, transcript), ErrIdentityUnavailable},
+		"key file broken":   {"broken", proof(ownKey, transcript), ErrIdentityUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := keys.Verify(t.Context(), tc.machine, tc.proof, transcript); !errors.Is(err, tc.want) {
@@ -64,15 +64,16 @@ func TestFileKeys(t *testing.T) {
 	}
 }
 
-// A machine's proof is taken on every node, whichever host played the machine; that of an older launch where it was taken before.
-func TestPlayedKeys(t *testing.T) {
+// Derived keys are accepted on every node, whichever host simulates the machine. Key files from older launches still
+// work on the host that has them.
+func TestLocalMachineKeys(t *testing.T) {
 	dir := t.TempDir()
-	made := writeKey(t, dir, "m")
+	fileKey := mustWriteKey(t, dir, "m")
 	public, derived, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, stranger, err := ed25519.GenerateKey(nil)
+	_, unknownKey, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +89,7 @@ func TestPlayedKeys(t *testing.T) {
 		key     ed25519.PrivateKey
 		want    error
 	}{
-		"derived": {"m", derived, nil}, "of an older launch": {"m", made, nil}, "a stranger's": {"m", stranger, ErrIdentityRefused},
+		"derived": {"m", derived, nil}, "of an older launch": {"m", fileKey, nil}, "a stranger's": {"m", unknownKey, ErrIdentityRefused},
 		"another machine's": {"other", derived, ErrIdentityUnavailable},
 	} {
 		proof := &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(tc.key, transcript)}

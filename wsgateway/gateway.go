@@ -21,248 +21,255 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// How often the log tells of what one machine does wrong.
+// The rate limit for log messages about one misbehaving machine.
 const (
-	linesEvery = 10 * time.Second
-	linesBurst = 20
+	machineLogInterval = 10 * time.Second
+	machineLogBurst    = 20
 )
 
-// Gateway is the wrappers' side of one node. Make it with New; it does nothing until Serve.
+// Gateway serves the wrappers that connect to one node. Create it with New and start it with Serve.
 type Gateway struct {
-	cfg   Config
-	lim   Limits
-	log   *slog.Logger
-	stats *metrics
+	cfg     Config
+	limits  Limits
+	log     *slog.Logger
+	metrics *metrics
 
-	batch      *batcher
-	heartbeats *heartbeats
-	writers    sync.WaitGroup // none starts for a session that has ended
-	farewell   *farewell
-	budget     *semaphore.Weighted // bytes of updates that are not acked, all sessions
-	bufs       sync.Pool           // *bytes.Buffer, for messages while they are read
+	batcher    *batcher
+	heartbeats *heartbeatForwarder
+	// writers tracks the writer goroutines. No writer starts after its session has ended.
+	writers sync.WaitGroup
+	legacy  *legacyHandler
+	// queueBudget limits the total size of the unacknowledged updates of all sessions.
+	queueBudget *semaphore.Weighted
+	// readBuffers holds *bytes.Buffer values for reading messages.
+	readBuffers sync.Pool
 
-	urls     atomic.Pointer[string] // of all nodes' gateways, as wrappers are told
-	lines    *ratelimit.LogLimiter  // of the log, about what wrappers do wrong
-	served   atomic.Bool
-	fresh    chan *session // from the upgrade to Serve, which starts the reader
-	open     atomic.Int64  // sessions, from the upgrade to the closed connection
-	pending  sync.WaitGroup
-	leaving  sync.WaitGroup  // wrappers of the Python program
-	shaking  atomic.Int64    // connections that are not upgraded yet
-	slots    chan struct{}   // one per such connection, and one for the next
-	stopping context.Context // ends when Serve takes no more connections
-	stop     context.CancelFunc
+	urls           atomic.Pointer[string] // comma-separated gateway URLs of all nodes, for wrappers
+	logLimiter     *ratelimit.LogLimiter  // limits log messages about misbehaving wrappers
+	served         atomic.Bool
+	newSessions    chan *session // passes upgraded sessions to Serve, which starts their readers
+	numSessions    atomic.Int64  // sessions that are upgraded and not yet closed
+	handshakeWG    sync.WaitGroup
+	legacyWG       sync.WaitGroup  // tracks the handlers for wrappers of the Python Saltpeter
+	numHandshakes  atomic.Int64    // connections that are not upgraded yet
+	handshakeSlots chan struct{}   // one slot per connection not yet upgraded, and one for Accept
+	stopping       context.Context // canceled when Serve stops accepting connections
+	stop           context.CancelFunc
 
-	mu       sync.Mutex
-	sessions map[*session]struct{}
-	targets  map[saltpeter.TargetRef][]*targetSession // that asked to start, or won
-	machines map[string]int                           // sessions that said hello
+	mu                 sync.Mutex
+	sessions           map[*session]struct{}
+	targets            map[saltpeter.TargetRef][]*targetSession // targets that requested or hold a grant
+	sessionsPerMachine map[string]int                           // sessions that identified as each machine
 }
 
-// New makes a gateway; it owns nothing until Serve.
+// New returns a Gateway. It starts no goroutines and holds no resources until Serve is called.
 func New(cfg Config) *Gateway {
-	lim := cfg.Limits.withDefaults()
+	limits := cfg.Limits.withDefaults()
 	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	g := &Gateway{
-		cfg: cfg, lim: lim, log: log.With("component", "wsgateway"), stats: newMetrics(),
-		budget: semaphore.NewWeighted(lim.QueuedBytes),
-		fresh:  make(chan *session), slots: make(chan struct{}, lim.Handshakes),
-		sessions: map[*session]struct{}{}, targets: map[saltpeter.TargetRef][]*targetSession{}, machines: map[string]int{},
+		cfg: cfg, limits: limits, log: log.With("component", "wsgateway"), metrics: newMetrics(),
+		queueBudget: semaphore.NewWeighted(limits.QueuedBytes),
+		newSessions: make(chan *session), handshakeSlots: make(chan struct{}, limits.Handshakes),
+		sessions: map[*session]struct{}{}, targets: map[saltpeter.TargetRef][]*targetSession{}, sessionsPerMachine: map[string]int{},
 	}
-	g.bufs.New = newBuffer
-	g.lines = ratelimit.NewLogLimiter(linesEvery, linesBurst)
-	g.batch = newBatcher(cfg.Leader, lim, g.log, g.stats, g.budget.Release)
-	g.heartbeats = newHeartbeats(cfg.Leader, lim, g.log)
-	g.farewell = newFarewell()
+	g.readBuffers.New = newReadBuffer
+	g.logLimiter = ratelimit.NewLogLimiter(machineLogInterval, machineLogBurst)
+	g.batcher = newBatcher(cfg.Leader, limits, g.log, g.metrics, g.queueBudget.Release)
+	g.heartbeats = newHeartbeatForwarder(cfg.Leader, limits, g.log)
+	g.legacy = newLegacyHandler()
 	g.stopping, g.stop = context.WithCancel(context.Background())
 	g.urls.Store(new(string))
 	return g
 }
 
-// Serve takes wrappers from ln until ctx ends, closes every session then, and returns nil once all is closed. A listener
-// that fails ends it with that error. It closes ln. A gateway serves once.
+// Serve accepts wrappers on ln until ctx is canceled. It then closes ln and all sessions, waits for them, and returns
+// nil. If the listener fails, Serve shuts down in the same way and returns the listener's error. Serve can be called
+// only once.
 func (g *Gateway) Serve(ctx context.Context, ln net.Listener) error {
 	if g.cfg.Leader == nil || g.cfg.Contact == nil || g.cfg.Tokens == nil || g.cfg.Identity == nil {
-		return fmt.Errorf("serve wrappers: %w", errConfig)
+		return fmt.Errorf("serve wrappers: %w", errIncompleteConfig)
 	}
 	if g.served.Swap(true) {
-		return fmt.Errorf("serve wrappers: %w", errServed)
+		return fmt.Errorf("serve wrappers: %w", errAlreadyServed)
 	}
 	if reg := g.cfg.Registerer; reg != nil {
-		if err := reg.Register(g.stats.all); err != nil {
+		if err := reg.Register(g.metrics.registry); err != nil {
 			return fmt.Errorf("register metrics: %w", err)
 		}
-		defer reg.Unregister(g.stats.all)
+		defer reg.Unregister(g.metrics.registry)
 	}
-	// What serves the sessions outlives them: they still write their last messages after ctx has ended.
-	inner, stop := context.WithCancel(context.WithoutCancel(ctx))
-	var parts sync.WaitGroup
-	parts.Go(func() { g.heartbeats.run(inner) })
-	for range reporters {
-		parts.Go(func() { g.batch.run(inner) })
+	// The background workers must outlive the sessions, which still send their last messages after ctx is canceled.
+	workerCtx, stopWorkers := context.WithCancel(context.WithoutCancel(ctx))
+	var workers sync.WaitGroup
+	workers.Go(func() { g.heartbeats.run(workerCtx) })
+	for range maxConcurrentReports {
+		workers.Go(func() { g.batcher.run(workerCtx) })
 	}
 	err := g.serveSessions(ctx, ln)
-	stop()
-	parts.Wait()
+	stopWorkers()
+	workers.Wait()
 	g.writers.Wait()
 	return err
 }
 
-// serveSessions returns when the last session has ended.
+// serveSessions accepts connections and starts a reader for each session, until ctx is canceled or the listener fails.
+// It returns after the last session has ended.
 func (g *Gateway) serveSessions(ctx context.Context, ln net.Listener) error {
-	srv := g.httpServer()
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(g.listener(ln)) }()
+	srv := g.newHTTPServer()
+	serveErr := make(chan error, 1)
+	go func() { serveErr <- srv.Serve(g.wrapListener(ln)) }()
 	var readers sync.WaitGroup
-	quiet := context.WithoutCancel(ctx)
+	readCtx := context.WithoutCancel(ctx)
 	var err error
-	ended := false // the accept loop
-	for taking := true; taking; {
+	acceptLoopEnded := false
+	for accepting := true; accepting; {
 		select {
-		case s := <-g.fresh:
+		case s := <-g.newSessions:
 			g.register(s)
-			readers.Go(func() { s.run(ctx, quiet) })
-		case err = <-served:
+			readers.Go(func() { s.run(ctx, readCtx) })
+		case err = <-serveErr:
 			err = fmt.Errorf("serve wrappers: %w", err)
-			taking, ended = false, true
+			accepting, acceptLoopEnded = false, true
 		case <-ctx.Done():
-			taking = false
+			accepting = false
 		}
 	}
 	g.stop()
-	_ = srv.Close() // what a listener says on its way out changes nothing
-	if !ended {
-		if closed := <-served; !errors.Is(closed, http.ErrServerClosed) {
-			g.log.Debug("accept loop ended", "err", closed)
+	_ = srv.Close() // an error from closing the listener doesn't matter during shutdown
+	if !acceptLoopEnded {
+		if acceptErr := <-serveErr; !errors.Is(acceptErr, http.ErrServerClosed) {
+			g.log.Debug("accept loop ended", "err", acceptErr)
 		}
 	}
-	g.pending.Wait()
-	g.leaving.Wait()
-	g.closeAll(goingAway)
+	g.handshakeWG.Wait()
+	g.legacyWG.Wait()
+	g.closeAll(errShuttingDown)
 	readers.Wait()
 	return err
 }
 
-// Reset ends all sessions, because what they were told of their runs may not be so any more: each wrapper presents its secret
-// anew.
-func (g *Gateway) Reset() { g.closeAll(anew) }
+// Reset closes all sessions, so that every wrapper reconnects and presents its secret again. Call it when the
+// information that wrappers have about their runs may no longer be valid.
+func (g *Gateway) Reset() { g.closeAll(errStateReset) }
 
-func (g *Gateway) closeAll(why *ending) {
+func (g *Gateway) closeAll(reason *closeError) {
 	g.mu.Lock()
-	all := slices.Collect(maps.Keys(g.sessions))
+	sessions := slices.Collect(maps.Keys(g.sessions))
 	g.mu.Unlock()
-	for _, s := range all {
-		s.shut(why)
+	for _, s := range sessions {
+		s.shutdown(reason)
 	}
 }
 
-// SetURLs says where the gateways of all nodes are now. Wrappers are told with the answers to their heartbeats, so that a command may
-// outlast every node that its launch named.
+// SetURLs sets the current gateway URLs of all nodes. Wrappers receive them in heartbeat responses, so a command can
+// outlive every node that its launch listed.
 func (g *Gateway) SetURLs(urls []string) {
 	list := strings.Join(urls, ",")
 	g.urls.Store(&list)
 }
 
-// Kill pushes a committed kill to the wrapper that holds ref, if its session is on this node; grace is the time between
-// TERM and KILL, 0 = as the grant says. A wrapper whose start claim is on its way gets it with the grant.
+// Kill sends a committed kill to the wrapper that holds the grant for ref, if it is connected to this node. grace is
+// the time between TERM and KILL, or 0 to use the value from the grant. A wrapper whose grant request is still in
+// flight receives the kill with the grant.
 func (g *Gateway) Kill(ref saltpeter.TargetRef, grace time.Duration) {
 	g.mu.Lock()
 	targets := slices.Clone(g.targets[ref])
 	g.mu.Unlock()
-	for _, l := range targets {
-		l.s.kill(l, grace)
+	for _, target := range targets {
+		target.session.kill(target, grace)
 	}
 }
 
-// Stats is what a gateway carries at one moment.
+// Stats is a snapshot of a gateway's load.
 type Stats struct {
-	Sessions      int   // connections that were upgraded
-	Handshakes    int   // connections before that
-	Targets       int   // that asked to start or are held by a winner here
-	QueuedUpdates int   // that wait for their commit, in flight or not
-	QueuedBytes   int64 // the same, as BatchBytes counts
+	Sessions      int   // WebSocket connections
+	Handshakes    int   // connections that are not upgraded yet
+	Targets       int   // targets that requested or hold a grant on this node
+	QueuedUpdates int   // updates that are not committed yet, including those in flight
+	QueuedBytes   int64 // size of those updates, measured as for Limits.BatchBytes
 }
 
-// Sessions tells what the gateway carries now.
+// Sessions returns the gateway's current load.
 func (g *Gateway) Sessions() Stats {
 	g.mu.Lock()
 	targets := len(g.targets)
 	g.mu.Unlock()
-	return Stats{Sessions: int(g.open.Load()), Handshakes: int(g.shaking.Load()), Targets: targets,
-		QueuedUpdates: int(g.batch.updates.Load()), QueuedBytes: g.batch.bytes.Load()}
+	return Stats{Sessions: int(g.numSessions.Load()), Handshakes: int(g.numHandshakes.Load()), Targets: targets,
+		QueuedUpdates: int(g.batcher.queuedUpdates.Load()), QueuedBytes: g.batcher.queuedBytes.Load()}
 }
 
-// register makes s known for closing, before its reader starts.
+// register records s so that closeAll can close it. It must be called before the session's reader starts.
 func (g *Gateway) register(s *session) {
 	g.mu.Lock()
 	g.sessions[s] = struct{}{}
 	g.mu.Unlock()
 }
 
-// unregister forgets s and everything that hung on it.
+// unregister removes s and its targets from the gateway, and decrements the machine's session count.
 func (g *Gateway) unregister(s *session, machine string, targets []*targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.sessions, s)
 	if machine != "" {
-		if g.machines[machine]--; g.machines[machine] <= 0 {
-			delete(g.machines, machine)
+		if g.sessionsPerMachine[machine]--; g.sessionsPerMachine[machine] <= 0 {
+			delete(g.sessionsPerMachine, machine)
 		}
 	}
-	for _, l := range targets {
-		g.dropTargetSession(l)
+	for _, target := range targets {
+		g.detachLocked(target)
 	}
 }
 
-// addMachine counts one more session of a machine, unless it has too many.
-func (g *Gateway) addMachine(machine string) bool {
+// reserveMachineSession increments the machine's session count. It returns false if the machine is at its limit.
+func (g *Gateway) reserveMachineSession(machine string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.machines[machine] >= g.lim.PerMachine {
+	if g.sessionsPerMachine[machine] >= g.limits.PerMachine {
 		return false
 	}
-	g.machines[machine]++
+	g.sessionsPerMachine[machine]++
 	return true
 }
 
-// attach makes l reachable for Kill and gives what other sessions have of the same target.
-func (g *Gateway) attach(l *targetSession) (others []*targetSession) {
+// attach registers target so that Kill can find it, and returns the entries of other sessions for the same target.
+func (g *Gateway) attach(target *targetSession) (others []*targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	others = slices.DeleteFunc(slices.Clone(g.targets[l.ref]), func(o *targetSession) bool { return o == l })
-	if len(others) == len(g.targets[l.ref]) {
-		g.targets[l.ref] = append(g.targets[l.ref], l)
+	others = slices.DeleteFunc(slices.Clone(g.targets[target.ref]), func(other *targetSession) bool { return other == target })
+	if len(others) == len(g.targets[target.ref]) {
+		g.targets[target.ref] = append(g.targets[target.ref], target)
 	}
 	return others
 }
 
-func (g *Gateway) detach(l *targetSession) {
+func (g *Gateway) detach(target *targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.dropTargetSession(l)
+	g.detachLocked(target)
 }
 
-// dropTargetSession is called with mu held.
-func (g *Gateway) dropTargetSession(l *targetSession) {
-	g.targets[l.ref] = slices.DeleteFunc(g.targets[l.ref], func(o *targetSession) bool { return o == l })
-	if len(g.targets[l.ref]) == 0 {
-		delete(g.targets, l.ref)
+// detachLocked removes target from g.targets. The caller must hold g.mu.
+func (g *Gateway) detachLocked(target *targetSession) {
+	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref], func(other *targetSession) bool { return other == target })
+	if len(g.targets[target.ref]) == 0 {
+		delete(g.targets, target.ref)
 	}
 }
 
-// note logs what a machine did wrong, at a bounded rate: others are to be found in the log as well.
-func (g *Gateway) note(level slog.Level, machine, text string, args ...any) {
-	missing, ok := g.lines.Take(machine)
-	if missing > 0 {
-		args = append(args, "not_logged", missing)
+// logRateLimited logs a message about a misbehaving machine. The rate is limited per machine, so that one machine
+// cannot drown out the others.
+func (g *Gateway) logRateLimited(level slog.Level, machine, text string, args ...any) {
+	suppressed, ok := g.logLimiter.Take(machine)
+	if suppressed > 0 {
+		args = append(args, "not_logged", suppressed)
 	}
 	if ok {
 		g.log.Log(context.Background(), level, text, args...)
 	}
 }
 
-// leaderAge is the age of this node's contact with the leader as it is told to wrappers: milliseconds, -1 = never.
-func (g *Gateway) leaderAge() *int64 {
+// leaderAgeMillis returns the milliseconds since this node's last contact with the leader, or -1 if there was none.
+func (g *Gateway) leaderAgeMillis() *int64 {
 	ms := int64(-1)
 	if age, known := g.cfg.Contact(); known {
 		ms = max(0, age.Milliseconds())

@@ -11,54 +11,55 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// heartbeatsAtOnce bounds one Heard call; 4,096 refs are about 64 KiB.
-const heartbeatsAtOnce = 4096
+// maxHeartbeatsPerCall limits the size of one Leader.Heard call. 4,096 refs are about 64 KiB.
+const maxHeartbeatsPerCall = 4096
 
-// heartbeats gathers heartbeats and passes them on together. What the leader does not take is dropped: a sign must not be told
-// later than it was given, and the next one comes within seconds.
-type heartbeats struct {
+// heartbeatForwarder collects heartbeats and forwards them to the leader in batches. It drops a batch that the leader
+// does not accept, because a late heartbeat would make a target look more recently alive than it was. The next
+// heartbeat arrives within seconds anyway.
+type heartbeatForwarder struct {
 	leader Leader
-	lim    Limits
+	limits Limits
 	log    *slog.Logger
 
 	mu   sync.Mutex
 	refs map[saltpeter.TargetRef]struct{}
 }
 
-func newHeartbeats(leader Leader, lim Limits, log *slog.Logger) *heartbeats {
-	return &heartbeats{leader: leader, lim: lim, log: log, refs: map[saltpeter.TargetRef]struct{}{}}
+func newHeartbeatForwarder(leader Leader, limits Limits, log *slog.Logger) *heartbeatForwarder {
+	return &heartbeatForwarder{leader: leader, limits: limits, log: log, refs: map[saltpeter.TargetRef]struct{}{}}
 }
 
-func (h *heartbeats) add(ref saltpeter.TargetRef) {
+func (h *heartbeatForwarder) add(ref saltpeter.TargetRef) {
 	h.mu.Lock()
 	h.refs[ref] = struct{}{}
 	h.mu.Unlock()
 }
 
-func (h *heartbeats) run(ctx context.Context) {
-	t := time.NewTicker(h.lim.HeardEvery)
-	defer t.Stop()
+func (h *heartbeatForwarder) run(ctx context.Context) {
+	ticker := time.NewTicker(h.limits.HeardEvery)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-t.C:
+		case <-ticker.C:
 		}
-		if err := h.tell(ctx); err != nil && ctx.Err() == nil {
+		if err := h.flush(ctx); err != nil && ctx.Err() == nil {
 			h.log.Debug("heartbeats not taken", "err", err)
 		}
 	}
 }
 
-func (h *heartbeats) tell(ctx context.Context) error {
+func (h *heartbeatForwarder) flush(ctx context.Context) error {
 	h.mu.Lock()
 	refs := slices.Collect(maps.Keys(h.refs))
 	clear(h.refs)
 	h.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, h.lim.Ask)
+	ctx, cancel := context.WithTimeout(ctx, h.limits.Ask)
 	defer cancel()
-	for some := range slices.Chunk(refs, heartbeatsAtOnce) {
-		if err := h.leader.Heard(ctx, some); err != nil {
+	for chunk := range slices.Chunk(refs, maxHeartbeatsPerCall) {
+		if err := h.leader.Heard(ctx, chunk); err != nil {
 			return err
 		}
 	}

@@ -18,16 +18,18 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// pipes is a listener in memory.
-type pipes struct {
+// pipeListener is an in-memory net.Listener.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func newPipes() *pipes { return &pipes{conns: make(chan net.Conn), closed: make(chan struct{})} }
+func newPipeListener() *pipeListener {
+	return &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+}
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -36,14 +38,14 @@ func (p *pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p *pipes) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipes", Net: "pipe"} }
+func (p *pipeListener) Close() error   { p.once.Do(func() { close(p.closed) }); return nil }
+func (p *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipes", Net: "pipe"} }
 
-func (p *pipes) dial(ctx context.Context) (net.Conn, error) {
-	ours, theirs := net.Pipe()
+func (p *pipeListener) dial(ctx context.Context) (net.Conn, error) {
+	clientEnd, serverEnd := net.Pipe()
 	select {
-	case p.conns <- theirs:
-		return ours, nil
+	case p.conns <- serverEnd:
+		return clientEnd, nil
 	case <-p.closed:
 		return nil, net.ErrClosed
 	case <-ctx.Done():
@@ -51,11 +53,11 @@ func (p *pipes) dial(ctx context.Context) (net.Conn, error) {
 	}
 }
 
-type tokens struct{}
+type fakeTokens struct{}
 
 var errBadToken = errors.New("bad token")
 
-func (tokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
+func (fakeTokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
 	if token != "token of "+launch.String() {
 		return errBadToken
 	}
@@ -64,79 +66,79 @@ func (tokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string)
 
 const clusterID = "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11"
 
-// node is a gateway that serves.
-type node struct {
-	t    testing.TB
-	g    *Gateway
-	ln   *pipes
-	stop func() error
+// testGateway is a running Gateway on an in-memory listener.
+type testGateway struct {
+	t       testing.TB
+	gateway *Gateway
+	ln      *pipeListener
+	stop    func() error
 }
 
-// serve starts a gateway over r; change may alter its configuration. It is stopped at the test's end.
-func serve(t testing.TB, r Leader, change func(*Config)) *node {
+// startGateway starts a gateway that uses leader and stops it when the test ends. configure may be nil.
+func startGateway(t testing.TB, leader Leader, configure func(*Config)) *testGateway {
 	t.Helper()
 	cfg := Config{
-		Cluster: clusterID, Node: "n1", Leader: &watched{Leader: r, t: t, flying: map[saltpeter.TargetRef]int{}}, Tokens: tokens{}, Identity: AnyMachine{},
+		Cluster: clusterID, Node: "n1", Leader: &checkingLeader{Leader: leader, t: t, inFlight: map[saltpeter.TargetRef]int{}}, Tokens: fakeTokens{}, Identity: AnyMachine{},
 		Contact: func() (time.Duration, bool) { return 42 * time.Millisecond, true },
 	}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
-	n := &node{t: t, g: New(cfg), ln: newPipes()}
+	gw := &testGateway{t: t, gateway: New(cfg), ln: newPipeListener()}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- n.g.Serve(ctx, n.ln) }()
-	n.stop = sync.OnceValue(func() error {
+	go func() { done <- gw.gateway.Serve(ctx, gw.ln) }()
+	gw.stop = sync.OnceValue(func() error {
 		cancel()
 		return <-done
 	})
 	t.Cleanup(func() {
-		if err := n.stop(); err != nil {
+		if err := gw.stop(); err != nil {
 			t.Errorf("serve: %v", err)
 		}
 	})
-	return n
+	return gw
 }
 
-// client is a wrapper's end of a session.
-type client struct {
+// testClient is the wrapper's end of a session.
+type testClient struct {
 	t         testing.TB
 	ws        *websocket.Conn
-	in        chan *wire.Message
-	err       error // of the reader, once in is closed
+	inbox     chan *wire.Message
+	readErr   error // valid once inbox is closed
 	challenge *wire.Message
 }
 
-func (n *node) tryDial() (*client, error) {
-	c, err := n.tryDialDeaf()
+func (gw *testGateway) tryDial() (*testClient, error) {
+	c, err := gw.tryDialWithoutReader()
 	if err == nil {
-		go c.read()
+		go c.readLoop()
 	}
 	return c, err
 }
 
-// tryDialDeaf connects a client that reads only what readOne is called for.
-func (n *node) tryDialDeaf() (*client, error) {
+// tryDialWithoutReader connects a client that has no reader goroutine. It reads only when readMessage is called.
+func (gw *testGateway) tryDialWithoutReader() (*testClient, error) {
 	hc := &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
-		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return n.ln.dial(ctx) },
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return gw.ln.dial(ctx) },
 	}}
 	ws, err := dialWS(context.Background(), "ws://gateway", hc)
 	if err != nil {
 		return nil, err
 	}
-	return &client{t: n.t, ws: ws, in: make(chan *wire.Message, 4096)}, nil
+	return &testClient{t: gw.t, ws: ws, inbox: make(chan *wire.Message, 4096)}, nil
 }
 
-// dial connects and takes the challenge.
-func (n *node) dial() *client {
-	n.t.Helper()
-	c, err := n.tryDial()
+// mustDial connects a client and reads the challenge.
+func (gw *testGateway) mustDial() *testClient {
+	gw.t.Helper()
+	c, err := gw.tryDial()
 	if err != nil {
-		n.t.Fatalf("dial: %v", err)
+		gw.t.Fatalf("dial: %v", err)
 	}
-	n.t.Cleanup(c.hangUp)
-	c.challenge = c.want(wire.TypeChallenge)
+	gw.t.Cleanup(c.disconnect)
+	c.challenge = c.expectMessage(wire.TypeChallenge)
 	return c
 }
 
@@ -152,19 +154,19 @@ func dialWS(ctx context.Context, base string, hc *http.Client) (*websocket.Conn,
 	return ws, nil
 }
 
-func (c *client) read() {
-	defer close(c.in)
+func (c *testClient) readLoop() {
+	defer close(c.inbox)
 	for {
-		m, err := c.readOne()
+		m, err := c.readMessage()
 		if err != nil {
-			c.err = err
+			c.readErr = err
 			return
 		}
-		c.in <- m
+		c.inbox <- m
 	}
 }
 
-func (c *client) readOne() (*wire.Message, error) {
+func (c *testClient) readMessage() (*wire.Message, error) {
 	_, b, err := c.ws.Read(context.Background())
 	if err != nil {
 		return nil, err
@@ -172,9 +174,9 @@ func (c *client) readOne() (*wire.Message, error) {
 	return wire.Decode(b)
 }
 
-func (c *client) hangUp() { _ = c.ws.CloseNow() }
+func (c *testClient) disconnect() { _ = c.ws.CloseNow() }
 
-func (c *client) send(m *wire.Message) {
+func (c *testClient) send(m *wire.Message) {
 	c.t.Helper()
 	b, err := wire.Encode(m)
 	if err != nil {
@@ -185,23 +187,23 @@ func (c *client) send(m *wire.Message) {
 	}
 }
 
-func (c *client) sendFrame(f wire.Frame) {
+func (c *testClient) sendFrame(f wire.Frame) {
 	c.t.Helper()
 	if err := c.ws.Write(context.Background(), websocket.MessageBinary, wire.AppendFrame(nil, &f)); err != nil {
 		c.t.Fatalf("send frame %d: %v", f.Seq, err)
 	}
 }
 
-func (c *client) output(seq uint64, data string) {
+func (c *testClient) sendOutput(seq uint64, data string) {
 	c.t.Helper()
 	c.sendFrame(wire.Frame{Kind: wire.FrameOutput, Seq: seq, AtMillis: seq, Data: []byte(data)})
 }
 
-// next gives the next message, nil if the session was closed.
-func (c *client) next() *wire.Message {
+// nextMessage returns the next message, or nil if the session was closed.
+func (c *testClient) nextMessage() *wire.Message {
 	c.t.Helper()
 	select {
-	case m := <-c.in:
+	case m := <-c.inbox:
 		return m
 	case <-time.After(5 * time.Minute):
 		c.t.Fatal("nothing came for five minutes")
@@ -209,11 +211,11 @@ func (c *client) next() *wire.Message {
 	}
 }
 
-func (c *client) want(kind wire.Type) *wire.Message {
+func (c *testClient) expectMessage(kind wire.Type) *wire.Message {
 	c.t.Helper()
-	m := c.next()
+	m := c.nextMessage()
 	if m == nil {
-		c.t.Fatalf("want %s, session closed: %v", kind, c.err)
+		c.t.Fatalf("want %s, session closed: %v", kind, c.readErr)
 	}
 	if m.Type != kind {
 		c.t.Fatalf("want %s, got %+v", kind, m)
@@ -221,11 +223,11 @@ func (c *client) want(kind wire.Type) *wire.Message {
 	return m
 }
 
-// wantAck reads acks until one says next.
-func (c *client) wantAck(next uint64) *wire.Message {
+// expectAck reads acks until it gets one with the given Next, and returns that ack.
+func (c *testClient) expectAck(next uint64) *wire.Message {
 	c.t.Helper()
 	for {
-		m := c.want(wire.TypeAck)
+		m := c.expectMessage(wire.TypeAck)
 		if m.Next > next {
 			c.t.Fatalf("ack of %d, want %d", m.Next, next)
 		}
@@ -235,27 +237,27 @@ func (c *client) wantAck(next uint64) *wire.Message {
 	}
 }
 
-// wantNothing says that nothing is on its way once the bubble is idle.
-func (c *client) wantNothing() {
+// expectNoMessage waits until the synctest bubble is idle and asserts that no message has arrived.
+func (c *testClient) expectNoMessage() {
 	c.t.Helper()
 	synctest.Wait()
 	select {
-	case m, ok := <-c.in:
+	case m, ok := <-c.inbox:
 		if !ok {
-			c.t.Fatalf("want nothing, session closed: %v", c.err)
+			c.t.Fatalf("want nothing, session closed: %v", c.readErr)
 		}
 		c.t.Fatalf("want nothing, got %+v", m)
 	default:
 	}
 }
 
-// wantClosed says that the gateway closes the session with a status, dropping messages before that.
-func (c *client) wantClosed(code websocket.StatusCode) {
+// expectClosed discards messages until the gateway closes the session, and asserts the close status.
+func (c *testClient) expectClosed(code websocket.StatusCode) {
 	c.t.Helper()
-	for c.next() != nil {
+	for c.nextMessage() != nil {
 	}
-	if got := websocket.CloseStatus(c.err); got != code {
-		c.t.Fatalf("closed with %v (%v), want %v", got, c.err, code)
+	if got := websocket.CloseStatus(c.readErr); got != code {
+		c.t.Fatalf("closed with %v (%v), want %v", got, c.readErr, code)
 	}
 }
 
@@ -264,42 +266,46 @@ var (
 	testRef    = saltpeter.TargetRef{Run: 7, Target: 3}
 )
 
-func secretOf(who string) []byte { b := sha256.Sum256([]byte("secret of " + who)); return b[:] }
+func secretFor(wrapperName string) []byte {
+	b := sha256.Sum256([]byte("secret of " + wrapperName))
+	return b[:]
+}
 
-func nonceOf(who string) saltpeter.Nonce { return sha256.Sum256(secretOf(who)) }
+func nonceFor(wrapperName string) saltpeter.Nonce { return sha256.Sum256(secretFor(wrapperName)) }
 
-func helloOf(launch saltpeter.LaunchID, machine, who string) *wire.Message {
-	nonce := nonceOf(who)
+func newHello(launch saltpeter.LaunchID, machine, wrapperName string) *wire.Message {
+	nonce := nonceFor(wrapperName)
 	return &wire.Message{
 		Type: wire.TypeHello, Version: wire.Version, Launch: launch.String(), Machine: machine, BootID: "boot", Host: "host",
 		Build: "test", Nonce: nonce[:], Token: "token of " + launch.String(),
 	}
 }
 
-func resumeOf(ref saltpeter.TargetRef, who string) *wire.Message {
-	return &wire.Message{Type: wire.TypeResume, RunNum: ref.Run, Target: ref.Target, Secret: secretOf(who)}
+func newResume(ref saltpeter.TargetRef, wrapperName string) *wire.Message {
+	return &wire.Message{Type: wire.TypeResume, RunNum: ref.Run, Target: ref.Target, Secret: secretFor(wrapperName)}
 }
 
-// granted dials, says hello, starts, and gives the client that won testRef.
-func (n *node) granted(who string) *client {
-	n.t.Helper()
-	c := n.dial()
-	c.send(helloOf(testLaunch, "web-1", who))
-	c.want(wire.TypeRuns)
+// dialWithGrant connects a client, sends hello and start, and returns the client once it holds the grant for testRef.
+func (gw *testGateway) dialWithGrant(wrapperName string) *testClient {
+	gw.t.Helper()
+	c := gw.mustDial()
+	c.send(newHello(testLaunch, "web-1", wrapperName))
+	c.expectMessage(wire.TypeRuns)
 	c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-	c.want(wire.TypeGrant)
+	c.expectMessage(wire.TypeGrant)
 	return c
 }
 
-func bubble(t *testing.T, f func(t *testing.T)) {
+func runInBubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, f)
 }
 
-func noContact() (time.Duration, bool) { return 0, false }
+func noLeaderContact() (time.Duration, bool) { return 0, false }
 
-// give and take meet somebody at a channel, or fail: a bubble with tickers in it never deadlocks by itself.
-func give(t testing.TB, c chan<- struct{}) {
+// mustSignal sends on c, or fails the test after an hour. The timeout is needed because synctest detects no deadlock
+// while tickers are running.
+func mustSignal(t testing.TB, c chan<- struct{}) {
 	t.Helper()
 	select {
 	case c <- struct{}{}:
@@ -308,7 +314,7 @@ func give(t testing.TB, c chan<- struct{}) {
 	}
 }
 
-func take(t testing.TB, c <-chan struct{}) {
+func waitForSignal(t testing.TB, c <-chan struct{}) {
 	t.Helper()
 	select {
 	case <-c:

@@ -17,65 +17,65 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-func TestTooManySessions(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), func(c *Config) { c.Limits.Sessions = 2 })
-		first := n.dial()
-		n.dial()
-		if _, err := n.tryDial(); err == nil || !strings.Contains(err.Error(), "status 503") {
+func TestSessionLimit(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.Sessions = 2 })
+		first := gw.mustDial()
+		gw.mustDial()
+		if _, err := gw.tryDial(); err == nil || !strings.Contains(err.Error(), "status 503") {
 			t.Fatalf("third session: %v", err)
 		}
-		first.hangUp()
+		first.disconnect()
 		synctest.Wait()
-		n.dial()
+		gw.mustDial()
 	})
 }
 
-func TestTooManySessionsOfOneMachine(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), func(c *Config) { c.Limits.PerMachine = 1 })
-		first := n.granted("a")
-		second := n.dial()
-		second.send(helloOf(testLaunch, "web-1", "b"))
-		second.wantClosed(websocket.StatusTryAgainLater)
-		first.hangUp()
+func TestSessionLimitPerMachine(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.PerMachine = 1 })
+		first := gw.dialWithGrant("a")
+		second := gw.mustDial()
+		second.send(newHello(testLaunch, "web-1", "b"))
+		second.expectClosed(websocket.StatusTryAgainLater)
+		first.disconnect()
 		synctest.Wait()
-		n.granted("a")
+		gw.dialWithGrant("a")
 	})
 }
 
-func TestHandshakesAreBounded(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), func(c *Config) { c.Limits.Handshakes = 2 })
+func TestHandshakeLimit(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.Handshakes = 2 })
 		for range 2 {
-			c, err := n.ln.dial(t.Context())
+			c, err := gw.ln.dial(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
 			defer c.Close()
 		}
 		synctest.Wait()
-		if s := n.g.Sessions(); s.Handshakes != 2 {
+		if s := gw.gateway.Sessions(); s.Handshakes != 2 {
 			t.Fatalf("stats %+v", s)
 		}
-		began := time.Now()
-		n.dial() // waits until the silent ones are dropped
-		if took := time.Since(began); took != 10*time.Second {
-			t.Fatalf("served after %v", took)
+		start := time.Now()
+		gw.mustDial() // blocks until the two idle connections time out
+		if elapsed := time.Since(start); elapsed != 10*time.Second {
+			t.Fatalf("served after %v", elapsed)
 		}
 	})
 }
 
-func TestOnlyOnePath(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), nil)
+func TestUpgradeRejectsInvalidRequests(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
 		for request, want := range map[string]int{
-			"GET / HTTP/1.1\r\nHost: x\r\n\r\n":                                                   http.StatusNotFound,
-			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\n\r\n":                                   http.StatusUpgradeRequired,
-			"GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("x", 4*maxHeader) + "\r\n\r\n":    http.StatusRequestHeaderFieldsTooLarge,
-			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\nOrigin: http://evil\r\n" + upgradeLines: http.StatusForbidden,
+			"GET / HTTP/1.1\r\nHost: x\r\n\r\n":                                                     http.StatusNotFound,
+			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\n\r\n":                                     http.StatusUpgradeRequired,
+			"GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("x", 4*maxHeaderBytes) + "\r\n\r\n": http.StatusRequestHeaderFieldsTooLarge,
+			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\nOrigin: http://evil\r\n" + upgradeHeaders: http.StatusForbidden,
 		} {
-			c, err := n.ln.dial(t.Context())
+			c, err := gw.ln.dial(t.Context())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -89,51 +89,51 @@ func TestOnlyOnePath(t *testing.T) {
 			}
 			c.Close()
 		}
-		time.Sleep(time.Second) // net/http waits before it closes on a header that it did not read
+		time.Sleep(time.Second) // net/http delays closing a connection that has unread headers
 		synctest.Wait()
-		if s := n.g.Sessions(); s != (Stats{}) {
+		if s := gw.gateway.Sessions(); s != (Stats{}) {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})
 }
 
-const upgradeLines = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+const upgradeHeaders = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
 
-func TestOrdinals(t *testing.T) {
+func TestInvalidOrdinalClosesSession(t *testing.T) {
 	other := testRef
 	other.Target++
 	for name, steps := range map[string][]*wire.Message{
-		"two targets under one number": {resumeOf(testRef, "a"), resumeOf(other, "a")},
-		"one target under two numbers": {resumeOf(testRef, "a"), {Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretOf("a")}},
-		"number out of range":          {{Type: wire.TypeResume, Run: 1 << 20, RunNum: 1, Secret: secretOf("a")}},
-		"start of a resumed stranger":  {resumeOf(other, "b"), {Type: wire.TypeStart, Ask: 1}},
+		"two targets under one number": {newResume(testRef, "a"), newResume(other, "a")},
+		"one target under two numbers": {newResume(testRef, "a"), {Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretFor("a")}},
+		"number out of range":          {{Type: wire.TypeResume, Run: 1 << 20, RunNum: 1, Secret: secretFor("a")}},
+		"start of a resumed stranger":  {newResume(other, "b"), {Type: wire.TypeStart, Ask: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := serve(t, oneTarget(t), nil).dial()
+			runInBubble(t, func(t *testing.T) {
+				c := startGateway(t, newFakeLeaderWithTarget(t), nil).mustDial()
 				for _, m := range steps {
 					c.send(m)
 				}
-				c.wantClosed(websocket.StatusPolicyViolation)
+				c.expectClosed(websocket.StatusPolicyViolation)
 			})
 		})
 	}
 }
 
-func TestServeNeedsItsParts(t *testing.T) {
-	if err := New(Config{}).Serve(t.Context(), newPipes()); !errors.Is(err, errConfig) {
+func TestServeRejectsIncompleteConfig(t *testing.T) {
+	if err := New(Config{}).Serve(t.Context(), newPipeListener()); !errors.Is(err, errIncompleteConfig) {
 		t.Fatalf("got %v", err)
 	}
 }
 
-func TestListenerThatFails(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		g := New(Config{Leader: newRecord(t), Tokens: tokens{}, Identity: AnyMachine{}, Contact: noContact})
-		ln := newPipes()
+func TestServeReturnsListenerError(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		g := New(Config{Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: AnyMachine{}, Contact: noLeaderContact})
+		ln := newPipeListener()
 		done := make(chan error)
 		go func() { done <- g.Serve(context.Background(), ln) }()
-		n := &node{t: t, g: g, ln: ln}
-		c := n.dial()
+		gw := &testGateway{t: t, gateway: g, ln: ln}
+		c := gw.mustDial()
 		if *c.challenge.LeaderAge != -1 {
 			t.Fatalf("challenge %+v", c.challenge)
 		}
@@ -141,35 +141,35 @@ func TestListenerThatFails(t *testing.T) {
 		if err := <-done; err == nil {
 			t.Fatal("no error")
 		}
-		c.wantClosed(websocket.StatusGoingAway)
-		if err := g.Serve(t.Context(), newPipes()); !errors.Is(err, errServed) {
+		c.expectClosed(websocket.StatusGoingAway)
+		if err := g.Serve(t.Context(), newPipeListener()); !errors.Is(err, errAlreadyServed) {
 			t.Fatalf("second time: %v", err)
 		}
 	})
 }
 
-// Asks are what one machine could flood the leader with: they are slowed down long before heartbeats are.
-func TestAsksAreSlowedDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		began := time.Now()
+// One machine could flood the leader with requests, so they are throttled much earlier than heartbeats.
+func TestGrantRequestsAreRateLimited(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		start := time.Now()
 		for i := range 5000 {
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: uint32(i + 2)})
-			c.want(wire.TypeGrant)
+			c.expectMessage(wire.TypeGrant)
 		}
-		if took := time.Since(began); took < 20*time.Second {
-			t.Errorf("%d start claims in %v", r.count("start"), took)
+		if elapsed := time.Since(start); elapsed < 20*time.Second {
+			t.Errorf("%d start claims in %v", leader.callCount("start"), elapsed)
 		}
 	})
 }
 
-func TestMetricsFitTogether(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+func TestMetricsCountUpdatesAndRequests(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
 		reg := prometheus.NewPedanticRegistry()
-		c := serve(t, oneTarget(t), func(c *Config) { c.Registerer = reg }).granted("a")
-		c.output(1, "x")
-		c.wantAck(2)
+		c := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Registerer = reg }).dialWithGrant("a")
+		c.sendOutput(1, "x")
+		c.expectAck(2)
 		families, err := reg.Gather()
 		if err != nil {
 			t.Fatal(err)
@@ -186,9 +186,9 @@ func TestMetricsFitTogether(t *testing.T) {
 	})
 }
 
-func TestPings(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := serve(t, oneTarget(t), func(c *Config) { c.Limits.Rate, c.Limits.Burst = 0.001, 3 }).dial()
+func TestPingsAreRateLimited(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		c := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.Rate, c.Limits.Burst = 0.001, 3 }).mustDial()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for range 3 {
@@ -202,7 +202,7 @@ func TestPings(t *testing.T) {
 	})
 }
 
-func TestAppendNextIsEncode(t *testing.T) {
+func TestAppendAckOrExpectMatchesEncode(t *testing.T) {
 	for _, m := range []wire.Message{
 		{Type: wire.TypeAck},
 		{Type: wire.TypeAck, Run: 3, Next: 1 << 60, Started: true, Ended: true},
@@ -213,38 +213,38 @@ func TestAppendNextIsEncode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := appendNext(nil, m.Type, m.Run, m.Next, m.Started, m.Ended); string(got) != string(want) {
+		if got := appendAckOrExpect(nil, m.Type, m.Run, m.Next, m.Started, m.Ended); string(got) != string(want) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
 
-// Plain HTTP that is not to the point holds a place in front of the wrappers for as long as a handshake may take, and no longer.
-func TestOtherHTTPLeavesInTime(t *testing.T) {
+// An HTTP request that is not an upgrade must not occupy a handshake slot for longer than the handshake timeout.
+func TestPlainHTTPFreesHandshakeSlot(t *testing.T) {
 	const get = "GET / HTTP/1.1\r\nHost: x\r\n\r\n"
-	for name, c := range map[string]struct {
-		request string
-		reads   bool
+	for name, tc := range map[string]struct {
+		request       string
+		readsResponse bool
 	}{
 		"kept open after its answer":  {get, true},
 		"without end":                 {"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1000\r\n\r\nx", true},
 		"that doesn't read an answer": {get, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				n := serve(t, oneTarget(t), func(c *Config) { c.Limits.Handshakes = 1 })
-				nc, err := n.ln.dial(t.Context())
+			runInBubble(t, func(t *testing.T) {
+				gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.Handshakes = 1 })
+				conn, err := gw.ln.dial(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer nc.Close()
-				go func() { _, _ = nc.Write([]byte(c.request)) }()
-				if c.reads {
-					go func() { _, _ = io.Copy(io.Discard, nc) }()
+				defer conn.Close()
+				go func() { _, _ = conn.Write([]byte(tc.request)) }()
+				if tc.readsResponse {
+					go func() { _, _ = io.Copy(io.Discard, conn) }()
 				}
-				time.Sleep(2 * n.g.lim.Handshake)
+				time.Sleep(2 * gw.gateway.limits.Handshake)
 				synctest.Wait()
-				if s := n.g.Sessions(); s.Handshakes != 0 {
+				if s := gw.gateway.Sessions(); s.Handshakes != 0 {
 					t.Errorf("%+v: no wrapper gets in", s)
 				}
 			})

@@ -12,36 +12,36 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxHeader bounds the upgrade request: a wrapper sends a few hundred bytes.
-const maxHeader = 8 << 10
+// maxHeaderBytes limits the size of the upgrade request. A wrapper sends only a few hundred bytes.
+const maxHeaderBytes = 8 << 10
 
 type connKey struct{}
 
-// httpServer upgrades connections. net/http bounds the TLS handshake, a request and its answer each by these timeouts, and lifts them
-// from what is upgraded.
-func (g *Gateway) httpServer() *http.Server {
+// newHTTPServer returns the server that upgrades connections to WebSockets. net/http applies its timeouts separately to
+// the TLS handshake, the request and the response, and clears them when the connection is upgraded.
+func (g *Gateway) newHTTPServer() *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
 	return &http.Server{
-		Handler: http.HandlerFunc(g.upgrade), MaxHeaderBytes: maxHeader, Protocols: &protocols,
-		ReadTimeout: g.lim.Handshake, WriteTimeout: g.lim.Handshake,
+		Handler: http.HandlerFunc(g.handleUpgrade), MaxHeaderBytes: maxHeaderBytes, Protocols: &protocols,
+		ReadTimeout: g.limits.Handshake, WriteTimeout: g.limits.Handshake,
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		ConnState:   g.connState,
+		ConnState:   g.trackConnState,
 		ErrorLog:    slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
 	}
 }
 
-// listener puts TLS and the limit on handshakes around ln.
-func (g *Gateway) listener(ln net.Listener) net.Listener {
-	limited := &slotListener{Listener: ln, slots: g.slots, stopping: g.stopping.Done()}
+// wrapListener adds the limit on concurrent handshakes to ln, and TLS if it is configured.
+func (g *Gateway) wrapListener(ln net.Listener) net.Listener {
+	limited := &slotListener{Listener: ln, slots: g.handshakeSlots, stopping: g.stopping.Done()}
 	if g.cfg.TLS == nil {
 		return limited
 	}
-	return &eitherListener{limited, g.cfg.TLS}
+	return &sniffListener{limited, g.cfg.TLS}
 }
 
-// slotListener accepts only while a slot is free: a herd of wrappers that reconnects waits in the kernel's backlog instead
-// of in our memory.
+// slotListener accepts a connection only when a handshake slot is free. When many wrappers reconnect at once, they wait
+// in the kernel's backlog and use none of the node's memory.
 type slotListener struct {
 	net.Listener
 	slots    chan struct{}
@@ -61,69 +61,74 @@ func (l *slotListener) Accept() (net.Conn, error) {
 	return c, err
 }
 
-// connState counts the connections that net/http holds. StateNew comes in the accept loop, before Serve of the server can
-// return, so that pending never grows while it is waited for. A hijacked connection is counted out by upgrade.
-func (g *Gateway) connState(_ net.Conn, state http.ConnState) {
+// trackConnState counts the connections that net/http owns. StateNew is reported from the accept loop, before
+// http.Server.Serve can return, so handshakeWG never grows while serveSessions waits for it. For a hijacked connection,
+// the handler calls endHandshake.
+func (g *Gateway) trackConnState(_ net.Conn, state http.ConnState) {
 	switch state {
 	case http.StateNew:
-		g.pending.Add(1)
-		g.shaking.Add(1)
+		g.handshakeWG.Add(1)
+		g.numHandshakes.Add(1)
 	case http.StateClosed:
-		g.handedOver()
+		g.endHandshake()
 	}
 }
 
-func (g *Gateway) handedOver() {
-	<-g.slots
-	g.shaking.Add(-1)
-	g.pending.Done()
+// endHandshake frees the handshake slot of a connection that was closed or upgraded.
+func (g *Gateway) endHandshake() {
+	<-g.handshakeSlots
+	g.numHandshakes.Add(-1)
+	g.handshakeWG.Done()
 }
 
-// upgrade turns a request into a session, which goes to Serve; the handler's goroutine ends here.
-func (g *Gateway) upgrade(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Connection", "close")            // unless it is upgraded: its place is for wrappers
-	nc, _ := r.Context().Value(connKey{}).(net.Conn) // httpServer sets it for every connection
-	if c, either := nc.(*either); either {
-		secure := c.tls.Load()
-		if secure == nil {
-			g.bidFarewell(w, r)
+// handleUpgrade upgrades a request to a WebSocket session and passes the session to Serve. It returns without waiting
+// for the session to end.
+func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
+	// Close the connection after any response other than an upgrade, to free its handshake slot for a wrapper.
+	w.Header().Set("Connection", "close")
+	conn, _ := r.Context().Value(connKey{}).(net.Conn) // set by newHTTPServer for every connection
+	if sniffed, either := conn.(*sniffConn); either {
+		tlsConn := sniffed.tlsConn.Load()
+		if tlsConn == nil {
+			g.serveLegacy(w, r)
 			return
 		}
-		nc = secure
+		conn = tlsConn
 	}
 	if r.URL.Path != wire.Path {
 		http.NotFound(w, r)
 		return
 	}
-	if g.open.Add(1) > int64(g.lim.Sessions) {
-		g.open.Add(-1)
-		g.stats.turnedAway.Inc()
+	if g.numSessions.Add(1) > int64(g.limits.Sessions) {
+		g.numSessions.Add(-1)
+		g.metrics.rejectedConns.Inc()
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "too many sessions: try another node", http.StatusServiceUnavailable)
 		return
 	}
-	s := newSession(g, nc)
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.ping})
-	if err != nil { // answered by Accept
-		g.open.Add(-1)
+	s := newSession(g, conn)
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.allowPong})
+	if err != nil { // Accept has already written the error response
+		g.numSessions.Add(-1)
 		return
 	}
-	defer g.handedOver()
+	defer g.endHandshake()
 	s.ws = ws
-	g.stats.sessions.Inc()
+	g.metrics.sessions.Inc()
 	select {
-	case g.fresh <- s:
+	case g.newSessions <- s:
 	case <-g.stopping.Done():
-		s.hangUp()
+		s.closeNow()
 	}
 }
 
-// bidFarewell ends with the wrapper, or with the gateway.
-func (g *Gateway) bidFarewell(w http.ResponseWriter, r *http.Request) {
-	g.leaving.Add(1) // before it is handed over: Serve waits for one, then for the other
-	defer g.leaving.Done()
-	g.farewell.bid(g.stopping, w, r, g.handedOver)
+// serveLegacy serves a wrapper of the Python Saltpeter until the wrapper disconnects or the gateway stops.
+func (g *Gateway) serveLegacy(w http.ResponseWriter, r *http.Request) {
+	// This must happen before endHandshake, because Serve waits for handshakeWG first and then for legacyWG.
+	g.legacyWG.Add(1)
+	defer g.legacyWG.Done()
+	g.legacy.serve(g.stopping, w, r, g.endHandshake)
 }
 
-// newBuffer makes what the pool of message buffers holds; most messages are small.
-func newBuffer() any { return bytes.NewBuffer(make([]byte, 0, 2<<10)) }
+// newReadBuffer returns a buffer for Gateway.readBuffers. It starts small because most messages are small.
+func newReadBuffer() any { return bytes.NewBuffer(make([]byte, 0, 2<<10)) }

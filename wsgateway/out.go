@@ -11,135 +11,142 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// send encodes m and puts it behind what is to be written.
-func (s *session) send(m *wire.Message) error {
+// send encodes msg and appends it to the outbox.
+func (s *session) send(msg *wire.Message) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sendLocked(m)
+	return s.sendLocked(msg)
 }
 
-func (s *session) sendLocked(m *wire.Message) error {
-	b, err := wire.Encode(m)
-	if err != nil || len(b) > wire.MaxToWrapper {
-		s.g.log.Error("message can't be sent", "type", string(m.Type), "bytes", len(b), "err", err)
-		return violation("an answer can't be sent")
+// sendLocked is like send, but the caller must hold s.mu.
+func (s *session) sendLocked(msg *wire.Message) error {
+	data, err := wire.Encode(msg)
+	if err != nil || len(data) > wire.MaxToWrapper {
+		s.gateway.log.Error("message can't be sent", "type", string(msg.Type), "bytes", len(data), "err", err)
+		return newViolationError("an answer can't be sent")
 	}
-	if s.closing() {
-		return nil // too late; the reader ends by itself
+	if s.isClosing() {
+		return nil // drop the message; the reader will exit on its own
 	}
-	if len(s.out) >= s.g.lim.Outbox {
-		return tooSlow
+	if len(s.outbox) >= s.gateway.limits.Outbox {
+		return errPeerNotReading
 	}
-	s.out = append(s.out, b)
-	s.wantWrite()
+	s.outbox = append(s.outbox, data)
+	s.ensureWriter()
 	return nil
 }
 
-// closing is called with mu held.
-func (s *session) closing() bool { return s.ending != nil }
+// isClosing reports whether shutdown has been called. The caller must hold s.mu.
+func (s *session) isClosing() bool { return s.closeErr != nil }
 
-// wantWrite starts the session's writer unless it runs. Each session has its own, because a peer that does not read blocks its writer
-// until the deadline, and must not block anybody else's. Called with mu held.
-func (s *session) wantWrite() {
+// ensureWriter starts the session's writer goroutine unless it is already running. Each session has its own writer,
+// because a peer that does not read blocks the writer until the deadline, and must not block other sessions. The caller
+// must hold s.mu.
+func (s *session) ensureWriter() {
 	if !s.writing {
 		s.writing = true
-		s.g.writers.Go(s.write)
+		s.gateway.writers.Go(s.writeLoop)
 	}
 }
 
-// shut closes the session, once: what is to be written goes out first, then e. The first reason stands.
-func (s *session) shut(e *ending) {
+// shutdown starts closing the session. The writer sends the queued messages and then closes the connection with
+// closeErr as the reason. Only the first call has an effect.
+func (s *session) shutdown(closeErr *closeError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.shutLocked(e)
+	s.shutdownLocked(closeErr)
 }
 
-// shutLocked is called with mu held.
-func (s *session) shutLocked(e *ending) {
-	if s.ending != nil {
+// shutdownLocked is like shutdown, but the caller must hold s.mu.
+func (s *session) shutdownLocked(closeErr *closeError) {
+	if s.closeErr != nil {
 		return
 	}
-	s.ending = e
+	s.closeErr = closeErr
 	close(s.done)
-	s.wantWrite()
+	s.ensureWriter()
 }
 
-// endOn shuts the session for what sendLocked says. Called with mu held.
-func (s *session) endOn(err error) {
-	if end, ok := errors.AsType[*ending](err); ok {
-		s.shutLocked(end)
+// shutdownOnError shuts the session down if err is a *closeError, such as an error from sendLocked. The caller must
+// hold s.mu.
+func (s *session) shutdownOnError(err error) {
+	if closeErr, ok := errors.AsType[*closeError](err); ok {
+		s.shutdownLocked(closeErr)
 	}
 }
 
-// write empties the outbox; it ends when there is nothing more, or with the session.
-func (s *session) write() {
+// writeLoop writes messages until the outbox is empty or the session is closed.
+func (s *session) writeLoop() {
 	for {
 		s.mu.Lock()
-		out, end := s.takeOut()
-		if len(out) == 0 && end == nil {
+		messages, closeErr := s.drainOutbox()
+		if len(messages) == 0 && closeErr == nil {
 			s.writing = false
 			s.mu.Unlock()
 			return
 		}
 		s.mu.Unlock()
-		if err := s.writeAll(out, end); err != nil {
-			end = tooSlow
-			s.shut(end) // before the reader sees the closed connection, so that the reason is ours
+		if err := s.writeAll(messages, closeErr); err != nil {
+			closeErr = errPeerNotReading
+			// Record the reason first. Otherwise the reader would see the closed connection and blame the peer.
+			s.shutdown(closeErr)
 		}
-		if end != nil {
-			s.sayGoodbye(end)
+		if closeErr != nil {
+			s.closeWithReason(closeErr)
 			return
 		}
 	}
 }
 
-func (s *session) writeAll(out [][]byte, end *ending) error {
-	if len(out) == 0 || end != nil && end.broken {
+func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
+	if len(messages) == 0 || closeErr != nil && closeErr.connLost {
 		return nil
 	}
-	if err := s.nc.SetWriteDeadline(time.Now().Add(s.g.lim.Write)); err != nil {
+	if err := s.conn.SetWriteDeadline(time.Now().Add(s.gateway.limits.Write)); err != nil {
 		return err
 	}
-	for _, b := range out {
-		if err := s.ws.Write(context.Background(), websocket.MessageText, b); err != nil { // bounded by the deadline
+	for _, data := range messages {
+		if err := s.ws.Write(context.Background(), websocket.MessageText, data); err != nil { // limited by the write deadline
 			return err
 		}
 	}
 	return nil
 }
 
-// takeOut gives what is to be written: messages in their order, then for each run the newest expect and ack, then the
-// answer to the newest beat. Acks are cumulative, so that one write per commit, or fewer, tells all. Called with mu held.
-func (s *session) takeOut() ([][]byte, *ending) {
-	out := s.out
-	s.out = nil
-	if s.ending == nil || !s.ending.broken {
-		for _, l := range s.targets {
-			if l.expectDue {
-				l.expectDue = false
-				out = append(out, appendNext(nil, wire.TypeExpect, l.run, l.next, false, false))
+// drainOutbox returns the messages to write, and the close reason if the session is closing. The queued messages come
+// first, then the latest expect and ack for each run, then the response to the latest heartbeat. Acks are cumulative,
+// so at most one is needed per commit. The caller must hold s.mu.
+func (s *session) drainOutbox() ([][]byte, *closeError) {
+	messages := s.outbox
+	s.outbox = nil
+	if s.closeErr == nil || !s.closeErr.connLost {
+		for _, target := range s.targets {
+			if target.expectDue {
+				target.expectDue = false
+				messages = append(messages, appendAckOrExpect(nil, wire.TypeExpect, target.ordinal, target.nextSeq, false, false))
 			}
-			if l.ackDue {
-				l.ackDue = false
-				out = append(out, appendNext(nil, wire.TypeAck, l.run, l.acked, l.started, l.ended))
+			if target.ackDue {
+				target.ackDue = false
+				messages = append(messages, appendAckOrExpect(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started, target.ended))
 			}
 		}
 		if s.beatDue {
-			m := &wire.Message{Type: wire.TypeBeat, N: s.beat, LeaderAge: s.g.leaderAge(), Stay: s.waits != nil && s.g.cfg.Waiters.Stay()}
+			msg := &wire.Message{Type: wire.TypeBeat, N: s.lastBeat, LeaderAge: s.gateway.leaderAgeMillis(), Stay: s.standby != nil && s.gateway.cfg.Waiters.Stay()}
 			if s.urlsDue {
-				m.URLs = s.urls
+				msg.URLs = s.urls
 			}
 			s.beatDue, s.urlsDue = false, false
-			if b, err := wire.Encode(m); err == nil {
-				out = append(out, b)
+			if data, err := wire.Encode(msg); err == nil {
+				messages = append(messages, data)
 			}
 		}
 	}
-	return out, s.ending
+	return messages, s.closeErr
 }
 
-// appendNext appends an ack or expect as wire.Encode would; they are most of what a gateway writes.
-func appendNext(dst []byte, kind wire.Type, run int, next uint64, started, ended bool) []byte {
+// appendAckOrExpect appends an ack or expect message to dst, with the same bytes as wire.Encode. It bypasses
+// encoding/json because these messages are most of what a gateway sends.
+func appendAckOrExpect(dst []byte, kind wire.Type, run int, next uint64, started, ended bool) []byte {
 	dst = append(dst, `{"type":"`...)
 	dst = append(dst, kind...)
 	dst = append(dst, '"')
@@ -160,18 +167,18 @@ func appendNext(dst []byte, kind wire.Type, run int, next uint64, started, ended
 	return append(dst, '}')
 }
 
-// sayGoodbye closes the connection with a reason, if there still is one to tell it to.
-func (s *session) sayGoodbye(end *ending) {
-	if !end.broken && s.nc.SetDeadline(time.Now().Add(s.g.lim.Close)) == nil {
-		_ = s.ws.Close(end.code, end.reason) // a peer that does not answer is closed all the same
+// closeWithReason closes the connection. If the connection still works, it first sends the reason in a close frame.
+func (s *session) closeWithReason(closeErr *closeError) {
+	if !closeErr.connLost && s.conn.SetDeadline(time.Now().Add(s.gateway.limits.Close)) == nil {
+		_ = s.ws.Close(closeErr.code, closeErr.reason) // closeNow below closes the connection even if the peer doesn't respond
 	}
-	s.g.stats.closedBy(end.code)
-	s.hangUp()
+	s.gateway.metrics.countClose(closeErr.code)
+	s.closeNow()
 }
 
-// hangUp drops the connection and counts the session out.
-func (s *session) hangUp() {
+// closeNow closes the connection without a closing handshake and decrements the session counts.
+func (s *session) closeNow() {
 	_ = s.ws.CloseNow()
-	s.g.open.Add(-1)
-	s.g.stats.sessions.Dec()
+	s.gateway.numSessions.Add(-1)
+	s.gateway.metrics.sessions.Dec()
 }

@@ -14,139 +14,140 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Without a leader the session stays, its heartbeats are answered, and what it told arrives once there is one again.
-func TestNoLeaderForAMinute(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		c := n.granted("a")
-		r.setFault(func(string) (bool, bool) { return false, false })
+// While there is no leader, the session stays open and its heartbeats are answered. Its updates are committed once
+// there is a leader again.
+func TestSessionSurvivesLeaderOutage(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		c := gw.dialWithGrant("a")
+		leader.setFault(func(string) (bool, bool) { return false, false })
 		for seq := uint64(1); seq <= 32; seq++ {
-			c.output(seq, strings.Repeat("x", 32<<10))
+			c.sendOutput(seq, strings.Repeat("x", 32<<10))
 		}
 		for range 12 {
 			time.Sleep(5 * time.Second)
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-			c.want(wire.TypeBeat)
+			c.expectMessage(wire.TypeBeat)
 		}
-		if s := n.g.Sessions(); s.QueuedUpdates != 32 || s.QueuedBytes != 32*(32<<10+updateOverhead) {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 32 || s.QueuedBytes != 32*(32<<10+updateOverhead) {
 			t.Fatalf("stats %+v", s)
 		}
-		if calls := r.count("report"); calls > 60*2*1000/100+20 {
+		if calls := leader.callCount("report"); calls > 60*2*1000/100+20 {
 			t.Fatalf("%d Report calls in a minute", calls)
 		}
-		r.setFault(nil)
-		c.wantAck(33)
-		if got := r.targets[testRef].data.Len(); got != 1<<20 {
+		leader.setFault(nil)
+		c.expectAck(33)
+		if got := leader.targets[testRef].data.Len(); got != 1<<20 {
 			t.Fatalf("record has %d bytes", got)
 		}
 		synctest.Wait()
-		if s := n.g.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 || n.g.batch.readyUpdates.Load() != 0 || n.g.batch.readyBytes.Load() != 0 {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 || gw.gateway.batcher.readyUpdates.Load() != 0 || gw.gateway.batcher.readyBytes.Load() != 0 {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})
 }
 
-// What a session told before it broke is reported once more, then it is the wrapper's again.
-func TestUpdatesOfALostSession(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		c := n.granted("a")
+// The pending updates of a closed session are reported one last time. After that, the wrapper has to resend them.
+func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		c := gw.dialWithGrant("a")
 		release := make(chan struct{})
-		r.setGate(func() { <-release })
-		c.output(1, "1")
+		leader.setBeforeCommit(func() { <-release })
+		c.sendOutput(1, "1")
 		time.Sleep(100 * time.Millisecond)
-		c.output(2, "2")
+		c.sendOutput(2, "2")
 		synctest.Wait()
-		c.hangUp()
+		c.disconnect()
 		synctest.Wait()
-		give(t, release)
-		give(t, release)
+		mustSignal(t, release)
+		mustSignal(t, release)
 		synctest.Wait()
-		if got := r.targets[testRef].data.String(); got != "12" {
+		if got := leader.targets[testRef].data.String(); got != "12" {
 			t.Fatalf("record has %q", got)
 		}
-		c = n.dial()
-		r.setGate(nil)
-		c.send(resumeOf(testRef, "a"))
-		if m := c.want(wire.TypeResumed); m.Next != 3 {
+		c = gw.mustDial()
+		leader.setBeforeCommit(nil)
+		c.send(newResume(testRef, "a"))
+		if m := c.expectMessage(wire.TypeResumed); m.Next != 3 {
 			t.Fatalf("resumed %+v", m)
 		}
-		r.setFault(func(op string) (bool, bool) { return false, false })
-		c.output(3, "3")
+		leader.setFault(func(op string) (bool, bool) { return false, false })
+		c.sendOutput(3, "3")
 		synctest.Wait()
-		c.hangUp()
+		c.disconnect()
 		time.Sleep(time.Second)
 		synctest.Wait()
-		calls := r.count("report")
+		calls := leader.callCount("report")
 		time.Sleep(time.Minute)
-		if s := n.g.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 || r.count("report") != calls {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 || leader.callCount("report") != calls {
 			t.Fatalf("still tried: %+v", s)
 		}
 	})
 }
 
-func TestBackPressure(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRecord(t)
+func TestBackpressureBlocksOnlyOneSession(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeader(t)
 		refs := []saltpeter.TargetRef{{Run: 1}, {Run: 2}}
-		r.add(refs[0], testLaunch, "web-1")
-		r.add(refs[1], testLaunch, "web-2")
-		n := serve(t, r, func(c *Config) { c.Limits.SessionUpdates = 10 })
-		greedy, modest := n.dial(), n.dial()
-		for i, c := range []*client{greedy, modest} {
-			c.send(helloOf(testLaunch, []string{"web-1", "web-2"}[i], "a"))
-			c.want(wire.TypeRuns)
+		leader.addTarget(refs[0], testLaunch, "web-1")
+		leader.addTarget(refs[1], testLaunch, "web-2")
+		gw := startGateway(t, leader, func(c *Config) { c.Limits.SessionUpdates = 10 })
+		busy, quiet := gw.mustDial(), gw.mustDial()
+		for i, c := range []*testClient{busy, quiet} {
+			c.send(newHello(testLaunch, []string{"web-1", "web-2"}[i], "a"))
+			c.expectMessage(wire.TypeRuns)
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-			c.want(wire.TypeGrant)
+			c.expectMessage(wire.TypeGrant)
 		}
-		blocked := make(chan struct{})
-		open := make(chan struct{})
-		r.setGate(func() { <-open })
+		sendDone := make(chan struct{})
+		release := make(chan struct{})
+		leader.setBeforeCommit(func() { <-release })
 		go func() {
-			defer close(blocked)
+			defer close(sendDone)
 			for seq := uint64(1); seq <= 100; seq++ {
-				greedy.output(seq, "x")
+				busy.sendOutput(seq, "x")
 			}
 		}()
 		synctest.Wait()
-		if s := n.g.Sessions(); s.QueuedUpdates != 11 {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 11 {
 			t.Fatalf("stats %+v", s)
 		}
-		modest.output(1, "x")
+		quiet.sendOutput(1, "x")
 		synctest.Wait()
-		if s := n.g.Sessions(); s.QueuedUpdates != 12 {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 12 {
 			t.Fatalf("a session that is held back holds up another: %+v", s)
 		}
-		close(open)
-		modest.wantAck(2)
-		greedy.wantAck(101)
-		<-blocked
+		close(release)
+		quiet.expectAck(2)
+		busy.expectAck(101)
+		<-sendDone
 	})
 }
 
-func TestHeldBackForTooLong(t *testing.T) {
-	for name, change := range map[string]func(*Config){
+func TestBackpressureTimeoutClosesSession(t *testing.T) {
+	for name, configure := range map[string]func(*Config){
 		"own updates": func(c *Config) { c.Limits.SessionUpdates = 4 },
-		"all updates": func(c *Config) { c.Limits.QueuedBytes = 1 }, // is raised to one update's
+		"all updates": func(c *Config) { c.Limits.QueuedBytes = 1 }, // raised to maxUpdateSize
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := oneTarget(t)
-				n := serve(t, r, change)
-				c := n.granted("a")
-				r.setFault(func(string) (bool, bool) { return false, false })
+			runInBubble(t, func(t *testing.T) {
+				leader := newFakeLeaderWithTarget(t)
+				gw := startGateway(t, leader, configure)
+				c := gw.dialWithGrant("a")
+				leader.setFault(func(string) (bool, bool) { return false, false })
 				for seq := uint64(1); seq <= 5; seq++ {
-					c.output(seq, strings.Repeat("x", 16<<10))
+					c.sendOutput(seq, strings.Repeat("x", 16<<10))
 				}
-				began := time.Now()
-				c.wantClosed(websocket.StatusTryAgainLater)
-				if took := time.Since(began); took != 90*time.Second {
-					t.Fatalf("closed after %v", took)
+				start := time.Now()
+				c.expectClosed(websocket.StatusTryAgainLater)
+				if elapsed := time.Since(start); elapsed != 90*time.Second {
+					t.Fatalf("closed after %v", elapsed)
 				}
 				time.Sleep(time.Second)
-				if s := n.g.Sessions(); s.QueuedBytes != 0 || !n.g.budget.TryAcquire(n.g.lim.QueuedBytes) {
+				if s := gw.gateway.Sessions(); s.QueuedBytes != 0 || !gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
 					t.Fatalf("left behind: %+v", s)
 				}
 			})
@@ -154,74 +155,74 @@ func TestHeldBackForTooLong(t *testing.T) {
 	}
 }
 
-func TestRate(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, func(c *Config) { c.Limits.Rate, c.Limits.Burst = 10, 10 }).granted("a")
-		began := time.Now()
+func TestUpdatesAreRateLimited(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, func(c *Config) { c.Limits.Rate, c.Limits.Burst = 10, 10 }).dialWithGrant("a")
+		start := time.Now()
 		for seq := uint64(1); seq <= 108; seq++ {
-			c.output(seq, "x")
+			c.sendOutput(seq, "x")
 		}
-		c.wantAck(109)
-		if took := time.Since(began); took < 10*time.Second || took > 12*time.Second {
-			t.Fatalf("108 messages at 10 a second took %v", took)
+		c.expectAck(109)
+		if elapsed := time.Since(start); elapsed < 10*time.Second || elapsed > 12*time.Second {
+			t.Fatalf("108 messages at 10 a second took %v", elapsed)
 		}
 	})
 }
 
-// A peer that does not read is closed after the write deadline, and nobody waits for it.
-func TestPeerThatDoesNotRead(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRecord(t)
-		r.add(saltpeter.TargetRef{Run: 1}, testLaunch, "web-1")
-		r.add(saltpeter.TargetRef{Run: 2}, testLaunch, "web-2")
-		n := serve(t, r, nil)
-		deaf, err := n.tryDialDeaf()
+// A peer that does not read is disconnected at the write deadline, and does not delay other sessions.
+func TestNonReadingPeerIsDisconnected(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeader(t)
+		leader.addTarget(saltpeter.TargetRef{Run: 1}, testLaunch, "web-1")
+		leader.addTarget(saltpeter.TargetRef{Run: 2}, testLaunch, "web-2")
+		gw := startGateway(t, leader, nil)
+		stalled, err := gw.tryDialWithoutReader()
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer deaf.hangUp()
-		if _, err := deaf.readOne(); err != nil {
+		defer stalled.disconnect()
+		if _, err := stalled.readMessage(); err != nil {
 			t.Fatal(err)
 		}
-		deaf.send(helloOf(testLaunch, "web-1", "a"))
-		other := n.dial()
-		other.send(helloOf(testLaunch, "web-2", "b"))
-		other.want(wire.TypeRuns)
+		stalled.send(newHello(testLaunch, "web-1", "a"))
+		other := gw.mustDial()
+		other.send(newHello(testLaunch, "web-2", "b"))
+		other.expectMessage(wire.TypeRuns)
 		other.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-		other.want(wire.TypeGrant)
-		began := time.Now()
+		other.expectMessage(wire.TypeGrant)
+		start := time.Now()
 		for seq := uint64(1); seq <= 100; seq++ {
-			other.output(seq, "x")
-			other.wantAck(seq + 1)
+			other.sendOutput(seq, "x")
+			other.expectAck(seq + 1)
 		}
-		if took := time.Since(began); took > time.Second {
-			t.Fatalf("100 updates took %v", took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Fatalf("100 updates took %v", elapsed)
 		}
 		time.Sleep(11 * time.Second)
-		if s := n.g.Sessions(); s.Sessions != 1 {
+		if s := gw.gateway.Sessions(); s.Sessions != 1 {
 			t.Fatalf("stats %+v", s)
 		}
 	})
 }
 
-func TestFairShares(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRecord(t)
-		n := serve(t, r, nil)
-		var clients []*client
+func TestBatchesAreFairBetweenTargets(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeader(t)
+		gw := startGateway(t, leader, nil)
+		var clients []*testClient
 		for i := range 4 {
 			machine := fmt.Sprint("web-", i)
-			r.add(saltpeter.TargetRef{Run: uint64(i + 1)}, testLaunch, machine)
-			c := n.dial()
-			c.send(helloOf(testLaunch, machine, machine))
-			c.want(wire.TypeRuns)
+			leader.addTarget(saltpeter.TargetRef{Run: uint64(i + 1)}, testLaunch, machine)
+			c := gw.mustDial()
+			c.send(newHello(testLaunch, machine, machine))
+			c.expectMessage(wire.TypeRuns)
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-			c.want(wire.TypeGrant)
+			c.expectMessage(wire.TypeGrant)
 			clients = append(clients, c)
 		}
-		open := make(chan struct{})
-		r.setGate(func() { <-open })
+		release := make(chan struct{})
+		leader.setBeforeCommit(func() { <-release })
 		big := bytes.Repeat([]byte("x"), wire.MaxOutput)
 		for _, c := range clients[:3] {
 			for seq := uint64(1); seq <= 20; seq++ {
@@ -229,51 +230,51 @@ func TestFairShares(t *testing.T) {
 			}
 			synctest.Wait()
 		}
-		clients[3].output(1, "x")
+		clients[3].sendOutput(1, "x")
 		synctest.Wait()
-		// Two calls are under way already; the small one must be in the next but one at the latest.
+		// Two Report calls are already in flight. The small update must be in one of the next two.
 		for range 4 {
-			give(t, open)
+			mustSignal(t, release)
 			time.Sleep(10 * time.Millisecond)
 		}
-		clients[3].wantAck(2)
-		close(open)
+		clients[3].expectAck(2)
+		close(release)
 		for _, c := range clients[:3] {
-			c.wantAck(21)
+			c.expectAck(21)
 		}
 	})
 }
 
-// What the leader wants to have later is not passed on again at once, however fast a wrapper sends it; and what is told once on a
-// connection counts once.
-func TestARestlessWrapperIsNotPassedOn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		r.change(testRef, func(x *recorded) { x.limit, x.later = 1, true })
-		c.output(1, "x")
-		c.want(wire.TypeAck)
-		calls := r.count("report")
+// Output that the leader deferred is not forwarded again immediately, however fast the wrapper resends it. An
+// unnumbered update is forwarded only once per connection.
+func TestRepeatedUpdatesAreNotForwarded(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 1, true })
+		c.sendOutput(1, "x")
+		c.expectMessage(wire.TypeAck)
+		calls := leader.callCount("report")
 		for range 1000 {
-			c.output(1, "x")
+			c.sendOutput(1, "x")
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-			c.want(wire.TypeBeat)
+			c.expectMessage(wire.TypeBeat)
 		}
 		synctest.Wait()
-		if again := r.count("report") - calls; again > 0 {
-			t.Errorf("passed on %d times more", again)
+		if extra := leader.callCount("report") - calls; extra > 0 {
+			t.Errorf("passed on %d times more", extra)
 		}
-		r.change(testRef, func(x *recorded) { x.limit, x.later = 0, false })
-		time.Sleep(laterPause)
-		c.output(1, "x")
-		c.wantAck(2)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 0, false })
+		time.Sleep(deferredOutputDelay)
+		c.sendOutput(1, "x")
+		c.expectAck(2)
 		for i := range 1000 {
 			c.send(&wire.Message{Type: wire.TypeRemark, Text: fmt.Sprint(i)})
 		}
 		time.Sleep(time.Second)
-		r.change(testRef, func(x *recorded) {
-			if len(x.remarks) != 1 {
-				t.Errorf("%d remarks were passed on", len(x.remarks))
+		leader.withTarget(testRef, func(target *fakeTarget) {
+			if len(target.remarks) != 1 {
+				t.Errorf("%d remarks were passed on", len(target.remarks))
 			}
 		})
 	})

@@ -14,102 +14,103 @@ import (
 
 var errNoLeader = errors.New("no leader")
 
-// record is a fake leader: one record for all nodes, with the rules of the real one, faults, and an eye on what the gateway
-// must not do.
-type record struct {
+// fakeLeader is an in-memory Leader that several gateways can share. It follows the rules of the real leader, can
+// inject faults, and fails the test if a gateway forwards a gap.
+type fakeLeader struct {
 	t testing.TB
 
 	mu sync.Mutex
-	// fault may delay a call and says whether it commits and whether the caller hears so; nil = all is well.
-	fault func(op string) (commits, heard bool)
-	gate  func() // if set, is entered by every Report before it commits
-	gaps  bool   // are no error
+	// fault, if set, runs in every call and may delay it. It decides whether the call commits and whether the caller
+	// gets the response.
+	fault        func(op string) (commits, responds bool)
+	beforeCommit func() // if set, every Report call runs it before committing
+	allowGaps    bool   // a gap in the sequence numbers does not fail the test
 
-	targets map[saltpeter.TargetRef]*recorded
-	heard   map[saltpeter.TargetRef]int
-	calls   map[string]int
-	updates int
-	locks   []saltpeter.LockRefusal
-	sights  []saltpeter.WrapperInfo
+	targets    map[saltpeter.TargetRef]*fakeTarget
+	heartbeats map[saltpeter.TargetRef]int
+	calls      map[string]int
+	updates    int
+	locks      []saltpeter.LockRefusal
+	hellos     []saltpeter.WrapperInfo
 }
 
-type recorded struct {
-	launch  saltpeter.LaunchID
-	machine string
-	state   saltpeter.TargetState
-	nonce   saltpeter.Nonce
-	next    uint64
-	data    bytes.Buffer
-	skipped uint64
-	done    bool
-	started bool
-	kill    bool
-	result  saltpeter.Update
-	remarks []string
-	gone    bool   // the replicated state forgot it
-	limit   uint64 // numbers from here on are not taken; 0 = all are
-	later   bool   // what is not taken is to come later
+type fakeTarget struct {
+	launch      saltpeter.LaunchID
+	machine     string
+	state       saltpeter.TargetState
+	nonce       saltpeter.Nonce
+	next        uint64
+	data        bytes.Buffer
+	skipped     uint64
+	done        bool
+	started     bool
+	kill        bool
+	result      saltpeter.Update
+	remarks     []string
+	deleted     bool   // the replicated state no longer has the target
+	seqLimit    uint64 // updates with this sequence number or higher are not accepted; 0 means no limit
+	deferOutput bool   // responses have Later set
 }
 
-func newRecord(t testing.TB) *record {
-	return &record{
-		t: t, targets: map[saltpeter.TargetRef]*recorded{}, heard: map[saltpeter.TargetRef]int{}, calls: map[string]int{},
+func newFakeLeader(t testing.TB) *fakeLeader {
+	return &fakeLeader{
+		t: t, targets: map[saltpeter.TargetRef]*fakeTarget{}, heartbeats: map[saltpeter.TargetRef]int{}, calls: map[string]int{},
 	}
 }
 
-// add launches a target.
-func (r *record) add(ref saltpeter.TargetRef, launch saltpeter.LaunchID, machine string) *recorded {
-	x := &recorded{launch: launch, machine: machine, state: saltpeter.Launched, next: 1}
-	r.mu.Lock()
-	r.targets[ref] = x
-	r.mu.Unlock()
-	return x
+// addTarget adds a target in the Launched state.
+func (l *fakeLeader) addTarget(ref saltpeter.TargetRef, launch saltpeter.LaunchID, machine string) *fakeTarget {
+	target := &fakeTarget{launch: launch, machine: machine, state: saltpeter.Launched, next: 1}
+	l.mu.Lock()
+	l.targets[ref] = target
+	l.mu.Unlock()
+	return target
 }
 
-func oneTarget(t testing.TB) *record {
-	r := newRecord(t)
-	r.add(testRef, testLaunch, "web-1")
-	return r
+func newFakeLeaderWithTarget(t testing.TB) *fakeLeader {
+	leader := newFakeLeader(t)
+	leader.addTarget(testRef, testLaunch, "web-1")
+	return leader
 }
 
-func (r *record) enter(op string) (commits, heard bool) {
-	r.mu.Lock()
-	r.calls[op]++
-	fault := r.fault
-	r.mu.Unlock()
+func (l *fakeLeader) beginCall(op string) (commits, responds bool) {
+	l.mu.Lock()
+	l.calls[op]++
+	fault := l.fault
+	l.mu.Unlock()
 	if fault == nil {
 		return true, true
 	}
 	return fault(op)
 }
 
-func (r *record) setFault(f func(string) (bool, bool)) { r.mu.Lock(); r.fault = f; r.mu.Unlock() }
-func (r *record) setGate(f func())                     { r.mu.Lock(); r.gate = f; r.mu.Unlock() }
-func (r *record) tolerate(gaps bool)                   { r.mu.Lock(); r.gaps = gaps; r.mu.Unlock() }
+func (l *fakeLeader) setFault(f func(string) (bool, bool)) { l.mu.Lock(); l.fault = f; l.mu.Unlock() }
+func (l *fakeLeader) setBeforeCommit(f func())             { l.mu.Lock(); l.beforeCommit = f; l.mu.Unlock() }
+func (l *fakeLeader) setAllowGaps(allow bool)              { l.mu.Lock(); l.allowGaps = allow; l.mu.Unlock() }
 
-func (r *record) heardOf(ref saltpeter.TargetRef) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.heard[ref]
+func (l *fakeLeader) heartbeatCount(ref saltpeter.TargetRef) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.heartbeats[ref]
 }
 
-func (r *record) count(op string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.calls[op]
+func (l *fakeLeader) callCount(op string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.calls[op]
 }
 
-func (r *record) Hello(_ context.Context, sight saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
-	if commits, heard := r.enter("hello"); !commits || !heard {
+func (l *fakeLeader) Hello(_ context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+	if commits, responds := l.beginCall("hello"); !commits || !responds {
 		return nil, errNoLeader
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.sights = append(r.sights, sight)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.hellos = append(l.hellos, info)
 	var runs []saltpeter.LaunchedRun
-	for ref, x := range r.targets {
-		if x.launch == sight.Launch && x.machine == sight.Machine {
-			runs = append(runs, saltpeter.LaunchedRun{Ref: ref, Run: "job_1", Job: "job", State: x.state, Heartbeat: 5 * time.Second, StartWindow: time.Minute})
+	for ref, target := range l.targets {
+		if target.launch == info.Launch && target.machine == info.Machine {
+			runs = append(runs, saltpeter.LaunchedRun{Ref: ref, Run: "job_1", Job: "job", State: target.state, Heartbeat: 5 * time.Second, StartWindow: time.Minute})
 		}
 	}
 	if len(runs) == 0 {
@@ -118,259 +119,260 @@ func (r *record) Hello(_ context.Context, sight saltpeter.WrapperInfo) ([]saltpe
 	return runs, nil
 }
 
-func (r *record) Start(_ context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	commits, heard := r.enter("start")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var a saltpeter.GrantResponse
+func (l *fakeLeader) Start(_ context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	commits, responds := l.beginCall("start")
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var resp saltpeter.GrantResponse
 	if commits {
-		a = r.start(ask)
+		resp = l.applyStart(req)
 	}
-	if !commits || !heard {
+	if !commits || !responds {
 		return saltpeter.GrantResponse{}, errNoLeader
 	}
-	return a, nil
+	return resp, nil
 }
 
-func (r *record) start(ask saltpeter.GrantRequest) saltpeter.GrantResponse {
-	x := r.targets[ask.Ref]
+func (l *fakeLeader) applyStart(req saltpeter.GrantRequest) saltpeter.GrantResponse {
+	target := l.targets[req.Ref]
 	switch {
-	case x == nil || x.gone:
+	case target == nil || target.deleted:
 		return saltpeter.GrantResponse{Refusal: "no such target"}
-	case x.state == saltpeter.Launched && !x.kill:
-		x.state, x.nonce = saltpeter.Granted, ask.Nonce
-	case x.state == saltpeter.Granted && x.nonce == ask.Nonce:
+	case target.state == saltpeter.Launched && !target.kill:
+		target.state, target.nonce = saltpeter.Granted, req.Nonce
+	case target.state == saltpeter.Granted && target.nonce == req.Nonce:
 	default:
-		return saltpeter.GrantResponse{Refusal: "the target is " + x.state.String()}
+		return saltpeter.GrantResponse{Refusal: "the target is " + target.state.String()}
 	}
-	return saltpeter.GrantResponse{Granted: true, Kill: x.kill, Spec: &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}}
+	return saltpeter.GrantResponse{Granted: true, Kill: target.kill, Spec: &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}}
 }
 
-func (r *record) Resume(_ context.Context, ask saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
-	if commits, heard := r.enter("resume"); !commits || !heard {
+func (l *fakeLeader) Resume(_ context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	if commits, responds := l.beginCall("resume"); !commits || !responds {
 		return saltpeter.ResumeResponse{}, errNoLeader
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	x := r.targets[ask.Ref]
-	if x == nil || x.gone {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	target := l.targets[req.Ref]
+	if target == nil || target.deleted {
 		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
-	a := saltpeter.ResumeResponse{State: x.state, Done: x.done}
-	if x.state >= saltpeter.Granted && x.nonce == ask.Nonce {
-		a.Winner, a.Next, a.Kill = true, x.next, x.kill
-		if x.state == saltpeter.Granted {
-			a.Spec = &saltpeter.Spec{Ref: ask.Ref, Run: "job_1", Job: "job", Command: "true"}
+	resp := saltpeter.ResumeResponse{State: target.state, Done: target.done}
+	if target.state >= saltpeter.Granted && target.nonce == req.Nonce {
+		resp.Winner, resp.Next, resp.Kill = true, target.next, target.kill
+		if target.state == saltpeter.Granted {
+			resp.Spec = &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
 		}
 	}
-	return a, nil
+	return resp, nil
 }
 
-// Report commits, or not, and tells so, or not.
-func (r *record) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
-	r.mu.Lock()
-	gate := r.gate
-	r.mu.Unlock()
-	if gate != nil {
-		gate()
+// Report applies the reports, unless an injected fault prevents the commit. A fault can also drop the response.
+func (l *fakeLeader) Report(_ context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+	l.mu.Lock()
+	beforeCommit := l.beforeCommit
+	l.mu.Unlock()
+	if beforeCommit != nil {
+		beforeCommit()
 	}
-	commits, heard := r.enter("report")
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	answers := make([]saltpeter.ReportResponse, len(reports))
+	commits, responds := l.beginCall("report")
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	responses := make([]saltpeter.ReportResponse, len(reports))
 	if commits {
 		for i := range reports {
-			answers[i] = r.take(&reports[i])
+			responses[i] = l.applyReport(&reports[i])
 		}
 	}
-	if !commits || !heard {
+	if !commits || !responds {
 		return nil, errNoLeader
 	}
-	return answers, nil
+	return responses, nil
 }
 
-func (r *record) take(report *saltpeter.Report) saltpeter.ReportResponse {
-	a := saltpeter.ReportResponse{Ref: report.Ref}
-	x := r.targets[report.Ref]
+func (l *fakeLeader) applyReport(report *saltpeter.Report) saltpeter.ReportResponse {
+	resp := saltpeter.ReportResponse{Ref: report.Ref}
+	target := l.targets[report.Ref]
 	switch {
-	case x == nil || x.gone:
-		a.Refused = "unknown run"
-		return a
-	case !x.done && (x.nonce != report.Nonce || x.nonce == saltpeter.Nonce{}):
-		a.Refused = "not the winner"
-		return a
+	case target == nil || target.deleted:
+		resp.Refused = "unknown run"
+		return resp
+	case !target.done && (target.nonce != report.Nonce || target.nonce == saltpeter.Nonce{}):
+		resp.Refused = "not the winner"
+		return resp
 	}
 	for i := range report.Updates {
-		if x.done {
+		if target.done {
 			break
 		}
-		r.word(x, &report.Updates[i])
+		l.applyUpdate(target, &report.Updates[i])
 	}
-	if x.done {
-		x.nonce = saltpeter.Nonce{} // nobody is the winner any more
+	if target.done {
+		target.nonce = saltpeter.Nonce{} // a finished target has no grant holder
 	}
-	a.Later = x.later
-	a.Next, a.Started, a.Done, a.Kill = x.next, x.started, x.done, x.kill && !x.done
-	return a
+	resp.Later = target.deferOutput
+	resp.Next, resp.Started, resp.Done, resp.Kill = target.next, target.started, target.done, target.kill && !target.done
+	return resp
 }
 
-func (r *record) word(x *recorded, w *saltpeter.Update) {
-	r.updates++
-	if numbered(w.Kind) {
-		if w.Seq > x.next && !r.gaps {
-			r.t.Errorf("a gap was passed on: word %d, the record wants %d", w.Seq, x.next)
+func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
+	l.updates++
+	if isNumbered(update.Kind) {
+		if update.Seq > target.next && !l.allowGaps {
+			l.t.Errorf("a gap was passed on: word %d, the record wants %d", update.Seq, target.next)
 		}
-		if w.Seq != x.next || x.limit > 0 && w.Seq >= x.limit {
+		if update.Seq != target.next || target.seqLimit > 0 && update.Seq >= target.seqLimit {
 			return
 		}
-		x.next = after(w)
+		target.next = seqAfter(update)
 	}
-	if x.state == saltpeter.Granted && (w.Kind == saltpeter.UpdateStarted || numbered(w.Kind)) {
-		x.state, x.started = saltpeter.Started, true
+	if target.state == saltpeter.Granted && (update.Kind == saltpeter.UpdateStarted || isNumbered(update.Kind)) {
+		target.state, target.started = saltpeter.Started, true
 	}
-	switch w.Kind {
+	switch update.Kind {
 	case saltpeter.UpdateOutput:
-		x.data.Write(w.Data)
+		target.data.Write(update.Data)
 	case saltpeter.UpdateSkip:
-		x.skipped += w.Skipped
+		target.skipped += update.Skipped
 	case saltpeter.UpdateResult:
-		x.done, x.result, x.state = true, *w, saltpeter.OK
+		target.done, target.result, target.state = true, *update, saltpeter.OK
 	case saltpeter.UpdateDeclined:
-		x.done, x.result, x.state = true, *w, saltpeter.NotStarted
+		target.done, target.result, target.state = true, *update, saltpeter.NotStarted
 	case saltpeter.UpdateRemark:
-		x.remarks = append(x.remarks, w.Text)
+		target.remarks = append(target.remarks, update.Text)
 	}
 }
 
-func (r *record) Lock(_ context.Context, refusal saltpeter.LockRefusal) error {
-	if commits, heard := r.enter("lock"); !commits || !heard {
+func (l *fakeLeader) Lock(_ context.Context, refusal saltpeter.LockRefusal) error {
+	if commits, responds := l.beginCall("lock"); !commits || !responds {
 		return errNoLeader
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.locks = append(r.locks, refusal)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.locks = append(l.locks, refusal)
 	return nil
 }
 
-func (r *record) Heard(_ context.Context, refs []saltpeter.TargetRef) error {
-	if commits, heard := r.enter("heard"); !commits || !heard {
+func (l *fakeLeader) Heard(_ context.Context, refs []saltpeter.TargetRef) error {
+	if commits, responds := l.beginCall("heard"); !commits || !responds {
 		return errNoLeader
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for _, ref := range refs {
-		r.heard[ref]++
+		l.heartbeats[ref]++
 	}
 	return nil
 }
 
-// nextOf is the replicated state's expected number.
-func (r *record) nextOf(ref saltpeter.TargetRef) uint64 {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.targets[ref].next
+// nextSeq returns the sequence number that the fake leader expects next for ref.
+func (l *fakeLeader) nextSeq(ref saltpeter.TargetRef) uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.targets[ref].next
 }
 
-// change alters a target's record.
-func (r *record) change(ref saltpeter.TargetRef, f func(*recorded)) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	f(r.targets[ref])
+// withTarget calls f with the target's state while holding the lock.
+func (l *fakeLeader) withTarget(ref saltpeter.TargetRef, f func(*fakeTarget)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f(l.targets[ref])
 }
 
-// outages makes faults of all kinds, from a seed: refusals, commits whose answer is lost, delays, and times without a
-// leader.
-func outages(seed uint64) func(string) (bool, bool) {
+// randomFaults returns a seeded fault function that injects failed calls, commits whose response is lost, delays, and
+// periods without a leader.
+func randomFaults(seed uint64) func(string) (bool, bool) {
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(seed, 1))
-	var down time.Time
-	return func(string) (commits, heard bool) {
+	var downUntil time.Time
+	return func(string) (commits, responds bool) {
 		mu.Lock()
-		die, delay := rng.IntN(100), time.Duration(rng.IntN(20))*time.Millisecond
-		if die == 0 {
-			down = time.Now().Add(time.Duration(rng.IntN(1500)) * time.Millisecond)
+		roll, delay := rng.IntN(100), time.Duration(rng.IntN(20))*time.Millisecond
+		if roll == 0 {
+			downUntil = time.Now().Add(time.Duration(rng.IntN(1500)) * time.Millisecond)
 		}
-		dark := time.Now().Before(down)
+		noLeader := time.Now().Before(downUntil)
 		mu.Unlock()
 		time.Sleep(delay)
 		switch {
-		case dark, die < 8:
+		case noLeader, roll < 8:
 			return false, false
-		case die < 20:
+		case roll < 20:
 			return true, false
 		}
 		return true, true
 	}
 }
 
-// misanswering is a leader whose answers don't fit the reports.
-type misanswering struct {
-	*record
-	mu  sync.Mutex
-	bad bool
+// mismatchingLeader is a fakeLeader that returns too many responses from Report while mismatch is set.
+type mismatchingLeader struct {
+	*fakeLeader
+	mu       sync.Mutex
+	mismatch bool
 }
 
-func (m *misanswering) set(bad bool) {
+func (m *mismatchingLeader) setMismatch(mismatch bool) {
 	m.mu.Lock()
-	m.bad = bad
+	m.mismatch = mismatch
 	m.mu.Unlock()
 }
 
-func (m *misanswering) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (m *mismatchingLeader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	m.mu.Lock()
-	bad := m.bad
+	mismatch := m.mismatch
 	m.mu.Unlock()
-	answers, err := m.record.Report(ctx, reports)
-	if bad && err == nil {
-		return append(answers, answers...), nil
+	responses, err := m.fakeLeader.Report(ctx, reports)
+	if mismatch && err == nil {
+		return append(responses, responses...), nil
 	}
-	return answers, err
+	return responses, err
 }
 
-// watched is a node's view of the leader. It checks what a gateway promises of its Report calls.
-type watched struct {
+// checkingLeader wraps the Leader of one gateway, and fails the test if the gateway's Report calls exceed the limits on
+// size or concurrency.
+type checkingLeader struct {
 	Leader
 	t testing.TB
 
-	mu      sync.Mutex
-	flying  map[saltpeter.TargetRef]int
-	inCalls int
+	mu          sync.Mutex
+	inFlight    map[saltpeter.TargetRef]int
+	activeCalls int
 }
 
-func (w *watched) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
-	w.takeOff(reports)
-	defer w.land(reports)
-	return w.Leader.Report(ctx, reports)
+func (c *checkingLeader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+	c.beginReport(reports)
+	defer c.endReport(reports)
+	return c.Leader.Report(ctx, reports)
 }
 
-func (w *watched) takeOff(reports []saltpeter.Report) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.inCalls++; w.inCalls > reporters {
-		w.t.Errorf("%d Report calls in flight", w.inCalls)
+func (c *checkingLeader) beginReport(reports []saltpeter.Report) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.activeCalls++; c.activeCalls > maxConcurrentReports {
+		c.t.Errorf("%d Report calls in flight", c.activeCalls)
 	}
-	updates, weight := 0, int64(0)
+	updates, size := 0, int64(0)
 	for i := range reports {
-		// Two are right while a session's last updates and those of the session that follows it are under way.
-		if w.flying[reports[i].Ref]++; w.flying[reports[i].Ref] > 2 {
-			w.t.Errorf("target %v in three calls", reports[i].Ref)
+		// A target can be in two calls: one with the last updates of a closed session, and one from the next session.
+		if c.inFlight[reports[i].Ref]++; c.inFlight[reports[i].Ref] > 2 {
+			c.t.Errorf("target %v in three calls", reports[i].Ref)
 		}
 		updates += len(reports[i].Updates)
-		weight += reportOverhead
+		size += reportOverhead
 		for j := range reports[i].Updates {
-			weight += weigh(&reports[i].Updates[j])
+			size += updateSize(&reports[i].Updates[j])
 		}
 	}
-	if updates > 1024 || weight > 192<<10 || updates == 0 {
-		w.t.Errorf("call of %d updates, %d bytes", updates, weight)
+	if updates > 1024 || size > 192<<10 || updates == 0 {
+		c.t.Errorf("call of %d updates, %d bytes", updates, size)
 	}
 }
 
-func (w *watched) land(reports []saltpeter.Report) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.inCalls--
+func (c *checkingLeader) endReport(reports []saltpeter.Report) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.activeCalls--
 	for i := range reports {
-		w.flying[reports[i].Ref]--
+		c.inFlight[reports[i].Ref]--
 	}
 }

@@ -15,40 +15,42 @@ import (
 )
 
 const (
-	maxKeyText = 64 << 10 // bytes of one PEM text
-	maxKeyBits = 16384    // more would only cost us time
+	maxKeyPEMBytes = 64 << 10
+	maxKeyBits     = 16384 // larger keys would only waste CPU time
 )
 
-// ReadKeys gives the public keys (PEM) that Salt masters have accepted for a minion, as many as are asked for. Keys that were
-// read some time ago may come first, if those that are accepted now follow. An error stands for a key that this node can't get,
-// which another node may: no master has accepted one, or a master gives no answer.
+// ReadKeys returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are read
+// only as the caller consumes them. Cached keys may come first, provided that the currently accepted keys follow. An
+// error in the sequence represents a key that this node cannot get but another node might, because no master has
+// accepted a key or a master does not respond.
 type ReadKeys func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
 
 const (
-	// keepKeys is for how long a key counts that proved a machine, while nobody can tell whether it is still accepted.
-	keepKeys = time.Hour
-	// mostKeys bounds how many are kept.
-	mostKeys = 50_000
+	// keyCacheTTL is how long a key that verified a machine's proof stays valid while no master responds.
+	keyCacheTTL   = time.Hour
+	maxCachedKeys = 50_000
 )
 
-// SaltKeys verifies proofs of kind wire.ProofSaltKey by the keys that Salt masters have accepted. One key that fits is enough; a
-// proof is refused only if all could be read and none fits. While no master answers, the key counts by which a machine proved itself last: else
-// wrappers that wait would be lost with the masters.
+// SaltKeys verifies proofs of kind wire.ProofSaltKey against the keys that Salt masters have accepted. One matching key
+// is enough. A proof is rejected only if all keys could be read and none matches.
+//
+// While no master responds, SaltKeys falls back to the key that last verified the machine. Otherwise an outage of the
+// masters would also disable the standby wrappers.
 type SaltKeys struct {
 	read ReadKeys
 
-	mu   sync.Mutex // guards kept
-	kept map[string]keptKey
+	mu    sync.Mutex // guards cache
+	cache map[string]cachedKey
 }
 
-type keptKey struct {
-	text []byte
-	at   time.Time
+type cachedKey struct {
+	pem        []byte
+	verifiedAt time.Time
 }
 
-// NewSaltKeys gives an Identity over the keys that read gives.
+// NewSaltKeys returns an Identity that gets the accepted keys from read.
 func NewSaltKeys(read ReadKeys) *SaltKeys {
-	return &SaltKeys{read: read, kept: make(map[string]keptKey)}
+	return &SaltKeys{read: read, cache: make(map[string]cachedKey)}
 }
 
 // Verify implements Identity.
@@ -56,62 +58,62 @@ func (k *SaltKeys) Verify(ctx context.Context, machine string, proof *wire.Proof
 	if proof == nil || proof.Kind != wire.ProofSaltKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofSaltKey)
 	}
-	if err := k.prove(ctx, machine, transcript, proof.Signature); err != nil {
+	if err := k.verifyWithAcceptedKeys(ctx, machine, transcript, proof.Signature); err != nil {
 		return fmt.Errorf("verify %q: %w", machine, err)
 	}
 	return nil
 }
 
-// prove looks for the key that made a signature.
-func (k *SaltKeys) prove(ctx context.Context, machine string, transcript, signature []byte) error {
-	var refused, unavailable []error
-	for text, err := range k.read(ctx, machine) {
+// verifyWithAcceptedKeys returns nil if one of the machine's accepted keys made the signature.
+func (k *SaltKeys) verifyWithAcceptedKeys(ctx context.Context, machine string, transcript, signature []byte) error {
+	var rejected, unavailable []error
+	for keyPEM, err := range k.read(ctx, machine) {
 		if err != nil {
 			err = fmt.Errorf("%w: %w", ErrIdentityUnavailable, err)
-		} else if err = checkSigned(text, transcript, signature); err == nil {
-			k.keep(machine, text)
+		} else if err = verifySignature(keyPEM, transcript, signature); err == nil {
+			k.cacheKey(machine, keyPEM)
 			return nil
 		}
 		if errors.Is(err, ErrIdentityRefused) {
-			refused = append(refused, err)
+			rejected = append(rejected, err)
 		} else {
 			unavailable = append(unavailable, err)
 		}
 	}
 	switch {
-	case len(unavailable) > 0: // among these may be the key that would have proved it
+	case len(unavailable) > 0: // an unavailable key might have matched
 		err := errors.Join(unavailable...)
-		if last := k.recall(machine); len(refused) == 0 && last != nil && !errors.Is(err, ErrNoKey) && checkSigned(last, transcript, signature) == nil {
+		if cached := k.lookupCachedKey(machine); len(rejected) == 0 && cached != nil && !errors.Is(err, ErrNoKey) && verifySignature(cached, transcript, signature) == nil {
 			return nil
 		}
 		return err
-	case len(refused) > 0:
-		return refused[0]
+	case len(rejected) > 0:
+		return rejected[0]
 	}
 	return fmt.Errorf("%w: no master has accepted a key", ErrIdentityUnavailable)
 }
 
-func (k *SaltKeys) keep(machine string, text []byte) {
+func (k *SaltKeys) cacheKey(machine string, keyPEM []byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if _, known := k.kept[machine]; !known && len(k.kept) >= mostKeys {
-		clear(k.kept)
+	if _, known := k.cache[machine]; !known && len(k.cache) >= maxCachedKeys {
+		clear(k.cache)
 	}
-	k.kept[machine] = keptKey{text, time.Now()}
+	k.cache[machine] = cachedKey{keyPEM, time.Now()}
 }
 
-func (k *SaltKeys) recall(machine string) []byte {
+func (k *SaltKeys) lookupCachedKey(machine string) []byte {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if kept := k.kept[machine]; time.Since(kept.at) < keepKeys {
-		return kept.text
+	if entry := k.cache[machine]; time.Since(entry.verifiedAt) < keyCacheTTL {
+		return entry.pem
 	}
 	return nil
 }
 
-// checkSigned gives no error if the key in a text made the signature.
-func checkSigned(text, transcript, signature []byte) error {
-	key, err := parseSaltKey(text)
+// verifySignature returns nil if signature is a valid signature of transcript by the key in keyPEM.
+func verifySignature(keyPEM, transcript, signature []byte) error {
+	key, err := parseSaltKey(keyPEM)
 	if err != nil {
 		return err
 	}
@@ -121,17 +123,16 @@ func checkSigned(text, transcript, signature []byte) error {
 	return nil
 }
 
-// errSaltKey says that a text is no key.
-var errSaltKey = errors.New("not a public key in PEM")
+var errInvalidSaltKey = errors.New("not a public key in PEM")
 
-// parseSaltKey reads a public key as Salt's versions write it: PKIX, or PKCS 1.
-func parseSaltKey(text []byte) (*rsa.PublicKey, error) {
-	if len(text) > maxKeyText {
-		return nil, fmt.Errorf("%w: %w: %d bytes", ErrIdentityUnavailable, errSaltKey, len(text))
+// parseSaltKey parses a PEM public key in either format that Salt versions write, PKIX or PKCS #1.
+func parseSaltKey(keyPEM []byte) (*rsa.PublicKey, error) {
+	if len(keyPEM) > maxKeyPEMBytes {
+		return nil, fmt.Errorf("%w: %w: %d bytes", ErrIdentityUnavailable, errInvalidSaltKey, len(keyPEM))
 	}
-	block, _ := pem.Decode(text)
+	block, _ := pem.Decode(keyPEM)
 	if block == nil {
-		return nil, fmt.Errorf("%w: %w", ErrIdentityUnavailable, errSaltKey)
+		return nil, fmt.Errorf("%w: %w", ErrIdentityUnavailable, errInvalidSaltKey)
 	}
 	var parsed any
 	var err error
@@ -141,10 +142,10 @@ func parseSaltKey(text []byte) (*rsa.PublicKey, error) {
 	case "RSA PUBLIC KEY":
 		parsed, err = x509.ParsePKCS1PublicKey(block.Bytes)
 	default:
-		return nil, fmt.Errorf("%w: %w but %q", ErrIdentityUnavailable, errSaltKey, block.Type)
+		return nil, fmt.Errorf("%w: %w but %q", ErrIdentityUnavailable, errInvalidSaltKey, block.Type)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w: %w", ErrIdentityUnavailable, errSaltKey, err)
+		return nil, fmt.Errorf("%w: %w: %w", ErrIdentityUnavailable, errInvalidSaltKey, err)
 	}
 	key, ok := parsed.(*rsa.PublicKey)
 	if !ok {

@@ -20,31 +20,31 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// minionKeys are two minions' keys, made once.
+// minionKeys returns the RSA keys of two minions. They are generated only once.
 var minionKeys = sync.OnceValue(func() (keys [2]*rsa.PrivateKey) {
 	for i := range keys {
 		var err error
 		if keys[i], err = rsa.GenerateKey(rand.Reader, wire.MinSaltKeyBits); err != nil {
-			panic(err) // of a test binary
+			panic(err) // acceptable in a test
 		}
 	}
 	return keys
 })
 
-// master is a Salt master's accepted keys.
-type master struct {
-	mu    sync.Mutex
-	keys  map[string][]byte
-	down  error
-	reads int
+// fakeMaster holds the accepted keys of a Salt master.
+type fakeMaster struct {
+	mu      sync.Mutex
+	keys    map[string][]byte
+	readErr error
+	reads   int
 }
 
-func (m *master) read(_ context.Context, machine string) ([]byte, error) {
+func (m *fakeMaster) readKey(_ context.Context, machine string) ([]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reads++
-	if m.down != nil {
-		return nil, m.down
+	if m.readErr != nil {
+		return nil, m.readErr
 	}
 	text, ok := m.keys[machine]
 	if !ok {
@@ -53,12 +53,12 @@ func (m *master) read(_ context.Context, machine string) ([]byte, error) {
 	return text, nil
 }
 
-// readAll asks masters in their order, as long as there is one to ask and somebody who wants to know.
-func readAll(masters ...*master) ReadKeys {
+// keysFromMasters returns a ReadKeys that queries the masters in order, until the caller stops iterating.
+func keysFromMasters(masters ...*fakeMaster) ReadKeys {
 	return func(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
 			for _, m := range masters {
-				if text, err := m.read(ctx, machine); !yield(text, err) {
+				if text, err := m.readKey(ctx, machine); !yield(text, err) {
 					return
 				}
 			}
@@ -66,7 +66,7 @@ func readAll(masters ...*master) ReadKeys {
 	}
 }
 
-func (m *master) accept(machine string, text []byte) {
+func (m *fakeMaster) acceptKey(machine string, text []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.keys[machine] = text
@@ -81,26 +81,26 @@ func publicPEM(t testing.TB, key any) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
 }
 
-func newMaster(t testing.TB) *master {
+func newFakeMaster(t testing.TB) *fakeMaster {
 	keys := minionKeys()
-	return &master{keys: map[string][]byte{"web-1": publicPEM(t, keys[0].Public()), "web-2": publicPEM(t, keys[1].Public())}}
+	return &fakeMaster{keys: map[string][]byte{"web-1": publicPEM(t, keys[0].Public()), "web-2": publicPEM(t, keys[1].Public())}}
 }
 
-// parts are what a transcript is made of.
-type parts struct {
+// transcriptParts holds the arguments of wire.Transcript.
+type transcriptParts struct {
 	cluster, launch, machine   string
 	nonce, challenge, exporter []byte
 }
 
-func (p parts) transcript() []byte {
+func (p transcriptParts) transcript() []byte {
 	return wire.Transcript(p.cluster, p.launch, p.machine, p.nonce, p.challenge, p.exporter)
 }
 
-func helloParts() parts {
-	return parts{clusterID, testLaunch.String(), "web-1", []byte("nonce"), []byte("challenge"), []byte("exporter")}
+func helloParts() transcriptParts {
+	return transcriptParts{clusterID, testLaunch.String(), "web-1", []byte("nonce"), []byte("challenge"), []byte("exporter")}
 }
 
-func proofOf(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.Proof {
+func mustSignProof(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.Proof {
 	t.Helper()
 	p, err := wire.ProveBySalt(key, transcript)
 	if err != nil {
@@ -110,7 +110,7 @@ func proofOf(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.Proof {
 }
 
 func TestSaltKeys(t *testing.T) {
-	m, keys := newMaster(t), minionKeys()
+	m, keys := newFakeMaster(t), minionKeys()
 	small, err := rsa.GenerateKey(rand.Reader, 1024)
 	if err != nil {
 		t.Fatal(err)
@@ -119,126 +119,127 @@ func TestSaltKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	edward, edwardPrivate, _ := ed25519.GenerateKey(nil)
-	m.keys["small"], m.keys["curve"], m.keys["edward"] = publicPEM(t, small.Public()), publicPEM(t, curve.Public()), publicPEM(t, edward)
+	edPublic, edPrivate, _ := ed25519.GenerateKey(nil)
+	m.keys["small"], m.keys["curve"], m.keys["edward"] = publicPEM(t, small.Public()), publicPEM(t, curve.Public()), publicPEM(t, edPublic)
 	m.keys["pkcs1"] = pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[0].PublicKey)})
 	m.keys["torn"], m.keys["empty"] = m.keys["web-1"][:200], nil
 	m.keys["private"] = pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(keys[0])})
-	m.keys["huge"] = bytes.Repeat([]byte("x"), maxKeyText+1)
+	m.keys["huge"] = bytes.Repeat([]byte("x"), maxKeyPEMBytes+1)
 
-	said := helloParts().transcript()
-	mine := proofOf(t, keys[0], said)
-	changed := func(change func(p *wire.Proof)) *wire.Proof {
-		p := *mine
+	transcript := helloParts().transcript()
+	ownProof := mustSignProof(t, keys[0], transcript)
+	modifiedProof := func(change func(p *wire.Proof)) *wire.Proof {
+		p := *ownProof
 		p.Signature = bytes.Clone(p.Signature)
 		change(&p)
 		return &p
 	}
-	type row struct {
+	type testCase struct {
 		machine string
 		proof   *wire.Proof
 		want    error
 	}
-	table := map[string]row{
-		"right":                  {"web-1", mine, nil},
-		"right, PKCS 1":          {"pkcs1", mine, nil},
-		"another's id":           {"web-2", mine, ErrIdentityRefused},
-		"another's key":          {"web-1", proofOf(t, keys[1], said), ErrIdentityRefused},
+	table := map[string]testCase{
+		"right":                  {"web-1", ownProof, nil},
+		"right, PKCS 1":          {"pkcs1", ownProof, nil},
+		"another's id":           {"web-2", ownProof, ErrIdentityRefused},
+		"another's key":          {"web-1", mustSignProof(t, keys[1], transcript), ErrIdentityRefused},
 		"no proof":               {"web-1", nil, ErrIdentityRefused},
-		"no signature":           {"web-1", changed(func(p *wire.Proof) { p.Signature = nil }), ErrIdentityRefused},
-		"a bit":                  {"web-1", changed(func(p *wire.Proof) { p.Signature[7] ^= 1 }), ErrIdentityRefused},
-		"cut":                    {"web-1", changed(func(p *wire.Proof) { p.Signature = p.Signature[:255] }), ErrIdentityRefused},
-		"longer":                 {"web-1", changed(func(p *wire.Proof) { p.Signature = append(p.Signature, 0) }), ErrIdentityRefused},
-		"another kind":           {"web-1", changed(func(p *wire.Proof) { p.Kind = wire.ProofFileKey }), ErrIdentityRefused},
-		"unknown kind":           {"web-1", changed(func(p *wire.Proof) { p.Kind = "" }), ErrIdentityRefused},
-		"a key of its own":       {"web-1", wire.ProveByFile(edwardPrivate, said), ErrIdentityRefused},
-		"small key":              {"small", proofOf(t, small, said), ErrIdentityRefused},
-		"a curve":                {"curve", mine, ErrIdentityRefused},
-		"Ed25519":                {"edward", mine, ErrIdentityRefused},
-		"key not accepted":       {"ghost", mine, ErrIdentityUnavailable},
-		"key torn":               {"torn", mine, ErrIdentityUnavailable},
-		"key empty":              {"empty", mine, ErrIdentityUnavailable},
-		"no public key":          {"private", mine, ErrIdentityUnavailable},
-		"more than a key can be": {"huge", mine, ErrIdentityUnavailable},
+		"no signature":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = nil }), ErrIdentityRefused},
+		"a bit":                  {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature[7] ^= 1 }), ErrIdentityRefused},
+		"cut":                    {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = p.Signature[:255] }), ErrIdentityRefused},
+		"longer":                 {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = append(p.Signature, 0) }), ErrIdentityRefused},
+		"another kind":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = wire.ProofFileKey }), ErrIdentityRefused},
+		"unknown kind":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = "" }), ErrIdentityRefused},
+		"a key of its own":       {"web-1", wire.ProveByFile(edPrivate, transcript), ErrIdentityRefused},
+		"small key":              {"small", mustSignProof(t, small, transcript), ErrIdentityRefused},
+		"a curve":                {"curve", ownProof, ErrIdentityRefused},
+		"Ed25519":                {"edward", ownProof, ErrIdentityRefused},
+		"key not accepted":       {"ghost", ownProof, ErrIdentityUnavailable},
+		"key torn":               {"torn", ownProof, ErrIdentityUnavailable},
+		"key empty":              {"empty", ownProof, ErrIdentityUnavailable},
+		"no public key":          {"private", ownProof, ErrIdentityUnavailable},
+		"more than a key can be": {"huge", ownProof, ErrIdentityUnavailable},
 	}
-	for name, change := range map[string]func(*parts){
-		"another cluster":    func(p *parts) { p.cluster = "c" },
-		"another launch":     func(p *parts) { p.launch = (testLaunch + 1).String() },
-		"another machine":    func(p *parts) { p.machine = "web-2" },
-		"another nonce":      func(p *parts) { p.nonce = []byte("noncf") },
-		"another challenge":  func(p *parts) { p.challenge = []byte("challengf") },
-		"another connection": func(p *parts) { p.exporter = []byte("another connection") },
-		"a moved border":     func(p *parts) { p.nonce, p.challenge = []byte("noncec"), []byte("hallenge") },
+	for name, change := range map[string]func(*transcriptParts){
+		"another cluster":    func(p *transcriptParts) { p.cluster = "c" },
+		"another launch":     func(p *transcriptParts) { p.launch = (testLaunch + 1).String() },
+		"another machine":    func(p *transcriptParts) { p.machine = "web-2" },
+		"another nonce":      func(p *transcriptParts) { p.nonce = []byte("noncf") },
+		"another challenge":  func(p *transcriptParts) { p.challenge = []byte("challengf") },
+		"another connection": func(p *transcriptParts) { p.exporter = []byte("another connection") },
+		"a moved border":     func(p *transcriptParts) { p.nonce, p.challenge = []byte("noncec"), []byte("hallenge") },
 	} {
 		p := helloParts()
 		change(&p)
-		table[name] = row{"web-1", proofOf(t, keys[0], p.transcript()), ErrIdentityRefused}
+		table[name] = testCase{"web-1", mustSignProof(t, keys[0], p.transcript()), ErrIdentityRefused}
 	}
 	for name, tc := range table {
-		if err := NewSaltKeys(readAll(m)).Verify(t.Context(), tc.machine, tc.proof, said); !errors.Is(err, tc.want) {
+		if err := NewSaltKeys(keysFromMasters(m)).Verify(t.Context(), tc.machine, tc.proof, transcript); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
 	}
 }
 
-// Of several masters' keys one is enough, whatever the others are; where one could not tell, nobody is refused.
-func TestSaltKeysOfSeveralMasters(t *testing.T) {
+// One matching key from any master is enough. If any master's key is unavailable, the proof must not be rejected.
+func TestSaltKeysWithSeveralMasters(t *testing.T) {
 	keys := minionKeys()
-	said := helloParts().transcript()
-	mine := proofOf(t, keys[0], said)
-	text := func(i int) []byte { return publicPEM(t, keys[i].Public()) }
-	has := func(text []byte) *master { return &master{keys: map[string][]byte{"web-1": text}} }
-	away := &master{down: errors.New("master is away")}
+	transcript := helloParts().transcript()
+	ownProof := mustSignProof(t, keys[0], transcript)
+	keyPEM := func(i int) []byte { return publicPEM(t, keys[i].Public()) }
+	masterWith := func(text []byte) *fakeMaster { return &fakeMaster{keys: map[string][]byte{"web-1": text}} }
+	unreachable := &fakeMaster{readErr: errors.New("master is away")}
 	small, err := rsa.GenerateKey(rand.Reader, 1024)
 	if err != nil {
 		t.Fatal(err)
 	}
-	stale, right, torn, weak := has(text(1)), has(text(0)), has([]byte("torn")), has(publicPEM(t, small.Public()))
+	stale, matching, corrupt, weak := masterWith(keyPEM(1)), masterWith(keyPEM(0)), masterWith([]byte("torn")), masterWith(publicPEM(t, small.Public()))
 	for name, tc := range map[string]struct {
-		masters []*master
+		masters []*fakeMaster
 		want    error
 	}{
-		"a stale one first":             {[]*master{stale, right}, nil},
-		"a stale one last":              {[]*master{right, stale}, nil},
-		"the first is away":             {[]*master{away, right}, nil},
-		"a torn and a weak one first":   {[]*master{torn, weak, right}, nil},
-		"stale ones only":               {[]*master{stale, stale}, ErrIdentityRefused},
-		"a stale and a weak one":        {[]*master{weak, stale}, ErrIdentityRefused},
-		"a stale one, the other away":   {[]*master{stale, away}, ErrIdentityUnavailable},
-		"the first away, a stale one":   {[]*master{away, stale}, ErrIdentityUnavailable},
-		"a stale one, the other torn":   {[]*master{stale, torn}, ErrIdentityUnavailable},
+		"a stale one first":             {[]*fakeMaster{stale, matching}, nil},
+		"a stale one last":              {[]*fakeMaster{matching, stale}, nil},
+		"the first is away":             {[]*fakeMaster{unreachable, matching}, nil},
+		"a torn and a weak one first":   {[]*fakeMaster{corrupt, weak, matching}, nil},
+		"stale ones only":               {[]*fakeMaster{stale, stale}, ErrIdentityRefused},
+		"a stale and a weak one":        {[]*fakeMaster{weak, stale}, ErrIdentityRefused},
+		"a stale one, the other away":   {[]*fakeMaster{stale, unreachable}, ErrIdentityUnavailable},
+		"the first away, a stale one":   {[]*fakeMaster{unreachable, stale}, ErrIdentityUnavailable},
+		"a stale one, the other torn":   {[]*fakeMaster{stale, corrupt}, ErrIdentityUnavailable},
 		"no master":                     {nil, ErrIdentityUnavailable},
-		"all away":                      {[]*master{away, away}, ErrIdentityUnavailable},
-		"a stale one between, one away": {[]*master{away, stale, right}, nil},
+		"all away":                      {[]*fakeMaster{unreachable, unreachable}, ErrIdentityUnavailable},
+		"a stale one between, one away": {[]*fakeMaster{unreachable, stale, matching}, nil},
 	} {
-		err := NewSaltKeys(readAll(tc.masters...)).Verify(t.Context(), "web-1", mine, said)
+		err := NewSaltKeys(keysFromMasters(tc.masters...)).Verify(t.Context(), "web-1", ownProof, transcript)
 		if !errors.Is(err, tc.want) || tc.want == ErrIdentityUnavailable && errors.Is(err, ErrIdentityRefused) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
 	}
-	if right.reads == 0 || stale.reads == 0 {
+	if matching.reads == 0 || stale.reads == 0 {
 		t.Error("nobody was asked")
 	}
 }
 
-// FuzzSaltKeys gives any text for a key and any bytes for a signature: nothing falls, and nothing passes but the proof.
+// FuzzSaltKeys verifies arbitrary signatures against arbitrary key text. Verify must not crash or accept an invalid
+// proof.
 func FuzzSaltKeys(f *testing.F) {
 	keys := minionKeys()
-	said := helloParts().transcript()
-	right := proofOf(f, keys[0], said)
+	transcript := helloParts().transcript()
+	validProof := mustSignProof(f, keys[0], transcript)
 	text := publicPEM(f, keys[0].Public())
-	f.Add(text, []byte(right.Signature))
+	f.Add(text, []byte(validProof.Signature))
 	f.Add(text, []byte{})
-	f.Add(pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[1].PublicKey)}), []byte(right.Signature))
+	f.Add(pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[1].PublicKey)}), []byte(validProof.Signature))
 	f.Add([]byte("-----BEGIN PUBLIC KEY-----\n-----END PUBLIC KEY-----\n"), []byte("x"))
 	f.Fuzz(func(t *testing.T, text, signature []byte) {
-		s := NewSaltKeys(readAll(&master{keys: map[string][]byte{"web-1": text}}))
-		err := s.Verify(t.Context(), "web-1", &wire.Proof{Kind: wire.ProofSaltKey, Signature: signature}, said)
-		key, bad := parseSaltKey(text)
+		s := NewSaltKeys(keysFromMasters(&fakeMaster{keys: map[string][]byte{"web-1": text}}))
+		err := s.Verify(t.Context(), "web-1", &wire.Proof{Kind: wire.ProofSaltKey, Signature: signature}, transcript)
+		key, parseErr := parseSaltKey(text)
 		switch {
-		case bad == nil && key.N.BitLen() < wire.MinSaltKeyBits:
+		case parseErr == nil && key.N.BitLen() < wire.MinSaltKeyBits:
 			t.Fatalf("a key of %d bits is taken", key.N.BitLen())
-		case err == nil && key.Equal(&keys[0].PublicKey) && !wire.VerifyBySalt(&keys[0].PublicKey, said, signature):
+		case err == nil && key.Equal(&keys[0].PublicKey) && !wire.VerifyBySalt(&keys[0].PublicKey, transcript, signature):
 			t.Fatal("a signature of no key is taken")
 		case err != nil && !errors.Is(err, ErrIdentityRefused) && !errors.Is(err, ErrIdentityUnavailable):
 			t.Fatal(err)
@@ -246,51 +247,51 @@ func FuzzSaltKeys(f *testing.F) {
 	})
 }
 
-// BenchmarkSaltKeys measures the check of one hello's proof.
+// BenchmarkSaltKeys measures the verification of one proof.
 func BenchmarkSaltKeys(b *testing.B) {
-	m, keys := newMaster(b), minionKeys()
-	said := helloParts().transcript()
-	proof := proofOf(b, keys[0], said)
-	s := NewSaltKeys(readAll(m))
+	m, keys := newFakeMaster(b), minionKeys()
+	transcript := helloParts().transcript()
+	proof := mustSignProof(b, keys[0], transcript)
+	s := NewSaltKeys(keysFromMasters(m))
 	for b.Loop() {
-		if err := s.Verify(b.Context(), "web-1", proof, said); err != nil {
+		if err := s.Verify(b.Context(), "web-1", proof, transcript); err != nil {
 			b.Fatal(err)
 		}
 	}
 }
 
-// While no master answers, a machine goes on to prove itself by the key that proved it last, for an hour; never where a master says that it
-// has none, or another one.
-func TestKeyWhileNoMasterAnswers(t *testing.T) {
+// While no master responds, the key that last verified a machine stays valid for an hour. The cached key is never used
+// if a master reports that the machine has no key or a different one.
+func TestSaltKeysUsesCacheWhileMastersAreDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMaster(t)
-		k := NewSaltKeys(readAll(m))
+		m := newFakeMaster(t)
+		k := NewSaltKeys(keysFromMasters(m))
 		transcript := []byte("transcript")
 		proof, err := wire.ProveBySalt(minionKeys()[0], transcript)
 		if err != nil {
 			t.Fatal(err)
 		}
 		verify := func(machine string) error { return k.Verify(t.Context(), machine, proof, transcript) }
-		m.down = errors.New("silence")
+		m.readErr = errors.New("silence")
 		if err := verify("web-1"); !errors.Is(err, ErrIdentityUnavailable) {
 			t.Errorf("before it ever proved itself: %v", err)
 		}
-		m.down = nil
+		m.readErr = nil
 		if err := verify("web-1"); err != nil {
 			t.Fatal(err)
 		}
-		m.down = errors.New("silence")
+		m.readErr = errors.New("silence")
 		if err := verify("web-1"); err != nil {
 			t.Errorf("without a master: %v", err)
 		}
 		if err := verify("web-2"); err == nil {
 			t.Error("one machine's key proved another")
 		}
-		time.Sleep(keepKeys)
+		time.Sleep(keyCacheTTL)
 		if err := verify("web-1"); !errors.Is(err, ErrIdentityUnavailable) {
 			t.Errorf("an hour later: %v", err)
 		}
-		m.down = nil
+		m.readErr = nil
 		if err := verify("web-1"); err != nil {
 			t.Fatal(err)
 		}
@@ -298,7 +299,7 @@ func TestKeyWhileNoMasterAnswers(t *testing.T) {
 		if err := verify("web-1"); !errors.Is(err, ErrNoKey) {
 			t.Errorf("its key was deleted: %v", err)
 		}
-		m.accept("web-1", publicPEM(t, minionKeys()[1].Public()))
+		m.acceptKey("web-1", publicPEM(t, minionKeys()[1].Public()))
 		if err := verify("web-1"); !errors.Is(err, ErrIdentityRefused) {
 			t.Errorf("another key was accepted: %v", err)
 		}

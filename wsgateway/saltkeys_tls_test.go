@@ -18,106 +18,109 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// saltNode is a gateway on loopback whose machines prove themselves by their Salt keys.
-func saltNode(t *testing.T, r *record) (*tlsNode, *master) {
+// startSaltKeyGateway starts a TLS gateway on loopback that verifies machines by their Salt keys.
+func startSaltKeyGateway(t *testing.T, leader *fakeLeader) (*tlsGateway, *fakeMaster) {
 	t.Helper()
-	m := newMaster(t)
-	return serveTLS(t, r, func(c *Config) { c.Identity = NewSaltKeys(readAll(m)) }), m
+	m := newFakeMaster(t)
+	return startTLSGateway(t, leader, func(c *Config) { c.Identity = NewSaltKeys(keysFromMasters(m)) }), m
 }
 
-func (n *tlsNode) connect(t *testing.T) *tlsClient {
+func (gw *tlsGateway) mustDial(t *testing.T) *tlsClient {
 	t.Helper()
-	c, err := dialTLS(t, n.addr, keys.PinnedClientTLS(n.ring.Pin()))
+	c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.Pin()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// helloBy says hello as a machine on this connection, with a proof of that by key.
-func (n *tlsNode) helloBy(t *testing.T, c *tlsClient, machine string, key *rsa.PrivateKey) *wire.Message {
+// newSaltKeyHello returns a hello from machine for the connection c, with a proof signed by key.
+func (gw *tlsGateway) newSaltKeyHello(t *testing.T, c *tlsClient, machine string, key *rsa.PrivateKey) *wire.Message {
 	t.Helper()
-	m := helloOf(testLaunch, machine, "a")
-	m.Token = n.ring.StartToken(1, clusterID, m.Launch)
-	m.Proof = proofOf(t, key, wire.Transcript(clusterID, m.Launch, machine, m.Nonce, c.challenge.Challenge, c.exporter))
+	m := newHello(testLaunch, machine, "a")
+	m.Token = gw.ring.StartToken(1, clusterID, m.Launch)
+	m.Proof = mustSignProof(t, key, wire.Transcript(clusterID, m.Launch, machine, m.Nonce, c.challenge.Challenge, c.exporter))
 	return m
 }
 
-// What somebody has who reads Salt's bus (the token), the wire (a hello) or another minion's disk (its key) starts nothing.
-func TestStolenHellosStartNothing(t *testing.T) {
-	r := oneTarget(t)
-	n, m := saltNode(t, r)
-	mine, others := minionKeys()[0], minionKeys()[1]
-	recorded := n.connect(t)
-	good := n.helloBy(t, recorded, "web-1", mine)
-	refused := func(what string, change func(c *tlsClient) *wire.Message) {
+// An attacker cannot start a command with a token from Salt's event bus, a hello captured from the network, or another
+// minion's key.
+func TestHelloRejectsStolenCredentials(t *testing.T) {
+	leader := newFakeLeaderWithTarget(t)
+	gw, master := startSaltKeyGateway(t, leader)
+	ownKey, otherKey := minionKeys()[0], minionKeys()[1]
+	original := gw.mustDial(t)
+	validHello := gw.newSaltKeyHello(t, original, "web-1", ownKey)
+	assertRejected := func(name string, makeHello func(c *tlsClient) *wire.Message) {
 		t.Helper()
-		c := n.connect(t)
-		hello := change(c)
+		c := gw.mustDial(t)
+		hello := makeHello(c)
 		c.send(hello)
-		if answer := c.want(wire.TypeRefused); !answer.Final {
-			t.Errorf("%s: %+v", what, answer)
+		if resp := c.expectMessage(wire.TypeRefused); !resp.Final {
+			t.Errorf("%s: %+v", name, resp)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-		c.wantClosed(websocket.StatusPolicyViolation)
+		c.expectClosed(websocket.StatusPolicyViolation)
 	}
-	refused("recorded on another connection", func(*tlsClient) *wire.Message { return good })
-	refused("relayed: this connection's challenge, signed on another one", func(c *tlsClient) *wire.Message {
-		other := n.connect(t)
+	assertRejected("recorded on another connection", func(*tlsClient) *wire.Message { return validHello })
+	assertRejected("relayed: this connection's challenge, signed on another one", func(c *tlsClient) *wire.Message {
+		other := gw.mustDial(t)
 		other.challenge = c.challenge
-		return n.helloBy(t, other, "web-1", mine)
+		return gw.newSaltKeyHello(t, other, "web-1", ownKey)
 	})
-	refused("another minion with its own key", func(c *tlsClient) *wire.Message { return n.helloBy(t, c, "web-1", others) })
-	refused("its own proof under another minion's name", func(c *tlsClient) *wire.Message {
-		m := n.helloBy(t, c, "web-2", others)
+	assertRejected("another minion with its own key", func(c *tlsClient) *wire.Message { return gw.newSaltKeyHello(t, c, "web-1", otherKey) })
+	assertRejected("its own proof under another minion's name", func(c *tlsClient) *wire.Message {
+		m := gw.newSaltKeyHello(t, c, "web-2", otherKey)
 		m.Machine = "web-1"
 		return m
 	})
-	refused("the token alone", func(c *tlsClient) *wire.Message {
-		m := n.helloBy(t, c, "web-1", mine)
+	assertRejected("the token alone", func(c *tlsClient) *wire.Message {
+		m := gw.newSaltKeyHello(t, c, "web-1", ownKey)
 		m.Proof = nil
 		return m
 	})
-	refused("the token of another launch", func(c *tlsClient) *wire.Message {
-		m := n.helloBy(t, c, "web-1", mine)
-		m.Token = n.ring.StartToken(1, clusterID, (testLaunch + 1).String())
+	assertRejected("the token of another launch", func(c *tlsClient) *wire.Message {
+		m := gw.newSaltKeyHello(t, c, "web-1", ownKey)
+		m.Token = gw.ring.StartToken(1, clusterID, (testLaunch + 1).String())
 		return m
 	})
-	refused("another launch than was signed", func(c *tlsClient) *wire.Message {
-		m := n.helloBy(t, c, "web-1", mine)
+	assertRejected("another launch than was signed", func(c *tlsClient) *wire.Message {
+		m := gw.newSaltKeyHello(t, c, "web-1", ownKey)
 		m.Launch = (testLaunch + 1).String()
-		m.Token = n.ring.StartToken(1, clusterID, m.Launch)
+		m.Token = gw.ring.StartToken(1, clusterID, m.Launch)
 		return m
 	})
-	refused("another nonce than was signed", func(c *tlsClient) *wire.Message {
-		m := n.helloBy(t, c, "web-1", mine)
+	assertRejected("another nonce than was signed", func(c *tlsClient) *wire.Message {
+		m := gw.newSaltKeyHello(t, c, "web-1", ownKey)
 		m.Nonce[3] ^= 1
 		return m
 	})
-	if r.count("hello")+r.count("start") != 0 {
+	if leader.callCount("hello")+leader.callCount("start") != 0 {
 		t.Fatal("the leader was asked for one that proved nothing")
 	}
-	m.accept("web-3", []byte("not a key"))
-	c := n.connect(t)
-	c.send(n.helloBy(t, c, "web-3", mine))
-	if answer := c.want(wire.TypeRefused); answer.Final {
-		t.Errorf("a key that can't be had: %+v", answer)
+	master.acceptKey("web-3", []byte("not a key"))
+	c := gw.mustDial(t)
+	c.send(gw.newSaltKeyHello(t, c, "web-3", ownKey))
+	if resp := c.expectMessage(wire.TypeRefused); resp.Final {
+		t.Errorf("a key that can't be had: %+v", resp)
 	}
-	recorded.send(good)
-	recorded.want(wire.TypeRuns)
+	original.send(validHello)
+	original.expectMessage(wire.TypeRuns)
 }
 
-// The program itself, with a key file as Salt writes it, through TLS to a result; with another minion's key it never starts.
-func TestWrapperProvesItselfBySaltKey(t *testing.T) {
+// The real sp_wrapper binary uses a key file in Salt's format to authenticate over TLS and report a result. With
+// another minion's key, it never starts the command.
+func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	dir, user := unprivilegedHome(t)
-	program := filepath.Join(dir, "sp_wrapper")
-	build := exec.Command("go", "build", "-trimpath", "-o", program, "../cmd/sp_wrapper")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as released, also when this test runs with the race detector
+	binary := filepath.Join(dir, "sp_wrapper")
+	build := exec.Command("go", "build", "-trimpath", "-o", binary, "../cmd/sp_wrapper")
+	// Build it like a release, even when this test runs with the race detector.
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	r := oneTarget(t)
-	n, m := saltNode(t, r)
+	leader := newFakeLeaderWithTarget(t)
+	gw, master := startSaltKeyGateway(t, leader)
 	launch := func(key *rsa.PrivateKey, state string) {
 		t.Helper()
 		path := filepath.Join(dir, state+".pem")
@@ -130,9 +133,9 @@ func TestWrapperProvesItselfBySaltKey(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		cmd := exec.Command(program, "launch",
+		cmd := exec.Command(binary, "launch",
 			"--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
-			"--urls", "wss://"+n.addr, "--token", n.ring.StartToken(1, clusterID, testLaunch.String()), "--pin", n.ring.Pin().String(),
+			"--urls", "wss://"+gw.addr, "--token", gw.ring.StartToken(1, clusterID, testLaunch.String()), "--pin", gw.ring.Pin().String(),
 			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state))
 		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}
@@ -140,25 +143,25 @@ func TestWrapperProvesItselfBySaltKey(t *testing.T) {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	m.accept("web-1", publicPEM(t, minionKeys()[1].Public()))
+	master.acceptKey("web-1", publicPEM(t, minionKeys()[1].Public()))
 	launch(minionKeys()[0], "thief")
-	turned := func() bool { m.mu.Lock(); defer m.mu.Unlock(); return m.reads > 0 }
-	awaitTrue(t, "the proof to be looked at", turned)
-	awaitTrue(t, "the refused wrapper's end", func() bool { return n.g.Sessions() == (Stats{}) })
-	if r.count("hello") != 0 {
+	keyWasRead := func() bool { master.mu.Lock(); defer master.mu.Unlock(); return master.reads > 0 }
+	waitForCondition(t, "the proof to be looked at", keyWasRead)
+	waitForCondition(t, "the refused wrapper's end", func() bool { return gw.gateway.Sessions() == (Stats{}) })
+	if leader.callCount("hello") != 0 {
 		t.Fatal("another key than the accepted one was taken")
 	}
-	m.accept("web-1", publicPEM(t, minionKeys()[0].Public())) // accepted meanwhile
+	master.acceptKey("web-1", publicPEM(t, minionKeys()[0].Public())) // the master now accepts the minion's key
 	launch(minionKeys()[0], "minion")
-	awaitTrue(t, "the result", func() bool {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.targets[testRef].done
+	waitForCondition(t, "the result", func() bool {
+		leader.mu.Lock()
+		defer leader.mu.Unlock()
+		return leader.targets[testRef].done
 	})
-	if got := r.targets[testRef].result; got.Kind != saltpeter.UpdateResult || got.Code != 0 {
+	if got := leader.targets[testRef].result; got.Kind != saltpeter.UpdateResult || got.Code != 0 {
 		t.Errorf("result %+v", got)
 	}
-	awaitTrue(t, "the wrapper's end", func() bool { return n.g.Sessions() == (Stats{}) })
+	waitForCondition(t, "the wrapper's end", func() bool { return gw.gateway.Sessions() == (Stats{}) })
 }
 
 // unprivilegedHome returns a temporary home directory for a wrapper and the user to run it as, or nil for the current
@@ -180,11 +183,11 @@ func unprivilegedHome(t *testing.T) (string, *syscall.Credential) {
 	return dir, &syscall.Credential{Uid: nobody, Gid: nobody}
 }
 
-func awaitTrue(t *testing.T, what string, ok func() bool) {
+func waitForCondition(t *testing.T, description string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatal("waited in vain for " + what)
+	for deadline := time.Now().Add(20 * time.Second); !condition(); {
+		if time.Now().After(deadline) {
+			t.Fatal("waited in vain for " + description)
 		}
 		<-time.After(2 * time.Millisecond)
 	}

@@ -17,270 +17,283 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// maxHello bounds messages until a session is known: a hello with token and proof takes about 2 KiB.
-const maxHello = 16 << 10
+// maxUnauthenticatedBytes limits the size of a message until the peer has authenticated. A hello with token and proof
+// is about 2 KiB.
+const maxUnauthenticatedBytes = 16 << 10
 
-// session is one wrapper's connection. Its reader goroutine owns the fields above mu; whoever is told to write (see out.go)
-// writes alone.
+// session is one wrapper's connection. The reader goroutine owns the fields above mu, and mu guards the fields below
+// it. At most one writer goroutine runs at a time (see writer.go).
 type session struct {
-	g  *Gateway
-	ws *websocket.Conn
-	nc net.Conn // below ws, for deadlines: a context per message would double the library's cost
+	gateway *Gateway
+	ws      *websocket.Conn
+	// conn is the connection under ws. It is used to set deadlines, because a context per message would double the cost
+	// of the WebSocket library.
+	conn net.Conn
 
-	challenge [32]byte
-	claimed   *claimed // nil until a hello was verified
-	told      bool     // hello was answered with its runs
-	helloOver bool     // hello is not taken on this connection any more
-	waits     *waiter  // nil unless it is a wrapper that waits
-	known     bool     // a hello was verified or a resume won: idle time is measured from the last message
-	armed     time.Time
-	pace      time.Duration // between heartbeats, as the peer told
-	bucket    bucket
-	strange   int // resumes that were not the winner's
+	challenge     [32]byte
+	wrapper       *wrapperIdentity // nil until a hello has been verified
+	runsSent      bool             // the gateway has responded to hello or wait with a runs message
+	helloRejected bool             // no further hello is accepted on this connection
+	standby       *standbySession  // nil unless the peer is a standby wrapper
+	// authenticated is true once the peer has proved its identity or resumed as a grant holder. From then on, the read
+	// timeout counts from its last message.
+	authenticated     bool
+	deadlineSetAt     time.Time
+	heartbeatInterval time.Duration // as announced by the peer
+	limiter           tokenBucket
+	failedResumes     int // resumes without the grant holder's secret
 
-	done chan struct{} // closed by shut
-	room chan struct{} // 1 deep: updates were settled
+	done            chan struct{} // closed by shutdown
+	updatesReleased chan struct{} // capacity 1; signals that updates were committed or dropped
 
-	mu          sync.Mutex
-	targets     []*targetSession // by ordinal
-	out         [][]byte
-	beat        uint64
-	beatDue     bool
-	urls        string // as the peer was told, or is with the next answer to a beat
-	urlsDue     bool
-	writing     bool // a writer is under way or due
-	ending      *ending
-	heldUpdates int
-	heldBytes   int64
+	mu             sync.Mutex
+	targets        []*targetSession // sorted by ordinal
+	outbox         [][]byte
+	lastBeat       uint64
+	beatDue        bool
+	urls           string // the gateway URLs that the peer has, or gets with the next heartbeat response
+	urlsDue        bool
+	writing        bool // a writer goroutine is running or about to start
+	closeErr       *closeError
+	unackedUpdates int
+	unackedBytes   int64
 }
 
-// claimed is who the peer proved to be.
-type claimed struct {
-	sight saltpeter.WrapperInfo
+// wrapperIdentity describes a wrapper and holds the nonce under which it requests grants.
+type wrapperIdentity struct {
+	info  saltpeter.WrapperInfo
 	nonce saltpeter.Nonce
 }
 
-// ending is why a session is closed, as an error of the reader and as what the peer is told.
-type ending struct {
-	code   websocket.StatusCode
-	reason string // at most 123 bytes, constant
-	broken bool   // the connection is gone: nothing can be told
+// closeError is the reason for closing a session. Handlers return it as an error, and the writer sends it to the peer
+// in the close frame.
+type closeError struct {
+	code     websocket.StatusCode
+	reason   string // a constant of at most 123 bytes
+	connLost bool   // the connection is unusable, so nothing more is sent
 }
 
-func (e *ending) Error() string { return e.reason }
+func (e *closeError) Error() string { return e.reason }
 
 var (
-	goingAway = &ending{code: websocket.StatusGoingAway, reason: "this node stops: try another node"}
-	anew      = &ending{code: websocket.StatusGoingAway, reason: "the record is another now: come again"}
-	peerLeft  = &ending{code: websocket.StatusNormalClosure, reason: "closed by the peer", broken: true}
-	tooSlow   = &ending{code: websocket.StatusPolicyViolation, reason: "messages are not read", broken: true}
-	silent    = &ending{code: websocket.StatusPolicyViolation, reason: "silent for too long"}
-	heldLong  = &ending{code: websocket.StatusTryAgainLater, reason: "updates wait too long: try another node"}
-	replaced  = &ending{code: websocket.StatusNormalClosure, reason: "a newer session has taken over"}
-	tooMany   = &ending{code: websocket.StatusTryAgainLater, reason: "too many sessions of this machine"}
+	errShuttingDown        = &closeError{code: websocket.StatusGoingAway, reason: "this node stops: try another node"}
+	errStateReset          = &closeError{code: websocket.StatusGoingAway, reason: "the record is another now: come again"}
+	errPeerClosed          = &closeError{code: websocket.StatusNormalClosure, reason: "closed by the peer", connLost: true}
+	errPeerNotReading      = &closeError{code: websocket.StatusPolicyViolation, reason: "messages are not read", connLost: true}
+	errIdleTimeout         = &closeError{code: websocket.StatusPolicyViolation, reason: "silent for too long"}
+	errBackpressureTimeout = &closeError{code: websocket.StatusTryAgainLater, reason: "updates wait too long: try another node"}
+	errSuperseded          = &closeError{code: websocket.StatusNormalClosure, reason: "a newer session has taken over"}
+	errTooManySessions     = &closeError{code: websocket.StatusTryAgainLater, reason: "too many sessions of this machine"}
 )
 
-// violation closes the session; reason is a constant.
-func violation(reason string) *ending {
-	return &ending{code: websocket.StatusPolicyViolation, reason: reason}
+// newViolationError returns an error that closes the session for violating the protocol. reason must be a constant.
+func newViolationError(reason string) *closeError {
+	return &closeError{code: websocket.StatusPolicyViolation, reason: reason}
 }
 
-func malformed(reason string) *ending {
-	return &ending{code: websocket.StatusInvalidFramePayloadData, reason: reason}
+func newMalformedError(reason string) *closeError {
+	return &closeError{code: websocket.StatusInvalidFramePayloadData, reason: reason}
 }
 
-func newSession(g *Gateway, nc net.Conn) *session {
-	return &session{g: g, nc: nc, done: make(chan struct{}), room: make(chan struct{}, 1)}
+func newSession(g *Gateway, conn net.Conn) *session {
+	return &session{gateway: g, conn: conn, done: make(chan struct{}), updatesReleased: make(chan struct{}, 1)}
 }
 
-// run reads the session to its end. quiet never ends: reads are bounded by deadlines and by the close of the connection,
-// which costs nothing per message; ctx is for what is asked of the leader.
-func (s *session) run(ctx, quiet context.Context) {
+// run reads and handles messages until the session ends. ctx is used for requests to the leader. readCtx is used for
+// reads and is never canceled. Reads end through deadlines or by closing the connection, which costs nothing per
+// message.
+func (s *session) run(ctx, readCtx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	err := s.begin()
+	err := s.sendChallenge()
 	for err == nil {
-		if err = s.readable(); err == nil {
-			err = s.readOne(ctx, quiet)
+		if err = s.prepareRead(); err == nil {
+			err = s.readMessage(ctx, readCtx)
 		}
 	}
-	end, ok := errors.AsType[*ending](err)
+	closeErr, ok := errors.AsType[*closeError](err)
 	if !ok {
-		end = s.readEnding(err)
+		closeErr = s.classifyReadError(err)
 	}
-	s.shut(end)
-	if s.waits != nil {
-		cancel() // what is asked for nobody
-		s.waits.end()
+	s.shutdown(closeErr)
+	if s.standby != nil {
+		cancel() // abort the standby wrapper's outstanding requests
+		s.standby.stop()
 	}
-	s.leave()
+	s.unregister()
 }
 
-// readEnding says what a failed read means.
-func (s *session) readEnding(err error) *ending {
+// classifyReadError returns the close reason that corresponds to a read error.
+func (s *session) classifyReadError(err error) *closeError {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return silent
+		return errIdleTimeout
 	case errors.Is(err, websocket.ErrMessageTooBig):
-		return &ending{code: websocket.StatusMessageTooBig, reason: "message too big"}
+		return &closeError{code: websocket.StatusMessageTooBig, reason: "message too big"}
 	}
-	return peerLeft
+	return errPeerClosed
 }
 
-// leave takes the session out of everything that could reach it. Updates that wait are reported once more.
-func (s *session) leave() {
+// unregister removes the session and its targets from the gateway. Pending updates are still reported one last time.
+func (s *session) unregister() {
 	s.mu.Lock()
 	targets := slices.Clone(s.targets)
-	for _, l := range targets {
-		l.gone = true
+	for _, target := range targets {
+		target.sessionEnded = true
 	}
 	s.mu.Unlock()
-	s.g.unregister(s, s.machine(), targets)
+	s.gateway.unregister(s, s.machine(), targets)
 }
 
-// machine is who the peer proved to be, empty if it did not.
+// machine returns the machine name that the peer has proved, or "" if it has not proved one.
 func (s *session) machine() string {
 	switch {
-	case s.claimed != nil:
-		return s.claimed.sight.Machine
-	case s.waits != nil:
-		return s.waits.sight.Machine
+	case s.wrapper != nil:
+		return s.wrapper.info.Machine
+	case s.standby != nil:
+		return s.standby.info.Machine
 	}
 	return ""
 }
 
-// begin sends the challenge; until a hello or resume the peer has lim.Hello.
-func (s *session) begin() error {
-	s.ws.SetReadLimit(maxHello)
+// sendChallenge initializes the session's limits and sends the challenge. The peer then has Limits.Hello to
+// authenticate.
+func (s *session) sendChallenge() error {
+	s.ws.SetReadLimit(maxUnauthenticatedBytes)
 	_, _ = rand.Read(s.challenge[:]) // never fails
-	s.bucket = bucket{tokens: s.g.lim.Burst, at: time.Now()}
-	if err := s.bearStranger(); err != nil {
+	s.limiter = tokenBucket{tokens: s.gateway.limits.Burst, updatedAt: time.Now()}
+	if err := s.resetAuthDeadline(); err != nil {
 		return err
 	}
 	return s.send(&wire.Message{
-		Type: wire.TypeChallenge, Versions: []int{wire.Version}, Cluster: s.g.cfg.Cluster, Node: s.g.cfg.Node,
-		Challenge: s.challenge[:], LeaderAge: s.g.leaderAge(), Waits: s.g.mayWait(),
+		Type: wire.TypeChallenge, Versions: []int{wire.Version}, Cluster: s.gateway.cfg.Cluster, Node: s.gateway.cfg.Node,
+		Challenge: s.challenge[:], LeaderAge: s.gateway.leaderAgeMillis(), Waits: s.gateway.standbyEnabled(),
 	})
 }
 
-// bearStranger begins anew the time in which a peer has to show who it is. Nothing changes for one that has done so.
-func (s *session) bearStranger() error {
-	if s.known {
+// resetAuthDeadline restarts the time that the peer has to authenticate. It does nothing if the peer is already
+// authenticated.
+func (s *session) resetAuthDeadline() error {
+	if s.authenticated {
 		return nil
 	}
-	if err := s.nc.SetReadDeadline(time.Now().Add(s.g.lim.Hello)); err != nil {
-		return peerLeft
+	if err := s.conn.SetReadDeadline(time.Now().Add(s.gateway.limits.Hello)); err != nil {
+		return errPeerClosed
 	}
 	return nil
 }
 
-// becomeKnown lifts the limits for strangers.
-func (s *session) becomeKnown() {
-	s.known = true
+// markAuthenticated removes the limits that apply to unauthenticated peers.
+func (s *session) markAuthenticated() {
+	s.authenticated = true
 	s.ws.SetReadLimit(wire.MaxToGateway)
 }
 
-// readable holds reading back while too many of this session's updates are not committed, then renews the read deadline.
-func (s *session) readable() error {
-	if s.full() {
-		if err := s.waitRoom(); err != nil {
+// prepareRead blocks while the session has too many uncommitted updates, and then extends the read deadline.
+func (s *session) prepareRead() error {
+	if s.overUpdateLimit() {
+		if err := s.waitForCapacity(); err != nil {
 			return err
 		}
 	}
-	now, idle := time.Now(), max(s.g.lim.Idle, 3*s.pace)
-	// Moving the deadline costs a timer: once per quarter is enough.
-	if s.known && now.Sub(s.armed) > idle/4 {
-		s.armed = now
-		if err := s.nc.SetReadDeadline(now.Add(idle)); err != nil {
-			return peerLeft
+	now, idleTimeout := time.Now(), max(s.gateway.limits.Idle, 3*s.heartbeatInterval)
+	// Setting a deadline costs a timer operation, so do it only after a quarter of the timeout has passed.
+	if s.authenticated && now.Sub(s.deadlineSetAt) > idleTimeout/4 {
+		s.deadlineSetAt = now
+		if err := s.conn.SetReadDeadline(now.Add(idleTimeout)); err != nil {
+			return errPeerClosed
 		}
 	}
 	return nil
 }
 
-func (s *session) full() bool {
+func (s *session) overUpdateLimit() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.heldUpdates > s.g.lim.SessionUpdates || s.heldBytes > s.g.lim.SessionBytes
+	return s.unackedUpdates > s.gateway.limits.SessionUpdates || s.unackedBytes > s.gateway.limits.SessionBytes
 }
 
-func (s *session) waitRoom() error {
-	s.g.stats.heldBack.Inc()
-	patience := time.NewTimer(s.g.lim.Idle)
-	defer patience.Stop()
-	for s.full() {
+func (s *session) waitForCapacity() error {
+	s.gateway.metrics.backpressureWaits.Inc()
+	timeout := time.NewTimer(s.gateway.limits.Idle)
+	defer timeout.Stop()
+	for s.overUpdateLimit() {
 		select {
-		case <-s.room:
+		case <-s.updatesReleased:
 		case <-s.done:
-			return peerLeft
-		case <-patience.C:
-			return heldLong
+			return errPeerClosed
+		case <-timeout.C:
+			return errBackpressureTimeout
 		}
 	}
 	return nil
 }
 
-// readOne reads a message and does what it says.
-func (s *session) readOne(ctx, quiet context.Context) error {
-	kind, r, err := s.ws.Reader(quiet)
+// readMessage reads one message and handles it.
+func (s *session) readMessage(ctx, readCtx context.Context) error {
+	kind, r, err := s.ws.Reader(readCtx)
 	if err != nil {
 		return err
 	}
-	buf, _ := s.g.bufs.Get().(*bytes.Buffer)
-	defer s.g.bufs.Put(buf)
+	buf, _ := s.gateway.readBuffers.Get().(*bytes.Buffer)
+	defer s.gateway.readBuffers.Put(buf)
 	buf.Reset()
 	if _, err = buf.ReadFrom(r); err != nil {
 		return err
 	}
-	s.waits.note()
-	if err := s.spend(1 + float64(buf.Len())/1024); err != nil {
+	s.standby.markSeen()
+	if err := s.throttle(1 + float64(buf.Len())/1024); err != nil {
 		return err
 	}
 	if kind == websocket.MessageBinary {
-		return s.frame(ctx, buf.Bytes())
+		return s.handleFrame(ctx, buf.Bytes())
 	}
-	m, err := wire.Decode(buf.Bytes())
+	msg, err := wire.Decode(buf.Bytes())
 	if err != nil {
-		return malformed("message is not understood")
+		return newMalformedError("message is not understood")
 	}
-	return s.message(ctx, m)
+	return s.handleMessage(ctx, msg)
 }
 
-// spend takes units of the session's rate and waits when there are none: the peer feels it as back-pressure.
-func (s *session) spend(units float64) error {
-	wait := s.bucket.take(time.Now(), units, s.g.lim.Rate, s.g.lim.Burst)
+// throttle charges units to the session's rate limit, and sleeps if the limit is exceeded. The peer experiences this as
+// backpressure.
+func (s *session) throttle(units float64) error {
+	wait := s.limiter.reserve(time.Now(), units, s.gateway.limits.Rate, s.gateway.limits.Burst)
 	if wait <= 0 {
 		return nil
 	}
-	s.g.stats.slowed.Inc()
+	s.gateway.metrics.rateLimitWaits.Inc()
 	select {
 	case <-time.After(wait):
 		return nil
 	case <-s.done:
-		return peerLeft
+		return errPeerClosed
 	}
 }
 
-// ping is asked by the library for every WebSocket ping, in the reader. Wrappers use "beat"; a flood of pings is not
-// answered, so that a peer that does not read can't make us write.
-func (s *session) ping(context.Context, []byte) bool {
+// allowPong reports whether to respond to a WebSocket ping. The WebSocket library calls it on the goroutine that is
+// reading. Wrappers send beat messages instead of pings. Pings above the rate limit are ignored, so that a peer that
+// does not read cannot force the gateway to write.
+func (s *session) allowPong(context.Context, []byte) bool {
 	select {
-	case <-s.done: // the closing handshake is read by the writer, and the bucket is the reader's
+	case <-s.done:
+		// During the closing handshake the writer goroutine reads, and it must not touch the reader's limiter.
 		return false
 	default:
-		return s.bucket.take(time.Now(), 1, s.g.lim.Rate, s.g.lim.Burst) <= 0
+		return s.limiter.reserve(time.Now(), 1, s.gateway.limits.Rate, s.gateway.limits.Burst) <= 0
 	}
 }
 
-// bucket is a token bucket that may go into debt; take says how long to wait until the debt is paid.
-type bucket struct {
-	tokens float64
-	at     time.Time
+// tokenBucket is a rate limiter whose balance may become negative.
+type tokenBucket struct {
+	tokens    float64
+	updatedAt time.Time
 }
 
-func (b *bucket) take(now time.Time, units, rate, burst float64) time.Duration {
-	b.tokens = min(burst, b.tokens+now.Sub(b.at).Seconds()*rate) - units
-	b.at = now
+// reserve subtracts units from the balance and returns how long it takes until the balance is no longer negative.
+func (b *tokenBucket) reserve(now time.Time, units, rate, burst float64) time.Duration {
+	b.tokens = min(burst, b.tokens+now.Sub(b.updatedAt).Seconds()*rate) - units
+	b.updatedAt = now
 	if b.tokens >= 0 {
 		return 0
 	}

@@ -13,48 +13,48 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-func TestRunFromHelloToResult(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		c := n.dial()
+func TestSessionFromHelloToResult(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		c := gw.mustDial()
 		if c.challenge.Cluster != clusterID || c.challenge.Node != "n1" || len(c.challenge.Challenge) != 32 || *c.challenge.LeaderAge != 42 {
 			t.Fatalf("challenge %+v", c.challenge)
 		}
-		hello := helloOf(testLaunch, "web-1", "a")
+		hello := newHello(testLaunch, "web-1", "a")
 		hello.Text = "command may still run: job_0"
 		c.send(hello)
-		runs := c.want(wire.TypeRuns).Runs
+		runs := c.expectMessage(wire.TypeRuns).Runs
 		if len(runs) != 1 || runs[0].RunNum != 7 || runs[0].Target != 3 || runs[0].State != "launched" || runs[0].HeartbeatMS != 5000 || runs[0].StartWindowMS != 60_000 {
 			t.Fatalf("runs %+v", runs)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
-		if g := c.want(wire.TypeGrant); g.Ask != 4 || g.Spec == nil || g.Spec.Command != "true" || g.Kill {
+		if g := c.expectMessage(wire.TypeGrant); g.Ask != 4 || g.Spec == nil || g.Spec.Command != "true" || g.Kill {
 			t.Fatalf("grant %+v", g)
 		}
 		c.send(&wire.Message{Type: wire.TypeStarted, PID: 12})
-		if a := c.want(wire.TypeAck); !a.Started || a.Ended {
+		if a := c.expectMessage(wire.TypeAck); !a.Started || a.Ended {
 			t.Fatalf("ack of started: %+v", a)
 		}
-		c.output(1, "one ")
-		c.output(2, "two\xff")
+		c.sendOutput(1, "one ")
+		c.sendOutput(2, "two\xff")
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, Covers: 4, Skipped: 99})
 		c.send(&wire.Message{Type: wire.TypeRemark, Text: "slow disk"})
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 7, Code: 3, Cause: "exit"})
-		if a := c.wantAck(8); !a.Ended {
+		if a := c.expectAck(8); !a.Ended {
 			t.Fatalf("last ack: %+v", a)
 		}
-		x := r.targets[testRef]
-		if x.data.String() != "one two\xff" || x.skipped != 99 || x.result.Code != 3 || len(x.remarks) != 1 || r.sights[0].Remark != hello.Text {
-			t.Fatalf("record %+v", x)
+		target := leader.targets[testRef]
+		if target.data.String() != "one two\xff" || target.skipped != 99 || target.result.Code != 3 || len(target.remarks) != 1 || leader.hellos[0].Remark != hello.Text {
+			t.Fatalf("record %+v", target)
 		}
 	})
 }
 
-func TestHelloIsChecked(t *testing.T) {
+func TestHelloRejectsInvalidFields(t *testing.T) {
 	for name, tc := range map[string]struct {
-		change func(*wire.Message)
-		closed websocket.StatusCode // -1 = a final refusal
+		change    func(*wire.Message)
+		closeCode websocket.StatusCode // -1 expects a final rejection instead of a close
 	}{
 		"token of another launch": {func(m *wire.Message) { m.Token = "token of another" }, -1},
 		"unknown launch":          {func(m *wire.Message) { m.Machine = "web-2" }, -1},
@@ -62,153 +62,160 @@ func TestHelloIsChecked(t *testing.T) {
 		"no machine":              {func(m *wire.Message) { m.Machine = "" }, websocket.StatusInvalidFramePayloadData},
 		"short nonce":             {func(m *wire.Message) { m.Nonce = m.Nonce[:31] }, websocket.StatusInvalidFramePayloadData},
 		"launch is no id":         {func(m *wire.Message) { m.Launch = "7" }, websocket.StatusInvalidFramePayloadData},
-		"long name":               {func(m *wire.Message) { m.Host = strings.Repeat("x", maxName+1) }, websocket.StatusInvalidFramePayloadData},
+		"long name":               {func(m *wire.Message) { m.Host = strings.Repeat("x", maxNameLen+1) }, websocket.StatusInvalidFramePayloadData},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := serve(t, oneTarget(t), nil).dial()
-				m := helloOf(testLaunch, "web-1", "a")
+			runInBubble(t, func(t *testing.T) {
+				c := startGateway(t, newFakeLeaderWithTarget(t), nil).mustDial()
+				m := newHello(testLaunch, "web-1", "a")
 				tc.change(m)
 				c.send(m)
-				if tc.closed != -1 {
-					c.wantClosed(tc.closed)
+				if tc.closeCode != -1 {
+					c.expectClosed(tc.closeCode)
 					return
 				}
-				if got := c.want(wire.TypeRefused); !got.Final {
+				if got := c.expectMessage(wire.TypeRefused); !got.Final {
 					t.Fatalf("refusal %+v", got)
 				}
-				c.send(helloOf(testLaunch, "web-1", "a"))
-				c.wantClosed(websocket.StatusPolicyViolation)
+				c.send(newHello(testLaunch, "web-1", "a"))
+				c.expectClosed(websocket.StatusPolicyViolation)
 			})
 		})
 	}
 }
 
-func TestRefusedHelloMayResume(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.change(testRef, func(x *recorded) { x.state, x.nonce, x.next = saltpeter.Started, nonceOf("a"), 5 })
-		c := serve(t, r, nil).dial()
-		m := helloOf(testLaunch, "web-1", "a")
+func TestResumeAfterRejectedHello(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.withTarget(testRef, func(target *fakeTarget) {
+			target.state, target.nonce, target.next = saltpeter.Started, nonceFor("a"), 5
+		})
+		c := startGateway(t, leader, nil).mustDial()
+		m := newHello(testLaunch, "web-1", "a")
 		m.Token = "expired"
 		c.send(m)
-		c.want(wire.TypeRefused)
-		c.send(resumeOf(testRef, "a"))
-		if got := c.want(wire.TypeResumed); got.Next != 5 || got.State != "started" {
+		c.expectMessage(wire.TypeRefused)
+		c.send(newResume(testRef, "a"))
+		if got := c.expectMessage(wire.TypeResumed); got.Next != 5 || got.State != "started" {
 			t.Fatalf("resumed %+v", got)
 		}
 	})
 }
 
-// behind is a node that does not know yet which tokens are good.
-type behind struct{}
+// laggingTokens is the token verifier of a node that has not caught up with the leader.
+type laggingTokens struct{}
 
-func (behind) Verify(context.Context, saltpeter.LaunchID, string) error { return ErrTokenUnchecked }
+func (laggingTokens) Verify(context.Context, saltpeter.LaunchID, string) error {
+	return ErrTokenUnchecked
+}
 
-// A node that has not caught up must not refuse for good: the wrapper may hold a grant that it has not heard of.
-func TestTokenThatCannotBeCheckedYet(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), func(c *Config) { c.Tokens = behind{} })
-		c := n.dial()
-		c.send(helloOf(testLaunch, "web-1", "a"))
-		if m := c.want(wire.TypeRetry); m.AfterMS <= 0 {
+// A node that has not caught up must not send a final rejection, because the wrapper may hold a grant that the node
+// does not know about yet.
+func TestHelloRetriesUncheckedToken(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Tokens = laggingTokens{} })
+		c := gw.mustDial()
+		c.send(newHello(testLaunch, "web-1", "a"))
+		if m := c.expectMessage(wire.TypeRetry); m.AfterMS <= 0 {
 			t.Fatalf("retry %+v", m)
 		}
-		n.g.cfg.Tokens = tokens{}
-		c.send(helloOf(testLaunch, "web-1", "a"))
-		c.want(wire.TypeRuns)
+		gw.gateway.cfg.Tokens = fakeTokens{}
+		c.send(newHello(testLaunch, "web-1", "a"))
+		c.expectMessage(wire.TypeRuns)
 	})
 }
 
-func TestNobodyAsksTheLeaderUnchecked(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, func(c *Config) { c.Identity = refusing{ErrIdentityRefused} })
-		c := n.dial()
-		c.send(helloOf(testLaunch, "web-1", "a"))
-		c.want(wire.TypeRefused)
-		if r.count("hello") != 0 {
+func TestUnverifiedHelloDoesNotReachLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, func(c *Config) { c.Identity = failingIdentity{ErrIdentityRefused} })
+		c := gw.mustDial()
+		c.send(newHello(testLaunch, "web-1", "a"))
+		c.expectMessage(wire.TypeRefused)
+		if leader.callCount("hello") != 0 {
 			t.Fatal("the leader was asked before the identity was known")
 		}
-		n.g.cfg.Identity = refusing{ErrIdentityUnavailable}
-		c = n.dial()
-		c.send(helloOf(testLaunch, "web-1", "a"))
-		if m := c.want(wire.TypeRefused); m.Final {
+		gw.gateway.cfg.Identity = failingIdentity{ErrIdentityUnavailable}
+		c = gw.mustDial()
+		c.send(newHello(testLaunch, "web-1", "a"))
+		if m := c.expectMessage(wire.TypeRefused); m.Final {
 			t.Fatalf("refusal %+v", m)
 		}
-		c.send(helloOf(testLaunch, "web-1", "a")) // here it is not looked up again
-		c.wantClosed(websocket.StatusPolicyViolation)
-		if r.count("hello")+r.count("start") != 0 {
+		c.send(newHello(testLaunch, "web-1", "a")) // a second hello must not cause another key lookup
+		c.expectClosed(websocket.StatusPolicyViolation)
+		if leader.callCount("hello")+leader.callCount("start") != 0 {
 			t.Fatal("the leader was asked before the identity was known")
 		}
 	})
 }
 
-type refusing struct{ err error }
+type failingIdentity struct{ err error }
 
-func (r refusing) Verify(context.Context, string, *wire.Proof, []byte) error { return r.err }
+func (f failingIdentity) Verify(context.Context, string, *wire.Proof, []byte) error { return f.err }
 
-// A peer that has not shown who it is has 10 s, whatever it says meanwhile.
-func TestStrangersLeaveInTime(t *testing.T) {
+// A peer has 10 s to authenticate, whatever it sends in that time.
+func TestUnauthenticatedPeerTimesOut(t *testing.T) {
 	for name, tc := range map[string]struct {
-		says *wire.Message
-		away bool // the leader is
+		message  *wire.Message
+		noLeader bool
 	}{
-		"heartbeats":                     {says: &wire.Message{Type: wire.TypeBeat, N: 1}},
-		"a secret that is nobody's":      {says: resumeOf(testRef, "nobody")},
-		"a secret that nobody can judge": {says: resumeOf(testRef, "nobody"), away: true},
+		"heartbeats":                     {message: &wire.Message{Type: wire.TypeBeat, N: 1}},
+		"a secret that is nobody's":      {message: newResume(testRef, "nobody")},
+		"a secret that nobody can judge": {message: newResume(testRef, "nobody"), noLeader: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := oneTarget(t)
-				r.fault = func(string) (commits, heard bool) { return !tc.away, !tc.away }
-				c := serve(t, r, nil).dial()
-				c.send(tc.says)
-				c.next()
-				began := time.Now()
+			runInBubble(t, func(t *testing.T) {
+				leader := newFakeLeaderWithTarget(t)
+				leader.fault = func(string) (commits, responds bool) { return !tc.noLeader, !tc.noLeader }
+				c := startGateway(t, leader, nil).mustDial()
+				c.send(tc.message)
+				c.nextMessage()
+				start := time.Now()
 				for range 9 {
 					time.Sleep(time.Second)
 					c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
 				}
-				c.wantClosed(websocket.StatusPolicyViolation)
-				if took := time.Since(began); took != 10*time.Second {
-					t.Fatalf("closed after %v", took)
+				c.expectClosed(websocket.StatusPolicyViolation)
+				if elapsed := time.Since(start); elapsed != 10*time.Second {
+					t.Fatalf("closed after %v", elapsed)
 				}
 			})
 		})
 	}
 }
 
-// Where heartbeats are to come seldom, a session may be silent for longer.
-func TestSilenceFollowsTheHeartbeat(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := serve(t, oneTarget(t), nil).granted("a")
+// A longer heartbeat interval extends the idle timeout.
+func TestIdleTimeoutScalesWithHeartbeat(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		c := startGateway(t, newFakeLeaderWithTarget(t), nil).dialWithGrant("a")
 		for range 10 {
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1, AfterMS: 120_000})
-			c.want(wire.TypeBeat)
+			c.expectMessage(wire.TypeBeat)
 			time.Sleep(2 * time.Minute)
 		}
-		began := time.Now()
-		c.wantClosed(websocket.StatusPolicyViolation)
-		if took := time.Since(began); took > 4*time.Minute {
-			t.Fatalf("closed after %v more", took)
+		start := time.Now()
+		c.expectClosed(websocket.StatusPolicyViolation)
+		if elapsed := time.Since(start); elapsed > 4*time.Minute {
+			t.Fatalf("closed after %v more", elapsed)
 		}
 	})
 }
 
-// While there is no leader, a winner that goes on asking is not sent away.
-func TestWinnerMayWaitForALeader(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.change(testRef, func(x *recorded) { x.state, x.nonce, x.next = saltpeter.Started, nonceOf("a"), 5 })
-		back := time.Now().Add(time.Minute)
-		r.fault = func(string) (commits, heard bool) { up := time.Now().After(back); return up, up }
-		c := serve(t, r, nil).dial()
+// While there is no leader, a grant holder that keeps trying to resume is not disconnected.
+func TestResumeRetriesUntilLeaderReturns(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.withTarget(testRef, func(target *fakeTarget) {
+			target.state, target.nonce, target.next = saltpeter.Started, nonceFor("a"), 5
+		})
+		leaderReturnsAt := time.Now().Add(time.Minute)
+		leader.fault = func(string) (commits, responds bool) { up := time.Now().After(leaderReturnsAt); return up, up }
+		c := startGateway(t, leader, nil).mustDial()
 		for {
-			c.send(resumeOf(testRef, "a"))
-			m := c.next()
+			c.send(newResume(testRef, "a"))
+			m := c.nextMessage()
 			if m == nil {
-				t.Fatalf("closed: %v", c.err)
+				t.Fatalf("closed: %v", c.readErr)
 			}
 			if m.Type == wire.TypeResumed {
 				break
@@ -216,164 +223,165 @@ func TestWinnerMayWaitForALeader(t *testing.T) {
 			time.Sleep(time.Duration(m.AfterMS) * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
-		c.output(5, "x")
-		c.wantAck(6)
+		c.sendOutput(5, "x")
+		c.expectAck(6)
 	})
 }
 
-func TestSilenceAfterHello(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), nil)
-		c := n.granted("a")
+func TestIdleSessionTimesOut(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
+		c := gw.dialWithGrant("a")
 		for range 60 {
 			time.Sleep(5 * time.Second)
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 9})
-			if m := c.want(wire.TypeBeat); m.N != 9 || *m.LeaderAge != 42 {
+			if m := c.expectMessage(wire.TypeBeat); m.N != 9 || *m.LeaderAge != 42 {
 				t.Fatalf("beat %+v", m)
 			}
 		}
-		began := time.Now()
-		c.wantClosed(websocket.StatusPolicyViolation)
-		if took := time.Since(began); took < 60*time.Second || took > 90*time.Second {
-			t.Fatalf("closed after %v", took)
+		start := time.Now()
+		c.expectClosed(websocket.StatusPolicyViolation)
+		if elapsed := time.Since(start); elapsed < 60*time.Second || elapsed > 90*time.Second {
+			t.Fatalf("closed after %v", elapsed)
 		}
 		synctest.Wait()
-		if s := n.g.Sessions(); s != (Stats{}) {
+		if s := gw.gateway.Sessions(); s != (Stats{}) {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})
 }
 
-// Where gateways are is told to wrappers alone, and again only when it has changed.
-func TestWrappersLearnOfOtherGateways(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), nil)
-		stranger, c := n.dial(), n.granted("a")
-		told := func(c *client) string {
+// Gateway URLs are sent only to authenticated wrappers, and are sent again only when they change.
+func TestHeartbeatResponseIncludesGatewayURLs(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
+		unauthenticated, c := gw.mustDial(), gw.dialWithGrant("a")
+		receivedURLs := func(c *testClient) string {
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-			return c.want(wire.TypeBeat).URLs
+			return c.expectMessage(wire.TypeBeat).URLs
 		}
-		n.g.SetURLs([]string{"wss://a:1", "wss://b:1"})
-		if got := told(stranger); got != "" {
+		gw.gateway.SetURLs([]string{"wss://a:1", "wss://b:1"})
+		if got := receivedURLs(unauthenticated); got != "" {
 			t.Errorf("a stranger is told %q", got)
 		}
 		for _, want := range []string{"wss://a:1,wss://b:1", ""} {
-			if got := told(c); got != want {
+			if got := receivedURLs(c); got != want {
 				t.Errorf("told %q, want %q", got, want)
 			}
 		}
-		n.g.SetURLs([]string{"wss://b:1"})
-		if got := told(c); got != "wss://b:1" {
+		gw.gateway.SetURLs([]string{"wss://b:1"})
+		if got := receivedURLs(c); got != "wss://b:1" {
 			t.Errorf("after a change: told %q", got)
 		}
 	})
 }
 
-// A grant is never the gateway's own: each ask reaches the leader, and without the leader there is none.
-func TestGrantIsTheLeadersAnswer(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		c := n.granted("a")
+// The gateway never issues a grant on its own. Every request goes to the leader, and without a leader there is no
+// grant.
+func TestGrantRequiresLeaderResponse(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		c := gw.dialWithGrant("a")
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 2})
-		if m := c.want(wire.TypeGrant); m.Ask != 2 || r.count("start") != 2 {
-			t.Fatalf("grant %+v after %d starts", m, r.count("start"))
+		if m := c.expectMessage(wire.TypeGrant); m.Ask != 2 || leader.callCount("start") != 2 {
+			t.Fatalf("grant %+v after %d starts", m, leader.callCount("start"))
 		}
-		r.setFault(func(string) (bool, bool) { return true, false })
+		leader.setFault(func(string) (bool, bool) { return true, false })
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 3})
-		c.want(wire.TypeRetry)
-		c.send(resumeOf(testRef, "a"))
-		c.want(wire.TypeRetry)
-		r.setFault(nil)
-		r.change(testRef, func(x *recorded) { x.state = saltpeter.Started })
+		c.expectMessage(wire.TypeRetry)
+		c.send(newResume(testRef, "a"))
+		c.expectMessage(wire.TypeRetry)
+		leader.setFault(nil)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.state = saltpeter.Started })
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
-		if m := c.want(wire.TypeRefused); !m.Final {
+		if m := c.expectMessage(wire.TypeRefused); !m.Final {
 			t.Fatalf("refusal %+v", m)
 		}
 	})
 }
 
-func TestSecondWrapperIsRefused(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		winner := n.granted("a")
-		loser := n.dial()
-		loser.send(helloOf(testLaunch, "web-1", "b"))
-		loser.want(wire.TypeRuns)
-		loser.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-		if m := loser.want(wire.TypeRefused); !m.Final || m.Text == "" {
+func TestSecondWrapperIsRejected(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		holder := gw.dialWithGrant("a")
+		second := gw.mustDial()
+		second.send(newHello(testLaunch, "web-1", "b"))
+		second.expectMessage(wire.TypeRuns)
+		second.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		if m := second.expectMessage(wire.TypeRefused); !m.Final || m.Text == "" {
 			t.Fatalf("refusal %+v", m)
 		}
-		// Its heartbeats are no sign of the winner.
-		loser.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-		loser.want(wire.TypeBeat)
+		// The second wrapper's heartbeats must not count for the grant holder.
+		second.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+		second.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
-		if r.heardOf(testRef) != 0 {
+		if leader.heartbeatCount(testRef) != 0 {
 			t.Fatal("the loser's heartbeat counts for the winner")
 		}
-		winner.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-		winner.want(wire.TypeBeat)
+		holder.send(&wire.Message{Type: wire.TypeBeat, N: 1})
+		holder.expectMessage(wire.TypeBeat)
 		time.Sleep(2 * time.Second)
-		if got := r.heardOf(testRef); got != 1 {
+		if got := leader.heartbeatCount(testRef); got != 1 {
 			t.Fatalf("heard %d times", got)
 		}
-		loser.output(1, "mine")
-		loser.wantClosed(websocket.StatusPolicyViolation)
-		winner.output(1, "mine")
-		winner.wantAck(2)
+		second.sendOutput(1, "mine")
+		second.expectClosed(websocket.StatusPolicyViolation)
+		holder.sendOutput(1, "mine")
+		holder.expectAck(2)
 	})
 }
 
 func TestResume(t *testing.T) {
-	secret := secretOf("a")
-	nonce := nonceOf("a")
+	secret := secretFor("a")
+	nonce := nonceFor("a")
 	for name, tc := range map[string]struct {
-		state  saltpeter.TargetState
-		done   bool
-		gone   bool
-		kill   bool
-		ask    *wire.Message
-		want   wire.Message
-		closed bool // updates after it are a violation
+		state          saltpeter.TargetState
+		done           bool
+		deleted        bool
+		kill           bool
+		request        *wire.Message
+		want           wire.Message
+		rejectsUpdates bool // an update after the resume closes the session
 	}{
 		"started":               {state: saltpeter.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", Next: 5}},
 		"granted":               {state: saltpeter.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8}},
 		"granted, killed":       {state: saltpeter.Granted, kill: true, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8, Kill: true}},
 		"back after 253":        {state: saltpeter.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", Next: 5}},
-		"final update is known": {state: saltpeter.OK, done: true, want: wire.Message{Type: wire.TypeResumed, State: "ok", Done: true}, closed: true},
-		"unknown":               {gone: true, want: wire.Message{Type: wire.TypeResumed, State: "unknown"}, closed: true},
-		"launched":              {state: saltpeter.Launched, want: wire.Message{Type: wire.TypeResumed, State: "launched"}, closed: true},
-		"nonce in place of it":  {state: saltpeter.Started, ask: &wire.Message{Secret: nonce[:]}, want: wire.Message{Type: wire.TypeRefused, Final: true}, closed: true},
-		"another secret":        {state: saltpeter.Granted, ask: &wire.Message{Secret: secretOf("b")}, want: wire.Message{Type: wire.TypeRefused, Final: true}, closed: true},
-		"another's final state": {state: saltpeter.Killed, ask: &wire.Message{Secret: secretOf("b")}, want: wire.Message{Type: wire.TypeRefused, Final: true}, closed: true},
+		"final update is known": {state: saltpeter.OK, done: true, want: wire.Message{Type: wire.TypeResumed, State: "ok", Done: true}, rejectsUpdates: true},
+		"unknown":               {deleted: true, want: wire.Message{Type: wire.TypeResumed, State: "unknown"}, rejectsUpdates: true},
+		"launched":              {state: saltpeter.Launched, want: wire.Message{Type: wire.TypeResumed, State: "launched"}, rejectsUpdates: true},
+		"nonce in place of it":  {state: saltpeter.Started, request: &wire.Message{Secret: nonce[:]}, want: wire.Message{Type: wire.TypeRefused, Final: true}, rejectsUpdates: true},
+		"another secret":        {state: saltpeter.Granted, request: &wire.Message{Secret: secretFor("b")}, want: wire.Message{Type: wire.TypeRefused, Final: true}, rejectsUpdates: true},
+		"another's final state": {state: saltpeter.Killed, request: &wire.Message{Secret: secretFor("b")}, want: wire.Message{Type: wire.TypeRefused, Final: true}, rejectsUpdates: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := oneTarget(t)
-				r.change(testRef, func(x *recorded) {
-					x.state, x.done, x.gone, x.kill, x.next = tc.state, tc.done, tc.gone, tc.kill, 5
+			runInBubble(t, func(t *testing.T) {
+				leader := newFakeLeaderWithTarget(t)
+				leader.withTarget(testRef, func(target *fakeTarget) {
+					target.state, target.done, target.deleted, target.kill, target.next = tc.state, tc.done, tc.deleted, tc.kill, 5
 					if !tc.done {
-						x.nonce = nonce
+						target.nonce = nonce
 					}
 				})
-				c := serve(t, r, nil).dial()
+				c := startGateway(t, leader, nil).mustDial()
 				m := &wire.Message{Type: wire.TypeResume, RunNum: testRef.Run, Target: testRef.Target, Secret: secret, Ask: 8}
-				if tc.ask != nil {
-					m.Secret = tc.ask.Secret
+				if tc.request != nil {
+					m.Secret = tc.request.Secret
 				}
 				c.send(m)
-				got := c.want(tc.want.Type)
+				got := c.expectMessage(tc.want.Type)
 				got.Spec, got.Text = nil, ""
-				if g, w := encoded(t, got), encoded(t, &tc.want); g != w {
-					t.Fatalf("got %s, want %s", g, w)
+				if gotJSON, wantJSON := mustEncode(t, got), mustEncode(t, &tc.want); gotJSON != wantJSON {
+					t.Fatalf("got %s, want %s", gotJSON, wantJSON)
 				}
-				c.output(5, "x")
-				if tc.closed {
-					c.wantClosed(websocket.StatusPolicyViolation)
+				c.sendOutput(5, "x")
+				if tc.rejectsUpdates {
+					c.expectClosed(websocket.StatusPolicyViolation)
 					return
 				}
-				if a := c.want(wire.TypeAck); a.Next != 6 {
+				if a := c.expectMessage(wire.TypeAck); a.Next != 6 {
 					t.Fatalf("ack %+v", a)
 				}
 			})
@@ -381,7 +389,7 @@ func TestResume(t *testing.T) {
 	}
 }
 
-func encoded(t *testing.T, m *wire.Message) string {
+func mustEncode(t *testing.T, m *wire.Message) string {
 	t.Helper()
 	b, err := wire.Encode(m)
 	if err != nil {
@@ -390,211 +398,211 @@ func encoded(t *testing.T, m *wire.Message) string {
 	return string(b)
 }
 
-func TestResumeWithoutSecretIsMalformed(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		for _, secret := range [][]byte{nil, {}, make([]byte, minSecret-1), make([]byte, maxSecret+1)} {
-			c := n.dial()
+func TestResumeRejectsInvalidSecretLength(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		for _, secret := range [][]byte{nil, {}, make([]byte, minSecretLen-1), make([]byte, maxSecretLen+1)} {
+			c := gw.mustDial()
 			c.send(&wire.Message{Type: wire.TypeResume, RunNum: 7, Target: 3, Secret: secret})
-			c.wantClosed(websocket.StatusInvalidFramePayloadData)
+			c.expectClosed(websocket.StatusInvalidFramePayloadData)
 		}
-		if r.count("resume") != 0 {
+		if leader.callCount("resume") != 0 {
 			t.Fatal("the leader was asked")
 		}
 	})
 }
 
-func TestStrangersCantResumeForEver(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, func(c *Config) { c.Limits.Runs = 8 }).dial()
+func TestFailedResumesAreLimited(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, func(c *Config) { c.Limits.Runs = 8 }).mustDial()
 		for range 9 {
-			c.send(&wire.Message{Type: wire.TypeResume, RunNum: 99, Secret: secretOf("x")})
+			c.send(&wire.Message{Type: wire.TypeResume, RunNum: 99, Secret: secretFor("x")})
 		}
-		c.wantClosed(websocket.StatusPolicyViolation)
-		if got := r.count("resume"); got != 9 {
+		c.expectClosed(websocket.StatusPolicyViolation)
+		if got := leader.callCount("resume"); got != 9 {
 			t.Fatalf("%d resumes", got)
 		}
 	})
 }
 
-func TestNewerSessionTakesOver(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		first := n.granted("a")
-		first.output(1, "one")
-		first.wantAck(2)
-		second := n.dial()
-		second.send(resumeOf(testRef, "a"))
-		second.want(wire.TypeResumed)
-		first.wantClosed(websocket.StatusNormalClosure)
-		second.output(2, "two")
-		second.wantAck(3)
-		n.g.Kill(testRef, time.Second)
-		if m := second.want(wire.TypeKill); m.GraceMS != 1000 {
+func TestResumeSupersedesOlderSession(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		first := gw.dialWithGrant("a")
+		first.sendOutput(1, "one")
+		first.expectAck(2)
+		second := gw.mustDial()
+		second.send(newResume(testRef, "a"))
+		second.expectMessage(wire.TypeResumed)
+		first.expectClosed(websocket.StatusNormalClosure)
+		second.sendOutput(2, "two")
+		second.expectAck(3)
+		gw.gateway.Kill(testRef, time.Second)
+		if m := second.expectMessage(wire.TypeKill); m.GraceMS != 1000 {
 			t.Fatalf("kill %+v", m)
 		}
-		if s := n.g.Sessions(); s.Targets != 1 || s.Sessions != 1 {
+		if s := gw.gateway.Sessions(); s.Targets != 1 || s.Sessions != 1 {
 			t.Fatalf("stats %+v", s)
 		}
 	})
 }
 
 func TestStartAfterResume(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.change(testRef, func(x *recorded) { x.state, x.nonce = saltpeter.Granted, nonceOf("a") })
-		c := serve(t, r, nil).dial()
-		m := resumeOf(testRef, "a")
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.nonce = saltpeter.Granted, nonceFor("a") })
+		c := startGateway(t, leader, nil).mustDial()
+		m := newResume(testRef, "a")
 		m.Launch, m.Machine = testLaunch.String(), "web-1"
 		c.send(m)
-		if g := c.want(wire.TypeGrant); g.Ask != 0 {
+		if g := c.expectMessage(wire.TypeGrant); g.Ask != 0 {
 			t.Fatalf("grant %+v", g)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 3})
-		if g := c.want(wire.TypeGrant); g.Ask != 3 {
+		if g := c.expectMessage(wire.TypeGrant); g.Ask != 3 {
 			t.Fatalf("grant %+v", g)
 		}
 	})
 }
 
-func TestDeclinedAfterRefusal(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.change(testRef, func(x *recorded) { x.state, x.nonce = saltpeter.Lost, nonceOf("a") })
-		n := serve(t, r, nil)
-		for _, who := range []string{"b", "a"} {
-			ended := who == "a"
-			c := n.dial()
-			c.send(helloOf(testLaunch, "web-1", who))
-			c.want(wire.TypeRuns)
+func TestDeclinedAfterRejection(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.nonce = saltpeter.Lost, nonceFor("a") })
+		gw := startGateway(t, leader, nil)
+		for _, wrapperName := range []string{"b", "a"} {
+			ended := wrapperName == "a"
+			c := gw.mustDial()
+			c.send(newHello(testLaunch, "web-1", wrapperName))
+			c.expectMessage(wire.TypeRuns)
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-			c.want(wire.TypeRefused)
+			c.expectMessage(wire.TypeRefused)
 			c.send(&wire.Message{Type: wire.TypeDeclined, Code: 254, Text: "too late"})
-			if m := c.next(); ended != (m.Type == wire.TypeAck && m.Ended) || !ended && m.Type != wire.TypeRefused {
-				t.Fatalf("%s: %+v", who, m)
+			if m := c.nextMessage(); ended != (m.Type == wire.TypeAck && m.Ended) || !ended && m.Type != wire.TypeRefused {
+				t.Fatalf("%s: %+v", wrapperName, m)
 			}
 		}
 	})
 }
 
-// The replicated state has to learn why a command was not executed: by a kill, or because the machine runs it under another name.
-func TestWhyDeclined(t *testing.T) {
+// The leader must learn why a command did not run: it was killed, or the machine runs it under another name.
+func TestDeclinedForwardsCause(t *testing.T) {
 	for want, m := range map[saltpeter.EndCause]wire.Message{
 		saltpeter.EndKill:      {Type: wire.TypeDeclined, Code: 143, Cause: "kill", Text: "killed before it started"},
 		saltpeter.EndUnmatched: {Type: wire.TypeDeclined, Code: 254, Unmatched: true, Text: "web-1 and web-2 are one machine"},
 	} {
-		bubble(t, func(t *testing.T) {
-			r := oneTarget(t)
-			c := serve(t, r, nil).granted("a")
+		runInBubble(t, func(t *testing.T) {
+			leader := newFakeLeaderWithTarget(t)
+			c := startGateway(t, leader, nil).dialWithGrant("a")
 			c.send(&m)
-			if m := c.want(wire.TypeAck); !m.Ended {
+			if m := c.expectMessage(wire.TypeAck); !m.Ended {
 				t.Fatalf("ack %+v", m)
 			}
-			r.change(testRef, func(x *recorded) {
-				if x.result.Kind != saltpeter.UpdateDeclined || x.result.Cause != want || x.result.Code != m.Code {
-					t.Errorf("the record was told %+v", x.result)
+			leader.withTarget(testRef, func(target *fakeTarget) {
+				if target.result.Kind != saltpeter.UpdateDeclined || target.result.Cause != want || target.result.Code != m.Code {
+					t.Errorf("the record was told %+v", target.result)
 				}
 			})
 		})
 	}
 }
 
-func TestLocked(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		c := n.dial()
-		c.send(helloOf(testLaunch, "web-1", "a"))
-		c.want(wire.TypeRuns)
-		r.setFault(func(string) (bool, bool) { return false, false })
+func TestLockedIsForwardedToLeader(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		c := gw.mustDial()
+		c.send(newHello(testLaunch, "web-1", "a"))
+		c.expectMessage(wire.TypeRuns)
+		leader.setFault(func(string) (bool, bool) { return false, false })
 		c.send(&wire.Message{Type: wire.TypeLocked, Text: "held by job_0"})
-		c.want(wire.TypeRetry)
-		r.setFault(nil)
+		c.expectMessage(wire.TypeRetry)
+		leader.setFault(nil)
 		c.send(&wire.Message{Type: wire.TypeLocked, Text: "held by job_0"})
-		if m := c.want(wire.TypeAck); !m.Ended {
+		if m := c.expectMessage(wire.TypeAck); !m.Ended {
 			t.Fatalf("ack %+v", m)
 		}
-		if len(r.locks) != 1 || r.locks[0].Ref != testRef || r.locks[0].Text != "held by job_0" || r.locks[0].Sight.Machine != "web-1" {
-			t.Fatalf("locks %+v", r.locks)
+		if len(leader.locks) != 1 || leader.locks[0].Ref != testRef || leader.locks[0].Text != "held by job_0" || leader.locks[0].Sight.Machine != "web-1" {
+			t.Fatalf("locks %+v", leader.locks)
 		}
-		stranger := n.dial()
-		stranger.send(&wire.Message{Type: wire.TypeLocked})
-		stranger.wantClosed(websocket.StatusPolicyViolation)
+		unauthenticated := gw.mustDial()
+		unauthenticated.send(&wire.Message{Type: wire.TypeLocked})
+		unauthenticated.expectClosed(websocket.StatusPolicyViolation)
 	})
 }
 
 func TestKill(t *testing.T) {
 	t.Run("pushed to the winner", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			n := serve(t, oneTarget(t), nil)
-			c := n.granted("a")
-			n.g.Kill(saltpeter.TargetRef{Run: 8}, time.Second)
-			c.wantNothing()
-			n.g.Kill(testRef, 2*time.Second)
-			if m := c.want(wire.TypeKill); m.GraceMS != 2000 {
+		runInBubble(t, func(t *testing.T) {
+			gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
+			c := gw.dialWithGrant("a")
+			gw.gateway.Kill(saltpeter.TargetRef{Run: 8}, time.Second)
+			c.expectNoMessage()
+			gw.gateway.Kill(testRef, 2*time.Second)
+			if m := c.expectMessage(wire.TypeKill); m.GraceMS != 2000 {
 				t.Fatalf("kill %+v", m)
 			}
 		})
 	})
 	t.Run("while the start claim is under way", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			r := oneTarget(t)
-			n := serve(t, r, nil)
-			c := n.dial()
-			c.send(helloOf(testLaunch, "web-1", "a"))
-			c.want(wire.TypeRuns)
-			r.setFault(func(string) (bool, bool) { n.g.Kill(testRef, 0); return true, true })
+		runInBubble(t, func(t *testing.T) {
+			leader := newFakeLeaderWithTarget(t)
+			gw := startGateway(t, leader, nil)
+			c := gw.mustDial()
+			c.send(newHello(testLaunch, "web-1", "a"))
+			c.expectMessage(wire.TypeRuns)
+			leader.setFault(func(string) (bool, bool) { gw.gateway.Kill(testRef, 0); return true, true })
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-			if m := c.want(wire.TypeGrant); !m.Kill {
+			if m := c.expectMessage(wire.TypeGrant); !m.Kill {
 				t.Fatalf("grant %+v", m)
 			}
 		})
 	})
 	t.Run("by the answer to a report, once", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			r := oneTarget(t)
-			c := serve(t, r, nil).granted("a")
-			r.change(testRef, func(x *recorded) { x.kill = true })
-			c.output(1, "x")
-			c.want(wire.TypeKill)
-			c.wantAck(2)
-			c.output(2, "x")
-			c.wantAck(3)
+		runInBubble(t, func(t *testing.T) {
+			leader := newFakeLeaderWithTarget(t)
+			c := startGateway(t, leader, nil).dialWithGrant("a")
+			leader.withTarget(testRef, func(target *fakeTarget) { target.kill = true })
+			c.sendOutput(1, "x")
+			c.expectMessage(wire.TypeKill)
+			c.expectAck(2)
+			c.sendOutput(2, "x")
+			c.expectAck(3)
 		})
 	})
 	t.Run("again at a resume", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			r := oneTarget(t)
-			n := serve(t, r, nil)
-			n.granted("a").hangUp()
-			r.change(testRef, func(x *recorded) { x.state, x.kill = saltpeter.Started, true })
+		runInBubble(t, func(t *testing.T) {
+			leader := newFakeLeaderWithTarget(t)
+			gw := startGateway(t, leader, nil)
+			gw.dialWithGrant("a").disconnect()
+			leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.kill = saltpeter.Started, true })
 			for range 2 {
-				c := n.dial()
-				c.send(resumeOf(testRef, "a"))
-				c.want(wire.TypeResumed)
-				c.want(wire.TypeKill)
+				c := gw.mustDial()
+				c.send(newResume(testRef, "a"))
+				c.expectMessage(wire.TypeResumed)
+				c.expectMessage(wire.TypeKill)
 			}
 		})
 	})
 }
 
 func TestStopClosesSessions(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		n := serve(t, oneTarget(t), nil)
-		c, stranger := n.granted("a"), n.dial()
-		began := time.Now()
-		if err := n.stop(); err != nil {
+	runInBubble(t, func(t *testing.T) {
+		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
+		c, unauthenticated := gw.dialWithGrant("a"), gw.mustDial()
+		start := time.Now()
+		if err := gw.stop(); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > time.Second {
-			t.Fatalf("took %v", took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Fatalf("took %v", elapsed)
 		}
-		c.wantClosed(websocket.StatusGoingAway)
-		stranger.wantClosed(websocket.StatusGoingAway)
-		if s := n.g.Sessions(); s != (Stats{}) {
+		c.expectClosed(websocket.StatusGoingAway)
+		unauthenticated.expectClosed(websocket.StatusGoingAway)
+		if s := gw.gateway.Sessions(); s != (Stats{}) {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})

@@ -7,162 +7,179 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// targetSession is one target on one session: the updates that its winner tells, and how far the replicated state has them. All below ref is
-// guarded by the session's mu.
+// targetSession is the state of one target on one session. It holds the grant holder's uncommitted updates and tracks
+// how many have been committed. The session's mu guards all fields after ref.
 type targetSession struct {
-	s   *session
-	run int // ordinal
-	ref saltpeter.TargetRef
+	session *session
+	ordinal int // the run's number on this session; see wire.Message.Run
+	ref     saltpeter.TargetRef
 
-	asks *claimed // who asks for it, where that is told with the target: a wrapper that waits, or a winner who resumed
+	// requester is set when the wrapper identifies itself per target, as standby wrappers and resumed grant holders do.
+	requester *wrapperIdentity
 
-	nonce saltpeter.Nonce
-	won   bool // by a grant or a resume on this session
-	moved bool // a newer session of the same winner is on this node
-	gone  bool // the session has ended
-	over  bool // the replicated state has the final update
+	nonce        saltpeter.Nonce
+	holdsGrant   bool // the wrapper received the grant or resumed on this session
+	superseded   bool // the grant holder has a newer session on this node, or the leader rejected its updates
+	sessionEnded bool
+	finished     bool // the final update is in the replicated state
 
-	next      uint64                                // the number that the next numbered update must have
-	waiting   []saltpeter.Update                    // in order
-	waitBytes int64                                 // weight of waiting
-	flying    []saltpeter.Update                    // in a Report call, before all that waits
-	queued    bool                                  // is in the batcher's queue or in a call
-	told      [saltpeter.UpdateSoftTimeout + 1]bool // updates without a number that came here
-	gap       bool                                  // expect was sent and not heeded yet
-	pause     time.Time                             // until then the leader takes nothing numbered
-	expectDue bool
+	// nextSeq is the sequence number that the next numbered update must have.
+	nextSeq uint64
+	// pending holds the updates that wait for a Report call, in order.
+	pending      []saltpeter.Update
+	pendingBytes int64
+	// inFlight holds the updates in the current Report call. They precede all pending updates.
+	inFlight []saltpeter.Update
+	// queued is true while the target is in the batcher's queue or in a Report call.
+	queued bool
+	// seenKinds records which kinds of unnumbered update have arrived on this session.
+	seenKinds [saltpeter.UpdateSoftTimeout + 1]bool
+	// hasGap is true while the wrapper has yet to resend its updates starting at nextSeq.
+	hasGap bool
+	// pausedUntil is the time until which numbered updates are dropped, because the leader deferred them.
+	pausedUntil time.Time
+	expectDue   bool
 
-	acked          uint64 // the replicated state's next number
-	started, ended bool   // as in the last answer
+	committedNext  uint64 // the next sequence number that the replicated state expects
+	started, ended bool   // copied from the leader's latest response
 	ackDue         bool
 
-	refused time.Time // since when no ask for it is granted; zero = one may be
+	rejectedAt time.Time // when the wrapper's grant request was rejected, or zero if it was not
 
-	killed   bool // a kill is committed
-	killTold bool
-	grace    time.Duration
+	killCommitted bool
+	killSent      bool
+	killGrace     time.Duration
 }
 
-// laterPause is how long nothing is passed on of what the leader wants to have later, however soon it comes again.
-const laterPause = time.Second
+// deferredOutputDelay is how long the gateway forwards no numbered updates of a target after the leader deferred them,
+// however quickly the wrapper resends them.
+const deferredOutputDelay = time.Second
 
-func (l *targetSession) paused() bool { return !l.pause.IsZero() && time.Now().Before(l.pause) }
+func (t *targetSession) isPaused() bool {
+	return !t.pausedUntil.IsZero() && time.Now().Before(t.pausedUntil)
+}
 
-// maxUpdate bounds what one update weighs.
-const maxUpdate = wire.MaxOutput + maxText + updateOverhead
+// maxUpdateSize is the largest value that updateSize can return.
+const maxUpdateSize = wire.MaxOutput + maxTextLen + updateOverhead
 
-// updateOverhead is what an update weighs beside its data, reportOverhead what a report does: numbers and keys in the log entry.
+// The bytes that each update and each report add to a log entry in addition to their data, for numbers and keys.
 const (
 	updateOverhead = 24
 	reportOverhead = 64
 )
 
-func weigh(w *saltpeter.Update) int64 { return int64(len(w.Data) + len(w.Text) + updateOverhead) }
-
-func numbered(k saltpeter.UpdateKind) bool {
-	return k == saltpeter.UpdateOutput || k == saltpeter.UpdateSkip || k == saltpeter.UpdateResult
+func updateSize(update *saltpeter.Update) int64 {
+	return int64(len(update.Data) + len(update.Text) + updateOverhead)
 }
 
-// after gives the number that follows w.
-func after(w *saltpeter.Update) uint64 { return w.Seq + max(w.Covers, 1) }
+func isNumbered(kind saltpeter.UpdateKind) bool {
+	return kind == saltpeter.UpdateOutput || kind == saltpeter.UpdateSkip || kind == saltpeter.UpdateResult
+}
 
-// offer decides about an update: take it, or leave it. The wrapper hears why it was left.
-func (l *targetSession) offer(w *saltpeter.Update) (take bool) {
+// seqAfter returns the sequence number that follows update.
+func seqAfter(update *saltpeter.Update) uint64 { return update.Seq + max(update.Covers, 1) }
+
+// admitUpdate reports whether to forward update to the leader, and advances the target's sequence state. For a
+// duplicate or a gap, it schedules the ack or expect message that the wrapper needs.
+func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 	switch {
-	case l.moved:
+	case t.superseded:
 		return false
-	case l.over:
-		l.ackDue = true
+	case t.finished:
+		t.ackDue = true
 		return false
-	case !numbered(w.Kind): // a wrapper tells each once on a connection
-		take, l.told[w.Kind] = !l.told[w.Kind], true
-		l.ackDue = l.ackDue || !take
-		return take
-	case w.Seq == l.next && !l.paused():
-		l.next = after(w)
-		l.gap = false
+	case !isNumbered(update.Kind): // a wrapper sends each unnumbered kind once per connection
+		accept, t.seenKinds[update.Kind] = !t.seenKinds[update.Kind], true
+		t.ackDue = t.ackDue || !accept
+		return accept
+	case update.Seq == t.nextSeq && !t.isPaused():
+		t.nextSeq = seqAfter(update)
+		t.hasGap = false
 		return true
-	case after(w) <= l.next:
-		// A repetition. What the replicated state has is acked again; what is under way will be.
-		l.ackDue = l.ackDue || after(w) <= l.acked
+	case seqAfter(update) <= t.nextSeq:
+		// The update is a duplicate. Acknowledge it again if it is committed. Otherwise the ack follows the commit.
+		t.ackDue = t.ackDue || seqAfter(update) <= t.committedNext
 		return false
 	}
-	// A gap, or a skip that begins below what was taken and reaches beyond it. Asked for once, and again with every
-	// heartbeat, since frames that were under way come too early as well.
-	l.expectDue = l.expectDue || !l.gap
-	l.gap = true
+	// The update leaves a gap, or is a skip that starts below nextSeq and extends past it. Send expect only once,
+	// because the frames already in transit will be out of order too. handleHeartbeat repeats the expect.
+	t.expectDue = t.expectDue || !t.hasGap
+	t.hasGap = true
 	return false
 }
 
-// hold makes the target a winner's: next is the replicated state's expected number. What waited from before is dropped, the wrapper
-// sends it again from next.
-func (l *targetSession) hold(nonce saltpeter.Nonce, next uint64) (dropped []saltpeter.Update) {
-	if l.won && l.nonce == nonce && next == 0 {
-		return nil // a grant repeated on the session that has it
+// setGrantHolder records that the wrapper with this nonce holds the grant. next is the sequence number that the
+// replicated state expects. The pending updates are dropped and returned, because the wrapper resends them starting at
+// next.
+func (t *targetSession) setGrantHolder(nonce saltpeter.Nonce, next uint64) (dropped []saltpeter.Update) {
+	if t.holdsGrant && t.nonce == nonce && next == 0 {
+		return nil // a repeated grant on the session that already holds it
 	}
-	dropped = l.dropWaiting()
-	l.nonce, l.won, l.moved, l.over, l.gap = nonce, true, false, false, false
-	l.next = max(next, 1)
-	l.acked = l.next
+	dropped = t.dropPending()
+	t.nonce, t.holdsGrant, t.superseded, t.finished, t.hasGap = nonce, true, false, false, false
+	t.nextSeq = max(next, 1)
+	t.committedNext = t.nextSeq
 	return dropped
 }
 
-// settle takes the answer to the updates that were flying. It returns those waiting updates that are dropped: nobody takes them any
-// more, or the wrapper has to send them again.
-func (l *targetSession) settle(a *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
-	var last uint64
-	for i := range l.flying {
-		if numbered(l.flying[i].Kind) {
-			last = after(&l.flying[i])
+// applyResponse applies the leader's response to the in-flight updates. It returns the pending updates that it dropped,
+// either because the leader would not accept them or because the wrapper has to resend them.
+func (t *targetSession) applyResponse(resp *saltpeter.ReportResponse) (dropped []saltpeter.Update) {
+	var sentNext uint64
+	for i := range t.inFlight {
+		if isNumbered(t.inFlight[i].Kind) {
+			sentNext = seqAfter(&t.inFlight[i])
 		}
 	}
-	l.flying = nil
-	if a.Refused != "" {
-		l.won = false
-		return l.dropWaiting()
+	t.inFlight = nil
+	if resp.Refused != "" {
+		t.holdsGrant = false
+		return t.dropPending()
 	}
-	l.acked, l.started, l.ended, l.ackDue = a.Next, a.Started, a.Done, true
-	l.over = l.over || a.Done
+	t.committedNext, t.started, t.ended, t.ackDue = resp.Next, resp.Started, resp.Done, true
+	t.finished = t.finished || resp.Done
 	switch {
-	case a.Done:
-		dropped = l.dropWaiting()
-	case a.Next < last || a.Later:
-		// Not all was taken: what waits behind it would leave a gap. What is to come later is asked for with the next heartbeat.
-		dropped = l.dropNumbered()
-		l.next, l.gap, l.expectDue = a.Next, true, !a.Later
-		if a.Later {
-			l.pause = time.Now().Add(laterPause)
+	case resp.Done:
+		dropped = t.dropPending()
+	case resp.Next < sentNext || resp.Later:
+		// The leader accepted only some of the updates, so the pending ones would leave a gap. If the leader deferred
+		// the rest, expect is not sent until the next heartbeat.
+		dropped = t.dropNumbered()
+		t.nextSeq, t.hasGap, t.expectDue = resp.Next, true, !resp.Later
+		if resp.Later {
+			t.pausedUntil = time.Now().Add(deferredOutputDelay)
 		}
-	case a.Next > l.next:
-		l.next = a.Next // another session of this winner told more
+	case resp.Next > t.nextSeq:
+		t.nextSeq = resp.Next // another session of this grant holder got further
 	}
 	return dropped
 }
 
-// dropNumbered drops the waiting updates that have a number, for which expect can ask again. The others stay.
-func (l *targetSession) dropNumbered() (dropped []saltpeter.Update) {
-	for _, w := range l.dropWaiting() {
-		if numbered(w.Kind) {
-			dropped = append(dropped, w)
+// dropNumbered drops and returns the pending updates that have a sequence number, which expect can request again.
+// Unnumbered updates stay pending.
+func (t *targetSession) dropNumbered() (dropped []saltpeter.Update) {
+	for _, update := range t.dropPending() {
+		if isNumbered(update.Kind) {
+			dropped = append(dropped, update)
 			continue
 		}
-		l.waiting = append(l.waiting, w)
-		l.waitBytes += weigh(&w)
+		t.pending = append(t.pending, update)
+		t.pendingBytes += updateSize(&update)
 	}
 	return dropped
 }
 
-func (l *targetSession) dropWaiting() []saltpeter.Update {
-	dropped := l.waiting
-	l.waiting, l.waitBytes = nil, 0
+func (t *targetSession) dropPending() []saltpeter.Update {
+	dropped := t.pending
+	t.pending, t.pendingBytes = nil, 0
 	return dropped
 }
 
-// back puts updates whose Report failed in front of those that wait.
-func (l *targetSession) back() {
-	for i := range l.flying {
-		l.waitBytes += weigh(&l.flying[i])
+// requeueInFlight moves the updates of a failed Report call back to the front of the pending updates.
+func (t *targetSession) requeueInFlight() {
+	for i := range t.inFlight {
+		t.pendingBytes += updateSize(&t.inFlight[i])
 	}
-	// flying has no spare room (see takeShare), so that this never writes over what waits.
-	l.waiting, l.flying = append(l.flying, l.waiting...), nil
+	// inFlight has no spare capacity (see takeTargetUpdates), so append cannot overwrite the pending updates.
+	t.pending, t.inFlight = append(t.inFlight, t.pending...), nil
 }

@@ -14,22 +14,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// ringTokens verifies start tokens as a node does.
-type ringTokens struct{ ring *keys.Keyring }
+// keyringTokens verifies start tokens with a keyring, as a real node does.
+type keyringTokens struct{ ring *keys.Keyring }
 
-func (r ringTokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
+func (r keyringTokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
 	return r.ring.VerifyStart(token, 1, clusterID, launch.String())
 }
 
-// tlsNode is a gateway on loopback as a node runs it: wrapper CA from the cluster's key, tokens, file keys.
-type tlsNode struct {
-	g    *Gateway
-	ring *keys.Keyring
-	addr string
-	dir  string
+// tlsGateway is a gateway on loopback that is configured like a real node's, with a wrapper CA derived from the cluster
+// key, real start tokens, and file keys.
+type tlsGateway struct {
+	gateway *Gateway
+	ring    *keys.Keyring
+	addr    string
+	keysDir string
 }
 
-func serveTLS(t testing.TB, leader Leader, change func(*Config)) *tlsNode {
+func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsGateway {
 	t.Helper()
 	ring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
@@ -43,29 +44,29 @@ func serveTLS(t testing.TB, leader Leader, change func(*Config)) *tlsNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &tlsNode{ring: ring, addr: ln.Addr().String(), dir: t.TempDir()}
+	gw := &tlsGateway{ring: ring, addr: ln.Addr().String(), keysDir: t.TempDir()}
 	cfg := Config{
-		Cluster: clusterID, Node: "n1", TLS: conf, Leader: leader, Tokens: ringTokens{ring}, Identity: NewFileKeys(n.dir), Contact: noContact,
+		Cluster: clusterID, Node: "n1", TLS: conf, Leader: leader, Tokens: keyringTokens{ring}, Identity: NewFileKeys(gw.keysDir), Contact: noLeaderContact,
 	}
-	if change != nil {
-		change(&cfg)
+	if configure != nil {
+		configure(&cfg)
 	}
-	n.g = New(cfg)
+	gw.gateway = New(cfg)
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
-	go func() { done <- n.g.Serve(ctx, ln) }()
+	go func() { done <- gw.gateway.Serve(ctx, ln) }()
 	t.Cleanup(func() {
 		cancel()
 		if err := <-done; err != nil {
 			t.Errorf("serve: %v", err)
 		}
 	})
-	return n
+	return gw
 }
 
-// tlsClient is a client with what binds a proof to its connection.
+// tlsClient is a testClient with the TLS exporter value that binds a proof to its connection.
 type tlsClient struct {
-	*client
+	*testClient
 	exporter []byte
 }
 
@@ -88,28 +89,28 @@ func dialTLS(t testing.TB, addr string, conf *tls.Config) (*tlsClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{t: t, ws: ws, in: make(chan *wire.Message, 4096)}
-	t.Cleanup(c.hangUp)
-	go c.read()
-	c.challenge = c.want(wire.TypeChallenge)
-	return &tlsClient{client: c, exporter: exporter}, nil
+	c := &testClient{t: t, ws: ws, inbox: make(chan *wire.Message, 4096)}
+	t.Cleanup(c.disconnect)
+	go c.readLoop()
+	c.challenge = c.expectMessage(wire.TypeChallenge)
+	return &tlsClient{testClient: c, exporter: exporter}, nil
 }
 
-// hello signs the challenge of this connection with key.
-func (n *tlsNode) hello(c *tlsClient, key ed25519.PrivateKey, exporter []byte) *wire.Message {
-	m := helloOf(testLaunch, "web-1", "a")
-	m.Token = n.ring.StartToken(1, clusterID, m.Launch)
+// newFileKeyHello returns a hello whose proof is key's signature over c's challenge and the given exporter value.
+func (gw *tlsGateway) newFileKeyHello(c *tlsClient, key ed25519.PrivateKey, exporter []byte) *wire.Message {
+	m := newHello(testLaunch, "web-1", "a")
+	m.Token = gw.ring.StartToken(1, clusterID, m.Launch)
 	transcript := wire.Transcript(clusterID, m.Launch, m.Machine, m.Nonce, c.challenge.Challenge, exporter)
 	m.Proof = &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(key, transcript)}
 	return m
 }
 
-func TestTLS(t *testing.T) {
-	n := serveTLS(t, oneTarget(t), nil)
-	key := writeKey(t, n.dir, "web-1")
+func TestTLSAuthentication(t *testing.T) {
+	gw := startTLSGateway(t, newFakeLeaderWithTarget(t), nil)
+	key := mustWriteKey(t, gw.keysDir, "web-1")
 	dial := func() *tlsClient {
 		t.Helper()
-		c, err := dialTLS(t, n.addr, keys.PinnedClientTLS(n.ring.Pin()))
+		c, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(gw.ring.Pin()))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -117,28 +118,28 @@ func TestTLS(t *testing.T) {
 	}
 	c := dial()
 	other := dial()
-	c.send(n.hello(c, key, other.exporter)) // relayed from another connection
-	if m := c.want(wire.TypeRefused); !m.Final {
+	c.send(gw.newFileKeyHello(c, key, other.exporter)) // a proof relayed from another connection
+	if m := c.expectMessage(wire.TypeRefused); !m.Final {
 		t.Fatalf("refusal %+v", m)
 	}
-	other.send(n.hello(other, key, other.exporter))
-	other.want(wire.TypeRuns)
+	other.send(gw.newFileKeyHello(other, key, other.exporter))
+	other.expectMessage(wire.TypeRuns)
 	other.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-	other.want(wire.TypeGrant)
-	other.output(1, "over TLS")
-	other.wantAck(2)
+	other.expectMessage(wire.TypeGrant)
+	other.sendOutput(1, "over TLS")
+	other.expectAck(2)
 
 	forged := dial()
-	m := n.hello(forged, key, forged.exporter)
-	m.Token = n.ring.StartToken(2, clusterID, m.Launch) // of another epoch
+	m := gw.newFileKeyHello(forged, key, forged.exporter)
+	m.Token = gw.ring.StartToken(2, clusterID, m.Launch) // a token from another epoch
 	forged.send(m)
-	forged.want(wire.TypeRefused)
+	forged.expectMessage(wire.TypeRefused)
 
-	stranger, err := keys.NewKeyring(keys.Generate())
+	otherRing, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := dialTLS(t, n.addr, keys.PinnedClientTLS(stranger.Pin())); !errors.Is(err, keys.ErrPeer) {
+	if _, err := dialTLS(t, gw.addr, keys.PinnedClientTLS(otherRing.Pin())); !errors.Is(err, keys.ErrPeer) {
 		t.Fatalf("another cluster's pin: %v", err)
 	}
 }

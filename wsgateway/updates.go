@@ -13,260 +13,270 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Bounds of numbers that a wrapper gives: no arithmetic on them can overflow, nor can a code that the replicated state could not hold
-// travel further.
+// Upper bounds on the numbers that a wrapper sends. They prevent overflow, and keep out exit codes that the replicated
+// state cannot store.
 const (
-	maxCode   = 255
-	maxSignal = 127
-	maxPace   = 15 * time.Minute // what the setting heartbeat may be
+	maxExitCode          = 255
+	maxSignal            = 127
+	maxHeartbeatInterval = 15 * time.Minute // the largest valid value of the heartbeat setting
 )
 
-// frame takes a binary frame: output, or a range of it that is left out.
-func (s *session) frame(ctx context.Context, b []byte) error {
-	f, err := wire.ParseFrame(b)
-	if err != nil || f.Seq > saltpeter.MaxSeq || f.Covers > saltpeter.MaxCovers {
-		return malformed("frame is not understood")
+// handleFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
+func (s *session) handleFrame(ctx context.Context, data []byte) error {
+	frame, err := wire.ParseFrame(data)
+	if err != nil || frame.Seq > saltpeter.MaxSeq || frame.Covers > saltpeter.MaxCovers {
+		return newMalformedError("frame is not understood")
 	}
-	w := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: f.Seq, AtMillis: f.AtMillis, Data: f.Data}
-	if f.Kind == wire.FrameSkip {
-		w = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: f.Seq, AtMillis: f.AtMillis, Covers: f.Covers, Skipped: f.Skipped}
+	update := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
+	if frame.Kind == wire.FrameSkip {
+		update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: frame.Seq, AtMillis: frame.AtMillis, Covers: frame.Covers, Skipped: frame.Skipped}
 	}
-	return s.update(ctx, f.Run, &w)
+	return s.handleUpdate(ctx, frame.Run, &update)
 }
 
-// control takes an update that comes as a control message.
-func (s *session) control(ctx context.Context, m *wire.Message) error {
-	if len(m.Text) > maxText || m.Seq > saltpeter.MaxSeq || m.Code < 0 || m.Code > maxCode || m.Signal < 0 || m.Signal > maxSignal {
-		return malformed("a number or text is out of its range")
+// handleControlUpdate handles an update that arrives as a JSON control message.
+func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) error {
+	if len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq || msg.Code < 0 || msg.Code > maxExitCode || msg.Signal < 0 || msg.Signal > maxSignal {
+		return newMalformedError("a number or text is out of its range")
 	}
-	w := saltpeter.Update{AtMillis: m.AtMillis, Text: m.Text}
-	switch m.Type {
+	update := saltpeter.Update{AtMillis: msg.AtMillis, Text: msg.Text}
+	switch msg.Type {
 	case wire.TypeStarted:
-		w.Kind = saltpeter.UpdateStarted
+		update.Kind = saltpeter.UpdateStarted
 	case wire.TypeDeclined:
-		cause, ok := causes[m.Cause]
+		cause, ok := endCauses[msg.Cause]
 		if !ok {
-			return malformed("declined for an unknown cause")
+			return newMalformedError("declined for an unknown cause")
 		}
-		if m.Unmatched {
+		if msg.Unmatched {
 			cause = saltpeter.EndUnmatched
 		}
-		w.Kind, w.Code, w.Cause = saltpeter.UpdateDeclined, m.Code, cause
+		update.Kind, update.Code, update.Cause = saltpeter.UpdateDeclined, msg.Code, cause
 	case wire.TypeRemark:
-		w.Kind = saltpeter.UpdateRemark
+		update.Kind = saltpeter.UpdateRemark
 	case wire.TypeSoft:
-		w.Kind = saltpeter.UpdateSoftTimeout
+		update.Kind = saltpeter.UpdateSoftTimeout
 	case wire.TypeResult:
-		cause, ok := causes[m.Cause]
-		if !ok || m.Seq == 0 {
-			return malformed("result without number or cause")
+		cause, ok := endCauses[msg.Cause]
+		if !ok || msg.Seq == 0 {
+			return newMalformedError("result without number or cause")
 		}
-		w.Kind, w.Seq, w.Code, w.Signal, w.Cause = saltpeter.UpdateResult, m.Seq, m.Code, m.Signal, cause
+		update.Kind, update.Seq, update.Code, update.Signal, update.Cause = saltpeter.UpdateResult, msg.Seq, msg.Code, msg.Signal, cause
 	}
-	return s.update(ctx, m.Run, &w)
+	return s.handleUpdate(ctx, msg.Run, &update)
 }
 
-var causes = map[string]saltpeter.EndCause{"": saltpeter.EndExit, wire.CauseExit: saltpeter.EndExit, wire.CauseTimeout: saltpeter.EndTimeout, wire.CauseKill: saltpeter.EndKill}
+var endCauses = map[string]saltpeter.EndCause{"": saltpeter.EndExit, wire.CauseExit: saltpeter.EndExit, wire.CauseTimeout: saltpeter.EndTimeout, wire.CauseKill: saltpeter.EndKill}
 
-// update takes an update of the winner and queues it for the next Report. w.Data is the message's memory and is copied here.
-func (s *session) update(ctx context.Context, run int, w *saltpeter.Update) error {
-	l := s.target(run)
-	if l == nil && s.waits.knew(run) {
+// handleUpdate checks an update from the grant holder and queues it for the next Report call. update.Data may point
+// into the read buffer, because it is copied before it is queued.
+func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpeter.Update) error {
+	target := s.targetByOrdinal(ordinal)
+	if target == nil && s.standby.usedOrdinal(ordinal) {
 		return nil
 	}
-	if l == nil {
-		return violation("word of a run that was not won or resumed here")
+	if target == nil {
+		return newViolationError("word of a run that was not won or resumed here")
 	}
-	weight := weigh(w)
-	if err := s.reserve(ctx, weight); err != nil {
+	size := updateSize(update)
+	if err := s.reserveBudget(ctx, size); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.maySpeak(l, w) {
-		s.g.budget.Release(weight)
-		return violation("word of a run that was not won or resumed here")
+	if !s.authorizeUpdate(target, update) {
+		s.gateway.queueBudget.Release(size)
+		return newViolationError("word of a run that was not won or resumed here")
 	}
-	if !l.offer(w) {
-		s.g.budget.Release(weight)
-		if l.ackDue || l.expectDue {
-			s.wantWrite()
+	if !target.admitUpdate(update) {
+		s.gateway.queueBudget.Release(size)
+		if target.ackDue || target.expectDue {
+			s.ensureWriter()
 		}
 		return nil
 	}
-	s.queue(l, w, weight)
+	s.queueUpdate(target, update, size)
 	return nil
 }
 
-// maySpeak reports whether updates are taken from this session. One that did not win may only decline: a wrapper that was
-// granted before a break and is refused now turns a presumed 253 into a witnessed 254 that way; whether it was the winner is
-// for the replicated state to say, by the nonce that its machine signed. Called with mu held.
-func (s *session) maySpeak(l *targetSession, w *saltpeter.Update) bool {
-	if l.won || l.moved {
+// authorizeUpdate reports whether this session may send update for target. The caller must hold s.mu.
+//
+// A session that does not hold the grant may only send declined. A wrapper needs this if it got a grant, was
+// disconnected, and is now rejected: declining turns an assumed result (lost, 253) into a confirmed one (not started,
+// 254). authorizeUpdate then sets the target's nonce to the one that the machine signed, and the replicated state
+// decides whether that is the grant holder's.
+func (s *session) authorizeUpdate(target *targetSession, update *saltpeter.Update) bool {
+	if target.holdsGrant || target.superseded {
 		return true
 	}
-	if w.Kind != saltpeter.UpdateDeclined || !s.told {
+	if update.Kind != saltpeter.UpdateDeclined || !s.runsSent {
 		return false
 	}
-	c := s.speaker(l)
-	if c == nil {
+	wrapper := s.requesterFor(target)
+	if wrapper == nil {
 		return false
 	}
-	l.nonce = c.nonce
+	target.nonce = wrapper.nonce
 	return true
 }
 
-// queue takes an update for the next Report. Called with mu held.
-func (s *session) queue(l *targetSession, w *saltpeter.Update, weight int64) {
-	w.Data = bytes.Clone(w.Data)
-	l.waiting = append(l.waiting, *w)
-	l.waitBytes += weight
-	s.heldUpdates++
-	s.heldBytes += weight
-	s.g.batch.came(weight)
+// queueUpdate adds a copy of update to the target's pending updates. The caller must hold s.mu.
+func (s *session) queueUpdate(target *targetSession, update *saltpeter.Update, size int64) {
+	update.Data = bytes.Clone(update.Data)
+	target.pending = append(target.pending, *update)
+	target.pendingBytes += size
+	s.unackedUpdates++
+	s.unackedBytes += size
+	s.gateway.batcher.trackUpdate(size)
 	switch {
-	case !l.queued:
-		s.enqueue(l)
-	case l.flying == nil:
-		s.g.batch.ready(1, weight)
+	case !target.queued:
+		s.enqueueTarget(target)
+	case target.inFlight == nil:
+		s.gateway.batcher.adjustReady(1, size)
 	}
 }
 
-// reserve takes a share of what all sessions together may hold. It waits when there is none: with the leader away, that is
-// what keeps this node's memory bounded.
-func (s *session) reserve(ctx context.Context, weight int64) error {
-	if s.g.budget.TryAcquire(weight) {
+// reserveBudget takes size bytes from the budget that all sessions share, and blocks while the budget is exhausted.
+// This bounds the node's memory use when there is no leader.
+func (s *session) reserveBudget(ctx context.Context, size int64) error {
+	if s.gateway.queueBudget.TryAcquire(size) {
 		return nil
 	}
-	s.g.stats.heldBack.Inc()
-	ctx, cancel := context.WithTimeout(ctx, s.g.lim.Idle)
+	s.gateway.metrics.backpressureWaits.Inc()
+	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Idle)
 	defer cancel()
-	if err := s.g.budget.Acquire(ctx, weight); err != nil {
+	if err := s.gateway.queueBudget.Acquire(ctx, size); err != nil {
 		if errors.Is(err, context.DeadlineExceeded) {
-			return heldLong
+			return errBackpressureTimeout
 		}
-		return goingAway
+		return errShuttingDown
 	}
 	return nil
 }
 
-// enqueue hands a target with waiting updates to the batcher. Called with mu held.
-func (s *session) enqueue(l *targetSession) {
-	s.g.batch.ready(len(l.waiting), l.waitBytes)
-	s.g.batch.add(l)
+// enqueueTarget passes a target with pending updates to the batcher. The caller must hold s.mu.
+func (s *session) enqueueTarget(target *targetSession) {
+	s.gateway.batcher.adjustReady(len(target.pending), target.pendingBytes)
+	s.gateway.batcher.enqueue(target)
 }
 
-// failed takes back updates whose Report may or may not have committed.
-func (s *session) failed(l *targetSession) {
+// onReportError requeues the target's in-flight updates after a failed Report call, which may or may not have committed
+// them.
+func (s *session) onReportError(target *targetSession) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.back()
-	if l.gone || l.moved {
-		// The wrapper has them as well, and sends them again on another session.
-		l.queued = false
-		s.forget(l.dropWaiting())
+	target.requeueInFlight()
+	if target.sessionEnded || target.superseded {
+		// The wrapper still has these updates and resends them on another session.
+		target.queued = false
+		s.releaseUpdates(target.dropPending())
 		return
 	}
-	s.enqueue(l)
+	s.enqueueTarget(target)
 }
 
-// answered takes the answer to a target's updates, which are committed.
-func (s *session) answered(l *targetSession, a *saltpeter.ReportResponse) {
+// onReportResponse handles the leader's response for a target after its Report call was committed.
+func (s *session) onReportResponse(target *targetSession, resp *saltpeter.ReportResponse) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.forget(l.flying)
-	s.forget(l.settle(a))
-	if a.Refused != "" {
-		s.refused(l, a.Refused)
-	} else if a.Kill && !l.killTold && !l.over {
-		l.killed = true
-		s.endOn(s.tellKill(l))
+	s.releaseUpdates(target.inFlight)
+	s.releaseUpdates(target.applyResponse(resp))
+	if resp.Refused != "" {
+		s.rejectUpdates(target, resp.Refused)
+	} else if resp.Kill && !target.killSent && !target.finished {
+		target.killCommitted = true
+		s.shutdownOnError(s.sendKillLocked(target))
 	}
-	if len(l.waiting) > 0 {
-		s.enqueue(l)
+	if len(target.pending) > 0 {
+		s.enqueueTarget(target)
 	} else {
-		l.queued = false
+		target.queued = false
 	}
-	if !l.gone && (l.ackDue || l.expectDue) {
-		s.wantWrite()
+	if !target.sessionEnded && (target.ackDue || target.expectDue) {
+		s.ensureWriter()
 	}
 }
 
-// refused tells that the replicated state does not take this winner's updates. It is not the leader's word after a barrier that the run
-// is unknown: the wrapper learns that by presenting its secret. Called with mu held.
-func (s *session) refused(l *targetSession, why string) {
-	s.g.note(slog.LevelWarn, s.machine(), "updates refused", "run", l.ref.Run, "target", l.ref.Target, "err", why)
-	l.moved = true // what is under way is not a violation
-	s.endOn(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: l.run, Text: why}))
+// rejectUpdates notifies the wrapper that the replicated state rejected its updates. The rejection is not final,
+// because the leader did not wait for a barrier. The wrapper has to resume to find out whether the run is really
+// unknown. The caller must hold s.mu.
+func (s *session) rejectUpdates(target *targetSession, reason string) {
+	s.gateway.logRateLimited(slog.LevelWarn, s.machine(), "updates refused", "run", target.ref.Run, "target", target.ref.Target, "err", reason)
+	// Updates that are already in transit must not count as a protocol violation.
+	target.superseded = true
+	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
 }
 
-// forget gives back what updates held that are settled or dropped; the batcher does not count them as ready any more. Called
-// with mu held.
-func (s *session) forget(updates []saltpeter.Update) {
+// releaseUpdates frees the capacity used by committed or dropped updates. The batcher must already have stopped
+// counting them as ready. The caller must hold s.mu.
+func (s *session) releaseUpdates(updates []saltpeter.Update) {
 	if len(updates) == 0 {
 		return
 	}
-	var weight int64
+	var size int64
 	for i := range updates {
-		weight += weigh(&updates[i])
+		size += updateSize(&updates[i])
 	}
-	s.heldUpdates -= len(updates)
-	s.heldBytes -= weight
-	s.g.batch.settled(len(updates), weight)
-	sleep.Wake(s.room)
+	s.unackedUpdates -= len(updates)
+	s.unackedBytes -= size
+	s.gateway.batcher.releaseUpdates(len(updates), size)
+	sleep.Wake(s.updatesReleased)
 }
 
-// supersede ends a target because the same winner has a newer session on this node; another wrapper's target stays.
-func (s *session) supersede(l *targetSession, nonce saltpeter.Nonce) {
+// supersede releases target on this session because its grant holder, identified by nonce, has a newer session on this
+// node. It closes this session if it holds no other grants. It does nothing if target belongs to a different wrapper.
+func (s *session) supersede(target *targetSession, nonce saltpeter.Nonce) {
 	s.mu.Lock()
-	if !l.won || l.nonce != nonce {
+	if !target.holdsGrant || target.nonce != nonce {
 		s.mu.Unlock()
 		return
 	}
-	l.won, l.moved = false, true
-	alive := slices.ContainsFunc(s.targets, func(o *targetSession) bool { return o.won })
+	target.holdsGrant, target.superseded = false, true
+	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *targetSession) bool { return other.holdsGrant })
 	s.mu.Unlock()
-	s.g.detach(l)
-	if !alive {
-		s.shut(replaced)
+	s.gateway.detach(target)
+	if !holdsOtherGrants {
+		s.shutdown(errSuperseded)
 	}
 }
 
-// kill notes a committed kill and tells the wrapper if it has won; if its start claim is under way, the grant will.
-func (s *session) kill(l *targetSession, grace time.Duration) {
+// kill records a committed kill and sends it to the wrapper if the wrapper holds the grant. If the grant request is
+// still in flight, the grant will include the kill.
+func (s *session) kill(target *targetSession, grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.killed, l.grace = true, grace
-	if l.won && !l.over {
-		s.endOn(s.tellKill(l))
+	target.killCommitted, target.killGrace = true, grace
+	if target.holdsGrant && !target.finished {
+		s.shutdownOnError(s.sendKillLocked(target))
 	}
 }
 
-// tellKill is called with mu held.
-func (s *session) tellKill(l *targetSession) error {
-	l.killTold = true
-	return s.sendLocked(&wire.Message{Type: wire.TypeKill, Run: l.run, GraceMS: l.grace.Milliseconds()})
+// sendKillLocked queues a kill message for target. The caller must hold s.mu.
+func (s *session) sendKillLocked(target *targetSession) error {
+	target.killSent = true
+	return s.sendLocked(&wire.Message{Type: wire.TypeKill, Run: target.ordinal, GraceMS: target.killGrace.Milliseconds()})
 }
 
-// heartbeat answers a beat with the age of the leader contact, and tells the leader that the winner is alive. Losers'
-// beats are no sign of the winner.
-func (s *session) heartbeat(m *wire.Message) error {
-	if pace := time.Duration(min(max(m.AfterMS, 0), maxPace.Milliseconds())) * time.Millisecond; pace != s.pace {
-		s.pace, s.armed = pace, time.Time{}
+// handleHeartbeat schedules the response to a beat, which includes the time since this node's last contact with the
+// leader. It forwards the heartbeat only for targets whose grant this session holds, because a beat from any other
+// wrapper does not show that the grant holder is alive.
+func (s *session) handleHeartbeat(msg *wire.Message) error {
+	if interval := time.Duration(min(max(msg.AfterMS, 0), maxHeartbeatInterval.Milliseconds())) * time.Millisecond; interval != s.heartbeatInterval {
+		s.heartbeatInterval, s.deadlineSetAt = interval, time.Time{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.beat, s.beatDue = m.N, true
-	if urls := *s.g.urls.Load(); s.known && urls != s.urls {
+	s.lastBeat, s.beatDue = msg.N, true
+	if urls := *s.gateway.urls.Load(); s.authenticated && urls != s.urls {
 		s.urls, s.urlsDue = urls, true
 	}
-	for _, l := range s.targets {
-		if !l.won || l.over {
+	for _, target := range s.targets {
+		if !target.holdsGrant || target.finished {
 			continue
 		}
-		s.g.heartbeats.add(l.ref)
-		l.expectDue = l.expectDue || l.gap && !l.paused()
+		s.gateway.heartbeats.add(target.ref)
+		target.expectDue = target.expectDue || target.hasGap && !target.isPaused()
 	}
-	s.wantWrite()
+	s.ensureWriter()
 	return nil
 }

@@ -14,274 +14,277 @@ import (
 )
 
 func TestAckOnlyAfterCommit(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
 		commit := make(chan struct{})
-		c := serve(t, r, nil).granted("a")
-		r.setGate(func() { <-commit })
-		c.output(1, "one")
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		leader.setBeforeCommit(func() { <-commit })
+		c.sendOutput(1, "one")
 		time.Sleep(time.Second)
-		c.wantNothing()
-		r.setFault(func(string) (bool, bool) { return true, false }) // committed, but the answer is lost
-		give(t, commit)
+		c.expectNoMessage()
+		leader.setFault(func(string) (bool, bool) { return true, false }) // commit, but lose the response
+		mustSignal(t, commit)
 		time.Sleep(time.Second)
-		c.wantNothing()
-		r.setFault(nil)
-		give(t, commit)
-		c.wantAck(2)
-		if got := r.targets[testRef].data.String(); got != "one" {
+		c.expectNoMessage()
+		leader.setFault(nil)
+		mustSignal(t, commit)
+		c.expectAck(2)
+		if got := leader.targets[testRef].data.String(); got != "one" {
 			t.Fatalf("record has %q", got)
 		}
 	})
 }
 
-// An answer that says less than what was sent is believed.
-func TestAckIsTheAnswers(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.change(testRef, func(x *recorded) { x.limit = 2 })
-		c := serve(t, r, nil).granted("a")
+// If the leader accepts fewer updates than were sent, the ack covers only the accepted ones.
+func TestAckFollowsLeaderResponse(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit = 2 })
+		c := startGateway(t, leader, nil).dialWithGrant("a")
 		commit := make(chan struct{})
-		r.setGate(func() { <-commit })
-		c.output(1, "one")
-		c.output(2, "two")
+		leader.setBeforeCommit(func() { <-commit })
+		c.sendOutput(1, "one")
+		c.sendOutput(2, "two")
 		time.Sleep(time.Second)
-		c.output(3, "three") // waits behind, and would leave a gap
+		c.sendOutput(3, "three") // stays pending, and would leave a gap if it were forwarded
 		synctest.Wait()
 		close(commit)
-		if m := c.want(wire.TypeExpect); m.Next != 2 {
+		if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
 			t.Fatalf("expect %+v", m)
 		}
-		if m := c.want(wire.TypeAck); m.Next != 2 {
+		if m := c.expectMessage(wire.TypeAck); m.Next != 2 {
 			t.Fatalf("ack %+v", m)
 		}
 		time.Sleep(time.Second)
-		c.wantNothing()
-		r.change(testRef, func(x *recorded) { x.limit = 0 })
-		c.output(2, "two")
-		c.output(3, "three")
-		c.wantAck(4)
+		c.expectNoMessage()
+		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit = 0 })
+		c.sendOutput(2, "two")
+		c.sendOutput(3, "three")
+		c.expectAck(4)
 	})
 }
 
-// A leader without room for output has it brought again with the next heartbeat, not at once.
-func TestOutputThatIsToComeLater(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.tolerate(true) // it takes a part of what it is given
-		r.change(testRef, func(x *recorded) { x.limit, x.later = 2, true })
-		c := serve(t, r, nil).granted("a")
+// When the leader defers output for lack of space, the gateway requests it again at the next heartbeat, not
+// immediately.
+func TestDeferredOutputIsRequestedAtHeartbeat(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.setAllowGaps(true) // the leader accepts only part of each report
+		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 2, true })
+		c := startGateway(t, leader, nil).dialWithGrant("a")
 		for seq := uint64(1); seq <= 3; seq++ {
-			c.output(seq, fmt.Sprint(seq))
+			c.sendOutput(seq, fmt.Sprint(seq))
 		}
-		c.wantAck(2)
-		c.output(4, "4") // was under way
+		c.expectAck(2)
+		c.sendOutput(4, "4") // simulates a frame that was already in transit
 		time.Sleep(time.Second)
-		c.wantNothing()
-		for _, room := range []bool{false, true} {
-			if room {
-				r.change(testRef, func(x *recorded) { x.limit, x.later = 0, false })
+		c.expectNoMessage()
+		for _, hasSpace := range []bool{false, true} {
+			if hasSpace {
+				leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 0, false })
 			}
-			time.Sleep(laterPause)
+			time.Sleep(deferredOutputDelay)
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
-			if m := c.want(wire.TypeExpect); m.Next != 2 {
+			if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
 				t.Fatalf("expect %+v", m)
 			}
-			c.want(wire.TypeBeat)
-			c.output(2, "2")
-			if !room {
-				c.wantAck(2)
+			c.expectMessage(wire.TypeBeat)
+			c.sendOutput(2, "2")
+			if !hasSpace {
+				c.expectAck(2)
 			}
 		}
-		c.output(3, "3")
-		c.wantAck(4)
+		c.sendOutput(3, "3")
+		c.expectAck(4)
 	})
 }
 
-// Updates without a number are told once: those that wait behind output that is to come later are passed on all the same.
-func TestRemarkBehindOutputThatIsToComeLater(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		r.change(testRef, func(x *recorded) { x.limit, x.later = 1, true })
-		c := serve(t, r, nil).granted("a")
+// A wrapper sends unnumbered updates only once, so they must be forwarded even if they are queued behind deferred
+// output.
+func TestRemarkIsForwardedAfterDeferredOutput(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.seqLimit, target.deferOutput = 1, true })
+		c := startGateway(t, leader, nil).dialWithGrant("a")
 		commit := make(chan struct{})
-		r.setGate(func() { <-commit })
-		c.output(1, "1")
+		leader.setBeforeCommit(func() { <-commit })
+		c.sendOutput(1, "1")
 		time.Sleep(time.Second)
-		c.output(2, "2")
+		c.sendOutput(2, "2")
 		c.send(&wire.Message{Type: wire.TypeRemark, Text: "slow disk"})
 		synctest.Wait()
 		close(commit)
 		time.Sleep(time.Second)
-		r.change(testRef, func(x *recorded) {
-			if len(x.remarks) != 1 || x.next != 1 {
-				t.Errorf("record %+v", x)
+		leader.withTarget(testRef, func(target *fakeTarget) {
+			if len(target.remarks) != 1 || target.next != 1 {
+				t.Errorf("record %+v", target)
 			}
 		})
 	})
 }
 
-// The replicated state may have more than this session told, of a session that went before it.
-func TestAnswerBeyondWhatWasSent(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		r.change(testRef, func(x *recorded) { x.next = 5 })
-		c.output(1, "1")
-		c.wantAck(5)
-		c.output(5, "5")
-		c.wantAck(6)
+// The replicated state may be ahead of this session, because an earlier session sent more updates.
+func TestAckBeyondSentUpdates(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		leader.withTarget(testRef, func(target *fakeTarget) { target.next = 5 })
+		c.sendOutput(1, "1")
+		c.expectAck(5)
+		c.sendOutput(5, "5")
+		c.expectAck(6)
 	})
 }
 
-// A resume on the session that has the run begins anew at the replicated state's number: what waited is not passed on after it.
-func TestResumeDropsWhatWaits(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		n := serve(t, r, nil)
-		c := n.granted("a")
-		c.output(1, "1")
-		c.wantAck(2)
-		r.setFault(func(op string) (bool, bool) { return op != "report", op != "report" })
-		c.output(2, "2")
+// A resume on the session that already holds the grant restarts at the replicated state's sequence number. The updates
+// that were pending before the resume are not forwarded.
+func TestResumeDropsPendingUpdates(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		gw := startGateway(t, leader, nil)
+		c := gw.dialWithGrant("a")
+		c.sendOutput(1, "1")
+		c.expectAck(2)
+		leader.setFault(func(op string) (bool, bool) { return op != "report", op != "report" })
+		c.sendOutput(2, "2")
 		time.Sleep(10 * time.Second)
-		r.change(testRef, func(x *recorded) { x.next = 1; x.data.Reset() })
-		c.send(resumeOf(testRef, "a"))
-		if m := c.want(wire.TypeResumed); m.Next != 1 {
+		leader.withTarget(testRef, func(target *fakeTarget) { target.next = 1; target.data.Reset() })
+		c.send(newResume(testRef, "a"))
+		if m := c.expectMessage(wire.TypeResumed); m.Next != 1 {
 			t.Fatalf("resumed %+v", m)
 		}
-		r.setFault(nil)
+		leader.setFault(nil)
 		time.Sleep(time.Second)
-		c.output(1, "1")
-		c.output(2, "2")
-		c.wantAck(3)
-		if got := r.targets[testRef].data.String(); got != "12" {
+		c.sendOutput(1, "1")
+		c.sendOutput(2, "2")
+		c.expectAck(3)
+		if got := leader.targets[testRef].data.String(); got != "12" {
 			t.Fatalf("record has %q", got)
 		}
 	})
 }
 
-func TestGapIsNotPassedOn(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		c.output(1, "1")
-		c.wantAck(2)
-		c.output(3, "3")
-		if m := c.want(wire.TypeExpect); m.Next != 2 {
+func TestGapIsNotForwarded(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		c.sendOutput(1, "1")
+		c.expectAck(2)
+		c.sendOutput(3, "3")
+		if m := c.expectMessage(wire.TypeExpect); m.Next != 2 {
 			t.Fatalf("expect %+v", m)
 		}
-		c.output(4, "4") // was under way
+		c.sendOutput(4, "4") // simulates a frame that was already in transit
 		c.send(&wire.Message{Type: wire.TypeResult, Seq: 5})
-		c.wantNothing()
-		c.send(&wire.Message{Type: wire.TypeBeat, N: 1}) // did the wrapper hear us?
-		c.want(wire.TypeExpect)
-		c.want(wire.TypeBeat)
+		c.expectNoMessage()
+		c.send(&wire.Message{Type: wire.TypeBeat, N: 1}) // a heartbeat makes the gateway repeat the expect
+		c.expectMessage(wire.TypeExpect)
+		c.expectMessage(wire.TypeBeat)
 		for seq := uint64(2); seq <= 4; seq++ {
-			c.output(seq, fmt.Sprint(seq))
+			c.sendOutput(seq, fmt.Sprint(seq))
 		}
-		c.wantAck(5)
-		if x := r.targets[testRef]; x.data.String() != "1234" || x.done {
-			t.Fatalf("record %+v", x)
+		c.expectAck(5)
+		if target := leader.targets[testRef]; target.data.String() != "1234" || target.done {
+			t.Fatalf("record %+v", target)
 		}
 	})
 }
 
-func TestRepetitionIsAckedAgain(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		c.output(1, "1")
-		c.output(2, "2")
-		c.wantAck(3)
-		c.output(1, "1")
-		c.wantAck(3)
-		if got := r.targets[testRef].data.String(); got != "12" {
+func TestDuplicateUpdateIsAckedAgain(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		c.sendOutput(1, "1")
+		c.sendOutput(2, "2")
+		c.expectAck(3)
+		c.sendOutput(1, "1")
+		c.expectAck(3)
+		if got := leader.targets[testRef].data.String(); got != "12" {
 			t.Fatalf("record has %q", got)
 		}
 	})
 }
 
-func TestSkipAcrossTheBorder(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		c.output(1, "1")
-		c.output(2, "2")
-		c.wantAck(3)
+func TestSkipOverlappingCommittedUpdates(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		c.sendOutput(1, "1")
+		c.sendOutput(2, "2")
+		c.expectAck(3)
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 2, Covers: 4, Skipped: 10})
-		if m := c.want(wire.TypeExpect); m.Next != 3 {
+		if m := c.expectMessage(wire.TypeExpect); m.Next != 3 {
 			t.Fatalf("expect %+v", m)
 		}
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 3, Covers: 3, Skipped: 10})
-		c.wantAck(6)
+		c.expectAck(6)
 	})
 }
 
-// The replicated state went back (a backup was restored): the wrapper is asked for the number that the replicated state wants, and its answer is
-// a skip.
-func TestRecordThatWentBack(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		c.output(1, "1")
-		c.output(2, "2")
-		c.wantAck(3)
-		r.change(testRef, func(x *recorded) { x.next = 1; x.data.Reset() })
-		r.tolerate(true)
-		c.output(3, "3")
-		if m := c.want(wire.TypeExpect); m.Next != 1 {
+// After a backup is restored, the replicated state expects an earlier sequence number. The gateway requests that
+// number, and the wrapper responds with a skip frame.
+func TestExpectAfterStateRollback(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		c.sendOutput(1, "1")
+		c.sendOutput(2, "2")
+		c.expectAck(3)
+		leader.withTarget(testRef, func(target *fakeTarget) { target.next = 1; target.data.Reset() })
+		leader.setAllowGaps(true)
+		c.sendOutput(3, "3")
+		if m := c.expectMessage(wire.TypeExpect); m.Next != 1 {
 			t.Fatalf("expect %+v", m)
 		}
-		c.want(wire.TypeAck)
-		r.tolerate(false)
+		c.expectMessage(wire.TypeAck)
+		leader.setAllowGaps(false)
 		c.sendFrame(wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: 2, Skipped: 2})
-		c.output(3, "3")
-		c.wantAck(4)
-		if x := r.targets[testRef]; x.data.String() != "3" || x.skipped != 2 {
-			t.Fatalf("record %+v", x)
+		c.sendOutput(3, "3")
+		c.expectAck(4)
+		if target := leader.targets[testRef]; target.data.String() != "3" || target.skipped != 2 {
+			t.Fatalf("record %+v", target)
 		}
 	})
 }
 
-func TestRecordForgotTheRun(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		r.change(testRef, func(x *recorded) { x.gone = true })
-		c.output(1, "1")
-		if m := c.want(wire.TypeRefused); m.Final || m.Text != "unknown run" {
+func TestUpdatesForUnknownRunAreRejected(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		leader.withTarget(testRef, func(target *fakeTarget) { target.deleted = true })
+		c.sendOutput(1, "1")
+		if m := c.expectMessage(wire.TypeRefused); m.Final || m.Text != "unknown run" {
 			t.Fatalf("refused %+v", m)
 		}
-		c.output(2, "2") // was under way: no violation
-		c.wantNothing()
+		c.sendOutput(2, "2") // a frame that was already in transit is not a violation
+		c.expectNoMessage()
 		c.send(&wire.Message{Type: wire.TypeBeat})
-		c.want(wire.TypeBeat)
+		c.expectMessage(wire.TypeBeat)
 		time.Sleep(time.Second)
-		if r.heardOf(testRef) != 0 {
+		if leader.heartbeatCount(testRef) != 0 {
 			t.Fatal("a session whose updates are refused counts as a sign of the winner")
 		}
-		c.send(resumeOf(testRef, "a"))
-		if m := c.want(wire.TypeResumed); m.State != "unknown" {
+		c.send(newResume(testRef, "a"))
+		if m := c.expectMessage(wire.TypeResumed); m.State != "unknown" {
 			t.Fatalf("resumed %+v", m)
 		}
 	})
 }
 
-func TestAnswersThatDontFitAreErrors(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		bad := &misanswering{record: r, bad: true}
-		c := serve(t, bad, nil).granted("a")
-		c.output(1, "1")
+func TestMismatchedResponsesAreNotAcked(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		mismatching := &mismatchingLeader{fakeLeader: leader, mismatch: true}
+		c := startGateway(t, mismatching, nil).dialWithGrant("a")
+		c.sendOutput(1, "1")
 		time.Sleep(time.Second)
-		c.wantNothing()
-		bad.set(false)
-		c.wantAck(2)
+		c.expectNoMessage()
+		mismatching.setMismatch(false)
+		c.expectAck(2)
 	})
 }
 
-func TestUpdatesNeedAWin(t *testing.T) {
+func TestUpdatesRequireGrant(t *testing.T) {
 	for name, m := range map[string]*wire.Message{
 		"started":     {Type: wire.TypeStarted},
 		"result":      {Type: wire.TypeResult, Seq: 1},
@@ -293,33 +296,33 @@ func TestUpdatesNeedAWin(t *testing.T) {
 		"unknown":     {Type: "dance"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := oneTarget(t)
-				c := serve(t, r, nil).dial()
-				c.send(helloOf(testLaunch, "web-1", "a"))
-				c.want(wire.TypeRuns)
+			runInBubble(t, func(t *testing.T) {
+				leader := newFakeLeaderWithTarget(t)
+				c := startGateway(t, leader, nil).mustDial()
+				c.send(newHello(testLaunch, "web-1", "a"))
+				c.expectMessage(wire.TypeRuns)
 				c.send(m)
-				c.wantClosed(websocket.StatusPolicyViolation)
-				if r.count("report") != 0 {
+				c.expectClosed(websocket.StatusPolicyViolation)
+				if leader.callCount("report") != 0 {
 					t.Fatal("reported")
 				}
 			})
 		})
 	}
 	t.Run("declined by a stranger", func(t *testing.T) {
-		bubble(t, func(t *testing.T) {
-			c := serve(t, oneTarget(t), nil).dial()
+		runInBubble(t, func(t *testing.T) {
+			c := startGateway(t, newFakeLeaderWithTarget(t), nil).mustDial()
 			c.send(&wire.Message{Type: wire.TypeDeclined})
-			c.wantClosed(websocket.StatusPolicyViolation)
+			c.expectClosed(websocket.StatusPolicyViolation)
 		})
 	})
 }
 
-func TestMalformed(t *testing.T) {
+func TestMalformedMessageClosesSession(t *testing.T) {
 	for name, tc := range map[string]struct {
-		kind websocket.MessageType
-		b    []byte
-		code websocket.StatusCode
+		kind    websocket.MessageType
+		payload []byte
+		code    websocket.StatusCode
 	}{
 		"not JSON":        {websocket.MessageText, []byte("{"), websocket.StatusInvalidFramePayloadData},
 		"no type":         {websocket.MessageText, []byte("{}"), websocket.StatusInvalidFramePayloadData},
@@ -330,16 +333,17 @@ func TestMalformed(t *testing.T) {
 		"code":            {websocket.MessageText, []byte(`{"type":"result","seq":1,"code":256}`), websocket.StatusInvalidFramePayloadData},
 		"cause":           {websocket.MessageText, []byte(`{"type":"result","seq":1,"cause":"boredom"}`), websocket.StatusInvalidFramePayloadData},
 		"result's number": {websocket.MessageText, []byte(`{"type":"result"}`), websocket.StatusInvalidFramePayloadData},
-		"long text":       {websocket.MessageText, []byte(`{"type":"remark","text":"` + strings.Repeat("x", maxText+1) + `"}`), websocket.StatusInvalidFramePayloadData},
+		"long text":       {websocket.MessageText, []byte(`{"type":"remark","text":"` + strings.Repeat("x", maxTextLen+1) + `"}`), websocket.StatusInvalidFramePayloadData},
 		"too big":         {websocket.MessageBinary, make([]byte, wire.MaxToGateway+1), websocket.StatusMessageTooBig},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := oneTarget(t)
-				c := serve(t, r, nil).granted("a")
-				_ = c.ws.Write(t.Context(), tc.kind, tc.b) // the gateway may close while it is still written
-				c.wantClosed(tc.code)
-				if r.count("report") != 0 {
+			runInBubble(t, func(t *testing.T) {
+				leader := newFakeLeaderWithTarget(t)
+				c := startGateway(t, leader, nil).dialWithGrant("a")
+				// The write may fail, because the gateway can close the connection before it completes.
+				_ = c.ws.Write(t.Context(), tc.kind, tc.payload)
+				c.expectClosed(tc.code)
+				if leader.callCount("report") != 0 {
 					t.Fatal("reported")
 				}
 			})
@@ -347,36 +351,36 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-func TestStrangersMessagesAreSmall(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		c := serve(t, oneTarget(t), nil).dial()
-		_ = c.ws.Write(t.Context(), websocket.MessageText, make([]byte, maxHello+1))
-		c.wantClosed(websocket.StatusMessageTooBig)
+func TestUnauthenticatedMessageSizeLimit(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		c := startGateway(t, newFakeLeaderWithTarget(t), nil).mustDial()
+		_ = c.ws.Write(t.Context(), websocket.MessageText, make([]byte, maxUnauthenticatedBytes+1))
+		c.expectClosed(websocket.StatusMessageTooBig)
 	})
 }
 
-// While a target's updates are in a call, what it tells more waits, though a second call would be free.
-func TestOneCallPerTarget(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := oneTarget(t)
-		c := serve(t, r, nil).granted("a")
-		in, out := make(chan struct{}), make(chan struct{})
-		r.setGate(func() { in <- struct{}{}; <-out })
-		c.output(1, "1")
-		take(t, in)
-		c.output(2, "2")
-		c.output(3, "3")
+// While a target has updates in a Report call, its later updates wait, even though a second call is available.
+func TestOneReportCallPerTarget(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeaderWithTarget(t)
+		c := startGateway(t, leader, nil).dialWithGrant("a")
+		entered, release := make(chan struct{}), make(chan struct{})
+		leader.setBeforeCommit(func() { entered <- struct{}{}; <-release })
+		c.sendOutput(1, "1")
+		waitForSignal(t, entered)
+		c.sendOutput(2, "2")
+		c.sendOutput(3, "3")
 		time.Sleep(time.Second)
 		select {
-		case <-in:
+		case <-entered:
 			t.Fatal("a second call with the same target")
 		default:
 		}
-		give(t, out)
-		take(t, in)
-		give(t, out)
-		c.wantAck(2)
-		if a := c.want(wire.TypeAck); a.Next != 4 {
+		mustSignal(t, release)
+		waitForSignal(t, entered)
+		mustSignal(t, release)
+		c.expectAck(2)
+		if a := c.expectMessage(wire.TypeAck); a.Next != 4 {
 			t.Fatalf("the two that waited are acked one by one: %+v", a)
 		}
 	})

@@ -12,299 +12,318 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Waiters is told on which machines a wrapper waits for launches, connected to this node.
+// Waiters tracks the standby wrappers that are connected to this node.
 type Waiters interface {
-	// Wanted reports whether any may wait.
+	// Wanted reports whether standby wrappers are enabled.
 	Wanted() bool
-	// Stay reports whether those to which nothing is launched should stay all the same.
+	// Stay reports whether standby wrappers should keep running even if they receive no launches.
 	Stay() bool
-	// Came tells of one that has proved which machine it is, Gone that it takes no more launches. They come in order.
+	// Came is called when a standby wrapper has proved its identity and is ready for launches.
 	Came(w Waiter)
+	// Gone is called when a standby wrapper stops accepting launches. It always follows the call to Came for w.
 	Gone(w Waiter)
 }
 
-// Waiter is a wrapper that waits.
+// Waiter is a connected standby wrapper, which waits for launches.
 type Waiter interface {
+	// Sight returns the information that the wrapper sent about itself.
 	Sight() saltpeter.StandbyInfo
-	// Launch hands over a launch's runs; false says that the wrapper certainly did not get them.
+	// Launch sends the runs of a launch to the wrapper. It returns false if the wrapper definitely did not receive
+	// them.
 	Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool
 }
 
 const (
-	maxPlace = 4096
-	// quietWaiter is after how much silence nothing is handed to a wrapper that waits: its machine may be stopped.
-	quietWaiter = 10 * time.Second
-	// asksAside is how many asks of a wrapper that waits are under way at a time.
-	asksAside = 256
-	// refusedFor is for how long a refused run is remembered: its wrapper may say that it did not start it.
-	refusedFor = time.Minute
-	// proveSoon is when a key is looked at again that could not be had.
-	proveSoon = time.Minute
+	maxPlaceLen = 4096
+	// maxStandbySilence is how long a standby wrapper may be silent and still receive launches. After that, its machine
+	// may have stopped.
+	maxStandbySilence = 10 * time.Second
+	// maxStandbyRequests limits the concurrent requests of one standby wrapper.
+	maxStandbyRequests = 256
+	// rejectedRunTTL is how long a session remembers a rejected run, so that the wrapper can still report that it did
+	// not start the command.
+	rejectedRunTTL = time.Minute
+	// keyRetryDelay is the time until the next check of a machine's key after a check has failed.
+	keyRetryDelay = time.Minute
 )
 
-// waiter is what a session has beside that takes launches as they come. A nil one says that the session is for one launch.
-type waiter struct {
-	s          *session
-	sight      saltpeter.StandbyInfo
+// standbySession is the additional state of a session with a standby wrapper. It is nil for a session that serves a
+// single launch.
+type standbySession struct {
+	session    *session
+	info       saltpeter.StandbyInfo
 	proof      *wire.Proof
 	transcript []byte
 
-	numbers int           // ordinals below it were given; the reader's
-	proved  time.Time     // when its key was looked at; the reader's
-	proving atomic.Bool   // it is being looked at
-	late    atomic.Bool   // it could not be had: look again soon
-	revoked atomic.Bool   // it is not accepted any more: nothing is started
-	mark    atomic.Value  // of the key when it was looked at, a string
-	heard   atomic.Int64  // when it last said something, in ns since began
-	began   time.Time     // of this session
-	taking  bool          // launches are handed over; the reader's
-	owed    atomic.Int32  // runs that were handed over and not asked for
-	slots   chan struct{} // one per ask that is under way
-	asks    sync.WaitGroup
+	nextOrdinal     int           // all lower ordinals have been used; owned by the reader
+	keyCheckedAt    time.Time     // start of the last periodic key check; owned by the reader
+	checkingKey     atomic.Bool   // a periodic key check is in progress
+	keyCheckFailed  atomic.Bool   // the last key check failed, so the next one is due sooner
+	keyRevoked      atomic.Bool   // the key is no longer accepted, so no commands may start
+	keyFingerprint  atomic.Value  // string; the key's fingerprint at the last successful check
+	lastSeen        atomic.Int64  // time of the last message, in nanoseconds since startedAt
+	startedAt       time.Time     // when the wait message arrived
+	acceptsLaunches bool          // the wrapper is registered with Config.Waiters; owned by the reader
+	unrequestedRuns atomic.Int32  // runs sent to the wrapper for which it has not requested a grant yet
+	requestSlots    chan struct{} // one slot per request in flight
+	requests        sync.WaitGroup
 }
 
-func (g *Gateway) mayWait() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
+func (g *Gateway) standbyEnabled() bool { return g.cfg.Waiters != nil && g.cfg.Waiters.Wanted() }
 
-// wait takes a wrapper that waits, and later its word that it takes no more launches.
-func (s *session) wait(ctx context.Context, m *wire.Message) error {
-	if s.waits != nil {
-		if !m.Done {
-			return violation("second wait")
+// handleWait handles a wait message. The first one authenticates and registers a standby wrapper. A later one, with
+// Done set, means that the wrapper accepts no more launches.
+func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
+	if s.standby != nil {
+		if !msg.Done {
+			return newViolationError("second wait")
 		}
-		s.waits.takeNoMore()
+		s.standby.stopLaunches()
 		return s.send(&wire.Message{Type: wire.TypeRuns})
 	}
-	if s.claimed != nil || s.told || s.helloOver {
-		return violation("wait after hello")
+	if s.wrapper != nil || s.runsSent || s.helloRejected {
+		return newViolationError("wait after hello")
 	}
-	sight, err := checkWait(m)
+	info, err := parseWait(msg)
 	if err != nil {
 		return err
 	}
-	if !s.g.mayWait() {
-		s.helloOver = true
+	if !s.gateway.standbyEnabled() {
+		s.helloRejected = true
 		return s.send(&wire.Message{Type: wire.TypeRefused, Text: "no wrapper may wait here"})
 	}
-	w := &waiter{s: s, sight: *sight, proof: m.Proof, began: time.Now(), slots: make(chan struct{}, asksAside)}
-	w.mark.Store(w.keyMark())
-	if ok, err := s.identify(ctx, m, func(exporter []byte) []byte {
-		w.transcript = wire.WaitTranscript(s.g.cfg.Cluster, m.Machine, s.challenge[:], exporter)
-		return w.transcript
+	standby := &standbySession{session: s, info: *info, proof: msg.Proof, startedAt: time.Now(), requestSlots: make(chan struct{}, maxStandbyRequests)}
+	standby.keyFingerprint.Store(standby.currentFingerprint())
+	if ok, err := s.verifyIdentity(ctx, msg, func(exporter []byte) []byte {
+		standby.transcript = wire.WaitTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], exporter)
+		return standby.transcript
 	}); err != nil || !ok {
 		return err
 	}
-	if !s.g.addMachine(sight.Machine) {
-		return tooMany
+	if !s.gateway.reserveMachineSession(info.Machine) {
+		return errTooManySessions
 	}
-	w.proved = w.began
+	standby.keyCheckedAt = standby.startedAt
 	s.mu.Lock()
-	s.waits, s.told = w, true
+	s.standby, s.runsSent = standby, true
 	s.mu.Unlock()
-	s.becomeKnown()
-	if err := s.send(&wire.Message{Type: wire.TypeRuns}); err != nil || m.Done {
+	s.markAuthenticated()
+	if err := s.send(&wire.Message{Type: wire.TypeRuns}); err != nil || msg.Done {
 		return err
 	}
-	w.taking = true
-	s.g.cfg.Waiters.Came(w)
+	standby.acceptsLaunches = true
+	s.gateway.cfg.Waiters.Came(standby)
 	return nil
 }
 
-func checkWait(m *wire.Message) (*saltpeter.StandbyInfo, error) {
+func parseWait(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 	switch {
-	case m.Version != wire.Version:
-		return nil, violation("protocol version is not spoken here")
-	case m.Machine == "" || max(len(m.Machine), len(m.BootID), len(m.Host), len(m.Build)) > maxName || len(m.Place) > maxPlace || m.SinceMS < 0:
-		return nil, malformed("wait without machine, or too long")
+	case msg.Version != wire.Version:
+		return nil, newViolationError("protocol version is not spoken here")
+	case msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen || len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
+		return nil, newMalformedError("wait without machine, or too long")
 	}
-	return &saltpeter.StandbyInfo{Machine: m.Machine, BootID: m.BootID, Host: m.Host, Version: m.Build, Place: m.Place,
-		Since: time.Duration(m.SinceMS) * time.Millisecond}, nil
+	return &saltpeter.StandbyInfo{Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build, Place: msg.Place,
+		Since: time.Duration(msg.SinceMS) * time.Millisecond}, nil
 }
 
 // Sight implements Waiter.
-func (w *waiter) Sight() saltpeter.StandbyInfo { return w.sight }
+func (sb *standbySession) Sight() saltpeter.StandbyInfo { return sb.info }
 
 // Launch implements Waiter.
-func (w *waiter) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
-	if w.revoked.Load() || time.Since(w.began)-time.Duration(w.heard.Load()) > quietWaiter {
+func (sb *standbySession) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
+	if sb.keyRevoked.Load() || time.Since(sb.startedAt)-time.Duration(sb.lastSeen.Load()) > maxStandbySilence {
 		return false
 	}
-	s := w.s
+	s := sb.session
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	live := int(w.owed.Load()) + len(runs)
-	for _, l := range s.targets {
-		if !l.over {
-			live++
+	activeRuns := int(sb.unrequestedRuns.Load()) + len(runs)
+	for _, target := range s.targets {
+		if !target.finished {
+			activeRuns++
 		}
 	}
-	if s.closing() || live > s.g.lim.Waiting {
+	if s.isClosing() || activeRuns > s.gateway.limits.Waiting {
 		return false
 	}
-	w.owed.Add(int32(len(runs)))
-	err := s.sendLocked(&wire.Message{Type: wire.TypeLaunch, Launch: id.String(), Runs: entriesOf(runs)})
-	s.endOn(err)
+	sb.unrequestedRuns.Add(int32(len(runs)))
+	err := s.sendLocked(&wire.Message{Type: wire.TypeLaunch, Launch: id.String(), Runs: toRunEntries(runs)})
+	s.shutdownOnError(err)
 	return err == nil
 }
 
-// takeNoMore has nothing handed over any more. What was is on its way before the answer.
-func (w *waiter) takeNoMore() {
-	if w.taking {
-		w.taking = false
-		w.s.g.cfg.Waiters.Gone(w)
+// stopLaunches unregisters the wrapper, so that it receives no more launches. Launches that were already sent reach the
+// wrapper before the response to its wait message.
+func (sb *standbySession) stopLaunches() {
+	if sb.acceptsLaunches {
+		sb.acceptsLaunches = false
+		sb.session.gateway.cfg.Waiters.Gone(sb)
 	}
 }
 
-// end waits for what is under way, whose context has ended.
-func (w *waiter) end() {
-	w.takeNoMore()
-	w.asks.Wait()
+// stop unregisters the wrapper and waits for its outstanding requests. The caller must cancel their context first.
+func (sb *standbySession) stop() {
+	sb.stopLaunches()
+	sb.requests.Wait()
 }
 
-// note takes down that the wrapper said something.
-func (w *waiter) note() {
-	if w != nil {
-		w.heard.Store(int64(time.Since(w.began)))
+// markSeen records that a message has just arrived. It does nothing if sb is nil.
+func (sb *standbySession) markSeen() {
+	if sb != nil {
+		sb.lastSeen.Store(int64(time.Since(sb.startedAt)))
 	}
 }
 
-// priceOf gives what an ask costs. The one for a run that was handed over is expected.
-func (w *waiter) priceOf(m *wire.Message) float64 {
-	if w == nil || m.Type != wire.TypeStart || w.owed.Load() <= 0 {
-		return askCost
+// costOf returns the rate limit cost of a request. A start request for a run that was sent to a standby wrapper is
+// expected, so it costs only one unit. sb may be nil.
+func (sb *standbySession) costOf(msg *wire.Message) float64 {
+	if sb == nil || msg.Type != wire.TypeStart || sb.unrequestedRuns.Load() <= 0 {
+		return requestCost
 	}
-	w.owed.Add(-1)
+	sb.unrequestedRuns.Add(-1)
 	return 1
 }
 
-// aside has f ask the leader. Of a wrapper that waits it does so beside the reader: what is launched together is asked for together.
-func (w *waiter) aside(ctx context.Context, f func(context.Context) error) error {
-	if w == nil {
-		return f(ctx)
+// runAsync runs request in a new goroutine, so that runs that are launched together can request their grants
+// concurrently. If sb is nil, it calls request directly and returns its error.
+func (sb *standbySession) runAsync(ctx context.Context, request func(context.Context) error) error {
+	if sb == nil {
+		return request(ctx)
 	}
 	select {
-	case w.slots <- struct{}{}:
-	case <-w.s.done:
-		return peerLeft
+	case sb.requestSlots <- struct{}{}:
+	case <-sb.session.done:
+		return errPeerClosed
 	}
-	w.asks.Go(func() {
-		defer func() { <-w.slots }()
-		if err := f(ctx); err != nil {
-			w.s.mu.Lock()
-			defer w.s.mu.Unlock()
-			w.s.endOn(err)
+	sb.requests.Go(func() {
+		defer func() { <-sb.requestSlots }()
+		if err := request(ctx); err != nil {
+			sb.session.mu.Lock()
+			defer sb.session.mu.Unlock()
+			sb.session.shutdownOnError(err)
 		}
 	})
 	return nil
 }
 
-// named gives the target that an ask is about: one of hello's answer, or what a wrapper that waits says with it.
-func (s *session) named(m *wire.Message) (*targetSession, error) {
-	w := s.waits
-	if w == nil || m.RunNum == 0 {
-		return s.target(m.Run), nil
+// resolveTarget returns the target that a start or locked message refers to, or nil if there is none. The target is
+// either a run from the response to hello, or a run that a standby wrapper names in the message itself.
+func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
+	standby := s.standby
+	if standby == nil || msg.RunNum == 0 {
+		return s.targetByOrdinal(msg.Run), nil
 	}
-	launch, err := saltpeter.ParseLaunchID(m.Launch)
-	if err != nil || len(m.Nonce) != len(saltpeter.Nonce{}) || len(m.Text) > maxText {
-		return nil, malformed("ask without launch or nonce")
+	launch, err := saltpeter.ParseLaunchID(msg.Launch)
+	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
+		return nil, newMalformedError("ask without launch or nonce")
 	}
-	l, err := s.bind(m.Run, saltpeter.TargetRef{Run: m.RunNum, Target: m.Target})
+	target, err := s.bindOrdinal(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {
 		return nil, err
 	}
-	w.numbers = max(w.numbers, m.Run+1)
-	c := &claimed{nonce: saltpeter.Nonce(m.Nonce), sight: saltpeter.WrapperInfo{
-		Launch: launch, Machine: w.sight.Machine, BootID: w.sight.BootID, Host: w.sight.Host, Version: w.sight.Version,
+	standby.nextOrdinal = max(standby.nextOrdinal, msg.Run+1)
+	requester := &wrapperIdentity{nonce: saltpeter.Nonce(msg.Nonce), info: saltpeter.WrapperInfo{
+		Launch: launch, Machine: standby.info.Machine, BootID: standby.info.BootID, Host: standby.info.Host, Version: standby.info.Version,
 	}}
-	if m.Type == wire.TypeStart {
-		c.sight.Remark = m.Text
+	if msg.Type == wire.TypeStart {
+		requester.info.Remark = msg.Text
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	l.asks = c
-	return l, nil
+	target.requester = requester
+	return target, nil
 }
 
-// knew reports whether an ordinal stood for a run that is over, and forgotten here.
-func (w *waiter) knew(run int) bool { return w != nil && run < w.numbers }
+// usedOrdinal reports whether a standby wrapper has already used the ordinal. If such an ordinal has no target, its run
+// is finished and was pruned. sb may be nil.
+func (sb *standbySession) usedOrdinal(ordinal int) bool { return sb != nil && ordinal < sb.nextOrdinal }
 
-// settled gives the targets that are over, and takes them out. Called with mu held.
-func (s *session) settled(run int, ref saltpeter.TargetRef) (gone []*targetSession) {
-	if s.waits == nil {
+// pruneTargets removes and returns the targets that a standby session no longer needs: those that are finished, were
+// rejected long ago, or are being bound to a new ordinal. The caller must hold s.mu.
+func (s *session) pruneTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*targetSession) {
+	if s.standby == nil {
 		return nil
 	}
 	kept := s.targets[:0]
-	for _, l := range s.targets {
-		over := l.over && !l.ackDue && !l.queued && len(l.waiting) == 0
-		again := l.ref == ref && l.run < run && !l.won // handed over again, after its wrapper had left it
-		if over || again || !l.refused.IsZero() && time.Since(l.refused) > refusedFor {
-			gone = append(gone, l)
+	for _, target := range s.targets {
+		finished := target.finished && !target.ackDue && !target.queued && len(target.pending) == 0
+		// The run was sent to the wrapper again after the wrapper had given up on it.
+		relaunched := target.ref == ref && target.ordinal < ordinal && !target.holdsGrant
+		if finished || relaunched || !target.rejectedAt.IsZero() && time.Since(target.rejectedAt) > rejectedRunTTL {
+			pruned = append(pruned, target)
 		} else {
-			kept = append(kept, l)
+			kept = append(kept, target)
 		}
 	}
 	clear(s.targets[len(kept):])
 	s.targets = kept
-	return gone
+	return pruned
 }
 
-// proveAgain sees now and then whether the machine's key is still accepted: nothing is handed to one whose key was taken away.
-func (w *waiter) proveAgain(ctx context.Context) error {
-	if w == nil || !w.taking || w.proving.Load() {
+// recheckKeyIfDue periodically checks in the background that the machine's key is still accepted, so that a machine
+// with a revoked key gets no more launches. sb may be nil.
+func (sb *standbySession) recheckKeyIfDue(ctx context.Context) error {
+	if sb == nil || !sb.acceptsLaunches || sb.checkingKey.Load() {
 		return nil
 	}
-	if due := time.Since(w.proved); due < w.s.g.lim.ProveEvery && !(w.late.Load() && due >= proveSoon) {
+	if elapsed := time.Since(sb.keyCheckedAt); elapsed < sb.session.gateway.limits.ProveEvery && !(sb.keyCheckFailed.Load() && elapsed >= keyRetryDelay) {
 		return nil
 	}
-	w.proved = time.Now()
-	w.proving.Store(true)
-	return w.aside(ctx, func(ctx context.Context) error {
-		defer w.proving.Store(false)
-		return w.proveNow(ctx)
+	sb.keyCheckedAt = time.Now()
+	sb.checkingKey.Store(true)
+	return sb.runAsync(ctx, func(ctx context.Context) error {
+		defer sb.checkingKey.Store(false)
+		return sb.recheckKey(ctx)
 	})
 }
 
-// keyMark gives what changes with the machine's key.
-func (w *waiter) keyMark() string {
-	if w.s.g.cfg.KeyMark == nil {
+// currentFingerprint returns the fingerprint of the machine's accepted key, or "" if fingerprints are not available.
+func (sb *standbySession) currentFingerprint() string {
+	if sb.session.gateway.cfg.KeyMark == nil {
 		return ""
 	}
-	return w.s.g.cfg.KeyMark(w.sight.Machine)
+	return sb.session.gateway.cfg.KeyMark(sb.info.Machine)
 }
 
-// mayStart reports whether the machine's key is still accepted. It is looked at where that has changed.
-func (w *waiter) mayStart(ctx context.Context) (bool, error) {
-	if w == nil || !w.revoked.Load() && w.mark.Load() == w.keyMark() {
+// mayStart reports whether the machine's key is still accepted. It verifies the key again if its fingerprint has
+// changed or it was revoked. It returns true if sb is nil.
+func (sb *standbySession) mayStart(ctx context.Context) (bool, error) {
+	if sb == nil || !sb.keyRevoked.Load() && sb.keyFingerprint.Load() == sb.currentFingerprint() {
 		return true, nil
 	}
-	err := w.proveNow(ctx)
-	return !w.revoked.Load(), err
+	err := sb.recheckKey(ctx)
+	return !sb.keyRevoked.Load(), err
 }
 
-// proveNow looks at the machine's key. Without an accepted one it starts nothing more, and has to leave when its commands have ended.
-func (w *waiter) proveNow(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, w.s.g.lim.Ask)
+// recheckKey verifies the wrapper's proof against the machine's current key. If the key is no longer accepted, the
+// wrapper may start no more commands. Once none of its commands is running, recheckKey also returns an error that
+// closes the session.
+func (sb *standbySession) recheckKey(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, sb.session.gateway.limits.Ask)
 	defer cancel()
-	mark := w.keyMark()
-	err := w.s.g.cfg.Identity.Verify(ctx, w.sight.Machine, w.proof, w.transcript)
-	w.late.Store(err != nil)
+	fingerprint := sb.currentFingerprint()
+	err := sb.session.gateway.cfg.Identity.Verify(ctx, sb.info.Machine, sb.proof, sb.transcript)
+	sb.keyCheckFailed.Store(err != nil)
 	switch {
 	case err == nil:
-		w.mark.Store(mark)
-		w.revoked.Store(false)
+		sb.keyFingerprint.Store(fingerprint)
+		sb.keyRevoked.Store(false)
 	case errors.Is(err, ErrIdentityRefused) || errors.Is(err, ErrNoKey):
-		if !w.revoked.Swap(true) {
-			w.s.g.log.Warn("machine's key is not accepted any more", "machine", w.sight.Machine, "err", err)
+		if !sb.keyRevoked.Swap(true) {
+			sb.session.gateway.log.Warn("machine's key is not accepted any more", "machine", sb.info.Machine, "err", err)
 		}
-		if !w.s.works() {
-			return violation("the machine's key is not accepted any more")
+		if !sb.session.hasRunningCommand() {
+			return newViolationError("the machine's key is not accepted any more")
 		}
 	}
-	return nil // that no master answers says nothing
+	// An unreachable master does not mean that the key was revoked.
+	return nil
 }
 
-// works reports whether a command of this session runs, of which the replicated state is still to learn.
-func (s *session) works() bool {
+// hasRunningCommand reports whether the session holds a grant whose final result is not yet in the replicated state.
+func (s *session) hasRunningCommand() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.targets, func(l *targetSession) bool { return l.won && !l.over })
+	return slices.ContainsFunc(s.targets, func(target *targetSession) bool { return target.holdsGrant && !target.finished })
 }

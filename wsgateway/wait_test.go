@@ -16,365 +16,368 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// waiters notes who waits.
-type waiters struct {
-	mu     sync.Mutex
-	off    bool
-	here   []Waiter
-	parted int
+// fakeRegistry implements Waiters and records the registered standby wrappers.
+type fakeRegistry struct {
+	mu       sync.Mutex
+	disabled bool
+	wrappers []Waiter
+	removed  int
 }
 
-func (w *waiters) Wanted() bool { w.mu.Lock(); defer w.mu.Unlock(); return !w.off }
-func (w *waiters) Stay() bool   { return true }
-func (w *waiters) Came(x Waiter) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.here = append(w.here, x)
+func (f *fakeRegistry) Wanted() bool { f.mu.Lock(); defer f.mu.Unlock(); return !f.disabled }
+func (f *fakeRegistry) Stay() bool   { return true }
+func (f *fakeRegistry) Came(wrapper Waiter) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.wrappers = append(f.wrappers, wrapper)
 }
 
-func (w *waiters) Gone(x Waiter) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.parted++
-	for i, o := range w.here {
-		if o == x {
-			w.here = append(w.here[:i], w.here[i+1:]...)
+func (f *fakeRegistry) Gone(wrapper Waiter) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.removed++
+	for i, other := range f.wrappers {
+		if other == wrapper {
+			f.wrappers = append(f.wrappers[:i], f.wrappers[i+1:]...)
 			return
 		}
 	}
 }
 
-func (w *waiters) count() (here, parted int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.here), w.parted
+func (f *fakeRegistry) counts() (registered, removed int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.wrappers), f.removed
 }
 
-func waitOf(machine string) *wire.Message {
+func newWait(machine string) *wire.Message {
 	return &wire.Message{Type: wire.TypeWait, Version: wire.Version, Machine: machine, BootID: "boot", Host: "host", Build: "test", Place: "/bin/w", SinceMS: 5000}
 }
 
-// waiting dials and waits.
-func waiting(t *testing.T, r Leader, change func(*Config)) (*node, *client, *waiters) {
+// startWithStandby starts a gateway and connects a standby wrapper for the machine web-1.
+func startWithStandby(t *testing.T, leader Leader, configure func(*Config)) (*testGateway, *testClient, *fakeRegistry) {
 	t.Helper()
-	here := new(waiters)
-	n := serve(t, r, func(c *Config) {
-		c.Waiters = here
-		if change != nil {
-			change(c)
+	registry := new(fakeRegistry)
+	gw := startGateway(t, leader, func(c *Config) {
+		c.Waiters = registry
+		if configure != nil {
+			configure(c)
 		}
 	})
-	c := n.dial()
+	c := gw.mustDial()
 	if !c.challenge.Waits {
 		t.Fatal("the challenge does not say that wrappers may wait")
 	}
-	c.send(waitOf("web-1"))
-	c.want(wire.TypeRuns)
+	c.send(newWait("web-1"))
+	c.expectMessage(wire.TypeRuns)
 	synctest.Wait()
-	if count, _ := here.count(); count != 1 {
+	if count, _ := registry.counts(); count != 1 {
 		t.Fatalf("%d wait", count)
 	}
-	return n, c, here
+	return gw, c, registry
 }
 
-// launched is what run n of a test is.
-func launched(n int) (saltpeter.LaunchID, saltpeter.LaunchedRun) {
+// newLaunchedRun returns a launch ID and a run for run number n.
+func newLaunchedRun(n int) (saltpeter.LaunchID, saltpeter.LaunchedRun) {
 	return testLaunch + saltpeter.LaunchID(n), saltpeter.LaunchedRun{Ref: saltpeter.TargetRef{Run: uint64(n), Target: 1}, Run: fmt.Sprint("job_", n), Job: "job", Heartbeat: 5 * time.Second, StartWindow: time.Minute}
 }
 
-func startOf(m *wire.Message, ord int) *wire.Message {
-	nonce := nonceOf(m.Launch)
-	return &wire.Message{Type: wire.TypeStart, Run: ord, Ask: 1, Launch: m.Launch, RunNum: m.Runs[0].RunNum, Target: m.Runs[0].Target, Nonce: nonce[:], Text: "a remark"}
+func newStandbyStart(launchMsg *wire.Message, ordinal int) *wire.Message {
+	nonce := nonceFor(launchMsg.Launch)
+	return &wire.Message{Type: wire.TypeStart, Run: ordinal, Ask: 1, Launch: launchMsg.Launch, RunNum: launchMsg.Runs[0].RunNum, Target: launchMsg.Runs[0].Target, Nonce: nonce[:], Text: "a remark"}
 }
 
-// TestLaunchesOfAWaitingWrapper: hundreds of runs, each with its own secret, go over one connection; those that are over take no room, and
-// those that are launched together are asked for together.
-func TestLaunchesOfAWaitingWrapper(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRecord(t)
-		r.setFault(func(op string) (bool, bool) {
+// One connection serves hundreds of runs, each with its own secret. Finished runs are pruned, and runs that are
+// launched together request their grants concurrently.
+func TestStandbyServesManyLaunches(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeader(t)
+		leader.setFault(func(op string) (bool, bool) {
 			if op == "start" {
 				time.Sleep(100 * time.Millisecond)
 			}
 			return true, true
 		})
-		n, c, here := waiting(t, r, func(c *Config) { c.Limits.Runs, c.Limits.Waiting = 1, 100 })
-		const together = 60
+		gw, c, registry := startWithStandby(t, leader, func(c *Config) { c.Limits.Runs, c.Limits.Waiting = 1, 100 })
+		const runsPerRound = 60
 		for round := range 10 {
-			began := time.Now()
-			for i := range together {
-				num := 1 + round*together + i
-				id, run := launched(num)
-				r.add(run.Ref, id, "web-1")
-				if !here.here[0].Launch(id, []saltpeter.LaunchedRun{run}) {
+			start := time.Now()
+			for i := range runsPerRound {
+				num := 1 + round*runsPerRound + i
+				id, run := newLaunchedRun(num)
+				leader.addTarget(run.Ref, id, "web-1")
+				if !registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
 					t.Fatalf("launch %d is not taken", num)
 				}
 			}
-			for i := range together {
-				m := c.next()
+			for i := range runsPerRound {
+				m := c.nextMessage()
 				for m != nil && m.Type == wire.TypeAck {
-					m = c.next()
+					m = c.nextMessage()
 				}
 				if m == nil || len(m.Runs) != 1 || m.Runs[0].Run != fmt.Sprint("job_", m.Runs[0].RunNum) {
 					t.Fatalf("%+v", m)
 				}
-				c.send(startOf(m, round*together+i))
+				c.send(newStandbyStart(m, round*runsPerRound+i))
 			}
-			for range together {
-				g := c.next()
-				for g != nil && g.Type == wire.TypeAck { // of the last word that came twice
-					g = c.next()
+			for range runsPerRound {
+				grant := c.nextMessage()
+				for grant != nil && grant.Type == wire.TypeAck { // skip the ack for the previous round's duplicate result
+					grant = c.nextMessage()
 				}
-				if g == nil || g.Type != wire.TypeGrant || g.Ask != 1 {
-					t.Fatalf("%+v", g)
+				if grant == nil || grant.Type != wire.TypeGrant || grant.Ask != 1 {
+					t.Fatalf("%+v", grant)
 				}
 			}
-			if took := time.Since(began); took > 150*time.Millisecond {
-				t.Errorf("%d runs were granted after %v", together, took)
+			if elapsed := time.Since(start); elapsed > 150*time.Millisecond {
+				t.Errorf("%d runs were granted after %v", runsPerRound, elapsed)
 			}
-			for i := range together {
-				c.send(&wire.Message{Type: wire.TypeResult, Run: round*together + i, Seq: 1})
+			for i := range runsPerRound {
+				c.send(&wire.Message{Type: wire.TypeResult, Run: round*runsPerRound + i, Seq: 1})
 			}
-			for ended := 0; ended < together; {
-				if c.want(wire.TypeAck).Ended {
+			for ended := 0; ended < runsPerRound; {
+				if c.expectMessage(wire.TypeAck).Ended {
 					ended++
 				}
 			}
-			c.send(&wire.Message{Type: wire.TypeResult, Run: round * together, Seq: 1}) // was under way when the ack came
+			// Simulate a duplicate result that was in transit when the ack arrived.
+			c.send(&wire.Message{Type: wire.TypeResult, Run: round * runsPerRound, Seq: 1})
 		}
 		synctest.Wait()
-		if s := n.g.Sessions(); s.Targets > 2*together {
+		if s := gw.gateway.Sessions(); s.Targets > 2*runsPerRound {
 			t.Errorf("%d runs that are over are still known", s.Targets)
 		}
-		if x := r.targets[saltpeter.TargetRef{Run: 7, Target: 1}]; x == nil || !x.done {
-			t.Errorf("%+v", x)
+		if target := leader.targets[saltpeter.TargetRef{Run: 7, Target: 1}]; target == nil || !target.done {
+			t.Errorf("%+v", target)
 		}
 	})
 }
 
-// A wrapper that waits may have two asks for one run under way. It must not give up the run for the one that is answered after the other's command
-// has begun.
-func TestAskBesideTheOneThatWasGranted(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRecord(t)
-		r.setFault(func(op string) (bool, bool) {
-			if op == "start" && r.count(op) == 2 {
+// A standby wrapper may have two grant requests in flight for one run. If the second is denied because the command has
+// already started, the gateway must not reject the run.
+func TestStandbyDuplicateRequestAfterStart(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeader(t)
+		leader.setFault(func(op string) (bool, bool) {
+			if op == "start" && leader.callCount(op) == 2 {
 				time.Sleep(200 * time.Millisecond)
 			}
 			return true, true
 		})
-		_, c, here := waiting(t, r, nil)
-		id, run := launched(1)
-		x := r.add(run.Ref, id, "web-1")
-		here.here[0].Launch(id, []saltpeter.LaunchedRun{run})
-		first := startOf(c.want(wire.TypeLaunch), 0)
+		_, c, registry := startWithStandby(t, leader, nil)
+		id, run := newLaunchedRun(1)
+		target := leader.addTarget(run.Ref, id, "web-1")
+		registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run})
+		first := newStandbyStart(c.expectMessage(wire.TypeLaunch), 0)
 		second := *first
 		second.Ask = 2
 		c.send(first)
-		c.want(wire.TypeGrant)
+		c.expectMessage(wire.TypeGrant)
 		c.send(&second)
 		c.send(&wire.Message{Type: wire.TypeStarted, Run: 0})
 		time.Sleep(300 * time.Millisecond)
 		c.send(&wire.Message{Type: wire.TypeResult, Run: 0, Seq: 1})
-		for m := c.next(); m != nil && !m.Ended; m = c.next() {
+		for m := c.nextMessage(); m != nil && !m.Ended; m = c.nextMessage() {
 			if m.Type != wire.TypeAck {
 				t.Fatalf("%+v", m)
 			}
 		}
-		if !x.done {
+		if !target.done {
 			t.Error("the result is not there")
 		}
 	})
 }
 
-func TestWaitingWrapperLeaves(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		_, c, here := waiting(t, newRecord(t), nil)
-		id, run := launched(1)
-		here.here[0].Launch(id, []saltpeter.LaunchedRun{run})
+func TestStandbyUnregistersOnDone(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		_, c, registry := startWithStandby(t, newFakeLeader(t), nil)
+		id, run := newLaunchedRun(1)
+		registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run})
 		c.send(&wire.Message{Type: wire.TypeWait, Done: true})
-		c.want(wire.TypeLaunch) // before the answer: after it none comes
-		c.want(wire.TypeRuns)
-		if count, _ := here.count(); count != 0 {
+		c.expectMessage(wire.TypeLaunch) // the launch must precede the response to wait
+		c.expectMessage(wire.TypeRuns)
+		if count, _ := registry.counts(); count != 0 {
 			t.Errorf("%d wait", count)
 		}
-		c.hangUp()
+		c.disconnect()
 		synctest.Wait()
-		if _, parted := here.count(); parted != 1 {
-			t.Errorf("parted %d times", parted)
+		if _, removed := registry.counts(); removed != 1 {
+			t.Errorf("parted %d times", removed)
 		}
 	})
 }
 
-// A lock that is taken is said of a run that was never asked for.
-func TestLockOfAWaitingWrapper(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		r := newRecord(t)
-		_, c, here := waiting(t, r, nil)
-		id, run := launched(1)
-		here.here[0].Launch(id, []saltpeter.LaunchedRun{run})
-		m := startOf(c.want(wire.TypeLaunch), 0)
+// A standby wrapper can report a held lock for a run without first requesting a grant.
+func TestStandbyLockedWithoutStart(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		leader := newFakeLeader(t)
+		_, c, registry := startWithStandby(t, leader, nil)
+		id, run := newLaunchedRun(1)
+		registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run})
+		m := newStandbyStart(c.expectMessage(wire.TypeLaunch), 0)
 		m.Type, m.Text = wire.TypeLocked, "PID 7 has it"
 		c.send(m)
-		if a := c.want(wire.TypeAck); !a.Ended {
+		if a := c.expectMessage(wire.TypeAck); !a.Ended {
 			t.Errorf("%+v", a)
 		}
-		if l := r.locks[0]; l.Sight.Launch != id || l.Sight.Machine != "web-1" || l.Sight.Remark != "" || l.Ref != run.Ref || l.Text != m.Text {
-			t.Errorf("%+v", l)
+		if lock := leader.locks[0]; lock.Sight.Launch != id || lock.Sight.Machine != "web-1" || lock.Sight.Remark != "" || lock.Ref != run.Ref || lock.Text != m.Text {
+			t.Errorf("%+v", lock)
 		}
 	})
 }
 
-// looked is an Identity that changes its mind.
-type looked struct {
-	mu  sync.Mutex
-	err error
-	n   int
+// fakeIdentity is an Identity that counts its calls and returns an error that the test can change.
+type fakeIdentity struct {
+	mu    sync.Mutex
+	err   error
+	calls int
 }
 
-func (l *looked) Verify(context.Context, string, *wire.Proof, []byte) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.n++
-	return l.err
+func (f *fakeIdentity) Verify(context.Context, string, *wire.Proof, []byte) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.calls++
+	return f.err
 }
 
-// TestKeyIsTakenAway: nothing is handed to a machine whose key is accepted no more; that no master answers changes nothing.
-func TestKeyIsTakenAway(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		ends bool
+// A standby wrapper is disconnected when its machine's key is no longer accepted, but not when the masters are merely
+// unreachable.
+func TestStandbyKeyRevocation(t *testing.T) {
+	for _, tc := range []struct {
+		err        error
+		wantClosed bool
 	}{
 		{nil, false},
 		{fmt.Errorf("%w: silence", ErrIdentityUnavailable), false},
 		{fmt.Errorf("%w: %w", ErrIdentityUnavailable, ErrNoKey), true},
 		{ErrIdentityRefused, true},
 	} {
-		bubble(t, func(t *testing.T) {
-			id := new(looked)
-			_, client, here := waiting(t, newRecord(t), func(c *Config) { c.Identity = id })
-			id.mu.Lock()
-			id.err = c.err
-			id.mu.Unlock()
+		runInBubble(t, func(t *testing.T) {
+			identity := new(fakeIdentity)
+			_, client, registry := startWithStandby(t, newFakeLeader(t), func(c *Config) { c.Identity = identity })
+			identity.mu.Lock()
+			identity.err = tc.err
+			identity.mu.Unlock()
 			for range 130 {
 				time.Sleep(5 * time.Second)
 				b, err := wire.Encode(&wire.Message{Type: wire.TypeBeat, N: 1})
 				if err != nil || client.ws.Write(t.Context(), websocket.MessageText, b) != nil {
 					break
 				}
-				if m := client.next(); m == nil {
+				if m := client.nextMessage(); m == nil {
 					break
 				} else if m.Type != wire.TypeBeat || !m.Stay {
 					t.Fatalf("%+v", m)
 				}
 			}
 			synctest.Wait() // the gateway closes the connection before it unregisters the wrapper
-			if count, _ := here.count(); id.n < 2 || (count == 0) != c.ends {
-				t.Errorf("%v: looked %d times, %d wait", c.err, id.n, count)
+			if count, _ := registry.counts(); identity.calls < 2 || (count == 0) != tc.wantClosed {
+				t.Errorf("%v: looked %d times, %d wait", tc.err, identity.calls, count)
 			}
-			if c.ends {
-				client.wantClosed(websocket.StatusPolicyViolation)
+			if tc.wantClosed {
+				client.expectClosed(websocket.StatusPolicyViolation)
 			}
 		})
 	}
 }
 
-// Nothing is granted to a machine from the moment at which it is known that its key was deleted, and what runs there can still tell its end.
-func TestNoGrantWithoutAKey(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		id, mark := new(looked), atomic.Value{}
-		mark.Store("accepted")
-		r := newRecord(t)
-		_, c, here := waiting(t, r, func(c *Config) {
-			c.Identity, c.KeyMark = id, func(string) string { s, _ := mark.Load().(string); return s }
+// Once the gateway knows that a machine's key was deleted, the machine gets no more grants. Its running commands can
+// still report their results.
+func TestStandbyGetsNoGrantAfterKeyDeletion(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		identity, fingerprint := new(fakeIdentity), atomic.Value{}
+		fingerprint.Store("accepted")
+		leader := newFakeLeader(t)
+		_, c, registry := startWithStandby(t, leader, func(c *Config) {
+			c.Identity, c.KeyMark = identity, func(string) string { s, _ := fingerprint.Load().(string); return s }
 		})
-		begin := func(n int) {
-			launch, run := launched(n)
-			r.add(run.Ref, launch, "web-1")
-			here.here[0].Launch(launch, []saltpeter.LaunchedRun{run})
-			c.send(startOf(c.want(wire.TypeLaunch), n))
+		launchAndStart := func(n int) {
+			launch, run := newLaunchedRun(n)
+			leader.addTarget(run.Ref, launch, "web-1")
+			registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run})
+			c.send(newStandbyStart(c.expectMessage(wire.TypeLaunch), n))
 		}
-		begin(1)
-		c.want(wire.TypeGrant)
-		begin(2)
-		c.want(wire.TypeGrant)
-		looks := id.n
-		id.mu.Lock()
-		id.err = fmt.Errorf("%w: %w", ErrIdentityUnavailable, ErrNoKey)
-		id.mu.Unlock()
-		launch, run := launched(3) // on its way when the key is deleted
-		r.add(run.Ref, launch, "web-1")
-		here.here[0].Launch(launch, []saltpeter.LaunchedRun{run})
-		mark.Store("")
-		c.send(startOf(c.want(wire.TypeLaunch), 3))
-		if m := c.want(wire.TypeRefused); !m.Final || m.Run != 3 || looks != 1 {
-			t.Errorf("%+v, after %d looks", m, looks)
+		launchAndStart(1)
+		c.expectMessage(wire.TypeGrant)
+		launchAndStart(2)
+		c.expectMessage(wire.TypeGrant)
+		callsBefore := identity.calls
+		identity.mu.Lock()
+		identity.err = fmt.Errorf("%w: %w", ErrIdentityUnavailable, ErrNoKey)
+		identity.mu.Unlock()
+		launch, run := newLaunchedRun(3) // this launch is in transit when the key is deleted
+		leader.addTarget(run.Ref, launch, "web-1")
+		registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run})
+		fingerprint.Store("")
+		c.send(newStandbyStart(c.expectMessage(wire.TypeLaunch), 3))
+		if m := c.expectMessage(wire.TypeRefused); !m.Final || m.Run != 3 || callsBefore != 1 {
+			t.Errorf("%+v, after %d looks", m, callsBefore)
 		}
-		if launch, run := launched(4); here.here[0].Launch(launch, []saltpeter.LaunchedRun{run}) {
+		if launch, run := newLaunchedRun(4); registry.wrappers[0].Launch(launch, []saltpeter.LaunchedRun{run}) {
 			t.Error("a launch is handed to a machine without a key")
 		}
 		for n := 1; n <= 2; n++ {
 			c.send(&wire.Message{Type: wire.TypeResult, Run: n, Seq: 1, Cause: wire.CauseExit})
-			if m := c.want(wire.TypeAck); !m.Ended || m.Run != n {
+			if m := c.expectMessage(wire.TypeAck); !m.Ended || m.Run != n {
 				t.Errorf("%+v", m)
 			}
 		}
-		time.Sleep(proveSoon)
+		time.Sleep(keyRetryDelay)
 		c.send(&wire.Message{Type: wire.TypeBeat})
-		c.want(wire.TypeBeat)
-		c.wantClosed(websocket.StatusPolicyViolation)
+		c.expectMessage(wire.TypeBeat)
+		c.expectClosed(websocket.StatusPolicyViolation)
 	})
 }
 
-func TestSilentWaiterGetsNothing(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		_, c, here := waiting(t, newRecord(t), nil)
-		time.Sleep(quietWaiter + time.Second)
-		id, run := launched(1)
-		if here.here[0].Launch(id, []saltpeter.LaunchedRun{run}) {
+func TestSilentStandbyGetsNoLaunch(t *testing.T) {
+	runInBubble(t, func(t *testing.T) {
+		_, c, registry := startWithStandby(t, newFakeLeader(t), nil)
+		time.Sleep(maxStandbySilence + time.Second)
+		id, run := newLaunchedRun(1)
+		if registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
 			t.Error("a silent wrapper was handed a launch")
 		}
 		c.send(&wire.Message{Type: wire.TypeBeat})
-		c.want(wire.TypeBeat)
-		if !here.here[0].Launch(id, []saltpeter.LaunchedRun{run}) {
+		c.expectMessage(wire.TypeBeat)
+		if !registry.wrappers[0].Launch(id, []saltpeter.LaunchedRun{run}) {
 			t.Error("it speaks again, and gets nothing")
 		}
 	})
 }
 
-func TestWaitIsChecked(t *testing.T) {
-	for name, c := range map[string]struct {
-		change func(*wire.Message)
-		before *wire.Message
-		off    bool
-		closed websocket.StatusCode // -1 = refused, for another node to take
+func TestWaitRejectsInvalidRequests(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change    func(*wire.Message)
+		before    *wire.Message
+		disabled  bool
+		closeCode websocket.StatusCode // -1 expects a non-final rejection instead of a close
 	}{
-		"not wanted":      {off: true, closed: -1},
-		"another version": {change: func(m *wire.Message) { m.Version = 9 }, closed: websocket.StatusPolicyViolation},
-		"no machine":      {change: func(m *wire.Message) { m.Machine = "" }, closed: websocket.StatusInvalidFramePayloadData},
-		"long place":      {change: func(m *wire.Message) { m.Place = strings.Repeat("x", maxPlace+1) }, closed: websocket.StatusInvalidFramePayloadData},
-		"after hello":     {before: helloOf(testLaunch, "web-1", "a"), closed: websocket.StatusPolicyViolation},
-		"twice":           {before: waitOf("web-1"), closed: websocket.StatusPolicyViolation},
+		"not wanted":      {disabled: true, closeCode: -1},
+		"another version": {change: func(m *wire.Message) { m.Version = 9 }, closeCode: websocket.StatusPolicyViolation},
+		"no machine":      {change: func(m *wire.Message) { m.Machine = "" }, closeCode: websocket.StatusInvalidFramePayloadData},
+		"long place":      {change: func(m *wire.Message) { m.Place = strings.Repeat("x", maxPlaceLen+1) }, closeCode: websocket.StatusInvalidFramePayloadData},
+		"after hello":     {before: newHello(testLaunch, "web-1", "a"), closeCode: websocket.StatusPolicyViolation},
+		"twice":           {before: newWait("web-1"), closeCode: websocket.StatusPolicyViolation},
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				here := &waiters{off: c.off}
-				client := serve(t, oneTarget(t), func(cfg *Config) { cfg.Waiters = here }).dial()
-				if client.challenge.Waits == c.off {
+			runInBubble(t, func(t *testing.T) {
+				registry := &fakeRegistry{disabled: tc.disabled}
+				client := startGateway(t, newFakeLeaderWithTarget(t), func(cfg *Config) { cfg.Waiters = registry }).mustDial()
+				if client.challenge.Waits == tc.disabled {
 					t.Error("the challenge is wrong")
 				}
-				if c.before != nil {
-					client.send(c.before)
-					client.want(wire.TypeRuns)
+				if tc.before != nil {
+					client.send(tc.before)
+					client.expectMessage(wire.TypeRuns)
 				}
-				m := waitOf("web-1")
-				if c.change != nil {
-					c.change(m)
+				m := newWait("web-1")
+				if tc.change != nil {
+					tc.change(m)
 				}
 				client.send(m)
-				if c.closed != -1 {
-					client.wantClosed(c.closed)
-				} else if got := client.want(wire.TypeRefused); got.Final {
+				if tc.closeCode != -1 {
+					client.expectClosed(tc.closeCode)
+				} else if got := client.expectMessage(wire.TypeRefused); got.Final {
 					t.Errorf("%+v", got)
 				}
 			})

@@ -14,20 +14,22 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// announceEvery is how often a gateway is told of the others.
-const announceEvery = 2 * time.Second
+// announceInterval is how often this node's gateway receives the current list of gateway URLs.
+const announceInterval = 2 * time.Second
 
-// Gateways is where wrappers may dial.
+// Gateways provides the gateway URLs that wrappers can dial.
 type Gateways struct {
 	Roster  commit.Roster
 	Members func() []cluster.Member
-	// Own is where this node's gateway is, empty where it has none: see GatewayURL. It is set before anything asks.
+	// Own is the URL of this node's gateway (see GatewayURL), or empty if it has none. It must be set before any method
+	// is called.
 	Own string
 }
 
-// OfJob lists where wrappers of a job may dial: the address that the files give (saltpeter_server_host: a load balancer, or
-// one that always leads to some node), then this node, then the other members. The first one stands there twice, which has it dialed first: the
-// nodes' own addresses may cost each machine a firewall's timeout.
+// OfJob returns the URLs that a job's wrappers dial: the job's saltpeter_server_host if it has one, then this node,
+// then the other members. saltpeter_server_host is a load balancer or another address that always reaches a node. It is
+// listed twice, which makes wrappers dial it first, because the nodes' own addresses may be behind a firewall and cost
+// each machine a timeout.
 func (g *Gateways) OfJob(job *saltpeter.Job) []string {
 	urls := g.All()
 	own, err := url.Parse(urls[0])
@@ -35,38 +37,40 @@ func (g *Gateways) OfJob(job *saltpeter.Job) []string {
 		return urls
 	}
 	addr, err := config.ServerAddress(job.ServerHost, own.Port())
-	if err != nil { // whoever wrote it is warned
+	if err != nil { // the config package already warns about an invalid address
 		return urls
 	}
-	first := "wss://" + addr
-	return slices.Insert(urls, 0, first, first)
+	preferred := "wss://" + addr
+	return slices.Insert(urls, 0, preferred, preferred)
 }
 
-// All lists the gateways of this node and the other members.
+// All returns the gateway URLs of this node and of the other members, with this node's first.
 func (g *Gateways) All() []string {
 	urls := []string{g.Own}
 	members := g.Members()
 	for _, n := range g.Roster.State.View().Nodes() {
-		member := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID })
-		if member && n.ID != g.Roster.ID && n.Gateway != "" {
+		isMember := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID })
+		if isMember && n.ID != g.Roster.ID && n.Gateway != "" {
 			urls = append(urls, n.Gateway)
 		}
 	}
 	return urls
 }
 
-// Announce tells this node's gateway of all of them, again and again: wrappers learn from it where else they may dial.
-func (g *Gateways) Announce(ctx context.Context, tell func(urls []string)) error {
+// Announce periodically passes all gateway URLs to setURLs until ctx is canceled. The gateway forwards them to its
+// wrappers, so they know which other nodes they can dial.
+func (g *Gateways) Announce(ctx context.Context, setURLs func(urls []string)) error {
 	for {
-		tell(g.All())
-		if !sleep.For(ctx, announceEvery) {
+		setURLs(g.All())
+		if !sleep.For(ctx, announceInterval) {
 			return nil
 		}
 	}
 }
 
-// GatewayURL is where wrappers reach the node that listens there. Local says that only those on this host dial.
-func GatewayURL(n *config.Node, ln net.Listener, local bool) string {
+// GatewayURL returns the URL at which wrappers reach the gateway that listens on ln, or "" if ln is nil. localOnly
+// means that all wrappers run on this host.
+func GatewayURL(node *config.Node, ln net.Listener, localOnly bool) string {
 	if ln == nil {
 		return ""
 	}
@@ -74,10 +78,11 @@ func GatewayURL(n *config.Node, ln net.Listener, local bool) string {
 	if err != nil {
 		return ""
 	}
-	if advertised := n.AdvertiseHost(); n.Advertise != "" {
+	if advertised := node.AdvertiseHost(); node.Advertise != "" {
 		host = advertised
 	} else if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		if host = n.Name; local { // it listens on every address
+		// The listener is bound to all addresses.
+		if host = node.Name; localOnly {
 			host = "127.0.0.1"
 		}
 	}

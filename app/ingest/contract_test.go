@@ -9,13 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/contract"
 )
 
-func TestContract(t *testing.T) {
+func TestLeaderSatisfiesContract(t *testing.T) {
 	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
-		m, in := newLeader(t, nil)
-		m.Activate(apptest.Job("j"))
-		m.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
-		m.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
-		launch := m.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
-		return in, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"}}
+		store, leader := newTestLeader(t, nil)
+		store.Activate(apptest.Job("j"))
+		store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		store.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+		launch := store.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
+		return leader, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"}}
 	})
 }

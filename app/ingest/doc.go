@@ -1,8 +1,9 @@
-// Package ingest brings what wrappers say into the replicated state, whichever node they reach.
+// Package ingest commits the requests and updates of wrappers to the replicated state, whichever node they connect to.
 //
-// A node's gateway passes it on over a [Link]; where this node leads, [Leader] commits it and answers. Wrappers learn from [Gateways] where
-// they may dial, show with a token of the [LaunchKeys] that they were launched, and with [Proofs] which machine they are.
+// Each node's gateway forwards them to the leader through a [Link]. On the leader, [Leader] commits them and responds.
+// [Gateways] lists the URLs that wrappers dial. [LaunchKeys] issues and checks the start tokens that show that a
+// wrapper was launched, and [Proofs] verifies which machine it runs on.
 //
-// What was answered without an error is committed. That something is not there, or refused, is said only after a barrier: to a wrapper it is
-// final. Nothing here starts a goroutine.
+// A response without an error means that the change is committed. A wrapper treats "not found" and rejections as final,
+// so they are returned only after a barrier. The package starts no goroutines.
 package ingest

@@ -21,69 +21,75 @@ import (
 )
 
 const (
-	// nameKeyWait bounds how long the first naming of a key may keep a leader from its work.
-	nameKeyWait = 2 * time.Second
-	// namedRuns is how many runs an error names.
-	namedRuns = 10
+	// setLaunchKeyTimeout limits how long recording the launch key can delay a leader's other work.
+	setLaunchKeyTimeout = 2 * time.Second
+	// maxRunsInError limits how many run IDs an error message lists.
+	maxRunsInError = 10
 )
 
-// LaunchKeys are the cluster's keys as launches use them.
+// LaunchKeys uses the cluster's keys to create and verify the credentials of launches.
 type LaunchKeys struct {
 	Keyring *keys.Keyring
-	Path    string // of the file that Ring is from
-	Cluster string // the cluster's id
+	// Path is the file that Keyring was loaded from.
+	Path string
+	// Cluster is the cluster's ID.
+	Cluster string
 	State   *fsm.Store
-	Barrier func(context.Context) error // after it the replicated state is as new as what was acknowledged
+	// Barrier blocks until State includes all acknowledged writes.
+	Barrier func(context.Context) error
 	Wall    func() time.Time
 	Log     *slog.Logger
 }
 
-// Name says in the replicated state under which of the cluster's keys launches are made from now on: this leader's first. Whoever
-// publishes one of them, now or after a takeover, takes that key. As long as a member's program is too old for it, and from
-// before it was said, launches go out under the publisher's first key.
+// Name records in the replicated state that new launches use the newest key of this leader, which is the first in its
+// key file. Any node that publishes such a launch, even after a change of leader, uses that key. Until a key is
+// recorded, and while any member's version is too old to record one, launches use the first key of the node that
+// publishes them.
 func (k *LaunchKeys) Name(ctx context.Context, lead *commit.Leadership) error {
 	if k.State.View().NewestLaunchKey() == k.Keyring.Newest() {
 		return nil
 	}
-	short, cancel := context.WithTimeout(ctx, nameKeyWait)
+	proposeCtx, cancel := context.WithTimeout(ctx, setLaunchKeyTimeout)
 	defer cancel()
-	_, err := lead.Propose(short, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.Newest()})
-	if errors.Is(err, commit.ErrTooOld) || short.Err() != nil && ctx.Err() == nil {
+	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.Newest()})
+	if errors.Is(err, commit.ErrTooOld) || proposeCtx.Err() != nil && ctx.Err() == nil {
 		k.Log.Debug("key of launches not named yet", "err", err)
-		return nil // it is tried again
+		return nil // the caller tries again later
 	}
 	return err
 }
 
-// Secrets gives what a launch carries, under the key that the replicated state names for it.
+// Secrets returns the start token and the wrapper CA pin for a launch. It uses the key that the replicated state has
+// recorded for that launch.
 func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err error) {
-	v := k.State.View()
-	key := v.LaunchKey(id)
-	token, p, ok := k.Keyring.Launch(key, v.Epoch(), k.Cluster, id.String())
+	view := k.State.View()
+	key := view.LaunchKey(id)
+	token, caPin, ok := k.Keyring.Launch(key, view.Epoch(), k.Cluster, id.String())
 	if !ok {
 		return "", "", saltpeter.Errorf(saltpeter.CodeConfig, "launch %s was made under the key %s, which %s does not list", id, key, k.Path)
 	}
-	return token, p.String(), nil
+	return token, caPin.String(), nil
 }
 
-// PlayedKey gives the key by which a machine that this host plays proves itself in a launch, and its name. All nodes come to the same one. It is not
-// ok while there are members whose program knows no such keys.
+// PlayedKey returns the key with which a simulated machine proves its identity in a launch, and the key's name. All
+// nodes derive the same key. ok is false while any member runs a version that does not support derived keys.
 func (k *LaunchKeys) PlayedKey(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool) {
-	v := k.State.View()
-	if !v.Follows(fsm.CodeRules2) {
+	view := k.State.View()
+	if !view.Follows(fsm.CodeRules2) {
 		return "", nil, false
 	}
-	name = cmp.Or(v.LaunchKey(launch), k.Keyring.Newest())
+	name = cmp.Or(view.LaunchKey(launch), k.Keyring.Newest())
 	key, ok = k.Keyring.MachineKey(name, k.Cluster, machine)
 	return name, key, ok
 }
 
-// Watch ends a node whose key file lacks a key that is needed: the wrappers of runs that were launched under it would find
-// no gateway here. What is unfinished is known once the replicated state is as new as the leader's; a snapshot alone may be old.
+// Watch returns an error, which stops the node, if the key file lacks a key that unfinished runs need. The wrappers of
+// those runs could not connect to this node's gateway. Watch first waits for a barrier, because a snapshot alone may be
+// too old to show which runs are unfinished.
 func (k *LaunchKeys) Watch(ctx context.Context) error {
 	for {
 		if err := k.Barrier(ctx); err == nil {
-			return k.check()
+			return k.checkKeysInUse()
 		}
 		if !sleep.For(ctx, time.Second) {
 			return nil
@@ -91,40 +97,40 @@ func (k *LaunchKeys) Watch(ctx context.Context) error {
 	}
 }
 
-// check says which keys are needed and not listed.
-func (k *LaunchKeys) check() error {
+// checkKeysInUse returns an error if runs need a key that the keyring does not list.
+func (k *LaunchKeys) checkKeysInUse() error {
 	for key, runs := range k.State.View().KeysInUse(k.Wall().UnixMilli()) {
-		if k.Keyring.Lists(key) { // as it does the empty one
+		if k.Keyring.Lists(key) { // Lists also returns true for the empty key
 			continue
 		}
-		var names []string
+		var runIDs []string
 		for _, r := range runs {
-			names = append(names, r.ID)
+			runIDs = append(runIDs, r.ID)
 		}
-		slices.Sort(names)
-		more := ""
-		if len(names) > namedRuns {
-			more = ", …"
+		slices.Sort(runIDs)
+		ellipsis := ""
+		if len(runIDs) > maxRunsInError {
+			ellipsis = ", …"
 		}
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may come back (%d): %s%s",
-			k.Path, key, len(names), strings.Join(names[:min(len(names), namedRuns)], ", "), more).
+			k.Path, key, len(runIDs), strings.Join(runIDs[:min(len(runIDs), maxRunsInError)], ", "), ellipsis).
 			WithHint("put that key's line back below the first until they finish (up to a week for a lost machine), or kill them on another node: spctl kill RUN")
 	}
 	return nil
 }
 
-// Verify checks a start token against the epoch of this node's replicated state. One that is behind, as after a start, may have
-// another epoch: nothing is refused without a barrier.
+// Verify checks a start token against the epoch in this node's replicated state. A node that is behind, such as one
+// that has just started, may have an old epoch, so Verify waits for a barrier before it rejects a token.
 func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error {
-	if k.verify(launch, token) == nil {
+	if k.verifyLocally(launch, token) == nil {
 		return nil
 	}
 	if err := k.Barrier(ctx); err != nil {
 		return fmt.Errorf("%w: %w", wsgateway.ErrTokenUnchecked, err)
 	}
-	return k.verify(launch, token)
+	return k.verifyLocally(launch, token)
 }
 
-func (k *LaunchKeys) verify(launch saltpeter.LaunchID, token string) error {
+func (k *LaunchKeys) verifyLocally(launch saltpeter.LaunchID, token string) error {
 	return k.Keyring.VerifyStart(token, k.State.View().Epoch(), k.Cluster, launch.String())
 }

@@ -14,221 +14,237 @@ import (
 	"github.com/syscollective/saltpeter/internal/ratelimit"
 )
 
-// Scheduler is what is told of signs of life.
+// Scheduler is the part of the scheduler that tracks whether targets are alive.
 type Scheduler interface {
+	// Contact records a sign of life from the target's wrapper.
 	Contact(ref saltpeter.TargetRef)
-	Doubts(ref saltpeter.TargetRef) bool // the winner is silent, and its machine may have been restarted
+	// Doubts reports whether the target's grant holder is silent and its machine may have rebooted.
+	Doubts(ref saltpeter.TargetRef) bool
 }
 
-// Options are what a Leader is made of.
+// Options configures a Leader.
 type Options struct {
 	State     *fsm.Store
 	Committer *commit.Committer
-	Barrier   func(context.Context) error // after it the replicated state is as new as what was acknowledged
+	Barrier   func(context.Context) error // blocks until State includes all acknowledged writes
 	Scheduler Scheduler
-	Launched  func(saltpeter.WrapperInfo) // told of each sign that a launch's wrapper gives
-	DiskShort func() bool                 // output must wait
+	Launched  func(saltpeter.WrapperInfo) // called whenever a launched wrapper makes contact
+	DiskShort func() bool                 // reports whether disk space is too low to accept output
 }
 
-// Leader takes what the gateways of all nodes pass on to the one that leads.
+// Leader handles the requests that the gateways of all nodes forward to the cluster's leader.
 type Leader struct {
-	o        Options
-	together func(context.Context) error                 // the barrier of those who ask in vain, as it seems
-	pieces   *ratelimit.RateLimiter[saltpeter.TargetRef] // holds small pieces of output to their pace
+	options Options
+	// sharedBarrier is the barrier for requests that do not appear to change anything. See SharedBarrier.
+	sharedBarrier func(context.Context) error
+	// chunkLimiter limits the rate of small output chunks per target.
+	chunkLimiter *ratelimit.RateLimiter[saltpeter.TargetRef]
 }
 
-// NewLeader gives that of a node.
-func NewLeader(o Options) *Leader {
-	return &Leader{o: o, together: SharedBarrier(o.Barrier), pieces: ratelimit.New[saltpeter.TargetRef](pieceEvery, pieceBurst)}
+// NewLeader returns a Leader with the given options.
+func NewLeader(options Options) *Leader {
+	return &Leader{options: options, sharedBarrier: SharedBarrier(options.Barrier), chunkLimiter: ratelimit.New[saltpeter.TargetRef](chunkInterval, chunkBurst)}
 }
 
-// Hello tells a wrapper its runs of a launch. That there is none is said only after a barrier; to name one needs none,
-// since only a committed grant executes anything.
-func (l *Leader) Hello(ctx context.Context, s saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
-	l.o.Launched(s)
-	v := l.o.State.View()
-	targets := v.LaunchedOn(s.Launch, s.Machine)
+// Hello returns the runs of a launch on the wrapper's machine. It waits for a barrier before it reports that there are
+// none. Returning runs needs no barrier, because no command starts without a committed grant.
+func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+	l.options.Launched(info)
+	view := l.options.State.View()
+	targets := view.LaunchedOn(info.Launch, info.Machine)
 	if len(targets) == 0 {
-		if err := l.together(ctx); err != nil {
+		if err := l.sharedBarrier(ctx); err != nil {
 			return nil, err
 		}
-		v = l.o.State.View()
-		if targets = v.LaunchedOn(s.Launch, s.Machine); len(targets) == 0 {
-			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q", s.Launch, s.Machine)
+		view = l.options.State.View()
+		if targets = view.LaunchedOn(info.Launch, info.Machine); len(targets) == 0 {
+			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q", info.Launch, info.Machine)
 		}
 	}
-	out := make([]saltpeter.LaunchedRun, 0, len(targets))
-	for _, t := range targets {
-		r, def, ok := runOf(v, t.Ref)
+	runs := make([]saltpeter.LaunchedRun, 0, len(targets))
+	for _, target := range targets {
+		run, job, ok := lookupRunAndJob(view, target.Ref)
 		if !ok {
 			continue
 		}
-		var after time.Duration
-		if r.Splay == nil { // otherwise the delay was before the launch
-			after = max(l.until(&t, def.Moment(t.Machine)), 0)
+		var delay time.Duration
+		if run.Splay == nil { // if run.Splay is set, the splay delay has already passed before the launch
+			delay = max(l.remainingDelay(&target, job.Moment(target.Machine)), 0)
 		}
-		out = append(out, saltpeter.LaunchedRun{Ref: t.Ref, Run: r.ID, Job: r.Job, Lockfile: def.Lockfile, AllowOverlap: def.AllowOverlap,
-			State: t.State, Heartbeat: r.Heartbeat(), StartWindow: after + v.Settings().StartWindow, After: after})
+		runs = append(runs, saltpeter.LaunchedRun{Ref: target.Ref, Run: run.ID, Job: run.Job, Lockfile: job.Lockfile, AllowOverlap: job.AllowOverlap,
+			State: target.State, Heartbeat: run.Heartbeat(), StartWindow: delay + view.Settings().StartWindow, After: delay})
 	}
-	return out, nil
+	return runs, nil
 }
 
-// runOf gives a target's run and the definition that this has, if the replicated state still has both.
-func runOf(v *fsm.View, ref saltpeter.TargetRef) (r *saltpeter.Run, def *saltpeter.Job, ok bool) {
-	if r, ok = v.Run(ref.Run); ok {
-		def, ok = v.Definition(r.Digest)
+// lookupRunAndJob returns a target's run and the job definition of that run. ok is false if either is no longer in the
+// replicated state.
+func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Run, job *saltpeter.Job, ok bool) {
+	if run, ok = view.Run(ref.Run); ok {
+		job, ok = view.Definition(run.Digest)
 	}
-	return r, def, ok
+	return run, job, ok
 }
 
-// Start commits a start claim; the grant brings the spec. One that changes nothing is answered after a barrier.
-func (l *Leader) Start(ctx context.Context, s saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	// What is granted is watched from the ask on, so it is noted before; of a target that is not this machine's it says nothing.
-	if t, ok := l.o.State.View().Target(s.Ref); ok && t.Launch == s.Sight.Launch && t.Machine == s.Sight.Machine {
-		l.o.Launched(s.Sight)
-		if t.State == saltpeter.Launched || t.Nonce == s.Nonce {
-			l.o.Scheduler.Contact(s.Ref)
+// Start commits a grant request and, if it is granted, returns the spec of the command. A request that would not change
+// the state gets no log entry of its own, and is answered after a barrier.
+func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
+	// another machine's target does not count as contact.
+	if target, ok := l.options.State.View().Target(req.Ref); ok && target.Launch == req.Sight.Launch && target.Machine == req.Sight.Machine {
+		l.options.Launched(req.Sight)
+		if target.State == saltpeter.Launched || target.Nonce == req.Nonce {
+			l.options.Scheduler.Contact(req.Ref)
 		}
-		if after := l.early(&t); after > 0 {
-			return saltpeter.GrantResponse{After: after}, nil
+		if delay := l.remainingSplay(&target); delay > 0 {
+			return saltpeter.GrantResponse{After: delay}, nil
 		}
 	}
-	asked, settled, err := l.settled(ctx, s.Ref, &s.Sight, s.Nonce)
-	if err == nil && !settled {
-		var got any
-		if got, err = l.o.Committer.Propose(ctx, cluster.High, l.o.Committer.WrapperEnv(), &fsm.StartTarget{Ask: s}); err == nil {
-			asked = got.(fsm.TargetAsked)
+	outcome, decided, err := l.checkAlreadyDecided(ctx, req.Ref, &req.Sight, req.Nonce)
+	if err == nil && !decided {
+		var result any
+		if result, err = l.options.Committer.Propose(ctx, cluster.High, l.options.Committer.WrapperEnv(), &fsm.StartTarget{Ask: req}); err == nil {
+			outcome = result.(fsm.TargetAsked)
 		}
 	}
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
-	ans := saltpeter.GrantResponse{Granted: asked.Granted, Refusal: asked.Refusal, Kill: asked.Kill}
-	if asked.Granted {
-		if ans.Spec = l.spec(s.Ref); ans.Spec == nil {
-			return ans, fmt.Errorf("spec of granted target %+v is gone", s.Ref)
+	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
+	if outcome.Granted {
+		if resp.Spec = l.buildSpec(req.Ref); resp.Spec == nil {
+			return resp, fmt.Errorf("spec of granted target %+v is gone", req.Ref)
 		}
 	}
-	return ans, nil
+	return resp, nil
 }
 
-// settled answers what would change nothing, after a barrier. A machine that may have been restarted is no second one.
-func (l *Leader) settled(ctx context.Context, ref saltpeter.TargetRef, seen *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (ans fsm.TargetAsked, settled bool, err error) {
-	if t, _ := l.o.State.View().Target(ref); l.o.Scheduler.Doubts(ref) && t.Nonce != nonce {
+// checkAlreadyDecided reports whether a request would leave the state unchanged, and if so returns its outcome. It
+// waits for a barrier before it trusts the replicated state. If the grant holder's machine may have rebooted, a
+// different wrapper is rejected at once, so that it is not recorded as a second host with the same name.
+func (l *Leader) checkAlreadyDecided(ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (outcome fsm.TargetAsked, settled bool, err error) {
+	if target, _ := l.options.State.View().Target(ref); l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
 		return fsm.TargetAsked{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
 	}
-	if _, settled = l.o.State.View().Settled(ref, seen, nonce); settled {
-		if err = l.together(ctx); err == nil {
-			ans, settled = l.o.State.View().Settled(ref, seen, nonce)
+	if _, settled = l.options.State.View().Settled(ref, info, nonce); settled {
+		if err = l.sharedBarrier(ctx); err == nil {
+			outcome, settled = l.options.State.View().Settled(ref, info, nonce)
 		}
 	}
-	return ans, settled, err
+	return outcome, settled, err
 }
 
-// until gives how long it is until a moment after a machine's launch. A clock that was set back makes it no longer.
-func (l *Leader) until(t *saltpeter.Target, moment time.Duration) time.Duration {
-	return moment - time.Duration(max(l.o.Committer.WrapperEnv().Millis-t.LaunchedMillis, 0))*time.Millisecond
+// remainingDelay returns how much is left of a delay that began when target was launched. The result never exceeds
+// delay, even if the clock was set back.
+func (l *Leader) remainingDelay(target *saltpeter.Target, delay time.Duration) time.Duration {
+	return delay - time.Duration(max(l.options.Committer.WrapperEnv().Millis-target.LaunchedMillis, 0))*time.Millisecond
 }
 
-// patience is for how long wrappers ask that know nothing of splay.
-const patience = 14 * time.Minute
+// maxOldWrapperDelay is how long a wrapper that predates splay keeps requesting a grant.
+const maxOldWrapperDelay = 14 * time.Minute
 
-// early gives how much too early a machine asks to start. Only a wrapper does that which is older than splay: it is held off, and where it would
-// give up before its moment, all moments come sooner in the same proportion.
-func (l *Leader) early(t *saltpeter.Target) time.Duration {
-	r, def, ok := runOf(l.o.State.View(), t.Ref)
-	if !ok || t.State != saltpeter.Launched || def.Splay == 0 || r.Splay != nil {
+// remainingSplay returns how long target must still wait for its splay delay to end. Only wrappers that predate splay
+// request a grant before then, and they are asked to retry. If the job's splay is longer than such wrappers keep
+// retrying, all delays are scaled down to fit.
+func (l *Leader) remainingSplay(target *saltpeter.Target) time.Duration {
+	run, job, ok := lookupRunAndJob(l.options.State.View(), target.Ref)
+	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
 		return 0
 	}
-	moment := def.Moment(t.Machine)
-	if def.Splay > patience {
-		moment = time.Duration(moment.Seconds() / def.Splay.Seconds() * float64(patience))
+	delay := job.Moment(target.Machine)
+	if job.Splay > maxOldWrapperDelay {
+		delay = time.Duration(delay.Seconds() / job.Splay.Seconds() * float64(maxOldWrapperDelay))
 	}
-	return l.until(t, moment)
+	return l.remainingDelay(target, delay)
 }
 
-// spec gives what a wrapper needs to execute a target, nil if the replicated state has lost it.
-func (l *Leader) spec(ref saltpeter.TargetRef) *saltpeter.Spec {
-	v := l.o.State.View()
-	r, def, ok := runOf(v, ref)
+// buildSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no longer
+// has the run.
+func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.Spec {
+	view := l.options.State.View()
+	run, job, ok := lookupRunAndJob(view, ref)
 	if !ok {
 		return nil
 	}
-	t, ok := v.Target(ref)
+	target, ok := view.Target(ref)
 	if !ok {
 		return nil
 	}
 	spec := &saltpeter.Spec{
-		Ref: ref, Run: r.ID, Job: r.Job, Machine: t.Machine, Command: def.Command, User: def.User, Cwd: def.Cwd, Env: environment(r, def),
-		Timeout: def.Timeout, SoftTimeout: def.SoftTimeout, KillGrace: def.KillGrace, OutputLimit: def.OutputLimit,
-		WaitForChildren: def.WaitForChildren, LogDir: def.WrapperLogDir, LogLevel: def.WrapperLogLevel,
-		Heartbeat: r.Heartbeat(), ExecWithin: saltpeter.GrantLimit(r.LostAfter()),
-		Secrets: def.Secrets, Limits: def.Limits,
+		Ref: ref, Run: run.ID, Job: run.Job, Machine: target.Machine, Command: job.Command, User: job.User, Cwd: job.Cwd, Env: commandEnv(run, job),
+		Timeout: job.Timeout, SoftTimeout: job.SoftTimeout, KillGrace: job.KillGrace, OutputLimit: job.OutputLimit,
+		WaitForChildren: job.WaitForChildren, LogDir: job.WrapperLogDir, LogLevel: job.WrapperLogLevel,
+		Heartbeat: run.Heartbeat(), ExecWithin: saltpeter.GrantLimit(run.LostAfter()),
+		Secrets: job.Secrets, Limits: job.Limits,
 	}
-	if len(spec.Secrets)+len(spec.Limits) > 0 { // an older wrapper would run the command without them
+	// An older wrapper would ignore the secrets and limits, so it gets a command that fails instead.
+	if len(spec.Secrets)+len(spec.Limits) > 0 {
 		spec.Script, spec.Command = spec.Command, saltpeter.TooOldCommand
 	}
 	return spec
 }
 
-// environment gives a command its job's variables, with what a person has set for this run, and the run after which it comes.
-func environment(r *saltpeter.Run, def *saltpeter.Job) map[string]string {
-	variables := r.Variables()
+// commandEnv returns the job's environment variables merged with the run's. The run's variables are those that a user
+// set for it and those that identify the run that triggered it.
+func commandEnv(run *saltpeter.Run, job *saltpeter.Job) map[string]string {
+	variables := run.Variables()
 	if len(variables) == 0 {
-		return def.Env
+		return job.Env
 	}
 	env := make(map[string]string)
-	maps.Copy(env, def.Env)
+	maps.Copy(env, job.Env)
 	maps.Copy(env, variables)
 	return env
 }
 
-// Resume tells a wrapper that comes back where it stands, after a barrier.
-func (l *Leader) Resume(ctx context.Context, r saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
-	barrier := l.together
-	if t, _ := l.o.State.View().Target(r.Ref); t.Won && t.Nonce == r.Nonce {
-		barrier = l.o.Barrier
+// Resume returns a target's state to a wrapper that has reconnected. It waits for a barrier first.
+func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	barrier := l.sharedBarrier
+	if target, _ := l.options.State.View().Target(req.Ref); target.Won && target.Nonce == req.Nonce {
+		barrier = l.options.Barrier
 	}
 	if err := barrier(ctx); err != nil {
 		return saltpeter.ResumeResponse{}, err
 	}
-	t, ok := l.o.State.View().Target(r.Ref)
+	target, ok := l.options.State.View().Target(req.Ref)
 	if !ok {
 		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
-	ans := saltpeter.ResumeResponse{State: t.State, Winner: t.Won && t.Nonce == r.Nonce, Done: t.Done, Next: t.NextSeq, Kill: t.Killing}
-	if !ans.Winner { // anybody may have asked: that is no sign of the target
-		return ans, nil
+	resp := saltpeter.ResumeResponse{State: target.State, Winner: target.Won && target.Nonce == req.Nonce, Done: target.Done, Next: target.NextSeq, Kill: target.Killing}
+	// Anyone can send a resume, so it is not a sign of life unless it comes from the grant holder.
+	if !resp.Winner {
+		return resp, nil
 	}
-	l.o.Scheduler.Contact(r.Ref)
-	if t.State == saltpeter.Granted {
-		ans.Spec = l.spec(r.Ref)
+	l.options.Scheduler.Contact(req.Ref)
+	if target.State == saltpeter.Granted {
+		resp.Spec = l.buildSpec(req.Ref)
 	}
-	return ans, nil
+	return resp, nil
 }
 
-// RefuseLock commits that the lock of a job is taken on a machine.
-func (l *Leader) RefuseLock(ctx context.Context, r saltpeter.LockRefusal) (struct{}, error) {
-	l.o.Launched(r.Sight)
-	_, settled, err := l.settled(ctx, r.Ref, &r.Sight, saltpeter.Nonce{})
-	if err == nil && !settled {
-		_, err = l.o.Committer.Propose(ctx, cluster.Normal, l.o.Committer.WrapperEnv(), &fsm.RefuseLock{Refusal: r})
+// RefuseLock records in the replicated state that another run holds the job's lock on a machine.
+func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) (struct{}, error) {
+	l.options.Launched(refusal.Sight)
+	_, decided, err := l.checkAlreadyDecided(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
+	if err == nil && !decided {
+		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(), &fsm.RefuseLock{Refusal: refusal})
 	}
 	return struct{}{}, err
 }
 
-// Heartbeats takes winners' heartbeats. Nobody who has said "started" says it again: of one that was taken for lost meanwhile the
-// heartbeat says that it is back, and counts for overlap.
+// Heartbeats records the heartbeats of grant holders. A wrapper does not repeat its started message, so if its target
+// was assumed lost, Heartbeats reports started on its behalf. That marks the target as running again, which matters for
+// the overlap check.
 func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (struct{}, error) {
-	v := l.o.State.View()
-	var back []saltpeter.Report
+	view := l.options.State.View()
+	var reconnected []saltpeter.Report
 	for _, ref := range refs {
-		l.o.Scheduler.Contact(ref)
-		if t, ok := v.Target(ref); ok && t.Presumed && t.Won && !t.Back && t.StartedMillis != 0 {
-			back = append(back, saltpeter.Report{Ref: ref, Nonce: t.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}})
+		l.options.Scheduler.Contact(ref)
+		if target, ok := view.Target(ref); ok && target.Presumed && target.Won && !target.Back && target.StartedMillis != 0 {
+			reconnected = append(reconnected, saltpeter.Report{Ref: ref, Nonce: target.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}})
 		}
 	}
-	for _, part := range commit.Split(back, func(saltpeter.Report) int { return 80 }) {
+	for _, part := range commit.Split(reconnected, func(saltpeter.Report) int { return 80 }) {
 		if _, err := l.Report(ctx, part); err != nil {
 			return struct{}{}, err
 		}
@@ -236,45 +252,47 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 	return struct{}{}, nil
 }
 
-// Report commits what winners say. On a disk that is short of room numbered words are taken up to the first output, and of a machine that sends
-// more small pieces than any should, as many as fit its pace; the answer says so, and the rest comes again.
+// Report commits the updates of grant holders. If disk space is low, it accepts numbered updates only up to the first
+// one with output. If a machine sends too many small chunks, it accepts as many as the rate limit allows. In both cases
+// the response has Later set, and the wrapper resends the rest.
 func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
-	reports = slices.Clone(reports) // the gateway on this node keeps its own until they are taken
-	taken, v, short := make([]admitted, len(reports)), l.o.State.View(), l.o.DiskShort()
+	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
+	reports = slices.Clone(reports)
+	admitted, view, diskShort := make([]admission, len(reports)), l.options.State.View(), l.options.DiskShort()
 	for i := range reports {
-		rest := false
-		if short {
-			reports[i].Updates, rest = withoutOutput(reports[i].Updates)
+		deferred := false
+		if diskShort {
+			reports[i].Updates, deferred = deferOutput(reports[i].Updates)
 		}
-		taken[i] = l.admit(v, &reports[i])
-		taken[i].later = taken[i].later || rest
-		reports[i].Updates = taken[i].updates
+		admitted[i] = l.admitReport(view, &reports[i])
+		admitted[i].deferred = admitted[i].deferred || deferred
+		reports[i].Updates = admitted[i].updates
 	}
-	got, err := l.o.Committer.Propose(ctx, cluster.Low, l.o.Committer.WrapperEnv(), &fsm.Report{Reports: reports})
+	result, err := l.options.Committer.Propose(ctx, cluster.Low, l.options.Committer.WrapperEnv(), &fsm.Report{Reports: reports})
 	if err != nil {
 		return nil, err
 	}
-	answers := slices.Clone(got.(fsm.Reported).Answers) // the state machine's answer is read-only
-	for i := range answers {
-		answers[i].Later = taken[i].later
-		if cost := taken[i].cost; cost > 0 {
-			l.pieces.Spend(answers[i].Ref, cost)
+	responses := slices.Clone(result.(fsm.Reported).Answers) // the state machine's result is read-only
+	for i := range responses {
+		responses[i].Later = admitted[i].deferred
+		if cost := admitted[i].cost; cost > 0 {
+			l.chunkLimiter.Spend(responses[i].Ref, cost)
 		}
-		if answers[i].Refused == "" {
-			l.o.Scheduler.Contact(answers[i].Ref)
+		if responses[i].Refused == "" {
+			l.options.Scheduler.Contact(responses[i].Ref)
 		}
 	}
-	return answers, nil
+	return responses, nil
 }
 
-// withoutOutput gives the words before the first that holds output, and those without a number behind it, which are told once; later says
-// whether any were left out.
-func withoutOutput(words []saltpeter.Update) (kept []saltpeter.Update, later bool) {
-	for i := range words {
-		later = later || len(words[i].Data) > 0
-		if !later || words[i].Seq == 0 {
-			kept = append(kept, words[i])
+// deferOutput returns the updates before the first one that has output, plus any later unnumbered updates, which a
+// wrapper sends only once. deferred reports whether any updates were omitted.
+func deferOutput(updates []saltpeter.Update) (kept []saltpeter.Update, deferred bool) {
+	for i := range updates {
+		deferred = deferred || len(updates[i].Data) > 0
+		if !deferred || updates[i].Seq == 0 {
+			kept = append(kept, updates[i])
 		}
 	}
-	return kept, later
+	return kept, deferred
 }

@@ -7,39 +7,39 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 )
 
-// Link is the leader as a gateway sees it: see wsgateway.Leader.
+// Link implements wsgateway.Leader by forwarding each call to the cluster's leader.
 type Link struct {
 	Peers *peer.Client
-	Alive func([]saltpeter.TargetRef) // told whose heartbeats this node's gateway passes on
+	Alive func([]saltpeter.TargetRef) // called with the targets whose heartbeats this node forwards
 }
 
-// Hello asks which runs of a launch are meant for a machine.
-func (l Link) Hello(ctx context.Context, s saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
-	return peer.AskLeader[[]saltpeter.LaunchedRun](ctx, l.Peers, peer.Hello, s)
+// Hello asks the leader which runs of a launch are meant for a machine.
+func (l Link) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+	return peer.AskLeader[[]saltpeter.LaunchedRun](ctx, l.Peers, peer.Hello, info)
 }
 
-// Start makes a start claim.
-func (l Link) Start(ctx context.Context, s saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	return peer.AskLeader[saltpeter.GrantResponse](ctx, l.Peers, peer.Start, s)
+// Start asks the leader for a grant.
+func (l Link) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	return peer.AskLeader[saltpeter.GrantResponse](ctx, l.Peers, peer.Start, req)
 }
 
-// Resume asks where a wrapper that comes back stands.
-func (l Link) Resume(ctx context.Context, r saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
-	return peer.AskLeader[saltpeter.ResumeResponse](ctx, l.Peers, peer.Resume, r)
+// Resume asks the leader for the state of a reconnected wrapper's target.
+func (l Link) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+	return peer.AskLeader[saltpeter.ResumeResponse](ctx, l.Peers, peer.Resume, req)
 }
 
-// Report passes on what winners say.
-func (l Link) Report(ctx context.Context, r []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
-	return peer.AskLeader[[]saltpeter.ReportResponse](ctx, l.Peers, peer.Report, r)
+// Report forwards the updates of grant holders to the leader.
+func (l Link) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+	return peer.AskLeader[[]saltpeter.ReportResponse](ctx, l.Peers, peer.Report, reports)
 }
 
-// Lock passes on that a job's lock is taken.
-func (l Link) Lock(ctx context.Context, r saltpeter.LockRefusal) error {
-	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.RefuseLock, r)
+// Lock notifies the leader that another run holds a job's lock.
+func (l Link) Lock(ctx context.Context, refusal saltpeter.LockRefusal) error {
+	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.RefuseLock, refusal)
 	return err
 }
 
-// Heard passes on whose heartbeats came.
+// Heard notifies l.Alive and the leader of the targets that sent heartbeats.
 func (l Link) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
 	l.Alive(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)

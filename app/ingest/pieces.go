@@ -7,62 +7,67 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// What a machine may have stored in one run is bounded by the state machine (fsm.MostStored). A broken or hostile one could still fill the log
-// with what is hardly stored. So small pieces of output are held to a pace here, of which an honest wrapper stays far below: it makes ten a
-// second at most, also while it catches up, since small ones that wait are put together.
+// The rate limit for small chunks of output.
+//
+// The state machine limits the bytes stored per machine and run (fsm.MostStored), but a broken or hostile machine could
+// still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten chunks
+// per second, even while catching up, because it merges the small chunks that are waiting.
 const (
-	freePieces = 1000                  // of a target, before they are counted: most commands have fewer
-	pieceEvery = 50 * time.Millisecond // in the long run
-	pieceBurst = 500
-	largePiece = 4 << 10 // bytes from which on one is not counted: output_limit bounds how many there can be
+	freeChunks    = 1000                  // chunks per target before the limit applies; most commands have fewer
+	chunkInterval = 50 * time.Millisecond // average time between chunks at the limit
+	chunkBurst    = 500
+	// Chunks of at least largeChunkBytes are not rate limited, because output_limit already bounds their number.
+	largeChunkBytes = 4 << 10
 )
 
-// admitted is what of a report may be committed now.
-type admitted struct {
-	updates []saltpeter.Update
-	cost    int  // to be spent once they are committed
-	later   bool // numbered ones were left out, which are to come again
+// admission is the part of a report that may be committed now.
+type admission struct {
+	updates  []saltpeter.Update
+	cost     int  // charged to the rate limit after the commit
+	deferred bool // some numbered updates were omitted and must be sent again
 }
 
-// admit looks at a report. What a machine sends beyond the bytes that are stored goes on as their number.
-func (l *Leader) admit(v *fsm.View, rep *saltpeter.Report) (out admitted) {
-	t, known := v.Target(rep.Ref)
-	if t.Done || t.Won && t.Nonce != rep.Nonce {
-		return admitted{} // nothing of it would be taken
+// admitReport selects the updates of a report that may be committed now. It replaces output beyond the storage limit
+// with a skip update that records only the number of bytes.
+func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result admission) {
+	target, known := view.Target(report.Ref)
+	if target.Done || target.Won && target.Nonce != report.Nonce {
+		return admission{} // the state machine would reject all updates
 	}
-	most, room, next := mostStored(v, rep.Ref), l.pieces.Room(rep.Ref), t.NextSeq
-	for _, w := range rep.Updates {
-		if w.Seq != 0 && out.later {
+	maxStored, allowance, nextSeq := maxStoredBytes(view, report.Ref), l.chunkLimiter.Room(report.Ref), target.NextSeq
+	for _, update := range report.Updates {
+		if update.Seq != 0 && result.deferred {
 			continue
 		}
-		if known && t.Stored+uint64(len(w.Data)) > most {
-			w = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: w.Seq, AtMillis: w.AtMillis, Skipped: uint64(len(w.Data))}
+		if known && target.Stored+uint64(len(update.Data)) > maxStored {
+			update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: update.Seq, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data))}
 		}
-		if cost := costOf(&w, next); cost > 0 && out.cost+cost > room {
-			out.later = true
+		if cost := chunkCost(&update, nextSeq); cost > 0 && result.cost+cost > allowance {
+			result.deferred = true
 			continue
-		} else if w.Seq != 0 {
-			out.cost += cost
-			next = max(next, w.Seq+max(w.Covers, 1))
-			t.Stored += uint64(len(w.Data))
+		} else if update.Seq != 0 {
+			result.cost += cost
+			nextSeq = max(nextSeq, update.Seq+max(update.Covers, 1))
+			target.Stored += uint64(len(update.Data))
 		}
-		out.updates = append(out.updates, w)
+		result.updates = append(result.updates, update)
 	}
-	return out
+	return result
 }
 
-// costOf says as how many pieces an update counts, of which the state machine expects the number next.
-func costOf(w *saltpeter.Update, next uint64) int {
-	inPlace := w.Seq == next
-	if w.Seq == 0 || inPlace && (w.Seq <= freePieces || len(w.Data) >= largePiece) {
+// chunkCost returns the number of chunks that update counts as for the rate limit. nextSeq is the sequence number that
+// the state machine expects.
+func chunkCost(update *saltpeter.Update, nextSeq uint64) int {
+	inOrder := update.Seq == nextSeq
+	if update.Seq == 0 || inOrder && (update.Seq <= freeChunks || len(update.Data) >= largeChunkBytes) {
 		return 0
 	}
-	return 1 + len(w.Data)/largePiece
+	return 1 + len(update.Data)/largeChunkBytes
 }
 
-func mostStored(v *fsm.View, ref saltpeter.TargetRef) uint64 {
-	if _, def, ok := runOf(v, ref); ok {
-		return fsm.MostStored(def)
+func maxStoredBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
+	if _, job, ok := lookupRunAndJob(view, ref); ok {
+		return fsm.MostStored(job)
 	}
 	return 0
 }

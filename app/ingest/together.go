@@ -8,56 +8,58 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// togetherEvery is how often those who wait together have a barrier.
-const togetherEvery = 100 * time.Millisecond
+// minBarrierInterval is the shortest time between the starts of two shared barriers.
+const minBarrierInterval = 100 * time.Millisecond
 
-// SharedBarrier gives a barrier for answers that change nothing: that something is not there, or was decided long ago. Anybody can ask for them
-// again and again, and a barrier is an entry of the log. So all who wait for one share it, and there are ten a second at most, however
-// many ask.
+// SharedBarrier wraps barrier so that concurrent callers share one call, with at most ten calls per second. Use it for
+// responses that change nothing, such as "not found" or a decision made long ago. Anyone can repeat such requests, and
+// each barrier costs an entry in the Raft log.
 func SharedBarrier(barrier func(context.Context) error) func(context.Context) error {
-	return (&together{barrier: barrier}).wait
+	return (&barrierGroup{barrier: barrier}).wait
 }
 
-type together struct {
+type barrierGroup struct {
 	barrier func(context.Context) error
 
-	mu   sync.Mutex // guards what follows
-	next *round     // has not begun; nil if nobody waits
-	last time.Time  // when the last one began
+	mu        sync.Mutex    // guards the fields below
+	next      *barrierRound // the round that has not started yet, or nil if no caller is waiting
+	lastStart time.Time     // when the previous round started
 }
 
-type round struct {
-	over chan struct{} // closed once err is set
+// barrierRound is one barrier call and its result, shared by all callers that joined before it started.
+type barrierRound struct {
+	done chan struct{} // closed once err is set
 	err  error
 }
 
-// wait joins the next round. The first of it carries it out: if that one gives up, the others are told so and ask again.
-func (t *together) wait(ctx context.Context) error {
-	t.mu.Lock()
-	r, first, pause := t.next, t.next == nil, time.Until(t.last.Add(togetherEvery))
-	if first {
-		r = &round{over: make(chan struct{})}
-		t.next = r
+// wait joins the next round and returns its result. The first caller to join runs the barrier with its own context. If
+// that context is canceled, the other callers get the error too and have to retry.
+func (g *barrierGroup) wait(ctx context.Context) error {
+	g.mu.Lock()
+	round, isFirst, delay := g.next, g.next == nil, time.Until(g.lastStart.Add(minBarrierInterval))
+	if isFirst {
+		round = &barrierRound{done: make(chan struct{})}
+		g.next = round
 	}
-	t.mu.Unlock()
-	if first {
-		t.carryOut(ctx, r, pause)
+	g.mu.Unlock()
+	if isFirst {
+		g.runRound(ctx, round, delay)
 	}
 	select {
-	case <-r.over:
-		return r.err
+	case <-round.done:
+		return round.err
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (t *together) carryOut(ctx context.Context, r *round, pause time.Duration) {
-	if pause > 0 {
-		sleep.For(ctx, pause)
+func (g *barrierGroup) runRound(ctx context.Context, round *barrierRound, delay time.Duration) {
+	if delay > 0 {
+		sleep.For(ctx, delay)
 	}
-	t.mu.Lock()
-	t.next, t.last = nil, time.Now()
-	t.mu.Unlock()
-	r.err = t.barrier(ctx)
-	close(r.over)
+	g.mu.Lock()
+	g.next, g.lastStart = nil, time.Now()
+	g.mu.Unlock()
+	round.err = g.barrier(ctx)
+	close(round.done)
 }

@@ -17,180 +17,193 @@ import (
 )
 
 const (
-	// gather is how long changes are gathered for one word.
-	gather = 2 * time.Millisecond
-	// remind is how often the leader is told that there are no changes: it may be one that has not heard of this node.
-	remind = 2 * time.Second
-	// tellLimit bounds one word to the leader, tellAgain is the pause after one that it did not take.
-	tellLimit, tellAgain = 5 * time.Second, time.Second
+	// coalesceDelay is how long changes are collected before they are sent to the leader in one update.
+	coalesceDelay = 2 * time.Millisecond
+	// keepaliveInterval is how often an update is sent even if nothing has changed, because a new leader may not know
+	// about this node yet.
+	keepaliveInterval = 2 * time.Second
+	// updateTimeout limits one call to the leader. updateRetryDelay is the pause after a call that failed.
+	updateTimeout, updateRetryDelay = 5 * time.Second, time.Second
 )
 
-// LocalRegistryOptions are what a Desk is made of. All are required.
+// LocalRegistryOptions configures a LocalRegistry. All fields are required.
 type LocalRegistryOptions struct {
-	Node   string                                                      // this node's id
-	Wanted func() bool                                                 // wrappers may wait, by the settings that this node knows
-	Tell   func(ctx context.Context, w Update) (UpdateResponse, error) // the leader
-	Log    *slog.Logger
+	// Node is this node's ID.
+	Node string
+	// Wanted reports whether this node's current settings enable standby wrappers.
+	Wanted func() bool
+	// Tell sends an update to the leader.
+	Tell func(ctx context.Context, update Update) (UpdateResponse, error)
+	Log  *slog.Logger
 }
 
-// LocalRegistry has the wrappers that wait at this node's gateway.
+// LocalRegistry tracks the standby wrappers that are connected to this node's gateway, and reports them to the leader.
 type LocalRegistry struct {
-	o    LocalRegistryOptions
-	life uint64
-	wake chan struct{} // capacity 1
-	stay atomic.Bool
+	options     LocalRegistryOptions
+	incarnation uint64
+	wake        chan struct{} // capacity 1
+	stay        atomic.Bool
 
-	mu      sync.Mutex // guards what follows
-	ids     map[wsgateway.Waiter]uint64
-	here    map[uint64]wsgateway.Waiter
-	changed map[uint64]uint64 // wrapper → number of its last change, of those that the leader may not know
-	number  uint64            // of the last change; a wrapper's first one is its id
-	heeded  uint64            // up to which the leader knows them
-	all     bool              // the leader needs all
+	mu       sync.Mutex // guards the fields below
+	ids      map[wsgateway.Waiter]uint64
+	wrappers map[uint64]wsgateway.Waiter
+	// unacked maps a wrapper's ID to the number of its latest change, if the leader may not know that change yet.
+	unacked map[uint64]uint64
+	// lastChange is the number of the latest change. A wrapper's ID is the number of the change that added it.
+	lastChange uint64
+	// lastAcked is the number of the latest change that the leader has acknowledged.
+	lastAcked uint64
+	// needsFullUpdate is true if the next update must list all wrappers.
+	needsFullUpdate bool
 }
 
-// NewLocalRegistry makes one. It tells nobody until Run.
-func NewLocalRegistry(o LocalRegistryOptions) *LocalRegistry {
-	return &LocalRegistry{o: o, life: rand.Uint64(), wake: make(chan struct{}, 1), all: true,
-		ids: make(map[wsgateway.Waiter]uint64), here: make(map[uint64]wsgateway.Waiter), changed: make(map[uint64]uint64)}
+// NewLocalRegistry returns an empty LocalRegistry. It sends nothing to the leader until Run is called.
+func NewLocalRegistry(options LocalRegistryOptions) *LocalRegistry {
+	return &LocalRegistry{options: options, incarnation: rand.Uint64(), wake: make(chan struct{}, 1), needsFullUpdate: true,
+		ids: make(map[wsgateway.Waiter]uint64), wrappers: make(map[uint64]wsgateway.Waiter), unacked: make(map[uint64]uint64)}
 }
 
-// Wanted implements wsgateway.Waiters.
-func (d *LocalRegistry) Wanted() bool { return d.o.Wanted() }
+// Wanted implements wsgateway.Waiters. It reports whether standby wrappers are enabled.
+func (r *LocalRegistry) Wanted() bool { return r.options.Wanted() }
 
-// Stay implements wsgateway.Waiters.
-func (d *LocalRegistry) Stay() bool { return d.stay.Load() && d.o.Wanted() }
+// Stay implements wsgateway.Waiters. It reports whether idle standby wrappers should keep running.
+func (r *LocalRegistry) Stay() bool { return r.stay.Load() && r.options.Wanted() }
 
-// Came implements wsgateway.Waiters.
-func (d *LocalRegistry) Came(w wsgateway.Waiter) {
-	d.mu.Lock()
-	d.number++
-	id := d.number
-	d.ids[w], d.here[id], d.changed[id] = id, w, id
-	d.mu.Unlock()
-	sleep.Wake(d.wake)
+// Came implements wsgateway.Waiters. It registers a standby wrapper.
+func (r *LocalRegistry) Came(w wsgateway.Waiter) {
+	r.mu.Lock()
+	r.lastChange++
+	id := r.lastChange
+	r.ids[w], r.wrappers[id], r.unacked[id] = id, w, id
+	r.mu.Unlock()
+	sleep.Wake(r.wake)
 }
 
-// Gone implements wsgateway.Waiters.
-func (d *LocalRegistry) Gone(w wsgateway.Waiter) {
-	d.mu.Lock()
-	id := d.ids[w]
-	delete(d.ids, w)
-	delete(d.here, id)
-	d.number++
-	d.changed[id] = d.number
-	d.mu.Unlock()
-	sleep.Wake(d.wake)
+// Gone implements wsgateway.Waiters. It unregisters a standby wrapper.
+func (r *LocalRegistry) Gone(w wsgateway.Waiter) {
+	r.mu.Lock()
+	id := r.ids[w]
+	delete(r.ids, w)
+	delete(r.wrappers, id)
+	r.lastChange++
+	r.unacked[id] = r.lastChange
+	r.mu.Unlock()
+	sleep.Wake(r.wake)
 }
 
-// All tells a new leader who waits here.
-func (d *LocalRegistry) All(struct{}) (Update, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.everybody(), nil
+// All returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
+func (r *LocalRegistry) All(struct{}) (Update, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.fullUpdateLocked(), nil
 }
 
-// everybody needs the lock.
-func (d *LocalRegistry) everybody() Update {
-	w := Update{Node: d.o.Node, Life: d.life, To: d.number, All: true}
-	for _, id := range slices.Sorted(maps.Keys(d.here)) {
-		w.Came = append(w.Came, StandbyWrapper{ID: id, Sight: d.here[id].Sight()})
+// fullUpdateLocked returns an update that lists all standby wrappers. The caller must hold r.mu.
+func (r *LocalRegistry) fullUpdateLocked() Update {
+	update := Update{Node: r.options.Node, Life: r.incarnation, To: r.lastChange, All: true}
+	for _, id := range slices.Sorted(maps.Keys(r.wrappers)) {
+		update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: r.wrappers[id].Sight()})
 	}
-	return w
+	return update
 }
 
-// update gives what the leader is to be told now.
-func (d *LocalRegistry) update() Update {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.all {
-		return d.everybody()
+// nextUpdate returns the update to send to the leader: the unacknowledged changes, or the full list if the leader needs
+// it.
+func (r *LocalRegistry) nextUpdate() Update {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.needsFullUpdate {
+		return r.fullUpdateLocked()
 	}
-	w := Update{Node: d.o.Node, Life: d.life, From: d.heeded, To: d.number}
-	for _, id := range slices.Sorted(maps.Keys(d.changed)) {
-		if here := d.here[id]; here != nil {
-			w.Came = append(w.Came, StandbyWrapper{ID: id, Sight: here.Sight()})
+	update := Update{Node: r.options.Node, Life: r.incarnation, From: r.lastAcked, To: r.lastChange}
+	for _, id := range slices.Sorted(maps.Keys(r.unacked)) {
+		if wrapper := r.wrappers[id]; wrapper != nil {
+			update.Came = append(update.Came, StandbyWrapper{ID: id, Sight: wrapper.Sight()})
 		} else {
-			w.Gone = append(w.Gone, id)
+			update.Gone = append(update.Gone, id)
 		}
 	}
-	return w
+	return update
 }
 
-func (d *LocalRegistry) settle(w *Update, h UpdateResponse) {
-	d.stay.Store(h.Stay)
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.all = h.Again; d.all {
+func (r *LocalRegistry) applyResponse(update *Update, resp UpdateResponse) {
+	r.stay.Store(resp.Stay)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.needsFullUpdate = resp.Again; r.needsFullUpdate {
 		return
 	}
-	d.heeded = w.To
-	maps.DeleteFunc(d.changed, func(_, number uint64) bool { return number <= w.To })
+	r.lastAcked = update.To
+	maps.DeleteFunc(r.unacked, func(_, number uint64) bool { return number <= update.To })
 }
 
-// Run tells the leader of each change, until ctx ends.
-func (d *LocalRegistry) Run(ctx context.Context) error {
-	tick := time.NewTicker(remind)
-	defer tick.Stop()
+// Run sends every change to the leader until ctx is canceled.
+func (r *LocalRegistry) Run(ctx context.Context) error {
+	ticker := time.NewTicker(keepaliveInterval)
+	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
-			if d.idle() {
+		case <-ticker.C:
+			if r.isIdle() {
 				continue
 			}
-		case <-d.wake:
-			sleep.For(ctx, gather)
+		case <-r.wake:
+			sleep.For(ctx, coalesceDelay)
 		}
-		d.tell(ctx)
+		r.syncWithLeader(ctx)
 	}
 }
 
-// idle reports whether nobody waits here, and the leader knows it.
-func (d *LocalRegistry) idle() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.here)+len(d.changed) == 0
+// isIdle reports whether this node has no standby wrappers and no changes left to send.
+func (r *LocalRegistry) isIdle() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.wrappers)+len(r.unacked) == 0
 }
 
-// tell goes on until the leader knows all.
-func (d *LocalRegistry) tell(ctx context.Context) {
+// syncWithLeader sends updates until the leader is up to date, a call fails, or ctx is canceled.
+func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 	for ctx.Err() == nil {
-		w := d.update()
-		limit, cancel := context.WithTimeout(ctx, tellLimit)
-		h, err := d.o.Tell(limit, w)
+		update := r.nextUpdate()
+		callCtx, cancel := context.WithTimeout(ctx, updateTimeout)
+		resp, err := r.options.Tell(callCtx, update)
 		cancel()
-		if err != nil { // it may have been taken: to hear it twice does no harm
-			d.o.Log.Debug("leader was not told who waits here", "err", err)
-			sleep.For(ctx, tellAgain)
+		// The leader may have applied the update anyway, but sending it again is harmless.
+		if err != nil {
+			r.options.Log.Debug("leader was not told who waits here", "err", err)
+			sleep.For(ctx, updateRetryDelay)
 			return
 		}
-		if d.settle(&w, h); !h.Again {
+		if r.applyResponse(&update, resp); !resp.Again {
 			return
 		}
-		if w.All { // it has just begun to lead, and asks by itself
-			sleep.For(ctx, tellAgain)
+		// If even a full update was not applied, the leader is newly elected and will request the list itself.
+		if update.All {
+			sleep.For(ctx, updateRetryDelay)
 		}
 	}
 }
 
-// Hand hands a launch to wrappers that wait here, and gives the targets of those that certainly did not get it.
-func (d *LocalRegistry) Hand(h Dispatch) (missed []uint32, err error) {
-	run := h.Run
-	for i, id := range h.IDs[:min(len(h.IDs), len(h.Targets))] {
-		d.mu.Lock()
-		w := d.here[id]
-		d.mu.Unlock()
-		run.Ref.Target = h.Targets[i]
-		if w == nil || !w.Launch(h.Launch, []saltpeter.LaunchedRun{run}) {
+// Hand sends a launch to standby wrappers on this node. It returns the targets whose wrappers definitely did not
+// receive it.
+func (r *LocalRegistry) Hand(dispatch Dispatch) (missed []uint32, err error) {
+	run := dispatch.Run
+	for i, id := range dispatch.IDs[:min(len(dispatch.IDs), len(dispatch.Targets))] {
+		r.mu.Lock()
+		wrapper := r.wrappers[id]
+		r.mu.Unlock()
+		run.Ref.Target = dispatch.Targets[i]
+		if wrapper == nil || !wrapper.Launch(dispatch.Launch, []saltpeter.LaunchedRun{run}) {
 			missed = append(missed, run.Ref.Target)
 		}
 	}
 	return missed, nil
 }
 
-// younger orders wrappers of one machine, the one first that takes launches.
-func younger(a, b post) int {
-	return cmp.Or(cmp.Compare(b.since, a.since), cmp.Compare(b.came, a.came))
+// compareNewestFirst orders the standby wrappers of one machine so that the newest, which receives the launches, comes
+// first.
+func compareNewestFirst(a, b standbyEntry) int {
+	return cmp.Or(cmp.Compare(b.startTime, a.startTime), cmp.Compare(b.seq, a.seq))
 }

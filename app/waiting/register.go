@@ -12,241 +12,257 @@ import (
 )
 
 const (
-	// firstWords is how long the first launches of a leadership wait for the nodes' words.
-	firstWords = 300 * time.Millisecond
-	// handLimit bounds the handing over to one node. Who is silent for longer is judged by the asks that come.
-	handLimit = time.Second
+	// initialSyncTimeout is how long after the start of a leadership a launch may wait for the nodes to list their
+	// standby wrappers.
+	initialSyncTimeout = 300 * time.Millisecond
+	// dispatchTimeout limits the delivery of a launch to one node. After a timeout, the leader relies on the wrappers'
+	// grant requests to learn which of them received the launch.
+	dispatchTimeout = time.Second
 )
 
-// LeaderRegistry says, while this node leads, at which node a machine's wrapper waits. All exported fields are required.
+// LeaderRegistry records, while this node is the leader, which node each machine's standby wrapper is connected to. All
+// exported fields are required.
 type LeaderRegistry struct {
-	Ask    func(ctx context.Context, heard func(Update))                        // all nodes, who waits there; each as it answers
-	HandAt func(ctx context.Context, node string, h Dispatch) ([]uint32, error) // to wrappers at a node; see Desk.Hand
-	Came   func(machines []string)                                              // told on which machines wrappers begin to wait
-	Stay   func() bool                                                          // wrappers are to stay though nothing is launched
-	Log    *slog.Logger
+	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
+	Ask func(ctx context.Context, onUpdate func(Update))
+	// HandAt delivers a launch to the standby wrappers on a node. See LocalRegistry.Hand.
+	HandAt func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
+	// Came is called with the machines on which a standby wrapper has connected.
+	Came func(machines []string)
+	// Stay reports whether standby wrappers should keep running even if they receive no launches.
+	Stay func() bool
+	Log  *slog.Logger
 
-	mu    sync.Mutex    // guards what follows
-	ready chan struct{} // closed when all nodes were asked
-	began time.Time
-	nodes map[string]*book // nil while this node doesn't lead
-	posts map[key][]post   // the one that takes launches first
-	came  uint64
+	mu           sync.Mutex    // guards the fields below
+	ready        chan struct{} // closed when Ask has returned
+	leadingSince time.Time
+	nodes        map[string]*nodeState         // nil while this node is not the leader
+	wrappers     map[standbyKey][]standbyEntry // each list is sorted with the newest wrapper first
+	lastSeq      uint64
 }
 
-// key is a machine, and whose launches its wrapper takes.
-type key struct{ machine, place string }
+// standbyKey identifies the standby wrappers on one machine that accept the same launches. See scheduler.Prestarter for
+// the meaning of place.
+type standbyKey struct{ machine, place string }
 
-// post is where one waits.
-type post struct {
-	node  string
-	id    uint64
-	boot  string
-	since time.Duration
-	came  uint64 // by the order in which the leader heard of it
+// standbyEntry describes one standby wrapper and the node that it is connected to.
+type standbyEntry struct {
+	node      string
+	id        uint64
+	bootID    string
+	startTime time.Duration
+	seq       uint64 // order in which the leader learned of the wrappers
 }
 
-// book is what is known of one node.
-type book struct {
-	life, number uint64
-	keys         map[uint64]key
+// nodeState is the leader's view of one node's LocalRegistry.
+type nodeState struct {
+	incarnation, lastChange uint64
+	keys                    map[uint64]standbyKey
 }
 
-// Lead asks all nodes, and keeps what they say until ctx ends.
+// Lead requests the standby wrappers from all nodes, and keeps the registry active until ctx is canceled.
 func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	ready := make(chan struct{})
 	r.mu.Lock()
-	r.began = time.Now()
-	r.ready, r.nodes, r.posts = ready, make(map[string]*book), make(map[key][]post)
+	r.leadingSince = time.Now()
+	r.ready, r.nodes, r.wrappers = ready, make(map[string]*nodeState), make(map[standbyKey][]standbyEntry)
 	r.mu.Unlock()
 	go func() {
 		defer close(ready)
-		r.Ask(ctx, func(w Update) { r.take(&w) })
+		r.Ask(ctx, func(update Update) { r.applyAndNotify(&update) })
 	}()
 	defer func() { <-ready }()
 	<-ctx.Done()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ready == ready {
-		r.nodes, r.posts = nil, nil
+		r.nodes, r.wrappers = nil, nil
 	}
 	return nil
 }
 
-// Hear takes a node's word.
-func (r *LeaderRegistry) Hear(_ context.Context, w Update) (UpdateResponse, error) {
-	return UpdateResponse{Again: !r.take(&w), Stay: r.Stay()}, nil
+// Hear applies an update from a node's LocalRegistry and returns the leader's response.
+func (r *LeaderRegistry) Hear(_ context.Context, update Update) (UpdateResponse, error) {
+	return UpdateResponse{Again: !r.applyAndNotify(&update), Stay: r.Stay()}, nil
 }
 
-// take reports whether it was enough to know all that wait there.
-func (r *LeaderRegistry) take(w *Update) bool {
-	came, ok := r.enter(w)
-	if len(came) > 0 {
-		r.Came(came)
+// applyAndNotify applies an update and passes the machines of new wrappers to r.Came. It returns false if the node has
+// to send a full update.
+func (r *LeaderRegistry) applyAndNotify(update *Update) bool {
+	added, ok := r.applyUpdate(update)
+	if len(added) > 0 {
+		r.Came(added)
 	}
 	return ok
 }
 
-func (r *LeaderRegistry) enter(w *Update) (came []string, ok bool) {
+// applyUpdate applies an update and returns the machines of the wrappers that it added. ok is false if this node is not
+// leading, or if the update does not follow from the changes that are already known.
+func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.nodes == nil {
 		return nil, false
 	}
-	b := r.nodes[w.Node]
+	state := r.nodes[update.Node]
 	switch {
-	case w.All && b != nil && b.life == w.Life && b.number > w.To: // older than what is known
+	case update.All && state != nil && state.incarnation == update.Life && state.lastChange > update.To: // a stale update
 		return nil, true
-	case w.All && b != nil && b.life == w.Life:
-		for id := range b.keys {
-			_, there := slices.BinarySearchFunc(w.Came, id, func(c StandbyWrapper, id uint64) int { return cmp.Compare(c.ID, id) })
-			if !there {
-				r.remove(w.Node, b, id)
+	case update.All && state != nil && state.incarnation == update.Life:
+		for id := range state.keys {
+			_, stillConnected := slices.BinarySearchFunc(update.Came, id, func(wrapper StandbyWrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) })
+			if !stillConnected {
+				r.removeWrapper(update.Node, state, id)
 			}
 		}
-	case w.All:
-		r.forget(w.Node)
-		b = &book{life: w.Life, keys: make(map[uint64]key)}
-		r.nodes[w.Node] = b
-	case b == nil || b.life != w.Life || w.From > b.number:
+	case update.All:
+		r.removeNode(update.Node)
+		state = &nodeState{incarnation: update.Life, keys: make(map[uint64]standbyKey)}
+		r.nodes[update.Node] = state
+	case state == nil || state.incarnation != update.Life || update.From > state.lastChange:
 		return nil, false
-	case w.To < b.number:
+	case update.To < state.lastChange:
 		return nil, true
 	}
-	b.number = w.To
-	for _, id := range w.Gone {
-		r.remove(w.Node, b, id)
+	state.lastChange = update.To
+	for _, id := range update.Gone {
+		r.removeWrapper(update.Node, state, id)
 	}
-	for i := range w.Came {
-		id, s := w.Came[i].ID, &w.Came[i].Sight
-		if _, known := b.keys[id]; known {
+	for i := range update.Came {
+		id, info := update.Came[i].ID, &update.Came[i].Sight
+		if _, known := state.keys[id]; known {
 			continue
 		}
-		k := key{s.Machine, s.Place}
-		r.came++
-		b.keys[id] = k
-		posts := append(slices.Clone(r.posts[k]), post{node: w.Node, id: id, boot: s.BootID, since: s.Since, came: r.came})
-		slices.SortFunc(posts, younger)
-		r.posts[k] = posts
-		came = append(came, s.Machine)
+		key := standbyKey{info.Machine, info.Place}
+		r.lastSeq++
+		state.keys[id] = key
+		entries := append(slices.Clone(r.wrappers[key]), standbyEntry{node: update.Node, id: id, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq})
+		slices.SortFunc(entries, compareNewestFirst)
+		r.wrappers[key] = entries
+		added = append(added, info.Machine)
 	}
-	return came, true
+	return added, true
 }
 
-// forget drops a node. It needs the lock.
-func (r *LeaderRegistry) forget(node string) {
-	b := r.nodes[node]
-	if b == nil {
+// removeNode removes a node and all its wrappers. The caller must hold r.mu.
+func (r *LeaderRegistry) removeNode(node string) {
+	state := r.nodes[node]
+	if state == nil {
 		return
 	}
-	for id := range b.keys {
-		r.remove(node, b, id)
+	for id := range state.keys {
+		r.removeWrapper(node, state, id)
 	}
 	delete(r.nodes, node)
 }
 
-// remove needs the lock.
-func (r *LeaderRegistry) remove(node string, b *book, id uint64) {
-	k, known := b.keys[id]
+// removeWrapper removes one wrapper of a node. The caller must hold r.mu.
+func (r *LeaderRegistry) removeWrapper(node string, state *nodeState, id uint64) {
+	key, known := state.keys[id]
 	if !known {
 		return
 	}
-	delete(b.keys, id)
-	posts := slices.DeleteFunc(slices.Clone(r.posts[k]), func(p post) bool { return p.node == node && p.id == id })
-	if len(posts) == 0 {
-		delete(r.posts, k)
+	delete(state.keys, id)
+	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry standbyEntry) bool { return entry.node == node && entry.id == id })
+	if len(entries) == 0 {
+		delete(r.wrappers, key)
 	} else {
-		r.posts[k] = posts
+		r.wrappers[key] = entries
 	}
 }
 
-// Waits implements scheduler.Waiters.
+// Waits implements scheduler.Waiters. It reports whether machine has a standby wrapper for the given place.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return len(r.posts[key{machine, place}]) > 0
+	return len(r.wrappers[standbyKey{machine, place}]) > 0
 }
 
-// takers gives who takes a machine's launches: the youngest, and where two hosts use one id, which is to be seen, that of each.
-func takers(posts []post) []post {
-	if len(posts) < 2 {
-		return posts
+// newestPerHost returns the wrappers that receive a machine's launches, which is normally just the newest. If several
+// hosts use the same machine name, it returns the newest for each boot ID, so that the conflict is detected.
+func newestPerHost(entries []standbyEntry) []standbyEntry {
+	if len(entries) < 2 {
+		return entries
 	}
-	var list []post
-	for _, p := range posts {
-		if !slices.ContainsFunc(list, func(o post) bool { return o.boot == p.boot }) {
-			list = append(list, p)
+	var newest []standbyEntry
+	for _, entry := range entries {
+		if !slices.ContainsFunc(newest, func(other standbyEntry) bool { return other.bootID == entry.bootID }) {
+			newest = append(newest, entry)
 		}
 	}
-	return list
+	return newest
 }
 
-// Hand implements scheduler.Waiters.
-func (r *LeaderRegistry) Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (left []uint32) {
-	nodes, left := r.address(place, launch, run)
-	if len(left) > 0 && r.awaitWords(ctx) {
-		nodes, left = r.address(place, launch, run)
+// Hand implements scheduler.Waiters. It sends a launch to the standby wrappers on its machines, and returns the targets
+// that definitely did not receive it.
+func (r *LeaderRegistry) Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (missed []uint32) {
+	dispatches, missed := r.groupByNode(place, launch, run)
+	if len(missed) > 0 && r.waitForInitialSync(ctx) {
+		dispatches, missed = r.groupByNode(place, launch, run)
 	}
-	missed := make(chan []uint32, len(nodes))
-	for node, h := range nodes {
-		go func() { missed <- r.handTo(ctx, node, h) }()
+	results := make(chan []uint32, len(dispatches))
+	for node, dispatch := range dispatches {
+		go func() { results <- r.dispatchToNode(ctx, node, dispatch) }()
 	}
-	for range nodes {
-		left = append(left, <-missed...)
+	for range dispatches {
+		missed = append(missed, <-results...)
 	}
-	slices.Sort(left)
-	return slices.Compact(left)
+	slices.Sort(missed)
+	return slices.Compact(missed)
 }
 
-// awaitWords waits until the nodes have said who waits there, at the beginning of a leadership, and reports whether it had to.
-func (r *LeaderRegistry) awaitWords(ctx context.Context) bool {
+// waitForInitialSync waits until the nodes have listed their standby wrappers, or until initialSyncTimeout has passed
+// since the leadership began. It returns false without waiting if that time is already over.
+func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
-	ready, left := r.ready, time.Until(r.began.Add(firstWords))
+	ready, remaining := r.ready, time.Until(r.leadingSince.Add(initialSyncTimeout))
 	r.mu.Unlock()
-	if ready == nil || left <= 0 {
+	if ready == nil || remaining <= 0 {
 		return false
 	}
 	select {
 	case <-ready:
-	case <-time.After(left):
+	case <-time.After(remaining):
 	case <-ctx.Done():
 	}
 	return true
 }
 
-// address parts a launch by the nodes where its machines' wrappers wait; left are the targets that have none.
-func (r *LeaderRegistry) address(place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (nodes map[string]*Dispatch, left []uint32) {
+// groupByNode splits a launch into one Dispatch for each node that has standby wrappers for it. missed lists the
+// targets that have no standby wrapper.
+func (r *LeaderRegistry) groupByNode(place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (dispatches map[string]*Dispatch, missed []uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	nodes = make(map[string]*Dispatch)
+	dispatches = make(map[string]*Dispatch)
 	for i, machine := range launch.Machines {
-		posts := takers(r.posts[key{machine, place}])
-		if len(posts) == 0 {
-			left = append(left, launch.Targets[i])
+		entries := newestPerHost(r.wrappers[standbyKey{machine, place}])
+		if len(entries) == 0 {
+			missed = append(missed, launch.Targets[i])
 		}
-		for _, p := range posts {
-			h := nodes[p.node]
-			if h == nil {
-				h = &Dispatch{Launch: launch.ID, Run: run}
-				nodes[p.node] = h
+		for _, entry := range entries {
+			dispatch := dispatches[entry.node]
+			if dispatch == nil {
+				dispatch = &Dispatch{Launch: launch.ID, Run: run}
+				dispatches[entry.node] = dispatch
 			}
-			h.IDs, h.Targets = append(h.IDs, p.id), append(h.Targets, launch.Targets[i])
+			dispatch.IDs, dispatch.Targets = append(dispatch.IDs, entry.id), append(dispatch.Targets, launch.Targets[i])
 		}
 	}
-	return nodes, left
+	return dispatches, missed
 }
 
-// handTo gives the targets that certainly nobody was handed. A node that doesn't answer is forgotten until it speaks again.
-func (r *LeaderRegistry) handTo(ctx context.Context, node string, h *Dispatch) []uint32 {
-	limit, cancel := context.WithTimeout(ctx, handLimit)
+// dispatchToNode sends a launch to a node and returns the targets that definitely did not receive it. A node that does
+// not respond is removed from the registry until its next update.
+func (r *LeaderRegistry) dispatchToNode(ctx context.Context, node string, dispatch *Dispatch) []uint32 {
+	callCtx, cancel := context.WithTimeout(ctx, dispatchTimeout)
 	defer cancel()
-	missed, err := r.HandAt(limit, node, *h)
+	missed, err := r.HandAt(callCtx, node, *dispatch)
 	if err == nil {
 		return missed
 	}
 	r.Log.Debug("launch was not handed over", "node", node, "err", err)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.forget(node)
-	return nil // it may have got there
+	r.removeNode(node)
+	return nil // the launch may have been delivered
 }

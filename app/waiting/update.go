@@ -4,35 +4,38 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// The types of this file go between nodes of different versions: fields are only added.
+// Nodes of different versions exchange the types in this file, so fields may be added but never changed or removed.
 
-// Update is what a node says of the wrappers that wait there. Changes are numbered from 1 in one life of a node.
+// Update notifies the leader of changes to the standby wrappers on one node. Life is a random ID that changes when the
+// node restarts. Within one Life, changes are numbered from 1.
 type Update struct {
 	Node string           `cbor:"1,keyasint"`
 	Life uint64           `cbor:"2,keyasint"`
-	From uint64           `cbor:"3,keyasint,omitempty"` // the last change before these
-	To   uint64           `cbor:"4,keyasint,omitempty"` // the last of them
-	All  bool             `cbor:"5,keyasint,omitempty"` // Came are all that wait, whatever was before
-	Came []StandbyWrapper `cbor:"6,keyasint,omitempty"` // by ID
+	From uint64           `cbor:"3,keyasint,omitempty"` // number of the last change before this update
+	To   uint64           `cbor:"4,keyasint,omitempty"` // number of the last change in this update
+	All  bool             `cbor:"5,keyasint,omitempty"` // Came is the full list and replaces earlier updates
+	Came []StandbyWrapper `cbor:"6,keyasint,omitempty"` // wrappers that connected, sorted by ID
 	Gone []uint64         `cbor:"7,keyasint,omitempty"`
 }
 
-// StandbyWrapper is one wrapper; its node tells it by ID from others.
+// StandbyWrapper describes one standby wrapper. Its ID is unique on its node.
 type StandbyWrapper struct {
 	ID    uint64                `cbor:"1,keyasint"`
 	Sight saltpeter.StandbyInfo `cbor:"2,keyasint"`
 }
 
-// UpdateResponse is the leader's answer.
+// UpdateResponse is the leader's response to an Update.
 type UpdateResponse struct {
-	Again bool `cbor:"1,keyasint,omitempty"` // it does not know what was before: tell all
-	Stay  bool `cbor:"2,keyasint,omitempty"` // wrappers are to stay though nothing is launched: nothing could start others
+	// Again asks the node for a full update, because the leader lacks the earlier changes.
+	Again bool `cbor:"1,keyasint,omitempty"`
+	// Stay asks standby wrappers to keep running even without launches, because no replacements could be started.
+	Stay bool `cbor:"2,keyasint,omitempty"`
 }
 
-// Dispatch is a launch for wrappers that wait at one node.
+// Dispatch is a launch for the standby wrappers on one node. The wrapper IDs[i] receives the target Targets[i].
 type Dispatch struct {
 	Launch  saltpeter.LaunchID    `cbor:"1,keyasint"`
-	Run     saltpeter.LaunchedRun `cbor:"2,keyasint"` // of all of them, but for the target
+	Run     saltpeter.LaunchedRun `cbor:"2,keyasint"` // the same for all wrappers, except for Ref.Target
 	IDs     []uint64              `cbor:"3,keyasint"`
 	Targets []uint32              `cbor:"4,keyasint"`
 }

@@ -1,54 +1,56 @@
 package wire
 
-// What became of a gateway that sp_wrapper check dialed.
+// The values of DialCheck.Result, which describe the outcome when "sp_wrapper check" dials a gateway.
 const (
-	DialOK      = "ok"            // it sent a challenge
-	DialHost    = "unknown-host"  // its name means nothing here
-	DialRefused = "refused"       // nothing listens there
-	DialTimeout = "timeout"       // no answer: a firewall, a node that stands still, a wrong address
-	DialPin     = "pin-mismatch"  // it is of another cluster, or of another key of this one
-	DialCluster = "other-cluster" // it has the key, and is of another cluster all the same
-	DialFailed  = "failed"        // see the detail
+	DialOK      = "ok"            // the gateway sent a challenge
+	DialHost    = "unknown-host"  // the host name does not resolve
+	DialRefused = "refused"       // nothing is listening at the address
+	DialTimeout = "timeout"       // no response: a firewall, a hung node or a wrong address
+	DialPin     = "pin-mismatch"  // the certificate is from another cluster, or another key of this cluster
+	DialCluster = "other-cluster" // the gateway has the right key but belongs to another cluster
+	DialFailed  = "failed"        // any other failure; see DialCheck.Detail
 )
 
-// LogsVariable is the variable of the environment that names a directory for jobs' logs to sp_wrapper check. Older wrappers pass over it, where they would
-// refuse an argument.
+// LogsVariable is the environment variable that passes the job log directory to "sp_wrapper check". It is not a flag
+// because older wrappers would reject an unknown flag, whereas they ignore the variable.
 const LogsVariable = "SP_WRAPPER_LOGS"
 
-// Checkup is what sp_wrapper check --json tells of its machine: one object on one line.
+// Checkup is the report that "sp_wrapper check --json" prints about its machine, as one JSON object on one line.
 type Checkup struct {
-	Version  string      `json:"version"`           // of the program
-	Program  string      `json:"program,omitempty"` // its path
-	Protocol int         `json:"protocol"`          // that it speaks to gateways
-	Millis   int64       `json:"ms"`                // the machine's wall clock, ms since 1970
+	Version  string      `json:"version"`           // the wrapper's version
+	Program  string      `json:"program,omitempty"` // path of the wrapper binary
+	Protocol int         `json:"protocol"`          // protocol version that the wrapper uses
+	Millis   int64       `json:"ms"`                // the machine's wall clock, in Unix milliseconds
 	Key      *KeyCheck   `json:"key,omitempty"`
 	State    *StateCheck `json:"state,omitempty"`
-	Logs     *StateCheck `json:"logs,omitempty"` // the directory that LogsVariable names
-	Gateways []DialCheck `json:"gateways"`       // in the order of --urls
+	Logs     *StateCheck `json:"logs,omitempty"` // the directory named by LogsVariable
+	Gateways []DialCheck `json:"gateways"`       // in the same order as --urls
 }
 
-// KeyCheck tells of the private key that proves which machine this is.
+// KeyCheck is the result of checking the private key that proves the machine's identity.
 type KeyCheck struct {
 	Path   string `json:"path"`
-	Public Bytes  `json:"public,omitempty"` // SHA-256 of its public half (PKIX, DER)
-	Error  string `json:"error,omitempty"`  // why it can't be used
+	Public Bytes  `json:"public,omitempty"` // SHA-256 of the public key (PKIX, DER)
+	Error  string `json:"error,omitempty"`  // why the key can't be used
 }
 
-// StateCheck tells of a directory that wrappers write to: that for journal, spool and locks, or that for jobs' logs.
+// StateCheck is the result of checking a directory that wrappers write to: either the state directory (journal, spool
+// and locks) or the job log directory.
 type StateCheck struct {
 	Path  string `json:"path"`
 	Error string `json:"error,omitempty"`
 }
 
-// DialCheck tells of one gateway.
+// DialCheck is the result of dialing one gateway.
 type DialCheck struct {
 	URL    string `json:"url"`
 	Result string `json:"result"`
 	Detail string `json:"detail,omitempty"`
-	Millis int64  `json:"ms"` // until the challenge or the failure
+	Millis int64  `json:"ms"` // time until the challenge arrived or the dial failed
 }
 
-// OK reports whether a wrapper could work there: with its key, its directory and any of the gateways.
+// OK reports whether a wrapper could work on the machine. Its key and state directory must be usable, and if any
+// gateways were dialed, at least one must be reachable.
 func (c *Checkup) OK() bool {
 	if c.Key != nil && c.Key.Error != "" || c.State != nil && c.State.Error != "" {
 		return false

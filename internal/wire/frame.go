@@ -5,31 +5,31 @@ import (
 	"fmt"
 )
 
-// FrameKind says what a binary frame is.
+// FrameKind is the type of a binary frame.
 type FrameKind byte
 
-// The kinds of binary frames. The numbers are on the wire: append only.
+// The kinds of binary frames. The values are part of the protocol, so add new ones but never change them.
 const (
-	FrameOutput FrameKind = 1 // Data are bytes of output
-	FrameSkip   FrameKind = 2 // Skipped bytes are left out; the frame stands for Covers numbers
+	FrameOutput FrameKind = 1 // Data holds output
+	FrameSkip   FrameKind = 2 // Skipped bytes of output were omitted; the frame uses up Covers sequence numbers
 )
 
-// Frame is a numbered piece of output. It is numbered once and never cut anew: after a break the very same frame is
-// sent again.
+// Frame is a numbered chunk of output, or a range of omitted output. A frame is never renumbered or split differently:
+// after a reconnect, the wrapper sends exactly the same frame again.
 //
-// Layout: kind (1 byte), then as unsigned varints run, seq, at_ms; an output frame ends with its data, a skip frame with
-// the varints covers and skipped.
+// The encoding starts with the kind (1 byte), followed by run, seq and at_ms as unsigned varints. An output frame ends
+// with its data. A skip frame ends with the varints covers and skipped.
 type Frame struct {
 	Kind     FrameKind
-	Run      int    // ordinal, as in Message
-	Seq      uint64 // from 1
-	AtMillis uint64 // since the command's start
+	Run      int    // the run's ordinal; see Message.Run
+	Seq      uint64 // sequence number, starting at 1
+	AtMillis uint64 // time since the command started
 	Data     []byte
-	Covers   uint64 // skip: how many numbers it covers, at least 1
-	Skipped  uint64 // skip: how many bytes are left out
+	Covers   uint64 // skip frames only: how many sequence numbers the frame uses up, at least 1
+	Skipped  uint64 // skip frames only: how many bytes were omitted
 }
 
-// AppendFrame appends the frame's bytes to dst.
+// AppendFrame appends the encoding of f to dst and returns the extended slice.
 func AppendFrame(dst []byte, f *Frame) []byte {
 	dst = append(dst, byte(f.Kind))
 	dst = binary.AppendUvarint(dst, uint64(f.Run))
@@ -42,13 +42,13 @@ func AppendFrame(dst []byte, f *Frame) []byte {
 	return append(dst, f.Data...)
 }
 
-// ParseFrame reads a binary frame. Data shares b's memory.
+// ParseFrame decodes a binary frame. The returned Data points into b.
 func ParseFrame(b []byte) (Frame, error) {
 	if len(b) == 0 {
 		return Frame{}, fmt.Errorf("%w: empty frame", ErrMalformed)
 	}
 	f := Frame{Kind: FrameKind(b[0])}
-	r := uvarints{rest: b[1:]}
+	r := uvarintReader{rest: b[1:]}
 	run := r.next()
 	f.Seq = r.next()
 	f.AtMillis = r.next()
@@ -59,29 +59,29 @@ func ParseFrame(b []byte) (Frame, error) {
 		f.Covers = r.next()
 		f.Skipped = r.next()
 		if len(r.rest) > 0 || f.Covers == 0 {
-			r.bad = true
+			r.malformed = true
 		}
 	default:
 		return Frame{}, fmt.Errorf("%w: frame kind %d", ErrMalformed, b[0])
 	}
-	if r.bad || run > 1<<16 || f.Seq == 0 || len(f.Data) > MaxOutput {
+	if r.malformed || run > 1<<16 || f.Seq == 0 || len(f.Data) > MaxOutput {
 		return Frame{}, fmt.Errorf("%w: frame of kind %d", ErrMalformed, b[0])
 	}
 	f.Run = int(run)
 	return f, nil
 }
 
-type uvarints struct {
-	rest []byte
-	bad  bool
+type uvarintReader struct {
+	rest      []byte
+	malformed bool
 }
 
-func (u *uvarints) next() uint64 {
-	v, n := binary.Uvarint(u.rest)
+func (r *uvarintReader) next() uint64 {
+	v, n := binary.Uvarint(r.rest)
 	if n <= 0 {
-		u.bad = true
+		r.malformed = true
 		return 0
 	}
-	u.rest = u.rest[n:]
+	r.rest = r.rest[n:]
 	return v
 }

@@ -1,6 +1,9 @@
-// Package wire is the protocol between sp_wrapper and a node's gateway, version 1: JSON control messages in text
-// frames, output in binary frames, over WebSocket under TLS. PROTOCOL.md tells the story; this package is
-// the authority for names and shapes. It owns no goroutine and no connection.
+// Package wire defines version 1 of the protocol between sp_wrapper and a node's gateway. The protocol uses WebSocket
+// over TLS. Control messages ([Message]) are JSON in text frames, and output ([Frame]) is sent in binary frames. A
+// machine authenticates with a [Proof].
+//
+// This package is the authority on names and formats, and PROTOCOL.md explains the design. The package starts no
+// goroutines and opens no connections.
 package wire
 
 import (
@@ -12,148 +15,160 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Version is the protocol's version. A gateway lists the versions that it speaks in its challenge.
+// Version is the protocol version. A gateway lists the versions that it supports in its challenge.
 const Version = 1
 
-// Path is where the gateway takes wrappers.
+// Path is the URL path at which a gateway accepts wrappers.
 const Path = "/v1/wrapper"
 
-// Limits of one message, in bytes. A grant carries command and environment, hence the larger one towards the wrapper.
+// Size limits for one message, in bytes. The limit for messages to the wrapper is larger because a grant contains the
+// command and its environment.
 const (
 	MaxToGateway = 128 << 10
 	MaxToWrapper = 1 << 20
-	MaxOutput    = 64 << 10 // payload of one binary frame
+	MaxOutput    = 64 << 10 // data in one binary frame
 )
 
-// ErrMalformed is under every decoding error.
+// ErrMalformed is wrapped by every decoding error.
 var ErrMalformed = errors.New("malformed message")
 
-// Type names a control message.
+// Type is the type of a control message.
 type Type string
 
-// Messages of the gateway.
+// Messages that the gateway sends.
 const (
-	TypeChallenge Type = "challenge" // first on every connection
-	TypeRuns      Type = "runs"      // answer to hello
-	TypeGrant     Type = "grant"     // answer to start, or to resume while granted
-	TypeRefused   Type = "refused"   // answer to hello, start
-	TypeResumed   Type = "resumed"   // answer to resume
-	TypeAck       Type = "ack"       // everything numbered below next is in the record
-	TypeExpect    Type = "expect"    // a number was skipped: go on from next
+	TypeChallenge Type = "challenge" // the first message on every connection
+	TypeRuns      Type = "runs"      // response to hello or wait
+	TypeGrant     Type = "grant"     // response to start, or to resume if the target is still in state granted
+	TypeRefused   Type = "refused"   // rejects a request or an update
+	TypeResumed   Type = "resumed"   // response to resume
+	TypeAck       Type = "ack"       // all updates numbered below next are committed
+	TypeExpect    Type = "expect"    // an update is missing; resend starting at next
 	TypeKill      Type = "kill"
-	TypeBeat      Type = "beat"   // heartbeat, and its answer
-	TypeRetry     Type = "retry"  // not now (no leader, busy): ask again, here or elsewhere, after after_ms
-	TypeLaunch    Type = "launch" // to a wrapper that waits: runs that it may ask to start
+	TypeBeat      Type = "beat"   // a heartbeat, or the response to one
+	TypeRetry     Type = "retry"  // repeat the request after after_ms, on any node (no leader, or busy)
+	TypeLaunch    Type = "launch" // lists runs for which a standby wrapper may request grants
 )
 
-// Messages of the wrapper (and TypeBeat).
+// Messages that the wrapper sends, in addition to TypeBeat.
 const (
 	TypeHello    Type = "hello"
-	TypeWait     Type = "wait" // takes its machine's launches as they come; with done: takes no more
+	TypeWait     Type = "wait" // registers a standby wrapper, or unregisters it if done is set
 	TypeStart    Type = "start"
 	TypeStarted  Type = "started"
 	TypeResult   Type = "result"
 	TypeDeclined Type = "declined"
-	TypeLocked   Type = "locked" // the job's lock on this machine is held by another run
+	TypeLocked   Type = "locked" // another run holds the job's lock on this machine
 	TypeResume   Type = "resume"
 	TypeRemark   Type = "remark"
 	TypeSoft     Type = "soft-timeout"
 )
 
-// StateUnknown stands in resumed where a target's state would: the leader says, after a barrier, that there is no such run.
+// StateUnknown is the State of a resumed message when the leader, after a barrier, finds no such run.
 const StateUnknown = "unknown"
 
-// The causes of a command's end, in result. A declined has CauseKill or none.
+// The values of Message.Cause, which is the reason why a command ended. A declined message has CauseKill or no cause.
 const (
-	CauseExit    = "exit" // by itself, or by a signal that the wrapper did not send
+	CauseExit    = "exit" // the command exited, or got a signal that the wrapper did not send
 	CauseTimeout = "timeout"
 	CauseKill    = "kill"
 )
 
-// Message is the union of all control messages: Type says which fields count. Absent fields are zero.
+// Message is the union of all control messages. Type determines which fields are used. Absent fields are zero.
 type Message struct {
 	Type Type `json:"type"`
 
-	// Run is the run's ordinal on this wrapper, from 0, in the order in which hello's answer listed them; a wrapper that
-	// resumes gives the ordinals itself. All messages about one run carry it.
+	// Run is the run's ordinal, which identifies it on this session. Every message about a run includes it. Ordinals
+	// start at 0 and follow the order of the runs in the response to hello. A wrapper that resumes chooses the ordinals
+	// itself.
 	Run int `json:"run,omitempty"`
 
-	// challenge
+	// Fields of challenge.
 	Versions  []int  `json:"versions,omitempty"`
-	Cluster   string `json:"cluster,omitempty"` // UUID
+	Cluster   string `json:"cluster,omitempty"` // the cluster's UUID
 	Node      string `json:"node,omitempty"`
 	Challenge Bytes  `json:"challenge,omitempty"` // 32 random bytes
-	Waits     bool   `json:"waits,omitempty"`     // wrappers may wait here
+	Waits     bool   `json:"waits,omitempty"`     // the gateway accepts standby wrappers
 
-	// challenge, beat: milliseconds since this node last heard from the leader, -1 = never
+	// LeaderAge, in challenge and beat, is the number of milliseconds since the node last had contact with the leader,
+	// or -1 if it never had any.
 	LeaderAge *int64 `json:"leader_age_ms,omitempty"`
 
-	// hello
-	Version int    `json:"version,omitempty"` // of the protocol
+	// Fields of hello.
+	Version int    `json:"version,omitempty"` // protocol version
 	Launch  string `json:"launch,omitempty"`
 	Machine string `json:"machine,omitempty"`
 	BootID  string `json:"boot_id,omitempty"`
 	Host    string `json:"host,omitempty"`
-	Build   string `json:"build,omitempty"` // of the wrapper
-	Nonce   Bytes  `json:"nonce,omitempty"` // SHA-256 of the secret
+	Build   string `json:"build,omitempty"` // wrapper version
+	Nonce   Bytes  `json:"nonce,omitempty"` // SHA-256 of the wrapper's secret
 	Token   string `json:"token,omitempty"`
 	Proof   *Proof `json:"proof,omitempty"`
 
-	// wait, beside what hello says of the machine: whose launches it takes, and the machine's CLOCK_BOOTTIME at its start
-	Place   string `json:"place,omitempty"`
-	SinceMS int64  `json:"since_ms,omitempty"`
+	// Place, in wait, selects the launches that a standby wrapper accepts. Its value is chosen by the launcher. A wait
+	// message also has the fields of hello that describe the machine.
+	Place string `json:"place,omitempty"`
+	// SinceMS, in wait, is the machine's CLOCK_BOOTTIME when the wrapper started, in milliseconds.
+	SinceMS int64 `json:"since_ms,omitempty"`
 
-	// runs, launch
+	// Runs, in the runs and launch messages, lists the runs of a launch on this machine.
 	Runs []RunEntry `json:"runs,omitempty"`
 
-	// start, grant
+	// Fields of start and grant. Ask numbers the wrapper's start requests, and a grant repeats the number of the
+	// request that it responds to.
 	Ask  uint32          `json:"ask,omitempty"`
 	Spec *saltpeter.Spec `json:"spec,omitempty"`
 	Kill bool            `json:"kill,omitempty"`
 
-	// refused, declined, locked, remark, retry: the reason for people
+	// Text is a human-readable explanation in refused, declined, locked, remark and retry.
 	Text string `json:"text,omitempty"`
-	// Final says of refused that asking again is useless.
+	// Final, in refused, means that repeating the request will not help.
 	Final bool `json:"final,omitempty"`
-	// AfterMS says of retry when to ask again, and of a wrapper's beat when the next one comes.
+	// AfterMS is a delay in milliseconds. In retry, it is the time until the wrapper should repeat its request. In a
+	// wrapper's beat, it is the time until the next beat.
 	AfterMS int64 `json:"after_ms,omitempty"`
 
-	// resume: the secret; and, as in what a wrapper that waits says before a grant, which target it is about
+	// Fields of resume. RunNum and Target identify the target. A standby wrapper also sets them in the messages that it
+	// sends before a grant.
 	Secret Bytes  `json:"secret,omitempty"`
 	RunNum uint64 `json:"run_num,omitempty"`
 	Target uint32 `json:"target,omitempty"`
-	// resumed: the target's state as a word, or StateUnknown
+	// State, in resumed, is the name of the target's state, or StateUnknown.
 	State string `json:"state,omitempty"`
-	// resumed: the record has the winner's final word. wait: no more launches are taken
+	// Done, in resumed, means that the grant holder's final update is committed. In wait, it means that the wrapper
+	// accepts no more launches.
 	Done bool `json:"done,omitempty"`
 
-	// ack, expect, resumed
+	// Fields of ack, expect and resumed. Next is the sequence number that is expected next.
 	Next    uint64 `json:"next,omitempty"`
-	Started bool   `json:"started,omitempty"` // ack: started is in the record
-	Ended   bool   `json:"ended,omitempty"`   // ack: the final word is in the record
+	Started bool   `json:"started,omitempty"` // in ack: the started message is committed
+	Ended   bool   `json:"ended,omitempty"`   // in ack: the final update is committed
 
-	// started, result
+	// Fields of started and result.
 	PID      int    `json:"pid,omitempty"`
 	Seq      uint64 `json:"seq,omitempty"`
 	AtMillis uint64 `json:"at_ms,omitempty"`
 	Code     int    `json:"code,omitempty"`
 	Signal   int    `json:"signal,omitempty"`
 	Cause    string `json:"cause,omitempty"`
-	// Unmatched says of declined that the machine is no target of its own: it runs the command under another name.
+	// Unmatched, in declined, means that this machine name is not a separate target, because the same machine runs the
+	// command under another name.
 	Unmatched bool `json:"unmatched,omitempty"`
 
-	// beat
+	// N, in beat, numbers the wrapper's heartbeats. The response repeats it.
 	N uint64 `json:"n,omitempty"`
-	// Stay asks a wrapper that waits not to leave for want of launches: nobody could start another.
+	// Stay, in a heartbeat response, asks a standby wrapper to keep running even without launches, because no
+	// replacement could be started.
 	Stay bool `json:"stay,omitempty"`
-	// URLs says where gateways are now, in the form of a launch's --urls; only in answers, and only when the peer has not been told.
+	// URLs, in a heartbeat response, lists the current gateways in the format of the --urls flag. It is set only if the
+	// list has not yet been sent on this connection.
 	URLs string `json:"urls,omitempty"`
 
-	// kill
+	// GraceMS, in kill, is the time between TERM and KILL in milliseconds, or 0 to use the value from the grant.
 	GraceMS int64 `json:"grace_ms,omitempty"`
 }
 
-// RunEntry is one run of a launch in hello's answer.
+// RunEntry describes one run in a runs or launch message.
 type RunEntry struct {
 	RunNum        uint64 `json:"run_num"`
 	Target        uint32 `json:"target"`
@@ -164,18 +179,20 @@ type RunEntry struct {
 	State         string `json:"state"`
 	HeartbeatMS   int64  `json:"heartbeat_ms"`
 	StartWindowMS int64  `json:"start_window_ms"`
-	AfterMS       int64  `json:"after_ms,omitempty"` // the wrapper takes the lock and asks only then; the start window has it in it
+	// AfterMS is how long the wrapper waits before it takes the job's lock and requests the grant. StartWindowMS
+	// includes this delay.
+	AfterMS int64 `json:"after_ms,omitempty"`
 }
 
-// Bytes travel as base64 (standard, padded).
+// Bytes is a byte slice that is encoded as standard base64 with padding.
 type Bytes []byte
 
-// MarshalText gives base64.
+// MarshalText encodes b as base64.
 func (b Bytes) MarshalText() ([]byte, error) {
 	return base64.StdEncoding.AppendEncode(nil, b), nil
 }
 
-// UnmarshalText reads base64.
+// UnmarshalText decodes base64 text into b.
 func (b *Bytes) UnmarshalText(text []byte) error {
 	out, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err != nil {
@@ -185,7 +202,7 @@ func (b *Bytes) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Encode gives the text frame of m.
+// Encode returns the JSON encoding of m, for use as a text frame.
 func Encode(m *Message) ([]byte, error) {
 	b, err := json.Marshal(m)
 	if err != nil {
@@ -194,7 +211,7 @@ func Encode(m *Message) ([]byte, error) {
 	return b, nil
 }
 
-// Decode reads a text frame. Unknown fields are ignored, so that later versions may add some.
+// Decode parses a text frame. It ignores unknown fields, so that later versions can add fields.
 func Decode(b []byte) (*Message, error) {
 	m := new(Message)
 	if err := json.Unmarshal(b, m); err != nil {

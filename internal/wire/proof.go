@@ -10,48 +10,53 @@ import (
 	"net/url"
 )
 
-// The kinds of proof. Which one a node takes is its settings' choice, never the wrapper's.
+// The values of Proof.Kind. The node's settings determine which kind it accepts; the wrapper cannot choose.
 const (
-	ProofFileKey = "ed25519-file"        // Ed25519, by a key file of a machine that a node's host plays
-	ProofSaltKey = "salt-rsa-pss-sha256" // RSA-PSS with SHA-256, its salt as long as the hash, by the minion's own Salt key
+	// ProofFileKey is an Ed25519 signature made with the key file of a simulated machine.
+	ProofFileKey = "ed25519-file"
+	// ProofSaltKey is an RSA-PSS signature made with the minion's own Salt key. It uses SHA-256, and a PSS salt as long
+	// as the hash.
+	ProofSaltKey = "salt-rsa-pss-sha256"
 )
 
-// KeyFileName is the file with the public key of a machine that a node's host plays. The name is escaped, so that none leads out
-// of its directory.
+// KeyFileName returns the name of the file that holds a simulated machine's public key. The machine name is escaped, so
+// the result cannot point outside its directory.
 func KeyFileName(machine string) string { return url.PathEscape(machine) + ".pub.pem" }
 
-// MinSaltKeyBits is the size below which an RSA key proves nothing.
+// MinSaltKeyBits is the size of the smallest RSA key that is accepted for a proof.
 const MinSaltKeyBits = 2048
 
-// Proof is a machine's proof of identity over Transcript. Key is for people who look at a connection; nobody verifies by it.
+// Proof is a machine's proof of identity: a signature over a Transcript. Key is only a debugging aid and is never used
+// for verification.
 type Proof struct {
 	Kind      string `json:"kind"`
 	Key       Bytes  `json:"key,omitempty"`
 	Signature Bytes  `json:"signature"`
 }
 
-// ProveByFile signs a transcript with the key of a machine that a node's host plays.
+// ProveByFile signs a transcript with the key of a simulated machine.
 func ProveByFile(key ed25519.PrivateKey, transcript []byte) *Proof {
 	return &Proof{Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript)}
 }
 
-// ProveBySalt signs a transcript with a minion's Salt key. Salt's own protocol signs with PKCS #1 v1.5, so that neither signature is
-// ever taken for the other; from whatever else the key is made to sign the transcript's label tells it apart.
+// ProveBySalt signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1 v1.5,
+// so neither kind of signature can pass for the other. The transcript's label distinguishes the proof from anything
+// else that the key signs.
 func ProveBySalt(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
 	digest := sha256.Sum256(transcript)
-	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], saltOptions())
+	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], pssOptions())
 	if err != nil {
 		return nil, fmt.Errorf("sign transcript: %w", err)
 	}
 	return &Proof{Kind: ProofSaltKey, Signature: signature}, nil
 }
 
-// VerifyBySalt reports whether signature is that of a minion's Salt key over a transcript.
+// VerifyBySalt reports whether signature is a valid signature of transcript by a minion's Salt key.
 func VerifyBySalt(key *rsa.PublicKey, transcript, signature []byte) bool {
 	digest := sha256.Sum256(transcript)
-	return rsa.VerifyPSS(key, crypto.SHA256, digest[:], signature, saltOptions()) == nil
+	return rsa.VerifyPSS(key, crypto.SHA256, digest[:], signature, pssOptions()) == nil
 }
 
-func saltOptions() *rsa.PSSOptions {
+func pssOptions() *rsa.PSSOptions {
 	return &rsa.PSSOptions{SaltLength: rsa.PSSSaltLengthEqualsHash, Hash: crypto.SHA256}
 }

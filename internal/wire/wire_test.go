@@ -19,10 +19,10 @@ func FuzzFrame(f *testing.F) {
 			}
 			return
 		}
-		again, err := ParseFrame(AppendFrame(nil, &frame))
-		if err != nil || again.Seq != frame.Seq || again.Run != frame.Run || again.AtMillis != frame.AtMillis ||
-			again.Skipped != frame.Skipped || again.Covers != frame.Covers || !bytes.Equal(again.Data, frame.Data) {
-			t.Fatalf("not the same after a round trip: %+v, %+v, %v", frame, again, err)
+		reparsed, err := ParseFrame(AppendFrame(nil, &frame))
+		if err != nil || reparsed.Seq != frame.Seq || reparsed.Run != frame.Run || reparsed.AtMillis != frame.AtMillis ||
+			reparsed.Skipped != frame.Skipped || reparsed.Covers != frame.Covers || !bytes.Equal(reparsed.Data, frame.Data) {
+			t.Fatalf("not the same after a round trip: %+v, %+v, %v", frame, reparsed, err)
 		}
 	})
 }
@@ -44,7 +44,7 @@ func FuzzMessage(f *testing.F) {
 	})
 }
 
-func TestFrameRefusals(t *testing.T) {
+func TestParseFrameRejectsMalformed(t *testing.T) {
 	for name, b := range map[string][]byte{
 		"empty":             {},
 		"unknown kind":      {9, 0, 1, 0},
@@ -60,7 +60,7 @@ func TestFrameRefusals(t *testing.T) {
 	}
 }
 
-func TestTranscriptPartsDoNotRun(t *testing.T) {
+func TestTranscriptSeparatesParts(t *testing.T) {
 	a := Transcript("ab", "c", "m", nil, nil, nil)
 	b := Transcript("a", "bc", "m", nil, nil, nil)
 	if bytes.Equal(a, b) {
@@ -68,7 +68,7 @@ func TestTranscriptPartsDoNotRun(t *testing.T) {
 	}
 }
 
-func TestKeyFileNameStaysInTheDirectory(t *testing.T) {
+func TestKeyFileNameEscapesPaths(t *testing.T) {
 	for _, machine := range []string{"", ".", "..", "../../etc/passwd", "a/b", "a\x00b", `a\b`} {
 		name := KeyFileName(machine)
 		if filepath.Base(name) != name || filepath.Dir(filepath.Join("d", name)) != "d" {

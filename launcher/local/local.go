@@ -1,10 +1,11 @@
-// Package local is the launcher for which this host plays the machines: it starts sp_wrapper here, once per machine, as
-// Salt would start it on each of them. It exists for demos, tests and single hosts, and only where the files say
-// "launcher: local".
+// Package local implements a [Launcher] that simulates machines on this host. It starts sp_wrapper locally, once per
+// machine, as Salt would on real machines. It is meant for demos, tests and single hosts, and is used only if the
+// configuration has "launcher: local".
 //
-// Each machine has a state directory below <base>/<cluster>/, outside any node's data directory, for its lock, journal
-// and spool, and an Ed25519 key in place of Salt's. The package owns no goroutine beyond its calls; wrappers are detached
-// and live on when the node ends.
+// Each simulated machine has an Ed25519 key in place of a Salt key, and a state directory for its lock, journal and
+// spool. The directory is under <base>/<cluster>/, outside any node's data directory.
+//
+// No goroutine outlives the call that started it. Wrappers detach and keep running when the node exits.
 package local
 
 import (
@@ -32,124 +33,129 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// startLimit is how many wrappers are being started at a time; each takes some ms of a core until it has detached.
-const startLimit = 8
+// maxConcurrentStarts limits how many wrappers are being started at once. Each uses a few milliseconds of CPU before it
+// detaches.
+const maxConcurrentStarts = 8
 
-// starting holds as many places for all launches of this host. When a node makes up what was due while it could not start anything, hundreds of
-// wrappers at once would take the machine from each other until their time is over, and then be started anew.
-var starting = make(chan struct{}, startLimit)
+// startSlots applies maxConcurrentStarts across all launches. Without it, a node that catches up on missed runs would
+// start hundreds of wrappers at once. They would compete for the CPU until they time out, and then be started again.
+var startSlots = make(chan struct{}, maxConcurrentStarts)
 
-// Options are what a Launcher is made of. All are required.
+// Options configures a Launcher. All fields are required unless their comment states otherwise.
 type Options struct {
-	Base     string                        // holds <cluster>/<machine>; see DefaultBase
-	Cluster  string                        // UUID
-	Machines func() []string               // those that this host plays, in order
-	URLs     func(*saltpeter.Job) []string // gateways that the job's wrappers dial
-	// Secrets gives what a launch carries: its start token and the pin of the wrapper CA.
+	Base     string                        // parent of the per-cluster state directories; see DefaultBase
+	Cluster  string                        // the cluster's UUID
+	Machines func() []string               // returns the simulated machines, in order
+	URLs     func(*saltpeter.Job) []string // returns the gateways that the job's wrappers dial
+	// Secrets returns the credentials for a launch: its start token and the pin of the wrapper CA.
 	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
-	// Key gives what a machine proves itself by in a launch, with a name for that key. Without it, and where it is not ok, this host makes one of its
-	// own, which no other host's node knows.
+	// Key returns the key with which a machine proves its identity in a launch, and a name for that key. If Key is nil
+	// or ok is false, the Launcher generates a key, which nodes on other hosts cannot verify.
 	Key  func(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
-	Node string // whose host this is, for people
-	// Withhold names variables of this node's environment that hold secrets: machines don't inherit them.
+	Node string // this node's name, for error messages
+	// Withhold lists the node's environment variables that hold secrets. Wrappers do not inherit them.
 	Withhold []string
 }
 
-// Launcher starts wrappers on this host. It plays the same machines for as long as it is used.
+// Launcher starts wrappers on this host. Its set of simulated machines does not change during its lifetime.
 type Launcher struct {
-	o      Options
-	played func() map[string]bool
+	options           Options
+	simulatedMachines func() map[string]bool
 }
 
-// New makes a Launcher.
-func New(o Options) *Launcher {
-	return &Launcher{o: o, played: sync.OnceValue(func() map[string]bool {
-		played := map[string]bool{}
-		for _, m := range o.Machines() {
-			played[m] = true
+// New returns a Launcher with the given options.
+func New(options Options) *Launcher {
+	return &Launcher{options: options, simulatedMachines: sync.OnceValue(func() map[string]bool {
+		simulated := map[string]bool{}
+		for _, m := range options.Machines() {
+			simulated[m] = true
 		}
-		return played
+		return simulated
 	})}
 }
 
-// DefaultBase gives the directory below which machines keep their state: the one of all wrappers.
+// DefaultBase returns the default for Options.Base, which is the state directory that all wrappers use.
 func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
-// Resolve gives the machines that a job's expression matches. Those that this host plays are up; others can only come from a
-// list, and are among them as with Salt.
+// Resolve returns the machines that match the job's targets, limited to subset if it is not empty. Simulated machines
+// are reported as up. A list target can also name other machines; as with Salt, they are included and reported as down.
 func (l *Launcher) Resolve(_ context.Context, job saltpeter.Job, subset []string, _ bool) ([]saltpeter.Resolved, error) {
-	machines, err := match.Machines(l.o.Machines(), job.TargetType, job.Targets)
+	machines, err := match.Machines(l.options.Machines(), job.TargetType, job.Targets)
 	if err != nil {
 		return nil, err
 	}
-	played := l.played()
-	var out []saltpeter.Resolved
+	simulated := l.simulatedMachines()
+	var resolved []saltpeter.Resolved
 	for _, m := range machines {
 		if len(subset) == 0 || slices.Contains(subset, m) {
-			out = append(out, saltpeter.Resolved{Machine: m, Up: played[m]})
+			resolved = append(resolved, saltpeter.Resolved{Machine: m, Up: simulated[m]})
 		}
 	}
-	return out, nil
+	return resolved, nil
 }
 
-// Ping answers for every machine that this host plays.
+// Ping returns those of the given machines that this host simulates.
 func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) {
-	played := l.played()
-	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !played[m] }), nil
+	simulated := l.simulatedMachines()
+	return slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] }), nil
 }
 
-// Certain reports that a wrapper was started where Publish gave no error.
+// Certain returns true, because all wrappers have definitely started when Publish returns nil.
 func (l *Launcher) Certain() bool { return true }
 
-// Publish starts one wrapper per machine that this host plays, and waits until each has detached. Its error tells of the first
-// that could not be started, and how many others could not; it is an Unstarted where there is nothing that could be.
+// Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. The error
+// describes the first failure and counts the others. It is a *saltpeter.Unstarted if the wrapper binary is missing or
+// cannot be executed.
 func (l *Launcher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
-	return l.onEach(ctx, launch.Machines, func(machine string) error { return l.start(ctx, launch, job, machine, window) })
+	return l.startOnSimulated(ctx, launch.Machines, func(machine string) error { return l.startWrapper(ctx, launch, job, machine, window) })
 }
 
-// onEach starts something on those of the machines that this host plays.
-func (l *Launcher) onEach(ctx context.Context, machines []string, start func(machine string) error) error {
-	played := l.played()
-	here := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !played[m] })
-	never, rest := each(here, start)
-	if len(never) > 0 && sleep.For(ctx, replacing) {
-		again, more := each(slices.Collect(maps.Keys(never)), start)
-		never, rest = again, append(rest, more...)
+// startOnSimulated calls start for each of the machines that this host simulates. If the wrapper binary is unusable, it
+// tries once more after reinstallDelay.
+func (l *Launcher) startOnSimulated(ctx context.Context, machines []string, start func(machine string) error) error {
+	simulated := l.simulatedMachines()
+	selected := slices.DeleteFunc(slices.Clone(machines), func(m string) bool { return !simulated[m] })
+	permanent, transient := startAll(selected, start)
+	if len(permanent) > 0 && sleep.For(ctx, reinstallDelay) {
+		stillPermanent, moreTransient := startAll(slices.Collect(maps.Keys(permanent)), start)
+		permanent, transient = stillPermanent, append(transient, moreTransient...)
 	}
-	if len(never) == 0 {
-		return failures(rest)
+	if len(permanent) == 0 {
+		return summarizeErrors(transient)
 	}
-	return &saltpeter.Unstarted{Why: never, Rest: failures(rest)}
+	return &saltpeter.Unstarted{Why: permanent, Rest: summarizeErrors(transient)}
 }
 
-// replacing is how long a program may be away while somebody installs another in its place.
-const replacing = 300 * time.Millisecond
+// reinstallDelay is how long the wrapper binary may be missing while a new version is being installed.
+const reinstallDelay = 300 * time.Millisecond
 
-// each starts something on machines, and gives why it never can on some, by machine, and what else failed.
-func each(machines []string, start func(machine string) error) (never map[string]string, rest []error) {
+// startAll calls start for the machines concurrently. It returns the reasons for permanent failures, keyed by machine,
+// and the errors of all other failures.
+func startAll(machines []string, start func(machine string) error) (permanent map[string]string, transient []error) {
 	errs := make([]error, len(machines))
 	var g errgroup.Group
-	g.SetLimit(startLimit)
+	g.SetLimit(maxConcurrentStarts)
 	for i, m := range machines {
 		g.Go(func() error {
 			errs[i] = start(m)
 			return nil
 		})
 	}
-	_ = g.Wait() // its errors are in errs
-	never = map[string]string{}
+	_ = g.Wait() // the errors are collected in errs
+	permanent = map[string]string{}
 	for i, err := range errs {
-		if _, ok := errors.AsType[*unusable](err); ok {
-			never[machines[i]] = err.Error()
+		if _, ok := errors.AsType[*unusableError](err); ok {
+			permanent[machines[i]] = err.Error()
 		} else if err != nil {
-			rest = append(rest, err)
+			transient = append(transient, err)
 		}
 	}
-	return never, rest
+	return permanent, transient
 }
 
-// failures makes one error of several. It is short however many there are, since it is recorded at every machine of the launch.
-func failures(errs []error) error {
+// summarizeErrors returns the first error with a count of the others, or nil if errs is empty. The message must stay
+// short, because it is stored for every machine of the launch.
+func summarizeErrors(errs []error) error {
 	switch len(errs) {
 	case 0:
 		return nil
@@ -159,33 +165,36 @@ func failures(errs []error) error {
 	return fmt.Errorf("%w (and %d more failed)", errs[0], len(errs)-1)
 }
 
-// Place implements scheduler.Prestarter: machines are those of this host.
+// Place implements scheduler.Prestarter. It returns the key that matches a job with standby wrappers. The key includes
+// the host name, because simulated machines belong to one host.
 func (l *Launcher) Place(job *saltpeter.Job) string {
 	host, err := os.Hostname()
 	if err != nil {
 		return ""
 	}
-	return host + " " + l.o.Base + " " + job.WrapperPath
+	return host + " " + l.options.Base + " " + job.WrapperPath
 }
 
-// Judged implements scheduler.Prestarter: names decide here.
+// Judged implements scheduler.Prestarter. It returns false, because simulated machines are matched by name and never by
+// their own grains or pillar.
 func (l *Launcher) Judged(*saltpeter.Job) bool { return false }
 
-// Judge implements scheduler.Prestarter.
+// Judge implements scheduler.Prestarter. It returns machines unchanged, because there is no machine data to check.
 func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
-// Summon implements scheduler.Prestarter.
+// Summon implements scheduler.Prestarter. It starts a standby wrapper for each simulated machine.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	return l.onEach(ctx, machines, func(machine string) error { return l.start(ctx, nil, job, machine, spread) })
+	return l.startOnSimulated(ctx, machines, func(machine string) error { return l.startWrapper(ctx, nil, job, machine, spread) })
 }
 
-// start starts a wrapper for a launch and its start window, or without one to wait, which dials within that time.
-func (l *Launcher) start(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration) error {
+// startWrapper starts a wrapper for machine and waits until it detaches. If launch is set, window is its start window.
+// If launch is nil, it starts a standby wrapper that connects within window.
+func (l *Launcher) startWrapper(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration) error {
 	select {
-	case starting <- struct{}{}:
-		defer func() { <-starting }()
+	case startSlots <- struct{}{}:
+		defer func() { <-startSlots }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -193,62 +202,64 @@ func (l *Launcher) start(ctx context.Context, launch *saltpeter.Launch, job *sal
 	if launch != nil {
 		id = launch.ID
 	}
-	m, err := l.prepare(id, machine)
+	paths, err := l.prepareMachine(id, machine)
 	if err != nil {
 		return fmt.Errorf("prepare machine %s: %w", machine, err)
 	}
-	token, pin, err := l.o.Secrets(id)
+	token, pin, err := l.options.Secrets(id)
 	if err != nil {
 		return err
 	}
-	mode, own := []string{"wait"}, []string{"--pin", pin, "--place", l.Place(job), "--spread", window.String()}
+	subcommand, modeFlags := []string{"wait"}, []string{"--pin", pin, "--place", l.Place(job), "--spread", window.String()}
 	if launch != nil {
-		mode, own = []string{"launch", "--id", id.String()}, []string{"--token", token, "--pin", pin, "--window", window.String()}
+		subcommand, modeFlags = []string{"launch", "--id", id.String()}, []string{"--token", token, "--pin", pin, "--window", window.String()}
 	}
-	out, err := bounded.CombinedOutput(l.command(ctx, job.WrapperPath, slices.Concat(mode,
-		[]string{"--machine", machine, "--cluster", l.o.Cluster, "--urls", strings.Join(l.o.URLs(job), ",")}, own,
-		[]string{"--identity", wire.ProofFileKey, "--key", m.key, "--state", m.state})))
+	out, err := bounded.CombinedOutput(l.wrapperCommand(ctx, job.WrapperPath, slices.Concat(subcommand,
+		[]string{"--machine", machine, "--cluster", l.options.Cluster, "--urls", strings.Join(l.options.URLs(job), ",")}, modeFlags,
+		[]string{"--identity", wire.ProofFileKey, "--key", paths.keyFile, "--state", paths.stateDir})))
 	if err == nil {
 		return nil
 	}
-	if never := l.unusable(job.WrapperPath, err); never != nil {
-		return never
+	if unusableErr := l.asUnusable(job.WrapperPath, err); unusableErr != nil {
+		return unusableErr
 	}
-	return fmt.Errorf("start %s on %s: %w%s", job.WrapperPath, machine, err, quoteOutput(out))
+	return fmt.Errorf("start %s on %s: %w%s", job.WrapperPath, machine, err, formatOutputSuffix(out))
 }
 
-// command is the program that lies at a wrapper's path, as machines run it.
-func (l *Launcher) command(ctx context.Context, path string, args []string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, find(path), args...)
-	cmd.Env = environment(os.Environ(), l.o.Withhold)
+// wrapperCommand returns a command that runs the wrapper binary with the environment and working directory of a
+// simulated machine.
+func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, findWrapper(path), args...)
+	cmd.Env = wrapperEnv(os.Environ(), l.options.Withhold)
 	cmd.Dir = "/"
 	return cmd
 }
 
-// find gives where a job's wrapper lies: at its path, or, if that is one of the usual ones, at the other or beside this program.
-func find(path string) string {
+// findWrapper returns the location of a job's wrapper binary. If path is one of the two standard locations and does not
+// exist, it also tries the other one, and then the directory of the running executable.
+func findWrapper(path string) string {
 	first, second := saltpeter.WrapperPlaces(path)
-	places := []string{first, second}
+	candidates := []string{first, second}
 	if self, err := os.Executable(); err == nil && first != second {
-		places = append(places, filepath.Join(filepath.Dir(self), "sp_wrapper"))
+		candidates = append(candidates, filepath.Join(filepath.Dir(self), "sp_wrapper"))
 	}
-	for _, place := range places {
-		if _, err := os.Stat(place); !errors.Is(err, fs.ErrNotExist) {
-			return place
+	for _, candidate := range candidates {
+		if _, err := os.Stat(candidate); !errors.Is(err, fs.ErrNotExist) {
+			return candidate
 		}
 	}
 	return second
 }
 
-// environment is what a machine's wrapper inherits: this node's own settings are none of its business.
-func environment(all, withhold []string) []string {
-	return slices.DeleteFunc(slices.Clone(all), func(kv string) bool {
+// wrapperEnv returns environ without the withheld variables and without those that configure the node itself.
+func wrapperEnv(environ, withhold []string) []string {
+	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return slices.Contains(withhold, name) || strings.HasPrefix(kv, "SALTPETER_") || strings.HasPrefix(kv, "SPCTL_") || strings.HasPrefix(kv, "NOTIFY_SOCKET=") || strings.HasPrefix(kv, "WATCHDOG_")
 	})
 }
 
-func quoteOutput(out []byte) string {
+func formatOutputSuffix(out []byte) string {
 	text := strings.TrimSpace(string(out))
 	if text == "" {
 		return ""

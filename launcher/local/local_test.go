@@ -20,9 +20,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestMatch(t *testing.T) {
+func TestResolveMatchesTargets(t *testing.T) {
 	machines := []string{"local-1", "local-2", "web.1", "a/b", "x]y"}
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		kind    string
 		targets []string
 		want    []string
@@ -41,9 +41,9 @@ func TestMatch(t *testing.T) {
 		{"pcre", []string{`local-\d$`}, []string{"local-1", "local-2"}},
 	} {
 		l := New(Options{Machines: func() []string { return machines }})
-		got, err := l.Resolve(context.Background(), saltpeter.Job{Targets: c.targets, TargetType: c.kind}, nil, false)
+		got, err := l.Resolve(context.Background(), saltpeter.Job{Targets: tc.targets, TargetType: tc.kind}, nil, false)
 		if err != nil {
-			t.Fatalf("%s %q: %v", c.kind, c.targets, err)
+			t.Fatalf("%s %q: %v", tc.kind, tc.targets, err)
 		}
 		var names []string
 		for _, r := range got {
@@ -52,13 +52,13 @@ func TestMatch(t *testing.T) {
 			}
 			names = append(names, r.Machine)
 		}
-		if !slices.Equal(names, c.want) {
-			t.Errorf("%s %q: got %q, want %q", c.kind, c.targets, names, c.want)
+		if !slices.Equal(names, tc.want) {
+			t.Errorf("%s %q: got %q, want %q", tc.kind, tc.targets, names, tc.want)
 		}
 	}
 }
 
-func TestMatchRefusals(t *testing.T) {
+func TestResolveRejectsInvalidTargets(t *testing.T) {
 	for kind, expr := range map[string]string{"grain": "os:Debian", "pcre": "(", "compound": "G@os:Debian"} {
 		l := New(Options{Machines: func() []string { return nil }})
 		_, err := l.Resolve(context.Background(), saltpeter.Job{Targets: []string{expr}, TargetType: kind}, nil, false)
@@ -68,8 +68,8 @@ func TestMatchRefusals(t *testing.T) {
 	}
 }
 
-// The stand-in for sp_wrapper writes its arguments down.
-func TestPublishStartsTheWrapperPerMachine(t *testing.T) {
+// A script replaces sp_wrapper and records its arguments.
+func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 	base := t.TempDir()
 	script := filepath.Join(base, "wrapper")
 	if err := os.WriteFile(script, []byte("#!/bin/sh\necho \"$@\" >> "+base+"/args\ntest \"$5\" != bad || { echo broken; exit 1; }\n"), 0o755); err != nil {
@@ -97,8 +97,8 @@ func TestPublishStartsTheWrapperPerMachine(t *testing.T) {
 	}
 }
 
-// Each stand-in writes down how many are being started.
-func TestManyLaunchesStartInTurn(t *testing.T) {
+// A script replaces sp_wrapper and records how many copies of it are running.
+func TestPublishLimitsConcurrentStarts(t *testing.T) {
 	base := t.TempDir()
 	script := filepath.Join(base, "wrapper")
 	text := "#!/bin/sh\ncd " + base + "\nmkdir now.$$\nls -d now.* | wc -l >> counts\nsleep 0.05\nrmdir now.$$\n"
@@ -107,14 +107,14 @@ func TestManyLaunchesStartInTurn(t *testing.T) {
 	}
 	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a"} }, URLs: func(*saltpeter.Job) []string { return nil },
 		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
-	const launches = 6 * startLimit
-	var all errgroup.Group
+	const launches = 6 * maxConcurrentStarts
+	var group errgroup.Group
 	for i := range launches {
-		all.Go(func() error {
+		group.Go(func() error {
 			return l.Publish(t.Context(), &saltpeter.Launch{ID: saltpeter.LaunchID(i + 1), Machines: []string{"a"}}, &saltpeter.Job{WrapperPath: script}, time.Minute)
 		})
 	}
-	if err := all.Wait(); err != nil {
+	if err := group.Wait(); err != nil {
 		t.Fatal(err)
 	}
 	counts, err := os.ReadFile(filepath.Join(base, "counts"))
@@ -123,7 +123,7 @@ func TestManyLaunchesStartInTurn(t *testing.T) {
 	}
 	seen := strings.Fields(string(counts))
 	for _, n := range seen {
-		if n, err := strconv.Atoi(n); err != nil || n > startLimit {
+		if n, err := strconv.Atoi(n); err != nil || n > maxConcurrentStarts {
 			t.Errorf("%d at a time, %v", n, err)
 		}
 	}
@@ -132,31 +132,31 @@ func TestManyLaunchesStartInTurn(t *testing.T) {
 	}
 }
 
-// Whichever half of a machine's key is lost, or is another key's: at the next start there are two that fit.
-func TestKeyIsMadeWhole(t *testing.T) {
+// If a machine's private or public key is lost or replaced, the next start restores a matching pair.
+func TestPrepareMachineRepairsKeyPair(t *testing.T) {
 	l := New(Options{Base: t.TempDir(), Cluster: "c"})
-	other, err := l.prepare(1, "other")
+	other, err := l.prepareMachine(1, "other")
 	if err != nil {
 		t.Fatal(err)
 	}
-	public := filepath.Join(KeysDir(l.o.Base, "c"), "m.pub.pem")
-	for name, spoil := range map[string]func(m machine) error{
-		"nothing":        func(machine) error { return nil },
-		"no state":       func(m machine) error { return os.RemoveAll(m.state) },
-		"no public half": func(machine) error { return os.Remove(public) },
-		"another's key":  func(m machine) error { return os.Rename(other.key, m.key) },
+	public := filepath.Join(KeysDir(l.options.Base, "c"), "m.pub.pem")
+	for name, damage := range map[string]func(m machinePaths) error{
+		"nothing":        func(machinePaths) error { return nil },
+		"no state":       func(m machinePaths) error { return os.RemoveAll(m.stateDir) },
+		"no public half": func(machinePaths) error { return os.Remove(public) },
+		"another's key":  func(m machinePaths) error { return os.Rename(other.keyFile, m.keyFile) },
 	} {
-		m, err := l.prepare(1, "m")
+		m, err := l.prepareMachine(1, "m")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := spoil(m); err != nil {
+		if err := damage(m); err != nil {
 			t.Fatal(err)
 		}
-		if m, err = l.prepare(1, "m"); err != nil {
+		if m, err = l.prepareMachine(1, "m"); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
-		key, err := machineKey(m.key)
+		key, err := loadOrCreateKey(m.keyFile)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -165,17 +165,18 @@ func TestKeyIsMadeWhole(t *testing.T) {
 			t.Fatalf("%s: %v", name, err)
 		}
 		block, _ := pem.Decode(text)
-		shown, err := x509.ParsePKIXPublicKey(block.Bytes)
-		if err != nil || !key.Public().(ed25519.PublicKey).Equal(shown) {
+		published, err := x509.ParsePKIXPublicKey(block.Bytes)
+		if err != nil || !key.Public().(ed25519.PublicKey).Equal(published) {
 			t.Errorf("%s: the key shown is not the machine's, %v", name, err)
 		}
 	}
 }
 
-// What keeps wrappers from starting for good is told of each machine, and at once; what may pass is not taken for that.
-func TestAProgramThatCantBeExecutedIsToldAtOnce(t *testing.T) {
+// A permanent failure is reported immediately for each machine. A failure that may be temporary is not reported as
+// permanent.
+func TestPublishReportsUnusableBinary(t *testing.T) {
 	dir := t.TempDir()
-	put := func(name, text string, mode os.FileMode) string {
+	writeFile := func(name, text string, mode os.FileMode) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), mode); err != nil {
 			t.Fatal(err)
@@ -186,32 +187,32 @@ func TestAProgramThatCantBeExecutedIsToldAtOnce(t *testing.T) {
 		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
 	launch := &saltpeter.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b", "of another"}}
 	for path, want := range map[string]string{
-		filepath.Join(dir, "nowhere/sp_wrapper"): "is not at " + dir + "/nowhere/sp_wrapper on the host of n1: install it",
-		put("file", "", 0o755) + "/sp_wrapper":   "is not at ",
-		put("plain", "#!/bin/sh\n", 0o644):       "can't be executed on the host of n1 (permission denied)",
-		put("other", "\x7fELFother", 0o755):      "can't be executed on the host of n1 (exec format error)",
-		dir:                                      "can't be executed",
+		filepath.Join(dir, "nowhere/sp_wrapper"):     "is not at " + dir + "/nowhere/sp_wrapper on the host of n1: install it",
+		writeFile("file", "", 0o755) + "/sp_wrapper": "is not at ",
+		writeFile("plain", "#!/bin/sh\n", 0o644):     "can't be executed on the host of n1 (permission denied)",
+		writeFile("other", "\x7fELFother", 0o755):    "can't be executed on the host of n1 (exec format error)",
+		dir: "can't be executed",
 	} {
 		err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: path}, time.Minute)
-		never, ok := errors.AsType[*saltpeter.Unstarted](err)
-		if !ok || never.Rest != nil || len(never.Why) != 2 || !strings.Contains(never.Why["a"], want) {
-			t.Errorf("%s: %v %+v", path, err, never)
+		unstarted, ok := errors.AsType[*saltpeter.Unstarted](err)
+		if !ok || unstarted.Rest != nil || len(unstarted.Why) != 2 || !strings.Contains(unstarted.Why["a"], want) {
+			t.Errorf("%s: %v %+v", path, err, unstarted)
 		}
 		if _, err := l.Check(t.Context(), path, "a", nil, "pin"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("check of %s: %v", path, err)
 		}
 	}
-	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: put("fails", "#!/bin/sh\nexit 1\n", 0o755)}, time.Minute); err == nil || errors.As(err, new(*saltpeter.Unstarted)) {
+	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: writeFile("fails", "#!/bin/sh\nexit 1\n", 0o755)}, time.Minute); err == nil || errors.As(err, new(*saltpeter.Unstarted)) {
 		t.Errorf("one that fails may do better the next time: %v", err)
 	}
 }
 
-// While another version is being installed there may be none for a moment.
-func TestAProgramThatIsBeingReplacedIsWaitedFor(t *testing.T) {
+// The wrapper binary may be missing for a moment while a new version is being installed.
+func TestPublishWaitsForReinstalledBinary(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "sp_wrapper")
 	l := New(Options{Base: dir, Cluster: "c", Machines: func() []string {
-		time.AfterFunc(replacing/3, func() {
+		time.AfterFunc(reinstallDelay/3, func() {
 			if err := os.WriteFile(path+".new", []byte("#!/bin/sh\n"), 0o755); err != nil {
 				t.Error(err)
 			}
@@ -226,7 +227,7 @@ func TestAProgramThatIsBeingReplacedIsWaitedFor(t *testing.T) {
 	}
 }
 
-// What keeps wrappers from starting for now is recorded at every machine: it must not name them all.
+// The error for a temporary failure is stored for every machine, so it must not list all machines.
 func TestPublishErrorIsShort(t *testing.T) {
 	launch := &saltpeter.Launch{ID: 1_795_392_000_000_000}
 	l := New(Options{Base: t.TempDir(), Cluster: "c", Machines: func() []string { return launch.Machines }, URLs: func(*saltpeter.Job) []string { return nil },
@@ -240,37 +241,38 @@ func TestPublishErrorIsShort(t *testing.T) {
 	}
 }
 
-// A key that all nodes know is written where the wrapper reads it; this host's own stays for wrappers that an older program started.
-func TestAKeyThatAllNodesKnow(t *testing.T) {
+// A key from Options.Key is written to a file for the wrapper. The key that this host generated is kept for wrappers
+// that an older version started.
+func TestPrepareMachineUsesDerivedKey(t *testing.T) {
 	_, key, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	known := false
+	useDerived := false
 	l := New(Options{Base: t.TempDir(), Cluster: "c", Key: func(launch saltpeter.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
-		return fmt.Sprint("k", launch), key, known && machine == "m"
+		return fmt.Sprint("k", launch), key, useDerived && machine == "m"
 	}})
-	own, err := l.prepare(1, "m")
+	generated, err := l.prepareMachine(1, "m")
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := filepath.Join(KeysDir(l.o.Base, "c"), "m.pub.pem")
-	before, err := os.ReadFile(shown)
+	publicKeyFile := filepath.Join(KeysDir(l.options.Base, "c"), "m.pub.pem")
+	before, err := os.ReadFile(publicKeyFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	known = true
+	useDerived = true
 	for _, launch := range []saltpeter.LaunchID{2, 2, 3} {
-		m, err := l.prepare(launch, "m")
+		m, err := l.prepareMachine(launch, "m")
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := machineKey(m.key)
-		if err != nil || !got.Equal(key) || m.key == own.key || m.state != own.state {
+		got, err := loadOrCreateKey(m.keyFile)
+		if err != nil || !got.Equal(key) || m.keyFile == generated.keyFile || m.stateDir != generated.stateDir {
 			t.Errorf("launch %d: %+v, %v", launch, m, err)
 		}
 	}
-	if after, err := os.ReadFile(shown); err != nil || !slices.Equal(before, after) {
+	if after, err := os.ReadFile(publicKeyFile); err != nil || !slices.Equal(before, after) {
 		t.Errorf("the key that is shown: %v", err)
 	}
 }

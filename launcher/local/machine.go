@@ -18,64 +18,63 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// machine is where one machine keeps its things.
-type machine struct {
-	state string
-	key   string // private, PEM, PKCS 8
+// machinePaths holds the locations of a simulated machine's files.
+type machinePaths struct {
+	stateDir string
+	keyFile  string // the private key, as PEM-encoded PKCS #8
 }
 
-// KeysDir gives the directory with the public keys of the machines that this host plays for a cluster, one file each,
-// named by wire.KeyFileName.
+// KeysDir returns the directory that holds the public keys of a cluster's simulated machines on this host. Each machine
+// has one file, named by wire.KeyFileName.
 func KeysDir(base, cluster string) string { return filepath.Join(base, cluster, "accepted") }
 
-// stateOf gives the directory of a machine.
-func (l *Launcher) stateOf(name string) string {
-	return filepath.Join(l.o.Base, l.o.Cluster, "machines", url.PathEscape(name))
+// stateDir returns the state directory of the named machine.
+func (l *Launcher) stateDir(name string) string {
+	return filepath.Join(l.options.Base, l.options.Cluster, "machines", url.PathEscape(name))
 }
 
-// prepare makes the machine's directory and key where they are not there yet. The public half of a key that this host makes is shown, for the
-// nodes on it.
-func (l *Launcher) prepare(launch saltpeter.LaunchID, name string) (machine, error) {
-	m := machine{state: l.stateOf(name)}
-	if l.o.Key != nil {
-		if id, key, ok := l.o.Key(launch, name); ok {
-			m.key = filepath.Join(m.state, "key-"+id+".pem")
-			return m, errors.Join(fileutil.MakeStateDir(fileutil.WrapperProgram, m.state), keep(m.key, key))
+// prepareMachine creates the machine's state directory and private key file if they do not exist. If the key is
+// generated on this host, it also writes the public key to KeysDir, where the nodes on this host read it.
+func (l *Launcher) prepareMachine(launch saltpeter.LaunchID, name string) (machinePaths, error) {
+	paths := machinePaths{stateDir: l.stateDir(name)}
+	if l.options.Key != nil {
+		if id, key, ok := l.options.Key(launch, name); ok {
+			paths.keyFile = filepath.Join(paths.stateDir, "key-"+id+".pem")
+			return paths, errors.Join(fileutil.MakeStateDir(fileutil.WrapperProgram, paths.stateDir), writePrivateKey(paths.keyFile, key))
 		}
 	}
-	m.key = filepath.Join(m.state, "key.pem")
-	public := filepath.Join(KeysDir(l.o.Base, l.o.Cluster), wire.KeyFileName(name))
-	for _, dir := range []string{m.state, filepath.Dir(public)} {
+	paths.keyFile = filepath.Join(paths.stateDir, "key.pem")
+	publicKeyFile := filepath.Join(KeysDir(l.options.Base, l.options.Cluster), wire.KeyFileName(name))
+	for _, dir := range []string{paths.stateDir, filepath.Dir(publicKeyFile)} {
 		if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
-			return m, err
+			return paths, err
 		}
 	}
-	key, err := machineKey(m.key)
+	key, err := loadOrCreateKey(paths.keyFile)
 	if err != nil {
-		return m, err
+		return paths, err
 	}
 	der, err := x509.MarshalPKIXPublicKey(key.Public())
 	if err != nil {
-		return m, fmt.Errorf("encode public key: %w", err)
+		return paths, fmt.Errorf("encode public key: %w", err)
 	}
-	return m, replace(public, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
+	return paths, writeIfChanged(publicKeyFile, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// replace writes a file that does not hold the text yet.
-func replace(path string, text []byte) error {
-	if now, err := os.ReadFile(path); err == nil && bytes.Equal(now, text) {
+// writeIfChanged atomically writes text to path, unless the file already has that content.
+func writeIfChanged(path string, text []byte) error {
+	if current, err := os.ReadFile(path); err == nil && bytes.Equal(current, text) {
 		return nil
 	}
 	return fileutil.WriteAtomic(path, text)
 }
 
-// keep writes a private key to a file.
-func keep(path string, key ed25519.PrivateKey) error {
+func writePrivateKey(path string, key ed25519.PrivateKey) error {
 	text, err := encodeKey(key)
 	if err != nil {
 		return err
 	}
-	return replace(path, text)
+	return writeIfChanged(path, text)
 }
 
 func encodeKey(key ed25519.PrivateKey) ([]byte, error) {
@@ -86,11 +85,12 @@ func encodeKey(key ed25519.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), nil
 }
 
-// machineKey reads the machine's key, or makes it. Several nodes of one host may try at once: the first one's stays.
-func machineKey(path string) (ed25519.PrivateKey, error) {
+// loadOrCreateKey reads the private key at path, and generates it first if it does not exist. If several nodes on one
+// host do this at once, all of them use the key that was written first.
+func loadOrCreateKey(path string) (ed25519.PrivateKey, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		if err := makeKey(path); err != nil && !errors.Is(err, fs.ErrExist) {
+		if err := createKeyFile(path); err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
 		text, err = os.ReadFile(path)
@@ -113,7 +113,7 @@ func machineKey(path string) (ed25519.PrivateKey, error) {
 	return key, nil
 }
 
-func makeKey(path string) error {
+func createKeyFile(path string) error {
 	_, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return fmt.Errorf("make key: %w", err)

@@ -10,19 +10,19 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// What the node needs for itself is none of the commands' business.
-func TestSecretsOfTheNodeStayThere(t *testing.T) {
+// Commands must not inherit the node's own secrets and settings.
+func TestPublishWithholdsNodeSecrets(t *testing.T) {
 	base := t.TempDir()
 	script := filepath.Join(base, "wrapper")
 	if err := os.WriteFile(script, []byte("#!/bin/sh\nenv > "+base+"/env\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	set := saltpeter.Settings{SaltAPI: []saltpeter.SaltAPI{{PasswordFile: "/f"}, {PasswordEnv: "SALT_PASSWORD"}}}
+	settings := saltpeter.Settings{SaltAPI: []saltpeter.SaltAPI{{PasswordFile: "/f"}, {PasswordEnv: "SALT_PASSWORD"}}}
 	for _, name := range []string{"SALT_PASSWORD", "SALT_PASSWORDS", "SALTPETER_KEY_FILE"} {
 		t.Setenv(name, "hush")
 	}
 	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a"} }, URLs: func(*saltpeter.Job) []string { return nil },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }, Withhold: set.SecretVariables()})
+		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }, Withhold: settings.SecretVariables()})
 	if err := l.Publish(t.Context(), &saltpeter.Launch{ID: 1, Machines: []string{"a"}}, &saltpeter.Job{WrapperPath: script}, time.Minute); err != nil {
 		t.Fatal(err)
 	}

@@ -12,47 +12,49 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// unusable says why nothing can be started with a program, until somebody does something about it.
-type unusable struct{ why string }
+// unusableError means that the wrapper binary cannot be run until an operator fixes it.
+type unusableError struct{ reason string }
 
-func (u *unusable) Error() string { return u.why }
+func (e *unusableError) Error() string { return e.reason }
 
-// unusable judges why the program at a wrapper's path was not executed; nil where another try may do better.
-func (l *Launcher) unusable(path string, err error) *unusable {
+// asUnusable returns an unusableError if err shows that the binary at path is missing or not executable. It returns nil
+// if another attempt might succeed.
+func (l *Launcher) asUnusable(path string, err error) *unusableError {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-		return &unusable{fmt.Sprintf("sp_wrapper is not at %s on the host of %s: install it there, or set default_wrapper_path in saltpeter_config", path, l.o.Node)}
+		return &unusableError{fmt.Sprintf("sp_wrapper is not at %s on the host of %s: install it there, or set default_wrapper_path in saltpeter_config", path, l.options.Node)}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ELOOP):
-		return &unusable{fmt.Sprintf("%s can't be executed on the host of %s (%v): it must be sp_wrapper for this kind of machine, with mode 0755, on a file system that is not mounted noexec",
-			path, l.o.Node, cause(err))}
+		return &unusableError{fmt.Sprintf("%s can't be executed on the host of %s (%v): it must be sp_wrapper for this kind of machine, with mode 0755, on a file system that is not mounted noexec",
+			path, l.options.Node, unwrapPathError(err))}
 	}
 	return nil
 }
 
-// cause leaves out what was being done: that is said already.
-func cause(err error) error {
+// unwrapPathError strips the operation and path from err, because the surrounding message already includes them.
+func unwrapPathError(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err
 	}
 	return err
 }
 
-// Check has the program at a wrapper's path see whether it could work as a machine of this host, and gives what it says, as JSON. The error says why
-// that can't be known.
+// Check runs "sp_wrapper check" as the given simulated machine and returns its JSON report. It returns an error only if
+// it could not get a report.
 func (l *Launcher) Check(ctx context.Context, path, machine string, urls []string, pin string) ([]byte, error) {
-	const maxReport = 1 << 20 // bytes
-	out, err := bounded.Output(l.command(ctx, path, []string{
-		"check", "--json", "--machine", machine, "--cluster", l.o.Cluster,
-		"--urls", strings.Join(urls, ","), "--pin", pin, "--state", l.stateOf(machine),
-	}), maxReport)
-	if _, ended := errors.AsType[*exec.ExitError](err); ended && len(out) > 0 { // it tells what is wrong
+	const maxReportBytes = 1 << 20
+	out, err := bounded.Output(l.wrapperCommand(ctx, path, []string{
+		"check", "--json", "--machine", machine, "--cluster", l.options.Cluster,
+		"--urls", strings.Join(urls, ","), "--pin", pin, "--state", l.stateDir(machine),
+	}), maxReportBytes)
+	// A failed check exits with an error status, but its report explains the problem.
+	if _, exited := errors.AsType[*exec.ExitError](err); exited && len(out) > 0 {
 		err = nil
 	}
 	if err == nil {
 		return out, nil
 	}
-	if never := l.unusable(path, err); never != nil {
-		return nil, never
+	if unusableErr := l.asUnusable(path, err); unusableErr != nil {
+		return nil, unusableErr
 	}
-	return nil, fmt.Errorf("run %s on the host of %s: %w", path, l.o.Node, err)
+	return nil, fmt.Errorf("run %s on the host of %s: %w", path, l.options.Node, err)
 }
