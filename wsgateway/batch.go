@@ -93,7 +93,8 @@ func (b *batcher) releaseUpdates(updates int, size int64) {
 // adjustReady changes the count of updates that are ready for the next batch, and signals when there are enough for a
 // full one. The arguments are negative when updates leave the queue.
 func (b *batcher) adjustReady(updates int, size int64) {
-	totalUpdates, totalBytes := b.readyUpdates.Add(int64(updates)), b.readyBytes.Add(size)
+	totalUpdates := b.readyUpdates.Add(int64(updates))
+	totalBytes := b.readyBytes.Add(size)
 	if totalUpdates >= int64(b.limits.BatchUpdates) || totalBytes >= b.limits.BatchBytes {
 		sleep.Wake(b.batchFull)
 	}
@@ -134,10 +135,12 @@ func (b *batcher) run(ctx context.Context) {
 		if !ok {
 			return
 		}
-		if err := b.sendBatch(ctx, batch); err == nil {
+		err := b.sendBatch(ctx, batch)
+		if err == nil {
 			backoff = minReportBackoff
 			continue
-		} else if ctx.Err() == nil {
+		}
+		if ctx.Err() == nil {
 			b.log.Debug("report not taken", "updates", batch.updates, "err", err)
 		}
 		if !sleep.For(ctx, backoff/2+rand.N(backoff/2)) {
@@ -225,10 +228,12 @@ func (b *batcher) takeTargetUpdates(target *targetSession, maxUpdates int, maxBy
 		target.queued = false
 		return report, 0, true
 	}
-	maxUpdates, maxBytes = min(maxUpdates, maxUpdatesPerTarget), min(maxBytes, maxBytesPerTarget)
+	maxUpdates = min(maxUpdates, maxUpdatesPerTarget)
+	maxBytes = min(maxBytes, maxBytesPerTarget)
 	size = reportOverhead
 	n := 0
-	pendingCount, pendingBytes := len(target.pending), target.pendingBytes
+	pendingCount := len(target.pending)
+	pendingBytes := target.pendingBytes
 	for ; n < len(target.pending) && n < maxUpdates; n++ {
 		nextSize := updateSize(&target.pending[n])
 		if size+nextSize > maxBytes && (n > 0 || !firstInBatch) {
@@ -243,7 +248,8 @@ func (b *batcher) takeTargetUpdates(target *targetSession, maxUpdates int, maxBy
 	b.adjustReady(-pendingCount, -pendingBytes)
 	target.pendingBytes -= size - reportOverhead
 	target.inFlight = target.pending[:n:n]
-	if target.pending = target.pending[n:]; len(target.pending) == 0 {
+	target.pending = target.pending[n:]
+	if len(target.pending) == 0 {
 		target.pending = nil
 	}
 	return saltpeter.Report{Ref: target.ref, Nonce: target.nonce, Updates: target.inFlight}, size, true

@@ -151,7 +151,8 @@ func (w *fakeWrapper) handleMessage(c *testClient, m *wire.Message) error {
 		}
 		return w.sendFrom(c, max(m.Next, 1))
 	case wire.TypeResumed:
-		if w.ended = m.Done; !m.Done {
+		w.ended = m.Done
+		if !m.Done {
 			return w.sendFrom(c, m.Next)
 		}
 	case wire.TypeExpect:

@@ -141,6 +141,7 @@ func (l *fakeLeader) applyStart(req saltpeter.GrantRequest) saltpeter.GrantRespo
 	case target.state == saltpeter.Launched && !target.kill:
 		target.state, target.nonce = saltpeter.Granted, req.Nonce
 	case target.state == saltpeter.Granted && target.nonce == req.Nonce:
+		// The grant holder repeated its request, and gets the grant again.
 	default:
 		return saltpeter.GrantResponse{Refusal: "the target is " + target.state.String()}
 	}
@@ -159,7 +160,9 @@ func (l *fakeLeader) Resume(_ context.Context, req saltpeter.ResumeRequest) (sal
 	}
 	resp := saltpeter.ResumeResponse{State: target.state, Done: target.done}
 	if target.state >= saltpeter.Granted && target.nonce == req.Nonce {
-		resp.Winner, resp.Next, resp.Kill = true, target.next, target.kill
+		resp.Winner = true
+		resp.Next = target.next
+		resp.Kill = target.kill
 		if target.state == saltpeter.Granted {
 			resp.Spec = &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
 		}
@@ -211,7 +214,10 @@ func (l *fakeLeader) applyReport(report *saltpeter.Report) saltpeter.ReportRespo
 		target.nonce = saltpeter.Nonce{} // a finished target has no grant holder
 	}
 	resp.Later = target.deferOutput
-	resp.Next, resp.Started, resp.Done, resp.Kill = target.next, target.started, target.done, target.kill && !target.done
+	resp.Next = target.next
+	resp.Started = target.started
+	resp.Done = target.done
+	resp.Kill = target.kill && !target.done
 	return resp
 }
 
@@ -221,7 +227,7 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 		if update.Seq > target.next && !l.allowGaps {
 			l.t.Errorf("a gap was passed on: word %d, the record wants %d", update.Seq, target.next)
 		}
-		if update.Seq != target.next || target.seqLimit > 0 && update.Seq >= target.seqLimit {
+		if update.Seq != target.next || (target.seqLimit > 0 && update.Seq >= target.seqLimit) {
 			return
 		}
 		target.next = seqAfter(update)
@@ -235,9 +241,13 @@ func (l *fakeLeader) applyUpdate(target *fakeTarget, update *saltpeter.Update) {
 	case saltpeter.UpdateSkip:
 		target.skipped += update.Skipped
 	case saltpeter.UpdateResult:
-		target.done, target.result, target.state = true, *update, saltpeter.OK
+		target.done = true
+		target.result = *update
+		target.state = saltpeter.OK
 	case saltpeter.UpdateDeclined:
-		target.done, target.result, target.state = true, *update, saltpeter.NotStarted
+		target.done = true
+		target.result = *update
+		target.state = saltpeter.NotStarted
 	case saltpeter.UpdateRemark:
 		target.remarks = append(target.remarks, update.Text)
 	}
@@ -348,13 +358,15 @@ func (c *checkingLeader) Report(ctx context.Context, reports []saltpeter.Report)
 func (c *checkingLeader) beginReport(reports []saltpeter.Report) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.activeCalls++; c.activeCalls > maxConcurrentReports {
+	c.activeCalls++
+	if c.activeCalls > maxConcurrentReports {
 		c.t.Errorf("%d Report calls in flight", c.activeCalls)
 	}
 	updates, size := 0, int64(0)
 	for i := range reports {
 		// A target can be in two calls: one with the last updates of a closed session, and one from the next session.
-		if c.inFlight[reports[i].Ref]++; c.inFlight[reports[i].Ref] > 2 {
+		c.inFlight[reports[i].Ref]++
+		if c.inFlight[reports[i].Ref] > 2 {
 			c.t.Errorf("target %v in three calls", reports[i].Ref)
 		}
 		updates += len(reports[i].Updates)

@@ -67,10 +67,16 @@ func New(cfg Config) *Gateway {
 	limits := cfg.Limits.withDefaults()
 	log := cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	g := &Gateway{
-		cfg: cfg, limits: limits, log: log.With("component", "wsgateway"), metrics: newMetrics(),
-		queueBudget: semaphore.NewWeighted(limits.QueuedBytes),
-		newSessions: make(chan *session), handshakeSlots: make(chan struct{}, limits.Handshakes),
-		sessions: map[*session]struct{}{}, targets: map[saltpeter.TargetRef][]*targetSession{}, sessionsPerMachine: map[string]int{},
+		cfg:                cfg,
+		limits:             limits,
+		log:                log.With("component", "wsgateway"),
+		metrics:            newMetrics(),
+		queueBudget:        semaphore.NewWeighted(limits.QueuedBytes),
+		newSessions:        make(chan *session),
+		handshakeSlots:     make(chan struct{}, limits.Handshakes),
+		sessions:           map[*session]struct{}{},
+		targets:            map[saltpeter.TargetRef][]*targetSession{},
+		sessionsPerMachine: map[string]int{},
 	}
 	g.readBuffers.New = newReadBuffer
 	g.logLimiter = ratelimit.NewLogLimiter(machineLogInterval, machineLogBurst)
@@ -211,7 +217,8 @@ func (g *Gateway) unregister(s *session, machine string, targets []*targetSessio
 	defer g.mu.Unlock()
 	delete(g.sessions, s)
 	if machine != "" {
-		if g.sessionsPerMachine[machine]--; g.sessionsPerMachine[machine] <= 0 {
+		g.sessionsPerMachine[machine]--
+		if g.sessionsPerMachine[machine] <= 0 {
 			delete(g.sessionsPerMachine, machine)
 		}
 	}

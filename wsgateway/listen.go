@@ -87,7 +87,7 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 	// Close the connection after any response other than an upgrade, to free its handshake slot for a wrapper.
 	w.Header().Set("Connection", "close")
 	conn, _ := r.Context().Value(connKey{}).(net.Conn) // set by newHTTPServer for every connection
-	if sniffed, either := conn.(*sniffConn); either {
+	if sniffed, ok := conn.(*sniffConn); ok {
 		tlsConn := sniffed.tlsConn.Load()
 		if tlsConn == nil {
 			g.serveLegacy(w, r)

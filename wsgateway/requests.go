@@ -80,7 +80,7 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 	if err != nil {
 		return err
 	}
-	if previous := s.wrapper; previous != nil && (previous.info.Launch != wrapper.info.Launch || previous.info.Machine != wrapper.info.Machine || previous.nonce != wrapper.nonce) {
+	if s.wrapper != nil && !s.wrapper.matches(wrapper) {
 		return newViolationError("hello changed")
 	}
 	if err := s.verifyToken(ctx, wrapper.info.Launch, msg.Token); err != nil {
@@ -216,8 +216,12 @@ func (s *session) bindOrdinal(ordinal int, ref saltpeter.TargetRef) (*targetSess
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// A standby session may have twice its limit, because some of its targets may already be finished.
-	if s.standby == nil && ordinal >= s.gateway.limits.Runs || s.standby != nil && len(s.targets) >= 2*s.gateway.limits.Waiting {
+	tooManyRuns := ordinal >= s.gateway.limits.Runs
+	if s.standby != nil {
+		// A standby session may have twice its limit, because some of its targets may already be finished.
+		tooManyRuns = len(s.targets) >= 2*s.gateway.limits.Waiting
+	}
+	if tooManyRuns {
 		return nil, newViolationError("too many runs on one session")
 	}
 	for _, target := range s.targets {
@@ -266,10 +270,11 @@ func (s *session) handleStart(ctx context.Context, msg *wire.Message) error {
 
 // requestGrant asks the leader for a grant, and responds to the wrapper with grant, refused or retry.
 func (s *session) requestGrant(ctx context.Context, target *targetSession, wrapper *wrapperIdentity, msg *wire.Message) error {
-	switch allowed, err := s.standby.mayStart(ctx); {
-	case err != nil:
+	allowed, err := s.standby.mayStart(ctx)
+	if err != nil {
 		return err
-	case !allowed:
+	}
+	if !allowed {
 		return s.rejectRun(target, "the machine's key is not accepted any more")
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
@@ -347,7 +352,8 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 		}
 		return s.acceptGrantHolder(target, nonce, msg.Ask, &resp)
 	}
-	if s.failedResumes++; s.failedResumes > s.gateway.limits.Runs {
+	s.failedResumes++
+	if s.failedResumes > s.gateway.limits.Runs {
 		return newViolationError("too many resumes of strangers")
 	}
 	switch {
@@ -372,7 +378,8 @@ func (s *session) acceptGrantHolder(target *targetSession, nonce saltpeter.Nonce
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	wasReady, size := target.queued && target.inFlight == nil, target.pendingBytes
+	wasReady := target.queued && target.inFlight == nil
+	size := target.pendingBytes
 	dropped := target.setGrantHolder(nonce, resp.Next)
 	if wasReady && len(dropped) > 0 {
 		s.gateway.batcher.adjustReady(-len(dropped), -size)
@@ -385,7 +392,8 @@ func (s *session) acceptGrantHolder(target *targetSession, nonce saltpeter.Nonce
 			Type: wire.TypeGrant, Run: target.ordinal, Ask: requestNum, Spec: resp.Spec, Kill: kill, State: resp.State.String(), Next: target.nextSeq,
 		})
 	}
-	if err := s.sendLocked(&wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq}); err != nil {
+	resumed := &wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq}
+	if err := s.sendLocked(resumed); err != nil {
 		return err
 	}
 	if kill {

@@ -83,7 +83,9 @@ func (k *SaltKeys) verifyWithAcceptedKeys(ctx context.Context, machine string, t
 	switch {
 	case len(unavailable) > 0: // an unavailable key might have matched
 		err := errors.Join(unavailable...)
-		if cached := k.lookupCachedKey(machine); len(rejected) == 0 && cached != nil && !errors.Is(err, ErrNoKey) && verifySignature(cached, transcript, signature) == nil {
+		cached := k.lookupCachedKey(machine)
+		mayUseCache := len(rejected) == 0 && cached != nil && !errors.Is(err, ErrNoKey)
+		if mayUseCache && verifySignature(cached, transcript, signature) == nil {
 			return nil
 		}
 		return err

@@ -120,7 +120,9 @@ func TestSaltKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	edPublic, edPrivate, _ := ed25519.GenerateKey(nil)
-	m.keys["small"], m.keys["curve"], m.keys["edward"] = publicPEM(t, small.Public()), publicPEM(t, curve.Public()), publicPEM(t, edPublic)
+	m.keys["small"] = publicPEM(t, small.Public())
+	m.keys["curve"] = publicPEM(t, curve.Public())
+	m.keys["edward"] = publicPEM(t, edPublic)
 	m.keys["pkcs1"] = pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[0].PublicKey)})
 	m.keys["torn"], m.keys["empty"] = m.keys["web-1"][:200], nil
 	m.keys["private"] = pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(keys[0])})
@@ -175,7 +177,8 @@ func TestSaltKeys(t *testing.T) {
 		table[name] = testCase{"web-1", mustSignProof(t, keys[0], p.transcript()), ErrIdentityRefused}
 	}
 	for name, tc := range table {
-		if err := NewSaltKeys(keysFromMasters(m)).Verify(t.Context(), tc.machine, tc.proof, transcript); !errors.Is(err, tc.want) {
+		err := NewSaltKeys(keysFromMasters(m)).Verify(t.Context(), tc.machine, tc.proof, transcript)
+		if !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
 	}
@@ -193,7 +196,10 @@ func TestSaltKeysWithSeveralMasters(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stale, matching, corrupt, weak := masterWith(keyPEM(1)), masterWith(keyPEM(0)), masterWith([]byte("torn")), masterWith(publicPEM(t, small.Public()))
+	stale := masterWith(keyPEM(1))
+	matching := masterWith(keyPEM(0))
+	corrupt := masterWith([]byte("torn"))
+	weak := masterWith(publicPEM(t, small.Public()))
 	for name, tc := range map[string]struct {
 		masters []*fakeMaster
 		want    error
@@ -212,7 +218,7 @@ func TestSaltKeysWithSeveralMasters(t *testing.T) {
 		"a stale one between, one away": {[]*fakeMaster{unreachable, stale, matching}, nil},
 	} {
 		err := NewSaltKeys(keysFromMasters(tc.masters...)).Verify(t.Context(), "web-1", ownProof, transcript)
-		if !errors.Is(err, tc.want) || tc.want == ErrIdentityUnavailable && errors.Is(err, ErrIdentityRefused) {
+		if !errors.Is(err, tc.want) || (tc.want == ErrIdentityUnavailable && errors.Is(err, ErrIdentityRefused)) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
 	}

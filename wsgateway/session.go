@@ -65,6 +65,11 @@ type wrapperIdentity struct {
 	nonce saltpeter.Nonce
 }
 
+// matches reports whether other has the same launch, machine and nonce.
+func (w *wrapperIdentity) matches(other *wrapperIdentity) bool {
+	return w.info.Launch == other.info.Launch && w.info.Machine == other.info.Machine && w.nonce == other.nonce
+}
+
 // closeError is the reason for closing a session. Handlers return it as an error, and the writer sends it to the peer
 // in the close frame.
 type closeError struct {
@@ -196,7 +201,8 @@ func (s *session) prepareRead() error {
 			return err
 		}
 	}
-	now, idleTimeout := time.Now(), max(s.gateway.limits.Idle, 3*s.heartbeatInterval)
+	now := time.Now()
+	idleTimeout := max(s.gateway.limits.Idle, 3*s.heartbeatInterval)
 	// Setting a deadline costs a timer operation, so do it only after a quarter of the timeout has passed.
 	if s.authenticated && now.Sub(s.deadlineSetAt) > idleTimeout/4 {
 		s.deadlineSetAt = now

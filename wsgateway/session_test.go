@@ -88,7 +88,9 @@ func TestResumeAfterRejectedHello(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.withTarget(testRef, func(target *fakeTarget) {
-			target.state, target.nonce, target.next = saltpeter.Started, nonceFor("a"), 5
+			target.state = saltpeter.Started
+			target.nonce = nonceFor("a")
+			target.next = 5
 		})
 		c := startGateway(t, leader, nil).mustDial()
 		m := newHello(testLaunch, "web-1", "a")
@@ -206,7 +208,9 @@ func TestResumeRetriesUntilLeaderReturns(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.withTarget(testRef, func(target *fakeTarget) {
-			target.state, target.nonce, target.next = saltpeter.Started, nonceFor("a"), 5
+			target.state = saltpeter.Started
+			target.nonce = nonceFor("a")
+			target.next = 5
 		})
 		leaderReturnsAt := time.Now().Add(time.Minute)
 		leader.fault = func(string) (commits, responds bool) { up := time.Now().After(leaderReturnsAt); return up, up }
@@ -360,7 +364,11 @@ func TestResume(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				leader := newFakeLeaderWithTarget(t)
 				leader.withTarget(testRef, func(target *fakeTarget) {
-					target.state, target.done, target.deleted, target.kill, target.next = tc.state, tc.done, tc.deleted, tc.kill, 5
+					target.state = tc.state
+					target.done = tc.done
+					target.deleted = tc.deleted
+					target.kill = tc.kill
+					target.next = 5
 					if !tc.done {
 						target.nonce = nonce
 					}
@@ -481,7 +489,9 @@ func TestDeclinedAfterRejection(t *testing.T) {
 			c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
 			c.expectMessage(wire.TypeRefused)
 			c.send(&wire.Message{Type: wire.TypeDeclined, Code: 254, Text: "too late"})
-			if m := c.nextMessage(); ended != (m.Type == wire.TypeAck && m.Ended) || !ended && m.Type != wire.TypeRefused {
+			m := c.nextMessage()
+			gotFinalAck := m.Type == wire.TypeAck && m.Ended
+			if ended != gotFinalAck || (!ended && m.Type != wire.TypeRefused) {
 				t.Fatalf("%s: %+v", wrapperName, m)
 			}
 		}

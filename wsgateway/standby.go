@@ -250,7 +250,8 @@ func (s *session) pruneTargets(ordinal int, ref saltpeter.TargetRef) (pruned []*
 		finished := target.finished && !target.ackDue && !target.queued && len(target.pending) == 0
 		// The run was sent to the wrapper again after the wrapper had given up on it.
 		relaunched := target.ref == ref && target.ordinal < ordinal && !target.holdsGrant
-		if finished || relaunched || !target.rejectedAt.IsZero() && time.Since(target.rejectedAt) > rejectedRunTTL {
+		rejectedLongAgo := !target.rejectedAt.IsZero() && time.Since(target.rejectedAt) > rejectedRunTTL
+		if finished || relaunched || rejectedLongAgo {
 			pruned = append(pruned, target)
 		} else {
 			kept = append(kept, target)
@@ -267,7 +268,9 @@ func (sb *standbySession) recheckKeyIfDue(ctx context.Context) error {
 	if sb == nil || !sb.acceptsLaunches || sb.checkingKey.Load() {
 		return nil
 	}
-	if elapsed := time.Since(sb.keyCheckedAt); elapsed < sb.session.gateway.limits.ProveEvery && !(sb.keyCheckFailed.Load() && elapsed >= keyRetryDelay) {
+	elapsed := time.Since(sb.keyCheckedAt)
+	retryDue := sb.keyCheckFailed.Load() && elapsed >= keyRetryDelay
+	if elapsed < sb.session.gateway.limits.ProveEvery && !retryDue {
 		return nil
 	}
 	sb.keyCheckedAt = time.Now()
@@ -289,7 +292,10 @@ func (sb *standbySession) currentFingerprint() string {
 // mayStart reports whether the machine's key is still accepted. It verifies the key again if its fingerprint has
 // changed or it was revoked. It returns true if sb is nil.
 func (sb *standbySession) mayStart(ctx context.Context) (bool, error) {
-	if sb == nil || !sb.keyRevoked.Load() && sb.keyFingerprint.Load() == sb.currentFingerprint() {
+	if sb == nil {
+		return true, nil
+	}
+	if !sb.keyRevoked.Load() && sb.keyFingerprint.Load() == sb.currentFingerprint() {
 		return true, nil
 	}
 	err := sb.recheckKey(ctx)

@@ -89,7 +89,8 @@ func (t *targetSession) admitUpdate(update *saltpeter.Update) (accept bool) {
 		t.ackDue = true
 		return false
 	case !isNumbered(update.Kind): // a wrapper sends each unnumbered kind once per connection
-		accept, t.seenKinds[update.Kind] = !t.seenKinds[update.Kind], true
+		accept = !t.seenKinds[update.Kind]
+		t.seenKinds[update.Kind] = true
 		t.ackDue = t.ackDue || !accept
 		return accept
 	case update.Seq == t.nextSeq && !t.isPaused():
@@ -116,7 +117,11 @@ func (t *targetSession) setGrantHolder(nonce saltpeter.Nonce, next uint64) (drop
 		return nil // a repeated grant on the session that already holds it
 	}
 	dropped = t.dropPending()
-	t.nonce, t.holdsGrant, t.superseded, t.finished, t.hasGap = nonce, true, false, false, false
+	t.nonce = nonce
+	t.holdsGrant = true
+	t.superseded = false
+	t.finished = false
+	t.hasGap = false
 	t.nextSeq = max(next, 1)
 	t.committedNext = t.nextSeq
 	return dropped
@@ -136,7 +141,10 @@ func (t *targetSession) applyResponse(resp *saltpeter.ReportResponse) (dropped [
 		t.holdsGrant = false
 		return t.dropPending()
 	}
-	t.committedNext, t.started, t.ended, t.ackDue = resp.Next, resp.Started, resp.Done, true
+	t.committedNext = resp.Next
+	t.started = resp.Started
+	t.ended = resp.Done
+	t.ackDue = true
 	t.finished = t.finished || resp.Done
 	switch {
 	case resp.Done:
@@ -145,7 +153,9 @@ func (t *targetSession) applyResponse(resp *saltpeter.ReportResponse) (dropped [
 		// The leader accepted only some of the updates, so the pending ones would leave a gap. If the leader deferred
 		// the rest, expect is not sent until the next heartbeat.
 		dropped = t.dropNumbered()
-		t.nextSeq, t.hasGap, t.expectDue = resp.Next, true, !resp.Later
+		t.nextSeq = resp.Next
+		t.hasGap = true
+		t.expectDue = !resp.Later
 		if resp.Later {
 			t.pausedUntil = time.Now().Add(deferredOutputDelay)
 		}
@@ -181,5 +191,6 @@ func (t *targetSession) requeueInFlight() {
 		t.pendingBytes += updateSize(&t.inFlight[i])
 	}
 	// inFlight has no spare capacity (see takeTargetUpdates), so append cannot overwrite the pending updates.
-	t.pending, t.inFlight = append(t.inFlight, t.pending...), nil
+	t.pending = append(t.inFlight, t.pending...)
+	t.inFlight = nil
 }

@@ -51,7 +51,9 @@ func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) er
 		if msg.Unmatched {
 			cause = saltpeter.EndUnmatched
 		}
-		update.Kind, update.Code, update.Cause = saltpeter.UpdateDeclined, msg.Code, cause
+		update.Kind = saltpeter.UpdateDeclined
+		update.Code = msg.Code
+		update.Cause = cause
 	case wire.TypeRemark:
 		update.Kind = saltpeter.UpdateRemark
 	case wire.TypeSoft:
@@ -61,7 +63,11 @@ func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) er
 		if !ok || msg.Seq == 0 {
 			return newMalformedError("result without number or cause")
 		}
-		update.Kind, update.Seq, update.Code, update.Signal, update.Cause = saltpeter.UpdateResult, msg.Seq, msg.Code, msg.Signal, cause
+		update.Kind = saltpeter.UpdateResult
+		update.Seq = msg.Seq
+		update.Code = msg.Code
+		update.Signal = msg.Signal
+		update.Cause = cause
 	}
 	return s.handleUpdate(ctx, msg.Run, &update)
 }
@@ -231,7 +237,8 @@ func (s *session) supersede(target *targetSession, nonce saltpeter.Nonce) {
 		s.mu.Unlock()
 		return
 	}
-	target.holdsGrant, target.superseded = false, true
+	target.holdsGrant = false
+	target.superseded = true
 	holdsOtherGrants := slices.ContainsFunc(s.targets, func(other *targetSession) bool { return other.holdsGrant })
 	s.mu.Unlock()
 	s.gateway.detach(target)
@@ -245,7 +252,8 @@ func (s *session) supersede(target *targetSession, nonce saltpeter.Nonce) {
 func (s *session) kill(target *targetSession, grace time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	target.killCommitted, target.killGrace = true, grace
+	target.killCommitted = true
+	target.killGrace = grace
 	if target.holdsGrant && !target.finished {
 		s.shutdownOnError(s.sendKillLocked(target))
 	}
@@ -261,8 +269,10 @@ func (s *session) sendKillLocked(target *targetSession) error {
 // leader. It forwards the heartbeat only for targets whose grant this session holds, because a beat from any other
 // wrapper does not show that the grant holder is alive.
 func (s *session) handleHeartbeat(msg *wire.Message) error {
-	if interval := time.Duration(min(max(msg.AfterMS, 0), maxHeartbeatInterval.Milliseconds())) * time.Millisecond; interval != s.heartbeatInterval {
-		s.heartbeatInterval, s.deadlineSetAt = interval, time.Time{}
+	interval := time.Duration(min(max(msg.AfterMS, 0), maxHeartbeatInterval.Milliseconds())) * time.Millisecond
+	if interval != s.heartbeatInterval {
+		s.heartbeatInterval = interval
+		s.deadlineSetAt = time.Time{}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -275,7 +285,9 @@ func (s *session) handleHeartbeat(msg *wire.Message) error {
 			continue
 		}
 		s.gateway.heartbeats.add(target.ref)
-		target.expectDue = target.expectDue || target.hasGap && !target.isPaused()
+		if target.hasGap && !target.isPaused() {
+			target.expectDue = true
+		}
 	}
 	s.ensureWriter()
 	return nil

@@ -99,14 +99,15 @@ func (s *session) writeLoop() {
 }
 
 func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
-	if len(messages) == 0 || closeErr != nil && closeErr.connLost {
+	if len(messages) == 0 || (closeErr != nil && closeErr.connLost) {
 		return nil
 	}
 	if err := s.conn.SetWriteDeadline(time.Now().Add(s.gateway.limits.Write)); err != nil {
 		return err
 	}
 	for _, data := range messages {
-		if err := s.ws.Write(context.Background(), websocket.MessageText, data); err != nil { // limited by the write deadline
+		// The write deadline limits this call.
+		if err := s.ws.Write(context.Background(), websocket.MessageText, data); err != nil {
 			return err
 		}
 	}
@@ -119,26 +120,34 @@ func (s *session) writeAll(messages [][]byte, closeErr *closeError) error {
 func (s *session) drainOutbox() ([][]byte, *closeError) {
 	messages := s.outbox
 	s.outbox = nil
-	if s.closeErr == nil || !s.closeErr.connLost {
-		for _, target := range s.targets {
-			if target.expectDue {
-				target.expectDue = false
-				messages = append(messages, appendAckOrExpect(nil, wire.TypeExpect, target.ordinal, target.nextSeq, false, false))
-			}
-			if target.ackDue {
-				target.ackDue = false
-				messages = append(messages, appendAckOrExpect(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started, target.ended))
-			}
+	if s.closeErr != nil && s.closeErr.connLost {
+		return messages, s.closeErr
+	}
+	for _, target := range s.targets {
+		if target.expectDue {
+			target.expectDue = false
+			expect := appendAckOrExpect(nil, wire.TypeExpect, target.ordinal, target.nextSeq, false, false)
+			messages = append(messages, expect)
 		}
-		if s.beatDue {
-			msg := &wire.Message{Type: wire.TypeBeat, N: s.lastBeat, LeaderAge: s.gateway.leaderAgeMillis(), Stay: s.standby != nil && s.gateway.cfg.Waiters.Stay()}
-			if s.urlsDue {
-				msg.URLs = s.urls
-			}
-			s.beatDue, s.urlsDue = false, false
-			if data, err := wire.Encode(msg); err == nil {
-				messages = append(messages, data)
-			}
+		if target.ackDue {
+			target.ackDue = false
+			ack := appendAckOrExpect(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started, target.ended)
+			messages = append(messages, ack)
+		}
+	}
+	if s.beatDue {
+		msg := &wire.Message{
+			Type:      wire.TypeBeat,
+			N:         s.lastBeat,
+			LeaderAge: s.gateway.leaderAgeMillis(),
+			Stay:      s.standby != nil && s.gateway.cfg.Waiters.Stay(),
+		}
+		if s.urlsDue {
+			msg.URLs = s.urls
+		}
+		s.beatDue, s.urlsDue = false, false
+		if data, err := wire.Encode(msg); err == nil {
+			messages = append(messages, data)
 		}
 	}
 	return messages, s.closeErr

@@ -82,7 +82,8 @@ func GatewayURL(node *config.Node, ln net.Listener, localOnly bool) string {
 		host = advertised
 	} else if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
 		// The listener is bound to all addresses.
-		if host = node.Name; localOnly {
+		host = node.Name
+		if localOnly {
 			host = "127.0.0.1"
 		}
 	}

@@ -52,7 +52,8 @@ func (k *LaunchKeys) Name(ctx context.Context, lead *commit.Leadership) error {
 	proposeCtx, cancel := context.WithTimeout(ctx, setLaunchKeyTimeout)
 	defer cancel()
 	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.Newest()})
-	if errors.Is(err, commit.ErrTooOld) || proposeCtx.Err() != nil && ctx.Err() == nil {
+	timedOut := proposeCtx.Err() != nil && ctx.Err() == nil
+	if errors.Is(err, commit.ErrTooOld) || timedOut {
 		k.Log.Debug("key of launches not named yet", "err", err)
 		return nil // the caller tries again later
 	}

@@ -57,7 +57,8 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 			return nil, err
 		}
 		view = l.options.State.View()
-		if targets = view.LaunchedOn(info.Launch, info.Machine); len(targets) == 0 {
+		targets = view.LaunchedOn(info.Launch, info.Machine)
+		if len(targets) == 0 {
 			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q", info.Launch, info.Machine)
 		}
 	}
@@ -80,7 +81,8 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 // lookupRunAndJob returns a target's run and the job definition of that run. ok is false if either is no longer in the
 // replicated state.
 func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Run, job *saltpeter.Job, ok bool) {
-	if run, ok = view.Run(ref.Run); ok {
+	run, ok = view.Run(ref.Run)
+	if ok {
 		job, ok = view.Definition(run.Digest)
 	}
 	return run, job, ok
@@ -91,7 +93,8 @@ func lookupRunAndJob(view *fsm.View, ref saltpeter.TargetRef) (run *saltpeter.Ru
 func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	// A granted target's silence is measured from its request, so record the contact before the commit. A request for
 	// another machine's target does not count as contact.
-	if target, ok := l.options.State.View().Target(req.Ref); ok && target.Launch == req.Sight.Launch && target.Machine == req.Sight.Machine {
+	target, ok := l.options.State.View().Target(req.Ref)
+	if ok && target.Launch == req.Sight.Launch && target.Machine == req.Sight.Machine {
 		l.options.Launched(req.Sight)
 		if target.State == saltpeter.Launched || target.Nonce == req.Nonce {
 			l.options.Scheduler.Contact(req.Ref)
@@ -101,18 +104,21 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		}
 	}
 	outcome, decided, err := l.checkAlreadyDecided(ctx, req.Ref, &req.Sight, req.Nonce)
-	if err == nil && !decided {
-		var result any
-		if result, err = l.options.Committer.Propose(ctx, cluster.High, l.options.Committer.WrapperEnv(), &fsm.StartTarget{Ask: req}); err == nil {
-			outcome = result.(fsm.TargetAsked)
-		}
-	}
 	if err != nil {
 		return saltpeter.GrantResponse{}, err
 	}
+	if !decided {
+		committer := l.options.Committer
+		result, err := committer.Propose(ctx, cluster.High, committer.WrapperEnv(), &fsm.StartTarget{Ask: req})
+		if err != nil {
+			return saltpeter.GrantResponse{}, err
+		}
+		outcome = result.(fsm.TargetAsked)
+	}
 	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
 	if outcome.Granted {
-		if resp.Spec = l.buildSpec(req.Ref); resp.Spec == nil {
+		resp.Spec = l.buildSpec(req.Ref)
+		if resp.Spec == nil {
 			return resp, fmt.Errorf("spec of granted target %+v is gone", req.Ref)
 		}
 	}
@@ -122,16 +128,20 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 // checkAlreadyDecided reports whether a request would leave the state unchanged, and if so returns its outcome. It
 // waits for a barrier before it trusts the replicated state. If the grant holder's machine may have rebooted, a
 // different wrapper is rejected at once, so that it is not recorded as a second host with the same name.
-func (l *Leader) checkAlreadyDecided(ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (outcome fsm.TargetAsked, settled bool, err error) {
-	if target, _ := l.options.State.View().Target(ref); l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
+func (l *Leader) checkAlreadyDecided(ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (outcome fsm.TargetAsked, decided bool, err error) {
+	target, _ := l.options.State.View().Target(ref)
+	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
 		return fsm.TargetAsked{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
 	}
-	if _, settled = l.options.State.View().Settled(ref, info, nonce); settled {
-		if err = l.sharedBarrier(ctx); err == nil {
-			outcome, settled = l.options.State.View().Settled(ref, info, nonce)
-		}
+	_, decided = l.options.State.View().Settled(ref, info, nonce)
+	if !decided {
+		return fsm.TargetAsked{}, false, nil
 	}
-	return outcome, settled, err
+	if err := l.sharedBarrier(ctx); err != nil {
+		return fsm.TargetAsked{}, true, err
+	}
+	outcome, decided = l.options.State.View().Settled(ref, info, nonce)
+	return outcome, decided, nil
 }
 
 // remainingDelay returns how much is left of a delay that began when target was launched. The result never exceeds
@@ -179,7 +189,8 @@ func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.Spec {
 	}
 	// An older wrapper would ignore the secrets and limits, so it gets a command that fails instead.
 	if len(spec.Secrets)+len(spec.Limits) > 0 {
-		spec.Script, spec.Command = spec.Command, saltpeter.TooOldCommand
+		spec.Script = spec.Command
+		spec.Command = saltpeter.TooOldCommand
 	}
 	return spec
 }
@@ -240,7 +251,8 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 	var reconnected []saltpeter.Report
 	for _, ref := range refs {
 		l.options.Scheduler.Contact(ref)
-		if target, ok := view.Target(ref); ok && target.Presumed && target.Won && !target.Back && target.StartedMillis != 0 {
+		target, ok := view.Target(ref)
+		if ok && target.Presumed && target.Won && !target.Back && target.StartedMillis != 0 {
 			reconnected = append(reconnected, saltpeter.Report{Ref: ref, Nonce: target.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}})
 		}
 	}
@@ -258,7 +270,9 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	// The local gateway keeps using its slice until the updates are committed, so modify a copy.
 	reports = slices.Clone(reports)
-	admitted, view, diskShort := make([]admission, len(reports)), l.options.State.View(), l.options.DiskShort()
+	admitted := make([]admission, len(reports))
+	view := l.options.State.View()
+	diskShort := l.options.DiskShort()
 	for i := range reports {
 		deferred := false
 		if diskShort {

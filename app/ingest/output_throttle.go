@@ -31,10 +31,12 @@ type admission struct {
 // with a skip update that records only the number of bytes.
 func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result admission) {
 	target, known := view.Target(report.Ref)
-	if target.Done || target.Won && target.Nonce != report.Nonce {
+	if target.Done || (target.Won && target.Nonce != report.Nonce) {
 		return admission{} // the state machine would reject all updates
 	}
-	maxStored, allowance, nextSeq := maxStoredBytes(view, report.Ref), l.chunkLimiter.Room(report.Ref), target.NextSeq
+	maxStored := maxStoredBytes(view, report.Ref)
+	allowance := l.chunkLimiter.Room(report.Ref)
+	nextSeq := target.NextSeq
 	for _, update := range report.Updates {
 		if update.Seq != 0 && result.deferred {
 			continue
@@ -42,10 +44,12 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 		if known && target.Stored+uint64(len(update.Data)) > maxStored {
 			update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: update.Seq, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data))}
 		}
-		if cost := chunkCost(&update, nextSeq); cost > 0 && result.cost+cost > allowance {
+		cost := chunkCost(&update, nextSeq)
+		if cost > 0 && result.cost+cost > allowance {
 			result.deferred = true
 			continue
-		} else if update.Seq != 0 {
+		}
+		if update.Seq != 0 {
 			result.cost += cost
 			nextSeq = max(nextSeq, update.Seq+max(update.Covers, 1))
 			target.Stored += uint64(len(update.Data))
@@ -58,8 +62,11 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 // chunkCost returns the number of chunks that update counts as for the rate limit. nextSeq is the sequence number that
 // the state machine expects.
 func chunkCost(update *saltpeter.Update, nextSeq uint64) int {
-	inOrder := update.Seq == nextSeq
-	if update.Seq == 0 || inOrder && (update.Seq <= freeChunks || len(update.Data) >= largeChunkBytes) {
+	if update.Seq == 0 {
+		return 0
+	}
+	exempt := update.Seq <= freeChunks || len(update.Data) >= largeChunkBytes
+	if update.Seq == nextSeq && exempt {
 		return 0
 	}
 	return 1 + len(update.Data)/largeChunkBytes

@@ -61,8 +61,10 @@ func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 		ref := store.Grant("j")
 		seq := uint64(1)
 		sendOutput := func(data []byte) {
-			got, err := leader.Report(t.Context(), []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}}})
-			if seq++; err != nil || got[0].Later || got[0].Next != seq {
+			updates := []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}
+			got, err := leader.Report(t.Context(), []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}})
+			seq++
+			if err != nil || got[0].Later || got[0].Next != seq {
 				t.Fatalf("piece %d: %+v, %v", seq-1, got, err)
 			}
 		}
@@ -86,7 +88,7 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)}, {Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
 		{Kind: saltpeter.UpdateOutput, Seq: 3, Data: []byte("c")}}}
 	for i, update := range leader.admitReport(store.View(), &report).updates {
-		if len(update.Data) > 250 || len(update.Data) == 0 && update.Skipped != 60_000 || update.Seq != report.Updates[i].Seq {
+		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) || update.Seq != report.Updates[i].Seq {
 			t.Errorf("update %d: %d bytes, %d left out", i, len(update.Data), update.Skipped)
 		}
 	}
@@ -113,7 +115,9 @@ func TestNoOpRequestsShareBarriers(t *testing.T) {
 		var barriers atomic.Int32
 		_, leader := newTestLeader(t, nil)
 		// With a nil Committer, any attempt to propose an entry panics.
-		leader.options.State, leader.options.Committer, leader.options.Scheduler = store.Store, nil, nopScheduler{}
+		leader.options.State = store.Store
+		leader.options.Committer = nil
+		leader.options.Scheduler = nopScheduler{}
 		leader.sharedBarrier = SharedBarrier(func(context.Context) error { barriers.Add(1); return nil })
 		target, _ := store.View().Target(ref)
 		info := saltpeter.WrapperInfo{Launch: target.Launch, Machine: "m", BootID: "b"}
@@ -122,17 +126,23 @@ func TestNoOpRequestsShareBarriers(t *testing.T) {
 			var wg sync.WaitGroup
 			for range 50 {
 				wg.Go(func() {
-					if resp, err := leader.Start(t.Context(), saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{2}, Ask: 1}); err != nil || resp.Granted || resp.Refusal == "" {
+					req := saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{2}, Ask: 1}
+					resp, err := leader.Start(t.Context(), req)
+					if err != nil || resp.Granted || resp.Refusal == "" {
 						t.Errorf("a second wrapper: %+v, %v", resp, err)
 					}
-					if resp, err := leader.Start(t.Context(), saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}); err != nil || !resp.Granted || resp.Spec == nil {
+					req = saltpeter.GrantRequest{Sight: info, Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 2}
+					resp, err = leader.Start(t.Context(), req)
+					if err != nil || !resp.Granted || resp.Spec == nil {
 						t.Errorf("the winner again: %+v, %v", resp, err)
 					}
-					if _, err := leader.RefuseLock(t.Context(), saltpeter.LockRefusal{Sight: info, Ref: ref}); err != nil {
+					_, err = leader.RefuseLock(t.Context(), saltpeter.LockRefusal{Sight: info, Ref: ref})
+					if err != nil {
 						t.Errorf("a lock after the grant: %v", err)
 					}
-					if resp, err := leader.Resume(t.Context(), saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}}); err != nil || resp.Winner {
-						t.Errorf("a stranger resumes: %+v, %v", resp, err)
+					resumed, err := leader.Resume(t.Context(), saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}})
+					if err != nil || resumed.Winner {
+						t.Errorf("a stranger resumes: %+v, %v", resumed, err)
 					}
 				})
 			}

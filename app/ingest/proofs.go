@@ -41,7 +41,8 @@ func (p *Proofs) Verify(ctx context.Context, machine string, proof *wire.Proof, 
 // activeVerifier returns the verifier that the active settings require. Simulated machines have key files instead of
 // Salt keys.
 func (p *Proofs) activeVerifier() wsgateway.Identity {
-	switch settings := p.settings(); {
+	settings := p.settings()
+	switch {
 	case settings.WrapperIdentity == saltpeter.IdentityToken:
 		return wsgateway.AnyMachine{}
 	case settings.Launcher == saltpeter.LauncherLocal:

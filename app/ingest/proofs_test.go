@@ -36,7 +36,8 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 		settings := saltpeter.Settings{Launcher: tc.launcher, WrapperIdentity: tc.identity}
 		for _, offered := range []*wire.Proof{nil, {Kind: wire.ProofFileKey}, {Kind: wire.ProofSaltKey}, {Kind: "token"}} {
 			err := newTestProofs(&settings, nopBarrier).Verify(t.Context(), "m", offered, nil)
-			if wantOK := tc.proof == "" || offered != nil && offered.Kind == tc.proof; wantOK != (err == nil) || !wantOK && !errors.Is(err, wsgateway.ErrIdentityRefused) {
+			wantOK := tc.proof == "" || (offered != nil && offered.Kind == tc.proof)
+			if wantOK != (err == nil) || (!wantOK && !errors.Is(err, wsgateway.ErrIdentityRefused)) {
 				t.Errorf("launcher %s, wrapper_identity %s, offered %+v: %v", tc.launcher, tc.identity, offered, err)
 			}
 		}
@@ -51,14 +52,17 @@ func TestProofsRejectsOnlyAfterBarrier(t *testing.T) {
 	settings := saltpeter.Settings{Launcher: "local", WrapperIdentity: "salt-key"}
 	proof := &wire.Proof{Kind: wire.ProofSaltKey}
 	barrierErr := errors.New("cut off")
-	if err := newTestProofs(&settings, func(context.Context) error { return barrierErr }).Verify(t.Context(), "m", proof, nil); !errors.Is(err, wsgateway.ErrIdentityUnavailable) || !errors.Is(err, barrierErr) {
+	failingBarrier := func(context.Context) error { return barrierErr }
+	err := newTestProofs(&settings, failingBarrier).Verify(t.Context(), "m", proof, nil)
+	if !errors.Is(err, wsgateway.ErrIdentityUnavailable) || !errors.Is(err, barrierErr) {
 		t.Errorf("cut off from the leader: %v", err)
 	}
 	catchUp := func(context.Context) error { settings.Launcher = "salt"; return nil }
 	if err := newTestProofs(&settings, catchUp).Verify(t.Context(), "m", proof, nil); err != nil {
 		t.Errorf("behind: %v", err)
 	}
-	if err := newTestProofs(&settings, catchUp).Verify(t.Context(), "m", &wire.Proof{Kind: wire.ProofFileKey}, nil); !errors.Is(err, wsgateway.ErrIdentityRefused) {
+	err = newTestProofs(&settings, catchUp).Verify(t.Context(), "m", &wire.Proof{Kind: wire.ProofFileKey}, nil)
+	if !errors.Is(err, wsgateway.ErrIdentityRefused) {
 		t.Errorf("a kind that is asked for no more: %v", err)
 	}
 }

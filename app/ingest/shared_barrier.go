@@ -36,7 +36,9 @@ type barrierRound struct {
 // that context is canceled, the other callers get the error too and have to retry.
 func (g *barrierGroup) wait(ctx context.Context) error {
 	g.mu.Lock()
-	round, isFirst, delay := g.next, g.next == nil, time.Until(g.lastStart.Add(minBarrierInterval))
+	round := g.next
+	isFirst := g.next == nil
+	delay := time.Until(g.lastStart.Add(minBarrierInterval))
 	if isFirst {
 		round = &barrierRound{done: make(chan struct{})}
 		g.next = round

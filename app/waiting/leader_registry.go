@@ -65,7 +65,9 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	ready := make(chan struct{})
 	r.mu.Lock()
 	r.leadingSince = time.Now()
-	r.ready, r.nodes, r.wrappers = ready, make(map[string]*nodeState), make(map[standbyKey][]standbyEntry)
+	r.ready = ready
+	r.nodes = make(map[string]*nodeState)
+	r.wrappers = make(map[standbyKey][]standbyEntry)
 	r.mu.Unlock()
 	go func() {
 		defer close(ready)
@@ -105,10 +107,11 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		return nil, false
 	}
 	state := r.nodes[update.Node]
+	sameIncarnation := state != nil && state.incarnation == update.Life
 	switch {
-	case update.All && state != nil && state.incarnation == update.Life && state.lastChange > update.To: // a stale update
+	case update.All && sameIncarnation && state.lastChange > update.To: // a stale update
 		return nil, true
-	case update.All && state != nil && state.incarnation == update.Life:
+	case update.All && sameIncarnation:
 		for id := range state.keys {
 			_, stillConnected := slices.BinarySearchFunc(update.Came, id, func(wrapper StandbyWrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) })
 			if !stillConnected {
@@ -119,7 +122,7 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		r.removeNode(update.Node)
 		state = &nodeState{incarnation: update.Life, keys: make(map[uint64]standbyKey)}
 		r.nodes[update.Node] = state
-	case state == nil || state.incarnation != update.Life || update.From > state.lastChange:
+	case !sameIncarnation || update.From > state.lastChange:
 		return nil, false
 	case update.To < state.lastChange:
 		return nil, true
@@ -129,7 +132,8 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		r.removeWrapper(update.Node, state, id)
 	}
 	for i := range update.Came {
-		id, info := update.Came[i].ID, &update.Came[i].Sight
+		id := update.Came[i].ID
+		info := &update.Came[i].Sight
 		if _, known := state.keys[id]; known {
 			continue
 		}
@@ -215,7 +219,8 @@ func (r *LeaderRegistry) Hand(ctx context.Context, place string, launch *saltpet
 // since the leadership began. It returns false without waiting if that time is already over.
 func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 	r.mu.Lock()
-	ready, remaining := r.ready, time.Until(r.leadingSince.Add(initialSyncTimeout))
+	ready := r.ready
+	remaining := time.Until(r.leadingSince.Add(initialSyncTimeout))
 	r.mu.Unlock()
 	if ready == nil || remaining <= 0 {
 		return false
@@ -245,7 +250,8 @@ func (r *LeaderRegistry) groupByNode(place string, launch *saltpeter.Launch, run
 				dispatch = &Dispatch{Launch: launch.ID, Run: run}
 				dispatches[entry.node] = dispatch
 			}
-			dispatch.IDs, dispatch.Targets = append(dispatch.IDs, entry.id), append(dispatch.Targets, launch.Targets[i])
+			dispatch.IDs = append(dispatch.IDs, entry.id)
+			dispatch.Targets = append(dispatch.Targets, launch.Targets[i])
 		}
 	}
 	return dispatches, missed

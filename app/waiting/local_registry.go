@@ -22,8 +22,10 @@ const (
 	// keepaliveInterval is how often an update is sent even if nothing has changed, because a new leader may not know
 	// about this node yet.
 	keepaliveInterval = 2 * time.Second
-	// updateTimeout limits one call to the leader. updateRetryDelay is the pause after a call that failed.
-	updateTimeout, updateRetryDelay = 5 * time.Second, time.Second
+	// updateTimeout limits one call to the leader.
+	updateTimeout = 5 * time.Second
+	// updateRetryDelay is the pause after an update that the leader did not apply.
+	updateRetryDelay = time.Second
 )
 
 // LocalRegistryOptions configures a LocalRegistry. All fields are required.
@@ -74,7 +76,9 @@ func (r *LocalRegistry) Came(w wsgateway.Waiter) {
 	r.mu.Lock()
 	r.lastChange++
 	id := r.lastChange
-	r.ids[w], r.wrappers[id], r.unacked[id] = id, w, id
+	r.ids[w] = id
+	r.wrappers[id] = w
+	r.unacked[id] = id
 	r.mu.Unlock()
 	sleep.Wake(r.wake)
 }
@@ -130,7 +134,8 @@ func (r *LocalRegistry) applyResponse(update *Update, resp UpdateResponse) {
 	r.stay.Store(resp.Stay)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.needsFullUpdate = resp.Again; r.needsFullUpdate {
+	r.needsFullUpdate = resp.Again
+	if r.needsFullUpdate {
 		return
 	}
 	r.lastAcked = update.To
@@ -176,7 +181,8 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 			sleep.For(ctx, updateRetryDelay)
 			return
 		}
-		if r.applyResponse(&update, resp); !resp.Again {
+		r.applyResponse(&update, resp)
+		if !resp.Again {
 			return
 		}
 		// If even a full update was not applied, the leader is newly elected and will request the list itself.

@@ -145,7 +145,9 @@ func TestHandDeliversToStandbyWrappers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2", "n3")
 		r := c.electLeader()
-		a, b, rejecting := newFakeWaiter("a", "x", 1), newFakeWaiter("b", "x", 1), newFakeWaiter("deaf", "x", 1)
+		a := newFakeWaiter("a", "x", 1)
+		b := newFakeWaiter("b", "x", 1)
+		rejecting := newFakeWaiter("deaf", "x", 1)
 		rejecting.rejects = true
 		c.registries["n1"].Came(a)
 		c.registries["n2"].Came(b)
@@ -164,7 +166,8 @@ func TestHandDeliversToStandbyWrappers(t *testing.T) {
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if slices.Sort(c.connected); !slices.Equal(c.connected, []string{"a", "b", "deaf"}) {
+		slices.Sort(c.connected)
+		if !slices.Equal(c.connected, []string{"a", "b", "deaf"}) {
 			t.Errorf("came: %v", c.connected)
 		}
 	})
@@ -176,13 +179,16 @@ func TestHandPicksNewestWrapperPerHost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "n1", "n2")
 		r := c.electLeader()
-		older, newer, otherHost := newFakeWaiter("a", "x", 1), newFakeWaiter("a", "x", 2), newFakeWaiter("a", "y", 1)
+		older := newFakeWaiter("a", "x", 1)
+		newer := newFakeWaiter("a", "x", 2)
+		otherHost := newFakeWaiter("a", "y", 1)
 		launchAndAssertCounts := func(want ...int) {
 			t.Helper()
 			time.Sleep(10 * time.Millisecond)
 			synctest.Wait()
 			r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
-			if got := []int{len(older.receivedTargets()), len(newer.receivedTargets()), len(otherHost.receivedTargets())}; !slices.Equal(got, want) {
+			got := []int{len(older.receivedTargets()), len(newer.receivedTargets()), len(otherHost.receivedTargets())}
+			if !slices.Equal(got, want) {
 				t.Errorf("taken %v, want %v", got, want)
 			}
 		}
@@ -218,7 +224,8 @@ func TestNewLeaderLearnsStandbyWrappers(t *testing.T) {
 		}
 		c.registries["n2"].Gone(b)
 		time.Sleep(10 * time.Millisecond)
-		if synctest.Wait(); r.Waits("b", "p") || !r.Waits("a", "p") {
+		synctest.Wait()
+		if r.Waits("b", "p") || !r.Waits("a", "p") {
 			t.Error("who left is still known, or another is not")
 		}
 	})
@@ -235,7 +242,7 @@ func TestHandRemovesUnresponsiveNode(t *testing.T) {
 		for i, want := range []int{0, 1} {
 			start := time.Now()
 			missed := r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
-			if elapsed := time.Since(start); len(missed) != want || elapsed > dispatchTimeout || i == 1 && elapsed > initialSyncTimeout {
+			if elapsed := time.Since(start); len(missed) != want || elapsed > dispatchTimeout || (i == 1 && elapsed > initialSyncTimeout) {
 				t.Errorf("launch %d: left %v after %v", i, missed, elapsed)
 			}
 		}

@@ -52,7 +52,10 @@ type DialCheck struct {
 // OK reports whether a wrapper could work on the machine. Its key and state directory must be usable, and if any
 // gateways were dialed, at least one must be reachable.
 func (c *Checkup) OK() bool {
-	if c.Key != nil && c.Key.Error != "" || c.State != nil && c.State.Error != "" {
+	if c.Key != nil && c.Key.Error != "" {
+		return false
+	}
+	if c.State != nil && c.State.Error != "" {
 		return false
 	}
 	for i := range c.Gateways {

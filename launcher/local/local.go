@@ -118,7 +118,8 @@ func (l *Launcher) startOnSimulated(ctx context.Context, machines []string, star
 	permanent, transient := startAll(selected, start)
 	if len(permanent) > 0 && sleep.For(ctx, reinstallDelay) {
 		stillPermanent, moreTransient := startAll(slices.Collect(maps.Keys(permanent)), start)
-		permanent, transient = stillPermanent, append(transient, moreTransient...)
+		permanent = stillPermanent
+		transient = append(transient, moreTransient...)
 	}
 	if len(permanent) == 0 {
 		return summarizeErrors(transient)
@@ -210,13 +211,19 @@ func (l *Launcher) startWrapper(ctx context.Context, launch *saltpeter.Launch, j
 	if err != nil {
 		return err
 	}
-	subcommand, modeFlags := []string{"wait"}, []string{"--pin", pin, "--place", l.Place(job), "--spread", window.String()}
+	subcommand := []string{"wait"}
+	modeFlags := []string{"--pin", pin, "--place", l.Place(job), "--spread", window.String()}
 	if launch != nil {
-		subcommand, modeFlags = []string{"launch", "--id", id.String()}, []string{"--token", token, "--pin", pin, "--window", window.String()}
+		subcommand = []string{"launch", "--id", id.String()}
+		modeFlags = []string{"--token", token, "--pin", pin, "--window", window.String()}
 	}
-	out, err := bounded.CombinedOutput(l.wrapperCommand(ctx, job.WrapperPath, slices.Concat(subcommand,
-		[]string{"--machine", machine, "--cluster", l.options.Cluster, "--urls", strings.Join(l.options.URLs(job), ",")}, modeFlags,
-		[]string{"--identity", wire.ProofFileKey, "--key", paths.keyFile, "--state", paths.stateDir})))
+	args := slices.Concat(
+		subcommand,
+		[]string{"--machine", machine, "--cluster", l.options.Cluster, "--urls", strings.Join(l.options.URLs(job), ",")},
+		modeFlags,
+		[]string{"--identity", wire.ProofFileKey, "--key", paths.keyFile, "--state", paths.stateDir},
+	)
+	out, err := bounded.CombinedOutput(l.wrapperCommand(ctx, job.WrapperPath, args))
 	if err == nil {
 		return nil
 	}

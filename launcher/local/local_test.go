@@ -72,7 +72,8 @@ func TestResolveRejectsInvalidTargets(t *testing.T) {
 func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 	base := t.TempDir()
 	script := filepath.Join(base, "wrapper")
-	if err := os.WriteFile(script, []byte("#!/bin/sh\necho \"$@\" >> "+base+"/args\ntest \"$5\" != bad || { echo broken; exit 1; }\n"), 0o755); err != nil {
+	text := "#!/bin/sh\necho \"$@\" >> " + base + "/args\ntest \"$5\" != bad || { echo broken; exit 1; }\n"
+	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a", "b/c", "bad"} }, URLs: func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
@@ -202,7 +203,9 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 			t.Errorf("check of %s: %v", path, err)
 		}
 	}
-	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: writeFile("fails", "#!/bin/sh\nexit 1\n", 0o755)}, time.Minute); err == nil || errors.As(err, new(*saltpeter.Unstarted)) {
+	failingJob := &saltpeter.Job{WrapperPath: writeFile("fails", "#!/bin/sh\nexit 1\n", 0o755)}
+	err := l.Publish(t.Context(), launch, failingJob, time.Minute)
+	if err == nil || errors.As(err, new(*saltpeter.Unstarted)) {
 		t.Errorf("one that fails may do better the next time: %v", err)
 	}
 }
@@ -222,7 +225,8 @@ func TestPublishWaitsForReinstalledBinary(t *testing.T) {
 		})
 		return []string{"a"}
 	}, URLs: func(*saltpeter.Job) []string { return nil }, Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
-	if err := l.Publish(t.Context(), &saltpeter.Launch{ID: 1, Machines: []string{"a"}}, &saltpeter.Job{WrapperPath: path}, time.Minute); err != nil {
+	launch := &saltpeter.Launch{ID: 1, Machines: []string{"a"}}
+	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: path}, time.Minute); err != nil {
 		t.Error(err)
 	}
 }

@@ -23,7 +23,8 @@ func TestPublishWithholdsNodeSecrets(t *testing.T) {
 	}
 	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a"} }, URLs: func(*saltpeter.Job) []string { return nil },
 		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }, Withhold: settings.SecretVariables()})
-	if err := l.Publish(t.Context(), &saltpeter.Launch{ID: 1, Machines: []string{"a"}}, &saltpeter.Job{WrapperPath: script}, time.Minute); err != nil {
+	launch := &saltpeter.Launch{ID: 1, Machines: []string{"a"}}
+	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: script}, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	env, err := os.ReadFile(base + "/env")
