@@ -42,7 +42,8 @@ func TestSessionSurvivesLeaderOutage(t *testing.T) {
 			t.Fatalf("record has %d bytes", got)
 		}
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 || gw.gateway.batcher.readyUpdates.Load() != 0 || gw.gateway.batcher.readyBytes.Load() != 0 {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
+			gw.gateway.batcher.readyUpdates.Load() != 0 || gw.gateway.batcher.readyBytes.Load() != 0 {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})
@@ -82,7 +83,8 @@ func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
 		synctest.Wait()
 		calls := leader.callCount("report")
 		time.Sleep(time.Minute)
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 || leader.callCount("report") != calls {
+		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
+			leader.callCount("report") != calls {
 			t.Fatalf("still tried: %+v", s)
 		}
 	})
@@ -147,7 +149,8 @@ func TestBackpressureTimeoutClosesSession(t *testing.T) {
 					t.Fatalf("closed after %v", elapsed)
 				}
 				time.Sleep(time.Second)
-				if s := gw.gateway.Sessions(); s.QueuedBytes != 0 || !gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
+				if s := gw.gateway.Sessions(); s.QueuedBytes != 0 ||
+					!gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
 					t.Fatalf("left behind: %+v", s)
 				}
 			})

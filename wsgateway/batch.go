@@ -201,7 +201,8 @@ func (b *batcher) fillBatch() *reportBatch {
 		if target == nil {
 			return batch
 		}
-		report, size, fits := b.takeTargetUpdates(target, b.limits.BatchUpdates-batch.updates, b.limits.BatchBytes-batch.bytes, len(batch.reports) == 0)
+		report, size, fits := b.takeTargetUpdates(target, b.limits.BatchUpdates-batch.updates,
+			b.limits.BatchBytes-batch.bytes, len(batch.reports) == 0)
 		if !fits {
 			b.requeueFront(target)
 			return batch
@@ -221,7 +222,9 @@ func (b *batcher) fillBatch() *reportBatch {
 // takeTargetUpdates moves as many of the target's pending updates as fit within the limits to inFlight, and returns
 // them as a report. fits is false if not even the first update fits. If firstInBatch is true, the first update is taken
 // whatever its size.
-func (b *batcher) takeTargetUpdates(target *targetSession, maxUpdates int, maxBytes int64, firstInBatch bool) (report saltpeter.Report, size int64, fits bool) {
+func (b *batcher) takeTargetUpdates(
+	target *targetSession, maxUpdates int, maxBytes int64, firstInBatch bool,
+) (report saltpeter.Report, size int64, fits bool) {
 	target.session.mu.Lock()
 	defer target.session.mu.Unlock()
 	if len(target.pending) == 0 {

@@ -33,11 +33,15 @@ func newBenchLeader(delay time.Duration) *benchLeader {
 }
 
 func (l *benchLeader) Hello(context.Context, saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
-	return []saltpeter.LaunchedRun{{Ref: saltpeter.TargetRef{Run: l.runs.Add(1)}, Run: "job_1", Job: "job", State: saltpeter.Launched}}, nil
+	return []saltpeter.LaunchedRun{
+		{Ref: saltpeter.TargetRef{Run: l.runs.Add(1)}, Run: "job_1", Job: "job", State: saltpeter.Launched},
+	}, nil
 }
 
 func (l *benchLeader) Start(_ context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	return saltpeter.GrantResponse{Granted: true, Spec: &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}}, nil
+	return saltpeter.GrantResponse{
+		Granted: true, Spec: &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
+	}, nil
 }
 
 func (l *benchLeader) Resume(context.Context, saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
@@ -202,7 +206,9 @@ func (c *testClient) sendUpdates(n uint64, acked func(*wire.Message) uint64) err
 	for done < n {
 		for sent < n && sent < done+benchWindow {
 			sent++
-			buf = wire.AppendFrame(buf[:0], &wire.Frame{Kind: wire.FrameOutput, Seq: sent, AtMillis: 5, Data: benchLine})
+			buf = wire.AppendFrame(buf[:0], &wire.Frame{
+				Kind: wire.FrameOutput, Seq: sent, AtMillis: 5, Data: benchLine,
+			})
 			if err := c.ws.Write(context.Background(), websocket.MessageBinary, buf); err != nil {
 				return err
 			}

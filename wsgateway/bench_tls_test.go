@@ -181,7 +181,8 @@ func TestSessionMemory(t *testing.T) {
 		bare, ours := memoryPerSession(t, n, kib, "bare"), memoryPerSession(t, n, kib, "gateway")
 		t.Logf("%d KiB sent: %.1f KiB a session, bare %.1f KiB", kib, ours/1024, bare/1024)
 		if ours > 1.5*bare {
-			t.Errorf("%d KiB sent: %.1f KiB a session, more than 1.5 times the bare library's %.1f", kib, ours/1024, bare/1024)
+			t.Errorf("%d KiB sent: %.1f KiB a session, more than 1.5 times the bare library's %.1f",
+				kib, ours/1024, bare/1024)
 		}
 	}
 }

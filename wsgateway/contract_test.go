@@ -11,6 +11,8 @@ func TestFakeLeaderSatisfiesContract(t *testing.T) {
 	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.setAllowGaps(true)
-		return leader, saltpeter.GrantRequest{Ref: testRef, Sight: saltpeter.WrapperInfo{Launch: testLaunch, Machine: "web-1"}}
+		return leader, saltpeter.GrantRequest{
+			Ref: testRef, Sight: saltpeter.WrapperInfo{Launch: testLaunch, Machine: "web-1"},
+		}
 	})
 }

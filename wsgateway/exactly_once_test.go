@@ -44,8 +44,14 @@ func testExactlyOnceWithSeed(t *testing.T, seed uint64) {
 		leader.addTarget(ref, testLaunch, machine)
 		for duplicate := range 2 { // simulate Salt publishing the launch twice
 			w := &fakeWrapper{
-				t: t, leader: leader, gateways: gateways, ref: ref, machine: machine, name: fmt.Sprint(machine, " twin ", duplicate),
-				rng: rand.New(rand.NewPCG(seed, uint64(2*i+duplicate))), executed: &executed,
+				t:        t,
+				leader:   leader,
+				gateways: gateways,
+				ref:      ref,
+				machine:  machine,
+				name:     fmt.Sprint(machine, " twin ", duplicate),
+				rng:      rand.New(rand.NewPCG(seed, uint64(2*i+duplicate))),
+				executed: &executed,
 			}
 			wg.Go(w.run)
 		}
@@ -119,7 +125,8 @@ func (w *fakeWrapper) runSession() error {
 			return err
 		}
 	}
-	if code := websocket.CloseStatus(c.readErr); code == websocket.StatusPolicyViolation || code == websocket.StatusInvalidFramePayloadData {
+	if code := websocket.CloseStatus(c.readErr); code == websocket.StatusPolicyViolation ||
+		code == websocket.StatusInvalidFramePayloadData {
 		return fmt.Errorf("closed by the gateway: %w", c.readErr)
 	}
 	return errSessionBroken

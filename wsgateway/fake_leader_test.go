@@ -54,7 +54,10 @@ type fakeTarget struct {
 
 func newFakeLeader(t testing.TB) *fakeLeader {
 	return &fakeLeader{
-		t: t, targets: map[saltpeter.TargetRef]*fakeTarget{}, heartbeats: map[saltpeter.TargetRef]int{}, calls: map[string]int{},
+		t:          t,
+		targets:    map[saltpeter.TargetRef]*fakeTarget{},
+		heartbeats: map[saltpeter.TargetRef]int{},
+		calls:      map[string]int{},
 	}
 }
 
@@ -110,7 +113,14 @@ func (l *fakeLeader) Hello(_ context.Context, info saltpeter.WrapperInfo) ([]sal
 	var runs []saltpeter.LaunchedRun
 	for ref, target := range l.targets {
 		if target.launch == info.Launch && target.machine == info.Machine {
-			runs = append(runs, saltpeter.LaunchedRun{Ref: ref, Run: "job_1", Job: "job", State: target.state, Heartbeat: 5 * time.Second, StartWindow: time.Minute})
+			runs = append(runs, saltpeter.LaunchedRun{
+				Ref:         ref,
+				Run:         "job_1",
+				Job:         "job",
+				State:       target.state,
+				Heartbeat:   5 * time.Second,
+				StartWindow: time.Minute,
+			})
 		}
 	}
 	if len(runs) == 0 {
@@ -145,7 +155,11 @@ func (l *fakeLeader) applyStart(req saltpeter.GrantRequest) saltpeter.GrantRespo
 	default:
 		return saltpeter.GrantResponse{Refusal: "the target is " + target.state.String()}
 	}
-	return saltpeter.GrantResponse{Granted: true, Kill: target.kill, Spec: &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}}
+	return saltpeter.GrantResponse{
+		Granted: true,
+		Kill:    target.kill,
+		Spec:    &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
+	}
 }
 
 func (l *fakeLeader) Resume(_ context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
@@ -327,7 +341,9 @@ func (m *mismatchingLeader) setMismatch(mismatch bool) {
 	m.mu.Unlock()
 }
 
-func (m *mismatchingLeader) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (m *mismatchingLeader) Report(
+	ctx context.Context, reports []saltpeter.Report,
+) ([]saltpeter.ReportResponse, error) {
 	m.mu.Lock()
 	mismatch := m.mismatch
 	m.mu.Unlock()

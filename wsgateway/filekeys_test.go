@@ -51,10 +51,11 @@ func TestFileKeys(t *testing.T) {
 		"another machine":   {"..", proof(ownKey, transcript), ErrIdentityRefused},
 		"another challenge": {"web/1", proof(ownKey, append([]byte("x"), transcript...)), ErrIdentityRefused},
 		"no proof":          {"web/1", nil, ErrIdentityRefused},
-		"another kind":      {"web/1", &wire.Proof{Kind: "salt-key", Signature: ed25519.Sign(ownKey, transcript)}, ErrIdentityRefused},
-		"empty signature":   {"web/1", &wire.Proof{Kind: wire.ProofFileKey}, ErrIdentityRefused},
-		"key is not here":   {"web-2", proof(ownKey, transcript), ErrIdentityUnavailable},
-		"key file broken":   {"broken", proof(ownKey, transcript), ErrIdentityUnavailable},
+		"another kind": {"web/1", &wire.Proof{Kind: "salt-key", Signature: ed25519.Sign(ownKey, transcript)},
+			ErrIdentityRefused},
+		"empty signature": {"web/1", &wire.Proof{Kind: wire.ProofFileKey}, ErrIdentityRefused},
+		"key is not here": {"web-2", proof(ownKey, transcript), ErrIdentityUnavailable},
+		"key file broken": {"broken", proof(ownKey, transcript), ErrIdentityUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if err := keys.Verify(t.Context(), tc.machine, tc.proof, transcript); !errors.Is(err, tc.want) {
@@ -89,8 +90,10 @@ func TestLocalMachineKeys(t *testing.T) {
 		key     ed25519.PrivateKey
 		want    error
 	}{
-		"derived": {"m", derived, nil}, "of an older launch": {"m", fileKey, nil}, "a stranger's": {"m", unknownKey, ErrIdentityRefused},
-		"another machine's": {"other", derived, ErrIdentityUnavailable},
+		"derived":            {"m", derived, nil},
+		"of an older launch": {"m", fileKey, nil},
+		"a stranger's":       {"m", unknownKey, ErrIdentityRefused},
+		"another machine's":  {"other", derived, ErrIdentityUnavailable},
 	} {
 		proof := &wire.Proof{Kind: wire.ProofFileKey, Signature: ed25519.Sign(tc.key, transcript)}
 		if err := keys.Verify(t.Context(), tc.machine, proof, transcript); !errors.Is(err, tc.want) {

@@ -27,10 +27,15 @@ func FuzzSession(f *testing.F) {
 		}
 		return b
 	}
-	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameOutput, Seq: 1, Data: []byte("x")}, wire.Frame{Kind: wire.FrameOutput, Seq: 3, Data: []byte("y")}))
-	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: 7, Skipped: 9}, `{"type":"result","seq":8}`, `{"type":"beat","n":1}`))
-	f.Add(encodeMessages(`{"type":"start","ask":2}`, `{"type":"started"}`, `{"type":"declined","code":254}`, `{"type":"locked"}`))
-	f.Add(encodeMessages(`{"type":"resume","run":1,"run_num":7,"target":3,"secret":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="}`, `{"type":"hello"}`))
+	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameOutput, Seq: 1, Data: []byte("x")},
+		wire.Frame{Kind: wire.FrameOutput, Seq: 3, Data: []byte("y")}))
+	f.Add(encodeMessages(wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: 7, Skipped: 9}, `{"type":"result","seq":8}`,
+		`{"type":"beat","n":1}`))
+	f.Add(encodeMessages(`{"type":"start","ask":2}`, `{"type":"started"}`, `{"type":"declined","code":254}`,
+		`{"type":"locked"}`))
+	f.Add(encodeMessages(
+		`{"type":"resume","run":1,"run_num":7,"target":3,"secret":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="}`,
+		`{"type":"hello"}`))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		synctest.Test(t, func(t *testing.T) {
 			gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
@@ -48,7 +53,8 @@ func FuzzSession(f *testing.F) {
 			time.Sleep(time.Second)
 			c.disconnect()
 			time.Sleep(time.Minute)
-			if s := gw.gateway.Sessions(); s != (Stats{}) || gw.gateway.batcher.readyUpdates.Load() != 0 || !gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
+			if s := gw.gateway.Sessions(); s != (Stats{}) || gw.gateway.batcher.readyUpdates.Load() != 0 ||
+				!gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
 				t.Fatalf("left behind: %+v", s)
 			}
 		})

@@ -242,7 +242,8 @@ func (g *Gateway) reserveMachineSession(machine string) bool {
 func (g *Gateway) attach(target *targetSession) (others []*targetSession) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	others = slices.DeleteFunc(slices.Clone(g.targets[target.ref]), func(other *targetSession) bool { return other == target })
+	others = slices.DeleteFunc(slices.Clone(g.targets[target.ref]),
+		func(other *targetSession) bool { return other == target })
 	if len(others) == len(g.targets[target.ref]) {
 		g.targets[target.ref] = append(g.targets[target.ref], target)
 	}
@@ -257,7 +258,8 @@ func (g *Gateway) detach(target *targetSession) {
 
 // detachLocked removes target from g.targets. The caller must hold g.mu.
 func (g *Gateway) detachLocked(target *targetSession) {
-	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref], func(other *targetSession) bool { return other == target })
+	g.targets[target.ref] = slices.DeleteFunc(g.targets[target.ref],
+		func(other *targetSession) bool { return other == target })
 	if len(g.targets[target.ref]) == 0 {
 		delete(g.targets, target.ref)
 	}

@@ -78,8 +78,12 @@ type testGateway struct {
 func startGateway(t testing.TB, leader Leader, configure func(*Config)) *testGateway {
 	t.Helper()
 	cfg := Config{
-		Cluster: clusterID, Node: "n1", Leader: &checkingLeader{Leader: leader, t: t, inFlight: map[saltpeter.TargetRef]int{}}, Tokens: fakeTokens{}, Identity: AnyMachine{},
-		Contact: func() (time.Duration, bool) { return 42 * time.Millisecond, true },
+		Cluster:  clusterID,
+		Node:     "n1",
+		Leader:   &checkingLeader{Leader: leader, t: t, inFlight: map[saltpeter.TargetRef]int{}},
+		Tokens:   fakeTokens{},
+		Identity: AnyMachine{},
+		Contact:  func() (time.Duration, bool) { return 42 * time.Millisecond, true },
 	}
 	if configure != nil {
 		configure(&cfg)
@@ -143,7 +147,8 @@ func (gw *testGateway) mustDial() *testClient {
 }
 
 func dialWS(ctx context.Context, base string, hc *http.Client) (*websocket.Conn, error) {
-	ws, resp, err := websocket.Dial(ctx, base+wire.Path, &websocket.DialOptions{HTTPClient: hc}) //nolint:bodyclose // the library's
+	ws, resp, err := websocket.Dial(ctx, base+wire.Path,
+		&websocket.DialOptions{HTTPClient: hc}) //nolint:bodyclose // the library's
 	if err != nil {
 		if resp != nil {
 			return nil, fmt.Errorf("status %d: %w", resp.StatusCode, err)
@@ -276,8 +281,15 @@ func nonceFor(wrapperName string) saltpeter.Nonce { return sha256.Sum256(secretF
 func newHello(launch saltpeter.LaunchID, machine, wrapperName string) *wire.Message {
 	nonce := nonceFor(wrapperName)
 	return &wire.Message{
-		Type: wire.TypeHello, Version: wire.Version, Launch: launch.String(), Machine: machine, BootID: "boot", Host: "host",
-		Build: "test", Nonce: nonce[:], Token: "token of " + launch.String(),
+		Type:    wire.TypeHello,
+		Version: wire.Version,
+		Launch:  launch.String(),
+		Machine: machine,
+		BootID:  "boot",
+		Host:    "host",
+		Build:   "test",
+		Nonce:   nonce[:],
+		Token:   "token of " + launch.String(),
 	}
 }
 

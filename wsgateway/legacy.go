@@ -29,7 +29,9 @@ type legacyHandler struct {
 }
 
 func newLegacyHandler() *legacyHandler {
-	return &legacyHandler{connSlots: make(chan struct{}, maxLegacyConns), readSlots: make(chan struct{}, maxLegacyReads)}
+	return &legacyHandler{
+		connSlots: make(chan struct{}, maxLegacyConns), readSlots: make(chan struct{}, maxLegacyReads),
+	}
 }
 
 // legacyMessage holds the fields that legacyHandler needs from a message of the Python Saltpeter's wrapper.
@@ -50,7 +52,9 @@ func (h *legacyHandler) serve(ctx context.Context, w http.ResponseWriter, r *htt
 		return
 	}
 	// The origin check is skipped because this handler neither reveals nor changes anything.
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled})
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
+		InsecureSkipVerify: true, CompressionMode: websocket.CompressionDisabled,
+	})
 	if err != nil {
 		return // Accept has already written the error response
 	}
@@ -116,7 +120,11 @@ func (m *legacyMessage) response() map[string]any {
 		}
 		return map[string]any{"type": "sync_response", "last_seq": last}
 	case "complete":
-		return map[string]any{"type": "error", "code": "JOB_NOT_FOUND", "message": "this job was started by the Python program, which has been replaced"}
+		return map[string]any{
+			"type":    "error",
+			"code":    "JOB_NOT_FOUND",
+			"message": "this job was started by the Python program, which has been replaced",
+		}
 	}
 	return nil
 }

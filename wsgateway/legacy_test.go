@@ -23,7 +23,8 @@ func TestLegacyWrapperResponses(t *testing.T) {
 	for _, tc := range []struct{ request, want string }{
 		{`{"type":"connect","job_name":"backup","machine":"web-1"}`, `{"ack_type":"connect","type":"ack"}`},
 		{`{"type":"start","pid":5}`, `{"ack_type":"start","type":"ack"}`},
-		{`{"type":"output","seq":0,"data":"` + strings.Repeat(`\u0000`, 300_000) + `"}`, `{"ack_type":"output","seq":0,"type":"ack"}`},
+		{`{"type":"output","seq":0,"data":"` + strings.Repeat(`\u0000`, 300_000) + `"}`,
+			`{"ack_type":"output","seq":0,"type":"ack"}`},
 		{`{"type":"heartbeat"}`, ""},
 		{`nonsense`, ""},
 		{`{"type":"sync_request","last_acked_seq":2,"next_seq":5}`, `{"last_seq":4,"type":"sync_response"}`},

@@ -70,10 +70,13 @@ func TestUpgradeRejectsInvalidRequests(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
 		for request, want := range map[string]int{
-			"GET / HTTP/1.1\r\nHost: x\r\n\r\n":                                                     http.StatusNotFound,
-			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\n\r\n":                                     http.StatusUpgradeRequired,
-			"GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("x", 4*maxHeaderBytes) + "\r\n\r\n": http.StatusRequestHeaderFieldsTooLarge,
-			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\nOrigin: http://evil\r\n" + upgradeHeaders: http.StatusForbidden,
+			"GET / HTTP/1.1\r\nHost: x\r\n\r\n": http.StatusNotFound,
+			"GET " + wire.Path +
+				" HTTP/1.1\r\nHost: x\r\n\r\n": http.StatusUpgradeRequired,
+			"GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("x", 4*maxHeaderBytes) +
+				"\r\n\r\n": http.StatusRequestHeaderFieldsTooLarge,
+			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\nOrigin: http://evil\r\n" +
+				upgradeHeaders: http.StatusForbidden,
 		} {
 			c, err := gw.ln.dial(t.Context())
 			if err != nil {
@@ -97,16 +100,19 @@ func TestUpgradeRejectsInvalidRequests(t *testing.T) {
 	})
 }
 
-const upgradeHeaders = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
+const upgradeHeaders = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n" +
+	"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n"
 
 func TestInvalidOrdinalClosesSession(t *testing.T) {
 	other := testRef
 	other.Target++
 	for name, steps := range map[string][]*wire.Message{
 		"two targets under one number": {newResume(testRef, "a"), newResume(other, "a")},
-		"one target under two numbers": {newResume(testRef, "a"), {Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretFor("a")}},
-		"number out of range":          {{Type: wire.TypeResume, Run: 1 << 20, RunNum: 1, Secret: secretFor("a")}},
-		"start of a resumed stranger":  {newResume(other, "b"), {Type: wire.TypeStart, Ask: 1}},
+		"one target under two numbers": {newResume(testRef, "a"), {
+			Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretFor("a"),
+		}},
+		"number out of range":         {{Type: wire.TypeResume, Run: 1 << 20, RunNum: 1, Secret: secretFor("a")}},
+		"start of a resumed stranger": {newResume(other, "b"), {Type: wire.TypeStart, Ask: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
@@ -128,7 +134,9 @@ func TestServeRejectsIncompleteConfig(t *testing.T) {
 
 func TestServeReturnsListenerError(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
-		g := New(Config{Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: AnyMachine{}, Contact: noLeaderContact})
+		g := New(Config{
+			Leader: newFakeLeader(t), Tokens: fakeTokens{}, Identity: AnyMachine{}, Contact: noLeaderContact,
+		})
 		ln := newPipeListener()
 		done := make(chan error)
 		go func() { done <- g.Serve(context.Background(), ln) }()
@@ -188,7 +196,8 @@ func TestMetricsCountUpdatesAndRequests(t *testing.T) {
 
 func TestPingsAreRateLimited(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
-		c := startGateway(t, newFakeLeaderWithTarget(t), func(c *Config) { c.Limits.Rate, c.Limits.Burst = 0.001, 3 }).mustDial()
+		c := startGateway(t, newFakeLeaderWithTarget(t),
+			func(c *Config) { c.Limits.Rate, c.Limits.Burst = 0.001, 3 }).mustDial()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for range 3 {

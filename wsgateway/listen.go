@@ -25,9 +25,11 @@ func (g *Gateway) newHTTPServer() *http.Server {
 	return &http.Server{
 		Handler: http.HandlerFunc(g.handleUpgrade), MaxHeaderBytes: maxHeaderBytes, Protocols: &protocols,
 		ReadTimeout: g.limits.Handshake, WriteTimeout: g.limits.Handshake,
-		ConnContext: func(ctx context.Context, c net.Conn) context.Context { return context.WithValue(ctx, connKey{}, c) },
-		ConnState:   g.trackConnState,
-		ErrorLog:    slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			return context.WithValue(ctx, connKey{}, c)
+		},
+		ConnState: g.trackConnState,
+		ErrorLog:  slog.NewLogLogger(g.log.Handler(), slog.LevelDebug),
 	}
 }
 
@@ -107,7 +109,9 @@ func (g *Gateway) handleUpgrade(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	s := newSession(g, conn)
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.allowPong})
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{
+		CompressionMode: websocket.CompressionDisabled, OnPingReceived: s.allowPong,
+	})
 	if err != nil { // Accept has already written the error response
 		g.numSessions.Add(-1)
 		return

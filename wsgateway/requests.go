@@ -87,7 +87,8 @@ func (s *session) handleHello(ctx context.Context, msg *wire.Message) error {
 		if errors.Is(err, ErrTokenUnchecked) {
 			return s.sendRetry(0, "the token can't be checked here yet")
 		}
-		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused", "launch", msg.Launch, "machine", msg.Machine, "err", err)
+		s.gateway.logRateLimited(slog.LevelInfo, msg.Machine, "start token refused",
+			"launch", msg.Launch, "machine", msg.Machine, "err", err)
 		return s.rejectHello("token refused")
 	}
 	transcript := func(exporter []byte) []byte {
@@ -131,16 +132,21 @@ func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
 // parseWrapperInfo extracts the fields that hello and resume messages share. It returns nil if they are invalid.
 func parseWrapperInfo(msg *wire.Message) *saltpeter.WrapperInfo {
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
-	if err != nil || msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen {
+	if err != nil || msg.Machine == "" ||
+		max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen {
 		return nil
 	}
-	return &saltpeter.WrapperInfo{Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build}
+	return &saltpeter.WrapperInfo{
+		Launch: launch, Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build,
+	}
 }
 
 // verifyIdentity checks the machine's proof of identity. If it returns false and no error, the wrapper has already been
 // rejected or sent to another node. The wrapper then needs a new connection to try again, so an unavailable key is
 // looked up only once per connection.
-func (s *session) verifyIdentity(ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte) (ok bool, err error) {
+func (s *session) verifyIdentity(
+	ctx context.Context, msg *wire.Message, transcript func(exporter []byte) []byte,
+) (ok bool, err error) {
 	exporter, err := s.tlsExporter()
 	if err != nil {
 		return false, newViolationError("connection can't be bound to a proof")
@@ -152,12 +158,16 @@ func (s *session) verifyIdentity(ctx context.Context, msg *wire.Message, transcr
 	case err == nil:
 		return true, nil
 	case errors.Is(err, ErrIdentityRefused):
-		s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "machine's proof refused", "machine", msg.Machine, "launch", msg.Launch, "err", err)
+		s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "machine's proof refused",
+			"machine", msg.Machine, "launch", msg.Launch, "err", err)
 		return false, s.rejectHello("identity refused")
 	}
-	s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "can't get the machine's key", "machine", msg.Machine, "err", err)
+	s.gateway.logRateLimited(slog.LevelWarn, msg.Machine, "can't get the machine's key",
+		"machine", msg.Machine, "err", err)
 	s.helloRejected = true
-	return false, s.send(&wire.Message{Type: wire.TypeRefused, Text: "identity can't be checked here: try another node"})
+	return false, s.send(&wire.Message{
+		Type: wire.TypeRefused, Text: "identity can't be checked here: try another node",
+	})
 }
 
 // tlsExporter returns the keying material that binds a proof to this TLS connection, or nil without TLS.
@@ -198,8 +208,16 @@ func toRunEntries(runs []saltpeter.LaunchedRun) []wire.RunEntry {
 	for i := range runs {
 		r := &runs[i]
 		entries[i] = wire.RunEntry{
-			RunNum: r.Ref.Run, Target: r.Ref.Target, Run: r.Run, Job: r.Job, Lockfile: r.Lockfile, AllowOverlap: r.AllowOverlap,
-			State: r.State.String(), HeartbeatMS: r.Heartbeat.Milliseconds(), StartWindowMS: r.StartWindow.Milliseconds(), AfterMS: r.After.Milliseconds(),
+			RunNum:        r.Ref.Run,
+			Target:        r.Ref.Target,
+			Run:           r.Run,
+			Job:           r.Job,
+			Lockfile:      r.Lockfile,
+			AllowOverlap:  r.AllowOverlap,
+			State:         r.State.String(),
+			HeartbeatMS:   r.Heartbeat.Milliseconds(),
+			StartWindowMS: r.StartWindow.Milliseconds(),
+			AfterMS:       r.After.Milliseconds(),
 		}
 	}
 	return entries
@@ -238,7 +256,9 @@ func (s *session) bindOrdinal(ordinal int, ref saltpeter.TargetRef) (*targetSess
 
 // searchOrdinal returns the index in s.targets where the ordinal is or would be inserted, and whether it is there.
 func (s *session) searchOrdinal(ordinal int) (index int, found bool) {
-	return slices.BinarySearchFunc(s.targets, ordinal, func(target *targetSession, ordinal int) int { return cmp.Compare(target.ordinal, ordinal) })
+	return slices.BinarySearchFunc(s.targets, ordinal, func(target *targetSession, ordinal int) int {
+		return cmp.Compare(target.ordinal, ordinal)
+	})
 }
 
 // targetByOrdinal returns the target that is bound to the ordinal, or nil. The reader goroutine can call it without
@@ -269,7 +289,9 @@ func (s *session) handleStart(ctx context.Context, msg *wire.Message) error {
 }
 
 // requestGrant asks the leader for a grant, and responds to the wrapper with grant, refused or retry.
-func (s *session) requestGrant(ctx context.Context, target *targetSession, wrapper *wrapperIdentity, msg *wire.Message) error {
+func (s *session) requestGrant(
+	ctx context.Context, target *targetSession, wrapper *wrapperIdentity, msg *wire.Message,
+) error {
 	allowed, err := s.standby.mayStart(ctx)
 	if err != nil {
 		return err
@@ -279,7 +301,9 @@ func (s *session) requestGrant(ctx context.Context, target *targetSession, wrapp
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.gateway.limits.Ask)
 	defer cancel()
-	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{Sight: wrapper.info, Ref: target.ref, Nonce: wrapper.nonce, Ask: msg.Ask})
+	resp, err := s.gateway.cfg.Leader.Start(ctx, saltpeter.GrantRequest{
+		Sight: wrapper.info, Ref: target.ref, Nonce: wrapper.nonce, Ask: msg.Ask,
+	})
 	if err == nil && resp.Granted && resp.Spec == nil {
 		err = errNoSpec
 	}
@@ -288,7 +312,12 @@ func (s *session) requestGrant(ctx context.Context, target *targetSession, wrapp
 		return s.sendRetry(msg.Run, "no answer from the leader")
 	}
 	if resp.After > 0 {
-		return s.send(&wire.Message{Type: wire.TypeRetry, Run: msg.Run, Text: "the job spreads its starts", AfterMS: resp.After.Milliseconds() + 1})
+		return s.send(&wire.Message{
+			Type:    wire.TypeRetry,
+			Run:     msg.Run,
+			Text:    "the job spreads its starts",
+			AfterMS: resp.After.Milliseconds() + 1,
+		})
 	}
 	if !resp.Granted {
 		s.mu.Lock()
@@ -302,7 +331,9 @@ func (s *session) requestGrant(ctx context.Context, target *targetSession, wrapp
 		return s.rejectRun(target, resp.Refusal)
 	}
 	s.gateway.metrics.requests.WithLabelValues("granted").Inc()
-	return s.acceptGrantHolder(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill})
+	return s.acceptGrantHolder(target, wrapper.nonce, msg.Ask, &saltpeter.ResumeResponse{
+		State: saltpeter.Granted, Spec: resp.Spec, Kill: resp.Kill,
+	})
 }
 
 // requesterFor returns the identity to use in requests about target. It prefers the target's own requester (a standby
@@ -372,7 +403,9 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 // acceptGrantHolder makes this session the grant holder's session for target and notifies the wrapper. It sends the
 // grant if the target is still in the Granted state, and otherwise the sequence number to continue from. It updates the
 // target and queues the message under one lock, so that a kill message always follows this message.
-func (s *session) acceptGrantHolder(target *targetSession, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse) error {
+func (s *session) acceptGrantHolder(
+	target *targetSession, nonce saltpeter.Nonce, requestNum uint32, resp *saltpeter.ResumeResponse,
+) error {
 	for _, other := range s.gateway.attach(target) {
 		other.session.supersede(other, nonce)
 	}
@@ -389,10 +422,18 @@ func (s *session) acceptGrantHolder(target *targetSession, nonce saltpeter.Nonce
 	if resp.State == saltpeter.Granted && resp.Spec != nil {
 		target.killSent = kill
 		return s.sendLocked(&wire.Message{
-			Type: wire.TypeGrant, Run: target.ordinal, Ask: requestNum, Spec: resp.Spec, Kill: kill, State: resp.State.String(), Next: target.nextSeq,
+			Type:  wire.TypeGrant,
+			Run:   target.ordinal,
+			Ask:   requestNum,
+			Spec:  resp.Spec,
+			Kill:  kill,
+			State: resp.State.String(),
+			Next:  target.nextSeq,
 		})
 	}
-	resumed := &wire.Message{Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq}
+	resumed := &wire.Message{
+		Type: wire.TypeResumed, Run: target.ordinal, State: resp.State.String(), Next: target.nextSeq,
+	}
 	if err := s.sendLocked(resumed); err != nil {
 		return err
 	}

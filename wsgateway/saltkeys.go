@@ -154,7 +154,8 @@ func parseSaltKey(keyPEM []byte) (*rsa.PublicKey, error) {
 		return nil, fmt.Errorf("%w: the accepted key is a %T (allowed: RSA)", ErrIdentityRefused, parsed)
 	}
 	if bits := key.N.BitLen(); bits < wire.MinSaltKeyBits || bits > maxKeyBits {
-		return nil, fmt.Errorf("%w: the accepted key has %d bits (allowed: %d to %d)", ErrIdentityRefused, bits, wire.MinSaltKeyBits, maxKeyBits)
+		return nil, fmt.Errorf("%w: the accepted key has %d bits (allowed: %d to %d)",
+			ErrIdentityRefused, bits, wire.MinSaltKeyBits, maxKeyBits)
 	}
 	return key, nil
 }

@@ -83,7 +83,9 @@ func publicPEM(t testing.TB, key any) []byte {
 
 func newFakeMaster(t testing.TB) *fakeMaster {
 	keys := minionKeys()
-	return &fakeMaster{keys: map[string][]byte{"web-1": publicPEM(t, keys[0].Public()), "web-2": publicPEM(t, keys[1].Public())}}
+	return &fakeMaster{
+		keys: map[string][]byte{"web-1": publicPEM(t, keys[0].Public()), "web-2": publicPEM(t, keys[1].Public())},
+	}
 }
 
 // transcriptParts holds the arguments of wire.Transcript.
@@ -97,7 +99,9 @@ func (p transcriptParts) transcript() []byte {
 }
 
 func helloParts() transcriptParts {
-	return transcriptParts{clusterID, testLaunch.String(), "web-1", []byte("nonce"), []byte("challenge"), []byte("exporter")}
+	return transcriptParts{
+		clusterID, testLaunch.String(), "web-1", []byte("nonce"), []byte("challenge"), []byte("exporter"),
+	}
 }
 
 func mustSignProof(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.Proof {
@@ -123,9 +127,13 @@ func TestSaltKeys(t *testing.T) {
 	m.keys["small"] = publicPEM(t, small.Public())
 	m.keys["curve"] = publicPEM(t, curve.Public())
 	m.keys["edward"] = publicPEM(t, edPublic)
-	m.keys["pkcs1"] = pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[0].PublicKey)})
+	m.keys["pkcs1"] = pem.EncodeToMemory(&pem.Block{
+		Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[0].PublicKey),
+	})
 	m.keys["torn"], m.keys["empty"] = m.keys["web-1"][:200], nil
-	m.keys["private"] = pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(keys[0])})
+	m.keys["private"] = pem.EncodeToMemory(&pem.Block{
+		Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(keys[0]),
+	})
 	m.keys["huge"] = bytes.Repeat([]byte("x"), maxKeyPEMBytes+1)
 
 	transcript := helloParts().transcript()
@@ -142,16 +150,21 @@ func TestSaltKeys(t *testing.T) {
 		want    error
 	}
 	table := map[string]testCase{
-		"right":                  {"web-1", ownProof, nil},
-		"right, PKCS 1":          {"pkcs1", ownProof, nil},
-		"another's id":           {"web-2", ownProof, ErrIdentityRefused},
-		"another's key":          {"web-1", mustSignProof(t, keys[1], transcript), ErrIdentityRefused},
-		"no proof":               {"web-1", nil, ErrIdentityRefused},
-		"no signature":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = nil }), ErrIdentityRefused},
-		"a bit":                  {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature[7] ^= 1 }), ErrIdentityRefused},
-		"cut":                    {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = p.Signature[:255] }), ErrIdentityRefused},
-		"longer":                 {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = append(p.Signature, 0) }), ErrIdentityRefused},
-		"another kind":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = wire.ProofFileKey }), ErrIdentityRefused},
+		"right":         {"web-1", ownProof, nil},
+		"right, PKCS 1": {"pkcs1", ownProof, nil},
+		"another's id":  {"web-2", ownProof, ErrIdentityRefused},
+		"another's key": {"web-1", mustSignProof(t, keys[1], transcript), ErrIdentityRefused},
+		"no proof":      {"web-1", nil, ErrIdentityRefused},
+		"no signature": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = nil }),
+			ErrIdentityRefused},
+		"a bit": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature[7] ^= 1 }),
+			ErrIdentityRefused},
+		"cut": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = p.Signature[:255] }),
+			ErrIdentityRefused},
+		"longer": {"web-1", modifiedProof(func(p *wire.Proof) { p.Signature = append(p.Signature, 0) }),
+			ErrIdentityRefused},
+		"another kind": {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = wire.ProofFileKey }),
+			ErrIdentityRefused},
 		"unknown kind":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = "" }), ErrIdentityRefused},
 		"a key of its own":       {"web-1", wire.ProveByFile(edPrivate, transcript), ErrIdentityRefused},
 		"small key":              {"small", mustSignProof(t, small, transcript), ErrIdentityRefused},
@@ -236,7 +249,8 @@ func FuzzSaltKeys(f *testing.F) {
 	text := publicPEM(f, keys[0].Public())
 	f.Add(text, []byte(validProof.Signature))
 	f.Add(text, []byte{})
-	f.Add(pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[1].PublicKey)}), []byte(validProof.Signature))
+	f.Add(pem.EncodeToMemory(&pem.Block{Type: "RSA PUBLIC KEY", Bytes: x509.MarshalPKCS1PublicKey(&keys[1].PublicKey)}),
+		[]byte(validProof.Signature))
 	f.Add([]byte("-----BEGIN PUBLIC KEY-----\n-----END PUBLIC KEY-----\n"), []byte("x"))
 	f.Fuzz(func(t *testing.T, text, signature []byte) {
 		s := NewSaltKeys(keysFromMasters(&fakeMaster{keys: map[string][]byte{"web-1": text}}))
@@ -245,7 +259,8 @@ func FuzzSaltKeys(f *testing.F) {
 		switch {
 		case parseErr == nil && key.N.BitLen() < wire.MinSaltKeyBits:
 			t.Fatalf("a key of %d bits is taken", key.N.BitLen())
-		case err == nil && key.Equal(&keys[0].PublicKey) && !wire.VerifyBySalt(&keys[0].PublicKey, transcript, signature):
+		case err == nil && key.Equal(&keys[0].PublicKey) &&
+			!wire.VerifyBySalt(&keys[0].PublicKey, transcript, signature):
 			t.Fatal("a signature of no key is taken")
 		case err != nil && !errors.Is(err, ErrIdentityRefused) && !errors.Is(err, ErrIdentityUnavailable):
 			t.Fatal(err)

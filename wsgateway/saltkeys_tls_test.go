@@ -39,7 +39,8 @@ func (gw *tlsGateway) newSaltKeyHello(t *testing.T, c *tlsClient, machine string
 	t.Helper()
 	m := newHello(testLaunch, machine, "a")
 	m.Token = gw.ring.StartToken(1, clusterID, m.Launch)
-	m.Proof = mustSignProof(t, key, wire.Transcript(clusterID, m.Launch, machine, m.Nonce, c.challenge.Challenge, c.exporter))
+	m.Proof = mustSignProof(t, key,
+		wire.Transcript(clusterID, m.Launch, machine, m.Nonce, c.challenge.Challenge, c.exporter))
 	return m
 }
 
@@ -68,7 +69,8 @@ func TestHelloRejectsStolenCredentials(t *testing.T) {
 		other.challenge = c.challenge
 		return gw.newSaltKeyHello(t, other, "web-1", ownKey)
 	})
-	assertRejected("another minion with its own key", func(c *tlsClient) *wire.Message { return gw.newSaltKeyHello(t, c, "web-1", otherKey) })
+	assertRejected("another minion with its own key",
+		func(c *tlsClient) *wire.Message { return gw.newSaltKeyHello(t, c, "web-1", otherKey) })
 	assertRejected("its own proof under another minion's name", func(c *tlsClient) *wire.Message {
 		m := gw.newSaltKeyHello(t, c, "web-2", otherKey)
 		m.Machine = "web-1"
@@ -135,7 +137,8 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 		}
 		cmd := exec.Command(binary, "launch",
 			"--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
-			"--urls", "wss://"+gw.addr, "--token", gw.ring.StartToken(1, clusterID, testLaunch.String()), "--pin", gw.ring.Pin().String(),
+			"--urls", "wss://"+gw.addr, "--token", gw.ring.StartToken(1, clusterID, testLaunch.String()), "--pin",
+			gw.ring.Pin().String(),
 			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state))
 		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}

@@ -81,14 +81,24 @@ type closeError struct {
 func (e *closeError) Error() string { return e.reason }
 
 var (
-	errShuttingDown        = &closeError{code: websocket.StatusGoingAway, reason: "this node stops: try another node"}
-	errStateReset          = &closeError{code: websocket.StatusGoingAway, reason: "the record is another now: come again"}
-	errPeerClosed          = &closeError{code: websocket.StatusNormalClosure, reason: "closed by the peer", connLost: true}
-	errPeerNotReading      = &closeError{code: websocket.StatusPolicyViolation, reason: "messages are not read", connLost: true}
+	errShuttingDown = &closeError{code: websocket.StatusGoingAway, reason: "this node stops: try another node"}
+	errStateReset   = &closeError{
+		code: websocket.StatusGoingAway, reason: "the record is another now: come again",
+	}
+	errPeerClosed = &closeError{
+		code: websocket.StatusNormalClosure, reason: "closed by the peer", connLost: true,
+	}
+	errPeerNotReading = &closeError{
+		code: websocket.StatusPolicyViolation, reason: "messages are not read", connLost: true,
+	}
 	errIdleTimeout         = &closeError{code: websocket.StatusPolicyViolation, reason: "silent for too long"}
-	errBackpressureTimeout = &closeError{code: websocket.StatusTryAgainLater, reason: "updates wait too long: try another node"}
-	errSuperseded          = &closeError{code: websocket.StatusNormalClosure, reason: "a newer session has taken over"}
-	errTooManySessions     = &closeError{code: websocket.StatusTryAgainLater, reason: "too many sessions of this machine"}
+	errBackpressureTimeout = &closeError{
+		code: websocket.StatusTryAgainLater, reason: "updates wait too long: try another node",
+	}
+	errSuperseded      = &closeError{code: websocket.StatusNormalClosure, reason: "a newer session has taken over"}
+	errTooManySessions = &closeError{
+		code: websocket.StatusTryAgainLater, reason: "too many sessions of this machine",
+	}
 )
 
 // newViolationError returns an error that closes the session for violating the protocol. reason must be a constant.
@@ -171,8 +181,13 @@ func (s *session) sendChallenge() error {
 		return err
 	}
 	return s.send(&wire.Message{
-		Type: wire.TypeChallenge, Versions: []int{wire.Version}, Cluster: s.gateway.cfg.Cluster, Node: s.gateway.cfg.Node,
-		Challenge: s.challenge[:], LeaderAge: s.gateway.leaderAgeMillis(), Waits: s.gateway.standbyEnabled(),
+		Type:      wire.TypeChallenge,
+		Versions:  []int{wire.Version},
+		Cluster:   s.gateway.cfg.Cluster,
+		Node:      s.gateway.cfg.Node,
+		Challenge: s.challenge[:],
+		LeaderAge: s.gateway.leaderAgeMillis(),
+		Waits:     s.gateway.standbyEnabled(),
 	})
 }
 

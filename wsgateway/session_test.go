@@ -18,14 +18,16 @@ func TestSessionFromHelloToResult(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
 		gw := startGateway(t, leader, nil)
 		c := gw.mustDial()
-		if c.challenge.Cluster != clusterID || c.challenge.Node != "n1" || len(c.challenge.Challenge) != 32 || *c.challenge.LeaderAge != 42 {
+		if c.challenge.Cluster != clusterID || c.challenge.Node != "n1" || len(c.challenge.Challenge) != 32 ||
+			*c.challenge.LeaderAge != 42 {
 			t.Fatalf("challenge %+v", c.challenge)
 		}
 		hello := newHello(testLaunch, "web-1", "a")
 		hello.Text = "command may still run: job_0"
 		c.send(hello)
 		runs := c.expectMessage(wire.TypeRuns).Runs
-		if len(runs) != 1 || runs[0].RunNum != 7 || runs[0].Target != 3 || runs[0].State != "launched" || runs[0].HeartbeatMS != 5000 || runs[0].StartWindowMS != 60_000 {
+		if len(runs) != 1 || runs[0].RunNum != 7 || runs[0].Target != 3 || runs[0].State != "launched" ||
+			runs[0].HeartbeatMS != 5000 || runs[0].StartWindowMS != 60_000 {
 			t.Fatalf("runs %+v", runs)
 		}
 		c.send(&wire.Message{Type: wire.TypeStart, Ask: 4})
@@ -45,7 +47,8 @@ func TestSessionFromHelloToResult(t *testing.T) {
 			t.Fatalf("last ack: %+v", a)
 		}
 		target := leader.targets[testRef]
-		if target.data.String() != "one two\xff" || target.skipped != 99 || target.result.Code != 3 || len(target.remarks) != 1 || leader.hellos[0].Remark != hello.Text {
+		if target.data.String() != "one two\xff" || target.skipped != 99 || target.result.Code != 3 ||
+			len(target.remarks) != 1 || leader.hellos[0].Remark != hello.Text {
 			t.Fatalf("record %+v", target)
 		}
 	})
@@ -60,9 +63,11 @@ func TestHelloRejectsInvalidFields(t *testing.T) {
 		"unknown launch":          {func(m *wire.Message) { m.Machine = "web-2" }, -1},
 		"another version":         {func(m *wire.Message) { m.Version = 9 }, websocket.StatusPolicyViolation},
 		"no machine":              {func(m *wire.Message) { m.Machine = "" }, websocket.StatusInvalidFramePayloadData},
-		"short nonce":             {func(m *wire.Message) { m.Nonce = m.Nonce[:31] }, websocket.StatusInvalidFramePayloadData},
-		"launch is no id":         {func(m *wire.Message) { m.Launch = "7" }, websocket.StatusInvalidFramePayloadData},
-		"long name":               {func(m *wire.Message) { m.Host = strings.Repeat("x", maxNameLen+1) }, websocket.StatusInvalidFramePayloadData},
+		"short nonce": {func(m *wire.Message) { m.Nonce = m.Nonce[:31] },
+			websocket.StatusInvalidFramePayloadData},
+		"launch is no id": {func(m *wire.Message) { m.Launch = "7" }, websocket.StatusInvalidFramePayloadData},
+		"long name": {func(m *wire.Message) { m.Host = strings.Repeat("x", maxNameLen+1) },
+			websocket.StatusInvalidFramePayloadData},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
@@ -349,16 +354,52 @@ func TestResume(t *testing.T) {
 		want           wire.Message
 		rejectsUpdates bool // an update after the resume closes the session
 	}{
-		"started":               {state: saltpeter.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", Next: 5}},
-		"granted":               {state: saltpeter.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8}},
-		"granted, killed":       {state: saltpeter.Granted, kill: true, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8, Kill: true}},
-		"back after 253":        {state: saltpeter.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", Next: 5}},
-		"final update is known": {state: saltpeter.OK, done: true, want: wire.Message{Type: wire.TypeResumed, State: "ok", Done: true}, rejectsUpdates: true},
-		"unknown":               {deleted: true, want: wire.Message{Type: wire.TypeResumed, State: "unknown"}, rejectsUpdates: true},
-		"launched":              {state: saltpeter.Launched, want: wire.Message{Type: wire.TypeResumed, State: "launched"}, rejectsUpdates: true},
-		"nonce in place of it":  {state: saltpeter.Started, request: &wire.Message{Secret: nonce[:]}, want: wire.Message{Type: wire.TypeRefused, Final: true}, rejectsUpdates: true},
-		"another secret":        {state: saltpeter.Granted, request: &wire.Message{Secret: secretFor("b")}, want: wire.Message{Type: wire.TypeRefused, Final: true}, rejectsUpdates: true},
-		"another's final state": {state: saltpeter.Killed, request: &wire.Message{Secret: secretFor("b")}, want: wire.Message{Type: wire.TypeRefused, Final: true}, rejectsUpdates: true},
+		"started": {
+			state: saltpeter.Started, want: wire.Message{Type: wire.TypeResumed, State: "started", Next: 5},
+		},
+		"granted": {
+			state: saltpeter.Granted, want: wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8},
+		},
+		"granted, killed": {
+			state: saltpeter.Granted,
+			kill:  true,
+			want:  wire.Message{Type: wire.TypeGrant, State: "granted", Next: 5, Ask: 8, Kill: true},
+		},
+		"back after 253": {
+			state: saltpeter.Lost, want: wire.Message{Type: wire.TypeResumed, State: "lost", Next: 5},
+		},
+		"final update is known": {
+			state:          saltpeter.OK,
+			done:           true,
+			want:           wire.Message{Type: wire.TypeResumed, State: "ok", Done: true},
+			rejectsUpdates: true,
+		},
+		"unknown": {
+			deleted: true, want: wire.Message{Type: wire.TypeResumed, State: "unknown"}, rejectsUpdates: true,
+		},
+		"launched": {
+			state:          saltpeter.Launched,
+			want:           wire.Message{Type: wire.TypeResumed, State: "launched"},
+			rejectsUpdates: true,
+		},
+		"nonce in place of it": {
+			state:          saltpeter.Started,
+			request:        &wire.Message{Secret: nonce[:]},
+			want:           wire.Message{Type: wire.TypeRefused, Final: true},
+			rejectsUpdates: true,
+		},
+		"another secret": {
+			state:          saltpeter.Granted,
+			request:        &wire.Message{Secret: secretFor("b")},
+			want:           wire.Message{Type: wire.TypeRefused, Final: true},
+			rejectsUpdates: true,
+		},
+		"another's final state": {
+			state:          saltpeter.Killed,
+			request:        &wire.Message{Secret: secretFor("b")},
+			want:           wire.Message{Type: wire.TypeRefused, Final: true},
+			rejectsUpdates: true,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
@@ -374,7 +415,9 @@ func TestResume(t *testing.T) {
 					}
 				})
 				c := startGateway(t, leader, nil).mustDial()
-				m := &wire.Message{Type: wire.TypeResume, RunNum: testRef.Run, Target: testRef.Target, Secret: secret, Ask: 8}
+				m := &wire.Message{
+					Type: wire.TypeResume, RunNum: testRef.Run, Target: testRef.Target, Secret: secret, Ask: 8,
+				}
 				if tc.request != nil {
 					m.Secret = tc.request.Secret
 				}
@@ -461,7 +504,9 @@ func TestResumeSupersedesOlderSession(t *testing.T) {
 func TestStartAfterResume(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
-		leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.nonce = saltpeter.Granted, nonceFor("a") })
+		leader.withTarget(testRef, func(target *fakeTarget) {
+			target.state, target.nonce = saltpeter.Granted, nonceFor("a")
+		})
 		c := startGateway(t, leader, nil).mustDial()
 		m := newResume(testRef, "a")
 		m.Launch, m.Machine = testLaunch.String(), "web-1"
@@ -479,7 +524,9 @@ func TestStartAfterResume(t *testing.T) {
 func TestDeclinedAfterRejection(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		leader := newFakeLeaderWithTarget(t)
-		leader.withTarget(testRef, func(target *fakeTarget) { target.state, target.nonce = saltpeter.Lost, nonceFor("a") })
+		leader.withTarget(testRef, func(target *fakeTarget) {
+			target.state, target.nonce = saltpeter.Lost, nonceFor("a")
+		})
 		gw := startGateway(t, leader, nil)
 		for _, wrapperName := range []string{"b", "a"} {
 			ended := wrapperName == "a"
@@ -501,8 +548,10 @@ func TestDeclinedAfterRejection(t *testing.T) {
 // The leader must learn why a command did not run: it was killed, or the machine runs it under another name.
 func TestDeclinedForwardsCause(t *testing.T) {
 	for want, m := range map[saltpeter.EndCause]wire.Message{
-		saltpeter.EndKill:      {Type: wire.TypeDeclined, Code: 143, Cause: "kill", Text: "killed before it started"},
-		saltpeter.EndUnmatched: {Type: wire.TypeDeclined, Code: 254, Unmatched: true, Text: "web-1 and web-2 are one machine"},
+		saltpeter.EndKill: {Type: wire.TypeDeclined, Code: 143, Cause: "kill", Text: "killed before it started"},
+		saltpeter.EndUnmatched: {
+			Type: wire.TypeDeclined, Code: 254, Unmatched: true, Text: "web-1 and web-2 are one machine",
+		},
 	} {
 		runInBubble(t, func(t *testing.T) {
 			leader := newFakeLeaderWithTarget(t)
@@ -512,7 +561,8 @@ func TestDeclinedForwardsCause(t *testing.T) {
 				t.Fatalf("ack %+v", m)
 			}
 			leader.withTarget(testRef, func(target *fakeTarget) {
-				if target.result.Kind != saltpeter.UpdateDeclined || target.result.Cause != want || target.result.Code != m.Code {
+				if target.result.Kind != saltpeter.UpdateDeclined || target.result.Cause != want ||
+					target.result.Code != m.Code {
 					t.Errorf("the record was told %+v", target.result)
 				}
 			})
@@ -535,7 +585,8 @@ func TestLockedIsForwardedToLeader(t *testing.T) {
 		if m := c.expectMessage(wire.TypeAck); !m.Ended {
 			t.Fatalf("ack %+v", m)
 		}
-		if len(leader.locks) != 1 || leader.locks[0].Ref != testRef || leader.locks[0].Text != "held by job_0" || leader.locks[0].Sight.Machine != "web-1" {
+		if len(leader.locks) != 1 || leader.locks[0].Ref != testRef || leader.locks[0].Text != "held by job_0" ||
+			leader.locks[0].Sight.Machine != "web-1" {
 			t.Fatalf("locks %+v", leader.locks)
 		}
 		unauthenticated := gw.mustDial()

@@ -92,7 +92,13 @@ func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
 		s.helloRejected = true
 		return s.send(&wire.Message{Type: wire.TypeRefused, Text: "no wrapper may wait here"})
 	}
-	standby := &standbySession{session: s, info: *info, proof: msg.Proof, startedAt: time.Now(), requestSlots: make(chan struct{}, maxStandbyRequests)}
+	standby := &standbySession{
+		session:      s,
+		info:         *info,
+		proof:        msg.Proof,
+		startedAt:    time.Now(),
+		requestSlots: make(chan struct{}, maxStandbyRequests),
+	}
 	standby.keyFingerprint.Store(standby.currentFingerprint())
 	if ok, err := s.verifyIdentity(ctx, msg, func(exporter []byte) []byte {
 		standby.transcript = wire.WaitTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], exporter)
@@ -120,11 +126,18 @@ func parseWait(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 	switch {
 	case msg.Version != wire.Version:
 		return nil, newViolationError("protocol version is not spoken here")
-	case msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen || len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
+	case msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen ||
+		len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
 		return nil, newMalformedError("wait without machine, or too long")
 	}
-	return &saltpeter.StandbyInfo{Machine: msg.Machine, BootID: msg.BootID, Host: msg.Host, Version: msg.Build, Place: msg.Place,
-		Since: time.Duration(msg.SinceMS) * time.Millisecond}, nil
+	return &saltpeter.StandbyInfo{
+		Machine: msg.Machine,
+		BootID:  msg.BootID,
+		Host:    msg.Host,
+		Version: msg.Build,
+		Place:   msg.Place,
+		Since:   time.Duration(msg.SinceMS) * time.Millisecond,
+	}, nil
 }
 
 // Sight implements Waiter.
@@ -224,7 +237,11 @@ func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
 	}
 	standby.nextOrdinal = max(standby.nextOrdinal, msg.Run+1)
 	requester := &wrapperIdentity{nonce: saltpeter.Nonce(msg.Nonce), info: saltpeter.WrapperInfo{
-		Launch: launch, Machine: standby.info.Machine, BootID: standby.info.BootID, Host: standby.info.Host, Version: standby.info.Version,
+		Launch:  launch,
+		Machine: standby.info.Machine,
+		BootID:  standby.info.BootID,
+		Host:    standby.info.Host,
+		Version: standby.info.Version,
 	}}
 	if msg.Type == wire.TypeStart {
 		requester.info.Remark = msg.Text
@@ -317,7 +334,8 @@ func (sb *standbySession) recheckKey(ctx context.Context) error {
 		sb.keyRevoked.Store(false)
 	case errors.Is(err, ErrIdentityRefused) || errors.Is(err, ErrNoKey):
 		if !sb.keyRevoked.Swap(true) {
-			sb.session.gateway.log.Warn("machine's key is not accepted any more", "machine", sb.info.Machine, "err", err)
+			sb.session.gateway.log.Warn("machine's key is not accepted any more",
+				"machine", sb.info.Machine, "err", err)
 		}
 		if !sb.session.hasRunningCommand() {
 			return newViolationError("the machine's key is not accepted any more")
@@ -331,5 +349,7 @@ func (sb *standbySession) recheckKey(ctx context.Context) error {
 func (s *session) hasRunningCommand() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(s.targets, func(target *targetSession) bool { return target.holdsGrant && !target.finished })
+	return slices.ContainsFunc(s.targets, func(target *targetSession) bool {
+		return target.holdsGrant && !target.finished
+	})
 }

@@ -51,7 +51,16 @@ func (f *fakeRegistry) counts() (registered, removed int) {
 }
 
 func newWait(machine string) *wire.Message {
-	return &wire.Message{Type: wire.TypeWait, Version: wire.Version, Machine: machine, BootID: "boot", Host: "host", Build: "test", Place: "/bin/w", SinceMS: 5000}
+	return &wire.Message{
+		Type:    wire.TypeWait,
+		Version: wire.Version,
+		Machine: machine,
+		BootID:  "boot",
+		Host:    "host",
+		Build:   "test",
+		Place:   "/bin/w",
+		SinceMS: 5000,
+	}
 }
 
 // startWithStandby starts a gateway and connects a standby wrapper for the machine web-1.
@@ -79,12 +88,27 @@ func startWithStandby(t *testing.T, leader Leader, configure func(*Config)) (*te
 
 // newLaunchedRun returns a launch ID and a run for run number n.
 func newLaunchedRun(n int) (saltpeter.LaunchID, saltpeter.LaunchedRun) {
-	return testLaunch + saltpeter.LaunchID(n), saltpeter.LaunchedRun{Ref: saltpeter.TargetRef{Run: uint64(n), Target: 1}, Run: fmt.Sprint("job_", n), Job: "job", Heartbeat: 5 * time.Second, StartWindow: time.Minute}
+	return testLaunch + saltpeter.LaunchID(n), saltpeter.LaunchedRun{
+		Ref:         saltpeter.TargetRef{Run: uint64(n), Target: 1},
+		Run:         fmt.Sprint("job_", n),
+		Job:         "job",
+		Heartbeat:   5 * time.Second,
+		StartWindow: time.Minute,
+	}
 }
 
 func newStandbyStart(launchMsg *wire.Message, ordinal int) *wire.Message {
 	nonce := nonceFor(launchMsg.Launch)
-	return &wire.Message{Type: wire.TypeStart, Run: ordinal, Ask: 1, Launch: launchMsg.Launch, RunNum: launchMsg.Runs[0].RunNum, Target: launchMsg.Runs[0].Target, Nonce: nonce[:], Text: "a remark"}
+	return &wire.Message{
+		Type:   wire.TypeStart,
+		Run:    ordinal,
+		Ask:    1,
+		Launch: launchMsg.Launch,
+		RunNum: launchMsg.Runs[0].RunNum,
+		Target: launchMsg.Runs[0].Target,
+		Nonce:  nonce[:],
+		Text:   "a remark",
+	}
 }
 
 // One connection serves hundreds of runs, each with its own secret. Finished runs are pruned, and runs that are
@@ -122,7 +146,8 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 			}
 			for range runsPerRound {
 				grant := c.nextMessage()
-				for grant != nil && grant.Type == wire.TypeAck { // skip the ack for the previous round's duplicate result
+				// skip the ack for the previous round's duplicate result
+				for grant != nil && grant.Type == wire.TypeAck {
 					grant = c.nextMessage()
 				}
 				if grant == nil || grant.Type != wire.TypeGrant || grant.Ask != 1 {
@@ -220,7 +245,8 @@ func TestStandbyLockedWithoutStart(t *testing.T) {
 		if a := c.expectMessage(wire.TypeAck); !a.Ended {
 			t.Errorf("%+v", a)
 		}
-		if lock := leader.locks[0]; lock.Sight.Launch != id || lock.Sight.Machine != "web-1" || lock.Sight.Remark != "" || lock.Ref != run.Ref || lock.Text != m.Text {
+		if lock := leader.locks[0]; lock.Sight.Launch != id || lock.Sight.Machine != "web-1" ||
+			lock.Sight.Remark != "" || lock.Ref != run.Ref || lock.Text != m.Text {
 			t.Errorf("%+v", lock)
 		}
 	})
@@ -352,17 +378,25 @@ func TestWaitRejectsInvalidRequests(t *testing.T) {
 		disabled  bool
 		closeCode websocket.StatusCode // -1 expects a non-final rejection instead of a close
 	}{
-		"not wanted":      {disabled: true, closeCode: -1},
-		"another version": {change: func(m *wire.Message) { m.Version = 9 }, closeCode: websocket.StatusPolicyViolation},
-		"no machine":      {change: func(m *wire.Message) { m.Machine = "" }, closeCode: websocket.StatusInvalidFramePayloadData},
-		"long place":      {change: func(m *wire.Message) { m.Place = strings.Repeat("x", maxPlaceLen+1) }, closeCode: websocket.StatusInvalidFramePayloadData},
-		"after hello":     {before: newHello(testLaunch, "web-1", "a"), closeCode: websocket.StatusPolicyViolation},
-		"twice":           {before: newWait("web-1"), closeCode: websocket.StatusPolicyViolation},
+		"not wanted": {disabled: true, closeCode: -1},
+		"another version": {
+			change: func(m *wire.Message) { m.Version = 9 }, closeCode: websocket.StatusPolicyViolation,
+		},
+		"no machine": {
+			change: func(m *wire.Message) { m.Machine = "" }, closeCode: websocket.StatusInvalidFramePayloadData,
+		},
+		"long place": {
+			change:    func(m *wire.Message) { m.Place = strings.Repeat("x", maxPlaceLen+1) },
+			closeCode: websocket.StatusInvalidFramePayloadData,
+		},
+		"after hello": {before: newHello(testLaunch, "web-1", "a"), closeCode: websocket.StatusPolicyViolation},
+		"twice":       {before: newWait("web-1"), closeCode: websocket.StatusPolicyViolation},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				registry := &fakeRegistry{disabled: tc.disabled}
-				client := startGateway(t, newFakeLeaderWithTarget(t), func(cfg *Config) { cfg.Waiters = registry }).mustDial()
+				client := startGateway(t, newFakeLeaderWithTarget(t),
+					func(cfg *Config) { cfg.Waiters = registry }).mustDial()
 				if client.challenge.Waits == tc.disabled {
 					t.Error("the challenge is wrong")
 				}

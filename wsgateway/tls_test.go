@@ -46,7 +46,13 @@ func startTLSGateway(t testing.TB, leader Leader, configure func(*Config)) *tlsG
 	}
 	gw := &tlsGateway{ring: ring, addr: ln.Addr().String(), keysDir: t.TempDir()}
 	cfg := Config{
-		Cluster: clusterID, Node: "n1", TLS: conf, Leader: leader, Tokens: keyringTokens{ring}, Identity: NewFileKeys(gw.keysDir), Contact: noLeaderContact,
+		Cluster:  clusterID,
+		Node:     "n1",
+		TLS:      conf,
+		Leader:   leader,
+		Tokens:   keyringTokens{ring},
+		Identity: NewFileKeys(gw.keysDir),
+		Contact:  noLeaderContact,
 	}
 	if configure != nil {
 		configure(&cfg)

@@ -29,14 +29,21 @@ func (s *session) handleFrame(ctx context.Context, data []byte) error {
 	}
 	update := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
 	if frame.Kind == wire.FrameSkip {
-		update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: frame.Seq, AtMillis: frame.AtMillis, Covers: frame.Covers, Skipped: frame.Skipped}
+		update = saltpeter.Update{
+			Kind:     saltpeter.UpdateSkip,
+			Seq:      frame.Seq,
+			AtMillis: frame.AtMillis,
+			Covers:   frame.Covers,
+			Skipped:  frame.Skipped,
+		}
 	}
 	return s.handleUpdate(ctx, frame.Run, &update)
 }
 
 // handleControlUpdate handles an update that arrives as a JSON control message.
 func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) error {
-	if len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq || msg.Code < 0 || msg.Code > maxExitCode || msg.Signal < 0 || msg.Signal > maxSignal {
+	if len(msg.Text) > maxTextLen || msg.Seq > saltpeter.MaxSeq || msg.Code < 0 || msg.Code > maxExitCode ||
+		msg.Signal < 0 || msg.Signal > maxSignal {
 		return newMalformedError("a number or text is out of its range")
 	}
 	update := saltpeter.Update{AtMillis: msg.AtMillis, Text: msg.Text}
@@ -72,7 +79,12 @@ func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) er
 	return s.handleUpdate(ctx, msg.Run, &update)
 }
 
-var endCauses = map[string]saltpeter.EndCause{"": saltpeter.EndExit, wire.CauseExit: saltpeter.EndExit, wire.CauseTimeout: saltpeter.EndTimeout, wire.CauseKill: saltpeter.EndKill}
+var endCauses = map[string]saltpeter.EndCause{
+	"":                saltpeter.EndExit,
+	wire.CauseExit:    saltpeter.EndExit,
+	wire.CauseTimeout: saltpeter.EndTimeout,
+	wire.CauseKill:    saltpeter.EndKill,
+}
 
 // handleUpdate checks an update from the grant holder and queues it for the next Report call. update.Data may point
 // into the read buffer, because it is copied before it is queued.
@@ -207,7 +219,8 @@ func (s *session) onReportResponse(target *targetSession, resp *saltpeter.Report
 // because the leader did not wait for a barrier. The wrapper has to resume to find out whether the run is really
 // unknown. The caller must hold s.mu.
 func (s *session) rejectUpdates(target *targetSession, reason string) {
-	s.gateway.logRateLimited(slog.LevelWarn, s.machine(), "updates refused", "run", target.ref.Run, "target", target.ref.Target, "err", reason)
+	s.gateway.logRateLimited(slog.LevelWarn, s.machine(), "updates refused",
+		"run", target.ref.Run, "target", target.ref.Target, "err", reason)
 	// Updates that are already in transit must not count as a protocol violation.
 	target.superseded = true
 	s.shutdownOnError(s.sendLocked(&wire.Message{Type: wire.TypeRefused, Run: target.ordinal, Text: reason}))
@@ -262,7 +275,9 @@ func (s *session) kill(target *targetSession, grace time.Duration) {
 // sendKillLocked queues a kill message for target. The caller must hold s.mu.
 func (s *session) sendKillLocked(target *targetSession) error {
 	target.killSent = true
-	return s.sendLocked(&wire.Message{Type: wire.TypeKill, Run: target.ordinal, GraceMS: target.killGrace.Milliseconds()})
+	return s.sendLocked(&wire.Message{
+		Type: wire.TypeKill, Run: target.ordinal, GraceMS: target.killGrace.Milliseconds(),
+	})
 }
 
 // handleHeartbeat schedules the response to a beat, which includes the time since this node's last contact with the

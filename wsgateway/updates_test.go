@@ -324,17 +324,25 @@ func TestMalformedMessageClosesSession(t *testing.T) {
 		payload []byte
 		code    websocket.StatusCode
 	}{
-		"not JSON":        {websocket.MessageText, []byte("{"), websocket.StatusInvalidFramePayloadData},
-		"no type":         {websocket.MessageText, []byte("{}"), websocket.StatusInvalidFramePayloadData},
-		"empty frame":     {websocket.MessageBinary, nil, websocket.StatusInvalidFramePayloadData},
-		"frame kind":      {websocket.MessageBinary, []byte{9, 0, 1, 0}, websocket.StatusInvalidFramePayloadData},
-		"number too big":  {websocket.MessageBinary, wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameOutput, Seq: saltpeter.MaxSeq + 1}), websocket.StatusInvalidFramePayloadData},
-		"covers too much": {websocket.MessageBinary, wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: saltpeter.MaxCovers + 1}), websocket.StatusInvalidFramePayloadData},
-		"code":            {websocket.MessageText, []byte(`{"type":"result","seq":1,"code":256}`), websocket.StatusInvalidFramePayloadData},
-		"cause":           {websocket.MessageText, []byte(`{"type":"result","seq":1,"cause":"boredom"}`), websocket.StatusInvalidFramePayloadData},
-		"result's number": {websocket.MessageText, []byte(`{"type":"result"}`), websocket.StatusInvalidFramePayloadData},
-		"long text":       {websocket.MessageText, []byte(`{"type":"remark","text":"` + strings.Repeat("x", maxTextLen+1) + `"}`), websocket.StatusInvalidFramePayloadData},
-		"too big":         {websocket.MessageBinary, make([]byte, wire.MaxToGateway+1), websocket.StatusMessageTooBig},
+		"not JSON":    {websocket.MessageText, []byte("{"), websocket.StatusInvalidFramePayloadData},
+		"no type":     {websocket.MessageText, []byte("{}"), websocket.StatusInvalidFramePayloadData},
+		"empty frame": {websocket.MessageBinary, nil, websocket.StatusInvalidFramePayloadData},
+		"frame kind":  {websocket.MessageBinary, []byte{9, 0, 1, 0}, websocket.StatusInvalidFramePayloadData},
+		"number too big": {websocket.MessageBinary, wire.AppendFrame(nil,
+			&wire.Frame{Kind: wire.FrameOutput, Seq: saltpeter.MaxSeq + 1}), websocket.StatusInvalidFramePayloadData},
+		"covers too much": {websocket.MessageBinary,
+			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: saltpeter.MaxCovers + 1}),
+			websocket.StatusInvalidFramePayloadData},
+		"code": {websocket.MessageText, []byte(`{"type":"result","seq":1,"code":256}`),
+			websocket.StatusInvalidFramePayloadData},
+		"cause": {websocket.MessageText, []byte(`{"type":"result","seq":1,"cause":"boredom"}`),
+			websocket.StatusInvalidFramePayloadData},
+		"result's number": {websocket.MessageText, []byte(`{"type":"result"}`),
+			websocket.StatusInvalidFramePayloadData},
+		"long text": {websocket.MessageText,
+			[]byte(`{"type":"remark","text":"` + strings.Repeat("x", maxTextLen+1) + `"}`),
+			websocket.StatusInvalidFramePayloadData},
+		"too big": {websocket.MessageBinary, make([]byte, wire.MaxToGateway+1), websocket.StatusMessageTooBig},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {

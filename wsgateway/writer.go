@@ -131,7 +131,8 @@ func (s *session) drainOutbox() ([][]byte, *closeError) {
 		}
 		if target.ackDue {
 			target.ackDue = false
-			ack := appendAckOrExpect(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started, target.ended)
+			ack := appendAckOrExpect(nil, wire.TypeAck, target.ordinal, target.committedNext, target.started,
+				target.ended)
 			messages = append(messages, ack)
 		}
 	}
@@ -179,7 +180,8 @@ func appendAckOrExpect(dst []byte, kind wire.Type, run int, next uint64, started
 // closeWithReason closes the connection. If the connection still works, it first sends the reason in a close frame.
 func (s *session) closeWithReason(closeErr *closeError) {
 	if !closeErr.connLost && s.conn.SetDeadline(time.Now().Add(s.gateway.limits.Close)) == nil {
-		_ = s.ws.Close(closeErr.code, closeErr.reason) // closeNow below closes the connection even if the peer doesn't respond
+		// closeNow below closes the connection even if the peer doesn't respond
+		_ = s.ws.Close(closeErr.code, closeErr.reason)
 	}
 	s.gateway.metrics.countClose(closeErr.code)
 	s.closeNow()

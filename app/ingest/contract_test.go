@@ -16,6 +16,8 @@ func TestLeaderSatisfiesContract(t *testing.T) {
 		store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		store.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 		launch := store.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
-		return leader, saltpeter.GrantRequest{Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"}}
+		return leader, saltpeter.GrantRequest{
+			Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"},
+		}
 	})
 }

@@ -67,14 +67,17 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	key := view.LaunchKey(id)
 	token, caPin, ok := k.Keyring.Launch(key, view.Epoch(), k.Cluster, id.String())
 	if !ok {
-		return "", "", saltpeter.Errorf(saltpeter.CodeConfig, "launch %s was made under the key %s, which %s does not list", id, key, k.Path)
+		return "", "", saltpeter.Errorf(saltpeter.CodeConfig,
+			"launch %s was made under the key %s, which %s does not list", id, key, k.Path)
 	}
 	return token, caPin.String(), nil
 }
 
 // PlayedKey returns the key with which a simulated machine proves its identity in a launch, and the key's name. All
 // nodes derive the same key. ok is false while any member runs a version that does not support derived keys.
-func (k *LaunchKeys) PlayedKey(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool) {
+func (k *LaunchKeys) PlayedKey(
+	launch saltpeter.LaunchID, machine string,
+) (name string, key ed25519.PrivateKey, ok bool) {
 	view := k.State.View()
 	if !view.Follows(fsm.CodeRules2) {
 		return "", nil, false
@@ -113,9 +116,13 @@ func (k *LaunchKeys) checkKeysInUse() error {
 		if len(runIDs) > maxRunsInError {
 			ellipsis = ", …"
 		}
-		return saltpeter.Errorf(saltpeter.CodeConfig, "%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may come back (%d): %s%s",
+		return saltpeter.Errorf(saltpeter.CodeConfig,
+			"%s does not list the key %s, which is needed by runs that are unfinished or whose lost machines may "+
+				"come back (%d): %s%s",
 			k.Path, key, len(runIDs), strings.Join(runIDs[:min(len(runIDs), maxRunsInError)], ", "), ellipsis).
-			WithHint("put that key's line back below the first until they finish (up to a week for a lost machine), or kill them on another node: spctl kill RUN")
+			WithHint(
+				"put that key's line back below the first until they finish (up to a week for a lost machine), " +
+					"or kill them on another node: spctl kill RUN")
 	}
 	return nil
 }

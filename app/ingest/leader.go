@@ -43,7 +43,11 @@ type Leader struct {
 
 // NewLeader returns a Leader with the given options.
 func NewLeader(options Options) *Leader {
-	return &Leader{options: options, sharedBarrier: SharedBarrier(options.Barrier), chunkLimiter: ratelimit.New[saltpeter.TargetRef](chunkInterval, chunkBurst)}
+	return &Leader{
+		options:       options,
+		sharedBarrier: SharedBarrier(options.Barrier),
+		chunkLimiter:  ratelimit.New[saltpeter.TargetRef](chunkInterval, chunkBurst),
+	}
 }
 
 // Hello returns the runs of a launch on the wrapper's machine. It waits for a barrier before it reports that there are
@@ -59,7 +63,8 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 		view = l.options.State.View()
 		targets = view.LaunchedOn(info.Launch, info.Machine)
 		if len(targets) == 0 {
-			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q", info.Launch, info.Machine)
+			return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no launch %s for machine %q",
+				info.Launch, info.Machine)
 		}
 	}
 	runs := make([]saltpeter.LaunchedRun, 0, len(targets))
@@ -72,8 +77,17 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 		if run.Splay == nil { // if run.Splay is set, the splay delay has already passed before the launch
 			delay = max(l.remainingDelay(&target, job.Moment(target.Machine)), 0)
 		}
-		runs = append(runs, saltpeter.LaunchedRun{Ref: target.Ref, Run: run.ID, Job: run.Job, Lockfile: job.Lockfile, AllowOverlap: job.AllowOverlap,
-			State: target.State, Heartbeat: run.Heartbeat(), StartWindow: delay + view.Settings().StartWindow, After: delay})
+		runs = append(runs, saltpeter.LaunchedRun{
+			Ref:          target.Ref,
+			Run:          run.ID,
+			Job:          run.Job,
+			Lockfile:     job.Lockfile,
+			AllowOverlap: job.AllowOverlap,
+			State:        target.State,
+			Heartbeat:    run.Heartbeat(),
+			StartWindow:  delay + view.Settings().StartWindow,
+			After:        delay,
+		})
 	}
 	return runs, nil
 }
@@ -128,7 +142,9 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 // checkAlreadyDecided reports whether a request would leave the state unchanged, and if so returns its outcome. It
 // waits for a barrier before it trusts the replicated state. If the grant holder's machine may have rebooted, a
 // different wrapper is rejected at once, so that it is not recorded as a second host with the same name.
-func (l *Leader) checkAlreadyDecided(ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce) (outcome fsm.TargetAsked, decided bool, err error) {
+func (l *Leader) checkAlreadyDecided(
+	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
+) (outcome fsm.TargetAsked, decided bool, err error) {
 	target, _ := l.options.State.View().Target(ref)
 	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
 		return fsm.TargetAsked{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
@@ -181,11 +197,25 @@ func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.Spec {
 		return nil
 	}
 	spec := &saltpeter.Spec{
-		Ref: ref, Run: run.ID, Job: run.Job, Machine: target.Machine, Command: job.Command, User: job.User, Cwd: job.Cwd, Env: commandEnv(run, job),
-		Timeout: job.Timeout, SoftTimeout: job.SoftTimeout, KillGrace: job.KillGrace, OutputLimit: job.OutputLimit,
-		WaitForChildren: job.WaitForChildren, LogDir: job.WrapperLogDir, LogLevel: job.WrapperLogLevel,
-		Heartbeat: run.Heartbeat(), ExecWithin: saltpeter.GrantLimit(run.LostAfter()),
-		Secrets: job.Secrets, Limits: job.Limits,
+		Ref:             ref,
+		Run:             run.ID,
+		Job:             run.Job,
+		Machine:         target.Machine,
+		Command:         job.Command,
+		User:            job.User,
+		Cwd:             job.Cwd,
+		Env:             commandEnv(run, job),
+		Timeout:         job.Timeout,
+		SoftTimeout:     job.SoftTimeout,
+		KillGrace:       job.KillGrace,
+		OutputLimit:     job.OutputLimit,
+		WaitForChildren: job.WaitForChildren,
+		LogDir:          job.WrapperLogDir,
+		LogLevel:        job.WrapperLogLevel,
+		Heartbeat:       run.Heartbeat(),
+		ExecWithin:      saltpeter.GrantLimit(run.LostAfter()),
+		Secrets:         job.Secrets,
+		Limits:          job.Limits,
 	}
 	// An older wrapper would ignore the secrets and limits, so it gets a command that fails instead.
 	if len(spec.Secrets)+len(spec.Limits) > 0 {
@@ -221,7 +251,13 @@ func (l *Leader) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltp
 	if !ok {
 		return saltpeter.ResumeResponse{Unknown: true}, nil
 	}
-	resp := saltpeter.ResumeResponse{State: target.State, Winner: target.Won && target.Nonce == req.Nonce, Done: target.Done, Next: target.NextSeq, Kill: target.Killing}
+	resp := saltpeter.ResumeResponse{
+		State:  target.State,
+		Winner: target.Won && target.Nonce == req.Nonce,
+		Done:   target.Done,
+		Next:   target.NextSeq,
+		Kill:   target.Killing,
+	}
 	// Anyone can send a resume, so it is not a sign of life unless it comes from the grant holder.
 	if !resp.Winner {
 		return resp, nil
@@ -238,7 +274,8 @@ func (l *Leader) RefuseLock(ctx context.Context, refusal saltpeter.LockRefusal) 
 	l.options.Launched(refusal.Sight)
 	_, decided, err := l.checkAlreadyDecided(ctx, refusal.Ref, &refusal.Sight, saltpeter.Nonce{})
 	if err == nil && !decided {
-		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(), &fsm.RefuseLock{Refusal: refusal})
+		_, err = l.options.Committer.Propose(ctx, cluster.Normal, l.options.Committer.WrapperEnv(),
+			&fsm.RefuseLock{Refusal: refusal})
 	}
 	return struct{}{}, err
 }
@@ -253,7 +290,9 @@ func (l *Leader) Heartbeats(ctx context.Context, refs []saltpeter.TargetRef) (st
 		l.options.Scheduler.Contact(ref)
 		target, ok := view.Target(ref)
 		if ok && target.Presumed && target.Won && !target.Back && target.StartedMillis != 0 {
-			reconnected = append(reconnected, saltpeter.Report{Ref: ref, Nonce: target.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}}})
+			reconnected = append(reconnected, saltpeter.Report{
+				Ref: ref, Nonce: target.Nonce, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}},
+			})
 		}
 	}
 	for _, part := range commit.Split(reconnected, func(saltpeter.Report) int { return 80 }) {
@@ -282,7 +321,8 @@ func (l *Leader) Report(ctx context.Context, reports []saltpeter.Report) ([]salt
 		admitted[i].deferred = admitted[i].deferred || deferred
 		reports[i].Updates = admitted[i].updates
 	}
-	result, err := l.options.Committer.Propose(ctx, cluster.Low, l.options.Committer.WrapperEnv(), &fsm.Report{Reports: reports})
+	result, err := l.options.Committer.Propose(ctx, cluster.Low, l.options.Committer.WrapperEnv(),
+		&fsm.Report{Reports: reports})
 	if err != nil {
 		return nil, err
 	}

@@ -24,9 +24,17 @@ func newTestLeader(t *testing.T, diskShort func() bool) (*apptest.Store, *Leader
 		diskShort = func() bool { return false }
 	}
 	store := apptest.NewStore(t, nil)
-	committer := &commit.Committer{Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now}
-	return store, NewLeader(Options{State: store.Store, Committer: committer, Barrier: func(context.Context) error { return nil }, Scheduler: fakeScheduler{},
-		Launched: func(saltpeter.WrapperInfo) {}, DiskShort: diskShort})
+	committer := &commit.Committer{
+		Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
+	}
+	return store, NewLeader(Options{
+		State:     store.Store,
+		Committer: committer,
+		Barrier:   func(context.Context) error { return nil },
+		Scheduler: fakeScheduler{},
+		Launched:  func(saltpeter.WrapperInfo) {},
+		DiskShort: diskShort,
+	})
 }
 
 // A wrapper gets the heartbeat interval and grant lifetime of its run, even if the settings have changed since, because
@@ -36,7 +44,9 @@ func TestSpecUsesTimingsOfRun(t *testing.T) {
 	store.Activate(apptest.Job("j"))
 	ref := store.Grant("j")
 	jobs := store.View().Revision().Jobs
-	store.Do(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: jobs, Settings: []byte(`{"heartbeat":1000000000,"lost_after":3000000000}`)})
+	store.Do(&fsm.ApplyConfig{
+		ID: "2", Last: true, Jobs: jobs, Settings: []byte(`{"heartbeat":1000000000,"lost_after":3000000000}`),
+	})
 	if got := store.View().Settings().LostAfter; got != 3*time.Second {
 		t.Fatalf("lost_after is %s", got)
 	}
@@ -57,11 +67,16 @@ func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 	store, leader := newTestLeader(t, func() bool { return diskShort })
 	store.Activate(apptest.Job("j"))
 	ref := store.Grant("j")
-	updates := []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")}, {Kind: saltpeter.UpdateRemark, Text: "said once"}, {Kind: saltpeter.UpdateResult, Seq: 2}}
+	updates := []saltpeter.Update{
+		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")},
+		{Kind: saltpeter.UpdateRemark, Text: "said once"},
+		{Kind: saltpeter.UpdateResult, Seq: 2},
+	}
 	reports := []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}}
 	for _, want := range []saltpeter.ReportResponse{{Later: true, Next: 1}, {Next: 3, Done: true}} {
 		got, err := leader.Report(t.Context(), reports)
-		if err != nil || len(got) != 1 || got[0].Later != want.Later || got[0].Next != want.Next || got[0].Done != want.Done {
+		if err != nil || len(got) != 1 || got[0].Later != want.Later || got[0].Next != want.Next ||
+			got[0].Done != want.Done {
 			t.Fatalf("short %t: %+v, %v", diskShort, got, err)
 		}
 		if len(reports[0].Updates) != len(updates) {

@@ -42,7 +42,12 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 			continue
 		}
 		if known && target.Stored+uint64(len(update.Data)) > maxStored {
-			update = saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: update.Seq, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data))}
+			update = saltpeter.Update{
+				Kind:     saltpeter.UpdateSkip,
+				Seq:      update.Seq,
+				AtMillis: update.AtMillis,
+				Skipped:  uint64(len(update.Data)),
+			}
 		}
 		cost := chunkCost(&update, nextSeq)
 		if cost > 0 && result.cost+cost > allowance {

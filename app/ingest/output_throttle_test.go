@@ -24,10 +24,14 @@ func TestReportThrottlesSmallChunks(t *testing.T) {
 			target, _ := store.View().Target(ref)
 			var updates []saltpeter.Update
 			for i := range uint64(64) {
-				updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: target.NextSeq + i, Data: []byte("x")})
+				updates = append(updates, saltpeter.Update{
+					Kind: saltpeter.UpdateOutput, Seq: target.NextSeq + i, Data: []byte("x"),
+				})
 			}
 			updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "told once"})
-			got, err := leader.Report(t.Context(), []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}})
+			got, err := leader.Report(t.Context(), []saltpeter.Report{
+				{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates},
+			})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -62,7 +66,9 @@ func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 		seq := uint64(1)
 		sendOutput := func(data []byte) {
 			updates := []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}
-			got, err := leader.Report(t.Context(), []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}})
+			got, err := leader.Report(t.Context(), []saltpeter.Report{
+				{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates},
+			})
 			seq++
 			if err != nil || got[0].Later || got[0].Next != seq {
 				t.Fatalf("piece %d: %+v, %v", seq-1, got, err)
@@ -85,10 +91,12 @@ func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 	job.OutputLimit = 100
 	store.Activate(job)
 	report := saltpeter.Report{Ref: store.Grant("j"), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
-		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)}, {Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
+		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)},
+		{Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
 		{Kind: saltpeter.UpdateOutput, Seq: 3, Data: []byte("c")}}}
 	for i, update := range leader.admitReport(store.View(), &report).updates {
-		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) || update.Seq != report.Updates[i].Seq {
+		if len(update.Data) > 250 || (len(update.Data) == 0 && update.Skipped != 60_000) ||
+			update.Seq != report.Updates[i].Seq {
 			t.Errorf("update %d: %d bytes, %d left out", i, len(update.Data), update.Skipped)
 		}
 	}
@@ -140,7 +148,8 @@ func TestNoOpRequestsShareBarriers(t *testing.T) {
 					if err != nil {
 						t.Errorf("a lock after the grant: %v", err)
 					}
-					resumed, err := leader.Resume(t.Context(), saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}})
+					resumed, err := leader.Resume(t.Context(),
+						saltpeter.ResumeRequest{Ref: ref, Nonce: saltpeter.Nonce{3}})
 					if err != nil || resumed.Winner {
 						t.Errorf("a stranger resumes: %+v, %v", resumed, err)
 					}

@@ -21,7 +21,9 @@ type Proofs struct {
 
 // NewProofs returns a Proofs. settings returns the active settings, and barrier blocks until this node has caught up
 // with the leader. fileKeys verifies simulated machines, and saltKeys verifies Salt minions.
-func NewProofs(settings func() *saltpeter.Settings, barrier func(context.Context) error, fileKeys, saltKeys wsgateway.Identity) *Proofs {
+func NewProofs(
+	settings func() *saltpeter.Settings, barrier func(context.Context) error, fileKeys, saltKeys wsgateway.Identity,
+) *Proofs {
 	return &Proofs{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
 }
 
@@ -33,7 +35,8 @@ func (p *Proofs) Verify(ctx context.Context, machine string, proof *wire.Proof, 
 		return err
 	}
 	if barrierErr := p.barrier(ctx); barrierErr != nil {
-		return fmt.Errorf("%w: the replicated state may be older than the launch: %w", wsgateway.ErrIdentityUnavailable, barrierErr)
+		return fmt.Errorf("%w: the replicated state may be older than the launch: %w",
+			wsgateway.ErrIdentityUnavailable, barrierErr)
 	}
 	return p.activeVerifier().Verify(ctx, machine, proof, transcript)
 }

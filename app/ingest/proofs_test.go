@@ -21,7 +21,8 @@ func (k fakeIdentity) Verify(_ context.Context, _ string, proof *wire.Proof, _ [
 }
 
 func newTestProofs(settings *saltpeter.Settings, barrier func(context.Context) error) *Proofs {
-	return NewProofs(func() *saltpeter.Settings { return settings }, barrier, fakeIdentity(wire.ProofFileKey), fakeIdentity(wire.ProofSaltKey))
+	return NewProofs(func() *saltpeter.Settings { return settings }, barrier, fakeIdentity(wire.ProofFileKey),
+		fakeIdentity(wire.ProofSaltKey))
 }
 
 // The settings determine the required kind of proof, whichever kind the wrapper offers.
@@ -34,7 +35,9 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 		{"local", "token", ""},
 	} {
 		settings := saltpeter.Settings{Launcher: tc.launcher, WrapperIdentity: tc.identity}
-		for _, offered := range []*wire.Proof{nil, {Kind: wire.ProofFileKey}, {Kind: wire.ProofSaltKey}, {Kind: "token"}} {
+		for _, offered := range []*wire.Proof{
+			nil, {Kind: wire.ProofFileKey}, {Kind: wire.ProofSaltKey}, {Kind: "token"},
+		} {
 			err := newTestProofs(&settings, nopBarrier).Verify(t.Context(), "m", offered, nil)
 			wantOK := tc.proof == "" || (offered != nil && offered.Kind == tc.proof)
 			if wantOK != (err == nil) || (!wantOK && !errors.Is(err, wsgateway.ErrIdentityRefused)) {
@@ -42,7 +45,8 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 			}
 		}
 	}
-	if settings := saltpeter.DefaultSettings(); newTestProofs(&settings, nopBarrier).activeVerifier() != fakeIdentity(wire.ProofSaltKey) {
+	if settings := saltpeter.DefaultSettings(); newTestProofs(&settings,
+		nopBarrier).activeVerifier() != fakeIdentity(wire.ProofSaltKey) {
 		t.Error("the default is not the Salt key")
 	}
 }

@@ -21,13 +21,18 @@ func TestSplayDelaysGrant(t *testing.T) {
 			store.Activate(job)
 			store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 			store.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
-			info := saltpeter.WrapperInfo{Launch: store.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch.ID, Machine: "m"}
+			info := saltpeter.WrapperInfo{
+				Launch: store.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch.ID, Machine: "m",
+			}
 			time.Sleep(time.Second)
 			runs, err := leader.Hello(t.Context(), info)
-			if want := job.Moment("m").Truncate(time.Millisecond) - time.Second; err != nil || runs[0].After.Truncate(time.Millisecond) != want || runs[0].StartWindow != runs[0].After+time.Minute {
+			if want := job.Moment("m").Truncate(time.Millisecond) - time.Second; err != nil ||
+				runs[0].After.Truncate(time.Millisecond) != want || runs[0].StartWindow != runs[0].After+time.Minute {
 				t.Fatalf("%+v, %v, want %s", runs, err, want)
 			}
-			req := saltpeter.GrantRequest{Sight: info, Ref: saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1}
+			req := saltpeter.GrantRequest{
+				Sight: info, Ref: saltpeter.TargetRef{Run: 1}, Nonce: saltpeter.Nonce{1}, Ask: 1,
+			}
 			early, err := leader.Start(t.Context(), req)
 			if err != nil || early.Granted || early.After <= 0 || early.After > min(runs[0].After, maxOldWrapperDelay) {
 				t.Fatalf("%+v, %v", early, err)

@@ -113,7 +113,9 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		return nil, true
 	case update.All && sameIncarnation:
 		for id := range state.keys {
-			_, stillConnected := slices.BinarySearchFunc(update.Came, id, func(wrapper StandbyWrapper, id uint64) int { return cmp.Compare(wrapper.ID, id) })
+			_, stillConnected := slices.BinarySearchFunc(update.Came, id, func(wrapper StandbyWrapper, id uint64) int {
+				return cmp.Compare(wrapper.ID, id)
+			})
 			if !stillConnected {
 				r.removeWrapper(update.Node, state, id)
 			}
@@ -140,7 +142,9 @@ func (r *LeaderRegistry) applyUpdate(update *Update) (added []string, ok bool) {
 		key := standbyKey{info.Machine, info.Place}
 		r.lastSeq++
 		state.keys[id] = key
-		entries := append(slices.Clone(r.wrappers[key]), standbyEntry{node: update.Node, id: id, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq})
+		entries := append(slices.Clone(r.wrappers[key]), standbyEntry{
+			node: update.Node, id: id, bootID: info.BootID, startTime: info.Since, seq: r.lastSeq,
+		})
 		slices.SortFunc(entries, compareNewestFirst)
 		r.wrappers[key] = entries
 		added = append(added, info.Machine)
@@ -167,7 +171,9 @@ func (r *LeaderRegistry) removeWrapper(node string, state *nodeState, id uint64)
 		return
 	}
 	delete(state.keys, id)
-	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry standbyEntry) bool { return entry.node == node && entry.id == id })
+	entries := slices.DeleteFunc(slices.Clone(r.wrappers[key]), func(entry standbyEntry) bool {
+		return entry.node == node && entry.id == id
+	})
 	if len(entries) == 0 {
 		delete(r.wrappers, key)
 	} else {
@@ -199,7 +205,9 @@ func newestPerHost(entries []standbyEntry) []standbyEntry {
 
 // Hand implements scheduler.Waiters. It sends a launch to the standby wrappers on its machines, and returns the targets
 // that definitely did not receive it.
-func (r *LeaderRegistry) Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (missed []uint32) {
+func (r *LeaderRegistry) Hand(
+	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+) (missed []uint32) {
 	dispatches, missed := r.groupByNode(place, launch, run)
 	if len(missed) > 0 && r.waitForInitialSync(ctx) {
 		dispatches, missed = r.groupByNode(place, launch, run)
@@ -235,7 +243,9 @@ func (r *LeaderRegistry) waitForInitialSync(ctx context.Context) bool {
 
 // groupByNode splits a launch into one Dispatch for each node that has standby wrappers for it. missed lists the
 // targets that have no standby wrapper.
-func (r *LeaderRegistry) groupByNode(place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) (dispatches map[string]*Dispatch, missed []uint32) {
+func (r *LeaderRegistry) groupByNode(
+	place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+) (dispatches map[string]*Dispatch, missed []uint32) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	dispatches = make(map[string]*Dispatch)

@@ -61,8 +61,15 @@ type LocalRegistry struct {
 
 // NewLocalRegistry returns an empty LocalRegistry. It sends nothing to the leader until Run is called.
 func NewLocalRegistry(options LocalRegistryOptions) *LocalRegistry {
-	return &LocalRegistry{options: options, incarnation: rand.Uint64(), wake: make(chan struct{}, 1), needsFullUpdate: true,
-		ids: make(map[wsgateway.Waiter]uint64), wrappers: make(map[uint64]wsgateway.Waiter), unacked: make(map[uint64]uint64)}
+	return &LocalRegistry{
+		options:         options,
+		incarnation:     rand.Uint64(),
+		wake:            make(chan struct{}, 1),
+		needsFullUpdate: true,
+		ids:             make(map[wsgateway.Waiter]uint64),
+		wrappers:        make(map[uint64]wsgateway.Waiter),
+		unacked:         make(map[uint64]uint64),
+	}
 }
 
 // Wanted implements wsgateway.Waiters. It reports whether standby wrappers are enabled.

@@ -71,7 +71,10 @@ func newFakeCluster(t *testing.T, nodes ...string) *fakeCluster {
 }
 
 func (c *fakeCluster) newRegistry(name string) *LocalRegistry {
-	return NewLocalRegistry(LocalRegistryOptions{Node: name, Wanted: func() bool { return true }, Log: slog.New(slog.DiscardHandler),
+	return NewLocalRegistry(LocalRegistryOptions{
+		Node:   name,
+		Wanted: func() bool { return true },
+		Log:    slog.New(slog.DiscardHandler),
 		Tell: func(ctx context.Context, update Update) (UpdateResponse, error) {
 			c.mu.Lock()
 			leader, partitioned := c.leader, c.partitioned[name]
@@ -81,7 +84,8 @@ func (c *fakeCluster) newRegistry(name string) *LocalRegistry {
 				return UpdateResponse{}, errPartitioned
 			}
 			return leader.Hear(ctx, update)
-		}})
+		},
+	})
 }
 
 func (c *fakeCluster) isPartitioned(name string) bool {
@@ -158,7 +162,8 @@ func TestHandDeliversToStandbyWrappers(t *testing.T) {
 			t.Error("the register is wrong")
 		}
 		missed := r.Hand(t.Context(), "p", newLaunch("b", "nobody", "a", "deaf"), saltpeter.LaunchedRun{})
-		if !slices.Equal(missed, []uint32{1, 3}) || !slices.Equal(a.receivedTargets(), []uint32{2}) || !slices.Equal(b.receivedTargets(), []uint32{0}) {
+		if !slices.Equal(missed, []uint32{1, 3}) || !slices.Equal(a.receivedTargets(), []uint32{2}) ||
+			!slices.Equal(b.receivedTargets(), []uint32{0}) {
 			t.Errorf("left %v, a took %v, b took %v", missed, a.receivedTargets(), b.receivedTargets())
 		}
 		if missed := r.Hand(t.Context(), "q", newLaunch("a"), saltpeter.LaunchedRun{}); len(missed) != 1 {
@@ -214,12 +219,14 @@ func TestNewLeaderLearnsStandbyWrappers(t *testing.T) {
 		time.Sleep(time.Second)
 		r := c.electLeader()
 		synctest.Wait()
-		if missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{}); !slices.Equal(missed, []uint32{1}) {
+		if missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{}); !slices.Equal(missed,
+			[]uint32{1}) {
 			t.Errorf("left %v", missed)
 		}
 		c.setPartitioned("n2", false)
 		time.Sleep(2 * keepaliveInterval)
-		if missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{}); len(missed) != 0 || !c.registries["n2"].Stay() {
+		if missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{}); len(missed) != 0 ||
+			!c.registries["n2"].Stay() {
 			t.Errorf("left %v, stay %t", missed, c.registries["n2"].Stay())
 		}
 		c.registries["n2"].Gone(b)
@@ -242,7 +249,8 @@ func TestHandRemovesUnresponsiveNode(t *testing.T) {
 		for i, want := range []int{0, 1} {
 			start := time.Now()
 			missed := r.Hand(t.Context(), "p", newLaunch("a"), saltpeter.LaunchedRun{})
-			if elapsed := time.Since(start); len(missed) != want || elapsed > dispatchTimeout || (i == 1 && elapsed > initialSyncTimeout) {
+			if elapsed := time.Since(start); len(missed) != want || elapsed > dispatchTimeout ||
+				(i == 1 && elapsed > initialSyncTimeout) {
 				t.Errorf("launch %d: left %v after %v", i, missed, elapsed)
 			}
 		}

@@ -36,7 +36,9 @@ type Proof struct {
 
 // ProveByFile signs a transcript with the key of a simulated machine.
 func ProveByFile(key ed25519.PrivateKey, transcript []byte) *Proof {
-	return &Proof{Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript)}
+	return &Proof{
+		Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),
+	}
 }
 
 // ProveBySalt signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1 v1.5,

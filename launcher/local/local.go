@@ -79,7 +79,9 @@ func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 
 // Resolve returns the machines that match the job's targets, limited to subset if it is not empty. Simulated machines
 // are reported as up. A list target can also name other machines; as with Salt, they are included and reported as down.
-func (l *Launcher) Resolve(_ context.Context, job saltpeter.Job, subset []string, _ bool) ([]saltpeter.Resolved, error) {
+func (l *Launcher) Resolve(
+	_ context.Context, job saltpeter.Job, subset []string, _ bool,
+) ([]saltpeter.Resolved, error) {
 	machines, err := match.Machines(l.options.Machines(), job.TargetType, job.Targets)
 	if err != nil {
 		return nil, err
@@ -106,8 +108,12 @@ func (l *Launcher) Certain() bool { return true }
 // Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. The error
 // describes the first failure and counts the others. It is a *saltpeter.Unstarted if the wrapper binary is missing or
 // cannot be executed.
-func (l *Launcher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
-	return l.startOnSimulated(ctx, launch.Machines, func(machine string) error { return l.startWrapper(ctx, launch, job, machine, window) })
+func (l *Launcher) Publish(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) error {
+	return l.startOnSimulated(ctx, launch.Machines, func(machine string) error {
+		return l.startWrapper(ctx, launch, job, machine, window)
+	})
 }
 
 // startOnSimulated calls start for each of the machines that this host simulates. If the wrapper binary is unusable, it
@@ -187,12 +193,16 @@ func (l *Launcher) Judge(_ context.Context, _ *saltpeter.Job, machines []string)
 
 // Summon implements scheduler.Prestarter. It starts a standby wrapper for each simulated machine.
 func (l *Launcher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	return l.startOnSimulated(ctx, machines, func(machine string) error { return l.startWrapper(ctx, nil, job, machine, spread) })
+	return l.startOnSimulated(ctx, machines, func(machine string) error {
+		return l.startWrapper(ctx, nil, job, machine, spread)
+	})
 }
 
 // startWrapper starts a wrapper for machine and waits until it detaches. If launch is set, window is its start window.
 // If launch is nil, it starts a standby wrapper that connects within window.
-func (l *Launcher) startWrapper(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration) error {
+func (l *Launcher) startWrapper(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, machine string, window time.Duration,
+) error {
 	select {
 	case startSlots <- struct{}{}:
 		defer func() { <-startSlots }()
@@ -219,7 +229,9 @@ func (l *Launcher) startWrapper(ctx context.Context, launch *saltpeter.Launch, j
 	}
 	args := slices.Concat(
 		subcommand,
-		[]string{"--machine", machine, "--cluster", l.options.Cluster, "--urls", strings.Join(l.options.URLs(job), ",")},
+		[]string{
+			"--machine", machine, "--cluster", l.options.Cluster, "--urls", strings.Join(l.options.URLs(job), ","),
+		},
 		modeFlags,
 		[]string{"--identity", wire.ProofFileKey, "--key", paths.keyFile, "--state", paths.stateDir},
 	)
@@ -262,7 +274,9 @@ func findWrapper(path string) string {
 func wrapperEnv(environ, withhold []string) []string {
 	return slices.DeleteFunc(slices.Clone(environ), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
-		return slices.Contains(withhold, name) || strings.HasPrefix(kv, "SALTPETER_") || strings.HasPrefix(kv, "SPCTL_") || strings.HasPrefix(kv, "NOTIFY_SOCKET=") || strings.HasPrefix(kv, "WATCHDOG_")
+		return slices.Contains(withhold, name) || strings.HasPrefix(kv, "SALTPETER_") ||
+			strings.HasPrefix(kv, "SPCTL_") || strings.HasPrefix(kv, "NOTIFY_SOCKET=") ||
+			strings.HasPrefix(kv, "WATCHDOG_")
 	})
 }
 

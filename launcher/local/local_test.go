@@ -76,8 +76,13 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a", "b/c", "bad"} }, URLs: func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
+	l := New(Options{
+		Base:     base,
+		Cluster:  "c",
+		Machines: func() []string { return []string{"a", "b/c", "bad"} },
+		URLs:     func(*saltpeter.Job) []string { return []string{"wss://h:1"} },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
+	})
 	job := &saltpeter.Job{WrapperPath: script}
 	launch := &saltpeter.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b/c", "of a list"}}
 	for range 2 {
@@ -86,14 +91,16 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 		}
 	}
 	args, err := os.ReadFile(base + "/args")
-	if err != nil || strings.Count(string(args), "\n") != 4 || !strings.Contains(string(args), "--machine b/c --cluster c --urls wss://h:1 --token tok --pin pin --window 1m0s") {
+	if err != nil || strings.Count(string(args), "\n") != 4 || !strings.Contains(string(args),
+		"--machine b/c --cluster c --urls wss://h:1 --token tok --pin pin --window 1m0s") {
 		t.Fatalf("%v %s", err, args)
 	}
 	if _, err := os.Stat(KeysDir(base, "c") + "/b%2Fc.pub.pem"); err != nil {
 		t.Fatal(err)
 	}
 	launch.Machines = []string{"a", "bad"}
-	if err := l.Publish(context.Background(), launch, job, time.Minute); err == nil || !strings.Contains(err.Error(), "bad") || !strings.Contains(err.Error(), "broken") {
+	if err := l.Publish(context.Background(), launch, job, time.Minute); err == nil ||
+		!strings.Contains(err.Error(), "bad") || !strings.Contains(err.Error(), "broken") {
 		t.Fatalf("a wrapper that fails: %v", err)
 	}
 }
@@ -106,13 +113,19 @@ func TestPublishLimitsConcurrentStarts(t *testing.T) {
 	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a"} }, URLs: func(*saltpeter.Job) []string { return nil },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
+	l := New(Options{
+		Base:     base,
+		Cluster:  "c",
+		Machines: func() []string { return []string{"a"} },
+		URLs:     func(*saltpeter.Job) []string { return nil },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
+	})
 	const launches = 6 * maxConcurrentStarts
 	var group errgroup.Group
 	for i := range launches {
 		group.Go(func() error {
-			return l.Publish(t.Context(), &saltpeter.Launch{ID: saltpeter.LaunchID(i + 1), Machines: []string{"a"}}, &saltpeter.Job{WrapperPath: script}, time.Minute)
+			return l.Publish(t.Context(), &saltpeter.Launch{ID: saltpeter.LaunchID(i + 1), Machines: []string{"a"}},
+				&saltpeter.Job{WrapperPath: script}, time.Minute)
 		})
 	}
 	if err := group.Wait(); err != nil {
@@ -184,11 +197,18 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 		}
 		return path
 	}
-	l := New(Options{Base: filepath.Join(dir, "state"), Cluster: "c", Node: "n1", Machines: func() []string { return []string{"a", "b"} }, URLs: func(*saltpeter.Job) []string { return nil },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
+	l := New(Options{
+		Base:     filepath.Join(dir, "state"),
+		Cluster:  "c",
+		Node:     "n1",
+		Machines: func() []string { return []string{"a", "b"} },
+		URLs:     func(*saltpeter.Job) []string { return nil },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
+	})
 	launch := &saltpeter.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b", "of another"}}
 	for path, want := range map[string]string{
-		filepath.Join(dir, "nowhere/sp_wrapper"):     "is not at " + dir + "/nowhere/sp_wrapper on the host of n1: install it",
+		filepath.Join(dir, "nowhere/sp_wrapper"): "is not at " + dir +
+			"/nowhere/sp_wrapper on the host of n1: install it",
 		writeFile("file", "", 0o755) + "/sp_wrapper": "is not at ",
 		writeFile("plain", "#!/bin/sh\n", 0o644):     "can't be executed on the host of n1 (permission denied)",
 		writeFile("other", "\x7fELFother", 0o755):    "can't be executed on the host of n1 (exec format error)",
@@ -214,17 +234,23 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 func TestPublishWaitsForReinstalledBinary(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "sp_wrapper")
-	l := New(Options{Base: dir, Cluster: "c", Machines: func() []string {
-		time.AfterFunc(reinstallDelay/3, func() {
-			if err := os.WriteFile(path+".new", []byte("#!/bin/sh\n"), 0o755); err != nil {
-				t.Error(err)
-			}
-			if err := os.Rename(path+".new", path); err != nil {
-				t.Error(err)
-			}
-		})
-		return []string{"a"}
-	}, URLs: func(*saltpeter.Job) []string { return nil }, Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
+	l := New(Options{
+		Base:    dir,
+		Cluster: "c",
+		Machines: func() []string {
+			time.AfterFunc(reinstallDelay/3, func() {
+				if err := os.WriteFile(path+".new", []byte("#!/bin/sh\n"), 0o755); err != nil {
+					t.Error(err)
+				}
+				if err := os.Rename(path+".new", path); err != nil {
+					t.Error(err)
+				}
+			})
+			return []string{"a"}
+		},
+		URLs:    func(*saltpeter.Job) []string { return nil },
+		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
+	})
 	launch := &saltpeter.Launch{ID: 1, Machines: []string{"a"}}
 	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: path}, time.Minute); err != nil {
 		t.Error(err)
@@ -234,13 +260,19 @@ func TestPublishWaitsForReinstalledBinary(t *testing.T) {
 // The error for a temporary failure is stored for every machine, so it must not list all machines.
 func TestPublishErrorIsShort(t *testing.T) {
 	launch := &saltpeter.Launch{ID: 1_795_392_000_000_000}
-	l := New(Options{Base: t.TempDir(), Cluster: "c", Machines: func() []string { return launch.Machines }, URLs: func(*saltpeter.Job) []string { return nil },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }})
+	l := New(Options{
+		Base:     t.TempDir(),
+		Cluster:  "c",
+		Machines: func() []string { return launch.Machines },
+		URLs:     func(*saltpeter.Job) []string { return nil },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
+	})
 	for i := range 40 {
 		launch.Machines = append(launch.Machines, fmt.Sprintf("m%d", i))
 	}
 	err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: "/bin/false"}, time.Minute)
-	if err == nil || len(err.Error()) > 300 || !strings.Contains(err.Error(), "/bin/false") || !strings.Contains(err.Error(), "39 more") {
+	if err == nil || len(err.Error()) > 300 || !strings.Contains(err.Error(), "/bin/false") ||
+		!strings.Contains(err.Error(), "39 more") {
 		t.Fatal(err)
 	}
 }
@@ -253,9 +285,13 @@ func TestPrepareMachineUsesDerivedKey(t *testing.T) {
 		t.Fatal(err)
 	}
 	useDerived := false
-	l := New(Options{Base: t.TempDir(), Cluster: "c", Key: func(launch saltpeter.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
-		return fmt.Sprint("k", launch), key, useDerived && machine == "m"
-	}})
+	l := New(Options{
+		Base:    t.TempDir(),
+		Cluster: "c",
+		Key: func(launch saltpeter.LaunchID, machine string) (string, ed25519.PrivateKey, bool) {
+			return fmt.Sprint("k", launch), key, useDerived && machine == "m"
+		},
+	})
 	generated, err := l.prepareMachine(1, "m")
 	if err != nil {
 		t.Fatal(err)

@@ -40,7 +40,8 @@ func (l *Launcher) prepareMachine(launch saltpeter.LaunchID, name string) (machi
 	if l.options.Key != nil {
 		if id, key, ok := l.options.Key(launch, name); ok {
 			paths.keyFile = filepath.Join(paths.stateDir, "key-"+id+".pem")
-			return paths, errors.Join(fileutil.MakeStateDir(fileutil.WrapperProgram, paths.stateDir), writePrivateKey(paths.keyFile, key))
+			return paths, errors.Join(fileutil.MakeStateDir(fileutil.WrapperProgram, paths.stateDir),
+				writePrivateKey(paths.keyFile, key))
 		}
 	}
 	paths.keyFile = filepath.Join(paths.stateDir, "key.pem")

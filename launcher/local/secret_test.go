@@ -21,14 +21,21 @@ func TestPublishWithholdsNodeSecrets(t *testing.T) {
 	for _, name := range []string{"SALT_PASSWORD", "SALT_PASSWORDS", "SALTPETER_KEY_FILE"} {
 		t.Setenv(name, "hush")
 	}
-	l := New(Options{Base: base, Cluster: "c", Machines: func() []string { return []string{"a"} }, URLs: func(*saltpeter.Job) []string { return nil },
-		Secrets: func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil }, Withhold: settings.SecretVariables()})
+	l := New(Options{
+		Base:     base,
+		Cluster:  "c",
+		Machines: func() []string { return []string{"a"} },
+		URLs:     func(*saltpeter.Job) []string { return nil },
+		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
+		Withhold: settings.SecretVariables(),
+	})
 	launch := &saltpeter.Launch{ID: 1, Machines: []string{"a"}}
 	if err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: script}, time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	env, err := os.ReadFile(base + "/env")
-	if text := "\n" + string(env); err != nil || strings.Contains(text, "\nSALT_PASSWORD=") || strings.Contains(text, "\nSALTPETER_") || !strings.Contains(text, "\nSALT_PASSWORDS=hush\n") {
+	if text := "\n" + string(env); err != nil || strings.Contains(text, "\nSALT_PASSWORD=") ||
+		strings.Contains(text, "\nSALTPETER_") || !strings.Contains(text, "\nSALT_PASSWORDS=hush\n") {
 		t.Errorf("%v %s", err, env)
 	}
 }
