@@ -147,8 +147,8 @@ func (gw *testGateway) mustDial() *testClient {
 }
 
 func dialWS(ctx context.Context, base string, hc *http.Client) (*websocket.Conn, error) {
-	ws, resp, err := websocket.Dial(ctx, base+wire.Path,
-		&websocket.DialOptions{HTTPClient: hc}) //nolint:bodyclose // the library's
+	opts := &websocket.DialOptions{HTTPClient: hc}
+	ws, resp, err := websocket.Dial(ctx, base+wire.Path, opts) //nolint:bodyclose // the library closes the body
 	if err != nil {
 		if resp != nil {
 			return nil, fmt.Errorf("status %d: %w", resp.StatusCode, err)

@@ -69,14 +69,14 @@ func TestHandshakeLimit(t *testing.T) {
 func TestUpgradeRejectsInvalidRequests(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
 		gw := startGateway(t, newFakeLeaderWithTarget(t), nil)
+		const getRoot = "GET / HTTP/1.1\r\nHost: x\r\n"
+		const getPath = "GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\n"
+		hugeHeader := "X: " + strings.Repeat("x", 4*maxHeaderBytes) + "\r\n"
 		for request, want := range map[string]int{
-			"GET / HTTP/1.1\r\nHost: x\r\n\r\n": http.StatusNotFound,
-			"GET " + wire.Path +
-				" HTTP/1.1\r\nHost: x\r\n\r\n": http.StatusUpgradeRequired,
-			"GET / HTTP/1.1\r\nHost: x\r\nX: " + strings.Repeat("x", 4*maxHeaderBytes) +
-				"\r\n\r\n": http.StatusRequestHeaderFieldsTooLarge,
-			"GET " + wire.Path + " HTTP/1.1\r\nHost: x\r\nOrigin: http://evil\r\n" +
-				upgradeHeaders: http.StatusForbidden,
+			getRoot + "\r\n":              http.StatusNotFound,
+			getPath + "\r\n":              http.StatusUpgradeRequired,
+			getRoot + hugeHeader + "\r\n": http.StatusRequestHeaderFieldsTooLarge,
+			getPath + "Origin: http://evil\r\n" + upgradeHeaders: http.StatusForbidden,
 		} {
 			c, err := gw.ln.dial(t.Context())
 			if err != nil {
@@ -108,9 +108,10 @@ func TestInvalidOrdinalClosesSession(t *testing.T) {
 	other.Target++
 	for name, steps := range map[string][]*wire.Message{
 		"two targets under one number": {newResume(testRef, "a"), newResume(other, "a")},
-		"one target under two numbers": {newResume(testRef, "a"), {
-			Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretFor("a"),
-		}},
+		"one target under two numbers": {
+			newResume(testRef, "a"),
+			{Type: wire.TypeResume, Run: 1, RunNum: testRef.Run, Target: testRef.Target, Secret: secretFor("a")},
+		},
 		"number out of range":         {{Type: wire.TypeResume, Run: 1 << 20, RunNum: 1, Secret: secretFor("a")}},
 		"start of a resumed stranger": {newResume(other, "b"), {Type: wire.TypeStart, Ask: 1}},
 	} {
@@ -196,8 +197,8 @@ func TestMetricsCountUpdatesAndRequests(t *testing.T) {
 
 func TestPingsAreRateLimited(t *testing.T) {
 	runInBubble(t, func(t *testing.T) {
-		c := startGateway(t, newFakeLeaderWithTarget(t),
-			func(c *Config) { c.Limits.Rate, c.Limits.Burst = 0.001, 3 }).mustDial()
+		configure := func(c *Config) { c.Limits.Rate, c.Limits.Burst = 0.001, 3 }
+		c := startGateway(t, newFakeLeaderWithTarget(t), configure).mustDial()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		for range 3 {

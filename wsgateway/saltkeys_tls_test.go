@@ -137,8 +137,8 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 		}
 		cmd := exec.Command(binary, "launch",
 			"--id", testLaunch.String(), "--machine", "web-1", "--cluster", clusterID,
-			"--urls", "wss://"+gw.addr, "--token", gw.ring.StartToken(1, clusterID, testLaunch.String()), "--pin",
-			gw.ring.Pin().String(),
+			"--urls", "wss://"+gw.addr, "--token", gw.ring.StartToken(1, clusterID, testLaunch.String()),
+			"--pin", gw.ring.Pin().String(),
 			"--identity", "salt-key", "--key", path, "--state", filepath.Join(dir, state))
 		cmd.Env = append(os.Environ(), "HOME="+dir, "XDG_STATE_HOME="+dir)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: user}

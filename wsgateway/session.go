@@ -81,23 +81,39 @@ type closeError struct {
 func (e *closeError) Error() string { return e.reason }
 
 var (
-	errShuttingDown = &closeError{code: websocket.StatusGoingAway, reason: "this node stops: try another node"}
-	errStateReset   = &closeError{
-		code: websocket.StatusGoingAway, reason: "the record is another now: come again",
+	errShuttingDown = &closeError{
+		code:   websocket.StatusGoingAway,
+		reason: "this node stops: try another node",
+	}
+	errStateReset = &closeError{
+		code:   websocket.StatusGoingAway,
+		reason: "the record is another now: come again",
 	}
 	errPeerClosed = &closeError{
-		code: websocket.StatusNormalClosure, reason: "closed by the peer", connLost: true,
+		code:     websocket.StatusNormalClosure,
+		reason:   "closed by the peer",
+		connLost: true,
 	}
 	errPeerNotReading = &closeError{
-		code: websocket.StatusPolicyViolation, reason: "messages are not read", connLost: true,
+		code:     websocket.StatusPolicyViolation,
+		reason:   "messages are not read",
+		connLost: true,
 	}
-	errIdleTimeout         = &closeError{code: websocket.StatusPolicyViolation, reason: "silent for too long"}
+	errIdleTimeout = &closeError{
+		code:   websocket.StatusPolicyViolation,
+		reason: "silent for too long",
+	}
 	errBackpressureTimeout = &closeError{
-		code: websocket.StatusTryAgainLater, reason: "updates wait too long: try another node",
+		code:   websocket.StatusTryAgainLater,
+		reason: "updates wait too long: try another node",
 	}
-	errSuperseded      = &closeError{code: websocket.StatusNormalClosure, reason: "a newer session has taken over"}
+	errSuperseded = &closeError{
+		code:   websocket.StatusNormalClosure,
+		reason: "a newer session has taken over",
+	}
 	errTooManySessions = &closeError{
-		code: websocket.StatusTryAgainLater, reason: "too many sessions of this machine",
+		code:   websocket.StatusTryAgainLater,
+		reason: "too many sessions of this machine",
 	}
 )
 

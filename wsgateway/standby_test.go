@@ -146,7 +146,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 			}
 			for range runsPerRound {
 				grant := c.nextMessage()
-				// skip the ack for the previous round's duplicate result
+				// Skip the ack for the previous round's duplicate result.
 				for grant != nil && grant.Type == wire.TypeAck {
 					grant = c.nextMessage()
 				}
@@ -395,8 +395,8 @@ func TestWaitRejectsInvalidRequests(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {
 				registry := &fakeRegistry{disabled: tc.disabled}
-				client := startGateway(t, newFakeLeaderWithTarget(t),
-					func(cfg *Config) { cfg.Waiters = registry }).mustDial()
+				configure := func(cfg *Config) { cfg.Waiters = registry }
+				client := startGateway(t, newFakeLeaderWithTarget(t), configure).mustDial()
 				if client.challenge.Waits == tc.disabled {
 					t.Error("the challenge is wrong")
 				}

@@ -180,7 +180,7 @@ func appendAckOrExpect(dst []byte, kind wire.Type, run int, next uint64, started
 // closeWithReason closes the connection. If the connection still works, it first sends the reason in a close frame.
 func (s *session) closeWithReason(closeErr *closeError) {
 	if !closeErr.connLost && s.conn.SetDeadline(time.Now().Add(s.gateway.limits.Close)) == nil {
-		// closeNow below closes the connection even if the peer doesn't respond
+		// The error can be ignored, because closeNow closes the connection even if the peer doesn't respond.
 		_ = s.ws.Close(closeErr.code, closeErr.reason)
 	}
 	s.gateway.metrics.countClose(closeErr.code)

@@ -45,8 +45,8 @@ func TestProofsRequiresKindFromSettings(t *testing.T) {
 			}
 		}
 	}
-	if settings := saltpeter.DefaultSettings(); newTestProofs(&settings,
-		nopBarrier).activeVerifier() != fakeIdentity(wire.ProofSaltKey) {
+	settings := saltpeter.DefaultSettings()
+	if newTestProofs(&settings, nopBarrier).activeVerifier() != fakeIdentity(wire.ProofSaltKey) {
 		t.Error("the default is not the Salt key")
 	}
 }

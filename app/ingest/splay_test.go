@@ -26,8 +26,9 @@ func TestSplayDelaysGrant(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			runs, err := leader.Hello(t.Context(), info)
-			if want := job.Moment("m").Truncate(time.Millisecond) - time.Second; err != nil ||
-				runs[0].After.Truncate(time.Millisecond) != want || runs[0].StartWindow != runs[0].After+time.Minute {
+			want := job.Moment("m").Truncate(time.Millisecond) - time.Second
+			if err != nil || runs[0].After.Truncate(time.Millisecond) != want ||
+				runs[0].StartWindow != runs[0].After+time.Minute {
 				t.Fatalf("%+v, %v, want %s", runs, err, want)
 			}
 			req := saltpeter.GrantRequest{

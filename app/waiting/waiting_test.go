@@ -219,14 +219,14 @@ func TestNewLeaderLearnsStandbyWrappers(t *testing.T) {
 		time.Sleep(time.Second)
 		r := c.electLeader()
 		synctest.Wait()
-		if missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{}); !slices.Equal(missed,
-			[]uint32{1}) {
+		missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{})
+		if !slices.Equal(missed, []uint32{1}) {
 			t.Errorf("left %v", missed)
 		}
 		c.setPartitioned("n2", false)
 		time.Sleep(2 * keepaliveInterval)
-		if missed := r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{}); len(missed) != 0 ||
-			!c.registries["n2"].Stay() {
+		missed = r.Hand(t.Context(), "p", newLaunch("a", "b"), saltpeter.LaunchedRun{})
+		if len(missed) != 0 || !c.registries["n2"].Stay() {
 			t.Errorf("left %v, stay %t", missed, c.registries["n2"].Stay())
 		}
 		c.registries["n2"].Gone(b)

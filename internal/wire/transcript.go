@@ -17,8 +17,9 @@ const ExporterLabel = "EXPORTER-saltpeter-wrapper-v1"
 // machine, nonce, challenge and TLS exporter value. Each part is prefixed with its length, so different inputs never
 // produce the same bytes.
 func Transcript(cluster, launch, machine string, nonce, challenge, exporter []byte) []byte {
-	return joinWithLengths([]byte(helloLabel), []byte(cluster), []byte(launch), []byte(machine), nonce,
-		challenge, exporter)
+	return joinWithLengths(
+		[]byte(helloLabel), []byte(cluster), []byte(launch), []byte(machine), nonce, challenge, exporter,
+	)
 }
 
 // WaitTranscript is like Transcript, but for a standby wrapper, which has no launch or nonce yet.

@@ -21,9 +21,8 @@ func FuzzFrame(f *testing.F) {
 		}
 		reparsed, err := ParseFrame(AppendFrame(nil, &frame))
 		if err != nil || reparsed.Seq != frame.Seq || reparsed.Run != frame.Run ||
-			reparsed.AtMillis != frame.AtMillis ||
-			reparsed.Skipped != frame.Skipped || reparsed.Covers != frame.Covers ||
-			!bytes.Equal(reparsed.Data, frame.Data) {
+			reparsed.AtMillis != frame.AtMillis || reparsed.Skipped != frame.Skipped ||
+			reparsed.Covers != frame.Covers || !bytes.Equal(reparsed.Data, frame.Data) {
 			t.Fatalf("not the same after a round trip: %+v, %+v, %v", frame, reparsed, err)
 		}
 	})

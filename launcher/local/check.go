@@ -22,18 +22,15 @@ func (e *unusableError) Error() string { return e.reason }
 func (l *Launcher) asUnusable(path string, err error) *unusableError {
 	switch {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-		return &unusableError{
-			fmt.Sprintf(
-				"sp_wrapper is not at %s on the host of %s: install it there, or set default_wrapper_path in "+
-					"saltpeter_config", path, l.options.Node),
-		}
+		return &unusableError{reason: fmt.Sprintf(
+			"sp_wrapper is not at %s on the host of %s: "+
+				"install it there, or set default_wrapper_path in saltpeter_config",
+			path, l.options.Node)}
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.ENOEXEC), errors.Is(err, syscall.ELOOP):
-		return &unusableError{
-			fmt.Sprintf(
-				"%s can't be executed on the host of %s (%v): it must be sp_wrapper for this kind of machine, "+
-					"with mode 0755, on a file system that is not mounted noexec",
-				path, l.options.Node, unwrapPathError(err)),
-		}
+		return &unusableError{reason: fmt.Sprintf(
+			"%s can't be executed on the host of %s (%v): it must be sp_wrapper for this kind of machine, "+
+				"with mode 0755, on a file system that is not mounted noexec",
+			path, l.options.Node, unwrapPathError(err))}
 	}
 	return nil
 }

@@ -91,8 +91,8 @@ func TestPublishStartsOneWrapperPerMachine(t *testing.T) {
 		}
 	}
 	args, err := os.ReadFile(base + "/args")
-	if err != nil || strings.Count(string(args), "\n") != 4 || !strings.Contains(string(args),
-		"--machine b/c --cluster c --urls wss://h:1 --token tok --pin pin --window 1m0s") {
+	const wantArgs = "--machine b/c --cluster c --urls wss://h:1 --token tok --pin pin --window 1m0s"
+	if err != nil || strings.Count(string(args), "\n") != 4 || !strings.Contains(string(args), wantArgs) {
 		t.Fatalf("%v %s", err, args)
 	}
 	if _, err := os.Stat(KeysDir(base, "c") + "/b%2Fc.pub.pem"); err != nil {
@@ -206,9 +206,9 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "tok", "pin", nil },
 	})
 	launch := &saltpeter.Launch{ID: 1_795_392_000_000_000, Machines: []string{"a", "b", "of another"}}
+	missing := filepath.Join(dir, "nowhere/sp_wrapper")
 	for path, want := range map[string]string{
-		filepath.Join(dir, "nowhere/sp_wrapper"): "is not at " + dir +
-			"/nowhere/sp_wrapper on the host of n1: install it",
+		missing: "is not at " + dir + "/nowhere/sp_wrapper on the host of n1: install it",
 		writeFile("file", "", 0o755) + "/sp_wrapper": "is not at ",
 		writeFile("plain", "#!/bin/sh\n", 0o644):     "can't be executed on the host of n1 (permission denied)",
 		writeFile("other", "\x7fELFother", 0o755):    "can't be executed on the host of n1 (exec format error)",
