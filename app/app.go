@@ -48,21 +48,21 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// App is one node.
+// App is a single Saltpeter node. It holds all of the node's components.
 type App struct {
-	opts     Options
-	log      *slog.Logger
-	wall     func() time.Time
-	started  time.Time
-	registry *prometheus.Registry
-	keyring  *keys.Keyring
-	names    *dnscache.Cache
-	listen   config.Listen
-	failed   chan error // what failed the cluster's node
+	opts        Options
+	log         *slog.Logger
+	wallClock   func() time.Time
+	startedAt   time.Time
+	registry    *prometheus.Registry
+	keyring     *keys.Keyring
+	dnsCache    *dnscache.Cache
+	listenAddrs config.Listen
+	raftFailed  chan error // receives the error if the Raft node fails
 
-	nodePortOpen bool // other nodes may ask this one
+	nodePortOpen bool // other nodes can connect to this node
 
-	// From other packages:
+	// Core components, which are implemented outside of app and its subpackages.
 	state     *fsm.Store
 	node      *cluster.Node
 	scheduler *scheduler.Scheduler
@@ -71,60 +71,63 @@ type App struct {
 	gossip    member.Gossip // nil until it is opened
 	listeners listeners
 
-	// On every node:
-	membership *member.Membership // this node's place in its cluster
-	roster     commit.Roster      // what the nodes have said of themselves
-	announcer  *member.Announcer  // what this one says
-	peers      *peer.Client       // asks the leader and other nodes
-	handlers   peer.Handlers      // answer them
-	reports    health.Reports     // how the nodes are
-	voters     health.Voters      // the others that can lead
-	files      *files.Files       // the configuration files
-	disk       *health.DiskGuard  // keeps it from filling up
-	changes    *commit.Changes    // of the replicated state
-	touched    *index.Touched     // which runs have changed, for the summaries
-	segments   output.Segments
-	outputs    output.Store
-	scanner    *output.Scanner
-	compactor  output.Compactor
-	gateways   *ingest.Gateways
-	launchKeys *ingest.LaunchKeys
-	desk       *waiting.LocalRegistry // who waits at this node's gateway
+	// Components that run on every node.
+	membership    *member.Membership // this node's membership state
+	roster        commit.Roster      // the name, version and capabilities of each node
+	announcer     *member.Announcer  // publishes this node's entry in the roster
+	peers         *peer.Client       // sends requests to the leader and other nodes
+	handlers      peer.Handlers      // serves requests from other nodes
+	healthReports health.Reports     // collects health reports from the nodes
+	voters        health.Voters      // the other nodes that can become leader
+	files         *files.Files       // this node's configuration files
+	diskGuard     *health.DiskGuard  // keeps the data directory's disk from filling up
+	changes       *commit.Changes    // notifies components when the replicated state changes
+	changedRuns   *index.Touched     // tracks changed runs for the API's summaries
+	segments      output.Segments
+	outputs       output.Store
+	scanner       *output.Scanner
+	compactor     output.Compactor
+	gateways      *ingest.Gateways
+	launchKeys    *ingest.LaunchKeys
+	localStandbys *waiting.LocalRegistry // standby wrappers connected to this node's gateway
 
-	caughtUp atomic.Bool // see catchUp
+	// caughtUp is set once this node has applied all entries that were committed before it started.
+	caughtUp atomic.Bool
 
-	// While this node leads:
-	leads     atomic.Uint64           // its term, 0 = it doesn't
-	committer *commit.Committer       // commits changes of the replicated state
-	ingest    *ingest.Leader          // takes what gateways pass on
-	register  *waiting.LeaderRegistry // knows at which node who waits
-	registrar *member.Admitter        // admits members and takes them out
-	clocks    *health.Clocks          // compares them
-	claims    health.Claims           // how late they are
+	// Components that are active only while this node is the leader.
+	leaderTerm      atomic.Uint64           // the term in which this node leads, or 0
+	committer       *commit.Committer       // commits commands to the replicated state
+	ingest          *ingest.Leader          // handles wrapper requests that gateways forward
+	clusterStandbys *waiting.LeaderRegistry // tracks which node each standby wrapper is connected to
+	admitter        *member.Admitter        // admits and removes members
+	clocks          *health.Clocks          // compares the nodes' clocks
+	claimStats      health.Claims           // measures the delay from tick to claim
 
-	// For the API, beside reach:
-	control control
-	members *member.Overview
-	backups *backup.Backups
+	// Backends of the API server. The remaining one, machineBackend, is built from salt and doctor.
+	apiBackend apiBackend
+	members    *member.Overview
+	backups    *backup.Backups
 
-	salt   *salt.Connections // to machines
+	salt   *salt.Connections // this node's connections to machines
 	doctor *doctor.Doctor
 
-	deletions retention.Announcer
+	deletionAnnouncer retention.Announcer
 }
 
+// listeners holds the listeners of the API and the gateway. A nil listener is not served.
 type listeners struct {
 	socket  net.Listener
 	api     []net.Listener
 	wrapper net.Listener
 }
 
-// New opens what a node needs: data directory, key, record, ports. Nothing runs before Run; Close undoes it.
+// New opens the node's data directory, cluster key, replicated state and ports. The node does not start working until
+// Run is called. The caller must call Close to release these resources.
 func New(opts Options) (*App, error) {
-	a := &App{opts: opts, wall: opts.Seams.Wall, registry: prometheus.NewRegistry(), started: time.Now(), failed: make(chan error, 1)}
+	a := &App{opts: opts, wallClock: opts.Seams.Wall, registry: prometheus.NewRegistry(), startedAt: time.Now(), raftFailed: make(chan error, 1)}
 	a.log = cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
-	if a.wall == nil {
-		a.wall = time.Now
+	if a.wallClock == nil {
+		a.wallClock = time.Now
 	}
 	if opts.OwnsProcess {
 		gctune.Spare()
@@ -136,27 +139,28 @@ func New(opts Options) (*App, error) {
 	return a, nil
 }
 
-// open makes the parts of the node one after the other, each of those before it. What comes later, a part asks for when it works.
+// open creates the node's components in dependency order. A component that needs a later one gets a callback, which
+// looks the later component up when it is called.
 func (a *App) open() error {
-	n, seams := &a.opts.Node, &a.opts.Seams
-	if err := makeAbsolute(&n.DataDir, &n.LocalState, &n.KeyFile, &n.Socket, &n.LogDir, &n.ConfigDir); err != nil {
+	nodeCfg, hooks := &a.opts.Node, &a.opts.Seams
+	if err := makeAbsolute(&nodeCfg.DataDir, &nodeCfg.LocalState, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir, &nodeCfg.ConfigDir); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(n.DataDir, 0o700); err != nil {
+	if err := os.MkdirAll(nodeCfg.DataDir, 0o700); err != nil {
 		return fmt.Errorf("make data directory: %w", err)
 	}
-	a.disk = health.NewDiskGuard(n.DataDir, seams.Room, a.log)
-	if err := errors.Join(backup.Tidy(n.DataDir), a.disk.ReleaseReserve()); err != nil {
+	a.diskGuard = health.NewDiskGuard(nodeCfg.DataDir, hooks.Room, a.log)
+	if err := errors.Join(backup.Tidy(nodeCfg.DataDir), a.diskGuard.ReleaseReserve()); err != nil {
 		return fmt.Errorf("tidy data directory: %w", err)
 	}
-	lookup := seams.Lookup
+	lookup := hooks.Lookup
 	if lookup == nil {
 		lookup = net.DefaultResolver.LookupHost
 	}
-	a.names = dnscache.Open(filepath.Join(n.DataDir, "names.json"), lookup)
+	a.dnsCache = dnscache.Open(filepath.Join(nodeCfg.DataDir, "names.json"), lookup)
 	var err error
-	a.membership, err = member.Open(member.Options{Node: n, NodeID: a.opts.NodeID, ClusterID: a.opts.ClusterID, Static: len(a.opts.Peers) > 0, TryPort: a.tryNodePort,
-		Lookup: a.names.Addresses, Log: a.log})
+	a.membership, err = member.Open(member.Options{Node: nodeCfg, NodeID: a.opts.NodeID, ClusterID: a.opts.ClusterID, Static: len(a.opts.Peers) > 0, TryPort: a.checkNodePort,
+		Lookup: a.dnsCache.Addresses, Log: a.log})
 	if err != nil {
 		return err
 	}
@@ -166,59 +170,60 @@ func (a *App) open() error {
 	if a.keyring.Exposed {
 		a.log.Warn("the key file was readable by others and is now mode 0600: rotate the key if someone may have read it")
 	}
-	early := a.answerStarting()
-	defer early.end()
-	a.files = files.Open(n, a.membership.Lone(), a.log.With("component", "config"), func(percent int) { early.percent.Store(int32(percent)) })
-	a.listen = config.Effective(*n, a.files.StartSettings())
-	early.move(a.listen, a.files.StartSettings())
-	if err := a.listen.Check(a.membership.Lone()); err != nil {
+	startup := a.newStartupServer()
+	defer startup.stop()
+	a.files = files.Open(nodeCfg, a.membership.Lone(), a.log.With("component", "config"), func(percent int) { startup.percentRead.Store(int32(percent)) })
+	a.listenAddrs = config.Effective(*nodeCfg, a.files.StartSettings())
+	startup.moveTo(a.listenAddrs, a.files.StartSettings())
+	if err := a.listenAddrs.Check(a.membership.Lone()); err != nil {
 		return err
 	}
 
-	// The replicated state.
-	a.changes, a.touched = commit.NewChanges(), index.NewTouched()
-	disk := seams.FS
-	if disk == nil {
-		disk = outlog.OS()
+	// Open the replicated state.
+	a.changes, a.changedRuns = commit.NewChanges(), index.NewTouched()
+	segmentFS := hooks.FS
+	if segmentFS == nil {
+		segmentFS = outlog.OS()
 	}
-	segments := outlog.Options{Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1}
-	opts := fsm.Options{FS: disk, Dir: filepath.Join(n.DataDir, "segments"), Changed: a.changed, Output: segments, Feed: segments}
-	if seams.FS == nil {
-		if opts.Shelf, err = spill.Open(filepath.Join(n.DataDir, "history.tmp")); err != nil {
+	logOpts := outlog.Options{Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1}
+	fsmOpts := fsm.Options{FS: segmentFS, Dir: filepath.Join(nodeCfg.DataDir, "segments"), Changed: a.recordChange, Output: logOpts, Feed: logOpts}
+	if hooks.FS == nil {
+		if fsmOpts.Shelf, err = spill.Open(filepath.Join(nodeCfg.DataDir, "history.tmp")); err != nil {
 			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
 		} else {
-			// Loading the history must not fill the disk: the node would exit again and never reach its reserve.
-			opts.Shelf.Room = a.disk.Room
+			// Loading the history must not fill the disk. Otherwise the node would exit again before it could restore
+			// its disk reserve.
+			fsmOpts.Shelf.Room = a.diskGuard.Room
 		}
 	}
-	a.registry.MustRegister(newHistoryFileGauge(opts.Shelf))
-	if seams.Machine != nil {
-		seams.Machine(&opts)
+	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.Shelf))
+	if hooks.Machine != nil {
+		hooks.Machine(&fsmOpts)
 	}
-	a.state = fsm.New(opts)
-	a.compactor = output.NewCompactor(a.state, a.disk.Tight)
-	a.roster = commit.Roster{ID: a.membership.NodeID, Name: n.Name, State: a.state}
-	a.registry.MustRegister(recordMetrics{a.state, a.files.Problems, &a.claims, a.wall})
-	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, n.RaftMultiplier)
-	a.disk.ShortenLog(&a.opts.Timings)
+	a.state = fsm.New(fsmOpts)
+	a.compactor = output.NewCompactor(a.state, a.diskGuard.Tight)
+	a.roster = commit.Roster{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
+	a.registry.MustRegister(stateCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
+	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier)
+	a.diskGuard.ShortenLog(&a.opts.Timings)
 	var raftFSM raft.FSM = a.state
-	if seams.FSM != nil {
-		raftFSM = seams.FSM(a.state)
+	if hooks.FSM != nil {
+		raftFSM = hooks.FSM(a.state)
 	}
 	cfg := cluster.Config{
-		ID: a.membership.NodeID, Name: n.Name, ClusterID: a.membership.ClusterID, Dir: filepath.Join(n.DataDir, "raft"), Memory: seams.Memory, FSM: raftFSM,
+		ID: a.membership.NodeID, Name: nodeCfg.Name, ClusterID: a.membership.ClusterID, Dir: filepath.Join(nodeCfg.DataDir, "raft"), Memory: hooks.Memory, FSM: raftFSM,
 		Advertise: a.membership.NodeID, Peers: a.opts.Peers, Timings: a.opts.Timings,
 		Lead: a.lead, Handler: a.serveLeader, PeerHandler: a.handlers.ServeNode, SnapshotDue: a.compactor.SnapshotDue,
 		Elsewhere: func() []string { return a.membership.Elsewhere(a.gossip) }, Met: a.membership.Met, Idle: a.membership.Standing == member.Undecided,
-		Vet:   func(ctx context.Context, who cluster.JoinRequest) (string, error) { return a.registrar.Vet(ctx, who) },
-		LogOf: func(id string) uint64 { return max(a.roster.About(id).Log, a.reports.LogEnd(id)) }, NameOf: a.roster.NameOf, Program: commit.EncodeProgram(),
+		Vet:   func(ctx context.Context, req cluster.JoinRequest) (string, error) { return a.admitter.Vet(ctx, req) },
+		LogOf: func(id string) uint64 { return max(a.roster.About(id).Log, a.healthReports.LogEnd(id)) }, NameOf: a.roster.NameOf, Program: commit.EncodeProgram(),
 		Logger: a.log, Registerer: a.registry,
 	}
 	if err := a.openNodePort(&cfg); err != nil {
 		return err
 	}
-	if seams.Cluster != nil {
-		seams.Cluster(&cfg)
+	if hooks.Cluster != nil {
+		hooks.Cluster(&cfg)
 	}
 	if a.node, err = cluster.Open(cfg); err != nil {
 		return err
@@ -227,97 +232,98 @@ func (a *App) open() error {
 		return err
 	}
 	switch {
-	case seams.Gossip != nil:
-		a.gossip = seams.Gossip
-	case seams.Listen != nil:
+	case hooks.Gossip != nil:
+		a.gossip = hooks.Gossip
+	case hooks.Listen != nil:
 		a.gossip = member.Silent{}
 	default:
-		a.gossip = a.membership.OpenGossip(a.keyring.GossipKeys(), a.listen.Gossip, a.files.Digest, a.wall)
+		a.gossip = a.membership.OpenGossip(a.keyring.GossipKeys(), a.listenAddrs.Gossip, a.files.Digest, a.wallClock)
 	}
 
-	// What asks other nodes, and takes from them what this one lacks.
+	// Create the components that talk to other nodes and fetch the data that this node is missing.
 	a.peers = peer.NewClient(a.node, a.membership.Working)
-	a.reports = health.NewReports(a.peers, a.node, a.wall)
-	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithRoom(a.disk.Room)
+	a.healthReports = health.NewReports(a.peers, a.node, a.wallClock)
+	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithRoom(a.diskGuard.Room)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
-	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(n), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.SharedBarrier(a.barrier),
-		Wall: a.wall, Log: a.log}
+	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(nodeCfg), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.SharedBarrier(a.barrier),
+		Wall: a.wallClock, Log: a.log}
 	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
-	ownMaster, err := a.saltMaster()
+	localMaster, err := a.saltMaster()
 	if err != nil {
 		return err
 	}
 	a.announcer = &member.Announcer{Roster: a.roster, Peers: a.peers, Log: a.log, Facts: func() member.Facts {
-		return member.Facts{Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.Over(), Salt: ownMaster != nil}
+		return member.Facts{Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.Over(), Salt: localMaster != nil}
 	}}
-	a.salt = salt.New(salt.Options{Node: n, ClusterID: a.membership.ClusterID, Own: ownMaster, State: a.state, Changed: a.changes.Next,
-		Cluster: a.node, Peers: a.peers, Term: a.leads.Load, URLs: a.gateways.OfJob, Secrets: a.launchKeys.Secrets, PlayedKey: a.launchKeys.PlayedKey, Wall: a.wall, Log: a.log, Metrics: a.registry})
-	a.desk = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{Node: a.membership.NodeID, Wanted: func() bool { return a.state.View().Settings().Waits() }, Log: a.log.With("component", "waiting"),
-		Tell: func(ctx context.Context, w waiting.Update) (waiting.UpdateResponse, error) {
-			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.Waiting, w)
+	a.salt = salt.New(salt.Options{Node: nodeCfg, ClusterID: a.membership.ClusterID, Own: localMaster, State: a.state, Changed: a.changes.Next,
+		Cluster: a.node, Peers: a.peers, Term: a.leaderTerm.Load, URLs: a.gateways.OfJob, Secrets: a.launchKeys.Secrets, PlayedKey: a.launchKeys.PlayedKey, Wall: a.wallClock, Log: a.log, Metrics: a.registry})
+	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{Node: a.membership.NodeID, Wanted: func() bool { return a.state.View().Settings().Waits() }, Log: a.log.With("component", "waiting"),
+		Tell: func(ctx context.Context, update waiting.Update) (waiting.UpdateResponse, error) {
+			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.Waiting, update)
 		}})
 
-	// What works while this node leads.
+	// Create the components that are active while this node is the leader.
 	var proposer Proposer = a.node
-	if seams.Proposer != nil {
-		proposer = seams.Proposer(a.node)
+	if hooks.Proposer != nil {
+		proposer = hooks.Proposer(a.node)
 	}
-	a.committer = &commit.Committer{Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wall, Claimed: a.claims.Note}
-	a.voters = health.Voters{Reports: a.reports, Roster: a.roster}
+	a.committer = &commit.Committer{Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Note}
+	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
 	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
-	a.registry.MustRegister(health.Metrics{Disk: a.disk, Clocks: a.clocks})
-	a.register = &waiting.LeaderRegistry{Ask: a.askWhoWaits, Log: a.log.With("component", "waiting"),
-		HandAt: func(ctx context.Context, node string, h waiting.Dispatch) ([]uint32, error) {
-			return peer.Ask[[]uint32](ctx, a.peers, node, peer.HandOverLaunch, h)
+	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
+	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbys, Log: a.log.With("component", "waiting"),
+		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
+			return peer.Ask[[]uint32](ctx, a.peers, node, peer.HandOverLaunch, dispatch)
 		},
 		Came: func(machines []string) { a.scheduler.Awaited(machines) },
 		Stay: func() bool { return a.salt.Problem() != "" }}
-	var waiters scheduler.Waiters = a.register
-	if seams.Waiters != nil {
-		waiters = seams.Waiters(waiters)
+	var waiters scheduler.Waiters = a.clusterStandbys
+	if hooks.Waiters != nil {
+		waiters = hooks.Waiters(waiters)
 	}
 	a.scheduler = scheduler.New(scheduler.Options{
 		State:    func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
-		Launcher: a.launcherFor, Waiters: waiters, Clocks: a.clocks, Wall: a.wall, Logger: a.log,
+		Launcher: a.launcherFor, Waiters: waiters, Clocks: a.clocks, Wall: a.wallClock, Logger: a.log,
 	})
-	a.ingest = ingest.NewLeader(ingest.Options{State: a.state, Committer: a.committer, Barrier: a.barrier, Scheduler: a.scheduler, Launched: a.heardLaunch,
-		DiskShort: a.disk.Short})
-	a.registrar = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
-		KeepCopies: a.segments.KeepCopies, Wall: a.wall, Log: a.log}
+	a.ingest = ingest.NewLeader(ingest.Options{State: a.state, Committer: a.committer, Barrier: a.barrier, Scheduler: a.scheduler, Launched: a.notifyWrapperConnected,
+		DiskShort: a.diskGuard.Short})
+	a.admitter = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
+		KeepCopies: a.segments.KeepCopies, Wall: a.wallClock, Log: a.log}
 
-	// What people ask for.
-	a.control = control{a}
-	a.members = &member.Overview{Membership: a.membership, Roster: a.roster, Peers: a.peers, Reports: a.reports, Gossip: a.gossip, Masters: a.salt.Masters, Wall: a.wall, Log: a.log}
+	// Create the components that serve user requests.
+	a.apiBackend = apiBackend{a}
+	a.members = &member.Overview{Membership: a.membership, Roster: a.roster, Peers: a.peers, Reports: a.healthReports, Gossip: a.gossip, Masters: a.salt.Masters, Wall: a.wallClock, Log: a.log}
 	a.members.Retention = a.retentionWarnings
 	a.doctor = &doctor.Doctor{ClusterID: a.membership.ClusterID, State: a.state, Salt: a.salt, Peers: a.peers, URLs: a.gateways.OfJob,
-		Secrets: a.launchKeys.Secrets, Waits: a.register.Waits, Lookup: lookup, Wall: a.wall, Log: a.log,
-		Leader: func() (string, bool) { return a.node.LeaderID(), a.leads.Load() != 0 },
+		Secrets: a.launchKeys.Secrets, Waits: a.clusterStandbys.Waits, Lookup: lookup, Wall: a.wallClock, Log: a.log,
+		Leader: func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
 		Nodes:  func(ctx context.Context) api.Cluster { cl, _ := a.members.Look(ctx); return cl }}
-	a.backups = &backup.Backups{Dir: n.DataDir, Serves: a.membership.Serves(), State: a.state, Roster: a.roster, Peers: a.peers,
-		Node: a.node, Applied: a.reports.Applied, Room: a.reports.Room, OwnRoom: a.disk.Room, Wall: a.wall, Log: a.log}
+	a.backups = &backup.Backups{Dir: nodeCfg.DataDir, Serves: a.membership.Serves(), State: a.state, Roster: a.roster, Peers: a.peers,
+		Node: a.node, Applied: a.healthReports.Applied, Room: a.healthReports.Room, OwnRoom: a.diskGuard.Room, Wall: a.wallClock, Log: a.log}
 	a.backups.FileSettings = func() saltpeter.Settings {
 		if valid := a.files.Valid(); valid != nil {
 			return valid.Settings
 		}
 		return *a.state.View().Settings()
 	}
-	a.handlers = a.answers()
+	a.handlers = a.newHandlers()
 
-	// The ports.
+	// Open the API and wrapper ports.
 	if err := a.openAPI(); err != nil {
 		return err
 	}
 	if a.membership.Serves() {
-		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listen.Wrapper); err != nil {
+		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listenAddrs.Wrapper); err != nil {
 			return fmt.Errorf("open wrapper port: %w", err)
 		}
-		a.gateways.Own = ingest.GatewayURL(n, a.listeners.wrapper, a.membership.Lone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal)
+		a.gateways.Own = ingest.GatewayURL(nodeCfg, a.listeners.wrapper, a.membership.Lone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal)
 	}
 	return a.openGateway()
 }
 
-// makeAbsolute makes paths mean the same for processes that run in other directories.
+// makeAbsolute converts each non-empty path to an absolute one in place, so that it stays valid for processes with
+// another working directory.
 func makeAbsolute(paths ...*string) error {
 	for _, p := range paths {
 		if *p == "" {
@@ -332,24 +338,26 @@ func makeAbsolute(paths ...*string) error {
 	return nil
 }
 
-// Run serves until ctx ends or a part fails; then everything is stopped: first leadership is handed on, then the ports
-// close. Commands that run on machines go on. ErrRestart means that the node is to be made anew: see Serve.
+// Run runs the node until ctx is done or a component fails. On shutdown it first transfers leadership and then closes
+// the ports. Commands that are running on machines are not affected.
+//
+// If Run returns [ErrRestart], the caller must close the node and create a new one, as [Serve] does.
 func (a *App) Run(ctx context.Context) error {
-	// Raft outlives the rest: what is in flight when ctx ends still gets its answer.
+	// Raft outlives the other components, so that requests in flight when ctx is done still get a response.
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		err := a.node.Run(ctx)
 		if err != nil {
-			a.failed <- err
+			a.raftFailed <- err
 		}
 		return err
 	})
 	g.Go(func() error { return a.watchHalt(ctx) })
-	g.Go(func() error { return a.changes.Deliver(ctx, a.tellParts) })
+	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
 	g.Go(func() error { return a.files.Run(ctx) })
 	g.Go(func() error { return a.files.ReadWhen(ctx, a.opts.Reload) })
 	g.Go(func() error { return a.membership.Run(ctx) })
-	g.Go(func() error { return a.disk.Watch(ctx) })
+	g.Go(func() error { return a.diskGuard.Watch(ctx) })
 	if a.opts.OwnsProcess {
 		g.Go(func() error { return gctune.Run(ctx) })
 	}
@@ -360,9 +368,9 @@ func (a *App) Run(ctx context.Context) error {
 		g.Go(func() error { return a.announcer.Run(ctx) })
 		g.Go(func() error { return a.gateways.Announce(ctx, a.gateway.SetURLs) })
 		g.Go(func() error { return a.launchKeys.Watch(ctx) })
-		g.Go(func() error { return a.desk.Run(ctx) })
+		g.Go(func() error { return a.localStandbys.Run(ctx) })
 		g.Go(func() error { return a.segments.Fetch(ctx) })
-		g.Go(func() error { return a.jobLogs().Run(ctx) })
+		g.Go(func() error { return a.newJobLogSink().Run(ctx) })
 	}
 	if a.listeners.wrapper != nil {
 		g.Go(func() error { return a.gateway.Serve(ctx, a.listeners.wrapper) })
@@ -380,7 +388,8 @@ func (a *App) Run(ctx context.Context) error {
 	return nil
 }
 
-// catchUp notes when this node's replicated state has what was committed before it started, and then compares the files with it.
+// catchUp waits until this node has applied all entries that were committed before it started, and sets a.caughtUp. It
+// then keeps comparing the configuration files with the active revision until ctx is done.
 func (a *App) catchUp(ctx context.Context) error {
 	for {
 		if a.barrier(ctx) == nil {
@@ -393,13 +402,15 @@ func (a *App) catchUp(ctx context.Context) error {
 	}
 }
 
-// barrier has this node's replicated state hold what was acknowledged before, however long a leader is looked for.
+// barrier waits until this node has applied all entries that were acknowledged before the call. If there is no leader,
+// it waits for one as long as ctx allows.
 func (a *App) barrier(ctx context.Context) error {
 	_, err := a.node.Barrier(ctx)
 	return err
 }
 
-// watchHalt ends the node when the state machine can't go on.
+// watchHalt returns the state machine's error if the state machine halts, which stops the node. It returns nil when ctx
+// is done.
 func (a *App) watchHalt(ctx context.Context) error {
 	select {
 	case <-a.state.Halted():
@@ -409,7 +420,7 @@ func (a *App) watchHalt(ctx context.Context) error {
 	}
 }
 
-// Close closes what New opened. Run must have returned.
+// Close releases the resources that New opened. If Run was called, it must have returned.
 func (a *App) Close() error {
 	var errs []error
 	for _, ln := range append(a.listeners.api, a.listeners.socket, a.listeners.wrapper) {
@@ -425,8 +436,8 @@ func (a *App) Close() error {
 	if a.node != nil {
 		errs = append(errs, a.node.Close())
 	}
-	if a.names != nil {
-		a.names.Close()
+	if a.dnsCache != nil {
+		a.dnsCache.Close()
 	}
 	if a.state != nil {
 		errs = append(errs, a.state.Close())
@@ -434,23 +445,25 @@ func (a *App) Close() error {
 	return errors.Join(errs...)
 }
 
-// documents writes to the search servers of the settings, and tells people on their channels.
-func (a *App) documents() *documents.Writers {
+// newDocumentWriters returns the writers that deliver events to the configured search servers and notification
+// channels.
+func (a *App) newDocumentWriters() *documents.Writers {
 	return &documents.Writers{
-		Cluster: a.membership.ClusterID, Node: a.opts.Node.Name, State: a.state, Feed: output.NewFeed(a.state, a.changes), Outputs: a.outputs, Page: a.page,
+		Cluster: a.membership.ClusterID, Node: a.opts.Node.Name, State: a.state, Feed: output.NewFeed(a.state, a.changes), Outputs: a.outputs, Page: a.pageURL,
 		Log: a.log.With("component", "documents"),
 	}
 }
 
-// jobLogs makes the sink that writes this node's job log files.
-func (a *App) jobLogs() *sinks.LogFiles {
+// newJobLogSink returns the sink that writes this node's job log files.
+func (a *App) newJobLogSink() *sinks.LogFiles {
 	return sinks.NewLogFiles(sinks.Options{
 		Feed: output.NewFeed(a.state, a.changes), Outputs: a.outputs, Dir: a.logDir, Cursor: filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
 		Logger: a.log.With("component", "sinks"),
 	})
 }
 
-// logDir is this node's own directory where it was given one, else that of the active settings.
+// logDir returns the directory for job logs. The node's own logdir setting takes precedence over the active cluster
+// settings.
 func (a *App) logDir() string {
 	if a.opts.Node.Source("logdir") != "default" {
 		return a.opts.Node.LogDir

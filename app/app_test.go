@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// A node that can't open one of its parts closes the others: the next try finds everything free.
-func TestNewLeavesNothingOpenWhenItFails(t *testing.T) {
+// If New can't open one component, it must close the others, so that the next attempt finds its ports and files free.
+func TestNewClosesEverythingOnError(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(dir+"/config", 0o755); err != nil {
 		t.Fatal(err)
@@ -24,13 +24,13 @@ func TestNewLeavesNothingOpenWhenItFails(t *testing.T) {
 	if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	busy, err := net.Listen("tcp", ownAddress()+":0")
+	busy, err := net.Listen("tcp", loopbackAddr()+":0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer busy.Close()
 	_, port, _ := net.SplitHostPort(busy.Addr().String())
-	node := testNode(t, dir, "--port", port)
+	node := mustNodeConfig(t, dir, "--port", port)
 	if _, err := New(Options{Node: node}); err == nil || !strings.Contains(err.Error(), "API port") {
 		t.Fatalf("a port that is taken: %v", err)
 	}
@@ -44,12 +44,13 @@ func TestNewLeavesNothingOpenWhenItFails(t *testing.T) {
 	}
 }
 
-func testNode(t *testing.T, dir string, args ...string) config.Node {
+// mustNodeConfig returns node settings whose paths are all inside dir. args are additional command-line flags.
+func mustNodeConfig(t *testing.T, dir string, args ...string) config.Node {
 	t.Helper()
 	if err := os.WriteFile(dir+"/node.yaml", []byte("{}\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	node, err := config.NodeFromArgs(append([]string{"-c", dir + "/config", "--data-dir", dir + "/data", "--socket", dir + "/s", "--bind", ownAddress(),
+	node, err := config.NodeFromArgs(append([]string{"-c", dir + "/config", "--data-dir", dir + "/data", "--socket", dir + "/s", "--bind", loopbackAddr(),
 		"--name", "n", "--local-state", dir + "/machines", "-l", dir + "/log", "--node-file", dir + "/node.yaml"}, args...)...)
 	if err != nil {
 		t.Fatal(err)
@@ -58,8 +59,8 @@ func testNode(t *testing.T, dir string, args ...string) config.Node {
 }
 
 // A node that starts on a nearly full disk must not fill it with its history.
-func TestHistoryFileRespectsDiskRoom(t *testing.T) {
-	const disk = 100 << 30
+func TestHistoryFileRespectsFreeSpace(t *testing.T) {
+	const diskSize = 100 << 30
 	dir := t.TempDir()
 	if err := os.Mkdir(dir+"/config", 0o755); err != nil {
 		t.Fatal(err)
@@ -70,9 +71,10 @@ func TestHistoryFileRespectsDiskRoom(t *testing.T) {
 	}
 	var free atomic.Uint64
 	var history *spill.File
-	free.Store(160 << 20) // more than the reserve, as after the previous process freed its history file
-	a, err := New(Options{Node: testNode(t, dir), Seams: Hooks{
-		Room:    func() (uint64, uint64) { return free.Load(), disk },
+	// This is more than the disk reserve, as it would be after the previous process freed its history file.
+	free.Store(160 << 20)
+	a, err := New(Options{Node: mustNodeConfig(t, dir), Seams: Hooks{
+		Room:    func() (uint64, uint64) { return free.Load(), diskSize },
 		Machine: func(o *fsm.Options) { history = o.Shelf },
 	}})
 	if err != nil {
@@ -81,14 +83,14 @@ func TestHistoryFileRespectsDiskRoom(t *testing.T) {
 	defer a.Close()
 	const metric, size = "saltpeter_history_file_bytes", 1 << 20
 	data := make([]byte, size)
-	rand.Read(data) // the file system may compress
+	rand.Read(data) // random, because the file system may compress
 	inHeap := history.Put(data)
-	if got, ok := gathered(t, a.registry)[metric]; !ok || got >= size {
+	if got, ok := gatherMetrics(t, a.registry)[metric]; !ok || got >= size {
 		t.Errorf("without room, the file has %v bytes (metric present: %t)", got, ok)
 	}
-	free.Store(disk)
+	free.Store(diskSize)
 	onDisk := history.Put(data)
-	if got := gathered(t, a.registry)[metric]; got < size {
+	if got := gatherMetrics(t, a.registry)[metric]; got < size {
 		t.Errorf("with room, the file has %v bytes", got)
 	}
 	runtime.KeepAlive(inHeap)

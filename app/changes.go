@@ -7,41 +7,42 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// changed is called by raft's goroutine after every entry.
-func (a *App) changed(ch fsm.Change) {
-	if ch.Empty {
-		a.touched.Pass(ch.Index)
+// recordChange records what a log entry changed in the replicated state. Raft's apply goroutine calls it after every
+// entry.
+func (a *App) recordChange(change fsm.Change) {
+	if change.Empty {
+		a.changedRuns.Pass(change.Index)
 	} else {
-		a.touched.Note(ch.Index, ch.Runs, ch.Whole || ch.Epoch)
+		a.changedRuns.Note(change.Index, change.Runs, change.Whole || change.Epoch)
 	}
-	a.changes.Note(ch)
+	a.changes.Note(change)
 }
 
-// tellParts tells the parts of this node what applies changed.
-func (a *App) tellParts(ch fsm.Change) {
-	if ch.Epoch {
+// notifyComponents passes changes of the replicated state on to the components that react to them.
+func (a *App) notifyComponents(change fsm.Change) {
+	if change.Epoch {
 		a.log.Warn("a new epoch began", "component", "fsm", "index", a.state.AppliedIndex())
 		a.gateway.Reset()
 	}
-	if ch.Plan {
+	if change.Plan {
 		a.files.Applied()
-		a.followDebug()
+		a.updateLogLevel()
 	}
-	if len(ch.Runs) > 0 || ch.Plan {
-		a.scheduler.Changed(ch.Runs, ch.Plan)
+	if len(change.Runs) > 0 || change.Plan {
+		a.scheduler.Changed(change.Runs, change.Plan)
 	}
-	if len(ch.Kills) > 0 {
-		a.pushKills(ch.Kills)
+	if len(change.Kills) > 0 {
+		a.pushKills(change.Kills)
 	}
 }
 
-// pushKills has the gateway tell the wrappers that are connected here.
+// pushKills sends a kill to each target's wrapper, if that wrapper is connected to this node's gateway.
 func (a *App) pushKills(refs []saltpeter.TargetRef) {
-	v := a.state.View()
+	view := a.state.View()
 	for _, ref := range refs {
-		grace := v.Settings().KillGrace
-		if r, ok := v.Run(ref.Run); ok {
-			if def, ok := v.Definition(r.Digest); ok {
+		grace := view.Settings().KillGrace
+		if r, ok := view.Run(ref.Run); ok {
+			if def, ok := view.Definition(r.Digest); ok {
 				grace = def.KillGrace
 			}
 		}
@@ -49,21 +50,22 @@ func (a *App) pushKills(refs []saltpeter.TargetRef) {
 	}
 }
 
-// repeatKills pushes the kills of those among the targets that gave a sign of life and have not answered theirs. The push at the commit misses a
-// wrapper that is just being resumed here, and those whose kills this node got with a snapshot.
-func (a *App) repeatKills(alive []saltpeter.TargetRef) {
-	v := a.state.View()
+// resendKills sends the kill again to each target in alive that still has one pending. The push at commit time misses
+// wrappers that are just resuming their session on this node, as well as kills that this node received through a
+// snapshot.
+func (a *App) resendKills(alive []saltpeter.TargetRef) {
+	view := a.state.View()
 	var kills []saltpeter.TargetRef
 	for _, ref := range alive {
-		if t, ok := v.Target(ref); ok && t.Killing {
+		if t, ok := view.Target(ref); ok && t.Killing {
 			kills = append(kills, ref)
 		}
 	}
 	a.pushKills(kills)
 }
 
-// followDebug has the log tell as much as the active settings ask for.
-func (a *App) followDebug() {
+// updateLogLevel sets the log level according to the debug flag in the active settings.
+func (a *App) updateLogLevel() {
 	if a.opts.Level == nil {
 		return
 	}

@@ -13,26 +13,26 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-func TestLogFollowsDebug(t *testing.T) {
+func TestLogLevelFollowsDebugSetting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newApplied(t)
-		d.a.opts.Level, d.a.scheduler = new(slog.LevelVar), scheduler.New(scheduler.Options{})
-		d.a.files = new(files.Files)
+		node := newStandaloneApp(t)
+		node.app.opts.Level, node.app.scheduler = new(slog.LevelVar), scheduler.New(scheduler.Options{})
+		node.app.files = new(files.Files)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
-		go func() { _ = d.a.changes.Deliver(ctx, d.a.tellParts) }()
+		go func() { _ = node.app.changes.Deliver(ctx, node.app.notifyComponents) }()
 		for _, debug := range []bool{true, false} {
-			set := saltpeter.DefaultSettings()
-			set.Debug = debug
-			text, err := json.Marshal(set)
+			settings := saltpeter.DefaultSettings()
+			settings.Debug = debug
+			text, err := json.Marshal(settings)
 			if err != nil {
 				t.Fatal(err)
 			}
-			d.Do(&fsm.ApplyConfig{ID: string(text), Last: true, Settings: text})
+			node.Do(&fsm.ApplyConfig{ID: string(text), Last: true, Settings: text})
 			synctest.Wait()
-			if got := d.a.opts.Level.Level() == slog.LevelDebug; got != debug {
-				t.Errorf("debug: %t, the log's level is %s", debug, d.a.opts.Level)
+			if got := node.app.opts.Level.Level() == slog.LevelDebug; got != debug {
+				t.Errorf("debug: %t, the log's level is %s", debug, node.app.opts.Level)
 			}
 		}
 	})

@@ -12,13 +12,13 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// reach is the connection to machines as the API sees it.
-type reach struct {
+// machineBackend serves the API's requests about machines, such as matching targets and running diagnostics.
+type machineBackend struct {
 	*salt.Connections
 	*doctor.Doctor
 }
 
-// saltMaster gives the Salt master on this host, nil where there is none.
+// saltMaster returns the Salt master on this host, or nil if there is none.
 func (a *App) saltMaster() (salt.Master, error) {
 	if m := a.opts.Seams.Salt; m != nil {
 		return m, nil
@@ -26,28 +26,28 @@ func (a *App) saltMaster() (salt.Master, error) {
 	return salt.OnHost(&a.opts.Node, a.log)
 }
 
-// launcherFor gives the launcher that settings name, nil where this node has none.
-func (a *App) launcherFor(set *saltpeter.Settings) scheduler.Launcher {
-	l := a.salt.Launcher(set)
+// launcherFor returns the launcher that settings select, or nil if that launcher is not available on this node.
+func (a *App) launcherFor(settings *saltpeter.Settings) scheduler.Launcher {
+	l := a.salt.Launcher(settings)
 	if l != nil && a.opts.Seams.Launcher != nil {
 		l = a.opts.Seams.Launcher(l)
 	}
 	return l
 }
 
-// askWhoWaits asks all nodes which wrappers wait there.
-func (a *App) askWhoWaits(ctx context.Context, heard func(waiting.Update)) {
+// fetchStandbys asks all nodes for their standby wrappers. It calls onUpdate with each response, possibly concurrently.
+func (a *App) fetchStandbys(ctx context.Context, onUpdate func(waiting.Update)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
-		w, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.WhoWaits, nil)
-		if err == nil { // an older node has none
-			heard(w)
+		update, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.WhoWaits, nil)
+		if err == nil { // older versions don't support this request
+			onUpdate(update)
 		}
 		return struct{}{}, false
 	})
 }
 
-// heardLaunch tells all who wait for it that a launch's wrapper gave a sign.
-func (a *App) heardLaunch(s saltpeter.WrapperInfo) {
-	a.scheduler.Came(s)
-	a.salt.Client.WrapperCame(s.Launch, s.Machine)
+// notifyWrapperConnected notifies the scheduler and the Salt client that a launched wrapper has made contact.
+func (a *App) notifyWrapperConnected(info saltpeter.WrapperInfo) {
+	a.scheduler.Came(info)
+	a.salt.Client.WrapperCame(info.Launch, info.Machine)
 }

@@ -21,219 +21,238 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// control is the node as the API sees it.
-type control struct{ *App }
+// apiBackend adapts an App to the interface through which the API server reads and changes the cluster.
+type apiBackend struct{ *App }
 
-func (c control) Read(ctx context.Context, stale bool) (summary.View, error) {
+// Read returns a view of the replicated state. Unless stale is set, the view includes all changes acknowledged before
+// the call.
+func (b apiBackend) Read(ctx context.Context, stale bool) (summary.View, error) {
 	if !stale {
-		if err := c.peers.Barrier(ctx); err != nil {
+		if err := b.peers.Barrier(ctx); err != nil {
 			return nil, err
 		}
 	}
-	v, valid := c.state.View(), c.files.Valid()
-	if c.membership.Standing != member.Waiting || valid == nil {
-		return v, nil
+	view, validFiles := b.state.View(), b.files.Valid()
+	if b.membership.Standing != member.Waiting || validFiles == nil {
+		return view, nil
 	}
-	set := *v.Settings()
-	set.Auth, set.APIRead = valid.Settings.Auth, valid.Settings.APIRead
-	return waitingView{v, &set}, nil
+	settings := *view.Settings()
+	settings.Auth, settings.APIRead = validFiles.Settings.Auth, validFiles.Settings.APIRead
+	return unadmittedView{view, &settings}, nil
 }
 
-// waitingView is what the API reads on a node that waits to be admitted. It has no record that could be changed, and who may make it
-// the first of a cluster its own files say, which will be active then.
-type waitingView struct {
+// unadmittedView is the view that the API reads on a node that is waiting to be admitted. Such a node has no replicated
+// state yet, so the authentication settings come from its own files. They control which users may initialize a cluster
+// on this node, and they become the active settings afterwards.
+type unadmittedView struct {
 	*fsm.View
 	settings *saltpeter.Settings
 }
 
-func (v waitingView) Settings() *saltpeter.Settings { return v.settings }
+func (v unadmittedView) Settings() *saltpeter.Settings { return v.settings }
 
-func (c control) Start(ctx context.Context, by saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+// Start starts a manual run of a job and returns the run.
+func (b apiBackend) Start(ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
-	if err := c.launchable(ctx, &req); err != nil {
+	if err := b.checkLauncher(ctx, &req); err != nil {
 		return nil, err
 	}
-	return c.started(ctx, by, &fsm.StartRun{Request: req})
+	return b.startRun(ctx, actor, &fsm.StartRun{Request: req})
 }
 
-// Exec takes over the defaults that the files have for the wrappers of jobs.
-func (c control) Exec(ctx context.Context, by saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+// Exec starts a run of a one-off command. The command gets the same wrapper defaults as the jobs in the configuration
+// files.
+func (b apiBackend) Exec(ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
-	if err := c.launchable(ctx, &req); err != nil {
+	if err := b.checkLauncher(ctx, &req); err != nil {
 		return nil, err
 	}
-	if err := config.WrapperDefaults(c.state.View().Settings(), &def); err != nil {
+	if err := config.WrapperDefaults(b.state.View().Settings(), &def); err != nil {
 		return nil, err
 	}
 	encoded, err := def.Encode()
 	if err != nil {
 		return nil, err
 	}
-	return c.started(ctx, by, &fsm.RunCommand{Definition: encoded, Request: req})
+	return b.startRun(ctx, actor, &fsm.RunCommand{Definition: encoded, Request: req})
 }
 
-// started has the leader begin a run, and gives it.
-func (c control) started(ctx context.Context, by saltpeter.Actor, cmd fsm.Command) (*saltpeter.Run, error) {
-	got, err := commit.AtLeader[fsm.RunStarted](ctx, c.peers, by, cmd)
+// startRun commits cmd, which must start a run, through the leader and returns the new run.
+func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm.Command) (*saltpeter.Run, error) {
+	result, err := commit.AtLeader[fsm.RunStarted](ctx, b.peers, actor, cmd)
 	if err != nil {
 		return nil, err
 	}
-	v, err := c.Read(ctx, false)
+	view, err := b.Read(ctx, false)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeTimeout, "run %s is claimed, but this node can't show it: %w", got.RunID, err).
-			WithHint("the run continues; see: spctl runs show %s", got.RunID)
+		return nil, saltpeter.Errorf(saltpeter.CodeTimeout, "run %s is claimed, but this node can't show it: %w", result.RunID, err).
+			WithHint("the run continues; see: spctl runs show %s", result.RunID)
 	}
-	if r, ok := v.RunByID(got.RunID); ok {
+	if r, ok := view.RunByID(result.RunID); ok {
 		return r, nil
 	}
-	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", got.RunID)
+	return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "run %s is no longer in the history", result.RunID)
 }
 
-// launchable refuses a start where scheduled times are skipped as no-launcher: its run would wait in vain. One that was made before is still told.
-func (c control) launchable(ctx context.Context, req *saltpeter.StartRequest) error {
-	if c.launcherFor(c.state.View().Settings()) != nil {
+// checkLauncher rejects a manual run if no launcher is available, because the run would wait in vain. Ticks are skipped
+// as no-launcher in the same situation. A repeated request whose run already exists is let through, so that the caller
+// gets that run.
+func (b apiBackend) checkLauncher(ctx context.Context, req *saltpeter.StartRequest) error {
+	if b.launcherFor(b.state.View().Settings()) != nil {
 		return nil
 	}
-	if err := c.peers.Barrier(ctx); err != nil { // a node that has just started knows neither settings nor masters
+	// A node that has just started knows neither the settings nor the Salt masters until it has caught up.
+	if err := b.peers.Barrier(ctx); err != nil {
 		return err
 	}
-	v := c.state.View()
-	if _, known := v.Job(req.Job); !known && req.Job != saltpeter.ExecJob || v.HasStart(req.Key) || c.launcherFor(v.Settings()) != nil {
+	view := b.state.View()
+	if _, known := view.Job(req.Job); !known && req.Job != saltpeter.ExecJob || view.HasStart(req.Key) || b.launcherFor(view.Settings()) != nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)
 }
 
-// Kill tells of machines that an earlier try has killed as it would have: by the next leader's clock it is another kill, of a run that
-// is finished.
-func (c control) Kill(ctx context.Context, by saltpeter.Actor, run uint64, machines []string) (int, error) {
-	got, repeated, err := commit.AtLeaderAgain[fsm.KillTaken](ctx, c.peers, by, &fsm.Kill{Run: run, Machines: machines})
-	if repeated && saltpeter.CodeOf(err) == saltpeter.CodeConflict && c.peers.Barrier(ctx) == nil {
-		if n, done := killed(c.state.View(), run, machines); done {
-			return n, nil
+// Kill kills a run, or only its targets on the given machines, and returns the number of affected targets.
+//
+// If the request had to be retried, an earlier attempt may already have been committed. A new leader gives the retry a
+// different timestamp, so the retry looks like a second kill of a finished run and is rejected. In that case Kill
+// reports the result that the earlier attempt would have returned.
+func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
+	result, retried, err := commit.AtLeaderAgain[fsm.KillTaken](ctx, b.peers, actor, &fsm.Kill{Run: run, Machines: machines})
+	if retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict && b.peers.Barrier(ctx) == nil {
+		if count, wasKilled := countKilled(b.state.View(), run, machines); wasKilled {
+			return count, nil
 		}
 	}
-	return got.Ended + got.Pending, err
+	return result.Ended + result.Pending, err
 }
 
-// killed says whether a run ended by a kill, or some machines of it if they are named, and how many did.
-func killed(v *fsm.View, run uint64, machines []string) (n int, done bool) {
-	v.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+// countKilled returns the number of killed targets in a run, counting only the given machines if there are any.
+// wasKilled reports whether there is such a target or, with no machines given, whether the run itself was killed.
+func countKilled(view *fsm.View, run uint64, machines []string) (count int, wasKilled bool) {
+	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if t.State == saltpeter.Killed && (len(machines) == 0 || slices.Contains(machines, t.Machine)) {
-			n++
+			count++
 		}
 		return true
 	})
-	r, ok := v.Run(run)
-	return n, n > 0 || ok && len(machines) == 0 && r.State == saltpeter.RunKilled // before it had machines
+	r, ok := view.Run(run)
+	// A run can be killed before it has any targets.
+	return count, count > 0 || ok && len(machines) == 0 && r.State == saltpeter.RunKilled
 }
 
-func (c control) SetWindow(ctx context.Context, by saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
-	got, err := commit.AtLeader[fsm.WindowTaken](ctx, c.peers, by, &fsm.SetWindow{Window: w})
-	return got.Window, err
+func (b apiBackend) SetWindow(ctx context.Context, actor saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
+	result, err := commit.AtLeader[fsm.WindowTaken](ctx, b.peers, actor, &fsm.SetWindow{Window: w})
+	return result.Window, err
 }
 
-func (c control) SetWindows(ctx context.Context, by saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error) {
-	got, err := commit.AtLeader[fsm.WindowsTaken](ctx, c.peers, by, &fsm.SetWindows{Windows: windows})
-	return got.Windows, err
+func (b apiBackend) SetWindows(ctx context.Context, actor saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error) {
+	result, err := commit.AtLeader[fsm.WindowsTaken](ctx, b.peers, actor, &fsm.SetWindows{Windows: windows})
+	return result.Windows, err
 }
 
-func (c control) LiftWindow(ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
-	got, err := commit.AtLeader[fsm.Lifted](ctx, c.peers, by, &fsm.LiftWindow{Scope: scope, Name: name, Pause: pause})
-	return got.Count, err
+func (b apiBackend) LiftWindow(ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
+	result, err := commit.AtLeader[fsm.Lifted](ctx, b.peers, actor, &fsm.LiftWindow{Scope: scope, Name: name, Pause: pause})
+	return result.Count, err
 }
 
-func (c control) MarkKnown(ctx context.Context, by saltpeter.Actor, job, remark string, off bool) error {
-	_, err := commit.AtLeader[fsm.Done](ctx, c.peers, by, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
+func (b apiBackend) MarkKnown(ctx context.Context, actor saltpeter.Actor, job, remark string, off bool) error {
+	_, err := commit.AtLeader[fsm.Done](ctx, b.peers, actor, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
 	return err
 }
 
-func (c control) TestChannel(ctx context.Context, _ saltpeter.Actor, channel string) ([]api.ChannelTest, error) {
-	return documents.TestEverywhere(ctx, c.peers, c.roster.NameOf, channel), nil
+func (b apiBackend) TestChannel(ctx context.Context, _ saltpeter.Actor, channel string) ([]api.ChannelTest, error) {
+	return documents.TestEverywhere(ctx, b.peers, b.roster.NameOf, channel), nil
 }
 
-func (c control) PutToken(ctx context.Context, by saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
-	got, err := commit.AtLeader[fsm.TokenTaken](ctx, c.peers, by, &fsm.PutToken{Token: t})
-	return got.Token, err
+func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
+	result, err := commit.AtLeader[fsm.TokenTaken](ctx, b.peers, actor, &fsm.PutToken{Token: t})
+	return result.Token, err
 }
 
-// RevokeToken needs no more than the commit: every node asks the leader before it lets a token change anything, and so
-// it does for a read as long as it hears of a leader.
-func (c control) RevokeToken(ctx context.Context, by saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
-	got, err := commit.AtLeader[fsm.TokenTaken](ctx, c.peers, by, &fsm.RevokeToken{Hash: hash})
-	return got.Token, err
+// RevokeToken revokes an API token. Committing the command is enough, because every node checks with the leader before
+// it accepts a token for a write. It does the same for reads as long as it is in contact with a leader.
+func (b apiBackend) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
+	result, err := commit.AtLeader[fsm.TokenTaken](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
+	return result.Token, err
 }
 
-func (c control) Source(job string, definition saltpeter.Digest) string {
-	return c.files.Source(job, definition)
+func (b apiBackend) Source(job string, definition saltpeter.Digest) string {
+	return b.files.Source(job, definition)
 }
 
-func (c control) Changed() <-chan struct{} { return c.changes.Next() }
+func (b apiBackend) Changed() <-chan struct{} { return b.changes.Next() }
 
-func (c control) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
-	if _, ok := c.state.View().Target(ref); !ok {
+func (b apiBackend) Output(ctx context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+	if _, ok := b.state.View().Target(ref); !ok {
 		return nil, saltpeter.Errorf(saltpeter.CodeNotFound, "no such target")
 	}
-	r, err := c.outputs.Open(ctx, ref)
+	r, err := b.outputs.Open(ctx, ref)
 	if err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-func (c control) Scan(ctx context.Context, s *grep.Scan) (int, error) { return c.scanner.Scan(ctx, s) }
-
-func (c control) Events() summary.Feed { return output.NewFeed(c.state, c.changes) }
-
-func (c control) Contact() summary.Contact {
-	out := summary.Contact{Name: c.roster.Name, Leader: c.roster.NameOf(c.node.LeaderID()), Working: c.membership.Problem() == ""}
-	if out.Age, out.Known = c.node.LeaderContact(); out.Known {
-		return out
-	}
-	if asOf := c.node.Status().AsOf; !asOf.IsZero() { // this process has heard of no leader: what it shows is older than itself
-		out.Age, out.Known = max(c.wall().Sub(asOf), 0), true
-	}
-	return out
+func (b apiBackend) Scan(ctx context.Context, s *grep.Scan) (int, error) {
+	return b.scanner.Scan(ctx, s)
 }
 
-func (c control) Status(context.Context) summary.NodeStatus { return c.status() }
+func (b apiBackend) Events() summary.Feed { return output.NewFeed(b.state, b.changes) }
 
-// Reload has the leader read its files, whatever node is asked.
-func (c control) Reload(ctx context.Context, by saltpeter.Actor, force bool) (api.FilesRead, error) {
-	got, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, c.peers, peer.ReloadFiles, files.ReloadRequest{Actor: by, Force: force})
-	if err != nil || got.Node == c.roster.Name {
-		return got, err
+// Contact returns the leader's name and the time since this node last had contact with a leader.
+func (b apiBackend) Contact() summary.Contact {
+	contact := summary.Contact{Name: b.roster.Name, Leader: b.roster.NameOf(b.node.LeaderID()), Working: b.membership.Problem() == ""}
+	if contact.Age, contact.Known = b.node.LeaderContact(); contact.Known {
+		return contact
 	}
-	if err := c.peers.Barrier(ctx); err != nil {
-		return got, err
+	// This process has never had contact with a leader, so its state dates from before it started.
+	if asOf := b.node.Status().AsOf; !asOf.IsZero() {
+		contact.Age, contact.Known = max(b.wallClock().Sub(asOf), 0), true
 	}
-	differs, err := c.files.Refresh(ctx, func() *saltpeter.Revision { return c.state.View().Revision() })
+	return contact
+}
+
+func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status() }
+
+// Reload makes the leader read its configuration files, no matter which node receives the request. If this node is not
+// the leader, the result also reports whether its own files are invalid or differ from the active configuration.
+func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
+	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles, files.ReloadRequest{Actor: actor, Force: force})
+	if err != nil || result.Node == b.roster.Name {
+		return result, err
+	}
+	if err := b.peers.Barrier(ctx); err != nil {
+		return result, err
+	}
+	diff, err := b.files.Refresh(ctx, func() *saltpeter.Revision { return b.state.View().Revision() })
 	switch {
 	case err != nil:
-		return got, err
-	case differs != nil:
-		got.Here = &api.OwnFiles{Node: c.roster.Name, Valid: true, ConfigChanges: *differs}
-	case c.files.Valid() == nil && !c.state.View().Revision().Pushed:
-		got.Here = &api.OwnFiles{Node: c.roster.Name}
+		return result, err
+	case diff != nil:
+		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: true, ConfigChanges: *diff}
+	case b.files.Valid() == nil && !b.state.View().Revision().Pushed:
+		result.Here = &api.OwnFiles{Node: b.roster.Name}
 	}
-	return got, nil
+	return result, nil
 }
 
-// PushConfig works from any node, whoever leads.
-func (c control) PushConfig(ctx context.Context, by saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error) {
-	return files.Pusher{Files: c.files, Peers: c.peers, State: c.state}.Push(ctx, by, p)
+// PushConfig activates a configuration that a user uploaded. It works on any node.
+func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api.ConfigPush) (api.ConfigPushed, error) {
+	return files.Pusher{Files: b.files, Peers: b.peers, State: b.state}.Push(ctx, actor, p)
 }
 
-// UseFiles names the nodes whose files are others than the leader's, which count.
-func (c control) UseFiles(ctx context.Context, by saltpeter.Actor, from uint64, dryRun bool) (api.FilesRead, error) {
-	got, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, c.peers, peer.ReloadFiles, files.ReloadRequest{Actor: by, Source: true, DryRun: dryRun, From: from})
+// UseFiles switches from a pushed configuration back to the leader's files. The result lists the nodes whose files
+// differ from the leader's.
+func (b apiBackend) UseFiles(ctx context.Context, actor saltpeter.Actor, from uint64, dryRun bool) (api.FilesRead, error) {
+	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles, files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: from})
 	if err != nil {
-		return got, err
+		return result, err
 	}
-	for _, m := range c.status().Members {
-		if m.ConfigDigest != "" && m.ConfigDigest != got.Digest && m.Name != got.Node {
-			got.Others = append(got.Others, m.Name)
+	for _, m := range b.status().Members {
+		if m.ConfigDigest != "" && m.ConfigDigest != result.Digest && m.Name != result.Node {
+			result.Others = append(result.Others, m.Name)
 		}
 	}
-	return got, nil
+	return result, nil
 }

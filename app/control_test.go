@@ -16,62 +16,64 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// A kill whose first answer was lost is told as done, by the next leader too, and not as one of a run that is finished.
-func TestAKillInDoubtIsToldAsDone(t *testing.T) {
-	var lost atomic.Bool
+// If the response to a kill is lost, the retry must report success, even on a new leader. It must not fail because the
+// run has already finished.
+func TestKillSucceedsAfterLostResponse(t *testing.T) {
+	var dropResponse atomic.Bool
 	adjust := func(o *Options) {
 		inner := o.Seams.Cluster
 		o.Seams.Cluster = func(c *cluster.Config) {
 			inner(c)
-			answer := c.Handler
+			handler := c.Handler
 			c.Handler = func(ctx context.Context, kind byte, req any) (any, error) {
-				got, err := answer(ctx, kind, req)
-				if kind == peer.Change.Number && lost.CompareAndSwap(true, false) {
+				got, err := handler(ctx, kind, req)
+				if kind == peer.Change.Number && dropResponse.CompareAndSwap(true, false) {
 					return nil, cluster.ErrUnknown
 				}
 				return got, err
 			}
 		}
 	}
-	inFedAs(t, adjust, func(f *fed) {
-		f.report(f.grows, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.seq})
-		by := saltpeter.Actor{Name: "ann"}
+	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
+		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
+		actor := saltpeter.Actor{Name: "ann"}
 		for _, machines := range [][]string{nil, {"m1"}} {
-			r, err := f.leader().control.Start(f.t.Context(), by, saltpeter.StartRequest{Job: "j"})
+			r, err := f.leader().apiBackend.Start(f.t.Context(), actor, saltpeter.StartRequest{Job: "j"})
 			if err != nil {
 				f.t.Fatal(err)
 			}
 			time.Sleep(time.Second)
-			lost.Store(true)
-			if n, err := f.leader().control.Kill(f.t.Context(), by, r.Num, machines); n != 1 || err != nil || lost.Load() {
+			dropResponse.Store(true)
+			if n, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines); n != 1 || err != nil || dropResponse.Load() {
 				f.t.Errorf("machines %q: %d, %v", machines, n, err)
 			}
-			if _, err := f.leader().control.Kill(f.t.Context(), by, r.Num, machines); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+			if _, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 				f.t.Errorf("another kill: %v", err)
 			}
 		}
 	})
 }
 
-// With the index of a change's answer a stale read shows the change, on whichever node each was made.
-func TestAChangesIndexHoldsIt(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// A stale read that passes the index from a write's response must see that write, whichever nodes serve the two
+// requests.
+func TestStaleReadWithMinIndexSeesWrite(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		ask := func(a *App, method, path, body string, index string) *httptest.ResponseRecorder {
-			r := httptest.NewRequestWithContext(w.t.Context(), method, "/api/v1/maintenance"+path, strings.NewReader(body))
+		request := func(a *App, method, path, body string, index string) *httptest.ResponseRecorder {
+			r := httptest.NewRequestWithContext(tc.t.Context(), method, "/api/v1/maintenance"+path, strings.NewReader(body))
 			r.Header.Set("Content-Type", "application/json")
 			r.Header.Set("X-Saltpeter-Min-Index", index)
-			answer := httptest.NewRecorder()
-			a.api.Handler(server.OriginSocket).ServeHTTP(answer, r)
-			return answer
+			recorder := httptest.NewRecorder()
+			a.api.Handler(server.OriginSocket).ServeHTTP(recorder, r)
+			return recorder
 		}
 		for i := range 10 {
-			for name, a := range w.nodes {
-				made := fmt.Sprintf("%s%d", name, i)
-				index := ask(a, http.MethodPut, "/machine/"+made, `{"forever":true}`, "").Header().Get("X-Saltpeter-Index")
-				for other, b := range w.nodes {
-					if got := ask(b, http.MethodGet, "?consistency=stale", "", index); !strings.Contains(got.Body.String(), made) {
-						w.t.Fatalf("made on %s at %q, not seen on %s at %s", name, index, other, got.Header().Get("X-Saltpeter-Index"))
+			for name, a := range tc.nodes {
+				machine := fmt.Sprintf("%s%d", name, i)
+				index := request(a, http.MethodPut, "/machine/"+machine, `{"forever":true}`, "").Header().Get("X-Saltpeter-Index")
+				for other, b := range tc.nodes {
+					if got := request(b, http.MethodGet, "?consistency=stale", "", index); !strings.Contains(got.Body.String(), machine) {
+						tc.t.Fatalf("made on %s at %q, not seen on %s at %s", name, index, other, got.Header().Get("X-Saltpeter-Index"))
 					}
 				}
 			}
@@ -80,12 +82,12 @@ func TestAChangesIndexHoldsIt(t *testing.T) {
 }
 
 func TestStatusListsMembersByName(t *testing.T) {
-	named := map[string]string{"a": "z", "b": "y", "c": "x"}
-	prepare := func(w *three) { w.adjust = func(id string, o *Options) { o.Node.Name = named[id] } }
-	inThreeAs(t, prepare, func(w *three) {
+	nameByID := map[string]string{"a": "z", "b": "y", "c": "x"}
+	prepare := func(tc *testCluster) { tc.adjustOptions = func(id string, o *Options) { o.Node.Name = nameByID[id] } }
+	withCustomCluster(t, prepare, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		var names []string
-		for _, m := range w.leader().control.Status(w.t.Context()).Members {
+		for _, m := range tc.leader().apiBackend.Status(tc.t.Context()).Members {
 			names = append(names, m.Name)
 		}
 		if got := strings.Join(names, " "); got != "x y z" {
@@ -94,16 +96,16 @@ func TestStatusListsMembersByName(t *testing.T) {
 	})
 }
 
-// Where a job stands is told by the answering node's files, as long as they have it as it is active.
-func TestSourceOfAJob(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// Source returns a job's position in the node's own files, but only if those files contain the requested definition.
+func TestSourceLocatesActiveJob(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		a := w.leader()
+		a := tc.leader()
 		j, ok := a.state.View().Job("j")
-		if got := a.control.Source("j", j.Digest); !ok || got != "jobs.yaml:2" {
+		if got := a.apiBackend.Source("j", j.Digest); !ok || got != "jobs.yaml:2" {
 			t.Errorf("source %q", got)
 		}
-		if got := a.control.Source("j", saltpeter.Digest{1}); got != "" {
+		if got := a.apiBackend.Source("j", saltpeter.Digest{1}); got != "" {
 			t.Errorf("source of another definition: %q", got)
 		}
 	})

@@ -1,8 +1,14 @@
-// Package app is where the parts of a node meet: it builds one from its settings, starts the parts in order and stops them in the opposite one.
+// Package app assembles a Saltpeter node. It builds the node's components from its settings, starts them in order and
+// stops them in reverse order.
 //
-// What has a job of its own is a package below this one, and is given what it needs of the others; to find out who does something, read the
-// fields of [App]. What stands here connects them: New opens a node and connect makes its parts, Run starts them on every node and lead on the
-// one that leads, answers is the table of which request goes to whom.
+// The components live in other packages, many of them below this one, and get their dependencies passed in. The fields
+// of [App] show which component does what. This package only wires them together:
 //
-// Run owns every goroutine. Three nodes start from it in one test: network, file layer, clocks and launcher can be given ([Hooks]).
+//   - [New] opens a node and creates its components.
+//   - [App.Run] starts the components that run on every node, and App.lead those that run on the leader.
+//   - App.newHandlers maps each kind of request from another node to its handler.
+//   - [Serve] runs a node and recreates it whenever its membership state changes.
+//
+// [App.Run] owns all goroutines of a running node. Tests can run several nodes in one process by replacing the network,
+// file system, clock and launcher through [Hooks].
 package app

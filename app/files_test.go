@@ -10,14 +10,14 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// Whoever asks for it on any node learns at once what became of the leader's files: active, all that is wrong with them, or that they
-// lag behind.
+// A reload through any node immediately reports the result for the leader's files: they became active, they have
+// errors, or they are outdated.
 func TestReload(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		lead := w.leader()
+	withCluster(t, nil, func(tc *testCluster) {
+		leader := tc.leader()
 		var other *App
-		for _, a := range w.nodes {
-			if a != lead {
+		for _, a := range tc.nodes {
+			if a != leader {
 				other = a
 			}
 		}
@@ -25,48 +25,48 @@ func TestReload(t *testing.T) {
 		force := false
 		reload := func(text string) api.FilesRead {
 			t.Helper()
-			w.writeText(lead.membership.NodeID, text)
-			began := time.Now()
-			got, err := other.control.Reload(w.t.Context(), saltpeter.Actor{Name: "ann"}, force)
-			if took := time.Since(began); err != nil || got.Node != lead.opts.Node.Name || took > time.Second {
-				t.Fatalf("%+v, %v after %s", got, err, took)
+			tc.writeConfig(leader.membership.NodeID, text)
+			start := time.Now()
+			got, err := other.apiBackend.Reload(tc.t.Context(), saltpeter.Actor{Name: "ann"}, force)
+			if elapsed := time.Since(start); err != nil || got.Node != leader.opts.Node.Name || elapsed > time.Second {
+				t.Fatalf("%+v, %v after %s", got, err, elapsed)
 			}
 			return got
 		}
-		const set, job = "saltpeter_config: {launcher: local, auth: none}\n", ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
-		if got := reload(set + "k" + job); !got.InForce || len(got.Problems) != 0 {
+		const settings, job = "saltpeter_config: {launcher: local, auth: none}\n", ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
+		if got := reload(settings + "k" + job); !got.InForce || len(got.Problems) != 0 {
 			t.Errorf("good files: %+v", got)
 		}
-		v, err := other.control.Read(w.t.Context(), false)
+		v, err := other.apiBackend.Read(tc.t.Context(), false)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if past := v.History(); len(past) != 2 || past[1].Added != 1 || past[1].Removed != 1 || v.Revision().Number != 2 {
-			t.Errorf("history %+v", past)
+		if history := v.History(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 || v.Revision().Number != 2 {
+			t.Errorf("history %+v", history)
 		}
-		if got := reload(set + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
+		if got := reload(settings + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
 			t.Errorf("broken files: %+v", got)
 		}
-		if err := lead.node.TransferTo(w.t.Context(), other.membership.NodeID); err != nil {
+		if err := leader.node.TransferTo(tc.t.Context(), other.membership.NodeID); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		if lead, other = w.leader(), lead; lead == other {
+		if leader, other = tc.leader(), leader; leader == other {
 			t.Fatal("leadership was not handed on")
 		}
-		if got := reload(set + "j" + job); got.InForce || len(got.Problems) != 1 || got.Problems[0].Level != config.LevelWarning {
+		if got := reload(settings + "j" + job); got.InForce || len(got.Problems) != 1 || got.Problems[0].Level != config.LevelWarning {
 			t.Errorf("files of before: %+v", got)
 		}
 		force = true
-		if got := reload(set + "j" + job); !got.InForce || len(got.Problems) != 0 {
+		if got := reload(settings + "j" + job); !got.InForce || len(got.Problems) != 0 {
 			t.Errorf("files of before, by force: %+v", got)
 		}
 	})
 }
 
-// A change that is taken back while its node is down is taken back. Alone, a node has nobody who could have newer files.
-func TestFilesOfBeforeAreInForceOnANodeAlone(t *testing.T) {
-	o := Options{Node: testNode(t, t.TempDir())}
+// Files that were reverted while a standalone node was down become active, because no other node can have newer ones.
+func TestRevertedFilesActivateOnStandaloneNode(t *testing.T) {
+	o := Options{Node: mustNodeConfig(t, t.TempDir())}
 	for _, job := range []string{"a", "b", "a"} {
 		text := "saltpeter_config: {launcher: local, auth: none}\n" +
 			job + ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
@@ -76,57 +76,58 @@ func TestFilesOfBeforeAreInForceOnANodeAlone(t *testing.T) {
 		if err := os.WriteFile(o.Node.ConfigDir+"/jobs.yaml", []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		a, stop := running(t, o)
-		until(t, "job "+job+" is in force", func() bool { _, ok := a.state.View().Job(job); return ok })
+		a, stop := startNode(t, o)
+		waitFor(t, "job "+job+" is in force", func() bool { _, ok := a.state.View().Job(job); return ok })
 		stop()
 	}
 }
 
-// So it is in a cluster, where each node may have got its files back while it did not lead: once all have them.
-func TestFilesOfBeforeAreInForceOnceAllNodesHaveThem(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// In a cluster, reverted files become active once all nodes have them, even if each node got them while it was not the
+// leader.
+func TestRevertedFilesActivateOnceAllNodesHaveThem(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		check := func(when, want string) {
 			t.Helper()
 			time.Sleep(10 * time.Second)
-			if _, ok := w.leader().state.View().Job(want); !ok {
+			if _, ok := tc.leader().state.View().Job(want); !ok {
 				t.Errorf("%s: job %s is not in force", when, want)
 			}
 		}
 		check("at first", "j")
-		w.write(w.leader().membership.NodeID, "k")
-		for _, name := range w.followers() {
-			w.write(name, "k")
+		tc.writeJob(tc.leader().membership.NodeID, "k")
+		for _, name := range tc.followers() {
+			tc.writeJob(name, "k")
 		}
 		check("changed", "k")
-		for _, name := range w.followers() {
-			w.write(name, "j")
+		for _, name := range tc.followers() {
+			tc.writeJob(name, "j")
 		}
-		last := w.leader().membership.NodeID
+		last := tc.leader().membership.NodeID
 		time.Sleep(10 * time.Second)
-		w.stop(last)
+		tc.stop(last)
 		check("one node has it still", "k")
-		w.write(last, "j")
-		w.start(last)
+		tc.writeJob(last, "j")
+		tc.start(last)
 		check("taken back", "j")
 	})
 }
 
-// A leader that dies as soon as its new files are active leaves nobody who takes them back.
-func TestFilesOutliveTheirLeader(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// If the leader dies right after activating new files, the next leader must not go back to its own older files.
+func TestConfigSurvivesLeaderCrash(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		lead, other := w.leader().membership.NodeID, w.nodes[w.followers()[0]]
-		inForce := func() bool { _, ok := other.state.View().Job("k"); return ok }
-		w.write(lead, "k")
+		leader, other := tc.leader().membership.NodeID, tc.nodes[tc.followers()[0]]
+		isActive := func() bool { _, ok := other.state.View().Job("k"); return ok }
+		tc.writeJob(leader, "k")
 		for range 1000 {
-			if inForce() {
+			if isActive() {
 				break
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		w.kill(lead)
+		tc.kill(leader)
 		time.Sleep(20 * time.Second)
-		if !inForce() {
+		if !isActive() {
 			t.Error("the files before are in force again")
 		}
 	})

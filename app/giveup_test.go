@@ -7,8 +7,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// foreign gives a manifest of output that lies on a disk which is gone.
-func foreign(t *testing.T) outlog.Manifest {
+// lostDiskManifest returns a manifest of output segments that no node in the cluster has.
+func lostDiskManifest(t *testing.T) outlog.Manifest {
 	t.Helper()
 	s, err := outlog.Open(outlog.NewLossy(9), "/gone", outlog.Options{SegmentBytes: 1000, Origin: "gone"}, nil)
 	if err != nil {
@@ -22,42 +22,43 @@ func foreign(t *testing.T) outlog.Manifest {
 	return s.Manifest()
 }
 
-// Segments that no member has are given up, and output can be read again; as long as one member has not said that it lacks
-// them, they are waited for.
-func TestWhatNobodyHasIsGivenUp(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// The cluster gives up segments that no member has, which makes output readable again. It keeps waiting for them until
+// every member has confirmed that they are missing.
+func TestSegmentsMissingOnAllNodesAreGivenUp(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		m := foreign(t)
-		lack := func(name string) {
-			if err := w.nodes[name].state.Output().Restore(m); err != nil {
+		manifest := lostDiskManifest(t)
+		markMissing := func(name string) {
+			if err := tc.nodes[name].state.Output().Restore(manifest); err != nil {
 				t.Fatal(err)
 			}
 		}
-		lead := w.leader()
-		others := w.followers()
-		lack(lead.membership.NodeID)
-		lack(others[0])
+		leader := tc.leader()
+		others := tc.followers()
+		markMissing(leader.membership.NodeID)
+		markMissing(others[0])
 		time.Sleep(time.Minute)
-		if !lead.outputs.Incomplete() || lead.state.View().NextLoss() != 1 {
+		if !leader.outputs.Incomplete() || leader.state.View().NextLoss() != 1 {
 			t.Fatal("given up although one member may have it")
 		}
-		lack(others[1])
+		markMissing(others[1])
 		down := others[0]
-		w.stop(down) // its log is replayed at the start, without what this test did to it
+		// On restart the node replays its log, which undoes markMissing.
+		tc.stop(down)
 		time.Sleep(time.Minute)
-		if !lead.outputs.Incomplete() {
+		if !leader.outputs.Incomplete() {
 			t.Fatal("given up although one member gives no answer")
 		}
-		w.start(down)
+		tc.start(down)
 		time.Sleep(10 * time.Second)
-		lack(down)
+		markMissing(down)
 		time.Sleep(time.Minute)
-		for name, a := range w.nodes {
+		for name, a := range tc.nodes {
 			if a.outputs.Incomplete() || len(a.state.Output().Missing()) > 0 {
 				t.Errorf("%s waits for output still", name)
 			}
 		}
-		if got := w.leader().state.View().NextLoss(); got != 2 {
+		if got := tc.leader().state.View().NextLoss(); got != 2 {
 			t.Errorf("the next round is %d", got)
 		}
 	})

@@ -8,27 +8,27 @@ import (
 	"github.com/syscollective/saltpeter/cluster/gossip"
 )
 
-// heardGone is gossip that counts everybody else as gone.
-type heardGone struct{ member.Silent }
+// allGoneGossip is a fake gossip layer that reports every node as gone, with false details.
+type allGoneGossip struct{ member.Silent }
 
-func (heardGone) Peers() []gossip.Peer {
+func (allGoneGossip) Peers() []gossip.Peer {
 	var out []gossip.Peer
-	for _, name := range threeNames {
+	for _, name := range nodeNames {
 		out = append(out, gossip.Peer{ID: name, State: gossip.Gone, About: gossip.About{Name: "liar", Node: "x:1", Version: "9"}})
 	}
 	return out
 }
 
-// Whom gossip counts as gone stays a voter, and what it says of a member that answers for itself is not shown for that
-// member's word.
-func TestGossipDecidesNothing(t *testing.T) {
-	inThree(t, heardGone{}, func(w *three) {
-		lead := w.leader()
+// A node that gossip reports as gone stays a voter. If the node responds to requests, its own details are shown instead
+// of those from gossip.
+func TestGossipDoesNotAffectMembership(t *testing.T) {
+	withCluster(t, allGoneGossip{}, func(tc *testCluster) {
+		leader := tc.leader()
 		time.Sleep(2 * time.Minute)
-		if now := w.leader(); now != lead {
-			t.Errorf("the leader was %s and is %s", lead.membership.NodeID, now.membership.NodeID)
+		if current := tc.leader(); current != leader {
+			t.Errorf("the leader was %s and is %s", leader.membership.NodeID, current.membership.NodeID)
 		}
-		for name, a := range w.nodes {
+		for name, a := range tc.nodes {
 			voters := 0
 			for _, m := range a.node.Members() {
 				if m.Voter {
@@ -38,7 +38,7 @@ func TestGossipDecidesNothing(t *testing.T) {
 			if voters != 3 {
 				t.Errorf("%s sees %d voters", name, voters)
 			}
-			got, err := a.members.Cluster(w.t.Context())
+			got, err := a.members.Cluster(tc.t.Context())
 			if err != nil || !got.Healthy || got.CanLose != 1 {
 				t.Fatalf("%s: %+v, %v", name, got, err)
 			}
@@ -51,13 +51,13 @@ func TestGossipDecidesNothing(t *testing.T) {
 	})
 }
 
-// Without a quorum, gossip is what is left to tell of the others.
-func TestGossipIsShownWithoutALeader(t *testing.T) {
-	inThree(t, heardGone{}, func(w *three) {
-		w.stop("b")
-		w.stop("c")
+// Without a quorum, gossip is the only source of information about the other nodes.
+func TestGossipIsShownWithoutLeader(t *testing.T) {
+	withCluster(t, allGoneGossip{}, func(tc *testCluster) {
+		tc.stop("b")
+		tc.stop("c")
 		time.Sleep(10 * time.Second)
-		got, err := w.nodes["a"].members.Cluster(w.t.Context())
+		got, err := tc.nodes["a"].members.Cluster(tc.t.Context())
 		if err != nil || got.Healthy || got.Leader != "" || len(got.Members) != 3 {
 			t.Fatalf("%+v, %v", got, err)
 		}
@@ -66,7 +66,7 @@ func TestGossipIsShownWithoutALeader(t *testing.T) {
 				t.Errorf("%+v", m)
 			}
 		}
-		for _, m := range w.nodes["a"].status().Members { // which asks nobody
+		for _, m := range tc.nodes["a"].status().Members { // status does not contact other nodes
 			if m.Seen != gossip.Gone {
 				t.Errorf("status: %+v", m)
 			}

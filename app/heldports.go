@@ -12,44 +12,45 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// heldPorts keep the API's socket and ports open while the node begins again: who connects meanwhile waits for its answer, and is not turned
-// away. A nil one holds nothing.
+// heldPorts keeps the API's socket and ports open while the node restarts within the process. Clients that connect in
+// the meantime wait for a response instead of being refused. A nil *heldPorts holds nothing.
 type heldPorts struct {
-	mu       sync.Mutex // guards the following
+	mu       sync.Mutex // guards the fields below
 	ports    map[string]*heldPort
 	released bool
 }
 
-// heldPort is a listener that outlives the one which was opened.
+// heldPort is a duplicate descriptor of a listening socket. It keeps the socket open after the listener is closed.
 type heldPort struct {
-	file *os.File
-	path string // of a unix socket
-	used bool   // the node that was made last listens there
+	file       *os.File
+	socketPath string // set only for a unix socket
+	inUse      bool   // the most recently created node listens on this socket
 }
 
-// listen gives the listener at an address, which open opens where none is held. Wanted says that the node that is being made is to have it.
-func (h *heldPorts) listen(addr string, wanted bool, open func() (net.Listener, error)) (net.Listener, error) {
+// listen returns a listener for addr. It reuses a held socket if there is one. Otherwise it calls open and holds the
+// new socket. markInUse means that the node being created needs the address, so closeUnused must keep it.
+func (h *heldPorts) listen(addr string, markInUse bool, open func() (net.Listener, error)) (net.Listener, error) {
 	if h == nil {
 		return open()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if p := h.ports[addr]; p != nil {
-		p.used = p.used || wanted
-		return net.FileListener(p.file)
+	if port := h.ports[addr]; port != nil {
+		port.inUse = port.inUse || markInUse
+		return net.FileListener(port.file)
 	}
 	ln, err := open()
 	if err != nil || h.released {
 		return ln, err
 	}
-	p := &heldPort{used: wanted}
+	port := &heldPort{inUse: markInUse}
 	switch l := ln.(type) {
 	case *net.TCPListener:
-		p.file, err = duplicateSocket(l)
+		port.file, err = duplicateSocket(l)
 	case *net.UnixListener:
 		l.SetUnlinkOnClose(false)
-		p.path = l.Addr().String()
-		p.file, err = duplicateSocket(l)
+		port.socketPath = l.Addr().String()
+		port.file, err = duplicateSocket(l)
 	default:
 		return ln, nil
 	}
@@ -59,7 +60,7 @@ func (h *heldPorts) listen(addr string, wanted bool, open func() (net.Listener, 
 	if h.ports == nil {
 		h.ports = map[string]*heldPort{}
 	}
-	h.ports[addr] = p
+	h.ports[addr] = port
 	return ln, nil
 }
 
@@ -83,35 +84,36 @@ func duplicateSocket(ln syscall.Conn) (*os.File, error) {
 	return os.NewFile(uintptr(duplicate), "listener"), nil
 }
 
-// renew closes what the node that was just made did not ask for, and begins anew to note what the next one does.
-func (h *heldPorts) renew() {
+// closeUnused closes the sockets that the newly created node did not request, and resets inUse for the next node.
+func (h *heldPorts) closeUnused() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for addr, p := range h.ports {
-		if !p.used {
+		if !p.inUse {
 			p.close()
 			delete(h.ports, addr)
 		}
-		p.used = false
+		p.inUse = false
 	}
 }
 
-// drop closes ports that are held and not among these.
-func (h *heldPorts) drop(but []string) {
+// closeTCPExcept closes all held TCP ports whose address is not in keep.
+func (h *heldPorts) closeTCPExcept(keep []string) {
 	if h == nil {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for addr, p := range h.ports {
-		if p.path == "" && !slices.Contains(but, addr) {
+		if p.socketPath == "" && !slices.Contains(keep, addr) {
 			p.close()
 			delete(h.ports, addr)
 		}
 	}
 }
 
-// release holds nothing any more: the process is about to end, and who connects now is to learn that at once.
+// release closes all held sockets and stops holding new ones. It is called when the process is about to exit, so that
+// new connections fail immediately.
 func (h *heldPorts) release() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -123,8 +125,8 @@ func (h *heldPorts) release() {
 }
 
 func (p *heldPort) close() {
-	if p.path != "" {
-		os.Remove(p.path)
+	if p.socketPath != "" {
+		os.Remove(p.socketPath)
 	}
 	p.file.Close()
 }

@@ -18,23 +18,25 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// askedOver gives a client that dials anew for each request.
-func askedOver(network, addr string) *http.Client {
+// newHTTPClient returns a client that opens a new connection to addr for each request.
+func newHTTPClient(network, addr string) *http.Client {
 	return &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, addr)
 		}}}
 }
 
-// A node begins again when it is made the first of a cluster, admitted or removed. Who asks it meanwhile waits some milliseconds for the answer.
-func TestNobodyIsTurnedAwayWhileANodeBeginsAgain(t *testing.T) {
-	_, node := formNode(t, "--join", nobody)
+// A node restarts within its process when it initializes a cluster, is admitted or is removed. Requests during the
+// restart must be delayed, not refused.
+func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
+	_, node := setUpNode(t, "--join", unreachableAddr)
 	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- Serve(ctx, Options{Node: node}) }()
-	socket := askedOver("unix", node.Socket)
-	ask := func(c *http.Client, method, path string) error {
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://localhost"+path, strings.NewReader(`{"force": true}`)) // nobody else answers
+	done := make(chan error, 1)
+	go func() { done <- Serve(ctx, Options{Node: node}) }()
+	socket := newHTTPClient("unix", node.Socket)
+	request := func(c *http.Client, method, path string) error {
+		// The request needs force, because the node to join does not respond.
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://localhost"+path, strings.NewReader(`{"force": true}`))
 		if err != nil {
 			return err
 		}
@@ -45,28 +47,28 @@ func TestNobodyIsTurnedAwayWhileANodeBeginsAgain(t *testing.T) {
 		}
 		return err
 	}
-	until(t, "the node answers", func() bool { return ask(socket, http.MethodGet, "/healthz") == nil })
+	waitFor(t, "the node answers", func() bool { return request(socket, http.MethodGet, "/healthz") == nil })
 
-	var asking sync.WaitGroup
-	over := make(chan struct{})
-	for name, c := range map[string]*http.Client{"socket": socket, "port": askedOver("tcp", config.Effective(node, config.Load(node.ConfigDir).Settings).API[0])} {
-		asking.Go(func() {
+	var clients sync.WaitGroup
+	stop := make(chan struct{})
+	for name, c := range map[string]*http.Client{"socket": socket, "port": newHTTPClient("tcp", config.Effective(node, config.Load(node.ConfigDir).Settings).API[0])} {
+		clients.Go(func() {
 			for n := 1; ; n++ {
-				if err := ask(c, http.MethodGet, "/healthz"); err != nil {
+				if err := request(c, http.MethodGet, "/healthz"); err != nil {
 					t.Errorf("%s, request %d: %v", name, n, err)
 				}
 				select {
-				case <-over:
+				case <-stop:
 					return
 				default:
 				}
 			}
 		})
 	}
-	if err := ask(socket, http.MethodPost, "/api/v1/cluster/init"); err != nil {
+	if err := request(socket, http.MethodPost, "/api/v1/cluster/init"); err != nil {
 		t.Error(err)
 	}
-	until(t, "the node leads its cluster", func() bool {
+	waitFor(t, "the node leads its cluster", func() bool {
 		resp, err := socket.Get("http://localhost/leader")
 		if err != nil {
 			t.Error(err)
@@ -75,16 +77,16 @@ func TestNobodyIsTurnedAwayWhileANodeBeginsAgain(t *testing.T) {
 		defer resp.Body.Close()
 		return resp.StatusCode == http.StatusOK
 	})
-	close(over)
-	asking.Wait()
+	close(stop)
+	clients.Wait()
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Error(err)
 	}
 	if _, err := os.Stat(node.Socket); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the socket of a node that has ended: %v", err)
 	}
-	if err := ask(socket, http.MethodGet, "/healthz"); err == nil || !strings.Contains(err.Error(), "no such file") {
+	if err := request(socket, http.MethodGet, "/healthz"); err == nil || !strings.Contains(err.Error(), "no such file") {
 		t.Errorf("asked after its end: %v", err)
 	}
 }
@@ -101,7 +103,7 @@ func TestHeldSocketStaysNonBlocking(t *testing.T) {
 		}
 		defer ln.Close()
 
-		// net.FileListener calls Fd too.
+		// Calling Fd must leave the socket non-blocking, because net.FileListener calls it too.
 		flags, err := unix.FcntlInt(held.ports[addr].file.Fd(), unix.F_GETFL, 0)
 		if err != nil || flags&unix.O_NONBLOCK == 0 {
 			t.Errorf("%s: flags %#x, error %v; want O_NONBLOCK", network, flags, err)

@@ -8,17 +8,17 @@ import (
 	"github.com/syscollective/saltpeter/app/commit"
 )
 
-// applied is an App whose state machine needs no cluster.
-type applied struct {
+// standaloneApp is a partial App whose state machine applies commands without a cluster.
+type standaloneApp struct {
 	*apptest.Store
-	t *testing.T
-	a *App
+	t   *testing.T
+	app *App
 }
 
-func newApplied(t *testing.T) *applied {
+func newStandaloneApp(t *testing.T) *standaloneApp {
 	a := &App{changes: commit.NewChanges()}
-	m := apptest.NewStore(t, a.changes.Note)
-	a.state = m.Store
-	a.committer = &commit.Committer{Roster: commit.Roster{State: a.state}, Members: m, Proposer: m, Wall: time.Now}
-	return &applied{m, t, a}
+	store := apptest.NewStore(t, a.changes.Note)
+	a.state = store.Store
+	a.committer = &commit.Committer{Roster: commit.Roster{State: a.state}, Members: store, Proposer: store, Wall: time.Now}
+	return &standaloneApp{store, t, a}
 }

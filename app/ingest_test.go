@@ -8,17 +8,18 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// TestStrangersAreNoSignOfAWinner: whoever reaches the wrappers' port may name any target, and keeps none from being lost by that.
-func TestStrangersAreNoSignOfAWinner(t *testing.T) {
-	f := &fed{wants: map[saltpeter.TargetRef][]byte{}}
-	inThreeAs(t, func(w *three) {
-		f.three = w
-		w.adjust = func(_ string, o *Options) {
-			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return starting{l} }
+// Any client that reaches the wrapper port can name any target. Its requests must not count as activity of the grant
+// holder, so a silent target still becomes lost.
+func TestOtherWrappersDoNotKeepTargetAlive(t *testing.T) {
+	f := &lateNodeFixture{ackedOutput: map[saltpeter.TargetRef][]byte{}}
+	withCustomCluster(t, func(tc *testCluster) {
+		f.testCluster = tc
+		tc.adjustOptions = func(_ string, o *Options) {
+			o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 		}
-	}, func(w *three) {
-		time.Sleep(10 * time.Second) // the files are active
-		strangers := map[string]func(*App, saltpeter.TargetRef) error{
+	}, func(tc *testCluster) {
+		time.Sleep(10 * time.Second) // wait for the configuration to become active
+		requests := map[string]func(*App, saltpeter.TargetRef) error{
 			"resumes": func(a *App, ref saltpeter.TargetRef) error {
 				_, err := a.ingest.Resume(f.t.Context(), saltpeter.ResumeRequest{Ref: ref})
 				return err
@@ -32,15 +33,15 @@ func TestStrangersAreNoSignOfAWinner(t *testing.T) {
 				return err
 			},
 		}
-		for name, speak := range strangers {
-			ref := f.begin(name)
+		for name, send := range requests {
+			ref := f.startRun(name)
 			for range 4 {
 				time.Sleep(20 * time.Second)
-				if err := speak(w.leader(), ref); err != nil {
+				if err := send(tc.leader(), ref); err != nil {
 					f.t.Fatal(err)
 				}
 			}
-			if got, _ := w.leader().state.View().Target(ref); got.State != saltpeter.Lost {
+			if got, _ := tc.leader().state.View().Target(ref); got.State != saltpeter.Lost {
 				f.t.Errorf("a stranger that %s: a silent winner's target is %s after 80 s", name, got.State)
 			}
 		}

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestNodeWithJoinIsGivenItsKey(t *testing.T) {
-	dir, node := formNode(t, "--join", nobody)
+func TestNewRequiresKeyFileWithJoin(t *testing.T) {
+	dir, node := setUpNode(t, "--join", unreachableAddr)
 	node.KeyFile = ""
 	_, err := New(Options{Node: node})
 	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConfig || !strings.Contains(e.Hint, "--key-file") {
@@ -23,8 +23,8 @@ func TestNodeWithJoinIsGivenItsKey(t *testing.T) {
 	}
 }
 
-func TestExposedKeyFileIsTold(t *testing.T) {
-	dir, node := formNode(t)
+func TestNewWarnsAboutExposedKeyFile(t *testing.T) {
+	dir, node := setUpNode(t)
 	if err := os.Chmod(dir+"/key", 0o644); err != nil {
 		t.Fatal(err)
 	}

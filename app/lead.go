@@ -16,50 +16,52 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// housekeepingEvery is how often retention and compaction are looked at.
-const housekeepingEvery = 5 * time.Second
+// housekeepingInterval is how often the leader checks whether retention or compaction is due.
+const housekeepingInterval = 5 * time.Second
 
-// lead is the leader's work in one term: the barrier has been passed.
+// lead does the leader's work for one term. The cluster calls it after the term's first barrier has been applied.
 func (a *App) lead(ctx context.Context, term uint64) error {
 	if !a.membership.Serves() {
 		<-ctx.Done()
 		return nil
 	}
-	rec := a.committer.Leadership(term)
-	a.leads.Store(term)
-	defer a.leads.Store(0)
-	if a.clocks.HandOnIfOff(ctx) { // before anything is claimed
+	leadership := a.committer.Leadership(term)
+	a.leaderTerm.Store(term)
+	defer a.leaderTerm.Store(0)
+	// This check must come before the first claim.
+	if a.clocks.HandOnIfOff(ctx) {
 		<-ctx.Done()
 		return nil
 	}
-	a.claims.Begin()
-	defer a.claims.End()
-	if _, err := rec.Propose(ctx, cluster.Normal, &fsm.InitCluster{ClusterID: a.membership.ClusterID}); err != nil {
-		return endOfLead(ctx, err)
+	a.claimStats.Begin()
+	defer a.claimStats.End()
+	if _, err := leadership.Propose(ctx, cluster.Normal, &fsm.InitCluster{ClusterID: a.membership.ClusterID}); err != nil {
+		return ignoreLeadershipLoss(ctx, err)
 	}
-	if err := a.finishRecovery(ctx, rec); err != nil {
-		return endOfLead(ctx, err)
+	if err := a.finishRecovery(ctx, leadership); err != nil {
+		return ignoreLeadershipLoss(ctx, err)
 	}
-	before := a.state.View().Epoch()
+	previousEpoch := a.state.View().Epoch()
 	for {
 		epoch := a.state.View().Epoch()
-		if err := a.leadEpoch(ctx, rec, epoch != before); !errors.Is(err, errNewEpoch) {
+		if err := a.leadEpoch(ctx, leadership, epoch != previousEpoch); !errors.Is(err, errNewEpoch) {
 			return err
 		}
-		before = epoch
+		previousEpoch = epoch
 	}
 }
 
-// finishRecovery begins the epoch of a recovered node before it does anything else.
-func (a *App) finishRecovery(ctx context.Context, lead *commit.Leadership) error {
+// finishRecovery begins a new epoch if this node was recovered from a lost majority. It must run before the leader's
+// other work.
+func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership) error {
 	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
-		env := lead.Env()
+		env := leadership.Env()
 		env.Actor = "saltpeter recover"
 		if _, err := a.committer.Propose(ctx, cluster.High, env, &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered from a lost majority"}); err != nil {
 			return err
 		}
-		// Before anything is written behind what is lost.
-		if err := a.segments.Losses().GiveUp(ctx, lead); err != nil {
+		// Give up the lost segments before any new output is written after them.
+		if err := a.segments.Losses().GiveUp(ctx, leadership); err != nil {
 			return err
 		}
 		a.log.Warn("recovered: this node is the only member, maintenance is on", "index", a.state.AppliedIndex())
@@ -67,39 +69,42 @@ func (a *App) finishRecovery(ctx context.Context, lead *commit.Leadership) error
 	})
 }
 
-// errNewEpoch ends the leader's work in an epoch: it begins again, by the same path as any leadership.
+// errNewEpoch ends leadEpoch when a new epoch begins. The leader then restarts its work in the same way as at the start
+// of a term.
 var errNewEpoch = errors.New("a new epoch began")
 
-// leadEpoch does the leader's work until the leadership ends, or the replicated state becomes another. anew says that the latter
-// happened: the files are the configuration, so what is active in the restored one gives way to them.
-func (a *App) leadEpoch(ctx context.Context, rec *commit.Leadership, anew bool) error {
-	begun := a.changes.NextEpoch()
-	if err := errors.Join(rec.BeginNewestRules(ctx), a.launchKeys.Name(ctx, rec)); err != nil {
-		return endOfLead(ctx, err)
+// leadEpoch does the leader's work until this node loses leadership or a new epoch begins. restored means that the
+// replicated state has just been replaced. The configuration files then override the configuration that is active in
+// the restored state.
+func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, restored bool) error {
+	newEpoch := a.changes.NextEpoch()
+	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.Name(ctx, leadership)); err != nil {
+		return ignoreLeadershipLoss(ctx, err)
 	}
-	own := files.Cluster{Leadership: rec, Members: a.node.Members, Roster: a.roster, Self: a.announcer.Self, Scheduler: a.scheduler}
-	if a.state.View().Follows(fsm.CodeRules3) { // older programs don't know why the starts are skipped
-		own.Begins = true
-		a.files.Begin(ctx, own)
-		own.Begins = false
+	filesCluster := files.Cluster{Leadership: leadership, Members: a.node.Members, Roster: a.roster, Self: a.announcer.Self, Scheduler: a.scheduler}
+	// Older versions don't know the reason that would be recorded for the skipped ticks.
+	if a.state.View().Follows(fsm.CodeRules3) {
+		filesCluster.Begins = true
+		a.files.Begin(ctx, filesCluster)
+		filesCluster.Begins = false
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return a.register.Lead(ctx) })
-	g.Go(func() error { return endOfLead(ctx, a.scheduler.Lead(ctx, rec.Term())) })
-	g.Go(func() error { return a.files.Lead(ctx, own, anew) })
-	g.Go(func() error { return a.keepHouse(ctx, rec) })
+	g.Go(func() error { return a.clusterStandbys.Lead(ctx) })
+	g.Go(func() error { return ignoreLeadershipLoss(ctx, a.scheduler.Lead(ctx, leadership.Term())) })
+	g.Go(func() error { return a.files.Lead(ctx, filesCluster, restored) })
+	g.Go(func() error { return a.runHousekeeping(ctx, leadership) })
 	g.Go(func() error { return a.clocks.Watch(ctx) })
-	g.Go(func() error { return a.disk.HandOnIfShort(ctx, a.voters) })
-	g.Go(func() error { return a.documents().Lead(ctx, rec) })
+	g.Go(func() error { return a.diskGuard.HandOnIfShort(ctx, a.voters) })
+	g.Go(func() error { return a.newDocumentWriters().Lead(ctx, leadership) })
 	g.Go(func() error {
-		watch := alerts.Watch{
-			State: a.state, Cluster: a.members.Look, Salt: a.salt.Problem, Wall: a.wall, Retention: a.retentionWarnings,
+		watcher := alerts.Watch{
+			State: a.state, Cluster: a.members.Look, Salt: a.salt.Problem, Wall: a.wallClock, Retention: a.retentionWarnings,
 		}
-		return watch.Lead(ctx, rec)
+		return watcher.Lead(ctx, leadership)
 	})
 	g.Go(func() error {
 		select {
-		case <-begun:
+		case <-newEpoch:
 			return errNewEpoch
 		case <-ctx.Done():
 			return nil
@@ -108,38 +113,41 @@ func (a *App) leadEpoch(ctx context.Context, rec *commit.Leadership, anew bool) 
 	return g.Wait()
 }
 
-// keepHouse proposes packs, retention and compaction, and hears how far the others' logs reach.
-func (a *App) keepHouse(ctx context.Context, rec *commit.Leadership) error {
-	tick := time.NewTicker(housekeepingEvery)
-	defer tick.Stop()
-	lost, packer := a.segments.Losses(), output.NewPacker(a.state, a.log)
-	retainer := retainer{app: a, lead: rec, disk: a.state.View().DiskLimit()}
+// runHousekeeping periodically proposes output packs, retention and compaction until ctx is done. It also polls how far
+// the other nodes' logs reach.
+func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership) error {
+	ticker := time.NewTicker(housekeepingInterval)
+	defer ticker.Stop()
+	losses, packer := a.segments.Losses(), output.NewPacker(a.state, a.log)
+	retainer := retainer{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-ticker.C:
 		}
-		a.reports.AskAll(ctx, a.node.Members())
-		err := rec.BeginNewestRules(ctx)
-		if err == nil && !a.disk.Short() { // before retention, which must not judge a run that is about to shrink
-			err = packer.Pack(ctx, rec)
+		a.healthReports.AskAll(ctx, a.node.Members())
+		err := leadership.BeginNewestRules(ctx)
+		// Pack first, so that retention does not measure a run that is about to shrink.
+		if err == nil && !a.diskGuard.Short() {
+			err = packer.Pack(ctx, leadership)
 		}
-		err = errors.Join(err, retainer.retain(ctx), a.compactor.Compact(ctx, rec), a.launchKeys.Name(ctx, rec),
-			a.registrar.Forget(ctx, rec.Env()), lost.GiveUp(ctx, rec))
+		err = errors.Join(err, retainer.retain(ctx), a.compactor.Compact(ctx, leadership), a.launchKeys.Name(ctx, leadership),
+			a.admitter.Forget(ctx, leadership.Env()), losses.GiveUp(ctx, leadership))
 		if err != nil {
-			return endOfLead(ctx, err)
+			return ignoreLeadershipLoss(ctx, err)
 		}
 	}
 }
 
-// endOfLead gives nil for errors that only say that the leadership is over.
-func endOfLead(ctx context.Context, err error) error {
+// ignoreLeadershipLoss returns nil if err only means that this node is no longer the leader, after waiting for ctx to
+// be done. It returns other errors unchanged.
+func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}
 	if ctx.Err() != nil || errors.Is(err, cluster.ErrNotLeader) || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
-		<-ctx.Done() // the cluster ends what it has lost
+		<-ctx.Done() // the cluster cancels ctx when it notices the loss
 		return nil   //nolint:nilerr // the end of a leadership is no error of its work
 	}
 	return err

@@ -25,8 +25,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// formNode lays out a node's files, with a key, on an address of its own.
-func formNode(t *testing.T, args ...string) (dir string, node config.Node) {
+// setUpNode creates a temporary directory with a configuration file and a cluster key, and returns it with settings for
+// a node that uses it.
+func setUpNode(t *testing.T, args ...string) (dir string, node config.Node) {
 	t.Helper()
 	dir = t.TempDir()
 	if err := os.Mkdir(dir+"/config", 0o755); err != nil {
@@ -39,7 +40,7 @@ func formNode(t *testing.T, args ...string) (dir string, node config.Node) {
 	if err := os.WriteFile(dir+"/key", []byte(keys.Generate().Hex()+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return dir, testNode(t, dir, append([]string{"--key-file", dir + "/key"}, args...)...)
+	return dir, mustNodeConfig(t, dir, append([]string{"--key-file", dir + "/key"}, args...)...)
 }
 
 func mustNew(t *testing.T, node config.Node) *App {
@@ -52,14 +53,15 @@ func mustNew(t *testing.T, node config.Node) *App {
 	return a
 }
 
-// ownAddress is a loopback address of this process alone: the tests of several checkouts may run at a time.
-var ownAddress = sync.OnceValue(func() string { return vnet.Loopback() + ".1" })
+// loopbackAddr returns a loopback address that only this process uses, so that tests in several checkouts can run at
+// the same time.
+var loopbackAddr = sync.OnceValue(func() string { return vnet.Loopback() + ".1" })
 
-// nobody is an address at which no node listens.
-const nobody = "127.61.7.9:1"
+// unreachableAddr is an address on which no node listens.
+const unreachableAddr = "127.61.7.9:1"
 
-// changeIdentity changes what a node's node.json says.
-func changeIdentity(t *testing.T, dataDir string, change func(id map[string]any)) {
+// editIdentity applies edit to the contents of node.json in dataDir, and creates the file if necessary.
+func editIdentity(t *testing.T, dataDir string, edit func(id map[string]any)) {
 	t.Helper()
 	path := filepath.Join(dataDir, "node.json")
 	id := map[string]any{}
@@ -70,7 +72,7 @@ func changeIdentity(t *testing.T, dataDir string, change func(id map[string]any)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
-	change(id)
+	edit(id)
 	if text, err = json.Marshal(id); err == nil {
 		err = os.WriteFile(path, text, 0o600)
 	}
@@ -79,13 +81,13 @@ func changeIdentity(t *testing.T, dataDir string, change func(id map[string]any)
 	}
 }
 
-func TestInitOnANodeThatWaits(t *testing.T) {
-	_, node := formNode(t, "--join", nobody)
+func TestInitOnUnadmittedNode(t *testing.T) {
+	_, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
 	if a.membership.Standing != member.Waiting || a.node.Status().LastIndex != 0 {
 		t.Fatalf("%+v, %+v", a.membership, a.node.Status())
 	}
-	if _, err := a.membership.Init(t.Context(), false); saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), nobody+" does not answer") {
+	if _, err := a.membership.Init(t.Context(), false); saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), unreachableAddr+" does not answer") {
 		t.Fatalf("while a node to join may have a cluster: %v", err)
 	}
 	id, err := a.membership.Init(t.Context(), true)
@@ -100,8 +102,8 @@ func TestInitOnANodeThatWaits(t *testing.T) {
 	}
 	a.Close()
 	a = mustNew(t, node)
-	if now := a.membership; now.ClusterID != id || now.Standing != member.Several || now.Founds() || len(a.node.Members()) != 1 {
-		t.Fatalf("%+v, %+v", now, a.node.Members())
+	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Several || membership.Founds() || len(a.node.Members()) != 1 {
+		t.Fatalf("%+v, %+v", membership, a.node.Members())
 	}
 	again, err := a.membership.Init(t.Context(), true)
 	if err != nil || again != id {
@@ -109,11 +111,12 @@ func TestInitOnANodeThatWaits(t *testing.T) {
 	}
 }
 
-// A node that was just admitted has no log yet and knows no member: it must not say that it has begun a cluster.
-func TestInitOnANodeThatWasJustAdmitted(t *testing.T) {
-	dir, node := formNode(t, "--join", nobody)
+// A node that was just admitted has no log and knows no members yet. Init must not claim to have created a cluster
+// there.
+func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
+	dir, node := setUpNode(t, "--join", unreachableAddr)
 	a := mustNew(t, node)
-	changeIdentity(t, dir+"/data", func(id map[string]any) { id["cluster_id"], id["several"] = uuid.New(), true })
+	editIdentity(t, dir+"/data", func(id map[string]any) { id["cluster_id"], id["several"] = uuid.New(), true })
 	a.Close()
 	a = mustNew(t, node)
 	if a.membership.Standing != member.Several || len(a.node.Members()) != 0 {
@@ -124,8 +127,8 @@ func TestInitOnANodeThatWasJustAdmitted(t *testing.T) {
 	}
 }
 
-func TestLostLogEndsAMember(t *testing.T) {
-	dir, node := formNode(t)
+func TestNewRejectsMemberWithLostLog(t *testing.T) {
+	dir, node := setUpNode(t)
 	a := mustNew(t, node)
 	if _, err := a.membership.Init(t.Context(), true); err != nil {
 		t.Fatal(err)
@@ -141,10 +144,10 @@ func TestLostLogEndsAMember(t *testing.T) {
 	}
 }
 
-func TestRemovedNodeStaysSo(t *testing.T) {
-	dir, node := formNode(t)
+func TestRemovedNodeStaysRemoved(t *testing.T) {
+	dir, node := setUpNode(t)
 	a := mustNew(t, node)
-	changeIdentity(t, dir+"/data", func(id map[string]any) { id["several"], id["removed"] = true, "by a test" })
+	editIdentity(t, dir+"/data", func(id map[string]any) { id["several"], id["removed"] = true, "by a test" })
 	a.Close()
 	a = mustNew(t, node)
 	if a.membership.Serves() || a.listeners.wrapper != nil {
@@ -158,20 +161,21 @@ func TestRemovedNodeStaysSo(t *testing.T) {
 	}
 }
 
-// The join settings of a node that has never been admitted may be taken back.
-func TestNodeThatWaitedMayStayAlone(t *testing.T) {
-	dir, node := formNode(t, "--join", nobody)
-	waited := mustNew(t, node)
-	waited.Close()
-	a := mustNew(t, testNode(t, dir, "--bind", ownAddress()))
-	if a.membership.Standing != member.Alone || a.membership.NodeID != waited.membership.NodeID || a.membership.ClusterID == "" {
+// Removing the join settings from a node that was never admitted turns it into a standalone node.
+func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
+	dir, node := setUpNode(t, "--join", unreachableAddr)
+	unadmitted := mustNew(t, node)
+	unadmitted.Close()
+	a := mustNew(t, mustNodeConfig(t, dir, "--bind", loopbackAddr()))
+	if a.membership.Standing != member.Alone || a.membership.NodeID != unadmitted.membership.NodeID || a.membership.ClusterID == "" {
 		t.Fatalf("%+v", a.membership)
 	}
 }
 
-// A node that is alone may listen where others have the ports between nodes, until it is to have others.
-func TestPortsBetweenNodesAreFreeOnANodeThatIsAlone(t *testing.T) {
-	_, node := formNode(t, "-w", "8891")
+// A standalone node may use the ports meant for traffic between nodes for other listeners. The conflict is an error
+// only when it initializes a cluster.
+func TestStandaloneNodeMayUseClusterPorts(t *testing.T) {
+	_, node := setUpNode(t, "-w", "8891")
 	a := mustNew(t, node)
 	if _, err := a.membership.Init(t.Context(), true); err == nil || !strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
 		t.Fatalf("init: %v", err)
@@ -181,29 +185,30 @@ func TestPortsBetweenNodesAreFreeOnANodeThatIsAlone(t *testing.T) {
 	}
 }
 
-// A node that waits has no active settings. Whether its API asks for tokens its own files say, so that it can be made the first of a
-// cluster over the network; where they are not valid, or ask for tokens, it says what to do.
-func TestAWaitingNodesFilesSayWhoMayInit(t *testing.T) {
+// A node that is waiting for admission has no active settings. Its own files decide whether the API requires tokens, so
+// that a cluster can be initialized over the network. If the files are invalid or require tokens, the response explains
+// what to do.
+func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 	for _, test := range []struct {
-		files string
-		code  int
-		says  string
+		config   string
+		wantCode int
+		wantBody string
 	}{
 		{"saltpeter_config: {launcher: local, auth: none}", http.StatusOK, `"node":"n"`},
 		{"saltpeter_config: {launcher: local}", http.StatusServiceUnavailable, "spctl cluster init"},
 		{"saltpeter_config: {launcher: local, auth: none, heartbeat: never}", http.StatusServiceUnavailable, "spctl cluster init"},
 	} {
-		dir, node := formNode(t, "--join", nobody)
-		if err := os.WriteFile(dir+"/config/a.yaml", []byte(test.files), 0o600); err != nil {
+		dir, node := setUpNode(t, "--join", unreachableAddr)
+		if err := os.WriteFile(dir+"/config/a.yaml", []byte(test.config), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		a := mustNew(t, node)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- a.membership.Run(ctx) }()
-		until(t, "it says what it waits for", func() bool { return strings.Contains(a.membership.Problem(), nobody) })
+		done := make(chan error, 1)
+		go func() { done <- a.membership.Run(ctx) }()
+		waitFor(t, "it says what it waits for", func() bool { return strings.Contains(a.membership.Problem(), unreachableAddr) })
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 		for _, token := range []string{"", "Bearer sp_" + strings.Repeat("a", 48)} {
@@ -213,22 +218,23 @@ func TestAWaitingNodesFilesSayWhoMayInit(t *testing.T) {
 			if token == "" {
 				r.Header.Del("Authorization")
 			}
-			answer := httptest.NewRecorder()
-			a.api.Handler(server.OriginNetwork).ServeHTTP(answer, r)
-			if body := answer.Body.String(); answer.Code != test.code || !strings.Contains(body, test.says) || strings.Contains(body, nobody) {
-				t.Errorf("%s, %q: %d %s", test.files, token, answer.Code, body)
+			recorder := httptest.NewRecorder()
+			a.api.Handler(server.OriginNetwork).ServeHTTP(recorder, r)
+			if body := recorder.Body.String(); recorder.Code != test.wantCode || !strings.Contains(body, test.wantBody) || strings.Contains(body, unreachableAddr) {
+				t.Errorf("%s, %q: %d %s", test.config, token, recorder.Code, body)
 			}
 		}
 		a.Close()
 	}
 }
 
-// Two nodes that were each made the first of a cluster, one while the other was down, start the same jobs: health tells it.
-func TestHealthFindsASecondCluster(t *testing.T) {
-	dir, first := formNode(t, "--join", ownAddress()+":8895")
-	second := testNode(t, dir, "--key-file", dir+"/key", "--bind", ownAddress(), "--join", ownAddress(), "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2",
+// If two nodes each initialize a cluster while the other is down, both start the same jobs. The health check must
+// report that.
+func TestHealthDetectsDuplicateCluster(t *testing.T) {
+	dir, first := setUpNode(t, "--join", loopbackAddr()+":8895")
+	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", loopbackAddr(), "--join", loopbackAddr(), "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2",
 		"-p", "8893", "-w", "8894", "--node-port", "8895", "--gossip-port", "8896")
-	begun := func(node config.Node) string {
+	initCluster := func(node config.Node) string {
 		a := mustNew(t, node)
 		defer a.Close()
 		id, err := a.membership.Init(t.Context(), true)
@@ -237,43 +243,43 @@ func TestHealthFindsASecondCluster(t *testing.T) {
 		}
 		return id
 	}
-	begun(first)
-	other := begun(second)
-	a, stop := running(t, Options{Node: first})
+	initCluster(first)
+	otherClusterID := initCluster(second)
+	a, stop := startNode(t, Options{Node: first})
 	defer stop()
-	b, stop := running(t, Options{Node: second})
+	b, stop := startNode(t, Options{Node: second})
 	defer stop()
-	want := "the node at " + ownAddress() + ":8895 belongs to cluster " + other
-	until(t, want, func() bool {
+	want := "the node at " + loopbackAddr() + ":8895 belongs to cluster " + otherClusterID
+	waitFor(t, want, func() bool {
 		got, err := a.members.Health(t.Context())
 		return err == nil && !got.Healthy && strings.HasPrefix(got.Checks[0].Text, want)
 	})
-	for _, side := range []*App{a, b} { // also the one that was only asked
-		until(t, "both sides say so", func() bool {
+	for _, side := range []*App{a, b} { // b must report it too, although it was only queried
+		waitFor(t, "both sides say so", func() bool {
 			cl, err := side.members.Cluster(t.Context())
 			return err == nil && !cl.Healthy && len(cl.Faults) == 1 && strings.Contains(side.status().ClusterFaults[0], "belongs to cluster")
 		})
 	}
 }
 
-// One DNS name may stand for all nodes: each of its addresses is asked, and this node's own is left out.
-func TestAllAddressesOfANameAreAsked(t *testing.T) {
-	dir, first := formNode(t)
+// One DNS name may resolve to all nodes. A joining node tries each address except its own.
+func TestJoinTriesAllAddressesOfName(t *testing.T) {
+	dir, first := setUpNode(t)
 	a := mustNew(t, first)
 	if _, err := a.membership.Init(t.Context(), false); err != nil {
 		t.Fatal(err)
 	}
 	a.Close()
-	a, stop := running(t, Options{Node: first})
+	a, stop := startNode(t, Options{Node: first})
 	defer stop()
 	subnet := vnet.Loopback()
-	own := subnet + ".2"
-	second := testNode(t, dir, "--key-file", dir+"/key", "--bind", own, "--join", "sp.test", "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
+	secondAddr := subnet + ".2"
+	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test", "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
 	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")
 		}
-		return []string{own, subnet + ".3", ownAddress()}, nil
+		return []string{secondAddr, subnet + ".3", loopbackAddr()}, nil
 	}}})
 	if err != nil {
 		t.Fatal(err)
@@ -282,37 +288,39 @@ func TestAllAddressesOfANameAreAsked(t *testing.T) {
 	if err := b.Run(t.Context()); !errors.Is(err, ErrRestart) || b.membership.NodeID == a.membership.NodeID {
 		t.Fatal(err)
 	}
-	until(t, "two members", func() bool { return len(a.node.Members()) == 2 })
+	waitFor(t, "two members", func() bool { return len(a.node.Members()) == 2 })
 }
 
-// A member that comes back with an older copy of its disk does not start, whoever is there to tell; one that has all it had does.
-func TestAnOlderCopyOfADirectoryEndsAMember(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// A member must not start from an older copy of its data directory, whichever other node is up to detect that. A member
+// with a complete log starts normally.
+func TestNewRejectsOutdatedDataDir(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		lead, back := w.leader(), w.followers()[0]
-		had := func(entry uint64) {
+		leader, follower := tc.leader(), tc.followers()[0]
+		recordLogIndex := func(index uint64) {
 			t.Helper()
-			rec := lead.roster.About(back)
-			rec.Log = entry
-			if _, err := commit.AtLeader[fsm.Done](w.t.Context(), lead.peers, saltpeter.Actor{}, &fsm.SetNode{Node: rec}); err != nil {
+			rec := leader.roster.About(follower)
+			rec.Log = index
+			if _, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{}, &fsm.SetNode{Node: rec}); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w.stop(back)
-		had(lead.node.Status().AppliedIndex + 1000)
-		w.stop(w.followers()[0])
-		_, err := New(w.options(back))
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "an older copy") || !strings.Contains(e.Hint, "spctl cluster remove n-"+back) {
+		tc.stop(follower)
+		recordLogIndex(leader.node.Status().AppliedIndex + 1000)
+		tc.stop(tc.followers()[0])
+		_, err := New(tc.nodeOptions(follower))
+		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "an older copy") || !strings.Contains(e.Hint, "spctl cluster remove n-"+follower) {
 			t.Fatalf("%v", err)
 		}
-		for _, name := range threeNames {
-			if w.nodes[name] == nil && name != back {
-				w.start(name)
+		for _, name := range nodeNames {
+			if tc.nodes[name] == nil && name != follower {
+				tc.start(name)
 			}
 		}
-		w.leader()
-		had(1)
-		time.Sleep(time.Second) // until the others know it, too: in truth the number never falls
-		w.start(back)
+		tc.leader()
+		recordLogIndex(1)
+		// Wait until the other nodes have the lower index too. In production it never decreases.
+		time.Sleep(time.Second)
+		tc.start(follower)
 	})
 }

@@ -13,25 +13,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/spill"
 )
 
-// jobLabel is not "job": Prometheus itself gives every series a label of that name.
+// jobLabel is the label for a job's name. It can't be "job", because Prometheus adds that label to every series.
 const jobLabel = "job_name"
 
-// Metrics of the replicated state. Every node has them all, from its own copy, but the lag, which only the leader knows.
+// These metrics describe the replicated state. Every node exports them from its own copy, except for the firing lag,
+// which only the leader knows.
 var (
-	jobOK = prometheus.NewDesc("saltpeter_job_last_run_ok",
+	jobLastRunOKDesc = prometheus.NewDesc("saltpeter_job_last_run_ok",
 		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.", []string{jobLabel}, nil)
-	jobEnd     = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds", "When the job's newest finished run ended.", []string{jobLabel}, nil)
-	jobSkipped = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
+	jobLastRunEndDesc   = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds", "When the job's newest finished run ended.", []string{jobLabel}, nil)
+	jobSkippedTicksDesc = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
 		"Scheduled times that were skipped since the job was added, for any reason (spctl jobs skips JOB).", []string{jobLabel}, nil)
-	jobsMissed = prometheus.NewDesc("saltpeter_missed_ticks_24h", "Scheduled times in the last 24 hours, over all jobs, that no node could start in time.", nil, nil)
-	runsOpen   = prometheus.NewDesc("saltpeter_unfinished_runs", "Runs in progress.", nil, nil)
-	firingLag  = prometheus.NewDesc("saltpeter_firing_lag_seconds",
+	missedTicksDesc    = prometheus.NewDesc("saltpeter_missed_ticks_24h", "Scheduled times in the last 24 hours, over all jobs, that no node could start in time.", nil, nil)
+	unfinishedRunsDesc = prometheus.NewDesc("saltpeter_unfinished_runs", "Runs in progress.", nil, nil)
+	firingLagDesc      = prometheus.NewDesc("saltpeter_firing_lag_seconds",
 		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. Absent on other nodes.", nil, nil)
-	readerBehind  = prometheus.NewDesc("saltpeter_reader_behind_seconds", "Age of the oldest event not yet delivered to a search server.", []string{"reader"}, nil)
-	channelWorks  = prometheus.NewDesc("saltpeter_channel_working", "1 unless delivery to a notification channel is failing.", []string{"channel"}, nil)
-	readerRefused = prometheus.NewDesc("saltpeter_reader_refused_total", "Documents that a search server rejected permanently.", []string{"reader"}, nil)
-	readerDropped = prometheus.NewDesc("saltpeter_reader_dropped_total", "Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
-	fileErrors    = prometheus.NewDesc("saltpeter_config_errors", "Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
+	readerLagDesc      = prometheus.NewDesc("saltpeter_reader_behind_seconds", "Age of the oldest event not yet delivered to a search server.", []string{"reader"}, nil)
+	channelWorkingDesc = prometheus.NewDesc("saltpeter_channel_working", "1 unless delivery to a notification channel is failing.", []string{"channel"}, nil)
+	readerRejectedDesc = prometheus.NewDesc("saltpeter_reader_refused_total", "Documents that a search server rejected permanently.", []string{"reader"}, nil)
+	readerDroppedDesc  = prometheus.NewDesc("saltpeter_reader_dropped_total", "Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
+	configErrorsDesc   = prometheus.NewDesc("saltpeter_config_errors", "Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
 )
 
 // newHistoryFileGauge returns the metric for the size of history.tmp, which du can't see because it is unlinked.
@@ -42,67 +43,68 @@ func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 	}, func() float64 { return float64(file.DiskUsage()) })
 }
 
-// recordMetrics makes metrics of the replicated state whenever somebody asks for them.
-type recordMetrics struct {
-	state    *fsm.Store
-	problems func() []saltpeter.Problem // of this node's configuration files
-	claims   *health.Claims
-	wall     func() time.Time
+// stateCollector is a Prometheus collector that computes metrics from the replicated state on every scrape.
+type stateCollector struct {
+	state      *fsm.Store
+	problems   func() []saltpeter.Problem // returns the problems in this node's configuration files
+	claimStats *health.Claims
+	wallClock  func() time.Time
 }
 
 // Describe implements prometheus.Collector.
-func (m recordMetrics) Describe(descs chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{jobOK, jobEnd, jobSkipped, jobsMissed, runsOpen, firingLag, readerBehind, readerRefused, readerDropped, channelWorks, fileErrors} {
+func (c stateCollector) Describe(descs chan<- *prometheus.Desc) {
+	for _, d := range []*prometheus.Desc{jobLastRunOKDesc, jobLastRunEndDesc, jobSkippedTicksDesc, missedTicksDesc, unfinishedRunsDesc, firingLagDesc, readerLagDesc, readerRejectedDesc, readerDroppedDesc, channelWorkingDesc, configErrorsDesc} {
 		descs <- d
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (m recordMetrics) Collect(out chan<- prometheus.Metric) {
-	tell := func(d *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
-		out <- prometheus.MustNewConstMetric(d, kind, value, labels...)
+func (c stateCollector) Collect(out chan<- prometheus.Metric) {
+	emit := func(desc *prometheus.Desc, kind prometheus.ValueType, value float64, labels ...string) {
+		out <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
 	}
-	m.state.View().Jobs("", func(st saltpeter.JobStatus) bool {
-		tell(jobSkipped, prometheus.CounterValue, float64(st.Skipped), st.Job.Name)
-		if end := st.LastEnd; end != nil {
+	c.state.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		emit(jobSkippedTicksDesc, prometheus.CounterValue, float64(status.Skipped), status.Job.Name)
+		if end := status.LastEnd; end != nil {
 			ok := 0.0
 			if end.State == saltpeter.RunOK {
 				ok = 1
 			}
-			tell(jobOK, prometheus.GaugeValue, ok, st.Job.Name)
-			tell(jobEnd, prometheus.GaugeValue, float64(end.EndedMillis)/1000, st.Job.Name)
+			emit(jobLastRunOKDesc, prometheus.GaugeValue, ok, status.Job.Name)
+			emit(jobLastRunEndDesc, prometheus.GaugeValue, float64(end.EndedMillis)/1000, status.Job.Name)
 		}
 		return true
 	})
-	all := member.SchedulesOf(m.state.View(), m.wall())
-	tell(jobsMissed, prometheus.GaugeValue, float64(all.Missed))
-	tell(runsOpen, prometheus.GaugeValue, float64(all.Running))
-	if _, claims, p99, leads := m.claims.Figures(); leads && claims > 0 {
-		tell(firingLag, prometheus.GaugeValue, float64(p99)/1000)
+	schedules := member.SchedulesOf(c.state.View(), c.wallClock())
+	emit(missedTicksDesc, prometheus.GaugeValue, float64(schedules.Missed))
+	emit(unfinishedRunsDesc, prometheus.GaugeValue, float64(schedules.Running))
+	if _, claims, p99, isLeader := c.claimStats.Figures(); isLeader && claims > 0 {
+		emit(firingLagDesc, prometheus.GaugeValue, float64(p99)/1000)
 	}
-	for _, r := range m.state.View().Readers() {
-		if saltpeter.IsChannelReader(r.Name) {
-			works := 1.0
-			if r.Problem != "" {
-				works = 0
+	for _, reader := range c.state.View().Readers() {
+		if saltpeter.IsChannelReader(reader.Name) {
+			working := 1.0
+			if reader.Problem != "" {
+				working = 0
 			}
-			tell(channelWorks, prometheus.GaugeValue, works, saltpeter.ChannelOfReader(r.Name))
+			emit(channelWorkingDesc, prometheus.GaugeValue, working, saltpeter.ChannelOfReader(reader.Name))
 			continue
 		}
-		if r.Name == saltpeter.ReaderHeartbeat {
+		if reader.Name == saltpeter.ReaderHeartbeat {
 			continue
 		}
-		tell(readerBehind, prometheus.GaugeValue, m.behind(r.Next).Seconds(), r.Name)
-		tell(readerRefused, prometheus.CounterValue, float64(r.Refused), r.Name)
-		tell(readerDropped, prometheus.CounterValue, float64(r.Dropped), r.Name)
+		emit(readerLagDesc, prometheus.GaugeValue, c.readerLag(reader.Next).Seconds(), reader.Name)
+		emit(readerRejectedDesc, prometheus.CounterValue, float64(reader.Refused), reader.Name)
+		emit(readerDroppedDesc, prometheus.CounterValue, float64(reader.Dropped), reader.Name)
 	}
-	tell(fileErrors, prometheus.GaugeValue, float64(countErrors(m.problems())))
+	emit(configErrorsDesc, prometheus.GaugeValue, float64(countErrors(c.problems())))
 }
 
-// behind gives the age of the oldest event from a number on; 0 where there is none.
-func (m recordMetrics) behind(next uint64) (age time.Duration) {
-	err := output.NewFeed(m.state, nil).Events(next, func(e saltpeter.Event) bool {
-		age = max(m.wall().Sub(time.UnixMilli(e.Millis)), 0)
+// readerLag returns the age of the oldest event in the change feed with a number of at least next, or 0 if there is
+// none.
+func (c stateCollector) readerLag(next uint64) (age time.Duration) {
+	err := output.NewFeed(c.state, nil).Events(next, func(e saltpeter.Event) bool {
+		age = max(c.wallClock().Sub(time.UnixMilli(e.Millis)), 0)
 		return false
 	})
 	if err != nil {

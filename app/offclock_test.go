@@ -10,184 +10,190 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// ticking is three nodes with a job that is due every second. No launcher is there, so each tick is a recorded skip; the job's
-// mark says up to which tick the leader has decided.
-func ticking(t *testing.T, test func(w *three)) {
-	inThree(t, nil, func(w *three) {
-		for _, name := range threeNames {
-			w.writeText(name, "saltpeter_config: {auth: none}\ntick: {schedule: '* * * * * *', targets: m1, command: 'true'}\n")
+// withTickingCluster runs test on a cluster with a job that is due every second. There is no launcher, so every tick is
+// recorded as skipped. The job's high-water mark shows the last tick that the leader has processed.
+func withTickingCluster(t *testing.T, test func(tc *testCluster)) {
+	withCluster(t, nil, func(tc *testCluster) {
+		for _, name := range nodeNames {
+			tc.writeConfig(name, "saltpeter_config: {auth: none}\ntick: {schedule: '* * * * * *', targets: m1, command: 'true'}\n")
 		}
-		w.passes(10*time.Second, nil)
-		if _, ok := w.leader().state.View().Job("tick"); !ok {
+		tc.advanceTime(10*time.Second, nil)
+		if _, ok := tc.leader().state.View().Job("tick"); !ok {
 			t.Fatal("the job is not in force")
 		}
-		test(w)
+		test(tc)
 	})
 }
 
-// passes lets time go by and looks all the while that no tick is decided before its time. over is called at each look.
-func (w *three) passes(d time.Duration, over func()) {
-	w.t.Helper()
+// advanceTime lets d pass, and polls all the while to check that no tick is processed early. It calls onPoll, if not
+// nil, after each poll.
+func (tc *testCluster) advanceTime(d time.Duration, onPoll func()) {
+	tc.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		for name, a := range w.nodes {
+		for name, a := range tc.nodes {
 			if j, ok := a.state.View().Job("tick"); ok && j.Mark > time.Now().Unix() {
-				w.t.Fatalf("%s: tick %d is decided %d s before its time", name, j.Mark, j.Mark-time.Now().Unix())
+				tc.t.Fatalf("%s: tick %d is decided %d s before its time", name, j.Mark, j.Mark-time.Now().Unix())
 			}
 		}
-		if over != nil {
-			over()
+		if onPoll != nil {
+			onPoll()
 		}
 	}
 }
 
-// decides fails the test if ticks stand still.
-func (w *three) decides() {
-	w.t.Helper()
-	if j, _ := w.leader().state.View().Job("tick"); time.Now().Unix()-j.Mark > 2 {
-		w.t.Errorf("the last tick that is decided is %d s old", time.Now().Unix()-j.Mark)
+// assertTicksAreCurrent fails the test if the leader has stopped processing ticks.
+func (tc *testCluster) assertTicksAreCurrent() {
+	tc.t.Helper()
+	if j, _ := tc.leader().state.View().Job("tick"); time.Now().Unix()-j.Mark > 2 {
+		tc.t.Errorf("the last tick that is decided is %d s old", time.Now().Unix()-j.Mark)
 	}
 }
 
-func (w *three) set(name string, ahead time.Duration) { w.ahead[name].Store(int64(ahead)) }
-
-// followers gives the names of those that don't lead.
-func (w *three) followers() []string {
-	lead := w.leader().membership.NodeID
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(w.nodes)), func(n string) bool { return n == lead })
+func (tc *testCluster) setClockOffset(name string, offset time.Duration) {
+	tc.clockOffsets[name].Store(int64(offset))
 }
 
-func TestALeaderWhoseClockIsSetHandsOn(t *testing.T) {
-	for name, ahead := range map[string]time.Duration{"ahead": 8 * time.Second, "behind": -8 * time.Second} {
+// followers returns the sorted names of the running nodes other than the leader.
+func (tc *testCluster) followers() []string {
+	leader := tc.leader().membership.NodeID
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(tc.nodes)), func(n string) bool { return n == leader })
+}
+
+func TestLeaderStepsDownAfterClockJump(t *testing.T) {
+	for name, offset := range map[string]time.Duration{"ahead": 8 * time.Second, "behind": -8 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			ticking(t, func(w *three) {
-				old := w.leader()
-				w.set(old.membership.NodeID, ahead)
-				w.passes(20*time.Second, nil)
-				if now := w.leader(); now == old {
+			withTickingCluster(t, func(tc *testCluster) {
+				oldLeader := tc.leader()
+				tc.setClockOffset(oldLeader.membership.NodeID, offset)
+				tc.advanceTime(20*time.Second, nil)
+				if current := tc.leader(); current == oldLeader {
 					t.Error("it leads still")
 				}
-				w.decides()
+				tc.assertTicksAreCurrent()
 			})
 		})
 	}
 }
 
-// One whose clock is off hands on before it does a leader's work: it claims nothing, and nobody waits.
-func TestAFollowerWhoseClockIsOffDoesNotLead(t *testing.T) {
-	ticking(t, func(w *three) {
-		off := w.followers()[0]
-		w.set(off, 8*time.Second)
-		term := w.leader().node.Status().Term
-		if err := w.leader().node.TransferTo(w.t.Context(), off); err != nil {
+// A node with a wrong clock transfers leadership before it starts the leader's work. It claims no ticks, and scheduling
+// continues on another node.
+func TestSkewedNodeGivesUpLeadership(t *testing.T) {
+	withTickingCluster(t, func(tc *testCluster) {
+		skewed := tc.followers()[0]
+		tc.setClockOffset(skewed, 8*time.Second)
+		term := tc.leader().node.Status().Term
+		if err := tc.leader().node.TransferTo(tc.t.Context(), skewed); err != nil {
 			t.Fatal(err)
 		}
-		w.passes(20*time.Second, func() {
-			if w.nodes[off].scheduler.Status().Leading {
+		tc.advanceTime(20*time.Second, func() {
+			if tc.nodes[skewed].scheduler.Status().Leading {
 				t.Error("it schedules")
 			}
 		})
-		if now := w.leader(); now.membership.NodeID == off {
+		if current := tc.leader(); current.membership.NodeID == skewed {
 			t.Error("it leads still")
 		}
-		if got := w.leader().node.Status().Term; got != term+2 { // it won, and the next one
+		if got := tc.leader().node.Status().Term; got != term+2 { // one term for the skewed node, one for its successor
 			t.Errorf("term %d after %d", got, term)
 		}
-		w.decides()
+		tc.assertTicksAreCurrent()
 	})
 }
 
-// Two of three that agree are right, whoever leads: the median of three is theirs.
-func TestTheOddOneOfThreeDoesNotLead(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// If two of three clocks agree, they count as correct no matter which node leads, because they determine the median.
+func TestLeaderStepsDownIfFollowersAgreeOnTime(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		old := w.leader()
-		for _, name := range w.followers() {
-			w.set(name, 8*time.Second)
+		oldLeader := tc.leader()
+		for _, name := range tc.followers() {
+			tc.setClockOffset(name, 8*time.Second)
 		}
 		time.Sleep(10 * time.Second)
-		if now := w.leader(); now == old {
+		if current := tc.leader(); current == oldLeader {
 			t.Error("the odd one leads still")
 		}
-		now := w.leader()
+		current := tc.leader()
 		time.Sleep(time.Minute)
-		if w.leader() != now || len(now.control.Status(w.t.Context()).Faults) > 0 {
-			t.Errorf("the two that agree are not content: %v", now.control.Status(w.t.Context()).Faults)
+		if tc.leader() != current || len(current.apiBackend.Status(tc.t.Context()).Faults) > 0 {
+			t.Errorf("the two that agree are not content: %v", current.apiBackend.Status(tc.t.Context()).Faults)
 		}
 	})
 }
 
-// Two clocks that nothing can decide between: the leader stays and says so, and leadership does not go round.
-func TestWhereNoMajorityAgreesTheLeaderStays(t *testing.T) {
-	inThree(t, nil, func(w *three) {
+// With only two clocks that disagree, there is no way to tell which is right. The leader stays and reports a fault,
+// instead of passing leadership back and forth.
+func TestLeaderStaysIfNoMajorityAgreesOnTime(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
-		lead := w.leader()
-		others := w.followers()
-		w.stop(others[0])
-		w.set(others[1], 14*time.Second)
+		leader := tc.leader()
+		others := tc.followers()
+		tc.stop(others[0])
+		tc.setClockOffset(others[1], 14*time.Second)
 		time.Sleep(10 * time.Second)
-		term := lead.node.Status().Term
-		if faults := lead.control.Status(w.t.Context()).Faults; len(faults) != 1 {
+		term := leader.node.Status().Term
+		if faults := leader.apiBackend.Status(tc.t.Context()).Faults; len(faults) != 1 {
 			t.Errorf("faults: %q", faults)
 		}
-		w.set(lead.membership.NodeID, -14*time.Second) // a jump: nothing is claimed from here on
+		// After this clock jump, the leader stops claiming ticks.
+		tc.setClockOffset(leader.membership.NodeID, -14*time.Second)
 		time.Sleep(10 * time.Second)
-		faults := strings.Join(lead.control.Status(w.t.Context()).Faults, "; ")
+		faults := strings.Join(leader.apiBackend.Status(tc.t.Context()).Faults, "; ")
 		if strings.Contains(faults, "leads on") || !strings.Contains(faults, "nothing starts: no majority of the nodes agrees on the time: set their clocks") {
 			t.Errorf("faults while nothing is claimed: %s", faults)
 		}
-		w.set(lead.membership.NodeID, 0)
+		tc.setClockOffset(leader.membership.NodeID, 0)
 		time.Sleep(5 * time.Minute)
-		if st := lead.node.Status(); w.leader() != lead || st.Term != term {
+		if st := leader.node.Status(); tc.leader() != leader || st.Term != term {
 			t.Errorf("leadership went round: term %d, was %d", st.Term, term)
 		}
-		w.set(others[1], 0)
+		tc.setClockOffset(others[1], 0)
 		time.Sleep(5 * time.Second)
-		if faults := lead.control.Status(w.t.Context()).Faults; len(faults) != 0 {
+		if faults := leader.apiBackend.Status(tc.t.Context()).Faults; len(faults) != 0 {
 			t.Errorf("faults: %q", faults)
 		}
 	})
 }
 
-// A clock that is a month ahead makes nobody's history a month older, neither until its node has handed leadership on nor
-// where nobody can tell whose clock is wrong, and it stays.
-func TestAClockFarAheadCostsNoHistory(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		for _, name := range threeNames {
-			w.writeText(name, "saltpeter_config: {launcher: local, auth: none, history_age: 2h}\nj: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
+// A leader whose clock is a month ahead must not expire history. That holds both before it transfers leadership, and
+// when it stays leader because no majority agrees on the time.
+func TestClockFarAheadDeletesNoHistory(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		for _, name := range nodeNames {
+			tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none, history_age: 2h}\nj: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 		}
 		time.Sleep(10 * time.Second)
-		var nums []uint64
+		var runNums []uint64
 		for range 5 {
-			r, err := w.leader().control.Start(w.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
+			r, err := tc.leader().apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
 			if err != nil {
-				w.t.Fatal(err)
+				tc.t.Fatal(err)
 			}
-			nums = append(nums, r.Num)
+			runNums = append(runNums, r.Num)
 			time.Sleep(10 * time.Second)
 		}
-		kept := func() (n int) {
-			for _, num := range nums {
-				if r, ok := w.leader().state.View().Run(num); ok && r.State.Final() {
+		countRetained := func() (n int) {
+			for _, num := range runNums {
+				if r, ok := tc.leader().state.View().Run(num); ok && r.State.Final() {
 					n++
 				}
 			}
 			return n
 		}
-		if kept() != len(nums) {
-			t.Fatalf("%d of %d runs have ended", kept(), len(nums))
+		if countRetained() != len(runNums) {
+			t.Fatalf("%d of %d runs have ended", countRetained(), len(runNums))
 		}
-		old := w.leader()
-		w.set(old.membership.NodeID, 40*24*time.Hour)
+		oldLeader := tc.leader()
+		tc.setClockOffset(oldLeader.membership.NodeID, 40*24*time.Hour)
 		time.Sleep(20 * time.Second)
-		if w.leader() == old || kept() != len(nums) {
-			t.Errorf("after a change of leader %d of %d runs are kept", kept(), len(nums))
+		if tc.leader() == oldLeader || countRetained() != len(runNums) {
+			t.Errorf("after a change of leader %d of %d runs are kept", countRetained(), len(runNums))
 		}
-		lead := w.leader()
-		w.stop(old.membership.NodeID)
-		w.set(lead.membership.NodeID, 40*24*time.Hour)
+		leader := tc.leader()
+		tc.stop(oldLeader.membership.NodeID)
+		tc.setClockOffset(leader.membership.NodeID, 40*24*time.Hour)
 		time.Sleep(5 * time.Minute)
-		if w.leader() != lead || kept() != len(nums) {
-			t.Errorf("under a clock that nobody agrees with %d of %d runs are kept", kept(), len(nums))
+		if tc.leader() != leader || countRetained() != len(runNums) {
+			t.Errorf("under a clock that nobody agrees with %d of %d runs are kept", countRetained(), len(runNums))
 		}
 	})
 }

@@ -19,42 +19,58 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// Options are what a node is made of. Node is required; the rest has defaults.
+// Options configures a node. Node is required, and all other fields have defaults.
 type Options struct {
 	Node config.Node
-	Log  *slog.Logger // nil = discard
-	// Level is that of Log's handler. It follows the setting debug, if it is not nil.
+	Log  *slog.Logger // nil discards the log
+	// Level is the level of Log's handler. If it is not nil, the node adjusts it to match the debug setting.
 	Level *slog.LevelVar
 
-	// Peers are the voters of a statically configured cluster, this node's identity among them; empty = alone.
+	// Peers lists the voters of a statically configured cluster, including this node. It is empty if the cluster is not
+	// configured statically.
 	Peers     []cluster.Peer
-	NodeID    string // with Peers
-	ClusterID string // with Peers
+	NodeID    string // this node's ID; used with Peers
+	ClusterID string // the cluster's ID; used with Peers
 	Timings   cluster.Timings
 
-	// OwnsProcess says that nothing else lives in this process: its garbage collector is set for this node.
+	// OwnsProcess means that the node has the process to itself. The node then tunes the garbage collector, and Serve
+	// notifies systemd and reaps orphaned processes.
 	OwnsProcess bool
 
-	Reload <-chan struct{} // each has the configuration files read at once; nil = never
+	// Reload makes the node read its configuration files immediately each time a value arrives. It may be nil.
+	Reload <-chan struct{}
 
+	// Seams holds the test hooks.
 	Seams Hooks
 
-	held *heldPorts // set by Serve
+	heldPorts *heldPorts // set by Serve
 }
 
-// Hooks are where tests put their own parts or decorate ours. None is set in production.
+// Hooks lets tests replace or wrap the components of a node. No hook is set in production.
 type Hooks struct {
-	Wall     func() time.Time                                         // this node's wall clock
-	FS       outlog.FS                                                // holds the segments
-	Memory   *cluster.Memory                                          // holds the raft log
-	Room     func() (free, all uint64)                                // on the data directory's disk, in bytes
-	Listen   func(what, addr string) (net.Listener, error)            // what: "node", "api", "wrapper"; nil listener = not served
-	Dial     func(ctx context.Context, addr string) (net.Conn, error) // to other nodes
-	Lookup   func(ctx context.Context, host string) ([]string, error) // of names, in place of this host's resolver
+	// Wall replaces this node's wall clock.
+	Wall func() time.Time
+	// FS replaces the file system that stores the segments.
+	FS outlog.FS
+	// Memory stores the Raft log in memory instead of on disk.
+	Memory *cluster.Memory
+	// Room returns the free and total bytes of the data directory's disk.
+	Room func() (free, total uint64)
+	// Listen opens a port of the given kind, which is "node", "api" or "wrapper". If it returns a nil listener, that
+	// port is not served.
+	Listen func(kind, addr string) (net.Listener, error)
+	// Dial connects to other nodes.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Lookup replaces the host's DNS resolver.
+	Lookup func(ctx context.Context, host string) ([]string, error)
+	// Identity replaces the verification of machine identities.
 	Identity wsgateway.Identity
-	Gossip   member.Gossip // with Listen, none if nil
-	Salt     salt.Master   // on this host, in place of the one that is found
+	// Gossip replaces the gossip layer. If Gossip is nil and Listen is set, the node does not gossip.
+	Gossip member.Gossip
+	// Salt replaces the Salt master that would be detected on this host.
+	Salt salt.Master
 
+	// The remaining hooks change a component's options, or wrap the component. Machine is for the state machine.
 	Machine  func(*fsm.Options)
 	FSM      func(*fsm.Store) raft.FSM
 	Cluster  func(*cluster.Config)
@@ -64,5 +80,5 @@ type Hooks struct {
 	Waiters  func(scheduler.Waiters) scheduler.Waiters
 }
 
-// Proposer is what the leader's work needs of the cluster.
+// Proposer proposes commands to the Raft log on behalf of the leader.
 type Proposer = commit.Proposer

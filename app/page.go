@@ -9,10 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// page gives the address of a run's page, of its job's where that is not named, or of the first one. Where the web UI is only for this host,
-// and nobody said under which address else people reach it, there is none.
-func (a *App) page(job, run string) string {
-	base := a.webAddress()
+// pageURL returns the web UI's URL for run, or for job if run is empty, or for the start page if both are empty. It
+// returns "" if the UI listens only on loopback and no external URL is configured.
+func (a *App) pageURL(job, run string) string {
+	base := a.uiBaseURL()
 	switch {
 	case base == "":
 		return ""
@@ -24,7 +24,8 @@ func (a *App) page(job, run string) string {
 	return base + "/ui/"
 }
 
-func (a *App) webAddress() string {
+// uiBaseURL returns the URL at which users can reach the web UI from other hosts, or "" if there is none.
+func (a *App) uiBaseURL() string {
 	if oidc := a.state.View().Settings().OIDC; oidc != nil && oidc.URL != "" {
 		return strings.TrimSuffix(oidc.URL, "/")
 	}
@@ -32,8 +33,8 @@ func (a *App) webAddress() string {
 	if a.files.StartSettings().APITLSCert != "" {
 		scheme = "https://"
 	}
-	for _, at := range a.listen.API {
-		addr, err := netip.ParseAddrPort(at)
+	for _, listenAddr := range a.listenAddrs.API {
+		addr, err := netip.ParseAddrPort(listenAddr)
 		if err != nil || addr.Addr().IsLoopback() {
 			continue
 		}
@@ -41,7 +42,7 @@ func (a *App) webAddress() string {
 		if addr.Addr().IsUnspecified() {
 			host = cmp.Or(a.opts.Node.AdvertiseHost(), a.opts.Node.Name)
 		}
-		_, port, _ := net.SplitHostPort(at)
+		_, port, _ := net.SplitHostPort(listenAddr)
 		return scheme + net.JoinHostPort(host, port)
 	}
 	return ""

@@ -35,85 +35,89 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// openNodePort opens the port between nodes. A node that is alone, or was removed, has none to talk to: nothing listens there.
+// openNodePort opens the port for connections from other nodes and fills in the network fields of cfg. A standalone or
+// removed node has no peers, so it does not listen.
 func (a *App) openNodePort(cfg *cluster.Config) error {
 	cfg.Dial = a.opts.Seams.Dial
 	if cfg.Dial == nil {
-		cfg.Dial = a.names.Dial
+		cfg.Dial = a.dnsCache.Dial
 	}
 	var err error
 	if cfg.TLS, err = a.keyring.NodeTLS(cfg.ID); err != nil {
 		return fmt.Errorf("make node certificates: %w", err)
 	}
-	addr, must := "", true
+	addr, required := "", true
 	for _, p := range a.opts.Peers {
 		if p.ID == cfg.ID {
 			addr, cfg.Advertise = p.Addr, p.Addr
 		}
 	}
-	switch s := a.membership.Standing; {
-	case s == member.Removed:
+	switch state := a.membership.Standing; {
+	case state == member.Removed:
 		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
-	case s == member.Waiting || s == member.Several:
+	case state == member.Waiting || state == member.Several:
 		advertise, err := a.membership.Advertise()
 		if err != nil {
 			return err
 		}
-		addr, cfg.Advertise = a.listen.Node, advertise
+		addr, cfg.Advertise = a.listenAddrs.Node, advertise
 		cfg.Wait = !a.membership.Founds()
-	case s == member.Undecided: // so that those that it is to join learn that it decides nothing
-		addr, must = a.listen.Node, false
+	case state == member.Undecided:
+		// Listen if possible, so that the nodes it is about to join can learn that it is idle.
+		addr, required = a.listenAddrs.Node, false
 	}
 	if addr != "" {
 		cfg.Listener, err = a.listenTCP("node", addr)
-		if err != nil && must {
+		if err != nil && required {
 			return fmt.Errorf("open node port: %w", err)
 		}
 	}
 	if cfg.Listener == nil {
-		cfg.Listener = &closedPort{ended: make(chan struct{})}
+		cfg.Listener = &idleListener{closed: make(chan struct{})}
 	}
 	a.nodePortOpen = addr != "" && err == nil
 	return nil
 }
 
-// closedPort is a listener to which nobody can connect.
-type closedPort struct {
-	ended chan struct{}
-	once  sync.Once
+// idleListener is a net.Listener that never accepts a connection. Accept blocks until Close is called.
+type idleListener struct {
+	closed chan struct{}
+	once   sync.Once
 }
 
-func (p *closedPort) Accept() (net.Conn, error) {
-	<-p.ended
+func (l *idleListener) Accept() (net.Conn, error) {
+	<-l.closed
 	return nil, net.ErrClosed
 }
 
-func (p *closedPort) Close() error {
-	p.once.Do(func() { close(p.ended) })
+func (l *idleListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
 	return nil
 }
 
-func (p *closedPort) Addr() net.Addr { return &net.TCPAddr{} }
+func (l *idleListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-// listenTCP opens a port; what is "node", "api" or "wrapper". A test may give none, which is then not served.
-func (a *App) listenTCP(what, addr string) (net.Listener, error) {
+// listenTCP opens a port of the given kind, which is "node", "api" or "wrapper". The listener is nil if a test hook
+// chooses not to serve that port.
+func (a *App) listenTCP(kind, addr string) (net.Listener, error) {
 	if a.opts.Seams.Listen != nil {
-		return a.opts.Seams.Listen(what, addr)
+		return a.opts.Seams.Listen(kind, addr)
 	}
 	return net.Listen("tcp", addr)
 }
 
-// tlsFiles names the certificate of the API's port, nil where that is plain HTTP.
-func tlsFiles(set *saltpeter.Settings) *api.TLSFiles {
-	if set.APITLSCert == "" {
+// tlsFiles returns the paths of the API's certificate and key, or nil if the API uses plain HTTP.
+func tlsFiles(settings *saltpeter.Settings) *api.TLSFiles {
+	if settings.APITLSCert == "" {
 		return nil
 	}
-	return &api.TLSFiles{Cert: set.APITLSCert, Key: set.APITLSKey}
+	return &api.TLSFiles{Cert: settings.APITLSCert, Key: settings.APITLSKey}
 }
 
+// openAPI opens the API's ports and unix socket, and creates the API server.
 func (a *App) openAPI() error {
-	for _, addr := range a.listen.API {
-		ln, err := a.opts.held.listen(addr, true, func() (net.Listener, error) { return a.listenTCP("api", addr) })
+	for _, addr := range a.listenAddrs.API {
+		ln, err := a.opts.heldPorts.listen(addr, true, func() (net.Listener, error) { return a.listenTCP("api", addr) })
 		if err != nil {
 			return fmt.Errorf("open API port: %w", err)
 		}
@@ -123,16 +127,16 @@ func (a *App) openAPI() error {
 	}
 	group := groupID(context.Background(), socketGroup)
 	if a.opts.Seams.Listen == nil {
-		socket, err := a.opts.held.listen(a.listen.Socket, true, func() (net.Listener, error) { return listenSocket(a.listen.Socket, group) })
+		socket, err := a.opts.heldPorts.listen(a.listenAddrs.Socket, true, func() (net.Listener, error) { return listenSocket(a.listenAddrs.Socket, group) })
 		if err != nil {
 			return err
 		}
 		a.listeners.socket = socket
 	}
-	set := a.files.StartSettings()
-	files := tlsFiles(&set)
+	settings := a.files.StartSettings()
+	certFiles := tlsFiles(&settings)
 	var err error
-	a.api, err = server.New(server.Config{TLS: files, Node: a.control, Cluster: a.members, Machines: reach{a.salt, a.doctor}, Backups: a.backups, Log: a.log.With("component", "api"), Socket: a.listen.Socket, Group: group, Now: a.wall, Touched: a.touched,
+	a.api, err = server.New(server.Config{TLS: certFiles, Node: a.apiBackend, Cluster: a.members, Machines: machineBackend{a.salt, a.doctor}, Backups: a.backups, Log: a.log.With("component", "api"), Socket: a.listenAddrs.Socket, Group: group, Now: a.wallClock, Touched: a.changedRuns,
 		ShowProblem: func(p saltpeter.Problem) string { return config.Format([]saltpeter.Problem{p}) },
 		Metrics:     promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}),
 		Pages:       ui.Pages(a.log.With("component", "ui")),
@@ -140,8 +144,8 @@ func (a *App) openAPI() error {
 	if err != nil {
 		return err
 	}
-	if files != nil {
-		a.api.Certificate() // logs at once what is wrong with it
+	if certFiles != nil {
+		a.api.Certificate() // logs any problem with the certificate at startup
 		a.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "saltpeter_api_certificate_expiry_timestamp_seconds",
 			Help: "When the API certificate expires; 0 if none can be used. Absent without TLS.",
@@ -151,21 +155,21 @@ func (a *App) openAPI() error {
 		}, func() float64 { return float64(min(len(a.api.Certificate().Level), 1)) }))
 	}
 	pythonapi.Mount(pythonapi.Config{
-		Server: a.api, Node: a.control, Version: buildinfo.Version(), Built: buildinfo.Built(), Log: a.log.With("component", "pythonapi"), Now: a.wall,
+		Server: a.api, Node: a.apiBackend, Version: buildinfo.Version(), Built: buildinfo.Built(), Log: a.log.With("component", "pythonapi"), Now: a.wallClock,
 	})
 	return nil
 }
 
-// proofs says how machines prove who they are.
-func (a *App) proofs() wsgateway.Identity {
+// identityVerifier returns the verifier with which the gateway checks the identity of machines.
+func (a *App) identityVerifier() wsgateway.Identity {
 	if a.opts.Seams.Identity != nil {
 		return a.opts.Seams.Identity
 	}
-	played := wsgateway.LocalMachineKeys{Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
+	localKeys := wsgateway.LocalMachineKeys{Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		}}
-	return ingest.NewProofs(func() *saltpeter.Settings { return a.state.View().Settings() }, ingest.SharedBarrier(a.barrier), played, wsgateway.NewSaltKeys(a.salt.Keys))
+	return ingest.NewProofs(func() *saltpeter.Settings { return a.state.View().Settings() }, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
 }
 
 func (a *App) openGateway() error {
@@ -174,8 +178,8 @@ func (a *App) openGateway() error {
 		return fmt.Errorf("make wrapper certificates: %w", err)
 	}
 	cfg := wsgateway.Config{
-		Cluster: a.membership.ClusterID, Node: a.opts.Node.Name, TLS: tls, Leader: ingest.Link{Peers: a.peers, Alive: a.repeatKills}, Contact: a.node.LeaderContact,
-		Tokens: a.launchKeys, Identity: a.proofs(), KeyMark: a.salt.Client.KeyMark, Waiters: a.desk,
+		Cluster: a.membership.ClusterID, Node: a.opts.Node.Name, TLS: tls, Leader: ingest.Link{Peers: a.peers, Alive: a.resendKills}, Contact: a.node.LeaderContact,
+		Tokens: a.launchKeys, Identity: a.identityVerifier(), KeyMark: a.salt.Client.KeyMark, Waiters: a.localStandbys,
 		Log: a.log, Registerer: a.registry,
 	}
 	if a.opts.Seams.Gateway != nil {
@@ -185,40 +189,40 @@ func (a *App) openGateway() error {
 	return nil
 }
 
-// tryNodePort finds out whether the node port can be opened, before anything depends on it. While the node was alone its other ports
-// might be where those for nodes are to be.
-func (a *App) tryNodePort() error {
-	if err := a.listen.Check(false); err != nil {
+// checkNodePort checks that the node port can be opened, before anything depends on it. While the node was standalone,
+// its other listeners were allowed to use the ports meant for traffic between nodes.
+func (a *App) checkNodePort() error {
+	if err := a.listenAddrs.Check(false); err != nil {
 		return err
 	}
 	if _, err := a.membership.Advertise(); err != nil || a.nodePortOpen {
 		return err
 	}
-	ln, err := a.listenTCP("node", a.listen.Node)
+	ln, err := a.listenTCP("node", a.listenAddrs.Node)
 	if err != nil {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "can't open the node port: %w", err).WithHint("give --bind or --node-port")
 	}
 	return ln.Close()
 }
 
-// socketGroup is the group whose members are admin over the unix socket, where the host has it.
+// socketGroup is the Unix group whose members have admin access through the unix socket, if the group exists.
 const socketGroup = "saltpeter"
 
-// groupID gives the id of a group, 0 where there is none. getent also asks directories such as LDAP, which a static binary can't
-// ask itself.
+// groupID returns the ID of the named group, or 0 if there is no such group. It falls back to getent, because a static
+// binary can't query directory services such as LDAP.
 func groupID(ctx context.Context, name string) int {
-	text := ""
+	gidText := ""
 	if g, err := user.LookupGroup(name); err == nil {
-		text = g.Gid
+		gidText = g.Gid
 	} else {
-		ctx, cancel := context.WithTimeout(ctx, lookupLimit)
+		ctx, cancel := context.WithTimeout(ctx, groupLookupTimeout)
 		defer cancel()
 		out, err := bounded.Output(exec.CommandContext(ctx, "getent", "group", name), maxGroupEntry)
 		if fields := strings.Split(string(out), ":"); err == nil && len(fields) > 2 {
-			text = fields[2]
+			gidText = fields[2]
 		}
 	}
-	id, err := strconv.Atoi(text)
+	id, err := strconv.Atoi(gidText)
 	if err != nil || id < 0 {
 		return 0
 	}
@@ -228,11 +232,12 @@ func groupID(ctx context.Context, name string) int {
 // maxGroupEntry limits the output of getent, which lists all members of the group, in bytes.
 const maxGroupEntry = 1 << 20
 
-// lookupLimit bounds how long a directory may take to answer.
-const lookupLimit = 10 * time.Second
+// groupLookupTimeout limits how long getent may take to query a directory service.
+const groupLookupTimeout = 10 * time.Second
 
-// listenSocket opens the unix socket: for this user alone, and for the members of the group if there is one that this
-// process may give it to. One that a process which is gone has left behind is replaced; one that answers is another node's.
+// listenSocket listens on the unix socket at path. Only the current user can connect, plus the members of group if it
+// is not 0 and this process may assign it. A stale socket from a dead process is replaced. A socket that accepts
+// connections belongs to another node and causes an error.
 func listenSocket(path string, group int) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("make the socket's directory: %w", err)
@@ -241,7 +246,7 @@ func listenSocket(path string, group int) (net.Listener, error) {
 		_ = c.Close()
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node serves the socket %s", path).WithHint("give this one another --socket")
 	}
-	if there, err := os.Lstat(path); err == nil && there.Mode()&fs.ModeSocket == 0 {
+	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "%s exists and is not a socket: refusing to replace it", path).WithHint("give --socket an unused path")
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestSocketOfAnotherNodeIsLeftAlone(t *testing.T) {
+func TestListenSocketReplacesOnlyStaleSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "admin.sock")
 	ln, err := listenSocket(path, 0)
 	if err != nil {
@@ -24,14 +24,14 @@ func TestSocketOfAnotherNodeIsLeftAlone(t *testing.T) {
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again, err := listenSocket(path, 0)
+	reopened, err := listenSocket(path, 0)
 	if err != nil {
 		t.Fatalf("a socket that a dead node left behind: %v", err)
 	}
-	again.Close()
+	reopened.Close()
 }
 
-func TestASocketTakesNoOtherFilesPlace(t *testing.T) {
+func TestListenSocketKeepsRegularFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "jobs.yaml")
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
@@ -44,12 +44,12 @@ func TestASocketTakesNoOtherFilesPlace(t *testing.T) {
 	}
 }
 
-// Whoever reaches the port between nodes could ask for anything, so a node that talks to no other has none.
-func TestNoPortBetweenNodesWhileAlone(t *testing.T) {
-	_, node := formNode(t)
+// A client that reaches the node port could send any request, so a node without peers does not open that port.
+func TestStandaloneNodeOpensNoNodePort(t *testing.T) {
+	_, node := setUpNode(t)
 	var opened []string
-	a, err := New(Options{Node: node, Seams: Hooks{Listen: func(what, addr string) (net.Listener, error) {
-		opened = append(opened, what)
+	a, err := New(Options{Node: node, Seams: Hooks{Listen: func(kind, addr string) (net.Listener, error) {
+		opened = append(opened, kind)
 		return net.Listen("tcp", addr)
 	}}})
 	if err != nil {
@@ -61,28 +61,29 @@ func TestNoPortBetweenNodesWhileAlone(t *testing.T) {
 	}
 }
 
-// Ports that change in the files count from a node's next start on. Until then wrappers are told the old ones, and the status says so.
-func TestPortsThatChangeWaitForTheNextStart(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		lead := w.leader()
-		w.writeText(lead.membership.NodeID, "saltpeter_config: {launcher: local, auth: none, machines_ws_port: 7777}\n"+
+// A port change in the files takes effect when the node restarts. Until then, wrappers get the old port and the status
+// reports the difference.
+func TestPortChangeAppliesAfterRestart(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		leader := tc.leader()
+		tc.writeConfig(leader.membership.NodeID, "saltpeter_config: {launcher: local, auth: none, machines_ws_port: 7777}\n"+
 			"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 		time.Sleep(10 * time.Second)
-		if got := lead.state.View().Settings().WrapperPort; got != 7777 {
+		if got := leader.state.View().Settings().WrapperPort; got != 7777 {
 			t.Fatalf("the port in force is %d", got)
 		}
-		if urls := lead.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"}); !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", lead.gateways.Own}) {
+		if urls := leader.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"}); !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
 			t.Errorf("wrappers are told %q", urls)
 		}
 		want := "this node listens on 127.0.0.1:8888 (API) and 0.0.0.0:8889 (wrappers); its settings say 127.0.0.1:8888 and 0.0.0.0:7777"
-		if got := lead.control.Status(w.t.Context()).Problems; len(got) != 1 || got[0].Message != want {
+		if got := leader.apiBackend.Status(tc.t.Context()).Problems; len(got) != 1 || got[0].Message != want {
 			t.Errorf("problems %v, want %q", got, want)
 		}
 	})
 }
 
-// A group that only a directory knows, such as LDAP, is found as the host's own programs find it.
-func TestGroupFromADirectory(t *testing.T) {
+// A group that exists only in a directory service such as LDAP is found through getent.
+func TestGroupIDFallsBackToGetent(t *testing.T) {
 	dir := t.TempDir()
 	script := "#!/bin/sh\n[ \"$1 $2\" = 'group far-away' ] && echo 'far-away:*:70123:ann,bob'\n"
 	if err := os.WriteFile(filepath.Join(dir, "getent"), []byte(script), 0o755); err != nil { //nolint:gosec // it is to be run

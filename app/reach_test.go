@@ -16,54 +16,56 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// fakeMaster is a master of a fleet, standing on a node's host.
-type fakeMaster struct{ *salttest.Fake }
+// fleetMaster adapts a master of a salttest.Fleet to run on a node's host.
+type fleetMaster struct{ *salttest.Fake }
 
-func (m fakeMaster) Run(ctx context.Context) error { <-ctx.Done(); return nil }
+func (m fleetMaster) Run(ctx context.Context) error { <-ctx.Done(); return nil }
 
-// inThreeWithFleet runs a test with three nodes of which those named stand on masters of a fleet.
-func inThreeWithFleet(t *testing.T, hosts []string, settings string, test func(w *three, fleet *salttest.Fleet, masters map[string]*salttest.Fake)) {
+// withFleetCluster runs test on a three-node cluster with a fake Salt fleet. The nodes listed in hosts run on Salt
+// masters.
+func withFleetCluster(t *testing.T, hosts []string, settings string, test func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake)) {
 	t.Helper()
 	fleet := salttest.NewFleet("db07", "db19", "web-12")
 	masters := map[string]*salttest.Fake{}
 	for _, name := range hosts {
 		masters[name] = fleet.Master("n-" + name)
 	}
-	inThreeAs(t, func(w *three) {
-		w.adjust = func(name string, o *Options) {
+	withCustomCluster(t, func(tc *testCluster) {
+		tc.adjustOptions = func(name string, o *Options) {
 			if m := masters[name]; m != nil {
-				o.Seams.Salt = fakeMaster{m}
+				o.Seams.Salt = fleetMaster{m}
 			}
-			w.writeText(name, "saltpeter_config: {launcher: salt, auth: none"+settings+"}\nj: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
+			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+"}\nj: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
 		}
-	}, func(w *three) {
-		time.Sleep(15 * time.Second) // the files are active, the nodes introduced
-		test(w, fleet, masters)
+	}, func(tc *testCluster) {
+		// Wait until the configuration is active and the nodes have announced themselves.
+		time.Sleep(15 * time.Second)
+		test(tc, fleet, masters)
 	})
 }
 
-func reachOf(a *App) reach { return reach{a.salt, a.doctor} }
+func machineBackendOf(a *App) machineBackend { return machineBackend{a.salt, a.doctor} }
 
-// Every node has the leader look at machines.
+// Any node can diagnose machines, by forwarding the request to the leader.
 func TestDiagnoseOnAnyNode(t *testing.T) {
-	inThreeWithFleet(t, []string{"a", "b"}, "", func(w *three, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
-		for _, name := range threeNames {
-			h, err := reachOf(w.nodes[name]).Diagnose(context.Background(), []string{"ghost"})
-			if err != nil || h.Healthy {
-				t.Fatalf("%s: healthy %t, %v", name, h.Healthy, err)
+	withFleetCluster(t, []string{"a", "b"}, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+		for _, name := range nodeNames {
+			diagnosis, err := machineBackendOf(tc.nodes[name]).Diagnose(context.Background(), []string{"ghost"})
+			if err != nil || diagnosis.Healthy {
+				t.Fatalf("%s: healthy %t, %v", name, diagnosis.Healthy, err)
 			}
-			said := map[string]bool{}
-			for _, c := range h.Checks {
-				said[c.Level+" "+c.Check+" "+c.Machine] = true
+			seen := map[string]bool{}
+			for _, c := range diagnosis.Checks {
+				seen[c.Level+" "+c.Check+" "+c.Machine] = true
 			}
-			if !said["fail key ghost"] || !said["ok clock "] || !said["ok master "] {
-				t.Errorf("%s: %+v", name, h.Checks)
+			if !seen["fail key ghost"] || !seen["ok clock "] || !seen["ok master "] {
+				t.Errorf("%s: %+v", name, diagnosis.Checks)
 			}
 		}
 	})
 }
 
-func machinesOf(m *api.Matched) []string {
+func machineNames(m *api.Matched) []string {
 	var out []string
 	for i := range m.Machines {
 		out = append(out, m.Machines[i].Machine)
@@ -71,96 +73,97 @@ func machinesOf(m *api.Matched) []string {
 	return out
 }
 
-// Launches wait at the leader, whichever node is asked.
-func TestMastersTellWhatWaitsAtTheLeader(t *testing.T) {
-	inThreeWithFleet(t, []string{"a"}, "", func(w *three, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
+// Launches queue up on the leader, so every node must report the leader's queue.
+func TestMastersReportsLeaderQueue(t *testing.T) {
+	withFleetCluster(t, []string{"a"}, "", func(tc *testCluster, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
 		masters["a"].Fail(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
 		ctx, cancel := context.WithCancel(context.Background())
-		var asking sync.WaitGroup
-		for range 10 { // two more than a master is asked at a time
-			asking.Go(func() { _, _ = reachOf(w.leader()).Match(ctx, "glob", []string{"db*"}, false) })
+		var wg sync.WaitGroup
+		for range 10 { // two more than the limit of concurrent requests per master
+			wg.Go(func() { _, _ = machineBackendOf(tc.leader()).Match(ctx, "glob", []string{"db*"}, false) })
 		}
 		time.Sleep(time.Second)
-		for _, name := range threeNames {
-			got := reachOf(w.nodes[name]).Masters(context.Background())
+		for _, name := range nodeNames {
+			got := machineBackendOf(tc.nodes[name]).Masters(context.Background())
 			if len(got) != 1 || got[0].Name != "n-a" || got[0].Waiting != 2 || got[0].InFlight != 8 {
 				t.Errorf("%s: %+v", name, got)
 			}
 		}
 		cancel()
-		asking.Wait()
+		wg.Wait()
 	})
 }
 
-// Every node says what an expression matches and through which master, also those that stand on none.
+// Every node can report which machines an expression matches and through which masters, even if it does not run on a
+// master.
 func TestMatchOnAnyNode(t *testing.T) {
-	inThreeWithFleet(t, []string{"a", "b"}, "", func(w *three, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+	withFleetCluster(t, []string{"a", "b"}, "", func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
 		fleet.Change("db19", func(m *salttest.Minion) { m.Down = true })
-		for _, name := range threeNames {
-			r := reachOf(w.nodes[name])
-			got, err := r.Match(context.Background(), "glob", []string{"db*"}, false)
-			if err != nil || !slices.Equal(machinesOf(&got), []string{"db07", "db19"}) || len(got.Machines[0].Masters) != 2 || got.Machines[0].Up != nil {
+		for _, name := range nodeNames {
+			backend := machineBackendOf(tc.nodes[name])
+			got, err := backend.Match(context.Background(), "glob", []string{"db*"}, false)
+			if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19"}) || len(got.Machines[0].Masters) != 2 || got.Machines[0].Up != nil {
 				t.Errorf("%s: %+v, %v", name, got, err)
 			}
-			got, err = r.Match(context.Background(), "list", []string{"ghost", "db07", "db19"}, true)
-			if err != nil || !slices.Equal(machinesOf(&got), []string{"db07", "db19", "ghost"}) || got.Unknown != 1 || got.Machines[2].Known {
+			got, err = backend.Match(context.Background(), "list", []string{"ghost", "db07", "db19"}, true)
+			if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19", "ghost"}) || got.Unknown != 1 || got.Machines[2].Known {
 				t.Fatalf("%s, a list: %+v, %v", name, got, err)
 			}
 			if up := got.Machines; !*up[0].Up || *up[1].Up || *up[2].Up {
 				t.Errorf("%s: db07 alone is up, and it says %v %v %v", name, *up[0].Up, *up[1].Up, *up[2].Up)
 			}
-			if _, err = r.Match(context.Background(), "nodegroup", []string{"none"}, false); saltpeter.CodeOf(err) != saltpeter.CodeConfig || !strings.Contains(err.Error(), "unknown nodegroup") {
+			if _, err = backend.Match(context.Background(), "nodegroup", []string{"none"}, false); saltpeter.CodeOf(err) != saltpeter.CodeConfig || !strings.Contains(err.Error(), "unknown nodegroup") {
 				t.Errorf("%s, unknown nodegroup: %v", name, err)
 			}
 		}
 		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
-		got, err := reachOf(w.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
+		got, err := machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
 		if err != nil || len(got.Failed) != 1 || !strings.HasPrefix(got.Failed[0], "n-a: ") || len(got.Machines) != 1 {
 			t.Errorf("one of two masters denies: %+v, %v", got, err)
 		}
 		masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
-		if _, err = (reachOf(w.nodes["c"])).Match(context.Background(), "glob", []string{"*"}, false); saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+		if _, err = (machineBackendOf(tc.nodes["c"])).Match(context.Background(), "glob", []string{"*"}, false); saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
 			t.Errorf("no master answers: %v", err)
 		}
 	})
 }
 
 func TestMatchWithoutMaster(t *testing.T) {
-	inThreeWithFleet(t, nil, "", func(w *three, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
-		_, err := reachOf(w.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
+	withFleetCluster(t, nil, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+		_, err := machineBackendOf(tc.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || !strings.Contains(err.Error(), "no node runs on a Salt master") {
 			t.Errorf("%v", err)
 		}
 	})
 }
 
-// TestRunOnMachineThatNobodyPlays: as with Salt, who stands in a list and is not there is unreachable, and the run has failed.
-func TestRunOnMachineThatNobodyPlays(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		for _, name := range threeNames {
-			w.writeText(name, "saltpeter_config: {launcher: local, auth: none}\nj: {schedule: '0 0 1 1 *', targets: ghost, target_type: list, command: 'true'}\n")
+// As with Salt, a listed machine that does not exist is unreachable, and the run fails.
+func TestRunOnUnknownSimulatedMachineFails(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		for _, name := range nodeNames {
+			tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none}\nj: {schedule: '0 0 1 1 *', targets: ghost, target_type: list, command: 'true'}\n")
 		}
-		time.Sleep(15 * time.Second) // the files are active
-		lead := w.leader()
-		run, err := lead.control.Start(w.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
+		time.Sleep(15 * time.Second) // wait for the configuration to become active
+		leader := tc.leader()
+		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
-		ended, _ := lead.state.View().Run(run.Num)
-		ghost, _ := lead.state.View().Target(saltpeter.TargetRef{Run: run.Num})
+		ended, _ := leader.state.View().Run(run.Num)
+		ghost, _ := leader.state.View().Target(saltpeter.TargetRef{Run: run.Num})
 		if ended.State != saltpeter.RunFailed || ghost.Machine != "ghost" || ghost.State != saltpeter.Unreachable || ghost.Code != 255 {
 			t.Errorf("%s with %+v", ended.State, ghost)
 		}
 	})
 }
 
-func TestMatchOnMachinesOfThisHost(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		time.Sleep(15 * time.Second) // the files are active
-		r := reachOf(w.leader())
-		played := salt.LocalMachines(w.leader().state.View().Settings())
-		got, err := r.Match(context.Background(), "list", []string{played[0], "ghost"}, true)
+func TestMatchWithLocalLauncher(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		time.Sleep(15 * time.Second) // wait for the configuration to become active
+		backend := machineBackendOf(tc.leader())
+		simulated := salt.LocalMachines(tc.leader().state.View().Settings())
+		got, err := backend.Match(context.Background(), "list", []string{simulated[0], "ghost"}, true)
 		if err != nil || got.Launcher != saltpeter.LauncherLocal || got.Unknown != 1 || len(got.Machines) != 2 {
 			t.Fatalf("%+v, %v", got, err)
 		}
@@ -169,7 +172,7 @@ func TestMatchOnMachinesOfThisHost(t *testing.T) {
 				t.Errorf("%+v", m)
 			}
 		}
-		_, err = r.Match(context.Background(), "grain", []string{"a:b"}, false)
+		_, err = backend.Match(context.Background(), "grain", []string{"a:b"}, false)
 		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Hint == "" {
 			t.Errorf("the local launcher knows no grains: %v", err)
 		}

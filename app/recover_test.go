@@ -13,10 +13,10 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// running runs a node until the function that it gives is called.
-func running(t *testing.T, o Options) (*App, func()) {
+// startNode creates a node and runs it in the background. The returned function stops and closes the node.
+func startNode(t *testing.T, opts Options) (*App, func()) {
 	t.Helper()
-	a, err := New(o)
+	a, err := New(opts)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,20 +35,20 @@ func running(t *testing.T, o Options) (*App, func()) {
 	}
 }
 
-// until waits for a condition on real sockets and disks.
-func until(t *testing.T, what string, ok func() bool) {
+// waitFor polls condition for up to 20 seconds of real time. It is for tests that use real sockets and disks.
+func waitFor(t *testing.T, description string, condition func() bool) {
 	t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within 20 s: %s", what)
+	for deadline := time.Now().Add(20 * time.Second); !condition(); time.Sleep(20 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("not within 20 s: %s", description)
 		}
 	}
 }
 
-// What a recovered node's record says was launched may have run long ago under the lost majority: nothing of it is granted, and
-// nobody is admitted before the new epoch has begun.
-func TestARecoveredNodeServesNobodyBeforeItsEpoch(t *testing.T) {
-	dir, node := formNode(t)
+// Targets that a recovered node knows as launched may have run long ago under the lost majority, so they must not get a
+// grant. The node must also admit no members before the new epoch begins.
+func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
+	dir, node := setUpNode(t)
 	text := "saltpeter_config: {launcher: local, auth: none}\nj: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
 	if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o600); err != nil {
 		t.Fatal(err)
@@ -56,37 +56,39 @@ func TestARecoveredNodeServesNobodyBeforeItsEpoch(t *testing.T) {
 	if err := os.MkdirAll(node.DataDir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	changeIdentity(t, node.DataDir, func(id map[string]any) {
+	editIdentity(t, node.DataDir, func(id map[string]any) {
 		id["node_id"], id["cluster_id"], id["several"], id["found"] = uuid.New(), uuid.New(), true, true
 	})
-	o := Options{Node: node}
-	o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return starting{l} }
-	a, stop := running(t, o)
-	until(t, "the files are in force", func() bool { _, ok := a.state.View().Job("j"); return ok })
-	run, err := a.control.Start(t.Context(), saltpeter.Actor{Name: "tester"}, saltpeter.StartRequest{Job: "j", Key: "k"})
+	opts := Options{Node: node}
+	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
+	a, stop := startNode(t, opts)
+	waitFor(t, "the files are in force", func() bool { _, ok := a.state.View().Job("j"); return ok })
+	run, err := a.apiBackend.Start(t.Context(), saltpeter.Actor{Name: "tester"}, saltpeter.StartRequest{Job: "j", Key: "k"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	ref := saltpeter.TargetRef{Run: run.Num}
 	target := func(a *App) saltpeter.Target { got, _ := a.state.View().Target(ref); return got }
-	until(t, "the run is launched", func() bool { return target(a).State == saltpeter.Launched })
+	waitFor(t, "the run is launched", func() bool { return target(a).State == saltpeter.Launched })
 	launch, epoch := target(a).Launch, a.state.View().Epoch()
 	stop()
 
-	changeIdentity(t, node.DataDir, func(id map[string]any) { id["recovered"] = true }) // as saltpeter recover leaves it
-	a, stop = running(t, o)
+	// This is the state that "saltpeter recover" leaves behind.
+	editIdentity(t, node.DataDir, func(id map[string]any) { id["recovered"] = true })
+	a, stop = startNode(t, opts)
 	defer stop()
-	if _, err := a.registrar.Vet(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
+	if _, err := a.admitter.Vet(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
 		t.Error("another node is let in before the epoch")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
-	sight := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
-	got, err := ingest.Link{Peers: a.peers, Alive: a.repeatKills}.Start(ctx, saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1}) // it waits for a leader
+	wrapperInfo := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
+	// Start blocks until there is a leader.
+	got, err := ingest.Link{Peers: a.peers, Alive: a.resendKills}.Start(ctx, saltpeter.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1})
 	if err != nil || got.Granted {
 		t.Errorf("a wrapper of the lost epoch was told %+v, %v", got, err)
 	}
-	if now := a.state.View().Epoch(); now != epoch+1 || target(a).State != saltpeter.Lost {
-		t.Errorf("epoch %d after %d, the target is %s", now, epoch, target(a).State)
+	if newEpoch := a.state.View().Epoch(); newEpoch != epoch+1 || target(a).State != saltpeter.Lost {
+		t.Errorf("epoch %d after %d, the target is %s", newEpoch, epoch, target(a).State)
 	}
 }

@@ -12,67 +12,69 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// retainer proposes rounds of retention during one leadership.
+// retainer proposes rounds of retention during one term as leader.
 type retainer struct {
-	app    *App
-	lead   *commit.Leadership
-	disk   fsm.DiskLimit
-	logged []saltpeter.Alert
+	app            *App
+	leadership     *commit.Leadership
+	diskLimit      fsm.DiskLimit
+	loggedWarnings []saltpeter.Alert
 }
 
-// retain proposes rounds as long as they have something to do.
+// retain proposes rounds of retention until there is nothing left to delete.
 func (r *retainer) retain(ctx context.Context) error {
-	a, next := r.app, r.plan(ctx)
+	a, next := r.app, r.planRound(ctx)
 	defer r.logWarnings()
 	for {
-		v := a.state.View()
-		next.Round = v.NextRetain()
+		view := a.state.View()
+		next.Round = view.NextRetain()
 		isFeedTooLarge := next.Feed != 0 && a.state.Feed().Usage().Total > next.Feed
-		if !v.RetainDue(a.wall().UnixMilli(), &next) && !isFeedTooLarge {
+		if !view.RetainDue(a.wallClock().UnixMilli(), &next) && !isFeedTooLarge {
 			return nil
 		}
-		got, err := r.lead.Propose(ctx, cluster.Low, &next)
-		if err != nil || !got.(fsm.Retained).More {
+		result, err := r.leadership.Propose(ctx, cluster.Low, &next)
+		if err != nil || !result.(fsm.Retained).More {
 			return err
 		}
 	}
 }
 
-// plan returns the next round, with the limits that follow from the nodes' disks.
-func (r *retainer) plan(ctx context.Context) fsm.Retain {
+// planRound returns the command for the next round of retention, with limits derived from the nodes' disks.
+func (r *retainer) planRound(ctx context.Context) fsm.Retain {
 	a := r.app
 	next := fsm.Retain{Doubt: len(a.clockFaults()) > 0}
 	if !a.state.View().Follows(fsm.CodeRules3) {
 		return next
 	}
 	hosts := make(map[string]health.Host)
-	for id, host := range a.reports.Hosts(ctx, a.node.Members()) {
+	for id, host := range a.healthReports.Hosts(ctx, a.node.Members()) {
 		hosts[a.roster.NameOf(id)] = host
 	}
-	v := a.state.View()
+	view := a.state.View()
 	disks := retention.Disks{
-		Hosts: hosts, Settings: *v.Settings(), Raise: v.OutputByDisk(), Stored: v.OutputBytes(),
-		Now: a.wall(), Doubt: next.Doubt,
+		Hosts: hosts, Settings: *view.Settings(), Raise: view.OutputByDisk(), Stored: view.OutputBytes(),
+		Now: a.wallClock(), Doubt: next.Doubt,
 	}
-	disks.Settings.OutputTotal, disks.Settings.FeedTotal = v.ActiveTotals()
-	r.disk = disks.Limit(r.disk)
-	next.Output = r.disk.Bytes
+	disks.Settings.OutputTotal, disks.Settings.FeedTotal = view.ActiveTotals()
+	r.diskLimit = disks.Limit(r.diskLimit)
+	next.Output = r.diskLimit.Bytes
 	_, next.Feed, _ = health.SmallestDisk(hosts, &disks.Settings, false)
-	if v.Follows(fsm.CodeRules5) {
-		next.Disk = r.disk
+	if view.Follows(fsm.CodeRules5) {
+		next.Disk = r.diskLimit
 	}
 	return next
 }
 
-// logWarnings logs each cause of deletion once.
+// logWarnings logs each retention warning once, when it first appears.
 func (r *retainer) logWarnings() {
 	warnings := r.app.retentionWarnings()
 	for _, w := range warnings {
-		if !slices.ContainsFunc(r.logged, func(old saltpeter.Alert) bool { return old.Name == w.Name }) {
+		if !slices.ContainsFunc(r.loggedWarnings, func(old saltpeter.Alert) bool { return old.Name == w.Name }) {
 			r.app.log.Warn("history is deleted early", "why", w.Text)
 		}
 	}
-	r.logged = warnings
+	r.loggedWarnings = warnings
 }
 
-func (a *App) retentionWarnings() []saltpeter.Alert { return a.deletions.Warnings(a.state.View()) }
+func (a *App) retentionWarnings() []saltpeter.Alert {
+	return a.deletionAnnouncer.Warnings(a.state.View())
+}

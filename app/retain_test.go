@@ -10,43 +10,44 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A node with a full disk joins. The others keep their output, all say why it can't grow, and the node fetches only
-// once it has room. The clock is synctest's, so the sleeps only let rounds of retention pass.
+// A node with a full disk joins the cluster. The other nodes keep their output, all nodes warn that it can't grow, and
+// the new node fetches segments only once it has free space. The test uses synctest's clock, so the sleeps only let
+// rounds of retention pass.
 func TestFullDiskOfOneNodeDeletesNothing(t *testing.T) {
-	const disk = 100 << 30
+	const diskSize = 100 << 30
 	var fullNode atomic.Value
 	adjust := func(o *Options) {
 		name := o.NodeID
-		o.Seams.Room = func() (free, all uint64) {
+		o.Seams.Room = func() (free, total uint64) {
 			if fullNode.Load() == name {
-				return 100 << 20, disk
+				return 100 << 20, diskSize
 			}
-			return disk, disk
+			return diskSize, diskSize
 		}
 	}
-	inFedAs(t, adjust, func(f *fed) {
-		f.report(f.grows, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.seq})
+	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
+		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
 		for i := range 12 { // even a full disk is expected to hold 16 MiB
-			ref := f.begin(fmt.Sprint("more", i))
-			f.seq = 1
-			f.write(ref, fedBytes)
-			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.seq})
+			ref := f.startRun(fmt.Sprint("more", i))
+			f.nextSeq = 1
+			f.writeOutput(ref, fixtureRunBytes)
+			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
 		}
-		time.Sleep(time.Minute) // packing has changed the size by then
+		time.Sleep(time.Minute) // wait until packing has changed the size
 		stored := f.leader().state.View().OutputBytes()
-		fullNode.Store(f.late)
-		f.start(f.late)
+		fullNode.Store(f.lateNode)
+		f.start(f.lateNode)
 		time.Sleep(2 * time.Minute)
-		warnings := strings.Join(f.nodes[f.late].status().Retention, "\n")
-		if missing, _ := f.missing(); len(missing) == 0 || !strings.Contains(warnings, "the disk of n-"+f.late) {
+		warnings := strings.Join(f.nodes[f.lateNode].status().Retention, "\n")
+		if missing, _ := f.missingSegments(); len(missing) == 0 || !strings.Contains(warnings, "the disk of n-"+f.lateNode) {
 			f.t.Errorf("%d segments wait for room, and the warnings are %q", len(missing), warnings)
 		}
 		fullNode.Store("")
 		time.Sleep(2 * time.Minute)
-		now := f.leader().state.View().OutputBytes()
-		if missing, _ := f.missing(); now != stored || len(missing) > 0 || f.leader().status().Retention != nil {
+		storedAfter := f.leader().state.View().OutputBytes()
+		if missing, _ := f.missingSegments(); storedAfter != stored || len(missing) > 0 || f.leader().status().Retention != nil {
 			f.t.Errorf("%d of %d bytes are left, %d segments are missing, and the warnings are %q",
-				now, stored, len(missing), f.leader().status().Retention)
+				storedAfter, stored, len(missing), f.leader().status().Retention)
 		}
 	})
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Once every member's program knows them, nobody has to ask for the newest rules.
-func TestTheNewestRulesBeginByThemselves(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		for _, name := range threeNames {
-			for i := 0; !w.nodes[name].state.View().Follows(fsm.NewestRules().Code()); i++ {
+// The newest rules become active without operator action once all members support them.
+func TestNewestRulesActivateAutomatically(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		for _, name := range nodeNames {
+			for i := 0; !tc.nodes[name].state.View().Follows(fsm.NewestRules().Code()); i++ {
 				if i > 100 {
 					t.Fatalf("%s: not in force", name)
 				}

@@ -25,108 +25,113 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Sizes that make a fed node fetch for some seconds: a segment travels in two pieces.
+// These values make the late node spend several seconds fetching, and make each segment take two chunks.
 const (
-	fedSegment = 300 << 10 // bytes of a segment
-	fedRuns    = 8
-	fedBytes   = 900 << 10 // bytes of output of each
-	fedDelay   = 50 * time.Millisecond
+	fixtureSegmentBytes = 300 << 10
+	fixtureRuns         = 8
+	fixtureRunBytes     = 900 << 10 // output per run
+	fixtureLatency      = 50 * time.Millisecond
 )
 
-// fed is a cluster of three of which one, late, comes with empty disks when there is output in many segments.
-type fed struct {
-	*three
-	late  string
-	wants map[saltpeter.TargetRef][]byte // what is acknowledged
-	grows saltpeter.TargetRef            // a run that goes on
-	seq   uint64                         // of its next word
+// lateNodeFixture is a three-node cluster that has many segments of output. One node, the late node, is stopped and has
+// empty disks, so it must catch up from a snapshot when it starts.
+type lateNodeFixture struct {
+	*testCluster
+	lateNode    string
+	ackedOutput map[saltpeter.TargetRef][]byte // the acknowledged output of each target
+	activeRun   saltpeter.TargetRef            // the target of a run that is still writing output
+	nextSeq     uint64                         // sequence number for the next update
 
-	mu     sync.Mutex // guards what follows
-	asks   []question
-	before func(question) error // called before a node answers; an error is the answer
+	mu       sync.Mutex // guards the fields below
+	requests []chunkRequest
+	// beforeResponse, if set, is called before a node serves a request. If it returns an error, the request fails with
+	// that error.
+	beforeResponse func(chunkRequest) error
 }
 
-// question is a question for a piece of a segment of output.
-type question struct {
-	of  string
-	no  uint64
-	off int64
+// chunkRequest is a request for one chunk of an output segment.
+type chunkRequest struct {
+	node    string
+	segment uint64
+	offset  int64
 }
 
-// starting stands for a launcher whose wrappers the test plays.
-type starting struct{ scheduler.Launcher }
+// fakeLauncher is a launcher that starts nothing, so that the test can act as the wrapper.
+type fakeLauncher struct{ scheduler.Launcher }
 
-func (starting) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.Resolved, error) {
+func (fakeLauncher) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.Resolved, error) {
 	return []saltpeter.Resolved{{Machine: "m1", Up: true}}, nil
 }
-func (starting) Certain() bool { return true }
-func (starting) Publish(context.Context, *saltpeter.Launch, *saltpeter.Job, time.Duration) error {
+func (fakeLauncher) Certain() bool { return true }
+func (fakeLauncher) Publish(context.Context, *saltpeter.Launch, *saltpeter.Job, time.Duration) error {
 	return nil
 }
 
-// inFed runs a test on a cluster whose third node is about to come.
-func inFed(t *testing.T, test func(f *fed)) {
+// withLateNode runs test on a lateNodeFixture whose late node has not been started yet.
+func withLateNode(t *testing.T, test func(f *lateNodeFixture)) {
 	t.Helper()
-	inFedAs(t, func(*Options) {}, test)
+	withCustomLateNode(t, func(*Options) {}, test)
 }
 
-// inFedAs is inFed with nodes that are made a little differently.
-func inFedAs(t *testing.T, adjust func(*Options), test func(f *fed)) {
+// withCustomLateNode is like withLateNode, but calls adjust on each node's options.
+func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNodeFixture)) {
 	t.Helper()
-	f := &fed{wants: map[saltpeter.TargetRef][]byte{}}
-	inThreeAs(t, func(w *three) {
-		f.three = w
-		w.adjust = func(name string, o *Options) { f.adjust(name, o); adjust(o) }
-	}, func(w *three) {
-		time.Sleep(10 * time.Second) // the files are active
-		lead := w.leader()
-		for _, name := range threeNames {
-			if w.nodes[name] != lead {
-				f.late = name
+	f := &lateNodeFixture{ackedOutput: map[saltpeter.TargetRef][]byte{}}
+	withCustomCluster(t, func(tc *testCluster) {
+		f.testCluster = tc
+		tc.adjustOptions = func(name string, o *Options) { f.configureNode(name, o); adjust(o) }
+	}, func(tc *testCluster) {
+		time.Sleep(10 * time.Second) // wait for the configuration to become active
+		leader := tc.leader()
+		for _, name := range nodeNames {
+			if tc.nodes[name] != leader {
+				f.lateNode = name
 			}
 		}
-		w.stop(f.late)
-		for i := range fedRuns {
-			ref := f.begin(fmt.Sprint("run", i))
-			f.seq = 1
-			f.write(ref, fedBytes)
-			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.seq})
+		tc.stop(f.lateNode)
+		for i := range fixtureRuns {
+			ref := f.startRun(fmt.Sprint("run", i))
+			f.nextSeq = 1
+			f.writeOutput(ref, fixtureRunBytes)
+			f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
 		}
-		f.grows, f.seq = f.begin("grows"), 1
-		f.write(f.grows, 1000)
-		time.Sleep(10 * time.Second) // a snapshot is taken, and the log behind it dropped
-		w.disks[f.late], w.logs[f.late] = outlog.NewLossy(9), cluster.NewMemory()
-		for _, name := range threeNames {
-			if name != f.late {
-				w.net.SetDelay(name, f.late, fedDelay)
-				w.net.SetDelay(f.late, name, fedDelay)
+		f.activeRun, f.nextSeq = f.startRun("grows"), 1
+		f.writeOutput(f.activeRun, 1000)
+		time.Sleep(10 * time.Second) // wait until a snapshot is taken and the log is truncated
+		tc.disks[f.lateNode], tc.logs[f.lateNode] = outlog.NewLossy(9), cluster.NewMemory()
+		for _, name := range nodeNames {
+			if name != f.lateNode {
+				tc.net.SetDelay(name, f.lateNode, fixtureLatency)
+				tc.net.SetDelay(f.lateNode, name, fixtureLatency)
 			}
 		}
 		test(f)
 	})
 }
 
-func (f *fed) adjust(name string, o *Options) {
+func (f *lateNodeFixture) configureNode(name string, o *Options) {
 	o.Timings.SnapshotLogs, o.Timings.SnapshotEvery, o.Timings.TrailingLogs = 8, time.Second, 64
-	o.Seams.Machine = func(m *fsm.Options) { m.Output.SegmentBytes = fedSegment }
-	o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return starting{l} }
+	o.Seams.Machine = func(m *fsm.Options) { m.Output.SegmentBytes = fixtureSegmentBytes }
+	o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 	inner := o.Seams.Cluster
 	o.Seams.Cluster = func(c *cluster.Config) {
 		inner(c)
-		c.LogOf = nil // the late node would be refused under its old id
-		answer := c.PeerHandler
+		// Otherwise the late node would be rejected for reusing its ID with an empty log.
+		c.LogOf = nil
+		handler := c.PeerHandler
 		c.PeerHandler = func(ctx context.Context, kind byte, payload []byte) ([]byte, error) {
-			if err := f.note(name, kind, payload); err != nil {
+			if err := f.recordRequest(name, kind, payload); err != nil {
 				return nil, err
 			}
-			return answer(ctx, kind, payload)
+			return handler(ctx, kind, payload)
 		}
 	}
 }
 
-// note writes down who is asked for which piece of a segment of output.
-func (f *fed) note(name string, kind byte, payload []byte) error {
-	var ask struct { // see app/output
+// recordRequest records a request that the named node received, if it is for a chunk of an output segment, and calls
+// f.beforeResponse.
+func (f *lateNodeFixture) recordRequest(name string, kind byte, payload []byte) error {
+	var decoded struct { // mirrors the request type in app/output
 		_    struct{} `cbor:",toarray"`
 		Feed bool
 		No   uint64
@@ -135,49 +140,49 @@ func (f *fed) note(name string, kind byte, payload []byte) error {
 	if kind != peer.Segment.Number {
 		return nil
 	}
-	if err := cbor.Unmarshal(payload, &ask); err != nil || ask.Feed {
+	if err := cbor.Unmarshal(payload, &decoded); err != nil || decoded.Feed {
 		return err
 	}
-	q := question{name, ask.No, ask.Off}
+	req := chunkRequest{name, decoded.No, decoded.Off}
 	f.mu.Lock()
-	f.asks = append(f.asks, q)
-	before := f.before
+	f.requests = append(f.requests, req)
+	hook := f.beforeResponse
 	f.mu.Unlock()
-	if before != nil {
-		return before(q)
+	if hook != nil {
+		return hook(req)
 	}
 	return nil
 }
 
-// questions gives what was asked so far.
-func (f *fed) questions() []question {
+// recordedRequests returns a copy of the chunk requests so far.
+func (f *lateNodeFixture) recordedRequests() []chunkRequest {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.Clone(f.asks)
+	return slices.Clone(f.requests)
 }
 
-// begin starts a run and wins its start claim.
-func (f *fed) begin(key string) saltpeter.TargetRef {
+// startRun starts a run and obtains the grant for its only target, as a wrapper would.
+func (f *lateNodeFixture) startRun(key string) saltpeter.TargetRef {
 	f.t.Helper()
-	lead := f.leader()
-	r, err := lead.control.Start(f.t.Context(), saltpeter.Actor{Name: "test"}, saltpeter.StartRequest{Job: "j", Key: key})
+	leader := f.leader()
+	r, err := leader.apiBackend.Start(f.t.Context(), saltpeter.Actor{Name: "test"}, saltpeter.StartRequest{Job: "j", Key: key})
 	if err != nil {
 		f.t.Fatal(err)
 	}
 	ref := saltpeter.TargetRef{Run: r.Num}
 	for range 100 {
 		time.Sleep(50 * time.Millisecond)
-		t, ok := lead.state.View().Target(ref)
+		t, ok := leader.state.View().Target(ref)
 		if !ok || t.State != saltpeter.Launched {
 			continue
 		}
-		sight := saltpeter.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
-		got, err := lead.ingest.Start(f.t.Context(), saltpeter.GrantRequest{Sight: sight, Ref: ref, Nonce: nonceOf(ref), Ask: 1})
+		wrapperInfo := saltpeter.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
+		got, err := leader.ingest.Start(f.t.Context(), saltpeter.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), Ask: 1})
 		if err != nil || !got.Granted {
 			f.t.Fatalf("%+v, %v", got, err)
 		}
 		f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-		f.wants[ref] = nil
+		f.ackedOutput[ref] = nil
 		return ref
 	}
 	f.t.Fatalf("%s is not launched", key)
@@ -186,60 +191,62 @@ func (f *fed) begin(key string) saltpeter.TargetRef {
 
 func nonceOf(ref saltpeter.TargetRef) saltpeter.Nonce { return saltpeter.Nonce{byte(ref.Run), 1} }
 
-// write has so many bytes of output acknowledged.
-func (f *fed) write(ref saltpeter.TargetRef, size int) {
+// writeOutput reports size bytes of random output for a target and checks that they are acknowledged.
+func (f *lateNodeFixture) writeOutput(ref saltpeter.TargetRef, size int) {
 	f.t.Helper()
-	r := rand.New(rand.NewPCG(ref.Run, f.seq))
+	rng := rand.New(rand.NewPCG(ref.Run, f.nextSeq))
 	for size > 0 {
-		b := make([]byte, min(size, 32<<10))
-		for i := range b {
-			b[i] = byte(r.Uint32())
+		chunk := make([]byte, min(size, 32<<10))
+		for i := range chunk {
+			chunk[i] = byte(rng.Uint32())
 		}
-		f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: f.seq, Data: b})
-		f.wants[ref] = append(f.wants[ref], b...)
-		f.seq++
-		size -= len(b)
+		f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: f.nextSeq, Data: chunk})
+		f.ackedOutput[ref] = append(f.ackedOutput[ref], chunk...)
+		f.nextSeq++
+		size -= len(chunk)
 	}
 }
 
-func (f *fed) report(ref saltpeter.TargetRef, w saltpeter.Update) {
+func (f *lateNodeFixture) report(ref saltpeter.TargetRef, update saltpeter.Update) {
 	f.t.Helper()
-	got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{w}}})
-	if err != nil || got[0].Refused != "" || w.Seq > 0 && got[0].Next != w.Seq+1 {
+	got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{update}}})
+	if err != nil || got[0].Refused != "" || update.Seq > 0 && got[0].Next != update.Seq+1 {
 		f.t.Fatalf("%+v, %v", got, err)
 	}
 }
 
-// missing gives the segments of output that the late node lacks; ok is false before it was fed.
-func (f *fed) missing() (list []outlog.SegmentInfo, ok bool) {
-	store := f.nodes[f.late].state.Output()
-	if _, known := f.nodes[f.late].state.View().Target(f.grows); store == nil || !known {
+// missingSegments returns the output segments that the late node is missing. ok is false until that node has received
+// the snapshot.
+func (f *lateNodeFixture) missingSegments() (list []outlog.SegmentInfo, ok bool) {
+	store := f.nodes[f.lateNode].state.Output()
+	if _, known := f.nodes[f.lateNode].state.View().Target(f.activeRun); store == nil || !known {
 		return nil, false
 	}
 	return store.Missing(), true
 }
 
-// read reads an output on the late node as the API does.
-func (f *fed) read(ref saltpeter.TargetRef) ([]byte, error) {
-	out, err := f.nodes[f.late].control.Output(f.t.Context(), ref)
+// readOutput reads a target's output on the late node, in the same way as the API.
+func (f *lateNodeFixture) readOutput(ref saltpeter.TargetRef) ([]byte, error) {
+	out, err := f.nodes[f.lateNode].apiBackend.Output(f.t.Context(), ref)
 	if err != nil {
 		return nil, err
 	}
 	b := make([]byte, out.Size())
 	for n := 0; n < len(b); {
-		k, err := out.ReadAt(b[n:], int64(n))
-		if n += k; err != nil && (!errors.Is(err, io.EOF) || n < len(b)) {
+		count, err := out.ReadAt(b[n:], int64(n))
+		if n += count; err != nil && (!errors.Is(err, io.EOF) || n < len(b)) {
 			return b[:n], err
 		}
 	}
 	return b, nil
 }
 
-// right reads an output on the late node and reports whether it could be read; then it is all that was acknowledged before.
-func (f *fed) right(ref saltpeter.TargetRef) bool {
+// checkOutput reports whether a target's output can be read on the late node. If so, it also checks that the output
+// matches everything acknowledged so far.
+func (f *lateNodeFixture) checkOutput(ref saltpeter.TargetRef) bool {
 	f.t.Helper()
-	want := f.wants[ref]
-	got, err := f.read(ref)
+	want := f.ackedOutput[ref]
+	got, err := f.readOutput(ref)
 	if err != nil {
 		if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 			f.t.Errorf("run %d: %v", ref.Run, err)
@@ -252,141 +259,143 @@ func (f *fed) right(ref saltpeter.TargetRef) bool {
 	return true
 }
 
-// fetch starts the late node and reads on it until it has all segments. At half is called once, when it has half of them.
-func (f *fed) fetch(half func(left []outlog.SegmentInfo)) {
+// runLateNode starts the late node and keeps reading output on it until it has all segments. It calls onHalfway, if not
+// nil, once half of the segments have arrived.
+func (f *lateNodeFixture) runLateNode(onHalfway func(missing []outlog.SegmentInfo)) {
 	f.t.Helper()
-	f.start(f.late)
-	refs := slices.SortedFunc(maps.Keys(f.wants), func(a, b saltpeter.TargetRef) int { return int(a.Run) - int(b.Run) })
-	most, reads := 0, 0
+	f.start(f.lateNode)
+	refs := slices.SortedFunc(maps.Keys(f.ackedOutput), func(a, b saltpeter.TargetRef) int { return int(a.Run) - int(b.Run) })
+	maxMissing, reads := 0, 0
 	for range 3000 {
-		left, ok := f.missing()
+		missing, ok := f.missingSegments()
 		if !ok {
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
-		most = max(most, len(left))
-		if half != nil && len(left) <= most/2 {
-			half(left)
-			half = nil
+		maxMissing = max(maxMissing, len(missing))
+		if onHalfway != nil && len(missing) <= maxMissing/2 {
+			onHalfway(missing)
+			onHalfway = nil
 			continue
 		}
-		f.write(f.grows, 100)
-		short, cancel := context.WithTimeout(f.t.Context(), time.Second)
-		_, err := f.nodes[f.late].node.Barrier(short)
+		f.writeOutput(f.activeRun, 100)
+		barrierCtx, cancel := context.WithTimeout(f.t.Context(), time.Second)
+		_, err := f.nodes[f.lateNode].node.Barrier(barrierCtx)
 		cancel()
-		lacked := f.nodes[f.late].outputs.Incomplete()
-		if ref := refs[reads%len(refs)]; err == nil && f.right(ref) && f.right(f.grows) && lacked {
+		incomplete := f.nodes[f.lateNode].outputs.Incomplete()
+		if ref := refs[reads%len(refs)]; err == nil && f.checkOutput(ref) && f.checkOutput(f.activeRun) && incomplete {
 			reads++
 		}
-		if !lacked {
+		if !incomplete {
 			break
 		}
 	}
-	if left, _ := f.missing(); len(left) > 0 || f.nodes[f.late].outputs.Incomplete() {
-		f.t.Fatalf("%s still lacks %+v", f.late, left)
+	if missing, _ := f.missingSegments(); len(missing) > 0 || f.nodes[f.lateNode].outputs.Incomplete() {
+		f.t.Fatalf("%s still lacks %+v", f.lateNode, missing)
 	}
-	if most < 8 || reads < 3 {
-		f.t.Fatalf("%d segments were lacking, and %d reads made meanwhile: this shows nothing", most, reads)
+	if maxMissing < 8 || reads < 3 {
+		f.t.Fatalf("%d segments were lacking, and %d reads made meanwhile: this shows nothing", maxMissing, reads)
 	}
 	for _, ref := range refs {
-		if !f.right(ref) {
+		if !f.checkOutput(ref) {
 			f.t.Errorf("run %d can't be read", ref.Run)
 		}
 	}
 }
 
-// A node that was fed by a snapshot fetches each segment once, and answers reads rightly meanwhile.
-func TestFedNodeFetchesAndReads(t *testing.T) {
-	inFed(t, func(f *fed) {
-		f.fetch(nil)
-		seen := map[question]int{}
-		for _, q := range f.questions() {
-			if seen[q]++; seen[q] > 1 {
-				f.t.Errorf("%+v was asked for %d times", q, seen[q])
+// A node that caught up from a snapshot fetches each segment once, and serves correct reads in the meantime.
+func TestLateNodeFetchesEachChunkOnce(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		f.runLateNode(nil)
+		seen := map[chunkRequest]int{}
+		for _, req := range f.recordedRequests() {
+			if seen[req]++; seen[req] > 1 {
+				f.t.Errorf("%+v was asked for %d times", req, seen[req])
 			}
 		}
 	})
 }
 
-// When the node that it fetches from dies, it goes on with the other one.
-func TestFedNodeOutlivesItsSource(t *testing.T) {
-	inFed(t, func(f *fed) {
+// If the node that serves the segments dies, the late node continues with the remaining node.
+func TestLateNodeSwitchesSourceAfterCrash(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
 		var dead string
-		var after int
-		f.fetch(func([]outlog.SegmentInfo) {
-			all := f.questions()
-			dead = all[len(all)-1].of
+		var requestsAtCrash int
+		f.runLateNode(func([]outlog.SegmentInfo) {
+			all := f.recordedRequests()
+			dead = all[len(all)-1].node
 			f.kill(dead)
-			after = len(f.questions())
+			requestsAtCrash = len(f.recordedRequests())
 		})
-		of := map[string]int{}
-		for i, q := range f.questions() {
-			if of[q.of]++; i >= after && q.of == dead {
-				f.t.Errorf("the dead %s answered %+v", dead, q)
+		requestsByNode := map[string]int{}
+		for i, req := range f.recordedRequests() {
+			if requestsByNode[req.node]++; i >= requestsAtCrash && req.node == dead {
+				f.t.Errorf("the dead %s answered %+v", dead, req)
 			}
 		}
-		if len(of) != 2 {
-			f.t.Errorf("segments are of %v", of)
+		if len(requestsByNode) != 2 {
+			f.t.Errorf("segments are of %v", requestsByNode)
 		}
 	})
 }
 
-// A segment whose bytes are damaged is not taken; another node has it.
-func TestFedNodeChecksWhatItGets(t *testing.T) {
-	inFed(t, func(f *fed) {
-		lead := f.leader().membership.NodeID
-		var bad outlog.SegmentInfo
-		f.fetch(func(left []outlog.SegmentInfo) {
-			bad = left[len(left)/2]
-			path := filepath.Join(f.data(lead), "segments", "output", fmt.Sprintf("%010d.%04d.seg", bad.No, bad.Gen))
-			if !f.disks[lead].Corrupt(path, bad.Bytes/2, 4) {
-				f.t.Fatalf("%s has no %s", lead, path)
+// The late node rejects a corrupt segment and fetches it from another node.
+func TestLateNodeRejectsCorruptSegment(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		leader := f.leader().membership.NodeID
+		var corrupt outlog.SegmentInfo
+		f.runLateNode(func(missing []outlog.SegmentInfo) {
+			corrupt = missing[len(missing)/2]
+			path := filepath.Join(f.dataDir(leader), "segments", "output", fmt.Sprintf("%010d.%04d.seg", corrupt.No, corrupt.Gen))
+			if !f.disks[leader].Corrupt(path, corrupt.Bytes/2, 4) {
+				f.t.Fatalf("%s has no %s", leader, path)
 			}
 		})
-		from := map[string]int{}
-		for _, q := range f.questions() {
-			if q.no == bad.No && q.off == 0 {
-				from[q.of]++
+		fetchesByNode := map[string]int{}
+		for _, req := range f.recordedRequests() {
+			if req.segment == corrupt.No && req.offset == 0 {
+				fetchesByNode[req.node]++
 			}
 		}
-		if len(from) != 2 || from[lead] != 1 {
-			f.t.Errorf("segment %d was fetched from %v; it is damaged on %s", bad.No, from, lead)
+		if len(fetchesByNode) != 2 || fetchesByNode[leader] != 1 {
+			f.t.Errorf("segment %d was fetched from %v; it is damaged on %s", corrupt.No, fetchesByNode, leader)
 		}
 	})
 }
 
-// Segments that are compacted while they travel are fetched in their next generation.
-func TestFedNodeFetchesWhatIsCompactedMeanwhile(t *testing.T) {
-	inFed(t, func(f *fed) {
-		lead := f.leader()
-		var from uint64
-		blind := false // late lacked it then, and knew no checksum of it any more
-		compact := func(q question) error {
+// If a segment is compacted while it is being transferred, the late node fetches its next generation.
+func TestLateNodeFetchesCompactedSegment(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		leader := f.leader()
+		var compacted uint64
+		// checksumUnknown records that the late node was missing the compacted segment and no longer knew its checksum.
+		checksumUnknown := false
+		compact := func(req chunkRequest) error {
 			switch {
-			case q.no == from:
-				left, _ := f.missing()
-				blind = blind || slices.ContainsFunc(left, func(s outlog.SegmentInfo) bool { return s.No == from && s.Unknown })
-			case q.off > 0 && from == 0:
-				from = q.no
-				_, err := lead.committer.Propose(f.t.Context(), cluster.Low, lead.committer.WrapperEnv(), &fsm.CompactOutput{From: from, To: from + 1})
+			case req.segment == compacted:
+				missing, _ := f.missingSegments()
+				checksumUnknown = checksumUnknown || slices.ContainsFunc(missing, func(s outlog.SegmentInfo) bool { return s.No == compacted && s.Unknown })
+			case req.offset > 0 && compacted == 0:
+				compacted = req.segment
+				_, err := leader.committer.Propose(f.t.Context(), cluster.Low, leader.committer.WrapperEnv(), &fsm.CompactOutput{From: compacted, To: compacted + 1})
 				return err
 			}
 			return nil
 		}
-		f.fetch(func([]outlog.SegmentInfo) {
+		f.runLateNode(func([]outlog.SegmentInfo) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			f.before = compact
+			f.beforeResponse = compact
 		})
-		if from == 0 || !blind {
-			f.t.Fatalf("segment %d was compacted; it was lacking then: %v", from, blind)
+		if compacted == 0 || !checksumUnknown {
+			f.t.Fatalf("segment %d was compacted; it was lacking then: %v", compacted, checksumUnknown)
 		}
 		for name, a := range f.nodes {
-			r, err := a.state.Output().Segment(from)
+			r, err := a.state.Output().Segment(compacted)
 			if err != nil {
 				f.t.Fatalf("%s: %v", name, err)
 			}
-			if r.Info.Gen != 1 || r.Info.Last != from+1 {
+			if r.Info.Gen != 1 || r.Info.Last != compacted+1 {
 				f.t.Errorf("%s: %+v", name, r.Info)
 			}
 			if err := r.Close(); err != nil {
@@ -396,60 +405,62 @@ func TestFedNodeFetchesWhatIsCompactedMeanwhile(t *testing.T) {
 	})
 }
 
-// A node that is started again, its power lost, keeps the segments that it had fetched.
-func TestFedNodeGoesOnAfterARestart(t *testing.T) {
-	inFed(t, func(f *fed) {
-		var left []outlog.SegmentInfo
-		var before int
-		f.fetch(func(now []outlog.SegmentInfo) {
-			f.kill(f.late)
-			left, before = now, len(f.questions())
+// After a power failure, the late node keeps the segments that it had already fetched.
+func TestLateNodeResumesAfterCrash(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		var missing []outlog.SegmentInfo
+		var requestsAtCrash int
+		f.runLateNode(func(stillMissing []outlog.SegmentInfo) {
+			f.kill(f.lateNode)
+			missing, requestsAtCrash = stillMissing, len(f.recordedRequests())
 			f.net.HealAll()
-			f.start(f.late)
+			f.start(f.lateNode)
 		})
 		wanted := map[uint64]bool{}
-		for _, s := range left {
+		for _, s := range missing {
 			wanted[s.No] = true
 		}
-		again := f.questions()[before:]
-		if len(again) == 0 {
+		laterRequests := f.recordedRequests()[requestsAtCrash:]
+		if len(laterRequests) == 0 {
 			f.t.Error("nothing was fetched after the restart")
 		}
-		for _, q := range again {
-			if !wanted[q.no] {
-				f.t.Errorf("%+v was asked for again", q)
+		for _, req := range laterRequests {
+			if !wanted[req.segment] {
+				f.t.Errorf("%+v was asked for again", req)
 			}
 		}
 	})
 }
 
-// What another node answers that is behind does not count: a read on the fed one has all that it knows of.
-func TestFedNodeTakesNoShortAnswer(t *testing.T) {
-	inFed(t, func(f *fed) {
-		f.before = func(question) error { return outlog.ErrNotHere } // it stays without segments
-		lead := f.leader().membership.NodeID
-		f.start(f.late)
+// A read on the late node must return all output that this node knows of. A shorter response from a lagging node must
+// not be used.
+func TestLateNodeRejectsOutputFromLaggingNode(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		// The late node never gets any segments.
+		f.beforeResponse = func(chunkRequest) error { return outlog.ErrNotHere }
+		leader := f.leader().membership.NodeID
+		f.start(f.lateNode)
 		time.Sleep(20 * time.Second)
-		other := threeNames[slices.IndexFunc(threeNames, func(n string) bool { return n != lead && n != f.late })]
-		f.net.Cut(lead, other)
-		f.write(f.grows, 5000)
+		other := nodeNames[slices.IndexFunc(nodeNames, func(n string) bool { return n != leader && n != f.lateNode })]
+		f.net.Cut(leader, other)
+		f.writeOutput(f.activeRun, 5000)
 		stored := func(name string) uint64 {
-			t, _ := f.nodes[name].state.View().Target(f.grows)
+			t, _ := f.nodes[name].state.View().Target(f.activeRun)
 			return t.Stored
 		}
-		for i := 0; i < 20 && stored(f.late) < 6000; i++ {
+		for i := 0; i < 20 && stored(f.lateNode) < 6000; i++ {
 			time.Sleep(50 * time.Millisecond)
 		}
-		if now, was := stored(f.late), stored(other); now != 6000 || was != 1000 {
-			f.t.Fatalf("%s is not behind: %d, %d", other, was, now)
+		if lateBytes, otherBytes := stored(f.lateNode), stored(other); lateBytes != 6000 || otherBytes != 1000 {
+			f.t.Fatalf("%s is not behind: %d, %d", other, otherBytes, lateBytes)
 		}
-		f.net.Crash(lead)
-		if f.right(f.grows) {
+		f.net.Crash(leader)
+		if f.checkOutput(f.activeRun) {
 			f.t.Error("there was nobody who could have answered")
 		}
-		f.kill(lead)
+		f.kill(leader)
 		for range 300 {
-			if time.Sleep(100 * time.Millisecond); f.right(f.grows) {
+			if time.Sleep(100 * time.Millisecond); f.checkOutput(f.activeRun) {
 				return
 			}
 		}
@@ -457,69 +468,69 @@ func TestFedNodeTakesNoShortAnswer(t *testing.T) {
 	})
 }
 
-// A segment that nobody can give now does not keep the others from being fetched, and is not asked for all the time.
-func TestOneSegmentDoesNotHoldUpTheRest(t *testing.T) {
-	inFed(t, func(f *fed) {
-		f.before = func(q question) error {
-			if q.no == 3 {
+// A segment that no node can serve right now does not delay the other segments, and is not requested constantly.
+func TestUnavailableSegmentDoesNotBlockOthers(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		f.beforeResponse = func(req chunkRequest) error {
+			if req.segment == 3 {
 				return outlog.ErrNotHere
 			}
 			return nil
 		}
-		f.start(f.late)
+		f.start(f.lateNode)
 		time.Sleep(3 * time.Minute)
-		if left, ok := f.missing(); !ok || len(left) != 1 || left[0].No != 3 {
-			t.Errorf("missing after three minutes: %+v", left)
+		if missing, ok := f.missingSegments(); !ok || len(missing) != 1 || missing[0].No != 3 {
+			t.Errorf("missing after three minutes: %+v", missing)
 		}
-		asked := 0
-		for _, q := range f.questions() {
-			if q.no == 3 {
-				asked++
+		attempts := 0
+		for _, req := range f.recordedRequests() {
+			if req.segment == 3 {
+				attempts++
 			}
 		}
-		if asked > 50 {
-			t.Errorf("asked for it %d times in three minutes", asked)
+		if attempts > 50 {
+			t.Errorf("asked for it %d times in three minutes", attempts)
 		}
 	})
 }
 
-// Who alone has some output is not removed while the others still fetch it, also not by force; the cluster is not healthy
-// until then.
-func TestTheLastCopyOfOutputStays(t *testing.T) {
-	inFed(t, func(f *fed) {
-		var slow atomic.Bool
-		slow.Store(true)
-		f.before = func(question) error {
-			if slow.Load() {
+// A node that has the only copy of some output can't be removed, even by force, while other nodes are still fetching
+// that output. The cluster is unhealthy until they have it.
+func TestRemoveKeepsLastCopyOfOutput(t *testing.T) {
+	withLateNode(t, func(f *lateNodeFixture) {
+		var blockFetches atomic.Bool
+		blockFetches.Store(true)
+		f.beforeResponse = func(chunkRequest) error {
+			if blockFetches.Load() {
 				return outlog.ErrNotHere
 			}
 			return nil
 		}
-		lead := f.leader().membership.NodeID
-		other := threeNames[slices.IndexFunc(threeNames, func(n string) bool { return n != lead && n != f.late })]
-		f.start(f.late)
+		leader := f.leader().membership.NodeID
+		other := nodeNames[slices.IndexFunc(nodeNames, func(n string) bool { return n != leader && n != f.lateNode })]
+		f.start(f.lateNode)
 		time.Sleep(20 * time.Second)
 		remove := func(id string) error {
-			_, err := f.nodes[f.late].members.Remove(f.t.Context(), saltpeter.Actor{Name: "tester"}, id, true)
+			_, err := f.nodes[f.lateNode].members.Remove(f.t.Context(), saltpeter.Actor{Name: "tester"}, id, true)
 			return err
 		}
-		if cl, err := f.nodes[f.late].members.Cluster(f.t.Context()); err != nil || cl.Healthy {
+		if cl, err := f.nodes[f.lateNode].members.Cluster(f.t.Context()); err != nil || cl.Healthy {
 			t.Errorf("healthy while a node lacks output: %v", err)
 		}
-		if err := remove(other); err != nil { // the leader has everything, too
+		if err := remove(other); err != nil { // the leader also has all segments
 			t.Fatal(err)
 		}
-		if err := remove(lead); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+		if err := remove(leader); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 			t.Fatalf("the last copy was removed: %v", err)
 		}
-		slow.Store(false)
+		blockFetches.Store(false)
 		time.Sleep(time.Minute)
-		if err := remove(lead); err != nil {
+		if err := remove(leader); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
-		for ref := range f.wants {
-			if !f.right(ref) {
+		for ref := range f.ackedOutput {
+			if !f.checkOutput(ref) {
 				t.Errorf("output of run %d is not what was acknowledged", ref.Run)
 			}
 		}

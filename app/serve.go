@@ -14,64 +14,68 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// ErrRestart ends Run when the node's standing in a cluster has changed: see member.ErrRestart.
+// ErrRestart is returned by Run when the node's membership state has changed, so that the node must be recreated. See
+// [member.ErrRestart].
 var ErrRestart = member.ErrRestart
 
-// endLimit is how long the parts of a node that has failed may take to end. A disk that hangs holds some of them for ever, and
-// whoever starts the node again waits for the process to end.
-const endLimit = 20 * time.Second
+// shutdownTimeout is how long the components of a failed node may take to stop. A hanging disk can block some of them
+// forever, and the service manager can't restart the node until the process exits.
+const shutdownTimeout = 20 * time.Second
 
-// Serve makes a node and runs it until ctx ends or a part fails, again whenever its standing changes. Commands that run on
-// machines don't notice. After an error the process is to end: parts of the node may still hang.
+// Serve creates a node and runs it until ctx is done or a component fails. It recreates the node whenever its
+// membership state changes, which does not affect commands that are running on machines.
+//
+// If Serve returns an error, the process must exit, because components of the node may still be blocked.
 func Serve(ctx context.Context, opts Options) error {
-	var s supervised
+	var notifier systemdNotifier
 	if opts.OwnsProcess {
 		var wg sync.WaitGroup
 		defer wg.Wait()
-		telling, end := context.WithCancel(ctx)
-		defer end()
-		wg.Go(func() { s.run(telling) })
-		wg.Go(func() { orphans.Reap(telling) })
+		backgroundCtx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		wg.Go(func() { notifier.run(backgroundCtx) })
+		wg.Go(func() { orphans.Reap(backgroundCtx) })
 	}
-	opts.held = new(heldPorts)
-	defer opts.held.release()
-	defer context.AfterFunc(ctx, opts.held.release)()
+	opts.heldPorts = new(heldPorts)
+	defer opts.heldPorts.release()
+	defer context.AfterFunc(ctx, opts.heldPorts.release)()
 	for {
-		s.set(nil)
+		notifier.setNode(nil)
 		a, err := New(opts)
 		if err != nil {
 			return err
 		}
-		opts.held.renew()
+		opts.heldPorts.closeUnused()
 		a.log.Info("node started", "node", a.opts.Node.Name, "version", buildinfo.Version(), "config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
-		s.set(a)
-		tell(daemon.SdNotifyReady)
-		if err := a.serve(ctx); !errors.Is(err, ErrRestart) {
+		notifier.setNode(a)
+		notifySystemd(daemon.SdNotifyReady)
+		if err := a.runAndClose(ctx); !errors.Is(err, ErrRestart) {
 			return err
 		}
 	}
 }
 
-// serve runs and closes the node. It gives ErrRestart only where the node can begin again.
-func (a *App) serve(ctx context.Context) error {
-	ended := make(chan error, 1)
+// runAndClose runs the node and then closes it. It returns ErrRestart only if the node closed cleanly and ctx is not
+// done.
+func (a *App) runAndClose(ctx context.Context) error {
+	done := make(chan error, 1)
 	go func() {
 		err := a.Run(ctx)
-		closed := a.Close()
-		if errors.Is(err, ErrRestart) && (closed != nil || ctx.Err() != nil) {
+		closeErr := a.Close()
+		if errors.Is(err, ErrRestart) && (closeErr != nil || ctx.Err() != nil) {
 			err = nil
 		}
-		ended <- errors.Join(err, closed)
+		done <- errors.Join(err, closeErr)
 	}()
 	select {
-	case err := <-ended:
+	case err := <-done:
 		return err
-	case err := <-a.failed:
+	case err := <-a.raftFailed:
 		select {
-		case err := <-ended:
+		case err := <-done:
 			return err
-		case <-time.After(endLimit):
-			return fmt.Errorf("%w; parts of the node still hang %v later", err, endLimit)
+		case <-time.After(shutdownTimeout):
+			return fmt.Errorf("%w; parts of the node still hang %v later", err, shutdownTimeout)
 		}
 	}
 }

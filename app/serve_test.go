@@ -12,41 +12,42 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// failingLog is a log whose disk is broken.
+// failingLog is a Raft log store whose writes fail as on a broken disk.
 type failingLog struct{ raft.LogStore }
 
 func (failingLog) StoreLogs([]*raft.Log) error { return errors.New("input/output error") }
 
-// stuck is a part that does not end when it should.
-type stuck struct {
+// hangingGossip is a gossip layer that ignores cancellation and runs until release is closed.
+type hangingGossip struct {
 	member.Silent
 	release chan struct{}
 }
 
-func (s stuck) Run(context.Context) error { <-s.release; return nil }
+func (s hangingGossip) Run(context.Context) error { <-s.release; return nil }
 
-// A node that has failed ends, whatever else hangs with its disk: nobody starts it again before.
-func TestAFailedNodeEndsThoughAPartHangs(t *testing.T) {
-	inThree(t, nil, func(w *three) {
-		w.stop("c")
-		o := w.options("c")
-		hangs := stuck{release: make(chan struct{})}
-		o.Seams.Gossip = hangs
-		o.Seams.Cluster = func(c *cluster.Config) {
+// Serve must return after a disk failure even if another component hangs, because the node can't be restarted until it
+// does.
+func TestServeReturnsWhenComponentHangs(t *testing.T) {
+	withCluster(t, nil, func(tc *testCluster) {
+		tc.stop("c")
+		opts := tc.nodeOptions("c")
+		gossip := hangingGossip{release: make(chan struct{})}
+		opts.Seams.Gossip = gossip
+		opts.Seams.Cluster = func(c *cluster.Config) {
 			c.TLS = nil
 			c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { return failingLog{inner} }
 		}
-		began := time.Now()
-		ended := make(chan error, 1)
-		go func() { ended <- Serve(w.t.Context(), o) }()
+		start := time.Now()
+		done := make(chan error, 1)
+		go func() { done <- Serve(tc.t.Context(), opts) }()
 		select {
-		case err := <-ended:
+		case err := <-done:
 			if !errors.Is(err, cluster.ErrStore) {
 				t.Errorf("it ended with %v", err)
 			}
 		case <-time.After(time.Minute):
-			t.Errorf("it has not ended after %v", time.Since(began))
+			t.Errorf("it has not ended after %v", time.Since(start))
 		}
-		close(hangs.release)
+		close(gossip.release)
 	})
 }

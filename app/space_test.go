@@ -9,10 +9,10 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// onDisk gives the bytes of a node's segments of output.
-func (w *three) onDisk(name string) (bytes int64) {
+// outputBytesOnDisk returns the total size of a node's output segment files.
+func (w *testCluster) outputBytesOnDisk(name string) (bytes int64) {
 	w.t.Helper()
-	dir := w.data(name) + "/segments/output"
+	dir := w.dataDir(name) + "/segments/output"
 	files, err := w.disks[name].Names(dir)
 	if err != nil {
 		w.t.Fatal(err)
@@ -31,65 +31,66 @@ func (w *three) onDisk(name string) (bytes int64) {
 	return bytes
 }
 
-// limitOutput has all nodes' files keep so much output.
-func (f *fed) limitOutput(limit string) {
-	for _, name := range threeNames {
-		f.writeText(name, "saltpeter_config: {launcher: local, auth: none, output_limit: 256KiB, output_total: "+limit+
+// setOutputTotal sets output_total in the configuration of all nodes and waits for it to become active.
+func (f *lateNodeFixture) setOutputTotal(limit string) {
+	for _, name := range nodeNames {
+		f.writeConfig(name, "saltpeter_config: {launcher: local, auth: none, output_limit: 256KiB, output_total: "+limit+
 			", history_delay: 1s}\n"+
 			"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 	}
 	time.Sleep(10 * time.Second)
 }
 
-// However fast output comes, the files stay near output_total, and a node that is fed meanwhile gets what it lacks.
-func TestOutputTotalHoldsOnTheDisk(t *testing.T) {
+// However fast output arrives, the segment files stay close to output_total. A node that catches up in the meantime
+// still gets all of its missing segments.
+func TestOutputTotalLimitsDiskUsage(t *testing.T) {
 	const segment, limit, rounds = 64 << 10, 1 << 20, 20
 	adjust := func(o *Options) {
 		o.Timings.SnapshotBytes = 256 << 10
 		o.Seams.Machine = func(m *fsm.Options) { m.Output.SegmentBytes = segment }
 	}
-	inFedAs(t, adjust, func(f *fed) {
-		f.limitOutput("1MiB")
-		f.report(f.grows, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.seq})
+	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
+		f.setOutputTotal("1MiB")
+		f.report(f.activeRun, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
 		for round := range rounds {
 			if round == rounds/2 {
-				f.start(f.late)
+				f.start(f.lateNode)
 			}
-			next := time.Now().Add(housekeepingEvery)
-			for i := range 3 { // ten segments
-				ref := f.begin(fmt.Sprint("load", round, i))
-				f.seq = 1
-				f.write(ref, 10*segment/3)
-				f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.seq})
+			next := time.Now().Add(housekeepingInterval)
+			for i := range 3 { // ten segments in total
+				ref := f.startRun(fmt.Sprint("load", round, i))
+				f.nextSeq = 1
+				f.writeOutput(ref, 10*segment/3)
+				f.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: f.nextSeq})
 			}
 			time.Sleep(time.Until(next))
 		}
-		time.Sleep(housekeepingEvery)
-		if f.nodes[f.late].outputs.Incomplete() {
+		time.Sleep(housekeepingInterval)
+		if f.nodes[f.lateNode].outputs.Incomplete() {
 			f.t.Error("the node that was fed lacks output still")
 		}
 		for name := range f.nodes {
-			if got := f.onDisk(name); got > 5*limit/2 {
+			if got := f.outputBytesOnDisk(name); got > 5*limit/2 {
 				f.t.Errorf("%s: %d bytes on disk for %d", name, got, limit)
 			}
 		}
 	})
 }
 
-// Room that retention makes is there soon, although nothing else happens.
-func TestRoomComesBackOnAQuietCluster(t *testing.T) {
+// The disk space of output that retention deletes is freed soon, even if the cluster is otherwise idle.
+func TestRetentionFreesDiskSpaceOnIdleCluster(t *testing.T) {
 	const limit = 1 << 20
 	adjust := func(o *Options) { o.Timings.SnapshotLogs, o.Timings.SnapshotEvery = 0, 0 }
-	inFedAs(t, adjust, func(f *fed) {
+	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
 		for name := range f.nodes {
-			if got := f.onDisk(name); got < fedRuns*fedBytes/2 {
+			if got := f.outputBytesOnDisk(name); got < fixtureRuns*fixtureRunBytes/2 {
 				f.t.Fatalf("%s: %d bytes on disk", name, got)
 			}
 		}
-		f.limitOutput("1MiB")
+		f.setOutputTotal("1MiB")
 		time.Sleep(90 * time.Second)
 		for name := range f.nodes {
-			if got := f.onDisk(name); got > 2*limit {
+			if got := f.outputBytesOnDisk(name); got > 2*limit {
 				f.t.Errorf("%s: %d bytes are on the disk still", name, got)
 			}
 		}

@@ -18,49 +18,53 @@ import (
 	"github.com/syscollective/saltpeter/ui"
 )
 
-// startsSoon is how long who asks a node that starts waits for it. Where it takes longer, as with thousands of jobs, they are told how far it is.
-const startsSoon = time.Second
+// startupResponseDelay is how long clients wait for a starting node before the startup server takes over. If startup
+// takes longer, as it does with thousands of jobs, clients get an error that shows the progress.
+const startupResponseDelay = time.Second
 
-// startAnswers answers in the API's place until the node can.
-type startAnswers struct {
-	percent atomic.Int32 // of the configuration files that are read
-	held    *heldPorts   // nil: it answers nobody
-	log     *slog.Logger
-	listen  config.Listen
-	stop    context.CancelFunc
-	running sync.WaitGroup
+// startupServer responds to API requests with "this node is starting" until the real API server is ready.
+type startupServer struct {
+	percentRead atomic.Int32 // how much of the configuration has been read
+	ports       *heldPorts   // nil disables the server
+	log         *slog.Logger
+	listenAddrs config.Listen
+	cancel      context.CancelFunc
+	wg          sync.WaitGroup
 }
 
-// answerStarting begins to answer where the node listened before. On a first start that is the socket, and a port that was given to it.
-func (a *App) answerStarting() *startAnswers {
-	s := &startAnswers{held: a.opts.held, log: a.log.With("component", "api")}
+// newStartupServer starts a startupServer on the addresses that the node used in its previous run. On the first start
+// it uses only the unix socket, plus the API port if that was set explicitly.
+func (a *App) newStartupServer() *startupServer {
+	s := &startupServer{ports: a.opts.heldPorts, log: a.log.With("component", "api")}
 	if a.opts.Seams.Listen != nil {
-		s.held = nil
+		s.ports = nil
 	}
-	n := &a.opts.Node
-	set, before := files.Before(n)
-	listen := config.Effective(*n, set)
-	if !before && n.Source("port") == "default" {
+	nodeCfg := &a.opts.Node
+	settings, hasRunBefore := files.Before(nodeCfg)
+	listen := config.Effective(*nodeCfg, settings)
+	if !hasRunBefore && nodeCfg.Source("port") == "default" {
 		listen.API = nil
 	}
-	s.begin(listen, &set)
+	s.start(listen, &settings)
 	return s
 }
 
-func (s *startAnswers) begin(listen config.Listen, set *saltpeter.Settings) {
-	ctx, stop := context.WithCancel(context.Background())
-	s.listen, s.stop = listen, stop
-	if s.held == nil {
+// start serves the given addresses in the background, after startupResponseDelay.
+func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings) {
+	ctx, cancel := context.WithCancel(context.Background())
+	s.listenAddrs, s.cancel = listen, cancel
+	if s.ports == nil {
 		return
 	}
-	srv := server.Starting(s.problem, server.Config{Log: s.log, TLS: tlsFiles(set), ProblemPage: ui.ProblemPage(s.log)})
+	srv := server.Starting(s.startingError, server.Config{Log: s.log, TLS: tlsFiles(settings), ProblemPage: ui.ProblemPage(s.log)})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
-		if ln, err := s.held.listen(addr, false, open); err == nil { // else the node itself says so if it needs it
-			s.running.Go(func() { _ = srv.Serve(ctx, ln, origin) })
+		// Errors are ignored here. The node reports them later if it needs the address.
+		if ln, err := s.ports.listen(addr, false, open); err == nil {
+			s.wg.Go(func() { _ = srv.Serve(ctx, ln, origin) })
 		}
 	}
-	s.running.Go(func() {
-		if !sleep.For(ctx, startsSoon) {
+	s.wg.Go(func() {
+		if !sleep.For(ctx, startupResponseDelay) {
 			return
 		}
 		serve(listen.Socket, server.OriginSocket, func() (net.Listener, error) { return listenSocket(listen.Socket, groupID(ctx, socketGroup)) })
@@ -70,26 +74,27 @@ func (s *startAnswers) begin(listen config.Listen, set *saltpeter.Settings) {
 	})
 }
 
-// move has it answer where the node is to listen by its files, and nowhere else: another part may need the port.
-func (s *startAnswers) move(to config.Listen, set saltpeter.Settings) {
-	s.percent.Store(100)
-	if slices.Equal(s.listen.API, to.API) {
+// moveTo switches the server to the addresses from the configuration files, which have now been read. It closes the old
+// ports, because another component may need them.
+func (s *startupServer) moveTo(addrs config.Listen, settings saltpeter.Settings) {
+	s.percentRead.Store(100)
+	if slices.Equal(s.listenAddrs.API, addrs.API) {
 		return
 	}
-	s.end()
-	s.held.drop(to.API)
-	s.begin(to, &set)
-}
-
-func (s *startAnswers) end() {
 	s.stop()
-	s.running.Wait()
+	s.ports.closeTCPExcept(addrs.API)
+	s.start(addrs, &settings)
 }
 
-func (s *startAnswers) problem() error {
-	does := "it is opening its stored data"
-	if read := s.percent.Load(); read < 100 {
-		does = "it has read " + strconv.Itoa(int(read)) + "% of its configuration"
+func (s *startupServer) stop() {
+	s.cancel()
+	s.wg.Wait()
+}
+
+func (s *startupServer) startingError() error {
+	progress := "it is opening its stored data"
+	if percent := s.percentRead.Load(); percent < 100 {
+		progress = "it has read " + strconv.Itoa(int(percent)) + "% of its configuration"
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is starting: %s", does).WithHint("wait a moment, or ask another node")
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is starting: %s", progress).WithHint("wait a moment, or ask another node")
 }

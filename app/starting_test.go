@@ -13,27 +13,27 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Who asks a node that takes long to start is told so, at the address where it answers later. Where the files have another one by now, the old
-// one is free for another part of the node.
-func TestANodeThatTakesLongToStartSaysSo(t *testing.T) {
-	dir, node := formNode(t)
-	listen := func(api, wrappers string) {
+// A node that starts slowly says so on the address where its API will listen. If the files have moved the API to
+// another port, the old port must be free for another component.
+func TestStartupServerRespondsDuringSlowStart(t *testing.T) {
+	dir, node := setUpNode(t)
+	writePorts := func(apiPort, wrapperPort string) {
 		t.Helper()
-		text := "saltpeter_config: {launcher: local, auth: none, api_ws_port: " + api + ", machines_ws_port: " + wrappers + "}\n"
+		text := "saltpeter_config: {launcher: local, auth: none, api_ws_port: " + apiPort + ", machines_ws_port: " + wrapperPort + "}\n"
 		if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	one, other := freePort(t), freePort(t)
+	portA, portB := freePort(t), freePort(t)
 	node.Socket = dir + "/socket"
-	for _, ports := range [][2]string{{one, other}, {one, other}, {other, one}} {
-		listen(ports[0], ports[1])
-		waits := make(chan struct{})
-		opts := Options{Node: node, Seams: Hooks{Machine: func(*fsm.Options) { <-waits }}}
+	for _, ports := range [][2]string{{portA, portB}, {portA, portB}, {portB, portA}} {
+		writePorts(ports[0], ports[1])
+		unblock := make(chan struct{})
+		opts := Options{Node: node, Seams: Hooks{Machine: func(*fsm.Options) { <-unblock }}}
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan error, 1)
-		go func() { ended <- Serve(ctx, opts) }()
-		answer := func(c *http.Client) (int, string) {
+		done := make(chan error, 1)
+		go func() { done <- Serve(ctx, opts) }()
+		getHealth := func(c *http.Client) (int, string) {
 			resp, err := c.Get("http://localhost/healthz")
 			if err != nil {
 				return 0, ""
@@ -42,21 +42,21 @@ func TestANodeThatTakesLongToStartSaysSo(t *testing.T) {
 			text, _ := io.ReadAll(resp.Body)
 			return resp.StatusCode, string(text)
 		}
-		socket := askedOver("unix", node.Socket)
-		until(t, "it says that it starts", func() bool {
-			status, text := answer(socket)
+		socket := newHTTPClient("unix", node.Socket)
+		waitFor(t, "it says that it starts", func() bool {
+			status, text := getHealth(socket)
 			return status == http.StatusServiceUnavailable && strings.Contains(text, "this node is starting")
 		})
-		close(waits)
-		set := config.Load(node.ConfigDir).Settings
-		port := askedOver("tcp", config.Effective(node, set).API[0])
-		until(t, "it answers", func() bool {
-			a, _ := answer(socket)
-			b, _ := answer(port)
-			return a == http.StatusOK && b == http.StatusOK
+		close(unblock)
+		settings := config.Load(node.ConfigDir).Settings
+		port := newHTTPClient("tcp", config.Effective(node, settings).API[0])
+		waitFor(t, "it answers", func() bool {
+			socketStatus, _ := getHealth(socket)
+			portStatus, _ := getHealth(port)
+			return socketStatus == http.StatusOK && portStatus == http.StatusOK
 		})
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	}
@@ -64,7 +64,7 @@ func TestANodeThatTakesLongToStartSaysSo(t *testing.T) {
 
 func freePort(t *testing.T) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", ownAddress()+":0")
+	ln, err := net.Listen("tcp", loopbackAddr()+":0")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -14,107 +14,107 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// status says how this node is.
+// status returns this node's status as the API reports it.
 func (a *App) status() summary.NodeStatus {
-	st := a.node.Status()
-	out := summary.NodeStatus{
-		Name: a.opts.Node.Name, ID: st.ID, Version: buildinfo.Version(), Role: st.State, Term: st.Term, Commit: st.CommitIndex,
-		Applied: st.AppliedIndex, Started: a.started, Problems: a.files.Problems(), Launcher: a.salt.Problem(),
+	raftStatus := a.node.Status()
+	status := summary.NodeStatus{
+		Name: a.opts.Node.Name, ID: raftStatus.ID, Version: buildinfo.Version(), Role: raftStatus.State, Term: raftStatus.Term, Commit: raftStatus.CommitIndex,
+		Applied: raftStatus.AppliedIndex, Started: a.startedAt, Problems: a.files.Problems(), Launcher: a.salt.Problem(),
 	}
-	out.Leader = a.roster.About(st.LeaderID).Name
-	seen := member.Seen(a.gossip)
-	for _, m := range st.Members {
-		rec := a.roster.About(m.ID)
-		out.Members = append(out.Members, api.Member{Name: rec.Name, ID: m.ID, Address: m.Addr, Voter: m.Voter, Leader: m.ID == st.LeaderID,
-			Version: rec.Version, ConfigDigest: rec.Files, Seen: seen[m.ID].State})
+	status.Leader = a.roster.About(raftStatus.LeaderID).Name
+	gossipPeers := member.Seen(a.gossip)
+	for _, m := range raftStatus.Members {
+		record := a.roster.About(m.ID)
+		status.Members = append(status.Members, api.Member{Name: record.Name, ID: m.ID, Address: m.Addr, Voter: m.Voter, Leader: m.ID == raftStatus.LeaderID,
+			Version: record.Version, ConfigDigest: record.Files, Seen: gossipPeers[m.ID].State})
 	}
-	slices.SortFunc(out.Members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
-	if out.Forming = a.membership.Problem(); out.Forming != "" {
-		out.Unready = append(out.Unready, out.Forming)
+	slices.SortFunc(status.Members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
+	if status.Forming = a.membership.Problem(); status.Forming != "" {
+		status.Unready = append(status.Unready, status.Forming)
 	}
-	if out.Forming == "" && !a.caughtUp.Load() {
-		out.Unready = append(out.Unready, "it may be missing changes committed before it started")
+	if status.Forming == "" && !a.caughtUp.Load() {
+		status.Unready = append(status.Unready, "it may be missing changes committed before it started")
 	}
 	if store := a.state.Feed(); store != nil {
-		b := store.Bounds()
-		out.Feed = api.FeedInfo{First: b.First, Next: b.Next, Dropped: b.Dropped}
+		bounds := store.Bounds()
+		status.Feed = api.FeedInfo{First: bounds.First, Next: bounds.Next, Dropped: bounds.Dropped}
 	}
-	out.Faults, out.ClusterFaults = a.faults(), a.membership.Faults()
+	status.Faults, status.ClusterFaults = a.faults(), a.membership.Faults()
 	for _, w := range a.retentionWarnings() {
-		out.Retention = append(out.Retention, w.Text)
+		status.Retention = append(status.Retention, w.Text)
 	}
-	return out
+	return status
 }
 
-// faults says what is wrong with this node.
-func (a *App) faults() (why []string) {
+// faults returns a description of each problem that this node currently has.
+func (a *App) faults() (faults []string) {
 	if err := a.node.Status().Err; err != nil {
-		why = append(why, err.Error())
+		faults = append(faults, err.Error())
 	}
-	why = append(why, a.clockFaults()...)
-	if full := a.disk.Problem(); full != "" {
-		why = append(why, full)
+	faults = append(faults, a.clockFaults()...)
+	if problem := a.diskGuard.Problem(); problem != "" {
+		faults = append(faults, problem)
 	}
-	return why
+	return faults
 }
 
-// clockFaults says why this node's clock is in doubt while it leads.
-func (a *App) clockFaults() (why []string) {
-	if off := a.clocks.Problem(); off != "" {
-		why = append(why, off)
+// clockFaults returns the reasons why this node's clock may be wrong. They are detected only while it is the leader.
+func (a *App) clockFaults() (faults []string) {
+	if problem := a.clocks.Problem(); problem != "" {
+		faults = append(faults, problem)
 	}
 	if s := a.scheduler.Status(); s.Alarm != "" {
-		why = append(why, s.Alarm)
+		faults = append(faults, s.Alarm)
 	}
-	return why
+	return faults
 }
 
-// tellLeading says what only the leader knows; nil from who isn't.
-func (a *App) tellLeading() *health.Leading {
-	led, claims, p99, leads := a.claims.Figures()
-	if !leads {
+// leaderReport returns the statistics that only the leader has, or nil if this node is not the leader.
+func (a *App) leaderReport() *health.Leading {
+	leadDuration, claims, p99, isLeader := a.claimStats.Figures()
+	if !isLeader {
 		return nil
 	}
 	st := a.scheduler.Status()
-	return &health.Leading{Millis: led.Milliseconds(), Next: st.NextTick, NextJob: st.NextJob, Claims: claims, Lag: p99}
+	return &health.Leading{Millis: leadDuration.Milliseconds(), Next: st.NextTick, NextJob: st.NextJob, Claims: claims, Lag: p99}
 }
 
-// tellHealth says what may be wrong with this node.
-func (a *App) tellHealth(struct{}) (health.Host, error) {
-	var r health.Host
-	r.DiskFree, r.DiskAll = a.disk.Free()
-	r.Missing = a.segments.Lacking()
-	if out := a.state.Output(); out != nil {
-		u := out.Usage()
-		has := u.Live
-		if u.Missing > 0 {
-			has = u.Here
+// healthReport returns this node's health report. It is the handler for peer.Health requests.
+func (a *App) healthReport(struct{}) (health.Host, error) {
+	var report health.Host
+	report.DiskFree, report.DiskAll = a.diskGuard.Free()
+	report.Missing = a.segments.Lacking()
+	if store := a.state.Output(); store != nil {
+		usage := store.Usage()
+		storedBytes := usage.Live
+		if usage.Missing > 0 {
+			storedBytes = usage.Here
 		}
-		r.OutputRoom = a.disk.OutputRoom(has+u.Retired, a.state.SnapshotSize())
-		if err := out.Damaged(); err != nil {
-			r.Damaged = err.Error()
+		report.OutputRoom = a.diskGuard.OutputRoom(storedBytes+usage.Retired, a.state.SnapshotSize())
+		if err := store.Damaged(); err != nil {
+			report.Damaged = err.Error()
 		}
 	}
-	r.Errors = countErrors(a.files.Problems())
-	r.Faults = a.faults()
-	pace := a.node.Pace()
-	r.Slow, r.Elections = pace.Slow, pace.Elections
-	for _, trip := range pace.Trips {
-		r.Trip = max(r.Trip, trip.Milliseconds())
+	report.Errors = countErrors(a.files.Problems())
+	report.Faults = a.faults()
+	linkStats := a.node.Pace()
+	report.Slow, report.Elections = linkStats.Slow, linkStats.Elections
+	for _, trip := range linkStats.Trips {
+		report.Trip = max(report.Trip, trip.Milliseconds())
 	}
 	if a.gateway != nil {
-		r.Wrappers = a.gateway.Sessions().Sessions
+		report.Wrappers = a.gateway.Sessions().Sessions
 	}
-	r.Leads, r.Zones = a.tellLeading(), zones.Version()
-	if a.api != nil { // else it is about to be made
+	report.Leads, report.Zones = a.leaderReport(), zones.Version()
+	if a.api != nil { // nil while the node is still being opened
 		if cert := a.api.Certificate(); cert != nil {
-			r.Certificate, r.NoTLS = cert.Problem, cert.Level == api.LevelFail
+			report.Certificate, report.NoTLS = cert.Problem, cert.Level == api.LevelFail
 		}
 	}
-	return r, nil
+	return report, nil
 }
 
-// countErrors counts the problems that keep files from becoming active.
+// countErrors returns the number of problems that prevent the configuration files from being activated.
 func countErrors(problems []saltpeter.Problem) (n int) {
 	for _, p := range problems {
 		if p.Level == config.LevelError {

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// Every node shows the same of the cluster, but for who answers.
-func TestStatusTellsOfDisksAndSchedules(t *testing.T) {
-	ticking(t, func(w *three) {
-		for name, a := range w.nodes {
-			got, err := a.members.Cluster(w.t.Context())
+// Every node reports the same disk and schedule information for the cluster.
+func TestClusterStatusIncludesDisksAndSchedules(t *testing.T) {
+	withTickingCluster(t, func(tc *testCluster) {
+		for name, a := range tc.nodes {
+			got, err := a.members.Cluster(tc.t.Context())
 			if err != nil || got.LedMillis == nil || *got.LedMillis < 1000 || got.Schedules == nil {
 				t.Fatalf("%s: %+v, %v", name, got, err)
 			}
-			s := got.Schedules
-			if s.Jobs != 1 || s.Next == nil || s.NextJob != "tick" || time.Until(s.Next.Time()).Abs() > 2*time.Second || s.LagMillis != nil || s.Missed != 0 {
-				t.Errorf("%s: %+v", name, s)
+			schedules := got.Schedules
+			if schedules.Jobs != 1 || schedules.Next == nil || schedules.NextJob != "tick" || time.Until(schedules.Next.Time()).Abs() > 2*time.Second || schedules.LagMillis != nil || schedules.Missed != 0 {
+				t.Errorf("%s: %+v", name, schedules)
 			}
 			for _, m := range got.Members {
 				if m.DiskUsed == nil || *m.DiskUsed < 0 || *m.DiskUsed > 100 || m.Wrappers == nil || *m.Wrappers != 0 {

@@ -21,67 +21,67 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// measuredNode is as much of a node as summaries need.
-type measuredNode struct {
+// benchNode implements just enough of server.Node to build summaries.
+type benchNode struct {
 	server.Node
-	m *apptest.Store
+	store *apptest.Store
 }
 
-func (n measuredNode) Read(context.Context, bool) (summary.View, error) { return n.m.View(), nil }
-func (n measuredNode) Contact() summary.Contact {
+func (n benchNode) Read(context.Context, bool) (summary.View, error) { return n.store.View(), nil }
+func (n benchNode) Contact() summary.Contact {
 	return summary.Contact{Name: "a", Leader: "a", Working: true}
 }
-func (n measuredNode) Status(context.Context) summary.NodeStatus {
+func (n benchNode) Status(context.Context) summary.NodeStatus {
 	return summary.NodeStatus{Name: "a", Leader: "a"}
 }
 
-func (n measuredNode) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
-	key, _ := n.m.View().OutputKey(ref)
-	return measuredOutput{m: n.m, key: key}, nil
+func (n benchNode) Output(_ context.Context, ref saltpeter.TargetRef) (summary.Output, error) {
+	key, _ := n.store.View().OutputKey(ref)
+	return benchOutput{store: n.store, key: key}, nil
 }
 
-type measuredOutput struct {
+type benchOutput struct {
 	summary.Output
-	m   *apptest.Store
-	key outlog.Key
+	store *apptest.Store
+	key   outlog.Key
 }
 
-func (o measuredOutput) ReadAt(p []byte, off int64) (int, error) {
-	n, err := o.m.Output().ReadAt(o.key, p, off)
+func (o benchOutput) ReadAt(p []byte, off int64) (int, error) {
+	n, err := o.store.Output().ReadAt(o.key, p, off)
 	if errors.Is(err, outlog.ErrNoOutput) {
 		err = io.EOF
 	}
 	return n, err
 }
 
-func (n measuredNode) Source(string, saltpeter.Digest) string { return "" }
+func (n benchNode) Source(string, saltpeter.Digest) string { return "" }
 
-// fleetOf has jobs with a history, the last run on many machines.
-type fleetOf struct {
+// runGenerator fills a store with finished runs.
+type runGenerator struct {
 	*apptest.Store
 	runs int
 }
 
-// run does a whole run: each machine prints a line and ends, one in a hundred with an error.
-func (f *fleetOf) run(job string, machines ...string) {
-	f.runs++
-	num := f.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(f.runs)}}).(fsm.RunStarted).Run
-	f.Do(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
-	l := f.Do(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
+// addRun records a complete run in which each machine prints its output and exits. One in a hundred fails.
+func (g *runGenerator) addRun(job string, machines ...string) {
+	g.runs++
+	num := g.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(g.runs)}}).(fsm.RunStarted).Run
+	g.Do(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
+	launch := g.Do(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
 		ref := saltpeter.TargetRef{Run: num, Target: uint32(i)}
-		f.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: machine, BootID: "b"}}})
+		g.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"}}})
 		code := 0
-		if f.runs%100 == 0 || len(machines) > 1 && i%100 == 0 {
+		if g.runs%100 == 0 || len(machines) > 1 && i%100 == 0 {
 			code = 1
 		}
-		f.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
+		g.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
 			{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)}, {Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
 		}}}})
 	}
 }
 
-// cpuTime is what this process has used, which says more than a clock where others work, too.
+// cpuTime returns the CPU time that this process has used. On a busy host it is more reliable than elapsed time.
 func cpuTime(b *testing.B) time.Duration {
 	b.Helper()
 	var u syscall.Rusage
@@ -91,72 +91,73 @@ func cpuTime(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkSummaries measures what pages ask of a node with 5,000 jobs, 100,000 runs, and 10,000 machines in one of them; and what the index
-// costs those who apply, beside the same without it.
+// BenchmarkSummaries measures the requests that the web pages make of a node with 5,000 jobs and 100,000 runs, one of
+// them on 10,000 machines. It also compares the cost of applying commands with and without the index.
 func BenchmarkSummaries(b *testing.B) {
-	touched, noting := index.NewTouched(), true
-	m := apptest.NewStore(b, func(ch fsm.Change) {
-		if noting {
-			touched.Note(ch.Index, ch.Runs, ch.Whole || ch.Epoch)
+	changedRuns, tracking := index.NewTouched(), true
+	store := apptest.NewStore(b, func(ch fsm.Change) {
+		if tracking {
+			changedRuns.Note(ch.Index, ch.Runs, ch.Whole || ch.Epoch)
 		} else {
-			touched.Pass(ch.Index)
+			changedRuns.Pass(ch.Index)
 		}
 	})
-	f := &fleetOf{Store: m}
+	generator := &runGenerator{Store: store}
 	jobs := make([]*saltpeter.Job, 5000)
 	for i := range jobs {
 		jobs[i] = apptest.Job(fmt.Sprintf("job-%04d", i))
 		jobs[i].Group, jobs[i].AllowOverlap = fmt.Sprint("group-", i%20), true
 	}
-	m.Activate(jobs...)
-	s, err := server.New(server.Config{Node: measuredNode{m: m}, Touched: touched})
+	store.Activate(jobs...)
+	srv, err := server.New(server.Config{Node: benchNode{store: store}, Touched: changedRuns})
 	if err != nil {
 		b.Fatal(err)
 	}
-	var took [2]time.Duration // of CPU: the host may be busy
+	var applyTimes [2]time.Duration // CPU time, because the host may be busy
 	for round := range 20 {
-		noting = round%2 == 0
-		used := cpuTime(b)
+		tracking = round%2 == 0
+		cpuStart := cpuTime(b)
 		for _, j := range jobs {
-			f.run(j.Name, fmt.Sprintf("m%04d", f.runs%3000))
+			generator.addRun(j.Name, fmt.Sprintf("m%04d", generator.runs%3000))
 		}
-		took[round%2] += cpuTime(b) - used
+		applyTimes[round%2] += cpuTime(b) - cpuStart
 	}
-	noting = true
-	b.Logf("%d runs: applied with the index in %s, without in %s: %.3f", f.runs, took[0], took[1], float64(took[0])/float64(took[1]))
+	tracking = true
+	b.Logf("%d runs: applied with the index in %s, without in %s: %.3f", generator.runs, applyTimes[0], applyTimes[1], float64(applyTimes[0])/float64(applyTimes[1]))
 	fleet := make([]string, 10_000)
 	for i := range fleet {
 		fleet[i] = fmt.Sprintf("m%04d", i)
 	}
-	f.run("job-0000", fleet...)
-	touched.Note(m.AppliedIndex(), nil, true) // as after a start
-	handler := s.Handler(server.OriginSocket)
-	last, _ := m.View().Job("job-0000")
-	visit, err := s.Visit(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/ui/jobs", nil), server.OriginSocket, server.NeedRead)
+	generator.addRun("job-0000", fleet...)
+	// Mark everything as changed, as after a restart.
+	changedRuns.Note(store.AppliedIndex(), nil, true)
+	handler := srv.Handler(server.OriginSocket)
+	last, _ := store.View().Job("job-0000")
+	page, err := srv.Visit(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/ui/jobs", nil), server.OriginSocket, server.NeedRead)
 	if err != nil {
 		b.Fatal(err)
 	}
-	began := time.Now()
-	state, err := visit.Look(b.Context())
+	start := time.Now()
+	state, err := page.Look(b.Context())
 	if err != nil {
 		b.Fatal(err)
 	}
 	if list, err := state.Jobs(b.Context(), summary.JobFilter{}, "", len(jobs)); err != nil || len(list.Jobs) != len(jobs) {
 		b.Fatalf("%d jobs, %v", len(list.Jobs), err)
 	}
-	b.Logf("all jobs for a page: %s", time.Since(began))
+	b.Logf("all jobs for a page: %s", time.Since(start))
 	for _, path := range []string{"overview", "summaries/jobs", "summaries/jobs/job-0000", "summaries/timeline", "summaries/machines", "runs/" + last.LastRun.ID + "/groups"} {
-		ask := func() string {
-			began, used := time.Now(), cpuTime(b)
+		measure := func() string {
+			start, cpuStart := time.Now(), cpuTime(b)
 			w := httptest.NewRecorder()
 			handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/api/v1/"+path, nil))
 			if w.Code != http.StatusOK || !json.Valid(w.Body.Bytes()) {
 				b.Fatalf("%s: %d %s", path, w.Code, w.Body)
 			}
-			return fmt.Sprintf("%s (%s of CPU)", time.Since(began).Round(100*time.Microsecond), (cpuTime(b) - used).Round(100*time.Microsecond))
+			return fmt.Sprintf("%s (%s of CPU)", time.Since(start).Round(100*time.Microsecond), (cpuTime(b) - cpuStart).Round(100*time.Microsecond))
 		}
-		first := ask()
-		f.run("job-0001", "m0001")
-		b.Logf("%-32s first %s, after a change %s", path, first, ask())
+		first := measure()
+		generator.addRun("job-0001", "m0001")
+		b.Logf("%-32s first %s, after a change %s", path, first, measure())
 	}
 }

@@ -12,83 +12,89 @@ import (
 )
 
 const (
-	// tellEvery is how often systemd hears how the node is, or oftener if its watchdog wants it.
-	tellEvery = 5 * time.Second
-	// workLimit is for how long a node may know of a leader, itself or another, without a sign of its work.
-	workLimit = 10 * time.Second
-	// openLimit is how long a node may take to begin again, with all that it has stored.
-	openLimit = 5 * time.Minute
+	// statusInterval is how often the node reports its status to systemd, unless the watchdog requires a shorter
+	// interval.
+	statusInterval = 5 * time.Second
+	// progressTimeout is how long a node may know of a leader, itself or another node, without seeing any activity from
+	// that leader. After that, the node stops pinging the watchdog.
+	progressTimeout = 10 * time.Second
+	// openTimeout is how long a node may take to open, which includes loading all of its stored data.
+	openTimeout = 5 * time.Minute
 )
 
-// supervised tells systemd, where that started this process, how the node is. Its watchdog (WatchdogSec of the unit) is fed only
-// while the node works: for the case that what the node itself watches, a hanging disk for example, does not end it.
-type supervised struct {
-	mu    sync.Mutex // guards the following
-	node  *App       // nil while it is being opened
-	since time.Time  // when that began
+// systemdNotifier reports the node's status to systemd, if systemd started this process. It pings the watchdog
+// (WatchdogSec in the unit) only while the node makes progress. This is a fallback for when the node's own checks, such
+// as the one for a hanging disk, fail to stop it.
+type systemdNotifier struct {
+	mu    sync.Mutex // guards the fields below
+	node  *App       // nil while the node is being opened
+	since time.Time  // when node was last set
 }
 
-// set notes the node that has opened its ports, or nil while one is being made.
-func (s *supervised) set(a *App) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.node, s.since = a, time.Now()
+// setNode records the node once it has opened its ports. Pass nil while a node is being created.
+func (n *systemdNotifier) setNode(a *App) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.node, n.since = a, time.Now()
 }
 
-// run speaks until ctx ends, and then says that the node stops.
-func (s *supervised) run(ctx context.Context) {
-	every := tellEvery
-	if limit, err := daemon.SdWatchdogEnabled(false); err == nil && limit > 0 {
-		every = min(every, limit/3)
+// run sends status updates and watchdog pings until ctx is done, and then reports that the node is stopping.
+func (n *systemdNotifier) run(ctx context.Context) {
+	interval := statusInterval
+	if watchdogTimeout, err := daemon.SdWatchdogEnabled(false); err == nil && watchdogTimeout > 0 {
+		interval = min(interval, watchdogTimeout/3)
 	}
-	ticker := time.NewTicker(every)
+	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			works, does := s.look()
-			if does != "" {
-				tell("STATUS=" + does)
+			healthy, description := n.checkNode()
+			if description != "" {
+				notifySystemd("STATUS=" + description)
 			}
-			if works {
-				tell(daemon.SdNotifyWatchdog)
+			if healthy {
+				notifySystemd(daemon.SdNotifyWatchdog)
 			}
 		case <-ctx.Done():
-			tell(daemon.SdNotifyStopping)
+			notifySystemd(daemon.SdNotifyStopping)
 			return
 		}
 	}
 }
 
-// look says whether the node works, and what it does. One that leads commits, and one that follows hears its leader. Who knows of no leader says
-// so, as does who is no member: that is no fault of this process, however long it lasts.
-func (s *supervised) look() (works bool, does string) {
-	s.mu.Lock()
-	a, since := s.node, s.since
-	s.mu.Unlock()
+// checkNode reports whether the node is healthy, and describes what it is doing. A healthy leader commits entries, and
+// a healthy follower receives messages from its leader. A node that knows of no leader or is not a member also counts
+// as healthy, however long that lasts, because this process is not at fault.
+func (n *systemdNotifier) checkNode() (healthy bool, description string) {
+	n.mu.Lock()
+	a, since := n.node, n.since
+	n.mu.Unlock()
 	if a == nil {
-		return time.Since(since) < openLimit, "opens its data directory"
+		return time.Since(since) < openTimeout, "opens its data directory"
 	}
-	st := a.node.Status()
-	switch why := a.membership.Problem(); {
-	case why != "":
-		does = why
-	case st.LeaderID == "":
-		does = "knows of no leader"
-	case st.LeaderID == st.ID:
-		does = "leads"
+	status := a.node.Status()
+	switch problem := a.membership.Problem(); {
+	case problem != "":
+		description = problem
+	case status.LeaderID == "":
+		description = "knows of no leader"
+	case status.LeaderID == status.ID:
+		description = "leads"
 	default:
-		does = "follows " + a.roster.NameOf(st.LeaderID)
+		description = "follows " + a.roster.NameOf(status.LeaderID)
 	}
-	return time.Since(since) < workLimit || working(&st), does
+	return time.Since(since) < progressTimeout || isMakingProgress(&status), description
 }
 
-// working says whether a node does what it has to by what it knows.
-func working(st *cluster.Status) bool {
-	return st.LeaderID == "" || st.ContactKnown && st.ContactAge < workLimit
+// isMakingProgress reports whether a node has seen recent activity from its leader. It also returns true if there is no
+// known leader.
+func isMakingProgress(status *cluster.Status) bool {
+	return status.LeaderID == "" || status.ContactKnown && status.ContactAge < progressTimeout
 }
 
-// tell sends systemd a message of one line; without systemd it does nothing.
-func tell(message string) {
-	_, _ = daemon.SdNotify(false, strings.ReplaceAll(message, "\n", " ")) // nobody could do anything about it
+// notifySystemd sends a one-line message to systemd. It does nothing if the process does not run under systemd.
+func notifySystemd(message string) {
+	// There is no useful way to handle an error here.
+	_, _ = daemon.SdNotify(false, strings.ReplaceAll(message, "\n", " "))
 }

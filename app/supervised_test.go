@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// heardBySystemd plays systemd: it gives what a process tells it.
-func heardBySystemd(t *testing.T) <-chan string {
+// newFakeSystemd listens on a NOTIFY_SOCKET for the test and returns a channel with the messages sent to it.
+func newFakeSystemd(t *testing.T) <-chan string {
 	t.Helper()
 	path := t.TempDir() + "/notify"
 	c, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})
@@ -21,61 +21,61 @@ func heardBySystemd(t *testing.T) <-chan string {
 	t.Cleanup(func() { c.Close() })
 	t.Setenv("NOTIFY_SOCKET", path)
 	t.Setenv("WATCHDOG_USEC", "300000")
-	heard := make(chan string, 1000)
+	messages := make(chan string, 1000)
 	go func() {
-		defer close(heard)
+		defer close(messages)
 		for b := make([]byte, 4096); ; {
 			n, err := c.Read(b)
 			if err != nil {
 				return
 			}
-			heard <- string(b[:n])
+			messages <- string(b[:n])
 		}
 	}()
-	return heard
+	return messages
 }
 
-func hears(t *testing.T, heard <-chan string, begin string) {
+func waitForMessage(t *testing.T, messages <-chan string, prefix string) {
 	t.Helper()
-	var all []string
+	var received []string
 	for timeout := time.After(30 * time.Second); ; {
 		select {
-		case m := <-heard:
-			if all = append(all, m); strings.HasPrefix(m, begin) {
+		case m := <-messages:
+			if received = append(received, m); strings.HasPrefix(m, prefix) {
 				return
 			}
 		case <-timeout:
-			t.Fatalf("no %s in %q", begin, all)
+			t.Fatalf("no %s in %q", prefix, received)
 		}
 	}
 }
 
-// A node that leads, and one that waits for a cluster that nobody has begun, feed the watchdog for as long as they live.
-func TestSystemdHearsOfTheWork(t *testing.T) {
-	for does, args := range map[string][]string{"leads": nil, "waiting to be admitted": {"--join", nobody, "--bind", ownAddress()}} {
-		t.Run(does, func(t *testing.T) {
-			heard := heardBySystemd(t)
-			_, node := formNode(t, args...)
-			ctx, end := context.WithCancel(t.Context())
-			ended := make(chan error, 1)
-			go func() { ended <- Serve(ctx, Options{Node: node, OwnsProcess: true}) }()
-			hears(t, heard, "READY=1")
-			hears(t, heard, "STATUS="+does)
-			hears(t, heard, "WATCHDOG=1")
-			hears(t, heard, "WATCHDOG=1")
-			end()
-			hears(t, heard, "STOPPING=1")
-			if err := <-ended; err != nil {
+// Both a leader and a node that is waiting to join a nonexistent cluster keep pinging the watchdog.
+func TestServeNotifiesSystemd(t *testing.T) {
+	for wantStatus, args := range map[string][]string{"leads": nil, "waiting to be admitted": {"--join", unreachableAddr, "--bind", loopbackAddr()}} {
+		t.Run(wantStatus, func(t *testing.T) {
+			messages := newFakeSystemd(t)
+			_, node := setUpNode(t, args...)
+			ctx, cancel := context.WithCancel(t.Context())
+			done := make(chan error, 1)
+			go func() { done <- Serve(ctx, Options{Node: node, OwnsProcess: true}) }()
+			waitForMessage(t, messages, "READY=1")
+			waitForMessage(t, messages, "STATUS="+wantStatus)
+			waitForMessage(t, messages, "WATCHDOG=1")
+			waitForMessage(t, messages, "WATCHDOG=1")
+			cancel()
+			waitForMessage(t, messages, "STOPPING=1")
+			if err := <-done; err != nil {
 				t.Error(err)
 			}
 		})
 	}
 }
 
-func TestOnlyWorkFeedsTheWatchdog(t *testing.T) {
-	for what, tt := range map[string]struct {
-		st   cluster.Status
-		want bool
+func TestIsMakingProgress(t *testing.T) {
+	for name, tt := range map[string]struct {
+		status cluster.Status
+		want   bool
 	}{
 		"it leads and commits":                   {cluster.Status{LeaderID: "me", ContactKnown: true, ContactAge: time.Second}, true},
 		"it leads and commits nothing":           {cluster.Status{LeaderID: "me", ContactKnown: true, ContactAge: time.Minute}, false},
@@ -84,8 +84,8 @@ func TestOnlyWorkFeedsTheWatchdog(t *testing.T) {
 		"it hears nothing and takes it for fine": {cluster.Status{LeaderID: "other", ContactKnown: true, ContactAge: time.Minute}, false},
 		"it says that there is no leader":        {cluster.Status{ContactKnown: true, ContactAge: time.Hour}, true},
 	} {
-		if got := working(&tt.st); got != tt.want {
-			t.Errorf("%s: %v", what, got)
+		if got := isMakingProgress(&tt.status); got != tt.want {
+			t.Errorf("%s: %v", name, got)
 		}
 	}
 }

@@ -19,169 +19,170 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
-// three is a cluster of whole nodes in a bubble.
-type three struct {
-	t     *testing.T
-	dir   string
-	net   *vnet.Network
-	nodes map[string]*App
-	disks map[string]*outlog.CrashFS
-	logs  map[string]*cluster.Memory
-	stops map[string]func()
-	ahead map[string]*atomic.Int64 // by how much each node's wall clock is ahead, ns
-	dead  map[string]bool          // killed: how it ends doesn't matter
-	// gossip, if set, is what all nodes hear.
+// testCluster is a cluster of three complete nodes that runs in a synctest bubble.
+type testCluster struct {
+	t            *testing.T
+	dir          string
+	net          *vnet.Network
+	nodes        map[string]*App
+	disks        map[string]*outlog.CrashFS
+	logs         map[string]*cluster.Memory
+	stopFuncs    map[string]func()
+	clockOffsets map[string]*atomic.Int64 // offset of each node's wall clock, in nanoseconds
+	killed       map[string]bool          // nodes being killed, whose exit errors are ignored
+	// gossip, if set, replaces the gossip layer on all nodes.
 	gossip member.Gossip
-	// adjust, if set, changes a node's options before it starts.
-	adjust func(name string, o *Options)
+	// adjustOptions, if set, changes a node's options before the node starts.
+	adjustOptions func(name string, o *Options)
 }
 
-var threeNames = []string{"a", "b", "c"}
+var nodeNames = []string{"a", "b", "c"}
 
-// inThree runs a test with three nodes, which have the same configuration files, a job "j" that is never due among them.
-func inThree(t *testing.T, heard member.Gossip, test func(w *three)) {
+// withCluster runs test on a three-node cluster that has elected a leader. All nodes have the same configuration, with
+// one job, "j", that does not become due during the test.
+func withCluster(t *testing.T, gossip member.Gossip, test func(tc *testCluster)) {
 	t.Helper()
-	inThreeAs(t, func(w *three) { w.gossip = heard }, test)
+	withCustomCluster(t, func(tc *testCluster) { tc.gossip = gossip }, test)
 }
 
-// inThreeAs is inThree with what is prepared before the nodes start.
-func inThreeAs(t *testing.T, prepare, test func(w *three)) {
+// withCustomCluster is like withCluster, but calls prepare before the nodes start.
+func withCustomCluster(t *testing.T, prepare, test func(tc *testCluster)) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+"/key", []byte(keys.Generate().Hex()+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := &three{t: t, dir: dir, net: vnet.New(1), nodes: map[string]*App{}, disks: map[string]*outlog.CrashFS{}, logs: map[string]*cluster.Memory{},
-			stops: map[string]func(){}, ahead: map[string]*atomic.Int64{}, dead: map[string]bool{}}
-		prepare(w)
-		for i, name := range threeNames {
-			w.disks[name], w.logs[name] = outlog.NewLossy(uint64(i)), cluster.NewMemory()
-			w.ahead[name] = new(atomic.Int64)
-			for _, d := range []string{w.files(name), w.data(name)} {
+		tc := &testCluster{t: t, dir: dir, net: vnet.New(1), nodes: map[string]*App{}, disks: map[string]*outlog.CrashFS{}, logs: map[string]*cluster.Memory{},
+			stopFuncs: map[string]func(){}, clockOffsets: map[string]*atomic.Int64{}, killed: map[string]bool{}}
+		prepare(tc)
+		for i, name := range nodeNames {
+			tc.disks[name], tc.logs[name] = outlog.NewLossy(uint64(i)), cluster.NewMemory()
+			tc.clockOffsets[name] = new(atomic.Int64)
+			for _, d := range []string{tc.configDir(name), tc.dataDir(name)} {
 				if err := os.MkdirAll(d, 0o700); err != nil {
 					t.Fatal(err)
 				}
 			}
-			w.write(name, "j")
+			tc.writeJob(name, "j")
 		}
-		for _, name := range threeNames {
-			w.start(name)
+		for _, name := range nodeNames {
+			tc.start(name)
 		}
 		defer func() {
-			w.net.HealAll() // over a cut path dialing waits, whoever ends
-			for _, name := range threeNames {
-				w.stop(name)
+			// A dial over a cut link would block the shutdown.
+			tc.net.HealAll()
+			for _, name := range nodeNames {
+				tc.stop(name)
 			}
 		}()
-		w.leader()
-		test(w)
+		tc.leader()
+		test(tc)
 	})
 }
 
-func (w *three) files(name string) string { return filepath.Join(w.dir, name, "config") }
-func (w *three) data(name string) string  { return filepath.Join(w.dir, name, "data") }
+func (tc *testCluster) configDir(name string) string { return filepath.Join(tc.dir, name, "config") }
+func (tc *testCluster) dataDir(name string) string   { return filepath.Join(tc.dir, name, "data") }
 
-// write gives a node files with one job.
-func (w *three) write(name, job string) {
-	w.t.Helper()
-	w.writeText(name, "saltpeter_config: {launcher: local, auth: none}\n"+job+": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
+// writeJob replaces a node's configuration with one that contains only the given job.
+func (tc *testCluster) writeJob(name, job string) {
+	tc.t.Helper()
+	tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none}\n"+job+": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 }
 
-func (w *three) writeText(name, text string) {
-	w.t.Helper()
-	path := w.files(name) + "/jobs.yaml"
+func (tc *testCluster) writeConfig(name, text string) {
+	tc.t.Helper()
+	path := tc.configDir(name) + "/jobs.yaml"
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	if err := os.Rename(path+".new", path); err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 }
 
-// options are what a node is made of.
-func (w *three) options(name string) Options {
-	host := w.net.Host(name)
-	dir := filepath.Join(w.dir, name)
-	nodeFile := filepath.Join(w.dir, "node.yaml")
+func (tc *testCluster) nodeOptions(name string) Options {
+	host := tc.net.Host(name)
+	dir := filepath.Join(tc.dir, name)
+	nodeFile := filepath.Join(tc.dir, "node.yaml")
 	if err := os.WriteFile(nodeFile, nil, 0o600); err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	// Every path is set, because the defaults are outside the test's directory.
-	node, err := config.NodeFromArgs("--name", "n-"+name, "-c", w.files(name), "--data-dir", w.data(name),
-		"--key-file", w.dir+"/key", "-l", dir+"/log", "--local-state", dir+"/machines", "--node-file", nodeFile)
+	node, err := config.NodeFromArgs("--name", "n-"+name, "-c", tc.configDir(name), "--data-dir", tc.dataDir(name),
+		"--key-file", tc.dir+"/key", "-l", dir+"/log", "--local-state", dir+"/machines", "--node-file", nodeFile)
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	node.Socket = ""
-	o := Options{
+	opts := Options{
 		Node:   node,
 		NodeID: name, ClusterID: "5a17be7e-0000-4000-8000-000000000001",
-		Seams: Hooks{FS: w.disks[name], Memory: w.logs[name], Dial: host.Dial, Gossip: w.gossip,
-			Wall: func() time.Time { return time.Now().Round(0).Add(time.Duration(w.ahead[name].Load())) },
-			Listen: func(what, _ string) (net.Listener, error) {
-				return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[what])
+		Seams: Hooks{FS: tc.disks[name], Memory: tc.logs[name], Dial: host.Dial, Gossip: tc.gossip,
+			Wall: func() time.Time { return time.Now().Round(0).Add(time.Duration(tc.clockOffsets[name].Load())) },
+			Listen: func(kind, _ string) (net.Listener, error) {
+				return host.Listen(map[string]int{"api": 8888, "wrapper": 8889, "node": 8890}[kind])
 			},
 			Lookup:  func(context.Context, string) ([]string, error) { return []string{"10.0.0.1"}, nil },
 			Cluster: func(c *cluster.Config) { c.TLS = nil },
 		},
 	}
-	for _, other := range threeNames {
-		o.Peers = append(o.Peers, cluster.Peer{ID: other, Addr: other + ":8890"})
+	for _, other := range nodeNames {
+		opts.Peers = append(opts.Peers, cluster.Peer{ID: other, Addr: other + ":8890"})
 	}
-	if w.adjust != nil {
-		w.adjust(name, &o)
+	if tc.adjustOptions != nil {
+		tc.adjustOptions(name, &opts)
 	}
-	return o
+	return opts
 }
 
-func (w *three) start(name string) {
-	w.t.Helper()
-	a, err := New(w.options(name))
+func (tc *testCluster) start(name string) {
+	tc.t.Helper()
+	a, err := New(tc.nodeOptions(name))
 	if err != nil {
-		w.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- a.Run(ctx) }()
-	w.nodes[name] = a
-	w.stops[name] = func() {
+	tc.nodes[name] = a
+	tc.stopFuncs[name] = func() {
 		cancel()
-		if err := errors.Join(<-done, a.Close()); err != nil && !w.dead[name] {
-			w.t.Errorf("%s: %v", name, err)
+		if err := errors.Join(<-done, a.Close()); err != nil && !tc.killed[name] {
+			tc.t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func (w *three) stop(name string) {
-	if stop := w.stops[name]; stop != nil {
-		delete(w.stops, name)
-		delete(w.nodes, name)
+func (tc *testCluster) stop(name string) {
+	if stop := tc.stopFuncs[name]; stop != nil {
+		delete(tc.stopFuncs, name)
+		delete(tc.nodes, name)
 		stop()
 	}
 }
 
-// kill ends a node without a word, as if its power went. Its network stays cut off.
-func (w *three) kill(name string) {
-	w.dead[name] = true
-	w.net.Isolate(name, threeNames...)
-	w.net.Crash(name)
-	w.disks[name].Crash()
-	w.stop(name)
-	w.dead[name] = false
+// kill stops a node abruptly, as in a power failure. The node stays cut off from the network.
+func (tc *testCluster) kill(name string) {
+	tc.killed[name] = true
+	tc.net.Isolate(name, nodeNames...)
+	tc.net.Crash(name)
+	tc.disks[name].Crash()
+	tc.stop(name)
+	tc.killed[name] = false
 }
 
-// leader waits for one whose work runs.
-func (w *three) leader() *App {
-	w.t.Helper()
+// leader waits until a node is serving as leader and returns that node.
+func (tc *testCluster) leader() *App {
+	tc.t.Helper()
 	for range 600 {
-		for _, a := range w.nodes {
+		for _, a := range tc.nodes {
 			if a.node.Status().Serving {
 				return a
 			}
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	w.t.Fatal("no leader within 30 s")
+	tc.t.Fatal("no leader within 30 s")
 	return nil
 }

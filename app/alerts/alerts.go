@@ -1,9 +1,10 @@
-// Package alerts notes what people are to be told of and only a leader can see: that a job is not done in time, and how the cluster is.
+// Package alerts detects the conditions that only the leader can see and that users must be notified of: late runs and
+// problems of the cluster.
 //
-// Duty: while this node leads, it looks every few seconds, and proposes what it sees. Whether that is news the replicated state decides
-// (fsm/watched.go), so that a change of leader repeats nothing.
+// While this node is the leader, a [Watch] checks for these conditions every few seconds and proposes what it finds.
+// The replicated state (package fsm) decides whether an alert is new, so a leader change does not repeat notifications.
 //
-// Goroutines: none but the caller's.
+// The package starts no goroutines.
 package alerts
 
 import (
@@ -24,144 +25,152 @@ import (
 )
 
 const (
-	lookEvery = 10 * time.Second
-	maxLate   = 1000 // runs in one look
-	// steady is how long something has to be so before people are told: nodes and masters that are started anew are no news.
-	steady = time.Minute
-	// forgotten is the age from which on a maintenance without an end seems forgotten.
-	forgotten = 24 * time.Hour
-	maxShown  = 20 // maintenances
+	checkInterval = 10 * time.Second
+	maxLateRuns   = 1000 // per check
+	// debounceDelay is how long a condition must last before its alert is raised or cleared. It keeps a restart of a
+	// node or Salt master from causing a notification.
+	debounceDelay = time.Minute
+	// forgottenWindowAge is the age at which a maintenance window without an end time is reported as forgotten.
+	forgottenWindowAge = 24 * time.Hour
+	// maxWindowAlerts limits the number of alerts about forgotten maintenance windows.
+	maxWindowAlerts = 20
 )
 
-// Watch looks for what people are to be told of. All fields but Retention are required.
+// Watch periodically checks for conditions that users must be notified of. All fields except Retention are required.
 type Watch struct {
 	State *fsm.Store
-	// Cluster asks the members how they are, and what is wrong with them; Salt says why no machine can be reached, empty if some can.
+	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
 	Cluster func(ctx context.Context) (api.Cluster, map[string]health.Host)
-	Salt    func() string
-	Wall    func() time.Time
+	// Salt returns the reason why no machine can be reached, or "" if some can.
+	Salt func() string
+	Wall func() time.Time
 	// Retention returns the warnings about history that is deleted early.
 	Retention func() []saltpeter.Alert
 
-	since map[key]time.Time // from when on something was so, without a break
+	// pendingSince holds, for each alert that is about to be raised or cleared, the time since which its condition has
+	// continuously been in the new state.
+	pendingSince map[alertKey]time.Time
 }
 
-type key struct {
+type alertKey struct {
 	kind saltpeter.AlertKind
 	name string
 }
 
-// Lead looks until ctx ends. What can't be proposed now is with the next look.
-func (w *Watch) Lead(ctx context.Context, lead commit.Term) error {
-	w.since = map[key]time.Time{}
-	for sleep.For(ctx, lookEvery) {
-		v := w.State.View()
-		if !v.Follows(fsm.CodeRules2) {
+// Lead runs the periodic checks until ctx is done. If a proposal fails, the next check repeats it.
+func (w *Watch) Lead(ctx context.Context, proposer commit.Term) error {
+	w.pendingSince = map[alertKey]time.Time{}
+	for sleep.For(ctx, checkInterval) {
+		view := w.State.View()
+		if !view.Follows(fsm.CodeRules2) {
 			continue
 		}
-		if late := v.Late(w.Wall().UnixMilli(), maxLate); len(late) > 0 {
-			_, _ = lead.Propose(ctx, cluster.Low, &fsm.MarkLate{Runs: late})
+		if late := view.Late(w.Wall().UnixMilli(), maxLateRuns); len(late) > 0 {
+			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.MarkLate{Runs: late})
 		}
-		old := standing(v)
-		if len(old) == 0 && len(v.Settings().Notify) == 0 {
+		active := activeClusterAlerts(view)
+		if len(active) == 0 && len(view.Settings().Notify) == 0 {
 			continue
 		}
-		if now := w.look(ctx, v, old); !slices.EqualFunc(now, old, same) {
-			_, _ = lead.Propose(ctx, cluster.Low, &fsm.SetAlerts{Alerts: now})
+		if next := w.nextAlerts(ctx, view, active); !slices.EqualFunc(next, active, sameAlert) {
+			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.SetAlerts{Alerts: next})
 		}
 	}
 	return nil
 }
 
-func same(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }
+func sameAlert(a, b saltpeter.Alert) bool { return a.Kind == b.Kind && a.Name == b.Name }
 
-// standing gives what people were told of the cluster.
-func standing(v *fsm.View) (all []saltpeter.Alert) {
-	v.Alerts(func(a saltpeter.JobAlert) bool {
+// activeClusterAlerts returns the active alerts that concern the cluster rather than a job.
+func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
+	view.Alerts(func(a saltpeter.JobAlert) bool {
 		if a.Job == "" {
-			all = append(all, a.Alert)
+			alerts = append(alerts, a.Alert)
 		}
 		return a.Job == ""
 	})
-	return all
+	return alerts
 }
 
-// look gives what is wrong, and has been for a while, in the order of the replicated state. What people were told of has to be over for as
-// long before it is.
-func (w *Watch) look(ctx context.Context, v *fsm.View, old []saltpeter.Alert) []saltpeter.Alert {
-	var now []saltpeter.Alert
-	if len(v.Settings().Notify) > 0 {
-		now = append(w.wrong(ctx), forgottenOf(v, w.Wall())...)
+// nextAlerts returns the cluster alerts that should be active now, in the order that the replicated state uses. A new
+// problem is included once it has lasted for debounceDelay, and an active alert is dropped once its problem has been
+// gone for that long. Maintenance alerts change immediately, and history alerts are raised immediately.
+func (w *Watch) nextAlerts(ctx context.Context, view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
+	var detected []saltpeter.Alert
+	if len(view.Settings().Notify) > 0 {
+		detected = append(w.detectProblems(ctx), forgottenWindowAlerts(view, w.Wall())...)
 	}
-	seen := time.Now()
-	change := map[key]time.Time{}
-	settled := func(a saltpeter.Alert) bool {
-		k := key{a.Kind, a.Name}
-		since, known := w.since[k]
+	now := time.Now()
+	pending := map[alertKey]time.Time{}
+	isStable := func(a saltpeter.Alert) bool {
+		k := alertKey{a.Kind, a.Name}
+		since, known := w.pendingSince[k]
 		if !known {
-			since = seen
+			since = now
 		}
-		change[k] = since
-		return a.Kind == saltpeter.AlertMaintenance || seen.Sub(since) >= steady
+		pending[k] = since
+		return a.Kind == saltpeter.AlertMaintenance || now.Sub(since) >= debounceDelay
 	}
-	var out []saltpeter.Alert
-	for _, a := range now {
-		hasDeadline := a.Kind == saltpeter.AlertHistory // a change of leader must not delay it by another minute
-		if slices.ContainsFunc(old, func(b saltpeter.Alert) bool { return same(a, b) }) || hasDeadline || settled(a) {
-			out = append(out, a)
-		}
-	}
-	for _, a := range old {
-		if !slices.ContainsFunc(now, func(b saltpeter.Alert) bool { return same(a, b) }) && len(v.Settings().Notify) > 0 && !settled(a) {
-			out = append(out, a)
+	var next []saltpeter.Alert
+	for _, a := range detected {
+		// A history alert announces a deadline, so a leader change must not delay it by another minute.
+		hasDeadline := a.Kind == saltpeter.AlertHistory
+		if slices.ContainsFunc(active, func(b saltpeter.Alert) bool { return sameAlert(a, b) }) || hasDeadline || isStable(a) {
+			next = append(next, a)
 		}
 	}
-	w.since = change
-	slices.SortFunc(out, func(x, y saltpeter.Alert) int {
+	for _, a := range active {
+		if !slices.ContainsFunc(detected, func(b saltpeter.Alert) bool { return sameAlert(a, b) }) && len(view.Settings().Notify) > 0 && !isStable(a) {
+			next = append(next, a)
+		}
+	}
+	w.pendingSince = pending
+	slices.SortFunc(next, func(x, y saltpeter.Alert) int {
 		return strings.Compare(string(x.Kind)+"\x00"+x.Name, string(y.Kind)+"\x00"+y.Name)
 	})
-	return out
+	return next
 }
 
-// wrong gives what is wrong with the nodes and the way to machines.
-func (w *Watch) wrong(ctx context.Context) (all []saltpeter.Alert) {
-	cl, hosts := w.Cluster(ctx)
-	var broken, certificates []string
-	for i := range cl.Members {
-		if problem := hosts[cl.Members[i].ID].Certificate; problem != "" {
-			certificates = append(certificates, cl.Members[i].Name+" ("+problem+")")
+// detectProblems returns an alert for each current problem with the nodes, the Salt connection or retention.
+func (w *Watch) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
+	status, hosts := w.Cluster(ctx)
+	var configErrors, certProblems []string
+	for i := range status.Members {
+		if problem := hosts[status.Members[i].ID].Certificate; problem != "" {
+			certProblems = append(certProblems, status.Members[i].Name+" ("+problem+")")
 		}
-		if n := hosts[cl.Members[i].ID].Errors; n > 0 {
-			broken = append(broken, fmt.Sprintf("%s (%s)", cl.Members[i].Name, units.Count(n, "error")))
+		if n := hosts[status.Members[i].ID].Errors; n > 0 {
+			configErrors = append(configErrors, fmt.Sprintf("%s (%s)", status.Members[i].Name, units.Count(n, "error")))
 		}
 	}
-	if len(broken) > 0 {
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertConfig, Text: "The configuration files have errors, so changes to them are not active. Affected nodes: " + strings.Join(broken, ", ")})
+	if len(configErrors) > 0 {
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertConfig, Text: "The configuration files have errors, so changes to them are not active. Affected nodes: " + strings.Join(configErrors, ", ")})
 	}
-	if len(certificates) > 0 {
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertCertificate, Text: "The API certificate needs renewing on " + strings.Join(certificates, ", ")})
+	if len(certProblems) > 0 {
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertCertificate, Text: "The API certificate needs renewing on " + strings.Join(certProblems, ", ")})
 	}
-	if cl.Voters > 2 && cl.CanLose == 0 { // of two, none may ever fail: that is no news
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertQuorum, Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s", cl.Voters, gone(&cl))})
+	// A cluster of two can never lose a node, so that is not worth an alert.
+	if status.Voters > 2 && status.CanLose == 0 {
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertQuorum, Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s", status.Voters, unreachableSuffix(&status))})
 	}
 	if problem := w.Salt(); problem != "" {
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "No machine can be reached: " + problem})
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "No machine can be reached: " + problem})
 	}
 	if w.Retention != nil {
 		for _, warning := range w.Retention() {
 			warning.Text = "History: " + warning.Text
-			all = append(all, warning)
+			alerts = append(alerts, warning)
 		}
 	}
-	return all
+	return alerts
 }
 
-// gone names the members that don't answer.
-func gone(cl *api.Cluster) string {
+// unreachableSuffix returns a suffix for the quorum alert that lists the unreachable members, or "" if there are none.
+func unreachableSuffix(status *api.Cluster) string {
 	var names []string
-	for i := range cl.Members {
-		if cl.Members[i].State == "unreachable" {
-			names = append(names, cl.Members[i].Name)
+	for i := range status.Members {
+		if status.Members[i].State == "unreachable" {
+			names = append(names, status.Members[i].Name)
 		}
 	}
 	if len(names) == 0 {
@@ -170,27 +179,28 @@ func gone(cl *api.Cluster) string {
 	return ": " + strings.Join(names, ", ") + " does not answer"
 }
 
-// forgottenOf gives the maintenances that seem forgotten: without an end, and on for a day. Single machines in the files are meant to stay
-// there, and so are jobs that somebody paused.
-func forgottenOf(v *fsm.View, now time.Time) (all []saltpeter.Alert) {
-	for _, win := range v.Windows() {
-		if win.Pause || win.End() != 0 || win.File && win.Scope == saltpeter.ScopeMachine || now.Sub(time.UnixMilli(win.FromMillis)) < forgotten || len(all) == maxShown {
+// forgottenWindowAlerts returns an alert for each maintenance window that has no end time and has been active for a
+// day. It ignores paused jobs and the windows for single machines in the configuration files, because those are meant
+// to last.
+func forgottenWindowAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
+	for _, window := range view.Windows() {
+		if window.Pause || window.End() != 0 || window.File && window.Scope == saltpeter.ScopeMachine || now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge || len(alerts) == maxWindowAlerts {
 			continue
 		}
-		name := win.Scope.String()
-		if win.Name != "" {
-			name += " " + win.Name
+		name := window.Scope.String()
+		if window.Name != "" {
+			name += " " + window.Name
 		}
-		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s", name, time.UnixMilli(win.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
-		if win.File {
+		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s", name, time.UnixMilli(window.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
+		if window.File {
 			text += " in the configuration files"
-		} else if win.Actor != "" {
-			text += ", by " + win.Actor
+		} else if window.Actor != "" {
+			text += ", by " + window.Actor
 		}
-		if win.Reason != "" {
-			text += fmt.Sprintf(" (%s)", win.Reason)
+		if window.Reason != "" {
+			text += fmt.Sprintf(" (%s)", window.Reason)
 		}
-		all = append(all, saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: name, Text: text})
+		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertMaintenance, Name: name, Text: text})
 	}
-	return all
+	return alerts
 }

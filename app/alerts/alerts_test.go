@@ -16,19 +16,19 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// What is wrong with a cluster is told with the names of the nodes, and why.
-func TestWhatIsWrongIsTold(t *testing.T) {
+// Each alert about the cluster names the affected nodes and the cause.
+func TestDetectProblems(t *testing.T) {
 	member := func(id, state string) api.ClusterMember {
 		return api.ClusterMember{Member: api.Member{ID: id, Name: "sp-" + id}, State: state}
 	}
 	var cl api.Cluster
 	var hosts map[string]health.Host
-	salt := ""
-	w := Watch{Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return cl, hosts }, Salt: func() string { return salt }}
+	saltProblem := ""
+	w := Watch{Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return cl, hosts }, Salt: func() string { return saltProblem }}
 	for _, test := range []struct {
 		voters, canLose int
 		hosts           map[string]health.Host
-		salt            string
+		saltProblem     string
 		kind            saltpeter.AlertKind
 		text            string
 	}{
@@ -41,8 +41,8 @@ func TestWhatIsWrongIsTold(t *testing.T) {
 		{3, 1, nil, "refused", saltpeter.AlertSalt, "No machine can be reached: refused"},
 	} {
 		cl = api.Cluster{Voters: test.voters, CanLose: test.canLose, Members: []api.ClusterMember{member("1", "leader"), member("2", "follower"), member("3", "unreachable")}}
-		hosts, salt = test.hosts, test.salt
-		got := w.wrong(t.Context())
+		hosts, saltProblem = test.hosts, test.saltProblem
+		got := w.detectProblems(t.Context())
 		if test.text == "" && len(got) == 0 {
 			continue
 		}
@@ -52,44 +52,46 @@ func TestWhatIsWrongIsTold(t *testing.T) {
 	}
 }
 
-// term has what a leader proposes applied.
-type term struct{ m *apptest.Store }
+// storeProposer is a commit.Term that applies commands directly to a store.
+type storeProposer struct{ store *apptest.Store }
 
-func (l term) Propose(_ context.Context, _ cluster.Priority, c fsm.Command) (any, error) {
-	return l.m.Do(c), nil
+func (p storeProposer) Propose(_ context.Context, _ cluster.Priority, c fsm.Command) (any, error) {
+	return p.store.Do(c), nil
 }
 
-// watched has a leader look after a cluster of which people are told.
-func watched(t *testing.T, salt func() string, jobs ...*saltpeter.Job) (m *apptest.Store, end func()) {
-	m = apptest.NewStore(t, nil)
-	m.Activate(jobs...)
+// startWatch runs a Watch in the background, on a new store with the given jobs and a notification channel. Call stop
+// to end it.
+func startWatch(t *testing.T, saltProblem func() string, jobs ...*saltpeter.Job) (store *apptest.Store, stop func()) {
+	store = apptest.NewStore(t, nil)
+	store.Activate(jobs...)
 	settings := saltpeter.DefaultSettings()
 	settings.Notify = []string{"ops"}
 	encoded, err := json.Marshal(settings)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Do(&fsm.Rules2{})
-	m.Do(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: m.View().Revision().Jobs, Settings: encoded})
+	store.Do(&fsm.Rules2{})
+	store.Do(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
 	w := Watch{
-		State: m.Store, Wall: time.Now, Salt: salt,
+		State: store.Store, Wall: time.Now, Salt: saltProblem,
 		Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return api.Cluster{}, nil },
 	}
-	ctx, stop := context.WithCancel(t.Context())
-	go w.Lead(ctx, term{m})
-	return m, func() { stop(); synctest.Wait() }
+	ctx, cancel := context.WithCancel(t.Context())
+	go w.Lead(ctx, storeProposer{store})
+	return store, func() { cancel(); synctest.Wait() }
 }
 
-// People hear of what lasts, and of its end once that lasts: a node that is started anew, or well for a moment, is no news.
-func TestOnlyWhatLastsIsTold(t *testing.T) {
+// An alert is raised only when a problem persists, and cleared only when the recovery persists. A restart or a brief
+// recovery causes no notification.
+func TestWatchDebouncesAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var down atomic.Bool // no machine can be reached
-		m, end := watched(t, func() string { return map[bool]string{true: "refused"}[down.Load()] })
-		defer end()
+		store, stop := startWatch(t, func() string { return map[bool]string{true: "refused"}[down.Load()] })
+		defer stop()
 		for _, step := range []struct {
-			down  bool
-			lasts time.Duration
-			told  bool // in the end
+			down      bool
+			duration  time.Duration
+			wantAlert bool // at the end of the step
 		}{
 			{true, 50 * time.Second, false},
 			{false, 30 * time.Second, false},
@@ -101,26 +103,26 @@ func TestOnlyWhatLastsIsTold(t *testing.T) {
 			{false, 30 * time.Second, false},
 		} {
 			down.Store(step.down)
-			time.Sleep(step.lasts)
+			time.Sleep(step.duration)
 			synctest.Wait()
-			if got := standing(m.View()); (len(got) == 1) != step.told {
-				t.Errorf("down %t for %s: people are told of %v", step.down, step.lasts, got)
+			if got := activeClusterAlerts(store.View()); (len(got) == 1) != step.wantAlert {
+				t.Errorf("down %t for %s: people are told of %v", step.down, step.duration, got)
 			}
 		}
 	})
 }
 
-// A maintenance that nobody ends is told after a day, and a run when it is late.
-func TestTimeThatHasPassedIsTold(t *testing.T) {
+// A run is reported when it is late, and a maintenance window without an end time after one day.
+func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := apptest.Job("j")
 		j.Notify, j.FinishWithin = []string{"ops"}, time.Hour
-		m, end := watched(t, func() string { return "" }, j)
-		defer end()
-		m.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		store, stop := startWatch(t, func() string { return "" }, j)
+		defer stop()
+		store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		now := time.Now()
 		for name, until := range map[string]int64{"db": 0, "web": now.Add(48 * time.Hour).UnixMilli()} {
-			m.Do(&fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: name, FromMillis: now.UnixMilli(), UntilMillis: until, Reason: "disks"}})
+			store.Do(&fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: name, FromMillis: now.UnixMilli(), UntilMillis: until, Reason: "disks"}})
 		}
 		for _, step := range []struct {
 			after time.Duration
@@ -134,7 +136,7 @@ func TestTimeThatHasPassedIsTold(t *testing.T) {
 			time.Sleep(time.Until(now.Add(step.after)))
 			synctest.Wait()
 			got := ""
-			m.View().Alerts(func(a saltpeter.JobAlert) bool {
+			store.View().Alerts(func(a saltpeter.JobAlert) bool {
 				got += a.Job + " " + string(a.Kind)
 				if a.Job == "" {
 					got += " " + a.Name + ": " + a.Text
@@ -149,17 +151,17 @@ func TestTimeThatHasPassedIsTold(t *testing.T) {
 	})
 }
 
-func TestHistoryWarningIsRaisedAtOnce(t *testing.T) {
+func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		noProblem := func() string { return "" }
-		m, end := watched(t, noProblem)
-		end()
+		store, stop := startWatch(t, noProblem)
+		stop()
 		w := Watch{
 			Wall: time.Now, Salt: noProblem,
 			Cluster:   func(context.Context) (api.Cluster, map[string]health.Host) { return api.Cluster{}, nil },
 			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
 		}
-		if got := w.look(t.Context(), m.View(), nil); len(got) != 1 {
+		if got := w.nextAlerts(t.Context(), store.View(), nil); len(got) != 1 {
 			t.Errorf("the first check raises %+v", got)
 		}
 	})

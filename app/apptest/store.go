@@ -1,4 +1,5 @@
-// Package apptest is what tests of package app and those below it share: a state machine that needs no cluster.
+// Package apptest provides [Store], a state machine that works without a cluster, for the tests of package app and its
+// subpackages. It starts no goroutines.
 package apptest
 
 import (
@@ -24,66 +25,67 @@ type Store struct {
 	index uint64
 }
 
-// NewStore gives one that is closed with the test. Changed, if not nil, is told of what applies change.
+// NewStore returns a Store that is closed when the test ends. If changed is not nil, it is called with the changes of
+// each applied command.
 func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
 	return NewStoreWith(t, fsm.Options{Changed: changed})
 }
 
-// NewStoreWith is NewStore with other options. Its files are in memory.
+// NewStoreWith is like NewStore, but takes custom options. The store's files are always kept in memory.
 func NewStoreWith(t testing.TB, opts fsm.Options) *Store {
 	opts.FS, opts.Dir = outlog.NewLossy(1), "/d"
-	m := &Store{t: t, Store: fsm.New(opts)}
+	s := &Store{t: t, Store: fsm.New(opts)}
 	t.Cleanup(func() {
-		if err := m.Close(); err != nil {
+		if err := s.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	return m
+	return s
 }
 
-// Do applies a command that is not refused, and gives its result.
-func (m *Store) Do(c fsm.Command) any {
-	m.t.Helper()
-	got := m.apply(c)
-	if r, refused := got.(*fsm.Refusal); refused {
-		m.t.Fatalf("%T: %+v", c, r)
+// Do applies cmd and returns its result. It fails the test if the command is rejected.
+func (s *Store) Do(cmd fsm.Command) any {
+	s.t.Helper()
+	result := s.apply(cmd)
+	if rejection, rejected := result.(*fsm.Refusal); rejected {
+		s.t.Fatalf("%T: %+v", cmd, rejection)
 	}
-	return got
+	return result
 }
 
-func (m *Store) apply(c fsm.Command) any {
-	m.t.Helper()
-	b, err := fsm.Encode(fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "tester"}, c)
+func (s *Store) apply(cmd fsm.Command) any {
+	s.t.Helper()
+	b, err := fsm.Encode(fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "tester"}, cmd)
 	if err != nil {
-		m.t.Fatal(err)
+		s.t.Fatal(err)
 	}
-	m.index++
-	got, ok := m.Apply(&raft.Log{Index: m.index, Term: 1, Data: entry.Append(nil, b)}).([]any)
-	if !ok || len(got) != 1 {
-		m.t.Fatalf("%T: %v", c, m.Err())
+	s.index++
+	result, ok := s.Apply(&raft.Log{Index: s.index, Term: 1, Data: entry.Append(nil, b)}).([]any)
+	if !ok || len(result) != 1 {
+		s.t.Fatalf("%T: %v", cmd, s.Err())
 	}
-	return got[0]
+	return result[0]
 }
 
-// Propose commits a command that fits into an entry.
-func (m *Store) Propose(_ context.Context, _ cluster.Priority, b []byte) (cluster.Result, error) {
+// Propose decodes and applies a command. Like a real cluster, it rejects a command that is too large for a log entry.
+func (s *Store) Propose(_ context.Context, _ cluster.Priority, b []byte) (cluster.Result, error) {
 	if len(b) > cluster.MaxCommand {
 		return cluster.Result{}, fmt.Errorf("propose %d bytes: %w", len(b), cluster.ErrTooLarge)
 	}
-	_, c, err := fsm.Decode(b)
+	_, cmd, err := fsm.Decode(b)
 	if err != nil {
 		return cluster.Result{}, err
 	}
-	return cluster.Result{Value: m.apply(c)}, nil
+	return cluster.Result{Value: s.apply(cmd)}, nil
 }
 
-// Members gives none.
-func (m *Store) Members() []cluster.Member { return nil }
+// Members returns nil, because a Store has no cluster.
+func (s *Store) Members() []cluster.Member { return nil }
 
-// HoldMembers runs f for a cluster without members.
-func (m *Store) HoldMembers(_ context.Context, f func([]cluster.Member) error) error { return f(nil) }
+// HoldMembers calls f with an empty list of members.
+func (s *Store) HoldMembers(_ context.Context, f func([]cluster.Member) error) error { return f(nil) }
 
-// Job is a job that is due at every full minute, on all machines.
+// Job returns a job that runs on all machines at the start of every minute.
 func Job(name string) *saltpeter.Job {
 	return &saltpeter.Job{
 		Name: name, Targets: []string{"*"}, TargetType: "glob", UseWrapper: true, Start: saltpeter.StartClaim, OutputLimit: 1 << 20,
@@ -91,34 +93,35 @@ func Job(name string) *saltpeter.Job {
 	}
 }
 
-// Activate makes these jobs the configuration; they must come sorted.
-func (m *Store) Activate(jobs ...*saltpeter.Job) {
-	m.t.Helper()
+// Activate activates a configuration with the given jobs and the default settings. The jobs must be sorted by name.
+func (s *Store) Activate(jobs ...*saltpeter.Job) {
+	s.t.Helper()
 	conf := &fsm.ApplyConfig{ID: "1", Last: true}
 	for _, j := range jobs {
 		enc, err := j.Encode()
 		if err != nil {
-			m.t.Fatal(err)
+			s.t.Fatal(err)
 		}
-		m.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
+		s.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
 		conf.Jobs = append(conf.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)})
 	}
 	settings, err := json.Marshal(saltpeter.DefaultSettings())
 	if err != nil {
-		m.t.Fatal(err)
+		s.t.Fatal(err)
 	}
 	conf.Settings = settings
-	m.Do(conf)
+	s.Do(conf)
 }
 
-// Grant starts the first run, by hand, and has a wrapper with nonce 1 win it on machine m.
-func (m *Store) Grant(job string) saltpeter.TargetRef {
-	m.t.Helper()
-	m.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
-	m.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
-	l := m.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
+// Grant starts a manual run of job on machine "m", gives the grant to a wrapper with nonce 1, and returns the target.
+// It must be the store's first run.
+func (s *Store) Grant(job string) saltpeter.TargetRef {
+	s.t.Helper()
+	s.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
+	s.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+	launch := s.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := saltpeter.TargetRef{Run: 1}
-	m.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: "m", BootID: "b"}}})
+	s.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
+		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}}})
 	return ref
 }

@@ -1,7 +1,8 @@
-// Package backup saves the replicated state to a file and restores it from one, as the API asks for it.
+// Package backup implements the API requests that save the replicated state to a file and restore it. Its main type is
+// [Backups]. It starts no goroutines.
 //
-// It owns no goroutine. A restore changes nothing before its last command: a backup is checked as a whole first, and one that every member can't
-// apply is refused, since that member would halt.
+// A restore changes nothing until its last command is applied. The whole backup is validated first. It is rejected if
+// any member's version can't apply it, because that member would halt.
 package backup
 
 import (
@@ -28,50 +29,51 @@ import (
 )
 
 const (
-	// restoreSpool is what files are called that are on their way into the replicated state.
-	restoreSpool = "restore-*.tmp"
-	// restoredWait is how long a restore waits for the members that answer.
-	restoredWait = 10 * time.Second
-	restoredLook = 100 * time.Millisecond
+	// spoolPattern is the name pattern of the temporary files that hold a backup while it is being restored.
+	spoolPattern = "restore-*.tmp"
+	// applyTimeout is how long a restore waits for the responding members to apply it.
+	applyTimeout      = 10 * time.Second
+	applyPollInterval = 100 * time.Millisecond
 )
 
-// Cluster is what backups need of the cluster's node.
+// Cluster is the part of cluster.Node that Backups needs.
 type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
 }
 
-// Backups saves and restores.
+// Backups saves backups of the replicated state and restores them.
 type Backups struct {
-	Dir    string // for what is on its way
-	Serves bool   // this node is a working member
+	Dir    string // directory for temporary files
+	Serves bool   // this node is a working member of a cluster
 	State  *fsm.Store
 	Roster commit.Roster
 	Peers  *peer.Client
 	Node   Cluster
-	// Applied asks all members at once, and gives by id the last entry that each has applied who answers.
+	// Applied queries all members concurrently. It returns the last applied index of each member that responds, by node
+	// ID.
 	Applied func(context.Context) map[string]uint64
-	// Room asks them how many bytes they can store.
+	// Room queries all members and returns how many more bytes each can store, by node ID.
 	Room func(context.Context) map[string]uint64
-	// OwnRoom is the same for this node alone.
+	// OwnRoom returns how many more bytes this node can store.
 	OwnRoom func() uint64
 	Wall    func() time.Time
 	Log     *slog.Logger
-	// FileSettings returns the settings in this node's files. If it is nil, the active ones are used.
+	// FileSettings returns the settings in this node's configuration files. If it is nil, the active settings are used.
 	FileSettings func() saltpeter.Settings
 }
 
-// Tidy removes what a crash left of backups that were being restored. It comes before all else that a node does with its disk, which they
-// may have filled.
+// Tidy removes the temporary files that a crash during a restore left in dir. A node must call it before any other use
+// of its disk, because those files may have filled the disk.
 func Tidy(dir string) error {
-	names, err := filepath.Glob(filepath.Join(dir, restoreSpool))
+	names, err := filepath.Glob(filepath.Join(dir, spoolPattern))
 	for _, name := range names {
 		err = errors.Join(err, os.Remove(name))
 	}
 	return err
 }
 
-// Save writes the replicated state as it is after a barrier, or as this node knows it.
+// Save writes a backup of the replicated state to w. It first waits for a barrier, unless opts.Stale is set.
 func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) error {
 	if !b.Serves {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster: it has nothing to save")
@@ -89,16 +91,17 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 	return err
 }
 
-// Restore checks a backup as a whole, then puts it in the place of the replicated state.
-func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, opts api.RestoreOptions) (api.Restored, error) {
+// Restore reads a backup from r, validates all of it, and then replaces the replicated state with it.
+func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reader, opts api.RestoreOptions) (api.Restored, error) {
 	if !b.Serves {
 		return api.Restored{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster").WithHint("start a cluster with: spctl cluster init")
 	}
 	if err := b.Peers.Barrier(ctx); err != nil {
 		return api.Restored{}, err
 	}
-	epoch := b.State.View().Epoch() // before the backup is taken, which may be slow
-	file, err := os.CreateTemp(b.Dir, restoreSpool)
+	// Read the epoch before receiving the backup, which may be slow.
+	epoch := b.State.View().Epoch()
+	file, err := os.CreateTemp(b.Dir, spoolPattern)
 	if err != nil {
 		return api.Restored{}, fmt.Errorf("keep the backup: %w", err)
 	}
@@ -107,65 +110,67 @@ func (b *Backups) Restore(ctx context.Context, by saltpeter.Actor, r io.Reader, 
 		_ = os.Remove(file.Name())
 	}()
 	var preview fsm.BackupPreview
-	files := *b.State.View().Settings()
+	settings := *b.State.View().Settings()
 	if b.FileSettings != nil {
-		files = b.FileSettings()
+		settings = b.FileSettings()
 	}
-	about, totals, err := takeBackup(r, &spool{File: file, room: b.OwnRoom}, func(record [][]byte) (err error) {
-		preview, err = fsm.PreviewBackup(record, files, b.Wall().UnixMilli())
+	about, totals, err := receiveBackup(r, &spoolFile{File: file, freeSpace: b.OwnRoom}, func(stateParts [][]byte) (err error) {
+		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
 		return err
 	})
 	if err != nil {
 		return api.Restored{}, err
 	}
-	v := b.State.View()
-	if !about.Output { // its runs get back only the output that the cluster still has
-		gone := max(preview.Output-v.OutputBytes(), 0)
-		preview.Deletes.Output = max(preview.Deletes.Output-gone, 0)
+	view := b.State.View()
+	// The backup has no output, so its runs get back only the output that the cluster still stores.
+	if !about.Output {
+		missingBytes := max(preview.Output-view.OutputBytes(), 0)
+		preview.Deletes.Output = max(preview.Deletes.Output-missingBytes, 0)
 	}
-	out := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: v.ClusterID(), Before: v.Index(), Epoch: v.Epoch(),
-		Members: len(b.Node.Members()), Unfinished: v.UnfinishedCount(),
+	result := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: view.ClusterID(), Before: view.Index(), Epoch: view.Epoch(),
+		Members: len(b.Node.Members()), Unfinished: view.UnfinishedCount(),
 		Deletes: api.Deletion(preview.Deletes), Pushed: preview.Pushed}
-	used := preview.Used
-	if about.Cluster != v.ClusterID() && !opts.Foreign {
-		return out, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s", about.Cluster, v.ClusterID()).
+	newestCode := preview.Used
+	if about.Cluster != view.ClusterID() && !opts.Foreign {
+		return result, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s", about.Cluster, view.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
-	if err := commit.Lagging(b.Node.Members(), v.Nodes(), b.Roster.ID, used, commit.CommandName(used)); err != nil { // that member would halt at the change
-		return out, err
+	// A member that does not support the backup's commands would halt when it applies the restore.
+	if err := commit.Lagging(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, commit.CommandName(newestCode)); err != nil {
+		return result, err
 	}
-	if err := b.checkRoom(ctx, file); err != nil {
-		return out, err
+	if err := b.checkDiskSpace(ctx, file); err != nil {
+		return result, err
 	}
 	if opts.DryRun {
-		return out, nil
+		return result, nil
 	}
-	got, err := b.restore(ctx, by, file, epoch, fsm.Restore{ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign})
+	restored, err := b.commitRestore(ctx, actor, file, epoch, fsm.Restore{ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign})
 	if err != nil {
-		return out, err
+		return result, err
 	}
-	b.Log.Warn("restored from a backup", "actor", by.Name, "index", about.Index, "epoch", got.Epoch)
-	out.Epoch, out.Index, out.Ended, out.LeftOut = got.Epoch, got.Index, got.Ended, got.LeftOut
-	out.Reached = b.countApplied(ctx, got.Index)
-	return out, nil
+	b.Log.Warn("restored from a backup", "actor", actor.Name, "index", about.Index, "epoch", restored.Epoch)
+	result.Epoch, result.Index, result.Ended, result.LeftOut = restored.Epoch, restored.Index, restored.Ended, restored.LeftOut
+	result.Reached = b.waitForApplied(ctx, restored.Index)
+	return result, nil
 }
 
-// takeBackup keeps a backup in a file while it is checked, and passes its record to check. The cluster knows
-// nothing of it yet.
-func takeBackup(r io.Reader, file io.Writer, check func([][]byte) error) (backupfile.About, backupfile.Totals, error) {
-	var record [][]byte
+// receiveBackup copies a backup from r to file while validating it, and passes the parts that hold the replicated state
+// to check. It commits nothing.
+func receiveBackup(r io.Reader, file io.Writer, check func([][]byte) error) (backupfile.About, backupfile.Totals, error) {
+	var stateParts [][]byte
 	about, totals, err := backupfile.Read(io.TeeReader(r, file), func(kind backupfile.Kind, body []byte) error {
 		if kind == backupfile.KindRecord {
-			record = append(record, append([]byte(nil), body...))
+			stateParts = append(stateParts, append([]byte(nil), body...))
 		}
 		return nil
 	})
 	if err == nil {
-		err = check(record)
+		err = check(stateParts)
 	}
 	switch {
 	case err == nil:
-	case errors.Is(err, errNoRoom):
+	case errors.Is(err, errDiskFull):
 		err = saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).WithHint("make room on this node, or ask another; nothing was changed")
 	case errors.Is(err, backupfile.ErrNewer), errors.Is(err, fsm.ErrNewer):
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
@@ -177,36 +182,37 @@ func takeBackup(r io.Reader, file io.Writer, check func([][]byte) error) (backup
 	return about, totals, err
 }
 
-// restore commits a checked backup part by part, then the change itself. Until the last step nothing changes; a restore that
-// ends before it leaves parts behind that the next one drops. One that was asked for in an earlier epoch is refused: another was
-// active since.
-func (b *Backups) restore(ctx context.Context, by saltpeter.Actor, file *os.File, epoch uint64, whole fsm.Restore) (fsm.Restored, error) {
+// commitRestore commits a validated backup part by part, and then commits final, which replaces the state. Nothing
+// changes before that last step. An interrupted restore leaves parts behind, which the next restore discards. The parts
+// are rejected if epoch is no longer current, because the cluster was restored or recovered in the meantime.
+func (b *Backups) commitRestore(ctx context.Context, actor saltpeter.Actor, file *os.File, epoch uint64, final fsm.Restore) (fsm.Restored, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return fsm.Restored{}, fmt.Errorf("read the backup again: %w", err)
 	}
 	part := 0
 	_, _, err := backupfile.Read(file, func(kind backupfile.Kind, body []byte) error {
-		_, err := commit.AtLeader[fsm.PartTaken](ctx, b.Peers, by, &fsm.RestorePart{ID: whole.ID, Part: part, Kind: kind, Data: body, Epoch: epoch})
+		_, err := commit.AtLeader[fsm.PartTaken](ctx, b.Peers, actor, &fsm.RestorePart{ID: final.ID, Part: part, Kind: kind, Data: body, Epoch: epoch})
 		part++
 		return err
 	})
 	if err != nil {
 		return fsm.Restored{}, err
 	}
-	return commit.AtLeader[fsm.Restored](ctx, b.Peers, by, &whole)
+	return commit.AtLeader[fsm.Restored](ctx, b.Peers, actor, &final)
 }
 
-// countApplied waits until all members have applied an entry, or the time for it is over, and gives how many have.
-func (b *Backups) countApplied(ctx context.Context, index uint64) int {
-	until := time.Now().Add(restoredWait)
+// waitForApplied waits up to applyTimeout until all responding members have applied the entry at index. It returns the
+// number of members that have applied it.
+func (b *Backups) waitForApplied(ctx context.Context, index uint64) int {
+	deadline := time.Now().Add(applyTimeout)
 	for {
-		answers, done := b.Applied(ctx), 0
-		for _, applied := range answers {
+		appliedByNode, done := b.Applied(ctx), 0
+		for _, applied := range appliedByNode {
 			if applied >= index {
 				done++
 			}
 		}
-		if done == len(answers) || time.Now().After(until) || !sleep.For(ctx, restoredLook) {
+		if done == len(appliedByNode) || time.Now().After(deadline) || !sleep.For(ctx, applyPollInterval) {
 			return done
 		}
 	}

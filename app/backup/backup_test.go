@@ -20,111 +20,111 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// node is one that leads; the others only have a record.
-type node struct {
+// fakeNode is the leader, "a", of a two-node cluster. The other member, "b", exists only as a node record.
+type fakeNode struct {
 	*apptest.Store
 	*Backups
-	handlers peer.Handlers
-	room     map[string]uint64 // 1 GiB each, unless a test says otherwise
+	handlers  peer.Handlers
+	freeSpace map[string]uint64 // by node ID; 1 GiB each by default
 }
 
-func (n *node) Call(ctx context.Context, _ cluster.Priority, kind byte, req any, _ func() ([]byte, error)) (any, error) {
+func (n *fakeNode) Call(ctx context.Context, _ cluster.Priority, kind byte, req any, _ func() ([]byte, error)) (any, error) {
 	return n.handlers.ServeLeader(ctx, kind, req)
 }
 
-func (n *node) Ask(context.Context, string, cluster.Priority, byte, []byte) ([]byte, error) {
+func (n *fakeNode) Ask(context.Context, string, cluster.Priority, byte, []byte) ([]byte, error) {
 	return nil, cluster.ErrUnknown
 }
 
-func (n *node) Barrier(context.Context) (uint64, error) { return n.AppliedIndex(), nil }
-func (n *node) Status() cluster.Status                  { return cluster.Status{Term: 1} }
+func (n *fakeNode) Barrier(context.Context) (uint64, error) { return n.AppliedIndex(), nil }
+func (n *fakeNode) Status() cluster.Status                  { return cluster.Status{Term: 1} }
 
-func (n *node) Members() []cluster.Member {
+func (n *fakeNode) Members() []cluster.Member {
 	return []cluster.Member{{ID: "a", Self: true, Leader: true}, {ID: "b"}}
 }
 
-func newNode(t *testing.T) *node {
+func newFakeNode(t *testing.T) *fakeNode {
 	t.Helper()
-	n := &node{Store: apptest.NewStore(t, nil), room: map[string]uint64{"a": 1 << 30, "b": 1 << 30}}
+	n := &fakeNode{Store: apptest.NewStore(t, nil), freeSpace: map[string]uint64{"a": 1 << 30, "b": 1 << 30}}
 	roster := commit.Roster{ID: "a", Name: "n-a", State: n.Store.Store}
 	c := &commit.Committer{Roster: roster, Members: n, Proposer: n, Wall: time.Now}
 	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{peer.Change: peer.AsLeader(c.Answer)}, nil)
 	n.Backups = &Backups{Dir: t.TempDir(), Serves: true, State: n.Store.Store, Roster: roster, Peers: peer.NewClient(n, func() error { return nil }), Node: n,
 		Applied: func(context.Context) map[string]uint64 { return map[string]uint64{"a": n.AppliedIndex()} },
-		Room:    func(context.Context) map[string]uint64 { return n.room }, OwnRoom: func() uint64 { return n.room["a"] }, Wall: time.Now, Log: slog.New(slog.DiscardHandler)}
+		Room:    func(context.Context) map[string]uint64 { return n.freeSpace }, OwnRoom: func() uint64 { return n.freeSpace["a"] }, Wall: time.Now, Log: slog.New(slog.DiscardHandler)}
 	n.Do(&fsm.InitCluster{ClusterID: "c"})
 	return n
 }
 
-// introduce has the other member say what it knows.
-func (n *node) introduce(commands int) {
-	n.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: "b", Name: "n-b", Commands: commands, Envelope: fsm.Known().Envelope, Snapshot: fsm.Known().Snapshot}})
+// setPeerVersion records that the other member supports commands up to newestCode.
+func (n *fakeNode) setPeerVersion(newestCode int) {
+	n.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: "b", Name: "n-b", Commands: newestCode, Envelope: fsm.Known().Envelope, Snapshot: fsm.Known().Snapshot}})
 }
 
-// What the backup's cluster had used is refused while a member does not know it, before anything of it is in the log: that member
-// would halt.
-func TestABackupWaitsForEveryMember(t *testing.T) {
-	n := newNode(t)
-	n.introduce(int(fsm.NewestCode))
+// If the backup uses commands that a member does not support, the restore is rejected before anything is written to the
+// log. Otherwise that member would halt.
+func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
+	n := newFakeNode(t)
+	n.setPeerVersion(int(fsm.NewestCode))
 	n.Do(&fsm.PutToken{Token: saltpeter.Token{Name: "ann", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}})
-	by := saltpeter.Actor{Name: "ann"}
+	actor := saltpeter.Actor{Name: "ann"}
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	n.introduce(int(fsm.BaseCode))
+	n.setPeerVersion(int(fsm.BaseCode))
 	index := n.AppliedIndex()
-	for _, dry := range []bool{true, false} {
-		_, err := n.Backups.Restore(t.Context(), by, bytes.NewReader(saved.Bytes()), api.RestoreOptions{DryRun: dry})
+	for _, dryRun := range []bool{true, false} {
+		_, err := n.Backups.Restore(t.Context(), actor, bytes.NewReader(saved.Bytes()), api.RestoreOptions{DryRun: dryRun})
 		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || n.AppliedIndex() != index {
-			t.Errorf("dry %t: %v", dry, err)
+			t.Errorf("dry %t: %v", dryRun, err)
 		}
 	}
-	n.introduce(int(fsm.NewestCode))
-	got, err := n.Backups.Restore(t.Context(), by, &saved, api.RestoreOptions{})
+	n.setPeerVersion(int(fsm.NewestCode))
+	got, err := n.Backups.Restore(t.Context(), actor, &saved, api.RestoreOptions{})
 	if err != nil || got.Reached != 1 || got.Epoch != n.View().Epoch() {
 		t.Errorf("when all know it: %+v, %v", got, err)
 	}
 }
 
-// A restore for which any node has no room is refused before it begins, and so is the question whether it would work.
-func TestARestoreNeedsRoomOnEveryNode(t *testing.T) {
-	n := newNode(t)
-	n.introduce(int(fsm.NewestCode))
+// If any node is short of disk space, both a restore and its dry run are rejected before anything is committed.
+func TestRestoreNeedsDiskSpaceOnEveryNode(t *testing.T) {
+	n := newFakeNode(t)
+	n.setPeerVersion(int(fsm.NewestCode))
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	index := n.AppliedIndex()
-	for short, want := range map[string]string{"a": "has no room for the backup", "b": "n-b has"} {
-		n.room = map[string]uint64{"a": 1 << 30, "b": 1 << 30}
-		n.room[short] = uint64(saved.Len())
-		for _, dry := range []bool{true, false} {
-			_, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, bytes.NewReader(saved.Bytes()), api.RestoreOptions{DryRun: dry})
+	for fullNode, want := range map[string]string{"a": "has no room for the backup", "b": "n-b has"} {
+		n.freeSpace = map[string]uint64{"a": 1 << 30, "b": 1 << 30}
+		n.freeSpace[fullNode] = uint64(saved.Len())
+		for _, dryRun := range []bool{true, false} {
+			_, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, bytes.NewReader(saved.Bytes()), api.RestoreOptions{DryRun: dryRun})
 			if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), want) || n.AppliedIndex() != index {
-				t.Errorf("no room on %s, dry %t: %v", short, dry, err)
+				t.Errorf("no room on %s, dry %t: %v", fullNode, dryRun, err)
 			}
 		}
 	}
 }
 
-func TestWhatACrashLeftIsRemoved(t *testing.T) {
+func TestLeftoverRestoreFilesAreRemoved(t *testing.T) {
 	dir := t.TempDir()
-	left := filepath.Join(dir, "restore-123.tmp")
-	if err := os.WriteFile(left, []byte("x"), 0o600); err != nil {
+	leftover := filepath.Join(dir, "restore-123.tmp")
+	if err := os.WriteFile(leftover, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := Tidy(dir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(left); !os.IsNotExist(err) {
-		t.Errorf("%s is there still: %v", left, err)
+	if _, err := os.Stat(leftover); !os.IsNotExist(err) {
+		t.Errorf("%s is there still: %v", leftover, err)
 	}
 }
 
 func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 	const size = 50_000
-	n, empty := newNode(t), newNode(t)
+	n, empty := newFakeNode(t), newFakeNode(t)
 	n.Activate(apptest.Job("j"))
 	updates := []saltpeter.Update{
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, size)}, {Kind: saltpeter.UpdateResult, Seq: 2},
@@ -134,15 +134,15 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	for into, hasOutput := range map[*node]bool{n: true, empty: false} {
-		into.introduce(int(fsm.NewestCode))
-		into.FileSettings = func() saltpeter.Settings {
+	for target, hasOutput := range map[*fakeNode]bool{n: true, empty: false} {
+		target.setPeerVersion(int(fsm.NewestCode))
+		target.FileSettings = func() saltpeter.Settings {
 			settings := saltpeter.DefaultSettings()
 			settings.OutputTotal = 1000
 			return settings
 		}
 		backup := bytes.NewReader(saved.Bytes())
-		got, err := into.Backups.Restore(t.Context(), saltpeter.Actor{}, backup, api.RestoreOptions{DryRun: true})
+		got, err := target.Backups.Restore(t.Context(), saltpeter.Actor{}, backup, api.RestoreOptions{DryRun: true})
 		if err != nil || (got.Deletes.Output > 0) != hasOutput {
 			t.Errorf("the cluster has the output: %t; deletes %+v, %v", hasOutput, got.Deletes, err)
 		}
@@ -150,8 +150,8 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 }
 
 func TestRestoreDryRunEstimatesWithFileSettings(t *testing.T) {
-	n := newNode(t)
-	n.introduce(int(fsm.NewestCode))
+	n := newFakeNode(t)
+	n.setPeerVersion(int(fsm.NewestCode))
 	n.Activate(apptest.Job("j"))
 	for _, key := range []string{"a", "b", "c"} {
 		started := n.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}})

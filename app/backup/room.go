@@ -14,50 +14,51 @@ import (
 )
 
 const (
-	// roomFactor is how much room a restore takes on each node, in sizes of the backup: in the log, in the files of output, and in the next
-	// snapshot.
-	roomFactor = 3
-	// spoolLook is after how many bytes a backup that comes in has its room looked at again.
-	spoolLook = 4 << 20
+	// restoreSpaceFactor is the disk space that a restore needs on each node, as a multiple of the backup's size. The
+	// data is stored in the Raft log, in the output segments and in the next snapshot.
+	restoreSpaceFactor = 3
+	// spaceCheckBytes is the number of bytes of an incoming backup that are written between checks of the free space.
+	spaceCheckBytes = 4 << 20
 )
 
-var errNoRoom = errors.New("the disk of this node has no room for the backup")
+var errDiskFull = errors.New("the disk of this node has no room for the backup")
 
-// spool is the file of a backup that comes in. It takes no more than the disk can bear.
-type spool struct {
+// spoolFile is the temporary file for an incoming backup. Writes fail with errDiskFull before the disk fills up.
+type spoolFile struct {
 	*os.File
-	room func() uint64
-	left int // bytes until the next look
+	freeSpace       func() uint64
+	bytesUntilCheck int
 }
 
 // Write implements io.Writer.
-func (s *spool) Write(p []byte) (int, error) {
-	if s.left -= len(p); s.left < 0 {
-		if s.room() < spoolLook {
-			return 0, errNoRoom
+func (s *spoolFile) Write(p []byte) (int, error) {
+	if s.bytesUntilCheck -= len(p); s.bytesUntilCheck < 0 {
+		if s.freeSpace() < spaceCheckBytes {
+			return 0, errDiskFull
 		}
-		s.left = spoolLook
+		s.bytesUntilCheck = spaceCheckBytes
 	}
 	return s.File.Write(p)
 }
 
-// checkRoom refuses a backup for which a member that answers has no room: it would end at the full disk.
-func (b *Backups) checkRoom(ctx context.Context, file *os.File) error {
+// checkDiskSpace returns an error if a responding member does not have enough free space to restore the backup in file.
+// Such a member would exit when its disk fills up.
+func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 	info, err := file.Stat()
 	if err != nil {
 		return fmt.Errorf("inspect the backup: %w", err)
 	}
-	need := roomFactor * uint64(info.Size())
-	room := b.Room(ctx)
-	var short []string
-	for _, id := range slices.Sorted(maps.Keys(room)) {
-		if room[id] < need {
-			short = append(short, fmt.Sprintf("%s has %s", b.Roster.NameOf(id), units.ShowSize(int64(room[id]))))
+	need := restoreSpaceFactor * uint64(info.Size())
+	freeByNode := b.Room(ctx)
+	var shortages []string
+	for _, id := range slices.Sorted(maps.Keys(freeByNode)) {
+		if freeByNode[id] < need {
+			shortages = append(shortages, fmt.Sprintf("%s has %s", b.Roster.NameOf(id), units.ShowSize(int64(freeByNode[id]))))
 		}
 	}
-	if len(short) == 0 {
+	if len(shortages) == 0 {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "this restore needs about %s on each node: %s", units.ShowSize(int64(need)), strings.Join(short, ", ")).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "this restore needs about %s on each node: %s", units.ShowSize(int64(need)), strings.Join(shortages, ", ")).
 		WithHint("make room there; nothing was changed")
 }

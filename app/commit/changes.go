@@ -8,68 +8,71 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Changes collects what applies changed, for one goroutine that tells the parts: the state machine must not wait.
+// Changes accumulates changes of the replicated state, so that a separate goroutine can deliver them to the node's
+// components. That way the state machine never waits for a component.
 type Changes struct {
 	wake chan struct{}
 
-	mu      sync.Mutex // guards the following
-	pending fsm.Change
-	moved   chan struct{} // closed at the next change
-	begun   chan struct{} // closed when the next epoch begins
+	mu         sync.Mutex // guards the fields below
+	pending    fsm.Change
+	nextChange chan struct{} // closed on the next change
+	nextEpoch  chan struct{} // closed when the next epoch begins
 }
 
-// NewChanges gives one that has seen none.
+// NewChanges returns a Changes with nothing pending.
 func NewChanges() *Changes {
-	return &Changes{wake: make(chan struct{}, 1), moved: make(chan struct{}), begun: make(chan struct{})}
+	return &Changes{wake: make(chan struct{}, 1), nextChange: make(chan struct{}), nextEpoch: make(chan struct{})}
 }
 
-// Note takes a change. Raft's goroutine calls it after every entry.
-func (c *Changes) Note(ch fsm.Change) {
+// Note adds change to the pending changes. Raft's apply goroutine calls it after every entry.
+func (c *Changes) Note(change fsm.Change) {
 	c.mu.Lock()
-	c.pending.Runs = append(c.pending.Runs, ch.Runs...)
-	c.pending.Kills = append(c.pending.Kills, ch.Kills...)
-	c.pending.Plan = c.pending.Plan || ch.Plan
-	c.pending.Epoch = c.pending.Epoch || ch.Epoch
+	c.pending.Runs = append(c.pending.Runs, change.Runs...)
+	c.pending.Kills = append(c.pending.Kills, change.Kills...)
+	c.pending.Plan = c.pending.Plan || change.Plan
+	c.pending.Epoch = c.pending.Epoch || change.Epoch
 	c.mu.Unlock()
 	sleep.Wake(c.wake)
 }
 
-func (c *Changes) collect() fsm.Change {
+// takePending returns and clears the pending changes. It also wakes the waiters of Next and, after a new epoch, those
+// of NextEpoch.
+func (c *Changes) takePending() fsm.Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ch := c.pending
+	change := c.pending
 	c.pending = fsm.Change{}
-	close(c.moved)
-	c.moved = make(chan struct{})
-	if ch.Epoch {
-		close(c.begun)
-		c.begun = make(chan struct{})
+	close(c.nextChange)
+	c.nextChange = make(chan struct{})
+	if change.Epoch {
+		close(c.nextEpoch)
+		c.nextEpoch = make(chan struct{})
 	}
-	return ch
+	return change
 }
 
-// NextEpoch gives a channel that is closed when the next epoch begins.
+// NextEpoch returns a channel that is closed when the next epoch begins.
 func (c *Changes) NextEpoch() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.begun
+	return c.nextEpoch
 }
 
-// Next gives a channel that is closed at the next change.
+// Next returns a channel that is closed on the next change of the replicated state.
 func (c *Changes) Next() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.moved
+	return c.nextChange
 }
 
-// Deliver has tell told of all changes until ctx ends, of several at once if they come fast.
-func (c *Changes) Deliver(ctx context.Context, tell func(fsm.Change)) error {
+// Deliver calls notify with all changes until ctx is done. Changes that arrive close together are merged into one call.
+func (c *Changes) Deliver(ctx context.Context, notify func(fsm.Change)) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-c.wake:
 		}
-		tell(c.collect())
+		notify(c.takePending())
 	}
 }

@@ -12,75 +12,79 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Proposer is what the leader's work needs of the cluster.
+// Proposer proposes an encoded command to the Raft log. cluster.Node implements it.
 type Proposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error)
 }
 
-// Members is who is in the cluster. While f runs, none comes in.
+// Members lists the cluster's members. HoldMembers prevents new members from joining while f runs.
 type Members interface {
 	Members() []cluster.Member
 	HoldMembers(ctx context.Context, f func(members []cluster.Member) error) error
 }
 
-// retryUnknown is how long to wait before a command whose outcome is unknown is proposed again.
-const retryUnknown = 50 * time.Millisecond
+// retryDelay is how long to wait before proposing a command again after an unknown outcome.
+const retryDelay = 50 * time.Millisecond
 
-// Committer has commands committed, which only a leader can.
+// Committer commits commands to the replicated state. It works only while this node is the leader.
 type Committer struct {
 	Roster   Roster
 	Members  Members
 	Proposer Proposer
 	Wall     func() time.Time
-	// Claimed is told of runs that were claimed, and when: Unix milliseconds. May be nil.
+	// Claimed, if not nil, is called after claims are committed, with the current time in Unix milliseconds.
 	Claimed func(millis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult)
 }
 
 func (c *Committer) view() *fsm.View { return c.Roster.State.View() }
 
-// Propose commits one command. When its outcome is unknown, the very same bytes are proposed again until ctx ends: every
-// command is idempotent. A refusal comes back as an error.
+// Propose commits cmd and returns its result. If the outcome is unknown, it proposes the same bytes again until ctx is
+// done, which is safe because every command is idempotent. If the state machine rejects the command, Propose returns
+// the rejection as an error.
 func (c *Committer) Propose(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
-	if err := c.beginRules(ctx, env, cmd); err != nil {
+	if err := c.activateRulesFor(ctx, env, cmd); err != nil {
 		return nil, err
 	}
 	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().Used() {
-		return c.proposeFirst(ctx, prio, env, cmd)
+		return c.proposeFirstUse(ctx, prio, env, cmd)
 	}
 	return c.commit(ctx, prio, env, cmd)
 }
 
-// commit proposes a command that every member knows. One that was proposed with an unknown outcome stays in doubt, whatever the
-// next try comes to.
+// commit proposes a command that all members are known to support, and retries while the outcome is unknown. Once an
+// attempt has had an unknown outcome, an error from a later attempt also wraps cluster.ErrUnknown, because the earlier
+// attempt may still be committed.
 func (c *Committer) commit(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
-	b, err := fsm.Encode(env, cmd)
+	encoded, err := fsm.Encode(env, cmd)
 	if err != nil {
 		return nil, err
 	}
-	for doubtful := false; ; doubtful = true {
-		res, err := c.Proposer.Propose(ctx, prio, b)
+	for retried := false; ; retried = true {
+		res, err := c.Proposer.Propose(ctx, prio, encoded)
 		if err == nil {
-			if r, refused := res.Value.(*fsm.Refusal); refused {
-				return nil, r.AsError()
+			if rejection, rejected := res.Value.(*fsm.Refusal); rejected {
+				return nil, rejection.AsError()
 			}
 			return res.Value, nil
 		}
 		if unknown := errors.Is(err, cluster.ErrUnknown); !unknown || ctx.Err() != nil {
-			if doubtful && !unknown {
+			if retried && !unknown {
 				err = fmt.Errorf("%w after the first try: %w", cluster.ErrUnknown, err)
 			}
 			return nil, fmt.Errorf("propose command %d: %w", cmd.Code(), err)
 		}
-		sleep.For(ctx, retryUnknown)
+		sleep.For(ctx, retryDelay)
 	}
 }
 
-// LeaderEnv is the envelope of what a leader does by itself: a later one's commands end it.
+// LeaderEnv returns the envelope for a command that the leader issues on its own. The command is fenced by term, so it
+// is rejected once a later leader has committed a command.
 func (c *Committer) LeaderEnv(term uint64) fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Term: term, Actor: "schedule", Origin: "node " + c.Roster.Name}
 }
 
-// WrapperEnv is the envelope of what wrappers say. It is not fenced by a term: that stays true whoever commits it.
+// WrapperEnv returns the envelope for a report from a wrapper. It is not fenced by a term, because the report stays
+// true no matter which leader commits it.
 func (c *Committer) WrapperEnv() fsm.Envelope {
 	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Origin: "node " + c.Roster.Name}
 }

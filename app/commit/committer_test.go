@@ -15,12 +15,12 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-func TestSplitByKeepsOrderAndBounds(t *testing.T) {
+func TestSplitKeepsOrderAndSizeLimit(t *testing.T) {
 	var list []int
 	for i := range 1000 {
 		list = append(list, i)
 	}
-	size := func(int) int { return maxPart / 10 }
+	size := func(int) int { return maxPartBytes / 10 }
 	next := 0
 	for _, part := range Split(list, size) {
 		if len(part) > 10 {
@@ -36,31 +36,32 @@ func TestSplitByKeepsOrderAndBounds(t *testing.T) {
 	if next != len(list) {
 		t.Fatalf("%d of %d came out", next, len(list))
 	}
-	if parts := Split([]int{1}, func(int) int { return 2 * maxPart }); len(parts) != 1 {
+	if parts := Split([]int{1}, func(int) int { return 2 * maxPartBytes }); len(parts) != 1 {
 		t.Fatalf("one that is too large: %v", parts)
 	}
 }
 
-// answers gives its errors one after the other.
-type answers []error
+// scriptedProposer is a Proposer that returns the listed errors in order.
+type scriptedProposer []error
 
-func (p *answers) Propose(context.Context, cluster.Priority, []byte) (cluster.Result, error) {
+func (p *scriptedProposer) Propose(context.Context, cluster.Priority, []byte) (cluster.Result, error) {
 	err := (*p)[0]
 	*p = (*p)[1:]
 	return cluster.Result{}, err
 }
 
-// A command that may have been committed by its first try is not told as one that was not, whatever becomes of the next.
-func TestDoubtOutlivesTheNextTry(t *testing.T) {
+// If the first attempt may have been committed, the error must still report an unknown outcome, however the retry
+// fails.
+func TestProposeKeepsUnknownOutcomeAfterRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := apptest.NewStore(t, nil)
+		store := apptest.NewStore(t, nil)
 		for _, last := range []error{cluster.ErrNotLeader, cluster.ErrClosed} {
 			for _, first := range []error{nil, cluster.ErrUnknown} {
-				p := answers{last}
+				p := scriptedProposer{last}
 				if first != nil {
-					p = answers{first, first, last}
+					p = scriptedProposer{first, first, last}
 				}
-				_, err := committerOf(m, &p).Propose(t.Context(), cluster.High, fsm.Envelope{}, &fsm.LiftWindow{})
+				_, err := newTestCommitter(store, &p).Propose(t.Context(), cluster.High, fsm.Envelope{}, &fsm.LiftWindow{})
 				if !errors.Is(err, last) || errors.Is(err, cluster.ErrUnknown) != (first != nil) || len(p) != 0 {
 					t.Errorf("%v, then %v: %v", first, last, err)
 				}
@@ -69,30 +70,30 @@ func TestDoubtOutlivesTheNextTry(t *testing.T) {
 	})
 }
 
-// What goes over the link between nodes stays as it was: an array of who asks, the command's number and the command.
-func TestRequestsOnTheLink(t *testing.T) {
-	by, cmd := saltpeter.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: saltpeter.ScopeJob, Name: "j"}
-	b, err := cbor.Marshal(Request{by: by, command: cmd})
+// The encoding between nodes must not change. It is an array of the actor, the command's code and the command.
+func TestRequestWireFormat(t *testing.T) {
+	actor, cmd := saltpeter.Actor{Name: "ann"}, &fsm.LiftWindow{Scope: saltpeter.ScopeJob, Name: "j"}
+	b, err := cbor.Marshal(Request{actor: actor, command: cmd})
 	if err != nil {
 		t.Fatal(err)
 	}
-	var sent []cbor.RawMessage
-	if err := cbor.Unmarshal(b, &sent); err != nil || len(sent) != 3 {
-		t.Fatalf("%d parts, %v", len(sent), err)
+	var fields []cbor.RawMessage
+	if err := cbor.Unmarshal(b, &fields); err != nil || len(fields) != 3 {
+		t.Fatalf("%d parts, %v", len(fields), err)
 	}
 	var got Request
-	if err := cbor.Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, Request{by: by, command: cmd}) {
+	if err := cbor.Unmarshal(b, &got); err != nil || !reflect.DeepEqual(got, Request{actor: actor, command: cmd}) {
 		t.Errorf("%+v, %v", got, err)
 	}
-	newer, err := cbor.Marshal(sentRequest{By: by, Code: 250, Body: sent[2]})
+	newer, err := cbor.Marshal(wireRequest{By: actor, Code: 250, Body: fields[2]})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := cbor.Unmarshal(newer, &got); err != nil {
 		t.Fatal(err)
 	}
-	m := apptest.NewStore(t, nil)
-	if _, err := committerOf(m, m).Answer(t.Context(), got); !errors.Is(err, ErrTooOld) {
+	store := apptest.NewStore(t, nil)
+	if _, err := newTestCommitter(store, store).Answer(t.Context(), got); !errors.Is(err, ErrTooOld) {
 		t.Errorf("a command of a newer program: %v", err)
 	}
 }

@@ -10,8 +10,8 @@ import (
 
 func TestContract(t *testing.T) {
 	contract.TestLeader(t, func(t *testing.T, j *saltpeter.Job) (contract.Leader, func() contract.View) {
-		m := apptest.NewStore(t, nil)
-		m.Activate(j)
-		return committerOf(m, m).Leadership(1), func() contract.View { return m.View() }
+		store := apptest.NewStore(t, nil)
+		store.Activate(j)
+		return newTestCommitter(store, store).Leadership(1), func() contract.View { return store.View() }
 	})
 }

@@ -1,10 +1,11 @@
-// Package commit writes to the replicated state. A [Committer] proposes commands where this node leads, [AtLeader] has the leader do it from
-// any node, and [Leadership] is what the scheduler writes in one term.
+// Package commit writes to the replicated state. A [Committer] proposes commands while this node is the leader.
+// [AtLeader] sends a command to the leader from any node. [Leadership] is the scheduler's write access for one term.
 //
-// A command whose outcome is unknown is proposed again, as the very same bytes, until its context ends: so every command must be
-// idempotent. What one leadership decides by itself is fenced by its term, what wrappers and people say is not. A command that is new in this
-// version is refused until every member knows it ([ErrTooOld]), since one that doesn't would halt on it.
+// A command with an unknown outcome is proposed again, byte for byte, until its context is done, so every command must
+// be idempotent. Commands that the leader issues on its own are fenced by its term. Commands from wrappers and users
+// are not. A command that is new in this version is rejected with [ErrTooOld] until all members support it, because an
+// older member would halt on it.
 //
-// [Changes] tells the parts of a node what was applied. The package starts goroutines only for claims that are proposed together, and waits
-// for them.
+// [Changes] notifies the node's components of applied changes. The package starts goroutines only to propose claims
+// concurrently, and waits for them.
 package commit

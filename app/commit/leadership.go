@@ -14,57 +14,64 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Term is what parts that work while this node leads write with: a Leadership.
+// Term proposes commands within one leader term. Components that run only on the leader write through it. [Leadership]
+// implements it.
 type Term interface {
-	Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error)
+	Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error)
 }
 
-// Leadership writes what the leader decides in one term: every command is fenced by it. It is the scheduler's Record.
+// Leadership commits the leader's decisions during one term, and fences each command by that term. It implements
+// scheduler.ReplicatedState.
 type Leadership struct {
 	committer *Committer
 	term      uint64
 }
 
-// Leadership gives the one of a term.
+// Leadership returns a Leadership for the given term.
 func (c *Committer) Leadership(term uint64) *Leadership { return &Leadership{c, term} }
 
-// Term is that of Raft.
+// Term returns the Raft term of this leadership.
 func (l *Leadership) Term() uint64 { return l.term }
 
-// Env is the envelope of this leadership's commands.
+// Env returns the envelope for this leadership's commands.
 func (l *Leadership) Env() fsm.Envelope { return l.committer.LeaderEnv(l.term) }
 
-// Propose commits a command of this leadership. That it is over is said in the scheduler's words.
-func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error) {
-	got, err := l.committer.Propose(ctx, prio, l.Env(), c)
+// Propose commits cmd, fenced by this leadership's term. It returns scheduler.ErrNotLeading if this node is no longer
+// the leader.
+func (l *Leadership) Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error) {
+	result, err := l.committer.Propose(ctx, prio, l.Env(), cmd)
 	if errors.Is(err, cluster.ErrNotLeader) {
 		return nil, scheduler.ErrNotLeading
 	}
-	return got, err
+	return result, err
 }
 
-// View implements scheduler.Record, as do the methods that follow.
+// View returns the current view of the replicated state.
 func (l *Leadership) View() scheduler.View { return l.committer.view() }
 
-// Claim splits the claims so that each command fits into an entry. The commands go out together: one after the other each
-// would wait behind the work for the runs that those before it have begun. Only where a job has several claims do they go in
-// order, since the claim of a later time decides the earlier one too.
+// Claim commits claims and returns their results in the same order. It splits them so that each command fits into a log
+// entry.
+//
+// The commands are normally proposed concurrently. Otherwise each one would queue behind the work for the runs that the
+// earlier ones started. If a job has several claims, the commands are proposed in order, because claiming a later tick
+// also decides the earlier ticks.
 func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error) {
-	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 }) // digest, ticks and CBOR's overhead
+	// The 80 bytes cover the digest, the ticks and CBOR's overhead.
+	parts := Split(claims, func(c saltpeter.Claim) int { return len(c.Job) + 80 })
 	results := make([][]saltpeter.ClaimResult, len(parts))
-	claim := func(ctx context.Context, i int) error {
-		got, err := l.Propose(ctx, cluster.High, &fsm.ClaimRuns{Claims: parts[i]})
+	proposePart := func(ctx context.Context, i int) error {
+		result, err := l.Propose(ctx, cluster.High, &fsm.ClaimRuns{Claims: parts[i]})
 		if err == nil {
-			results[i] = got.(fsm.Claimed).Results
-			if told := l.committer.Claimed; told != nil {
-				told(l.committer.Wall().UnixMilli(), parts[i], results[i])
+			results[i] = result.(fsm.Claimed).Results
+			if onClaimed := l.committer.Claimed; onClaimed != nil {
+				onClaimed(l.committer.Wall().UnixMilli(), parts[i], results[i])
 			}
 		}
 		return err
 	}
-	if !eachJobOnce(claims) {
+	if !hasDistinctJobs(claims) {
 		for i := range parts {
-			if err := claim(ctx, i); err != nil {
+			if err := proposePart(ctx, i); err != nil {
 				return nil, err
 			}
 		}
@@ -72,7 +79,7 @@ func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]sal
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range parts {
-		g.Go(func() error { return claim(ctx, i) })
+		g.Go(func() error { return proposePart(ctx, i) })
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
@@ -80,7 +87,7 @@ func (l *Leadership) Claim(ctx context.Context, claims []saltpeter.Claim) ([]sal
 	return slices.Concat(results...), nil
 }
 
-func eachJobOnce(claims []saltpeter.Claim) bool {
+func hasDistinctJobs(claims []saltpeter.Claim) bool {
 	seen := make(map[string]bool, len(claims))
 	for i := range claims {
 		if seen[claims[i].Job] {
@@ -91,7 +98,7 @@ func eachJobOnce(claims []saltpeter.Claim) bool {
 	return true
 }
 
-// Retry writes down that runs are tried again.
+// Retry commits a new attempt for each of the given runs.
 func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	for _, part := range Split(runs, func(uint64) int { return 9 }) {
 		if _, err := l.Propose(ctx, cluster.High, &fsm.RetryRuns{Runs: part}); err != nil {
@@ -101,7 +108,7 @@ func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 	return nil
 }
 
-// SetTargets writes down which machines a run is for.
+// SetTargets commits the machines of a run, in several parts if necessary.
 func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.Resolved) error {
 	attempt := uuid.New()
 	parts := Split(machines, func(m saltpeter.Resolved) int { return len(m.Machine) + 8 })
@@ -120,27 +127,28 @@ func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []salt
 	return nil
 }
 
-// LaunchBatch writes down that wrappers are about to be started.
+// LaunchBatch records that the wrappers of a batch are about to be started, and returns the launch.
 func (l *Leadership) LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
-	return l.launched(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
+	return l.proposeLaunch(ctx, &fsm.LaunchBatch{Run: run, Batch: batch})
 }
 
-// ExecuteBatch writes down that Salt is about to run the command itself.
+// ExecuteBatch records that Salt is about to run a batch's command without a wrapper, and returns the launch.
 func (l *Leadership) ExecuteBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error) {
-	return l.launched(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
+	return l.proposeLaunch(ctx, &fsm.ExecuteBatch{Run: run, Batch: batch})
 }
 
-func (l *Leadership) launched(ctx context.Context, c fsm.Command) (*saltpeter.Launch, error) {
-	got, err := l.Propose(ctx, cluster.Normal, c)
+func (l *Leadership) proposeLaunch(ctx context.Context, cmd fsm.Command) (*saltpeter.Launch, error) {
+	result, err := l.Propose(ctx, cluster.Normal, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return got.(fsm.BatchLaunched).Launch, nil
+	return result.(fsm.BatchLaunched).Launch, nil
 }
 
-// Report is not fenced by the term: what came back stays true whoever commits it.
+// Report commits the output and results of targets. It is not fenced by the term, because a report stays true no matter
+// which leader commits it.
 func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) error {
-	for _, part := range Split(reports, sizeOfReport) {
+	for _, part := range Split(reports, estimateReportSize) {
 		if _, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnv(), &fsm.Report{Reports: part}); err != nil {
 			return err
 		}
@@ -148,15 +156,16 @@ func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) err
 	return nil
 }
 
-func sizeOfReport(rep saltpeter.Report) int {
+func estimateReportSize(report saltpeter.Report) int {
 	n := 80
-	for i := range rep.Updates {
-		n += 80 + len(rep.Updates[i].Data) + len(rep.Updates[i].Text)
+	for i := range report.Updates {
+		n += 80 + len(report.Updates[i].Data) + len(report.Updates[i].Text)
 	}
 	return n
 }
 
-// EndTargets ends targets as the leader judges them. While older nodes are left, machines that are no targets count as not started.
+// EndTargets ends targets in the states that the leader has determined. Until all members support the unmatched state,
+// it records such targets as not started.
 func (l *Leadership) EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error {
 	if !l.committer.view().Follows(fsm.CodeRules2) {
 		ends = slices.Clone(ends)
@@ -180,7 +189,8 @@ func (l *Leadership) EndRun(ctx context.Context, run uint64, state saltpeter.Run
 	return err
 }
 
-// PullMarks moves the time up to which jobs were claimed.
+// PullMarks lowers to tick the high-water mark of every job whose mark is later than tick. This undoes the effect of a
+// clock that was ahead.
 func (l *Leadership) PullMarks(ctx context.Context, tick int64) error {
 	_, err := l.Propose(ctx, cluster.Normal, &fsm.PullMarks{To: tick})
 	return err

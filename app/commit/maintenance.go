@@ -10,55 +10,57 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// maintained is one thing that the files put under maintenance.
-type maintained struct {
+// maintenanceEntry is a machine, group or job, or the whole cluster, that the configuration files put under
+// maintenance.
+type maintenanceEntry struct {
 	scope saltpeter.Scope
 	name  string
 }
 
-func (m maintained) size() int { return len(m.name) + 4 }
+func (e maintenanceEntry) encodedSize() int { return len(e.name) + 4 }
 
-// listMaintained lists what files put under maintenance by name.
-func listMaintained(fm saltpeter.FileMaintenance) (list []maintained) {
-	for _, some := range []struct {
+// maintenanceEntries returns an entry for each machine, group and job in fm. It ignores fm.Global.
+func maintenanceEntries(fm saltpeter.FileMaintenance) (entries []maintenanceEntry) {
+	for _, scoped := range []struct {
 		scope saltpeter.Scope
 		names []string
 	}{{saltpeter.ScopeMachine, fm.Machines}, {saltpeter.ScopeGroup, fm.Groups}, {saltpeter.ScopeJob, fm.Jobs}} {
-		for _, name := range some.names {
-			list = append(list, maintained{some.scope, name})
+		for _, name := range scoped.names {
+			entries = append(entries, maintenanceEntry{scoped.scope, name})
 		}
 	}
-	return list
+	return entries
 }
 
-// addTo puts it where it belongs.
-func (m maintained) addTo(fm *saltpeter.FileMaintenance) {
-	switch m.scope {
+// addTo adds the entry to the field of fm that matches its scope.
+func (e maintenanceEntry) addTo(fm *saltpeter.FileMaintenance) {
+	switch e.scope {
 	case saltpeter.ScopeMachine:
-		fm.Machines = append(fm.Machines, m.name)
+		fm.Machines = append(fm.Machines, e.name)
 	case saltpeter.ScopeGroup:
-		fm.Groups = append(fm.Groups, m.name)
+		fm.Groups = append(fm.Groups, e.name)
 	case saltpeter.ScopeJob:
-		fm.Jobs = append(fm.Jobs, m.name)
+		fm.Jobs = append(fm.Jobs, e.name)
 	case saltpeter.ScopeAll:
 		fm.Global = true
 	}
 }
 
-// Maintain makes what the files say of maintenance active, beside the files themselves: wildcards and groups as soon as every member
-// understands them, and anything while some file is broken. Where the files are not whole, nothing is lifted.
-func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, whole bool) error {
-	on, off := compareMaintained(l.committer.view().Windows(), m)
-	if !whole {
+// Maintain activates the maintenance from the configuration files, separately from the rest of the configuration. This
+// is needed for wildcards and groups, which apply only once all members support them, and for all maintenance while a
+// file has errors. If complete is false, m may be missing entries, so Maintain ends no maintenance.
+func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, complete bool) error {
+	on, off := diffMaintenance(l.committer.view().Windows(), m)
+	if !complete {
 		off = nil
 	}
-	for i, list := range [][]maintained{on, off} {
-		for _, some := range Split(list, maintained.size) {
-			c := &fsm.MaintainFiles{}
-			for _, one := range some {
-				one.addTo([]*saltpeter.FileMaintenance{&c.On, &c.Off}[i])
+	for i, entries := range [][]maintenanceEntry{on, off} {
+		for _, part := range Split(entries, maintenanceEntry.encodedSize) {
+			cmd := &fsm.MaintainFiles{}
+			for _, entry := range part {
+				entry.addTo([]*saltpeter.FileMaintenance{&cmd.On, &cmd.Off}[i])
 			}
-			if _, err := l.Propose(ctx, cluster.Normal, c); err != nil {
+			if _, err := l.Propose(ctx, cluster.Normal, cmd); err != nil {
 				return err
 			}
 		}
@@ -66,23 +68,24 @@ func (l *Leadership) Maintain(ctx context.Context, m saltpeter.FileMaintenance, 
 	return nil
 }
 
-// compareMaintained tells what the files ask for and is not active by them, and the other way round.
-func compareMaintained(windows []saltpeter.Window, m saltpeter.FileMaintenance) (on, off []maintained) {
-	active := map[maintained]bool{}
+// diffMaintenance compares m with the active windows that came from the configuration files. It returns the entries to
+// turn on and the entries to turn off.
+func diffMaintenance(windows []saltpeter.Window, m saltpeter.FileMaintenance) (on, off []maintenanceEntry) {
+	active := map[maintenanceEntry]bool{}
 	for i := range windows {
 		if w := &windows[i]; w.File && w.OffMillis == 0 && w.Pattern == saltpeter.IsPattern(w.Name) {
-			active[maintained{w.Scope, w.Name}] = true
+			active[maintenanceEntry{w.Scope, w.Name}] = true
 		}
 	}
-	asked := listMaintained(m)
+	wanted := maintenanceEntries(m)
 	if m.Global {
-		asked = append(asked, maintained{scope: saltpeter.ScopeAll})
+		wanted = append(wanted, maintenanceEntry{scope: saltpeter.ScopeAll})
 	}
-	for _, one := range asked {
-		if !active[one] {
-			on = append(on, one)
+	for _, entry := range wanted {
+		if !active[entry] {
+			on = append(on, entry)
 		}
-		delete(active, one)
+		delete(active, entry)
 	}
 	return on, slices.Collect(maps.Keys(active))
 }

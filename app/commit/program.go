@@ -17,28 +17,29 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// ErrTooOld is under the error of a command that some member's program does not know yet. Who has an older way to do the
-// same takes that; for the rest it can wait.
+// ErrTooOld is wrapped by the error for a command that some member's version does not support yet. Callers can fall
+// back to an older command if there is one, or try again after the upgrade.
 var ErrTooOld = errors.New("a member's program is too old")
 
-// Program is what a node's program says of itself.
+// Program describes the version and capabilities of a node's binary.
 type Program struct {
 	Version string           `cbor:"1,keyasint,omitempty"`
 	Knows   fsm.Capabilities `cbor:"2,keyasint,omitzero"`
 }
 
-// OwnProgram is that of this node.
+// OwnProgram returns the version and capabilities of this node's binary.
 func OwnProgram() Program {
 	return Program{Version: buildinfo.Version(), Knows: fsm.Known()}
 }
 
-// EncodeProgram gives OwnProgram as an applicant sends it.
+// EncodeProgram returns OwnProgram in the encoding that a joining node sends.
 func EncodeProgram() []byte {
-	b, _ := cbor.Marshal(OwnProgram()) // three numbers and a text: that always works
+	b, _ := cbor.Marshal(OwnProgram()) // encoding three numbers and a string can't fail
 	return b
 }
 
-// DecodeProgram reads what an applicant sent. One that can't be read is that of a program which knows the least.
+// DecodeProgram decodes the data that a joining node sent. For invalid data it returns the zero value, which has only
+// the base capabilities.
 func DecodeProgram(b []byte) (p Program) {
 	if cbor.Unmarshal(b, &p) != nil {
 		return Program{}
@@ -46,12 +47,13 @@ func DecodeProgram(b []byte) (p Program) {
 	return p
 }
 
-// Record is a node's record with what its program says.
+// Record returns a node record with the given ID and name, and with p's version and capabilities.
 func (p Program) Record(id, name string) fsm.NodeRecord {
 	return fsm.NodeRecord{ID: id, Name: name, Version: p.Version, Commands: p.Knows.Commands, Envelope: p.Knows.Envelope, Snapshot: p.Knows.Snapshot}
 }
 
-// Vet says why a program can't be that of a member: it would halt on the log.
+// Vet returns the reason why a node with version p can't become a member, or "" if it can. A version that does not
+// support all commands used so far would halt on the log.
 func (c *Committer) Vet(p Program) (reason string) {
 	if used := c.view().Used(); !p.Knows.Covers(used) {
 		return fmt.Sprintf("its program (version %s) is older than what this cluster uses: it knows commands up to %d, and %d was used; give it version %s or newer",
@@ -60,20 +62,22 @@ func (c *Committer) Vet(p Program) (reason string) {
 	return ""
 }
 
-// proposeFirst commits a command which this cluster has not used yet, if every member knows it. No member comes in meanwhile;
-// afterwards Vet lets in none that does not know it. Those without a vote count too, since they apply the same log.
-func (c *Committer) proposeFirst(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (got any, err error) {
-	if !fsm.Known().Covers(cmd.Code()) { // a build that lacks commands of its own source
-		return nil, tooOld(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
+// proposeFirstUse commits a command that this cluster has never used, provided that all members support it. Non-voters
+// are checked too, because they apply the same log. No member can join during the call, and afterwards Vet rejects
+// nodes that don't support the command.
+func (c *Committer) proposeFirstUse(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (result any, err error) {
+	// This happens in a build that leaves out some of the commands in its source.
+	if !fsm.Known().Covers(cmd.Code()) {
+		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
 	err = c.Members.HoldMembers(ctx, func(members []cluster.Member) error {
-		got, err = c.ProposeTo(ctx, members, prio, env, cmd)
+		result, err = c.ProposeTo(ctx, members, prio, env, cmd)
 		return err
 	})
-	return got, err
+	return result, err
 }
 
-// ProposeTo is Propose for who holds the members still.
+// ProposeTo is like Propose, for a caller that is already inside HoldMembers and passes the members that it got there.
 func (c *Committer) ProposeTo(ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
 	if cmd.Code() > c.view().Used() {
 		if err := Lagging(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code())); err != nil {
@@ -83,30 +87,33 @@ func (c *Committer) ProposeTo(ctx context.Context, members []cluster.Member, pri
 	return c.commit(ctx, prio, env, cmd)
 }
 
-// Lagging refuses what some member does not know, by the command that it came with and what the members have said of themselves. Who has
-// said nothing knows fsm.BaseCode.
-func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, what string) error {
+// Lagging returns an error that wraps ErrTooOld if a member other than self does not support the command with the given
+// code. feature describes the command, or the feature introduced with it, in the message. A member without a node
+// record is assumed to support only the commands up to fsm.BaseCode.
+func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string) error {
 	for _, m := range members {
-		rec := fsm.NodeRecord{Name: m.ID}
+		record := fsm.NodeRecord{Name: m.ID}
 		if i := slices.IndexFunc(records, func(n fsm.NodeRecord) bool { return n.ID == m.ID }); i >= 0 {
-			rec = records[i]
+			record = records[i]
 		}
-		if m.ID != self && !rec.Knowledge().Covers(code) {
-			return tooOld(rec.Name, rec.Version, what)
+		if m.ID != self && !record.Knowledge().Covers(code) {
+			return newTooOldError(record.Name, record.Version, feature)
 		}
 	}
 	return nil
 }
 
-// tooOld is the error about a node that doesn't know a command, a key or another thing that is new.
-func tooOld(node, version, what string) error {
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first", node, cmp.Or(version, "version unknown"), what).
+// newTooOldError returns the error for a node whose version does not support a command, configuration key or other new
+// feature.
+func newTooOldError(node, version, feature string) error {
+	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first", node, cmp.Or(version, "version unknown"), feature).
 		WithHint("spctl cluster status shows the versions; remove a node that is gone for good with: spctl cluster remove %s", node)
 	e.Err = ErrTooOld
 	return e
 }
 
-// CommandName is a command's name as the golden table has it, or its number.
+// CommandName returns the name of the command type with the given code, as listed in fsm's codes.golden. For an unknown
+// code it returns "command" and the number.
 func CommandName(code fsm.Code) string {
 	c, err := fsm.DecodeBody(code, []byte{0xa0})
 	if err != nil {

@@ -11,22 +11,22 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-func TestACommandWaitsForEveryMember(t *testing.T) {
+func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 	members := []cluster.Member{{ID: "1", Voter: true, Self: true}, {ID: "2", Voter: true}, {ID: "3"}}
 	next := int(fsm.BaseCode) + 1
-	knows := func(id, name string, commands int) fsm.NodeRecord {
+	record := func(id, name string, commands int) fsm.NodeRecord {
 		return fsm.NodeRecord{ID: id, Name: name, Version: "1." + id, Commands: commands, Envelope: 1, Snapshot: 1}
 	}
 	for name, test := range map[string]struct {
 		records []fsm.NodeRecord
 		want    string
 	}{
-		"all know it":              {[]fsm.NodeRecord{knows("2", "sp-2", next), knows("3", "sp-3", next+1)}, ""},
-		"a voter's is older":       {[]fsm.NodeRecord{knows("2", "sp-2", next-1), knows("3", "sp-3", next)}, "node sp-2 (1.2) doesn't know"},
-		"one without a vote":       {[]fsm.NodeRecord{knows("2", "sp-2", next), knows("3", "sp-3", next-1)}, "node sp-3 (1.3) doesn't know"},
-		"a voter without a record": {[]fsm.NodeRecord{knows("3", "sp-3", next)}, "node 2 (version unknown) doesn't know"},
-		"who is no member":         {[]fsm.NodeRecord{knows("2", "sp-2", next), knows("3", "sp-3", next), knows("4", "sp-4", 1)}, ""},
-		"this node's own record":   {[]fsm.NodeRecord{knows("1", "sp-1", 1), knows("2", "sp-2", next), knows("3", "sp-3", next)}, ""},
+		"all know it":              {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next+1)}, ""},
+		"a voter's is older":       {[]fsm.NodeRecord{record("2", "sp-2", next-1), record("3", "sp-3", next)}, "node sp-2 (1.2) doesn't know"},
+		"one without a vote":       {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next-1)}, "node sp-3 (1.3) doesn't know"},
+		"a voter without a record": {[]fsm.NodeRecord{record("3", "sp-3", next)}, "node 2 (version unknown) doesn't know"},
+		"who is no member":         {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next), record("4", "sp-4", 1)}, ""},
+		"this node's own record":   {[]fsm.NodeRecord{record("1", "sp-1", 1), record("2", "sp-2", next), record("3", "sp-3", next)}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := Lagging(members, test.records, "1", fsm.Code(next), "a thing")
@@ -43,18 +43,18 @@ func TestACommandWaitsForEveryMember(t *testing.T) {
 	}
 }
 
-// An operator who searches for the error finds the page about upgrades.
-func TestTheErrorOfAnUpgradeIsDocumented(t *testing.T) {
+// An operator who searches for the error message must find the page about upgrades.
+func TestTooOldErrorIsDocumented(t *testing.T) {
 	page, err := os.ReadFile("../../docs/changes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if said := tooOld("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error(); !strings.Contains(string(page), said) {
-		t.Errorf("docs/changes.md lacks: %s", said)
+	if message := newTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error(); !strings.Contains(string(page), message) {
+		t.Errorf("docs/changes.md lacks: %s", message)
 	}
 }
 
-func TestAnApplicantSaysWhatItKnows(t *testing.T) {
+func TestVersionInfoRoundTrip(t *testing.T) {
 	if got := DecodeProgram(EncodeProgram()); got != OwnProgram() || got.Knows != fsm.Known() {
 		t.Errorf("%+v", got)
 	}

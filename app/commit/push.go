@@ -13,45 +13,48 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// LastPart is what makes a configuration active that a person brings, from any node: the scheduler's Apply takes it as it takes a Revision.
+// LastPart is the final part of a configuration that a user pushed through any node. Committing it activates the
+// configuration. The scheduler's Apply accepts it in the same way as a Revision.
 type LastPart struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
 
-// Push has the leader make a configuration of a person active. Definitions and all parts but the last only wait in the replicated state, whoever leads: so a
-// large one needs no large message, and is active as a whole or not at all. Repeated with the same ID, it is made once.
-func Push(ctx context.Context, c *peer.Client, by saltpeter.Actor, v *fsm.View, rev *Revision) error {
-	names, missing, err := definitions(v, rev.Files.Jobs)
+// Push activates a user's configuration through the leader. The job definitions and all parts except the last are only
+// staged in the replicated state, which works across leader changes. So a large configuration needs no large message,
+// and becomes active completely or not at all. Repeating a push with the same ID activates it only once.
+func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.View, rev *Revision) error {
+	digests, missing, err := prepareDefinitions(view, rev.Files.Jobs)
 	if err != nil {
 		return err
 	}
-	parts, err := revisionParts(rev, names, false)
+	parts, err := splitRevision(rev, digests, false)
 	if err != nil {
 		return err
 	}
-	before, last := parts[:len(parts)-1], parts[len(parts)-1]
-	if err := askToBegin(ctx, c, by, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
+	staged, last := parts[:len(parts)-1], parts[len(parts)-1]
+	if err := requestRules(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
 		return err
 	}
-	for _, put := range missing {
-		if _, err := AtLeader[fsm.Done](ctx, c, by, put); err != nil {
+	for _, cmd := range missing {
+		if _, err := AtLeader[fsm.Done](ctx, c, actor, cmd); err != nil {
 			return err
 		}
 	}
-	for _, part := range before {
-		if _, err := AtLeader[fsm.Done](ctx, c, by, part); err != nil {
+	for _, part := range staged {
+		if _, err := AtLeader[fsm.Done](ctx, c, actor, part); err != nil {
 			return err
 		}
 	}
-	_, _, err = peer.AskLeaderUntilKnown[fsm.Done](ctx, c, peer.FinishPush, LastPart{By: by, Part: last})
+	_, _, err = peer.AskLeaderUntilKnown[fsm.Done](ctx, c, peer.FinishPush, LastPart{By: actor, Part: last})
 	return err
 }
 
-// FinishPush takes last parts where this node leads. A leadership that has not quite begun, or is over, hands them to the next.
+// FinishPush returns the leader's handler for the last part of a push. If this node has not started leading yet or has
+// already stopped, the handler returns cluster.ErrNotLeader, so that the request is retried on the next leader.
 func FinishPush(s *scheduler.Scheduler) func(context.Context, LastPart) (fsm.Done, error) {
-	return func(ctx context.Context, p LastPart) (fsm.Done, error) {
-		err := s.Apply(ctx, &p)
+	return func(ctx context.Context, req LastPart) (fsm.Done, error) {
+		err := s.Apply(ctx, &req)
 		if err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
 			err = fmt.Errorf("%w: %s", cluster.ErrNotLeader, err.Error())
 		}
@@ -59,13 +62,13 @@ func FinishPush(s *scheduler.Scheduler) func(context.Context, LastPart) (fsm.Don
 	}
 }
 
-// finish makes what was pushed active, in the name of who pushed it.
-func (l *Leadership) finish(ctx context.Context, p *LastPart, now time.Time) error {
-	if p.Part == nil {
+// finishPush commits the last part of a push on behalf of the user who pushed it.
+func (l *Leadership) finishPush(ctx context.Context, req *LastPart, now time.Time) error {
+	if req.Part == nil {
 		return errors.New("a push without its last part")
 	}
-	env := l.committer.envOf(p.By)
+	env := l.committer.actorEnv(req.By)
 	env.Term, env.Millis = l.term, now.UnixMilli()
-	_, err := l.committer.Propose(ctx, cluster.Normal, env, p.Part)
+	_, err := l.committer.Propose(ctx, cluster.Normal, env, req.Part)
 	return err
 }

@@ -13,15 +13,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// Request is a command that somebody else than the leader's own work asks for. The leader gives it its time.
+// Request asks the leader to commit a command on behalf of a user or another node. The leader assigns the timestamp.
 type Request struct {
-	by      saltpeter.Actor
-	command fsm.Command
-	unknown fsm.Code // of a command that this program does not know
+	actor       saltpeter.Actor
+	command     fsm.Command
+	unknownCode fsm.Code // set instead of command if this version does not support the command
 }
 
-// sentRequest is a Request on the link between nodes.
-type sentRequest struct {
+// wireRequest is the encoding of a Request between nodes.
+type wireRequest struct {
 	_    struct{} `cbor:",toarray"`
 	By   saltpeter.Actor
 	Code fsm.Code
@@ -34,51 +34,54 @@ func (r Request) MarshalCBOR() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return cbor.Marshal(sentRequest{By: r.by, Code: r.command.Code(), Body: body})
+	return cbor.Marshal(wireRequest{By: r.actor, Code: r.command.Code(), Body: body})
 }
 
 // UnmarshalCBOR implements cbor.Unmarshaler.
 func (r *Request) UnmarshalCBOR(b []byte) error {
-	var sent sentRequest
-	if err := cbor.Unmarshal(b, &sent); err != nil {
+	var wire wireRequest
+	if err := cbor.Unmarshal(b, &wire); err != nil {
 		return err
 	}
-	cmd, err := fsm.DecodeBody(sent.Code, sent.Body)
+	cmd, err := fsm.DecodeBody(wire.Code, wire.Body)
 	if errors.Is(err, fsm.ErrUnknownCommand) {
-		*r = Request{by: sent.By, unknown: sent.Code}
+		*r = Request{actor: wire.By, unknownCode: wire.Code}
 		return nil
 	}
-	*r = Request{by: sent.By, command: cmd}
+	*r = Request{actor: wire.By, command: cmd}
 	return err
 }
 
-// AtLeader has the leader commit a command, wherever it is, and gives its result. Errors are for people.
-func AtLeader[Result any](ctx context.Context, c *peer.Client, by saltpeter.Actor, cmd fsm.Command) (res Result, err error) {
-	res, _, err = AtLeaderAgain[Result](ctx, c, by, cmd)
+// AtLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are suitable for
+// users.
+func AtLeader[Result any](ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command) (res Result, err error) {
+	res, _, err = AtLeaderAgain[Result](ctx, c, actor, cmd)
 	return res, err
 }
 
-// AtLeaderAgain is AtLeader for a command that may be refused because an earlier try was committed.
-func AtLeaderAgain[Result any](ctx context.Context, c *peer.Client, by saltpeter.Actor, cmd fsm.Command) (res Result, repeated bool, err error) {
-	if err := askToBegin(ctx, c, by, cmd); err != nil {
+// AtLeaderAgain is like AtLeader, but also reports whether the request was retried. It is for commands that may be
+// rejected because an earlier attempt was committed.
+func AtLeaderAgain[Result any](ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command) (res Result, retried bool, err error) {
+	if err := requestRules(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
-	return peer.AskLeaderUntilKnown[Result](ctx, c, peer.Change, Request{by: by, command: cmd})
+	return peer.AskLeaderUntilKnown[Result](ctx, c, peer.Change, Request{actor: actor, command: cmd})
 }
 
-// Answer commits what a person or another node asks for, and gives what the state machine made of it.
+// Answer handles a Request on the leader. It commits the command and returns the state machine's result.
 func (c *Committer) Answer(ctx context.Context, req Request) (any, error) {
 	cmd := req.command
 	if cmd == nil {
-		return nil, tooOld(c.Roster.Name, buildinfo.Version(), CommandName(req.unknown))
+		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))
 	}
-	if code := cmd.Code(); code == fsm.RulesOf(code).Code() && c.view().Follows(code) { // by askToBegin
+	// This is a request from requestRules for rules that are already active.
+	if code := cmd.Code(); code == fsm.RulesOf(code).Code() && c.view().Follows(code) {
 		return fsm.Done{}, nil
 	}
-	return c.Propose(ctx, cluster.High, c.envOf(req.by), cmd)
+	return c.Propose(ctx, cluster.High, c.actorEnv(req.actor), cmd)
 }
 
-// envOf is the envelope of what somebody asks for.
-func (c *Committer) envOf(by saltpeter.Actor) fsm.Envelope {
-	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Actor: by.Name, Origin: by.Origin, Request: by.Request, Groups: by.Groups}
+// actorEnv returns the envelope for a command that actor requested.
+func (c *Committer) actorEnv(actor saltpeter.Actor) fsm.Envelope {
+	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Actor: actor.Name, Origin: actor.Origin, Request: actor.Request, Groups: actor.Groups}
 }

@@ -13,36 +13,36 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Revision is a set of configuration files that is to become active: what the scheduler's Apply takes.
+// Revision is a set of configuration files to activate. It is passed to the scheduler's Apply.
 type Revision struct {
 	ID     string
 	Files  *config.Result
-	From   uint64 // the revision that it was made from, 0 = not said
-	Pushed bool   // a person brings it
-	By     string // the person who had a node's files become active, if one did
+	From   uint64 // the revision that the files are based on, or 0 if not specified
+	Pushed bool   // a user pushed the files
+	By     string // the user who requested the activation of a node's files, if any
 }
 
-// ApplyConfig makes a Revision active, or what was pushed.
+// ApplyConfig activates a configuration as of now. c must be a *Revision or a *LastPart.
 func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.Candidate, now time.Time) error {
 	switch c := c.(type) {
 	case *Revision:
-		return l.applyFiles(ctx, c, now)
+		return l.applyRevision(ctx, c, now)
 	case *LastPart:
-		return l.finish(ctx, c, now)
+		return l.finishPush(ctx, c, now)
 	default:
 		return fmt.Errorf("apply configuration of type %T", c)
 	}
 }
 
-// applyFiles puts definitions first, should any be missing still, then the revision in parts.
-func (l *Leadership) applyFiles(ctx context.Context, rev *Revision, now time.Time) error {
+// applyRevision commits any job definitions that are still missing, and then commits the revision in parts.
+func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.Time) error {
 	env := l.Env()
 	env.Millis, env.Actor = now.UnixMilli(), l.committer.Roster.Name
-	names, err := l.PutDefinitions(ctx, env, rev.Files.Jobs)
+	digests, err := l.PutDefinitions(ctx, env, rev.Files.Jobs)
 	if err != nil {
 		return err
 	}
-	parts, err := revisionParts(rev, names, !l.committer.view().Follows(fsm.CodeRules1))
+	parts, err := splitRevision(rev, digests, !l.committer.view().Follows(fsm.CodeRules1))
 	if err != nil {
 		return err
 	}
@@ -54,38 +54,39 @@ func (l *Leadership) applyFiles(ctx context.Context, rev *Revision, now time.Tim
 	return nil
 }
 
-// piece is something in a revision: its size, and what puts it into a part.
-type piece struct {
+// revisionItem is one item of a revision, such as a job or a maintenance entry. It has the item's encoded size and a
+// function that adds the item to a command.
+type revisionItem struct {
 	size int
 	add  func(*fsm.ApplyConfig)
 }
 
-// revisionParts cuts a revision so that each part fits into an entry. Most have one. While older programs are members (old), it has
-// only what they understand of maintenance.
-func revisionParts(rev *Revision, names []saltpeter.JobDigest, old bool) ([]*fsm.ApplyConfig, error) {
+// splitRevision splits a revision into commands that each fit into a log entry. Most revisions need only one. If legacy
+// is set, the cluster has older members, and maintenance of groups and jobs is omitted because they don't support it.
+func splitRevision(rev *Revision, digests []saltpeter.JobDigest, legacy bool) ([]*fsm.ApplyConfig, error) {
 	settings, err := json.Marshal(rev.Files.Settings)
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
 	}
-	var pieces []piece
-	for _, job := range names {
-		pieces = append(pieces, piece{len(job.Name) + 40, func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) }})
+	var items []revisionItem
+	for _, job := range digests {
+		items = append(items, revisionItem{len(job.Name) + 40, func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) }})
 	}
 	maintenance := rev.Files.Maintenance
-	if old {
+	if legacy {
 		maintenance.Groups, maintenance.Jobs = nil, nil
 	}
-	for _, m := range listMaintained(maintenance) {
-		pieces = append(pieces, piece{m.size(), func(c *fsm.ApplyConfig) { m.addTo(&c.Maintenance) }})
+	for _, m := range maintenanceEntries(maintenance) {
+		items = append(items, revisionItem{m.encodedSize(), func(c *fsm.ApplyConfig) { m.addTo(&c.Maintenance) }})
 	}
-	pieces = append(pieces, piece{len(settings), func(c *fsm.ApplyConfig) {
+	items = append(items, revisionItem{len(settings), func(c *fsm.ApplyConfig) {
 		c.Last, c.FilesDigest, c.Settings, c.Maintenance.Global = true, rev.Files.Digest, settings, maintenance.Global
 		c.From, c.Pushed, c.By = rev.From, rev.Pushed, rev.By
 	}})
 	var parts []*fsm.ApplyConfig
-	for i, some := range Split(pieces, func(p piece) int { return p.size }) {
+	for i, group := range Split(items, func(p revisionItem) int { return p.size }) {
 		part := &fsm.ApplyConfig{ID: rev.ID, Part: i}
-		for _, p := range some {
+		for _, p := range group {
 			p.add(part)
 		}
 		parts = append(parts, part)
@@ -93,36 +94,38 @@ func revisionParts(rev *Revision, names []saltpeter.JobDigest, old bool) ([]*fsm
 	return parts, nil
 }
 
-// PutDefinitions writes the definitions of jobs that are not in the replicated state yet, and gives the names of all.
+// PutDefinitions commits the job definitions that are not in the replicated state yet. It returns the names and digests
+// of all jobs.
 func (l *Leadership) PutDefinitions(ctx context.Context, env fsm.Envelope, jobs []*saltpeter.Job) ([]saltpeter.JobDigest, error) {
-	names, missing, err := definitions(l.committer.view(), jobs)
+	digests, missing, err := prepareDefinitions(l.committer.view(), jobs)
 	if err != nil {
 		return nil, err
 	}
-	for _, put := range missing {
-		if _, err := l.committer.Propose(ctx, cluster.Normal, env, put); err != nil {
+	for _, cmd := range missing {
+		if _, err := l.committer.Propose(ctx, cluster.Normal, env, cmd); err != nil {
 			return nil, err
 		}
 	}
-	return names, nil
+	return digests, nil
 }
 
-// definitions gives the names of all jobs, and what brings the definitions that are not in the replicated state yet.
-func definitions(v *fsm.View, jobs []*saltpeter.Job) (names []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {
-	names = make([]saltpeter.JobDigest, len(jobs))
-	var fresh [][]byte
+// prepareDefinitions returns the names and digests of all jobs, and the commands that store the definitions that are
+// not in the replicated state yet.
+func prepareDefinitions(view *fsm.View, jobs []*saltpeter.Job) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {
+	digests = make([]saltpeter.JobDigest, len(jobs))
+	var newDefinitions [][]byte
 	for i, j := range jobs {
 		enc, err := j.Encode()
 		if err != nil {
 			return nil, nil, err
 		}
-		names[i] = saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)}
-		if _, known := v.Definition(names[i].Digest); !known {
-			fresh = append(fresh, enc)
+		digests[i] = saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)}
+		if _, known := view.Definition(digests[i].Digest); !known {
+			newDefinitions = append(newDefinitions, enc)
 		}
 	}
-	for _, part := range Split(fresh, func(b []byte) int { return len(b) + 8 }) {
+	for _, part := range Split(newDefinitions, func(b []byte) int { return len(b) + 8 }) {
 		missing = append(missing, &fsm.PutDefinitions{Encoded: part})
 	}
-	return names, missing, nil
+	return digests, missing, nil
 }

@@ -2,13 +2,13 @@ package commit
 
 import "github.com/syscollective/saltpeter/fsm"
 
-// Roster is what the nodes have said of themselves, as far as this node knows.
+// Roster looks up the records that nodes have published about themselves, in this node's copy of the replicated state.
 type Roster struct {
-	ID, Name string // this node's
+	ID, Name string // of this node
 	State    *fsm.Store
 }
 
-// About gives what a node has said, nothing of one that is not known.
+// About returns the record of the node with the given ID, or the zero record if the node is unknown.
 func (r Roster) About(id string) fsm.NodeRecord {
 	for _, n := range r.State.View().Nodes() {
 		if n.ID == id {
@@ -18,7 +18,7 @@ func (r Roster) About(id string) fsm.NodeRecord {
 	return fsm.NodeRecord{}
 }
 
-// NameOf gives the name under which a node has introduced itself.
+// NameOf returns the name of the node with the given ID, or "" if the node is unknown.
 func (r Roster) NameOf(id string) string {
 	if id == r.ID {
 		return r.Name

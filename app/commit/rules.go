@@ -14,66 +14,69 @@ import (
 	"github.com/syscollective/saltpeter/internal/since"
 )
 
-// beginRules begins the rules under which the cluster takes what a value sets, if every member knows them. Else its error names
-// what it is, and a node that does not know it yet.
-func (c *Committer) beginRules(ctx context.Context, env fsm.Envelope, v any) error {
-	newest, what := since.Newest(v)
+// activateRulesFor activates the version of the state machine's rules that the fields set in value require. If a member
+// does not support those rules yet, it returns an error that names the feature and the member.
+func (c *Committer) activateRulesFor(ctx context.Context, env fsm.Envelope, value any) error {
+	newest, feature := since.Newest(value)
 	if fsm.Code(newest) <= c.view().Used() {
 		return nil
 	}
-	if err := Lagging(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest), what); err != nil {
+	if err := Lagging(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest), feature); err != nil {
 		return err
 	}
-	_, err := c.proposeFirst(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))
+	_, err := c.proposeFirstUse(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))
 	return err
 }
 
-// askToBegin asks the leader for the rules that values of a command need. One whose program is older would take the command without what it
-// does not know; the rules it refuses.
-func askToBegin(ctx context.Context, c *peer.Client, by saltpeter.Actor, values ...any) error {
-	newest, what := 0, ""
+// requestRules asks the leader to activate the rules that values require, before they are sent in a command. A leader
+// with an older version would silently drop the fields that it does not know, but it rejects unknown rules.
+func requestRules(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
+	newest, feature := 0, ""
 	for _, v := range values {
 		if code, name := since.Newest(v); code > newest {
-			newest, what = code, name
+			newest, feature = code, name
 		}
 	}
 	if newest == 0 {
 		return nil
 	}
-	_, err := AtLeader[fsm.Done](ctx, c, by, fsm.RulesOf(fsm.Code(newest)))
+	_, err := AtLeader[fsm.Done](ctx, c, actor, fsm.RulesOf(fsm.Code(newest)))
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
-		named := *e
-		named.Message = what + ": " + e.Message
-		return &named
+		wrapped := *e
+		wrapped.Message = feature + ": " + e.Message
+		return &wrapped
 	}
 	return err
 }
 
-// BeginNewestRules begins the newest rules that every member knows.
+// BeginNewestRules activates the newest version of the state machine's rules that all members support.
 func (l *Leadership) BeginNewestRules(ctx context.Context) error {
-	v, members := l.committer.view(), l.committer.Members.Members()
+	view, members := l.committer.view(), l.committer.Members.Members()
 	for _, rules := range slices.Backward(fsm.AllRules()) {
-		if v.Follows(rules.Code()) {
+		if view.Follows(rules.Code()) {
 			return nil
 		}
-		if !fsm.Known().Covers(rules.Code()) || Lagging(members, v.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
-			continue // an older member is no error: its upgrade is waited for
+		if !fsm.Known().Covers(rules.Code()) || Lagging(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
+			// Not an error: these rules are activated after the older member is upgraded.
+			continue
 		}
-		if _, err := l.Propose(ctx, cluster.Normal, rules); !errors.Is(err, ErrTooOld) { // a member came or went back meanwhile
+		// ErrTooOld means that an older member joined, or a member was downgraded, since the check above.
+		if _, err := l.Propose(ctx, cluster.Normal, rules); !errors.Is(err, ErrTooOld) {
 			return err
 		}
 	}
 	return nil
 }
 
-// BeginRulesOf is beginRules for configuration files.
+// BeginRulesOf activates the rules that the jobs and settings in files require. If a member does not support them yet,
+// it returns an error that wraps ErrTooOld.
 func (l *Leadership) BeginRulesOf(ctx context.Context, files *config.Result) error {
 	for _, j := range files.Jobs {
-		if err := l.committer.beginRules(ctx, l.Env(), j); err != nil {
+		if err := l.committer.activateRulesFor(ctx, l.Env(), j); err != nil {
 			return fmt.Errorf("job %s: %w", j.Name, err)
 		}
 	}
-	if err := l.committer.beginRules(ctx, l.Env(), &files.Settings); err != nil {
+	if err := l.committer.activateRulesFor(ctx, l.Env(), &files.Settings); err != nil {
 		return fmt.Errorf("saltpeter_config: %w", err)
 	}
 	return nil

@@ -1,23 +1,23 @@
 package commit
 
-// maxPart bounds the variable part of one command, in bytes: an entry holds 256 KiB.
-const maxPart = 200 << 10
+// maxPartBytes limits the variable-size content of one command. A log entry holds 256 KiB.
+const maxPartBytes = 200 << 10
 
-// Split cuts a list so that the sizes of each part's elements stay below what one command holds. An element that is larger by itself is a
-// part of its own.
+// Split splits list into consecutive parts that each fit into one command, given each element's size in bytes. An
+// element that exceeds the limit by itself gets its own part.
 func Split[T any](list []T, size func(T) int) [][]T {
 	var parts [][]T
-	from, sum := 0, 0
+	start, partSize := 0, 0
 	for i, v := range list {
-		if n := size(v); i > from && sum+n > maxPart {
-			parts = append(parts, list[from:i])
-			from, sum = i, n
+		if n := size(v); i > start && partSize+n > maxPartBytes {
+			parts = append(parts, list[start:i])
+			start, partSize = i, n
 		} else {
-			sum += n
+			partSize += n
 		}
 	}
-	if from < len(list) {
-		parts = append(parts, list[from:])
+	if start < len(list) {
+		parts = append(parts, list[start:])
 	}
 	return parts
 }

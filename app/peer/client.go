@@ -16,15 +16,15 @@ import (
 )
 
 const (
-	// AnswerLimit is how long a node may take to tell how it is.
+	// AnswerLimit is how long a node may take to respond to a status request.
 	AnswerLimit = time.Second
-	// patience is how long one node is waited for before another is asked.
-	patience = 5 * time.Second
-	// retryUnknown is the pause before a request whose outcome is unknown is made again.
-	retryUnknown = 50 * time.Millisecond
+	// requestTimeout is how long Ask waits for a node, so that the caller can try another one.
+	requestTimeout = 5 * time.Second
+	// retryDelay is how long to wait before repeating a request after an unknown outcome.
+	retryDelay = 50 * time.Millisecond
 )
 
-// Cluster is what a Client needs of this node's place in the cluster: see the methods of cluster.Node.
+// Cluster is the part of cluster.Node that a Client needs. The methods are documented there.
 type Cluster interface {
 	Call(ctx context.Context, prio cluster.Priority, kind byte, req any, encode func() ([]byte, error)) (any, error)
 	Ask(ctx context.Context, id string, prio cluster.Priority, kind byte, payload []byte) ([]byte, error)
@@ -32,65 +32,69 @@ type Cluster interface {
 	Members() []cluster.Member
 }
 
-// Client asks the leader and single nodes.
+// Client sends requests to the leader and to individual nodes.
 type Client struct {
-	cluster Cluster
-	working func() error
+	cluster         Cluster
+	checkMembership func() error
 }
 
-// NewClient gives a Client. Working says why this node is no working member of a cluster, nil if it is one: else there is no leader to
-// wait for.
-func NewClient(c Cluster, working func() error) *Client { return &Client{c, working} }
+// NewClient returns a Client. checkMembership must return nil if this node is a working member of a cluster. Otherwise
+// it returns the reason, and requests fail with it instead of waiting for a leader.
+func NewClient(c Cluster, checkMembership func() error) *Client { return &Client{c, checkMembership} }
 
-// AskLeader makes a request of the leader once. After cluster.ErrUnknown it may have been handled, now or later.
-func AskLeader[Ans any](ctx context.Context, c *Client, kind LeaderKind, req any) (ans Ans, err error) {
-	got, err := c.cluster.Call(ctx, kind.priority, kind.Number, req, func() ([]byte, error) { return cbor.Marshal(req) })
+// AskLeader sends req to the leader once and returns the response. If the error is cluster.ErrUnknown, the request may
+// have been handled, or may still be handled later.
+func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req any) (resp Resp, err error) {
+	raw, err := c.cluster.Call(ctx, kind.priority, kind.Number, req, func() ([]byte, error) { return cbor.Marshal(req) })
 	if err != nil {
-		return ans, err
+		return resp, err
 	}
-	out, err := as[answer](got)
+	envelope, err := convertTo[leaderResponse](raw)
 	switch {
 	case err != nil:
-	case out.Code != "":
-		return ans, &saltpeter.Error{Code: out.Code, Message: out.Message, Hint: out.Hint}
-	case out.Body != nil:
-		ans, err = as[Ans]([]byte(out.Body))
+	case envelope.Code != "":
+		return resp, &saltpeter.Error{Code: envelope.Code, Message: envelope.Message, Hint: envelope.Hint}
+	case envelope.Body != nil:
+		resp, err = convertTo[Resp]([]byte(envelope.Body))
 	default:
-		ans, err = as[Ans](out.own)
+		resp, err = convertTo[Resp](envelope.localBody)
 	}
 	if err != nil {
-		return ans, fmt.Errorf("decode answer: %w", err)
+		return resp, fmt.Errorf("decode answer: %w", err)
 	}
-	return ans, nil
+	return resp, nil
 }
 
-// AskLeaderUntilKnown makes a request of the leader, and while its outcome is unknown again until ctx ends: it must be idempotent.
-// Repeated says that an earlier try may have been handled. Errors are for people.
-func AskLeaderUntilKnown[Ans any](ctx context.Context, c *Client, kind LeaderKind, req any) (ans Ans, repeated bool, err error) {
-	if ctx, err = c.boundWait(ctx); err != nil {
-		return ans, false, err
+// AskLeaderUntilKnown sends req to the leader, and repeats it while the outcome is unknown and ctx is not done. The
+// request must be idempotent. retried reports whether an earlier attempt may have been handled. Errors are suitable for
+// users.
+func AskLeaderUntilKnown[Resp any](ctx context.Context, c *Client, kind LeaderKind, req any) (resp Resp, retried bool, err error) {
+	if ctx, err = c.limitLeaderWait(ctx); err != nil {
+		return resp, false, err
 	}
 	for {
-		ans, err = AskLeader[Ans](ctx, c, kind, req)
-		if !errors.Is(err, cluster.ErrUnknown) || !sleep.For(ctx, retryUnknown) {
-			return ans, repeated, Explain(err, repeated)
+		resp, err = AskLeader[Resp](ctx, c, kind, req)
+		if !errors.Is(err, cluster.ErrUnknown) || !sleep.For(ctx, retryDelay) {
+			return resp, retried, Explain(err, retried)
 		}
-		repeated = true
+		retried = true
 	}
 }
 
-// boundWait has what people ask for wait for a leader no longer than they wait for an answer. On a node that is no working member there
-// is none to wait for: the error says why.
-func (c *Client) boundWait(ctx context.Context) (context.Context, error) {
-	if why := c.working(); why != nil {
-		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", why).WithHint("ask another node, or run spctl status on this one")
+// limitLeaderWait returns a context that limits the wait for a leader to api.LeaderWait, so that users get a response
+// before their client gives up. It returns an error if this node is not a working member, because no leader will
+// appear.
+func (c *Client) limitLeaderWait(ctx context.Context) (context.Context, error) {
+	if reason := c.checkMembership(); reason != nil {
+		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", reason).WithHint("ask another node, or run spctl status on this one")
 	}
 	return cluster.WithLeaderWait(ctx, api.LeaderWait), nil
 }
 
-// Barrier has this node's replicated state hold what was acknowledged before. Errors are for people.
+// Barrier waits until this node has applied all entries that were acknowledged before the call. Errors are suitable for
+// users.
 func (c *Client) Barrier(ctx context.Context) error {
-	ctx, err := c.boundWait(ctx)
+	ctx, err := c.limitLeaderWait(ctx)
 	if err != nil {
 		return err
 	}
@@ -100,33 +104,35 @@ func (c *Client) Barrier(ctx context.Context) error {
 	return nil
 }
 
-// Ask asks one node once, whoever leads. Without a question (nil) there is only the kind.
-func Ask[Ans any](ctx context.Context, c *Client, id string, kind Kind, question any) (ans Ans, err error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+// Ask sends req once to the node with the given ID, which need not be the leader, and returns the response. req may be
+// nil if the kind needs no arguments.
+func Ask[Resp any](ctx context.Context, c *Client, id string, kind Kind, req any) (resp Resp, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	payload, err := cbor.Marshal(question)
+	payload, err := cbor.Marshal(req)
 	if err != nil {
-		return ans, fmt.Errorf("encode question: %w", err)
+		return resp, fmt.Errorf("encode question: %w", err)
 	}
 	b, err := c.cluster.Ask(ctx, id, kind.priority, kind.Number, payload)
 	if err != nil {
-		return ans, fmt.Errorf("ask %s: %w", id, err)
+		return resp, fmt.Errorf("ask %s: %w", id, err)
 	}
-	if err := cbor.Unmarshal(b, &ans); err != nil {
-		return ans, fmt.Errorf("decode answer of %s: %w", id, err)
+	if err := cbor.Unmarshal(b, &resp); err != nil {
+		return resp, fmt.Errorf("decode answer of %s: %w", id, err)
 	}
-	return ans, nil
+	return resp, nil
 }
 
-// AskBytes is Ask for who has an encoding of its own. It waits as long as ctx lives.
+// AskBytes is like Ask for callers that use their own encoding. It has no timeout other than that of ctx.
 func (c *Client) AskBytes(ctx context.Context, id string, kind Kind, payload []byte) ([]byte, error) {
 	return c.cluster.Ask(ctx, id, kind.priority, kind.Number, payload)
 }
 
-// Members lists all members, this node too.
+// Members returns all members, including this node.
 func (c *Client) Members() []cluster.Member { return c.cluster.Members() }
 
-// Others gives the ids of the other nodes, the leader's first: it is the least likely to lack something.
+// Others returns the IDs of the other members. The leader comes first, because it is the least likely to be missing
+// data.
 func (c *Client) Others() []string {
 	var ids []string
 	for _, m := range c.cluster.Members() {
@@ -141,31 +147,32 @@ func (c *Client) Others() []string {
 	return ids
 }
 
-// AskAll asks all these members at once, for as long as AnswerLimit, and gives by id what those said of whom ask says ok.
-func AskAll[T any](ctx context.Context, list []cluster.Member, ask func(context.Context, cluster.Member) (said T, ok bool)) map[string]T {
-	return AskAllWithin(ctx, AnswerLimit, list, ask)
+// AskAll runs call concurrently for each member, with a timeout of AnswerLimit. It returns the responses for which call
+// reported ok, by node ID.
+func AskAll[T any](ctx context.Context, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool)) map[string]T {
+	return AskAllWithin(ctx, AnswerLimit, members, call)
 }
 
-// AskAllWithin is AskAll with another limit.
-func AskAllWithin[T any](ctx context.Context, limit time.Duration, list []cluster.Member, ask func(context.Context, cluster.Member) (said T, ok bool)) map[string]T {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// AskAllWithin is like AskAll with a custom timeout.
+func AskAllWithin[T any](ctx context.Context, timeout time.Duration, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool)) map[string]T {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var (
-		group sync.WaitGroup
-		mu    sync.Mutex // guards out
-		out   = map[string]T{}
+		wg        sync.WaitGroup
+		mu        sync.Mutex // guards responses
+		responses = map[string]T{}
 	)
-	for _, m := range list {
-		group.Go(func() {
-			said, ok := ask(ctx, m)
+	for _, m := range members {
+		wg.Go(func() {
+			resp, ok := call(ctx, m)
 			if !ok {
 				return
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			out[m.ID] = said
+			responses[m.ID] = resp
 		})
 	}
-	group.Wait()
-	return out
+	wg.Wait()
+	return responses
 }

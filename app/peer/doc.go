@@ -1,9 +1,10 @@
-// Package peer is how this node asks others: typed requests to the leader, wherever it is, and to single nodes, and errors that people
-// understand.
+// Package peer implements typed requests between nodes, either to the current leader or to a specific node. It also
+// converts cluster errors into errors that users understand.
 //
-// A [Client] asks, [Handlers] answer; kinds.go lists every kind of request. The package starts goroutines only in [AskAll], which waits for
-// them.
+// A [Client] sends requests and [Handlers] serves them. kinds.go lists every kind of request. The package starts
+// goroutines only in [AskAll] and [AskAllWithin], which wait for them.
 //
-// A request to the leader whose outcome is unknown may have been handled, now or later. So whoever repeats it must ask for something
-// that can be done twice ([AskLeaderUntilKnown]), and whoever doesn't tells people that it is in doubt ([Explain]).
+// A request to the leader with an unknown outcome may have been handled, or may still be handled later. A caller may
+// repeat the request only if it is idempotent (see [AskLeaderUntilKnown]). Otherwise the caller must tell the user that
+// the outcome is unknown (see [Explain]).
 package peer

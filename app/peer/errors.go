@@ -7,23 +7,25 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// NoLeader is the error about a request that nobody took.
+// NoLeader returns the user-facing error for a request that no leader accepted.
 func NoLeader(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "no leader answered in time", Err: err,
 		Hint: "runs in progress continue; nothing new starts until a majority of the nodes is up"}
 }
 
-// InDoubt is the error about a request that may have been handled, now or later. The API says what to do.
+// InDoubt returns the user-facing error for a request that may have been handled, or may still be handled later. The
+// error has no hint, because the API adds one.
 func InDoubt(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
-// Explain puts for people what the cluster says of a request whose outcome it does not tell: nobody leads, or this node ends, or
-// it broke off; and of one that no entry can hold. Doubtful says that an earlier try may have been handled. Other errors stay as they are.
-func Explain(err error, doubtful bool) error {
+// Explain converts a cluster error into a user-facing error. It covers a missing leader, a node that is shutting down,
+// an unknown outcome and a request that is too large for a log entry, and returns other errors unchanged. retried means
+// that an earlier attempt may have been handled.
+func Explain(err error, retried bool) error {
 	closed, leaderless := errors.Is(err, cluster.ErrClosed), errors.Is(err, cluster.ErrNotLeader)
 	switch {
-	case errors.Is(err, cluster.ErrUnknown), doubtful && (closed || leaderless):
+	case errors.Is(err, cluster.ErrUnknown), retried && (closed || leaderless):
 		return InDoubt(err)
 	case closed:
 		return &saltpeter.Error{Code: saltpeter.CodeUnavailable, Message: "this node is shutting down", Err: err, Hint: "ask another node"}

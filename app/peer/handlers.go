@@ -10,94 +10,100 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Handler answers one kind of request to a single node.
+// Handler serves one kind of request to a specific node.
 type Handler func(ctx context.Context, payload []byte) ([]byte, error)
 
-// LeaderHandler answers one kind of request to the leader, as cluster.Handler does.
+// LeaderHandler serves one kind of request to the leader. Its request and response follow the conventions of
+// cluster.Handler.
 type LeaderHandler func(ctx context.Context, req any) (any, error)
 
-// Handlers says what of this node answers which kind of request.
+// Handlers maps each kind of request to its handler on this node.
 type Handlers struct {
 	leader map[byte]LeaderHandler
 	node   map[byte]Handler
 }
 
-// NewHandlers takes the tables of who answers what: where this node leads, and whoever leads.
-func NewHandlers(leads map[LeaderKind]LeaderHandler, always map[Kind]Handler) Handlers {
+// NewHandlers returns a Handlers. leaderHandlers are used only while this node is the leader, and nodeHandlers at all
+// times.
+func NewHandlers(leaderHandlers map[LeaderKind]LeaderHandler, nodeHandlers map[Kind]Handler) Handlers {
 	h := Handlers{map[byte]LeaderHandler{}, map[byte]Handler{}}
-	for kind, answer := range leads {
-		h.leader[kind.Number] = answer
+	for kind, handler := range leaderHandlers {
+		h.leader[kind.Number] = handler
 	}
-	for kind, answer := range always {
-		h.node[kind.Number] = answer
+	for kind, handler := range nodeHandlers {
+		h.node[kind.Number] = handler
 	}
 	return h
 }
 
-// ServeLeader answers requests that reached this node because it leads.
+// ServeLeader dispatches a request that was sent to this node because it is the leader.
 func (h *Handlers) ServeLeader(ctx context.Context, number byte, req any) (any, error) {
-	if answer, ok := h.leader[number]; ok {
-		return answer(ctx, req)
+	if handler, ok := h.leader[number]; ok {
+		return handler(ctx, req)
 	}
-	return nil, unknownKind(number)
+	return nil, unknownKindError(number)
 }
 
-// ServeNode answers other nodes, whoever leads.
+// ServeNode dispatches a request that was sent to this specific node, whether or not it is the leader.
 func (h *Handlers) ServeNode(ctx context.Context, number byte, payload []byte) ([]byte, error) {
-	if answer, ok := h.node[number]; ok {
-		return answer(ctx, payload)
+	if handler, ok := h.node[number]; ok {
+		return handler(ctx, payload)
 	}
-	return nil, unknownKind(number)
+	return nil, unknownKindError(number)
 }
 
-func unknownKind(number byte) error {
+func unknownKindError(number byte) error {
 	return fmt.Errorf("request of kind %d, which this version does not know", number)
 }
 
-// answer is what comes back from the leader: a body, or an error for people.
-type answer struct {
+// leaderResponse is the leader's response to a request. It holds either a body or a user-facing error.
+type leaderResponse struct {
 	_       struct{} `cbor:",toarray"`
 	Body    cbor.RawMessage
 	Code    saltpeter.ErrorCode
 	Message string
 	Hint    string
-	own     any // in place of the body where the leader asked itself: encoding costs a millisecond for each 200 KiB of output
+	// localBody replaces Body when the leader sends a request to itself. That avoids encoding, which costs a
+	// millisecond per 200 KiB of output.
+	localBody any
 }
 
-// AsLeader makes a LeaderHandler of a function. Errors for people travel in the answer; any other error means that the request may be made again.
-func AsLeader[Req, Ans any](f func(context.Context, Req) (Ans, error)) LeaderHandler {
+// AsLeader adapts a typed function to a LeaderHandler. A *saltpeter.Error from f is sent to the caller inside the
+// response. Any other error means that the request may be retried.
+func AsLeader[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
 	return func(ctx context.Context, in any) (any, error) {
-		req, err := as[Req](in)
+		req, err := convertTo[Req](in)
 		if err != nil {
 			return nil, fmt.Errorf("decode request: %w", err)
 		}
-		var out answer
-		ans, err := f(ctx, req)
-		e, told := errors.AsType[*saltpeter.Error](err)
-		_, linked := in.([]byte)
+		var envelope leaderResponse
+		resp, err := f(ctx, req)
+		userErr, isUserErr := errors.AsType[*saltpeter.Error](err)
+		_, isRemote := in.([]byte)
 		switch {
-		case told:
-			out.Code, out.Message, out.Hint = e.Code, e.Message, e.Hint
+		case isUserErr:
+			envelope.Code, envelope.Message, envelope.Hint = userErr.Code, userErr.Message, userErr.Hint
 		case err != nil:
 			return nil, err
-		case !linked:
-			out.own = ans
+		case !isRemote:
+			envelope.localBody = resp
 		default:
-			if out.Body, err = cbor.Marshal(ans); err != nil {
+			if envelope.Body, err = cbor.Marshal(resp); err != nil {
 				return nil, fmt.Errorf("encode answer: %w", err)
 			}
 		}
-		if !linked {
-			return out, nil
+		if !isRemote {
+			return envelope, nil
 		}
-		return cbor.Marshal(out)
+		return cbor.Marshal(envelope)
 	}
 }
 
-// as gives a value as the type that is wanted, a payload or one of another type as a link would.
-func as[T any](v any) (out T, err error) {
-	if same, ok := v.(T); ok {
-		return same, nil
+// convertTo returns v as a T. If v is not a T already, it is decoded from CBOR: directly if it is a []byte, and
+// otherwise after encoding it, as if it had been sent to another node.
+func convertTo[T any](v any) (out T, err error) {
+	if typed, ok := v.(T); ok {
+		return typed, nil
 	}
 	payload, ok := v.([]byte)
 	if !ok {
@@ -108,17 +114,17 @@ func as[T any](v any) (out T, err error) {
 	return out, cbor.Unmarshal(payload, &out)
 }
 
-// AsNode makes a Handler of a function. Its errors travel as they are.
-func AsNode[Req, Ans any](f func(Req) (Ans, error)) Handler {
+// AsNode adapts a typed function to a Handler. Errors from f are returned unchanged.
+func AsNode[Req, Resp any](f func(Req) (Resp, error)) Handler {
 	return func(_ context.Context, payload []byte) ([]byte, error) {
 		var req Req
 		if err := cbor.Unmarshal(payload, &req); err != nil {
 			return nil, fmt.Errorf("decode question: %w", err)
 		}
-		ans, err := f(req)
+		resp, err := f(req)
 		if err != nil {
 			return nil, err
 		}
-		return cbor.Marshal(ans)
+		return cbor.Marshal(resp)
 	}
 }

@@ -13,43 +13,43 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// loop is a cluster whose leader, and every other member, is the node itself.
-type loop struct {
+// fakeCluster is a Cluster that serves all requests locally, as if this node were the leader and every other member.
+type fakeCluster struct {
 	handlers Handlers
 	members  []cluster.Member
-	fail     []error // what the next calls come to before they are handled
+	callErrs []error // returned by the next calls instead of handling them
 	handled  int
-	link     bool // requests go over one all the same
+	remote   bool // encode requests as if the leader were another node
 }
 
-func (d *loop) Call(ctx context.Context, _ cluster.Priority, kind byte, req any, encode func() ([]byte, error)) (any, error) {
-	if len(d.fail) > 0 {
-		err := d.fail[0]
-		d.fail = d.fail[1:]
+func (fake *fakeCluster) Call(ctx context.Context, _ cluster.Priority, kind byte, req any, encode func() ([]byte, error)) (any, error) {
+	if len(fake.callErrs) > 0 {
+		err := fake.callErrs[0]
+		fake.callErrs = fake.callErrs[1:]
 		return nil, err
 	}
-	d.handled++
-	if !d.link {
-		return d.handlers.ServeLeader(ctx, kind, req)
+	fake.handled++
+	if !fake.remote {
+		return fake.handlers.ServeLeader(ctx, kind, req)
 	}
 	payload, err := encode()
 	if err != nil {
 		return nil, err
 	}
-	return d.handlers.ServeLeader(ctx, kind, payload)
+	return fake.handlers.ServeLeader(ctx, kind, payload)
 }
 
-func (d *loop) Ask(ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte) ([]byte, error) {
-	return d.handlers.ServeNode(ctx, kind, payload)
+func (fake *fakeCluster) Ask(ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte) ([]byte, error) {
+	return fake.handlers.ServeNode(ctx, kind, payload)
 }
 
-func (d *loop) Barrier(context.Context) (uint64, error) { return 0, cluster.ErrNotLeader }
-func (d *loop) Members() []cluster.Member               { return d.members }
+func (fake *fakeCluster) Barrier(context.Context) (uint64, error) { return 0, cluster.ErrNotLeader }
+func (fake *fakeCluster) Members() []cluster.Member               { return fake.members }
 
-func isWorking() error { return nil }
+func alwaysMember() error { return nil }
 
-// The numbers are on the link between nodes of different versions.
-func TestKindsKeepTheirNumbers(t *testing.T) {
+// Nodes of different versions exchange these numbers, so they must not change.
+func TestKindNumbersAreStable(t *testing.T) {
 	for i, k := range []LeaderKind{Hello, Start, Resume, Report, RefuseLock, Heartbeats, Change, RemoveMember, HandOver, DiagnoseMinion, ReloadFiles, Waiting, FinishPush} {
 		if int(k.Number) != i+1 {
 			t.Errorf("kind %d of the leader is %+v", i+1, k)
@@ -62,74 +62,74 @@ func TestKindsKeepTheirNumbers(t *testing.T) {
 	}
 }
 
-// Whether the leader is this node or another: errors for people come back without what caused them, and of any other the request may be
-// made again.
-func TestAnswersOfTheLeader(t *testing.T) {
-	told := &saltpeter.Error{Code: saltpeter.CodeConflict, Message: "no room", Hint: "make some", Err: io.EOF}
-	other := errors.New("broken")
-	answer := func(err error) LeaderHandler {
+// Responses are the same whether the leader is this node or another one. A user-facing error arrives without its cause.
+// Any other error is passed through, so that the request can be retried.
+func TestAskLeaderResponses(t *testing.T) {
+	userErr := &saltpeter.Error{Code: saltpeter.CodeConflict, Message: "no room", Hint: "make some", Err: io.EOF}
+	otherErr := errors.New("broken")
+	newHandler := func(err error) LeaderHandler {
 		return AsLeader(func(_ context.Context, n int) (int, error) { return 2 * n, err })
 	}
-	for _, link := range []bool{true, false} {
-		d := &loop{link: link, handlers: NewHandlers(map[LeaderKind]LeaderHandler{Hello: answer(nil), Start: answer(told), Resume: answer(other)}, nil)}
-		c := NewClient(d, isWorking)
+	for _, remote := range []bool{true, false} {
+		fake := &fakeCluster{remote: remote, handlers: NewHandlers(map[LeaderKind]LeaderHandler{Hello: newHandler(nil), Start: newHandler(userErr), Resume: newHandler(otherErr)}, nil)}
+		c := NewClient(fake, alwaysMember)
 		if got, err := AskLeader[int](t.Context(), c, Hello, 21); got != 42 || err != nil {
-			t.Errorf("link %t: %d, %v", link, got, err)
+			t.Errorf("link %t: %d, %v", remote, got, err)
 		}
 		if got, err := AskLeader[int64](t.Context(), c, Hello, uint8(21)); got != 42 || err != nil {
-			t.Errorf("link %t: as other types %d, %v", link, got, err)
+			t.Errorf("link %t: as other types %d, %v", remote, got, err)
 		}
 		_, err := AskLeader[int](t.Context(), c, Start, 1)
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != told.Code || e.Message != told.Message || e.Hint != told.Hint || e.Err != nil {
-			t.Errorf("link %t: an error for people came as %#v", link, err)
+		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != userErr.Code || e.Message != userErr.Message || e.Hint != userErr.Hint || e.Err != nil {
+			t.Errorf("link %t: an error for people came as %#v", remote, err)
 		}
-		if _, err := AskLeader[int](t.Context(), c, Resume, 1); !errors.Is(err, other) {
-			t.Errorf("link %t: another error came as %v", link, err)
+		if _, err := AskLeader[int](t.Context(), c, Resume, 1); !errors.Is(err, otherErr) {
+			t.Errorf("link %t: another error came as %v", remote, err)
 		}
 		if _, err := AskLeader[int](t.Context(), c, Report, 1); err == nil || !strings.Contains(err.Error(), "does not know") {
-			t.Errorf("link %t: a kind that nobody answers: %v", link, err)
+			t.Errorf("link %t: a kind that nobody answers: %v", remote, err)
 		}
 	}
 }
 
-// once can't be encoded.
-type once struct{ n int }
+// unencodable is a value whose CBOR encoding always fails.
+type unencodable struct{ n int }
 
-func (once) MarshalCBOR() ([]byte, error) { return nil, errors.New("it was encoded") }
+func (unencodable) MarshalCBOR() ([]byte, error) { return nil, errors.New("it was encoded") }
 
-// A leader does not encode what it asks itself, and what its Handler asks in turn is a request of its own.
-func TestALeaderAsksItselfDirectly(t *testing.T) {
-	d := &loop{}
-	c := NewClient(d, isWorking)
-	d.handlers = NewHandlers(map[LeaderKind]LeaderHandler{
-		Hello: AsLeader(func(ctx context.Context, o once) (once, error) {
-			got, err := AskLeader[once](ctx, c, Start, once{o.n + 1})
-			return once{10 * got.n}, err
+// The leader does not encode requests to itself, including those that a handler makes while it serves another request.
+func TestAskLeaderSkipsEncodingOnLeader(t *testing.T) {
+	fake := &fakeCluster{}
+	c := NewClient(fake, alwaysMember)
+	fake.handlers = NewHandlers(map[LeaderKind]LeaderHandler{
+		Hello: AsLeader(func(ctx context.Context, o unencodable) (unencodable, error) {
+			got, err := AskLeader[unencodable](ctx, c, Start, unencodable{o.n + 1})
+			return unencodable{10 * got.n}, err
 		}),
-		Start: AsLeader(func(_ context.Context, o once) (once, error) { return once{o.n + 1}, nil }),
+		Start: AsLeader(func(_ context.Context, o unencodable) (unencodable, error) { return unencodable{o.n + 1}, nil }),
 	}, nil)
-	if got, err := AskLeader[once](t.Context(), c, Hello, once{1}); err != nil || got.n != 30 {
+	if got, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err != nil || got.n != 30 {
 		t.Errorf("%+v, %v", got, err)
 	}
-	d.link = true
-	if _, err := AskLeader[once](t.Context(), c, Hello, once{1}); err == nil || !strings.Contains(err.Error(), "it was encoded") {
+	fake.remote = true
+	if _, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err == nil || !strings.Contains(err.Error(), "it was encoded") {
 		t.Errorf("over a link: %v", err)
 	}
 }
 
-func TestErrorsOfOneNodeNameIt(t *testing.T) {
-	if _, err := Ask[int](t.Context(), NewClient(new(loop), isWorking), "b", Status, nil); err == nil || !strings.Contains(err.Error(), "ask b") {
+func TestAskErrorIncludesNodeID(t *testing.T) {
+	if _, err := Ask[int](t.Context(), NewClient(new(fakeCluster), alwaysMember), "b", Status, nil); err == nil || !strings.Contains(err.Error(), "ask b") {
 		t.Errorf("%v", err)
 	}
 }
 
-// What may have been done by an earlier try is never told as certainly not done.
-func TestDoubtIsTold(t *testing.T) {
+// If an earlier attempt may have been handled, the error must not claim that the request definitely failed.
+func TestRetryReportsUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, c := range []struct {
-			fail     []error
-			code     saltpeter.ErrorCode
-			repeated bool
+		for _, test := range []struct {
+			callErrs    []error
+			wantCode    saltpeter.ErrorCode
+			wantRetried bool
 		}{
 			{nil, "", false},
 			{[]error{cluster.ErrUnknown, cluster.ErrUnknown}, "", true},
@@ -139,35 +139,34 @@ func TestDoubtIsTold(t *testing.T) {
 			{[]error{cluster.ErrUnknown, cluster.ErrNotLeader}, saltpeter.CodeTimeout, true},
 			{[]error{cluster.ErrUnknown, cluster.ErrClosed}, saltpeter.CodeTimeout, true},
 		} {
-			d := &loop{fail: slices.Clone(c.fail), handlers: NewHandlers(map[LeaderKind]LeaderHandler{
+			fake := &fakeCluster{callErrs: slices.Clone(test.callErrs), handlers: NewHandlers(map[LeaderKind]LeaderHandler{
 				Change: AsLeader(func(context.Context, int) (int, error) { return 7, nil }),
 			}, nil)}
-			got, repeated, err := AskLeaderUntilKnown[int](t.Context(), NewClient(d, isWorking), Change, 1)
-			if c.code == "" && (err != nil || got != 7) || c.code != "" && saltpeter.CodeOf(err) != c.code || repeated != c.repeated {
-				t.Errorf("after %v: %d, repeated %t, %v", c.fail, got, repeated, err)
+			got, retried, err := AskLeaderUntilKnown[int](t.Context(), NewClient(fake, alwaysMember), Change, 1)
+			if test.wantCode == "" && (err != nil || got != 7) || test.wantCode != "" && saltpeter.CodeOf(err) != test.wantCode || retried != test.wantRetried {
+				t.Errorf("after %v: %d, repeated %t, %v", test.callErrs, got, retried, err)
 			}
 		}
 	})
 }
 
-// A node that is no working member has no leader to wait for.
-func TestOnlyMembersWait(t *testing.T) {
-	d := &loop{}
-	c := NewClient(d, func() error { return errors.New("it waits to be admitted") })
+func TestNonMemberDoesNotWaitForLeader(t *testing.T) {
+	fake := &fakeCluster{}
+	c := NewClient(fake, func() error { return errors.New("it waits to be admitted") })
 	_, _, err := AskLeaderUntilKnown[int](t.Context(), c, Change, 1)
-	for what, err := range map[string]error{"change": err, "barrier": c.Barrier(t.Context())} {
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" || d.handled > 0 {
-			t.Errorf("%s: %v", what, err)
+	for name, err := range map[string]error{"change": err, "barrier": c.Barrier(t.Context())} {
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" || fake.handled > 0 {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := NewClient(d, isWorking).Barrier(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	if err := NewClient(fake, alwaysMember).Barrier(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		t.Errorf("a barrier without a leader: %v", err)
 	}
 }
 
-func TestOthersBeginWithTheLeader(t *testing.T) {
-	d := &loop{members: []cluster.Member{{ID: "a", Self: true}, {ID: "b"}, {ID: "c", Leader: true}}}
-	if got := NewClient(d, isWorking).Others(); !slices.Equal(got, []string{"c", "b"}) {
+func TestOtherNodesStartWithLeader(t *testing.T) {
+	fake := &fakeCluster{members: []cluster.Member{{ID: "a", Self: true}, {ID: "b"}, {ID: "c", Leader: true}}}
+	if got := NewClient(fake, alwaysMember).Others(); !slices.Equal(got, []string{"c", "b"}) {
 		t.Errorf("got %v", got)
 	}
 }

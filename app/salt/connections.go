@@ -28,63 +28,64 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// Cluster is what Connections need of this node's place in the cluster.
+// Cluster is the part of cluster.Node that Connections needs.
 type Cluster interface {
 	Barrier(ctx context.Context) (index uint64, err error)
 	Status() cluster.Status
 }
 
-// Options are what Connections are made of. All are required but Own.
+// Options configures Connections. All fields except Own are required.
 type Options struct {
 	Node      *config.Node
 	ClusterID string
-	Own       Master // the Salt master on this host, nil where there is none: see OnHost
+	Own       Master // the Salt master on this host, or nil; see OnHost
 	State     *fsm.Store
-	Changed   func() <-chan struct{} // closed at the next change of Machine
-	Cluster   Cluster
-	Peers     *peer.Client
-	Term      func() uint64                 // in which this node leads, 0 = it doesn't
-	URLs      func(*saltpeter.Job) []string // where a job's wrappers may dial
-	Secrets   func(saltpeter.LaunchID) (token, pin string, err error)
-	// PlayedKey gives what a machine that this host plays proves itself by: see local.Options.
+	// Changed returns a channel that is closed on the next change of State.
+	Changed func() <-chan struct{}
+	Cluster Cluster
+	Peers   *peer.Client
+	Term    func() uint64                 // returns the term in which this node leads, or 0
+	URLs    func(*saltpeter.Job) []string // returns the gateway URLs for a job's wrappers
+	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
+	// PlayedKey returns the key with which a simulated machine on this host proves its identity. See local.Options.Key.
 	PlayedKey func(launch saltpeter.LaunchID, machine string) (name string, key ed25519.PrivateKey, ok bool)
 	Wall      func() time.Time
 	Log       *slog.Logger
 	Metrics   prometheus.Registerer
 }
 
-// Connections lead to machines.
+// Connections manages this node's ways of reaching machines: the Salt masters and the local launcher.
 type Connections struct {
 	Client *saltclient.Masters
 
-	o         Options
-	endpoints endpoints
-	played    atomic.Pointer[host] // by the settings that were asked for last
+	opts          Options
+	endpoints     endpointPool
+	localLauncher atomic.Pointer[cachedLauncher] // cached for the most recently requested settings
 }
 
-// New makes Connections.
-func New(o Options) *Connections {
-	c := &Connections{o: o}
+// New returns Connections for the given options. Call Run to start them.
+func New(opts Options) *Connections {
+	c := &Connections{opts: opts}
 	c.Client = saltclient.NewMasters(saltclient.Options{
-		Masters: c.list, Publication: c.publication, Waiting: c.waiting,
-		Together:   func() bool { return c.o.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
-		QuestionID: c.QuestionID, Leads: func() bool { return c.o.Term() != 0 }, Logger: o.Log.With("component", "saltclient"), Registerer: o.Metrics,
+		Masters: c.listMasters, Publication: c.launchPublication, Waiting: c.standbyPublication,
+		Together:   func() bool { return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
+		QuestionID: c.QuestionID, Leads: func() bool { return c.opts.Term() != 0 }, Logger: opts.Log.With("component", "saltclient"), Registerer: opts.Metrics,
 	})
 	return c
 }
 
-// Run serves this host's master and watches all, from when the active settings first name Salt: where hosts play the
-// machines, a master that one of them has is no business of ours.
+// Run serves the Salt master on this host and monitors all masters until ctx is done. It waits until the active
+// settings first select Salt, because with the local launcher a master on this host must be left alone.
 func (c *Connections) Run(ctx context.Context) error {
-	// A node that starts goes through settings of its past.
-	for _, err := c.o.Cluster.Barrier(ctx); err != nil; _, err = c.o.Cluster.Barrier(ctx) {
+	// Wait for a barrier first, because a starting node replays outdated settings from its log.
+	for _, err := c.opts.Cluster.Barrier(ctx); err != nil; _, err = c.opts.Cluster.Barrier(ctx) {
 		if !sleep.For(ctx, time.Second) {
 			return nil
 		}
 	}
 	for {
-		changed := c.o.Changed()
-		if rev := c.o.State.View().Revision(); rev.Number > 0 && rev.Settings.Launcher == saltpeter.LauncherSalt {
+		changed := c.opts.Changed()
+		if rev := c.opts.State.View().Revision(); rev.Number > 0 && rev.Settings.Launcher == saltpeter.LauncherSalt {
 			break
 		}
 		select {
@@ -94,20 +95,20 @@ func (c *Connections) Run(ctx context.Context) error {
 		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	if c.o.Own != nil {
-		g.Go(func() error { return c.o.Own.Run(ctx) })
+	if c.opts.Own != nil {
+		g.Go(func() error { return c.opts.Own.Run(ctx) })
 	}
 	g.Go(func() error { return c.Client.Run(ctx) })
 	return g.Wait()
 }
 
-// What people are told where Salt is to launch and nothing leads to it.
+// These are the message and hint that users see when the settings select Salt but no master is available.
 const (
 	NoMaster     = "no Salt connection: no node runs on a Salt master and no endpoint is given"
 	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: local in saltpeter_config to simulate the machines on this host"
 )
 
-// Keys gives the keys that masters have accepted for a machine: see wsgateway.ReadKeys.
+// Keys yields the public keys that the masters have accepted for a machine. See wsgateway.ReadKeys.
 func (c *Connections) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for key, err := range c.Client.Keys(ctx, machine) {
@@ -121,32 +122,32 @@ func (c *Connections) Keys(ctx context.Context, machine string) iter.Seq2[[]byte
 	}
 }
 
-// Problem says for people why machines can't be reached; empty where they can.
+// Problem returns a user-facing explanation of why no machine can be reached, or "" if machines are reachable.
 func (c *Connections) Problem() string {
-	if c.o.State.View().Settings().Launcher == saltpeter.LauncherLocal {
+	if c.opts.State.View().Settings().Launcher == saltpeter.LauncherLocal {
 		return ""
 	}
 	states := c.Client.States()
 	if len(states) == 0 {
 		return NoMaster + ", so scheduled times are skipped (" + NoMasterHint + ")"
 	}
-	failing, what := []string(nil), "works"
+	problems, expectation := []string(nil), "works"
 	for _, s := range states {
 		if s.Failing == "" && !s.Silent {
 			return ""
 		}
 		if s.Silent {
-			what = "reaches a machine"
+			expectation = "reaches a machine"
 		}
-		failing = append(failing, cmp.Or(s.Failing, noneAnswers(s.Name, s.Health.Minions)))
+		problems = append(problems, cmp.Or(s.Failing, silentMasterProblem(s.Name, s.Health.Minions)))
 	}
-	return "no Salt master " + what + ": " + strings.Join(failing, "; ")
+	return "no Salt master " + expectation + ": " + strings.Join(problems, "; ")
 }
 
-// Status tells how each master is for this node.
-func (c *Connections) Status() []api.SaltMaster { return statusOf(c.Client.States()) }
+// Status returns the status of each Salt master as this node sees it.
+func (c *Connections) Status() []api.SaltMaster { return toAPIMasters(c.Client.States()) }
 
-func statusOf(states []saltclient.MasterState) (out []api.SaltMaster) {
+func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	for _, s := range states {
 		m := api.SaltMaster{
 			Name: s.Name, Version: s.Health.Version, Problem: s.Failing, Notes: s.Health.Notes, Since: api.Time(s.Since.UnixMilli()),
@@ -160,51 +161,55 @@ func statusOf(states []saltclient.MasterState) (out []api.SaltMaster) {
 	return out
 }
 
-// judgeSilence says of masters through which no minion answers that something is wrong, or makes it a remark where another master is heard: minions may
-// listen to one of several.
-func judgeSilence(masters []api.SaltMaster) {
-	heard := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
+// flagSilentMasters sets a problem on each working master through which no minion responds. If minions respond through
+// another master, it only adds a note, because minions may be connected to just one of several masters.
+func flagSilentMasters(masters []api.SaltMaster) {
+	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {
 		switch m := &masters[i]; {
 		case !m.Silent || m.Problem != "":
-		case heard:
+		case anyResponsive:
 			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ")
 		default:
-			m.Problem = noneAnswers(m.Name, m.Minions)
+			m.Problem = silentMasterProblem(m.Name, m.Minions)
 		}
 	}
 }
 
-func noneAnswers(master string, minions int) string {
+func silentMasterProblem(master string, minions int) string {
 	return fmt.Sprintf("%s answers, but none of its minions does (accepted keys: %d): run spctl doctor", master, minions)
 }
 
-// publication makes what starts a launch's wrappers.
-func (c *Connections) publication(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*saltclient.Publication, error) {
-	return c.starter().Publication(launch, job, window)
+// launchPublication returns the Salt publication that starts the wrappers of a launch.
+func (c *Connections) launchPublication(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*saltclient.Publication, error) {
+	return c.newStarter().Publication(launch, job, window)
 }
 
-// waiting makes what has wrappers wait.
-func (c *Connections) waiting(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
-	return c.starter().Waiting(job, spread)
+// standbyPublication returns the Salt publication that starts standby wrappers for a job.
+func (c *Connections) standbyPublication(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
+	return c.newStarter().Waiting(job, spread)
 }
 
-func (c *Connections) starter() *saltclient.Starter {
-	set := c.o.State.View().Settings()
+func (c *Connections) newStarter() *saltclient.Starter {
+	settings := c.opts.State.View().Settings()
 	return &saltclient.Starter{
-		Cluster: c.o.ClusterID, URLs: c.o.URLs, Secrets: c.o.Secrets,
-		Identity: func() string { return set.WrapperIdentity }, Module: set.SaltLaunch == saltpeter.SaltLaunchModule,
+		Cluster: c.opts.ClusterID, URLs: c.opts.URLs, Secrets: c.opts.Secrets,
+		Identity: func() string { return settings.WrapperIdentity }, Module: settings.SaltLaunch == saltpeter.SaltLaunchModule,
 	}
 }
 
-// QuestionID draws an id for a publication that is no launch. A minion does not do an id that it has done already, so it must
-// never be the one of a launch to come. The state machine hands out max(last + 1, the leader's now): each is larger than all
-// before, and none lies an hour in the past unless a clock that is off by as much led. One that a launch of that hour had
-// costs at most this question's answer; the replicated state is looked at all the same.
+// QuestionID returns a random ID for a publication that is not a launch, such as a ping.
+//
+// A minion ignores an ID that it has already seen, so the ID must never equal that of a future launch. The state
+// machine assigns launch IDs as max(last + 1, the leader's time). They always increase, and a new one is never an hour
+// in the past unless a leader's clock was off by that much. So QuestionID picks a time between one and two hours ago.
+//
+// A collision with a past launch would only cost the response to this query. Even so, IDs that the replicated state
+// lists for any of the machines are skipped.
 func (c *Connections) QuestionID(machines []string) saltpeter.LaunchID {
-	v := c.o.State.View()
+	v := c.opts.State.View()
 	for {
-		id := saltpeter.LaunchIDAt(c.o.Wall().Add(-time.Hour - rand.N(time.Hour)))
+		id := saltpeter.LaunchIDAt(c.opts.Wall().Add(-time.Hour - rand.N(time.Hour)))
 		if !slices.ContainsFunc(machines, func(m string) bool { return len(v.LaunchedOn(id, m)) > 0 }) {
 			return id
 		}

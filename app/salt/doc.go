@@ -1,6 +1,6 @@
-// Package salt is how a node reaches machines: through the Salt master on its host, salt-api endpoints and the masters on other nodes'
-// hosts; or this host plays the machines, where the settings say so.
+// Package salt connects a node to machines. It uses the Salt master on the node's own host, salt-api endpoints, and the
+// masters on other nodes' hosts. With the local launcher, it simulates the machines on this host instead.
 //
-// [Connections.Run] owns the goroutines that serve this host's master and watch all of them. Nothing of Salt is touched before the active
-// settings name it.
+// The main type is [Connections]. [Connections.Run] owns the goroutines that serve this host's master and monitor all
+// masters. The package does not contact Salt until the active settings select it.
 package salt

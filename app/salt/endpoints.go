@@ -8,33 +8,35 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// endpoints keeps the connections to salt-api, each with its session, as long as its entry in the settings stays the same.
-type endpoints struct {
-	mu   sync.Mutex // guards open
-	open map[saltpeter.SaltAPI]*saltclient.API
+// endpointPool caches connections to salt-api. A connection keeps its session for as long as its entry in the settings
+// is unchanged.
+type endpointPool struct {
+	mu    sync.Mutex // guards conns
+	conns map[saltpeter.SaltAPI]*saltclient.API
 }
 
-// masters gives the connections of the active entries, in their order, and closes those of others.
-func (e *endpoints) masters(set []saltpeter.SaltAPI) []saltclient.Master {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now := make(map[saltpeter.SaltAPI]*saltclient.API, len(set))
-	out := make([]saltclient.Master, len(set))
-	for i, s := range set {
-		conn := e.open[s]
+// update returns a connection for each of the given entries, in the same order, and closes the connections of all other
+// entries.
+func (p *endpointPool) update(entries []saltpeter.SaltAPI) []saltclient.Master {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	current := make(map[saltpeter.SaltAPI]*saltclient.API, len(entries))
+	masters := make([]saltclient.Master, len(entries))
+	for i, entry := range entries {
+		conn := p.conns[entry]
 		if conn == nil {
 			conn = saltclient.NewAPI(saltclient.APIOptions{
-				URL: s.URL, EAuth: s.EAuth, User: s.User, CAFile: s.CAFile, Insecure: s.Insecure,
-				Password: func() (string, error) { return secret.Read("password", s.PasswordFile, s.PasswordEnv) },
+				URL: entry.URL, EAuth: entry.EAuth, User: entry.User, CAFile: entry.CAFile, Insecure: entry.Insecure,
+				Password: func() (string, error) { return secret.Read("password", entry.PasswordFile, entry.PasswordEnv) },
 			})
 		}
-		now[s], out[i] = conn, conn
+		current[entry], masters[i] = conn, conn
 	}
-	for s, conn := range e.open {
-		if now[s] == nil {
+	for entry, conn := range p.conns {
+		if current[entry] == nil {
 			conn.Close()
 		}
 	}
-	e.open = now
-	return out
+	p.conns = current
+	return masters
 }

@@ -6,17 +6,17 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// A session lives as long as its entry: the same way is given again and again, in the order of the settings.
-func TestEndpointsKeepTheirWays(t *testing.T) {
-	var e endpoints
+// A connection is reused until its entry changes, and connections are returned in the order of the settings.
+func TestEndpointPoolReusesConnections(t *testing.T) {
+	var pool endpointPool
 	one, two := saltpeter.SaltAPI{URL: "http://a", User: "x"}, saltpeter.SaltAPI{URL: "http://b"}
-	first := e.masters([]saltpeter.SaltAPI{one, two})
-	again := e.masters([]saltpeter.SaltAPI{two, one})
-	if first[0] != again[1] || first[1] != again[0] || first[0].Name() != "http://a" {
+	first := pool.update([]saltpeter.SaltAPI{one, two})
+	second := pool.update([]saltpeter.SaltAPI{two, one})
+	if first[0] != second[1] || first[1] != second[0] || first[0].Name() != "http://a" {
 		t.Error("not the same ways")
 	}
 	one.User = "y"
-	if changed := e.masters([]saltpeter.SaltAPI{one}); changed[0] == first[0] || len(e.open) != 1 {
+	if changed := pool.update([]saltpeter.SaltAPI{one}); changed[0] == first[0] || len(pool.conns) != 1 {
 		t.Error("a changed entry has the old session")
 	}
 }

@@ -10,55 +10,57 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Launcher gives the launcher that settings name, nil where this node has none.
-func (c *Connections) Launcher(set *saltpeter.Settings) scheduler.Launcher {
+// Launcher returns the launcher that settings select, or nil if they select Salt and no master is available.
+func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher {
 	switch {
-	case set.Launcher == saltpeter.LauncherLocal:
-		return c.host(set)
+	case settings.Launcher == saltpeter.LauncherLocal:
+		return c.localLauncherFor(settings)
 	case c.Client.Some():
-		return launcher{c.Client}
+		return saltLauncher{c.Client}
 	default:
 		return nil
 	}
 }
 
-// host plays machines. It is the same one for as long as the settings are.
-func (c *Connections) host(set *saltpeter.Settings) *local.Launcher {
-	if h := c.played.Load(); h != nil && h.by == set {
-		return h.Launcher
+// localLauncherFor returns the launcher that simulates machines on this host. It returns the same launcher for as long
+// as it is called with the same settings pointer.
+func (c *Connections) localLauncherFor(settings *saltpeter.Settings) *local.Launcher {
+	if cached := c.localLauncher.Load(); cached != nil && cached.settings == settings {
+		return cached.Launcher
 	}
-	h := &host{by: set, Launcher: c.newHost(set)}
-	c.played.Store(h)
-	return h.Launcher
+	cached := &cachedLauncher{settings: settings, Launcher: c.newLocalLauncher(settings)}
+	c.localLauncher.Store(cached)
+	return cached.Launcher
 }
 
-// host is the launcher that some settings ask for.
-type host struct {
+// cachedLauncher is a local launcher together with the settings that it was created for.
+type cachedLauncher struct {
 	*local.Launcher
-	by *saltpeter.Settings
+	settings *saltpeter.Settings
 }
 
-func (c *Connections) newHost(set *saltpeter.Settings) *local.Launcher {
+func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Launcher {
 	return local.New(local.Options{
-		Base: LocalBase(c.o.Node), Cluster: c.o.ClusterID, URLs: c.o.URLs, Secrets: c.o.Secrets, Machines: func() []string { return LocalMachines(set) },
-		Key: c.o.PlayedKey, Node: c.o.Node.Name, Withhold: set.SecretVariables(),
+		Base: LocalBase(c.opts.Node), Cluster: c.opts.ClusterID, URLs: c.opts.URLs, Secrets: c.opts.Secrets, Machines: func() []string { return LocalMachines(settings) },
+		Key: c.opts.PlayedKey, Node: c.opts.Node.Name, Withhold: settings.SecretVariables(),
 	})
 }
 
-// CheckPlayed has the program at a wrapper's path see whether it could work as a machine that this host plays: see local.Launcher.Check.
+// CheckPlayed runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine on
+// this host. See local.Launcher.Check.
 func (c *Connections) CheckPlayed(ctx context.Context, path, machine string, urls []string, pin string) ([]byte, error) {
-	return c.host(c.o.State.View().Settings()).Check(ctx, path, machine, urls, pin)
+	return c.localLauncherFor(c.opts.State.View().Settings()).Check(ctx, path, machine, urls, pin)
 }
 
-// LocalMachines lists the machines that this host plays where settings say so.
-func LocalMachines(set *saltpeter.Settings) []string {
-	if len(set.LocalMinions) == 0 {
+// LocalMachines returns the machines that this host simulates when the local launcher is selected.
+func LocalMachines(settings *saltpeter.Settings) []string {
+	if len(settings.LocalMinions) == 0 {
 		return saltpeter.DefaultLocalMinions()
 	}
-	return set.LocalMinions
+	return settings.LocalMinions
 }
 
-// LocalBase is the directory in which this host keeps what the machines have that it plays.
+// LocalBase returns the directory that holds the state of the simulated machines on this host.
 func LocalBase(n *config.Node) string {
 	if n.LocalState != "" {
 		return n.LocalState
@@ -66,15 +68,16 @@ func LocalBase(n *config.Node) string {
 	return local.DefaultBase()
 }
 
-// launcher launches through Salt what can be launched so.
-type launcher struct{ *saltclient.Masters }
+// saltLauncher launches through the Salt masters, and rejects the jobs that it can't launch.
+type saltLauncher struct{ *saltclient.Masters }
 
-var errDirect = saltpeter.Errorf(saltpeter.CodeInvalid, "start: direct is not supported by this version: leave it out (sp_wrapper starts the command), or set use_wrapper: false (Salt alone runs it)")
+var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid, "start: direct is not supported by this version: leave it out (sp_wrapper starts the command), or set use_wrapper: false (Salt alone runs it)")
 
-// Resolve refuses before anything is launched what would need the Python program's wrapper.
-func (l launcher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+// Resolve returns the machines that a job matches. It rejects jobs with start: direct before anything is launched,
+// because they need the wrapper of the Python Saltpeter.
+func (l saltLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
 	if job.UseWrapper && job.Start == saltpeter.StartDirect {
-		return nil, errDirect
+		return nil, errDirectStartUnsupported
 	}
 	return l.Masters.Resolve(ctx, job, subset, needUp)
 }

@@ -8,24 +8,24 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// Definitions that were active before may still need the Python program's wrapper.
-func TestDirectIsRefused(t *testing.T) {
-	_, err := launcher{}.Resolve(t.Context(), saltpeter.Job{UseWrapper: true, Start: saltpeter.StartDirect}, nil, false)
-	if !errors.Is(err, errDirect) {
+// Job definitions that were activated earlier may still require the wrapper of the Python Saltpeter.
+func TestResolveRejectsDirectStart(t *testing.T) {
+	_, err := saltLauncher{}.Resolve(t.Context(), saltpeter.Job{UseWrapper: true, Start: saltpeter.StartDirect}, nil, false)
+	if !errors.Is(err, errDirectStartUnsupported) {
 		t.Error(err)
 	}
 }
 
-// Whoever plays thousands of machines does not gather them anew for each of thousands of runs.
-func TestTheHostIsTheSameForTheSameSettings(t *testing.T) {
-	c := &Connections{o: Options{Node: &config.Node{}}}
-	set := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{"a"}}
-	if c.Launcher(set) != c.Launcher(set) {
+// A host that simulates thousands of machines must not rebuild their list for every run.
+func TestLocalLauncherIsCachedPerSettings(t *testing.T) {
+	c := &Connections{opts: Options{Node: &config.Node{}}}
+	settings := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{"a"}}
+	if c.Launcher(settings) != c.Launcher(settings) {
 		t.Error("one launcher each time")
 	}
 	for _, machine := range []string{"b", "a"} {
-		set := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{machine}}
-		if up, err := c.Launcher(set).Ping(t.Context(), []string{"a", "b"}); err != nil || len(up) != 1 || up[0] != machine {
+		settings := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{machine}}
+		if up, err := c.Launcher(settings).Ping(t.Context(), []string{"a", "b"}); err != nil || len(up) != 1 || up[0] != machine {
 			t.Errorf("%v, %v; want %s", up, err, machine)
 		}
 	}

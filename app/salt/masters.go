@@ -16,13 +16,13 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Master is a Salt master on this host, with what serves it.
+// Master is a Salt master on this host. Run maintains the connection to it.
 type Master interface {
 	saltclient.Master
 	Run(ctx context.Context) error
 }
 
-// OnHost gives the bridge to this host's Salt master, nil where there is none.
+// OnHost returns a bridge to the Salt master on this host, or nil if there is none.
 func OnHost(n *config.Node, log *slog.Logger) (Master, error) {
 	if n.SaltConfig == "" {
 		return nil, nil
@@ -39,38 +39,40 @@ func OnHost(n *config.Node, log *slog.Logger) (Master, error) {
 	}), nil
 }
 
-// list gives this host's master, then the endpoints, then the masters of the other nodes.
-func (c *Connections) list() []saltclient.Master {
-	var out []saltclient.Master
-	if c.o.Own != nil {
-		out = append(out, c.o.Own)
+// listMasters returns all known masters: first the one on this host, then the salt-api endpoints, then those on other
+// nodes' hosts.
+func (c *Connections) listMasters() []saltclient.Master {
+	var masters []saltclient.Master
+	if c.opts.Own != nil {
+		masters = append(masters, c.opts.Own)
 	}
-	others, view := c.o.Peers.Others(), c.o.State.View()
-	out = append(out, c.endpoints.masters(view.Settings().SaltAPI)...)
+	others, view := c.opts.Peers.Others(), c.opts.State.View()
+	masters = append(masters, c.endpoints.update(view.Settings().SaltAPI)...)
 	for _, n := range view.Nodes() {
 		if n.Salt && slices.Contains(others, n.ID) {
-			out = append(out, c.remote(n.Name, n.ID, c.o.Term))
+			masters = append(masters, c.remoteMaster(n.Name, n.ID, c.opts.Term))
 		}
 	}
-	return out
+	return masters
 }
 
-// remote gives the master on another node's host. Who leads in an older term than that node knows of is refused there.
-func (c *Connections) remote(name, id string, term func() uint64) *saltclient.Remote {
-	ask := func(ctx context.Context, request []byte) ([]byte, error) {
-		b, err := c.o.Peers.AskBytes(ctx, id, peer.Salt, request)
+// remoteMaster returns a client for the master on another node's host. That node rejects publications from a leader
+// whose term is older than the newest term it knows.
+func (c *Connections) remoteMaster(name, id string, term func() uint64) *saltclient.Remote {
+	send := func(ctx context.Context, request []byte) ([]byte, error) {
+		b, err := c.opts.Peers.AskBytes(ctx, id, peer.Salt, request)
 		if errors.Is(err, cluster.ErrUnknown) {
 			return nil, fmt.Errorf("%w: %w", saltclient.ErrOutcomeUnknown, err)
 		}
 		return b, err
 	}
-	return &saltclient.Remote{Node: name, Ask: ask, Term: term}
+	return &saltclient.Remote{Node: name, Ask: send, Term: term}
 }
 
-// Serve has this host's master answer another node.
+// Serve handles another node's request for the Salt master on this host.
 func (c *Connections) Serve(ctx context.Context, request []byte) ([]byte, error) {
-	if c.o.Own == nil {
+	if c.opts.Own == nil {
 		return nil, errors.New("this node does not run on a Salt master")
 	}
-	return saltclient.Serve(ctx, c.o.Own, c.o.Cluster.Status().Term, request)
+	return saltclient.Serve(ctx, c.opts.Own, c.opts.Cluster.Status().Term, request)
 }

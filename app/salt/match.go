@@ -15,109 +15,111 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// pingLimit is how long machines are waited for where somebody wants to know who is up.
-const pingLimit = 10 * time.Second
+// pingTimeout is how long Match waits for machines to respond to a ping.
+const pingTimeout = 10 * time.Second
 
-// Masters tells how the masters are for this node, and what waits for them at the leader, which launches. Of a leader that doesn't
-// answer nothing is known; what waits here is told then.
+// Masters returns the status of each master as this node sees it. The queue figures come from the leader, because only
+// the leader launches. If the leader does not respond, they are this node's own figures.
 func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
-	if c.o.State.View().Settings().Launcher != saltpeter.LauncherSalt {
+	if c.opts.State.View().Settings().Launcher != saltpeter.LauncherSalt {
 		return nil
 	}
-	out := c.Status()
+	masters := c.Status()
 	ctx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
 	defer cancel()
-	leaders, _ := peer.Ask[[]api.SaltMaster](ctx, c.o.Peers, c.o.Cluster.Status().LeaderID, peer.SaltMasters, nil)
-	for _, l := range leaders {
-		if i := slices.IndexFunc(out, func(m api.SaltMaster) bool { return m.Name == l.Name }); i >= 0 {
-			out[i].Waiting, out[i].InFlight, out[i].Silent = l.Waiting, l.InFlight, l.Silent
+	leaderMasters, _ := peer.Ask[[]api.SaltMaster](ctx, c.opts.Peers, c.opts.Cluster.Status().LeaderID, peer.SaltMasters, nil)
+	for _, onLeader := range leaderMasters {
+		if i := slices.IndexFunc(masters, func(m api.SaltMaster) bool { return m.Name == onLeader.Name }); i >= 0 {
+			masters[i].Waiting, masters[i].InFlight, masters[i].Silent = onLeader.Waiting, onLeader.InFlight, onLeader.Silent
 		}
 	}
-	judgeSilence(out)
-	return out
+	flagSilentMasters(masters)
+	return masters
 }
 
-// Match gives what an expression matches now. Any node can tell: it has the masters that the leader has.
-func (c *Connections) Match(ctx context.Context, kind string, targets []string, ping bool) (api.Matched, error) {
-	set := c.o.State.View().Settings()
-	l := c.Launcher(set)
-	if l == nil {
-		return api.Matched{}, noMaster(c.Problem())
+// Match returns the machines that a target expression matches now, and pings them if ping is set. It works on any node,
+// because all nodes have access to the same masters.
+func (c *Connections) Match(ctx context.Context, targetType string, targets []string, ping bool) (api.Matched, error) {
+	settings := c.opts.State.View().Settings()
+	launcher := c.Launcher(settings)
+	if launcher == nil {
+		return api.Matched{}, noMasterError(c.Problem())
 	}
-	out := api.Matched{TargetType: kind, Targets: targets, Launcher: set.Launcher, Pinged: ping, Machines: []api.MatchedMachine{}}
+	result := api.Matched{TargetType: targetType, Targets: targets, Launcher: settings.Launcher, Pinged: ping, Machines: []api.MatchedMachine{}}
 	var err error
-	if set.Launcher == saltpeter.LauncherLocal {
+	if settings.Launcher == saltpeter.LauncherLocal {
 		var found []saltpeter.Resolved
-		found, err = l.Resolve(ctx, saltpeter.Job{TargetType: kind, Targets: targets}, nil, false)
-		addPlayed(&out, found)
+		found, err = launcher.Resolve(ctx, saltpeter.Job{TargetType: targetType, Targets: targets}, nil, false)
+		addLocalMatches(&result, found)
 	} else {
-		err = c.look(ctx, &out)
+		err = c.addSaltMatches(ctx, &result)
 	}
 	if err != nil {
 		return api.Matched{}, err
 	}
 	var known []string
-	for _, m := range out.Machines {
+	for _, m := range result.Machines {
 		if m.Known {
 			known = append(known, m.Machine)
 		}
 	}
-	if out.Unknown = len(out.Machines) - len(known); !ping {
-		return out, nil
+	if result.Unknown = len(result.Machines) - len(known); !ping {
+		return result, nil
 	}
-	up, err := pinged(ctx, l, known)
+	up, err := pingMachines(ctx, launcher, known)
 	if err != nil {
 		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't ping the machines: %w", err).WithHint("see: spctl doctor")
 	}
-	for i := range out.Machines {
-		m := &out.Machines[i]
-		_, yes := slices.BinarySearch(up, m.Machine)
-		m.Up = &yes
+	for i := range result.Machines {
+		m := &result.Machines[i]
+		_, isUp := slices.BinarySearch(up, m.Machine)
+		m.Up = &isUp
 	}
-	return out, nil
+	return result, nil
 }
 
-// pinged gives those of the machines that are up, sorted.
-func pinged(ctx context.Context, l scheduler.Launcher, machines []string) ([]string, error) {
+// pingMachines pings machines and returns those that responded, sorted by name.
+func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []string) ([]string, error) {
 	if len(machines) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, pingLimit)
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
-	up, err := l.Ping(ctx, machines)
+	up, err := launcher.Ping(ctx, machines)
 	slices.Sort(up)
 	return up, err
 }
 
-// addPlayed adds what the local launcher matches: those of a list that this host does not play are down.
-func addPlayed(out *api.Matched, found []saltpeter.Resolved) {
+// addLocalMatches adds the local launcher's matches to result. A listed machine that this host does not simulate is
+// resolved as down, and added as unknown.
+func addLocalMatches(result *api.Matched, found []saltpeter.Resolved) {
 	for _, f := range found {
-		out.Machines = append(out.Machines, api.MatchedMachine{Machine: f.Machine, Known: f.Up})
+		result.Machines = append(result.Machines, api.MatchedMachine{Machine: f.Machine, Known: f.Up})
 	}
-	slices.SortFunc(out.Machines, func(a, b api.MatchedMachine) int { return strings.Compare(a.Machine, b.Machine) })
+	slices.SortFunc(result.Machines, func(a, b api.MatchedMachine) int { return strings.Compare(a.Machine, b.Machine) })
 }
 
-// look adds what the masters match.
-func (c *Connections) look(ctx context.Context, out *api.Matched) error {
-	seen, failed, err := c.Client.Look(ctx, saltclient.Expression{Type: out.TargetType, Text: out.Targets})
+// addSaltMatches asks the masters to match the expression in result, and adds the matching machines to result.
+func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
+	matches, failed, err := c.Client.Look(ctx, saltclient.Expression{Type: result.TargetType, Text: result.Targets})
 	switch {
 	case errors.Is(err, saltclient.ErrExpression):
-		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s", out.TargetType, strings.Join(out.Targets, ","), health.OneLine(err)).
+		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s", result.TargetType, strings.Join(result.Targets, ","), health.OneLine(err)).
 			WithHint("correct the job's targets or target_type; nodegroups and range servers are defined in the master's configuration")
 	case err != nil && ctx.Err() == nil:
-		return noMaster(health.OneLine(err))
+		return noMasterError(health.OneLine(err))
 	case err != nil:
 		return err
 	}
 	for _, f := range failed {
-		out.Failed = append(out.Failed, f.Error())
+		result.Failed = append(result.Failed, f.Error())
 	}
-	for _, s := range seen {
-		out.Machines = append(out.Machines, api.MatchedMachine{Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0})
+	for _, s := range matches {
+		result.Machines = append(result.Machines, api.MatchedMachine{Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0})
 	}
 	return nil
 }
 
-func noMaster(why string) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could match the targets: %s", why).WithHint("see: spctl doctor")
+func noMasterError(reason string) error {
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could match the targets: %s", reason).WithHint("see: spctl doctor")
 }

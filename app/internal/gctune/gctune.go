@@ -1,4 +1,5 @@
-// Package gctune sets the process's garbage collector by how much memory is in use. It is for a process that holds one node and nothing else.
+// Package gctune adjusts the garbage collector's target percentage to the size of the live heap. It is meant for a
+// process that runs a single node and nothing else. It starts no goroutines; the caller runs [Run].
 package gctune
 
 import (
@@ -9,41 +10,44 @@ import (
 	"runtime/metrics"
 )
 
-// By how much the heap may grow between two collections. Most of a large node's heap is the replicated state, which lives long: with
-// the usual doubling a million targets would hold twice their memory (bench record). A small node's heap may grow by some
-// fixed amount, or a node at work would collect dozens of times a second (a tenth of its CPU, bench runs).
+// These constants limit how much the heap may grow between two collections. Most of a large node's heap is the
+// long-lived replicated state, so with the default of 100% a million targets would take twice the memory they need (see
+// "bench record"). A small heap may always grow by a fixed amount. Otherwise a busy node would collect dozens of times
+// per second, using a tenth of its CPU time (see "bench runs").
 const (
-	leastGrowth  = 50       // percent
-	mostGrowth   = 800      // percent; only for heaps of a few MiB
-	growthAlways = 32 << 20 // bytes that it may grow by, whatever its size
+	minGrowthPercent = 50
+	maxGrowthPercent = 800      // reached only by heaps of a few MiB
+	minGrowthBytes   = 32 << 20 // allowed growth for small heaps, up to maxGrowthPercent
 )
 
-// growthFor gives by how many percent a heap with so many live bytes may grow.
-func growthFor(live uint64) int {
-	return int(min(max(growthAlways*100/max(live, 1), leastGrowth), mostGrowth))
+// growthPercent returns the GC target percentage for a heap with liveBytes of live data.
+func growthPercent(liveBytes uint64) int {
+	return int(min(max(minGrowthBytes*100/max(liveBytes, 1), minGrowthPercent), maxGrowthPercent))
 }
 
-// Spare sets the process's collector for a heap of any size: what a node loads at its start is not known before.
+// Spare sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the amount
+// of data that the node will load is not known yet. It does nothing if GOGC is set.
 func Spare() {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(leastGrowth)
+		debug.SetGCPercent(minGrowthPercent)
 	}
 }
 
-// Run sets it anew after each collection, by what that found alive, until ctx ends. An operator's GOGC wins.
+// Run updates the GC target after each collection, based on the live heap, until ctx is done. It does nothing if the
+// operator has set GOGC.
 func Run(ctx context.Context) error {
 	if os.Getenv("GOGC") != "" {
 		return nil
 	}
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-	now := 0
+	current := 0
 	for {
 		collected := nextCollection()
 		metrics.Read(live)
-		// Setting it stops the process for some microseconds: not for a little.
-		if p := growthFor(live[0].Value.Uint64()); 10*abs(p-now) > now {
-			debug.SetGCPercent(p)
-			now = p
+		// Changing the target stops the world for a few microseconds, so ignore changes of 10% or less.
+		if percent := growthPercent(live[0].Value.Uint64()); 10*abs(percent-current) > current {
+			debug.SetGCPercent(percent)
+			current = percent
 		}
 		select {
 		case <-ctx.Done():
@@ -54,7 +58,8 @@ func Run(ctx context.Context) error {
 	}
 }
 
-// nextCollection gives a channel that is closed after the next collection: that one finds a thing that nobody holds.
+// nextCollection returns a channel that is closed after the next garbage collection. It detects the collection through
+// the cleanup of an unreachable object.
 func nextCollection() <-chan struct{} {
 	done := make(chan struct{})
 	runtime.AddCleanup(new([64]byte), func(done chan struct{}) { close(done) }, done)

@@ -1,5 +1,8 @@
-// Package orphans removes the dead that nobody waits for. In a container a node may be the first process: then all that lose their parent
-// become its children, such as wrappers and what jobs leave in the background, and stay in the table of processes until no more can be started.
+// Package orphans reaps zombie processes that nothing else waits for. In a container a node may run as PID 1, and then
+// it inherits every process that loses its parent, such as wrappers and the background processes of jobs. Unless they
+// are reaped, they fill the process table until no new process can start.
+//
+// The package starts no goroutines; the caller runs [Reap].
 package orphans
 
 import (
@@ -12,62 +15,68 @@ import (
 	"time"
 )
 
-// lookEvery is how often it looks. A child of this process's own session that was dead at the look before counts as an orphan too: whoever
-// started one waits for it. One of another session can only have been inherited.
-const lookEvery = 10 * time.Second
+// scanInterval is how often Reap scans for zombies. It is also how long other code in this process has to wait for a
+// child that it started, before the child counts as an orphan.
+const scanInterval = 10 * time.Second
 
-// Reap removes orphans until ctx ends, if this process is the first one.
+// Reap reaps orphaned zombies until ctx is done. It returns immediately unless this process is PID 1.
 func Reap(ctx context.Context) {
 	if os.Getpid() != 1 {
 		return
 	}
-	tick := time.NewTicker(lookEvery)
-	defer tick.Stop()
-	for dead := map[string]bool{}; ; {
+	ticker := time.NewTicker(scanInterval)
+	defer ticker.Stop()
+	for zombies := map[string]bool{}; ; {
 		select {
-		case <-tick.C:
-			dead = reap(dead)
+		case <-ticker.C:
+			zombies = reapOnce(zombies)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// reap removes the orphans, and gives the dead that may not be any, by their stat: it changes no more. Before are those of the last look.
-func reap(before map[string]bool) map[string]bool {
-	dead := map[string]bool{}
-	own := 0
+// reapOnce reaps the zombie children that are orphans. A zombie in another session can only have been inherited, so it
+// is reaped immediately. A zombie in this process's session may be a child that other code is about to wait for, so it
+// is reaped only if it is in previous, the result of the last scan.
+//
+// reapOnce returns the zombies that it left alone. They are keyed by the contents of their stat file, which no longer
+// change.
+func reapOnce(previous map[string]bool) map[string]bool {
+	zombies := map[string]bool{}
+	ownSession := 0
 	if text, err := os.ReadFile("/proc/self/stat"); err == nil {
-		own = parse(string(text)).session
+		ownSession = parseStat(string(text)).session
 	}
-	files, _ := filepath.Glob("/proc/[0-9]*/stat") // its only error is about the pattern
+	files, _ := filepath.Glob("/proc/[0-9]*/stat") // Glob fails only for a malformed pattern
 	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
-			continue // gone meanwhile
+			continue // the process is already gone
 		}
 		stat := string(text)
-		p := parse(stat)
+		p := parseStat(stat)
 		switch {
 		case p.state != "Z" || p.parent != os.Getpid():
-		case p.session != own || before[stat]:
+		case p.session != ownSession || previous[stat]:
 			_, _ = syscall.Wait4(p.pid, nil, syscall.WNOHANG, nil)
 		default:
-			dead[stat] = true
+			zombies[stat] = true
 		}
 	}
-	return dead
+	return zombies
 }
 
-type process struct {
+type procStat struct {
 	pid, parent, session int
 	state                string
 }
 
-func parse(stat string) (p process) {
-	first, _, _ := strings.Cut(stat, " ")
-	p.pid, _ = strconv.Atoi(first)
-	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:]) // the name before may hold anything
+func parseStat(stat string) (p procStat) {
+	pidText, _, _ := strings.Cut(stat, " ")
+	p.pid, _ = strconv.Atoi(pidText)
+	// Skip the command name, which may contain any character.
+	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	if len(fields) > 3 {
 		p.state = fields[0]
 		p.parent, _ = strconv.Atoi(fields[1])

@@ -1,5 +1,5 @@
-// Package retention decides how the nodes' disks limit the stored output, and announces deletions before they happen.
-// The deleting itself is in package fsm.
+// Package retention computes how the nodes' disks limit the stored output ([Disks]), and announces deletions before
+// they happen ([Announcer]). Package fsm does the deleting. This package starts no goroutines.
 package retention
 
 import (
@@ -12,59 +12,60 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Disks is what the leader knows when it limits the output.
+// Disks holds the inputs from which the leader computes the output limit.
 type Disks struct {
-	Hosts    map[string]health.Host // by node name; only those that answered
-	Settings saltpeter.Settings     // with the active totals
-	Raise    bool                   // large disks raise output_total
-	Stored   int64                  // bytes of output
+	Hosts    map[string]health.Host // by node name; only the nodes that responded
+	Settings saltpeter.Settings     // with the currently active output_total and feed_total
+	Raise    bool                   // large disks may raise the limit above output_total
+	Stored   int64                  // bytes of stored output
 	Now      time.Time
 	Doubt    bool // the leader's clock may be wrong
 }
 
 // nodeLimit is how much output one node's disk allows.
 type nodeLimit struct {
-	bytes   int64
-	node    string
-	isShort bool // its free space sets the limit, not its size or the settings
+	bytes        int64
+	node         string
+	isLowOnSpace bool // the limit comes from free space, not from disk size or the settings
 }
 
-// Limit returns the next limit of output, given the previous one.
+// Limit returns the next output limit, given the previous one.
 //
-// The smallest disk sets the limit, as long as nothing that is stored has to go. Otherwise the limit only stops the
-// output from growing. It falls below what is stored only when most nodes have been short for history_delay.
+// The smallest disk sets the limit, as long as that deletes no stored output. Otherwise the limit only stops the output
+// from growing. It falls below the stored amount only after most nodes have been low on space for history_delay.
 func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 	ceiling := d.limitOf(nil).bytes
-	held := min(cmp.Or(previous.Bytes, ceiling), ceiling)
+	current := min(cmp.Or(previous.Bytes, ceiling), ceiling)
 	limits := d.nodeLimits()
 	if len(limits) == 0 {
-		return fsm.DiskLimit{Bytes: held}
+		return fsm.DiskLimit{Bytes: current}
 	}
-	lowest, kept := limits[0], min(d.Stored, held)
-	if lowest.bytes >= kept {
+	lowest, retained := limits[0], min(d.Stored, current)
+	if lowest.bytes >= retained {
 		next := fsm.DiskLimit{Bytes: lowest.bytes}
-		if lowest.isShort && d.Stored > lowest.bytes/4*3 {
+		if lowest.isLowOnSpace && d.Stored > lowest.bytes/4*3 {
 			next.Node = lowest.node
 		}
 		return next
 	}
-	if previous.Allows == 0 { // from now on, output may not grow
-		held = kept
+	// The shortage is new, so freeze the output at its present size.
+	if previous.Allows == 0 {
+		current = retained
 	}
-	next := fsm.DiskLimit{Bytes: held, Node: lowest.node, Allows: lowest.bytes}
+	next := fsm.DiskLimit{Bytes: current, Node: lowest.node, Allows: lowest.bytes}
 	majority := limits[len(limits)/2].bytes
-	if majority >= kept {
+	if majority >= retained {
 		return next
 	}
-	// Delete no more than the whole delay has shown to be necessary.
+	// Lower the limit only to the highest value seen during the delay, so that a brief dip deletes nothing extra.
 	next.LowerTo, next.SinceMillis = max(previous.LowerTo, majority), cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
 	if !d.Doubt && d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay() {
-		next.Bytes, next.LowerTo, next.SinceMillis = min(next.LowerTo, held), 0, 0
+		next.Bytes, next.LowerTo, next.SinceMillis = min(next.LowerTo, current), 0, 0
 	}
 	return next
 }
 
-// nodeLimits returns the limits of the nodes that know their disks, lowest first.
+// nodeLimits returns the limit of each node that reported its disk size, lowest first.
 func (d Disks) nodeLimits() []nodeLimit {
 	var limits []nodeLimit
 	for name, host := range d.Hosts {
@@ -81,6 +82,6 @@ func (d Disks) nodeLimits() []nodeLimit {
 }
 
 func (d Disks) limitOf(hosts map[string]health.Host) nodeLimit {
-	bytes, _, short := health.SmallestDisk(hosts, &d.Settings, d.Raise)
-	return nodeLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isShort: short != ""}
+	bytes, _, lowNode := health.SmallestDisk(hosts, &d.Settings, d.Raise)
+	return nodeLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
 }

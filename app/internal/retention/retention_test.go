@@ -15,16 +15,16 @@ import (
 
 const mib = 1 << 20
 
-// look is what a leader sees at one time. Sizes are MiB.
-type look struct {
-	minute int
-	rooms  []uint64 // of the nodes; 0 for one that can't tell
-	stored int64
-	want   int64
+// limitStep is the input and expected result of one call to Limit. Sizes are in MiB.
+type limitStep struct {
+	minute     int
+	capacities []uint64 // output capacity per node, or 0 if unknown
+	stored     int64
+	want       int64
 }
 
 func TestLimit(t *testing.T) {
-	for name, looks := range map[string][]look{
+	for name, steps := range map[string][]limitStep{
 		"a passing shortage deletes nothing": {
 			{0, []uint64{900, 900, 900}, 500, 900},
 			{1, []uint64{900, 900, 16}, 500, 500},
@@ -59,16 +59,16 @@ func TestLimit(t *testing.T) {
 		},
 	} {
 		var limit fsm.DiskLimit
-		for _, l := range looks {
+		for _, step := range steps {
 			d := Disks{
-				Hosts: map[string]health.Host{}, Settings: saltpeter.DefaultSettings(), Stored: l.stored * mib,
-				Now: time.Unix(1e9, 0).Add(time.Duration(l.minute) * time.Minute),
+				Hosts: map[string]health.Host{}, Settings: saltpeter.DefaultSettings(), Stored: step.stored * mib,
+				Now: time.Unix(1e9, 0).Add(time.Duration(step.minute) * time.Minute),
 			}
-			for i, room := range l.rooms {
-				d.Hosts[fmt.Sprint("n", i)] = health.Host{OutputRoom: room * mib, DiskAll: min(room, 1) << 34}
+			for i, capacity := range step.capacities {
+				d.Hosts[fmt.Sprint("n", i)] = health.Host{OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34}
 			}
-			if limit = d.Limit(limit); limit.Bytes != l.want*mib {
-				t.Errorf("%s: at minute %d the limit is %d MiB, want %d", name, l.minute, limit.Bytes/mib, l.want)
+			if limit = d.Limit(limit); limit.Bytes != step.want*mib {
+				t.Errorf("%s: at minute %d the limit is %d MiB, want %d", name, step.minute, limit.Bytes/mib, step.want)
 			}
 		}
 	}
@@ -83,7 +83,7 @@ func TestWarnings(t *testing.T) {
 		store.Do(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var announcer Announcer
-	wantWarning := func(want string) {
+	assertWarning := func(want string) {
 		t.Helper()
 		got := announcer.Warnings(store.View())
 		if want == "" && len(got) > 0 || want != "" && (len(got) == 0 || !strings.Contains(got[0].Text, want)) {
@@ -100,7 +100,7 @@ func TestWarnings(t *testing.T) {
 		{fsm.DiskLimit{Bytes: 50 * mib}, ""},
 	} {
 		store.Do(&fsm.Retain{Disk: c.disk})
-		wantWarning(c.want)
+		assertWarning(c.want)
 	}
 	for i, want := range []string{"will delete about 2 runs after", "will delete about 1 run after", ""} {
 		settings := saltpeter.DefaultSettings()
@@ -111,7 +111,7 @@ func TestWarnings(t *testing.T) {
 		}
 		jobs := store.View().Revision().Jobs
 		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
-		wantWarning(want)
+		assertWarning(want)
 		due := time.UnixMilli(store.View().DelayEnds()).UTC().Format(time.RFC3339)
 		if got := announcer.Warnings(store.View()); want != "" && !strings.HasSuffix(got[0].Name, due) {
 			t.Errorf("the alert %q would not be sent again for a later time than %s", got[0].Name, due)

@@ -11,43 +11,45 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// estimateAge is how long an estimate is reused. Making one reads some runs of every job.
-const estimateAge = time.Minute
+// maxEstimateAge is how long a deletion estimate is cached. Computing one reads some runs of every job.
+const maxEstimateAge = time.Minute
 
-// Announcer says what retention is about to delete, and what it deletes because of a disk. The zero value is ready.
+// Announcer creates warnings about history that retention is about to delete, or is deleting because a disk is too
+// full. The zero value is ready to use.
 type Announcer struct {
-	mu       sync.Mutex // guards the following
-	estimate api.Deletion
-	revision uint64
-	ends     int64
-	made     time.Time
+	mu          sync.Mutex // guards the fields below
+	estimate    api.Deletion
+	revision    uint64
+	delayEnd    int64
+	estimatedAt time.Time
 }
 
 // Warnings returns one alert for each cause of deletion.
-func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
+func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 	var warnings []saltpeter.Alert
 	add := func(name, format string, args ...any) {
 		text := fmt.Sprintf(format, args...)
 		warnings = append(warnings, saltpeter.Alert{Kind: saltpeter.AlertHistory, Name: name, Text: text})
 	}
-	if deletion := a.delayedDeletion(v); deletion != (api.Deletion{}) {
-		// Lowering a limit again restarts the delay. With the time in its name, that is a new alert.
-		at := time.UnixMilli(v.DelayEnds())
+	if deletion := a.delayedDeletion(view); deletion != (api.Deletion{}) {
+		// Lowering a limit again restarts the delay. The alert's name includes the deadline, so that this raises a new
+		// alert.
+		at := time.UnixMilli(view.DelayEnds())
 		add("limits due at "+at.UTC().Format(time.RFC3339),
 			"the limits of history will delete %s after %s; to prevent it, raise them in saltpeter_config",
-			deletion, showTime(at))
+			deletion, formatTime(at))
 	}
-	disk := v.DiskLimit()
+	disk := view.DiskLimit()
 	if disk.LowerTo != 0 {
-		at := time.UnixMilli(disk.SinceMillis).Add(v.Settings().DeletionDelay())
+		at := time.UnixMilli(disk.SinceMillis).Add(view.Settings().DeletionDelay())
 		add("disks", "%s will be deleted at %s, because the disks of most nodes are too full; free space on %s first",
-			api.Deletion{Output: max(min(v.OutputBytes(), disk.Bytes)-disk.LowerTo, 1)}, showTime(at), disk.Node)
+			api.Deletion{Output: max(min(view.OutputBytes(), disk.Bytes)-disk.LowerTo, 1)}, formatTime(at), disk.Node)
 	}
 	switch {
 	case disk.Allows != 0:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
 			"new output replaces the oldest on all nodes",
-			disk.Node, units.RoundSize(disk.Allows), units.RoundSize(v.OutputBytes()))
+			disk.Node, units.RoundSize(disk.Allows), units.RoundSize(view.OutputBytes()))
 	case disk.Node != "":
 		add("disk", "the disk of %s limits the output to %s on all nodes, and the oldest is deleted beyond that; "+
 			"free space there, or lower output_total", disk.Node, units.RoundSize(disk.Bytes))
@@ -55,19 +57,19 @@ func (a *Announcer) Warnings(v *fsm.View) []saltpeter.Alert {
 	return warnings
 }
 
-// delayedDeletion returns what lowered limits will delete when their delay ends.
-func (a *Announcer) delayedDeletion(v *fsm.View) api.Deletion {
-	ends := v.DelayEnds()
-	if ends == 0 {
+// delayedDeletion returns an estimate of what lowered history limits will delete when their delay ends.
+func (a *Announcer) delayedDeletion(view *fsm.View) api.Deletion {
+	delayEnd := view.DelayEnds()
+	if delayEnd == 0 {
 		return api.Deletion{}
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if revision := v.Revision().Number; revision != a.revision || ends != a.ends || time.Since(a.made) > estimateAge {
-		a.estimate = api.Deletion(v.WouldDelete(*v.Settings(), ends))
-		a.revision, a.ends, a.made = revision, ends, time.Now()
+	if revision := view.Revision().Number; revision != a.revision || delayEnd != a.delayEnd || time.Since(a.estimatedAt) > maxEstimateAge {
+		a.estimate = api.Deletion(view.WouldDelete(*view.Settings(), delayEnd))
+		a.revision, a.delayEnd, a.estimatedAt = revision, delayEnd, time.Now()
 	}
 	return a.estimate
 }
 
-func showTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+func formatTime(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }

@@ -1,4 +1,5 @@
-// Package secret reads passwords and keys from where settings say they are. It is pure but for reading that file or variable.
+// Package secret reads passwords and keys from the file or environment variable that the settings name. It keeps no
+// state and starts no goroutines.
 package secret
 
 import (
@@ -9,14 +10,16 @@ import (
 	"strings"
 )
 
-// Read gives what a variable of the environment holds, if one is named, or else a file, without the line's end. It is read anew each
-// time, so that it can be changed while the node runs. what is the beginning of the settings' names: password for password_file and
-// password_env. Errors name neither path nor variable: by mistake it may be the secret itself.
-func Read(what, file, variable string) (string, error) {
+// Read returns the value of the environment variable, if variable is not empty. Otherwise it returns the contents of
+// file without trailing line breaks. Nothing is cached, so a secret can be changed while the node runs.
+//
+// settingPrefix names the settings in error messages, such as "password" for password_file and password_env. Errors
+// include neither the path nor the variable's name, because a user may have put the secret itself there by mistake.
+func Read(settingPrefix, file, variable string) (string, error) {
 	if variable != "" {
 		text, ok := os.LookupEnv(variable)
 		if !ok {
-			return "", fmt.Errorf("the environment has no variable of the name in %s_env", what)
+			return "", fmt.Errorf("the environment has no variable of the name in %s_env", settingPrefix)
 		}
 		return text, nil
 	}
@@ -25,11 +28,11 @@ func Read(what, file, variable string) (string, error) {
 		err = e.Err
 	}
 	if err != nil {
-		return "", fmt.Errorf("read the file in %s_file: %w", what, err)
+		return "", fmt.Errorf("read the file in %s_file: %w", settingPrefix, err)
 	}
 	text := strings.TrimRight(string(b), "\r\n")
 	if text == "" {
-		return "", fmt.Errorf("the file in %s_file is empty", what)
+		return "", fmt.Errorf("the file in %s_file is empty", settingPrefix)
 	}
 	return text, nil
 }
