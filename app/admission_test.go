@@ -30,14 +30,16 @@ func TestRemoveDeletesNodeRecord(t *testing.T) {
 			removed = "b"
 		}
 		tc.stop(removed)
-		if _, err := leader.members.Remove(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "n-"+removed, true); err != nil {
+		_, err := leader.members.Remove(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "n-"+removed, true)
+		if err != nil {
 			t.Fatal(err)
 		}
 		if got := nodeRecordIDs(leader); len(got) != 2 || leader.roster.About(removed).ID != "" {
 			t.Errorf("after the removal: records of %q", got)
 		}
 		actor := saltpeter.Actor{Name: "x"}
-		if _, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, actor, &fsm.SetNode{Node: fsm.NodeRecord{ID: "x", Name: "n-x"}}); err != nil {
+		cmd := &fsm.SetNode{Node: fsm.NodeRecord{ID: "x", Name: "n-x"}}
+		if _, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, actor, cmd); err != nil {
 			t.Fatal(err)
 		}
 		if leader.roster.About("x").ID == "" {
@@ -63,7 +65,8 @@ func TestTransferToStoppedNodeFails(t *testing.T) {
 		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || err.Error() != "n-"+down+" does not answer" {
 			t.Errorf("to one that is down: %v", err)
 		}
-		if got, err := leader.members.Transfer(tc.t.Context(), saltpeter.Actor{Name: "ann"}, ""); err != nil || got.To == got.From {
+		got, err := leader.members.Transfer(tc.t.Context(), saltpeter.Actor{Name: "ann"}, "")
+		if err != nil || got.To == got.From {
 			t.Errorf("to any: %+v, %v", got, err)
 		}
 	})
@@ -74,7 +77,9 @@ func TestMemberRestoresItsNodeRecord(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		leader := tc.leader()
-		if _, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{Name: "x"}, &fsm.ForgetNode{ID: "b"}); err != nil {
+		actor := saltpeter.Actor{Name: "x"}
+		_, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, actor, &fsm.ForgetNode{ID: "b"})
+		if err != nil {
 			t.Fatal(err)
 		}
 		if leader.roster.About("b").ID != "" {

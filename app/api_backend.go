@@ -32,12 +32,14 @@ func (b apiBackend) Read(ctx context.Context, stale bool) (summary.View, error) 
 			return nil, err
 		}
 	}
-	view, validFiles := b.state.View(), b.files.Valid()
+	view := b.state.View()
+	validFiles := b.files.Valid()
 	if b.membership.Standing != member.Waiting || validFiles == nil {
 		return view, nil
 	}
 	settings := *view.Settings()
-	settings.Auth, settings.APIRead = validFiles.Settings.Auth, validFiles.Settings.APIRead
+	settings.Auth = validFiles.Settings.Auth
+	settings.APIRead = validFiles.Settings.APIRead
 	return unadmittedView{view, &settings}, nil
 }
 
@@ -106,7 +108,9 @@ func (b apiBackend) checkLauncher(ctx context.Context, req *saltpeter.StartReque
 		return err
 	}
 	view := b.state.View()
-	if _, known := view.Job(req.Job); !known && req.Job != saltpeter.ExecJob || view.HasStart(req.Key) || b.launcherFor(view.Settings()) != nil {
+	_, known := view.Job(req.Job)
+	isUnknownJob := !known && req.Job != saltpeter.ExecJob // the state machine has a better error for that
+	if isUnknownJob || view.HasStart(req.Key) || b.launcherFor(view.Settings()) != nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)
@@ -138,7 +142,8 @@ func countKilled(view *fsm.View, run uint64, machines []string) (count int, wasK
 	})
 	r, ok := view.Run(run)
 	// A run can be killed before it has any targets.
-	return count, count > 0 || ok && len(machines) == 0 && r.State == saltpeter.RunKilled
+	wholeRunKilled := ok && len(machines) == 0 && r.State == saltpeter.RunKilled
+	return count, count > 0 || wholeRunKilled
 }
 
 func (b apiBackend) SetWindow(ctx context.Context, actor saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
@@ -203,12 +208,14 @@ func (b apiBackend) Events() summary.Feed { return output.NewFeed(b.state, b.cha
 // Contact returns the leader's name and the time since this node last had contact with a leader.
 func (b apiBackend) Contact() summary.Contact {
 	contact := summary.Contact{Name: b.roster.Name, Leader: b.roster.NameOf(b.node.LeaderID()), Working: b.membership.Problem() == ""}
-	if contact.Age, contact.Known = b.node.LeaderContact(); contact.Known {
+	contact.Age, contact.Known = b.node.LeaderContact()
+	if contact.Known {
 		return contact
 	}
 	// This process has never had contact with a leader, so its state dates from before it started.
 	if asOf := b.node.Status().AsOf; !asOf.IsZero() {
-		contact.Age, contact.Known = max(b.wallClock().Sub(asOf), 0), true
+		contact.Age = max(b.wallClock().Sub(asOf), 0)
+		contact.Known = true
 	}
 	return contact
 }

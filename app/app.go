@@ -142,8 +142,12 @@ func New(opts Options) (*App, error) {
 // open creates the node's components in dependency order. A component that needs a later one gets a callback, which
 // looks the later component up when it is called.
 func (a *App) open() error {
-	nodeCfg, hooks := &a.opts.Node, &a.opts.Seams
-	if err := makeAbsolute(&nodeCfg.DataDir, &nodeCfg.LocalState, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir, &nodeCfg.ConfigDir); err != nil {
+	nodeCfg := &a.opts.Node
+	hooks := &a.opts.Seams
+	err := makeAbsolute(
+		&nodeCfg.DataDir, &nodeCfg.LocalState, &nodeCfg.KeyFile, &nodeCfg.Socket, &nodeCfg.LogDir, &nodeCfg.ConfigDir,
+	)
+	if err != nil {
 		return err
 	}
 	if err := os.MkdirAll(nodeCfg.DataDir, 0o700); err != nil {
@@ -158,7 +162,6 @@ func (a *App) open() error {
 		lookup = net.DefaultResolver.LookupHost
 	}
 	a.dnsCache = dnscache.Open(filepath.Join(nodeCfg.DataDir, "names.json"), lookup)
-	var err error
 	a.membership, err = member.Open(member.Options{Node: nodeCfg, NodeID: a.opts.NodeID, ClusterID: a.opts.ClusterID, Static: len(a.opts.Peers) > 0, TryPort: a.checkNodePort,
 		Lookup: a.dnsCache.Addresses, Log: a.log})
 	if err != nil {
@@ -180,7 +183,8 @@ func (a *App) open() error {
 	}
 
 	// Open the replicated state.
-	a.changes, a.changedRuns = commit.NewChanges(), index.NewTouched()
+	a.changes = commit.NewChanges()
+	a.changedRuns = index.NewTouched()
 	segmentFS := hooks.FS
 	if segmentFS == nil {
 		segmentFS = outlog.OS()
@@ -298,7 +302,10 @@ func (a *App) open() error {
 	a.doctor = &doctor.Doctor{ClusterID: a.membership.ClusterID, State: a.state, Salt: a.salt, Peers: a.peers, URLs: a.gateways.OfJob,
 		Secrets: a.launchKeys.Secrets, Waits: a.clusterStandbys.Waits, Lookup: lookup, Wall: a.wallClock, Log: a.log,
 		Leader: func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
-		Nodes:  func(ctx context.Context) api.Cluster { cl, _ := a.members.Look(ctx); return cl }}
+		Nodes: func(ctx context.Context) api.Cluster {
+			status, _ := a.members.Look(ctx)
+			return status
+		}}
 	a.backups = &backup.Backups{Dir: nodeCfg.DataDir, Serves: a.membership.Serves(), State: a.state, Roster: a.roster, Peers: a.peers,
 		Node: a.node, Applied: a.healthReports.Applied, Room: a.healthReports.Room, OwnRoom: a.diskGuard.Room, Wall: a.wallClock, Log: a.log}
 	a.backups.FileSettings = func() saltpeter.Settings {
@@ -317,7 +324,8 @@ func (a *App) open() error {
 		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listenAddrs.Wrapper); err != nil {
 			return fmt.Errorf("open wrapper port: %w", err)
 		}
-		a.gateways.Own = ingest.GatewayURL(nodeCfg, a.listeners.wrapper, a.membership.Lone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal)
+		localOnly := a.membership.Lone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
+		a.gateways.Own = ingest.GatewayURL(nodeCfg, a.listeners.wrapper, localOnly)
 	}
 	return a.openGateway()
 }

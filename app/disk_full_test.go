@@ -29,7 +29,8 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 		free.Store(1 << 20)
 		time.Sleep(2 * time.Second)
 		remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "said once"}
-		if got := report(output, remark, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}); !got.Later || got.Next != next || got.Done {
+		result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}
+		if got := report(output, remark, result); !got.Later || got.Next != next || got.Done {
 			f.t.Errorf("without room: %+v", got)
 		}
 		if got, _ := f.leader().state.View().Target(f.activeRun); got.Text != remark.Text {

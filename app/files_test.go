@@ -51,7 +51,9 @@ func TestReload(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(10 * time.Second)
-		if leader, other = tc.leader(), leader; leader == other {
+		other = leader
+		leader = tc.leader()
+		if leader == other {
 			t.Fatal("leadership was not handed on")
 		}
 		if got := reload(settings + "j" + job); got.InForce || len(got.Problems) != 1 || got.Problems[0].Level != config.LevelWarning {

@@ -35,7 +35,8 @@ func (a *App) lead(ctx context.Context, term uint64) error {
 	}
 	a.claimStats.Begin()
 	defer a.claimStats.End()
-	if _, err := leadership.Propose(ctx, cluster.Normal, &fsm.InitCluster{ClusterID: a.membership.ClusterID}); err != nil {
+	initCluster := &fsm.InitCluster{ClusterID: a.membership.ClusterID}
+	if _, err := leadership.Propose(ctx, cluster.Normal, initCluster); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
 	if err := a.finishRecovery(ctx, leadership); err != nil {
@@ -57,7 +58,8 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 	return a.membership.FinishRecovery(a.state.View().Epoch(), func(epoch uint64) error {
 		env := leadership.Env()
 		env.Actor = "saltpeter recover"
-		if _, err := a.committer.Propose(ctx, cluster.High, env, &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered from a lost majority"}); err != nil {
+		cmd := &fsm.BeginEpoch{Epoch: epoch, Reason: "recovered from a lost majority"}
+		if _, err := a.committer.Propose(ctx, cluster.High, env, cmd); err != nil {
 			return err
 		}
 		// Give up the lost segments before any new output is written after them.
@@ -118,7 +120,8 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership) error {
 	ticker := time.NewTicker(housekeepingInterval)
 	defer ticker.Stop()
-	losses, packer := a.segments.Losses(), output.NewPacker(a.state, a.log)
+	losses := a.segments.Losses()
+	packer := output.NewPacker(a.state, a.log)
 	retainer := retainer{app: a, leadership: leadership, diskLimit: a.state.View().DiskLimit()}
 	for {
 		select {

@@ -28,7 +28,8 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 		}
 		time.Sleep(2 * time.Second)
 		got, _ := leader.state.View().FindTarget(run.Num, "local-1")
-		if want := "sp_wrapper is not at /nowhere/sp_wrapper on the host of " + leader.opts.Node.Name; got.State != saltpeter.NotStarted || !strings.HasPrefix(got.Text, want) {
+		want := "sp_wrapper is not at /nowhere/sp_wrapper on the host of " + leader.opts.Node.Name
+		if got.State != saltpeter.NotStarted || !strings.HasPrefix(got.Text, want) {
 			t.Errorf("%v %q after 2 s, want %q", got.State, got.Text, want)
 		}
 		for _, name := range nodeNames {
@@ -67,10 +68,14 @@ func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 				t.Fatalf("%s has no key for a machine that it plays", host)
 			}
 			for _, node := range nodeNames {
-				if err := tc.nodes[node].identityVerifier().Verify(t.Context(), "local-1", wire.ProveByFile(key, transcript), transcript); err != nil {
+				verify := func(machine string) error {
+					proof := wire.ProveByFile(key, transcript)
+					return tc.nodes[node].identityVerifier().Verify(t.Context(), machine, proof, transcript)
+				}
+				if err := verify("local-1"); err != nil {
 					t.Errorf("played by the host of %s, at %s: %v", host, node, err)
 				}
-				if err := tc.nodes[node].identityVerifier().Verify(t.Context(), "local-2", wire.ProveByFile(key, transcript), transcript); err == nil {
+				if err := verify("local-2"); err == nil {
 					t.Errorf("%s takes local-1 for local-2", node)
 				}
 			}

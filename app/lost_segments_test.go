@@ -15,7 +15,8 @@ func lostDiskManifest(t *testing.T) outlog.Manifest {
 		t.Fatal(err)
 	}
 	for seq := range uint64(40) {
-		if err := s.Append(outlog.Key{Run: 77}, outlog.Frame{Seq: seq + 1, Kind: outlog.Data, Data: make([]byte, 100)}); err != nil {
+		frame := outlog.Frame{Seq: seq + 1, Kind: outlog.Data, Data: make([]byte, 100)}
+		if err := s.Append(outlog.Key{Run: 77}, frame); err != nil {
 			t.Fatal(err)
 		}
 	}

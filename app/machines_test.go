@@ -122,7 +122,8 @@ func TestMatchOnAnyNode(t *testing.T) {
 			t.Errorf("one of two masters denies: %+v, %v", got, err)
 		}
 		masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
-		if _, err = (machineBackendOf(tc.nodes["c"])).Match(context.Background(), "glob", []string{"*"}, false); saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+		_, err = machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"*"}, false)
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
 			t.Errorf("no master answers: %v", err)
 		}
 	})

@@ -301,7 +301,8 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 			t.Helper()
 			rec := leader.roster.About(follower)
 			rec.Log = index
-			if _, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{}, &fsm.SetNode{Node: rec}); err != nil {
+			_, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{}, &fsm.SetNode{Node: rec})
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

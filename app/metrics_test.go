@@ -25,7 +25,8 @@ func TestStateCollector(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(stateCollector{node.app.state, problems, new(health.Claims), time.Now})
 	got := gatherMetrics(t, registry)
-	if end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0); time.Since(end).Abs() > time.Minute {
+	end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0)
+	if time.Since(end).Abs() > time.Minute {
 		t.Errorf("the run ended %s", end)
 	}
 	delete(got, "saltpeter_job_last_run_end_timestamp_seconds backup")

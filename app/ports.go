@@ -52,19 +52,23 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 			addr, cfg.Advertise = p.Addr, p.Addr
 		}
 	}
-	switch state := a.membership.Standing; {
-	case state == member.Removed:
+	switch a.membership.Standing {
+	case member.Removed:
 		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
-	case state == member.Waiting || state == member.Several:
+	case member.Waiting, member.Several:
 		advertise, err := a.membership.Advertise()
 		if err != nil {
 			return err
 		}
-		addr, cfg.Advertise = a.listenAddrs.Node, advertise
+		addr = a.listenAddrs.Node
+		cfg.Advertise = advertise
 		cfg.Wait = !a.membership.Founds()
-	case state == member.Undecided:
+	case member.Undecided:
 		// Listen if possible, so that the nodes it is about to join can learn that it is idle.
-		addr, required = a.listenAddrs.Node, false
+		addr = a.listenAddrs.Node
+		required = false
+	case member.Alone:
+		// A standalone node listens only if it has static peers.
 	}
 	if addr != "" {
 		cfg.Listener, err = a.listenTCP("node", addr)
@@ -146,13 +150,15 @@ func (a *App) openAPI() error {
 	}
 	if certFiles != nil {
 		a.api.Certificate() // logs any problem with the certificate at startup
-		a.registry.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		expiry := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "saltpeter_api_certificate_expiry_timestamp_seconds",
 			Help: "When the API certificate expires; 0 if none can be used. Absent without TLS.",
-		}, func() float64 { return float64(a.api.Certificate().Until) / 1000 }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		}, func() float64 { return float64(a.api.Certificate().Until) / 1000 })
+		warnings := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "saltpeter_api_certificate_warnings",
 			Help: "1 if the API certificate expires soon or can't be used. Absent without TLS.",
-		}, func() float64 { return float64(min(len(a.api.Certificate().Level), 1)) }))
+		}, func() float64 { return float64(min(len(a.api.Certificate().Level), 1)) })
+		a.registry.MustRegister(expiry, warnings)
 	}
 	pythonapi.Mount(pythonapi.Config{
 		Server: a.api, Node: a.apiBackend, Version: buildinfo.Version(), Built: buildinfo.Built(), Log: a.log.With("component", "pythonapi"), Now: a.wallClock,
@@ -169,7 +175,8 @@ func (a *App) identityVerifier() wsgateway.Identity {
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		}}
-	return ingest.NewProofs(func() *saltpeter.Settings { return a.state.View().Settings() }, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
+	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
+	return ingest.NewProofs(settings, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
 }
 
 func (a *App) openGateway() error {

@@ -98,7 +98,8 @@ func TestPushConfigConcurrently(t *testing.T) {
 				a := tc.nodes[name]
 				wg.Go(func() {
 					got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: name}, api.ConfigPush{Files: configWithJobs(jobs...), From: from})
-					if activated[i] = got.InForce; err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+					activated[i] = got.InForce
+					if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 						t.Errorf("%s: %v", name, err)
 					}
 				})

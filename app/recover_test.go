@@ -57,7 +57,10 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 		t.Fatal(err)
 	}
 	editIdentity(t, node.DataDir, func(id map[string]any) {
-		id["node_id"], id["cluster_id"], id["several"], id["found"] = uuid.New(), uuid.New(), true, true
+		id["node_id"] = uuid.New()
+		id["cluster_id"] = uuid.New()
+		id["several"] = true
+		id["found"] = true
 	})
 	opts := Options{Node: node}
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }

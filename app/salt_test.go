@@ -292,7 +292,8 @@ func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 			if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConflict || e.Hint != salt.NoMasterHint || time.Since(start) > time.Second {
 				t.Errorf("start on %s after %v: %v", name, time.Since(start), err)
 			}
-			if _, err := a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "none"}); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
+			_, err = a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "none"})
+			if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 				t.Errorf("start of no job: %v", err)
 			}
 		}

@@ -110,7 +110,9 @@ func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNo
 }
 
 func (f *lateNodeFixture) configureNode(name string, o *Options) {
-	o.Timings.SnapshotLogs, o.Timings.SnapshotEvery, o.Timings.TrailingLogs = 8, time.Second, 64
+	o.Timings.SnapshotLogs = 8
+	o.Timings.SnapshotEvery = time.Second
+	o.Timings.TrailingLogs = 64
 	o.Seams.Machine = func(m *fsm.Options) { m.Output.SegmentBytes = fixtureSegmentBytes }
 	o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 	inner := o.Seams.Cluster
@@ -210,7 +212,7 @@ func (f *lateNodeFixture) writeOutput(ref saltpeter.TargetRef, size int) {
 func (f *lateNodeFixture) report(ref saltpeter.TargetRef, update saltpeter.Update) {
 	f.t.Helper()
 	got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{update}}})
-	if err != nil || got[0].Refused != "" || update.Seq > 0 && got[0].Next != update.Seq+1 {
+	if err != nil || got[0].Refused != "" || (update.Seq > 0 && got[0].Next != update.Seq+1) {
 		f.t.Fatalf("%+v, %v", got, err)
 	}
 }
@@ -234,7 +236,8 @@ func (f *lateNodeFixture) readOutput(ref saltpeter.TargetRef) ([]byte, error) {
 	b := make([]byte, out.Size())
 	for n := 0; n < len(b); {
 		count, err := out.ReadAt(b[n:], int64(n))
-		if n += count; err != nil && (!errors.Is(err, io.EOF) || n < len(b)) {
+		n += count
+		if err != nil && (!errors.Is(err, io.EOF) || n < len(b)) {
 			return b[:n], err
 		}
 	}
@@ -283,7 +286,8 @@ func (f *lateNodeFixture) runLateNode(onHalfway func(missing []outlog.SegmentInf
 		_, err := f.nodes[f.lateNode].node.Barrier(barrierCtx)
 		cancel()
 		incomplete := f.nodes[f.lateNode].outputs.Incomplete()
-		if ref := refs[reads%len(refs)]; err == nil && f.checkOutput(ref) && f.checkOutput(f.activeRun) && incomplete {
+		ref := refs[reads%len(refs)]
+		if err == nil && f.checkOutput(ref) && f.checkOutput(f.activeRun) && incomplete {
 			reads++
 		}
 		if !incomplete {
@@ -309,7 +313,8 @@ func TestLateNodeFetchesEachChunkOnce(t *testing.T) {
 		f.runLateNode(nil)
 		seen := map[chunkRequest]int{}
 		for _, req := range f.recordedRequests() {
-			if seen[req]++; seen[req] > 1 {
+			seen[req]++
+			if seen[req] > 1 {
 				f.t.Errorf("%+v was asked for %d times", req, seen[req])
 			}
 		}
@@ -329,7 +334,8 @@ func TestLateNodeSwitchesSourceAfterCrash(t *testing.T) {
 		})
 		requestsByNode := map[string]int{}
 		for i, req := range f.recordedRequests() {
-			if requestsByNode[req.node]++; i >= requestsAtCrash && req.node == dead {
+			requestsByNode[req.node]++
+			if i >= requestsAtCrash && req.node == dead {
 				f.t.Errorf("the dead %s answered %+v", dead, req)
 			}
 		}
@@ -460,7 +466,8 @@ func TestLateNodeRejectsOutputFromLaggingNode(t *testing.T) {
 		}
 		f.kill(leader)
 		for range 300 {
-			if time.Sleep(100 * time.Millisecond); f.checkOutput(f.activeRun) {
+			time.Sleep(100 * time.Millisecond)
+			if f.checkOutput(f.activeRun) {
 				return
 			}
 		}

@@ -29,7 +29,8 @@ func (a *App) status() summary.NodeStatus {
 			Version: record.Version, ConfigDigest: record.Files, Seen: gossipPeers[m.ID].State})
 	}
 	slices.SortFunc(status.Members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
-	if status.Forming = a.membership.Problem(); status.Forming != "" {
+	status.Forming = a.membership.Problem()
+	if status.Forming != "" {
 		status.Unready = append(status.Unready, status.Forming)
 	}
 	if status.Forming == "" && !a.caughtUp.Load() {
@@ -98,7 +99,8 @@ func (a *App) healthReport(struct{}) (health.Host, error) {
 	report.Errors = countErrors(a.files.Problems())
 	report.Faults = a.faults()
 	linkStats := a.node.Pace()
-	report.Slow, report.Elections = linkStats.Slow, linkStats.Elections
+	report.Slow = linkStats.Slow
+	report.Elections = linkStats.Elections
 	for _, trip := range linkStats.Trips {
 		report.Trip = max(report.Trip, trip.Milliseconds())
 	}
@@ -108,7 +110,8 @@ func (a *App) healthReport(struct{}) (health.Host, error) {
 	report.Leads, report.Zones = a.leaderReport(), zones.Version()
 	if a.api != nil { // nil while the node is still being opened
 		if cert := a.api.Certificate(); cert != nil {
-			report.Certificate, report.NoTLS = cert.Problem, cert.Level == api.LevelFail
+			report.Certificate = cert.Problem
+			report.NoTLS = cert.Level == api.LevelFail
 		}
 	}
 	return report, nil

@@ -72,7 +72,7 @@ func (g *runGenerator) addRun(job string, machines ...string) {
 		ref := saltpeter.TargetRef{Run: num, Target: uint32(i)}
 		g.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"}}})
 		code := 0
-		if g.runs%100 == 0 || len(machines) > 1 && i%100 == 0 {
+		if g.runs%100 == 0 || (len(machines) > 1 && i%100 == 0) {
 			code = 1
 		}
 		g.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{

@@ -74,7 +74,8 @@ func (n *systemdNotifier) checkNode() (healthy bool, description string) {
 		return time.Since(since) < openTimeout, "opens its data directory"
 	}
 	status := a.node.Status()
-	switch problem := a.membership.Problem(); {
+	problem := a.membership.Problem()
+	switch {
 	case problem != "":
 		description = problem
 	case status.LeaderID == "":
@@ -90,7 +91,7 @@ func (n *systemdNotifier) checkNode() (healthy bool, description string) {
 // isMakingProgress reports whether a node has seen recent activity from its leader. It also returns true if there is no
 // known leader.
 func isMakingProgress(status *cluster.Status) bool {
-	return status.LeaderID == "" || status.ContactKnown && status.ContactAge < progressTimeout
+	return status.LeaderID == "" || (status.ContactKnown && status.ContactAge < progressTimeout)
 }
 
 // notifySystemd sends a one-line message to systemd. It does nothing if the process does not run under systemd.

@@ -41,7 +41,8 @@ func waitForMessage(t *testing.T, messages <-chan string, prefix string) {
 	for timeout := time.After(30 * time.Second); ; {
 		select {
 		case m := <-messages:
-			if received = append(received, m); strings.HasPrefix(m, prefix) {
+			received = append(received, m)
+			if strings.HasPrefix(m, prefix) {
 				return
 			}
 		case <-timeout:

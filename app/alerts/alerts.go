@@ -115,12 +115,12 @@ func (w *Watch) nextAlerts(ctx context.Context, view *fsm.View, active []saltpet
 	for _, a := range detected {
 		// A history alert announces a deadline, so a leader change must not delay it by another minute.
 		hasDeadline := a.Kind == saltpeter.AlertHistory
-		if slices.ContainsFunc(active, func(b saltpeter.Alert) bool { return sameAlert(a, b) }) || hasDeadline || isStable(a) {
+		if containsAlert(active, a) || hasDeadline || isStable(a) {
 			next = append(next, a)
 		}
 	}
 	for _, a := range active {
-		if !slices.ContainsFunc(detected, func(b saltpeter.Alert) bool { return sameAlert(a, b) }) && len(view.Settings().Notify) > 0 && !isStable(a) {
+		if !containsAlert(detected, a) && len(view.Settings().Notify) > 0 && !isStable(a) {
 			next = append(next, a)
 		}
 	}
@@ -129,6 +129,11 @@ func (w *Watch) nextAlerts(ctx context.Context, view *fsm.View, active []saltpet
 		return strings.Compare(string(x.Kind)+"\x00"+x.Name, string(y.Kind)+"\x00"+y.Name)
 	})
 	return next
+}
+
+// containsAlert reports whether alerts has an alert with the same kind and name as a.
+func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
+	return slices.ContainsFunc(alerts, func(b saltpeter.Alert) bool { return sameAlert(a, b) })
 }
 
 // detectProblems returns an alert for each current problem with the nodes, the Salt connection or retention.
@@ -184,7 +189,9 @@ func unreachableSuffix(status *api.Cluster) string {
 // to last.
 func forgottenWindowAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Alert) {
 	for _, window := range view.Windows() {
-		if window.Pause || window.End() != 0 || window.File && window.Scope == saltpeter.ScopeMachine || now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge || len(alerts) == maxWindowAlerts {
+		isMeantToLast := window.Pause || (window.File && window.Scope == saltpeter.ScopeMachine)
+		isRecent := now.Sub(time.UnixMilli(window.FromMillis)) < forgottenWindowAge
+		if isMeantToLast || window.End() != 0 || isRecent || len(alerts) == maxWindowAlerts {
 			continue
 		}
 		name := window.Scope.String()

@@ -136,7 +136,8 @@ func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reade
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
-	if err := commit.Lagging(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, commit.CommandName(newestCode)); err != nil {
+	err = commit.Lagging(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, commit.CommandName(newestCode))
+	if err != nil {
 		return result, err
 	}
 	if err := b.checkDiskSpace(ctx, file); err != nil {
@@ -150,7 +151,10 @@ func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reade
 		return result, err
 	}
 	b.Log.Warn("restored from a backup", "actor", actor.Name, "index", about.Index, "epoch", restored.Epoch)
-	result.Epoch, result.Index, result.Ended, result.LeftOut = restored.Epoch, restored.Index, restored.Ended, restored.LeftOut
+	result.Epoch = restored.Epoch
+	result.Index = restored.Index
+	result.Ended = restored.Ended
+	result.LeftOut = restored.LeftOut
 	result.Reached = b.waitForApplied(ctx, restored.Index)
 	return result, nil
 }
@@ -168,8 +172,10 @@ func receiveBackup(r io.Reader, file io.Writer, check func([][]byte) error) (bac
 	if err == nil {
 		err = check(stateParts)
 	}
+	if err == nil {
+		return about, totals, nil
+	}
 	switch {
-	case err == nil:
 	case errors.Is(err, errDiskFull):
 		err = saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).WithHint("make room on this node, or ask another; nothing was changed")
 	case errors.Is(err, backupfile.ErrNewer), errors.Is(err, fsm.ErrNewer):

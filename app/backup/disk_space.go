@@ -32,7 +32,8 @@ type spoolFile struct {
 
 // Write implements io.Writer.
 func (s *spoolFile) Write(p []byte) (int, error) {
-	if s.bytesUntilCheck -= len(p); s.bytesUntilCheck < 0 {
+	s.bytesUntilCheck -= len(p)
+	if s.bytesUntilCheck < 0 {
 		if s.freeSpace() < spaceCheckBytes {
 			return 0, errDiskFull
 		}

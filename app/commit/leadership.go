@@ -149,7 +149,8 @@ func (l *Leadership) proposeLaunch(ctx context.Context, cmd fsm.Command) (*saltp
 // which leader commits it.
 func (l *Leadership) Report(ctx context.Context, reports []saltpeter.Report) error {
 	for _, part := range Split(reports, estimateReportSize) {
-		if _, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnv(), &fsm.Report{Reports: part}); err != nil {
+		_, err := l.committer.Propose(ctx, cluster.Low, l.committer.WrapperEnv(), &fsm.Report{Reports: part})
+		if err != nil {
 			return err
 		}
 	}

@@ -121,7 +121,8 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 			files.Jobs = append(files.Jobs, apptest.Job(fmt.Sprintf("maintenance-of-something-%05d", i)))
 			files.Maintenance.Machines = append(files.Maintenance.Machines, fmt.Sprintf("web-%05d.site-1.example.com", i))
 		}
-		if err := newTestCommitter(store, store).Leadership(1).ApplyConfig(t.Context(), &Revision{ID: "1", Files: files}, time.Now()); err != nil {
+		leadership := newTestCommitter(store, store).Leadership(1)
+		if err := leadership.ApplyConfig(t.Context(), &Revision{ID: "1", Files: files}, time.Now()); err != nil {
 			t.Fatalf("%d: %v", size, err)
 		}
 		v := store.View()

@@ -32,7 +32,8 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 	if err != nil {
 		return err
 	}
-	staged, last := parts[:len(parts)-1], parts[len(parts)-1]
+	staged := parts[:len(parts)-1]
+	last := parts[len(parts)-1]
 	if err := requestRules(ctx, c, actor, last, &rev.Files.Settings, rev.Files.Jobs); err != nil {
 		return err
 	}

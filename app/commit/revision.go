@@ -37,7 +37,8 @@ func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.Candidate, now
 // applyRevision commits any job definitions that are still missing, and then commits the revision in parts.
 func (l *Leadership) applyRevision(ctx context.Context, rev *Revision, now time.Time) error {
 	env := l.Env()
-	env.Millis, env.Actor = now.UnixMilli(), l.committer.Roster.Name
+	env.Millis = now.UnixMilli()
+	env.Actor = l.committer.Roster.Name
 	digests, err := l.PutDefinitions(ctx, env, rev.Files.Jobs)
 	if err != nil {
 		return err
@@ -74,14 +75,20 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, legacy bool) ([
 	}
 	maintenance := rev.Files.Maintenance
 	if legacy {
-		maintenance.Groups, maintenance.Jobs = nil, nil
+		maintenance.Groups = nil
+		maintenance.Jobs = nil
 	}
 	for _, m := range maintenanceEntries(maintenance) {
 		items = append(items, revisionItem{m.encodedSize(), func(c *fsm.ApplyConfig) { m.addTo(&c.Maintenance) }})
 	}
 	items = append(items, revisionItem{len(settings), func(c *fsm.ApplyConfig) {
-		c.Last, c.FilesDigest, c.Settings, c.Maintenance.Global = true, rev.Files.Digest, settings, maintenance.Global
-		c.From, c.Pushed, c.By = rev.From, rev.Pushed, rev.By
+		c.Last = true
+		c.FilesDigest = rev.Files.Digest
+		c.Settings = settings
+		c.Maintenance.Global = maintenance.Global
+		c.From = rev.From
+		c.Pushed = rev.Pushed
+		c.By = rev.By
 	}})
 	var parts []*fsm.ApplyConfig
 	for i, group := range Split(items, func(p revisionItem) int { return p.size }) {

@@ -51,7 +51,8 @@ func requestRules(ctx context.Context, c *peer.Client, actor saltpeter.Actor, va
 
 // BeginNewestRules activates the newest version of the state machine's rules that all members support.
 func (l *Leadership) BeginNewestRules(ctx context.Context) error {
-	view, members := l.committer.view(), l.committer.Members.Members()
+	view := l.committer.view()
+	members := l.committer.Members.Members()
 	for _, rules := range slices.Backward(fsm.AllRules()) {
 		if view.Follows(rules.Code()) {
 			return nil

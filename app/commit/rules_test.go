@@ -110,8 +110,13 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 	if !files.OK() {
 		t.Fatalf("%s:\n%s", text, files)
 	}
-	err, want := leadership.BeginRulesOf(t.Context(), files), section+": node sp-2 (1.0) doesn't know "+feature+" yet: upgrade it first"
-	if feature == "" && err != nil || feature != "" && (err == nil || !strings.HasPrefix(err.Error(), want) || !errors.Is(err, ErrTooOld)) {
+	err := leadership.BeginRulesOf(t.Context(), files)
+	want := section + ": node sp-2 (1.0) doesn't know " + feature + " yet: upgrade it first"
+	ok := err == nil
+	if feature != "" {
+		ok = err != nil && strings.HasPrefix(err.Error(), want) && errors.Is(err, ErrTooOld)
+	}
+	if !ok {
 		t.Errorf("%v, want %s", err, want)
 	}
 }

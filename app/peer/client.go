@@ -50,8 +50,10 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 		return resp, err
 	}
 	envelope, err := convertTo[leaderResponse](raw)
+	if err != nil {
+		return resp, fmt.Errorf("decode answer: %w", err)
+	}
 	switch {
-	case err != nil:
 	case envelope.Code != "":
 		return resp, &saltpeter.Error{Code: envelope.Code, Message: envelope.Message, Hint: envelope.Hint}
 	case envelope.Body != nil:
@@ -136,11 +138,12 @@ func (c *Client) Members() []cluster.Member { return c.cluster.Members() }
 func (c *Client) Others() []string {
 	var ids []string
 	for _, m := range c.cluster.Members() {
-		switch {
-		case m.Self:
-		case m.Leader:
+		if m.Self {
+			continue
+		}
+		if m.Leader {
 			ids = append([]string{m.ID}, ids...)
-		default:
+		} else {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -23,7 +23,8 @@ func InDoubt(err error) error {
 // an unknown outcome and a request that is too large for a log entry, and returns other errors unchanged. retried means
 // that an earlier attempt may have been handled.
 func Explain(err error, retried bool) error {
-	closed, leaderless := errors.Is(err, cluster.ErrClosed), errors.Is(err, cluster.ErrNotLeader)
+	closed := errors.Is(err, cluster.ErrClosed)
+	leaderless := errors.Is(err, cluster.ErrNotLeader)
 	switch {
 	case errors.Is(err, cluster.ErrUnknown), retried && (closed || leaderless):
 		return InDoubt(err)

@@ -82,7 +82,9 @@ func AsLeader[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderH
 		_, isRemote := in.([]byte)
 		switch {
 		case isUserErr:
-			envelope.Code, envelope.Message, envelope.Hint = userErr.Code, userErr.Message, userErr.Hint
+			envelope.Code = userErr.Code
+			envelope.Message = userErr.Message
+			envelope.Hint = userErr.Hint
 		case err != nil:
 			return nil, err
 		case !isRemote:

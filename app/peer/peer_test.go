@@ -118,7 +118,8 @@ func TestAskLeaderSkipsEncodingOnLeader(t *testing.T) {
 }
 
 func TestAskErrorIncludesNodeID(t *testing.T) {
-	if _, err := Ask[int](t.Context(), NewClient(new(fakeCluster), alwaysMember), "b", Status, nil); err == nil || !strings.Contains(err.Error(), "ask b") {
+	_, err := Ask[int](t.Context(), NewClient(new(fakeCluster), alwaysMember), "b", Status, nil)
+	if err == nil || !strings.Contains(err.Error(), "ask b") {
 		t.Errorf("%v", err)
 	}
 }
@@ -143,7 +144,11 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 				Change: AsLeader(func(context.Context, int) (int, error) { return 7, nil }),
 			}, nil)}
 			got, retried, err := AskLeaderUntilKnown[int](t.Context(), NewClient(fake, alwaysMember), Change, 1)
-			if test.wantCode == "" && (err != nil || got != 7) || test.wantCode != "" && saltpeter.CodeOf(err) != test.wantCode || retried != test.wantRetried {
+			ok := err == nil && got == 7
+			if test.wantCode != "" {
+				ok = saltpeter.CodeOf(err) == test.wantCode
+			}
+			if !ok || retried != test.wantRetried {
 				t.Errorf("after %v: %d, repeated %t, %v", test.callErrs, got, retried, err)
 			}
 		}

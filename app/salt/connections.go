@@ -78,7 +78,10 @@ func New(opts Options) *Connections {
 // settings first select Salt, because with the local launcher a master on this host must be left alone.
 func (c *Connections) Run(ctx context.Context) error {
 	// Wait for a barrier first, because a starting node replays outdated settings from its log.
-	for _, err := c.opts.Cluster.Barrier(ctx); err != nil; _, err = c.opts.Cluster.Barrier(ctx) {
+	for {
+		if _, err := c.opts.Cluster.Barrier(ctx); err == nil {
+			break
+		}
 		if !sleep.For(ctx, time.Second) {
 			return nil
 		}
@@ -131,7 +134,8 @@ func (c *Connections) Problem() string {
 	if len(states) == 0 {
 		return NoMaster + ", so scheduled times are skipped (" + NoMasterHint + ")"
 	}
-	problems, expectation := []string(nil), "works"
+	var problems []string
+	expectation := "works"
 	for _, s := range states {
 		if s.Failing == "" && !s.Silent {
 			return ""
@@ -166,11 +170,13 @@ func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 func flagSilentMasters(masters []api.SaltMaster) {
 	anyResponsive := slices.ContainsFunc(masters, func(m api.SaltMaster) bool { return m.Problem == "" && !m.Silent })
 	for i := range masters {
-		switch m := &masters[i]; {
-		case !m.Silent || m.Problem != "":
-		case anyResponsive:
+		m := &masters[i]
+		if !m.Silent || m.Problem != "" {
+			continue
+		}
+		if anyResponsive {
 			m.Notes = strings.TrimPrefix(m.Notes+"; no minion answers through it", "; ")
-		default:
+		} else {
 			m.Problem = silentMasterProblem(m.Name, m.Minions)
 		}
 	}

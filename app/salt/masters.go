@@ -46,7 +46,8 @@ func (c *Connections) listMasters() []saltclient.Master {
 	if c.opts.Own != nil {
 		masters = append(masters, c.opts.Own)
 	}
-	others, view := c.opts.Peers.Others(), c.opts.State.View()
+	others := c.opts.Peers.Others()
+	view := c.opts.State.View()
 	masters = append(masters, c.endpoints.update(view.Settings().SaltAPI)...)
 	for _, n := range view.Nodes() {
 		if n.Salt && slices.Contains(others, n.ID) {

@@ -30,7 +30,9 @@ func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 	leaderMasters, _ := peer.Ask[[]api.SaltMaster](ctx, c.opts.Peers, c.opts.Cluster.Status().LeaderID, peer.SaltMasters, nil)
 	for _, onLeader := range leaderMasters {
 		if i := slices.IndexFunc(masters, func(m api.SaltMaster) bool { return m.Name == onLeader.Name }); i >= 0 {
-			masters[i].Waiting, masters[i].InFlight, masters[i].Silent = onLeader.Waiting, onLeader.InFlight, onLeader.Silent
+			masters[i].Waiting = onLeader.Waiting
+			masters[i].InFlight = onLeader.InFlight
+			masters[i].Silent = onLeader.Silent
 		}
 	}
 	flagSilentMasters(masters)
@@ -63,7 +65,8 @@ func (c *Connections) Match(ctx context.Context, targetType string, targets []st
 			known = append(known, m.Machine)
 		}
 	}
-	if result.Unknown = len(result.Machines) - len(known); !ping {
+	result.Unknown = len(result.Machines) - len(known)
+	if !ping {
 		return result, nil
 	}
 	up, err := pingMachines(ctx, launcher, known)

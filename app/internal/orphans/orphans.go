@@ -26,7 +26,8 @@ func Reap(ctx context.Context) {
 	}
 	ticker := time.NewTicker(scanInterval)
 	defer ticker.Stop()
-	for zombies := map[string]bool{}; ; {
+	zombies := map[string]bool{}
+	for {
 		select {
 		case <-ticker.C:
 			zombies = reapOnce(zombies)
@@ -56,11 +57,12 @@ func reapOnce(previous map[string]bool) map[string]bool {
 		}
 		stat := string(text)
 		p := parseStat(stat)
-		switch {
-		case p.state != "Z" || p.parent != os.Getpid():
-		case p.session != ownSession || previous[stat]:
+		if p.state != "Z" || p.parent != os.Getpid() {
+			continue
+		}
+		if p.session != ownSession || previous[stat] {
 			_, _ = syscall.Wait4(p.pid, nil, syscall.WNOHANG, nil)
-		default:
+		} else {
 			zombies[stat] = true
 		}
 	}

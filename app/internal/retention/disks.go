@@ -40,7 +40,8 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 	if len(limits) == 0 {
 		return fsm.DiskLimit{Bytes: current}
 	}
-	lowest, retained := limits[0], min(d.Stored, current)
+	lowest := limits[0]
+	retained := min(d.Stored, current)
 	if lowest.bytes >= retained {
 		next := fsm.DiskLimit{Bytes: lowest.bytes}
 		if lowest.isLowOnSpace && d.Stored > lowest.bytes/4*3 {
@@ -48,8 +49,8 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 		}
 		return next
 	}
-	// The shortage is new, so freeze the output at its present size.
 	if previous.Allows == 0 {
+		// The shortage is new, so freeze the output at its present size.
 		current = retained
 	}
 	next := fsm.DiskLimit{Bytes: current, Node: lowest.node, Allows: lowest.bytes}
@@ -58,9 +59,12 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 		return next
 	}
 	// Lower the limit only to the highest value seen during the delay, so that a brief dip deletes nothing extra.
-	next.LowerTo, next.SinceMillis = max(previous.LowerTo, majority), cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
+	next.LowerTo = max(previous.LowerTo, majority)
+	next.SinceMillis = cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
 	if !d.Doubt && d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay() {
-		next.Bytes, next.LowerTo, next.SinceMillis = min(next.LowerTo, current), 0, 0
+		next.Bytes = min(next.LowerTo, current)
+		next.LowerTo = 0
+		next.SinceMillis = 0
 	}
 	return next
 }

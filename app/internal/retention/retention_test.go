@@ -67,7 +67,8 @@ func TestLimit(t *testing.T) {
 			for i, capacity := range step.capacities {
 				d.Hosts[fmt.Sprint("n", i)] = health.Host{OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34}
 			}
-			if limit = d.Limit(limit); limit.Bytes != step.want*mib {
+			limit = d.Limit(limit)
+			if limit.Bytes != step.want*mib {
 				t.Errorf("%s: at minute %d the limit is %d MiB, want %d", name, step.minute, limit.Bytes/mib, step.want)
 			}
 		}
@@ -86,7 +87,11 @@ func TestWarnings(t *testing.T) {
 	assertWarning := func(want string) {
 		t.Helper()
 		got := announcer.Warnings(store.View())
-		if want == "" && len(got) > 0 || want != "" && (len(got) == 0 || !strings.Contains(got[0].Text, want)) {
+		ok := len(got) == 0
+		if want != "" {
+			ok = len(got) > 0 && strings.Contains(got[0].Text, want)
+		}
+		if !ok {
 			t.Errorf("warnings %+v, want %q", got, want)
 		}
 	}

@@ -65,9 +65,12 @@ func (a *Announcer) delayedDeletion(view *fsm.View) api.Deletion {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if revision := view.Revision().Number; revision != a.revision || delayEnd != a.delayEnd || time.Since(a.estimatedAt) > maxEstimateAge {
+	revision := view.Revision().Number
+	if revision != a.revision || delayEnd != a.delayEnd || time.Since(a.estimatedAt) > maxEstimateAge {
 		a.estimate = api.Deletion(view.WouldDelete(*view.Settings(), delayEnd))
-		a.revision, a.delayEnd, a.estimatedAt = revision, delayEnd, time.Now()
+		a.revision = revision
+		a.delayEnd = delayEnd
+		a.estimatedAt = time.Now()
 	}
 	return a.estimate
 }
