@@ -54,7 +54,9 @@ type unadmittedView struct {
 func (v unadmittedView) Settings() *saltpeter.Settings { return v.settings }
 
 // Start starts a manual run of a job and returns the run.
-func (b apiBackend) Start(ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+func (b apiBackend) Start(
+	ctx context.Context, actor saltpeter.Actor, req saltpeter.StartRequest,
+) (*saltpeter.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
 	if err := b.checkLauncher(ctx, &req); err != nil {
 		return nil, err
@@ -64,7 +66,9 @@ func (b apiBackend) Start(ctx context.Context, actor saltpeter.Actor, req saltpe
 
 // Exec starts a run of a one-off command. The command gets the same wrapper defaults as the jobs in the configuration
 // files.
-func (b apiBackend) Exec(ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest) (*saltpeter.Run, error) {
+func (b apiBackend) Exec(
+	ctx context.Context, actor saltpeter.Actor, def saltpeter.Job, req saltpeter.StartRequest,
+) (*saltpeter.Run, error) {
 	req.Key = cmp.Or(req.Key, uuid.New())
 	if err := b.checkLauncher(ctx, &req); err != nil {
 		return nil, err
@@ -87,7 +91,8 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	}
 	view, err := b.Read(ctx, false)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeTimeout, "run %s is claimed, but this node can't show it: %w", result.RunID, err).
+		return nil, saltpeter.Errorf(saltpeter.CodeTimeout, "run %s is claimed, but this node can't show it: %w",
+			result.RunID, err).
 			WithHint("the run continues; see: spctl runs show %s", result.RunID)
 	}
 	if r, ok := view.RunByID(result.RunID); ok {
@@ -122,7 +127,8 @@ func (b apiBackend) checkLauncher(ctx context.Context, req *saltpeter.StartReque
 // different timestamp, so the retry looks like a second kill of a finished run and is rejected. In that case Kill
 // reports the result that the earlier attempt would have returned.
 func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
-	result, retried, err := commit.AtLeaderAgain[fsm.KillTaken](ctx, b.peers, actor, &fsm.Kill{Run: run, Machines: machines})
+	result, retried, err := commit.AtLeaderAgain[fsm.KillTaken](ctx, b.peers, actor,
+		&fsm.Kill{Run: run, Machines: machines})
 	if retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict && b.peers.Barrier(ctx) == nil {
 		if count, wasKilled := countKilled(b.state.View(), run, machines); wasKilled {
 			return count, nil
@@ -146,18 +152,25 @@ func countKilled(view *fsm.View, run uint64, machines []string) (count int, wasK
 	return count, count > 0 || wholeRunKilled
 }
 
-func (b apiBackend) SetWindow(ctx context.Context, actor saltpeter.Actor, w saltpeter.Window) (saltpeter.Window, error) {
+func (b apiBackend) SetWindow(
+	ctx context.Context, actor saltpeter.Actor, w saltpeter.Window,
+) (saltpeter.Window, error) {
 	result, err := commit.AtLeader[fsm.WindowTaken](ctx, b.peers, actor, &fsm.SetWindow{Window: w})
 	return result.Window, err
 }
 
-func (b apiBackend) SetWindows(ctx context.Context, actor saltpeter.Actor, windows []saltpeter.Window) ([]saltpeter.Window, error) {
+func (b apiBackend) SetWindows(
+	ctx context.Context, actor saltpeter.Actor, windows []saltpeter.Window,
+) ([]saltpeter.Window, error) {
 	result, err := commit.AtLeader[fsm.WindowsTaken](ctx, b.peers, actor, &fsm.SetWindows{Windows: windows})
 	return result.Windows, err
 }
 
-func (b apiBackend) LiftWindow(ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool) (int, error) {
-	result, err := commit.AtLeader[fsm.Lifted](ctx, b.peers, actor, &fsm.LiftWindow{Scope: scope, Name: name, Pause: pause})
+func (b apiBackend) LiftWindow(
+	ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
+) (int, error) {
+	result, err := commit.AtLeader[fsm.Lifted](ctx, b.peers, actor,
+		&fsm.LiftWindow{Scope: scope, Name: name, Pause: pause})
 	return result.Count, err
 }
 
@@ -177,7 +190,9 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 
 // RevokeToken revokes an API token. Committing the command is enough, because every node checks with the leader before
 // it accepts a token for a write. It does the same for reads as long as it is in contact with a leader.
-func (b apiBackend) RevokeToken(ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest) (saltpeter.Token, error) {
+func (b apiBackend) RevokeToken(
+	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
+) (saltpeter.Token, error) {
 	result, err := commit.AtLeader[fsm.TokenTaken](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
 	return result.Token, err
 }
@@ -207,7 +222,9 @@ func (b apiBackend) Events() summary.Feed { return output.NewFeed(b.state, b.cha
 
 // Contact returns the leader's name and the time since this node last had contact with a leader.
 func (b apiBackend) Contact() summary.Contact {
-	contact := summary.Contact{Name: b.roster.Name, Leader: b.roster.NameOf(b.node.LeaderID()), Working: b.membership.Problem() == ""}
+	contact := summary.Contact{
+		Name: b.roster.Name, Leader: b.roster.NameOf(b.node.LeaderID()), Working: b.membership.Problem() == "",
+	}
 	contact.Age, contact.Known = b.node.LeaderContact()
 	if contact.Known {
 		return contact
@@ -225,7 +242,8 @@ func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status
 // Reload makes the leader read its configuration files, no matter which node receives the request. If this node is not
 // the leader, the result also reports whether its own files are invalid or differ from the active configuration.
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
-	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles, files.ReloadRequest{Actor: actor, Force: force})
+	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
+		files.ReloadRequest{Actor: actor, Force: force})
 	if err != nil || result.Node == b.roster.Name {
 		return result, err
 	}
@@ -251,8 +269,11 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 
 // UseFiles switches from a pushed configuration back to the leader's files. The result lists the nodes whose files
 // differ from the leader's.
-func (b apiBackend) UseFiles(ctx context.Context, actor saltpeter.Actor, from uint64, dryRun bool) (api.FilesRead, error) {
-	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles, files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: from})
+func (b apiBackend) UseFiles(
+	ctx context.Context, actor saltpeter.Actor, from uint64, dryRun bool,
+) (api.FilesRead, error) {
+	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
+		files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: from})
 	if err != nil {
 		return result, err
 	}

@@ -44,10 +44,12 @@ func TestKillSucceedsAfterLostResponse(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			dropResponse.Store(true)
-			if n, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines); n != 1 || err != nil || dropResponse.Load() {
+			if n, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines); n != 1 || err != nil ||
+				dropResponse.Load() {
 				f.t.Errorf("machines %q: %d, %v", machines, n, err)
 			}
-			if _, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+			if _, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num,
+				machines); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 				f.t.Errorf("another kill: %v", err)
 			}
 		}
@@ -60,7 +62,8 @@ func TestStaleReadWithMinIndexSeesWrite(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		request := func(a *App, method, path, body string, index string) *httptest.ResponseRecorder {
-			r := httptest.NewRequestWithContext(tc.t.Context(), method, "/api/v1/maintenance"+path, strings.NewReader(body))
+			r := httptest.NewRequestWithContext(tc.t.Context(), method, "/api/v1/maintenance"+path,
+				strings.NewReader(body))
 			r.Header.Set("Content-Type", "application/json")
 			r.Header.Set("X-Saltpeter-Min-Index", index)
 			recorder := httptest.NewRecorder()
@@ -70,10 +73,13 @@ func TestStaleReadWithMinIndexSeesWrite(t *testing.T) {
 		for i := range 10 {
 			for name, a := range tc.nodes {
 				machine := fmt.Sprintf("%s%d", name, i)
-				index := request(a, http.MethodPut, "/machine/"+machine, `{"forever":true}`, "").Header().Get("X-Saltpeter-Index")
+				index := request(a, http.MethodPut, "/machine/"+machine, `{"forever":true}`,
+					"").Header().Get("X-Saltpeter-Index")
 				for other, b := range tc.nodes {
-					if got := request(b, http.MethodGet, "?consistency=stale", "", index); !strings.Contains(got.Body.String(), machine) {
-						tc.t.Fatalf("made on %s at %q, not seen on %s at %s", name, index, other, got.Header().Get("X-Saltpeter-Index"))
+					if got := request(b, http.MethodGet, "?consistency=stale", "",
+						index); !strings.Contains(got.Body.String(), machine) {
+						tc.t.Fatalf("made on %s at %q, not seen on %s at %s",
+							name, index, other, got.Header().Get("X-Saltpeter-Index"))
 					}
 				}
 			}

@@ -124,7 +124,13 @@ type listeners struct {
 // New opens the node's data directory, cluster key, replicated state and ports. The node does not start working until
 // Run is called. The caller must call Close to release these resources.
 func New(opts Options) (*App, error) {
-	a := &App{opts: opts, wallClock: opts.Seams.Wall, registry: prometheus.NewRegistry(), startedAt: time.Now(), raftFailed: make(chan error, 1)}
+	a := &App{
+		opts:       opts,
+		wallClock:  opts.Seams.Wall,
+		registry:   prometheus.NewRegistry(),
+		startedAt:  time.Now(),
+		raftFailed: make(chan error, 1),
+	}
 	a.log = cmp.Or(opts.Log, slog.New(slog.DiscardHandler))
 	if a.wallClock == nil {
 		a.wallClock = time.Now
@@ -132,7 +138,8 @@ func New(opts Options) (*App, error) {
 	if opts.OwnsProcess {
 		gctune.Spare()
 	}
-	a.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	a.registry.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	if err := a.open(); err != nil {
 		return nil, errors.Join(err, a.Close())
 	}
@@ -162,8 +169,15 @@ func (a *App) open() error {
 		lookup = net.DefaultResolver.LookupHost
 	}
 	a.dnsCache = dnscache.Open(filepath.Join(nodeCfg.DataDir, "names.json"), lookup)
-	a.membership, err = member.Open(member.Options{Node: nodeCfg, NodeID: a.opts.NodeID, ClusterID: a.opts.ClusterID, Static: len(a.opts.Peers) > 0, TryPort: a.checkNodePort,
-		Lookup: a.dnsCache.Addresses, Log: a.log})
+	a.membership, err = member.Open(member.Options{
+		Node:      nodeCfg,
+		NodeID:    a.opts.NodeID,
+		ClusterID: a.opts.ClusterID,
+		Static:    len(a.opts.Peers) > 0,
+		TryPort:   a.checkNodePort,
+		Lookup:    a.dnsCache.Addresses,
+		Log:       a.log,
+	})
 	if err != nil {
 		return err
 	}
@@ -171,11 +185,13 @@ func (a *App) open() error {
 		return err
 	}
 	if a.keyring.Exposed {
-		a.log.Warn("the key file was readable by others and is now mode 0600: rotate the key if someone may have read it")
+		a.log.Warn(
+			"the key file was readable by others and is now mode 0600: rotate the key if someone may have read it")
 	}
 	startup := a.newStartupServer()
 	defer startup.stop()
-	a.files = files.Open(nodeCfg, a.membership.Lone(), a.log.With("component", "config"), func(percent int) { startup.percentRead.Store(int32(percent)) })
+	a.files = files.Open(nodeCfg, a.membership.Lone(), a.log.With("component", "config"),
+		func(percent int) { startup.percentRead.Store(int32(percent)) })
 	a.listenAddrs = config.Effective(*nodeCfg, a.files.StartSettings())
 	startup.moveTo(a.listenAddrs, a.files.StartSettings())
 	if err := a.listenAddrs.Check(a.membership.Lone()); err != nil {
@@ -189,8 +205,16 @@ func (a *App) open() error {
 	if segmentFS == nil {
 		segmentFS = outlog.OS()
 	}
-	logOpts := outlog.Options{Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1}
-	fsmOpts := fsm.Options{FS: segmentFS, Dir: filepath.Join(nodeCfg.DataDir, "segments"), Changed: a.recordChange, Output: logOpts, Feed: logOpts}
+	logOpts := outlog.Options{
+		Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1,
+	}
+	fsmOpts := fsm.Options{
+		FS:      segmentFS,
+		Dir:     filepath.Join(nodeCfg.DataDir, "segments"),
+		Changed: a.recordChange,
+		Output:  logOpts,
+		Feed:    logOpts,
+	}
 	if hooks.FS == nil {
 		if fsmOpts.Shelf, err = spill.Open(filepath.Join(nodeCfg.DataDir, "history.tmp")); err != nil {
 			a.log.Warn("the history stays in memory: can't create a file in the data directory", "error", err)
@@ -215,13 +239,32 @@ func (a *App) open() error {
 		raftFSM = hooks.FSM(a.state)
 	}
 	cfg := cluster.Config{
-		ID: a.membership.NodeID, Name: nodeCfg.Name, ClusterID: a.membership.ClusterID, Dir: filepath.Join(nodeCfg.DataDir, "raft"), Memory: hooks.Memory, FSM: raftFSM,
-		Advertise: a.membership.NodeID, Peers: a.opts.Peers, Timings: a.opts.Timings,
-		Lead: a.lead, Handler: a.serveLeader, PeerHandler: a.handlers.ServeNode, SnapshotDue: a.compactor.SnapshotDue,
-		Elsewhere: func() []string { return a.membership.Elsewhere(a.gossip) }, Met: a.membership.Met, Idle: a.membership.Standing == member.Undecided,
-		Vet:   func(ctx context.Context, req cluster.JoinRequest) (string, error) { return a.admitter.Vet(ctx, req) },
-		LogOf: func(id string) uint64 { return max(a.roster.About(id).Log, a.healthReports.LogEnd(id)) }, NameOf: a.roster.NameOf, Program: commit.EncodeProgram(),
-		Logger: a.log, Registerer: a.registry,
+		ID:          a.membership.NodeID,
+		Name:        nodeCfg.Name,
+		ClusterID:   a.membership.ClusterID,
+		Dir:         filepath.Join(nodeCfg.DataDir, "raft"),
+		Memory:      hooks.Memory,
+		FSM:         raftFSM,
+		Advertise:   a.membership.NodeID,
+		Peers:       a.opts.Peers,
+		Timings:     a.opts.Timings,
+		Lead:        a.lead,
+		Handler:     a.serveLeader,
+		PeerHandler: a.handlers.ServeNode,
+		SnapshotDue: a.compactor.SnapshotDue,
+		Elsewhere: func() []string {
+			return a.membership.Elsewhere(a.gossip)
+		},
+		Met:  a.membership.Met,
+		Idle: a.membership.Standing == member.Undecided,
+		Vet:  func(ctx context.Context, req cluster.JoinRequest) (string, error) { return a.admitter.Vet(ctx, req) },
+		LogOf: func(id string) uint64 {
+			return max(a.roster.About(id).Log, a.healthReports.LogEnd(id))
+		},
+		NameOf:     a.roster.NameOf,
+		Program:    commit.EncodeProgram(),
+		Logger:     a.log,
+		Registerer: a.registry,
 	}
 	if err := a.openNodePort(&cfg); err != nil {
 		return err
@@ -250,29 +293,58 @@ func (a *App) open() error {
 	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithRoom(a.diskGuard.Room)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
-	a.launchKeys = &ingest.LaunchKeys{Keyring: a.keyring, Path: member.KeyPath(nodeCfg), Cluster: a.membership.ClusterID, State: a.state, Barrier: ingest.SharedBarrier(a.barrier),
-		Wall: a.wallClock, Log: a.log}
+	a.launchKeys = &ingest.LaunchKeys{
+		Keyring: a.keyring,
+		Path:    member.KeyPath(nodeCfg),
+		Cluster: a.membership.ClusterID,
+		State:   a.state,
+		Barrier: ingest.SharedBarrier(a.barrier),
+		Wall:    a.wallClock,
+		Log:     a.log,
+	}
 	a.gateways = &ingest.Gateways{Roster: a.roster, Members: a.node.Members}
 	localMaster, err := a.saltMaster()
 	if err != nil {
 		return err
 	}
 	a.announcer = &member.Announcer{Roster: a.roster, Peers: a.peers, Log: a.log, Facts: func() member.Facts {
-		return member.Facts{Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.Over(), Salt: localMaster != nil}
+		return member.Facts{
+			Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.Over(), Salt: localMaster != nil,
+		}
 	}}
-	a.salt = salt.New(salt.Options{Node: nodeCfg, ClusterID: a.membership.ClusterID, Own: localMaster, State: a.state, Changed: a.changes.Next,
-		Cluster: a.node, Peers: a.peers, Term: a.leaderTerm.Load, URLs: a.gateways.OfJob, Secrets: a.launchKeys.Secrets, PlayedKey: a.launchKeys.PlayedKey, Wall: a.wallClock, Log: a.log, Metrics: a.registry})
-	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{Node: a.membership.NodeID, Wanted: func() bool { return a.state.View().Settings().Waits() }, Log: a.log.With("component", "waiting"),
+	a.salt = salt.New(salt.Options{
+		Node:      nodeCfg,
+		ClusterID: a.membership.ClusterID,
+		Own:       localMaster,
+		State:     a.state,
+		Changed:   a.changes.Next,
+		Cluster:   a.node,
+		Peers:     a.peers,
+		Term:      a.leaderTerm.Load,
+		URLs:      a.gateways.OfJob,
+		Secrets:   a.launchKeys.Secrets,
+		PlayedKey: a.launchKeys.PlayedKey,
+		Wall:      a.wallClock,
+		Log:       a.log,
+		Metrics:   a.registry,
+	})
+	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{
+		Node:   a.membership.NodeID,
+		Wanted: func() bool { return a.state.View().Settings().Waits() },
+		Log:    a.log.With("component", "waiting"),
 		Tell: func(ctx context.Context, update waiting.Update) (waiting.UpdateResponse, error) {
 			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.Waiting, update)
-		}})
+		},
+	})
 
 	// Create the components that are active while this node is the leader.
 	var proposer Proposer = a.node
 	if hooks.Proposer != nil {
 		proposer = hooks.Proposer(a.node)
 	}
-	a.committer = &commit.Committer{Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Note}
+	a.committer = &commit.Committer{
+		Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Note,
+	}
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
 	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
@@ -290,24 +362,60 @@ func (a *App) open() error {
 		State:    func(term uint64) scheduler.ReplicatedState { return a.committer.Leadership(term) },
 		Launcher: a.launcherFor, Waiters: waiters, Clocks: a.clocks, Wall: a.wallClock, Logger: a.log,
 	})
-	a.ingest = ingest.NewLeader(ingest.Options{State: a.state, Committer: a.committer, Barrier: a.barrier, Scheduler: a.scheduler, Launched: a.notifyWrapperConnected,
-		DiskShort: a.diskGuard.Short})
+	a.ingest = ingest.NewLeader(ingest.Options{
+		State:     a.state,
+		Committer: a.committer,
+		Barrier:   a.barrier,
+		Scheduler: a.scheduler,
+		Launched:  a.notifyWrapperConnected,
+		DiskShort: a.diskGuard.Short,
+	})
 	a.admitter = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
 		KeepCopies: a.segments.KeepCopies, Wall: a.wallClock, Log: a.log}
 
 	// Create the components that serve user requests.
 	a.apiBackend = apiBackend{a}
-	a.members = &member.Overview{Membership: a.membership, Roster: a.roster, Peers: a.peers, Reports: a.healthReports, Gossip: a.gossip, Masters: a.salt.Masters, Wall: a.wallClock, Log: a.log}
+	a.members = &member.Overview{
+		Membership: a.membership,
+		Roster:     a.roster,
+		Peers:      a.peers,
+		Reports:    a.healthReports,
+		Gossip:     a.gossip,
+		Masters:    a.salt.Masters,
+		Wall:       a.wallClock,
+		Log:        a.log,
+	}
 	a.members.Retention = a.retentionWarnings
-	a.doctor = &doctor.Doctor{ClusterID: a.membership.ClusterID, State: a.state, Salt: a.salt, Peers: a.peers, URLs: a.gateways.OfJob,
-		Secrets: a.launchKeys.Secrets, Waits: a.clusterStandbys.Waits, Lookup: lookup, Wall: a.wallClock, Log: a.log,
-		Leader: func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
+	a.doctor = &doctor.Doctor{
+		ClusterID: a.membership.ClusterID,
+		State:     a.state,
+		Salt:      a.salt,
+		Peers:     a.peers,
+		URLs:      a.gateways.OfJob,
+		Secrets:   a.launchKeys.Secrets,
+		Waits:     a.clusterStandbys.Waits,
+		Lookup:    lookup,
+		Wall:      a.wallClock,
+		Log:       a.log,
+		Leader:    func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
 		Nodes: func(ctx context.Context) api.Cluster {
 			status, _ := a.members.Look(ctx)
 			return status
-		}}
-	a.backups = &backup.Backups{Dir: nodeCfg.DataDir, Serves: a.membership.Serves(), State: a.state, Roster: a.roster, Peers: a.peers,
-		Node: a.node, Applied: a.healthReports.Applied, Room: a.healthReports.Room, OwnRoom: a.diskGuard.Room, Wall: a.wallClock, Log: a.log}
+		},
+	}
+	a.backups = &backup.Backups{
+		Dir:     nodeCfg.DataDir,
+		Serves:  a.membership.Serves(),
+		State:   a.state,
+		Roster:  a.roster,
+		Peers:   a.peers,
+		Node:    a.node,
+		Applied: a.healthReports.Applied,
+		Room:    a.healthReports.Room,
+		OwnRoom: a.diskGuard.Room,
+		Wall:    a.wallClock,
+		Log:     a.log,
+	}
 	a.backups.FileSettings = func() saltpeter.Settings {
 		if valid := a.files.Valid(); valid != nil {
 			return valid.Settings
@@ -457,16 +565,24 @@ func (a *App) Close() error {
 // channels.
 func (a *App) newDocumentWriters() *documents.Writers {
 	return &documents.Writers{
-		Cluster: a.membership.ClusterID, Node: a.opts.Node.Name, State: a.state, Feed: output.NewFeed(a.state, a.changes), Outputs: a.outputs, Page: a.pageURL,
-		Log: a.log.With("component", "documents"),
+		Cluster: a.membership.ClusterID,
+		Node:    a.opts.Node.Name,
+		State:   a.state,
+		Feed:    output.NewFeed(a.state, a.changes),
+		Outputs: a.outputs,
+		Page:    a.pageURL,
+		Log:     a.log.With("component", "documents"),
 	}
 }
 
 // newJobLogSink returns the sink that writes this node's job log files.
 func (a *App) newJobLogSink() *sinks.LogFiles {
 	return sinks.NewLogFiles(sinks.Options{
-		Feed: output.NewFeed(a.state, a.changes), Outputs: a.outputs, Dir: a.logDir, Cursor: filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
-		Logger: a.log.With("component", "sinks"),
+		Feed:    output.NewFeed(a.state, a.changes),
+		Outputs: a.outputs,
+		Dir:     a.logDir,
+		Cursor:  filepath.Join(a.opts.Node.DataDir, "job-logs.cursor"),
+		Logger:  a.log.With("component", "sinks"),
 	})
 }
 

@@ -50,8 +50,11 @@ func mustNodeConfig(t *testing.T, dir string, args ...string) config.Node {
 	if err := os.WriteFile(dir+"/node.yaml", []byte("{}\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	node, err := config.NodeFromArgs(append([]string{"-c", dir + "/config", "--data-dir", dir + "/data", "--socket", dir + "/s", "--bind", loopbackAddr(),
-		"--name", "n", "--local-state", dir + "/machines", "-l", dir + "/log", "--node-file", dir + "/node.yaml"}, args...)...)
+	node, err := config.NodeFromArgs(append([]string{
+		"-c", dir + "/config", "--data-dir", dir + "/data", "--socket", dir + "/s", "--bind", loopbackAddr(),
+		"--name", "n", "--local-state", dir + "/machines", "-l", dir + "/log", "--node-file", dir +
+			"/node.yaml",
+	}, args...)...)
 	if err != nil {
 		t.Fatal(err)
 	}

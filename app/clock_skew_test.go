@@ -15,7 +15,8 @@ import (
 func withTickingCluster(t *testing.T, test func(tc *testCluster)) {
 	withCluster(t, nil, func(tc *testCluster) {
 		for _, name := range nodeNames {
-			tc.writeConfig(name, "saltpeter_config: {auth: none}\ntick: {schedule: '* * * * * *', targets: m1, command: 'true'}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {auth: none}\ntick: {schedule: '* * * * * *', targets: m1, command: 'true'}\n")
 		}
 		tc.advanceTime(10*time.Second, nil)
 		if _, ok := tc.leader().state.View().Job("tick"); !ok {
@@ -138,7 +139,8 @@ func TestLeaderStaysIfNoMajorityAgreesOnTime(t *testing.T) {
 		tc.setClockOffset(leader.membership.NodeID, -14*time.Second)
 		time.Sleep(10 * time.Second)
 		faults := strings.Join(leader.apiBackend.Status(tc.t.Context()).Faults, "; ")
-		if strings.Contains(faults, "leads on") || !strings.Contains(faults, "nothing starts: no majority of the nodes agrees on the time: set their clocks") {
+		if strings.Contains(faults, "leads on") ||
+			!strings.Contains(faults, "nothing starts: no majority of the nodes agrees on the time: set their clocks") {
 			t.Errorf("faults while nothing is claimed: %s", faults)
 		}
 		tc.setClockOffset(leader.membership.NodeID, 0)
@@ -159,12 +161,15 @@ func TestLeaderStaysIfNoMajorityAgreesOnTime(t *testing.T) {
 func TestClockFarAheadDeletesNoHistory(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		for _, name := range nodeNames {
-			tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none, history_age: 2h}\nj: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: local, auth: none, history_age: 2h}\n"+
+					"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 		}
 		time.Sleep(10 * time.Second)
 		var runNums []uint64
 		for range 5 {
-			r, err := tc.leader().apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
+			r, err := tc.leader().apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
+				saltpeter.StartRequest{Job: "j"})
 			if err != nil {
 				tc.t.Fatal(err)
 			}

@@ -53,8 +53,17 @@ func withCustomCluster(t *testing.T, prepare, test func(tc *testCluster)) {
 		t.Fatal(err)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		tc := &testCluster{t: t, dir: dir, net: vnet.New(1), nodes: map[string]*App{}, disks: map[string]*outlog.CrashFS{}, logs: map[string]*cluster.Memory{},
-			stopFuncs: map[string]func(){}, clockOffsets: map[string]*atomic.Int64{}, killed: map[string]bool{}}
+		tc := &testCluster{
+			t:            t,
+			dir:          dir,
+			net:          vnet.New(1),
+			nodes:        map[string]*App{},
+			disks:        map[string]*outlog.CrashFS{},
+			logs:         map[string]*cluster.Memory{},
+			stopFuncs:    map[string]func(){},
+			clockOffsets: map[string]*atomic.Int64{},
+			killed:       map[string]bool{},
+		}
 		prepare(tc)
 		for i, name := range nodeNames {
 			tc.disks[name], tc.logs[name] = outlog.NewLossy(uint64(i)), cluster.NewMemory()
@@ -87,7 +96,8 @@ func (tc *testCluster) dataDir(name string) string   { return filepath.Join(tc.d
 // writeJob replaces a node's configuration with one that contains only the given job.
 func (tc *testCluster) writeJob(name, job string) {
 	tc.t.Helper()
-	tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none}\n"+job+": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
+	tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none}\n"+job+
+		": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 }
 
 func (tc *testCluster) writeConfig(name, text string) {

@@ -34,9 +34,10 @@ func (w *testCluster) outputBytesOnDisk(name string) (bytes int64) {
 // setOutputTotal sets output_total in the configuration of all nodes and waits for it to become active.
 func (f *lateNodeFixture) setOutputTotal(limit string) {
 	for _, name := range nodeNames {
-		f.writeConfig(name, "saltpeter_config: {launcher: local, auth: none, output_limit: 256KiB, output_total: "+limit+
-			", history_delay: 1s}\n"+
-			"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
+		f.writeConfig(name,
+			"saltpeter_config: {launcher: local, auth: none, output_limit: 256KiB, output_total: "+limit+
+				", history_delay: 1s}\n"+
+				"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 	}
 	time.Sleep(10 * time.Second)
 }

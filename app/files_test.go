@@ -33,7 +33,8 @@ func TestReload(t *testing.T) {
 			}
 			return got
 		}
-		const settings, job = "saltpeter_config: {launcher: local, auth: none}\n", ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
+		const settings, job = "saltpeter_config: {launcher: local, auth: none}\n",
+			": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
 		if got := reload(settings + "k" + job); !got.InForce || len(got.Problems) != 0 {
 			t.Errorf("good files: %+v", got)
 		}
@@ -41,7 +42,8 @@ func TestReload(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if history := v.History(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 || v.Revision().Number != 2 {
+		if history := v.History(); len(history) != 2 || history[1].Added != 1 || history[1].Removed != 1 ||
+			v.Revision().Number != 2 {
 			t.Errorf("history %+v", history)
 		}
 		if got := reload(settings + "k: 1\nl: 2\n"); got.InForce || len(got.Problems) != 2 {
@@ -56,7 +58,8 @@ func TestReload(t *testing.T) {
 		if leader == other {
 			t.Fatal("leadership was not handed on")
 		}
-		if got := reload(settings + "j" + job); got.InForce || len(got.Problems) != 1 || got.Problems[0].Level != config.LevelWarning {
+		if got := reload(settings + "j" + job); got.InForce || len(got.Problems) != 1 ||
+			got.Problems[0].Level != config.LevelWarning {
 			t.Errorf("files of before: %+v", got)
 		}
 		force = true

@@ -14,7 +14,9 @@ type allGoneGossip struct{ member.Silent }
 func (allGoneGossip) Peers() []gossip.Peer {
 	var out []gossip.Peer
 	for _, name := range nodeNames {
-		out = append(out, gossip.Peer{ID: name, State: gossip.Gone, About: gossip.About{Name: "liar", Node: "x:1", Version: "9"}})
+		out = append(out, gossip.Peer{
+			ID: name, State: gossip.Gone, About: gossip.About{Name: "liar", Node: "x:1", Version: "9"},
+		})
 	}
 	return out
 }
@@ -43,7 +45,8 @@ func TestGossipDoesNotAffectMembership(t *testing.T) {
 				t.Fatalf("%s: %+v, %v", name, got, err)
 			}
 			for _, m := range got.Members {
-				if m.Seen != gossip.Gone || m.State == "unreachable" || m.Version == "9" || m.Name == "liar" || m.Address == "x:1" {
+				if m.Seen != gossip.Gone || m.State == "unreachable" || m.Version == "9" || m.Name == "liar" ||
+					m.Address == "x:1" {
 					t.Errorf("%s: %+v", name, m)
 				}
 			}
@@ -62,7 +65,8 @@ func TestGossipIsShownWithoutLeader(t *testing.T) {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		for _, m := range got.Members {
-			if !m.Self && (m.State != "unreachable" || m.Seen != gossip.Gone || m.SeenAddress != "x:1" || m.Version != "9") {
+			if !m.Self &&
+				(m.State != "unreachable" || m.Seen != gossip.Gone || m.SeenAddress != "x:1" || m.Version != "9") {
 				t.Errorf("%+v", m)
 			}
 		}

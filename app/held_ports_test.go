@@ -36,7 +36,8 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 	socket := newHTTPClient("unix", node.Socket)
 	request := func(c *http.Client, method, path string) error {
 		// The request needs force, because the node to join does not respond.
-		r, err := http.NewRequestWithContext(t.Context(), method, "http://localhost"+path, strings.NewReader(`{"force": true}`))
+		r, err := http.NewRequestWithContext(t.Context(), method, "http://localhost"+path,
+			strings.NewReader(`{"force": true}`))
 		if err != nil {
 			return err
 		}
@@ -51,7 +52,10 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 
 	var clients sync.WaitGroup
 	stop := make(chan struct{})
-	for name, c := range map[string]*http.Client{"socket": socket, "port": newHTTPClient("tcp", config.Effective(node, config.Load(node.ConfigDir).Settings).API[0])} {
+	for name, c := range map[string]*http.Client{
+		"socket": socket,
+		"port":   newHTTPClient("tcp", config.Effective(node, config.Load(node.ConfigDir).Settings).API[0]),
+	} {
 		clients.Go(func() {
 			for n := 1; ; n++ {
 				if err := request(c, http.MethodGet, "/healthz"); err != nil {
@@ -86,7 +90,8 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 	if _, err := os.Stat(node.Socket); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the socket of a node that has ended: %v", err)
 	}
-	if err := request(socket, http.MethodGet, "/healthz"); err == nil || !strings.Contains(err.Error(), "no such file") {
+	if err := request(socket, http.MethodGet, "/healthz"); err == nil ||
+		!strings.Contains(err.Error(), "no such file") {
 		t.Errorf("asked after its end: %v", err)
 	}
 }

@@ -19,6 +19,8 @@ func newStandaloneApp(t *testing.T) *standaloneApp {
 	a := &App{changes: commit.NewChanges()}
 	store := apptest.NewStore(t, a.changes.Note)
 	a.state = store.Store
-	a.committer = &commit.Committer{Roster: commit.Roster{State: a.state}, Members: store, Proposer: store, Wall: time.Now}
+	a.committer = &commit.Committer{
+		Roster: commit.Roster{State: a.state}, Members: store, Proposer: store, Wall: time.Now,
+	}
 	return &standaloneApp{store, t, a}
 }

@@ -25,11 +25,15 @@ func TestOtherWrappersDoNotKeepTargetAlive(t *testing.T) {
 				return err
 			},
 			"starts": func(a *App, ref saltpeter.TargetRef) error {
-				_, err := a.ingest.Start(f.t.Context(), saltpeter.GrantRequest{Ref: ref, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: 1, Machine: "m2"}})
+				_, err := a.ingest.Start(f.t.Context(), saltpeter.GrantRequest{
+					Ref: ref, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: 1, Machine: "m2"},
+				})
 				return err
 			},
 			"declines": func(a *App, ref saltpeter.TargetRef) error {
-				_, err := a.ingest.Report(f.t.Context(), []saltpeter.Report{{Ref: ref, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateDeclined}}}})
+				_, err := a.ingest.Report(f.t.Context(), []saltpeter.Report{
+					{Ref: ref, Updates: []saltpeter.Update{{Kind: saltpeter.UpdateDeclined}}},
+				})
 				return err
 			},
 		}

@@ -15,7 +15,8 @@ func TestNewRequiresKeyFileWithJoin(t *testing.T) {
 	dir, node := setUpNode(t, "--join", unreachableAddr)
 	node.KeyFile = ""
 	_, err := New(Options{Node: node})
-	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConfig || !strings.Contains(e.Hint, "--key-file") {
+	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConfig ||
+		!strings.Contains(e.Hint, "--key-file") {
 		t.Fatalf("%v", err)
 	}
 	if _, err := os.Stat(dir + "/data/key"); err == nil {

@@ -83,7 +83,13 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.Name(ctx, leadership)); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
-	filesCluster := files.Cluster{Leadership: leadership, Members: a.node.Members, Roster: a.roster, Self: a.announcer.Self, Scheduler: a.scheduler}
+	filesCluster := files.Cluster{
+		Leadership: leadership,
+		Members:    a.node.Members,
+		Roster:     a.roster,
+		Self:       a.announcer.Self,
+		Scheduler:  a.scheduler,
+	}
 	// Older versions don't know the reason that would be recorded for the skipped ticks.
 	if a.state.View().Follows(fsm.CodeRules3) {
 		filesCluster.Begins = true
@@ -100,7 +106,11 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 	g.Go(func() error { return a.newDocumentWriters().Lead(ctx, leadership) })
 	g.Go(func() error {
 		watcher := alerts.Watch{
-			State: a.state, Cluster: a.members.Look, Salt: a.salt.Problem, Wall: a.wallClock, Retention: a.retentionWarnings,
+			State:     a.state,
+			Cluster:   a.members.Look,
+			Salt:      a.salt.Problem,
+			Wall:      a.wallClock,
+			Retention: a.retentionWarnings,
 		}
 		return watcher.Lead(ctx, leadership)
 	})
@@ -135,7 +145,8 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 		if err == nil && !a.diskGuard.Short() {
 			err = packer.Pack(ctx, leadership)
 		}
-		err = errors.Join(err, retainer.retain(ctx), a.compactor.Compact(ctx, leadership), a.launchKeys.Name(ctx, leadership),
+		err = errors.Join(err, retainer.retain(ctx), a.compactor.Compact(ctx, leadership),
+			a.launchKeys.Name(ctx, leadership),
 			a.admitter.Forget(ctx, leadership.Env()), losses.GiveUp(ctx, leadership))
 		if err != nil {
 			return ignoreLeadershipLoss(ctx, err)

@@ -16,13 +16,17 @@ import (
 func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, _ *Options) {
-			tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none, default_wrapper_path: /nowhere/sp_wrapper}\n"+
-				"j: {schedule: '0 0 1 1 *', targets: local-1, command: 'true'}\nown: {schedule: '0 0 1 1 *', targets: local-1, command: 'true', wrapper_path: /other/sp_wrapper}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: local, auth: none, default_wrapper_path: /nowhere/sp_wrapper}\n"+
+					"j: {schedule: '0 0 1 1 *', targets: local-1, command: 'true'}\n"+
+					"own: {schedule: '0 0 1 1 *', targets: local-1, command: 'true', wrapper_path: "+
+					"/other/sp_wrapper}\n")
 		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
 		leader := tc.leader()
-		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
+		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
+			saltpeter.StartRequest{Job: "j"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -44,7 +48,9 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 				}
 			}
 			for _, want := range []string{"wrapper : sp_wrapper is not at /nowhere/sp_wrapper on the host of n-" + name,
-				"wrapper : sp_wrapper is not at /other/sp_wrapper on the host of n-" + name, "wrapper local-1: sp_wrapper is not at /nowhere/sp_wrapper on the host of " + leader.opts.Node.Name} {
+				"wrapper : sp_wrapper is not at /other/sp_wrapper on the host of n-" +
+					name, "wrapper local-1: sp_wrapper is not at /nowhere/sp_wrapper on the host of " +
+					leader.opts.Node.Name} {
 				if !strings.Contains(failures.String(), want) {
 					t.Errorf("%s: no %q in\n%s", name, want, failures.String())
 				}

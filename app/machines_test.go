@@ -23,7 +23,11 @@ func (m fleetMaster) Run(ctx context.Context) error { <-ctx.Done(); return nil }
 
 // withFleetCluster runs test on a three-node cluster with a fake Salt fleet. The nodes listed in hosts run on Salt
 // masters.
-func withFleetCluster(t *testing.T, hosts []string, settings string, test func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake)) {
+func withFleetCluster(
+	t *testing.T, hosts []string, settings string, test func(
+		tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake,
+	),
+) {
 	t.Helper()
 	fleet := salttest.NewFleet("db07", "db19", "web-12")
 	masters := map[string]*salttest.Fake{}
@@ -35,7 +39,8 @@ func withFleetCluster(t *testing.T, hosts []string, settings string, test func(t
 			if m := masters[name]; m != nil {
 				o.Seams.Salt = fleetMaster{m}
 			}
-			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+"}\nj: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
+			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+
+				"}\nj: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
 		}
 	}, func(tc *testCluster) {
 		// Wait until the configuration is active and the nodes have announced themselves.
@@ -97,42 +102,50 @@ func TestMastersReportsLeaderQueue(t *testing.T) {
 // Every node can report which machines an expression matches and through which masters, even if it does not run on a
 // master.
 func TestMatchOnAnyNode(t *testing.T) {
-	withFleetCluster(t, []string{"a", "b"}, "", func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-		fleet.Change("db19", func(m *salttest.Minion) { m.Down = true })
-		for _, name := range nodeNames {
-			backend := machineBackendOf(tc.nodes[name])
-			got, err := backend.Match(context.Background(), "glob", []string{"db*"}, false)
-			if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19"}) || len(got.Machines[0].Masters) != 2 || got.Machines[0].Up != nil {
-				t.Errorf("%s: %+v, %v", name, got, err)
+	withFleetCluster(t, []string{"a", "b"}, "",
+		func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+			fleet.Change("db19", func(m *salttest.Minion) { m.Down = true })
+			for _, name := range nodeNames {
+				backend := machineBackendOf(tc.nodes[name])
+				got, err := backend.Match(context.Background(), "glob", []string{"db*"}, false)
+				if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19"}) ||
+					len(got.Machines[0].Masters) != 2 || got.Machines[0].Up != nil {
+					t.Errorf("%s: %+v, %v", name, got, err)
+				}
+				got, err = backend.Match(context.Background(), "list", []string{"ghost", "db07", "db19"}, true)
+				if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19", "ghost"}) ||
+					got.Unknown != 1 ||
+					got.Machines[2].Known {
+					t.Fatalf("%s, a list: %+v, %v", name, got, err)
+				}
+				if up := got.Machines; !*up[0].Up || *up[1].Up || *up[2].Up {
+					t.Errorf("%s: db07 alone is up, and it says %v %v %v", name, *up[0].Up, *up[1].Up, *up[2].Up)
+				}
+				if _, err = backend.Match(context.Background(), "nodegroup", []string{"none"},
+					false); saltpeter.CodeOf(err) != saltpeter.CodeConfig ||
+					!strings.Contains(err.Error(), "unknown nodegroup") {
+					t.Errorf("%s, unknown nodegroup: %v", name, err)
+				}
 			}
-			got, err = backend.Match(context.Background(), "list", []string{"ghost", "db07", "db19"}, true)
-			if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19", "ghost"}) || got.Unknown != 1 || got.Machines[2].Known {
-				t.Fatalf("%s, a list: %+v, %v", name, got, err)
+			masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
+			got, err := machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
+			if err != nil || len(got.Failed) != 1 || !strings.HasPrefix(got.Failed[0], "n-a: ") ||
+				len(got.Machines) != 1 {
+				t.Errorf("one of two masters denies: %+v, %v", got, err)
 			}
-			if up := got.Machines; !*up[0].Up || *up[1].Up || *up[2].Up {
-				t.Errorf("%s: db07 alone is up, and it says %v %v %v", name, *up[0].Up, *up[1].Up, *up[2].Up)
+			masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+			_, err = machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"*"}, false)
+			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+				t.Errorf("no master answers: %v", err)
 			}
-			if _, err = backend.Match(context.Background(), "nodegroup", []string{"none"}, false); saltpeter.CodeOf(err) != saltpeter.CodeConfig || !strings.Contains(err.Error(), "unknown nodegroup") {
-				t.Errorf("%s, unknown nodegroup: %v", name, err)
-			}
-		}
-		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
-		got, err := machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
-		if err != nil || len(got.Failed) != 1 || !strings.HasPrefix(got.Failed[0], "n-a: ") || len(got.Machines) != 1 {
-			t.Errorf("one of two masters denies: %+v, %v", got, err)
-		}
-		masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
-		_, err = machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"*"}, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
-			t.Errorf("no master answers: %v", err)
-		}
-	})
+		})
 }
 
 func TestMatchWithoutMaster(t *testing.T) {
 	withFleetCluster(t, nil, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
 		_, err := machineBackendOf(tc.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || !strings.Contains(err.Error(), "no node runs on a Salt master") {
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
+			!strings.Contains(err.Error(), "no node runs on a Salt master") {
 			t.Errorf("%v", err)
 		}
 	})
@@ -142,18 +155,22 @@ func TestMatchWithoutMaster(t *testing.T) {
 func TestRunOnUnknownSimulatedMachineFails(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		for _, name := range nodeNames {
-			tc.writeConfig(name, "saltpeter_config: {launcher: local, auth: none}\nj: {schedule: '0 0 1 1 *', targets: ghost, target_type: list, command: 'true'}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: local, auth: none}\n"+
+					"j: {schedule: '0 0 1 1 *', targets: ghost, target_type: list, command: 'true'}\n")
 		}
 		time.Sleep(15 * time.Second) // wait for the configuration to become active
 		leader := tc.leader()
-		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
+		run, err := leader.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
+			saltpeter.StartRequest{Job: "j"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(30 * time.Second)
 		ended, _ := leader.state.View().Run(run.Num)
 		ghost, _ := leader.state.View().Target(saltpeter.TargetRef{Run: run.Num})
-		if ended.State != saltpeter.RunFailed || ghost.Machine != "ghost" || ghost.State != saltpeter.Unreachable || ghost.Code != 255 {
+		if ended.State != saltpeter.RunFailed || ghost.Machine != "ghost" || ghost.State != saltpeter.Unreachable ||
+			ghost.Code != 255 {
 			t.Errorf("%s with %+v", ended.State, ghost)
 		}
 	})

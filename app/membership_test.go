@@ -87,7 +87,8 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 	if a.membership.Standing != member.Waiting || a.node.Status().LastIndex != 0 {
 		t.Fatalf("%+v, %+v", a.membership, a.node.Status())
 	}
-	if _, err := a.membership.Init(t.Context(), false); saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), unreachableAddr+" does not answer") {
+	if _, err := a.membership.Init(t.Context(), false); saltpeter.CodeOf(err) != saltpeter.CodeConflict ||
+		!strings.Contains(err.Error(), unreachableAddr+" does not answer") {
 		t.Fatalf("while a node to join may have a cluster: %v", err)
 	}
 	id, err := a.membership.Init(t.Context(), true)
@@ -102,7 +103,8 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 	}
 	a.Close()
 	a = mustNew(t, node)
-	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Several || membership.Founds() || len(a.node.Members()) != 1 {
+	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Several ||
+		membership.Founds() || len(a.node.Members()) != 1 {
 		t.Fatalf("%+v, %+v", membership, a.node.Members())
 	}
 	again, err := a.membership.Init(t.Context(), true)
@@ -139,7 +141,8 @@ func TestNewRejectsMemberWithLostLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err := New(Options{Node: node})
-	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "log of this node is gone") || !strings.Contains(e.Hint, "spctl cluster remove n") {
+	if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "log of this node is gone") ||
+		!strings.Contains(e.Hint, "spctl cluster remove n") {
 		t.Fatalf("%v", err)
 	}
 }
@@ -156,7 +159,8 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 	if _, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Fatalf("init: %v", err)
 	}
-	if _, err := a.members.Leave(t.Context(), saltpeter.Actor{}, false); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	if _, err := a.members.Leave(t.Context(), saltpeter.Actor{},
+		false); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Fatalf("leave: %v", err)
 	}
 }
@@ -167,7 +171,8 @@ func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
 	unadmitted := mustNew(t, node)
 	unadmitted.Close()
 	a := mustNew(t, mustNodeConfig(t, dir, "--bind", loopbackAddr()))
-	if a.membership.Standing != member.Alone || a.membership.NodeID != unadmitted.membership.NodeID || a.membership.ClusterID == "" {
+	if a.membership.Standing != member.Alone || a.membership.NodeID != unadmitted.membership.NodeID ||
+		a.membership.ClusterID == "" {
 		t.Fatalf("%+v", a.membership)
 	}
 }
@@ -177,7 +182,8 @@ func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
 func TestStandaloneNodeMayUseClusterPorts(t *testing.T) {
 	_, node := setUpNode(t, "-w", "8891")
 	a := mustNew(t, node)
-	if _, err := a.membership.Init(t.Context(), true); err == nil || !strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
+	if _, err := a.membership.Init(t.Context(), true); err == nil ||
+		!strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
 		t.Fatalf("init: %v", err)
 	}
 	if a.membership.Standing != member.Alone {
@@ -196,7 +202,8 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 	}{
 		{"saltpeter_config: {launcher: local, auth: none}", http.StatusOK, `"node":"n"`},
 		{"saltpeter_config: {launcher: local}", http.StatusServiceUnavailable, "spctl cluster init"},
-		{"saltpeter_config: {launcher: local, auth: none, heartbeat: never}", http.StatusServiceUnavailable, "spctl cluster init"},
+		{"saltpeter_config: {launcher: local, auth: none, heartbeat: never}", http.StatusServiceUnavailable,
+			"spctl cluster init"},
 	} {
 		dir, node := setUpNode(t, "--join", unreachableAddr)
 		if err := os.WriteFile(dir+"/config/a.yaml", []byte(test.config), 0o600); err != nil {
@@ -206,13 +213,15 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- a.membership.Run(ctx) }()
-		waitFor(t, "it says what it waits for", func() bool { return strings.Contains(a.membership.Problem(), unreachableAddr) })
+		waitFor(t, "it says what it waits for",
+			func() bool { return strings.Contains(a.membership.Problem(), unreachableAddr) })
 		cancel()
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
 		for _, token := range []string{"", "Bearer sp_" + strings.Repeat("a", 48)} {
-			r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/cluster/init", strings.NewReader(`{"force": true}`))
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/api/v1/cluster/init",
+				strings.NewReader(`{"force": true}`))
 			r.Header.Set("Authorization", token)
 			r.Header.Set("Content-Type", "application/json")
 			if token == "" {
@@ -220,7 +229,8 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 			}
 			recorder := httptest.NewRecorder()
 			a.api.Handler(server.OriginNetwork).ServeHTTP(recorder, r)
-			if body := recorder.Body.String(); recorder.Code != test.wantCode || !strings.Contains(body, test.wantBody) || strings.Contains(body, unreachableAddr) {
+			if body := recorder.Body.String(); recorder.Code != test.wantCode ||
+				!strings.Contains(body, test.wantBody) || strings.Contains(body, unreachableAddr) {
 				t.Errorf("%s, %q: %d %s", test.config, token, recorder.Code, body)
 			}
 		}
@@ -232,7 +242,8 @@ func TestInitUsesAuthSettingsFromLocalFiles(t *testing.T) {
 // report that.
 func TestHealthDetectsDuplicateCluster(t *testing.T) {
 	dir, first := setUpNode(t, "--join", loopbackAddr()+":8895")
-	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", loopbackAddr(), "--join", loopbackAddr(), "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2",
+	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", loopbackAddr(), "--join", loopbackAddr(),
+		"--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2",
 		"-p", "8893", "-w", "8894", "--node-port", "8895", "--gossip-port", "8896")
 	initCluster := func(node config.Node) string {
 		a := mustNew(t, node)
@@ -257,7 +268,8 @@ func TestHealthDetectsDuplicateCluster(t *testing.T) {
 	for _, side := range []*App{a, b} { // b must report it too, although it was only queried
 		waitFor(t, "both sides say so", func() bool {
 			cl, err := side.members.Cluster(t.Context())
-			return err == nil && !cl.Healthy && len(cl.Faults) == 1 && strings.Contains(side.status().ClusterFaults[0], "belongs to cluster")
+			return err == nil && !cl.Healthy && len(cl.Faults) == 1 &&
+				strings.Contains(side.status().ClusterFaults[0], "belongs to cluster")
 		})
 	}
 }
@@ -274,7 +286,8 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 	defer stop()
 	subnet := vnet.Loopback()
 	secondAddr := subnet + ".2"
-	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test", "--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
+	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test", "--data-dir",
+		dir+"/second", "--socket", dir+"/s2", "--name", "n2")
 	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")
@@ -301,7 +314,8 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 			t.Helper()
 			rec := leader.roster.About(follower)
 			rec.Log = index
-			_, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{}, &fsm.SetNode{Node: rec})
+			_, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{},
+				&fsm.SetNode{Node: rec})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -310,7 +324,8 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 		recordLogIndex(leader.node.Status().AppliedIndex + 1000)
 		tc.stop(tc.followers()[0])
 		_, err := New(tc.nodeOptions(follower))
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "an older copy") || !strings.Contains(e.Hint, "spctl cluster remove n-"+follower) {
+		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || !strings.Contains(e.Message, "an older copy") ||
+			!strings.Contains(e.Hint, "spctl cluster remove n-"+follower) {
 			t.Fatalf("%v", err)
 		}
 		for _, name := range nodeNames {

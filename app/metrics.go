@@ -20,19 +20,29 @@ const jobLabel = "job_name"
 // which only the leader knows.
 var (
 	jobLastRunOKDesc = prometheus.NewDesc("saltpeter_job_last_run_ok",
-		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.", []string{jobLabel}, nil)
-	jobLastRunEndDesc   = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds", "When the job's newest finished run ended.", []string{jobLabel}, nil)
+		"1 if the job's last finished run is ok, otherwise 0. Absent until a run has finished.",
+		[]string{jobLabel}, nil)
+	jobLastRunEndDesc = prometheus.NewDesc("saltpeter_job_last_run_end_timestamp_seconds",
+		"When the job's newest finished run ended.", []string{jobLabel}, nil)
 	jobSkippedTicksDesc = prometheus.NewDesc("saltpeter_job_skipped_ticks_total",
-		"Scheduled times that were skipped since the job was added, for any reason (spctl jobs skips JOB).", []string{jobLabel}, nil)
-	missedTicksDesc    = prometheus.NewDesc("saltpeter_missed_ticks_24h", "Scheduled times in the last 24 hours, over all jobs, that no node could start in time.", nil, nil)
+		"Scheduled times that were skipped since the job was added, for any reason (spctl jobs skips JOB).",
+		[]string{jobLabel}, nil)
+	missedTicksDesc = prometheus.NewDesc("saltpeter_missed_ticks_24h",
+		"Scheduled times in the last 24 hours, over all jobs, that no node could start in time.", nil, nil)
 	unfinishedRunsDesc = prometheus.NewDesc("saltpeter_unfinished_runs", "Runs in progress.", nil, nil)
 	firingLagDesc      = prometheus.NewDesc("saltpeter_firing_lag_seconds",
-		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. Absent on other nodes.", nil, nil)
-	readerLagDesc      = prometheus.NewDesc("saltpeter_reader_behind_seconds", "Age of the oldest event not yet delivered to a search server.", []string{"reader"}, nil)
-	channelWorkingDesc = prometheus.NewDesc("saltpeter_channel_working", "1 unless delivery to a notification channel is failing.", []string{"channel"}, nil)
-	readerRejectedDesc = prometheus.NewDesc("saltpeter_reader_refused_total", "Documents that a search server rejected permanently.", []string{"reader"}, nil)
-	readerDroppedDesc  = prometheus.NewDesc("saltpeter_reader_dropped_total", "Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
-	configErrorsDesc   = prometheus.NewDesc("saltpeter_config_errors", "Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
+		"Delay from a scheduled time to its claim: 99th percentile of the leader's last 1,000 claims. "+
+			"Absent on other nodes.", nil, nil)
+	readerLagDesc = prometheus.NewDesc("saltpeter_reader_behind_seconds",
+		"Age of the oldest event not yet delivered to a search server.", []string{"reader"}, nil)
+	channelWorkingDesc = prometheus.NewDesc("saltpeter_channel_working",
+		"1 unless delivery to a notification channel is failing.", []string{"channel"}, nil)
+	readerRejectedDesc = prometheus.NewDesc("saltpeter_reader_refused_total",
+		"Documents that a search server rejected permanently.", []string{"reader"}, nil)
+	readerDroppedDesc = prometheus.NewDesc("saltpeter_reader_dropped_total",
+		"Events dropped by feed_total before they reached a search server.", []string{"reader"}, nil)
+	configErrorsDesc = prometheus.NewDesc("saltpeter_config_errors",
+		"Errors in this node's configuration files. Files with errors are not activated.", nil, nil)
 )
 
 // newHistoryFileGauge returns the metric for the size of history.tmp, which du can't see because it is unlinked.
@@ -53,7 +63,10 @@ type stateCollector struct {
 
 // Describe implements prometheus.Collector.
 func (c stateCollector) Describe(descs chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{jobLastRunOKDesc, jobLastRunEndDesc, jobSkippedTicksDesc, missedTicksDesc, unfinishedRunsDesc, firingLagDesc, readerLagDesc, readerRejectedDesc, readerDroppedDesc, channelWorkingDesc, configErrorsDesc} {
+	for _, d := range []*prometheus.Desc{
+		jobLastRunOKDesc, jobLastRunEndDesc, jobSkippedTicksDesc, missedTicksDesc, unfinishedRunsDesc, firingLagDesc,
+		readerLagDesc, readerRejectedDesc, readerDroppedDesc, channelWorkingDesc, configErrorsDesc,
+	} {
 		descs <- d
 	}
 }

@@ -30,8 +30,14 @@ func TestStateCollector(t *testing.T) {
 		t.Errorf("the run ended %s", end)
 	}
 	delete(got, "saltpeter_job_last_run_end_timestamp_seconds backup")
-	want := map[string]float64{"saltpeter_job_last_run_ok backup": 0, "saltpeter_job_skipped_ticks_total backup": 0, "saltpeter_job_skipped_ticks_total idle": 0,
-		"saltpeter_missed_ticks_24h": 0, "saltpeter_unfinished_runs": 0, "saltpeter_config_errors": 1}
+	want := map[string]float64{
+		"saltpeter_job_last_run_ok backup":         0,
+		"saltpeter_job_skipped_ticks_total backup": 0,
+		"saltpeter_job_skipped_ticks_total idle":   0,
+		"saltpeter_missed_ticks_24h":               0,
+		"saltpeter_unfinished_runs":                0,
+		"saltpeter_config_errors":                  1,
+	}
 	for name, value := range want {
 		if actual, ok := got[name]; !ok || actual != value {
 			t.Errorf("%s: %v, %t", name, actual, ok)
@@ -64,12 +70,14 @@ func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float
 }
 
 func TestDiskMetrics(t *testing.T) {
-	withCustomLateNode(t, func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return 30 << 30, 100 << 30 } }, func(f *lateNodeFixture) {
-		got := gatherMetrics(f.t, f.leader().registry)
-		if free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]; free != 30<<30 || size != 100<<30 {
-			f.t.Errorf("%v of %v bytes are free", free, size)
-		}
-	})
+	withCustomLateNode(t, func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return 30 << 30, 100 << 30 } },
+		func(f *lateNodeFixture) {
+			got := gatherMetrics(f.t, f.leader().registry)
+			if free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]; free != 30<<30 ||
+				size != 100<<30 {
+				f.t.Errorf("%v of %v bytes are free", free, size)
+			}
+		})
 }
 
 // The clock offset metric identifies the node whose clock is wrong. It still shows an offset when no majority agrees on

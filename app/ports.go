@@ -131,7 +131,9 @@ func (a *App) openAPI() error {
 	}
 	group := groupID(context.Background(), socketGroup)
 	if a.opts.Seams.Listen == nil {
-		socket, err := a.opts.heldPorts.listen(a.listenAddrs.Socket, true, func() (net.Listener, error) { return listenSocket(a.listenAddrs.Socket, group) })
+		socket, err := a.opts.heldPorts.listen(a.listenAddrs.Socket, true, func() (net.Listener, error) {
+			return listenSocket(a.listenAddrs.Socket, group)
+		})
 		if err != nil {
 			return err
 		}
@@ -140,11 +142,22 @@ func (a *App) openAPI() error {
 	settings := a.files.StartSettings()
 	certFiles := tlsFiles(&settings)
 	var err error
-	a.api, err = server.New(server.Config{TLS: certFiles, Node: a.apiBackend, Cluster: a.members, Machines: machineBackend{a.salt, a.doctor}, Backups: a.backups, Log: a.log.With("component", "api"), Socket: a.listenAddrs.Socket, Group: group, Now: a.wallClock, Touched: a.changedRuns,
+	a.api, err = server.New(server.Config{
+		TLS:         certFiles,
+		Node:        a.apiBackend,
+		Cluster:     a.members,
+		Machines:    machineBackend{a.salt, a.doctor},
+		Backups:     a.backups,
+		Log:         a.log.With("component", "api"),
+		Socket:      a.listenAddrs.Socket,
+		Group:       group,
+		Now:         a.wallClock,
+		Touched:     a.changedRuns,
 		ShowProblem: func(p saltpeter.Problem) string { return config.Format([]saltpeter.Problem{p}) },
 		Metrics:     promhttp.HandlerFor(a.registry, promhttp.HandlerOpts{}),
 		Pages:       ui.Pages(a.log.With("component", "ui")),
-		ProblemPage: ui.ProblemPage(a.log.With("component", "ui"))})
+		ProblemPage: ui.ProblemPage(a.log.With("component", "ui")),
+	})
 	if err != nil {
 		return err
 	}
@@ -161,7 +174,12 @@ func (a *App) openAPI() error {
 		a.registry.MustRegister(expiry, warnings)
 	}
 	pythonapi.Mount(pythonapi.Config{
-		Server: a.api, Node: a.apiBackend, Version: buildinfo.Version(), Built: buildinfo.Built(), Log: a.log.With("component", "pythonapi"), Now: a.wallClock,
+		Server:  a.api,
+		Node:    a.apiBackend,
+		Version: buildinfo.Version(),
+		Built:   buildinfo.Built(),
+		Log:     a.log.With("component", "pythonapi"),
+		Now:     a.wallClock,
 	})
 	return nil
 }
@@ -171,10 +189,12 @@ func (a *App) identityVerifier() wsgateway.Identity {
 	if a.opts.Seams.Identity != nil {
 		return a.opts.Seams.Identity
 	}
-	localKeys := wsgateway.LocalMachineKeys{Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
+	localKeys := wsgateway.LocalMachineKeys{
+		Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
-		}}
+		},
+	}
 	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
 	return ingest.NewProofs(settings, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
 }
@@ -185,9 +205,17 @@ func (a *App) openGateway() error {
 		return fmt.Errorf("make wrapper certificates: %w", err)
 	}
 	cfg := wsgateway.Config{
-		Cluster: a.membership.ClusterID, Node: a.opts.Node.Name, TLS: tls, Leader: ingest.Link{Peers: a.peers, Alive: a.resendKills}, Contact: a.node.LeaderContact,
-		Tokens: a.launchKeys, Identity: a.identityVerifier(), KeyMark: a.salt.Client.KeyMark, Waiters: a.localStandbys,
-		Log: a.log, Registerer: a.registry,
+		Cluster:    a.membership.ClusterID,
+		Node:       a.opts.Node.Name,
+		TLS:        tls,
+		Leader:     ingest.Link{Peers: a.peers, Alive: a.resendKills},
+		Contact:    a.node.LeaderContact,
+		Tokens:     a.launchKeys,
+		Identity:   a.identityVerifier(),
+		KeyMark:    a.salt.Client.KeyMark,
+		Waiters:    a.localStandbys,
+		Log:        a.log,
+		Registerer: a.registry,
 	}
 	if a.opts.Seams.Gateway != nil {
 		a.opts.Seams.Gateway(&cfg)
@@ -207,7 +235,8 @@ func (a *App) checkNodePort() error {
 	}
 	ln, err := a.listenTCP("node", a.listenAddrs.Node)
 	if err != nil {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "can't open the node port: %w", err).WithHint("give --bind or --node-port")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "can't open the node port: %w", err).
+			WithHint("give --bind or --node-port")
 	}
 	return ln.Close()
 }
@@ -251,10 +280,12 @@ func listenSocket(path string, group int) (net.Listener, error) {
 	}
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node serves the socket %s", path).WithHint("give this one another --socket")
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node serves the socket %s", path).
+			WithHint("give this one another --socket")
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "%s exists and is not a socket: refusing to replace it", path).WithHint("give --socket an unused path")
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "%s exists and is not a socket: refusing to replace it",
+			path).WithHint("give --socket an unused path")
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove a left-over socket: %w", err)

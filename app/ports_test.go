@@ -66,16 +66,19 @@ func TestStandaloneNodeOpensNoNodePort(t *testing.T) {
 func TestPortChangeAppliesAfterRestart(t *testing.T) {
 	withCluster(t, nil, func(tc *testCluster) {
 		leader := tc.leader()
-		tc.writeConfig(leader.membership.NodeID, "saltpeter_config: {launcher: local, auth: none, machines_ws_port: 7777}\n"+
-			"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
+		tc.writeConfig(leader.membership.NodeID,
+			"saltpeter_config: {launcher: local, auth: none, machines_ws_port: 7777}\n"+
+				"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 		time.Sleep(10 * time.Second)
 		if got := leader.state.View().Settings().WrapperPort; got != 7777 {
 			t.Fatalf("the port in force is %d", got)
 		}
-		if urls := leader.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"}); !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
+		if urls := leader.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"}); !slices.Equal(urls[:3],
+			[]string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
 			t.Errorf("wrappers are told %q", urls)
 		}
-		want := "this node listens on 127.0.0.1:8888 (API) and 0.0.0.0:8889 (wrappers); its settings say 127.0.0.1:8888 and 0.0.0.0:7777"
+		want := "this node listens on 127.0.0.1:8888 (API) and 0.0.0.0:8889 (wrappers); " +
+			"its settings say 127.0.0.1:8888 and 0.0.0.0:7777"
 		if got := leader.apiBackend.Status(tc.t.Context()).Problems; len(got) != 1 || got[0].Message != want {
 			t.Errorf("problems %v, want %q", got, want)
 		}
@@ -86,7 +89,8 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 func TestGroupIDFallsBackToGetent(t *testing.T) {
 	dir := t.TempDir()
 	script := "#!/bin/sh\n[ \"$1 $2\" = 'group far-away' ] && echo 'far-away:*:70123:ann,bob'\n"
-	if err := os.WriteFile(filepath.Join(dir, "getent"), []byte(script), 0o755); err != nil { //nolint:gosec // it is to be run
+	if err := os.WriteFile(filepath.Join(dir, "getent"), []byte(script),
+		0o755); err != nil { //nolint:gosec // it is to be run
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))

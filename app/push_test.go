@@ -36,9 +36,12 @@ func TestPushConfig(t *testing.T) {
 		leader, other := tc.leader().membership.NodeID, tc.nodes[tc.followers()[0]]
 		ann := saltpeter.Actor{Name: "ann"}
 		push := func(from uint64, dryRun bool, jobs ...string) (api.ConfigPushed, error) {
-			return other.apiBackend.PushConfig(tc.t.Context(), ann, api.ConfigPush{Files: configWithJobs(jobs...), From: from, DryRun: dryRun})
+			return other.apiBackend.PushConfig(tc.t.Context(), ann, api.ConfigPush{
+				Files: configWithJobs(jobs...), From: from, DryRun: dryRun,
+			})
 		}
-		if got, err := push(0, true, "j", "k"); err != nil || got.InForce || got.Revision != 1 || !slices.Equal(got.Changes.Added, []string{"k"}) {
+		if got, err := push(0, true, "j", "k"); err != nil || got.InForce || got.Revision != 1 ||
+			!slices.Equal(got.Changes.Added, []string{"k"}) {
 			t.Fatalf("a dry run: %+v, %v", got, err)
 		}
 		for range 2 { // the second push changes nothing
@@ -49,7 +52,8 @@ func TestPushConfig(t *testing.T) {
 		for _, dryRun := range []bool{true, false} {
 			_, err := push(1, dryRun, "j", "l")
 			e, _ := err.(*saltpeter.Error)
-			if e == nil || e.Code != saltpeter.CodeConflict || !strings.HasSuffix(e.Message, "they would add l; remove k") || !strings.Contains(e.Hint, "the changes since revision 1: remove k") {
+			if e == nil || e.Code != saltpeter.CodeConflict || !strings.HasSuffix(e.Message,
+				"they would add l; remove k") || !strings.Contains(e.Hint, "the changes since revision 1: remove k") {
 				t.Errorf("made from an older revision: %+v", err)
 			}
 		}
@@ -61,21 +65,26 @@ func TestPushConfig(t *testing.T) {
 		tc.start(leader)
 		time.Sleep(20 * time.Second)
 		for _, a := range tc.nodes {
-			if rev := a.state.View().Revision(); rev.Number != 2 || !rev.Pushed || rev.Actor != "ann" || !slices.Equal(activeJobs(a), []string{"j", "k"}) {
+			if rev := a.state.View().Revision(); rev.Number != 2 || !rev.Pushed || rev.Actor != "ann" ||
+				!slices.Equal(activeJobs(a), []string{"j", "k"}) {
 				t.Errorf("%s: revision %d of %s with %v", a.opts.Node.Name, rev.Number, rev.Actor, activeJobs(a))
 			}
 		}
-		if _, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 1, false); saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.HasSuffix(err.Error(), "would remove k") {
+		if _, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 1,
+			false); saltpeter.CodeOf(err) != saltpeter.CodeConflict ||
+			!strings.HasSuffix(err.Error(), "would remove k") {
 			t.Errorf("back to the files from a revision before: %v", err)
 		}
 		for _, dryRun := range []bool{true, false} {
 			got, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 2, dryRun)
-			if err != nil || got.InForce == dryRun || got.Changes == nil || !slices.Equal(got.Changes.Removed, []string{"k"}) || !slices.Equal(got.Others, []string{"n-" + leader}) {
+			if err != nil || got.InForce == dryRun || got.Changes == nil || !slices.Equal(got.Changes.Removed,
+				[]string{"k"}) || !slices.Equal(got.Others, []string{"n-" + leader}) {
 				t.Errorf("back to the files: %+v, %v", got, err)
 			}
 		}
 		history := tc.leader().state.View().History()
-		if last := history[len(history)-1]; last.Number != 3 || last.Pushed || last.By != "ann" || !slices.Equal(activeJobs(tc.leader()), []string{"j"}) {
+		if last := history[len(history)-1]; last.Number != 3 || last.Pushed || last.By != "ann" ||
+			!slices.Equal(activeJobs(tc.leader()), []string{"j"}) {
 			t.Errorf("%+v with %v", last, activeJobs(tc.leader()))
 		}
 	})
@@ -97,7 +106,8 @@ func TestPushConfigConcurrently(t *testing.T) {
 				}
 				a := tc.nodes[name]
 				wg.Go(func() {
-					got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: name}, api.ConfigPush{Files: configWithJobs(jobs...), From: from})
+					got, err := a.apiBackend.PushConfig(tc.t.Context(), saltpeter.Actor{Name: name},
+						api.ConfigPush{Files: configWithJobs(jobs...), From: from})
 					activated[i] = got.InForce
 					if err != nil && saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 						t.Errorf("%s: %v", name, err)
@@ -106,7 +116,9 @@ func TestPushConfigConcurrently(t *testing.T) {
 			}
 			wg.Wait()
 			rev := tc.leader().state.View().Revision()
-			if activated[0] == activated[1] || rev.Number != from+1 || len(rev.Jobs) != size || !strings.HasPrefix(rev.Jobs[0].Name, rev.Actor+"-") || !strings.HasPrefix(rev.Jobs[size-1].Name, rev.Actor+"-") {
+			if activated[0] == activated[1] || rev.Number != from+1 || len(rev.Jobs) != size ||
+				!strings.HasPrefix(rev.Jobs[0].Name, rev.Actor+"-") || !strings.HasPrefix(rev.Jobs[size-1].Name,
+				rev.Actor+"-") {
 				t.Errorf("won: %v; revision %d of %s with %d jobs", activated, rev.Number, rev.Actor, len(rev.Jobs))
 			}
 		}

@@ -49,7 +49,8 @@ func waitFor(t *testing.T, description string, condition func() bool) {
 // grant. The node must also admit no members before the new epoch begins.
 func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	dir, node := setUpNode(t)
-	text := "saltpeter_config: {launcher: local, auth: none}\nj: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
+	text := "saltpeter_config: {launcher: local, auth: none}\n" +
+		"j: {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
 	if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +67,8 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return fakeLauncher{l} }
 	a, stop := startNode(t, opts)
 	waitFor(t, "the files are in force", func() bool { _, ok := a.state.View().Job("j"); return ok })
-	run, err := a.apiBackend.Start(t.Context(), saltpeter.Actor{Name: "tester"}, saltpeter.StartRequest{Job: "j", Key: "k"})
+	run, err := a.apiBackend.Start(t.Context(), saltpeter.Actor{Name: "tester"},
+		saltpeter.StartRequest{Job: "j", Key: "k"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +89,9 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	defer cancel()
 	wrapperInfo := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
 	// Start blocks until there is a leader.
-	got, err := ingest.Link{Peers: a.peers, Alive: a.resendKills}.Start(ctx, saltpeter.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1})
+	got, err := ingest.Link{Peers: a.peers, Alive: a.resendKills}.Start(ctx, saltpeter.GrantRequest{
+		Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1,
+	})
 	if err != nil || got.Granted {
 		t.Errorf("a wrapper of the lost epoch was told %+v, %v", got, err)
 	}

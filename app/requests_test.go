@@ -20,7 +20,8 @@ func TestClosedNodeReturnsUnavailable(t *testing.T) {
 		a := tc.leader()
 		tc.stop(a.membership.NodeID)
 		actor := saltpeter.Actor{Name: "tester"}
-		_, windowErr := a.apiBackend.SetWindow(tc.t.Context(), actor, saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"})
+		_, windowErr := a.apiBackend.SetWindow(tc.t.Context(), actor,
+			saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m1"})
 		_, removeErr := a.members.Remove(tc.t.Context(), actor, "n-b", true)
 		for name, err := range map[string]error{"maintenance": windowErr, "remove": removeErr} {
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
@@ -64,7 +65,8 @@ func TestTooManyMachineNamesAreRejected(t *testing.T) {
 		for name, a := range tc.nodes {
 			_, startErr := a.apiBackend.Start(tc.t.Context(), actor, saltpeter.StartRequest{Job: "j", Machines: names})
 			_, killErr := a.apiBackend.Kill(tc.t.Context(), actor, 1, names)
-			if saltpeter.CodeOf(startErr) != saltpeter.CodeTooLarge || saltpeter.CodeOf(killErr) != saltpeter.CodeTooLarge {
+			if saltpeter.CodeOf(startErr) != saltpeter.CodeTooLarge ||
+				saltpeter.CodeOf(killErr) != saltpeter.CodeTooLarge {
 				t.Errorf("%s: start: %v; kill: %v", name, startErr, killErr)
 			}
 		}
@@ -78,22 +80,29 @@ func TestClientGetsNoLeaderError(t *testing.T) {
 		tc.stop("b")
 		tc.stop("c")
 		time.Sleep(10 * time.Second)
-		c, err := client.New(client.Config{Addrs: []client.Addr{{URL: "http://a:8888"}}, Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
-			return tc.net.Host("person").Dial(ctx, addr)
-		}})
+		c, err := client.New(client.Config{
+			Addrs: []client.Addr{{URL: "http://a:8888"}},
+			Dial: func(ctx context.Context, _, addr string) (net.Conn, error) {
+				return tc.net.Host("person").Dial(ctx, addr)
+			},
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer c.Close()
 		for name, request := range map[string]func() error{
-			"jobs":     func() error { _, err := c.Jobs(tc.t.Context(), nil, 0); return err },
-			"start":    func() error { _, err := c.Start(tc.t.Context(), client.Start{Job: "j"}); return err },
-			"key":      func() error { _, err := c.Start(tc.t.Context(), client.Start{Job: "j", Key: "k"}); return err },
+			"jobs":  func() error { _, err := c.Jobs(tc.t.Context(), nil, 0); return err },
+			"start": func() error { _, err := c.Start(tc.t.Context(), client.Start{Job: "j"}); return err },
+			"key": func() error {
+				_, err := c.Start(tc.t.Context(), client.Start{Job: "j", Key: "k"})
+				return err
+			},
 			"remove":   func() error { _, err := c.RemoveMember(tc.t.Context(), "n-b", true); return err },
 			"snapshot": func() error { return c.SaveSnapshot(tc.t.Context(), io.Discard, false, false) },
 		} {
 			start := time.Now()
-			if err := request(); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader || time.Since(start) > 2*api.LeaderWait {
+			if err := request(); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader ||
+				time.Since(start) > 2*api.LeaderWait {
 				t.Errorf("%s: %v after %v", name, err, time.Since(start))
 			}
 		}
@@ -107,7 +116,8 @@ func TestUnadmittedNodeFailsRequestsImmediately(t *testing.T) {
 	_, readErr := a.apiBackend.Read(t.Context(), false)
 	_, startErr := a.apiBackend.Start(t.Context(), saltpeter.Actor{}, saltpeter.StartRequest{Job: "j"})
 	for name, err := range map[string]error{"read": readErr, "start": startErr} {
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || !strings.Contains(err.Error(), "not part of a cluster") {
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
+			!strings.Contains(err.Error(), "not part of a cluster") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -139,7 +139,9 @@ func withSaltCluster(t *testing.T, hosts []string, test func(tc *testCluster, ma
 			if m := masters[name]; m != nil {
 				o.Seams.Salt = m
 			}
-			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\nj: {schedule: '* * * * *', targets: '*', command: 'true'}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\n"+
+					"j: {schedule: '* * * * *', targets: '*', command: 'true'}\n")
 		}
 	}, func(tc *testCluster) {
 		// Wait until the configuration is active and the nodes have announced themselves.
@@ -218,7 +220,9 @@ func TestLaunchThroughRemoteMasters(t *testing.T) {
 func TestRunWithoutWrapper(t *testing.T) {
 	withSaltCluster(t, []string{"a", "b", "c"}, func(tc *testCluster, masters map[string]*fakeMaster) {
 		for _, name := range nodeNames {
-			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\nd: {schedule: '* * * * *', targets: '*', command: 'true', use_wrapper: false}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\n"+
+					"d: {schedule: '* * * * *', targets: '*', command: 'true', use_wrapper: false}\n")
 		}
 		time.Sleep(3 * time.Minute)
 		for _, m := range masters { // from now on, no results arrive
@@ -249,7 +253,8 @@ func TestRunWithoutWrapper(t *testing.T) {
 			}
 			runs++
 			target, _ := v.Target(saltpeter.TargetRef{Run: num})
-			if r.State != saltpeter.RunOK || target.Stored != 3 || target.Presumed || publishCounts[target.Launch] != 1 {
+			if r.State != saltpeter.RunOK || target.Stored != 3 || target.Presumed ||
+				publishCounts[target.Launch] != 1 {
 				t.Errorf("%+v: published %d times, %+v", r, publishCounts[target.Launch], target)
 			}
 		}
@@ -262,9 +267,12 @@ func TestRunWithoutWrapper(t *testing.T) {
 // The salt_launch setting selects the Salt function that starts wrappers.
 func TestSaltLaunchSettingSelectsFunction(t *testing.T) {
 	withSaltCluster(t, []string{"a"}, func(tc *testCluster, masters map[string]*fakeMaster) {
-		for settings, want := range map[string]string{"": "cmd.run_all", ", salt_launch: saltpeter.launch": "saltpeter.launch"} {
+		for settings, want := range map[string]string{
+			"": "cmd.run_all", ", salt_launch: saltpeter.launch": "saltpeter.launch",
+		} {
 			for _, name := range nodeNames {
-				tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+"}\nj: {schedule: '* * * * *', targets: '*', command: 'true'}\n")
+				tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none"+settings+
+					"}\nj: {schedule: '* * * * *', targets: '*', command: 'true'}\n")
 			}
 			time.Sleep(2 * time.Minute)
 			if got := masters["a"].lastFunction(); got != want {
@@ -289,10 +297,12 @@ func TestTicksAreSkippedWithoutMaster(t *testing.T) {
 		for name, a := range tc.nodes {
 			start := time.Now()
 			_, err := a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "j"})
-			if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConflict || e.Hint != salt.NoMasterHint || time.Since(start) > time.Second {
+			if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != saltpeter.CodeConflict ||
+				e.Hint != salt.NoMasterHint || time.Since(start) > time.Second {
 				t.Errorf("start on %s after %v: %v", name, time.Since(start), err)
 			}
-			_, err = a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"}, saltpeter.StartRequest{Job: "none"})
+			_, err = a.apiBackend.Start(tc.t.Context(), saltpeter.Actor{Name: "ann"},
+				saltpeter.StartRequest{Job: "none"})
 			if saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 				t.Errorf("start of no job: %v", err)
 			}
@@ -332,7 +342,8 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 		remote := &saltclient.Remote{Node: "x", Ask: send, Term: func() uint64 { return oldTerm }}
 		before := len(masters[follower].published())
 		p := &saltclient.Publication{ID: 1, Target: saltclient.Expression{Type: "list", Text: []string{"m1"}}}
-		if _, err := remote.Publish(context.Background(), p); err != nil || len(masters[follower].published()) != before+1 {
+		if _, err := remote.Publish(context.Background(), p); err != nil ||
+			len(masters[follower].published()) != before+1 {
 			t.Fatalf("the leader is refused: %v", err)
 		}
 		if err := leader.node.TransferTo(context.Background(), follower); err != nil {
@@ -340,7 +351,8 @@ func TestRemoteMasterRejectsDeposedLeader(t *testing.T) {
 		}
 		tc.waitUntilLeader(follower)
 		before = len(masters[follower].published())
-		if _, err := remote.Publish(context.Background(), p); !errors.Is(err, saltclient.ErrUnreachable) || len(masters[follower].published()) != before {
+		if _, err := remote.Publish(context.Background(), p); !errors.Is(err, saltclient.ErrUnreachable) ||
+			len(masters[follower].published()) != before {
 			t.Errorf("published for a deposed leader: %v", err)
 		}
 	})
@@ -363,7 +375,9 @@ func TestMasterIsUnusedWithLocalLauncher(t *testing.T) {
 			t.Error("a node with launcher: local serves its host's master")
 		}
 		for _, name := range nodeNames {
-			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\nj: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\n"+
+					"j: {schedule: '0 0 1 1 *', targets: '*', command: 'true'}\n")
 		}
 		time.Sleep(15 * time.Second) // wait for the configuration to become active
 		if n := masters["a"].runCount(); n != 2 {
@@ -384,7 +398,9 @@ func TestLargeOutputThroughRemoteMaster(t *testing.T) {
 		const size = 1100 << 10
 		masters["b"].stdout = strings.Repeat("x", size)
 		for _, name := range nodeNames {
-			tc.writeConfig(name, "saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\nd: {schedule: '* * * * *', targets: '*', command: 'true', use_wrapper: false}\n")
+			tc.writeConfig(name,
+				"saltpeter_config: {launcher: salt, auth: none, waiting_wrappers: false}\n"+
+					"d: {schedule: '* * * * *', targets: '*', command: 'true', use_wrapper: false}\n")
 		}
 		time.Sleep(2 * time.Minute)
 		v := tc.leader().state.View()
@@ -394,7 +410,8 @@ func TestLargeOutputThroughRemoteMaster(t *testing.T) {
 		}
 		target, _ := v.Target(saltpeter.TargetRef{Run: job.LastEnd.Num})
 		if target.State != saltpeter.OK || target.Stored != 1<<20 || target.Stored+target.LeftOut != size {
-			t.Errorf("the command returned 0; the record says %s, %d bytes, %d left out: %s", target.State, target.Stored, target.LeftOut, target.Text)
+			t.Errorf("the command returned 0; the record says %s, %d bytes, %d left out: %s",
+				target.State, target.Stored, target.LeftOut, target.Text)
 		}
 	})
 }

@@ -167,7 +167,8 @@ func (f *lateNodeFixture) recordedRequests() []chunkRequest {
 func (f *lateNodeFixture) startRun(key string) saltpeter.TargetRef {
 	f.t.Helper()
 	leader := f.leader()
-	r, err := leader.apiBackend.Start(f.t.Context(), saltpeter.Actor{Name: "test"}, saltpeter.StartRequest{Job: "j", Key: key})
+	r, err := leader.apiBackend.Start(f.t.Context(), saltpeter.Actor{Name: "test"},
+		saltpeter.StartRequest{Job: "j", Key: key})
 	if err != nil {
 		f.t.Fatal(err)
 	}
@@ -179,7 +180,9 @@ func (f *lateNodeFixture) startRun(key string) saltpeter.TargetRef {
 			continue
 		}
 		wrapperInfo := saltpeter.WrapperInfo{Launch: t.Launch, Machine: "m1", BootID: "b"}
-		got, err := leader.ingest.Start(f.t.Context(), saltpeter.GrantRequest{Sight: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), Ask: 1})
+		got, err := leader.ingest.Start(f.t.Context(), saltpeter.GrantRequest{
+			Sight: wrapperInfo, Ref: ref, Nonce: nonceOf(ref), Ask: 1,
+		})
 		if err != nil || !got.Granted {
 			f.t.Fatalf("%+v, %v", got, err)
 		}
@@ -211,7 +214,9 @@ func (f *lateNodeFixture) writeOutput(ref saltpeter.TargetRef, size int) {
 
 func (f *lateNodeFixture) report(ref saltpeter.TargetRef, update saltpeter.Update) {
 	f.t.Helper()
-	got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{update}}})
+	got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{
+		{Ref: ref, Nonce: nonceOf(ref), Updates: []saltpeter.Update{update}},
+	})
 	if err != nil || got[0].Refused != "" || (update.Seq > 0 && got[0].Next != update.Seq+1) {
 		f.t.Fatalf("%+v, %v", got, err)
 	}
@@ -267,7 +272,9 @@ func (f *lateNodeFixture) checkOutput(ref saltpeter.TargetRef) bool {
 func (f *lateNodeFixture) runLateNode(onHalfway func(missing []outlog.SegmentInfo)) {
 	f.t.Helper()
 	f.start(f.lateNode)
-	refs := slices.SortedFunc(maps.Keys(f.ackedOutput), func(a, b saltpeter.TargetRef) int { return int(a.Run) - int(b.Run) })
+	refs := slices.SortedFunc(maps.Keys(f.ackedOutput), func(a, b saltpeter.TargetRef) int {
+		return int(a.Run) - int(b.Run)
+	})
 	maxMissing, reads := 0, 0
 	for range 3000 {
 		missing, ok := f.missingSegments()
@@ -352,7 +359,8 @@ func TestLateNodeRejectsCorruptSegment(t *testing.T) {
 		var corrupt outlog.SegmentInfo
 		f.runLateNode(func(missing []outlog.SegmentInfo) {
 			corrupt = missing[len(missing)/2]
-			path := filepath.Join(f.dataDir(leader), "segments", "output", fmt.Sprintf("%010d.%04d.seg", corrupt.No, corrupt.Gen))
+			path := filepath.Join(f.dataDir(leader), "segments", "output",
+				fmt.Sprintf("%010d.%04d.seg", corrupt.No, corrupt.Gen))
 			if !f.disks[leader].Corrupt(path, corrupt.Bytes/2, 4) {
 				f.t.Fatalf("%s has no %s", leader, path)
 			}
@@ -380,10 +388,12 @@ func TestLateNodeFetchesCompactedSegment(t *testing.T) {
 			switch {
 			case req.segment == compacted:
 				missing, _ := f.missingSegments()
-				checksumUnknown = checksumUnknown || slices.ContainsFunc(missing, func(s outlog.SegmentInfo) bool { return s.No == compacted && s.Unknown })
+				checksumUnknown = checksumUnknown || slices.ContainsFunc(missing,
+					func(s outlog.SegmentInfo) bool { return s.No == compacted && s.Unknown })
 			case req.offset > 0 && compacted == 0:
 				compacted = req.segment
-				_, err := leader.committer.Propose(f.t.Context(), cluster.Low, leader.committer.WrapperEnv(), &fsm.CompactOutput{From: compacted, To: compacted + 1})
+				_, err := leader.committer.Propose(f.t.Context(), cluster.Low, leader.committer.WrapperEnv(),
+					&fsm.CompactOutput{From: compacted, To: compacted + 1})
 				return err
 			}
 			return nil

@@ -46,7 +46,8 @@ func Serve(ctx context.Context, opts Options) error {
 			return err
 		}
 		opts.heldPorts.closeUnused()
-		a.log.Info("node started", "node", a.opts.Node.Name, "version", buildinfo.Version(), "config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
+		a.log.Info("node started", "node", a.opts.Node.Name, "version", buildinfo.Version(),
+			"config", a.opts.Node.ConfigDir, "data", a.opts.Node.DataDir)
 		notifier.setNode(a)
 		notifySystemd(daemon.SdNotifyReady)
 		if err := a.runAndClose(ctx); !errors.Is(err, ErrRestart) {

@@ -56,7 +56,9 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 	if s.ports == nil {
 		return
 	}
-	srv := server.Starting(s.startingError, server.Config{Log: s.log, TLS: tlsFiles(settings), ProblemPage: ui.ProblemPage(s.log)})
+	srv := server.Starting(s.startingError, server.Config{
+		Log: s.log, TLS: tlsFiles(settings), ProblemPage: ui.ProblemPage(s.log),
+	})
 	serve := func(addr string, origin server.Origin, open func() (net.Listener, error)) {
 		// Errors are ignored here. The node reports them later if it needs the address.
 		if ln, err := s.ports.listen(addr, false, open); err == nil {
@@ -67,7 +69,9 @@ func (s *startupServer) start(listen config.Listen, settings *saltpeter.Settings
 		if !sleep.For(ctx, startupResponseDelay) {
 			return
 		}
-		serve(listen.Socket, server.OriginSocket, func() (net.Listener, error) { return listenSocket(listen.Socket, groupID(ctx, socketGroup)) })
+		serve(listen.Socket, server.OriginSocket, func() (net.Listener, error) {
+			return listenSocket(listen.Socket, groupID(ctx, socketGroup))
+		})
 		for _, addr := range listen.API {
 			serve(addr, server.OriginNetwork, func() (net.Listener, error) { return net.Listen("tcp", addr) })
 		}
@@ -96,5 +100,6 @@ func (s *startupServer) startingError() error {
 	if percent := s.percentRead.Load(); percent < 100 {
 		progress = "it has read " + strconv.Itoa(int(percent)) + "% of its configuration"
 	}
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is starting: %s", progress).WithHint("wait a moment, or ask another node")
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is starting: %s", progress).
+		WithHint("wait a moment, or ask another node")
 }

@@ -19,7 +19,8 @@ func TestStartupServerRespondsDuringSlowStart(t *testing.T) {
 	dir, node := setUpNode(t)
 	writePorts := func(apiPort, wrapperPort string) {
 		t.Helper()
-		text := "saltpeter_config: {launcher: local, auth: none, api_ws_port: " + apiPort + ", machines_ws_port: " + wrapperPort + "}\n"
+		text := "saltpeter_config: {launcher: local, auth: none, api_ws_port: " + apiPort + ", machines_ws_port: " +
+			wrapperPort + "}\n"
 		if err := os.WriteFile(dir+"/config/a.yaml", []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}

@@ -18,15 +18,31 @@ import (
 func (a *App) status() summary.NodeStatus {
 	raftStatus := a.node.Status()
 	status := summary.NodeStatus{
-		Name: a.opts.Node.Name, ID: raftStatus.ID, Version: buildinfo.Version(), Role: raftStatus.State, Term: raftStatus.Term, Commit: raftStatus.CommitIndex,
-		Applied: raftStatus.AppliedIndex, Started: a.startedAt, Problems: a.files.Problems(), Launcher: a.salt.Problem(),
+		Name:     a.opts.Node.Name,
+		ID:       raftStatus.ID,
+		Version:  buildinfo.Version(),
+		Role:     raftStatus.State,
+		Term:     raftStatus.Term,
+		Commit:   raftStatus.CommitIndex,
+		Applied:  raftStatus.AppliedIndex,
+		Started:  a.startedAt,
+		Problems: a.files.Problems(),
+		Launcher: a.salt.Problem(),
 	}
 	status.Leader = a.roster.About(raftStatus.LeaderID).Name
 	gossipPeers := member.Seen(a.gossip)
 	for _, m := range raftStatus.Members {
 		record := a.roster.About(m.ID)
-		status.Members = append(status.Members, api.Member{Name: record.Name, ID: m.ID, Address: m.Addr, Voter: m.Voter, Leader: m.ID == raftStatus.LeaderID,
-			Version: record.Version, ConfigDigest: record.Files, Seen: gossipPeers[m.ID].State})
+		status.Members = append(status.Members, api.Member{
+			Name:         record.Name,
+			ID:           m.ID,
+			Address:      m.Addr,
+			Voter:        m.Voter,
+			Leader:       m.ID == raftStatus.LeaderID,
+			Version:      record.Version,
+			ConfigDigest: record.Files,
+			Seen:         gossipPeers[m.ID].State,
+		})
 	}
 	slices.SortFunc(status.Members, func(x, y api.Member) int { return strings.Compare(x.Name, y.Name) })
 	status.Forming = a.membership.Problem()
@@ -77,7 +93,9 @@ func (a *App) leaderReport() *health.Leading {
 		return nil
 	}
 	st := a.scheduler.Status()
-	return &health.Leading{Millis: leadDuration.Milliseconds(), Next: st.NextTick, NextJob: st.NextJob, Claims: claims, Lag: p99}
+	return &health.Leading{
+		Millis: leadDuration.Milliseconds(), Next: st.NextTick, NextJob: st.NextJob, Claims: claims, Lag: p99,
+	}
 }
 
 // healthReport returns this node's health report. It is the handler for peer.Health requests.

@@ -14,7 +14,9 @@ func TestClusterStatusIncludesDisksAndSchedules(t *testing.T) {
 				t.Fatalf("%s: %+v, %v", name, got, err)
 			}
 			schedules := got.Schedules
-			if schedules.Jobs != 1 || schedules.Next == nil || schedules.NextJob != "tick" || time.Until(schedules.Next.Time()).Abs() > 2*time.Second || schedules.LagMillis != nil || schedules.Missed != 0 {
+			if schedules.Jobs != 1 || schedules.Next == nil || schedules.NextJob != "tick" ||
+				time.Until(schedules.Next.Time()).Abs() > 2*time.Second || schedules.LagMillis != nil ||
+				schedules.Missed != 0 {
 				t.Errorf("%s: %+v", name, schedules)
 			}
 			for _, m := range got.Members {

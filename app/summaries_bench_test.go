@@ -70,13 +70,21 @@ func (g *runGenerator) addRun(job string, machines ...string) {
 	launch := g.Do(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
 		ref := saltpeter.TargetRef{Run: num, Target: uint32(i)}
-		g.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"}}})
+		g.Do(&fsm.StartTarget{
+			Ask: saltpeter.GrantRequest{
+				Ref:   ref,
+				Nonce: saltpeter.Nonce{1},
+				Ask:   1,
+				Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "b"},
+			},
+		})
 		code := 0
 		if g.runs%100 == 0 || (len(machines) > 1 && i%100 == 0) {
 			code = 1
 		}
 		g.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
-			{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)}, {Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
+			{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)},
+			{Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
 		}}}})
 	}
 }
@@ -123,7 +131,8 @@ func BenchmarkSummaries(b *testing.B) {
 		applyTimes[round%2] += cpuTime(b) - cpuStart
 	}
 	tracking = true
-	b.Logf("%d runs: applied with the index in %s, without in %s: %.3f", generator.runs, applyTimes[0], applyTimes[1], float64(applyTimes[0])/float64(applyTimes[1]))
+	b.Logf("%d runs: applied with the index in %s, without in %s: %.3f",
+		generator.runs, applyTimes[0], applyTimes[1], float64(applyTimes[0])/float64(applyTimes[1]))
 	fleet := make([]string, 10_000)
 	for i := range fleet {
 		fleet[i] = fmt.Sprintf("m%04d", i)
@@ -133,7 +142,8 @@ func BenchmarkSummaries(b *testing.B) {
 	changedRuns.Note(store.AppliedIndex(), nil, true)
 	handler := srv.Handler(server.OriginSocket)
 	last, _ := store.View().Job("job-0000")
-	page, err := srv.Visit(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/ui/jobs", nil), server.OriginSocket, server.NeedRead)
+	page, err := srv.Visit(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/ui/jobs", nil),
+		server.OriginSocket, server.NeedRead)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -142,11 +152,15 @@ func BenchmarkSummaries(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	if list, err := state.Jobs(b.Context(), summary.JobFilter{}, "", len(jobs)); err != nil || len(list.Jobs) != len(jobs) {
+	if list, err := state.Jobs(b.Context(), summary.JobFilter{}, "", len(jobs)); err != nil ||
+		len(list.Jobs) != len(jobs) {
 		b.Fatalf("%d jobs, %v", len(list.Jobs), err)
 	}
 	b.Logf("all jobs for a page: %s", time.Since(start))
-	for _, path := range []string{"overview", "summaries/jobs", "summaries/jobs/job-0000", "summaries/timeline", "summaries/machines", "runs/" + last.LastRun.ID + "/groups"} {
+	for _, path := range []string{
+		"overview", "summaries/jobs", "summaries/jobs/job-0000", "summaries/timeline", "summaries/machines",
+		"runs/" + last.LastRun.ID + "/groups",
+	} {
 		measure := func() string {
 			start, cpuStart := time.Now(), cpuTime(b)
 			w := httptest.NewRecorder()
@@ -154,7 +168,8 @@ func BenchmarkSummaries(b *testing.B) {
 			if w.Code != http.StatusOK || !json.Valid(w.Body.Bytes()) {
 				b.Fatalf("%s: %d %s", path, w.Code, w.Body)
 			}
-			return fmt.Sprintf("%s (%s of CPU)", time.Since(start).Round(100*time.Microsecond), (cpuTime(b) - cpuStart).Round(100*time.Microsecond))
+			return fmt.Sprintf("%s (%s of CPU)",
+				time.Since(start).Round(100*time.Microsecond), (cpuTime(b) - cpuStart).Round(100*time.Microsecond))
 		}
 		first := measure()
 		generator.addRun("job-0001", "m0001")

@@ -53,7 +53,9 @@ func waitForMessage(t *testing.T, messages <-chan string, prefix string) {
 
 // Both a leader and a node that is waiting to join a nonexistent cluster keep pinging the watchdog.
 func TestServeNotifiesSystemd(t *testing.T) {
-	for wantStatus, args := range map[string][]string{"leads": nil, "waiting to be admitted": {"--join", unreachableAddr, "--bind", loopbackAddr()}} {
+	for wantStatus, args := range map[string][]string{
+		"leads": nil, "waiting to be admitted": {"--join", unreachableAddr, "--bind", loopbackAddr()},
+	} {
 		t.Run(wantStatus, func(t *testing.T) {
 			messages := newFakeSystemd(t)
 			_, node := setUpNode(t, args...)
@@ -78,12 +80,18 @@ func TestIsMakingProgress(t *testing.T) {
 		status cluster.Status
 		want   bool
 	}{
-		"it leads and commits":                   {cluster.Status{LeaderID: "me", ContactKnown: true, ContactAge: time.Second}, true},
-		"it leads and commits nothing":           {cluster.Status{LeaderID: "me", ContactKnown: true, ContactAge: time.Minute}, false},
-		"it leads and never committed anything":  {cluster.Status{LeaderID: "me"}, false},
-		"it follows and hears":                   {cluster.Status{LeaderID: "other", ContactKnown: true}, true},
-		"it hears nothing and takes it for fine": {cluster.Status{LeaderID: "other", ContactKnown: true, ContactAge: time.Minute}, false},
-		"it says that there is no leader":        {cluster.Status{ContactKnown: true, ContactAge: time.Hour}, true},
+		"it leads and commits": {cluster.Status{
+			LeaderID: "me", ContactKnown: true, ContactAge: time.Second,
+		}, true},
+		"it leads and commits nothing": {cluster.Status{
+			LeaderID: "me", ContactKnown: true, ContactAge: time.Minute,
+		}, false},
+		"it leads and never committed anything": {cluster.Status{LeaderID: "me"}, false},
+		"it follows and hears":                  {cluster.Status{LeaderID: "other", ContactKnown: true}, true},
+		"it hears nothing and takes it for fine": {cluster.Status{
+			LeaderID: "other", ContactKnown: true, ContactAge: time.Minute,
+		}, false},
+		"it says that there is no leader": {cluster.Status{ContactKnown: true, ContactAge: time.Hour}, true},
 	} {
 		if got := isMakingProgress(&tt.status); got != tt.want {
 			t.Errorf("%s: %v", name, got)

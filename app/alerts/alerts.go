@@ -149,17 +149,30 @@ func (w *Watch) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
 		}
 	}
 	if len(configErrors) > 0 {
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertConfig, Text: "The configuration files have errors, so changes to them are not active. Affected nodes: " + strings.Join(configErrors, ", ")})
+		alerts = append(alerts, saltpeter.Alert{
+			Kind: saltpeter.AlertConfig,
+			Text: "The configuration files have errors, so changes to them are not active. Affected nodes: " +
+				strings.Join(configErrors, ", "),
+		})
 	}
 	if len(certProblems) > 0 {
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertCertificate, Text: "The API certificate needs renewing on " + strings.Join(certProblems, ", ")})
+		alerts = append(alerts, saltpeter.Alert{
+			Kind: saltpeter.AlertCertificate,
+			Text: "The API certificate needs renewing on " + strings.Join(certProblems, ", "),
+		})
 	}
 	// A cluster of two can never lose a node, so that is not worth an alert.
 	if status.Voters > 2 && status.CanLose == 0 {
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertQuorum, Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s", status.Voters, unreachableSuffix(&status))})
+		alerts = append(alerts, saltpeter.Alert{
+			Kind: saltpeter.AlertQuorum,
+			Text: fmt.Sprintf("The cluster can't lose another of its %d nodes%s",
+				status.Voters, unreachableSuffix(&status)),
+		})
 	}
 	if problem := w.Salt(); problem != "" {
-		alerts = append(alerts, saltpeter.Alert{Kind: saltpeter.AlertSalt, Text: "No machine can be reached: " + problem})
+		alerts = append(alerts, saltpeter.Alert{
+			Kind: saltpeter.AlertSalt, Text: "No machine can be reached: " + problem,
+		})
 	}
 	if w.Retention != nil {
 		for _, warning := range w.Retention() {
@@ -198,7 +211,8 @@ func forgottenWindowAlerts(view *fsm.View, now time.Time) (alerts []saltpeter.Al
 		if window.Name != "" {
 			name += " " + window.Name
 		}
-		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s", name, time.UnixMilli(window.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
+		text := fmt.Sprintf("Maintenance of %s has no end time and has been active since %s",
+			name, time.UnixMilli(window.FromMillis).UTC().Format("2006-01-02 15:04 UTC"))
 		if window.File {
 			text += " in the configuration files"
 		} else if window.Actor != "" {

@@ -24,7 +24,10 @@ func TestDetectProblems(t *testing.T) {
 	var cl api.Cluster
 	var hosts map[string]health.Host
 	saltProblem := ""
-	w := Watch{Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return cl, hosts }, Salt: func() string { return saltProblem }}
+	w := Watch{
+		Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return cl, hosts },
+		Salt:    func() string { return saltProblem },
+	}
 	for _, test := range []struct {
 		voters, canLose int
 		hosts           map[string]health.Host
@@ -34,13 +37,19 @@ func TestDetectProblems(t *testing.T) {
 	}{
 		{3, 1, nil, "", "", ""},
 		{2, 0, nil, "", "", ""},
-		{3, 1, map[string]health.Host{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate, "The API certificate needs renewing on sp-2 (it expired)"},
+		{3, 1, map[string]health.Host{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate,
+			"The API certificate needs renewing on sp-2 (it expired)"},
 		{3, 1, map[string]health.Host{"1": {Errors: 1}, "2": {Errors: 2}}, "", saltpeter.AlertConfig,
-			"The configuration files have errors, so changes to them are not active. Affected nodes: sp-1 (1 error), sp-2 (2 errors)"},
+			"The configuration files have errors, so changes to them are not active. Affected nodes: sp-1 (1 error), " +
+				"sp-2 (2 errors)"},
 		{3, 0, nil, "", saltpeter.AlertQuorum, "The cluster can't lose another of its 3 nodes: sp-3 does not answer"},
 		{3, 1, nil, "refused", saltpeter.AlertSalt, "No machine can be reached: refused"},
 	} {
-		cl = api.Cluster{Voters: test.voters, CanLose: test.canLose, Members: []api.ClusterMember{member("1", "leader"), member("2", "follower"), member("3", "unreachable")}}
+		cl = api.Cluster{
+			Voters:  test.voters,
+			CanLose: test.canLose,
+			Members: []api.ClusterMember{member("1", "leader"), member("2", "follower"), member("3", "unreachable")},
+		}
 		hosts, saltProblem = test.hosts, test.saltProblem
 		got := w.detectProblems(t.Context())
 		if test.text == "" && len(got) == 0 {
@@ -122,7 +131,15 @@ func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 		store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		now := time.Now()
 		for name, until := range map[string]int64{"db": 0, "web": now.Add(48 * time.Hour).UnixMilli()} {
-			store.Do(&fsm.SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeGroup, Name: name, FromMillis: now.UnixMilli(), UntilMillis: until, Reason: "disks"}})
+			store.Do(&fsm.SetWindow{
+				Window: saltpeter.Window{
+					Scope:       saltpeter.ScopeGroup,
+					Name:        name,
+					FromMillis:  now.UnixMilli(),
+					UntilMillis: until,
+					Reason:      "disks",
+				},
+			})
 		}
 		for _, step := range []struct {
 			after time.Duration
@@ -131,7 +148,9 @@ func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 			{59 * time.Minute, ""},
 			{61 * time.Minute, "j late; "},
 			{24*time.Hour - time.Minute, "j late; "},
-			{24*time.Hour + time.Minute, " maintenance group db: Maintenance of group db has no end time and has been active since 2000-01-01 00:00 UTC, by tester (disks); j late; "},
+			{24*time.Hour + time.Minute,
+				" maintenance group db: Maintenance of group db has no end time and has been active since 2000-01-01 " +
+					"00:00 UTC, by tester (disks); j late; "},
 		} {
 			time.Sleep(time.Until(now.Add(step.after)))
 			synctest.Wait()

@@ -88,8 +88,13 @@ func (s *Store) HoldMembers(_ context.Context, f func([]cluster.Member) error) e
 // Job returns a job that runs on all machines at the start of every minute.
 func Job(name string) *saltpeter.Job {
 	return &saltpeter.Job{
-		Name: name, Targets: []string{"*"}, TargetType: "glob", UseWrapper: true, Start: saltpeter.StartClaim, OutputLimit: 1 << 20,
-		Schedule: saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+		Name:        name,
+		Targets:     []string{"*"},
+		TargetType:  "glob",
+		UseWrapper:  true,
+		Start:       saltpeter.StartClaim,
+		OutputLimit: 1 << 20,
+		Schedule:    saltpeter.Schedule{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 	}
 }
 

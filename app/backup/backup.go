@@ -76,25 +76,35 @@ func Tidy(dir string) error {
 // Save writes a backup of the replicated state to w. It first waits for a barrier, unless opts.Stale is set.
 func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) error {
 	if !b.Serves {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster: it has nothing to save")
+		return saltpeter.Errorf(saltpeter.CodeConflict,
+			"this node is not a member of a cluster: it has nothing to save")
 	}
 	if !opts.Stale {
 		if err := b.Peers.Barrier(ctx); err != nil {
 			return err
 		}
 	}
-	_, err := b.State.WriteBackup(w, backupfile.About{Term: b.Node.Status().Term, Created: b.Wall().UnixMilli(), Node: b.Roster.Name,
-		Program: buildinfo.Version(), Output: opts.Output})
+	_, err := b.State.WriteBackup(w, backupfile.About{
+		Term:    b.Node.Status().Term,
+		Created: b.Wall().UnixMilli(),
+		Node:    b.Roster.Name,
+		Program: buildinfo.Version(),
+		Output:  opts.Output,
+	})
 	if errors.Is(err, outlog.ErrNotHere) {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has not fetched all output yet").WithHint("ask another node, or save without output")
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has not fetched all output yet").
+			WithHint("ask another node, or save without output")
 	}
 	return err
 }
 
 // Restore reads a backup from r, validates all of it, and then replaces the replicated state with it.
-func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reader, opts api.RestoreOptions) (api.Restored, error) {
+func (b *Backups) Restore(
+	ctx context.Context, actor saltpeter.Actor, r io.Reader, opts api.RestoreOptions,
+) (api.Restored, error) {
 	if !b.Serves {
-		return api.Restored{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster").WithHint("start a cluster with: spctl cluster init")
+		return api.Restored{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster").
+			WithHint("start a cluster with: spctl cluster init")
 	}
 	if err := b.Peers.Barrier(ctx); err != nil {
 		return api.Restored{}, err
@@ -114,10 +124,11 @@ func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reade
 	if b.FileSettings != nil {
 		settings = b.FileSettings()
 	}
-	about, totals, err := receiveBackup(r, &spoolFile{File: file, freeSpace: b.OwnRoom}, func(stateParts [][]byte) (err error) {
-		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
-		return err
-	})
+	about, totals, err := receiveBackup(r, &spoolFile{File: file, freeSpace: b.OwnRoom},
+		func(stateParts [][]byte) (err error) {
+			preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
+			return err
+		})
 	if err != nil {
 		return api.Restored{}, err
 	}
@@ -127,12 +138,22 @@ func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reade
 		missingBytes := max(preview.Output-view.OutputBytes(), 0)
 		preview.Deletes.Output = max(preview.Deletes.Output-missingBytes, 0)
 	}
-	result := api.Restored{DryRun: opts.DryRun, Backup: about, Totals: totals, Cluster: view.ClusterID(), Before: view.Index(), Epoch: view.Epoch(),
-		Members: len(b.Node.Members()), Unfinished: view.UnfinishedCount(),
-		Deletes: api.Deletion(preview.Deletes), Pushed: preview.Pushed}
+	result := api.Restored{
+		DryRun:     opts.DryRun,
+		Backup:     about,
+		Totals:     totals,
+		Cluster:    view.ClusterID(),
+		Before:     view.Index(),
+		Epoch:      view.Epoch(),
+		Members:    len(b.Node.Members()),
+		Unfinished: view.UnfinishedCount(),
+		Deletes:    api.Deletion(preview.Deletes),
+		Pushed:     preview.Pushed,
+	}
 	newestCode := preview.Used
 	if about.Cluster != view.ClusterID() && !opts.Foreign {
-		return result, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s", about.Cluster, view.ClusterID()).
+		return result, saltpeter.Errorf(saltpeter.CodeConflict, "the backup is from cluster %s, this is cluster %s",
+			about.Cluster, view.ClusterID()).
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
@@ -146,7 +167,9 @@ func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reade
 	if opts.DryRun {
 		return result, nil
 	}
-	restored, err := b.commitRestore(ctx, actor, file, epoch, fsm.Restore{ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign})
+	restored, err := b.commitRestore(ctx, actor, file, epoch, fsm.Restore{
+		ID: uuid.New(), Parts: totals.Parts, Foreign: opts.Foreign,
+	})
 	if err != nil {
 		return result, err
 	}
@@ -161,7 +184,9 @@ func (b *Backups) Restore(ctx context.Context, actor saltpeter.Actor, r io.Reade
 
 // receiveBackup copies a backup from r to file while validating it, and passes the parts that hold the replicated state
 // to check. It commits nothing.
-func receiveBackup(r io.Reader, file io.Writer, check func([][]byte) error) (backupfile.About, backupfile.Totals, error) {
+func receiveBackup(
+	r io.Reader, file io.Writer, check func([][]byte) error,
+) (backupfile.About, backupfile.Totals, error) {
 	var stateParts [][]byte
 	about, totals, err := backupfile.Read(io.TeeReader(r, file), func(kind backupfile.Kind, body []byte) error {
 		if kind == backupfile.KindRecord {
@@ -177,11 +202,14 @@ func receiveBackup(r io.Reader, file io.Writer, check func([][]byte) error) (bac
 	}
 	switch {
 	case errors.Is(err, errDiskFull):
-		err = saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).WithHint("make room on this node, or ask another; nothing was changed")
+		err = saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+			WithHint("make room on this node, or ask another; nothing was changed")
 	case errors.Is(err, backupfile.ErrNewer), errors.Is(err, fsm.ErrNewer):
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
+		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+			WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
 	case errors.Is(err, backupfile.ErrForeign), errors.Is(err, backupfile.ErrDamaged), errors.Is(err, fsm.ErrSnapshot):
-		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
+		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
+			WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
 	default:
 		err = fmt.Errorf("receive the backup: %w", err)
 	}
@@ -191,13 +219,17 @@ func receiveBackup(r io.Reader, file io.Writer, check func([][]byte) error) (bac
 // commitRestore commits a validated backup part by part, and then commits final, which replaces the state. Nothing
 // changes before that last step. An interrupted restore leaves parts behind, which the next restore discards. The parts
 // are rejected if epoch is no longer current, because the cluster was restored or recovered in the meantime.
-func (b *Backups) commitRestore(ctx context.Context, actor saltpeter.Actor, file *os.File, epoch uint64, final fsm.Restore) (fsm.Restored, error) {
+func (b *Backups) commitRestore(
+	ctx context.Context, actor saltpeter.Actor, file *os.File, epoch uint64, final fsm.Restore,
+) (fsm.Restored, error) {
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return fsm.Restored{}, fmt.Errorf("read the backup again: %w", err)
 	}
 	part := 0
 	_, _, err := backupfile.Read(file, func(kind backupfile.Kind, body []byte) error {
-		_, err := commit.AtLeader[fsm.PartTaken](ctx, b.Peers, actor, &fsm.RestorePart{ID: final.ID, Part: part, Kind: kind, Data: body, Epoch: epoch})
+		_, err := commit.AtLeader[fsm.PartTaken](ctx, b.Peers, actor, &fsm.RestorePart{
+			ID: final.ID, Part: part, Kind: kind, Data: body, Epoch: epoch,
+		})
 		part++
 		return err
 	})

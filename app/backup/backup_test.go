@@ -28,7 +28,9 @@ type fakeNode struct {
 	freeSpace map[string]uint64 // by node ID; 1 GiB each by default
 }
 
-func (n *fakeNode) Call(ctx context.Context, _ cluster.Priority, kind byte, req any, _ func() ([]byte, error)) (any, error) {
+func (n *fakeNode) Call(
+	ctx context.Context, _ cluster.Priority, kind byte, req any, _ func() ([]byte, error),
+) (any, error) {
 	return n.handlers.ServeLeader(ctx, kind, req)
 }
 
@@ -49,16 +51,30 @@ func newFakeNode(t *testing.T) *fakeNode {
 	roster := commit.Roster{ID: "a", Name: "n-a", State: n.Store.Store}
 	c := &commit.Committer{Roster: roster, Members: n, Proposer: n, Wall: time.Now}
 	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{peer.Change: peer.AsLeader(c.Answer)}, nil)
-	n.Backups = &Backups{Dir: t.TempDir(), Serves: true, State: n.Store.Store, Roster: roster, Peers: peer.NewClient(n, func() error { return nil }), Node: n,
+	n.Backups = &Backups{
+		Dir:     t.TempDir(),
+		Serves:  true,
+		State:   n.Store.Store,
+		Roster:  roster,
+		Peers:   peer.NewClient(n, func() error { return nil }),
+		Node:    n,
 		Applied: func(context.Context) map[string]uint64 { return map[string]uint64{"a": n.AppliedIndex()} },
-		Room:    func(context.Context) map[string]uint64 { return n.freeSpace }, OwnRoom: func() uint64 { return n.freeSpace["a"] }, Wall: time.Now, Log: slog.New(slog.DiscardHandler)}
+		Room:    func(context.Context) map[string]uint64 { return n.freeSpace },
+		OwnRoom: func() uint64 { return n.freeSpace["a"] },
+		Wall:    time.Now,
+		Log:     slog.New(slog.DiscardHandler),
+	}
 	n.Do(&fsm.InitCluster{ClusterID: "c"})
 	return n
 }
 
 // setPeerVersion records that the other member supports commands up to newestCode.
 func (n *fakeNode) setPeerVersion(newestCode int) {
-	n.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: "b", Name: "n-b", Commands: newestCode, Envelope: fsm.Known().Envelope, Snapshot: fsm.Known().Snapshot}})
+	n.Do(&fsm.SetNode{
+		Node: fsm.NodeRecord{
+			ID: "b", Name: "n-b", Commands: newestCode, Envelope: fsm.Known().Envelope, Snapshot: fsm.Known().Snapshot,
+		},
+	})
 }
 
 // If the backup uses commands that a member does not support, the restore is rejected before anything is written to the
@@ -66,7 +82,9 @@ func (n *fakeNode) setPeerVersion(newestCode int) {
 func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	n := newFakeNode(t)
 	n.setPeerVersion(int(fsm.NewestCode))
-	n.Do(&fsm.PutToken{Token: saltpeter.Token{Name: "ann", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))}})
+	n.Do(&fsm.PutToken{
+		Token: saltpeter.Token{Name: "ann", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))},
+	})
 	actor := saltpeter.Actor{Name: "ann"}
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
@@ -75,7 +93,8 @@ func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	n.setPeerVersion(int(fsm.BaseCode))
 	index := n.AppliedIndex()
 	for _, dryRun := range []bool{true, false} {
-		_, err := n.Backups.Restore(t.Context(), actor, bytes.NewReader(saved.Bytes()), api.RestoreOptions{DryRun: dryRun})
+		_, err := n.Backups.Restore(t.Context(), actor, bytes.NewReader(saved.Bytes()),
+			api.RestoreOptions{DryRun: dryRun})
 		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || n.AppliedIndex() != index {
 			t.Errorf("dry %t: %v", dryRun, err)
 		}
@@ -100,8 +119,10 @@ func TestRestoreNeedsDiskSpaceOnEveryNode(t *testing.T) {
 		n.freeSpace = map[string]uint64{"a": 1 << 30, "b": 1 << 30}
 		n.freeSpace[fullNode] = uint64(saved.Len())
 		for _, dryRun := range []bool{true, false} {
-			_, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, bytes.NewReader(saved.Bytes()), api.RestoreOptions{DryRun: dryRun})
-			if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), want) || n.AppliedIndex() != index {
+			_, err := n.Backups.Restore(t.Context(), saltpeter.Actor{}, bytes.NewReader(saved.Bytes()),
+				api.RestoreOptions{DryRun: dryRun})
+			if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.Contains(err.Error(), want) ||
+				n.AppliedIndex() != index {
 				t.Errorf("no room on %s, dry %t: %v", fullNode, dryRun, err)
 			}
 		}

@@ -49,14 +49,23 @@ func DecodeProgram(b []byte) (p Program) {
 
 // Record returns a node record with the given ID and name, and with p's version and capabilities.
 func (p Program) Record(id, name string) fsm.NodeRecord {
-	return fsm.NodeRecord{ID: id, Name: name, Version: p.Version, Commands: p.Knows.Commands, Envelope: p.Knows.Envelope, Snapshot: p.Knows.Snapshot}
+	return fsm.NodeRecord{
+		ID:       id,
+		Name:     name,
+		Version:  p.Version,
+		Commands: p.Knows.Commands,
+		Envelope: p.Knows.Envelope,
+		Snapshot: p.Knows.Snapshot,
+	}
 }
 
 // Vet returns the reason why a node with version p can't become a member, or "" if it can. A version that does not
 // support all commands used so far would halt on the log.
 func (c *Committer) Vet(p Program) (reason string) {
 	if used := c.view().Used(); !p.Knows.Covers(used) {
-		return fmt.Sprintf("its program (version %s) is older than what this cluster uses: it knows commands up to %d, and %d was used; give it version %s or newer",
+		return fmt.Sprintf(
+			"its program (version %s) is older than what this cluster uses: it knows commands up to %d, "+
+				"and %d was used; give it version %s or newer",
 			cmp.Or(p.Version, "version unknown"), max(p.Knows.Commands, int(fsm.BaseCode)), used, buildinfo.Version())
 	}
 	return ""
@@ -65,7 +74,9 @@ func (c *Committer) Vet(p Program) (reason string) {
 // proposeFirstUse commits a command that this cluster has never used, provided that all members support it. Non-voters
 // are checked too, because they apply the same log. No member can join during the call, and afterwards Vet rejects
 // nodes that don't support the command.
-func (c *Committer) proposeFirstUse(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (result any, err error) {
+func (c *Committer) proposeFirstUse(
+	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
+) (result any, err error) {
 	// This happens in a build that leaves out some of the commands in its source.
 	if !fsm.Known().Covers(cmd.Code()) {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
@@ -78,7 +89,9 @@ func (c *Committer) proposeFirstUse(ctx context.Context, prio cluster.Priority, 
 }
 
 // ProposeTo is like Propose, for a caller that is already inside HoldMembers and passes the members that it got there.
-func (c *Committer) ProposeTo(ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
+func (c *Committer) ProposeTo(
+	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
+) (any, error) {
 	if cmd.Code() > c.view().Used() {
 		if err := Lagging(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code())); err != nil {
 			return nil, err
@@ -106,8 +119,11 @@ func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, co
 // newTooOldError returns the error for a node whose version does not support a command, configuration key or other new
 // feature.
 func newTooOldError(node, version, feature string) error {
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first", node, cmp.Or(version, "version unknown"), feature).
-		WithHint("spctl cluster status shows the versions; remove a node that is gone for good with: spctl cluster remove %s", node)
+	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first",
+		node, cmp.Or(version, "version unknown"), feature).
+		WithHint(
+			"spctl cluster status shows the versions; remove a node that is gone for good with: "+
+				"spctl cluster remove %s", node)
 	e.Err = ErrTooOld
 	return e
 }

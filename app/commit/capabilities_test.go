@@ -21,12 +21,19 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 		records []fsm.NodeRecord
 		want    string
 	}{
-		"all know it":              {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next+1)}, ""},
-		"a voter's is older":       {[]fsm.NodeRecord{record("2", "sp-2", next-1), record("3", "sp-3", next)}, "node sp-2 (1.2) doesn't know"},
-		"one without a vote":       {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next-1)}, "node sp-3 (1.3) doesn't know"},
-		"a voter without a record": {[]fsm.NodeRecord{record("3", "sp-3", next)}, "node 2 (version unknown) doesn't know"},
-		"who is no member":         {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next), record("4", "sp-4", 1)}, ""},
-		"this node's own record":   {[]fsm.NodeRecord{record("1", "sp-1", 1), record("2", "sp-2", next), record("3", "sp-3", next)}, ""},
+		"all know it": {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next+1)}, ""},
+		"a voter's is older": {[]fsm.NodeRecord{record("2", "sp-2", next-1), record("3", "sp-3", next)},
+			"node sp-2 (1.2) doesn't know"},
+		"one without a vote": {[]fsm.NodeRecord{record("2", "sp-2", next), record("3", "sp-3", next-1)},
+			"node sp-3 (1.3) doesn't know"},
+		"a voter without a record": {[]fsm.NodeRecord{record("3", "sp-3", next)},
+			"node 2 (version unknown) doesn't know"},
+		"who is no member": {[]fsm.NodeRecord{
+			record("2", "sp-2", next), record("3", "sp-3", next), record("4", "sp-4", 1),
+		}, ""},
+		"this node's own record": {[]fsm.NodeRecord{
+			record("1", "sp-1", 1), record("2", "sp-2", next), record("3", "sp-3", next),
+		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			err := Lagging(members, test.records, "1", fsm.Code(next), "a thing")
@@ -36,7 +43,8 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 				}
 				return
 			}
-			if err == nil || !strings.Contains(err.Error(), test.want) || !errors.Is(err, ErrTooOld) || saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+			if err == nil || !strings.Contains(err.Error(), test.want) || !errors.Is(err, ErrTooOld) ||
+				saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 				t.Fatalf("%v, want %q", err, test.want)
 			}
 		})
@@ -49,7 +57,8 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if message := newTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error(); !strings.Contains(string(page), message) {
+	if message := newTooOldError("sp-3", "1.3.2",
+		CommandName(fsm.CodePutToken)).Error(); !strings.Contains(string(page), message) {
 		t.Errorf("docs/changes.md lacks: %s", message)
 	}
 }
@@ -59,7 +68,8 @@ func TestVersionInfoRoundTrip(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 	for _, b := range [][]byte{nil, {}, []byte("garbage"), {0xa1, 0x01}} {
-		if got := DecodeProgram(b); got != (Program{}) || !got.Knows.Covers(fsm.BaseCode) || got.Knows.Covers(fsm.BaseCode+1) {
+		if got := DecodeProgram(b); got != (Program{}) || !got.Knows.Covers(fsm.BaseCode) ||
+			got.Knows.Covers(fsm.BaseCode+1) {
 			t.Errorf("%q: %+v", b, got)
 		}
 	}

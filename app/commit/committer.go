@@ -41,7 +41,9 @@ func (c *Committer) view() *fsm.View { return c.Roster.State.View() }
 // Propose commits cmd and returns its result. If the outcome is unknown, it proposes the same bytes again until ctx is
 // done, which is safe because every command is idempotent. If the state machine rejects the command, Propose returns
 // the rejection as an error.
-func (c *Committer) Propose(ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command) (any, error) {
+func (c *Committer) Propose(
+	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
+) (any, error) {
 	if err := c.activateRulesFor(ctx, env, cmd); err != nil {
 		return nil, err
 	}

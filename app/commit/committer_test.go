@@ -61,7 +61,8 @@ func TestProposeKeepsUnknownOutcomeAfterRetry(t *testing.T) {
 				if first != nil {
 					p = scriptedProposer{first, first, last}
 				}
-				_, err := newTestCommitter(store, &p).Propose(t.Context(), cluster.High, fsm.Envelope{}, &fsm.LiftWindow{})
+				_, err := newTestCommitter(store, &p).Propose(t.Context(), cluster.High, fsm.Envelope{},
+					&fsm.LiftWindow{})
 				if !errors.Is(err, last) || errors.Is(err, cluster.ErrUnknown) != (first != nil) || len(p) != 0 {
 					t.Errorf("%v, then %v: %v", first, last, err)
 				}

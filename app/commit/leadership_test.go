@@ -99,7 +99,8 @@ func TestClaimKeepsTicksOfOneJobInOrder(t *testing.T) {
 					t.Fatalf("%d results of %d, %v", len(results), len(claims), err)
 				}
 				for i, r := range results {
-					if run, ok := store.View().Run(r.Run); r.Outcome != saltpeter.ClaimRun || !ok || run.Job != claims[i].Job || run.Tick != claims[i].Tick {
+					if run, ok := store.View().Run(r.Run); r.Outcome != saltpeter.ClaimRun || !ok ||
+						run.Job != claims[i].Job || run.Tick != claims[i].Tick {
 						t.Fatalf("claim %d of %d: %+v is %+v", i, len(claims), r, run)
 					}
 				}
@@ -119,14 +120,16 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 		files.Maintenance.Global = true
 		for i := range size {
 			files.Jobs = append(files.Jobs, apptest.Job(fmt.Sprintf("maintenance-of-something-%05d", i)))
-			files.Maintenance.Machines = append(files.Maintenance.Machines, fmt.Sprintf("web-%05d.site-1.example.com", i))
+			files.Maintenance.Machines = append(files.Maintenance.Machines,
+				fmt.Sprintf("web-%05d.site-1.example.com", i))
 		}
 		leadership := newTestCommitter(store, store).Leadership(1)
 		if err := leadership.ApplyConfig(t.Context(), &Revision{ID: "1", Files: files}, time.Now()); err != nil {
 			t.Fatalf("%d: %v", size, err)
 		}
 		v := store.View()
-		if fm := v.Revision().Maintenance; v.JobCount() != size || !fm.Global || !slices.Equal(fm.Machines, files.Maintenance.Machines) ||
+		if fm := v.Revision().Maintenance; v.JobCount() != size || !fm.Global ||
+			!slices.Equal(fm.Machines, files.Maintenance.Machines) ||
 			v.Revision().FilesDigest != "files" || v.Settings().Heartbeat != files.Settings.Heartbeat {
 			t.Errorf("%d jobs, %d machines under maintenance, want %d", v.JobCount(), len(fm.Machines), size)
 		}

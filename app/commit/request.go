@@ -54,14 +54,18 @@ func (r *Request) UnmarshalCBOR(b []byte) error {
 
 // AtLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are suitable for
 // users.
-func AtLeader[Result any](ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command) (res Result, err error) {
+func AtLeader[Result any](
+	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
+) (res Result, err error) {
 	res, _, err = AtLeaderAgain[Result](ctx, c, actor, cmd)
 	return res, err
 }
 
 // AtLeaderAgain is like AtLeader, but also reports whether the request was retried. It is for commands that may be
 // rejected because an earlier attempt was committed.
-func AtLeaderAgain[Result any](ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command) (res Result, retried bool, err error) {
+func AtLeaderAgain[Result any](
+	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
+) (res Result, retried bool, err error) {
 	if err := requestRules(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
@@ -83,5 +87,11 @@ func (c *Committer) Answer(ctx context.Context, req Request) (any, error) {
 
 // actorEnv returns the envelope for a command that actor requested.
 func (c *Committer) actorEnv(actor saltpeter.Actor) fsm.Envelope {
-	return fsm.Envelope{Millis: c.Wall().UnixMilli(), Actor: actor.Name, Origin: actor.Origin, Request: actor.Request, Groups: actor.Groups}
+	return fsm.Envelope{
+		Millis:  c.Wall().UnixMilli(),
+		Actor:   actor.Name,
+		Origin:  actor.Origin,
+		Request: actor.Request,
+		Groups:  actor.Groups,
+	}
 }

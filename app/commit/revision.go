@@ -71,7 +71,9 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, legacy bool) ([
 	}
 	var items []revisionItem
 	for _, job := range digests {
-		items = append(items, revisionItem{len(job.Name) + 40, func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) }})
+		items = append(items, revisionItem{
+			len(job.Name) + 40, func(c *fsm.ApplyConfig) { c.Jobs = append(c.Jobs, job) },
+		})
 	}
 	maintenance := rev.Files.Maintenance
 	if legacy {
@@ -103,7 +105,9 @@ func splitRevision(rev *Revision, digests []saltpeter.JobDigest, legacy bool) ([
 
 // PutDefinitions commits the job definitions that are not in the replicated state yet. It returns the names and digests
 // of all jobs.
-func (l *Leadership) PutDefinitions(ctx context.Context, env fsm.Envelope, jobs []*saltpeter.Job) ([]saltpeter.JobDigest, error) {
+func (l *Leadership) PutDefinitions(
+	ctx context.Context, env fsm.Envelope, jobs []*saltpeter.Job,
+) ([]saltpeter.JobDigest, error) {
 	digests, missing, err := prepareDefinitions(l.committer.view(), jobs)
 	if err != nil {
 		return nil, err
@@ -118,7 +122,9 @@ func (l *Leadership) PutDefinitions(ctx context.Context, env fsm.Envelope, jobs 
 
 // prepareDefinitions returns the names and digests of all jobs, and the commands that store the definitions that are
 // not in the replicated state yet.
-func prepareDefinitions(view *fsm.View, jobs []*saltpeter.Job) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {
+func prepareDefinitions(
+	view *fsm.View, jobs []*saltpeter.Job,
+) (digests []saltpeter.JobDigest, missing []*fsm.PutDefinitions, err error) {
 	digests = make([]saltpeter.JobDigest, len(jobs))
 	var newDefinitions [][]byte
 	for i, j := range jobs {

@@ -30,14 +30,16 @@ func TestSplitRevisionLargeConfig(t *testing.T) {
 	for i, p := range parts {
 		b, err := fsm.Encode(fsm.Envelope{}, p)
 		last := i == len(parts)-1
-		if err != nil || len(b) > 256<<10 || p.ID != "r" || p.Part != i || p.Last != last || (p.Settings != nil) != last || (p.From == 7) != last {
+		if err != nil || len(b) > 256<<10 || p.ID != "r" || p.Part != i || p.Last != last ||
+			(p.Settings != nil) != last || (p.From == 7) != last {
 			t.Errorf("part %d of %d with %d bytes: last %t, from %d: %v", i, len(parts), len(b), p.Last, p.From, err)
 		}
 		merged.Jobs = append(merged.Jobs, p.Jobs...)
 		merged.Maintenance.Machines = append(merged.Maintenance.Machines, p.Maintenance.Machines...)
 		merged.Maintenance.Groups = append(merged.Maintenance.Groups, p.Maintenance.Groups...)
 	}
-	if !slices.Equal(merged.Jobs, digests) || !slices.Equal(merged.Maintenance.Machines, files.Maintenance.Machines) || !slices.Equal(merged.Maintenance.Groups, files.Maintenance.Groups) {
+	if !slices.Equal(merged.Jobs, digests) || !slices.Equal(merged.Maintenance.Machines, files.Maintenance.Machines) ||
+		!slices.Equal(merged.Maintenance.Groups, files.Maintenance.Groups) {
 		t.Errorf("%d jobs and %d machines came out", len(merged.Jobs), len(merged.Maintenance.Machines))
 	}
 }

@@ -57,7 +57,8 @@ func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 		if view.Follows(rules.Code()) {
 			return nil
 		}
-		if !fsm.Known().Covers(rules.Code()) || Lagging(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
+		if !fsm.Known().Covers(rules.Code()) ||
+			Lagging(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
 			// Not an error: these rules are activated after the older member is upgraded.
 			continue
 		}

@@ -31,31 +31,49 @@ func (p twoMembers) HoldMembers(_ context.Context, f func([]cluster.Member) erro
 // it, the first use succeeds immediately.
 func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	c := &Committer{Roster: Roster{ID: "1", Name: "sp-1", State: store.Store}, Members: twoMembers{}, Proposer: store, Wall: time.Now}
-	other := fsm.NodeRecord{ID: "2", Name: "sp-2", Version: "1.0", Commands: int(fsm.CodeExecuteBatch), Envelope: 1, Snapshot: 1}
+	c := &Committer{
+		Roster:   Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Members:  twoMembers{},
+		Proposer: store,
+		Wall:     time.Now,
+	}
+	other := fsm.NodeRecord{
+		ID: "2", Name: "sp-2", Version: "1.0", Commands: int(fsm.CodeExecuteBatch), Envelope: 1, Snapshot: 1,
+	}
 	store.Do(&fsm.SetNode{Node: other})
 	leadership := c.Leadership(1)
 	files := &config.Result{Jobs: []*saltpeter.Job{{Name: "plain"}, {Name: "fleet", Unreachable: saltpeter.Whole}}}
-	token := &fsm.PutToken{Token: saltpeter.Token{Name: "dba", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"}}}
+	token := &fsm.PutToken{
+		Token: saltpeter.Token{
+			Name: "dba", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"},
+		},
+	}
 	tryFeatures := func() (filesErr, tokenErr error) {
 		filesErr = leadership.BeginRulesOf(t.Context(), files)
 		_, tokenErr = c.Propose(t.Context(), cluster.High, fsm.Envelope{Millis: time.Now().UnixMilli()}, token)
 		return filesErr, tokenErr
 	}
-	for _, err := range []error{leadership.BeginNewestRules(t.Context()), leadership.BeginRulesOf(t.Context(), &config.Result{Jobs: files.Jobs[:1]})} {
+	for _, err := range []error{
+		leadership.BeginNewestRules(t.Context()),
+		leadership.BeginRulesOf(t.Context(), &config.Result{Jobs: files.Jobs[:1]}),
+	} {
 		if err != nil || store.View().Follows(fsm.CodeRules1) {
 			t.Fatalf("%v, new rules are in force: %t", err, store.View().Follows(fsm.CodeRules1))
 		}
 	}
 	filesErr, tokenErr := tryFeatures()
-	for want, err := range map[string]error{"job fleet: node sp-2 (1.0) doesn't know unreachable yet": filesErr, "node sp-2 (1.0) doesn't know a role that is bounded": tokenErr} {
+	for want, err := range map[string]error{
+		"job fleet: node sp-2 (1.0) doesn't know unreachable yet": filesErr,
+		"node sp-2 (1.0) doesn't know a role that is bounded":     tokenErr,
+	} {
 		if err == nil || !strings.HasPrefix(err.Error(), want) || !errors.Is(err, ErrTooOld) {
 			t.Errorf("%v, want %s", err, want)
 		}
 	}
 	other.Commands = int(fsm.CodeMarkKnown)
 	store.Do(&fsm.SetNode{Node: other})
-	if filesErr, tokenErr := tryFeatures(); filesErr != nil || tokenErr != nil || !store.View().Follows(fsm.CodeRules1) || store.View().Follows(fsm.CodeRules2) {
+	if filesErr, tokenErr := tryFeatures(); filesErr != nil || tokenErr != nil ||
+		!store.View().Follows(fsm.CodeRules1) || store.View().Follows(fsm.CodeRules2) {
 		t.Errorf("after the upgrade to a version that knows the first of the new rules: %v, %v", filesErr, tokenErr)
 	}
 	other.Commands = int(fsm.NewestCode)
@@ -69,10 +87,19 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 // files are accepted without those keys.
 func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	leadership := (&Committer{Roster: Roster{ID: "1", Name: "sp-1", State: store.Store}, Members: twoMembers{}, Proposer: store, Wall: time.Now}).Leadership(1)
+	leadership := (&Committer{
+		Roster:   Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Members:  twoMembers{},
+		Proposer: store,
+		Wall:     time.Now,
+	}).Leadership(1)
 	const channel = "saltpeter_notify: {ops: {webhook: 'http://127.0.0.1:9'}}\n"
 	for _, released := range []fsm.Code{fsm.BaseCode, fsm.CodeRules2 - 1} {
-		store.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: "2", Name: "sp-2", Version: "1.0", Commands: int(released), Envelope: 1, Snapshot: 1}})
+		store.Do(&fsm.SetNode{
+			Node: fsm.NodeRecord{
+				ID: "2", Name: "sp-2", Version: "1.0", Commands: int(released), Envelope: 1, Snapshot: 1,
+			},
+		})
 		for _, test := range []struct{ feature, section, key, extraYAML string }{
 			{"", "job late", "", ""},
 			{"retry", "job late", "retry: {times: 1}", ""},
@@ -102,7 +129,8 @@ func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, key, extraYAML string) {
 	t.Helper()
 	dir := t.TempDir()
-	text := "early: {schedule: '@daily', targets: m1, command: 'true'}\nlate:\n  schedule: '@daily'\n  targets: m1\n  command: 'true'\n  " + key + "\n" + extraYAML
+	text := "early: {schedule: '@daily', targets: m1, command: 'true'}\nlate:\n  schedule: '@daily'\n  targets: m1\n" +
+		"  command: 'true'\n  " + key + "\n" + extraYAML
 	if err := os.WriteFile(filepath.Join(dir, "a.yaml"), []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -125,8 +153,17 @@ func assertKeyRejected(t *testing.T, leadership *Leadership, feature, section, k
 // everything before those keys.
 func TestRules3KeysRequireSupportOnAllMembers(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	leadership := (&Committer{Roster: Roster{ID: "1", Name: "sp-1", State: store.Store}, Members: twoMembers{}, Proposer: store, Wall: time.Now}).Leadership(1)
-	store.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: "2", Name: "sp-2", Version: "1.0", Commands: int(fsm.CodeRules3) - 1, Envelope: 1, Snapshot: 1}})
+	leadership := (&Committer{
+		Roster:   Roster{ID: "1", Name: "sp-1", State: store.Store},
+		Members:  twoMembers{},
+		Proposer: store,
+		Wall:     time.Now,
+	}).Leadership(1)
+	store.Do(&fsm.SetNode{
+		Node: fsm.NodeRecord{
+			ID: "2", Name: "sp-2", Version: "1.0", Commands: int(fsm.CodeRules3) - 1, Envelope: 1, Snapshot: 1,
+		},
+	})
 	const resources = "saltpeter_config: {resources: {db: 1}}\n"
 	for _, test := range []struct{ feature, section, key, extraYAML string }{
 		{"overlap: wait or replace", "job late", "overlap: wait", ""},

@@ -45,7 +45,8 @@ func NewClient(c Cluster, checkMembership func() error) *Client { return &Client
 // AskLeader sends req to the leader once and returns the response. If the error is cluster.ErrUnknown, the request may
 // have been handled, or may still be handled later.
 func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req any) (resp Resp, err error) {
-	raw, err := c.cluster.Call(ctx, kind.priority, kind.Number, req, func() ([]byte, error) { return cbor.Marshal(req) })
+	raw, err := c.cluster.Call(ctx, kind.priority, kind.Number, req,
+		func() ([]byte, error) { return cbor.Marshal(req) })
 	if err != nil {
 		return resp, err
 	}
@@ -70,7 +71,9 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 // AskLeaderUntilKnown sends req to the leader, and repeats it while the outcome is unknown and ctx is not done. The
 // request must be idempotent. retried reports whether an earlier attempt may have been handled. Errors are suitable for
 // users.
-func AskLeaderUntilKnown[Resp any](ctx context.Context, c *Client, kind LeaderKind, req any) (resp Resp, retried bool, err error) {
+func AskLeaderUntilKnown[Resp any](
+	ctx context.Context, c *Client, kind LeaderKind, req any,
+) (resp Resp, retried bool, err error) {
 	if ctx, err = c.limitLeaderWait(ctx); err != nil {
 		return resp, false, err
 	}
@@ -88,7 +91,8 @@ func AskLeaderUntilKnown[Resp any](ctx context.Context, c *Client, kind LeaderKi
 // appear.
 func (c *Client) limitLeaderWait(ctx context.Context) (context.Context, error) {
 	if reason := c.checkMembership(); reason != nil {
-		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", reason).WithHint("ask another node, or run spctl status on this one")
+		return ctx, saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", reason).
+			WithHint("ask another node, or run spctl status on this one")
 	}
 	return cluster.WithLeaderWait(ctx, api.LeaderWait), nil
 }
@@ -152,12 +156,17 @@ func (c *Client) Others() []string {
 
 // AskAll runs call concurrently for each member, with a timeout of AnswerLimit. It returns the responses for which call
 // reported ok, by node ID.
-func AskAll[T any](ctx context.Context, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool)) map[string]T {
+func AskAll[T any](
+	ctx context.Context, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool),
+) map[string]T {
 	return AskAllWithin(ctx, AnswerLimit, members, call)
 }
 
 // AskAllWithin is like AskAll with a custom timeout.
-func AskAllWithin[T any](ctx context.Context, timeout time.Duration, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool)) map[string]T {
+func AskAllWithin[T any](
+	ctx context.Context, timeout time.Duration, members []cluster.Member,
+	call func(context.Context, cluster.Member) (resp T, ok bool),
+) map[string]T {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var (

@@ -29,7 +29,9 @@ func Explain(err error, retried bool) error {
 	case errors.Is(err, cluster.ErrUnknown), retried && (closed || leaderless):
 		return InDoubt(err)
 	case closed:
-		return &saltpeter.Error{Code: saltpeter.CodeUnavailable, Message: "this node is shutting down", Err: err, Hint: "ask another node"}
+		return &saltpeter.Error{
+			Code: saltpeter.CodeUnavailable, Message: "this node is shutting down", Err: err, Hint: "ask another node",
+		}
 	case leaderless:
 		return NoLeader(err)
 	case errors.Is(err, cluster.ErrTooLarge):

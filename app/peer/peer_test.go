@@ -22,7 +22,9 @@ type fakeCluster struct {
 	remote   bool // encode requests as if the leader were another node
 }
 
-func (fake *fakeCluster) Call(ctx context.Context, _ cluster.Priority, kind byte, req any, encode func() ([]byte, error)) (any, error) {
+func (fake *fakeCluster) Call(
+	ctx context.Context, _ cluster.Priority, kind byte, req any, encode func() ([]byte, error),
+) (any, error) {
 	if len(fake.callErrs) > 0 {
 		err := fake.callErrs[0]
 		fake.callErrs = fake.callErrs[1:]
@@ -39,7 +41,9 @@ func (fake *fakeCluster) Call(ctx context.Context, _ cluster.Priority, kind byte
 	return fake.handlers.ServeLeader(ctx, kind, payload)
 }
 
-func (fake *fakeCluster) Ask(ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte) ([]byte, error) {
+func (fake *fakeCluster) Ask(
+	ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte,
+) ([]byte, error) {
 	return fake.handlers.ServeNode(ctx, kind, payload)
 }
 
@@ -50,12 +54,17 @@ func alwaysMember() error { return nil }
 
 // Nodes of different versions exchange these numbers, so they must not change.
 func TestKindNumbersAreStable(t *testing.T) {
-	for i, k := range []LeaderKind{Hello, Start, Resume, Report, RefuseLock, Heartbeats, Change, RemoveMember, HandOver, DiagnoseMinion, ReloadFiles, Waiting, FinishPush} {
+	for i, k := range []LeaderKind{
+		Hello, Start, Resume, Report, RefuseLock, Heartbeats, Change, RemoveMember, HandOver, DiagnoseMinion,
+		ReloadFiles, Waiting, FinishPush,
+	} {
 		if int(k.Number) != i+1 {
 			t.Errorf("kind %d of the leader is %+v", i+1, k)
 		}
 	}
-	for i, k := range []Kind{Segment, Output, Status, Health, MissingSegments, Salt, SaltMasters, WhoWaits, HandOverLaunch, TestChannel} {
+	for i, k := range []Kind{
+		Segment, Output, Status, Health, MissingSegments, Salt, SaltMasters, WhoWaits, HandOverLaunch, TestChannel,
+	} {
 		if int(k.Number) != i+1 {
 			t.Errorf("kind %d is %+v", i+1, k)
 		}
@@ -71,7 +80,12 @@ func TestAskLeaderResponses(t *testing.T) {
 		return AsLeader(func(_ context.Context, n int) (int, error) { return 2 * n, err })
 	}
 	for _, remote := range []bool{true, false} {
-		fake := &fakeCluster{remote: remote, handlers: NewHandlers(map[LeaderKind]LeaderHandler{Hello: newHandler(nil), Start: newHandler(userErr), Resume: newHandler(otherErr)}, nil)}
+		fake := &fakeCluster{
+			remote: remote,
+			handlers: NewHandlers(map[LeaderKind]LeaderHandler{
+				Hello: newHandler(nil), Start: newHandler(userErr), Resume: newHandler(otherErr),
+			}, nil),
+		}
 		c := NewClient(fake, alwaysMember)
 		if got, err := AskLeader[int](t.Context(), c, Hello, 21); got != 42 || err != nil {
 			t.Errorf("link %t: %d, %v", remote, got, err)
@@ -80,13 +94,15 @@ func TestAskLeaderResponses(t *testing.T) {
 			t.Errorf("link %t: as other types %d, %v", remote, got, err)
 		}
 		_, err := AskLeader[int](t.Context(), c, Start, 1)
-		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != userErr.Code || e.Message != userErr.Message || e.Hint != userErr.Hint || e.Err != nil {
+		if e, ok := errors.AsType[*saltpeter.Error](err); !ok || e.Code != userErr.Code ||
+			e.Message != userErr.Message || e.Hint != userErr.Hint || e.Err != nil {
 			t.Errorf("link %t: an error for people came as %#v", remote, err)
 		}
 		if _, err := AskLeader[int](t.Context(), c, Resume, 1); !errors.Is(err, otherErr) {
 			t.Errorf("link %t: another error came as %v", remote, err)
 		}
-		if _, err := AskLeader[int](t.Context(), c, Report, 1); err == nil || !strings.Contains(err.Error(), "does not know") {
+		if _, err := AskLeader[int](t.Context(), c, Report, 1); err == nil ||
+			!strings.Contains(err.Error(), "does not know") {
 			t.Errorf("link %t: a kind that nobody answers: %v", remote, err)
 		}
 	}
@@ -106,13 +122,16 @@ func TestAskLeaderSkipsEncodingOnLeader(t *testing.T) {
 			got, err := AskLeader[unencodable](ctx, c, Start, unencodable{o.n + 1})
 			return unencodable{10 * got.n}, err
 		}),
-		Start: AsLeader(func(_ context.Context, o unencodable) (unencodable, error) { return unencodable{o.n + 1}, nil }),
+		Start: AsLeader(func(_ context.Context, o unencodable) (unencodable, error) {
+			return unencodable{o.n + 1}, nil
+		}),
 	}, nil)
 	if got, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err != nil || got.n != 30 {
 		t.Errorf("%+v, %v", got, err)
 	}
 	fake.remote = true
-	if _, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err == nil || !strings.Contains(err.Error(), "it was encoded") {
+	if _, err := AskLeader[unencodable](t.Context(), c, Hello, unencodable{1}); err == nil ||
+		!strings.Contains(err.Error(), "it was encoded") {
 		t.Errorf("over a link: %v", err)
 	}
 }
@@ -140,9 +159,12 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 			{[]error{cluster.ErrUnknown, cluster.ErrNotLeader}, saltpeter.CodeTimeout, true},
 			{[]error{cluster.ErrUnknown, cluster.ErrClosed}, saltpeter.CodeTimeout, true},
 		} {
-			fake := &fakeCluster{callErrs: slices.Clone(test.callErrs), handlers: NewHandlers(map[LeaderKind]LeaderHandler{
-				Change: AsLeader(func(context.Context, int) (int, error) { return 7, nil }),
-			}, nil)}
+			fake := &fakeCluster{
+				callErrs: slices.Clone(test.callErrs),
+				handlers: NewHandlers(map[LeaderKind]LeaderHandler{
+					Change: AsLeader(func(context.Context, int) (int, error) { return 7, nil }),
+				}, nil),
+			}
 			got, retried, err := AskLeaderUntilKnown[int](t.Context(), NewClient(fake, alwaysMember), Change, 1)
 			ok := err == nil && got == 7
 			if test.wantCode != "" {
@@ -160,7 +182,8 @@ func TestNonMemberDoesNotWaitForLeader(t *testing.T) {
 	c := NewClient(fake, func() error { return errors.New("it waits to be admitted") })
 	_, _, err := AskLeaderUntilKnown[int](t.Context(), c, Change, 1)
 	for name, err := range map[string]error{"change": err, "barrier": c.Barrier(t.Context())} {
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" || fake.handled > 0 {
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" ||
+			fake.handled > 0 {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -67,9 +67,14 @@ type Connections struct {
 func New(opts Options) *Connections {
 	c := &Connections{opts: opts}
 	c.Client = saltclient.NewMasters(saltclient.Options{
-		Masters: c.listMasters, Publication: c.launchPublication, Waiting: c.standbyPublication,
-		Together:   func() bool { return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
-		QuestionID: c.QuestionID, Leads: func() bool { return c.opts.Term() != 0 }, Logger: opts.Log.With("component", "saltclient"), Registerer: opts.Metrics,
+		Masters:     c.listMasters,
+		Publication: c.launchPublication,
+		Waiting:     c.standbyPublication,
+		Together:    func() bool { return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
+		QuestionID:  c.QuestionID,
+		Leads:       func() bool { return c.opts.Term() != 0 },
+		Logger:      opts.Log.With("component", "saltclient"),
+		Registerer:  opts.Metrics,
 	})
 	return c
 }
@@ -108,7 +113,8 @@ func (c *Connections) Run(ctx context.Context) error {
 // These are the message and hint that users see when the settings select Salt but no master is available.
 const (
 	NoMaster     = "no Salt connection: no node runs on a Salt master and no endpoint is given"
-	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: local in saltpeter_config to simulate the machines on this host"
+	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: " +
+		"local in saltpeter_config to simulate the machines on this host"
 )
 
 // Keys yields the public keys that the masters have accepted for a machine. See wsgateway.ReadKeys.
@@ -154,8 +160,16 @@ func (c *Connections) Status() []api.SaltMaster { return toAPIMasters(c.Client.S
 func toAPIMasters(states []saltclient.MasterState) (out []api.SaltMaster) {
 	for _, s := range states {
 		m := api.SaltMaster{
-			Name: s.Name, Version: s.Health.Version, Problem: s.Failing, Notes: s.Health.Notes, Since: api.Time(s.Since.UnixMilli()),
-			PingMillis: s.Health.Took.Milliseconds(), Minions: s.Health.Minions, Silent: s.Silent, Waiting: s.Waiting, InFlight: s.InFlight,
+			Name:       s.Name,
+			Version:    s.Health.Version,
+			Problem:    s.Failing,
+			Notes:      s.Health.Notes,
+			Since:      api.Time(s.Since.UnixMilli()),
+			PingMillis: s.Health.Took.Milliseconds(),
+			Minions:    s.Health.Minions,
+			Silent:     s.Silent,
+			Waiting:    s.Waiting,
+			InFlight:   s.InFlight,
 		}
 		if s.Unasked {
 			m.Problem = s.Name + ": not asked yet"
@@ -183,11 +197,14 @@ func flagSilentMasters(masters []api.SaltMaster) {
 }
 
 func silentMasterProblem(master string, minions int) string {
-	return fmt.Sprintf("%s answers, but none of its minions does (accepted keys: %d): run spctl doctor", master, minions)
+	return fmt.Sprintf("%s answers, but none of its minions does (accepted keys: %d): run spctl doctor",
+		master, minions)
 }
 
 // launchPublication returns the Salt publication that starts the wrappers of a launch.
-func (c *Connections) launchPublication(launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) (*saltclient.Publication, error) {
+func (c *Connections) launchPublication(
+	launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) (*saltclient.Publication, error) {
 	return c.newStarter().Publication(launch, job, window)
 }
 
@@ -199,8 +216,11 @@ func (c *Connections) standbyPublication(job *saltpeter.Job, spread time.Duratio
 func (c *Connections) newStarter() *saltclient.Starter {
 	settings := c.opts.State.View().Settings()
 	return &saltclient.Starter{
-		Cluster: c.opts.ClusterID, URLs: c.opts.URLs, Secrets: c.opts.Secrets,
-		Identity: func() string { return settings.WrapperIdentity }, Module: settings.SaltLaunch == saltpeter.SaltLaunchModule,
+		Cluster:  c.opts.ClusterID,
+		URLs:     c.opts.URLs,
+		Secrets:  c.opts.Secrets,
+		Identity: func() string { return settings.WrapperIdentity },
+		Module:   settings.SaltLaunch == saltpeter.SaltLaunchModule,
 	}
 }
 

@@ -16,16 +16,29 @@ func TestMasterStatus(t *testing.T) {
 		states         []saltclient.MasterState
 		problem, notes string // expected for the first master
 	}{
-		"works":                 {states: []saltclient.MasterState{{Name: "a", Health: healthy}}},
-		"before its answer":     {states: []saltclient.MasterState{{Name: "a", Unasked: true}}, problem: "a: not asked yet"},
-		"fails":                 {states: []saltclient.MasterState{{Name: "a", Failing: "down", Err: errors.New("down")}}, problem: "down"},
-		"nobody hears it":       {states: []saltclient.MasterState{silent}, problem: "silent answers, but none of its minions does (accepted keys: 2)"},
-		"they hear another":     {states: []saltclient.MasterState{silent, {Name: "a", Health: healthy}}, notes: "no minion answers through it"},
-		"the other one is down": {states: []saltclient.MasterState{silent, {Name: "a", Failing: "down"}}, problem: "silent answers, but"},
+		"works": {states: []saltclient.MasterState{{Name: "a", Health: healthy}}},
+		"before its answer": {
+			states: []saltclient.MasterState{{Name: "a", Unasked: true}}, problem: "a: not asked yet",
+		},
+		"fails": {
+			states: []saltclient.MasterState{{Name: "a", Failing: "down", Err: errors.New("down")}}, problem: "down",
+		},
+		"nobody hears it": {
+			states:  []saltclient.MasterState{silent},
+			problem: "silent answers, but none of its minions does (accepted keys: 2)",
+		},
+		"they hear another": {
+			states: []saltclient.MasterState{silent, {Name: "a", Health: healthy}},
+			notes:  "no minion answers through it",
+		},
+		"the other one is down": {
+			states: []saltclient.MasterState{silent, {Name: "a", Failing: "down"}}, problem: "silent answers, but",
+		},
 	} {
 		got := toAPIMasters(test.states)
 		flagSilentMasters(got)
-		if m := got[0]; !strings.HasPrefix(m.Problem, test.problem) || (m.Problem == "") != (test.problem == "") || m.Notes != test.notes {
+		if m := got[0]; !strings.HasPrefix(m.Problem, test.problem) || (m.Problem == "") != (test.problem == "") ||
+			m.Notes != test.notes {
 			t.Errorf("%s: problem %q, notes %q", name, m.Problem, m.Notes)
 		}
 	}

@@ -27,7 +27,9 @@ func (p *endpointPool) update(entries []saltpeter.SaltAPI) []saltclient.Master {
 		if conn == nil {
 			conn = saltclient.NewAPI(saltclient.APIOptions{
 				URL: entry.URL, EAuth: entry.EAuth, User: entry.User, CAFile: entry.CAFile, Insecure: entry.Insecure,
-				Password: func() (string, error) { return secret.Read("password", entry.PasswordFile, entry.PasswordEnv) },
+				Password: func() (string, error) {
+					return secret.Read("password", entry.PasswordFile, entry.PasswordEnv)
+				},
 			})
 		}
 		current[entry], masters[i] = conn, conn

@@ -41,14 +41,22 @@ type cachedLauncher struct {
 
 func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Launcher {
 	return local.New(local.Options{
-		Base: LocalBase(c.opts.Node), Cluster: c.opts.ClusterID, URLs: c.opts.URLs, Secrets: c.opts.Secrets, Machines: func() []string { return LocalMachines(settings) },
-		Key: c.opts.PlayedKey, Node: c.opts.Node.Name, Withhold: settings.SecretVariables(),
+		Base:     LocalBase(c.opts.Node),
+		Cluster:  c.opts.ClusterID,
+		URLs:     c.opts.URLs,
+		Secrets:  c.opts.Secrets,
+		Machines: func() []string { return LocalMachines(settings) },
+		Key:      c.opts.PlayedKey,
+		Node:     c.opts.Node.Name,
+		Withhold: settings.SecretVariables(),
 	})
 }
 
 // CheckPlayed runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine on
 // this host. See local.Launcher.Check.
-func (c *Connections) CheckPlayed(ctx context.Context, path, machine string, urls []string, pin string) ([]byte, error) {
+func (c *Connections) CheckPlayed(
+	ctx context.Context, path, machine string, urls []string, pin string,
+) ([]byte, error) {
 	return c.localLauncherFor(c.opts.State.View().Settings()).Check(ctx, path, machine, urls, pin)
 }
 
@@ -71,11 +79,15 @@ func LocalBase(n *config.Node) string {
 // saltLauncher launches through the Salt masters, and rejects the jobs that it can't launch.
 type saltLauncher struct{ *saltclient.Masters }
 
-var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid, "start: direct is not supported by this version: leave it out (sp_wrapper starts the command), or set use_wrapper: false (Salt alone runs it)")
+var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid,
+	"start: direct is not supported by this version: leave it out (sp_wrapper starts the command), "+
+		"or set use_wrapper: false (Salt alone runs it)")
 
 // Resolve returns the machines that a job matches. It rejects jobs with start: direct before anything is launched,
 // because they need the wrapper of the Python Saltpeter.
-func (l saltLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+func (l saltLauncher) Resolve(
+	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
+) ([]saltpeter.Resolved, error) {
 	if job.UseWrapper && job.Start == saltpeter.StartDirect {
 		return nil, errDirectStartUnsupported
 	}

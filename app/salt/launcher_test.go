@@ -10,7 +10,8 @@ import (
 
 // Job definitions that were activated earlier may still require the wrapper of the Python Saltpeter.
 func TestResolveRejectsDirectStart(t *testing.T) {
-	_, err := saltLauncher{}.Resolve(t.Context(), saltpeter.Job{UseWrapper: true, Start: saltpeter.StartDirect}, nil, false)
+	_, err := saltLauncher{}.Resolve(t.Context(), saltpeter.Job{UseWrapper: true, Start: saltpeter.StartDirect}, nil,
+		false)
 	if !errors.Is(err, errDirectStartUnsupported) {
 		t.Error(err)
 	}
@@ -25,7 +26,8 @@ func TestLocalLauncherIsCachedPerSettings(t *testing.T) {
 	}
 	for _, machine := range []string{"b", "a"} {
 		settings := &saltpeter.Settings{Launcher: saltpeter.LauncherLocal, LocalMinions: []string{machine}}
-		if up, err := c.Launcher(settings).Ping(t.Context(), []string{"a", "b"}); err != nil || len(up) != 1 || up[0] != machine {
+		if up, err := c.Launcher(settings).Ping(t.Context(), []string{"a", "b"}); err != nil || len(up) != 1 ||
+			up[0] != machine {
 			t.Errorf("%v, %v; want %s", up, err, machine)
 		}
 	}

@@ -27,7 +27,8 @@ func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 	masters := c.Status()
 	ctx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
 	defer cancel()
-	leaderMasters, _ := peer.Ask[[]api.SaltMaster](ctx, c.opts.Peers, c.opts.Cluster.Status().LeaderID, peer.SaltMasters, nil)
+	leaderMasters, _ := peer.Ask[[]api.SaltMaster](ctx, c.opts.Peers, c.opts.Cluster.Status().LeaderID,
+		peer.SaltMasters, nil)
 	for _, onLeader := range leaderMasters {
 		if i := slices.IndexFunc(masters, func(m api.SaltMaster) bool { return m.Name == onLeader.Name }); i >= 0 {
 			masters[i].Waiting = onLeader.Waiting
@@ -47,7 +48,13 @@ func (c *Connections) Match(ctx context.Context, targetType string, targets []st
 	if launcher == nil {
 		return api.Matched{}, noMasterError(c.Problem())
 	}
-	result := api.Matched{TargetType: targetType, Targets: targets, Launcher: settings.Launcher, Pinged: ping, Machines: []api.MatchedMachine{}}
+	result := api.Matched{
+		TargetType: targetType,
+		Targets:    targets,
+		Launcher:   settings.Launcher,
+		Pinged:     ping,
+		Machines:   []api.MatchedMachine{},
+	}
 	var err error
 	if settings.Launcher == saltpeter.LauncherLocal {
 		var found []saltpeter.Resolved
@@ -71,7 +78,8 @@ func (c *Connections) Match(ctx context.Context, targetType string, targets []st
 	}
 	up, err := pingMachines(ctx, launcher, known)
 	if err != nil {
-		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't ping the machines: %w", err).WithHint("see: spctl doctor")
+		return api.Matched{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't ping the machines: %w", err).
+			WithHint("see: spctl doctor")
 	}
 	for i := range result.Machines {
 		m := &result.Machines[i]
@@ -107,8 +115,11 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 	matches, failed, err := c.Client.Look(ctx, saltclient.Expression{Type: result.TargetType, Text: result.Targets})
 	switch {
 	case errors.Is(err, saltclient.ErrExpression):
-		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s", result.TargetType, strings.Join(result.Targets, ","), health.OneLine(err)).
-			WithHint("correct the job's targets or target_type; nodegroups and range servers are defined in the master's configuration")
+		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s",
+			result.TargetType, strings.Join(result.Targets, ","), health.OneLine(err)).
+			WithHint(
+				"correct the job's targets or target_type; nodegroups and range servers are defined in the master's " +
+					"configuration")
 	case err != nil && ctx.Err() == nil:
 		return noMasterError(health.OneLine(err))
 	case err != nil:
@@ -118,11 +129,14 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 		result.Failed = append(result.Failed, f.Error())
 	}
 	for _, s := range matches {
-		result.Machines = append(result.Machines, api.MatchedMachine{Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0})
+		result.Machines = append(result.Machines, api.MatchedMachine{
+			Machine: s.Machine, Masters: s.Masters, Known: len(s.Masters) > 0,
+		})
 	}
 	return nil
 }
 
 func noMasterError(reason string) error {
-	return saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could match the targets: %s", reason).WithHint("see: spctl doctor")
+	return saltpeter.Errorf(saltpeter.CodeUnavailable, "no Salt master could match the targets: %s", reason).
+		WithHint("see: spctl doctor")
 }

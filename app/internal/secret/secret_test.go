@@ -9,7 +9,8 @@ import (
 
 func TestRead(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "password")
-	if _, err := Read("password", file, ""); err == nil || strings.Contains(err.Error(), file) || !strings.Contains(err.Error(), "password_file") {
+	if _, err := Read("password", file, ""); err == nil || strings.Contains(err.Error(), file) ||
+		!strings.Contains(err.Error(), "password_file") {
 		t.Error(err)
 	}
 	for text, want := range map[string]string{" a b \n": " a b ", "x\r\n": "x", "\n": ""} {
