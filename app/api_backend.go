@@ -91,8 +91,8 @@ func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm
 	}
 	view, err := b.Read(ctx, false)
 	if err != nil {
-		return nil, saltpeter.Errorf(saltpeter.CodeTimeout, "run %s is claimed, but this node can't show it: %w",
-			result.RunID, err).
+		return nil, saltpeter.Errorf(saltpeter.CodeTimeout,
+			"run %s is claimed, but this node can't show it: %w", result.RunID, err).
 			WithHint("the run continues; see: spctl runs show %s", result.RunID)
 	}
 	if r, ok := view.RunByID(result.RunID); ok {

@@ -44,12 +44,12 @@ func TestKillSucceedsAfterLostResponse(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			dropResponse.Store(true)
-			if n, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines); n != 1 || err != nil ||
-				dropResponse.Load() {
+			n, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines)
+			if n != 1 || err != nil || dropResponse.Load() {
 				f.t.Errorf("machines %q: %d, %v", machines, n, err)
 			}
-			if _, err := f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num,
-				machines); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+			_, err = f.leader().apiBackend.Kill(f.t.Context(), actor, r.Num, machines)
+			if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 				f.t.Errorf("another kill: %v", err)
 			}
 		}
@@ -73,11 +73,11 @@ func TestStaleReadWithMinIndexSeesWrite(t *testing.T) {
 		for i := range 10 {
 			for name, a := range tc.nodes {
 				machine := fmt.Sprintf("%s%d", name, i)
-				index := request(a, http.MethodPut, "/machine/"+machine, `{"forever":true}`,
-					"").Header().Get("X-Saltpeter-Index")
+				put := request(a, http.MethodPut, "/machine/"+machine, `{"forever":true}`, "")
+				index := put.Header().Get("X-Saltpeter-Index")
 				for other, b := range tc.nodes {
-					if got := request(b, http.MethodGet, "?consistency=stale", "",
-						index); !strings.Contains(got.Body.String(), machine) {
+					got := request(b, http.MethodGet, "?consistency=stale", "", index)
+					if !strings.Contains(got.Body.String(), machine) {
 						tc.t.Fatalf("made on %s at %q, not seen on %s at %s",
 							name, index, other, got.Header().Get("X-Saltpeter-Index"))
 					}

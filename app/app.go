@@ -62,7 +62,7 @@ type App struct {
 
 	nodePortOpen bool // other nodes can connect to this node
 
-	// Core components, which are implemented outside of app and its subpackages.
+	// The core components and their listeners.
 	state     *fsm.Store
 	node      *cluster.Node
 	scheduler *scheduler.Scheduler
@@ -103,7 +103,7 @@ type App struct {
 	clocks          *health.Clocks          // compares the nodes' clocks
 	claimStats      health.Claims           // measures the delay from tick to claim
 
-	// Backends of the API server. The remaining one, machineBackend, is built from salt and doctor.
+	// Components that serve API requests. Requests about machines go to salt and doctor, through machineBackend.
 	apiBackend apiBackend
 	members    *member.Overview
 	backups    *backup.Backups

@@ -52,8 +52,8 @@ func mustNodeConfig(t *testing.T, dir string, args ...string) config.Node {
 	}
 	node, err := config.NodeFromArgs(append([]string{
 		"-c", dir + "/config", "--data-dir", dir + "/data", "--socket", dir + "/s", "--bind", loopbackAddr(),
-		"--name", "n", "--local-state", dir + "/machines", "-l", dir + "/log", "--node-file", dir +
-			"/node.yaml",
+		"--name", "n", "--local-state", dir + "/machines", "-l", dir + "/log",
+		"--node-file", dir + "/node.yaml",
 	}, args...)...)
 	if err != nil {
 		t.Fatal(err)

@@ -15,41 +15,41 @@ func TestLeaderDefersOutputWhenDiskIsFull(t *testing.T) {
 	const diskSize = 100 << 30
 	var free atomic.Uint64
 	free.Store(diskSize)
-	withCustomLateNode(t, func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return free.Load(), diskSize } },
-		func(f *lateNodeFixture) {
-			report := func(updates ...saltpeter.Update) saltpeter.ReportResponse {
-				f.t.Helper()
-				got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{
-					{Ref: f.activeRun, Nonce: nonceOf(f.activeRun), Updates: updates},
-				})
-				if err != nil {
-					f.t.Fatal(err)
-				}
-				return got[0]
+	adjust := func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return free.Load(), diskSize } }
+	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
+		report := func(updates ...saltpeter.Update) saltpeter.ReportResponse {
+			f.t.Helper()
+			got, err := f.leader().ingest.Report(f.t.Context(), []saltpeter.Report{
+				{Ref: f.activeRun, Nonce: nonceOf(f.activeRun), Updates: updates},
+			})
+			if err != nil {
+				f.t.Fatal(err)
 			}
-			next := f.nextSeq
-			output := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: next, Data: []byte("x")}
-			free.Store(1 << 20)
-			time.Sleep(2 * time.Second)
-			remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "said once"}
-			result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}
-			if got := report(output, remark, result); !got.Later || got.Next != next || got.Done {
-				f.t.Errorf("without room: %+v", got)
-			}
-			if got, _ := f.leader().state.View().Target(f.activeRun); got.Text != remark.Text {
-				f.t.Errorf("the remark behind the output is not taken: %q", got.Text)
-			}
-			free.Store(diskSize)
-			time.Sleep(2 * time.Second)
-			if got := report(output); got.Later || got.Next != next+1 {
-				f.t.Errorf("with room: %+v", got)
-			}
-			free.Store(1 << 20)
-			time.Sleep(2 * time.Second)
-			if got := report(saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}); got.Later || !got.Done {
-				f.t.Errorf("a result without room: %+v", got)
-			}
-		})
+			return got[0]
+		}
+		next := f.nextSeq
+		output := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: next, Data: []byte("x")}
+		free.Store(1 << 20)
+		time.Sleep(2 * time.Second)
+		remark := saltpeter.Update{Kind: saltpeter.UpdateRemark, Text: "said once"}
+		result := saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}
+		if got := report(output, remark, result); !got.Later || got.Next != next || got.Done {
+			f.t.Errorf("without room: %+v", got)
+		}
+		if got, _ := f.leader().state.View().Target(f.activeRun); got.Text != remark.Text {
+			f.t.Errorf("the remark behind the output is not taken: %q", got.Text)
+		}
+		free.Store(diskSize)
+		time.Sleep(2 * time.Second)
+		if got := report(output); got.Later || got.Next != next+1 {
+			f.t.Errorf("with room: %+v", got)
+		}
+		free.Store(1 << 20)
+		time.Sleep(2 * time.Second)
+		if got := report(saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: next + 1}); got.Later || !got.Done {
+			f.t.Errorf("a result without room: %+v", got)
+		}
+	})
 }
 
 // If only the leader is low on disk space, it transfers leadership to a node with free space and a correct clock. Jobs
@@ -91,8 +91,8 @@ func TestLeaderStepsDownWhenDiskIsFull(t *testing.T) {
 		if st := newLeader.node.Status(); f.leader() != newLeader || st.Term != term {
 			f.t.Errorf("where nobody has room leadership goes round: term %d, was %d", st.Term, term)
 		}
-		if faults := newLeader.apiBackend.Status(f.t.Context()).Faults; !strings.Contains(strings.Join(faults, "; "),
-			"nearly full") {
+		faults := newLeader.apiBackend.Status(f.t.Context()).Faults
+		if !strings.Contains(strings.Join(faults, "; "), "nearly full") {
 			f.t.Errorf("faults: %q", faults)
 		}
 		free[others[1]].Store(diskSize)

@@ -33,8 +33,8 @@ func TestReload(t *testing.T) {
 			}
 			return got
 		}
-		const settings, job = "saltpeter_config: {launcher: local, auth: none}\n",
-			": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
+		const settings = "saltpeter_config: {launcher: local, auth: none}\n"
+		const job = ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n"
 		if got := reload(settings + "k" + job); !got.InForce || len(got.Problems) != 0 {
 			t.Errorf("good files: %+v", got)
 		}

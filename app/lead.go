@@ -145,9 +145,14 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 		if err == nil && !a.diskGuard.Short() {
 			err = packer.Pack(ctx, leadership)
 		}
-		err = errors.Join(err, retainer.retain(ctx), a.compactor.Compact(ctx, leadership),
+		err = errors.Join(
+			err,
+			retainer.retain(ctx),
+			a.compactor.Compact(ctx, leadership),
 			a.launchKeys.Name(ctx, leadership),
-			a.admitter.Forget(ctx, leadership.Env()), losses.GiveUp(ctx, leadership))
+			a.admitter.Forget(ctx, leadership.Env()),
+			losses.GiveUp(ctx, leadership),
+		)
 		if err != nil {
 			return ignoreLeadershipLoss(ctx, err)
 		}
@@ -162,7 +167,7 @@ func ignoreLeadershipLoss(ctx context.Context, err error) error {
 	}
 	if ctx.Err() != nil || errors.Is(err, cluster.ErrNotLeader) || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
 		<-ctx.Done() // the cluster cancels ctx when it notices the loss
-		return nil   //nolint:nilerr // the end of a leadership is no error of its work
+		return nil   //nolint:nilerr // losing leadership is not a failure
 	}
 	return err
 }

@@ -19,8 +19,8 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 			tc.writeConfig(name,
 				"saltpeter_config: {launcher: local, auth: none, default_wrapper_path: /nowhere/sp_wrapper}\n"+
 					"j: {schedule: '0 0 1 1 *', targets: local-1, command: 'true'}\n"+
-					"own: {schedule: '0 0 1 1 *', targets: local-1, command: 'true', wrapper_path: "+
-					"/other/sp_wrapper}\n")
+					"own: {schedule: '0 0 1 1 *', targets: local-1, command: 'true', "+
+					"wrapper_path: /other/sp_wrapper}\n")
 		}
 	}, func(tc *testCluster) {
 		time.Sleep(10 * time.Second)
@@ -47,10 +47,11 @@ func TestLocalLauncherReportsMissingWrapper(t *testing.T) {
 					failures.WriteString(c.Check + " " + c.Machine + ": " + c.Text + "\n")
 				}
 			}
-			for _, want := range []string{"wrapper : sp_wrapper is not at /nowhere/sp_wrapper on the host of n-" + name,
-				"wrapper : sp_wrapper is not at /other/sp_wrapper on the host of n-" +
-					name, "wrapper local-1: sp_wrapper is not at /nowhere/sp_wrapper on the host of " +
-					leader.opts.Node.Name} {
+			for _, want := range []string{
+				"wrapper : sp_wrapper is not at /nowhere/sp_wrapper on the host of n-" + name,
+				"wrapper : sp_wrapper is not at /other/sp_wrapper on the host of n-" + name,
+				"wrapper local-1: sp_wrapper is not at /nowhere/sp_wrapper on the host of " + leader.opts.Node.Name,
+			} {
 				if !strings.Contains(failures.String(), want) {
 					t.Errorf("%s: no %q in\n%s", name, want, failures.String())
 				}

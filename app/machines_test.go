@@ -24,9 +24,8 @@ func (m fleetMaster) Run(ctx context.Context) error { <-ctx.Done(); return nil }
 // withFleetCluster runs test on a three-node cluster with a fake Salt fleet. The nodes listed in hosts run on Salt
 // masters.
 func withFleetCluster(
-	t *testing.T, hosts []string, settings string, test func(
-		tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake,
-	),
+	t *testing.T, hosts []string, settings string,
+	test func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake),
 ) {
 	t.Helper()
 	fleet := salttest.NewFleet("db07", "db19", "web-12")
@@ -114,15 +113,14 @@ func TestMatchOnAnyNode(t *testing.T) {
 				}
 				got, err = backend.Match(context.Background(), "list", []string{"ghost", "db07", "db19"}, true)
 				if err != nil || !slices.Equal(machineNames(&got), []string{"db07", "db19", "ghost"}) ||
-					got.Unknown != 1 ||
-					got.Machines[2].Known {
+					got.Unknown != 1 || got.Machines[2].Known {
 					t.Fatalf("%s, a list: %+v, %v", name, got, err)
 				}
 				if up := got.Machines; !*up[0].Up || *up[1].Up || *up[2].Up {
 					t.Errorf("%s: db07 alone is up, and it says %v %v %v", name, *up[0].Up, *up[1].Up, *up[2].Up)
 				}
-				if _, err = backend.Match(context.Background(), "nodegroup", []string{"none"},
-					false); saltpeter.CodeOf(err) != saltpeter.CodeConfig ||
+				_, err = backend.Match(context.Background(), "nodegroup", []string{"none"}, false)
+				if saltpeter.CodeOf(err) != saltpeter.CodeConfig ||
 					!strings.Contains(err.Error(), "unknown nodegroup") {
 					t.Errorf("%s, unknown nodegroup: %v", name, err)
 				}

@@ -159,8 +159,8 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 	if _, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Fatalf("init: %v", err)
 	}
-	if _, err := a.members.Leave(t.Context(), saltpeter.Actor{},
-		false); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
+	_, err := a.members.Leave(t.Context(), saltpeter.Actor{}, false)
+	if saltpeter.CodeOf(err) != saltpeter.CodeConflict {
 		t.Fatalf("leave: %v", err)
 	}
 }
@@ -286,8 +286,8 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 	defer stop()
 	subnet := vnet.Loopback()
 	secondAddr := subnet + ".2"
-	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test", "--data-dir",
-		dir+"/second", "--socket", dir+"/s2", "--name", "n2")
+	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test",
+		"--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
 	b, err := New(Options{Node: second, Seams: Hooks{Lookup: func(_ context.Context, host string) ([]string, error) {
 		if host != "sp.test" {
 			return nil, errors.New("no such host")

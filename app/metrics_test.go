@@ -70,14 +70,14 @@ func gatherMetrics(t *testing.T, registry *prometheus.Registry) map[string]float
 }
 
 func TestDiskMetrics(t *testing.T) {
-	withCustomLateNode(t, func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return 30 << 30, 100 << 30 } },
-		func(f *lateNodeFixture) {
-			got := gatherMetrics(f.t, f.leader().registry)
-			if free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]; free != 30<<30 ||
-				size != 100<<30 {
-				f.t.Errorf("%v of %v bytes are free", free, size)
-			}
-		})
+	adjust := func(o *Options) { o.Seams.Room = func() (uint64, uint64) { return 30 << 30, 100 << 30 } }
+	withCustomLateNode(t, adjust, func(f *lateNodeFixture) {
+		got := gatherMetrics(f.t, f.leader().registry)
+		free, size := got["saltpeter_disk_free_bytes"], got["saltpeter_disk_size_bytes"]
+		if free != 30<<30 || size != 100<<30 {
+			f.t.Errorf("%v of %v bytes are free", free, size)
+		}
+	})
 }
 
 // The clock offset metric identifies the node whose clock is wrong. It still shows an offset when no majority agrees on

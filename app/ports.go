@@ -284,8 +284,9 @@ func listenSocket(path string, group int) (net.Listener, error) {
 			WithHint("give this one another --socket")
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {
-		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "%s exists and is not a socket: refusing to replace it",
-			path).WithHint("give --socket an unused path")
+		return nil, saltpeter.Errorf(saltpeter.CodeConflict,
+			"%s exists and is not a socket: refusing to replace it", path).
+			WithHint("give --socket an unused path")
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("remove a left-over socket: %w", err)

@@ -73,8 +73,8 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 		if got := leader.state.View().Settings().WrapperPort; got != 7777 {
 			t.Fatalf("the port in force is %d", got)
 		}
-		if urls := leader.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"}); !slices.Equal(urls[:3],
-			[]string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
+		urls := leader.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"})
+		if !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
 			t.Errorf("wrappers are told %q", urls)
 		}
 		want := "this node listens on 127.0.0.1:8888 (API) and 0.0.0.0:8889 (wrappers); " +
@@ -89,8 +89,8 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 func TestGroupIDFallsBackToGetent(t *testing.T) {
 	dir := t.TempDir()
 	script := "#!/bin/sh\n[ \"$1 $2\" = 'group far-away' ] && echo 'far-away:*:70123:ann,bob'\n"
-	if err := os.WriteFile(filepath.Join(dir, "getent"), []byte(script),
-		0o755); err != nil { //nolint:gosec // it is to be run
+	err := os.WriteFile(filepath.Join(dir, "getent"), []byte(script), 0o755) //nolint:gosec // must be executable
+	if err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))

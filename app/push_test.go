@@ -52,8 +52,9 @@ func TestPushConfig(t *testing.T) {
 		for _, dryRun := range []bool{true, false} {
 			_, err := push(1, dryRun, "j", "l")
 			e, _ := err.(*saltpeter.Error)
-			if e == nil || e.Code != saltpeter.CodeConflict || !strings.HasSuffix(e.Message,
-				"they would add l; remove k") || !strings.Contains(e.Hint, "the changes since revision 1: remove k") {
+			if e == nil || e.Code != saltpeter.CodeConflict ||
+				!strings.HasSuffix(e.Message, "they would add l; remove k") ||
+				!strings.Contains(e.Hint, "the changes since revision 1: remove k") {
 				t.Errorf("made from an older revision: %+v", err)
 			}
 		}
@@ -70,15 +71,15 @@ func TestPushConfig(t *testing.T) {
 				t.Errorf("%s: revision %d of %s with %v", a.opts.Node.Name, rev.Number, rev.Actor, activeJobs(a))
 			}
 		}
-		if _, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 1,
-			false); saltpeter.CodeOf(err) != saltpeter.CodeConflict ||
-			!strings.HasSuffix(err.Error(), "would remove k") {
+		_, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 1, false)
+		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || !strings.HasSuffix(err.Error(), "would remove k") {
 			t.Errorf("back to the files from a revision before: %v", err)
 		}
 		for _, dryRun := range []bool{true, false} {
 			got, err := other.apiBackend.UseFiles(tc.t.Context(), ann, 2, dryRun)
-			if err != nil || got.InForce == dryRun || got.Changes == nil || !slices.Equal(got.Changes.Removed,
-				[]string{"k"}) || !slices.Equal(got.Others, []string{"n-" + leader}) {
+			if err != nil || got.InForce == dryRun || got.Changes == nil ||
+				!slices.Equal(got.Changes.Removed, []string{"k"}) ||
+				!slices.Equal(got.Others, []string{"n-" + leader}) {
 				t.Errorf("back to the files: %+v, %v", got, err)
 			}
 		}
@@ -117,8 +118,8 @@ func TestPushConfigConcurrently(t *testing.T) {
 			wg.Wait()
 			rev := tc.leader().state.View().Revision()
 			if activated[0] == activated[1] || rev.Number != from+1 || len(rev.Jobs) != size ||
-				!strings.HasPrefix(rev.Jobs[0].Name, rev.Actor+"-") || !strings.HasPrefix(rev.Jobs[size-1].Name,
-				rev.Actor+"-") {
+				!strings.HasPrefix(rev.Jobs[0].Name, rev.Actor+"-") ||
+				!strings.HasPrefix(rev.Jobs[size-1].Name, rev.Actor+"-") {
 				t.Errorf("won: %v; revision %d of %s with %d jobs", activated, rev.Number, rev.Actor, len(rev.Jobs))
 			}
 		}

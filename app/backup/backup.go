@@ -124,11 +124,11 @@ func (b *Backups) Restore(
 	if b.FileSettings != nil {
 		settings = b.FileSettings()
 	}
-	about, totals, err := receiveBackup(r, &spoolFile{File: file, freeSpace: b.OwnRoom},
-		func(stateParts [][]byte) (err error) {
-			preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
-			return err
-		})
+	spool := &spoolFile{File: file, freeSpace: b.OwnRoom}
+	about, totals, err := receiveBackup(r, spool, func(stateParts [][]byte) (err error) {
+		preview, err = fsm.PreviewBackup(stateParts, settings, b.Wall().UnixMilli())
+		return err
+	})
 	if err != nil {
 		return api.Restored{}, err
 	}

@@ -77,7 +77,7 @@ func (c *Committer) Vet(p Program) (reason string) {
 func (c *Committer) proposeFirstUse(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
-	// This happens in a build that leaves out some of the commands in its source.
+	// A build can be restricted to fewer commands than its source defines.
 	if !fsm.Known().Covers(cmd.Code()) {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
@@ -88,7 +88,7 @@ func (c *Committer) proposeFirstUse(
 	return result, err
 }
 
-// ProposeTo is like Propose, for a caller that is already inside HoldMembers and passes the members that it got there.
+// ProposeTo is like Propose, for use inside a HoldMembers callback. members is the list that the callback received.
 func (c *Committer) ProposeTo(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
@@ -121,9 +121,8 @@ func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, co
 func newTooOldError(node, version, feature string) error {
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "node %s (%s) doesn't know %s yet: upgrade it first",
 		node, cmp.Or(version, "version unknown"), feature).
-		WithHint(
-			"spctl cluster status shows the versions; remove a node that is gone for good with: "+
-				"spctl cluster remove %s", node)
+		WithHint("spctl cluster status shows the versions; "+
+			"remove a node that is gone for good with: spctl cluster remove %s", node)
 	e.Err = ErrTooOld
 	return e
 }

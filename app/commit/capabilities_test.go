@@ -57,8 +57,8 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if message := newTooOldError("sp-3", "1.3.2",
-		CommandName(fsm.CodePutToken)).Error(); !strings.Contains(string(page), message) {
+	message := newTooOldError("sp-3", "1.3.2", CommandName(fsm.CodePutToken)).Error()
+	if !strings.Contains(string(page), message) {
 		t.Errorf("docs/changes.md lacks: %s", message)
 	}
 }

@@ -113,8 +113,8 @@ func (c *Connections) Run(ctx context.Context) error {
 // These are the message and hint that users see when the settings select Salt but no master is available.
 const (
 	NoMaster     = "no Salt connection: no node runs on a Salt master and no endpoint is given"
-	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: " +
-		"local in saltpeter_config to simulate the machines on this host"
+	NoMasterHint = "start a node on a Salt master, set salt_api in saltpeter_config, " +
+		"or set launcher: local in saltpeter_config to simulate the machines on this host"
 )
 
 // Keys yields the public keys that the masters have accepted for a machine. See wsgateway.ReadKeys.

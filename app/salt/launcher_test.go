@@ -10,8 +10,8 @@ import (
 
 // Job definitions that were activated earlier may still require the wrapper of the Python Saltpeter.
 func TestResolveRejectsDirectStart(t *testing.T) {
-	_, err := saltLauncher{}.Resolve(t.Context(), saltpeter.Job{UseWrapper: true, Start: saltpeter.StartDirect}, nil,
-		false)
+	job := saltpeter.Job{UseWrapper: true, Start: saltpeter.StartDirect}
+	_, err := saltLauncher{}.Resolve(t.Context(), job, nil, false)
 	if !errors.Is(err, errDirectStartUnsupported) {
 		t.Error(err)
 	}

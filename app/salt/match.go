@@ -117,9 +117,8 @@ func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) e
 	case errors.Is(err, saltclient.ErrExpression):
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s",
 			result.TargetType, strings.Join(result.Targets, ","), health.OneLine(err)).
-			WithHint(
-				"correct the job's targets or target_type; nodegroups and range servers are defined in the master's " +
-					"configuration")
+			WithHint("correct the job's targets or target_type; " +
+				"nodegroups and range servers are defined in the master's configuration")
 	case err != nil && ctx.Err() == nil:
 		return noMasterError(health.OneLine(err))
 	case err != nil:
