@@ -24,11 +24,11 @@ var benchCases = []struct{ name, expr, zone string }{
 // benchStart is 2026-11-23 05:00:00 UTC.
 const benchStart = 1795410000
 
-// BenchmarkNextUnix steps from one due instant to the next, as the scheduler does.
+// BenchmarkNextUnix steps from one scheduled time to the next, as the scheduler does.
 func BenchmarkNextUnix(b *testing.B) {
 	for _, c := range benchCases {
 		b.Run(c.name, func(b *testing.B) {
-			s := mustCompile(b, c.expr, Options{Location: mustZone(b, c.zone)})
+			s := mustCompile(b, c.expr, Options{Location: mustLoadLocation(b, c.zone)})
 			b.ReportAllocs()
 			at := int64(benchStart)
 			for b.Loop() {
@@ -42,7 +42,7 @@ func BenchmarkNextUnix(b *testing.B) {
 	}
 }
 
-// BenchmarkNever asks for what never comes.
+// BenchmarkNever measures NextUnix for schedules that are never due again.
 func BenchmarkNever(b *testing.B) {
 	for _, expr := range []string{"0 0 0 30 2 * *", "* * * * * * 2020"} {
 		b.Run(expr, func(b *testing.B) {
@@ -56,12 +56,12 @@ func BenchmarkNever(b *testing.B) {
 	}
 }
 
-// BenchmarkDue asks second by second.
+// BenchmarkDue calls Due for consecutive seconds.
 func BenchmarkDue(b *testing.B) {
 	for _, c := range benchCases[:3] {
 		for _, zone := range []string{"UTC", "Europe/Bucharest"} {
 			b.Run(c.name+"/"+zone, func(b *testing.B) {
-				s := mustCompile(b, c.expr, Options{Location: mustZone(b, zone)})
+				s := mustCompile(b, c.expr, Options{Location: mustLoadLocation(b, zone)})
 				b.ReportAllocs()
 				at := int64(benchStart)
 				for b.Loop() {
@@ -73,11 +73,11 @@ func BenchmarkDue(b *testing.B) {
 	}
 }
 
-// BenchmarkCompile compiles what a file of jobs holds.
+// BenchmarkCompile compiles expressions that are typical of job files.
 func BenchmarkCompile(b *testing.B) {
 	for _, expr := range []string{"0 0 2 * * * *", "*/10 * * * * * *", "0 0,30 8-18/2 1-7 jan-jun 1-5 2026-2030", "0 0 0 15W * * *"} {
 		b.Run(expr, func(b *testing.B) {
-			f, _ := seven(expr)
+			f, _ := splitSevenFields(expr)
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, err := Compile(f, Options{Location: time.UTC}); err != nil {

@@ -8,125 +8,129 @@ import (
 	"github.com/adhocore/gronx"
 )
 
-// fill makes the bit sets.
-func (s *Schedule) fill(items [7][]item, or bool) Errors {
-	s.sec = values(&specs[0], items[0])[0]
-	s.min = values(&specs[1], items[1])[0]
-	s.hour = uint32(values(&specs[2], items[2])[0])
-	s.mon = uint16(values(&specs[4], items[4])[0] << 1)
-	s.years = values(&specs[6], items[6])
-	or = s.eitherDay(or)
+// buildBitSets compiles the parsed fields into the schedule's bit sets, and validates the items with gronx.
+func (s *Schedule) buildBitSets(items [7][]item, or bool) Errors {
+	s.sec = valueBits(&fieldSpecs[0], items[0])[0]
+	s.min = valueBits(&fieldSpecs[1], items[1])[0]
+	s.hour = uint32(valueBits(&fieldSpecs[2], items[2])[0])
+	s.mon = uint16(valueBits(&fieldSpecs[4], items[4])[0] << 1)
+	s.years = valueBits(&fieldSpecs[6], items[6])
+	or = s.matchesEitherDay(or)
 	for i := range s.days {
-		for first := range s.days[i] {
-			s.days[i][first] = together(days(items[posDom], false, 28+i, first, 0), days(items[posDow], true, 28+i, first, 0), or)
+		for firstWeekday := range s.days[i] {
+			s.days[i][firstWeekday] = combineDays(dayBits(items[posDom], false, 28+i, firstWeekday, 0), dayBits(items[posDow], true, 28+i, firstWeekday, 0), or)
 		}
 	}
-	return readByGronx(items)
+	return validateWithGronx(items)
 }
 
-// eitherDay reports whether a day of the month or one of the week suffices.
-func (s *Schedule) eitherDay(or bool) bool {
-	return or && !isStar(s.fields.Dom) && !isStar(s.fields.Dow)
+// matchesEitherDay reports whether a day needs to match only one of the dom and dow fields. or is Options.Or.
+func (s *Schedule) matchesEitherDay(or bool) bool {
+	return or && !startsWithWildcard(s.fields.Dom) && !startsWithWildcard(s.fields.Dow)
 }
 
-// values returns the matching values of a field other than the days, as bits from the field's minimum.
-func values(f *spec, items []item) (set [3]uint64) {
+// valueBits returns the values that match items as a bit set, in which bit 0 is the field's minimum. It is not used for
+// the dom and dow fields.
+func valueBits(spec *fieldSpec, items []item) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {
-			it.lo, it.hi, it.step = f.min, f.max, 1
+			it.lo, it.hi, it.step = spec.min, spec.max, 1
 		}
 		for v := it.lo; v <= it.hi; v += it.step {
-			bit := v - f.min
+			bit := v - spec.min
 			set[bit>>6] |= 1 << (bit & 63)
 		}
 	}
 	return set
 }
 
-// days returns the matching days of a month, as bits, by its length and the weekday of its first day. Those in off are no working days.
-func days(items []item, weekdays bool, length, first int, off uint32) (set uint32) {
-	all := uint32(1<<(length+1) - 2)
+// dayBits returns the days of a month that match items as a bit set, in which bit d is day d. The month is described by
+// its length and the weekday of its first day. Days in the bit set excluded do not count as working days.
+func dayBits(items []item, isDow bool, monthLength, firstWeekday int, excluded uint32) (set uint32) {
+	monthMask := uint32(1<<(monthLength+1) - 2)
 	for _, it := range items {
 		switch it.kind {
 		case kindAny:
-			set |= all
+			set |= monthMask
 		case kindSpan:
 			for v := it.lo; v <= it.hi; v += it.step {
-				if weekdays {
-					set |= everyWeek << firstOn(v, first)
+				if isDow {
+					set |= everyWeekBits << firstDayOnWeekday(v, firstWeekday)
 				} else {
 					set |= 1 << v
 				}
 			}
 		case kindLast:
-			set |= 1 << length
-		case kindBefore:
-			set |= (1<<(length-it.lo+1) - 1) &^ (1<<(length-it.hi) - 1)
-		case kindNearest:
-			set |= 1 << nearest(it.lo, length, first, off)
-		case kindLastWorking:
-			set |= 1 << lastWorking(length, first, off)
+			set |= 1 << monthLength
+		case kindBeforeLast:
+			set |= (1<<(monthLength-it.lo+1) - 1) &^ (1<<(monthLength-it.hi) - 1)
+		case kindNearestWorkday:
+			set |= 1 << nearestWorkday(it.lo, monthLength, firstWeekday, excluded)
+		case kindLastWorkday:
+			set |= 1 << lastWorkday(monthLength, firstWeekday, excluded)
 		case kindLastDow:
 			for v := it.lo; v <= it.hi; v++ {
-				day := firstOn(v, first)
-				set |= 1 << (day + (length-day)/7*7)
+				day := firstDayOnWeekday(v, firstWeekday)
+				set |= 1 << (day + (monthLength-day)/7*7)
 			}
-		case kindNth:
-			set |= 1 << (firstOn(it.lo, first) + 7*(it.hi-1))
+		case kindNthDow:
+			set |= 1 << (firstDayOnWeekday(it.lo, firstWeekday) + 7*(it.hi-1))
 		}
 	}
-	return set & all
+	return set & monthMask
 }
 
-// everyWeek has the days that are whole weeks after day 0.
-const everyWeek = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
+// everyWeekBits is the bit set of day 0 and the days that are whole weeks after it.
+const everyWeekBits = 1 | 1<<7 | 1<<14 | 1<<21 | 1<<28
 
-// firstOn gives the first day of a month on a weekday.
-func firstOn(weekday, first int) int { return 1 + (weekday-first+7)%7 }
+// firstDayOnWeekday returns the first day of a month that falls on weekday. The month starts on firstWeekday.
+func firstDayOnWeekday(weekday, firstWeekday int) int { return 1 + (weekday-firstWeekday+7)%7 }
 
-// nearest gives the working day next to a day, in the same month, the earlier of two; 0 where the month has no such day.
-func nearest(day, length, first int, off uint32) int {
-	if day > length {
+// nearestWorkday returns the working day in the same month that is closest to day, preferring the earlier of two. It
+// returns 0 if the month is shorter than day or has no working day.
+func nearestWorkday(day, monthLength, firstWeekday int, excluded uint32) int {
+	if day > monthLength {
 		return 0
 	}
-	for away := range length {
-		if works(day-away, length, first, off) {
-			return day - away
+	for distance := range monthLength {
+		if isWorkday(day-distance, monthLength, firstWeekday, excluded) {
+			return day - distance
 		}
-		if works(day+away, length, first, off) {
-			return day + away
+		if isWorkday(day+distance, monthLength, firstWeekday, excluded) {
+			return day + distance
 		}
 	}
 	return 0
 }
 
-// lastWorking gives the last working day of a month; 0 where it has none.
-func lastWorking(length, first int, off uint32) int {
-	day := length
-	for day > 0 && !works(day, length, first, off) {
+// lastWorkday returns the last working day of a month, or 0 if there is none.
+func lastWorkday(monthLength, firstWeekday int, excluded uint32) int {
+	day := monthLength
+	for day > 0 && !isWorkday(day, monthLength, firstWeekday, excluded) {
 		day--
 	}
 	return day
 }
 
-// works reports whether a day of the month is one from Monday to Friday, and none of those in off.
-func works(day, length, first int, off uint32) bool {
-	w := (first + day - 1 + 7) % 7
-	return day >= 1 && day <= length && w > 0 && w < 6 && off>>day&1 == 0
+// isWorkday reports whether day is in the month, falls on Monday to Friday, and is not in the bit set excluded.
+func isWorkday(day, monthLength, firstWeekday int, excluded uint32) bool {
+	dow := (firstWeekday + day - 1 + 7) % 7
+	return day >= 1 && day <= monthLength && dow > 0 && dow < 6 && excluded>>day&1 == 0
 }
 
-// readByGronx has gronx read each item too, but Zn and LW, which it doesn't know: what two programs read differently is no schedule to rely on. It is
-// asked item by item, since in a list it leaves unread what follows the first that is due.
-func readByGronx(items [7][]item) (errs Errors) {
-	var g gronx.SegmentChecker
-	g.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
+// validateWithGronx checks that gronx also accepts each item, because a schedule that two parsers read differently is
+// not reliable. It skips Zn and LW, which gronx does not support. Items are checked one at a time, because gronx stops
+// parsing a list at the first item that is due.
+func validateWithGronx(items [7][]item) (errs Errors) {
+	var checker gronx.SegmentChecker
+	checker.SetRef(time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC))
 	for pos, list := range items {
 		for _, it := range list {
-			if it.kind == kindBefore || it.kind == kindLastWorking {
+			if it.kind == kindBeforeLast || it.kind == kindLastWorkday {
 				continue
 			}
-			if _, err := g.CheckDue(it.gronx(), pos); err != nil {
-				errs = append(errs, FieldError{Field: specs[pos].name, Offset: it.offset, Len: len(it.text), Text: it.text,
+			if _, err := checker.CheckDue(it.gronxSyntax(), pos); err != nil {
+				errs = append(errs, FieldError{Field: fieldSpecs[pos].name, Offset: it.offset, Len: len(it.text), Text: it.text,
 					Msg: "the meaning is unclear: " + err.Error(), Hint: "write the values as a list"})
 			}
 		}
@@ -134,21 +138,23 @@ func readByGronx(items [7][]item) (errs Errors) {
 	return errs
 }
 
-// gronx writes an item in gronx's words: a span always with both ends, since there `N/step` has no end.
-func (it item) gronx() string {
+// gronxSyntax formats the item for gronx. A span is always written with both ends, because `N/step` has no upper bound
+// in gronx.
+func (it item) gronxSyntax() string {
 	switch {
 	case it.kind == kindAny:
 		return "*"
 	case it.kind == kindLast:
 		return "L"
-	case it.kind == kindNearest:
+	case it.kind == kindNearestWorkday:
 		return strconv.Itoa(it.lo) + "W"
-	case it.kind == kindNth:
+	case it.kind == kindNthDow:
 		return fmt.Sprintf("%d#%d", it.lo, it.hi)
-	case it.kind == kindLastDow: // a range of them is one per day there
+	case it.kind == kindLastDow:
+		// gronx has no range form, so check only the first weekday.
 		return strconv.Itoa(it.lo) + "L"
 	case it.lo == it.hi:
 		return strconv.Itoa(it.lo)
 	}
-	return withStep(part(it.lo, it.hi), it.step)
+	return withStep(formatRange(it.lo, it.hi), it.step)
 }

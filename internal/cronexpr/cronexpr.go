@@ -1,13 +1,15 @@
-// Package cronexpr turns a schedule's texts into a compiled matcher and finds the instants at which it is due.
+// Package cronexpr compiles cron schedules and finds the times at which they are due.
 //
-// Its own strict grammar decides what is accepted and says what to write instead of what is not; gronx has to read each item too, and the
-// tests hold the meaning of every item against gronx's. The result is bit sets: finding the next instant is a few bit scans, without
-// allocation.
+// [Parse] compiles a cron expression, [Compile] compiles separate [Fields], and [Of] compiles the schedule of a job.
+// Each returns a [Schedule]. The package has its own strict grammar, and its errors suggest what to write instead. The
+// gronx library must accept the items too, and the tests compare their meaning with gronx's. A compiled schedule
+// consists of bit sets, so finding the next time takes a few bit scans and no allocation.
 //
-// The package starts no goroutine and reads no clock. A Schedule is safe for concurrent use, and every answer is a pure function
-// of (texts, options, instant): the one thing inside that changes is a memo of the last looked-up stretch of the time zone.
+// The package starts no goroutines and does not read the clock. A Schedule is safe for concurrent use, and every result
+// is a pure function of the fields, the options and the given time. Its only mutable state is a cache of the most
+// recent time zone lookup.
 //
-// Invariants: Next(t) is after t; Due(Next(t)) holds; nothing between t and Next(t) is due.
+// For every time t, Next(t) is after t, the schedule is due at Next(t), and it is not due at any time in between.
 package cronexpr
 
 import (
@@ -17,23 +19,26 @@ import (
 	"time"
 )
 
-// Fields is a schedule as its seven texts, in the order of the short form. An empty Sec means "0" and an empty Year "*"; the
-// others are required.
+// Fields holds the text of a schedule's seven fields, in the order of a cron expression. An empty Sec means "0" and an
+// empty Year means "*". The other fields are required.
 type Fields struct{ Sec, Min, Hour, Dom, Mon, Dow, Year string }
 
-// Options says how the texts are to be read.
+// Options controls how a schedule's fields are interpreted.
 type Options struct {
-	// Location is the zone of the wall clock that the fields speak of; nil is UTC.
+	// Location is the time zone in which the fields are evaluated. Nil means UTC.
 	Location *time.Location
-	// Or is `day_match: or`: where dom and dow are both restricted, either suffices. As in Vixie's cron, a field whose text
-	// begins with `*` (or `?`) does not count as restricted, so `*/2` is still ANDed.
+	// Or corresponds to `day_match: or`. If dom and dow are both restricted, a day needs to match only one of them. As
+	// in Vixie cron, a field that starts with `*` (or `?`) does not count as restricted, so `*/2` is still ANDed.
 	Or bool
-	// And is `day_match: and` said in so many words. Both day fields are ANDed without it too, but then with a warning, and
-	// Parse refuses the ambiguous forms. Or wins where both are set.
+	// And corresponds to an explicit `day_match: and`. The day fields are ANDed by default too, but if both are
+	// restricted, Compile then adds a warning and Parse rejects expressions with five or six fields. Or takes
+	// precedence over And.
 	And bool
-	// Every keeps only each nth day, week or month of the schedule's days: `2 weeks from 2026-01-10`. Weeks begin on Monday.
+	// Every limits the schedule to every nth day, week or month, as in `2 weeks from 2026-01-10`. Weeks start on
+	// Monday.
 	Every string
-	// Except are Dates on which the schedule is not due. They are no working days for W either.
+	// Except lists the days on which the schedule is not due, in the syntax of Dates. These days also do not count as
+	// working days for W.
 	Except string
 }
 
@@ -42,24 +47,26 @@ type Schedule struct {
 	sec, min uint64
 	hour     uint32
 	mon      uint16
-	years    [3]uint64    // bit y-minYear
-	days     [4][7]uint32 // by length of the month less 28 and weekday of its 1st: bit d set where day d matches
+	years    [3]uint64 // bit y-minYear is set if year y matches
+	// days is indexed by the month's length minus 28 and by the weekday of its first day. Bit d is set if day d
+	// matches.
+	days [4][7]uint32
 
-	only *only // nil = all these days
+	filter *dayFilter // nil if neither Options.Every nor Options.Except is set
 
-	firstOfDay int64 // seconds from midnight to the first matching time of day
-	last       int64 // wall seconds of the end of the last matching day; negative where there is none
+	firstTimeOfDay int64 // seconds from midnight to the first matching time of day
+	lastWallSecond int64 // last wall second of the last matching day, or negative if no day matches
 
-	loc    *time.Location
-	steady bool                    // the zone's offset never changes after 1969 and is offset
-	offset int64                   // seconds east of UTC
-	fixed  bool                    // a fixed job: see stretch
-	memo   atomic.Pointer[stretch] // the stretch of the last miss, only to save the look-up
+	loc            *time.Location
+	constantOffset bool                       // the zone's UTC offset never changes after 1969
+	offset         int64                      // seconds east of UTC, used if constantOffset is set
+	fixedTime      bool                       // this is a fixed-time schedule (see zonePeriod)
+	cachedPeriod   atomic.Pointer[zonePeriod] // result of the most recent zone lookup
 
-	fields   Fields
-	words    string
-	warnings []string
-	err      error // of one that is never due because it can't be compiled
+	fields      Fields
+	description string
+	warnings    []string
+	err         error // why compilation failed; such a schedule is never due
 }
 
 const (
@@ -69,34 +76,34 @@ const (
 	daySeconds = 24 * 60 * 60
 )
 
-// Compile compiles a schedule given as separate fields. The error is of type Errors and names every problem of every field; the
-// offsets in it count from the beginning of the field's text.
-func Compile(f Fields, o Options) (*Schedule, error) {
-	f.Sec, f.Year = cmp.Or(f.Sec, "0"), cmp.Or(f.Year, "*")
-	parsed, errs := parseFields(f)
+// Compile compiles a schedule that is given as separate fields. The error is of type Errors and lists every problem in
+// every field. Its offsets are relative to the start of each field's text.
+func Compile(fields Fields, opts Options) (*Schedule, error) {
+	fields.Sec, fields.Year = cmp.Or(fields.Sec, "0"), cmp.Or(fields.Year, "*")
+	parsed, errs := parseFields(fields)
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	s := &Schedule{fields: f, fixed: !isInterval(f)}
-	if errs := s.fill(parsed, o.Or); len(errs) > 0 {
+	s := &Schedule{fields: fields, fixedTime: !isIntervalSchedule(fields)}
+	if errs := s.buildBitSets(parsed, opts.Or); len(errs) > 0 {
 		return nil, errs
 	}
-	if errs := s.keepOnly(parsed, o); len(errs) > 0 {
+	if errs := s.compileDayFilter(parsed, opts); len(errs) > 0 {
 		return nil, errs
 	}
-	if !o.Or && !o.And && ambiguousDays(f) {
+	if !opts.Or && !opts.And && hasAmbiguousDays(fields) {
 		s.warnings = append(s.warnings, "dom and dow are both restricted: the job runs only on days that match both "+
 			"(write day_match: and to say so, or day_match: or for days that match either)")
 	}
-	s.setZone(o.Location)
-	s.firstOfDay = int64(s.nextOfDay(0))
-	s.last = s.lastWall()
-	s.words = s.inWords()
+	s.setZone(opts.Location)
+	s.firstTimeOfDay = int64(s.nextTimeOfDay(0))
+	s.lastWallSecond = s.findLastWallSecond()
+	s.description = s.describe()
 	return s, nil
 }
 
-// Next returns the first instant after the given one at which the schedule is due, as a whole second in the schedule's zone. It
-// returns false where there is none.
+// Next returns the first time after the given time at which the schedule is due, as a whole second in the schedule's
+// time zone. It returns false if there is no such time.
 func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	unix, ok := s.NextUnix(after.Unix())
 	if !ok {
@@ -105,23 +112,24 @@ func (s *Schedule) Next(after time.Time) (time.Time, bool) {
 	return time.Unix(unix, 0).In(s.loc), true
 }
 
-// Never reports whether the schedule is not due any more at any instant after the given one.
+// Never reports whether the schedule is never due after the given time.
 func (s *Schedule) Never(after time.Time) bool {
 	_, ok := s.NextUnix(after.Unix())
 	return !ok
 }
 
-// Warnings returns what is valid but probably not meant, as texts for people. The caller must not change the slice.
+// Warnings returns messages for the user about parts of the schedule that are valid but probably unintended. The caller
+// must not modify the slice.
 func (s *Schedule) Warnings() []string { return s.warnings }
 
-// Fields returns the texts that the schedule was compiled from, with the defaults of Sec and Year filled in.
+// Fields returns the fields that the schedule was compiled from, with the defaults for Sec and Year filled in.
 func (s *Schedule) Fields() Fields { return s.fields }
 
-// Location returns the zone that the schedule is evaluated in.
+// Location returns the time zone in which the schedule is evaluated.
 func (s *Schedule) Location() *time.Location { return s.loc }
 
 func (s *Schedule) setZone(loc *time.Location) {
 	s.loc = cmp.Or(loc, time.UTC)
-	first := stretchAt(s.loc, -maxSwing)
-	s.steady, s.offset = first.end == math.MaxInt64, first.offset
+	first := zonePeriodAt(s.loc, -maxOffsetDiff)
+	s.constantOffset, s.offset = first.end == math.MaxInt64, first.offset
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Dates are named lists of days, such as a calendar of holidays, in one text: `holidays(25 dec,2027-03-26),2026-12-24`. What stands outside of
-// brackets has no name.
+// Dates is a set of named lists of days, such as holiday calendars. It is parsed from text such as `holidays(25
+// dec,2027-03-26),2026-12-24`. Days outside parentheses belong to no named list.
 type Dates struct {
-	lists  []dateList
-	months daySet // the days of all lists
+	lists   []dateList
+	allDays daySet // union of all lists
 }
 
 type dateList struct {
@@ -24,37 +24,39 @@ type dateList struct {
 	packed []*daySet // see FormatSpans
 }
 
-// dateItem is a span of days, in one year or in each.
+// dateItem is a span of days that occurs either once or every year.
 type dateItem struct {
 	from, to int64 // days since 1970-01-01
-	yearly   bool  // then from and to are yearDays
-	first    yearDay
-	last     yearDay
+	yearly   bool  // if set, first and last are used instead of from and to
+	first    annualDay
+	last     annualDay
 	wraps    bool // last is in the year after first
 }
 
-// yearDay is a day of each year: `25 dec`, `4th thu nov` or `last mon may`.
-type yearDay struct {
+// annualDay is a day that recurs every year, such as `25 dec`, `4th thu nov` or `last mon may`.
+type annualDay struct {
 	month, day int
-	nth        int // of the weekday day; 0 = day is a day of the month, 5 = the last
+	// nth is 0 if day is a day of the month. Otherwise day is a weekday, and nth selects its first to fourth occurrence
+	// in the month, or the last if nth is 5.
+	nth int
 }
 
-// DateForms says how days are written.
+// DateForms is the hint that shows users how to write dates.
 const DateForms = `write such as 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th thu nov`
 
-// ParseDate reads one item of a list of days and gives it as Dates has it.
+// ParseDate parses one item of a list of days and returns it in the canonical form that Dates uses.
 func ParseDate(text string) (string, error) {
-	it, err := parseDate(text)
+	it, err := parseDateItem(text)
 	if err != nil {
 		return "", err
 	}
 	return it.String(), nil
 }
 
-// ParseDates reads the text of Dates.
+// ParseDates parses text in the syntax described for Dates.
 func ParseDates(text string) (*Dates, error) {
-	if strings.Count(text, packedPrefix) > maxPacked {
-		return nil, fmt.Errorf("has more than %d large calendar files", maxPacked)
+	if strings.Count(text, packedPrefix) > maxPackedSets {
+		return nil, fmt.Errorf("has more than %d large calendar files", maxPackedSets)
 	}
 	d := &Dates{}
 	for rest := text; rest != ""; {
@@ -62,35 +64,35 @@ func ParseDates(text string) (*Dates, error) {
 		if end >= 0 && rest[end] == '(' {
 			inner, after, closed := strings.Cut(rest[end+1:], ")")
 			if !closed || after != "" && after[0] != ',' {
-				return nil, fmt.Errorf("%q has an open bracket", shown(rest))
+				return nil, fmt.Errorf("%q has an open bracket", truncateText(rest))
 			}
-			if err := d.add(rest[:end], inner); err != nil {
+			if err := d.addList(rest[:end], inner); err != nil {
 				return nil, err
 			}
 			rest = strings.TrimPrefix(after, ",")
 			continue
 		}
-		one, after, _ := strings.Cut(rest, ",")
-		if err := d.add("", one); err != nil {
+		first, after, _ := strings.Cut(rest, ",")
+		if err := d.addList("", first); err != nil {
 			return nil, err
 		}
 		rest = after
 	}
-	for _, l := range d.lists {
-		for _, it := range l.items {
-			d.mark(it)
+	for _, list := range d.lists {
+		for _, it := range list.items {
+			d.addToAllDays(it)
 		}
-		for _, set := range l.packed {
+		for _, set := range list.packed {
 			for month, days := range set {
-				d.months[month] |= days
+				d.allDays[month] |= days
 			}
 		}
 	}
 	return d, nil
 }
 
-func (d *Dates) add(name, items string) error {
-	l := dateList{name: name}
+func (d *Dates) addList(name, items string) error {
+	list := dateList{name: name}
 	for text := range strings.SplitSeq(items, ",") {
 		if text == "" {
 			continue // an empty calendar
@@ -100,66 +102,68 @@ func (d *Dates) add(name, items string) error {
 			if err != nil {
 				return err
 			}
-			l.packed = append(l.packed, set)
+			list.packed = append(list.packed, set)
 			continue
 		}
-		it, err := parseDate(text)
+		it, err := parseDateItem(text)
 		if err != nil {
 			return err
 		}
-		l.items = append(l.items, it)
+		list.items = append(list.items, it)
 	}
-	d.lists = append(d.lists, l)
+	d.lists = append(d.lists, list)
 	return nil
 }
 
-func (d *Dates) mark(it dateItem) {
+func (d *Dates) addToAllDays(it dateItem) {
 	if !it.yearly {
-		d.months.addSpan(it.from, it.to)
+		d.allDays.addSpan(it.from, it.to)
 		return
 	}
 	for year := minYear - 1; year <= maxYear; year++ {
-		d.months.addSpan(it.in(year))
+		d.allDays.addSpan(it.spanIn(year))
 	}
 }
 
-// On names what has a day: a list, or the day itself where it is in none. It is empty where nothing has it.
+// On returns the name of the first list that contains the given day. If the day matches an item outside any named list,
+// On returns the text of that item. It returns "" if nothing matches.
 func (d *Dates) On(year, month, day int) string {
-	at := daysBefore(year, month) + int64(day) - 1
-	for _, l := range d.lists {
-		if slices.ContainsFunc(l.packed, func(set *daySet) bool { return set.has(at) }) {
-			return l.name
+	epochDay := monthStartDay(year, month) + int64(day) - 1
+	for _, list := range d.lists {
+		if slices.ContainsFunc(list.packed, func(set *daySet) bool { return set.contains(epochDay) }) {
+			return list.name
 		}
-		for _, it := range l.items {
-			if it.has(at, year) {
-				return cmp.Or(l.name, it.String())
+		for _, it := range list.items {
+			if it.contains(epochDay, year) {
+				return cmp.Or(list.name, it.String())
 			}
 		}
 	}
 	return ""
 }
 
-// Names gives the names of the lists, and the days that are in none, as people write them.
+// Names returns the name of each named list, and the text of each item outside a named list.
 func (d *Dates) Names() (names []string) {
-	for _, l := range d.lists {
-		if l.name != "" {
-			names = append(names, l.name)
+	for _, list := range d.lists {
+		if list.name != "" {
+			names = append(names, list.name)
 			continue
 		}
-		for _, it := range l.items {
+		for _, it := range list.items {
 			names = append(names, it.String())
 		}
 	}
 	return names
 }
 
-// has reports whether the item has a day, which lies in a year. A span may have begun in the year before.
-func (it dateItem) has(day int64, year int) bool {
+// contains reports whether the item includes day, which counts from 1970-01-01 and falls in year. A yearly span may
+// have started in the previous year.
+func (it dateItem) contains(day int64, year int) bool {
 	if !it.yearly {
 		return it.from <= day && day <= it.to
 	}
 	for _, y := range [...]int{year - 1, year} {
-		if from, to := it.in(y); from <= day && day <= to {
+		if from, to := it.spanIn(y); from <= day && day <= to {
 			return true
 		}
 	}
@@ -167,7 +171,7 @@ func (it dateItem) has(day int64, year int) bool {
 }
 
 func (it dateItem) String() string {
-	from, to := showDate(it.from), showDate(it.to)
+	from, to := formatDate(it.from), formatDate(it.to)
 	if it.yearly {
 		from, to = it.first.String(), it.last.String()
 	}
@@ -177,7 +181,7 @@ func (it dateItem) String() string {
 	return from + ".." + to
 }
 
-func (y yearDay) String() string {
+func (y annualDay) String() string {
 	if y.month == 0 {
 		return ""
 	}
@@ -188,12 +192,13 @@ func (y yearDay) String() string {
 	return fmt.Sprintf("%s %s %s", ordinals[y.nth-1], dayNames[y.day], month)
 }
 
-// ordinals count weekdays in a month. A fifth is the last, where there is one; people who mean it write last.
+// ordinals names the occurrences of a weekday in a month. There is no "5th", because a fifth occurrence is always the
+// last and users write "last" for it.
 var ordinals = []string{"1st", "2nd", "3rd", "4th", "last"}
 
-func showDate(day int64) string { return time.Unix(day*daySeconds, 0).UTC().Format(time.DateOnly) }
+func formatDate(day int64) string { return time.Unix(day*daySeconds, 0).UTC().Format(time.DateOnly) }
 
-func parseDate(text string) (it dateItem, err error) {
+func parseDateItem(text string) (it dateItem, err error) {
 	from, to, isSpan := strings.Cut(text, "..")
 	if !isSpan {
 		to = from
@@ -202,15 +207,15 @@ func parseDate(text string) (it dateItem, err error) {
 	toDay, toErr := parseDay(to)
 	if fromErr == nil && toErr == nil {
 		it.from, it.to = fromDay, toDay
-		return it, ordered(it.from <= it.to, text)
+		return it, checkOrdered(it.from <= it.to, text)
 	}
-	first, firstOK := parseYearDay(from)
-	last, lastOK := parseYearDay(to)
+	first, firstOK := parseAnnualDay(from)
+	last, lastOK := parseAnnualDay(to)
 	switch {
 	case firstOK && lastOK:
 		return newYearlySpan(first, last), nil
 	case fromErr == nil && lastOK || toErr == nil && firstOK:
-		return it, fmt.Errorf("%q has a year at one end only", shown(text))
+		return it, fmt.Errorf("%q has a year at one end only", truncateText(text))
 	case fromErr == nil:
 		return it, toErr
 	default:
@@ -218,226 +223,232 @@ func parseDate(text string) (it dateItem, err error) {
 	}
 }
 
-func ordered(ok bool, text string) error {
+func checkOrdered(ok bool, text string) error {
 	if ok {
 		return nil
 	}
-	return fmt.Errorf("%q ends before it begins", shown(text))
+	return fmt.Errorf("%q ends before it begins", truncateText(text))
 }
 
 func parseDay(text string) (int64, error) {
 	text = strings.TrimSpace(text)
 	t, err := time.Parse(time.DateOnly, text)
 	switch {
-	case err != nil && isDateForm(text):
+	case err != nil && looksLikeDate(text):
 		return 0, fmt.Errorf("there is no day %s", text)
 	case err != nil:
-		return 0, fmt.Errorf("%q is no date", shown(text))
+		return 0, fmt.Errorf("%q is no date", truncateText(text))
 	case t.Year() < minYear || t.Year() > maxYear:
 		return 0, fmt.Errorf("%s is not between %d and %d", text, minYear, maxYear)
 	}
 	return t.Unix() / daySeconds, nil
 }
 
-// isDateForm reports whether a text has the form of a date, right or wrong.
-func isDateForm(text string) bool {
+// looksLikeDate reports whether text has the form YYYY-MM-DD, even if that date does not exist.
+func looksLikeDate(text string) bool {
 	return len(text) == len(time.DateOnly) && text[4] == '-' && text[7] == '-' && strings.Trim(text, "0123456789-") == ""
 }
 
-// parseYearDay reads `25 dec`, `dec 25`, `4th thu nov` and `last mon may`, also with whole names.
-func parseYearDay(text string) (y yearDay, ok bool) {
-	words := strings.Fields(strings.ToLower(text))
-	month := slices.IndexFunc(words, func(w string) bool { return nameOf(monthNames, w) >= 0 })
-	if month < 0 {
+// parseAnnualDay parses forms such as `25 dec`, `dec 25`, `4th thu nov` and `last mon may`. Names may also be written
+// in full.
+func parseAnnualDay(text string) (y annualDay, ok bool) {
+	tokens := strings.Fields(strings.ToLower(text))
+	monthPos := slices.IndexFunc(tokens, func(w string) bool { return indexOfName(monthNames, w) >= 0 })
+	if monthPos < 0 {
 		return y, false
 	}
-	y.month = nameOf(monthNames, words[month]) + 1
-	words = slices.Delete(words, month, month+1)
-	switch len(words) {
+	y.month = indexOfName(monthNames, tokens[monthPos]) + 1
+	tokens = slices.Delete(tokens, monthPos, monthPos+1)
+	switch len(tokens) {
 	case 1:
-		n, isNumber := digits(words[0])
+		n, isNumber := parseDigits(tokens[0])
 		y.day = n
 		return y, isNumber && n >= 1 && n <= monthLen(2024, y.month)
 	case 2:
-		y.nth, y.day = slices.Index(ordinals, words[0])+1, nameOf(dayNames, words[1])
+		y.nth, y.day = slices.Index(ordinals, tokens[0])+1, indexOfName(dayNames, tokens[1])
 		return y, y.nth > 0 && y.day >= 0
 	}
 	return y, false
 }
 
-// nameOf finds a month or weekday by the first three letters of its name or by all of it; -1 if it is none.
-func nameOf(names []string, word string) int {
-	if len(word) < 3 {
+// indexOfName returns the index in names of the month or weekday that token names, either by its first three letters or
+// in full. It returns -1 if there is no match.
+func indexOfName(names []string, token string) int {
+	if len(token) < 3 {
 		return -1
 	}
-	if i := slices.Index(names, word[:3]); i >= 0 && (len(word) == 3 || word == fullName(names, i)) {
+	if i := slices.Index(names, token[:3]); i >= 0 && (len(token) == 3 || token == fullName(names, i)) {
 		return i
 	}
 	return -1
 }
 
-// rhythm keeps the days of each nth day, week or month from a date on.
-type rhythm struct {
+// recurrence selects every nth day, week or month, counting from a start date.
+type recurrence struct {
 	n    int
-	unit string // days, weeks, months
-	from int64  // days since 1970-01-01
+	unit string // "days", "weeks" or "months"
+	from int64  // start date, in days since 1970-01-01
 }
 
-const everyForms = `write such as 2 weeks from 2026-01-10`
+const everyHint = `write such as 2 weeks from 2026-01-10`
 
-// parseEvery reads `2 weeks from 2026-01-10`.
-func parseEvery(text string) (*rhythm, error) {
-	words := strings.Fields(strings.ToLower(text))
-	if len(words) < 2 {
-		return nil, fmt.Errorf("%q is no number of days, weeks or months", shown(text))
+// parseEvery parses text such as `2 weeks from 2026-01-10`.
+func parseEvery(text string) (*recurrence, error) {
+	tokens := strings.Fields(strings.ToLower(text))
+	if len(tokens) < 2 {
+		return nil, fmt.Errorf("%q is no number of days, weeks or months", truncateText(text))
 	}
-	n, ok := digits(words[0])
-	unit := strings.TrimSuffix(words[1], "s") + "s"
+	n, ok := parseDigits(tokens[0])
+	unit := strings.TrimSuffix(tokens[1], "s") + "s"
 	switch {
 	case !ok || n < 1 || !slices.Contains([]string{"days", "weeks", "months"}, unit):
-		return nil, fmt.Errorf("%q is no number of days, weeks or months", shown(text))
+		return nil, fmt.Errorf("%q is no number of days, weeks or months", truncateText(text))
 	case n > maxEvery:
 		return nil, fmt.Errorf("%s are more than %d", units.Count(n, strings.TrimSuffix(unit, "s")), maxEvery)
-	case len(words) != 4 || words[2] != "from":
-		return nil, fmt.Errorf("%q doesn't say from which date to count", shown(text))
+	case len(tokens) != 4 || tokens[2] != "from":
+		return nil, fmt.Errorf("%q doesn't say from which date to count", truncateText(text))
 	}
-	from, err := parseDay(words[3])
-	return &rhythm{n: n, unit: unit, from: from}, err
+	from, err := parseDay(tokens[3])
+	return &recurrence{n: n, unit: unit, from: from}, err
 }
 
-// maxEvery bounds the number of days, weeks or months.
+// maxEvery is the maximum number of days, weeks or months in a recurrence.
 const maxEvery = 1000
 
-func (r *rhythm) String() string {
-	return "every " + units.Count(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + showDate(r.from)
+func (r *recurrence) String() string {
+	return "every " + units.Count(r.n, strings.TrimSuffix(r.unit, "s")) + " from " + formatDate(r.from)
 }
 
-// mask gives the days of a month that the rhythm keeps, as bits.
-func (r *rhythm) mask(d date) (set uint32) {
-	start := civil(r.from)
+// dayMask returns the days of d's month that the recurrence selects, as a bit set.
+func (r *recurrence) dayMask(d date) (set uint32) {
+	start := dateFromEpochDay(r.from)
 	months := (d.year-start.year)*12 + d.month - start.month
 	if months < 0 || r.unit == "months" && months%r.n != 0 {
 		return 0
 	}
 	for day := 1; day <= 31; day++ {
-		at := d.first + int64(day) - 1
+		epochDay := d.monthStart + int64(day) - 1
 		switch {
-		case at < r.from:
+		case epochDay < r.from:
 		case r.unit == "months",
-			r.unit == "days" && (at-r.from)%int64(r.n) == 0,
-			r.unit == "weeks" && (week(at)-week(r.from))%int64(r.n) == 0:
+			r.unit == "days" && (epochDay-r.from)%int64(r.n) == 0,
+			r.unit == "weeks" && (weekNumber(epochDay)-weekNumber(r.from))%int64(r.n) == 0:
 			set |= 1 << day
 		}
 	}
 	return set
 }
 
-// week numbers the weeks, which begin on Monday, of days since 1970-01-01.
-func week(day int64) int64 { return (day + 3) / 7 }
+// weekNumber returns a consecutive number for the week that contains day, which counts from 1970-01-01. Weeks start on
+// Monday.
+func weekNumber(day int64) int64 { return (day + 3) / 7 }
 
-// only says which of a schedule's days it keeps.
-type only struct {
-	every  *rhythm
+// dayFilter restricts a schedule's days according to Options.Every and Options.Except.
+type dayFilter struct {
+	every  *recurrence
 	except *Dates
-	// items are the days of month and week where one is a working day: which it is depends on the month's exceptions.
-	items *[2][]item
-	or    bool
+	// dayItems holds the dom and dow items if dom uses W or LW, and is nil otherwise. Those items must be evaluated
+	// again for each month, because excluded days are not working days.
+	dayItems    *[2][]item
+	matchEither bool
 }
 
-// of gives the days of a month that are left of those that the fields have.
-func (o *only) of(d date, set uint32) uint32 {
-	if o.except != nil {
-		off := o.except.months[(d.year-minYear)*12+d.month-1]
-		if o.items != nil && off != 0 {
-			length, first := monthLen(d.year, d.month), weekday(d.first)
-			set = together(days(o.items[0], false, length, first, off), days(o.items[1], true, length, first, off), o.or)
+// apply returns the days of d's month that remain after filtering. set holds the days that match the schedule's fields.
+func (f *dayFilter) apply(d date, set uint32) uint32 {
+	if f.except != nil {
+		excluded := f.except.allDays[(d.year-minYear)*12+d.month-1]
+		if f.dayItems != nil && excluded != 0 {
+			length, firstWeekday := monthLen(d.year, d.month), weekday(d.monthStart)
+			set = combineDays(dayBits(f.dayItems[0], false, length, firstWeekday, excluded), dayBits(f.dayItems[1], true, length, firstWeekday, excluded), f.matchEither)
 		}
-		set &^= off
+		set &^= excluded
 	}
-	if o.every != nil && set != 0 {
-		set &= o.every.mask(d)
+	if f.every != nil && set != 0 {
+		set &= f.every.dayMask(d)
 	}
 	return set
 }
 
-// keepOnly reads which of the days are kept.
-func (s *Schedule) keepOnly(items [7][]item, o Options) (errs Errors) {
-	if o.Every == "" && o.Except == "" {
+// compileDayFilter sets s.filter from opts.Every and opts.Except.
+func (s *Schedule) compileDayFilter(items [7][]item, opts Options) (errs Errors) {
+	if opts.Every == "" && opts.Except == "" {
 		return nil
 	}
-	s.only = &only{or: s.eitherDay(o.Or)}
+	s.filter = &dayFilter{matchEither: s.matchesEitherDay(opts.Or)}
 	var err error
-	if o.Every != "" {
-		if s.only.every, err = parseEvery(o.Every); err != nil {
-			errs = append(errs, FieldError{Field: "every", Len: len(o.Every), Msg: err.Error(), Hint: everyForms})
+	if opts.Every != "" {
+		if s.filter.every, err = parseEvery(opts.Every); err != nil {
+			errs = append(errs, FieldError{Field: "every", Len: len(opts.Every), Msg: err.Error(), Hint: everyHint})
 		}
 	}
-	if o.Except != "" {
-		if s.only.except, err = sharedDates(o.Except); err != nil {
-			errs = append(errs, FieldError{Field: "except", Len: len(o.Except), Msg: err.Error(), Hint: DateForms})
+	if opts.Except != "" {
+		if s.filter.except, err = parseDatesCached(opts.Except); err != nil {
+			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateForms})
 		}
 	}
-	if slices.ContainsFunc(items[posDom], func(it item) bool { return it.kind == kindNearest || it.kind == kindLastWorking }) {
-		s.only.items = &[2][]item{items[posDom], items[posDow]}
+	if slices.ContainsFunc(items[posDom], func(it item) bool { return it.kind == kindNearestWorkday || it.kind == kindLastWorkday }) {
+		s.filter.dayItems = &[2][]item{items[posDom], items[posDow]}
 	}
 	return errs
 }
 
-func together(dom, dow uint32, or bool) uint32 {
+func combineDays(dom, dow uint32, or bool) uint32 {
 	if or {
 		return dom | dow
 	}
 	return dom & dow
 }
 
-// Except names the calendars and dates on which the schedule is not due.
+// Except returns the names of the calendars and dates on which the schedule is not due.
 func (s *Schedule) Except() []string {
-	if s.only == nil || s.only.except == nil {
+	if s.filter == nil || s.filter.except == nil {
 		return nil
 	}
-	return s.only.except.Names()
+	return s.filter.except.Names()
 }
 
-// Off says why the schedule leaves a day out that its fields have: "holidays", "every 2 weeks from 2026-01-10". It is empty where that is not so.
+// Off returns the reason why the schedule skips the day of at even though its fields match, such as "holidays" or
+// "every 2 weeks from 2026-01-10". It returns "" if the fields do not match or the day is not skipped.
 func (s *Schedule) Off(at time.Time) string {
-	if s.only == nil {
+	if s.filter == nil {
 		return ""
 	}
 	year, month, day := at.In(s.loc).Date()
-	d := date{year: year, month: int(month), day: day, first: daysBefore(year, int(month))}
+	d := date{year: year, month: int(month), day: day, monthStart: monthStartDay(year, int(month))}
 	if year < minYear || year > maxYear || s.fieldDays(d)>>day&1 == 0 || s.dayMatches(d) {
 		return ""
 	}
-	if s.only.every != nil && s.only.every.mask(d)>>day&1 == 0 { // it would not be due without the calendar either
-		return s.only.every.String()
+	// The recurrence takes precedence, because the day would be skipped even without the calendar.
+	if s.filter.every != nil && s.filter.every.dayMask(d)>>day&1 == 0 {
+		return s.filter.every.String()
 	}
-	if s.only.except != nil {
-		return s.only.except.On(year, int(month), day)
+	if s.filter.except != nil {
+		return s.filter.except.On(year, int(month), day)
 	}
 	return ""
 }
 
-// offBetween lists the days that are left out from one instant's day to another's, at most maxExplained.
-func (s *Schedule) offBetween(from, to time.Time) (list []DayOff) {
-	if s.only == nil {
+// skippedDaysBetween returns up to maxExplained skipped days between the times from and to.
+func (s *Schedule) skippedDaysBetween(from, to time.Time) (skipped []DayOff) {
+	if s.filter == nil {
 		return nil
 	}
 	last := to.In(s.loc)
-	for day := from.In(s.loc); len(list) < maxExplained && !day.After(last); day = day.AddDate(0, 0, 1) {
-		if why := s.Off(day); why != "" {
-			list = append(list, DayOff{day.Format(time.DateOnly), why})
+	for day := from.In(s.loc); len(skipped) < maxExplained && !day.After(last); day = day.AddDate(0, 0, 1) {
+		if reason := s.Off(day); reason != "" {
+			skipped = append(skipped, DayOff{day.Format(time.DateOnly), reason})
 		}
 	}
-	return list
+	return skipped
 }
 
-func (o *only) words() string {
+func (f *dayFilter) describe() string {
 	var b strings.Builder
-	if o.every != nil {
-		b.WriteString(", " + o.every.String())
+	if f.every != nil {
+		b.WriteString(", " + f.every.String())
 	}
-	if o.except != nil {
-		if names := o.except.Names(); len(names) > maxNamed {
+	if f.except != nil {
+		if names := f.except.Names(); len(names) > maxNamedExceptions {
 			b.WriteString(", except " + strconv.Itoa(len(names)) + " days")
 		} else if len(names) > 0 {
 			b.WriteString(", except " + strings.Join(names, ", "))
@@ -446,5 +457,5 @@ func (o *only) words() string {
 	return b.String()
 }
 
-// maxNamed is how many exceptions a schedule's words name.
-const maxNamed = 3
+// maxNamedExceptions is the maximum number of exceptions that a schedule's description lists by name.
+const maxNamedExceptions = 3

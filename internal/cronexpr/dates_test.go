@@ -9,14 +9,15 @@ import (
 	"time"
 )
 
-// datesFrom lists the dates on which an expression is due from a day on, without the year where that is the day's.
-func datesFrom(t *testing.T, expr string, o Options, start string, n int) string {
+// dueDates returns the first n dates, from start on, on which expr is due. The year is omitted if it is the year of
+// start.
+func dueDates(t *testing.T, expr string, opts Options, start string, n int) string {
 	t.Helper()
-	_, s, err := Parse(expr, o)
+	_, s, err := Parse(expr, opts)
 	if err != nil {
-		t.Fatalf("%s %+v: %v", expr, o, err)
+		t.Fatalf("%s %+v: %v", expr, opts, err)
 	}
-	at, list := mustTime(t, start+"T00:00:00Z").Add(-time.Second), []string(nil)
+	at, list := mustParseTime(t, start+"T00:00:00Z").Add(-time.Second), []string(nil)
 	for range n {
 		next, ok := s.Next(at)
 		if !ok {
@@ -31,13 +32,13 @@ func datesFrom(t *testing.T, expr string, o Options, start string, n int) string
 	return strings.Join(list, " ")
 }
 
-func TestDaysThatAreKept(t *testing.T) {
+func TestEveryAndExceptFilterDays(t *testing.T) {
 	for _, c := range []struct {
 		expr, every, except, start string
 		want                       string
 	}{
 		{"0 3 * * sat", "2 weeks from 2026-01-10", "", "2026-01-01", "01-10 01-24 02-07 02-21"},
-		{"0 3 * * sat,sun", "2 weeks from 2026-01-10", "", "2026-01-01", "01-10 01-11 01-24 01-25"}, // a weekend stays together
+		{"0 3 * * sat,sun", "2 weeks from 2026-01-10", "", "2026-01-01", "01-10 01-11 01-24 01-25"}, // Saturday and Sunday are in the same week
 		{"0 3 * * sat", "2 weeks from 2026-01-10", "2026-01-24", "2026-01-01", "01-10 02-07 02-21 03-07"},
 		{"0 3 * * *", "3 days from 2026-02-27", "", "2026-01-01", "02-27 03-02 03-05 03-08"},
 		{"0 3 1 * *", "3 months from 2025-12-24", "", "2026-01-01", "03-01 06-01 09-01 12-01"},
@@ -58,31 +59,32 @@ func TestDaysThatAreKept(t *testing.T) {
 		if strings.Count(c.want, " ") == 1 {
 			n = 2
 		}
-		if got := datesFrom(t, c.expr, Options{Every: c.every, Except: c.except}, c.start, n); got != c.want {
+		if got := dueDates(t, c.expr, Options{Every: c.every, Except: c.except}, c.start, n); got != c.want {
 			t.Errorf("%s every %q except %q: %s, want %s", c.expr, c.every, c.except, got, c.want)
 		}
 	}
 }
 
-// A day that is excluded stays so in the job's zone, also where its midnight is skipped, and on both sides of a clock change.
-func TestExceptionsAreDaysOfTheZone(t *testing.T) {
-	santiago := mustZone(t, "America/Santiago") // 2026-09-06 begins at 01:00
+// Day filters apply to days in the job's time zone, even if a day's midnight is skipped, and on both sides of a clock
+// change.
+func TestDayFilterUsesScheduleZone(t *testing.T) {
+	santiago := mustLoadLocation(t, "America/Santiago") // 2026-09-06 begins at 01:00
 	for except, want := range map[string]string{"": "2026-09-06T01:00:00-03:00", "2026-09-06": "2026-09-07T00:30:00-03:00"} {
 		_, s, err := Parse("30 0 * * *", Options{Location: santiago, Except: except})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if next, _ := s.Next(mustTime(t, "2026-09-05T12:00:00-04:00")); next.Format(time.RFC3339) != want {
+		if next, _ := s.Next(mustParseTime(t, "2026-09-05T12:00:00-04:00")); next.Format(time.RFC3339) != want {
 			t.Errorf("without %q it is due at %s, want %s", except, next.Format(time.RFC3339), want)
 		}
 	}
-	berlin := mustZone(t, "Europe/Berlin")
+	berlin := mustLoadLocation(t, "Europe/Berlin")
 	_, s, err := Parse("30 2 * * sun", Options{Location: berlin, Every: "2 weeks from 2026-03-15"})
 	if err != nil {
 		t.Fatal(err)
 	}
 	var got []string
-	for at := mustTime(t, "2026-03-10T00:00:00Z"); len(got) < 3; {
+	for at := mustParseTime(t, "2026-03-10T00:00:00Z"); len(got) < 3; {
 		at, _ = s.Next(at)
 		got = append(got, at.Format("01-02 15:04"))
 	}
@@ -91,7 +93,7 @@ func TestExceptionsAreDaysOfTheZone(t *testing.T) {
 	}
 }
 
-func TestOffNamesTheCalendar(t *testing.T) {
+func TestSkipReasonNamesCalendar(t *testing.T) {
 	_, s, err := Parse("0 3 * * sat", Options{Every: "2 weeks from 2026-01-10", Except: "holidays(25 dec..26 dec,2026-01-24),2026-02-07"})
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +101,7 @@ func TestOffNamesTheCalendar(t *testing.T) {
 	for day, want := range map[string]string{
 		"2026-01-10": "", "2026-01-11": "", "2026-01-17": "every 2 weeks from 2026-01-10", "2026-01-24": "holidays", "2026-02-07": "2026-02-07", "2026-12-26": "holidays",
 	} {
-		if got := s.Off(mustTime(t, day+"T12:00:00Z")); got != want {
+		if got := s.Off(mustParseTime(t, day+"T12:00:00Z")); got != want {
 			t.Errorf("on %s it says %q, want %q", day, got, want)
 		}
 	}
@@ -108,7 +110,7 @@ func TestOffNamesTheCalendar(t *testing.T) {
 	}
 }
 
-func TestBadDays(t *testing.T) {
+func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 	for text, want := range map[string]string{
 		"2026-02-30": "no day", "soon": "no date", "2026-01-05..2026-01-01": "ends before", "2026-01-05..6 jan": "one end", "31 apr": "no date",
 		"5th mon may": "no date", "1 janx": "no date", "a(1 jan": "open bracket", "1969-01-01": "not between", "a(b)c": "open bracket",
@@ -127,29 +129,29 @@ func TestBadDays(t *testing.T) {
 	}
 }
 
-// The days that are kept are those that a day by day reading gives.
-func TestKeptDaysAgainstADayByDayReading(t *testing.T) {
-	r := rand.New(rand.NewPCG(1, 2))
-	pick := func(list ...string) string { return list[r.IntN(len(list))] }
+// TestDayFilterMatchesReference compares Due with a naive day-by-day evaluation of random filters.
+func TestDayFilterMatchesReference(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	pick := func(list ...string) string { return list[rng.IntN(len(list))] }
 	for range 300 {
-		start := time.Date(2024+r.IntN(4), time.Month(1+r.IntN(12)), 1+r.IntN(28), 0, 0, 0, 0, time.UTC)
-		off := map[string]bool{}
+		start := time.Date(2024+rng.IntN(4), time.Month(1+rng.IntN(12)), 1+rng.IntN(28), 0, 0, 0, 0, time.UTC)
+		excluded := map[string]bool{}
 		var list []string
-		for range r.IntN(12) {
-			at := start.AddDate(0, 0, r.IntN(90)-10)
-			off[at.Format(time.DateOnly)] = true
+		for range rng.IntN(12) {
+			at := start.AddDate(0, 0, rng.IntN(90)-10)
+			excluded[at.Format(time.DateOnly)] = true
 			list = append(list, at.Format(time.DateOnly))
 		}
-		n, unit := 1+r.IntN(4), pick("days", "weeks", "months")
-		o := Options{Except: strings.Join(list, ","), Every: fmt.Sprintf("%d %s from %s", n, unit, start.Format(time.DateOnly))}
+		n, unit := 1+rng.IntN(4), pick("days", "weeks", "months")
+		opts := Options{Except: strings.Join(list, ","), Every: fmt.Sprintf("%d %s from %s", n, unit, start.Format(time.DateOnly))}
 		dom := pick("*", "LW", "1W", "15W", "L")
-		_, s, err := Parse("0 0 "+dom+" * *", o)
+		_, s, err := Parse("0 0 "+dom+" * *", opts)
 		if err != nil {
 			t.Fatal(err)
 		}
 		monday := start.AddDate(0, 0, -(int(start.Weekday())+6)%7)
 		for day := start.AddDate(0, 0, -5); day.Before(start.AddDate(0, 0, 100)); day = day.AddDate(0, 0, 1) {
-			want := !day.Before(start) && !off[day.Format(time.DateOnly)] && slowDom(day, dom, off)
+			want := !day.Before(start) && !excluded[day.Format(time.DateOnly)] && referenceDomMatches(day, dom, excluded)
 			switch unit {
 			case "days":
 				want = want && int(day.Sub(start).Hours())/24%n == 0
@@ -159,41 +161,41 @@ func TestKeptDaysAgainstADayByDayReading(t *testing.T) {
 				want = want && (day.Year()*12+int(day.Month())-start.Year()*12-int(start.Month()))%n == 0
 			}
 			if got := s.Due(day.Unix()); got != want {
-				t.Fatalf("0 0 %s * * %+v on %s: due %v, want %v", dom, o, day.Format(time.DateOnly), got, want)
+				t.Fatalf("0 0 %s * * %+v on %s: due %v, want %v", dom, opts, day.Format(time.DateOnly), got, want)
 			}
 		}
 	}
 }
 
-// slowDom reports whether a day of the month is one that dom has.
-func slowDom(day time.Time, dom string, off map[string]bool) bool {
+// referenceDomMatches is a naive implementation that reports whether day matches the dom field.
+func referenceDomMatches(day time.Time, dom string, excluded map[string]bool) bool {
 	last := time.Date(day.Year(), day.Month()+1, 0, 0, 0, 0, 0, time.UTC)
-	works := func(d time.Time) bool {
-		return d.Month() == day.Month() && d.Weekday() != time.Saturday && d.Weekday() != time.Sunday && !off[d.Format(time.DateOnly)]
+	isWorkday := func(d time.Time) bool {
+		return d.Month() == day.Month() && d.Weekday() != time.Saturday && d.Weekday() != time.Sunday && !excluded[d.Format(time.DateOnly)]
 	}
-	aim := map[string]int{"1W": 1, "15W": 15}[dom]
+	targetDay := map[string]int{"1W": 1, "15W": 15}[dom]
 	switch dom {
 	case "*":
 		return true
 	case "L":
 		return day.Equal(last)
 	case "LW":
-		for !works(last) {
+		for !isWorkday(last) {
 			last = last.AddDate(0, 0, -1)
 		}
 		return day.Equal(last)
 	}
-	for away := 0; ; away++ {
-		for _, d := range []int{aim - away, aim + away} {
-			if at := time.Date(day.Year(), day.Month(), d, 0, 0, 0, 0, time.UTC); works(at) {
+	for distance := 0; ; distance++ {
+		for _, d := range []int{targetDay - distance, targetDay + distance} {
+			if at := time.Date(day.Year(), day.Month(), d, 0, 0, 0, 0, time.UTC); isWorkday(at) {
 				return day.Equal(at)
 			}
 		}
 	}
 }
 
-func TestExplainListsDaysOff(t *testing.T) {
-	e := Explain(Texts{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"}, mustTime(t, "2026-12-12T12:00:00Z"), 1)
+func TestExplainListsSkippedDays(t *testing.T) {
+	e := Explain(Texts{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"}, mustParseTime(t, "2026-12-12T12:00:00Z"), 1)
 	want := []DayOff{{"2026-12-19", "every 2 weeks from 2026-12-12"}, {"2026-12-26", "xmas"}, {"2027-01-02", "every 2 weeks from 2026-12-12"}}
 	if !slices.Equal(e.Off, want) || len(e.Next) != 1 || e.Next[0].Format(time.DateOnly) != "2027-01-09" {
 		t.Errorf("next %v, off %v, want %v", e.Next, e.Off, want)

@@ -10,39 +10,43 @@ import (
 )
 
 const (
-	// maxListed is the most spans that FormatSpans writes as dates, which all releases can read.
-	maxListed = 1000
-	// packedPrefix begins a packed daySet: its little-endian words, compressed with DEFLATE, in URL-safe base64.
+	// maxListedSpans is the maximum number of spans that FormatSpans writes as plain dates, which all releases can
+	// read.
+	maxListedSpans = 1000
+	// packedPrefix starts the text form of a packed daySet. The rest is the set's uint32 values in little-endian order,
+	// compressed with DEFLATE and encoded as URL-safe base64.
 	packedPrefix = "packed:"
-	// maxPacked limits the packed sets in one Dates, because a few bytes of text unpack to 6 KB.
-	maxPacked = 100
+	// maxPackedSets limits the number of packed sets in one Dates, because a few bytes of text can unpack to 6 KB.
+	maxPackedSets = 100
 )
 
-// daySet has a word for each month from minYear to maxYear. Bit d is set if day d of the month is in the set.
+// daySet is a set of days, with one uint32 for each month from minYear to maxYear. Bit d is set if day d of that month
+// is in the set.
 type daySet [12 * (maxYear - minYear + 1)]uint32
 
-// addSpan adds the days from from to to, counted from 1970-01-01. It ignores days outside the supported years.
+// addSpan adds the days in the inclusive range from..to, counted from 1970-01-01. It ignores days outside the supported
+// years.
 func (s *daySet) addSpan(from, to int64) {
 	for day := max(from, 0); day <= to; {
-		at := civil(day)
-		if at.year > maxYear {
+		d := dateFromEpochDay(day)
+		if d.year > maxYear {
 			return
 		}
-		n := min(int64(monthLen(at.year, at.month)-at.day), to-day) + 1
-		s[(at.year-minYear)*12+at.month-1] |= (1<<n - 1) << at.day
+		n := min(int64(monthLen(d.year, d.month)-d.day), to-day) + 1
+		s[(d.year-minYear)*12+d.month-1] |= (1<<n - 1) << d.day
 		day += n
 	}
 }
 
-func (s *daySet) has(day int64) bool {
-	at := civil(day)
-	return day >= 0 && at.year <= maxYear && s[(at.year-minYear)*12+at.month-1]>>at.day&1 != 0
+func (s *daySet) contains(day int64) bool {
+	d := dateFromEpochDay(day)
+	return day >= 0 && d.year <= maxYear && s[(d.year-minYear)*12+d.month-1]>>d.day&1 != 0
 }
 
-// FormatSpans returns items for a named list of Dates. Each span is a first and a last day, counted from 1970-01-01.
-// Every job stores a copy of its calendars, so a long list is packed into one item of at most 9 KB.
+// FormatSpans formats spans as the items of a named list in Dates. Each span is a first and a last day, counted from
+// 1970-01-01. Every job stores a copy of its calendars, so a long list is packed into one item of at most 9 KB.
 func FormatSpans(spans [][2]int64) string {
-	if len(spans) <= maxListed {
+	if len(spans) <= maxListedSpans {
 		items := make([]string, len(spans))
 		for i, span := range spans {
 			items[i] = dateItem{from: span[0], to: span[1]}.String()
@@ -61,7 +65,7 @@ func FormatSpans(spans [][2]int64) string {
 	return packedPrefix + base64.RawURLEncoding.EncodeToString(packed.Bytes())
 }
 
-// HasPackedDays reports whether the text of Dates contains a packed item.
+// HasPackedDays reports whether text, in the syntax of Dates, contains a packed item.
 func HasPackedDays(text string) bool { return strings.Contains(text, packedPrefix) }
 
 // unpackDays decodes the text that follows packedPrefix.

@@ -15,7 +15,7 @@ func TestFormatSpansListsFewDaysAsDates(t *testing.T) {
 
 func TestFormatSpansPacksManyDays(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	end := daysBefore(maxYear+1, 1)
+	end := monthStartDay(maxYear+1, 1)
 	want := make([]bool, end)
 	var spans [][2]int64
 	for day := range end {
@@ -33,13 +33,13 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 		t.Fatal(err)
 	}
 	for day := range end {
-		at := civil(day)
-		reason := s.only.except.On(at.year, at.month, at.day)
+		at := dateFromEpochDay(day)
+		reason := s.filter.except.On(at.year, at.month, at.day)
 		if s.Due(day*daySeconds) == want[day] || (reason == "off") != want[day] {
-			t.Fatalf("%s: reason %q, want excluded %v", showDate(day), reason, want[day])
+			t.Fatalf("%s: reason %q, want excluded %v", formatDate(day), reason, want[day])
 		}
 	}
-	for _, bad := range []string{text, "off(" + text[:100] + ")", strings.Repeat("off("+text+"),", maxPacked+1)} {
+	for _, bad := range []string{text, "off(" + text[:100] + ")", strings.Repeat("off("+text+"),", maxPackedSets+1)} {
 		if _, err := ParseDates(bad); err == nil {
 			t.Errorf("%.40s (%d bytes) is accepted", bad, len(bad))
 		}
@@ -47,9 +47,9 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 }
 
 // Stored jobs contain this form, so it must stay readable.
-func TestPackedDaysKeepTheirEncoding(t *testing.T) {
+func TestPackedDaysEncodingIsStable(t *testing.T) {
 	const stored = "off(packed:7cEBDQAACAOgzxT2T_rNBAYAJmcDAAAAAADwVA)"
-	if got, want := excludedIn(t, stored, 1970), "01-01 02-27..02-28"; got != want {
+	if got, want := excludedSpans(t, stored, 1970), "01-01 02-27..02-28"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

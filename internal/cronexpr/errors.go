@@ -7,51 +7,52 @@ import (
 
 // FieldError is one problem in the text of a schedule.
 type FieldError struct {
-	// Field is sec, min, hour, dom, mon, dow or year, "schedule" for the short form as a whole, "every", "except" or "timezone".
+	// Field is "sec", "min", "hour", "dom", "mon", "dow", "year", "every", "except" or "timezone". It is "schedule" for
+	// a problem with the expression as a whole.
 	Field string `json:"field"`
-	// Offset and Len say in bytes where the problem lies: within the field's text after Compile, within the whole expression
-	// after Parse.
+	// Offset and Len locate the problem in bytes. They are relative to the field's text for Compile, and to the whole
+	// expression for Parse.
 	Offset int `json:"offset"`
 	Len    int `json:"len"`
-	// Text is the piece at Offset, shortened where it is very long.
+	// Text is the text at Offset, truncated if it is very long.
 	Text string `json:"text"`
-	// Msg says what is wrong, Hint what to write instead.
+	// Msg describes the problem, and Hint suggests what to write instead.
 	Msg  string `json:"message"`
 	Hint string `json:"hint"`
 }
 
-// Error returns field, text, problem and remedy in one line.
+// Error returns the field, text, message and hint on one line.
 func (e FieldError) Error() string {
 	return fmt.Sprintf("%s: %q: %s: %s", e.Field, e.Text, e.Msg, e.Hint)
 }
 
-// Errors holds all problems of one schedule, in the order of the fields. It is never empty where it is returned as an error.
+// Errors holds all problems of one schedule, in field order. It is never empty when it is returned as an error.
 type Errors []FieldError
 
 // Error returns all problems, separated by semicolons.
 func (e Errors) Error() string {
 	texts := make([]string, len(e))
-	for i, one := range e {
-		texts[i] = one.Error()
+	for i, fieldErr := range e {
+		texts[i] = fieldErr.Error()
 	}
 	return strings.Join(texts, "; ")
 }
 
-// Unwrap gives errors.As each FieldError.
+// Unwrap returns each FieldError, for use by errors.As.
 func (e Errors) Unwrap() []error {
 	errs := make([]error, len(e))
-	for i, one := range e {
-		errs[i] = one
+	for i, fieldErr := range e {
+		errs[i] = fieldErr
 	}
 	return errs
 }
 
-// maxShown bounds the text that an error repeats, in bytes.
-const maxShown = 64
+// maxQuotedLen is the maximum number of bytes of input that an error quotes.
+const maxQuotedLen = 64
 
-func shown(text string) string {
-	if len(text) <= maxShown {
+func truncateText(text string) string {
+	if len(text) <= maxQuotedLen {
 		return text
 	}
-	return strings.ToValidUTF8(text[:maxShown], "") + "…"
+	return strings.ToValidUTF8(text[:maxQuotedLen], "") + "…"
 }

@@ -7,51 +7,55 @@ import (
 	"time"
 )
 
-// Explanation says what an expression means: the JSON shape is
-// {"valid":true,"never":false,"next":["2026-01-01T00:00:00Z"],"off":[{"day":"2025-12-25","for":"holidays"}],"warnings":[]} or
-// {"valid":false,"errors":[…]}.
+// Explanation describes what a schedule means. Its JSON form is one of:
+//
+//	{"valid":true,"never":false,"next":["2026-01-01T00:00:00Z"],
+//	 "off":[{"day":"2025-12-25","for":"holidays"}],"warnings":[]}
+//	{"valid":false,"errors":[…]}
 type Explanation struct {
 	Valid    bool        `json:"valid"`
-	Never    bool        `json:"never"`    // not due any more after the given instant
-	Next     []time.Time `json:"next"`     // the next due instants, in UTC
-	Off      []DayOff    `json:"off"`      // left out by every or except, until the last of next
-	Warnings []string    `json:"warnings"` // texts for people
+	Never    bool        `json:"never"`    // the schedule is never due after the given time
+	Next     []time.Time `json:"next"`     // the next scheduled times, in UTC
+	Off      []DayOff    `json:"off"`      // days skipped by every or except, up to the last time in Next
+	Warnings []string    `json:"warnings"` // messages for the user
 	Errors   Errors      `json:"errors"`
 }
 
-// DayOff is a day that the fields of a schedule have, and that it leaves out.
+// DayOff is a day that matches a schedule's fields but is skipped because of Options.Every or Options.Except.
 type DayOff struct {
-	Day string `json:"day"` // in the schedule's zone
-	For string `json:"for"` // the name of a calendar, the day itself, or such as "every 2 weeks from 2026-01-10"
+	Day string `json:"day"` // date in the schedule's time zone
+	// For is the reason: a calendar name, the excluded date, or a recurrence such as "every 2 weeks from 2026-01-10".
+	For string `json:"for"`
 }
 
-// Rhythm reports whether the day is left out by `every`, as most are.
+// Rhythm reports whether the day is skipped because of `every`, as most skipped days are.
 func (d DayOff) Rhythm() bool { return strings.HasPrefix(d.For, "every ") }
 
-// Texts are a schedule as people write it: the zone is an IANA name, "" for UTC; Match is "or", "and" or, where the expression leaves no doubt, empty.
+// Texts is a schedule as the user writes it. Zone is an IANA name, or "" for UTC. Match is "or" or "and", and may be
+// empty if the expression is unambiguous.
 type Texts struct{ Expr, Zone, Match, Every, Except string }
 
-// maxExplained bounds how many instants an explanation lists.
+// maxExplained is the maximum number of times, and of skipped days, that an Explanation lists.
 const maxExplained = 1000
 
-// Explain parses the short form and lists the next n due instants after the given one (at most 1,000, fewer where the schedule
-// ends).
+// Explain parses t and lists the next n scheduled times after the given time. It lists at most 1,000 times, and fewer
+// if the schedule ends.
 func Explain(t Texts, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(t.Zone)
 	_, s, err := Parse(t.Expr, Options{Location: loc, Or: t.Match == "or", And: t.Match == "and", Every: t.Every, Except: t.Except})
 	if err := errors.Join(err, zoneErr); err != nil {
-		return Explanation{Errors: flatten(err)}
+		return Explanation{Errors: collectFieldErrors(err)}
 	}
 	return s.Explain(after, n)
 }
 
-// Explain is the function of that name for a compiled schedule.
+// Explain is like the package-level Explain function, but for a compiled schedule.
 func (s *Schedule) Explain(after time.Time, n int) Explanation {
 	if s.err != nil {
-		return Explanation{Errors: flatten(s.err)}
+		return Explanation{Errors: collectFieldErrors(s.err)}
 	}
 	e := Explanation{Valid: true, Never: s.Never(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...)}
-	begin := after
+	start := after
 	for range min(n, maxExplained) {
 		next, ok := s.Next(after)
 		if !ok {
@@ -60,24 +64,24 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 		e.Next = append(e.Next, next.UTC())
 		after = next
 	}
-	e.Off = s.offBetween(begin, after)
+	e.Off = s.skippedDaysBetween(start, after)
 	return e
 }
 
-// flatten gathers the FieldErrors of a joined error.
-func flatten(err error) (errs Errors) {
-	if one, ok := err.(FieldError); ok { //nolint:errorlint // what is joined is taken apart here
-		return Errors{one}
+// collectFieldErrors returns all FieldErrors in a joined error.
+func collectFieldErrors(err error) (errs Errors) {
+	if fieldErr, ok := err.(FieldError); ok { //nolint:errorlint // what is joined is taken apart here
+		return Errors{fieldErr}
 	}
-	if many, ok := err.(interface{ Unwrap() []error }); ok {
-		for _, one := range many.Unwrap() {
-			errs = append(errs, flatten(one)...)
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		for _, inner := range joined.Unwrap() {
+			errs = append(errs, collectFieldErrors(inner)...)
 		}
 	}
 	return errs
 }
 
-// MarshalJSON writes only the keys that belong to a valid or to an invalid expression.
+// MarshalJSON writes only the keys that apply, depending on whether the schedule is valid.
 func (e Explanation) MarshalJSON() ([]byte, error) {
 	if !e.Valid {
 		return json.Marshal(struct {

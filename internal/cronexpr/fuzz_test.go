@@ -7,38 +7,38 @@ import (
 	"unicode/utf8"
 )
 
-// FuzzParse: no panic; problems lie inside the expression; what is accepted compiles again from its fields to the same, and
-// answers quickly, also where it never comes.
+// FuzzParse checks that Parse does not panic and that its errors point inside the expression. An accepted expression
+// must compile to the same schedule from its fields, and NextUnix must be fast even if the schedule is never due.
 func FuzzParse(f *testing.F) {
-	for _, v := range readLines[nextVector](f, "testdata/next.jsonl") {
+	for _, v := range mustReadJSONLines[nextVector](f, "testdata/next.jsonl") {
 		f.Add(v.Expr, false, int64(1_800_000_000))
 	}
-	for _, v := range readLines[validVector](f, "testdata/valid.jsonl") {
+	for _, v := range mustReadJSONLines[validVector](f, "testdata/valid.jsonl") {
 		f.Add(v.Expr, true, int64(-1))
 	}
-	for _, c := range refused {
-		f.Add(with(c.field, c.text).short(), false, int64(0))
+	for _, c := range invalidFieldCases {
+		f.Add(fieldsWith(c.field, c.text).shortestExpr(), false, int64(0))
 	}
-	loc := mustZone(f, "America/New_York")
+	loc := mustLoadLocation(f, "America/New_York")
 	f.Fuzz(func(t *testing.T, expr string, or bool, after int64) {
 		fields, s, err := Parse(expr, Options{Or: or, Location: loc})
 		if err != nil {
-			checkErrors(t, expr, err)
+			assertErrorsWellFormed(t, expr, err)
 			return
 		}
-		again, err := Compile(fields, Options{Or: or, Location: loc})
+		recompiled, err := Compile(fields, Options{Or: or, Location: loc})
 		if err != nil {
 			t.Fatalf("%q is accepted, its fields %+v are not: %v", expr, fields, err)
 		}
-		begun := time.Now()
+		start := time.Now()
 		next, ok := s.NextUnix(after)
-		if took := time.Since(begun); took > time.Second {
-			t.Fatalf("%q: next took %v", expr, took)
+		if elapsed := time.Since(start); elapsed > time.Second {
+			t.Fatalf("%q: next took %v", expr, elapsed)
 		}
 		if ok && (next <= after || !s.Due(next)) {
 			t.Fatalf("%q: next after %d is %d, due %v", expr, after, next, s.Due(next))
 		}
-		if next2, ok2 := again.NextUnix(after); next2 != next || ok2 != ok {
+		if next2, ok2 := recompiled.NextUnix(after); next2 != next || ok2 != ok {
 			t.Fatalf("%q: %d %v, compiled from its fields %d %v", expr, next, ok, next2, ok2)
 		}
 		if s.Words() == "" {
@@ -47,7 +47,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func checkErrors(t *testing.T, expr string, err error) {
+func assertErrorsWellFormed(t *testing.T, expr string, err error) {
 	var errs Errors
 	if !errors.As(err, &errs) || len(errs) == 0 {
 		t.Fatalf("%q: the error is %T", expr, err)
@@ -56,8 +56,8 @@ func checkErrors(t *testing.T, expr string, err error) {
 		if e.Offset < 0 || e.Len < 0 || e.Offset+e.Len > len(expr) || e.Msg == "" || e.Hint == "" || e.Field == "" {
 			t.Fatalf("%q: %+v", expr, e)
 		}
-		if at := expr[e.Offset : e.Offset+e.Len]; shown(at) != e.Text {
-			t.Fatalf("%q: %q stands at %d+%d, not %q", expr, at, e.Offset, e.Len, e.Text)
+		if text := expr[e.Offset : e.Offset+e.Len]; truncateText(text) != e.Text {
+			t.Fatalf("%q: %q stands at %d+%d, not %q", expr, text, e.Offset, e.Len, e.Text)
 		}
 		if utf8.ValidString(expr) && !utf8.ValidString(e.Error()) {
 			t.Fatalf("%q: the error is not UTF-8: %q", expr, e.Error())

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// seven reads an expression of exactly seven fields as the separate fields, which gives no error for ambiguous days.
-func seven(expr string) (Fields, bool) {
+// splitSevenFields splits an expression of exactly seven fields for use with Compile, which accepts ambiguous day
+// fields.
+func splitSevenFields(expr string) (Fields, bool) {
 	f := strings.Fields(expr)
 	if len(f) != 7 {
 		return Fields{}, false
@@ -19,7 +20,7 @@ func seven(expr string) (Fields, bool) {
 
 func mustCompile(t testing.TB, expr string, o Options) *Schedule {
 	t.Helper()
-	f, ok := seven(expr)
+	f, ok := splitSevenFields(expr)
 	if !ok {
 		t.Fatalf("%q has not seven fields", expr)
 	}
@@ -30,7 +31,7 @@ func mustCompile(t testing.TB, expr string, o Options) *Schedule {
 	return s
 }
 
-func mustZone(t testing.TB, name string) *time.Location {
+func mustLoadLocation(t testing.TB, name string) *time.Location {
 	t.Helper()
 	loc, err := LoadLocation(name)
 	if err != nil {
@@ -39,7 +40,7 @@ func mustZone(t testing.TB, name string) *time.Location {
 	return loc
 }
 
-func mustTime(t testing.TB, text string) time.Time {
+func mustParseTime(t testing.TB, text string) time.Time {
 	t.Helper()
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil {
@@ -48,18 +49,18 @@ func mustTime(t testing.TB, text string) time.Time {
 	return at
 }
 
-func readLines[T any](t testing.TB, path string) (all []T) {
+func mustReadJSONLines[T any](t testing.TB, path string) (values []T) {
 	t.Helper()
 	data, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(data)) {
-		var one T
-		if err := json.Unmarshal([]byte(line), &one); err != nil {
+		var value T
+		if err := json.Unmarshal([]byte(line), &value); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
-		all = append(all, one)
+		values = append(values, value)
 	}
-	return all
+	return values
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// outside says what to write instead of a number that the field doesn't have.
-func (p *parser) outside(n int) string {
+// outOfRangeHint suggests what to write instead of n, which is outside the field's range.
+func (p *fieldParser) outOfRangeHint(n int) string {
 	switch {
 	case p.name == "hour" && n == 24:
 		return `write "0" for midnight`
@@ -25,49 +25,50 @@ func (p *parser) outside(n int) string {
 	return fmt.Sprintf("write %q or less", strconv.Itoa(p.max))
 }
 
-// explain says what is wrong with a text that is neither a number nor one of the field's names, and what to write instead.
-func (p *parser) explain(low string) (msg, hint string) {
-	if msg, hint = p.explainName(low); msg != "" {
+// explainBadValue returns the error message and hint for a value that is neither a number nor one of the field's names.
+func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
+	if msg, hint = p.explainBadName(lower); msg != "" {
 		return msg, hint
 	}
 	switch {
-	case low == "":
+	case lower == "":
 		return "a value is missing", fmt.Sprintf("write a number from %d to %d", p.min, p.max)
-	case strings.HasPrefix(low, "+"):
-		return "values have no sign", fmt.Sprintf("write %q", strings.TrimLeft(low, "+"))
-	case low == "?":
+	case strings.HasPrefix(lower, "+"):
+		return "values have no sign", fmt.Sprintf("write %q", strings.TrimLeft(lower, "+"))
+	case lower == "?":
 		return `"?" stands alone`, `write "*" before a step`
-	case strings.Contains(low, "*"):
+	case strings.Contains(lower, "*"):
 		return `"*" stands alone or before a step`, `write "*" or "*/n"`
-	case strings.HasPrefix(low, "h"):
+	case strings.HasPrefix(lower, "h"):
 		return "hashed values are not supported", fmt.Sprintf("write a number from %d to %d", p.min, p.max)
-	case low == "l" || strings.ContainsAny(low, "wz"):
+	case lower == "l" || strings.ContainsAny(lower, "wz"):
 		return "this form is not supported in this field", `L, Zn and nW go in dom ("L" is the last day), Ln and nL in dow ("5L" is the last Friday)`
-	case strings.Contains(low, "#"):
+	case strings.Contains(lower, "#"):
 		return "n#k is for dow only", `write it in dow, such as "5#2" for the second Friday`
 	}
-	return "this is not a value of the field", fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.orName())
+	return "this is not a value of the field", fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.namesHint())
 }
 
-// explainName recognises names that are too long or belong to the other field.
-func (p *parser) explainName(low string) (msg, hint string) {
-	if len(low) < 3 || strings.Trim(low, "abcdefghijklmnopqrstuvwxyz") != "" {
+// explainBadName returns the error message and hint for a month or weekday name that is too long or belongs to another
+// field. For any other text it returns empty strings.
+func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
+	if len(lower) < 3 || strings.Trim(lower, "abcdefghijklmnopqrstuvwxyz") != "" {
 		return "", ""
 	}
-	short := low[:3]
-	for _, other := range []*spec{&specs[4], &specs[5]} {
+	short := lower[:3]
+	for _, other := range []*fieldSpec{&fieldSpecs[4], &fieldSpecs[5]} {
 		switch i := slices.Index(other.names, short); {
-		case i < 0 || !strings.HasPrefix(fullName(other.names, i), low):
+		case i < 0 || !strings.HasPrefix(fullName(other.names, i), lower):
 		case other.name == p.name:
 			return "names have three letters", fmt.Sprintf("write %q", short)
 		default:
-			return fmt.Sprintf("%q is a name for %s", low, other.name), fmt.Sprintf("write %q in %s, or a number here", short, other.name)
+			return fmt.Sprintf("%q is a name for %s", lower, other.name), fmt.Sprintf("write %q in %s, or a number here", short, other.name)
 		}
 	}
 	return "", ""
 }
 
-// fullName gives the whole name, in lower case, of the i-th month or weekday.
+// fullName returns the full lowercase name of names[i]. names must be monthNames or dayNames.
 func fullName(names []string, i int) string {
 	if len(names) == len(monthNames) {
 		return strings.ToLower(time.Month(i + 1).String())
@@ -75,12 +76,12 @@ func fullName(names []string, i int) string {
 	return strings.ToLower(time.Weekday(i).String())
 }
 
-func (p *parser) orName() string {
+func (p *fieldParser) namesHint() string {
 	if len(p.names) == 0 {
 		return ""
 	}
 	return fmt.Sprintf(", or one of %s-%s", p.names[0], p.names[len(p.names)-1])
 }
 
-// example is a range that the field accepts.
-func (p *parser) example() string { return part(p.min+1, p.min+3) }
+// exampleRange returns a range that the field accepts, for use in hints.
+func (p *fieldParser) exampleRange() string { return formatRange(p.min+1, p.min+3) }

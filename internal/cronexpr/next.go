@@ -2,66 +2,67 @@ package cronexpr
 
 import "math/bits"
 
-// A wall second counts the seconds of the wall clock since 1970-01-01 00:00:00 as that clock shows it, as if it were in UTC.
+// A wall second is a local date and time, expressed as seconds since 1970-01-01 00:00:00 as if the local time were UTC.
 
-// nextWall returns the first matching wall second that is not before w.
-func (s *Schedule) nextWall(w int64) (int64, bool) {
-	if w > s.last {
+// nextWallSecond returns the first matching wall second at or after wall.
+func (s *Schedule) nextWallSecond(wall int64) (int64, bool) {
+	if wall > s.lastWallSecond {
 		return 0, false
 	}
-	w = max(w, 0)
-	day, tod := w/daySeconds, w%daySeconds
-	d := civil(day)
+	wall = max(wall, 0)
+	day, timeOfDay := wall/daySeconds, wall%daySeconds
+	d := dateFromEpochDay(day)
 	if s.dayMatches(d) {
-		if t := s.nextOfDay(int(tod)); t >= 0 {
+		if t := s.nextTimeOfDay(int(timeOfDay)); t >= 0 {
 			return day*daySeconds + int64(t), true
 		}
 	}
 	day, ok := s.nextDay(d)
-	return day*daySeconds + s.firstOfDay, ok
+	return day*daySeconds + s.firstTimeOfDay, ok
 }
 
-// wallMatches reports whether the wall second w matches.
-func (s *Schedule) wallMatches(w int64) bool {
-	if w < 0 || w > s.last {
+// wallMatches reports whether the schedule matches the given wall second.
+func (s *Schedule) wallMatches(wall int64) bool {
+	if wall < 0 || wall > s.lastWallSecond {
 		return false
 	}
-	tod := int(w % daySeconds)
-	if s.sec>>(tod%60)&1 == 0 || s.min>>(tod/60%60)&1 == 0 || s.hour>>(tod/3600)&1 == 0 {
+	timeOfDay := int(wall % daySeconds)
+	if s.sec>>(timeOfDay%60)&1 == 0 || s.min>>(timeOfDay/60%60)&1 == 0 || s.hour>>(timeOfDay/3600)&1 == 0 {
 		return false
 	}
-	return s.dayMatches(civil(w / daySeconds))
+	return s.dayMatches(dateFromEpochDay(wall / daySeconds))
 }
 
 func (s *Schedule) dayMatches(d date) bool {
 	return s.monthDays(d)>>d.day&1 != 0
 }
 
-// monthDays returns the matching days of d's month as bits.
+// monthDays returns the days of d's month on which the schedule is due, as a bit set.
 func (s *Schedule) monthDays(d date) uint32 {
 	set := s.fieldDays(d)
-	if s.only != nil && set != 0 {
-		return s.only.of(d, set)
+	if s.filter != nil && set != 0 {
+		return s.filter.apply(d, set)
 	}
 	return set
 }
 
-// fieldDays returns the days that the fields have in d's month; none where month or year don't match.
+// fieldDays returns the days of d's month that match the fields, ignoring the day filter. The bit set is empty if the
+// month or the year does not match.
 func (s *Schedule) fieldDays(d date) uint32 {
 	y := d.year - minYear
 	if s.mon>>d.month&1 == 0 || uint(y) >= uint(64*len(s.years)) || s.years[y>>6]>>(y&63)&1 == 0 {
 		return 0
 	}
-	return s.days[monthLen(d.year, d.month)-28][weekday(d.first)]
+	return s.days[monthLen(d.year, d.month)-28][weekday(d.monthStart)]
 }
 
-// nextOfDay returns the first matching second of the day that is not before tod, or -1.
-func (s *Schedule) nextOfDay(tod int) int {
-	h, m, sec := tod/3600, tod/60%60, tod%60
+// nextTimeOfDay returns the first matching second of the day at or after timeOfDay, or -1 if there is none.
+func (s *Schedule) nextTimeOfDay(timeOfDay int) int {
+	h, m, sec := timeOfDay/3600, timeOfDay/60%60, timeOfDay%60
 	if s.hour>>h&1 != 0 {
 		if s.min>>m&1 != 0 {
 			if rest := s.sec >> sec; rest != 0 {
-				return tod + bits.TrailingZeros64(rest)
+				return timeOfDay + bits.TrailingZeros64(rest)
 			}
 		}
 		if rest := s.min >> (m + 1); rest != 0 {
@@ -78,7 +79,7 @@ func (s *Schedule) nextOfDay(tod int) int {
 // nextDay returns the first matching day after d, as days since 1970-01-01.
 func (s *Schedule) nextDay(d date) (int64, bool) {
 	if rest := s.monthDays(d) >> (d.day + 1); rest != 0 {
-		return d.first + int64(d.day+bits.TrailingZeros32(rest)), true
+		return d.monthStart + int64(d.day+bits.TrailingZeros32(rest)), true
 	}
 	for {
 		rest := s.mon >> (d.month + 1)
@@ -91,54 +92,54 @@ func (s *Schedule) nextDay(d date) (int64, bool) {
 		if d.year > maxYear {
 			return 0, false
 		}
-		d.first = daysBefore(d.year, d.month)
+		d.monthStart = monthStartDay(d.year, d.month)
 		if days := s.monthDays(d); days != 0 {
-			return d.first + int64(bits.TrailingZeros32(days)) - 1, true
+			return d.monthStart + int64(bits.TrailingZeros32(days)) - 1, true
 		}
 	}
 }
 
-// lastWall returns the last second of the last matching day, or -1. With it a schedule that is over, or never was, answers at
-// once.
-func (s *Schedule) lastWall() int64 {
+// findLastWallSecond returns the last second of the last matching day, or -1 if no day matches. It lets queries return
+// immediately for a schedule that has ended or is never due.
+func (s *Schedule) findLastWallSecond() int64 {
 	for y := maxYear; y >= minYear; y-- {
 		for m := 12; m >= 1; m-- {
-			first := daysBefore(y, m)
-			if days := s.monthDays(date{year: y, month: m, first: first}); days != 0 {
-				return (first+int64(bits.Len32(days))-1)*daySeconds - 1
+			monthStart := monthStartDay(y, m)
+			if days := s.monthDays(date{year: y, month: m, monthStart: monthStart}); days != 0 {
+				return (monthStart+int64(bits.Len32(days))-1)*daySeconds - 1
 			}
 		}
 	}
 	return -1
 }
 
-// date is a day of the calendar; first is its month's first day in days since 1970-01-01.
+// date is a calendar day. monthStart is the first day of its month, in days since 1970-01-01.
 type date struct {
 	year, month, day int
-	first            int64
+	monthStart       int64
 }
 
-// civil converts days since 1970-01-01, not negative, into a date. Years are counted from March, so that the leap day is a
-// year's last and 153 days are five months.
-func civil(day int64) date {
-	z := uint64(day) + 719468 // since 0000-03-01
-	era := z / 146097
-	doe := z % 146097
-	yoe := (doe - doe/1460 + doe/36524 - doe/146096) / 365
-	doy := doe - (365*yoe + yoe/4 - yoe/100)
-	mp := (5*doy + 2) / 153
-	d := int(doy-(153*mp+2)/5) + 1
-	m := int(mp) + 3
-	y := int(yoe + era*400)
+// dateFromEpochDay converts a non-negative number of days since 1970-01-01 to a date. The calculation starts each year
+// in March, so that the leap day comes last and every five months have 153 days.
+func dateFromEpochDay(day int64) date {
+	days := uint64(day) + 719468 // days since 0000-03-01
+	era := days / 146097
+	dayOfEra := days % 146097
+	yearOfEra := (dayOfEra - dayOfEra/1460 + dayOfEra/36524 - dayOfEra/146096) / 365
+	dayOfYear := dayOfEra - (365*yearOfEra + yearOfEra/4 - yearOfEra/100)
+	monthFromMarch := (5*dayOfYear + 2) / 153
+	d := int(dayOfYear-(153*monthFromMarch+2)/5) + 1
+	m := int(monthFromMarch) + 3
+	y := int(yearOfEra + era*400)
 	if m > 12 {
 		m -= 12
 		y++
 	}
-	return date{year: y, month: m, day: d, first: day - int64(d) + 1}
+	return date{year: y, month: m, day: d, monthStart: day - int64(d) + 1}
 }
 
-// daysBefore returns the days from 1970-01-01 to the first of a month, for years from 1.
-func daysBefore(year, month int) int64 {
+// monthStartDay returns the first day of the given month, in days since 1970-01-01. year must be at least 1.
+func monthStartDay(year, month int) int64 {
 	if month <= 2 {
 		month += 12
 		year--
@@ -146,7 +147,7 @@ func daysBefore(year, month int) int64 {
 	return int64(365*year+year/4-year/100+year/400+(153*(month-3)+2)/5) - 719468
 }
 
-// weekday returns the weekday (0 is Sunday) of a day since 1970-01-01, a Thursday.
+// weekday returns the weekday of day, where 0 is Sunday. day counts from 1970-01-01, which was a Thursday.
 func weekday(day int64) int { return int((day + 4) % 7) }
 
 func monthLen(year, month int) int {

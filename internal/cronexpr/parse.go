@@ -8,7 +8,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// macros are the words that stand for a whole expression.
+// macros maps each keyword that can replace a whole expression to its fields.
 var macros = map[string]Fields{
 	"@yearly":   {Sec: "0", Min: "0", Hour: "0", Dom: "1", Mon: "1", Dow: "*", Year: "*"},
 	"@monthly":  {Sec: "0", Min: "0", Hour: "0", Dom: "1", Mon: "*", Dow: "*", Year: "*"},
@@ -19,94 +19,95 @@ var macros = map[string]Fields{
 	Never:       {Sec: "0", Min: "0", Hour: "0", Dom: "30", Mon: "2", Dow: "*", Year: "*"},
 }
 
-// Never is the expression of a job that is only started by hand: it stands for a day that no year has.
+// Never is the expression for a job that has only manual runs. It expands to February 30, which never occurs.
 const Never = "never"
 
 const (
 	macroNames = "@yearly, @monthly, @weekly, @daily, @midnight, @hourly, " + Never
-	// maxExpr bounds a whole expression: seven fields with some space between.
-	maxExpr = 8 * maxField
-	// scheduleField is the name under which errors speak of the expression as a whole.
+	// maxExprLen is the maximum length of an expression. It allows for seven fields and some space between them.
+	maxExprLen = 8 * maxFieldLen
+	// scheduleField is the FieldError.Field of errors in the expression as a whole.
 	scheduleField = "schedule"
 )
 
-// Parse compiles the short form: five fields (min hour dom mon dow), six (sec first), seven (sec min hour dom mon dow year), or a
-// macro. With five or six fields, dom and dow both restricted is refused unless the options say how they go together. It also
-// returns the fields that the expression stands for. The error is of type Errors; the offsets in it count from the beginning of
-// expr.
-func Parse(expr string, o Options) (Fields, *Schedule, error) {
-	if len(expr) > maxExpr {
-		return Fields{}, nil, exprError(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExpr), "write ranges and steps instead of long lists")
+// Parse compiles a cron expression and also returns its fields. The expression is a macro, or has five fields (min hour
+// dom mon dow), six (with sec first) or seven (sec min hour dom mon dow year). With five or six fields, restricting
+// both dom and dow is an error unless opts.Or or opts.And is set.
+//
+// The error is of type Errors, and its offsets are relative to the start of expr.
+func Parse(expr string, opts Options) (Fields, *Schedule, error) {
+	if len(expr) > maxExprLen {
+		return Fields{}, nil, exprError(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExprLen), "write ranges and steps instead of long lists")
 	}
-	body := trim(expr)
+	body := trimSpace(expr)
 	if strings.HasPrefix(body, "@") || body == Never {
-		return parseMacro(expr, body, o)
+		return parseMacro(expr, body, opts)
 	}
-	f, offsets, err := split(expr)
+	fields, offsets, err := splitFields(expr)
 	if err != nil {
 		return Fields{}, nil, err
 	}
-	s, err := Compile(f, o)
+	s, err := Compile(fields, opts)
 	errs, _ := errors.AsType[Errors](err)
 	for i := range errs {
 		errs[i].Offset += offsets[errs[i].Field]
 	}
-	if offsets["year"] == 0 && !o.Or && !o.And && ambiguousDays(f) {
-		errs = append(errs, FieldError{Field: scheduleField, Offset: offsets["dom"], Len: offsets["dow"] + len(f.Dow) - offsets["dom"],
-			Text: shown(expr[offsets["dom"] : offsets["dow"]+len(f.Dow)]),
+	if offsets["year"] == 0 && !opts.Or && !opts.And && hasAmbiguousDays(fields) {
+		errs = append(errs, FieldError{Field: scheduleField, Offset: offsets["dom"], Len: offsets["dow"] + len(fields.Dow) - offsets["dom"],
+			Text: truncateText(expr[offsets["dom"] : offsets["dow"]+len(fields.Dow)]),
 			Msg:  "dom and dow are both restricted: cron runs this on days that match either, Saltpeter on days that match both",
 			Hint: `set day_match to "or" or "and"`})
 	}
 	if len(errs) > 0 {
 		return Fields{}, nil, errs
 	}
-	return f, s, nil
+	return fields, s, nil
 }
 
-func parseMacro(expr, text string, o Options) (Fields, *Schedule, error) {
-	f, ok := macros[text]
+func parseMacro(expr, text string, opts Options) (Fields, *Schedule, error) {
+	fields, ok := macros[text]
 	if !ok {
 		hint := "write one of " + macroNames
-		low := strings.ToLower(text)
-		if _, ok := macros[low]; ok {
-			hint = fmt.Sprintf("write %q", low)
-		} else if low == "@annually" {
+		lower := strings.ToLower(text)
+		if _, ok := macros[lower]; ok {
+			hint = fmt.Sprintf("write %q", lower)
+		} else if lower == "@annually" {
 			hint = `write "@yearly"`
-		} else if low == "@"+Never {
+		} else if lower == "@"+Never {
 			hint = fmt.Sprintf("write %q", Never)
 		}
 		errs := exprError(text, "there is no such macro", hint)
 		errs[0].Offset = strings.Index(expr, text)
 		return Fields{}, nil, errs
 	}
-	s, err := Compile(f, o)
+	s, err := Compile(fields, opts)
 	if err != nil {
 		return Fields{}, nil, err
 	}
-	return f, s, nil
+	return fields, s, nil
 }
 
-// split finds the fields of an expression, and by their names where they begin.
-func split(expr string) (Fields, map[string]int, error) {
+// splitFields splits expr into its fields. It also returns the byte offset of each field, by field name.
+func splitFields(expr string) (Fields, map[string]int, error) {
 	var texts []string
 	var starts []int
-	for at := 0; at < len(expr); {
-		rest := expr[at:]
+	for pos := 0; pos < len(expr); {
+		rest := expr[pos:]
 		if n := len(rest) - len(strings.TrimLeft(rest, " \t\r\n")); n > 0 {
-			at += n
+			pos += n
 			continue
 		}
 		n := strings.IndexAny(rest, " \t\r\n")
 		if n < 0 {
 			n = len(rest)
 		}
-		texts, starts = append(texts, rest[:n]), append(starts, at)
-		at += n
+		texts, starts = append(texts, rest[:n]), append(starts, pos)
+		pos += n
 	}
-	first := 0
+	firstField := 0
 	switch len(texts) {
 	case 5:
-		first = 1
+		firstField = 1
 	case 6, 7:
 	default:
 		return Fields{}, nil, exprError(expr, "the expression has "+units.Count(len(texts), "field"),
@@ -115,12 +116,12 @@ func split(expr string) (Fields, map[string]int, error) {
 	all := [7]string{0: "0", 6: "*"}
 	offsets := make(map[string]int, len(all))
 	for i, text := range texts {
-		all[first+i] = text
-		offsets[specs[first+i].name] = starts[i]
+		all[firstField+i] = text
+		offsets[fieldSpecs[firstField+i].name] = starts[i]
 	}
 	return Fields{Sec: all[0], Min: all[1], Hour: all[2], Dom: all[3], Mon: all[4], Dow: all[5], Year: all[6]}, offsets, nil
 }
 
 func exprError(expr, msg, hint string) Errors {
-	return Errors{{Field: scheduleField, Len: len(expr), Text: shown(expr), Msg: msg, Hint: hint}}
+	return Errors{{Field: scheduleField, Len: len(expr), Text: truncateText(expr), Msg: msg, Hint: hint}}
 }

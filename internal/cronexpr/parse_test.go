@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// TestParse checks what the short forms stand for.
+// TestParse checks the fields that expressions and macros expand to.
 func TestParse(t *testing.T) {
 	for _, c := range []struct {
 		expr string
-		o    Options
+		opts Options
 		want Fields
 	}{
 		{"*/5 2 * jan 1-5", Options{}, Fields{"0", "*/5", "2", "*", "jan", "1-5", "*"}},
@@ -33,7 +33,7 @@ func TestParse(t *testing.T) {
 		{"@hourly", Options{}, Fields{"0", "0", "*", "*", "*", "*", "*"}},
 		{" never", Options{}, Fields{"0", "0", "0", "30", "2", "*", "*"}},
 	} {
-		got, s, err := Parse(c.expr, c.o)
+		got, s, err := Parse(c.expr, c.opts)
 		if err != nil {
 			t.Errorf("%q: %v", c.expr, err)
 			continue
@@ -44,9 +44,9 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// TestParseRefused checks where in the expression the problem is said to be.
-func TestParseRefused(t *testing.T) {
-	for _, c := range []struct{ expr, field, at, hint string }{
+// TestParseRejectsInvalidExpressions checks the field, position and hint of each error.
+func TestParseRejectsInvalidExpressions(t *testing.T) {
+	for _, c := range []struct{ expr, field, errText, hint string }{
 		{"", "schedule", "", "5 (min hour dom mon dow)"},
 		{"* * * *", "schedule", "* * * *", "5 (min hour dom mon dow)"},
 		{"* * * * * * * *", "schedule", "* * * * * * * *", "5 (min hour dom mon dow)"},
@@ -61,7 +61,7 @@ func TestParseRefused(t *testing.T) {
 		{" 0  25 * * *", "hour", "25", `write "23" or less`},
 		{"0 0 0 1 1 * 2027,1969", "year", "1969", `write "1970" or more`},
 		{"*/60 * * * *", "min", "*/60", `write "0"`},
-		{strings.Repeat("1", maxExpr+1), "schedule", strings.Repeat("1", maxExpr+1), "ranges"},
+		{strings.Repeat("1", maxExprLen+1), "schedule", strings.Repeat("1", maxExprLen+1), "ranges"},
 	} {
 		_, _, err := Parse(c.expr, Options{})
 		var errs Errors
@@ -70,8 +70,8 @@ func TestParseRefused(t *testing.T) {
 			continue
 		}
 		e := errs[0]
-		if e.Field != c.field || c.expr[e.Offset:e.Offset+e.Len] != c.at || !strings.Contains(e.Hint, c.hint) {
-			t.Errorf("%q: got %v at %d+%d, want %s at %q with %q", c.expr, e, e.Offset, e.Len, c.field, c.at, c.hint)
+		if e.Field != c.field || c.expr[e.Offset:e.Offset+e.Len] != c.errText || !strings.Contains(e.Hint, c.hint) {
+			t.Errorf("%q: got %v at %d+%d, want %s at %q with %q", c.expr, e, e.Offset, e.Len, c.field, c.errText, c.hint)
 		}
 	}
 	_, _, err := Parse("60 0 13 * 9", Options{})
@@ -80,12 +80,12 @@ func TestParseRefused(t *testing.T) {
 	}
 }
 
-// TestDayMatch follows the three ways to combine dom and dow.
+// TestDayMatch covers the three ways to combine dom and dow.
 func TestDayMatch(t *testing.T) {
-	f, _ := seven("0 0 0 13 * 5 *")
-	after := mustTime(t, "2026-02-27T12:00:00Z")
+	f, _ := splitSevenFields("0 0 0 13 * 5 *")
+	after := mustParseTime(t, "2026-02-27T12:00:00Z")
 	for _, c := range []struct {
-		o        Options
+		opts     Options
 		next     string
 		warnings int
 	}{
@@ -93,13 +93,13 @@ func TestDayMatch(t *testing.T) {
 		{Options{And: true}, "2026-03-13", 0},
 		{Options{Or: true}, "2026-03-06", 0},
 	} {
-		s, err := Compile(f, c.o)
+		s, err := Compile(f, c.opts)
 		if err != nil {
 			t.Fatal(err)
 		}
 		next, _ := s.Next(after)
 		if got := next.Format(time.DateOnly); got != c.next || len(s.Warnings()) != c.warnings {
-			t.Errorf("%+v: next %s, warnings %q; want %s and %d", c.o, got, s.Warnings(), c.next, c.warnings)
+			t.Errorf("%+v: next %s, warnings %q; want %s and %d", c.opts, got, s.Warnings(), c.next, c.warnings)
 		}
 	}
 	star := mustCompile(t, "0 0 0 */2 * 5 *", Options{Or: true})
@@ -108,12 +108,12 @@ func TestDayMatch(t *testing.T) {
 	}
 }
 
-func TestNever(t *testing.T) {
-	now := mustTime(t, "2026-11-23T05:00:00Z")
+func TestNeverDueAgain(t *testing.T) {
+	now := mustParseTime(t, "2026-11-23T05:00:00Z")
 	for expr, want := range map[string]bool{
 		"0 0 0 30 2 * *":     true,
 		"0 0 0 * * * 2020":   true,
-		"0 0 5 23 11 * 2026": true, // due now, and never after it
+		"0 0 5 23 11 * 2026": true, // due exactly now, and never afterward
 		"0 1 5 23 11 * 2026": false,
 		"0 0 0 31W 4 * *":    true,
 	} {
@@ -123,7 +123,7 @@ func TestNever(t *testing.T) {
 	}
 }
 
-func TestWords(t *testing.T) {
+func TestScheduleDescription(t *testing.T) {
 	for _, c := range []struct{ expr, zone, want string }{
 		{"*/10 * * * * * *", "", "every 10 s"},
 		{"* * * * * * *", "", "every 1 s"},
@@ -154,14 +154,14 @@ func TestWords(t *testing.T) {
 		{"0 0 0,12 * * * *", "", "0 0,12 * * *"},
 		{"0 0 0 13 * 5 *", "", "0 0 13 * 5"},
 	} {
-		if got := mustCompile(t, c.expr, Options{Location: mustZone(t, c.zone)}).Words(); got != c.want {
+		if got := mustCompile(t, c.expr, Options{Location: mustLoadLocation(t, c.zone)}).Words(); got != c.want {
 			t.Errorf("%q in %q: %q, want %q", c.expr, c.zone, got, c.want)
 		}
 	}
 }
 
 func TestExplainJSON(t *testing.T) {
-	after := mustTime(t, "2026-03-28T00:00:00Z")
+	after := mustParseTime(t, "2026-03-28T00:00:00Z")
 	for _, c := range []struct {
 		expr, zone string
 		n          int
@@ -208,10 +208,9 @@ func TestLoadLocation(t *testing.T) {
 	}
 }
 
-// TestNoAllocation: the hot path doesn't allocate.
-func TestNoAllocation(t *testing.T) {
+func TestNextUnixAndDueDoNotAllocate(t *testing.T) {
 	for _, zone := range []string{"UTC", "Europe/Bucharest", "Asia/Tokyo"} {
-		s := mustCompile(t, "0 */5 * * * * *", Options{Location: mustZone(t, zone)})
+		s := mustCompile(t, "0 */5 * * * * *", Options{Location: mustLoadLocation(t, zone)})
 		at := int64(benchStart)
 		if n := testing.AllocsPerRun(1000, func() { at, _ = s.NextUnix(at); s.Due(at) }); n != 0 {
 			t.Errorf("%s: %v allocations", zone, n)
@@ -219,10 +218,10 @@ func TestNoAllocation(t *testing.T) {
 	}
 }
 
-// TestConcurrentUse shares one schedule between goroutines that are in different years.
-func TestConcurrentUse(t *testing.T) {
-	s := mustCompile(t, "0 30 3 * * * *", Options{Location: mustZone(t, "Europe/Bucharest")})
-	alone := func(from int64) (sum int64) {
+// TestScheduleConcurrentUse shares one schedule between goroutines that query different years.
+func TestScheduleConcurrentUse(t *testing.T) {
+	s := mustCompile(t, "0 30 3 * * * *", Options{Location: mustLoadLocation(t, "Europe/Bucharest")})
+	sumOfTicks := func(from int64) (sum int64) {
 		for at, i := from, 0; i < 400; i++ {
 			at, _ = s.NextUnix(at)
 			sum += at
@@ -231,10 +230,10 @@ func TestConcurrentUse(t *testing.T) {
 	}
 	var wg sync.WaitGroup
 	for year := 2000; year < 2008; year++ {
-		from := daysBefore(year, 1) * daySeconds
-		want := alone(from)
+		from := monthStartDay(year, 1) * daySeconds
+		want := sumOfTicks(from)
 		wg.Go(func() {
-			if got := alone(from); got != want {
+			if got := sumOfTicks(from); got != want {
 				t.Errorf("from %d: %d, alone %d", from, got, want)
 			}
 		})
@@ -242,10 +241,10 @@ func TestConcurrentUse(t *testing.T) {
 	wg.Wait()
 }
 
-// TestExtremes: instants far outside the years of the grammar, which begin and end on the wall clock.
-func TestExtremes(t *testing.T) {
+// TestNextUnixWithExtremeTimes uses times far outside the supported years. Those years begin and end in local time.
+func TestNextUnixWithExtremeTimes(t *testing.T) {
 	for zone, first := range map[string]int64{"UTC": 0, "Europe/Bucharest": -7200, "Asia/Tokyo": -32400, "America/New_York": 18000} {
-		s := mustCompile(t, "0 0 0 * * * *", Options{Location: mustZone(t, zone)})
+		s := mustCompile(t, "0 0 0 * * * *", Options{Location: mustLoadLocation(t, zone)})
 		for _, at := range []int64{-1 << 63, -1 << 40} {
 			if next, ok := s.NextUnix(at); !ok || next != first {
 				t.Errorf("%s: next after %d is %d %v, want %d", zone, at, next, ok, first)

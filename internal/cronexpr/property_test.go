@@ -10,20 +10,21 @@ import (
 	"pgregory.net/rapid"
 )
 
-// twin is an item as we and as gronx write it; where gronx has no words for it, days decides.
-type twin struct {
-	ours, theirs string
-	days         func(at time.Time) bool
+// itemPair is one item written in this package's syntax and in gronx's. If gronx cannot express the item, matchesDay is
+// set instead.
+type itemPair struct {
+	ours, gronx string
+	matchesDay  func(at time.Time) bool
 }
 
-// genTwins draws a field's list.
-func genTwins(f *spec) *rapid.Generator[[]twin] {
-	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) twin { return genTwin(t, f) }), 1, 3)
+// genItemPairs returns a generator for the list of items in one field.
+func genItemPairs(spec *fieldSpec) *rapid.Generator[[]itemPair] {
+	return rapid.SliceOfN(rapid.Custom(func(t *rapid.T) itemPair { return genItemPair(t, spec) }), 1, 3)
 }
 
-func genTwin(t *rapid.T, f *spec) twin {
+func genItemPair(t *rapid.T, spec *fieldSpec) itemPair {
 	forms := []string{"any", "value", "range", "step", "from", "rangestep"}
-	switch f.pos {
+	switch spec.pos {
 	case posDom:
 		forms = append(forms, "L", "Z", "Zrange", "W")
 	case posDow:
@@ -31,24 +32,24 @@ func genTwin(t *rapid.T, f *spec) twin {
 	case 4:
 		forms = append(forms, "name")
 	}
-	a := rapid.IntRange(f.min, f.max).Draw(t, "a")
-	b := rapid.IntRange(a, f.max).Draw(t, "b")
-	same := func(text string) twin { return twin{ours: text, theirs: text} }
+	a := rapid.IntRange(spec.min, spec.max).Draw(t, "a")
+	b := rapid.IntRange(a, spec.max).Draw(t, "b")
+	same := func(text string) itemPair { return itemPair{ours: text, gronx: text} }
 	switch form := rapid.SampledFrom(forms).Draw(t, "form"); form {
 	case "value":
 		return same(fmt.Sprint(a))
 	case "range", "rangestep", "step", "from":
-		return genSpan(t, f, form, a, b)
+		return genSpan(t, spec, form, a, b)
 	case "name":
-		i := rapid.IntRange(0, len(f.names)-1).Draw(t, "name")
-		return twin{ours: strings.ToUpper(f.names[i][:1]) + f.names[i][1:], theirs: fmt.Sprint(f.base + i)}
+		i := rapid.IntRange(0, len(spec.names)-1).Draw(t, "name")
+		return itemPair{ours: strings.ToUpper(spec.names[i][:1]) + spec.names[i][1:], gronx: fmt.Sprint(spec.firstNameValue + i)}
 	case "L":
-		if f.pos == posDom {
+		if spec.pos == posDom {
 			return same("L")
 		}
-		return twin{ours: fmt.Sprintf("l%d", a), theirs: fmt.Sprintf("%dL", a)}
+		return itemPair{ours: fmt.Sprintf("l%d", a), gronx: fmt.Sprintf("%dL", a)}
 	case "Z", "Zrange":
-		return genBefore(t)
+		return genBeforeLast(t)
 	case "W":
 		return same(fmt.Sprintf("%dW", a))
 	case "Lrange":
@@ -56,75 +57,75 @@ func genTwin(t *rapid.T, f *spec) twin {
 		for d := max(a, 1); d <= max(b, 1); d++ {
 			days = append(days, fmt.Sprintf("%dL", d))
 		}
-		return twin{ours: fmt.Sprintf("L%d-%d", max(a, 1), max(b, 1)), theirs: strings.Join(days, ",")}
+		return itemPair{ours: fmt.Sprintf("L%d-%d", max(a, 1), max(b, 1)), gronx: strings.Join(days, ",")}
 	case "nL":
 		return same(fmt.Sprintf("%dL", a))
 	case "nth":
 		return same(fmt.Sprintf("%d#%d", a, rapid.IntRange(1, 5).Draw(t, "k")))
 	case "tosunday":
-		return twin{ours: fmt.Sprintf("%d-0", max(a, 1)), theirs: fmt.Sprintf("%d-7", max(a, 1))}
+		return itemPair{ours: fmt.Sprintf("%d-0", max(a, 1)), gronx: fmt.Sprintf("%d-7", max(a, 1))}
 	}
 	return same("*")
 }
 
-func genSpan(t *rapid.T, f *spec, form string, a, b int) twin {
+func genSpan(t *rapid.T, spec *fieldSpec, form string, a, b int) itemPair {
 	if form == "range" {
-		if f.pos == posDow {
+		if spec.pos == posDow {
 			b = max(b, 1)
 		}
-		return twin{ours: fmt.Sprintf("%02d-%02d", a, b), theirs: fmt.Sprintf("%d-%d", a, b)}
+		return itemPair{ours: fmt.Sprintf("%02d-%02d", a, b), gronx: fmt.Sprintf("%d-%d", a, b)}
 	}
 	if form == "step" {
-		n := rapid.IntRange(1, f.max-f.min).Draw(t, "n")
-		if f.pos == 6 {
-			return twin{ours: fmt.Sprintf("*/%d", n), theirs: fmt.Sprintf("1970-2099/%d", n)}
+		n := rapid.IntRange(1, spec.max-spec.min).Draw(t, "n")
+		if spec.pos == 6 {
+			return itemPair{ours: fmt.Sprintf("*/%d", n), gronx: fmt.Sprintf("1970-2099/%d", n)}
 		}
-		return twin{ours: fmt.Sprintf("*/%d", n), theirs: fmt.Sprintf("*/%d", n)}
+		return itemPair{ours: fmt.Sprintf("*/%d", n), gronx: fmt.Sprintf("*/%d", n)}
 	}
-	if a >= f.max {
-		a = f.max - 1
-		b = f.max
+	if a >= spec.max {
+		a = spec.max - 1
+		b = spec.max
 	}
-	n := rapid.IntRange(1, f.max-a).Draw(t, "n")
+	n := rapid.IntRange(1, spec.max-a).Draw(t, "n")
 	if form == "from" {
-		return twin{ours: fmt.Sprintf("%d/%d", a, n), theirs: fmt.Sprintf("%d-%d/%d", a, f.top, n)}
+		return itemPair{ours: fmt.Sprintf("%d/%d", a, n), gronx: fmt.Sprintf("%d-%d/%d", a, spec.wildcardMax, n)}
 	}
-	if f.pos == posDow {
+	if spec.pos == posDow {
 		b = max(b, 1)
 	}
-	return twin{ours: fmt.Sprintf("%d-%d/%d", a, b, n), theirs: fmt.Sprintf("%d-%d/%d", a, b, n)}
+	return itemPair{ours: fmt.Sprintf("%d-%d/%d", a, b, n), gronx: fmt.Sprintf("%d-%d/%d", a, b, n)}
 }
 
-func genBefore(t *rapid.T) twin {
-	a := rapid.IntRange(0, maxBefore).Draw(t, "from")
-	b := rapid.IntRange(a, maxBefore).Draw(t, "to")
+func genBeforeLast(t *rapid.T) itemPair {
+	a := rapid.IntRange(0, maxDaysBeforeLast).Draw(t, "from")
+	b := rapid.IntRange(a, maxDaysBeforeLast).Draw(t, "to")
 	text := fmt.Sprintf("Z%d-%d", a, b)
 	if a == b {
 		text = fmt.Sprintf("z%d", a)
 	}
-	return twin{ours: text, days: func(at time.Time) bool {
+	return itemPair{ours: text, matchesDay: func(at time.Time) bool {
 		left := monthLen(at.Year(), int(at.Month())) - at.Day()
 		return left >= a && left <= b
 	}}
 }
 
-// drawn is a schedule with gronx's view of it.
-type drawn struct {
+// generatedSchedule is a random schedule together with the gronx equivalent of each item.
+type generatedSchedule struct {
 	fields Fields
-	twins  [7][]twin
+	pairs  [7][]itemPair
 }
 
-func genSchedule(t *rapid.T) drawn {
-	var d drawn
+func genSchedule(t *rapid.T) generatedSchedule {
+	var d generatedSchedule
 	var texts [7]string
-	for i := range specs {
-		d.twins[i] = genTwins(&specs[i]).Draw(t, specs[i].name)
+	for i := range fieldSpecs {
+		d.pairs[i] = genItemPairs(&fieldSpecs[i]).Draw(t, fieldSpecs[i].name)
 		if i == 6 && rapid.Bool().Draw(t, "everyYear") {
-			d.twins[i] = []twin{{ours: "*", theirs: "*"}}
+			d.pairs[i] = []itemPair{{ours: "*", gronx: "*"}}
 		}
 		var ours []string
-		for _, one := range d.twins[i] {
-			ours = append(ours, one.ours)
+		for _, pair := range d.pairs[i] {
+			ours = append(ours, pair.ours)
 		}
 		texts[i] = strings.Join(ours, ",")
 	}
@@ -132,21 +133,21 @@ func genSchedule(t *rapid.T) drawn {
 	return d
 }
 
-// matches asks gronx whether a field matches at an instant in UTC.
-func (d drawn) matches(t *rapid.T, pos int, at time.Time) bool {
+// matches reports whether gronx considers the field at pos to match the UTC time at.
+func (d generatedSchedule) matches(t *rapid.T, pos int, at time.Time) bool {
 	checker := gronx.SegmentChecker{}
 	checker.SetRef(at)
-	for _, one := range d.twins[pos] {
-		if one.days != nil {
-			if one.days(at) {
+	for _, pair := range d.pairs[pos] {
+		if pair.matchesDay != nil {
+			if pair.matchesDay(at) {
 				return true
 			}
 			continue
 		}
-		for item := range strings.SplitSeq(one.theirs, ",") {
+		for item := range strings.SplitSeq(pair.gronx, ",") {
 			due, err := checker.CheckDue(item, pos)
 			if err != nil {
-				t.Fatalf("gronx refuses %q: %v", one.theirs, err)
+				t.Fatalf("gronx refuses %q: %v", pair.gronx, err)
 			}
 			if due {
 				return true
@@ -156,8 +157,8 @@ func (d drawn) matches(t *rapid.T, pos int, at time.Time) bool {
 	return false
 }
 
-// due asks gronx field by field; the day fields are combined by our rule.
-func (d drawn) due(t *rapid.T, at time.Time, or bool) bool {
+// due reports whether gronx considers each field to match at. The day fields are combined by this package's rule.
+func (d generatedSchedule) due(t *rapid.T, at time.Time, or bool) bool {
 	for _, pos := range []int{0, 1, 2, 4, 6} {
 		if !d.matches(t, pos, at) {
 			return false
@@ -170,12 +171,13 @@ func (d drawn) due(t *rapid.T, at time.Time, or bool) bool {
 	return dom && dow
 }
 
-func genInstant(t *rapid.T, name string) int64 {
-	return rapid.Int64Range(-2*daySeconds, daysBefore(2100, 1)*daySeconds+2*daySeconds).Draw(t, name)
+func genUnixTime(t *rapid.T, name string) int64 {
+	return rapid.Int64Range(-2*daySeconds, monthStartDay(2100, 1)*daySeconds+2*daySeconds).Draw(t, name)
 }
 
-// TestCompiledIsGronx compares every value of every field, some hundred days and the found instants with gronx, in UTC.
-func TestCompiledIsGronx(t *testing.T) {
+// TestCompileMatchesGronx compares random schedules with gronx in UTC. It checks every second, minute and hour value,
+// 150 consecutive days, and the results of NextUnix.
+func TestCompileMatchesGronx(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d, or := genSchedule(t), rapid.Bool().Draw(t, "or")
 		s, err := Compile(d.fields, Options{Or: or})
@@ -194,10 +196,10 @@ func TestCompiledIsGronx(t *testing.T) {
 				t.Fatalf("hour %d: %v, gronx %v", v%24, got, want)
 			}
 		}
-		after := genInstant(t, "after")
-		tod := int64(s.nextOfDay(0))
+		after := genUnixTime(t, "after")
+		timeOfDay := int64(s.nextTimeOfDay(0))
 		for day := max(0, after/daySeconds); day < after/daySeconds+150; day++ {
-			at := time.Unix(day*daySeconds+tod, 0).UTC()
+			at := time.Unix(day*daySeconds+timeOfDay, 0).UTC()
 			if at.Year() > maxYear {
 				break
 			}
@@ -218,9 +220,10 @@ func TestCompiledIsGronx(t *testing.T) {
 	})
 }
 
-// TestNextIsNext checks in random zones that the next instant is later, due, and the first that is due.
-func TestNextIsNext(t *testing.T) {
-	zones := readZones(t)
+// TestNextUnixReturnsFirstDueTime checks in random time zones that the result of NextUnix is later than its argument,
+// is due, and is the first such time.
+func TestNextUnixReturnsFirstDueTime(t *testing.T) {
+	zones := mustReadZoneNames(t)
 	rapid.Check(t, func(t *rapid.T) {
 		d, or := genSchedule(t), rapid.Bool().Draw(t, "or")
 		zone := rapid.SampledFrom(zones).Draw(t, "zone")
@@ -232,34 +235,34 @@ func TestNextIsNext(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%+v: %v", d.fields, err)
 		}
-		after := genInstant(t, "after")
+		after := genUnixTime(t, "after")
 		next, ok := s.NextUnix(after)
 		if ok && (next <= after || !s.Due(next)) {
 			t.Fatalf("%+v %s: next after %d is %d, due %v", d.fields, zone, after, next, s.Due(next))
 		}
 		end := next
 		if !ok {
-			end = daysBefore(2101, 1) * daySeconds
+			end = monthStartDay(2101, 1) * daySeconds
 		}
-		for u := after + 1; u < min(end, after+4000); u++ {
-			if s.Due(u) {
-				t.Fatalf("%+v %s: next after %d is %d, but %d is due too", d.fields, zone, after, next, u)
+		for unix := after + 1; unix < min(end, after+4000); unix++ {
+			if s.Due(unix) {
+				t.Fatalf("%+v %s: next after %d is %d, but %d is due too", d.fields, zone, after, next, unix)
 			}
 		}
 		if end-1 <= after {
 			return
 		}
 		for range 20 {
-			u := rapid.Int64Range(after, end-1).Draw(t, "between")
-			if again, okAgain := s.NextUnix(u); again != next && ok || okAgain != ok {
-				t.Fatalf("%+v %s: next after %d is %d %v, after %d it is %d %v", d.fields, zone, after, next, ok, u, again, okAgain)
+			unix := rapid.Int64Range(after, end-1).Draw(t, "between")
+			if again, okAgain := s.NextUnix(unix); again != next && ok || okAgain != ok {
+				t.Fatalf("%+v %s: next after %d is %d %v, after %d it is %d %v", d.fields, zone, after, next, ok, unix, again, okAgain)
 			}
 		}
 	})
 }
 
-// TestStepsLikeGronx follows gronx's own search in UTC, which ORs the day fields as Vixie's cron does.
-func TestStepsLikeGronx(t *testing.T) {
+// TestNextMatchesGronx compares Next with gronx's own search in UTC. gronx ORs the day fields, like Vixie cron.
+func TestNextMatchesGronx(t *testing.T) {
 	exprs := []string{
 		"* * * * * *", "*/10 * * * * *", "0 */7 * * * *", "0 0 2 * * *", "0 30 4 * * 1", "0 0 9-17 * * 1-5", "0 0 0 13 * 5",
 		"0 0 0 1,15 * 3", "0 15 10 L * *", "0 15 10 * * 5L", "0 0 12 15W * *", "0 0 0 * * 3#2", "0 5 4 29 2 *", "30 0 0 */2 * 1",

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// with returns a schedule in which one field has the text and the others "*" ("0" in sec).
-func with(field, text string) Fields {
+// fieldsWith returns Fields in which the named field is set to text. The other fields are "*", except that sec is "0".
+func fieldsWith(field, text string) Fields {
 	f := Fields{Sec: "0", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}
 	switch field {
 	case "sec":
@@ -29,8 +29,9 @@ func with(field, text string) Fields {
 	return f
 }
 
-// refused lists what is refused: the piece that the error points at, and a part of what it says to write instead.
-var refused = []struct{ field, text, at, hint string }{
+// invalidFieldCases lists invalid field values, each with the text that the error must point at and a substring of the
+// expected hint.
+var invalidFieldCases = []struct{ field, text, errText, hint string }{
 	{"hour", "22-2", "22-2", `write "22-23,0-2"`},
 	{"hour", "22-2/2", "22-2/2", `write "22,0,2"`},
 	{"min", "55-5", "55-5", `write "55-59,0-5"`},
@@ -134,35 +135,35 @@ var refused = []struct{ field, text, at, hint string }{
 	{"min", strings.Repeat("1,", 128) + "1", strings.Repeat("1,", 128) + "1", "ranges"},
 }
 
-var advice = regexp.MustCompile(`^write "([^"]+)"( for [a-zS ]+| or (more|less).*|, the only.*)?$`)
+var hintPattern = regexp.MustCompile(`^write "([^"]+)"( for [a-zS ]+| or (more|less).*|, the only.*)?$`)
 
-// TestRefused checks that each text is refused at the right place, that the error says what to write instead, and that this,
-// where it is a text, is accepted.
-func TestRefused(t *testing.T) {
-	for _, c := range refused {
-		_, err := Compile(with(c.field, c.text), Options{})
+// TestCompileRejectsInvalidFields checks the position and the hint of each error. If the hint suggests a replacement,
+// Compile must accept that replacement.
+func TestCompileRejectsInvalidFields(t *testing.T) {
+	for _, c := range invalidFieldCases {
+		_, err := Compile(fieldsWith(c.field, c.text), Options{})
 		var errs Errors
 		if !errors.As(err, &errs) || len(errs) != 1 {
 			t.Errorf("%s %q: want one problem, got %v", c.field, c.text, err)
 			continue
 		}
 		e := errs[0]
-		if e.Field != c.field || e.Offset < 0 || e.Offset+e.Len > len(c.text) || c.text[e.Offset:e.Offset+e.Len] != c.at {
-			t.Errorf("%s %q: points at %d+%d (%q), want %q", c.field, c.text, e.Offset, e.Len, e.Text, c.at)
+		if e.Field != c.field || e.Offset < 0 || e.Offset+e.Len > len(c.text) || c.text[e.Offset:e.Offset+e.Len] != c.errText {
+			t.Errorf("%s %q: points at %d+%d (%q), want %q", c.field, c.text, e.Offset, e.Len, e.Text, c.errText)
 		}
 		if !strings.Contains(e.Hint, c.hint) || e.Hint == "" || e.Msg == "" {
 			t.Errorf("%s %q: %v, want a hint with %s", c.field, c.text, e, c.hint)
 		}
-		if m := advice.FindStringSubmatch(e.Hint); m != nil {
-			if _, err := Compile(with(c.field, m[1]), Options{}); err != nil {
+		if m := hintPattern.FindStringSubmatch(e.Hint); m != nil {
+			if _, err := Compile(fieldsWith(c.field, m[1]), Options{}); err != nil {
 				t.Errorf("%s %q: the advice %q is refused itself: %v", c.field, c.text, m[1], err)
 			}
 		}
 	}
 }
 
-// TestAllProblemsAtOnce: every problem of every field is named, at its place.
-func TestAllProblemsAtOnce(t *testing.T) {
+// Compile reports every problem in every field, each with its position.
+func TestCompileReportsAllErrors(t *testing.T) {
 	_, err := Compile(Fields{Sec: "61", Min: "5,99,*/0", Hour: "", Dom: "1-", Mon: "x", Dow: "fri-mon", Year: "1"}, Options{})
 	var errs Errors
 	if !errors.As(err, &errs) {
@@ -180,8 +181,8 @@ func TestAllProblemsAtOnce(t *testing.T) {
 			t.Errorf("problem %d: %s at %d+%d, want %s at %d+%d", i, got.Field, got.Offset, got.Len, w.Field, w.Offset, w.Len)
 		}
 	}
-	var one FieldError
-	if !errors.As(err, &one) || one.Field != "sec" {
-		t.Errorf("errors.As finds %v", one)
+	var first FieldError
+	if !errors.As(err, &first) || first.Field != "sec" {
+		t.Errorf("errors.As finds %v", first)
 	}
 }

@@ -5,100 +5,100 @@ import (
 	"strings"
 )
 
-// isDomSpecial reports whether a dom item, in lower case, is meant as one of L, LW, Zn, Za-b, nW; names of weekdays are not.
-func isDomSpecial(low string) bool {
-	return strings.HasPrefix(low, "l") || strings.HasPrefix(low, "z") || strings.HasSuffix(low, "w")
+// isDomSpecial reports whether a lowercase dom item looks like L, LW, Zn, Za-b or nW. Weekday names do not.
+func isDomSpecial(lower string) bool {
+	return strings.HasPrefix(lower, "l") || strings.HasPrefix(lower, "z") || strings.HasSuffix(lower, "w")
 }
 
-// isDowSpecial does the same for Ln, Ln-m, nL, n#k.
-func isDowSpecial(low string) bool {
-	return strings.HasPrefix(low, "l") || strings.HasSuffix(low, "l") && low != "jul" && low != "april" || strings.Contains(low, "#")
+// isDowSpecial reports whether a lowercase dow item looks like Ln, Ln-m, nL or n#k.
+func isDowSpecial(lower string) bool {
+	return strings.HasPrefix(lower, "l") || strings.HasSuffix(lower, "l") && lower != "jul" && lower != "april" || strings.Contains(lower, "#")
 }
 
-const domForms = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, "15W" the working day nearest to the 15th, "LW" the last working day`
+const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, "15W" the working day nearest to the 15th, "LW" the last working day`
 
-func (p *parser) domSpecial(low, text string, offset int) (item, bool) {
+func (p *fieldParser) parseDomSpecial(lower, text string, offset int) (item, bool) {
 	switch {
-	case low == "l":
+	case lower == "l":
 		return item{kind: kindLast}, true
-	case low == "lw":
-		return item{kind: kindLastWorking}, true
-	case low[0] == 'z':
-		return p.before(low, text, offset)
-	case strings.HasPrefix(low, "l-") && !strings.HasSuffix(low, "w"):
-		p.fail(offset, text, "days before the last are written with Z", fmt.Sprintf("write %q", "Z"+low[2:]))
+	case lower == "lw":
+		return item{kind: kindLastWorkday}, true
+	case lower[0] == 'z':
+		return p.parseBeforeLast(lower, text, offset)
+	case strings.HasPrefix(lower, "l-") && !strings.HasSuffix(lower, "w"):
+		p.addError(offset, text, "days before the last are written with Z", fmt.Sprintf("write %q", "Z"+lower[2:]))
 		return item{}, false
-	case low[0] == 'l':
-		p.fail(offset, text, "only W may follow the L", `write "LW" for the last working day, "Z1" for the day before the last`)
-		return item{}, false
-	}
-	n, ok := digits(low[:len(low)-1])
-	if !ok || low == "w" {
-		p.fail(offset, text, "nW needs one day of the month before the W", domForms)
+	case lower[0] == 'l':
+		p.addError(offset, text, "only W may follow the L", `write "LW" for the last working day, "Z1" for the day before the last`)
 		return item{}, false
 	}
-	return item{kind: kindNearest, lo: n}, p.inRange(n, text[:len(text)-1], offset)
+	n, ok := parseDigits(lower[:len(lower)-1])
+	if !ok || lower == "w" {
+		p.addError(offset, text, "nW needs one day of the month before the W", domHint)
+		return item{}, false
+	}
+	return item{kind: kindNearestWorkday, lo: n}, p.checkRange(n, text[:len(text)-1], offset)
 }
 
-// before reads Zn and Za-b.
-func (p *parser) before(low, text string, offset int) (item, bool) {
-	from, to, isRange := strings.Cut(low[1:], "-")
-	lo, ok := digits(from)
+// parseBeforeLast parses Zn and Za-b, which count days before the last day of the month.
+func (p *fieldParser) parseBeforeLast(lower, text string, offset int) (item, bool) {
+	from, to, isRange := strings.Cut(lower[1:], "-")
+	lo, ok := parseDigits(from)
 	hi, hiOK := lo, ok
 	if isRange {
-		hi, hiOK = digits(to)
+		hi, hiOK = parseDigits(to)
 	}
 	switch {
 	case !ok || !hiOK:
-		p.fail(offset, text, "Z needs a number of days before the last", domForms)
-	case lo > maxBefore || hi > maxBefore:
-		p.fail(offset, text, fmt.Sprintf("Z counts up to %d days before the last", maxBefore), domForms)
+		p.addError(offset, text, "Z needs a number of days before the last", domHint)
+	case lo > maxDaysBeforeLast || hi > maxDaysBeforeLast:
+		p.addError(offset, text, fmt.Sprintf("Z counts up to %d days before the last", maxDaysBeforeLast), domHint)
 	case lo > hi:
-		p.fail(offset, text, "the range runs backwards", fmt.Sprintf("write %q", "Z"+part(hi, lo)))
+		p.addError(offset, text, "the range runs backwards", fmt.Sprintf("write %q", "Z"+formatRange(hi, lo)))
 	default:
-		return item{kind: kindBefore, lo: lo, hi: hi}, true
+		return item{kind: kindBeforeLast, lo: lo, hi: hi}, true
 	}
 	return item{}, false
 }
 
-const dowForms = `"L5" or "5L" is the last Friday, "L1-5" the last of each day from Monday to Friday, "5#2" the second Friday`
+const dowHint = `"L5" or "5L" is the last Friday, "L1-5" the last of each day from Monday to Friday, "5#2" the second Friday`
 
-func (p *parser) dowSpecial(low, text string, offset int) (item, bool) {
-	if strings.Contains(low, "#") {
-		return p.nth(low, text, offset)
+func (p *fieldParser) parseDowSpecial(lower, text string, offset int) (item, bool) {
+	if strings.Contains(lower, "#") {
+		return p.parseNthDow(lower, text, offset)
 	}
-	body, at, leading := text[1:], offset+1, true
-	if low[0] != 'l' {
-		body, at, leading = text[:len(text)-1], offset, false
+	body, bodyOffset, hasLeadingL := text[1:], offset+1, true
+	if lower[0] != 'l' {
+		body, bodyOffset, hasLeadingL = text[:len(text)-1], offset, false
 	}
 	switch {
 	case body == "" || strings.ContainsAny(body, "/*"):
-		p.fail(offset, text, "L needs a weekday, or a range of them, in dow", dowForms)
+		p.addError(offset, text, "L needs a weekday, or a range of them, in dow", dowHint)
 		return item{}, false
-	case leading && strings.ContainsAny(low[1:], "abcdefghijklmnopqrstuvwxyz"):
-		p.fail(offset, text, "days after the L are numbers", dowForms)
+	case hasLeadingL && strings.ContainsAny(lower[1:], "abcdefghijklmnopqrstuvwxyz"):
+		p.addError(offset, text, "days after the L are numbers", dowHint)
 		return item{}, false
 	}
-	it, isRange, ok := p.bounds(body, at)
+	it, isRange, ok := p.parseBounds(body, bodyOffset)
 	it.kind = kindLastDow
-	if !ok || !p.ordered(it, body, at) {
+	if !ok || !p.checkOrder(it, body, bodyOffset) {
 		return item{}, false
 	}
-	if isRange && !leading {
-		p.fail(offset, text, "a range of last weekdays begins with the L", fmt.Sprintf("write %q", "L"+part(it.lo, it.hi)))
+	if isRange && !hasLeadingL {
+		p.addError(offset, text, "a range of last weekdays begins with the L", fmt.Sprintf("write %q", "L"+formatRange(it.lo, it.hi)))
 		return item{}, false
 	}
 	return it, true
 }
 
-// nth reads n#k.
-func (p *parser) nth(low, text string, offset int) (item, bool) {
-	day, count, _ := strings.Cut(low, "#")
-	k, ok := digits(count)
+// parseNthDow parses n#k, which is the kth occurrence of weekday n in the month.
+func (p *fieldParser) parseNthDow(lower, text string, offset int) (item, bool) {
+	day, count, _ := strings.Cut(lower, "#")
+	k, ok := parseDigits(count)
 	if day == "" || !ok || k < 1 || k > 5 {
-		p.fail(offset, text, "n#k needs a weekday and a count from 1 to 5", dowForms)
+		p.addError(offset, text, "n#k needs a weekday and a count from 1 to 5", dowHint)
 		return item{}, false
 	}
-	n, ok := p.value(text[:len(day)], offset)
-	return item{kind: kindNth, lo: n, hi: k}, ok
+	n, ok := p.parseValue(text[:len(day)], offset)
+	return item{kind: kindNthDow, lo: n, hi: k}, ok
 }

@@ -9,58 +9,61 @@ import (
 )
 
 const (
-	// keepStored bounds how many compiled schedules are kept. Most of them are of configurations long gone, and whoever uses one holds it.
-	keepStored = 50_000
-	// keepDates bounds how many lists of days are kept: 6 KB each.
-	keepDates = 1000
+	// maxCachedSchedules limits the size of scheduleCache. Evicting is harmless, because most entries belong to old
+	// configurations and callers keep their own reference to a schedule that they use.
+	maxCachedSchedules = 50_000
+	// maxCachedDates limits the size of datesCache. Each entry takes 6 KB.
+	maxCachedDates = 1000
 )
 
-// stored keeps what Of has compiled: thousands of jobs share a few schedules, and a new leader needs all of them at once. So it is with
-// their lists of days.
+// These caches hold the schedules that Of has compiled, and their lists of days. Thousands of jobs share a few
+// schedules, and a new leader needs all of them at once.
 var (
-	stored      = store[saltpeter.Schedule, Schedule]{most: keepStored}
-	storedDates = store[string, Dates]{most: keepDates}
+	scheduleCache = boundedCache[saltpeter.Schedule, Schedule]{maxEntries: maxCachedSchedules}
+	datesCache    = boundedCache[string, Dates]{maxEntries: maxCachedDates}
 )
 
-// store keeps what was made of texts. Once it is full, it begins anew.
-type store[K comparable, V any] struct {
-	most  int
-	mu    sync.Mutex // guards known
-	known map[K]*V
+// boundedCache is a map that is safe for concurrent use and is cleared whenever it is full.
+type boundedCache[K comparable, V any] struct {
+	maxEntries int
+	mu         sync.Mutex // guards entries
+	entries    map[K]*V
 }
 
-// get gives what is kept, nil if that is nothing.
-func (s *store[K, V]) get(key K) *V {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.known[key]
+// get returns the cached value for key, or nil.
+func (c *boundedCache[K, V]) get(key K) *V {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries[key]
 }
 
-// put keeps what was made, and gives it; or what somebody else has made meanwhile.
-func (s *store[K, V]) put(key K, made *V) *V {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if known := s.known[key]; known != nil {
-		return known
+// put caches value and returns it. If another goroutine has cached a value for key in the meantime, put returns that
+// value instead.
+func (c *boundedCache[K, V]) put(key K, value *V) *V {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if cached := c.entries[key]; cached != nil {
+		return cached
 	}
-	if s.known == nil || len(s.known) >= s.most {
-		s.known = make(map[K]*V)
+	if c.entries == nil || len(c.entries) >= c.maxEntries {
+		c.entries = make(map[K]*V)
 	}
-	s.known[key] = made
-	return made
+	c.entries[key] = value
+	return value
 }
 
-// Of gives the compiled form of a job's schedule. One that can't be compiled is never due, and Err says why.
+// Of returns the compiled form of a job's schedule. If the schedule cannot be compiled, the result is never due and its
+// Err method returns the reason.
 func Of(s *saltpeter.Schedule) *Schedule {
 	key := *s
-	key.Written = "" // the fields say the same
-	if known := stored.get(key); known != nil {
-		return known
+	key.Written = "" // redundant with the other fields
+	if cached := scheduleCache.get(key); cached != nil {
+		return cached
 	}
-	return stored.put(key, compileStored(&key))
+	return scheduleCache.put(key, compileJobSchedule(&key))
 }
 
-func compileStored(s *saltpeter.Schedule) *Schedule {
+func compileJobSchedule(s *saltpeter.Schedule) *Schedule {
 	loc, err := LoadLocation(s.Timezone)
 	if err == nil {
 		f := Fields{Sec: s.Sec, Min: s.Min, Hour: s.Hour, Dom: s.Dom, Mon: s.Mon, Dow: s.Dow, Year: s.Year}
@@ -69,20 +72,20 @@ func compileStored(s *saltpeter.Schedule) *Schedule {
 			return compiled
 		}
 	}
-	return &Schedule{err: err, loc: time.UTC, last: math.MinInt64 / 2}
+	return &Schedule{err: err, loc: time.UTC, lastWallSecond: math.MinInt64 / 2}
 }
 
-// Err says why the schedule can't be compiled, nil if it is.
+// Err returns the reason why the schedule could not be compiled, or nil.
 func (s *Schedule) Err() error { return s.err }
 
-// sharedDates is ParseDates for texts that many jobs have.
-func sharedDates(text string) (*Dates, error) {
-	if d := storedDates.get(text); d != nil {
+// parseDatesCached is like ParseDates, but caches the result because many jobs share the same text.
+func parseDatesCached(text string) (*Dates, error) {
+	if d := datesCache.get(text); d != nil {
 		return d, nil
 	}
 	d, err := ParseDates(text)
 	if err != nil {
 		return nil, err
 	}
-	return storedDates.put(text, d), nil
+	return datesCache.put(text, d), nil
 }

@@ -13,22 +13,22 @@ type nextVector struct {
 	Alt                  map[string][]string
 }
 
-// TestNextVectors compares the next instants with recorded ones. Programs disagree on those that are marked as contested; each
-// that is not followed stands in nextExceptions.
+// TestNextVectors compares the results of Next with recorded test vectors. Cron implementations disagree on the vectors
+// marked as contested. nextExceptions lists those from which this package deviates.
 func TestNextVectors(t *testing.T) {
 	used := map[string]bool{}
-	for _, v := range readLines[nextVector](t, "testdata/next.jsonl") {
+	for _, v := range mustReadJSONLines[nextVector](t, "testdata/next.jsonl") {
 		key := v.Expr + " | " + v.TZ + " | " + v.After
-		e, excepted := nextExceptions[key]
-		got, why := follow(t, v, v.Next)
+		e, hasException := nextExceptions[key]
+		got, mismatch := compareNextTimes(t, v, v.Next)
 		switch {
-		case why != "" && !excepted:
-			t.Errorf("%s (%s, contested %v): %s\n got  %v\n want %v", key, v.Cls, v.Contested, why, got, v.Next)
-		case why == "" && excepted:
+		case mismatch != "" && !hasException:
+			t.Errorf("%s (%s, contested %v): %s\n got  %v\n want %v", key, v.Cls, v.Contested, mismatch, got, v.Next)
+		case mismatch == "" && hasException:
 			t.Errorf("%s: the exception is not needed any more", key)
-		case excepted && !v.Contested:
+		case hasException && !v.Contested:
 			t.Errorf("%s: an exception from what nobody contests", key)
-		case excepted && strings.Join(got, " ") != e.got:
+		case hasException && strings.Join(got, " ") != e.got:
 			t.Errorf("%s: got %q, the exception says %q (%s)", key, got, e.got, e.reason)
 		}
 		used[key] = true
@@ -40,25 +40,25 @@ func TestNextVectors(t *testing.T) {
 	}
 }
 
-// follow returns the instants that follow v.After and how they differ from want.
-func follow(t *testing.T, v nextVector, want []string) (got []string, why string) {
+// compareNextTimes returns the scheduled times after v.After. If they differ from want, mismatch describes how.
+func compareNextTimes(t *testing.T, v nextVector, want []string) (got []string, mismatch string) {
 	t.Helper()
-	f, ok := seven(v.Expr)
+	f, ok := splitSevenFields(v.Expr)
 	if !ok {
 		t.Fatalf("%q has not seven fields", v.Expr)
 	}
-	s, err := Compile(f, Options{Location: mustZone(t, v.TZ)})
+	s, err := Compile(f, Options{Location: mustLoadLocation(t, v.TZ)})
 	if err != nil {
 		return nil, err.Error()
 	}
-	at := mustTime(t, v.After)
+	at := mustParseTime(t, v.After)
 	for _, w := range want {
 		next, ok := s.Next(at)
 		if !ok {
 			return got, "ends too early"
 		}
 		got = append(got, next.Format(time.RFC3339))
-		if !next.Equal(mustTime(t, w)) {
+		if !next.Equal(mustParseTime(t, w)) {
 			return got, "differs"
 		}
 		at = next
@@ -69,36 +69,37 @@ func follow(t *testing.T, v nextVector, want []string) (got []string, why string
 	return got, ""
 }
 
-// exception is a contested vector that is not followed: what is returned up to the first difference, and why.
-type exception struct{ got, reason string }
+// vectorException describes a contested vector from which this package deviates. got lists the times returned up to and
+// including the first difference.
+type vectorException struct{ got, reason string }
 
 const (
-	whyStep  = "only a text that begins with * makes an interval job; this program takes a/n for one too"
-	whyRange = "only a text that begins with * makes an interval job; this program takes a-b for one too"
-	whyFixed = "a fixed job doesn't repeat wall times that have already occurred"
-	whyWrap  = "a range that runs over the field's end is refused with the list to write instead"
-	whyForm  = "this form is not in the grammar"
-	whyYears = "years end at 2099"
+	reasonStep  = "only a text that begins with * makes an interval job; this program takes a/n for one too"
+	reasonRange = "only a text that begins with * makes an interval job; this program takes a-b for one too"
+	reasonFixed = "a fixed job doesn't repeat wall times that have already occurred"
+	reasonWrap  = "a range that runs over the field's end is refused with the list to write instead"
+	reasonForm  = "this form is not in the grammar"
+	reasonYears = "years end at 2099"
 )
 
-var nextExceptions = map[string]exception{
-	"0 0 0 * 2 1#5 * | UTC | 1999-12-31T23:59:59Z":                        {"2016-02-29T00:00:00Z 2044-02-29T00:00:00Z 2072-02-29T00:00:00Z", whyYears},
-	"0 0 22-2 * * * * | UTC | 2026-07-04T17:59:59Z":                       {"", whyWrap},
-	"0 0 0 28-3 * * * | UTC | 2026-01-30T23:59:59Z":                       {"", whyWrap},
-	"0 30 0/1 * * * * | America/New_York | 2016-11-06T01:30:00-04:00":     {"2016-11-06T02:30:00-05:00", whyStep},
-	"0 30 1-9 * * * * | America/New_York | 2016-11-06T01:58:59-04:00":     {"2016-11-06T02:30:00-05:00", whyRange},
-	"0 30 1-9 * * * * | America/New_York | 2016-11-06T01:30:00-04:00":     {"2016-11-06T02:30:00-05:00", whyRange},
-	"0 0/30 1 * * * * | America/New_York | 2016-11-06T01:58:59-04:00":     {"2016-11-07T01:00:00-05:00", whyStep},
-	"0 0/30 1 * * * * | America/New_York | 2016-11-06T01:19:59-05:00":     {"2016-11-07T01:00:00-05:00", whyStep},
-	"0 0/30 1 * * * * | America/New_York | 2016-11-06T01:00:00-05:00":     {"2016-11-07T01:00:00-05:00", whyStep},
-	"0 0-30 1 * * * * | America/New_York | 2016-11-06T01:58:59-04:00":     {"2016-11-07T01:00:00-05:00", whyRange},
-	"0/30 0 1 * * * * | America/New_York | 2016-11-06T01:00:00-05:00":     {"2016-11-07T01:00:00-05:00", whyStep},
-	"0 30 0/1 * * * * | Australia/Lord_Howe | 2017-04-02T01:58:59+11:00":  {"2017-04-02T02:30:00+10:30", whyStep},
-	"0 30 1-9 * * * * | Australia/Lord_Howe | 2017-04-02T01:58:59+11:00":  {"2017-04-02T02:30:00+10:30", whyRange},
-	"0 0/30 1 * * * * | Australia/Lord_Howe | 2017-04-02T01:58:59+11:00":  {"2017-04-03T01:00:00+10:30", whyStep},
-	"0/30 30 1 * * * * | Australia/Lord_Howe | 2017-04-02T01:30:30+11:00": {"2017-04-03T01:30:00+10:30", whyStep},
-	"* * * L-4W * * * | America/New_York | 2016-12-31T23:59:59-05:00":     {"", whyForm},
-	"0 30 1 4 Nov ? * | America/New_York | 2012-11-04T01:45:00-04:00":     {"2013-11-04T01:30:00-05:00", whyFixed},
+var nextExceptions = map[string]vectorException{
+	"0 0 0 * 2 1#5 * | UTC | 1999-12-31T23:59:59Z":                        {"2016-02-29T00:00:00Z 2044-02-29T00:00:00Z 2072-02-29T00:00:00Z", reasonYears},
+	"0 0 22-2 * * * * | UTC | 2026-07-04T17:59:59Z":                       {"", reasonWrap},
+	"0 0 0 28-3 * * * | UTC | 2026-01-30T23:59:59Z":                       {"", reasonWrap},
+	"0 30 0/1 * * * * | America/New_York | 2016-11-06T01:30:00-04:00":     {"2016-11-06T02:30:00-05:00", reasonStep},
+	"0 30 1-9 * * * * | America/New_York | 2016-11-06T01:58:59-04:00":     {"2016-11-06T02:30:00-05:00", reasonRange},
+	"0 30 1-9 * * * * | America/New_York | 2016-11-06T01:30:00-04:00":     {"2016-11-06T02:30:00-05:00", reasonRange},
+	"0 0/30 1 * * * * | America/New_York | 2016-11-06T01:58:59-04:00":     {"2016-11-07T01:00:00-05:00", reasonStep},
+	"0 0/30 1 * * * * | America/New_York | 2016-11-06T01:19:59-05:00":     {"2016-11-07T01:00:00-05:00", reasonStep},
+	"0 0/30 1 * * * * | America/New_York | 2016-11-06T01:00:00-05:00":     {"2016-11-07T01:00:00-05:00", reasonStep},
+	"0 0-30 1 * * * * | America/New_York | 2016-11-06T01:58:59-04:00":     {"2016-11-07T01:00:00-05:00", reasonRange},
+	"0/30 0 1 * * * * | America/New_York | 2016-11-06T01:00:00-05:00":     {"2016-11-07T01:00:00-05:00", reasonStep},
+	"0 30 0/1 * * * * | Australia/Lord_Howe | 2017-04-02T01:58:59+11:00":  {"2017-04-02T02:30:00+10:30", reasonStep},
+	"0 30 1-9 * * * * | Australia/Lord_Howe | 2017-04-02T01:58:59+11:00":  {"2017-04-02T02:30:00+10:30", reasonRange},
+	"0 0/30 1 * * * * | Australia/Lord_Howe | 2017-04-02T01:58:59+11:00":  {"2017-04-03T01:00:00+10:30", reasonStep},
+	"0/30 30 1 * * * * | Australia/Lord_Howe | 2017-04-02T01:30:30+11:00": {"2017-04-03T01:30:00+10:30", reasonStep},
+	"* * * L-4W * * * | America/New_York | 2016-12-31T23:59:59-05:00":     {"", reasonForm},
+	"0 30 1 4 Nov ? * | America/New_York | 2012-11-04T01:45:00-04:00":     {"2013-11-04T01:30:00-05:00", reasonFixed},
 }
 
 type validVector struct {
@@ -106,16 +107,16 @@ type validVector struct {
 	Accept bool
 }
 
-// TestValidVectors compares acceptance with that of the Python program's parser.
+// TestValidVectors checks that Parse accepts the same expressions as the Python Saltpeter, apart from validExceptions.
 func TestValidVectors(t *testing.T) {
 	used := map[string]bool{}
-	for _, v := range readLines[validVector](t, "testdata/valid.jsonl") {
+	for _, v := range mustReadJSONLines[validVector](t, "testdata/valid.jsonl") {
 		_, _, err := Parse(v.Expr, Options{})
-		_, excepted := validExceptions[v.Expr]
+		_, hasException := validExceptions[v.Expr]
 		switch {
-		case (err == nil) != v.Accept && !excepted:
+		case (err == nil) != v.Accept && !hasException:
 			t.Errorf("%q: accept %v, got %v", v.Expr, v.Accept, err)
-		case (err == nil) == v.Accept && excepted:
+		case (err == nil) == v.Accept && hasException:
 			t.Errorf("%q: the exception is not needed any more", v.Expr)
 		}
 		used[v.Expr] = true

@@ -9,30 +9,31 @@ import (
 	"time"
 )
 
-// Words returns the schedule in a few words for a table where it is simple ("every 10 s", "02:00 daily", "Mon 04:30"), else
-// the expression in its shortest form; in a zone other than UTC with that zone ("02:00 daily (Europe/Bucharest)").
-func (s *Schedule) Words() string { return s.words }
+// Words returns a short description of the schedule for use in a table, such as "every 10 s", "02:00 daily" or "Mon
+// 04:30". A more complex schedule is shown as its shortest expression. A time zone other than UTC is appended, as in
+// "02:00 daily (Europe/Bucharest)".
+func (s *Schedule) Words() string { return s.description }
 
-func (s *Schedule) inWords() string {
+func (s *Schedule) describe() string {
 	if s.fields == macros[Never] {
 		return Never
 	}
-	words := s.simpleWords()
-	words = cmp.Or(words, s.fields.short())
-	if s.only != nil {
-		words += s.only.words()
+	description := s.describeSimple()
+	description = cmp.Or(description, s.fields.shortestExpr())
+	if s.filter != nil {
+		description += s.filter.describe()
 	}
 	if s.loc != time.UTC {
-		words += " (" + s.loc.String() + ")"
+		description += " (" + s.loc.String() + ")"
 	}
-	return words
+	return description
 }
 
-// short writes the fields as an expression without the fields that have their defaults.
-func (f Fields) short() string {
+// shortestExpr formats the fields as an expression, omitting year and sec where their defaults allow it.
+func (f Fields) shortestExpr() string {
 	texts := f.texts()
 	for i, text := range texts {
-		texts[i] = trim(text)
+		texts[i] = trimSpace(text)
 	}
 	switch {
 	case texts[6] != "*":
@@ -43,47 +44,47 @@ func (f Fields) short() string {
 	return strings.Join(texts[1:6], " ")
 }
 
-func (s *Schedule) simpleWords() string {
-	if trim(s.fields.Year) != "*" || trim(s.fields.Mon) != "*" {
+func (s *Schedule) describeSimple() string {
+	if trimSpace(s.fields.Year) != "*" || trimSpace(s.fields.Mon) != "*" {
 		return ""
 	}
-	days, ok := s.dayWords()
+	days, ok := s.describeDays()
 	if !ok {
 		return ""
 	}
 	if bits.OnesCount64(s.sec) == 1 && bits.OnesCount64(s.min) == 1 && bits.OnesCount32(s.hour) == 1 {
-		at := clock(bits.TrailingZeros32(s.hour), bits.TrailingZeros64(s.min), bits.TrailingZeros64(s.sec))
+		timeOfDay := formatTimeOfDay(bits.TrailingZeros32(s.hour), bits.TrailingZeros64(s.min), bits.TrailingZeros64(s.sec))
 		if days == "" {
-			return at + " daily"
+			return timeOfDay + " daily"
 		}
-		return days + " " + at
+		return days + " " + timeOfDay
 	}
-	every := s.everyWords()
+	every := s.describeInterval()
 	if every == "" || days == "" {
 		return every
 	}
 	return days + " " + every
 }
 
-func clock(h, m, sec int) string {
+func formatTimeOfDay(h, m, sec int) string {
 	if sec == 0 {
 		return fmt.Sprintf("%02d:%02d", h, m)
 	}
 	return fmt.Sprintf("%02d:%02d:%02d", h, m, sec)
 }
 
-// everyWords names a schedule whose instants lie equally far apart within a day.
-func (s *Schedule) everyWords() string {
-	sec, min, hour := trim(s.fields.Sec), trim(s.fields.Min), trim(s.fields.Hour)
+// describeInterval describes a schedule whose times are evenly spaced within a day. It returns "" for other schedules.
+func (s *Schedule) describeInterval() string {
+	sec, minute, hour := trimSpace(s.fields.Sec), trimSpace(s.fields.Min), trimSpace(s.fields.Hour)
 	switch {
-	case min == "*" && hour == "*" && sec != "0":
-		return interval(sec, 60, "s")
+	case minute == "*" && hour == "*" && sec != "0":
+		return describeStep(sec, 60, "s")
 	case s.sec != 1:
 		return ""
 	case hour == "*" && bits.OnesCount64(s.min) != 1:
-		return interval(min, 60, "min")
+		return describeStep(minute, 60, "min")
 	case bits.OnesCount64(s.min) == 1:
-		every := interval(hour, 24, "h")
+		every := describeStep(hour, 24, "h")
 		if every == "" || s.min == 1 {
 			return every
 		}
@@ -92,8 +93,9 @@ func (s *Schedule) everyWords() string {
 	return ""
 }
 
-// interval names `*` and those `*/n` that go on evenly over the end of the field.
-func interval(text string, size int, unit string) string {
+// describeStep describes a field that is `*`, or `*/n` where n divides size so that the spacing stays even when the
+// field wraps around. It returns "" for other fields.
+func describeStep(text string, size int, unit string) string {
 	if text == "*" {
 		return "every 1 " + unit
 	}
@@ -105,9 +107,10 @@ func interval(text string, size int, unit string) string {
 	return fmt.Sprintf("every %d %s", n, unit)
 }
 
-// dayWords names the days, "" where it is every day; false where there are no few words for them.
-func (s *Schedule) dayWords() (string, bool) {
-	dom, dow := trim(s.fields.Dom), trim(s.fields.Dow)
+// describeDays describes the days on which the schedule is due, or returns "" for every day. It returns false if there
+// is no short description.
+func (s *Schedule) describeDays() (string, bool) {
+	dom, dow := trimSpace(s.fields.Dom), trimSpace(s.fields.Dow)
 	allDom, allDow := dom == "*" || dom == "?", dow == "*" || dow == "?"
 	switch {
 	case allDom && allDow:
@@ -117,31 +120,32 @@ func (s *Schedule) dayWords() (string, bool) {
 	case allDow && strings.EqualFold(dom, "LW"):
 		return "last working day", true
 	case allDow:
-		n, ok := digits(dom)
+		n, ok := parseDigits(dom)
 		return "day " + strconv.Itoa(n), ok
 	case allDom && !isDowSpecial(strings.ToLower(dow)):
-		return s.weekdayWords(), true
+		return s.describeWeekdays(), true
 	}
 	return "", false
 }
 
-// weekdayWords names the days of the week from Monday on, three or more in a row as a range.
-func (s *Schedule) weekdayWords() string {
+// describeWeekdays lists the matching weekdays, starting with Monday. Three or more consecutive days are written as a
+// range.
+func (s *Schedule) describeWeekdays() string {
 	week := s.days[0][1] >> 1 & 0x7f // the first week of a month that begins on a Monday
-	var words []string
+	var parts []string
 	for day := 0; day < 7; day++ {
-		run := bits.TrailingZeros32(^(week >> day))
+		consecutive := bits.TrailingZeros32(^(week >> day))
 		switch {
-		case run >= 7:
+		case consecutive >= 7:
 			return "Mon-Sun"
-		case run >= 3:
-			words = append(words, weekdayName(day)+"-"+weekdayName(day+run-1))
-			day += run
-		case run > 0:
-			words = append(words, weekdayName(day))
+		case consecutive >= 3:
+			parts = append(parts, weekdayName(day)+"-"+weekdayName(day+consecutive-1))
+			day += consecutive
+		case consecutive > 0:
+			parts = append(parts, weekdayName(day))
 		}
 	}
-	return strings.Join(words, ",")
+	return strings.Join(parts, ",")
 }
 
 func weekdayName(fromMonday int) string {

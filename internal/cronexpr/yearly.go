@@ -7,13 +7,13 @@ const weekdayCycle = 28
 
 // newYearlySpan returns the span from first to last in every year. It continues into the next year only if last
 // precedes first in all years. Otherwise "4th thu nov..4th fri nov" would last a year when November starts on a Friday.
-func newYearlySpan(first, last yearDay) dateItem {
+func newYearlySpan(first, last annualDay) dateItem {
 	it := dateItem{yearly: true, first: first, last: last, wraps: last.month < first.month}
 	if first.month != last.month || first == last {
 		return it
 	}
 	for year := minYear; year < minYear+weekdayCycle; year++ {
-		if first.in(year) <= last.in(year) {
+		if first.dayIn(year) <= last.dayIn(year) {
 			return it
 		}
 	}
@@ -21,15 +21,15 @@ func newYearlySpan(first, last yearDay) dateItem {
 	return it
 }
 
-// in returns the first and last day of the span that begins in year. The span is empty if to is less than from.
-func (it dateItem) in(year int) (from, to int64) {
-	from = it.first.in(year)
+// spanIn returns the first and last day of the span that begins in year. The span is empty if to is less than from.
+func (it dateItem) spanIn(year int) (from, to int64) {
+	from = it.first.dayIn(year)
 	if it.wraps {
 		year++
 	}
-	// In a common year, a span that ends on 29 February ends on the 28th.
-	endOfMonth := daysBefore(year, it.last.month) + int64(monthLen(year, it.last.month)) - 1
-	to = min(it.last.in(year), endOfMonth)
+	// In a common year, a span that ends on February 29 ends on the 28th.
+	endOfMonth := monthStartDay(year, it.last.month) + int64(monthLen(year, it.last.month)) - 1
+	to = min(it.last.dayIn(year), endOfMonth)
 	if it.first.nth > 0 && it.last.nth > 0 {
 		for to < from {
 			to += 7
@@ -38,34 +38,35 @@ func (it dateItem) in(year int) (from, to int64) {
 	return from, to
 }
 
-// in returns y's day in year, as days since 1970-01-01. In a common year, 29 February becomes 1 March.
-func (y yearDay) in(year int) int64 {
-	first := daysBefore(year, y.month)
+// dayIn returns y's day in year, as days since 1970-01-01. In a common year, February 29 becomes March 1.
+func (y annualDay) dayIn(year int) int64 {
+	monthStart := monthStartDay(year, y.month)
 	day := y.day
 	if y.nth > 0 {
-		day = firstOn(y.day, (int(first%7)+11)%7)
+		day = firstDayOnWeekday(y.day, (int(monthStart%7)+11)%7)
 		if y.nth == 5 {
 			day += (monthLen(year, y.month) - day) / 7 * 7
 		} else {
 			day += 7 * (y.nth - 1)
 		}
 	}
-	return first + int64(day) - 1
+	return monthStart + int64(day) - 1
 }
 
-// DateWarning explains why a valid item of a list of days probably doesn't mean what its author intended, or returns
-// "". If that depends on the year, it names the first such year from fromYear on.
+// DateWarning returns a warning if text is a valid item of a list of days but probably does not mean what its author
+// intended. Otherwise it returns "". If the problem depends on the year, the warning names the first affected year,
+// starting at fromYear.
 func DateWarning(text string, fromYear int) string {
-	it, err := parseDate(text)
+	it, err := parseDateItem(text)
 	if err != nil || !it.yearly || it.first == it.last || it.first.month != it.last.month {
 		return ""
 	}
 	if it.wraps {
-		return fmt.Sprintf("%q ends in the following year, so it excludes more than eleven months", shown(text))
+		return fmt.Sprintf("%q ends in the following year, so it excludes more than eleven months", truncateText(text))
 	}
 	for year := fromYear; year < fromYear+weekdayCycle; year++ {
-		if from, to := it.in(year); to < from {
-			return fmt.Sprintf("%q ends before it begins in %d, and excludes no day in such years", shown(text), year)
+		if from, to := it.spanIn(year); to < from {
+			return fmt.Sprintf("%q ends before it begins in %d, and excludes no day in such years", truncateText(text), year)
 		}
 	}
 	return ""

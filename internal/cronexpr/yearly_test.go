@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// excludedIn returns the days of year that dates has, as spans like "11-28..11-29".
-func excludedIn(t *testing.T, dates string, year int) string {
+// excludedSpans returns the days of year that dates excludes, as spans such as "11-28..11-29".
+func excludedSpans(t *testing.T, dates string, year int) string {
 	t.Helper()
 	_, s, err := Parse("0 0 * * *", Options{Except: dates})
 	if err != nil {
@@ -52,7 +52,7 @@ func TestYearlySpans(t *testing.T) {
 		{"29 feb", 2027, ""},
 		{"29 feb", 2028, "02-29"},
 	} {
-		if got := excludedIn(t, c.span, c.year); got != c.want {
+		if got := excludedSpans(t, c.span, c.year); got != c.want {
 			t.Errorf("%s in %d excludes %q, want %q", c.span, c.year, got, c.want)
 		}
 	}

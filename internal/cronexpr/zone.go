@@ -5,127 +5,135 @@ import (
 	"time"
 )
 
-// stretch is a span of instants [start, end) in unix seconds over which a zone's offset does not change.
+// zonePeriod is a range [start, end) of Unix seconds during which a time zone's UTC offset does not change.
 //
-// An *interval job* (the text of sec, min or hour begins with `*`) runs at every instant whose wall clock matches. A *fixed job*
-// runs once where an interval job would run never or twice because the offset changes by at most maxShift: wall times that the
-// change skips and that match give one run at the change, and wall times that occurred before the change do not match again.
-// Larger changes (a zone that skips a date) leave the wall clock as it is.
-type stretch struct {
-	start, end       int64 // math.MinInt64 and math.MaxInt64 where there is no change on that side
-	offset, previous int64 // seconds east of UTC in the stretch, and just before start
+// Schedules handle a change of offset in one of two ways. An interval schedule, whose sec, min or hour field starts
+// with `*`, is due whenever the wall clock matches. Any other schedule is a fixed-time schedule, which runs once where
+// an interval schedule would run never or twice:
+//   - If the change skips matching wall times, the schedule is due once, at the moment of the change.
+//   - If the change repeats wall times, they do not match a second time.
+//
+// These rules apply to changes of up to maxClockShift. After a larger change, such as a zone skipping a date, all
+// schedules simply follow the wall clock.
+type zonePeriod struct {
+	start, end         int64 // math.MinInt64 or math.MaxInt64 if the period is unbounded on that side
+	offset, prevOffset int64 // seconds east of UTC during the period, and just before start
 }
 
 const (
-	maxShift = 3 * 60 * 60
-	// maxSwing is more than any two offsets ever differ by (they lie within 16 hours of UTC), in seconds.
-	maxSwing = 32 * 60 * 60
+	// maxClockShift is the largest change of offset, in seconds, for which fixed-time schedules are adjusted.
+	maxClockShift = 3 * 60 * 60
+	// maxOffsetDiff exceeds the difference between any two UTC offsets, in seconds. All offsets are within 16 hours of
+	// UTC.
+	maxOffsetDiff = 32 * 60 * 60
 )
 
-// NextUnix returns the first due instant after the given one, both in unix seconds, or false where there is none. It does not
-// allocate, except when it meets a new stretch of the zone.
+// NextUnix returns the first time after the given time at which the schedule is due, both in Unix seconds. It returns
+// false if there is no such time. It allocates only when it enters a zonePeriod that is not cached.
 func (s *Schedule) NextUnix(after int64) (int64, bool) {
-	if after > s.last+maxSwing {
+	if after > s.lastWallSecond+maxOffsetDiff {
 		return 0, false
 	}
-	c := max(after, -maxSwing) + 1
-	if s.steady {
-		w, ok := s.nextWall(c + s.offset)
-		return w - s.offset, ok
+	candidate := max(after, -maxOffsetDiff) + 1
+	if s.constantOffset {
+		wall, ok := s.nextWallSecond(candidate + s.offset)
+		return wall - s.offset, ok
 	}
-	for z := s.stretchFor(c); ; z = stretchAt(s.loc, c) {
-		if s.fixed {
-			if c == z.start && s.gapMatches(z) {
-				return c, true
+	for period := s.cachedZonePeriodAt(candidate); ; period = zonePeriodAt(s.loc, candidate) {
+		if s.fixedTime {
+			if candidate == period.start && s.skippedTimeMatches(period) {
+				return candidate, true
 			}
-			c = max(c, z.start+z.repeated())
+			candidate = max(candidate, period.start+period.repeatedSeconds())
 		}
-		w, ok := s.nextWall(c + z.offset)
-		if ok && w-z.offset < z.end {
-			return w - z.offset, true
+		wall, ok := s.nextWallSecond(candidate + period.offset)
+		if ok && wall-period.offset < period.end {
+			return wall - period.offset, true
 		}
-		if z.end == math.MaxInt64 {
+		if period.end == math.MaxInt64 {
 			return 0, false
 		}
-		if z.end-c <= maxSwing {
-			c = z.end
+		if period.end-candidate <= maxOffsetDiff {
+			candidate = period.end
 			continue
 		}
-		// From the end on the clock shows only times after c: what matches there is w, at the earliest.
+		// After the period ends, the wall clock shows only times later than the candidate's, so no match comes before
+		// wall.
 		if !ok {
 			return 0, false
 		}
-		c = max(z.end, w-maxSwing)
+		candidate = max(period.end, wall-maxOffsetDiff)
 	}
 }
 
-// Due reports whether the schedule is due at an instant in unix seconds.
+// Due reports whether the schedule is due at the given time in Unix seconds.
 func (s *Schedule) Due(unix int64) bool {
-	if unix > s.last+maxSwing || unix < -maxSwing {
+	if unix > s.lastWallSecond+maxOffsetDiff || unix < -maxOffsetDiff {
 		return false
 	}
-	if s.steady {
+	if s.constantOffset {
 		return s.wallMatches(unix + s.offset)
 	}
-	z := s.stretchFor(unix)
-	if s.fixed {
-		if unix == z.start && s.gapMatches(z) {
+	period := s.cachedZonePeriodAt(unix)
+	if s.fixedTime {
+		if unix == period.start && s.skippedTimeMatches(period) {
 			return true
 		}
-		if unix < z.start+z.repeated() {
+		if unix < period.start+period.repeatedSeconds() {
 			return false
 		}
 	}
-	return s.wallMatches(unix + z.offset)
+	return s.wallMatches(unix + period.offset)
 }
 
-// gapMatches reports whether a wall time that was skipped at the start of z matches.
-func (s *Schedule) gapMatches(z stretch) bool {
-	if shift := z.offset - z.previous; shift <= 0 || shift > maxShift {
+// skippedTimeMatches reports whether the schedule matches a wall time that the clock skipped at the start of period.
+func (s *Schedule) skippedTimeMatches(period zonePeriod) bool {
+	if shift := period.offset - period.prevOffset; shift <= 0 || shift > maxClockShift {
 		return false
 	}
-	w, ok := s.nextWall(z.start + z.previous)
-	return ok && w < z.start+z.offset
+	wall, ok := s.nextWallSecond(period.start + period.prevOffset)
+	return ok && wall < period.start+period.offset
 }
 
-// repeated returns for how many seconds from its start the clock shows times that it showed before.
-func (z stretch) repeated() int64 {
-	if back := z.previous - z.offset; back > 0 && back <= maxShift {
-		return back
+// repeatedSeconds returns for how many seconds after z.start the clock repeats earlier wall times. It returns 0 if the
+// clock went back by more than maxClockShift.
+func (z zonePeriod) repeatedSeconds() int64 {
+	if shift := z.prevOffset - z.offset; shift > 0 && shift <= maxClockShift {
+		return shift
 	}
 	return 0
 }
 
-// stretchFor is stretchAt with a memo.
-func (s *Schedule) stretchFor(unix int64) stretch {
-	if z := s.memo.Load(); z != nil && z.start <= unix && unix < z.end {
-		return *z
+// cachedZonePeriodAt is like zonePeriodAt, but caches the most recent result.
+func (s *Schedule) cachedZonePeriodAt(unix int64) zonePeriod {
+	if period := s.cachedPeriod.Load(); period != nil && period.start <= unix && unix < period.end {
+		return *period
 	}
-	z := stretchAt(s.loc, unix)
-	s.memo.Store(&z)
-	return z
+	period := zonePeriodAt(s.loc, unix)
+	s.cachedPeriod.Store(&period)
+	return period
 }
 
-// stretchAt returns a stretch that holds the instant. Its ends need not be changes of the offset: the time package also ends one
-// at the turn of the year and where only the zone's name changes.
-func stretchAt(loc *time.Location, unix int64) stretch {
+// zonePeriodAt returns a period that contains the given time. The offset does not necessarily change at its ends,
+// because the time package also ends a period at the end of a year and when only the zone's name changes.
+func zonePeriodAt(loc *time.Location, unix int64) zonePeriod {
 	t := time.Unix(unix, 0).In(loc)
 	start, end := t.ZoneBounds()
-	z := stretch{start: math.MinInt64, end: math.MaxInt64}
-	z.offset = offsetAt(loc, unix)
-	z.previous = z.offset
+	period := zonePeriod{start: math.MinInt64, end: math.MaxInt64}
+	period.offset = offsetAt(loc, unix)
+	period.prevOffset = period.offset
 	if !start.IsZero() {
-		z.start = start.Unix()
-		z.previous = offsetAt(loc, z.start-1)
+		period.start = start.Unix()
+		period.prevOffset = offsetAt(loc, period.start-1)
 	}
 	if !end.IsZero() {
-		z.end = end.Unix()
+		period.end = end.Unix()
 	}
-	if z.end <= unix {
-		// Beyond its table the time package takes every year for 365 days long when it names the end.
-		z.end = (unix/daySeconds + 1) * daySeconds
+	if period.end <= unix {
+		// Beyond its table of transitions, the time package assumes 365-day years when it computes the end.
+		period.end = (unix/daySeconds + 1) * daySeconds
 	}
-	return z
+	return period
 }
 
 func offsetAt(loc *time.Location, unix int64) int64 {

@@ -12,11 +12,11 @@ import (
 	"time"
 )
 
-// deep makes the zone tests visit every change of every zone instead of a few.
-var deep = os.Getenv("SALTPETER_CRON_DEEP") != ""
+// checkAllZoneChanges makes the zone tests cover every offset change of every zone instead of a sample.
+var checkAllZoneChanges = os.Getenv("SALTPETER_CRON_DEEP") != ""
 
-// readZones returns the names of all zones but the artificial one.
-func readZones(t testing.TB) []string {
+// mustReadZoneNames returns the names of all time zones except the artificial "Factory" zone.
+func mustReadZoneNames(t testing.TB) []string {
 	t.Helper()
 	data, err := os.ReadFile("testdata/zones.txt")
 	if err != nil {
@@ -25,54 +25,56 @@ func readZones(t testing.TB) []string {
 	return slices.DeleteFunc(strings.Fields(string(data)), func(name string) bool { return name == "Factory" })
 }
 
-// shifts lists the changes of a zone's offset from 1970 to 2099.
-func shifts(t testing.TB, loc *time.Location) (all []stretch) {
+// offsetChanges returns the periods from 1970 to 2099 that start with a change of loc's UTC offset.
+func offsetChanges(t testing.TB, loc *time.Location) (changes []zonePeriod) {
 	t.Helper()
-	end := daysBefore(2100, 1) * daySeconds
-	for c := int64(-maxSwing); c < end; {
-		z := stretchAt(loc, c)
-		if z.start > c || z.end <= c || z.offset != offsetAt(loc, c) {
-			t.Fatalf("%s: the stretch at %d is %+v", loc, c, z)
+	end := monthStartDay(2100, 1) * daySeconds
+	for unix := int64(-maxOffsetDiff); unix < end; {
+		period := zonePeriodAt(loc, unix)
+		if period.start > unix || period.end <= unix || period.offset != offsetAt(loc, unix) {
+			t.Fatalf("%s: the stretch at %d is %+v", loc, unix, period)
 		}
-		if z.start == c && z.offset != z.previous {
-			all = append(all, z)
+		if period.start == unix && period.offset != period.prevOffset {
+			changes = append(changes, period)
 		}
-		c = z.end
-		if c == math.MaxInt64 {
+		unix = period.end
+		if unix == math.MaxInt64 {
 			break
 		}
 	}
-	return all
+	return changes
 }
 
-// TestChangesLieApart holds what stretch relies on: no two changes of a zone within the longest shift.
-func TestChangesLieApart(t *testing.T) {
-	for _, name := range readZones(t) {
-		changes := shifts(t, mustZone(t, name))
+// TestZoneChangesAreFarApart checks an assumption behind zonePeriod: consecutive offset changes of a zone are more than
+// twice maxClockShift apart.
+func TestZoneChangesAreFarApart(t *testing.T) {
+	for _, name := range mustReadZoneNames(t) {
+		changes := offsetChanges(t, mustLoadLocation(t, name))
 		for i := 1; i < len(changes); i++ {
-			if changes[i].start-changes[i-1].start <= 2*maxShift {
+			if changes[i].start-changes[i-1].start <= 2*maxClockShift {
 				t.Errorf("%s: changes at %d and %d", name, changes[i-1].start, changes[i].start)
 			}
 		}
 	}
 }
 
-// TestEveryZone compares the instants around changes of every zone with a second-by-second reading of the rule.
-func TestEveryZone(t *testing.T) {
+// TestClockChangesInEveryZone compares the scheduled times around each zone's offset changes with referenceDue, second
+// by second.
+func TestClockChangesInEveryZone(t *testing.T) {
 	checked := 0
-	for _, name := range readZones(t) {
-		loc := mustZone(t, name)
+	for _, name := range mustReadZoneNames(t) {
+		loc := mustLoadLocation(t, name)
 		h := fnv.New64a()
 		h.Write([]byte(name))
 		rng := rand.New(rand.NewPCG(h.Sum64(), 1))
-		changes := shifts(t, loc)
+		changes := offsetChanges(t, loc)
 		rng.Shuffle(len(changes), func(i, j int) { changes[i], changes[j] = changes[j], changes[i] })
-		if !deep {
+		if !checkAllZoneChanges {
 			changes = changes[:min(len(changes), 2)]
 		}
-		for _, z := range changes {
+		for _, period := range changes {
 			for range 4 {
-				compareAround(t, loc, z, randomNear(rng, z))
+				assertDueAroundChange(t, loc, period, randomExprNearChange(rng, period))
 				checked++
 			}
 		}
@@ -80,77 +82,80 @@ func TestEveryZone(t *testing.T) {
 	t.Logf("%d schedules compared around changes", checked)
 }
 
-// randomNear makes a schedule that is likely to be due near the change.
-func randomNear(rng *rand.Rand, z stretch) string {
-	wall := z.start + min(z.previous, z.offset)
+// randomExprNearChange returns a random expression that is likely to be due near the start of period.
+func randomExprNearChange(rng *rand.Rand, period zonePeriod) string {
+	wall := period.start + min(period.prevOffset, period.offset)
 	hour := int(wall/3600%24+24) % 24
 	pick := func(texts ...string) string { return texts[rng.IntN(len(texts))] }
 	sec := pick("0", "0", "0", "*/20", "0,30", "7")
 	minute := pick("0", "30", "0,30", "*/15", "10-50/10", "0/20", "59", "*")
 	hours := pick("*", "*/2", "0-23", fmt.Sprint(hour), fmt.Sprint(hour), fmt.Sprintf("%d,%d", hour, (hour+1)%24), "0/1", "23,0,1")
-	dom := pick("*", "*", "*", "L", fmt.Sprint(civil(max(wall, 0)/daySeconds).day))
+	dom := pick("*", "*", "*", "L", fmt.Sprint(dateFromEpochDay(max(wall, 0)/daySeconds).day))
 	return strings.Join([]string{sec, minute, hours, dom, "*", "*", "*"}, " ")
 }
 
-// compareAround compares Next and Due with the rule, read literally, from some hours before a change to some hours after it.
-func compareAround(t *testing.T, loc *time.Location, z stretch, expr string) {
+// assertDueAroundChange compares NextUnix and Due with referenceDue for several hours before and after the start of
+// period.
+func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, expr string) {
 	t.Helper()
 	s := mustCompile(t, expr, Options{Location: loc})
 	before, after := int64(4*3600), int64(5*3600)
-	first := z.start - before
+	first := period.start - before
 	offsets := make([]int64, before+after)
 	for i := range offsets {
-		offsets[i] = z.previous
-		if first+int64(i) >= z.start {
-			offsets[i] = z.offset
+		offsets[i] = period.prevOffset
+		if first+int64(i) >= period.start {
+			offsets[i] = period.offset
 		}
 	}
 	for i := 0; i < len(offsets); i += 900 {
-		if u := first + int64(i); offsetAt(loc, u) != offsets[i] {
-			t.Fatalf("%s: another change near %d", loc, z.start)
+		if unix := first + int64(i); offsetAt(loc, unix) != offsets[i] {
+			t.Fatalf("%s: another change near %d", loc, period.start)
 		}
 	}
 	next, ok := s.NextUnix(first - 1)
 	for i, offset := range offsets {
-		u := first + int64(i)
-		want := literal(s, z, u, offset)
-		if got := s.Due(u); got != want {
-			t.Fatalf("%q in %s: due at %v is %v, want %v (change %+v)", expr, loc, time.Unix(u, 0).In(loc), got, want, z)
+		unix := first + int64(i)
+		want := referenceDue(s, period, unix, offset)
+		if got := s.Due(unix); got != want {
+			t.Fatalf("%q in %s: due at %v is %v, want %v (change %+v)", expr, loc, time.Unix(unix, 0).In(loc), got, want, period)
 		}
-		if want != (ok && next == u) {
-			t.Fatalf("%q in %s: at %v due is %v, the next found was %v", expr, loc, time.Unix(u, 0).In(loc), want, time.Unix(next, 0).In(loc))
+		if want != (ok && next == unix) {
+			t.Fatalf("%q in %s: at %v due is %v, the next found was %v", expr, loc, time.Unix(unix, 0).In(loc), want, time.Unix(next, 0).In(loc))
 		}
 		if want {
-			next, ok = s.NextUnix(u)
+			next, ok = s.NextUnix(unix)
 		}
 	}
 }
 
-// literal is the rule for one change, as it is written down.
-func literal(s *Schedule, z stretch, u, offset int64) bool {
+// referenceDue is a literal implementation of the rules documented on zonePeriod, for the change at the start of
+// period.
+func referenceDue(s *Schedule, period zonePeriod, unix, offset int64) bool {
 	texts := s.fields.texts()
 	interval := texts[0][0] == '*' || texts[1][0] == '*' || texts[2][0] == '*'
-	shift := z.offset - z.previous
+	shift := period.offset - period.prevOffset
 	if interval || max(shift, -shift) > 3*3600 {
-		return s.wallMatches(u + offset)
+		return s.wallMatches(unix + offset)
 	}
-	if u == z.start {
-		for w := u + z.previous; w < u+z.offset; w++ {
-			if s.wallMatches(w) {
+	if unix == period.start {
+		for wall := unix + period.prevOffset; wall < unix+period.offset; wall++ {
+			if s.wallMatches(wall) {
 				return true
 			}
 		}
 	}
-	if w := u + offset; u >= z.start && w < z.start+z.previous {
+	if wall := unix + offset; unix >= period.start && wall < period.start+period.prevOffset {
 		return false
 	}
-	return s.wallMatches(u + offset)
+	return s.wallMatches(unix + offset)
 }
 
-// TestBeyondTheTable walks over the last day of the leap years in which the time package names an end that lies behind.
-func TestBeyondTheTable(t *testing.T) {
-	s := mustCompile(t, "0 0 12 * * * *", Options{Location: mustZone(t, "Europe/Bucharest")})
-	at := mustTime(t, "2038-06-01T00:00:00Z")
+// TestNextBeyondZoneTable covers the last day of leap years beyond the zone's transition table, for which the time
+// package returns a period end in the past.
+func TestNextBeyondZoneTable(t *testing.T) {
+	s := mustCompile(t, "0 0 12 * * * *", Options{Location: mustLoadLocation(t, "Europe/Bucharest")})
+	at := mustParseTime(t, "2038-06-01T00:00:00Z")
 	days := 0
 	for ; at.Year() < maxYear; days++ {
 		next, ok := s.Next(at)
@@ -159,17 +164,17 @@ func TestBeyondTheTable(t *testing.T) {
 		}
 		at = next
 	}
-	if want := int(daysBefore(2099, 1)-daysBefore(2038, 6)) + 1; days != want {
+	if want := int(monthStartDay(2099, 1)-monthStartDay(2038, 6)) + 1; days != want {
 		t.Errorf("%d days, want %d", days, want)
 	}
 }
 
-// TestSkippedDate: Samoa went from 29 to 31 December 2011; what is due on the 30th does not run, also as a fixed job.
-func TestSkippedDate(t *testing.T) {
-	loc := mustZone(t, "Pacific/Apia")
+// Samoa went from December 29 to December 31, 2011. No schedule runs on the 30th, not even a fixed-time schedule.
+func TestNextOmitsDateSkippedByZone(t *testing.T) {
+	loc := mustLoadLocation(t, "Pacific/Apia")
 	s := mustCompile(t, "0 0 12 29-31 12 * 2011", Options{Location: loc})
 	var got []string
-	for at := mustTime(t, "2011-12-01T00:00:00Z"); ; {
+	for at := mustParseTime(t, "2011-12-01T00:00:00Z"); ; {
 		next, ok := s.Next(at)
 		if !ok {
 			break

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func open(t testing.TB, fs FS, dir string, opts Options, m *Manifest) *Store {
+func mustOpen(t testing.TB, fs FS, dir string, opts Options, m *Manifest) *Store {
 	t.Helper()
 	s, err := Open(fs, dir, opts, m)
 	must(t, err)
@@ -16,8 +16,8 @@ func open(t testing.TB, fs FS, dir string, opts Options, m *Manifest) *Store {
 	return s
 }
 
-// fill appends frames of size bytes, in turn for so many keys, until there are total bytes of data.
-func fill(t testing.TB, s *Store, total int64, size int, keys uint64) {
+// fillStore appends frames of size bytes to the given number of keys in turn, until it has written total bytes of data.
+func fillStore(t testing.TB, s *Store, total int64, size int, keys uint64) {
 	t.Helper()
 	data := make([]byte, size)
 	for i := range uint64(total) / uint64(size) {
@@ -25,12 +25,12 @@ func fill(t testing.TB, s *Store, total int64, size int, keys uint64) {
 	}
 }
 
-var sizes = []int{100, 4 << 10, 64 << 10}
+var benchFrameSizes = []int{100, 4 << 10, 64 << 10}
 
 func BenchmarkAppend(b *testing.B) {
-	for _, size := range sizes {
+	for _, size := range benchFrameSizes {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
-			s := open(b, OS(), b.TempDir(), Options{}, nil)
+			s := mustOpen(b, OS(), b.TempDir(), Options{}, nil)
 			data := make([]byte, size)
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
@@ -38,7 +38,8 @@ func BenchmarkAppend(b *testing.B) {
 				if err := s.Append(Key{Run: i % 1000}, Frame{Kind: Data, Seq: i/1000 + 1, AtMillis: i, Data: data}); err != nil {
 					b.Fatal(err)
 				}
-				if i%(1<<30/uint64(size)) == 0 && i > 0 { // keep the disk small
+				// Limit the disk usage.
+				if i%(1<<30/uint64(size)) == 0 && i > 0 {
 					for run := range uint64(1000) {
 						must(b, s.DropRun(run))
 					}
@@ -51,14 +52,14 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkReadAt reads the same stretch of all keys, then the next, as what follows the runs' ends does. Frames of
-// 1,000 keys are mixed as finely as can be.
+// BenchmarkReadAt reads the same range of every key and then the next range, like a reader that follows running jobs.
+// With 1,000 keys, the frames are interleaved as finely as possible.
 func BenchmarkReadAt(b *testing.B) {
-	for _, size := range sizes {
+	for _, size := range benchFrameSizes {
 		for _, keys := range []uint64{1, 1000} {
 			b.Run(fmt.Sprintf("%dB/%dkeys", size, keys), func(b *testing.B) {
-				s := open(b, OS(), b.TempDir(), Options{}, nil)
-				fill(b, s, 256<<20, size, keys)
+				s := mustOpen(b, OS(), b.TempDir(), Options{}, nil)
+				fillStore(b, s, 256<<20, size, keys)
 				st, _ := s.Stat(Key{})
 				p := make([]byte, min(st.Stored, 32<<10))
 				b.SetBytes(int64(len(p)))
@@ -81,13 +82,14 @@ func BenchmarkReadAt(b *testing.B) {
 	}
 }
 
-// BenchmarkOpen measures a restart with 1 GiB of output after a snapshot, and with no index files (every byte read).
+// BenchmarkOpen measures a restart with 1 GiB of output, both after a snapshot and without index files. Without them,
+// every byte is read.
 func BenchmarkOpen(b *testing.B) {
 	for _, size := range []int{100, 64 << 10} {
 		for _, keys := range []uint64{10_000, 1_000_000} {
 			dir := b.TempDir()
-			s := open(b, OS(), dir, Options{Origin: "a"}, nil)
-			fill(b, s, 1<<30, size, keys)
+			s := mustOpen(b, OS(), dir, Options{Origin: "a"}, nil)
+			fillStore(b, s, 1<<30, size, keys)
 			m := s.Manifest()
 			for _, synced := range []bool{false, true} {
 				if synced {
@@ -99,12 +101,12 @@ func BenchmarkOpen(b *testing.B) {
 						if !synced {
 							b.StopTimer()
 							must(b, s.flush())
-							for _, i := range m.Segments {
-								must(b, s.files.remove(i.index()))
+							for _, info := range m.Segments {
+								must(b, s.files.remove(info.indexFileName()))
 							}
 							b.StartTimer()
 						}
-						open(b, OS(), dir, Options{Origin: "a"}, &m)
+						mustOpen(b, OS(), dir, Options{Origin: "a"}, &m)
 					}
 				})
 			}
@@ -112,41 +114,41 @@ func BenchmarkOpen(b *testing.B) {
 	}
 }
 
-// indexMiB gives the memory of a million keys with one small frame each.
-func indexMiB() float64 {
-	heap := func() uint64 {
+// measureIndexMiB returns the memory in MiB of an index of a million keys with one small frame each.
+func measureIndexMiB() float64 {
+	heapBytes := func() uint64 {
 		runtime.GC()
-		runtime.GC() // empties pools
+		runtime.GC() // the second collection empties each sync.Pool
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return m.HeapAlloc
 	}
-	before := heap()
-	x := newIndex()
+	before := heapBytes()
+	idx := newIndex()
 	payload := make([]byte, 100)
 	for i := range 1_000_000 {
 		r := record{key: Key{Run: uint64(i)}, Frame: Frame{Seq: 1, Kind: Data, Data: payload}, size: 120}
-		x.add(&r, uint32(i/100_000), int64(i%100_000)*120)
+		idx.addRecord(&r, uint32(i/100_000), int64(i%100_000)*120)
 	}
-	mib := float64(heap()-before) / (1 << 20)
-	runtime.KeepAlive(x)
+	mib := float64(heapBytes()-before) / (1 << 20)
+	runtime.KeepAlive(idx)
 	return mib
 }
 
 func BenchmarkIndexMemory(b *testing.B) {
 	for b.Loop() {
-		b.ReportMetric(indexMiB(), "MiB/1Mkeys")
+		b.ReportMetric(measureIndexMiB(), "MiB/1Mkeys")
 	}
 }
 
-// BenchmarkCompact rewrites a full segment of which half is dead: the writer stands still for that long.
+// BenchmarkCompact measures how long the writer is blocked while it compacts a full segment that is half dead.
 func BenchmarkCompact(b *testing.B) {
-	for _, size := range sizes {
+	for _, size := range benchFrameSizes {
 		b.Run(fmt.Sprintf("%dB", size), func(b *testing.B) {
 			for b.Loop() {
 				b.StopTimer()
-				s := open(b, OS(), b.TempDir(), Options{}, nil)
-				fill(b, s, 17<<20, size, 200)
+				s := mustOpen(b, OS(), b.TempDir(), Options{}, nil)
+				fillStore(b, s, 17<<20, size, 200)
 				must(b, s.DropRun(1))
 				b.StartTimer()
 				must(b, s.Compact(1, 1))
@@ -156,22 +158,22 @@ func BenchmarkCompact(b *testing.B) {
 }
 
 func BenchmarkManifest(b *testing.B) {
-	s := open(b, OS(), b.TempDir(), Options{SegmentBytes: 1 << 20}, nil)
-	fill(b, s, 128<<20, 64<<10, 10)
+	s := mustOpen(b, OS(), b.TempDir(), Options{SegmentBytes: 1 << 20}, nil)
+	fillStore(b, s, 128<<20, 64<<10, 10)
 	for b.Loop() {
 		s.Manifest()
 	}
 }
 
-// BenchmarkSearchSmallRuns searches runs on one machine, each with a line of output.
+// BenchmarkSearchSmallRuns searches runs that each have one machine and one line of output.
 func BenchmarkSearchSmallRuns(b *testing.B) {
 	const runs, line = 200_000, "2026-12-01 02:00:00 backup of /srv/data finished\n"
-	s := open(b, OS(), b.TempDir(), Options{}, nil)
+	s := mustOpen(b, OS(), b.TempDir(), Options{}, nil)
 	for run := range uint64(runs) {
 		must(b, s.Append(Key{Run: run}, Frame{Kind: Data, Seq: 1, Data: []byte(line)}))
 	}
 	for b.Loop() {
-		linesOf(b, s, containing("timeout"), func() {})
+		mustSearchSorted(b, s, substringMatcher("timeout"), func() {})
 	}
 	b.ReportMetric(float64(b.Elapsed())/float64(b.N)/runs, "ns/run")
 }

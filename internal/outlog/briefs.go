@@ -6,77 +6,80 @@ import (
 	"slices"
 )
 
-// brief is an entry in 16 bytes: that of a key with one small extent and no skips.
-type brief struct {
-	seg, off             uint32
-	own, stored, lastSeq uint16
-	target               int16 // -1 is packTarget
+// compactEntry is a 16-byte form of entry, for a key that has one small extent and no Skip frames.
+type compactEntry struct {
+	seg, off                        uint32
+	diskBytes, storedBytes, lastSeq uint16
+	target                          int16 // -1 represents packTarget
 }
 
-// briefOf gives the brief form of an entry, if it has one.
-func briefOf(e *entry) (brief, bool) {
-	b := brief{e.seg, e.off, uint16(e.own), uint16(e.stored), uint16(e.lastSeq), int16(e.target)}
-	return b, e.more == 0 && uint32(b.target) == e.target && max(uint64(e.own), e.stored, e.lastSeq) <= math.MaxUint16
+// toCompactEntry converts e to a compactEntry and reports whether e fits in that form.
+func toCompactEntry(e *entry) (compactEntry, bool) {
+	compact := compactEntry{e.seg, e.off, uint16(e.diskBytes), uint16(e.storedBytes), uint16(e.lastSeq), int16(e.target)}
+	return compact, e.overflowID == 0 && uint32(compact.target) == e.target && max(uint64(e.diskBytes), e.storedBytes, e.lastSeq) <= math.MaxUint16
 }
 
-func (b brief) entry(run uint64) entry {
-	return entry{run: run, target: uint32(b.target), lastSeq: uint64(b.lastSeq), stored: uint64(b.stored), seg: b.seg, off: b.off, own: uint32(b.own)}
+func (c compactEntry) expand(run uint64) entry {
+	return entry{run: run, target: uint32(c.target), lastSeq: uint64(c.lastSeq), storedBytes: uint64(c.storedBytes), seg: c.seg, off: c.off, diskBytes: uint32(c.diskBytes)}
 }
 
-// briefs holds one key of each run at most. Most runs have no other: they ran on one machine, or are packed. Runs have neighbouring
-// numbers, so 64 of them share a page, and a key costs little more than its brief.
-type briefs struct {
-	pages map[uint64]briefPage // by run / 64
-	n     int
+// compactIndex holds at most one key per run. Most runs have only one key, because they ran on one machine or are
+// packed. Run numbers are close together, so 64 consecutive runs share a page and a key costs little more than its
+// compactEntry.
+type compactIndex struct {
+	pages map[uint64]compactPage // keyed by run / 64
+	count int
 }
 
-type briefPage struct {
-	runs uint64 // bits
-	list []brief
+// compactPage holds the entries of up to 64 consecutive runs, in run order.
+type compactPage struct {
+	runBits uint64 // bit run%64 is set if the run has an entry
+	entries []compactEntry
 }
 
-// place gives a run's page, its place in it, and whether it is there.
-func (t *briefs) place(run uint64) (briefPage, int, bool) {
-	p, bit := t.pages[run/64], uint64(1)<<(run%64)
-	return p, bits.OnesCount64(p.runs & (bit - 1)), p.runs&bit != 0
+// locate returns the page for run, the run's position in that page, and whether the run has an entry.
+func (ci *compactIndex) locate(run uint64) (compactPage, int, bool) {
+	page, bit := ci.pages[run/64], uint64(1)<<(run%64)
+	return page, bits.OnesCount64(page.runBits & (bit - 1)), page.runBits&bit != 0
 }
 
-func (t *briefs) get(run uint64) (entry, bool) {
-	p, i, ok := t.place(run)
+func (ci *compactIndex) get(run uint64) (entry, bool) {
+	page, i, ok := ci.locate(run)
 	if !ok {
 		return entry{}, false
 	}
-	return p.list[i].entry(run), true
+	return page.entries[i].expand(run), true
 }
 
-// put stores an entry, and reports whether it could. If not, an earlier entry of its key is gone.
-func (t *briefs) put(e *entry) bool {
-	p, i, taken := t.place(e.run)
-	b, fits := briefOf(e)
+// put stores e and reports whether it succeeded. It fails if the run already has another key here, or if e does not fit
+// in a compactEntry. After a failure, the compactIndex has no entry for e's key.
+func (ci *compactIndex) put(e *entry) bool {
+	page, i, occupied := ci.locate(e.run)
+	compact, fits := toCompactEntry(e)
 	switch {
-	case taken && uint32(p.list[i].target) != e.target:
+	case occupied && uint32(page.entries[i].target) != e.target:
 		return false
-	case taken && fits:
-		p.list[i] = b
-	case taken:
-		t.remove(e.run)
+	case occupied && fits:
+		page.entries[i] = compact
+	case occupied:
+		ci.remove(e.run)
 	case fits:
-		t.pages[e.run/64] = briefPage{p.runs | 1<<(e.run%64), slices.Insert(p.list, i, b)}
-		t.n++
+		ci.pages[e.run/64] = compactPage{page.runBits | 1<<(e.run%64), slices.Insert(page.entries, i, compact)}
+		ci.count++
 	}
 	return fits
 }
 
-// remove forgets the key of a run that has one.
-func (t *briefs) remove(run uint64) {
-	p, i, _ := t.place(run)
-	p = briefPage{p.runs &^ (1 << (run % 64)), slices.Delete(p.list, i, i+1)}
-	if t.n--; p.runs == 0 {
-		delete(t.pages, run/64)
+// remove deletes the entry of run, which must exist.
+func (ci *compactIndex) remove(run uint64) {
+	page, i, _ := ci.locate(run)
+	page = compactPage{page.runBits &^ (1 << (run % 64)), slices.Delete(page.entries, i, i+1)}
+	if ci.count--; page.runBits == 0 {
+		delete(ci.pages, run/64)
 		return
 	}
-	if len(p.list) <= cap(p.list)/4 {
-		p.list = slices.Clone(p.list)
+	if len(page.entries) <= cap(page.entries)/4 {
+		page.entries = slices.Clone(page.entries)
 	}
-	t.pages[run/64] = p
+	ci.pages[run/64] = page
 }

@@ -7,25 +7,27 @@ import (
 	"sync"
 )
 
-// chain tells where in one segment the next frame of the same key is. The index in memory names extents only; where
-// the frames of many keys are mixed finely, reading one key would mean reading them all, once for every key. So the
-// segment is read once, whole, and what was learned is kept while it is among the last that were needed.
-type chain struct {
-	// mu lets one reader build while the others wait; it guards what follows.
-	mu   sync.Mutex
-	offs []uint32 // of all frames
-	next []int32  // place in offs of the key's next frame; -1: none so far
-	last map[Key]int32
-	end  int64 // read up to here
+// frameChain links each frame in a segment to the next frame with the same key.
+//
+// The in-memory index records only extents. If the frames of many keys are finely interleaved, reading one key would
+// mean reading the frames of all keys, and that would be repeated for every key. Instead the whole segment is scanned
+// once, and the resulting chain is kept in a chainCache.
+type frameChain struct {
+	// mu guards the fields below. One reader builds the chain while the others wait.
+	mu        sync.Mutex
+	offsets   []uint32 // file offset of each Data and Skip frame
+	next      []int32  // index in offsets of the same key's next frame, or -1 if there is none yet
+	lastByKey map[Key]int32
+	scannedTo int64 // file offset at which the next scan starts
 }
 
-// extend reads on to the view's end.
-func (c *chain) extend(v *view) error {
-	c.end = max(c.end, magicLen)
-	if c.last == nil {
-		c.last = make(map[Key]int32)
+// extend adds the frames between c.scannedTo and the end of v to the chain.
+func (c *frameChain) extend(v *segmentView) error {
+	c.scannedTo = max(c.scannedTo, magicLen)
+	if c.lastByKey == nil {
+		c.lastByKey = make(map[Key]int32)
 	}
-	scan := newScanner(v, c.end, 4*chunk, nil)
+	scan := newScanner(v, c.scannedTo, 4*readBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -34,71 +36,72 @@ func (c *chain) extend(v *view) error {
 		if err != nil {
 			return err
 		}
-		c.end = scan.off
+		c.scannedTo = scan.off
 		if r.isDrop() {
 			continue
 		}
-		n := int32(len(c.offs))
-		if prev, ok := c.last[r.key]; ok {
-			c.next[prev] = n
+		pos := int32(len(c.offsets))
+		if prev, ok := c.lastByKey[r.key]; ok {
+			c.next[prev] = pos
 		}
-		c.last[r.key] = n
-		c.offs = append(c.offs, uint32(off))
+		c.lastByKey[r.key] = pos
+		c.offsets = append(c.offsets, uint32(off))
 		c.next = append(c.next, -1)
 	}
 }
 
-// after gives the offsets of the key's frames that follow the one at off, at most limit.
-func (c *chain) after(v *view, off int64, limit int, sealed bool) ([]uint32, error) {
+// offsetsAfter returns the offsets of up to limit frames that follow the frame at off and have the same key.
+func (c *frameChain) offsetsAfter(v *segmentView, off int64, limit int, sealed bool) ([]uint32, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.end < v.info.Bytes {
+	if c.scannedTo < v.info.Bytes {
 		if err := c.extend(v); err != nil {
 			return nil, err
 		}
 		if sealed {
-			c.last = nil
+			c.lastByKey = nil
 		}
 	}
-	i, ok := slices.BinarySearch(c.offs, uint32(off))
+	i, ok := slices.BinarySearch(c.offsets, uint32(off))
 	if !ok {
 		return nil, &CorruptError{Segment: v.info.No, Offset: off, Err: errFormat}
 	}
-	var l []uint32
-	for n := c.next[i]; n >= 0 && len(l) < limit; n = c.next[n] {
-		l = append(l, c.offs[n])
+	var offsets []uint32
+	for n := c.next[i]; n >= 0 && len(offsets) < limit; n = c.next[n] {
+		offsets = append(offsets, c.offsets[n])
 	}
-	return l, nil
+	return offsets, nil
 }
 
-// chains keeps the chains of the segments that were needed last. Each takes 8 bytes a frame, and that of the head a
-// few tens a key.
-type chains struct {
-	// mu guards what follows.
-	mu   sync.Mutex
-	list []*named // the last one is the newest
+// chainCache holds the chains of the most recently used segments. A chain costs 8 bytes per frame. The head segment's
+// chain also costs a few dozen bytes per key.
+type chainCache struct {
+	// mu guards entries.
+	mu      sync.Mutex
+	entries []*cachedChain // most recently used last
 }
 
-type named struct {
-	chain
+type cachedChain struct {
+	frameChain
 	name  string
 	epoch uint64
 }
 
-const maxChains = 4
+const maxCachedChains = 4
 
-func (c *chains) get(name string, epoch uint64) *chain {
+// get returns the chain for a segment file in the given store epoch. It adds an empty chain if none is cached.
+func (c *chainCache) get(name string, epoch uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.list, func(n *named) bool { return n.name == name && n.epoch == epoch })
-	n := &named{name: name, epoch: epoch}
+	i := slices.IndexFunc(c.entries, func(other *cachedChain) bool { return other.name == name && other.epoch == epoch })
+	cached := &cachedChain{name: name, epoch: epoch}
 	switch {
 	case i >= 0:
-		n = c.list[i]
-		c.list = slices.Delete(c.list, i, i+1)
-	case len(c.list) == maxChains:
-		c.list = slices.Delete(c.list, 0, 1)
+		cached = c.entries[i]
+		c.entries = slices.Delete(c.entries, i, i+1)
+	case len(c.entries) == maxCachedChains:
+		c.entries = slices.Delete(c.entries, 0, 1)
 	}
-	c.list = append(c.list, n)
-	return &n.chain
+	c.entries = append(c.entries, cached)
+	return &cached.frameChain
 }

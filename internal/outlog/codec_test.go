@@ -11,8 +11,8 @@ import (
 	"github.com/fxamacker/cbor/v2"
 )
 
-// TestFrameBytes pins the format on disk: files of one version are read by the next.
-func TestFrameBytes(t *testing.T) {
+// TestFrameEncodingIsStable pins the on-disk format, because each release must read the files of the previous one.
+func TestFrameEncodingIsStable(t *testing.T) {
 	for _, c := range []struct {
 		key  Key
 		f    Frame
@@ -42,20 +42,20 @@ func FuzzDecodeRecord(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodeRecord(b)
 		if err != nil {
-			if !errors.Is(err, errShort) && !errors.Is(err, errSum) && !errors.Is(err, errFormat) {
+			if !errors.Is(err, errTruncated) && !errors.Is(err, errChecksum) && !errors.Is(err, errFormat) {
 				t.Fatalf("error %v", err)
 			}
 			return
 		}
-		again, err := decodeRecord(appendRecord(nil, r.key, r.Frame))
+		decoded, err := decodeRecord(appendRecord(nil, r.key, r.Frame))
 		must(t, err)
-		if again.key != r.key || !equalFrame(again.Frame, r.Frame) {
-			t.Fatalf("%+v became %+v", r, again)
+		if decoded.key != r.key || !equalFrame(decoded.Frame, r.Frame) {
+			t.Fatalf("%+v became %+v", r, decoded)
 		}
 	})
 }
 
-// encodeManifest gives a manifest as it lies in a snapshot.
+// encodeManifest encodes m as it is stored in a snapshot.
 func encodeManifest(t fataler, m Manifest) []byte {
 	b, err := cbor.Marshal(m)
 	must(t, err)
@@ -71,51 +71,51 @@ func decodeManifest(b []byte) (Manifest, error) {
 }
 
 func FuzzDecodeManifest(f *testing.F) {
-	s := open(f, NewLossy(1), dir, testOpts, nil)
-	grow(f, s, 4, 60, Key{1, 1}, Key{2, 1})
+	s := mustOpen(f, NewLossy(1), testDir, testOpts, nil)
+	appendUntilSegment(f, s, 4, 60, Key{1, 1}, Key{2, 1})
 	must(f, s.DropRun(1))
 	must(f, s.Compact(1, 2))
 	f.Add(encodeManifest(f, s.Manifest()))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeManifest(b)
 		if err != nil {
-			mustBe(t, err, ErrManifest)
+			assertErrorIs(t, err, ErrManifest)
 			return
 		}
-		if !bytes.Equal(encodeManifest(t, m), encodeManifest(t, viaCBOR(t, m))) {
+		if !bytes.Equal(encodeManifest(t, m), encodeManifest(t, roundTripManifest(t, m))) {
 			t.Fatal("encoding is not stable")
 		}
 		opts := testOpts
 		opts.Origin = m.Origin + "x"
 		disk := NewLossy(1)
-		open, err := Open(disk, dir, opts, &m)
+		reopened, err := Open(disk, testDir, opts, &m)
 		must(t, err)
-		must(t, open.Append(Key{1, 1}, Frame{Seq: 1, Kind: Data, Data: []byte("x")}))
+		must(t, reopened.Append(Key{1, 1}, Frame{Seq: 1, Kind: Data, Data: []byte("x")}))
 	})
 }
 
 func FuzzDecodeSummary(f *testing.F) {
-	s := open(f, NewLossy(1), dir, testOpts, nil)
-	grow(f, s, 2, 60, Key{1, 1}, Key{2, 1})
+	s := mustOpen(f, NewLossy(1), testDir, testOpts, nil)
+	appendUntilSegment(f, s, 2, 60, Key{1, 1}, Key{2, 1})
 	info := s.Manifest().Segments[0]
-	sum, err := s.summaryOf(s.viewOf(s.segs[0]))
+	summary, err := s.loadSummary(s.viewOf(s.segs[0]))
 	must(f, err)
-	f.Add(encodeSummary(info, sum))
+	f.Add(encodeSummary(info, summary))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if sum, ok := decodeSummary(b, info); ok && !bytes.Equal(encodeSummary(info, sum), b) {
+		if summary, ok := decodeSummary(b, info); ok && !bytes.Equal(encodeSummary(info, summary), b) {
 			t.Fatal("not the only encoding")
 		}
 	})
 }
 
 func TestManifestValidate(t *testing.T) {
-	good := func() Manifest {
+	validManifest := func() Manifest {
 		return Manifest{Version: 1, Segments: []SegmentInfo{
 			{No: 1, Last: 3, Gen: 1, Bytes: 100}, {No: 4, Last: 4, Unknown: true}, {No: 5, Last: 6, Gen: 1}, {No: 7, Last: 7, Bytes: 8},
 		}}
 	}
-	must(t, good().Validate())
-	for name, harm := range map[string]func(*Manifest){
+	must(t, validManifest().Validate())
+	for name, corrupt := range map[string]func(*Manifest){
 		"version":          func(m *Manifest) { m.Version = 2 },
 		"no segment":       func(m *Manifest) { m.Segments = nil },
 		"number 0":         func(m *Manifest) { m.Segments[0].No = 0 },
@@ -132,8 +132,8 @@ func TestManifestValidate(t *testing.T) {
 		"head unknown":     func(m *Manifest) { m.Segments[3].Bytes, m.Segments[3].Unknown = 0, true },
 		"head of several":  func(m *Manifest) { m.Segments[3].Last = 9 },
 	} {
-		m := good()
-		harm(&m)
+		m := validManifest()
+		corrupt(&m)
 		if err := m.Validate(); !errors.Is(err, ErrManifest) {
 			t.Errorf("%s: %v", name, err)
 		}

@@ -8,9 +8,11 @@ import (
 	"slices"
 )
 
-// HalfDead gives the first range of segments that is worth a Compact: neighbours of which at least half is dead, as many as make
-// one segment, or neighbours whose live frames fit together into half a segment. Compacting until there is none keeps the store
-// at twice what lives.
+// HalfDead returns the first range of segments that is worth passing to Compact. A range qualifies in two cases:
+//   - Each of its segments is at least half dead. The range includes as many as compact into one segment.
+//   - The live frames of its segments together fit into half a segment.
+//
+// Compacting until no range is left keeps the store within twice the size of its live frames.
 func (s *Store) HalfDead() (from, to uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -18,22 +20,25 @@ func (s *Store) HalfDead() (from, to uint64, ok bool) {
 		return 0, 0, false
 	}
 	sealed := s.segs[:len(s.segs)-1]
-	clean := true // no dead frame so far: drop frames have nothing to end
-	for i, g := range sealed {
-		if !g.empty() && s.halfDead(g, clean) {
-			from, to = s.widen(sealed, i, clean)
+	// Until a segment with dead frames is found, drop frames have nothing to delete and can be reclaimed too.
+	noDeadBefore := true
+	for i, seg := range sealed {
+		if !seg.isEmpty() && s.isHalfDead(seg, noDeadBefore) {
+			from, to = s.widenRange(sealed, i, noDeadBefore)
 			return from, to, true
 		}
-		if j := s.small(sealed[i:]); j > 1 {
-			return g.No, sealed[i+j-1].Last, true
+		if count := s.countMergeable(sealed[i:]); count > 1 {
+			return seg.No, sealed[i+count-1].Last, true
 		}
-		clean = clean && s.dead(g) == 0
+		noDeadBefore = noDeadBefore && s.deadBytes(seg) == 0
 	}
 	return 0, 0, false
 }
 
-// KeepsDrops gives the oldest segment with dead frames once drop frames have come to more than a segment: as long as it has them,
-// later drop frames have to be kept. Compact it once, not until there is none: after it the next segment may be the oldest.
+// KeepsDrops returns the oldest segment with dead frames, but only if the drop frames in sealed segments add up to more
+// than one segment. Later drop frames must be kept for as long as that segment has dead frames.
+//
+// Compact the result once instead of looping until ok is false, because the next segment may then become the oldest.
 func (s *Store) KeepsDrops() (from, to uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -41,206 +46,215 @@ func (s *Store) KeepsDrops() (from, to uint64, ok bool) {
 		return 0, 0, false
 	}
 	var oldest *segment
-	var drops int64
-	for _, g := range s.segs[:len(s.segs)-1] {
-		if oldest == nil && g.bad == nil && s.dead(g) > 0 {
-			oldest = g
+	var dropBytes int64
+	for _, seg := range s.segs[:len(s.segs)-1] {
+		if oldest == nil && seg.compactErr == nil && s.deadBytes(seg) > 0 {
+			oldest = seg
 		}
-		drops += g.drops
+		dropBytes += seg.dropBytes
 	}
-	if oldest == nil || drops <= s.opts.SegmentBytes {
+	if oldest == nil || dropBytes <= s.opts.SegmentBytes {
 		return 0, 0, false
 	}
 	return oldest.No, oldest.Last, true
 }
 
-// dead gives the bytes of a segment's dead frames.
-func (s *Store) dead(g *segment) int64 { return g.data - s.index.live[uint32(g.No)] }
+// deadBytes returns the total size of the dead frames in seg.
+func (s *Store) deadBytes(seg *segment) int64 {
+	return seg.dataBytes - s.index.liveBytes[uint32(seg.No)]
+}
 
-// gain gives the bytes that a Compact takes from a segment. Clean says that there is no dead frame before it.
-func (s *Store) gain(g *segment, clean bool) int64 {
-	if clean {
-		return s.dead(g) + g.drops
+// reclaimableBytes returns how many bytes compacting seg would free. noDeadBefore means that no earlier segment has
+// dead frames, in which case the drop frames in seg are freed too.
+func (s *Store) reclaimableBytes(seg *segment, noDeadBefore bool) int64 {
+	if noDeadBefore {
+		return s.deadBytes(seg) + seg.dropBytes
 	}
-	return s.dead(g)
+	return s.deadBytes(seg)
 }
 
-func (s *Store) halfDead(g *segment, clean bool) bool {
-	return g.bad == nil && s.gain(g, clean)*2 >= g.Bytes
+func (s *Store) isHalfDead(seg *segment, noDeadBefore bool) bool {
+	return seg.compactErr == nil && s.reclaimableBytes(seg, noDeadBefore)*2 >= seg.Bytes
 }
 
-// widen takes neighbours into the range of segment i. Empty ones cost nothing and leave the list. Of those after it that are half
-// dead too it takes as many as make one segment, of which no more than two have to be read: the writer stands still for that.
-func (s *Store) widen(sealed []*segment, i int, clean bool) (from, to uint64) {
+// widenRange returns a compaction range around the half-dead segment sealed[i]. The range includes the empty segments
+// directly before it, which cost nothing and disappear from the list. It also includes the half-dead segments after it,
+// as long as the result fits into one segment and at most two segments' worth of bytes must be read. Reading is limited
+// because it blocks the writer.
+func (s *Store) widenRange(sealed []*segment, i int, noDeadBefore bool) (from, to uint64) {
 	j := i
-	for kept, read := int64(0), int64(0); j < len(sealed) && s.halfDead(sealed[j], clean); j++ {
-		g := sealed[j]
-		kept += g.Bytes - s.gain(g, clean)
-		if !g.nothing(s.index, clean) {
-			read += g.Bytes
+	for keptBytes, readBytes := int64(0), int64(0); j < len(sealed) && s.isHalfDead(sealed[j], noDeadBefore); j++ {
+		seg := sealed[j]
+		keptBytes += seg.Bytes - s.reclaimableBytes(seg, noDeadBefore)
+		if !seg.isFullyReclaimable(s.index, noDeadBefore) {
+			readBytes += seg.Bytes
 		}
-		if j > i && (kept > s.opts.SegmentBytes || read > 2*s.opts.SegmentBytes) {
+		if j > i && (keptBytes > s.opts.SegmentBytes || readBytes > 2*s.opts.SegmentBytes) {
 			break
 		}
 	}
-	for i > 0 && sealed[i-1].empty() {
+	for i > 0 && sealed[i-1].isEmpty() {
 		i--
 	}
 	return sealed[i].No, sealed[j-1].Last
 }
 
-// nothing says whether a Compact keeps nothing of a segment, whatever its frames are. Clean says that there is no dead frame before it.
-func (g *segment) nothing(x *index, clean bool) bool {
-	return x.live[uint32(g.No)] == 0 && (clean || g.drops == 0)
+// isFullyReclaimable reports whether compaction would keep no frame of seg, so that seg need not be read. noDeadBefore
+// means that no earlier segment has dead frames.
+func (seg *segment) isFullyReclaimable(idx *index, noDeadBefore bool) bool {
+	return idx.liveBytes[uint32(seg.No)] == 0 && (noDeadBefore || seg.dropBytes == 0)
 }
 
-// small counts how many of the segments, from the first on, fit together into half a segment. It stops before more than the size
-// of one segment has to be read for that: the writer stands still meanwhile.
-func (s *Store) small(sealed []*segment) int {
-	var sum, read int64
-	for i, g := range sealed {
-		sum += s.index.live[uint32(g.No)] + g.drops
-		read += g.Bytes
-		if sum*2 > s.opts.SegmentBytes || read > s.opts.SegmentBytes || g.bad != nil {
+// countMergeable returns how many segments at the start of sealed fit together into half a segment. It stops before
+// more than one segment's worth of bytes would have to be read, because reading blocks the writer.
+func (s *Store) countMergeable(sealed []*segment) int {
+	var keptBytes, readBytes int64
+	for i, seg := range sealed {
+		keptBytes += s.index.liveBytes[uint32(seg.No)] + seg.dropBytes
+		readBytes += seg.Bytes
+		if keptBytes*2 > s.opts.SegmentBytes || readBytes > s.opts.SegmentBytes || seg.compactErr != nil {
 			return i
 		}
 	}
 	return len(sealed)
 }
 
-// Compact rewrites the sealed segments that lie in from..to as one, in their place, with their live frames and those
-// drop frames that still end something. It is called from a replicated command: all nodes end with the same segment,
-// an empty one if nothing was left. A node that lacks segments notes that it lacks the result as well, and so does one
-// whose source is corrupt if others have copies; else it keeps the source (Damaged).
+// Compact replaces the sealed segments numbered from..to with a single segment. The new segment contains their live
+// frames and the drop frames that are still needed. Compact is called from a replicated command, so all nodes end up
+// with the same segment, which is empty if no frame is left.
+//
+// A node that is missing segments records the result as missing too. So does a node with a corrupt source segment, if
+// Options.Copies is set. Without Options.Copies the node keeps the sources, and Damaged reports the error.
 func (s *Store) Compact(from, to uint64) error {
 	if err := s.Failed(); err != nil {
 		return err
 	}
 	s.mu.RLock()
-	i, j := s.segs.within(from, to)
-	src, complete, x := s.segs[i:j:j], s.complete, s.index
+	start, end := s.segs.sealedRange(from, to)
+	sources, complete, idx := s.segs[start:end:end], s.complete, s.index
 	s.mu.RUnlock()
-	if len(src) == 0 {
+	if len(sources) == 0 {
 		return nil
 	}
-	out := &segment{SegmentInfo: SegmentInfo{No: src[0].No, Last: src[len(src)-1].Last}, stats: noStats()}
-	for _, g := range src {
-		out.Gen = max(out.Gen, g.Gen+1)
+	out := &segment{SegmentInfo: SegmentInfo{No: sources[0].No, Last: sources[len(sources)-1].Last}, segmentStats: newSegmentStats()}
+	for _, seg := range sources {
+		out.Gen = max(out.Gen, seg.Gen+1)
 	}
 	if !complete {
 		out.Unknown = true
-		s.swap(src, out, nil)
+		s.replaceSegments(sources, out, nil)
 		return nil
 	}
-	c := compactor{s: s, out: out, x: x, moves: make(map[Key]*move)}
+	c := compactor{store: s, out: out, index: idx, relocations: make(map[Key]*relocation)}
 	defer c.close()
-	for _, g := range s.segs[:i] {
-		if g.data > c.x.live[uint32(g.No)] {
-			c.dead = append(c.dead, g.stats)
+	for _, seg := range s.segs[:start] {
+		if seg.dataBytes > c.index.liveBytes[uint32(seg.No)] {
+			c.earlierDead = append(c.earlierDead, seg.segmentStats)
 		}
 	}
-	if err := c.run(src); err != nil {
-		return s.leave(src, out, err)
+	if err := c.run(sources); err != nil {
+		return s.abortCompaction(sources, out, err)
 	}
-	s.swap(src, out, c.moves)
-	return s.indexAnew() // a source may have proved damaged meanwhile
+	s.replaceSegments(sources, out, c.relocations)
+	return s.reindexInWriter() // a source may have been marked as missing in the meantime
 }
 
-// leave ends a compaction that met an error. One of writing is final. After one of reading the result is missing here, to be
-// fetched from another node, or, if no other node has copies, all stays as it was.
-func (s *Store) leave(src []*segment, out *segment, err error) error {
-	if failed := s.Failed(); failed != nil {
-		return failed
+// abortCompaction handles an error during compaction. A write error fails the store permanently. After a read error,
+// the result is marked as missing so that it is fetched from another node. If no other node has copies, or the error is
+// a disk error rather than missing or corrupt data, the sources are kept unchanged.
+func (s *Store) abortCompaction(sources []*segment, out *segment, err error) error {
+	if storeErr := s.Failed(); storeErr != nil {
+		return storeErr
 	}
-	if rerr := s.files.remove(out.name()); rerr != nil {
-		return s.fail(fmt.Errorf("remove segment %d: %w", out.No, rerr))
+	if removeErr := s.files.remove(out.fileName()); removeErr != nil {
+		return s.fail(fmt.Errorf("remove segment %d: %w", out.No, removeErr))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.opts.Copies && isAbsence(err) {
-		lacking := SegmentInfo{No: out.No, Last: out.Last, Gen: out.Gen, Unknown: true}
+	if s.opts.Copies && isMissingOrCorrupt(err) {
+		missing := SegmentInfo{No: out.No, Last: out.Last, Gen: out.Gen, Unknown: true}
 		s.complete, s.index = false, nil
-		s.swapLocked(src, &segment{SegmentInfo: lacking, stats: noStats()}, nil)
+		s.replaceSegmentsLocked(sources, &segment{SegmentInfo: missing, segmentStats: newSegmentStats()}, nil)
 		return nil
 	}
-	for _, g := range src {
-		g.bad = err
+	for _, seg := range sources {
+		seg.compactErr = err
 	}
 	return nil
 }
 
-// Damaged gives what kept compactions from reading their sources, nil if all went well. Commands can't fail for that, so it is
-// told here.
+// Damaged returns the errors that prevented compactions from reading their source segments, or nil. They are reported
+// here because a replicated command must not fail for that reason.
 func (s *Store) Damaged() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	var errs []error
-	for _, g := range s.segs {
-		errs = append(errs, g.bad)
+	for _, seg := range s.segs {
+		errs = append(errs, seg.compactErr)
 	}
 	return errors.Join(errs...)
 }
 
-// swap puts out in the place of src.
-func (s *Store) swap(src []*segment, out *segment, moves map[Key]*move) {
+// replaceSegments replaces sources with out in the segment list and updates the index.
+func (s *Store) replaceSegments(sources []*segment, out *segment, relocations map[Key]*relocation) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.swapLocked(src, out, moves)
+	s.replaceSegmentsLocked(sources, out, relocations)
 }
 
-func (s *Store) swapLocked(src []*segment, out *segment, moves map[Key]*move) {
-	i := slices.Index(s.segs, src[0])
-	s.segs = slices.Concat(s.segs[:i], []*segment{out}, s.segs[i+len(src):])
-	s.retired = append(s.retired, src...)
-	s.newFiles = true
+func (s *Store) replaceSegmentsLocked(sources []*segment, out *segment, relocations map[Key]*relocation) {
+	i := slices.Index(s.segs, sources[0])
+	s.segs = slices.Concat(s.segs[:i], []*segment{out}, s.segs[i+len(sources):])
+	s.retired = append(s.retired, sources...)
+	s.dirDirty = true
 	if s.index == nil {
 		return
 	}
-	for _, g := range src {
-		delete(s.index.live, uint32(g.No))
+	for _, seg := range sources {
+		delete(s.index.liveBytes, uint32(seg.No))
 	}
-	s.index.live[uint32(out.No)] = out.data
-	for k, m := range moves {
-		s.index.replace(k, uint32(out.No), uint32(out.Last), m.exts)
+	s.index.liveBytes[uint32(out.No)] = out.dataBytes
+	for k, reloc := range relocations {
+		s.index.replaceExtents(k, uint32(out.No), uint32(out.Last), reloc.extents)
 	}
 }
 
-// move is what becomes of a key's extents in the segments that are rewritten.
-type move struct {
-	pos  uint64 // of the next frame
-	exts []extent
+// relocation collects the new extents of one key in the segment that a compaction writes.
+type relocation struct {
+	pos     uint64 // position of the next frame's data in the key's stream
+	extents []extent
 }
 
-// compactor copies what is needed of some segments into one.
+// compactor copies the frames that are still needed from several segments into one new segment.
 type compactor struct {
-	s     *Store
-	x     *index
-	dead  []stats // of earlier segments with dead frames
-	moves map[Key]*move
-	out   *segment
-	h     *handle
-	buf   []byte
+	store       *Store
+	index       *index
+	earlierDead []segmentStats // stats of the segments before the range that have dead frames
+	relocations map[Key]*relocation
+	out         *segment
+	outFile     *fileHandle
+	buf         []byte
 }
 
-func (c *compactor) run(src []*segment) error {
-	for _, g := range src {
-		if g.nothing(c.x, len(c.dead) == 0) {
+func (c *compactor) run(sources []*segment) error {
+	for _, seg := range sources {
+		if seg.isFullyReclaimable(c.index, len(c.earlierDead) == 0) {
 			continue
 		}
-		if err := c.copy(g); err != nil {
+		if err := c.copySegment(seg); err != nil {
 			return err
 		}
 	}
 	return c.flush()
 }
 
-func (c *compactor) copy(g *segment) error {
-	h, err := c.s.files.get(g.name(), false)
+func (c *compactor) copySegment(seg *segment) error {
+	h, err := c.store.files.acquire(seg.fileName(), false)
 	if err != nil {
 		return err
 	}
-	defer c.s.files.put(h)
-	scan := newScanner(&view{info: g.SegmentInfo, flushed: g.Bytes, f: h}, magicLen, 4*chunk, nil)
+	defer c.store.files.release(h)
+	scan := newScanner(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}, magicLen, 4*readBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -250,68 +264,70 @@ func (c *compactor) copy(g *segment) error {
 			return err
 		}
 		if r.isDrop() {
-			if !c.ends(r.key.Run) {
+			if !c.needsDropFrame(r.key.Run) {
 				continue
 			}
-		} else if !c.keep(&r, uint32(g.No), off) {
+		} else if !c.relocateIfLive(&r, uint32(seg.No), off) {
 			continue
 		}
-		if err := c.put(&r, scan.raw(&r)); err != nil {
+		if err := c.writeRecord(&r, scan.rawBytes(&r)); err != nil {
 			return err
 		}
 	}
 }
 
-// ends tells whether a drop frame of the run may still end frames in earlier segments.
-func (c *compactor) ends(run uint64) bool {
-	return slices.ContainsFunc(c.dead, func(s stats) bool { return s.minRun <= run && run <= s.maxRun })
+// needsDropFrame reports whether a drop frame for run must be kept, because earlier segments may still contain frames
+// that it deletes.
+func (c *compactor) needsDropFrame(run uint64) bool {
+	return slices.ContainsFunc(c.earlierDead, func(s segmentStats) bool { return s.minRun <= run && run <= s.maxRun })
 }
 
-// keep notes the new place of a frame that lives; false if it is dead.
-func (c *compactor) keep(r *record, seg uint32, off int64) bool {
-	m := c.moves[r.key]
-	if m == nil {
-		e, ok := c.x.find(r.key)
+// relocateIfLive reports whether the frame r at offset off of segment seg is live. If so, it records the frame's
+// location in the new segment.
+func (c *compactor) relocateIfLive(r *record, seg uint32, off int64) bool {
+	reloc := c.relocations[r.key]
+	if reloc == nil {
+		e, ok := c.index.find(r.key)
 		if !ok {
 			return false
 		}
-		var one [1]extent
-		exts := c.x.extents(&e, one[:0])
+		var buf [1]extent
+		exts := c.index.extents(&e, buf[:0])
 		if first := exts[0]; seg < first.seg || (seg == first.seg && off < int64(first.off)) {
-			return false // a drop came after it
+			return false // the key was dropped after this frame and then reused
 		}
-		i := slices.IndexFunc(exts, func(x extent) bool { return x.seg >= seg })
-		m = &move{pos: exts[i].pos}
-		c.moves[r.key] = m
+		i := slices.IndexFunc(exts, func(ext extent) bool { return ext.seg >= seg })
+		reloc = &relocation{pos: exts[i].pos}
+		c.relocations[r.key] = reloc
 	}
-	to, at := uint32(c.out.No), max(c.out.Bytes, magicLen)
-	if n := len(m.exts); n > 0 && m.exts[n-1].takes(to, at, r.size) {
-		m.exts[n-1].seqOwn += uint64(r.size)
+	outSeg, outOff := uint32(c.out.No), max(c.out.Bytes, magicLen)
+	if n := len(reloc.extents); n > 0 && reloc.extents[n-1].canExtend(outSeg, outOff, r.size) {
+		reloc.extents[n-1].seqAndSize += uint64(r.size)
 	} else {
-		m.exts = append(m.exts, newExtent(m.pos, r.Seq, to, at, r.size))
+		reloc.extents = append(reloc.extents, newExtent(reloc.pos, r.Seq, outSeg, outOff, r.size))
 	}
-	m.pos += uint64(len(r.Data))
+	reloc.pos += uint64(len(r.Data))
 	return true
 }
 
-func (c *compactor) put(r *record, raw []byte) error {
+func (c *compactor) writeRecord(r *record, raw []byte) error {
 	if c.out.Bytes == 0 {
-		if err := c.append([]byte(segMagic)); err != nil {
+		if err := c.appendBytes([]byte(segmentMagic)); err != nil {
 			return err
 		}
 	}
-	if c.out.Bytes+int64(r.size) > maxSegment {
+	if c.out.Bytes+int64(r.size) > maxSegmentBytes {
 		return fmt.Errorf("compact segment %d: %w", c.out.No, ErrTooLarge)
 	}
-	c.out.add(r)
-	return c.append(raw)
+	c.out.countRecord(r)
+	return c.appendBytes(raw)
 }
 
-func (c *compactor) append(p []byte) error {
+func (c *compactor) appendBytes(p []byte) error {
 	c.buf = append(c.buf, p...)
 	c.out.Bytes += int64(len(p))
 	c.out.CRC = crc32.Update(c.out.CRC, castagnoli, p)
-	if len(c.buf) < 4*chunk {
+	if len(c.buf) < 4*readBufferSize {
 		return nil
 	}
 	return c.flush()
@@ -321,15 +337,15 @@ func (c *compactor) flush() error {
 	if len(c.buf) == 0 {
 		return nil
 	}
-	if c.h == nil {
-		h, err := c.s.files.get(c.out.name(), true)
+	if c.outFile == nil {
+		h, err := c.store.files.acquire(c.out.fileName(), true)
 		if err != nil {
-			return c.s.fail(fmt.Errorf("create segment %d: %w", c.out.No, err))
+			return c.store.fail(fmt.Errorf("create segment %d: %w", c.out.No, err))
 		}
-		c.h = h
+		c.outFile = h
 	}
-	if _, err := c.h.WriteAt(c.buf, c.out.flushed); err != nil {
-		return c.s.fail(fmt.Errorf("write segment %d: %w", c.out.No, err))
+	if _, err := c.outFile.WriteAt(c.buf, c.out.flushed); err != nil {
+		return c.store.fail(fmt.Errorf("write segment %d: %w", c.out.No, err))
 	}
 	c.out.flushed += int64(len(c.buf))
 	c.buf = c.buf[:0]
@@ -337,7 +353,7 @@ func (c *compactor) flush() error {
 }
 
 func (c *compactor) close() {
-	if c.h != nil {
-		c.s.files.put(c.h)
+	if c.outFile != nil {
+		c.store.files.release(c.outFile)
 	}
 }

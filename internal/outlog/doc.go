@@ -1,26 +1,41 @@
-// Package outlog keeps the output of targets and the change feed in append-only segments on disk.
+// Package outlog stores the output of targets and the change feed in append-only segment files.
 //
-// Duty: a Store holds numbered frames per key (one key per target of a run), a Feed holds numbered records. Both are
-// driven by the apply of the replicated state machine, so the same calls give byte-identical segment files on every
-// node: segments roll by size alone, and nothing here reads a clock, a random source or a map's order into a file.
+// A [Store] holds numbered frames per [Key], with one key for each target of a run. A [Feed] holds numbered records.
+// The replicated state machine drives both, and the same calls produce byte-identical segment files on every node. To
+// guarantee that, a new segment starts based on size alone, and file contents never depend on a clock, a random source
+// or map order.
 //
-// Goroutines: the package starts none. One goroutine (apply) is the writer: it alone calls Append, Drop, DropRun,
-// Compact, Restore and Manifest. Everything else may be called from any goroutine at any time.
+// # Terms
 //
-// Durability: nothing is synced on append, for the raft log is the durability of what no snapshot covers yet. The
-// order at a snapshot is Manifest (in apply, no I/O), Sync, write the snapshot, Release. After a crash Open cuts the
-// files to the manifest of the newest snapshot, and the log's tail is applied again.
+//   - The head is the last segment, to which frames are appended. All other segments are sealed.
+//   - A frame is live until it is dropped or replaced by a pack. After that it is dead, and compaction can remove it.
+//   - A pack holds the outputs of all targets of a run under a single key (see pack.go).
+//   - A segment is missing if the [Manifest] lists it but this node has yet to fetch it from a peer.
 //
-// Invariants:
-//   - The order of frames by (segment number, offset) is the order in which they were appended, for ever: compaction
-//     rewrites a range of sealed segments in their own place, under the next generation, and never moves a frame past
-//     another. (It does not write to the head: a node that was fed by a snapshot and still lacks the source could not
-//     write the same head as the others; so it only notes that it lacks the result too.)
-//   - A drop is a frame too. It ends the life of all frames of its key that stand before it, so the index can be
-//     rebuilt from the segments alone, and a key may be used again after its drop.
-//   - The last part of a pack (pack.go) ends the frames of its run's other keys as a drop does. Reads give the same before and after.
-//   - A frame is given out only after its CRC32C was checked.
-//   - A segment's index file (.idx) is derived, checked and replaceable: without it the segment is read once, whole.
-//     It exists only for bytes that were synced before it was written.
-//   - The first error of a write or a sync is final: the store then refuses every change (ErrFailed).
+// # Concurrency
+//
+// The package starts no goroutines. The goroutine that applies Raft entries is the writer. Only the writer may call
+// Append, Drop, DropRun, Compact, Lose, Trim, Restore and Manifest. All other methods may be called from any goroutine
+// at any time.
+//
+// # Durability
+//
+// Appends are not synced, because the Raft log holds everything that no snapshot covers yet. To take a snapshot, call
+// Manifest (in the writer, without I/O), call Sync, write the snapshot, and then call Release. After a crash, Open
+// truncates the files to the manifest of the newest snapshot, and the rest of the Raft log is applied again.
+//
+// # Invariants
+//
+//   - Frames ordered by (segment number, offset) are always in the order in which they were appended. Compaction
+//     replaces a range of sealed segments with one segment of the next generation, and never reorders frames.
+//   - Compaction never writes to the head. A node that was restored from a snapshot and is still missing the source
+//     segments could not write the same head as the other nodes. Such a node only records the result as missing too.
+//   - A drop is stored as a frame that deletes all earlier frames of its key. The index can therefore be rebuilt from
+//     the segments alone, and a key may be reused after it is dropped.
+//   - The last part of a pack deletes the frames of the run's other keys, like a drop. Reads return the same data
+//     before and after packing.
+//   - A frame is returned only after its CRC32C has been verified.
+//   - A segment's index file (.idx) is derived data and has its own checksum. Without it, the whole segment is read
+//     once. An index file is written only after the bytes that it describes are synced.
+//   - The first write or sync error is permanent. The store then rejects every change with [ErrFailed].
 package outlog

@@ -6,40 +6,42 @@ import (
 )
 
 var (
-	// ErrFailed says that a write or a sync went wrong. It wraps the cause and is final for this Store or Feed: what
-	// the disk holds is unknown until the process starts again and opens it anew.
+	// ErrFailed means that a write or a sync failed. It is returned together with the cause and is permanent for the
+	// Store or Feed, because the contents of the disk are unknown until the process restarts and reopens the files.
 	ErrFailed = errors.New("output store failed")
-	// ErrCorrupt is what every *CorruptError is.
+	// ErrCorrupt matches every *CorruptError in errors.Is.
 	ErrCorrupt = errors.New("output segment corrupt")
-	// ErrMismatch says that the disk lacks what this node's own manifest names, or holds something else.
+	// ErrMismatch means that a segment listed in this node's own manifest is absent from the disk or has different
+	// contents.
 	ErrMismatch = errors.New("output segments differ from the manifest")
-	// ErrNotHere says that this node was fed by a snapshot and has not all segments yet: ask another node.
+	// ErrNotHere means that this node was restored from a snapshot and does not have all segments yet. The caller
+	// should try another node.
 	ErrNotHere = errors.New("output not on this node yet")
-	// ErrNoOutput says that there is no output under the key: none was appended, or it was dropped.
+	// ErrNoOutput means that the key has no output, because none was appended or it was dropped.
 	ErrNoOutput = errors.New("no such output")
-	// ErrGone says that a feed has dropped the segment.
+	// ErrGone means that a Feed has dropped the requested segment.
 	ErrGone = errors.New("output segment gone")
-	// ErrStale says that the store has moved on since the value that was passed in was made: the segment was
-	// compacted, or the whole store restored.
+	// ErrStale means that an argument is out of date, because the segment has since been compacted or the whole store
+	// has been restored.
 	ErrStale = errors.New("output segment superseded")
-	// ErrManifest says that a manifest cannot be read or contradicts itself.
+	// ErrManifest means that a manifest is unreadable or inconsistent.
 	ErrManifest = errors.New("bad output manifest")
-	// ErrTooLarge says that a frame has more than MaxData bytes.
+	// ErrTooLarge means that a frame has more than MaxData bytes.
 	ErrTooLarge = errors.New("output frame too large")
-	// ErrKind says that a frame is neither Data nor Skip, or carries what its kind has not.
+	// ErrKind means that a frame is neither Data nor Skip, or that it sets a field that its kind does not use.
 	ErrKind = errors.New("bad output frame kind")
 )
 
 var (
-	errShort  = errors.New("frame cut short")
-	errSum    = errors.New("checksum differs")
-	errFormat = errors.New("frame malformed")
+	errTruncated = errors.New("frame cut short")
+	errChecksum  = errors.New("checksum differs")
+	errFormat    = errors.New("frame malformed")
 )
 
-// CorruptError says where a segment's bytes are not what was written. It is ErrCorrupt.
+// CorruptError reports the position at which a segment's bytes differ from what was written. It matches ErrCorrupt.
 type CorruptError struct {
 	Segment uint64
-	Offset  int64 // of the frame, in bytes from the start of the segment's file
+	Offset  int64 // byte offset of the frame in the segment file
 	Err     error
 }
 
@@ -47,5 +49,5 @@ func (e *CorruptError) Error() string {
 	return fmt.Sprintf("output segment %d corrupt at byte %d: %v", e.Segment, e.Offset, e.Err)
 }
 
-// Unwrap gives ErrCorrupt and the cause.
+// Unwrap returns ErrCorrupt and the cause.
 func (e *CorruptError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }

@@ -2,17 +2,18 @@ package outlog
 
 import "slices"
 
-// Feed holds numbered records and drops the oldest segments beyond a limit. All else is as in a Store, also who may call what.
+// Feed holds numbered records and drops its oldest segments when it exceeds a size limit. In all other respects it
+// behaves like a Store, including the rule that only the writer may change it.
 type Feed struct{ *Store }
 
-// Bounds tell what a Feed holds.
+// Bounds describes the range of records in a Feed.
 type Bounds struct {
-	First   uint64 // number of the oldest record; Next if there is none
-	Next    uint64 // one above the newest; 1 at the start
-	Dropped uint64 // records dropped since the beginning
+	First   uint64 // number of the oldest record, or Next if the feed is empty
+	Next    uint64 // number of the newest record plus 1, or 1 for a new feed
+	Dropped uint64 // total number of records dropped so far
 }
 
-// OpenFeed opens a feed as Open does a store.
+// OpenFeed opens the feed in dir. The arguments and errors are the same as for Open.
 func OpenFeed(fs FS, dir string, opts Options, m *Manifest) (*Feed, error) {
 	s, err := Open(fs, dir, opts, m)
 	if err != nil {
@@ -21,8 +22,9 @@ func OpenFeed(fs FS, dir string, opts Options, m *Manifest) (*Feed, error) {
 	return &Feed{s}, nil
 }
 
-// Append adds a record; one whose number isn't above the newest's is ignored. Then the oldest segments beyond limit bytes
-// are dropped, never the newest. The limit may be another each time; it must be the same on all nodes.
+// Append adds a record, unless seq is not greater than the number of the newest record. It then drops the oldest
+// segments until the feed fits in limit bytes, but never drops the head. The limit may change between calls, but must
+// be the same on all nodes.
 func (f *Feed) Append(seq uint64, rec []byte, limit int64) error {
 	if seq < f.Bounds().Next {
 		return f.Failed()
@@ -30,107 +32,107 @@ func (f *Feed) Append(seq uint64, rec []byte, limit int64) error {
 	if len(rec) > MaxData {
 		return ErrTooLarge
 	}
-	if err := f.write(Key{}, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
+	if err := f.writeFrame(Key{}, Frame{Seq: seq, Kind: Data, Data: rec}); err != nil {
 		return err
 	}
-	if f.noteRecord(seq) > limit {
-		return f.trim(limit)
+	if f.countFeedRecord(seq) > limit {
+		return f.trimOldest(limit)
 	}
 	return nil
 }
 
-// Bounds tells the numbers of the records that are there. It is exact even while segments are missing.
+// Bounds returns the range of record numbers in the feed. The result is exact even while segments are missing.
 func (f *Feed) Bounds() Bounds {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	b := Bounds{Next: 1, Dropped: f.dropped}
-	for _, g := range slices.Backward(f.segs) {
-		if g.Records > 0 {
-			b.Next = g.LastSeq + 1
+	bounds := Bounds{Next: 1, Dropped: f.dropped}
+	for _, seg := range slices.Backward(f.segs) {
+		if seg.Records > 0 {
+			bounds.Next = seg.LastSeq + 1
 			break
 		}
 	}
-	b.First = b.Next
-	for _, g := range f.segs {
-		if g.Records > 0 {
-			b.First = g.FirstSeq
+	bounds.First = bounds.Next
+	for _, seg := range f.segs {
+		if seg.Records > 0 {
+			bounds.First = seg.FirstSeq
 			break
 		}
 	}
-	return b
+	return bounds
 }
 
-// Read gives the records with numbers from from on, in order, as they are at the time of the call, until yield returns
-// false. The bytes are valid during yield only. It begins with the oldest record if from was dropped. Errors are those
-// of Store.Frames, without ErrNoOutput.
+// Read calls yield for each record numbered from or higher, in order, until yield returns false. It sees the records
+// that exist at the time of the call. If record from was dropped, it starts at the oldest record. rec is valid only
+// during the call to yield. Read returns the same errors as Store.Frames, except ErrNoOutput.
 func (f *Feed) Read(from uint64, yield func(seq uint64, rec []byte) bool) error {
-	b := f.Bounds()
-	if from >= b.Next || b.First == b.Next {
+	bounds := f.Bounds()
+	if from >= bounds.Next || bounds.First == bounds.Next {
 		return nil
 	}
-	return f.Frames(Key{}, from, func(fr Frame) bool { return yield(fr.Seq, fr.Data) })
+	return f.Frames(Key{}, from, func(frame Frame) bool { return yield(frame.Seq, frame.Data) })
 }
 
-// noteRecord counts a record in the head and returns the bytes of all segments.
-func (s *Store) noteRecord(seq uint64) int64 {
+// countFeedRecord adds record seq to the head's counters and returns the total size of all segments.
+func (s *Store) countFeedRecord(seq uint64) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := s.segs.head()
-	if g.Records == 0 {
-		g.FirstSeq = seq
+	seg := s.segs.head()
+	if seg.Records == 0 {
+		seg.FirstSeq = seq
 	}
-	g.LastSeq = seq
-	g.Records++
-	return s.segs.bytes()
+	seg.LastSeq = seq
+	seg.Records++
+	return s.segs.totalBytes()
 }
 
-func (l segments) bytes() int64 {
+func (l segmentList) totalBytes() int64 {
 	var n int64
-	for _, g := range l {
-		n += g.Bytes
+	for _, seg := range l {
+		n += seg.Bytes
 	}
 	return n
 }
 
-// trim retires the oldest segments until the rest is within the limit, but never the head.
-func (s *Store) trim(limit int64) error {
+// trimOldest retires the oldest segments until the rest fit in limit bytes. It never retires the head.
+func (s *Store) trimOldest(limit int64) error {
 	s.mu.Lock()
 	n := 0
-	for sum := s.segs.bytes(); sum > limit && n < len(s.segs)-1; n++ {
-		sum -= s.segs[n].Bytes
+	for total := s.segs.totalBytes(); total > limit && n < len(s.segs)-1; n++ {
+		total -= s.segs[n].Bytes
 		s.dropped += s.segs[n].Records
 	}
 	s.retired = append(s.retired, s.segs[:n]...)
 	s.segs = slices.Clone(s.segs[n:])
 	if s.complete {
-		s.index.trim(Key{}, uint32(s.segs[0].No))
+		s.index.trimExtents(Key{}, uint32(s.segs[0].No))
 	}
 	s.mu.Unlock()
-	return s.indexAnew() // what was missing may be what was dropped
+	return s.reindexInWriter() // the missing segments may be the ones that were just dropped
 }
 
-// trim forgets a key's extents in segments before seg.
-func (x *index) trim(k Key, seg uint32) {
-	e, ok := x.find(k)
+// trimExtents removes the extents of k that are in segments before seg.
+func (idx *index) trimExtents(k Key, seg uint32) {
+	e, ok := idx.find(k)
 	if !ok {
 		return
 	}
-	o := x.spill(&e)
-	x.save(&e)
+	o := idx.ensureOverflow(&e)
+	idx.save(&e)
 	i := slices.IndexFunc(o.extents, func(ext extent) bool { return ext.seg >= seg })
 	if i < 0 {
 		i = len(o.extents)
 	}
 	for _, ext := range o.extents[:i] {
-		delete(x.live, ext.seg)
+		delete(idx.liveBytes, ext.seg)
 	}
 	o.extents = slices.Clone(o.extents[i:])
 }
 
-// Trim drops the oldest records until the rest takes no more than limit, as Append does.
+// Trim drops the oldest segments until the feed fits in limit bytes, like Append.
 func (f *Feed) Trim(limit int64) error {
 	if f.Usage().Total <= limit {
 		return nil
 	}
-	return f.trim(limit)
+	return f.trimOldest(limit)
 }

@@ -15,28 +15,28 @@ var feedOpts = Options{SegmentBytes: 400, Origin: "a"}
 
 const feedLimit = 1500
 
-func rec(seq uint64) []byte {
+func feedRecord(seq uint64) []byte {
 	return fmt.Appendf(nil, "record %d %s", seq, bytes.Repeat([]byte{'.'}, int(seq*7%60)))
 }
 
-func openFeed(t fataler, fs FS, opts Options, m *Manifest) *Feed {
+func mustOpenFeed(t fataler, fs FS, opts Options, m *Manifest) *Feed {
 	t.Helper()
 	f, err := OpenFeed(fs, "feed", opts, m)
 	must(t, err)
 	return f
 }
 
-// checkFeed reads all of a feed and compares it with what must be in it.
-func checkFeed(t fataler, f *Feed, next uint64) {
+// assertFeed reads f from several positions and checks its records and bounds. next is the expected Bounds.Next.
+func assertFeed(t fataler, f *Feed, next uint64) {
 	t.Helper()
-	b := f.Bounds()
-	if b.Next != next || b.Dropped != b.First-1 {
-		t.Fatalf("bounds %+v, want next %d", b, next)
+	bounds := f.Bounds()
+	if bounds.Next != next || bounds.Dropped != bounds.First-1 {
+		t.Fatalf("bounds %+v, want next %d", bounds, next)
 	}
-	for _, from := range []uint64{0, b.First, (b.First + b.Next) / 2, b.Next} {
-		want := max(from, b.First)
+	for _, from := range []uint64{0, bounds.First, (bounds.First + bounds.Next) / 2, bounds.Next} {
+		want := max(from, bounds.First)
 		must(t, f.Read(from, func(seq uint64, got []byte) bool {
-			if seq != want || !bytes.Equal(got, rec(seq)) {
+			if seq != want || !bytes.Equal(got, feedRecord(seq)) {
 				t.Fatalf("record %d %q, want %d", seq, got, want)
 			}
 			want++
@@ -48,14 +48,14 @@ func checkFeed(t fataler, f *Feed, next uint64) {
 	}
 }
 
-func TestFeedDropsTheOldest(t *testing.T) {
+func TestFeedDropsOldestSegments(t *testing.T) {
 	disk := NewLossy(1)
-	f := openFeed(t, disk, feedOpts, nil)
-	checkFeed(t, f, 1)
+	f := mustOpenFeed(t, disk, feedOpts, nil)
+	assertFeed(t, f, 1)
 	for seq := uint64(1); seq <= 200; seq++ {
-		must(t, f.Append(seq, rec(seq), feedLimit))
+		must(t, f.Append(seq, feedRecord(seq), feedLimit))
 		must(t, f.Append(seq, []byte("again"), feedLimit))
-		checkFeed(t, f, seq+1)
+		assertFeed(t, f, seq+1)
 		if u := f.Usage(); u.Total > feedLimit || (seq > 100 && u.Total < feedLimit-2*feedOpts.SegmentBytes) {
 			t.Fatalf("usage %+v", u)
 		}
@@ -63,28 +63,28 @@ func TestFeedDropsTheOldest(t *testing.T) {
 	if f.Bounds().Dropped == 0 {
 		t.Fatal("nothing dropped")
 	}
-	mustBe(t, f.Append(201, make([]byte, MaxData+1), feedLimit), ErrTooLarge)
+	assertErrorIs(t, f.Append(201, make([]byte, MaxData+1), feedLimit), ErrTooLarge)
 	disk.FailWrites(io.ErrShortWrite, 0)
 	for seq := uint64(201); seq < 5000 && f.Failed() == nil; seq++ {
-		_ = f.Append(seq, rec(seq), feedLimit)
+		_ = f.Append(seq, feedRecord(seq), feedLimit)
 	}
-	mustBe(t, f.Append(5000, rec(1), feedLimit), ErrFailed)
-	mustBe(t, f.Append(1, rec(1), feedLimit), ErrFailed)
+	assertErrorIs(t, f.Append(5000, feedRecord(1), feedLimit), ErrFailed)
+	assertErrorIs(t, f.Append(1, feedRecord(1), feedLimit), ErrFailed)
 }
 
-// TestFeedThroughCrashes appends, takes snapshots and loses power, and compares with a feed that has a quiet life.
-func TestFeedThroughCrashes(t *testing.T) {
+// TestFeedSurvivesCrashes appends, takes snapshots and crashes, and compares the result with a feed that never crashed.
+func TestFeedSurvivesCrashes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		disk := NewLossy(rapid.Uint64().Draw(t, "seed"))
-		f, calm := openFeed(t, disk, feedOpts, nil), openFeed(t, NewLossy(0), feedOpts, nil)
+		f, reference := mustOpenFeed(t, disk, feedOpts, nil), mustOpenFeed(t, NewLossy(0), feedOpts, nil)
 		next := uint64(1)
 		var durable *Manifest
-		snapAt := uint64(1)
+		snapshotSeq := uint64(1)
 		t.Repeat(map[string]func(*rapid.T){
 			"append": func(t *rapid.T) {
 				for range rapid.IntRange(1, 20).Draw(t, "n") {
-					must(t, f.Append(next, rec(next), feedLimit))
-					must(t, calm.Append(next, rec(next), feedLimit))
+					must(t, f.Append(next, feedRecord(next), feedLimit))
+					must(t, reference.Append(next, feedRecord(next), feedLimit))
 					next++
 				}
 			},
@@ -92,67 +92,67 @@ func TestFeedThroughCrashes(t *testing.T) {
 				m := f.Manifest()
 				must(t, f.Sync(m))
 				must(t, f.Release(m))
-				m = viaCBOR(t, m)
-				durable, snapAt = &m, next
+				m = roundTripManifest(t, m)
+				durable, snapshotSeq = &m, next
 			},
 			"crash": func(t *rapid.T) {
 				disk.Crash()
-				f = openFeed(t, disk, feedOpts, durable)
-				for seq := snapAt; seq < next; seq++ {
-					must(t, f.Append(seq, rec(seq), feedLimit))
+				f = mustOpenFeed(t, disk, feedOpts, durable)
+				for seq := snapshotSeq; seq < next; seq++ {
+					must(t, f.Append(seq, feedRecord(seq), feedLimit))
 				}
 			},
-			"": func(t *rapid.T) { checkFeed(t, f, next) },
+			"": func(t *rapid.T) { assertFeed(t, f, next) },
 		})
-		if a, b := f.Manifest(), calm.Manifest(); a.Dropped != b.Dropped || !slices.Equal(a.Segments, b.Segments) {
+		if a, b := f.Manifest(), reference.Manifest(); a.Dropped != b.Dropped || !slices.Equal(a.Segments, b.Segments) {
 			t.Fatalf("manifests differ: %+v, %+v", a, b)
 		}
-		if a, b := fileSums(t, f.Store), fileSums(t, calm.Store); !maps.Equal(a, b) {
+		if a, b := segmentDigests(t, f.Store), segmentDigests(t, reference.Store); !maps.Equal(a, b) {
 			t.Fatalf("files differ")
 		}
 	})
 }
 
-// TestFeedFedBySnapshot gives a new node another's manifest; it goes on appending and dropping while segments are
-// missing, with the same bounds, and reads when they are here or dropped.
-func TestFeedFedBySnapshot(t *testing.T) {
+// TestFeedRestoredFromSnapshot restores a new node from another node's manifest. The new node must keep the same bounds
+// as it appends and drops records with segments missing. Reads must work once those segments are fetched or dropped.
+func TestFeedRestoredFromSnapshot(t *testing.T) {
 	for _, supply := range []bool{true, false} {
-		a := openFeed(t, NewLossy(0), feedOpts, nil)
+		a := mustOpenFeed(t, NewLossy(0), feedOpts, nil)
 		seq := uint64(1)
 		for ; seq < 100; seq++ {
-			must(t, a.Append(seq, rec(seq), feedLimit))
+			must(t, a.Append(seq, feedRecord(seq), feedLimit))
 		}
 		opts := feedOpts
 		opts.Origin = "b"
-		b := openFeed(t, NewLossy(1), opts, nil)
-		must(t, b.Restore(viaCBOR(t, a.Manifest())))
+		b := mustOpenFeed(t, NewLossy(1), opts, nil)
+		must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 		missing := len(b.Missing())
 		if missing < 3 {
 			t.Fatalf("%d missing", missing)
 		}
-		mustBe(t, b.Read(0, nil), ErrNotHere)
+		assertErrorIs(t, b.Read(0, nil), ErrNotHere)
 		for n := 0; len(b.Missing()) > 0; n++ {
-			must(t, a.Append(seq, rec(seq), feedLimit))
-			must(t, b.Append(seq, rec(seq), feedLimit))
+			must(t, a.Append(seq, feedRecord(seq), feedLimit))
+			must(t, b.Append(seq, feedRecord(seq), feedLimit))
 			if a.Bounds() != b.Bounds() {
 				t.Fatalf("bounds %+v, %+v", a.Bounds(), b.Bounds())
 			}
 			seq++
-			if l := b.Missing(); supply && len(l) > 0 {
-				must(t, fetch(a.Store, b.Store, l[len(l)-1]))
+			if stillMissing := b.Missing(); supply && len(stillMissing) > 0 {
+				must(t, fetchSegment(a.Store, b.Store, stillMissing[len(stillMissing)-1]))
 			}
 			if n > 1000 {
 				t.Fatal("still missing")
 			}
 		}
-		checkFeed(t, b, seq)
-		if x, y := fileSums(t, a.Store), fileSums(t, b.Store); !maps.Equal(x, y) {
+		assertFeed(t, b, seq)
+		if x, y := segmentDigests(t, a.Store), segmentDigests(t, b.Store); !maps.Equal(x, y) {
 			t.Fatalf("files differ: %v, %v", x, y)
 		}
 		_, err := a.Segment(1)
-		mustBe(t, err, ErrGone)
+		assertErrorIs(t, err, ErrGone)
 		_, err = a.Segment(1000)
-		mustBe(t, err, ErrNotHere)
+		assertErrorIs(t, err, ErrNotHere)
 		must(t, b.Close())
 	}
 }

@@ -8,34 +8,36 @@ import (
 	"sync"
 )
 
-// files keeps a bounded number of a directory's files open. Handles in use don't count against the bound: there are
-// as many as there are readers.
-type files struct {
-	fs  FS
-	dir string
-	max int
+// fileCache keeps a limited number of idle files from one directory open. Handles that are in use do not count toward
+// the limit, because their number depends on the number of readers.
+type fileCache struct {
+	fs      FS
+	dir     string
+	maxIdle int
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu   sync.Mutex
-	open map[string]*handle
-	idle *list.List // of *handle with refs = 0, oldest first
+	open map[string]*fileHandle
+	idle *list.List // *fileHandle values with refs == 0, oldest first
 }
 
-type handle struct {
+// fileHandle is a reference-counted open file in a fileCache.
+type fileHandle struct {
 	File
-	name string
-	refs int
-	gone bool // no longer in open: closed with its last user
-	el   *list.Element
+	name     string
+	refs     int
+	evicted  bool // removed from the cache; closed when the last user releases it
+	idleElem *list.Element
 }
 
-func newFiles(fs FS, dir string, limit int) *files {
-	return &files{fs: fs, dir: dir, max: limit, open: make(map[string]*handle), idle: list.New()}
+func newFileCache(fs FS, dir string, maxIdle int) *fileCache {
+	return &fileCache{fs: fs, dir: dir, maxIdle: maxIdle, open: make(map[string]*fileHandle), idle: list.New()}
 }
 
-// get gives an open file, to be returned with put. create empties it, and must come before any other use of the name.
-func (c *files) get(name string, create bool) (*handle, error) {
-	if h := c.cached(name, create); h != nil {
+// acquire returns an open file, which the caller must pass to release. If create is set, the file is created or
+// truncated. Such a call must come before any other use of the name.
+func (c *fileCache) acquire(name string, create bool) (*fileHandle, error) {
+	if h := c.acquireCached(name, create); h != nil {
 		return h, nil
 	}
 	f, err := c.fs.Open(filepath.Join(c.dir, name), create)
@@ -45,18 +47,18 @@ func (c *files) get(name string, create bool) (*handle, error) {
 	c.mu.Lock()
 	h := c.open[name]
 	if h == nil {
-		h = &handle{File: f, name: name, refs: 1}
+		h = &fileHandle{File: f, name: name, refs: 1}
 		c.open[name] = h
 		c.mu.Unlock()
 		return h, nil
 	}
-	c.use(h) // another was faster
+	c.addRef(h) // another goroutine opened the file first
 	c.mu.Unlock()
-	_ = f.Close() // nothing was written through it
+	_ = f.Close() // nothing was written to f
 	return h, nil
 }
 
-func (c *files) cached(name string, create bool) *handle {
+func (c *fileCache) acquireCached(name string, create bool) *fileHandle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h := c.open[name]
@@ -64,57 +66,57 @@ func (c *files) cached(name string, create bool) *handle {
 		return nil
 	}
 	if create {
-		c.forget(h)
+		c.evict(h)
 		return nil
 	}
-	c.use(h)
+	c.addRef(h)
 	return h
 }
 
-func (c *files) use(h *handle) {
+func (c *fileCache) addRef(h *fileHandle) {
 	h.refs++
-	if h.el != nil {
-		c.idle.Remove(h.el)
-		h.el = nil
+	if h.idleElem != nil {
+		c.idle.Remove(h.idleElem)
+		h.idleElem = nil
 	}
 }
 
-// forget takes h out of the cache; it is closed now or with its last user. The error of such a close says nothing
-// about data: what must last was synced before.
-func (c *files) forget(h *handle) {
+// evict removes h from the cache. The file is closed now if it is idle, and otherwise when its last user releases it.
+// Close errors are ignored, because data that must be durable has already been synced.
+func (c *fileCache) evict(h *fileHandle) {
 	delete(c.open, h.name)
-	h.gone = true
-	if h.el != nil {
-		c.idle.Remove(h.el)
-		h.el = nil
+	h.evicted = true
+	if h.idleElem != nil {
+		c.idle.Remove(h.idleElem)
+		h.idleElem = nil
 	}
 	if h.refs == 0 {
 		_ = h.Close()
 	}
 }
 
-func (c *files) put(h *handle) {
+func (c *fileCache) release(h *fileHandle) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	h.refs--
 	if h.refs > 0 {
 		return
 	}
-	if h.gone {
+	if h.evicted {
 		_ = h.Close()
 		return
 	}
-	h.el = c.idle.PushBack(h)
-	for c.idle.Len() > c.max {
-		c.forget(c.idle.Front().Value.(*handle))
+	h.idleElem = c.idle.PushBack(h)
+	for c.idle.Len() > c.maxIdle {
+		c.evict(c.idle.Front().Value.(*fileHandle))
 	}
 }
 
-// remove deletes a file; one that isn't there is fine.
-func (c *files) remove(name string) error {
+// remove deletes a file. It is not an error if the file does not exist.
+func (c *fileCache) remove(name string) error {
 	c.mu.Lock()
 	if h := c.open[name]; h != nil {
-		c.forget(h)
+		c.evict(h)
 	}
 	c.mu.Unlock()
 	if err := c.fs.Remove(filepath.Join(c.dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -123,10 +125,10 @@ func (c *files) remove(name string) error {
 	return nil
 }
 
-func (c *files) close() {
+func (c *fileCache) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, h := range c.open {
-		c.forget(h)
+		c.evict(h)
 	}
 }

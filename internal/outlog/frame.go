@@ -7,51 +7,58 @@ import (
 	"math/bits"
 )
 
-// MaxData is the most bytes that one frame or one record may carry.
+// MaxData is the maximum size in bytes of the data in one frame or feed record.
 const MaxData = 1 << 20
 
-// Kind tells what a frame is.
+// Kind is the type of a frame.
 type Kind byte
 
 const (
-	// Data is a frame with bytes.
+	// Data is the kind of a frame that contains output.
 	Data Kind = 1
-	// Skip stands for Skipped bytes that were left out.
+	// Skip is the kind of a frame that replaces omitted output. Frame.Skipped is the number of omitted bytes.
 	Skip Kind = 2
 
 	kindDropKey Kind = 3
 	kindDropRun Kind = 4
 )
 
-// Key names one stream of output: a target of a run.
+// Key identifies the output stream of one target of a run.
 type Key struct {
 	Run    uint64
 	Target uint32
 }
 
-// Frame is one numbered piece of output.
+// Frame is one numbered chunk of output.
 type Frame struct {
-	Seq      uint64 // from 1, growing; a Skip may cover several numbers and then bears the last
+	// Seq starts at 1 and increases. A Skip frame may cover several numbers, and then has the last of them.
+	Seq      uint64
 	Kind     Kind
-	AtMillis uint64 // since the command's start
-	Skipped  uint64 // bytes, Skip only
-	Data     []byte // Data only; valid during the call that it is passed to
+	AtMillis uint64 // milliseconds since the command started
+	Skipped  uint64 // number of omitted bytes, for Skip frames only
+	// Data is set for Data frames only. It is valid only during the call that receives the frame.
+	Data []byte
 }
 
-// A frame on disk: CRC32C of all that follows (4 bytes, little endian), kind (4 bits) and body length (28 bits), then
-// the body: run, target, and for Data and Skip seq, time, for Skip the count, as uvarints; then Data's bytes.
+// A frame is stored on disk as:
+//   - the CRC32C of the rest of the frame (4 bytes, little endian)
+//   - the kind (4 bits) and the body length (28 bits)
+//   - the body
+//
+// The body starts with the run and the target as uvarints. Data and Skip frames continue with Seq and AtMillis as
+// uvarints. A Skip frame ends with Skipped as a uvarint, and a Data frame ends with its data.
 const (
-	headLen   = 8
-	sizeBits  = 28
-	maxBody   = MaxData + 5*binary.MaxVarintLen64
-	segMagic  = "splog\x00\x01\n"
-	magicLen  = int64(len(segMagic))
-	maxOffset = math.MaxUint32
+	frameHeaderLen = 8
+	bodyLenBits    = 28
+	maxBodyLen     = MaxData + 5*binary.MaxVarintLen64
+	segmentMagic   = "splog\x00\x01\n"
+	magicLen       = int64(len(segmentMagic))
+	maxOffset      = math.MaxUint32
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// record is a frame as it lies in a segment.
+// record is a frame together with its key, as it is stored in a segment.
 type record struct {
 	Frame
 	key  Key
@@ -60,10 +67,10 @@ type record struct {
 
 func (r *record) isDrop() bool { return r.Kind == kindDropKey || r.Kind == kindDropRun }
 
-// appendRecord appends the frame's bytes to dst.
+// appendRecord appends the on-disk encoding of f to dst.
 func appendRecord(dst []byte, k Key, f Frame) []byte {
-	at := len(dst)
-	dst = append(dst, make([]byte, headLen)...)
+	start := len(dst)
+	dst = append(dst, make([]byte, frameHeaderLen)...)
 	dst = binary.AppendUvarint(dst, k.Run)
 	dst = binary.AppendUvarint(dst, uint64(k.Target))
 	if f.Kind == Data || f.Kind == Skip {
@@ -74,15 +81,15 @@ func appendRecord(dst []byte, k Key, f Frame) []byte {
 		dst = binary.AppendUvarint(dst, f.Skipped)
 	}
 	dst = append(dst, f.Data...)
-	body := uint32(len(dst) - at - headLen)
-	binary.LittleEndian.PutUint32(dst[at+4:], uint32(f.Kind)<<sizeBits|body)
-	binary.LittleEndian.PutUint32(dst[at:], crc32.Checksum(dst[at+4:], castagnoli))
+	bodyLen := uint32(len(dst) - start - frameHeaderLen)
+	binary.LittleEndian.PutUint32(dst[start+4:], uint32(f.Kind)<<bodyLenBits|bodyLen)
+	binary.LittleEndian.PutUint32(dst[start:], crc32.Checksum(dst[start+4:], castagnoli))
 	return dst
 }
 
-// Overhead gives how many bytes a frame takes on disk beside its data.
+// Overhead returns how many bytes a frame occupies on disk in addition to its data.
 func Overhead(k Key, f *Frame) int {
-	n := headLen + varintLen(k.Run) + varintLen(uint64(k.Target)) + varintLen(f.Seq) + varintLen(f.AtMillis)
+	n := frameHeaderLen + varintLen(k.Run) + varintLen(uint64(k.Target)) + varintLen(f.Seq) + varintLen(f.AtMillis)
 	if f.Kind == Skip {
 		n += varintLen(f.Skipped)
 	}
@@ -91,34 +98,34 @@ func Overhead(k Key, f *Frame) int {
 
 func varintLen(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }
 
-// recordSize reads a frame's size on disk from its first headLen bytes.
-func recordSize(head []byte) (int, error) {
-	word := binary.LittleEndian.Uint32(head[4:])
-	body := int(word & (1<<sizeBits - 1))
-	if k := Kind(word >> sizeBits); k < Data || k > kindDropRun || body > maxBody {
+// recordSize returns a frame's size on disk, given its first frameHeaderLen bytes.
+func recordSize(header []byte) (int, error) {
+	kindAndLen := binary.LittleEndian.Uint32(header[4:])
+	bodyLen := int(kindAndLen & (1<<bodyLenBits - 1))
+	if k := Kind(kindAndLen >> bodyLenBits); k < Data || k > kindDropRun || bodyLen > maxBodyLen {
 		return 0, errFormat
 	}
-	return headLen + body, nil
+	return frameHeaderLen + bodyLen, nil
 }
 
-// decodeRecord reads the frame that b is, exactly. The result's Data lies in b.
+// decodeRecord decodes b, which must contain exactly one frame. The result's Data aliases b.
 func decodeRecord(b []byte) (record, error) {
-	if len(b) < headLen {
-		return record{}, errShort
+	if len(b) < frameHeaderLen {
+		return record{}, errTruncated
 	}
 	n, err := recordSize(b)
 	if err != nil {
 		return record{}, err
 	}
 	if n != len(b) {
-		return record{}, errShort
+		return record{}, errTruncated
 	}
 	if crc32.Checksum(b[4:], castagnoli) != binary.LittleEndian.Uint32(b) {
-		return record{}, errSum
+		return record{}, errChecksum
 	}
 	r := record{size: n}
-	r.Kind = Kind(binary.LittleEndian.Uint32(b[4:]) >> sizeBits)
-	d := decoder{b: b[headLen:]}
+	r.Kind = Kind(binary.LittleEndian.Uint32(b[4:]) >> bodyLenBits)
+	d := decoder{buf: b[frameHeaderLen:]}
 	r.key.Run = d.uvarint()
 	r.key.Target = d.uint32()
 	if !r.isDrop() {
@@ -128,35 +135,35 @@ func decodeRecord(b []byte) (record, error) {
 	if r.Kind == Skip {
 		r.Skipped = d.uvarint()
 	}
-	if d.bad || (r.Kind != Data && len(d.b) > 0) {
+	if d.failed || (r.Kind != Data && len(d.buf) > 0) {
 		return record{}, errFormat
 	}
 	if r.Kind == Data {
-		r.Data = d.b
+		r.Data = d.buf
 	}
 	return r, nil
 }
 
-// decoder takes numbers off the front of b; the first that isn't there sets bad, once and for all.
+// decoder reads numbers from the front of buf. The first missing or invalid number sets failed, which then stays set.
 type decoder struct {
-	b   []byte
-	bad bool
+	buf    []byte
+	failed bool
 }
 
 func (d *decoder) uvarint() uint64 {
-	v, n := binary.Uvarint(d.b)
+	v, n := binary.Uvarint(d.buf)
 	if n <= 0 {
-		d.bad, d.b = true, nil
+		d.failed, d.buf = true, nil
 		return 0
 	}
-	d.b = d.b[n:]
+	d.buf = d.buf[n:]
 	return v
 }
 
 func (d *decoder) uint32() uint32 {
 	v := d.uvarint()
 	if v > math.MaxUint32 {
-		d.bad = true
+		d.failed = true
 	}
 	return uint32(v)
 }

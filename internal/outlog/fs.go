@@ -6,16 +6,16 @@ import (
 	"os"
 )
 
-// FS is what the segments need from a file system. Names are paths as the operating system writes them.
+// FS is the file system interface that a Store uses. Names are operating system paths.
 type FS interface {
-	// Open opens a file for reading and writing; create makes it, empty, or empties it. Without create a file that
-	// is not there gives an error that is fs.ErrNotExist.
+	// Open opens a file for reading and writing. If create is set, the file is created or truncated. Otherwise a file
+	// that does not exist causes an error that matches fs.ErrNotExist.
 	Open(name string, create bool) (File, error)
 	Remove(name string) error
-	// Names lists the names (without the directory) in a directory, sorted.
+	// Names returns the sorted base names of the entries in dir.
 	Names(dir string) ([]string, error)
 	MkdirAll(dir string) error
-	// SyncDir makes the directory's entries durable: without it a new file may be gone after a power loss.
+	// SyncDir makes the directory's entries durable. Without it, a new file may disappear after a power loss.
 	SyncDir(dir string) error
 }
 
@@ -29,7 +29,7 @@ type File interface {
 	Sync() error
 }
 
-// OS gives the real file system. Files get mode 0600, directories 0700.
+// OS returns the real file system. It creates files with mode 0600 and directories with mode 0700.
 func OS() FS { return osFS{} }
 
 type osFS struct{}
@@ -70,7 +70,7 @@ func (osFS) SyncDir(dir string) error {
 		return err
 	}
 	if err := d.Sync(); err != nil {
-		_ = d.Close() // the sync's error is the one that counts
+		_ = d.Close() // report the sync error instead
 		return fmt.Errorf("sync directory: %w", err)
 	}
 	return d.Close()

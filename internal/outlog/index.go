@@ -2,334 +2,339 @@ package outlog
 
 import "slices"
 
-// extent says where frames of one key lie in a segment: from off on, own bytes in all. Frames of other keys may lie between them.
+// extent locates consecutive frames of one key in a segment. The first frame is at offset off, and together the frames
+// occupy diskBytes() bytes. Frames of other keys may be stored between them.
 type extent struct {
-	pos    uint64 // of the first frame's data in the key's stream of data bytes
-	seqOwn uint64 // first frame's seq (upper 40 bits, saturating), bytes on disk (lower 24)
-	seg    uint32
-	off    uint32
+	pos        uint64 // position of the first frame's data in the key's stream
+	seqAndSize uint64 // first frame's Seq (upper 40 bits, saturating) and size on disk (lower 24 bits)
+	seg        uint32
+	off        uint32
 }
 
 const (
-	ownBits = 24
-	maxSeq  = 1<<(64-ownBits) - 1
+	extentSizeBits = 24
+	maxExtentSeq   = 1<<(64-extentSizeBits) - 1
 
-	// sparse and dense bound an extent's bytes: where frames of many keys are mixed a new extent begins after
-	// sparse bytes, so that the index stays below 1 % of what it points to; unmixed frames share one up to dense.
-	sparse = 4 << 10
-	dense  = 128 << 10
+	// maxSparseExtent and maxDenseExtent limit the size of an extent. If a key's frames are interleaved with those of
+	// other keys, a new extent starts after maxSparseExtent bytes, which keeps the index below 1% of the size of the
+	// data. Contiguous frames share an extent up to maxDenseExtent bytes.
+	maxSparseExtent = 4 << 10
+	maxDenseExtent  = 128 << 10
 )
 
-func newExtent(pos, seq uint64, seg uint32, off int64, own int) extent {
-	return extent{pos: pos, seqOwn: min(seq, maxSeq)<<ownBits | uint64(own), seg: seg, off: uint32(off)}
+func newExtent(pos, seq uint64, seg uint32, off int64, diskBytes int) extent {
+	return extent{pos: pos, seqAndSize: min(seq, maxExtentSeq)<<extentSizeBits | uint64(diskBytes), seg: seg, off: uint32(off)}
 }
 
-func (e extent) own() int    { return int(e.seqOwn & (1<<ownBits - 1)) }
-func (e extent) seq() uint64 { return e.seqOwn >> ownBits }
+func (e extent) diskBytes() int   { return int(e.seqAndSize & (1<<extentSizeBits - 1)) }
+func (e extent) firstSeq() uint64 { return e.seqAndSize >> extentSizeBits }
 
-// takes tells whether a frame of n bytes at off joins the extent.
-func (e extent) takes(seg uint32, off int64, n int) bool {
-	sum := e.own() + n
-	return e.seg == seg && (sum <= sparse || (int64(e.off)+int64(e.own()) == off && sum <= dense))
+// canExtend reports whether a frame of the given size, at offset off of segment seg, can be added to e.
+func (e extent) canExtend(seg uint32, off int64, size int) bool {
+	total := e.diskBytes() + size
+	return e.seg == seg && (total <= maxSparseExtent || (int64(e.off)+int64(e.diskBytes()) == off && total <= maxDenseExtent))
 }
 
-// entry is what the index knows of a key: 48 bytes, or a brief.
+// entry is the index's record of one key. It occupies 48 bytes, unless it is stored as a compactEntry.
 type entry struct {
-	run, lastSeq, stored uint64
-	target               uint32
-	next                 uint32 // entry of the same run, in a ring
-	seg, off, own        uint32 // the only extent, unless more
-	more                 uint32 // overflow number + 1
+	run, lastSeq, storedBytes uint64
+	target                    uint32
+	nextInRun                 uint32 // ID of the next entry in the run's circular list
+	seg, off, diskBytes       uint32 // the key's only extent, if overflowID is 0
+	overflowID                uint32 // position in index.overflows plus 1, or 0 for none
 }
 
-// overflow is the rest of a key that has several extents, or skips.
+// overflow holds the additional data of a key that has several extents or has Skip frames.
 type overflow struct {
-	skipped uint64
-	extents []extent
+	skippedBytes uint64
+	extents      []extent
 }
 
 func (e *entry) key() Key { return Key{Run: e.run, Target: e.target} }
 
-const entryChunk = 4096
+const entriesPerBlock = 4096
 
-// index finds a key's extents. A key is among the briefs, or else in a slab under a pair of open-addressed tables, without
-// pointers for the garbage collector to follow. It also counts each segment's live bytes.
+// index maps each key to its extents and counts the live bytes of each segment. A key's entry is stored either in the
+// compactIndex or in a slab, where two open-addressed hash tables find it by key and by run. Entries contain no
+// pointers, so the garbage collector does not scan them.
 type index struct {
-	briefs   briefs
-	slab     [][]entry
-	used     uint32 // entries ever taken from the slab
-	free     []uint32
-	keys     table
-	runs     table
-	over     []overflow
-	overFree []uint32
-	live     map[uint32]int64 // segment -> bytes of live frames
+	compact       compactIndex
+	slab          [][]entry
+	slabUsed      uint32 // number of slab entries allocated so far, including freed ones
+	freeIDs       []uint32
+	byKey         hashTable
+	byRun         hashTable
+	overflows     []overflow
+	freeOverflows []uint32
+	liveBytes     map[uint32]int64 // total size of the live frames, by segment number
 }
 
 func newIndex() *index {
-	return &index{briefs: briefs{pages: make(map[uint64]briefPage)}, live: make(map[uint32]int64)}
+	return &index{compact: compactIndex{pages: make(map[uint64]compactPage)}, liveBytes: make(map[uint32]int64)}
 }
 
-func (x *index) at(id uint32) *entry { return &x.slab[id/entryChunk][id%entryChunk] }
+func (idx *index) entryAt(id uint32) *entry { return &idx.slab[id/entriesPerBlock][id%entriesPerBlock] }
 
-func (x *index) len() int { return x.keys.n + x.briefs.n }
+func (idx *index) len() int { return idx.byKey.count + idx.compact.count }
 
-func (x *index) keySlot(k Key) (int, bool) {
-	return x.keys.find(hashKey(k), func(id uint32) bool { return x.at(id).key() == k })
+func (idx *index) keySlot(k Key) (int, bool) {
+	return idx.byKey.find(hashKey(k), func(id uint32) bool { return idx.entryAt(id).key() == k })
 }
 
-func (x *index) runSlot(run uint64) (int, bool) {
-	return x.runs.find(hashRun(run), func(id uint32) bool { return x.at(id).run == run })
+func (idx *index) runSlot(run uint64) (int, bool) {
+	return idx.byRun.find(hashRun(run), func(id uint32) bool { return idx.entryAt(id).run == run })
 }
 
-// find gives a copy of the key's entry.
-func (x *index) find(k Key) (entry, bool) {
-	if e, ok := x.briefs.get(k.Run); ok && e.target == k.Target {
+// find returns a copy of the entry for k.
+func (idx *index) find(k Key) (entry, bool) {
+	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
 		return e, true
 	}
-	slot, ok := x.keySlot(k)
+	slot, ok := idx.keySlot(k)
 	if !ok {
 		return entry{}, false
 	}
-	return *x.at(x.keys.slots[slot] - 1), true
+	return *idx.entryAt(idx.byKey.slots[slot] - 1), true
 }
 
-// open gives a copy of the key's entry, or a new one, to be changed and saved. No other key may change in between.
-func (x *index) open(k Key) entry {
-	e, _ := x.find(k)
+// findOrNew returns a copy of the entry for k, or a new entry, for the caller to modify and pass to save. No other key
+// may change in between.
+func (idx *index) findOrNew(k Key) entry {
+	e, _ := idx.find(k)
 	e.run, e.target = k.Run, k.Target
 	return e
 }
 
-// save stores an entry that open gave.
-func (x *index) save(e *entry) {
+// save stores an entry that findOrNew returned.
+func (idx *index) save(e *entry) {
 	k := e.key()
-	if slot, ok := x.keySlot(k); ok {
-		*x.at(x.keys.slots[slot] - 1) = *e
+	if slot, ok := idx.keySlot(k); ok {
+		*idx.entryAt(idx.byKey.slots[slot] - 1) = *e
 		return
 	}
-	if x.briefs.put(e) {
+	if idx.compact.put(e) {
 		return
 	}
-	id := x.take()
-	e.next = id
-	*x.at(id) = *e
-	x.keys.insert(hashKey(k), id, func(id uint32) uint64 { return hashKey(x.at(id).key()) })
-	if slot, ok := x.runSlot(k.Run); ok {
-		first := x.at(x.runs.slots[slot] - 1)
-		x.at(id).next, first.next = first.next, id
+	id := idx.allocEntry()
+	e.nextInRun = id
+	*idx.entryAt(id) = *e
+	idx.byKey.insert(hashKey(k), id, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
+	if slot, ok := idx.runSlot(k.Run); ok {
+		first := idx.entryAt(idx.byRun.slots[slot] - 1)
+		idx.entryAt(id).nextInRun, first.nextInRun = first.nextInRun, id
 		return
 	}
-	x.runs.insert(hashRun(k.Run), id, func(id uint32) uint64 { return hashRun(x.at(id).run) })
+	idx.byRun.insert(hashRun(k.Run), id, func(id uint32) uint64 { return hashRun(idx.entryAt(id).run) })
 }
 
-func (x *index) take() uint32 {
-	if n := len(x.free); n > 0 {
-		id := x.free[n-1]
-		x.free = x.free[:n-1]
+func (idx *index) allocEntry() uint32 {
+	if n := len(idx.freeIDs); n > 0 {
+		id := idx.freeIDs[n-1]
+		idx.freeIDs = idx.freeIDs[:n-1]
 		return id
 	}
-	if x.used%entryChunk == 0 {
-		x.slab = append(x.slab, make([]entry, entryChunk))
+	if idx.slabUsed%entriesPerBlock == 0 {
+		idx.slab = append(idx.slab, make([]entry, entriesPerBlock))
 	}
-	x.used++
-	return x.used - 1
+	idx.slabUsed++
+	return idx.slabUsed - 1
 }
 
-// drop ends one key.
-func (x *index) drop(k Key) {
-	if e, ok := x.briefs.get(k.Run); ok && e.target == k.Target {
-		x.forget(&e)
-		x.briefs.remove(k.Run)
+// drop removes k from the index.
+func (idx *index) drop(k Key) {
+	if e, ok := idx.compact.get(k.Run); ok && e.target == k.Target {
+		idx.releaseEntry(&e)
+		idx.compact.remove(k.Run)
 		return
 	}
-	slot, ok := x.keySlot(k)
+	slot, ok := idx.keySlot(k)
 	if !ok {
 		return
 	}
-	id := x.keys.slots[slot] - 1
-	e := x.at(id)
-	x.forget(e)
-	x.keys.remove(slot, func(id uint32) uint64 { return hashKey(x.at(id).key()) })
-	run, _ := x.runSlot(k.Run)
-	if e.next == id {
-		x.runs.remove(run, func(id uint32) uint64 { return hashRun(x.at(id).run) })
-		x.free = append(x.free, id)
+	id := idx.byKey.slots[slot] - 1
+	e := idx.entryAt(id)
+	idx.releaseEntry(e)
+	idx.byKey.remove(slot, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
+	runSlot, _ := idx.runSlot(k.Run)
+	if e.nextInRun == id {
+		idx.byRun.remove(runSlot, func(id uint32) uint64 { return hashRun(idx.entryAt(id).run) })
+		idx.freeIDs = append(idx.freeIDs, id)
 		return
 	}
-	// A ring with one link each way can't lose e without a walk; so e takes its successor's place.
-	gone := e.next
-	moved, _ := x.keySlot(x.at(gone).key())
-	*e = *x.at(gone)
-	x.keys.slots[moved] = id + 1
-	if x.runs.slots[run] == gone+1 {
-		x.runs.slots[run] = id + 1
+	// Unlinking e from a singly linked ring would require walking the ring. Instead, copy the next entry over e and
+	// free the next entry's ID.
+	nextID := e.nextInRun
+	nextSlot, _ := idx.keySlot(idx.entryAt(nextID).key())
+	*e = *idx.entryAt(nextID)
+	idx.byKey.slots[nextSlot] = id + 1
+	if idx.byRun.slots[runSlot] == nextID+1 {
+		idx.byRun.slots[runSlot] = id + 1
 	}
-	x.free = append(x.free, gone)
+	idx.freeIDs = append(idx.freeIDs, nextID)
 }
 
-// dropRun ends all keys of a run.
-func (x *index) dropRun(run uint64) {
-	if e, ok := x.briefs.get(run); ok {
-		x.drop(e.key())
+// dropRun removes all keys of run from the index.
+func (idx *index) dropRun(run uint64) {
+	if e, ok := idx.compact.get(run); ok {
+		idx.drop(e.key())
 	}
-	slot, ok := x.runSlot(run)
+	slot, ok := idx.runSlot(run)
 	if !ok {
 		return
 	}
-	first := x.runs.slots[slot] - 1
-	x.runs.remove(slot, func(id uint32) uint64 { return hashRun(x.at(id).run) })
+	first := idx.byRun.slots[slot] - 1
+	idx.byRun.remove(slot, func(id uint32) uint64 { return hashRun(idx.entryAt(id).run) })
 	for id := first; ; {
-		e := x.at(id)
-		x.forget(e)
-		if slot, ok := x.keySlot(e.key()); ok {
-			x.keys.remove(slot, func(id uint32) uint64 { return hashKey(x.at(id).key()) })
+		e := idx.entryAt(id)
+		idx.releaseEntry(e)
+		if slot, ok := idx.keySlot(e.key()); ok {
+			idx.byKey.remove(slot, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
 		}
-		x.free = append(x.free, id)
-		if id = e.next; id == first {
+		idx.freeIDs = append(idx.freeIDs, id)
+		if id = e.nextInRun; id == first {
 			return
 		}
 	}
 }
 
-// looseTargets gives the targets of a run that have keys of their own, in no order.
-func (x *index) looseTargets(run uint64) (targets []uint32) {
-	if e, ok := x.briefs.get(run); ok {
+// unpackedTargets returns the targets of run that have frames under their own keys, in no particular order.
+func (idx *index) unpackedTargets(run uint64) (targets []uint32) {
+	if e, ok := idx.compact.get(run); ok {
 		targets = append(targets, e.target)
 	}
-	if slot, ok := x.runSlot(run); ok {
-		first := x.runs.slots[slot] - 1
+	if slot, ok := idx.runSlot(run); ok {
+		first := idx.byRun.slots[slot] - 1
 		for id, more := first, true; more; more = id != first {
-			targets, id = append(targets, x.at(id).target), x.at(id).next
+			targets, id = append(targets, idx.entryAt(id).target), idx.entryAt(id).nextInRun
 		}
 	}
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
 }
 
-// endPacked ends a run's other keys if a frame completes its pack.
-func (x *index) endPacked(k Key, seq uint64) {
+// dropPackedKeys removes the other keys of k's run if frame seq of k completes the run's pack.
+func (idx *index) dropPackedKeys(k Key, seq uint64) {
 	if !completesPack(k, seq) {
 		return
 	}
-	for _, target := range x.looseTargets(k.Run) {
-		x.drop(Key{k.Run, target})
+	for _, target := range idx.unpackedTargets(k.Run) {
+		idx.drop(Key{k.Run, target})
 	}
 }
 
-// packed reports whether a run has a complete pack.
-func (x *index) packed(run uint64) bool {
-	e, ok := x.find(PackKey(run))
+// isPacked reports whether run has a complete pack.
+func (idx *index) isPacked(run uint64) bool {
+	e, ok := idx.find(PackKey(run))
 	return ok && e.lastSeq == LastPart
 }
 
-// forget gives back what an entry that is being dropped holds.
-func (x *index) forget(e *entry) {
-	for _, ext := range x.extents(e, nil) {
-		x.live[ext.seg] -= int64(ext.own())
+// releaseEntry subtracts the extents of a dropped entry from the live bytes and frees the entry's overflow.
+func (idx *index) releaseEntry(e *entry) {
+	for _, ext := range idx.extents(e, nil) {
+		idx.liveBytes[ext.seg] -= int64(ext.diskBytes())
 	}
-	if e.more != 0 {
-		x.over[e.more-1] = overflow{}
-		x.overFree = append(x.overFree, e.more-1)
+	if e.overflowID != 0 {
+		idx.overflows[e.overflowID-1] = overflow{}
+		idx.freeOverflows = append(idx.freeOverflows, e.overflowID-1)
 	}
 }
 
-// extents gives a key's extents in order. The result shares the index's memory or that of buf.
-func (x *index) extents(e *entry, buf []extent) []extent {
-	if e.more != 0 {
-		return x.over[e.more-1].extents
+// extents returns the extents of e in order. The result aliases either the index's memory or buf.
+func (idx *index) extents(e *entry, buf []extent) []extent {
+	if e.overflowID != 0 {
+		return idx.overflows[e.overflowID-1].extents
 	}
-	return append(buf[:0], newExtent(0, 0, e.seg, int64(e.off), int(e.own)))
+	return append(buf[:0], newExtent(0, 0, e.seg, int64(e.off), int(e.diskBytes)))
 }
 
-func (x *index) firstExtent(e *entry) extent {
-	var one [1]extent
-	if all := x.extents(e, one[:0]); len(all) > 0 {
-		return all[0]
+func (idx *index) firstExtent(e *entry) extent {
+	var buf [1]extent
+	if exts := idx.extents(e, buf[:0]); len(exts) > 0 {
+		return exts[0]
 	}
-	return extent{} // of a feed that was trimmed
+	return extent{} // a trimmed feed may have no extents
 }
 
-func (x *index) skipped(e *entry) uint64 {
-	if e.more == 0 {
+func (idx *index) skippedBytes(e *entry) uint64 {
+	if e.overflowID == 0 {
 		return 0
 	}
-	return x.over[e.more-1].skipped
+	return idx.overflows[e.overflowID-1].skippedBytes
 }
 
-// spill moves what e holds inline into an overflow.
-func (x *index) spill(e *entry) *overflow {
-	if e.more != 0 {
-		return &x.over[e.more-1]
+// ensureOverflow returns the overflow of e. If e has none, it allocates one and copies e's inline extent into it.
+func (idx *index) ensureOverflow(e *entry) *overflow {
+	if e.overflowID != 0 {
+		return &idx.overflows[e.overflowID-1]
 	}
-	if n := len(x.overFree); n > 0 {
-		e.more = x.overFree[n-1] + 1
-		x.overFree = x.overFree[:n-1]
+	if n := len(idx.freeOverflows); n > 0 {
+		e.overflowID = idx.freeOverflows[n-1] + 1
+		idx.freeOverflows = idx.freeOverflows[:n-1]
 	} else {
-		x.over = append(x.over, overflow{})
-		e.more = uint32(len(x.over))
+		idx.overflows = append(idx.overflows, overflow{})
+		e.overflowID = uint32(len(idx.overflows))
 	}
-	o := &x.over[e.more-1]
-	if e.own > 0 {
-		o.extents = append(make([]extent, 0, 2), newExtent(0, 0, e.seg, int64(e.off), int(e.own)))
+	o := &idx.overflows[e.overflowID-1]
+	if e.diskBytes > 0 {
+		o.extents = append(make([]extent, 0, 2), newExtent(0, 0, e.seg, int64(e.off), int(e.diskBytes)))
 	}
 	return o
 }
 
-// add notes a Data or Skip frame that lies at off of segment seg.
-func (x *index) add(r *record, seg uint32, off int64) {
-	x.endPacked(r.key, r.Seq)
-	e := new(x.open(r.key))
-	defer x.save(e)
+// addRecord indexes the Data or Skip frame r, which is stored at offset off of segment seg.
+func (idx *index) addRecord(r *record, seg uint32, off int64) {
+	idx.dropPackedKeys(r.key, r.Seq)
+	e := new(idx.findOrNew(r.key))
+	defer idx.save(e)
 	var last extent
-	if e.more != 0 {
-		if all := x.over[e.more-1].extents; len(all) > 0 {
-			last = all[len(all)-1]
+	if e.overflowID != 0 {
+		if exts := idx.overflows[e.overflowID-1].extents; len(exts) > 0 {
+			last = exts[len(exts)-1]
 		}
-	} else if e.own > 0 {
-		last = newExtent(0, 0, e.seg, int64(e.off), int(e.own))
+	} else if e.diskBytes > 0 {
+		last = newExtent(0, 0, e.seg, int64(e.off), int(e.diskBytes))
 	}
-	if last.own() > 0 && last.takes(seg, off, r.size) {
-		x.live[seg] += int64(r.size)
-		if e.more != 0 {
-			all := x.over[e.more-1].extents
-			all[len(all)-1].seqOwn += uint64(r.size)
+	if last.diskBytes() > 0 && last.canExtend(seg, off, r.size) {
+		idx.liveBytes[seg] += int64(r.size)
+		if e.overflowID != 0 {
+			exts := idx.overflows[e.overflowID-1].extents
+			exts[len(exts)-1].seqAndSize += uint64(r.size)
 		} else {
-			e.own += uint32(r.size)
+			e.diskBytes += uint32(r.size)
 		}
 	} else {
-		x.push(e, newExtent(e.stored, r.Seq, seg, off, r.size))
+		idx.appendExtent(e, newExtent(e.storedBytes, r.Seq, seg, off, r.size))
 	}
-	x.count(e, r.Seq, uint64(len(r.Data)), r.Skipped)
+	idx.updateTotals(e, r.Seq, uint64(len(r.Data)), r.Skipped)
 }
 
-// push gives e one more extent.
-func (x *index) push(e *entry, ext extent) {
-	x.live[ext.seg] += int64(ext.own())
-	if e.more == 0 && e.own == 0 && ext.pos == 0 {
-		e.seg, e.off, e.own = ext.seg, ext.off, uint32(ext.own())
+// appendExtent adds ext as the last extent of e.
+func (idx *index) appendExtent(e *entry, ext extent) {
+	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
+	if e.overflowID == 0 && e.diskBytes == 0 && ext.pos == 0 {
+		e.seg, e.off, e.diskBytes = ext.seg, ext.off, uint32(ext.diskBytes())
 		return
 	}
-	o := x.spill(e)
+	o := idx.ensureOverflow(e)
 	o.extents = append(o.extents, ext)
 }
 
-func (x *index) count(e *entry, seq, stored, skipped uint64) {
+func (idx *index) updateTotals(e *entry, seq, stored, skipped uint64) {
 	e.lastSeq = seq
-	e.stored += stored
+	e.storedBytes += stored
 	if skipped > 0 {
-		x.spill(e).skipped += skipped
+		idx.ensureOverflow(e).skippedBytes += skipped
 	}
 }
 
-// replace puts exts in the place of a key's extents in segments from..to.
-func (x *index) replace(k Key, from, to uint32, exts []extent) {
-	e := new(x.open(k))
-	defer x.save(e)
-	if e.more == 0 && len(exts) == 1 {
-		e.seg, e.off, e.own = exts[0].seg, exts[0].off, uint32(exts[0].own())
+// replaceExtents replaces the extents of k in segments from..to with exts.
+func (idx *index) replaceExtents(k Key, from, to uint32, exts []extent) {
+	e := new(idx.findOrNew(k))
+	defer idx.save(e)
+	if e.overflowID == 0 && len(exts) == 1 {
+		e.seg, e.off, e.diskBytes = exts[0].seg, exts[0].off, uint32(exts[0].diskBytes())
 		return
 	}
-	o := x.spill(e)
+	o := idx.ensureOverflow(e)
 	kept := make([]extent, 0, len(o.extents))
 	i := 0
 	for ; i < len(o.extents) && o.extents[i].seg < from; i++ {

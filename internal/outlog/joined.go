@@ -7,38 +7,39 @@ import (
 	"sync"
 )
 
-// A key's output is what the pack of its run has of it, followed by its loose frames. A read begins anew if the run is packed or
-// dropped meanwhile.
+// The output of a key consists of its frames in the run's pack, followed by its unpacked frames. A read restarts if the
+// run is packed or dropped while the read is in progress.
 
-// errRepacked says that a run was packed, or its pack dropped, since a read began.
-var errRepacked = errors.New("pack came or went")
+// errPackChanged means that a run was packed, or that its pack was dropped, after a read started.
+var errPackChanged = errors.New("pack came or went")
 
-// Stat is what is known of a key's output without reading it.
+// Stat describes the size of a key's output.
 type Stat struct {
 	LastSeq uint64
-	Stored  uint64 // bytes of Data frames
-	Skipped uint64 // bytes that Skip frames stand for
-	Total   uint64 // both
+	Stored  uint64 // bytes in Data frames
+	Skipped uint64 // omitted bytes that Skip frames represent
+	Total   uint64 // Stored + Skipped
 }
 
-// Stat tells about a key; false if it has no output, segments are missing here, or its pack can't be read.
+// Stat returns the size of the output of k without reading the output. ok is false if k has no output, if segments are
+// missing on this node, or if the run's pack cannot be read.
 func (s *Store) Stat(k Key) (st Stat, ok bool) {
 	err := s.withPack(k, func(p *pack) error {
 		st = Stat{}
-		o, inPack := p.find(k.Target)
+		output, inPack := p.find(k.Target)
 		if ok = inPack; inPack {
-			p.frames(o, func(f Frame, _, to int) bool {
+			p.forEachFrame(output, func(f Frame, _, to int) bool {
 				st.LastSeq, st.Stored, st.Skipped = f.Seq, uint64(to), st.Skipped+f.Skipped
 				return true
 			})
 		}
 		s.mu.RLock()
 		defer s.mu.RUnlock()
-		e, err := s.entryOf(k, p != nil)
+		e, err := s.lookupEntry(k, p != nil)
 		if err == nil {
-			st.LastSeq, st.Stored, st.Skipped, ok = e.lastSeq, st.Stored+e.stored, st.Skipped+s.index.skipped(&e), true
+			st.LastSeq, st.Stored, st.Skipped, ok = e.lastSeq, st.Stored+e.storedBytes, st.Skipped+s.index.skippedBytes(&e), true
 		}
-		return unless(ErrNoOutput, err)
+		return ignoreErr(ErrNoOutput, err)
 	})
 	if err != nil {
 		return Stat{}, false
@@ -47,9 +48,9 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 	return st, ok
 }
 
-// Frames gives the key's frames with numbers from fromSeq on, in order, as they are at the time of the call, until
-// yield returns false. A frame's Data is valid during yield only. Errors: ErrNoOutput, ErrNotHere, a *CorruptError, or
-// one of the disk.
+// Frames calls yield for each frame of k numbered fromSeq or higher, in order, until yield returns false. It sees the
+// frames that exist at the time of the call. A frame's Data is valid only during the call to yield. The error is
+// ErrNoOutput, ErrNotHere, a *CorruptError or a disk error.
 func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	more := true
 	visit := func(f Frame) bool {
@@ -57,15 +58,15 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		return more
 	}
 	return s.withPack(k, func(p *pack) error {
-		o, inPack := p.find(k.Target)
+		output, inPack := p.find(k.Target)
 		if !inPack {
-			return s.looseFrames(k, p != nil, fromSeq, visit)
+			return s.unpackedFrames(k, p != nil, fromSeq, visit)
 		}
-		text := make([]byte, p.size(o))
-		if err := s.readPack(k.Run, p.data, text, int(p.texts[o.text])); err != nil {
+		text := make([]byte, p.textLen(output))
+		if err := s.readPack(k.Run, p.data, text, int(p.textOffsets[output.textID])); err != nil {
 			return err
 		}
-		p.frames(o, func(f Frame, from, to int) bool {
+		p.forEachFrame(output, func(f Frame, from, to int) bool {
 			if f.Kind == Data {
 				f.Data = text[from:to]
 			}
@@ -74,38 +75,39 @@ func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 		if !more {
 			return nil
 		}
-		return unless(ErrNoOutput, s.looseFrames(k, true, fromSeq, visit))
+		return ignoreErr(ErrNoOutput, s.unpackedFrames(k, true, fromSeq, visit))
 	})
 }
 
-// PackedFrames gives the frames of a packed run's key as they are stored: the parts under PackKey, and under other keys what came
-// after those. Errors are those of Frames.
+// PackedFrames calls yield for the frames that are stored directly under k, whose run must be packed. For PackKey,
+// these are the parts of the pack. For any other key, they are the frames appended after the run was packed. It returns
+// the same errors as Frames.
 func (s *Store) PackedFrames(k Key, yield func(Frame) bool) error {
-	return unless(errRepacked, s.looseFrames(k, true, 0, yield))
+	return ignoreErr(errPackChanged, s.unpackedFrames(k, true, 0, yield))
 }
 
-// ReadAt reads from the bytes of the key's Data frames as one stream, as io.ReaderAt does: it returns io.EOF with
-// fewer than len(b) bytes at the end of what is there now. Other errors are those of Frames.
+// ReadAt reads from the concatenated Data frames of k, like io.ReaderAt. It returns io.EOF if it reaches the current
+// end of the output before b is full. Other errors are the same as for Frames.
 func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	if off < 0 {
 		return 0, errors.New("read output: negative offset")
 	}
 	err = s.withPack(k, func(p *pack) (err error) {
-		o, inPack := p.find(k.Target)
+		output, inPack := p.find(k.Target)
 		if n = 0; !inPack {
-			n, err = s.readLoose(k, p != nil, b, off)
+			n, err = s.readUnpacked(k, p != nil, b, off)
 			return err
 		}
-		size := int64(p.size(o))
-		first := b[:min(int64(len(b)), max(size-off, 0))]
-		if err := s.readPack(k.Run, p.data, first, int(int64(p.texts[o.text])+min(off, size))); err != nil {
+		size := int64(p.textLen(output))
+		packedPart := b[:min(int64(len(b)), max(size-off, 0))]
+		if err := s.readPack(k.Run, p.data, packedPart, int(int64(p.textOffsets[output.textID])+min(off, size))); err != nil {
 			return err
 		}
-		if n = len(first); n == len(b) {
+		if n = len(packedPart); n == len(b) {
 			return nil
 		}
-		late, err := s.readLoose(k, true, b[n:], max(off-size, 0))
-		if n += late; errors.Is(err, ErrNoOutput) {
+		unpackedBytes, err := s.readUnpacked(k, true, b[n:], max(off-size, 0))
+		if n += unpackedBytes; errors.Is(err, ErrNoOutput) {
 			return io.EOF
 		}
 		return err
@@ -113,38 +115,40 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// unless gives an error, or nil if it is the expected one.
-func unless(expected, err error) error {
+// ignoreErr returns nil if err matches expected, and err otherwise.
+func ignoreErr(expected, err error) error {
 	if errors.Is(err, expected) {
 		return nil
 	}
 	return err
 }
 
-// withPack calls read with the pack of a key's run, nil if it has none, until that has stayed the same during the call.
+// withPack calls read with the pack of k's run, or with nil if the run has no pack. It retries if the pack changes
+// during the call.
 func (s *Store) withPack(k Key, read func(*pack) error) error {
 	for {
-		p, err := s.packOf(k)
+		p, err := s.loadPack(k)
 		if err == nil {
 			err = read(p)
 		}
-		if !errors.Is(err, errRepacked) {
+		if !errors.Is(err, errPackChanged) {
 			return err
 		}
 	}
 }
 
-// packOf gives the pack of a key's run, nil if it has none. One that lacks parts holds nothing.
-func (s *Store) packOf(k Key) (*pack, error) {
+// loadPack returns the pack of k's run, or nil if the run has none. A pack that is incomplete or invalid is returned as
+// an empty pack.
+func (s *Store) loadPack(k Key) (*pack, error) {
 	s.mu.RLock()
-	e, err := s.entryOf(PackKey(k.Run), true)
+	e, err := s.lookupEntry(PackKey(k.Run), true)
 	var id packID
 	if err == nil {
-		id = packID{k.Run, s.epoch, e.stored, s.index.firstExtent(&e)}
+		id = packID{k.Run, s.epoch, e.storedBytes, s.index.firstExtent(&e)}
 	}
 	s.mu.RUnlock()
 	if err != nil {
-		return nil, unless(errRepacked, err)
+		return nil, ignoreErr(errPackChanged, err)
 	}
 	if p := s.packs.get(id); p != nil {
 		return p, nil
@@ -153,7 +157,7 @@ func (s *Store) packOf(k Key) (*pack, error) {
 	if err := s.readPack(k.Run, nil, b, 0); err != nil {
 		return nil, err
 	}
-	if end, _, _ := packTexts(b, id.size); end > len(b) {
+	if end, _, _ := parsePackHeader(b, id.size); end > len(b) {
 		b = make([]byte, end)
 		if err := s.readPack(k.Run, nil, b, 0); err != nil {
 			return nil, err
@@ -167,53 +171,55 @@ func (s *Store) packOf(k Key) (*pack, error) {
 	return p, nil
 }
 
-// readPack fills b from a run's pack, of which the first bytes may be at hand.
-func (s *Store) readPack(run uint64, first, b []byte, off int) error {
-	if len(b) == 0 || off+len(b) <= len(first) {
-		copy(b, first[min(off, len(first)):])
+// readPack fills b from offset off of the run's pack. prefix holds the first bytes of the pack if the caller has
+// already read them.
+func (s *Store) readPack(run uint64, prefix, b []byte, off int) error {
+	if len(b) == 0 || off+len(b) <= len(prefix) {
+		copy(b, prefix[min(off, len(prefix)):])
 		return nil
 	}
-	_, err := s.readLoose(PackKey(run), true, b, int64(off))
+	_, err := s.readUnpacked(PackKey(run), true, b, int64(off))
 	return err
 }
 
-// packID tells a pack from any other that its run has had.
+// packID distinguishes a pack from all other packs that the same run has had.
 type packID struct {
 	run, epoch, size uint64
-	first            extent
+	firstExtent      extent
 }
 
-// packs keeps the directories that were read last, since a run's targets are mostly read one after the other.
-type packs struct {
-	mu   sync.Mutex // guards list
-	list []keptPack // the last one is the newest
+// packCache holds the most recently loaded pack directories, because the targets of a run are usually read one after
+// another.
+type packCache struct {
+	mu      sync.Mutex   // guards entries
+	entries []cachedPack // newest last
 }
 
-type keptPack struct {
+type cachedPack struct {
 	id packID
 	*pack
 }
 
 const (
-	maxPacks     = 16
-	maxPackBytes = 2 << 20 // of all but the newest
+	maxCachedPacks     = 16
+	maxCachedPackBytes = 2 << 20 // total size, not counting the newest pack
 )
 
-func (c *packs) get(id packID) *pack {
+func (c *packCache) get(id packID) *pack {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if i := slices.IndexFunc(c.list, func(k keptPack) bool { return k.id == id }); i >= 0 {
-		return c.list[i].pack
+	if i := slices.IndexFunc(c.entries, func(cached cachedPack) bool { return cached.id == id }); i >= 0 {
+		return c.entries[i].pack
 	}
 	return nil
 }
 
-func (c *packs) put(id packID, p *pack) {
+func (c *packCache) put(id packID, p *pack) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	from := len(c.list)
-	for room := maxPackBytes; from > 0 && len(c.list)-from < maxPacks-1 && room >= len(c.list[from-1].data); from-- {
-		room -= len(c.list[from-1].data)
+	keepFrom := len(c.entries)
+	for budget := maxCachedPackBytes; keepFrom > 0 && len(c.entries)-keepFrom < maxCachedPacks-1 && budget >= len(c.entries[keepFrom-1].data); keepFrom-- {
+		budget -= len(c.entries[keepFrom-1].data)
 	}
-	c.list = append(slices.Delete(c.list, 0, from), keptPack{id, p})
+	c.entries = append(slices.Delete(c.entries, 0, keepFrom), cachedPack{id, p})
 }

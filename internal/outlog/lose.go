@@ -2,85 +2,90 @@ package outlog
 
 import "errors"
 
-// Lose gives up segments that no node has: they become empty, whatever of them is here, and reads work again once nothing else is
-// missing. It is called from a replicated command: all nodes end with the same list. Segments that are not on the list in that
-// generation are passed over. What drop frames in them had ended comes back to the index; nobody reads or counts it.
+// Lose replaces segments that no node has with empty segments, discarding any part of them that is on this disk. Reads
+// work again once no other segment is missing. Lose is called from a replicated command, so all nodes end up with the
+// same segment list. Entries of lost that match no listed segment of the same generation are ignored.
+//
+// Frames that were deleted by drop frames in the lost segments reappear in the index, but no caller reads or counts
+// them.
 func (s *Store) Lose(lost []SegmentInfo) error {
 	if err := s.Failed(); err != nil {
 		return err
 	}
 	for _, info := range lost {
-		if err := s.seal(info); err != nil {
+		if err := s.sealIfHead(info); err != nil {
 			return err
 		}
-		s.replaceByNone(info)
+		s.replaceWithEmpty(info)
 	}
-	return s.indexAnew()
+	return s.reindexInWriter()
 }
 
-// seal begins a new head if info is the head: a head can't be empty.
-func (s *Store) seal(info SegmentInfo) error {
+// sealIfHead starts a new head if info is the current head, because an empty segment cannot be the head.
+func (s *Store) sealIfHead(info SegmentInfo) error {
 	s.mu.RLock()
-	is := s.segs.head().is(info)
+	isHead := s.segs.head().sameAs(info)
 	s.mu.RUnlock()
-	if !is {
+	if !isHead {
 		return nil
 	}
 	if err := s.flush(); err != nil {
 		return err
 	}
-	return s.begin(info.No + 1)
+	return s.startSegment(info.No + 1)
 }
 
-func (s *Store) replaceByNone(info SegmentInfo) {
+func (s *Store) replaceWithEmpty(info SegmentInfo) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for i, g := range s.segs {
-		if !g.is(info) {
+	for i, seg := range s.segs {
+		if !seg.sameAs(info) {
 			continue
 		}
-		s.segs = append(segments{}, s.segs...) // readers and Supply hold the old list
-		s.segs[i] = &segment{SegmentInfo: SegmentInfo{No: g.No, Last: g.Last, Gen: g.Gen + 1}, stats: noStats()}
-		s.retired = append(s.retired, g)
-		s.newFiles, s.complete, s.index = true, false, nil
+		s.segs = append(segmentList{}, s.segs...) // copy, because readers and Supply hold the old list
+		s.segs[i] = &segment{SegmentInfo: SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1}, segmentStats: newSegmentStats()}
+		s.retired = append(s.retired, seg)
+		s.dirDirty, s.complete, s.index = true, false, nil
 		return
 	}
 }
 
-// Lose gives up segments that no node has, and all older ones: a feed has no holes. The records that go are counted as dropped.
-// At least one record must be appended after it, from which the numbers go on.
+// Lose drops segments that no node has. It also drops all older segments, because a feed must not have gaps. Their
+// records are counted as dropped. The caller must append at least one record afterward, and numbering continues from
+// that record.
 func (f *Feed) Lose(lost []SegmentInfo) error {
 	s := f.Store
 	if err := s.Failed(); err != nil {
 		return err
 	}
-	var upTo uint64
+	var lastLost uint64
 	for _, info := range lost {
-		if err := s.seal(info); err != nil {
+		if err := s.sealIfHead(info); err != nil {
 			return err
 		}
 		s.mu.RLock()
-		if s.segs.same(info) != nil {
-			upTo = max(upTo, info.Last)
+		if s.segs.findSame(info) != nil {
+			lastLost = max(lastLost, info.Last)
 		}
 		s.mu.RUnlock()
 	}
 	s.mu.Lock()
 	n := 0
-	for ; n < len(s.segs)-1 && s.segs[n].Last <= upTo; n++ {
+	for ; n < len(s.segs)-1 && s.segs[n].Last <= lastLost; n++ {
 		s.dropped += s.segs[n].Records
 	}
 	if n > 0 {
 		s.retired = append(s.retired, s.segs[:n]...)
-		s.segs = append(segments{}, s.segs[n:]...)
+		s.segs = append(segmentList{}, s.segs[n:]...)
 		s.complete, s.index = false, nil
 	}
 	s.mu.Unlock()
-	return s.indexAnew()
+	return s.reindexInWriter()
 }
 
-// indexAnew is reindex for the writer: another segment that turns out to be damaged is missing from then on, and no failure.
-func (s *Store) indexAnew() error {
+// reindexInWriter calls reindex on behalf of the writer. If another segment turns out to be damaged, that segment is
+// marked as missing and no error is returned.
+func (s *Store) reindexInWriter() error {
 	if err := s.reindex(); err != nil && !errors.Is(err, ErrMismatch) {
 		return err
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// readStream gives a key's bytes, nothing where there are none.
-func readStream(t *testing.T, s *Store, k Key) string {
+// mustReadStream returns the output of k, or "" if k has none.
+func mustReadStream(t *testing.T, s *Store, k Key) string {
 	t.Helper()
 	var out []byte
 	err := s.Frames(k, 0, func(f Frame) bool { out = append(out, f.Data...); return true })
@@ -17,27 +17,27 @@ func readStream(t *testing.T, s *Store, k Key) string {
 	return string(out)
 }
 
-// What nobody has is given up: reads work again, of what there is and of what comes, and the same calls give the same list on
-// a node that had the segments. A restart changes nothing.
-func TestLostSegmentsAreGivenUp(t *testing.T) {
-	a, b, disk, _ := pair(t)
+// After Lose, both existing and newly appended output can be read. A node that had the segments ends up with the same
+// segment list, and a restart changes nothing.
+func TestLoseEmptiesLostSegments(t *testing.T) {
+	a, b, disk, _ := newRestoredPair(t)
 	lost := b.Missing()
 	if len(lost) != 4 {
 		t.Fatalf("%d are missing", len(lost))
 	}
 	k := Key{9, 9}
 	for _, s := range []*Store{a, b} {
-		must(t, s.Append(k, Frame{Seq: 1, Kind: Data, Data: []byte("before ")})) // into a head that has a hole on b
+		must(t, s.Append(k, Frame{Seq: 1, Kind: Data, Data: []byte("before ")})) // on b, the head has a hole
 		must(t, s.Lose(lost))
 		must(t, s.Lose(lost))
 		must(t, s.Append(k, Frame{Seq: 2, Kind: Data, Data: []byte("after")}))
 		if !s.Complete() || len(s.Missing()) > 0 {
 			t.Fatal("reads don't work")
 		}
-		if got := readStream(t, s, Key{1, 1}); got != "" {
+		if got := mustReadStream(t, s, Key{1, 1}); got != "" {
 			t.Errorf("%d bytes of what is lost", len(got))
 		}
-		if got := readStream(t, s, k); got != "after" {
+		if got := mustReadStream(t, s, k); got != "after" {
 			t.Errorf("%q", got)
 		}
 	}
@@ -51,19 +51,18 @@ func TestLostSegmentsAreGivenUp(t *testing.T) {
 	disk.Crash()
 	opts := testOpts
 	opts.Origin = "b"
-	again := open(t, disk, dir, opts, &m)
-	if got := readStream(t, again, k); got != "after" || !again.Complete() {
+	reopened := mustOpen(t, disk, testDir, opts, &m)
+	if got := mustReadStream(t, reopened, k); got != "after" || !reopened.Complete() {
 		t.Errorf("after a restart: %q", got)
 	}
 }
 
-// Only what is named goes: the rest is read as it was.
-func TestWhatIsNotLostStays(t *testing.T) {
-	a, b, _, _ := pair(t)
+func TestLoseKeepsOtherSegments(t *testing.T) {
+	a, b, _, _ := newRestoredPair(t)
 	for _, no := range []uint64{1, 3, 4} {
 		r, err := a.Segment(no)
 		must(t, err)
-		must(t, b.Supply(r.Info, &sectionOf{r: r}))
+		must(t, b.Supply(r.Info, &sequentialReader{r: r}))
 		must(t, r.Close())
 	}
 	lost := b.Missing()
@@ -75,20 +74,20 @@ func TestWhatIsNotLostStays(t *testing.T) {
 		must(t, s.Lose(lost))
 	}
 	for _, k := range []Key{{1, 1}, {1, 2}} {
-		x, y := readStream(t, a, k), readStream(t, b, k)
+		x, y := mustReadStream(t, a, k), mustReadStream(t, b, k)
 		if x == "" || x != y {
 			t.Errorf("%v: %d and %d bytes", k, len(x), len(y))
 		}
 	}
 }
 
-// sectionOf reads a segment from its beginning.
-type sectionOf struct {
+// sequentialReader reads a segment from the beginning.
+type sequentialReader struct {
 	r   *SegmentReader
 	off int64
 }
 
-func (s *sectionOf) Read(p []byte) (int, error) {
+func (s *sequentialReader) Read(p []byte) (int, error) {
 	n, err := s.r.ReadAt(p, s.off)
 	s.off += int64(n)
 	if n > 0 {
@@ -97,15 +96,15 @@ func (s *sectionOf) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestAFeedGoesOnBehindWhatIsLost(t *testing.T) {
+func TestFeedContinuesAfterLostSegments(t *testing.T) {
 	opts := testOpts
-	a := openFeed(t, NewLossy(1), opts, nil)
+	a := mustOpenFeed(t, NewLossy(1), opts, nil)
 	rec := make([]byte, 100)
 	for seq := uint64(1); seq <= 30; seq++ {
 		must(t, a.Append(seq, rec, 1<<20))
 	}
 	opts.Origin = "b"
-	b := openFeed(t, NewLossy(2), opts, nil)
+	b := mustOpenFeed(t, NewLossy(2), opts, nil)
 	must(t, b.Restore(a.Manifest()))
 	lost := b.Missing()
 	if len(lost) < 3 {

@@ -11,57 +11,59 @@ import (
 	"sync"
 )
 
-// CrashFS is a file system in memory that can lose, at a Crash, what was not synced: writes (whole, in part, and not in
-// order), cuts, and directory entries. It can be told to fail. It starts no goroutine and uses no clock, so it works in
-// testing/synctest bubbles. The zero value is not usable: see NewLossy.
+// CrashFS is an in-memory file system that simulates power loss. Crash may lose anything that was not synced: writes
+// (completely, partly or out of order), truncations and directory entries. CrashFS can also inject errors.
+//
+// It starts no goroutines and uses no clock, so it works in testing/synctest bubbles. The zero value is not usable. Use
+// NewLossy.
 type CrashFS struct {
-	// mu guards what follows, and all files.
-	mu      sync.Mutex
-	rand    *rand.Rand
-	names   map[string]*inode // as the running program sees them
-	durable map[string]*inode // as they are after a power loss at least
-	changes []change          // of names, not yet synced
-	epoch   int               // counts crashes: older handles are dead
-	writes  faults
-	syncs   faults
+	// mu guards the fields below and all files.
+	mu             sync.Mutex
+	rand           *rand.Rand
+	names          map[string]*inode // directory entries as the running process sees them
+	durable        map[string]*inode // directory entries as of the last sync
+	pendingChanges []dirChange       // directory changes that are not synced yet
+	epoch          int               // number of crashes; files opened in an earlier epoch are invalid
+	writeFaults    faultInjector
+	syncFaults     faultInjector
 }
 
-type faults struct {
-	err  error
-	left int // operations before they fail
+type faultInjector struct {
+	err       error
+	remaining int // number of operations that succeed before the failures start
 }
 
-// take gives the error of one more operation.
-func (f *faults) take() error {
+// nextErr counts one operation and returns the error that the operation must fail with, or nil.
+func (f *faultInjector) nextErr() error {
 	if f.err == nil {
 		return nil
 	}
-	if f.left > 0 {
-		f.left--
+	if f.remaining > 0 {
+		f.remaining--
 		return nil
 	}
 	return f.err
 }
 
 type inode struct {
-	data    []byte // as the running program sees it
+	data    []byte // contents as the running process sees them
 	durable []byte
-	pending []write // not yet synced
+	pending []fileWrite // writes that are not synced yet
 }
 
-// write is a piece of data at off, or a cut to off bytes.
-type write struct {
-	off  int64
-	data []byte
-	cut  bool
+// fileWrite is a write of data at offset off, or a truncation to off bytes.
+type fileWrite struct {
+	off      int64
+	data     []byte
+	truncate bool
 }
 
-type change struct {
+type dirChange struct {
 	name string
-	node *inode // nil: removed
+	node *inode // nil if the name was removed
 }
 
-// NewLossy gives an empty file system. What a Crash loses is drawn from the seed.
+// NewLossy returns an empty CrashFS. The seed determines what each Crash loses.
 func NewLossy(seed uint64) *CrashFS {
 	return &CrashFS{
 		rand:    rand.New(rand.NewPCG(seed, 0)),
@@ -70,149 +72,152 @@ func NewLossy(seed uint64) *CrashFS {
 	}
 }
 
-// FailWrites makes writes, cuts and the making of files fail with err after n more of them; nil ends that. A write
-// that fails may have been done in part.
-func (l *CrashFS) FailWrites(err error, n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.writes = faults{err, n}
+// FailWrites lets n more writes, truncations or file creations succeed, and makes all later ones fail with err. A nil
+// err stops the failures. A failed write may be partly applied.
+func (c *CrashFS) FailWrites(err error, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.writeFaults = faultInjector{err, n}
 }
 
-// FailSyncs makes syncs fail with err after n more of them; nil ends that.
-func (l *CrashFS) FailSyncs(err error, n int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.syncs = faults{err, n}
+// FailSyncs lets n more syncs succeed, and makes all later ones fail with err. A nil err stops the failures.
+func (c *CrashFS) FailSyncs(err error, n int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.syncFaults = faultInjector{err, n}
 }
 
-// Crash is a power loss: of what was not synced some is kept, some lost, some torn. Open files are dead after it.
-func (l *CrashFS) Crash() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.epoch++
-	nodes := l.reachable()
+// Crash simulates a power loss. Each unsynced change is kept, lost or partly applied. Files that were open become
+// invalid.
+func (c *CrashFS) Crash() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.epoch++
+	nodes := c.reachableInodes()
 	lost := make(map[string]bool)
-	for _, c := range l.changes {
-		// Changes of one name survive in order: after the first that was lost, the later ones are lost too.
-		if lost[c.name] || l.rand.IntN(2) == 0 {
-			lost[c.name] = true
+	for _, change := range c.pendingChanges {
+		// Changes to one name survive in order. Once a change is lost, all later changes to that name are lost too.
+		if lost[change.name] || c.rand.IntN(2) == 0 {
+			lost[change.name] = true
 			continue
 		}
-		l.durable[c.name] = c.node
-		if c.node == nil {
-			delete(l.durable, c.name)
+		c.durable[change.name] = change.node
+		if change.node == nil {
+			delete(c.durable, change.name)
 		}
 	}
-	l.changes = nil
-	for _, n := range nodes {
-		l.tear(n)
+	c.pendingChanges = nil
+	for _, node := range nodes {
+		c.resolvePendingWrites(node)
 	}
-	l.names = maps.Clone(l.durable)
+	c.names = maps.Clone(c.durable)
 }
 
-// reachable lists all files that may survive, in an order that the seed decides alone.
-func (l *CrashFS) reachable() []*inode {
+// reachableInodes returns all files that may survive a crash. The order is deterministic, so that the outcome depends
+// only on the seed.
+func (c *CrashFS) reachableInodes() []*inode {
 	var nodes []*inode
-	for _, name := range slices.Sorted(maps.Keys(l.durable)) {
-		nodes = append(nodes, l.durable[name])
+	for _, name := range slices.Sorted(maps.Keys(c.durable)) {
+		nodes = append(nodes, c.durable[name])
 	}
-	for _, c := range l.changes {
-		if c.node != nil && !slices.Contains(nodes, c.node) {
-			nodes = append(nodes, c.node)
+	for _, change := range c.pendingChanges {
+		if change.node != nil && !slices.Contains(nodes, change.node) {
+			nodes = append(nodes, change.node)
 		}
 	}
 	return nodes
 }
 
-// tear decides what becomes of a file's unsynced writes.
-func (l *CrashFS) tear(n *inode) {
-	keepAll := l.rand.IntN(3) == 0
-	for _, w := range n.pending {
-		switch draw := l.rand.IntN(3); {
+// resolvePendingWrites randomly keeps, loses or shortens each unsynced write to node.
+func (c *CrashFS) resolvePendingWrites(node *inode) {
+	keepAll := c.rand.IntN(3) == 0
+	for _, w := range node.pending {
+		switch draw := c.rand.IntN(3); {
 		case keepAll || draw == 0:
 		case draw == 1:
 			continue
-		case !w.cut && len(w.data) > 0:
-			w.data = w.data[:l.rand.IntN(len(w.data))]
+		case !w.truncate && len(w.data) > 0:
+			w.data = w.data[:c.rand.IntN(len(w.data))]
 		}
-		n.durable = w.apply(n.durable)
+		node.durable = w.apply(node.durable)
 	}
-	n.pending = nil
-	n.data = slices.Clone(n.durable)
+	node.pending = nil
+	node.data = slices.Clone(node.durable)
 }
 
-func (w write) apply(b []byte) []byte {
+func (w fileWrite) apply(b []byte) []byte {
 	end := w.off + int64(len(w.data))
 	if grow := end - int64(len(b)); grow > 0 {
 		b = append(b, make([]byte, grow)...)
 	}
-	if w.cut {
+	if w.truncate {
 		return b[:w.off]
 	}
 	copy(b[w.off:], w.data)
 	return b
 }
 
-// Corrupt flips the bits of mask in one byte of a file, on the disk and before the program's eyes.
-func (l *CrashFS) Corrupt(name string, off int64, mask byte) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	n := l.names[filepath.Clean(name)]
-	if n == nil || off >= int64(len(n.data)) {
+// Corrupt flips the bits of mask in the byte at offset off, in both the durable and the visible contents of a file. It
+// reports whether that byte exists.
+func (c *CrashFS) Corrupt(name string, off int64, mask byte) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	node := c.names[filepath.Clean(name)]
+	if node == nil || off >= int64(len(node.data)) {
 		return false
 	}
-	n.data[off] ^= mask
-	if off < int64(len(n.durable)) {
-		n.durable[off] ^= mask
+	node.data[off] ^= mask
+	if off < int64(len(node.durable)) {
+		node.durable[off] ^= mask
 	}
 	return true
 }
 
-// Open is FS.Open.
-func (l *CrashFS) Open(name string, create bool) (File, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// Open implements FS.
+func (c *CrashFS) Open(name string, create bool) (File, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	name = filepath.Clean(name)
-	n := l.names[name]
+	node := c.names[name]
 	switch {
-	case n == nil && !create:
+	case node == nil && !create:
 		return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
 	case create:
-		if err := l.writes.take(); err != nil {
+		if err := c.writeFaults.nextErr(); err != nil {
 			return nil, &fs.PathError{Op: "create", Path: name, Err: err}
 		}
 	}
-	if n == nil {
-		n = &inode{}
-		l.names[name] = n
-		l.changes = append(l.changes, change{name, n})
+	if node == nil {
+		node = &inode{}
+		c.names[name] = node
+		c.pendingChanges = append(c.pendingChanges, dirChange{name, node})
 	}
-	f := &lossyFile{l: l, n: n, epoch: l.epoch}
-	if create && len(n.data) > 0 {
-		f.write(write{cut: true})
+	f := &crashFile{fs: c, node: node, epoch: c.epoch}
+	if create && len(node.data) > 0 {
+		f.write(fileWrite{truncate: true})
 	}
 	return f, nil
 }
 
-// Remove is FS.Remove.
-func (l *CrashFS) Remove(name string) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// Remove implements FS.
+func (c *CrashFS) Remove(name string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	name = filepath.Clean(name)
-	if l.names[name] == nil {
+	if c.names[name] == nil {
 		return &fs.PathError{Op: "remove", Path: name, Err: fs.ErrNotExist}
 	}
-	delete(l.names, name)
-	l.changes = append(l.changes, change{name, nil})
+	delete(c.names, name)
+	c.pendingChanges = append(c.pendingChanges, dirChange{name, nil})
 	return nil
 }
 
-// Names is FS.Names.
-func (l *CrashFS) Names(dir string) ([]string, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// Names implements FS.
+func (c *CrashFS) Names(dir string) ([]string, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	var names []string
-	for name := range l.names {
+	for name := range c.names {
 		if filepath.Dir(name) == filepath.Clean(dir) {
 			names = append(names, filepath.Base(name))
 		}
@@ -221,113 +226,113 @@ func (l *CrashFS) Names(dir string) ([]string, error) {
 	return names, nil
 }
 
-// MkdirAll is FS.MkdirAll. Directories need no making here, and none is lost.
-func (l *CrashFS) MkdirAll(string) error { return nil }
+// MkdirAll implements FS. It does nothing, because directories in a CrashFS are implicit and are never lost.
+func (c *CrashFS) MkdirAll(string) error { return nil }
 
-// SyncDir is FS.SyncDir.
-func (l *CrashFS) SyncDir(dir string) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if err := l.syncs.take(); err != nil {
+// SyncDir implements FS.
+func (c *CrashFS) SyncDir(dir string) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if err := c.syncFaults.nextErr(); err != nil {
 		return &fs.PathError{Op: "sync", Path: dir, Err: err}
 	}
 	prefix := filepath.Clean(dir) + string(filepath.Separator)
-	l.changes = slices.DeleteFunc(l.changes, func(c change) bool {
-		if !strings.HasPrefix(c.name, prefix) {
+	c.pendingChanges = slices.DeleteFunc(c.pendingChanges, func(change dirChange) bool {
+		if !strings.HasPrefix(change.name, prefix) {
 			return false
 		}
-		l.durable[c.name] = c.node
-		if c.node == nil {
-			delete(l.durable, c.name)
+		c.durable[change.name] = change.node
+		if change.node == nil {
+			delete(c.durable, change.name)
 		}
 		return true
 	})
 	return nil
 }
 
-type lossyFile struct {
-	l     *CrashFS
-	n     *inode
+type crashFile struct {
+	fs    *CrashFS
+	node  *inode
 	epoch int
 }
 
-// alive tells whether the handle is still good; l.mu is held.
-func (f *lossyFile) alive() error {
-	if f.epoch != f.l.epoch {
+// checkValid returns fs.ErrClosed if f was opened before the last crash. The caller must hold f.fs.mu.
+func (f *crashFile) checkValid() error {
+	if f.epoch != f.fs.epoch {
 		return fs.ErrClosed
 	}
 	return nil
 }
 
-func (f *lossyFile) write(w write) {
-	f.n.data = w.apply(f.n.data)
-	f.n.pending = append(f.n.pending, w)
+func (f *crashFile) write(w fileWrite) {
+	f.node.data = w.apply(f.node.data)
+	f.node.pending = append(f.node.pending, w)
 }
 
-func (f *lossyFile) ReadAt(p []byte, off int64) (int, error) {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	if err := f.alive(); err != nil {
+func (f *crashFile) ReadAt(p []byte, off int64) (int, error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if err := f.checkValid(); err != nil {
 		return 0, err
 	}
-	if off >= int64(len(f.n.data)) {
+	if off >= int64(len(f.node.data)) {
 		return 0, io.EOF
 	}
-	n := copy(p, f.n.data[off:])
+	n := copy(p, f.node.data[off:])
 	if n < len(p) {
 		return n, io.EOF
 	}
 	return n, nil
 }
 
-func (f *lossyFile) WriteAt(p []byte, off int64) (int, error) {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	if err := f.alive(); err != nil {
+func (f *crashFile) WriteAt(p []byte, off int64) (int, error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if err := f.checkValid(); err != nil {
 		return 0, err
 	}
-	if err := f.l.writes.take(); err != nil {
-		n := f.l.rand.IntN(len(p) + 1)
-		f.write(write{off: off, data: slices.Clone(p[:n])})
+	if err := f.fs.writeFaults.nextErr(); err != nil {
+		n := f.fs.rand.IntN(len(p) + 1)
+		f.write(fileWrite{off: off, data: slices.Clone(p[:n])})
 		return n, err
 	}
-	f.write(write{off: off, data: slices.Clone(p)})
+	f.write(fileWrite{off: off, data: slices.Clone(p)})
 	return len(p), nil
 }
 
-func (f *lossyFile) Truncate(size int64) error {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	if err := f.alive(); err != nil {
+func (f *crashFile) Truncate(size int64) error {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if err := f.checkValid(); err != nil {
 		return err
 	}
-	if err := f.l.writes.take(); err != nil {
+	if err := f.fs.writeFaults.nextErr(); err != nil {
 		return err
 	}
-	f.write(write{off: size, cut: true})
+	f.write(fileWrite{off: size, truncate: true})
 	return nil
 }
 
-func (f *lossyFile) Size() (int64, error) {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	return int64(len(f.n.data)), f.alive()
+func (f *crashFile) Size() (int64, error) {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	return int64(len(f.node.data)), f.checkValid()
 }
 
-func (f *lossyFile) Sync() error {
-	f.l.mu.Lock()
-	defer f.l.mu.Unlock()
-	if err := f.alive(); err != nil {
+func (f *crashFile) Sync() error {
+	f.fs.mu.Lock()
+	defer f.fs.mu.Unlock()
+	if err := f.checkValid(); err != nil {
 		return err
 	}
-	if err := f.l.syncs.take(); err != nil {
+	if err := f.fs.syncFaults.nextErr(); err != nil {
 		return err
 	}
-	for _, w := range f.n.pending {
-		f.n.durable = w.apply(f.n.durable)
+	for _, w := range f.node.pending {
+		f.node.durable = w.apply(f.node.durable)
 	}
-	f.n.pending = nil
+	f.node.pending = nil
 	return nil
 }
 
-func (f *lossyFile) Close() error { return nil }
+func (f *crashFile) Close() error { return nil }

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-func content(t *testing.T, l *CrashFS, name string) (string, bool) {
+func readCrashFile(t *testing.T, disk *CrashFS, name string) (string, bool) {
 	t.Helper()
-	f, err := l.Open(name, false)
+	f, err := disk.Open(name, false)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false
 	}
@@ -25,40 +25,40 @@ func content(t *testing.T, l *CrashFS, name string) (string, bool) {
 	return string(b), true
 }
 
-// TestLossyLosesOnlyWhatWasNotSynced crashes many times and looks at what came out: all that was synced, and of the
-// rest everything that may happen.
-func TestLossyLosesOnlyWhatWasNotSynced(t *testing.T) {
+// TestCrashFSLosesOnlyUnsyncedData crashes with many seeds. Synced data must always survive, and each expected outcome
+// for unsynced data must occur at least once.
+func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 	seen := make(map[string]int)
 	for seed := range uint64(500) {
-		l := NewLossy(seed)
-		f, err := l.Open("d/a", true)
+		disk := NewLossy(seed)
+		f, err := disk.Open("d/a", true)
 		must(t, err)
 		_, err = f.WriteAt([]byte("synced"), 0)
 		must(t, err)
 		must(t, f.Sync())
-		must(t, l.SyncDir("d"))
+		must(t, disk.SyncDir("d"))
 		_, err = f.WriteAt([]byte("XY"), 0)
 		must(t, err)
 		_, err = f.WriteAt([]byte("tail"), 6)
 		must(t, err)
-		_, err = l.Open("d/b", true)
+		_, err = disk.Open("d/b", true)
 		must(t, err)
-		l.Crash()
+		disk.Crash()
 		if _, err := f.WriteAt([]byte("x"), 0); !errors.Is(err, fs.ErrClosed) {
 			t.Fatalf("a file from before the crash: %v", err)
 		}
-		a, ok := content(t, l, "d/a")
+		a, ok := readCrashFile(t, disk, "d/a")
 		if !ok || len(a) < 6 || a[2:6] != "nced" {
 			t.Fatalf("seed %d: what was synced is %q", seed, a)
 		}
 		seen[a]++
-		if _, ok := content(t, l, "d/b"); ok {
+		if _, ok := readCrashFile(t, disk, "d/b"); ok {
 			seen["new file kept"]++
 		} else {
 			seen["new file lost"]++
 		}
-		l.Crash()
-		if again, _ := content(t, l, "d/a"); again != a {
+		disk.Crash()
+		if again, _ := readCrashFile(t, disk, "d/a"); again != a {
 			t.Fatalf("a second crash lost more: %q, %q", a, again)
 		}
 	}
@@ -69,39 +69,39 @@ func TestLossyLosesOnlyWhatWasNotSynced(t *testing.T) {
 	}
 }
 
-func TestLossyRemoveMayComeBack(t *testing.T) {
-	back := 0
+func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
+	reappeared := 0
 	for seed := range uint64(50) {
-		l := NewLossy(seed)
-		_, err := l.Open("d/a", true)
+		disk := NewLossy(seed)
+		_, err := disk.Open("d/a", true)
 		must(t, err)
-		must(t, l.SyncDir("d"))
-		must(t, l.Remove("d/a"))
-		if _, err := l.Open("d/a", false); !errors.Is(err, fs.ErrNotExist) {
+		must(t, disk.SyncDir("d"))
+		must(t, disk.Remove("d/a"))
+		if _, err := disk.Open("d/a", false); !errors.Is(err, fs.ErrNotExist) {
 			t.Fatalf("removed: %v", err)
 		}
-		mustBe(t, l.Remove("d/a"), fs.ErrNotExist)
-		l.Crash()
-		if _, ok := content(t, l, "d/a"); ok {
-			back++
+		assertErrorIs(t, disk.Remove("d/a"), fs.ErrNotExist)
+		disk.Crash()
+		if _, ok := readCrashFile(t, disk, "d/a"); ok {
+			reappeared++
 		}
 	}
-	if back == 0 || back == 50 {
-		t.Errorf("came back %d times of 50", back)
+	if reappeared == 0 || reappeared == 50 {
+		t.Errorf("came back %d times of 50", reappeared)
 	}
 }
 
-// TestInABubble: a store on a Lossy needs no real time and leaves no goroutine.
-func TestInABubble(t *testing.T) {
+// A store on a CrashFS needs no real time and leaves no goroutines behind.
+func TestStoreWorksInSynctestBubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(NewLossy(1), dir, testOpts, nil)
+		s, err := Open(NewLossy(1), testDir, testOpts, nil)
 		must(t, err)
 		done := make(chan error)
 		go func() {
 			time.Sleep(time.Hour)
 			done <- s.Sync(s.Manifest())
 		}()
-		grow(t, s, 3, 60, Key{1, 1})
+		appendUntilSegment(t, s, 3, 60, Key{1, 1})
 		must(t, <-done)
 		must(t, s.Close())
 	})

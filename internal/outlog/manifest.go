@@ -6,54 +6,58 @@ import (
 
 const manifestVersion = 1
 
-// Manifest names the segments of a Store or Feed at one moment: it goes into the snapshot taken at that moment. All
-// nodes' manifests after the same calls are equal in Segments and Dropped, but for what a node still lacks.
+// Manifest lists the segments of a Store or Feed at one point in time, and is stored in the snapshot taken at that
+// time. After the same calls, Segments and Dropped are equal on all nodes, except for the fields that describe missing
+// segments.
 type Manifest struct {
 	Version uint `cbor:"1,keyasint"`
-	// Origin is Options.Origin of the store that made it. A store takes every segment of its own manifest to be on
-	// its disk, and one that isn't to be damage; segments of another's manifest may be lacking.
+	// Origin is the Options.Origin of the store that created the manifest. A store expects the segments of its own
+	// manifest to be on its disk, and treats an absent one as damage. Segments of another node's manifest may be
+	// absent.
 	Origin   string        `cbor:"2,keyasint,omitempty"`
-	Segments []SegmentInfo `cbor:"3,keyasint"` // ascending; the last one is the head, which still grows
+	Segments []SegmentInfo `cbor:"3,keyasint"` // in ascending order; the last is the head, which still grows
 	Dropped  uint64        `cbor:"4,keyasint,omitempty"`
 
-	epoch uint64 // Restores of the store that made it, until then
+	epoch uint64 // value of Store.epoch when the manifest was created
 }
 
-// SegmentInfo describes one segment. Compaction may have joined several: then it stands for No up to Last.
+// SegmentInfo describes one segment. If compaction has merged several segments, the result covers the numbers from No
+// to Last.
 type SegmentInfo struct {
 	No    uint64 `cbor:"1,keyasint"`
 	Last  uint64 `cbor:"2,keyasint"`
-	Gen   uint32 `cbor:"3,keyasint,omitempty"` // times compacted
-	Bytes int64  `cbor:"4,keyasint"`           // length of the file; 0: empty, there is none
-	CRC   uint32 `cbor:"5,keyasint"`           // CRC32C of those bytes
-	// Hole is how many bytes at the start this node lacks, HoleCRC their CRC32C. Bytes after them
-	// were appended here.
+	Gen   uint32 `cbor:"3,keyasint,omitempty"` // number of times compacted
+	Bytes int64  `cbor:"4,keyasint"`           // file size, or 0 for an empty segment without a file
+	CRC   uint32 `cbor:"5,keyasint"`           // CRC32C of the file's contents
+	// Hole is the number of bytes at the start of the segment that this node is missing, and HoleCRC is their CRC32C.
+	// The bytes after the hole were appended on this node.
 	Hole    int64  `cbor:"6,keyasint,omitempty"`
 	HoleCRC uint32 `cbor:"7,keyasint,omitempty"`
-	// Unknown says that the segment was compacted while this node lacked what it takes to do so: Bytes and CRC are
-	// not known until a peer supplies it.
+	// Unknown means that the segment is the result of a compaction for which this node was missing data. Bytes and CRC
+	// are not known until a peer supplies the segment.
 	Unknown bool `cbor:"8,keyasint,omitempty"`
-	// FirstSeq, LastSeq and Records are of a Feed's segments.
+	// FirstSeq, LastSeq and Records describe the records in the segment. They are set only in a Feed.
 	FirstSeq uint64 `cbor:"9,keyasint,omitempty"`
 	LastSeq  uint64 `cbor:"10,keyasint,omitempty"`
 	Records  uint64 `cbor:"11,keyasint,omitempty"`
 }
 
-// empty tells that compaction left nothing of the segment. It stays on the list, without a file, so that what a list
-// looks like never depends on what segments hold: a node that lacks some must come to the same.
-func (i SegmentInfo) empty() bool { return i.Bytes == 0 && !i.Unknown }
+// isEmpty reports whether compaction left no frames in the segment. An empty segment has no file but stays in the list.
+// The list must not depend on the contents of segments, because a node with missing segments has to arrive at the same
+// list.
+func (i SegmentInfo) isEmpty() bool { return i.Bytes == 0 && !i.Unknown }
 
-func (i SegmentInfo) missing() bool { return i.Hole > 0 || i.Unknown }
+func (i SegmentInfo) isMissing() bool { return i.Hole > 0 || i.Unknown }
 
-func (i SegmentInfo) name() string  { return fmt.Sprintf("%010d.%04d.seg", i.No, i.Gen) }
-func (i SegmentInfo) index() string { return fmt.Sprintf("%010d.%04d.idx", i.No, i.Gen) }
+func (i SegmentInfo) fileName() string      { return fmt.Sprintf("%010d.%04d.seg", i.No, i.Gen) }
+func (i SegmentInfo) indexFileName() string { return fmt.Sprintf("%010d.%04d.idx", i.No, i.Gen) }
 
-// is tells whether both are the same segment in the same generation, whatever its length.
-func (i SegmentInfo) is(j SegmentInfo) bool {
-	return i.No == j.No && i.Last == j.Last && i.Gen == j.Gen
+// sameAs reports whether i and other are the same generation of the same segment. Their lengths may differ.
+func (i SegmentInfo) sameAs(other SegmentInfo) bool {
+	return i.No == other.No && i.Last == other.Last && i.Gen == other.Gen
 }
 
-// Validate tells whether a Store or Feed can hold what m names. Its errors are ErrManifest.
+// Validate checks that m describes a valid Store or Feed. Its errors match ErrManifest.
 func (m Manifest) Validate() error {
 	if m.Version != manifestVersion {
 		return fmt.Errorf("%w: version %d is not known (known: %d)", ErrManifest, m.Version, manifestVersion)
@@ -61,24 +65,24 @@ func (m Manifest) Validate() error {
 	if len(m.Segments) == 0 {
 		return fmt.Errorf("%w: no segment", ErrManifest)
 	}
-	after := uint64(0)
-	for n, i := range m.Segments {
-		head := n == len(m.Segments)-1
-		if err := i.validate(after, head); err != nil {
-			return fmt.Errorf("%w: segment %d: %w", ErrManifest, i.No, err)
+	prevLast := uint64(0)
+	for i, info := range m.Segments {
+		isHead := i == len(m.Segments)-1
+		if err := info.validate(prevLast, isHead); err != nil {
+			return fmt.Errorf("%w: segment %d: %w", ErrManifest, info.No, err)
 		}
-		after = i.Last
+		prevLast = info.Last
 	}
 	return nil
 }
 
-func (i SegmentInfo) validate(after uint64, head bool) error {
+func (i SegmentInfo) validate(prevLast uint64, isHead bool) error {
 	switch {
-	case i.No <= after || i.Last < i.No || i.Last >= maxOffset:
-		return fmt.Errorf("numbers %d to %d after %d", i.No, i.Last, after)
-	case i.Unknown && (head || i.Bytes != 0 || i.Hole != 0):
+	case i.No <= prevLast || i.Last < i.No || i.Last >= maxOffset:
+		return fmt.Errorf("numbers %d to %d after %d", i.No, i.Last, prevLast)
+	case i.Unknown && (isHead || i.Bytes != 0 || i.Hole != 0):
 		return fmt.Errorf("unknown, but head or with a length")
-	case i.empty() && !head:
+	case i.isEmpty() && !isHead:
 		if i.CRC != 0 || i.Hole != 0 {
 			return fmt.Errorf("empty, but with a checksum or a hole")
 		}
@@ -86,7 +90,7 @@ func (i SegmentInfo) validate(after uint64, head bool) error {
 		return fmt.Errorf("length %d", i.Bytes)
 	case i.Hole < 0 || i.Hole > i.Bytes:
 		return fmt.Errorf("hole of %d in %d bytes", i.Hole, i.Bytes)
-	case head && i.Last != i.No:
+	case isHead && i.Last != i.No:
 		return fmt.Errorf("head was compacted")
 	}
 	return nil

@@ -14,17 +14,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-const dir = "out"
+const testDir = "out"
 
-// op is one call of the writer. It can be repeated on any store, and on the model.
-type op struct {
+// writeOp is one call by the writer. It can be applied to any store and to the model.
+type writeOp struct {
 	name     string
 	key      Key
 	frame    Frame
 	from, to uint64
 }
 
-func (o op) apply(s *Store) error {
+func (o writeOp) apply(s *Store) error {
 	switch o.name {
 	case "append":
 		return s.Append(o.key, o.frame)
@@ -38,14 +38,14 @@ func (o op) apply(s *Store) error {
 	return fmt.Errorf("no op %q", o.name)
 }
 
-// model is a store as simple as can be.
+// model is a minimal reference implementation of Store.
 type model map[Key][]Frame
 
-func (m model) apply(o op) {
+func (m model) apply(o writeOp) {
 	switch o.name {
 	case "append":
-		if l := m[o.key]; len(l) == 0 || l[len(l)-1].Seq < o.frame.Seq {
-			m[o.key] = append(l, o.frame)
+		if frames := m[o.key]; len(frames) == 0 || frames[len(frames)-1].Seq < o.frame.Seq {
+			m[o.key] = append(frames, o.frame)
 		}
 	case "drop":
 		delete(m, o.key)
@@ -54,12 +54,12 @@ func (m model) apply(o op) {
 	}
 }
 
-func (m model) next(k Key) uint64 {
-	l := m[k]
-	if len(l) == 0 {
+func (m model) nextSeq(k Key) uint64 {
+	frames := m[k]
+	if len(frames) == 0 {
 		return 1
 	}
-	return l[len(l)-1].Seq + 1
+	return frames[len(frames)-1].Seq + 1
 }
 
 type fataler interface {
@@ -74,23 +74,23 @@ func must(t fataler, err error) {
 	}
 }
 
-func mustBe(t fataler, err, want error) {
+func assertErrorIs(t fataler, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Fatalf("error %v, want one that is %v", err, want)
 	}
 }
 
-// check compares all of the store with the model.
-func (m model) check(t fataler, s *Store) {
+// assertMatches checks that s holds exactly the same output as the model.
+func (m model) assertMatches(t fataler, s *Store) {
 	t.Helper()
-	var bytesLive int64
+	var liveBytes int64
 	for k, want := range m {
-		bytesLive += checkKey(t, s, k, want)
+		liveBytes += assertKeyOutput(t, s, k, want)
 	}
 	u := s.Usage()
-	if u.Live != bytesLive || u.Keys != len(m) {
-		t.Fatalf("usage %+v, want live %d keys %d", u, bytesLive, len(m))
+	if u.Live != liveBytes || u.Keys != len(m) {
+		t.Fatalf("usage %+v, want live %d keys %d", u, liveBytes, len(m))
 	}
 	for run := uint64(0); run < 6; run++ {
 		for target := uint32(0); target < 4; target++ {
@@ -102,12 +102,12 @@ func (m model) check(t fataler, s *Store) {
 				t.Fatalf("%v is there", k)
 			}
 			_, err := s.ReadAt(k, make([]byte, 1), 0)
-			mustBe(t, err, ErrNoOutput)
+			assertErrorIs(t, err, ErrNoOutput)
 		}
 	}
 }
 
-func checkKey(t fataler, s *Store, k Key, want []Frame) int64 {
+func assertKeyOutput(t fataler, s *Store, k Key, want []Frame) int64 {
 	t.Helper()
 	var stream []byte
 	var skipped uint64
@@ -162,37 +162,37 @@ type keyReader struct {
 
 func (r keyReader) ReadAt(p []byte, off int64) (int, error) { return r.s.ReadAt(r.k, p, off) }
 
-var drawKey = rapid.Custom(func(t *rapid.T) Key {
+var keyGen = rapid.Custom(func(t *rapid.T) Key {
 	return Key{rapid.Uint64Range(0, 5).Draw(t, "run"), rapid.Uint32Range(0, 3).Draw(t, "target")}
 })
 
-func drawOp(t *rapid.T, m model, s *Store, again bool) op {
-	o := op{key: drawKey.Draw(t, "key")}
+func drawOp(t *rapid.T, m model, s *Store, allowDuplicate bool) writeOp {
+	o := writeOp{key: keyGen.Draw(t, "key")}
 	switch rapid.IntRange(0, 19).Draw(t, "op") {
 	default:
 		o.name = "append"
-		o.frame = drawFrame(t, m.next(o.key), again)
+		o.frame = drawFrame(t, m.nextSeq(o.key), allowDuplicate)
 	case 1:
 		o.name = "drop"
 	case 2:
 		o.name = "dropRun"
 	case 3:
 		o.name = "compact"
-		top := s.Manifest().Segments
-		head := top[len(top)-1].No
+		segs := s.Manifest().Segments
+		head := segs[len(segs)-1].No
 		o.from = rapid.Uint64Range(1, head).Draw(t, "from")
 		o.to = rapid.Uint64Range(o.from, head+1).Draw(t, "to")
 	case 4, 5, 6:
 		from, to, ok := s.HalfDead()
 		if !ok {
-			return drawOp(t, m, s, again)
+			return drawOp(t, m, s, allowDuplicate)
 		}
 		o.name, o.from, o.to = "compact", from, to
 	}
 	return o
 }
 
-func drawFrame(t *rapid.T, next uint64, again bool) Frame {
+func drawFrame(t *rapid.T, next uint64, allowDuplicate bool) Frame {
 	f := Frame{Kind: Data, Seq: next, AtMillis: rapid.Uint64Range(0, 1e6).Draw(t, "at")}
 	switch rapid.IntRange(0, 9).Draw(t, "kind") {
 	case 0:
@@ -200,8 +200,8 @@ func drawFrame(t *rapid.T, next uint64, again bool) Frame {
 		f.Seq += rapid.Uint64Range(0, 5).Draw(t, "range")
 		return f
 	case 1:
-		if again {
-			f.Seq = max(next, 2) - 1 // there already
+		if allowDuplicate {
+			f.Seq = max(next, 2) - 1 // a duplicate of the previous frame
 		}
 	}
 	n := rapid.SampledFrom([]int{0, 1, 10, 40, 100, 300}).Draw(t, "size")
@@ -211,161 +211,163 @@ func drawFrame(t *rapid.T, next uint64, again bool) Frame {
 
 var testOpts = Options{SegmentBytes: 600, Origin: "a", MaxOpenFiles: 2}
 
-// files gives the digests of all segment files that the store's manifest names, with the tail as it would be written.
-func fileSums(t fataler, s *Store) map[string]string {
+// segmentDigests returns the SHA-256 of each segment in the store's manifest, by file name. The head includes its
+// unflushed tail.
+func segmentDigests(t fataler, s *Store) map[string]string {
 	sums := make(map[string]string)
-	for _, i := range s.Manifest().Segments {
-		r, err := s.Segment(i.No)
+	for _, info := range s.Manifest().Segments {
+		r, err := s.Segment(info.No)
 		must(t, err)
 		b, err := io.ReadAll(io.NewSectionReader(r, 0, 1<<30))
 		must(t, err)
 		must(t, r.Close())
-		if int64(len(b)) != i.Bytes {
-			t.Fatalf("segment %d has %d bytes, want %d", i.No, len(b), i.Bytes)
+		if int64(len(b)) != info.Bytes {
+			t.Fatalf("segment %d has %d bytes, want %d", info.No, len(b), info.Bytes)
 		}
-		sums[i.name()] = fmt.Sprintf("%x", sha256.Sum256(b))
+		sums[info.fileName()] = fmt.Sprintf("%x", sha256.Sum256(b))
 	}
 	return sums
 }
 
-func viaCBOR(t fataler, m Manifest) Manifest {
+func roundTripManifest(t fataler, m Manifest) Manifest {
 	got, err := decodeManifest(encodeManifest(t, m))
 	must(t, err)
 	return got
 }
 
-// machine drives a store through anything that can happen to a node, beside one to which nothing happens.
-type machine struct {
-	disk    *CrashFS
-	s       *Store
-	calm    *Store
-	m       model
-	log     []op
-	pending *Manifest // taken, not yet durable
-	pendAt  int       // ops in it
-	durable *Manifest
-	durAt   int
-	crashes int
-	moves   int
+// crashHarness puts a store through writes, snapshots, crashes and restarts. A reference store receives only the
+// writes.
+type crashHarness struct {
+	disk        *CrashFS
+	store       *Store
+	reference   *Store
+	model       model
+	log         []writeOp
+	pending     *Manifest // manifest of a snapshot that is not durable yet
+	pendingOps  int       // number of operations that pending covers
+	durable     *Manifest
+	durableOps  int
+	crashes     int
+	compactions int
 }
 
-func (c *machine) do(t *rapid.T) {
+func (h *crashHarness) applyRandomOps(t *rapid.T) {
 	for range rapid.IntRange(1, 15).Draw(t, "n") {
-		c.one(t)
+		h.applyRandomOp(t)
 	}
 }
 
-func (c *machine) one(t *rapid.T) {
-	o := drawOp(t, c.m, c.s, true)
-	c.log = append(c.log, o)
-	c.m.apply(o)
-	must(t, o.apply(c.s))
-	must(t, o.apply(c.calm))
+func (h *crashHarness) applyRandomOp(t *rapid.T) {
+	o := drawOp(t, h.model, h.store, true)
+	h.log = append(h.log, o)
+	h.model.apply(o)
+	must(t, o.apply(h.store))
+	must(t, o.apply(h.reference))
 	if o.name == "compact" {
-		c.moves++
+		h.compactions++
 	}
 }
 
-func (c *machine) snapshot(*rapid.T) {
-	m := c.s.Manifest()
-	c.pending, c.pendAt = &m, len(c.log)
+func (h *crashHarness) snapshot(*rapid.T) {
+	m := h.store.Manifest()
+	h.pending, h.pendingOps = &m, len(h.log)
 }
 
-func (c *machine) sync(t *rapid.T) {
-	if c.pending == nil {
+func (h *crashHarness) sync(t *rapid.T) {
+	if h.pending == nil {
 		return
 	}
-	must(t, c.s.Sync(*c.pending))
-	m := viaCBOR(t, *c.pending)
-	c.durable, c.durAt, c.pending = &m, c.pendAt, nil
+	must(t, h.store.Sync(*h.pending))
+	m := roundTripManifest(t, *h.pending)
+	h.durable, h.durableOps, h.pending = &m, h.pendingOps, nil
 }
 
-func (c *machine) release(t *rapid.T) {
-	if c.durable != nil {
-		must(t, c.s.Release(*c.durable))
+func (h *crashHarness) release(t *rapid.T) {
+	if h.durable != nil {
+		must(t, h.store.Release(*h.durable))
 	}
 }
 
-func (c *machine) crash(t *rapid.T) {
-	c.disk.Crash()
-	s, err := Open(c.disk, dir, testOpts, c.durable)
+func (h *crashHarness) crash(t *rapid.T) {
+	h.disk.Crash()
+	s, err := Open(h.disk, testDir, testOpts, h.durable)
 	must(t, err)
-	c.s, c.pending = s, nil
-	c.crashes++
-	for _, o := range c.log[c.durAt:] {
+	h.store, h.pending = s, nil
+	h.crashes++
+	for _, o := range h.log[h.durableOps:] {
 		must(t, o.apply(s))
 	}
 }
 
-func (c *machine) stopped(t *rapid.T) {
-	must(t, c.s.Close())
-	s, err := Open(c.disk, dir, testOpts, c.durable)
+func (h *crashHarness) restart(t *rapid.T) {
+	must(t, h.store.Close())
+	s, err := Open(h.disk, testDir, testOpts, h.durable)
 	must(t, err)
-	c.s, c.pending = s, nil
-	for _, o := range c.log[c.durAt:] {
+	h.store, h.pending = s, nil
+	for _, o := range h.log[h.durableOps:] {
 		must(t, o.apply(s))
 	}
 }
 
-func TestStoreIsLikeTheModelThroughCrashes(t *testing.T) {
-	crashes, moves := 0, 0
+func TestStoreMatchesModelAcrossCrashes(t *testing.T) {
+	crashes, compactions := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
-		c := &machine{disk: NewLossy(rapid.Uint64().Draw(t, "seed")), m: model{}}
+		h := &crashHarness{disk: NewLossy(rapid.Uint64().Draw(t, "seed")), model: model{}}
 		var err error
-		c.s, err = Open(c.disk, dir, testOpts, nil)
+		h.store, err = Open(h.disk, testDir, testOpts, nil)
 		must(t, err)
-		c.calm, err = Open(NewLossy(0), dir, testOpts, nil)
+		h.reference, err = Open(NewLossy(0), testDir, testOpts, nil)
 		must(t, err)
 		t.Repeat(map[string]func(*rapid.T){
-			"do": c.do, "do more": c.do, "snapshot": c.snapshot, "sync": c.sync, "release": c.release, "crash": c.crash, "stop": c.stopped,
+			"do": h.applyRandomOps, "do more": h.applyRandomOps, "snapshot": h.snapshot, "sync": h.sync, "release": h.release, "crash": h.crash, "stop": h.restart,
 		})
-		c.m.check(t, c.s)
-		if a, b := fileSums(t, c.s), fileSums(t, c.calm); !maps.Equal(a, b) {
+		h.model.assertMatches(t, h.store)
+		if a, b := segmentDigests(t, h.store), segmentDigests(t, h.reference); !maps.Equal(a, b) {
 			t.Fatalf("files differ: %v, %v", a, b)
 		}
-		if a, b := c.s.Manifest(), c.calm.Manifest(); !slices.Equal(a.Segments, b.Segments) {
+		if a, b := h.store.Manifest(), h.reference.Manifest(); !slices.Equal(a.Segments, b.Segments) {
 			t.Fatalf("manifests differ: %+v, %+v", a, b)
 		}
-		crashes, moves = crashes+c.crashes, moves+c.moves
+		crashes, compactions = crashes+h.crashes, compactions+h.compactions
 	})
-	if crashes == 0 || moves == 0 {
-		t.Errorf("%d crashes, %d compactions: nothing was tried", crashes, moves)
+	if crashes == 0 || compactions == 0 {
+		t.Errorf("%d crashes, %d compactions: nothing was tried", crashes, compactions)
 	}
 }
 
-// TestNodeFedBySnapshot checks that a node that gets another's manifest and lacks some segments, or all, ends with
-// the same files and the same answers, whatever is applied while it fetches.
-func TestNodeFedBySnapshot(t *testing.T) {
+// TestStoreRestoredFromSnapshotCatchesUp restores a node from another node's manifest, so that some or all segments are
+// missing. The node must end up with the same files and output, whichever operations are applied while it fetches them.
+func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 	supplied, unknown := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		m := model{}
-		a, err := Open(NewLossy(0), dir, testOpts, nil)
+		a, err := Open(NewLossy(0), testDir, testOpts, nil)
 		must(t, err)
 		opts := testOpts
 		opts.Origin = "b"
 		disk := NewLossy(1)
-		b, err := Open(disk, dir, opts, nil)
+		b, err := Open(disk, testDir, opts, nil)
 		must(t, err)
-		run := func(n int, on ...*Store) []op {
-			var l []op
+		applyOps := func(n int, stores ...*Store) []writeOp {
+			var ops []writeOp
 			for range n {
 				o := drawOp(t, m, a, false)
 				m.apply(o)
-				l = append(l, o)
-				for _, s := range on {
+				ops = append(ops, o)
+				for _, s := range stores {
 					must(t, o.apply(s))
 				}
 			}
-			return l
+			return ops
 		}
-		run(rapid.IntRange(0, 40).Draw(t, "both"), a, b)
-		run(rapid.IntRange(0, 60).Draw(t, "alone"), a)
-		snap := viaCBOR(t, a.Manifest())
+		applyOps(rapid.IntRange(0, 40).Draw(t, "both"), a, b)
+		applyOps(rapid.IntRange(0, 60).Draw(t, "alone"), a)
+		snap := roundTripManifest(t, a.Manifest())
 		must(t, b.Restore(snap))
-		after := run(rapid.IntRange(0, 40).Draw(t, "after"), a, b)
+		after := applyOps(rapid.IntRange(0, 40).Draw(t, "after"), a, b)
 		if rapid.Bool().Draw(t, "crash") {
 			disk.Crash()
-			b, err = Open(disk, dir, opts, &snap)
+			b, err = Open(disk, testDir, opts, &snap)
 			must(t, err)
 			for _, o := range after {
 				must(t, o.apply(b))
@@ -374,30 +376,30 @@ func TestNodeFedBySnapshot(t *testing.T) {
 		for len(b.Missing()) > 0 {
 			want := b.Missing()[0]
 			_, err := b.ReadAt(Key{}, nil, 0)
-			mustBe(t, err, ErrNotHere)
+			assertErrorIs(t, err, ErrNotHere)
 			if want.Unknown {
 				unknown++
 			}
-			must(t, fetch(a, b, want))
+			must(t, fetchSegment(a, b, want))
 			supplied++
-			run(rapid.IntRange(0, 5).Draw(t, "meanwhile"), a, b)
+			applyOps(rapid.IntRange(0, 5).Draw(t, "meanwhile"), a, b)
 			if rapid.IntRange(0, 4).Draw(t, "restart") == 0 {
-				own := b.Manifest()
-				must(t, b.Sync(own))
-				own = viaCBOR(t, own)
+				ownManifest := b.Manifest()
+				must(t, b.Sync(ownManifest))
+				ownManifest = roundTripManifest(t, ownManifest)
 				disk.Crash()
-				b, err = Open(disk, dir, opts, &own)
+				b, err = Open(disk, testDir, opts, &ownManifest)
 				must(t, err)
 			}
 		}
-		m.check(t, a)
-		m.check(t, b)
-		if x, y := fileSums(t, a), fileSums(t, b); !maps.Equal(x, y) {
+		m.assertMatches(t, a)
+		m.assertMatches(t, b)
+		if x, y := segmentDigests(t, a), segmentDigests(t, b); !maps.Equal(x, y) {
 			t.Fatalf("files differ: %v, %v", x, y)
 		}
-		run(20, a, b)
-		m.check(t, a)
-		m.check(t, b)
+		applyOps(20, a, b)
+		m.assertMatches(t, a)
+		m.assertMatches(t, b)
 		if x, y := a.Manifest(), b.Manifest(); !slices.Equal(x.Segments, y.Segments) {
 			t.Fatalf("manifests differ: %+v, %+v", x, y)
 		}
@@ -407,8 +409,8 @@ func TestNodeFedBySnapshot(t *testing.T) {
 	}
 }
 
-// fetch brings a missing segment from one store to another.
-func fetch(from, to *Store, want SegmentInfo) error {
+// fetchSegment copies a missing segment from one store to another.
+func fetchSegment(from, to *Store, want SegmentInfo) error {
 	r, err := from.Segment(want.No)
 	if err != nil {
 		return err
@@ -417,4 +419,4 @@ func fetch(from, to *Store, want SegmentInfo) error {
 	return to.Supply(r.Info, io.NewSectionReader(r, 0, 1<<40))
 }
 
-func segPath(i SegmentInfo) string { return filepath.Join(dir, i.name()) }
+func segmentPath(info SegmentInfo) string { return filepath.Join(testDir, info.fileName()) }

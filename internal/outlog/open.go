@@ -11,12 +11,14 @@ import (
 	"strings"
 )
 
-// Open opens the store in dir as the manifest says, nil meaning empty: files are cut to it, and segments that it does
-// not name are removed. If the manifest is this node's own (Manifest.Origin) and the disk lacks what it names, the
-// error is ErrMismatch; segments of another node's manifest that are not here become Missing.
+// Open opens the store in dir in the state that m describes. A nil m means an empty store. Open truncates the files to
+// the lengths in m and removes segments that m does not list.
+//
+// If m is this node's own manifest (see Manifest.Origin) and a listed segment is not on disk, Open returns ErrMismatch.
+// If m is from another node, such segments are reported by Missing.
 func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 	opts = opts.withDefaults()
-	s := &Store{fs: fs, dir: dir, opts: opts, files: newFiles(fs, dir, opts.MaxOpenFiles)}
+	s := &Store{fs: fs, dir: dir, opts: opts, files: newFileCache(fs, dir, opts.MaxOpenFiles)}
 	if err := fs.MkdirAll(dir); err != nil {
 		return nil, fmt.Errorf("make output directory: %w", err)
 	}
@@ -29,17 +31,17 @@ func Open(fs FS, dir string, opts Options, m *Manifest) (*Store, error) {
 
 func (s *Store) open(m *Manifest) error {
 	if m != nil {
-		return s.adopt(*m)
+		return s.loadManifest(*m)
 	}
-	if err := s.clean(nil); err != nil {
+	if err := s.removeUnusedFiles(nil); err != nil {
 		return err
 	}
 	s.index, s.complete = newIndex(), true
-	return s.begin(1)
+	return s.startSegment(1)
 }
 
-// Restore replaces everything by what the manifest names, which comes from another node's snapshot (or from this
-// node's own, taken earlier). Segments that are here and equal are kept; the others become Missing.
+// Restore replaces the store's contents with the segments listed in m. The manifest comes from another node's snapshot,
+// or from an earlier snapshot of this node. Matching local segments are kept, and the others are reported by Missing.
 func (s *Store) Restore(m Manifest) error {
 	if err := s.Failed(); err != nil {
 		return err
@@ -54,145 +56,149 @@ func (s *Store) Restore(m Manifest) error {
 	defer s.filesMu.Unlock()
 	m.Segments = slices.Clone(m.Segments)
 	s.mu.RLock()
-	for i, info := range m.Segments { // what that node could not make itself may be here
-		if g := s.segs.same(info); info.Unknown && g != nil && !g.missing() {
-			m.Segments[i] = g.SegmentInfo
+	// This node may have a compacted segment that the manifest's node could not produce itself.
+	for i, info := range m.Segments {
+		if seg := s.segs.findSame(info); info.Unknown && seg != nil && !seg.isMissing() {
+			m.Segments[i] = seg.SegmentInfo
 		}
 	}
 	s.mu.RUnlock()
-	if err := s.adopt(m); err != nil {
-		return s.fail(err) // files may have been cut
+	if err := s.loadManifest(m); err != nil {
+		return s.fail(err) // files may already have been truncated
 	}
 	return nil
 }
 
-// adopt builds the list and the index that the manifest asks for from what is on the disk, and swaps them in.
-func (s *Store) adopt(m Manifest) error {
+// loadManifest builds the segment list and the index for m from the files on disk, and makes them current.
+func (s *Store) loadManifest(m Manifest) error {
 	if err := m.Validate(); err != nil {
 		return err
 	}
-	own := m.Origin != "" && m.Origin == s.opts.Origin
-	segs := make(segments, 0, len(m.Segments))
-	x := newIndex()
+	ownManifest := m.Origin != "" && m.Origin == s.opts.Origin
+	segs := make(segmentList, 0, len(m.Segments))
+	idx := newIndex()
 	for n, info := range m.Segments {
 		sealed := n < len(m.Segments)-1
-		g, sum, err := s.check(info, sealed, own)
+		seg, summary, err := s.loadSegment(info, sealed, ownManifest)
 		if err != nil {
 			return err
 		}
-		segs = append(segs, g)
+		segs = append(segs, seg)
 		switch {
-		case g.missing():
-			x = nil // it would not be whole
-		case x != nil:
-			x.load(uint32(g.No), sum)
+		case seg.isMissing():
+			idx = nil // the index would be incomplete
+		case idx != nil:
+			idx.addSummary(uint32(seg.No), summary)
 		}
 	}
-	if err := s.clean(segs); err != nil {
+	if err := s.removeUnusedFiles(segs); err != nil {
 		return fmt.Errorf("remove old segments: %w", err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.segs, s.index, s.complete = segs, x, x != nil
+	s.segs, s.index, s.complete = segs, idx, idx != nil
 	s.tail, s.retired, s.dropped = nil, nil, m.Dropped
 	s.epoch++
-	s.newFiles = true
+	s.dirDirty = true
 	return nil
 }
 
-// check compares a segment's file with its entry in a manifest. What is not here is given as missing, unless own says
-// that it must be here.
-func (s *Store) check(info SegmentInfo, sealed, own bool) (*segment, *summary, error) {
+// loadSegment compares a segment's file with its manifest entry. A segment that is absent or different is returned as
+// missing. If ownManifest is set and the entry says that this node had the segment, that is an error instead.
+func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segment, *segmentSummary, error) {
 	want := info
-	if !own && !info.Unknown {
-		want.Hole, want.HoleCRC = 0, 0 // what that node lacked is no matter here
+	if !ownManifest && !info.Unknown {
+		want.Hole, want.HoleCRC = 0, 0 // the other node's hole does not apply to this node
 	}
-	g := &segment{SegmentInfo: want, stats: noStats(), flushed: want.Bytes}
+	seg := &segment{SegmentInfo: want, segmentStats: newSegmentStats(), flushed: want.Bytes}
 	if want.Unknown {
-		return g, nil, nil
+		return seg, nil, nil
 	}
-	if want.empty() {
-		return g, &summary{stats: noStats()}, nil
+	if want.isEmpty() {
+		return seg, &segmentSummary{segmentStats: newSegmentStats()}, nil
 	}
-	sum, err := s.examine(g, sealed)
+	summary, err := s.verifyAndTruncate(seg, sealed)
 	if err == nil {
-		g.Hole, g.HoleCRC, g.stats, g.synced = 0, 0, sum.stats, sealed
-		return g, sum, nil
+		seg.Hole, seg.HoleCRC, seg.segmentStats, seg.synced = 0, 0, summary.segmentStats, sealed
+		return seg, summary, nil
 	}
-	if !isAbsence(err) {
-		return nil, nil, fmt.Errorf("examine segment %d: %w", g.No, err)
+	if !isMissingOrCorrupt(err) {
+		return nil, nil, fmt.Errorf("examine segment %d: %w", seg.No, err)
 	}
-	if own && want.Hole == 0 {
-		return nil, nil, mismatch(g.No, err)
+	if ownManifest && want.Hole == 0 {
+		return nil, nil, mismatchError(seg.No, err)
 	}
-	if own && want.Hole < want.Bytes {
-		return g, nil, s.checkAfterHole(g)
+	if ownManifest && want.Hole < want.Bytes {
+		return seg, nil, s.verifyAfterHole(seg)
 	}
-	g.Hole, g.HoleCRC = g.Bytes, g.CRC
+	seg.Hole, seg.HoleCRC = seg.Bytes, seg.CRC
 	if sealed {
-		return g, nil, nil
+		return seg, nil, nil
 	}
-	return g, nil, s.hollow(g)
+	return seg, nil, s.createEmptyFile(seg)
 }
 
-// isAbsence tells errors that mean "not what is wanted" from those of the disk.
-func isAbsence(err error) bool {
+// isMissingOrCorrupt reports whether err means that the expected data is absent or wrong, as opposed to a disk error.
+func isMissingOrCorrupt(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrMismatch) || errors.Is(err, ErrCorrupt) ||
 		errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-func mismatch(seg uint64, err error) error {
-	return fmt.Errorf("segment %d: %w: %w", seg, ErrMismatch, err)
+func mismatchError(segNo uint64, err error) error {
+	return fmt.Errorf("segment %d: %w: %w", segNo, ErrMismatch, err)
 }
 
-// examine makes sure that the file holds what g says, cuts it to that, and gives its summary. A sealed segment with an
-// index file is not read; each of its frames is checked when it is.
-func (s *Store) examine(g *segment, sealed bool) (*summary, error) {
-	h, err := s.files.get(g.name(), false)
+// verifyAndTruncate checks that the file has the contents that seg describes, truncates it to seg.Bytes, and returns
+// its summary. A sealed segment with a valid index file is not read here. Its frames are verified later, when they are
+// read.
+func (s *Store) verifyAndTruncate(seg *segment, sealed bool) (*segmentSummary, error) {
+	h, err := s.files.acquire(seg.fileName(), false)
 	if err != nil {
 		return nil, err
 	}
-	defer s.files.put(h)
+	defer s.files.release(h)
 	size, err := h.Size()
 	if err != nil {
 		return nil, err
 	}
-	if size < g.Bytes {
-		return nil, fmt.Errorf("%w: %d bytes of %d", ErrMismatch, size, g.Bytes)
+	if size < seg.Bytes {
+		return nil, fmt.Errorf("%w: %d bytes of %d", ErrMismatch, size, seg.Bytes)
 	}
-	if sealed && size == g.Bytes {
-		if sum, ok := s.readIndex(g.SegmentInfo); ok {
-			return sum, nil
+	if sealed && size == seg.Bytes {
+		if summary, ok := s.readIndexFile(seg.SegmentInfo); ok {
+			return summary, nil
 		}
 	}
-	sum, err := summarize(&view{info: g.SegmentInfo, flushed: g.Bytes, f: h})
+	summary, err := summarize(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h})
 	if err != nil {
 		return nil, err
 	}
-	if size > g.Bytes {
-		if err := h.Truncate(g.Bytes); err != nil {
+	if size > seg.Bytes {
+		if err := h.Truncate(seg.Bytes); err != nil {
 			return nil, fmt.Errorf("cut: %w", err)
 		}
 	}
 	if !sealed {
-		return sum, nil
+		return summary, nil
 	}
-	if err := h.Sync(); err != nil { // an index file vouches for bytes that are durable
+	// An index file may only describe bytes that are durable.
+	if err := h.Sync(); err != nil {
 		return nil, fmt.Errorf("sync: %w", err)
 	}
-	return sum, s.writeIndex(g.SegmentInfo, sum, false)
+	return summary, s.writeIndexFile(seg.SegmentInfo, summary, false)
 }
 
-// checkAfterHole makes sure of the bytes after a head's hole and cuts the file to them.
-func (s *Store) checkAfterHole(g *segment) error {
-	h, err := s.files.get(g.name(), false)
+// verifyAfterHole checks the CRC of the bytes that follow the hole in a head segment, and truncates the file to
+// seg.Bytes.
+func (s *Store) verifyAfterHole(seg *segment) error {
+	h, err := s.files.acquire(seg.fileName(), false)
 	if err != nil {
-		return mismatch(g.No, err)
+		return mismatchError(seg.No, err)
 	}
-	defer s.files.put(h)
-	rest := io.NewSectionReader(h, g.Hole, g.Bytes-g.Hole)
-	crc := g.HoleCRC
-	buf := make([]byte, chunk)
+	defer s.files.release(h)
+	rest := io.NewSectionReader(h, seg.Hole, seg.Bytes-seg.Hole)
+	crc := seg.HoleCRC
+	buf := make([]byte, readBufferSize)
 	for {
 		n, err := rest.Read(buf)
 		crc = crc32.Update(crc, castagnoli, buf[:n])
@@ -200,33 +206,33 @@ func (s *Store) checkAfterHole(g *segment) error {
 			break
 		}
 		if err != nil {
-			return fmt.Errorf("read segment %d: %w", g.No, err)
+			return fmt.Errorf("read segment %d: %w", seg.No, err)
 		}
 	}
-	if crc != g.CRC {
-		return mismatch(g.No, errSum)
+	if crc != seg.CRC {
+		return mismatchError(seg.No, errChecksum)
 	}
-	return h.Truncate(g.Bytes)
+	return h.Truncate(seg.Bytes)
 }
 
-// hollow makes the file of a head whose bytes so far are missing.
-func (s *Store) hollow(g *segment) error {
-	h, err := s.files.get(g.name(), true)
+// createEmptyFile creates the file for a head segment whose contents so far are all missing.
+func (s *Store) createEmptyFile(seg *segment) error {
+	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {
-		return fmt.Errorf("create segment %d: %w", g.No, err)
+		return fmt.Errorf("create segment %d: %w", seg.No, err)
 	}
-	s.files.put(h)
+	s.files.release(h)
 	return nil
 }
 
-// clean removes all files of ours that segs has no use for, for good: an index file that came back after a power loss
-// would vouch for bytes that were written since.
-func (s *Store) clean(segs segments) error {
+// removeUnusedFiles removes all segment and index files that segs does not need. It syncs the directory, because an
+// index file that reappeared after a power loss would be trusted for bytes that were written later.
+func (s *Store) removeUnusedFiles(segs segmentList) error {
 	keep := make(map[string]bool, 2*len(segs))
-	for i, g := range segs {
-		head := i == len(segs)-1
-		keep[g.name()] = head || (!g.missing() && !g.empty()) || g.Hole < g.Bytes
-		keep[g.index()] = !head && !g.missing()
+	for i, seg := range segs {
+		isHead := i == len(segs)-1
+		keep[seg.fileName()] = isHead || (!seg.isMissing() && !seg.isEmpty()) || seg.Hole < seg.Bytes
+		keep[seg.indexFileName()] = !isHead && !seg.isMissing()
 	}
 	names, err := s.fs.Names(s.dir)
 	if err != nil {
@@ -248,36 +254,36 @@ func (s *Store) clean(segs segments) error {
 	return s.fs.SyncDir(s.dir)
 }
 
-// readIndex reads a segment's index file; false if there is none that fits.
-func (s *Store) readIndex(i SegmentInfo) (*summary, bool) {
-	f, err := s.fs.Open(filepath.Join(s.dir, i.index()), false)
+// readIndexFile reads a segment's index file. It returns false if the file is absent, is damaged or does not match
+// info.
+func (s *Store) readIndexFile(info SegmentInfo) (*segmentSummary, bool) {
+	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), false)
 	if err != nil {
 		return nil, false
 	}
 	defer f.Close()
 	size, err := f.Size()
-	if err != nil || size > 4*maxSegment {
+	if err != nil || size > 4*maxSegmentBytes {
 		return nil, false
 	}
 	b := make([]byte, size)
 	if n, _ := f.ReadAt(b, 0); int64(n) != size {
 		return nil, false
 	}
-	return decodeSummary(b, i)
+	return decodeSummary(b, info)
 }
 
-// writeIndex writes a segment's index file.
-func (s *Store) writeIndex(i SegmentInfo, sum *summary, sync bool) error {
-	f, err := s.fs.Open(filepath.Join(s.dir, i.index()), true)
+func (s *Store) writeIndexFile(info SegmentInfo, summary *segmentSummary, sync bool) error {
+	f, err := s.fs.Open(filepath.Join(s.dir, info.indexFileName()), true)
 	if err != nil {
-		return s.fail(fmt.Errorf("create index of segment %d: %w", i.No, err))
+		return s.fail(fmt.Errorf("create index of segment %d: %w", info.No, err))
 	}
-	_, err = f.WriteAt(encodeSummary(i, sum), 0)
+	_, err = f.WriteAt(encodeSummary(info, summary), 0)
 	if err == nil && sync {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return s.fail(fmt.Errorf("write index of segment %d: %w", i.No, err))
+		return s.fail(fmt.Errorf("write index of segment %d: %w", info.No, err))
 	}
 	return nil
 }

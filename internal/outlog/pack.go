@@ -8,113 +8,121 @@ import (
 	"sort"
 )
 
-// A pack holds the outputs of all targets of a run under one key, equal texts once. It is appended in parts, as frames of PackKey.
-// The last part ends the frames that the run's other keys have so far, and reads of those keys find them in the pack from then on.
+// A pack holds the outputs of all targets of a run under one key, and stores identical texts only once. It is appended
+// in parts, which are frames of PackKey. The last part deletes the existing frames of the run's other keys. From then
+// on, reads of those keys find the frames in the pack.
 //
-// Its bytes: a head (length of the pack and of the directory, 4 bytes each, little endian, then 1 if a frame is a Skip, else 0), the
-// directory, and the texts, each followed by a line feed. The directory has uvarints: the number of texts and their lengths, then for
-// each target its distance from the one before, its text and its number of frames, and for each frame the distance of its number
-// from the one before (doubled, plus 1 for a Skip), its time and its size. Texts are not compressed, so a search reads them as they are.
+// A pack consists of a header, a directory and the texts:
+//   - The header has the length of the pack and the length of the directory (4 bytes each, little endian), and then one
+//     byte that is 1 if any frame is a Skip and 0 otherwise.
+//   - The directory is a list of uvarints. It starts with the number of texts and their lengths. Each target then has
+//     its difference from the previous target, the ID of its text, and its number of frames. Each of those frames has
+//     its difference from the previous Seq (doubled, plus 1 for a Skip), its time and its size.
+//   - Each text is followed by a line feed. Texts are not compressed, so a search can scan them directly.
 const (
-	packTarget = math.MaxUint32
-	packHead   = 9
+	packTarget    = math.MaxUint32
+	packHeaderLen = 9
 
-	// LastPart is the number of the frame that completes a pack. The parts before it count from 1.
+	// LastPart is the Seq of the frame that completes a pack. The parts before it are numbered from 1.
 	LastPart = math.MaxUint16
-	// PartBytes is the size of each part but the last.
+	// PartBytes is the size of each part of a pack except the last.
 	PartBytes = 64 << 10
 
-	maxPack = 32 << 20
-	// Outputs that differ are packed up to smallOutput bytes each. Beside larger ones, their entries in the index don't matter.
-	smallOutput = 4 << 10
-	// trialBytes is how large a pack may grow before it has to show a gain.
-	trialBytes = 2 << 20
+	maxPackSize = 32 << 20
+	// maxSmallOutput is the average output size up to which a run is packed even if its outputs all differ. For larger
+	// outputs, the cost of their index entries is negligible.
+	maxSmallOutput = 4 << 10
+	// packTrialSize is the size above which Pack abandons a pack that is not worthwhile so far.
+	packTrialSize = 2 << 20
 )
 
-// PackKey names the pack of a run.
+// PackKey returns the key under which the pack of run is stored.
 func PackKey(run uint64) Key { return Key{Run: run, Target: packTarget} }
 
-// completesPack reports whether a frame is the last part of a pack.
+// completesPack reports whether frame seq of k is the last part of a pack.
 func completesPack(k Key, seq uint64) bool { return k.Target == packTarget && seq == LastPart }
 
-// Pack gives the outputs of a run as a pack, or nil if that gains too little. It changes nothing. Errors are those of Frames.
+// Pack returns the outputs of run encoded as a pack, or nil if packing would save too little. It does not modify the
+// store. It returns the same errors as Frames.
 func (s *Store) Pack(run uint64) ([]byte, error) {
 	targets, err := s.LooseTargets(run)
 	if err != nil || len(targets) < 2 {
 		return nil, err
 	}
-	w := packWriter{numbers: make(map[string]int)}
+	w := packWriter{textIDs: make(map[string]int)}
 	for _, target := range targets {
-		if err := s.Frames(Key{run, target}, 0, w.frame); err != nil {
+		if err := s.Frames(Key{run, target}, 0, w.addFrame); err != nil {
 			return nil, err
 		}
-		if w.size() > maxPack {
+		if w.size() > maxPackSize {
 			return nil, nil
 		}
-		if w.endTarget(target); w.size() > trialBytes && !w.gains() {
+		if w.finishTarget(target); w.size() > packTrialSize && !w.isWorthwhile() {
 			return nil, nil
 		}
 	}
-	if !w.gains() {
+	if !w.isWorthwhile() {
 		return nil, nil
 	}
-	return w.bytes(), nil
+	return w.encode(), nil
 }
 
-// packWriter gathers a pack.
+// packWriter builds a pack, one target at a time.
 type packWriter struct {
-	texts     []string
-	numbers   map[string]int // of texts
-	textBytes int
-	entries   []byte
-	targets   int
-	target    uint32 // the last one
-	read      int    // bytes of all outputs
-	skips     byte
+	texts       []string
+	textIDs     map[string]int // position of each text in texts
+	textBytes   int
+	entries     []byte
+	targetCount int
+	prevTarget  uint32 // the most recently finished target
+	inputBytes  int    // total size of all outputs before deduplication
+	skipFlag    byte
 
-	// Of the present target.
-	text, frames []byte
-	count, seq   uint64
+	// These fields describe the current target.
+	text, frames        []byte
+	frameCount, lastSeq uint64
 }
 
 func (w *packWriter) size() int { return w.textBytes + len(w.entries) + len(w.text) + len(w.frames) }
 
-func (w *packWriter) gains() bool { return w.size() <= max(w.read/2, w.targets*smallOutput) }
-
-func (w *packWriter) frame(f Frame) bool {
-	step := (f.Seq - w.seq) * 2
-	if f.Kind == Skip {
-		step, w.skips = step+1, 1
-	}
-	w.frames = appendUvarints(w.frames, step, f.AtMillis, f.Skipped+uint64(len(f.Data)))
-	w.text, w.count, w.seq = append(w.text, f.Data...), w.count+1, f.Seq
-	return w.size() <= maxPack
+func (w *packWriter) isWorthwhile() bool {
+	return w.size() <= max(w.inputBytes/2, w.targetCount*maxSmallOutput)
 }
 
-func (w *packWriter) endTarget(target uint32) {
-	n, known := w.numbers[string(w.text)]
+func (w *packWriter) addFrame(f Frame) bool {
+	seqDelta := (f.Seq - w.lastSeq) * 2
+	if f.Kind == Skip {
+		seqDelta, w.skipFlag = seqDelta+1, 1
+	}
+	w.frames = appendUvarints(w.frames, seqDelta, f.AtMillis, f.Skipped+uint64(len(f.Data)))
+	w.text, w.frameCount, w.lastSeq = append(w.text, f.Data...), w.frameCount+1, f.Seq
+	return w.size() <= maxPackSize
+}
+
+func (w *packWriter) finishTarget(target uint32) {
+	textID, known := w.textIDs[string(w.text)]
 	if !known {
 		text := string(w.text)
-		n = len(w.texts)
-		w.texts, w.numbers[text], w.textBytes = append(w.texts, text), n, w.textBytes+len(text)+1
+		textID = len(w.texts)
+		w.texts, w.textIDs[text], w.textBytes = append(w.texts, text), textID, w.textBytes+len(text)+1
 	}
-	w.entries = append(appendUvarints(w.entries, uint64(target-w.target), uint64(n), w.count), w.frames...)
-	w.targets, w.target, w.read = w.targets+1, target, w.read+len(w.text)
-	w.text, w.frames, w.count, w.seq = w.text[:0], w.frames[:0], 0, 0
+	w.entries = append(appendUvarints(w.entries, uint64(target-w.prevTarget), uint64(textID), w.frameCount), w.frames...)
+	w.targetCount, w.prevTarget, w.inputBytes = w.targetCount+1, target, w.inputBytes+len(w.text)
+	w.text, w.frames, w.frameCount, w.lastSeq = w.text[:0], w.frames[:0], 0, 0
 }
 
-func (w *packWriter) bytes() []byte {
-	b := appendUvarints(make([]byte, packHead, packHead+w.size()+4*len(w.texts)+4), uint64(len(w.texts)))
+func (w *packWriter) encode() []byte {
+	b := appendUvarints(make([]byte, packHeaderLen, packHeaderLen+w.size()+4*len(w.texts)+4), uint64(len(w.texts)))
 	for _, text := range w.texts {
 		b = appendUvarints(b, uint64(len(text)))
 	}
 	b = append(b, w.entries...)
-	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-packHead))
+	binary.LittleEndian.PutUint32(b[4:], uint32(len(b)-packHeaderLen))
 	for _, text := range w.texts {
 		b = append(append(b, text...), '\n')
 	}
 	binary.LittleEndian.PutUint32(b, uint32(len(b)))
-	b[8] = w.skips
+	b[8] = w.skipFlag
 	return b
 }
 
@@ -125,113 +133,120 @@ func appendUvarints(b []byte, numbers ...uint64) []byte {
 	return b
 }
 
-// errNoPack says that bytes are not a whole pack: some of its parts were in segments that are lost.
-var errNoPack = errors.New("pack incomplete")
+// errIncompletePack means that the bytes are not a whole pack, because some of its parts were in lost segments.
+var errIncompletePack = errors.New("pack incomplete")
 
-// packTexts gives where the texts begin in a pack of a size, by its first bytes, and whether it has Skip frames.
-func packTexts(b []byte, size uint64) (at int, skips bool, err error) {
-	if len(b) < packHead || uint64(binary.LittleEndian.Uint32(b)) != size {
-		return 0, false, errNoPack
+// parsePackHeader returns the offset at which a pack's texts start, and whether the pack has Skip frames. b holds the
+// first bytes of the pack, and size is the pack's total size.
+func parsePackHeader(b []byte, size uint64) (textsStart int, hasSkips bool, err error) {
+	if len(b) < packHeaderLen || uint64(binary.LittleEndian.Uint32(b)) != size {
+		return 0, false, errIncompletePack
 	}
-	end := packHead + uint64(binary.LittleEndian.Uint32(b[4:]))
+	end := packHeaderLen + uint64(binary.LittleEndian.Uint32(b[4:]))
 	if end > size {
-		return 0, false, errNoPack
+		return 0, false, errIncompletePack
 	}
 	return int(end), b[8] != 0, nil
 }
 
-// pack is the directory of a pack. It is immutable.
+// pack is the parsed directory of a pack. It is immutable.
 type pack struct {
-	data    []byte   // its first bytes: the directory at least
-	texts   []uint32 // where each begins, and where the last ends
-	outputs []packed // by target
+	data        []byte         // the first bytes of the pack, including the whole directory
+	textOffsets []uint32       // start of each text, followed by the end of the last text
+	outputs     []packedOutput // sorted by target
 }
 
-// packed is the output of a target in a pack.
-type packed struct {
-	target, text uint32
-	from, to     uint32 // its frames in the directory
+// packedOutput locates one target's output in a pack.
+type packedOutput struct {
+	target, textID         uint32
+	framesStart, framesEnd uint32 // byte range in pack.data that describes the frames
 }
 
-// parsePack reads and checks the directory of a pack of a size. It keeps b.
+// parsePack parses and validates a pack's directory. b holds the first bytes of the pack, and size is the pack's total
+// size. The result retains b.
 func parsePack(b []byte, size uint64) (*pack, error) {
-	end, _, err := packTexts(b, size)
+	end, _, err := parsePackHeader(b, size)
 	if err != nil || end > len(b) {
-		return nil, errNoPack
+		return nil, errIncompletePack
 	}
-	d := decoder{b: b[packHead:end]}
-	p := &pack{data: b, texts: []uint32{uint32(end)}}
-	at := uint64(end)
-	for n := d.uvarint(); n > 0 && !d.bad && at <= size; n-- {
-		at += uint64(d.uint32()) + 1
-		p.texts = append(p.texts, uint32(at))
+	d := decoder{buf: b[packHeaderLen:end]}
+	p := &pack{data: b, textOffsets: []uint32{uint32(end)}}
+	textOffset := uint64(end)
+	for n := d.uvarint(); n > 0 && !d.failed && textOffset <= size; n-- {
+		textOffset += uint64(d.uint32()) + 1
+		p.textOffsets = append(p.textOffsets, uint32(textOffset))
 	}
-	for target := uint32(0); len(d.b) > 0; {
+	for target := uint32(0); len(d.buf) > 0; {
 		target += d.uint32()
-		o := packed{target: target, text: d.uint32()}
+		output := packedOutput{target: target, textID: d.uint32()}
 		count, stored := d.uvarint(), uint64(0)
-		o.from = uint32(end - len(d.b))
-		for ; count > 0 && !d.bad; count-- {
-			_, n := d.frame(0)
+		output.framesStart = uint32(end - len(d.buf))
+		for ; count > 0 && !d.failed; count-- {
+			_, n := d.packFrame(0)
 			stored += uint64(n)
 		}
-		if int(o.text) >= len(p.texts)-1 || stored != uint64(p.size(o)) {
-			return nil, errNoPack
+		if int(output.textID) >= len(p.textOffsets)-1 || stored != uint64(p.textLen(output)) {
+			return nil, errIncompletePack
 		}
-		o.to = uint32(end - len(d.b))
-		p.outputs = append(p.outputs, o)
+		output.framesEnd = uint32(end - len(d.buf))
+		p.outputs = append(p.outputs, output)
 	}
-	if d.bad || at != size {
-		return nil, errNoPack
+	if d.failed || textOffset != size {
+		return nil, errIncompletePack
 	}
 	return p, nil
 }
 
-// frame reads the frame of a directory that follows number seq, without its data, and gives the size of that.
-func (d *decoder) frame(seq uint64) (Frame, int) {
-	step := d.uvarint()
-	f := Frame{Seq: seq + step/2, Kind: Data, AtMillis: d.uvarint()}
-	if step%2 == 0 {
+// packFrame decodes the next frame from a pack's directory. It returns the frame without its data, and the length of
+// that data. prevSeq is the Seq of the previous frame.
+func (d *decoder) packFrame(prevSeq uint64) (Frame, int) {
+	seqDelta := d.uvarint()
+	f := Frame{Seq: prevSeq + seqDelta/2, Kind: Data, AtMillis: d.uvarint()}
+	if seqDelta%2 == 0 {
 		return f, int(d.uint32())
 	}
 	f.Kind, f.Skipped = Skip, d.uvarint()
 	return f, 0
 }
 
-// find gives a target's output. A nil pack has none.
-func (p *pack) find(target uint32) (packed, bool) {
+// find returns the output of target. A nil pack has no outputs.
+func (p *pack) find(target uint32) (packedOutput, bool) {
 	if p == nil {
-		return packed{}, false
+		return packedOutput{}, false
 	}
 	i := sort.Search(len(p.outputs), func(i int) bool { return p.outputs[i].target >= target })
 	if i == len(p.outputs) || p.outputs[i].target != target {
-		return packed{}, false
+		return packedOutput{}, false
 	}
 	return p.outputs[i], true
 }
 
-// size gives the bytes of an output's text.
-func (p *pack) size(o packed) int { return int(p.texts[o.text+1]-p.texts[o.text]) - 1 }
+// textLen returns the length of the output's text in bytes.
+func (p *pack) textLen(output packedOutput) int {
+	return int(p.textOffsets[output.textID+1]-p.textOffsets[output.textID]) - 1
+}
 
-// frames gives an output's frames without their data, each with the place of that in the output's text.
-func (p *pack) frames(o packed, yield func(f Frame, from, to int) bool) {
+// forEachFrame calls yield for each frame of output until yield returns false. The frames have no Data. Instead, from
+// and to locate the data in the output's text.
+func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, from, to int) bool) {
 	var f Frame
 	var n int
-	for d, at := (decoder{b: p.data[o.from:o.to]}), 0; len(d.b) > 0; at += n {
-		if f, n = d.frame(f.Seq); !yield(f, at, at+n) {
+	for d, pos := (decoder{buf: p.data[output.framesStart:output.framesEnd]}), 0; len(d.buf) > 0; pos += n {
+		if f, n = d.packFrame(f.Seq); !yield(f, pos, pos+n) {
 			return
 		}
 	}
 }
 
-// LooseTargets gives, in order, the targets of a run that have frames outside of a pack. The error is ErrNotHere.
+// LooseTargets returns the sorted targets of run that have frames outside a pack. The only possible error is
+// ErrNotHere.
 func (s *Store) LooseTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
 		return nil, ErrNotHere
 	}
-	targets := s.index.looseTargets(run)
+	targets := s.index.unpackedTargets(run)
 	slices.Sort(targets)
 	return targets, nil
 }

@@ -15,13 +15,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// appendPack appends a pack in parts of a size. It leaves the last one out unless whole is set.
-func appendPack(t fataler, s *Store, run uint64, b []byte, size int, whole bool) {
+// appendPack appends the pack b in parts of the given size. It omits the last part unless complete is set.
+func appendPack(t fataler, s *Store, run uint64, b []byte, size int, complete bool) {
 	t.Helper()
 	for seq := uint64(1); len(b) > size; seq, b = seq+1, b[size:] {
 		must(t, s.Append(PackKey(run), Frame{Kind: Data, Seq: seq, Data: b[:size]}))
 	}
-	if whole {
+	if complete {
 		must(t, s.Append(PackKey(run), Frame{Kind: Data, Seq: LastPart, Data: b}))
 	}
 }
@@ -35,14 +35,14 @@ func packRun(t fataler, s *Store, run uint64) int {
 	return len(b)
 }
 
-// answers gives all that a store says of a key.
-func answers(s *Store, k Key, seq uint64, off int64, size int) string {
+// describeReads returns the results of Stat, Frames and ReadAt for k as text, so that two stores can be compared.
+func describeReads(s *Store, k Key, seq uint64, off int64, size int) string {
 	st, ok := s.Stat(k)
 	text := fmt.Sprintln(st, ok)
-	for _, most := range []int{2, 1000} {
+	for _, remaining := range []int{2, 1000} {
 		err := s.Frames(k, seq, func(f Frame) bool {
-			text, most = text+fmt.Sprintf("%d %d %d %d %q\n", f.Seq, f.Kind, f.AtMillis, f.Skipped, f.Data), most-1
-			return most > 0
+			text, remaining = text+fmt.Sprintf("%d %d %d %d %q\n", f.Seq, f.Kind, f.AtMillis, f.Skipped, f.Data), remaining-1
+			return remaining > 0
 		})
 		text += fmt.Sprintln(err)
 	}
@@ -51,55 +51,56 @@ func answers(s *Store, k Key, seq uint64, off int64, size int) string {
 	return text + fmt.Sprintf("%q %v", b[:n], err)
 }
 
-// lineEnding matches the lines that end in a text: unlike containing, it can tell where lines end.
-type lineEnding string
+// suffixMatcher matches lines that end with a string. Unlike substringMatcher, it detects wrong line boundaries.
+type suffixMatcher string
 
-func (e lineEnding) May(lines []byte) bool {
+func (e suffixMatcher) May(lines []byte) bool {
 	return bytes.Contains(lines, []byte(e+"\n")) || e.Match(lines)
 }
-func (e lineEnding) Match(line []byte) bool { return bytes.HasSuffix(line, []byte(e)) }
+func (e suffixMatcher) Match(line []byte) bool { return bytes.HasSuffix(line, []byte(e)) }
 
-// linesOf gives what a search finds, sorted. It calls between after each segment.
-func linesOf(t fataler, s *Store, lines Lines, between func()) (list []string) {
+// mustSearchSorted returns the sorted results of a search. It calls afterSegment after each segment.
+func mustSearchSorted(t fataler, s *Store, lines Lines, afterSegment func()) (found []string) {
 	t.Helper()
-	did, err := s.Search(context.Background(), &Query{Lines: lines, Next: func() bool { between(); return true },
-		Found: func(l Line) { list = append(list, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
-	if must(t, err); did.Unread > 0 {
-		t.Fatalf("%d segments were not read", did.Unread)
+	stats, err := s.Search(context.Background(), &Query{Lines: lines, Next: func() bool { afterSegment(); return true },
+		Found: func(l Line) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
+	if must(t, err); stats.Unread > 0 {
+		t.Fatalf("%d segments were not read", stats.Unread)
 	}
-	slices.Sort(list)
-	return list
+	slices.Sort(found)
+	return found
 }
 
-// TestPackedEqualsLoose gives two stores the same frames and drops. One of them also packs, compacts and is opened anew.
-func TestPackedEqualsLoose(t *testing.T) {
+// TestPackedReadsMatchUnpacked applies the same frames and drops to two stores and compares their reads. One of the
+// stores is also packed, compacted and reopened.
+func TestPackedReadsMatchUnpacked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		intn := func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "n") }
 		disk, opts := NewLossy(1), Options{SegmentBytes: int64(100 + intn(900)), Origin: "a"}
-		s, err := Open(disk, dir, opts, nil)
+		s, err := Open(disk, testDir, opts, nil)
 		must(t, err)
-		loose, err := Open(NewLossy(1), dir, Options{}, nil)
+		unpacked, err := Open(NewLossy(1), testDir, Options{}, nil)
 		must(t, err)
 		seqs, isPacked := map[Key]uint64{}, map[uint64]bool{}
-		pack := func(run uint64, whole bool) {
+		pack := func(run uint64, complete bool) {
 			b, err := s.Pack(run)
 			if must(t, err); b != nil && !isPacked[run] {
-				appendPack(t, s, run, b, 10+intn(200), whole)
-				if isPacked[run] = whole; !whole {
+				appendPack(t, s, run, b, 10+intn(200), complete)
+				if isPacked[run] = complete; !complete {
 					defer func() { must(t, s.Drop(PackKey(run))) }()
 					k := Key{run, 0}
-					if got, want := answers(s, k, 0, 0, 9), answers(loose, k, 0, 0, 9); got != want {
+					if got, want := describeReads(s, k, 0, 0, 9), describeReads(unpacked, k, 0, 0, 9); got != want {
 						t.Fatalf("beside half a pack:\n%s\nwant\n%s", got, want)
 					}
 				}
 			}
 		}
-		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1)) // even choices
+		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1)) // for uniformly distributed choices
 		for at := range uint64(20 + intn(150)) {
 			k := Key{Run: 1 + rng.Uint64N(4), Target: rng.Uint32N(4)}
 			switch step := rng.IntN(50); {
 			case step == 0:
-				must(t, errors.Join(s.DropRun(k.Run), loose.DropRun(k.Run)))
+				must(t, errors.Join(s.DropRun(k.Run), unpacked.DropRun(k.Run)))
 				for target := range uint32(4) {
 					delete(seqs, Key{k.Run, target})
 				}
@@ -113,7 +114,7 @@ func TestPackedEqualsLoose(t *testing.T) {
 			case step == 7:
 				m := s.Manifest()
 				must(t, errors.Join(s.Sync(m), s.Close()))
-				s, err = Open(disk, dir, opts, &m)
+				s, err = Open(disk, testDir, opts, &m)
 				must(t, err)
 			default:
 				f := Frame{Kind: Data, Seq: seqs[k] + 1, AtMillis: at, Data: []byte([]string{"a\n", "ab", "b\nba\n", "\nb"}[rng.IntN(4)])}
@@ -121,45 +122,45 @@ func TestPackedEqualsLoose(t *testing.T) {
 					f = Frame{Kind: Skip, Seq: f.Seq + rng.Uint64N(3), AtMillis: at, Skipped: 7}
 				}
 				seqs[k] = f.Seq
-				must(t, errors.Join(s.Append(k, f), loose.Append(k, f)))
+				must(t, errors.Join(s.Append(k, f), unpacked.Append(k, f)))
 			}
 		}
 		for i := range 20 {
 			k, seq, off, size := Key{uint64(1 + i/5), uint32(i % 5)}, rng.Uint64N(4), rng.Int64N(12), rng.IntN(30)
-			if got, want := answers(s, k, seq, off, size), answers(loose, k, seq, off, size); got != want {
+			if got, want := describeReads(s, k, seq, off, size), describeReads(unpacked, k, seq, off, size); got != want {
 				t.Fatalf("%v from frame %d, %d bytes at %d:\n%s\nwant\n%s", k, seq, size, off, got, want)
 			}
 		}
-		word := rapid.StringMatching("[ab]{1,3}").Draw(t, "word")
-		for i, lines := range []Lines{lineEnding(word), containing(word), containing(word)} {
-			between := func() {
+		pattern := rapid.StringMatching("[ab]{1,3}").Draw(t, "word")
+		for i, lines := range []Lines{suffixMatcher(pattern), substringMatcher(pattern), substringMatcher(pattern)} {
+			afterSegment := func() {
 				if i == 1 {
 					pack(1+rng.Uint64N(4), true)
 				}
 			}
-			if got, want := linesOf(t, s, lines, between), linesOf(t, loose, lines, func() {}); !reflect.DeepEqual(got, want) {
-				t.Fatalf("search %d for %q found\n%q, want\n%q", i, word, got, want)
+			if got, want := mustSearchSorted(t, s, lines, afterSegment), mustSearchSorted(t, unpacked, lines, func() {}); !reflect.DeepEqual(got, want) {
+				t.Fatalf("search %d for %q found\n%q, want\n%q", i, pattern, got, want)
 			}
 		}
 	})
 }
 
-// printRun appends an output for each of so many targets.
-func printRun(t fataler, s *Store, run uint64, targets int, text func(target int) []byte) {
+// appendRunOutput appends one frame for each of the given number of targets.
+func appendRunOutput(t fataler, s *Store, run uint64, targets int, text func(target int) []byte) {
 	t.Helper()
 	for i := range targets {
 		must(t, s.Append(Key{run, uint32(i)}, Frame{Kind: Data, Seq: 1, AtMillis: 300, Data: text(i)}))
 	}
 }
 
-func TestWhatIsPacked(t *testing.T) {
+func TestPackOnlyWhenWorthwhile(t *testing.T) {
 	padded := func(size int) func(int) []byte {
 		return func(i int) []byte { return fmt.Appendf(nil, "%*d\n", size-1, i) }
 	}
 	for name, c := range map[string]struct {
 		targets int
 		text    func(int) []byte
-		most    int // bytes of the pack; 0 = there is none
+		maxSize int // maximum size of the pack in bytes, or 0 if no pack is expected
 	}{
 		"one machine":          {1, padded(60), 0},
 		"equal lines":          {20_000, func(int) []byte { return []byte("done\n") }, 20_000*7 + 20},
@@ -167,9 +168,9 @@ func TestWhatIsPacked(t *testing.T) {
 		"equal, and large":     {20, func(int) []byte { return make([]byte, 200_000) }, 200_200},
 		"different, and large": {20, padded(200_000), 0},
 	} {
-		s := open(t, NewLossy(1), dir, Options{}, nil)
-		printRun(t, s, 1, c.targets, c.text)
-		if size := packRun(t, s, 1); size > c.most || c.most > 0 && s.Usage().Keys != 1 {
+		s := mustOpen(t, NewLossy(1), testDir, Options{}, nil)
+		appendRunOutput(t, s, 1, c.targets, c.text)
+		if size := packRun(t, s, 1); size > c.maxSize || c.maxSize > 0 && s.Usage().Keys != 1 {
 			t.Errorf("%s: a pack of %d bytes, and %d keys", name, size, s.Usage().Keys)
 		}
 		for _, i := range []int{0, c.targets - 1} {
@@ -182,27 +183,27 @@ func TestWhatIsPacked(t *testing.T) {
 }
 
 func TestSearchDoesNotJoinLineToDroppedOutput(t *testing.T) {
-	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 1 << 10}, nil)
+	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
 	late := Key{1, 5}
 	must(t, s.Append(late, Frame{Kind: Data, Seq: 1, Data: []byte("dropped, no line feed")}))
 	must(t, s.DropRun(1))
-	printRun(t, s, 1, 3, func(int) []byte { return []byte("packed\n") })
+	appendRunOutput(t, s, 1, 3, func(int) []byte { return []byte("packed\n") })
 	packRun(t, s, 1)
-	printRun(t, s, 2, 1, func(int) []byte { return make([]byte, 1<<10) }) // fills the segment
+	appendRunOutput(t, s, 2, 1, func(int) []byte { return make([]byte, 1<<10) }) // fills the segment
 	must(t, s.Append(late, Frame{Kind: Data, Seq: 1, Data: []byte("first\n")}))
 	must(t, s.Append(late, Frame{Kind: Data, Seq: 2, Data: []byte("second\n")}))
 
-	got, want := linesOf(t, s, containing("second"), func() {}), []string{"{1 5} 0 second"}
+	got, want := mustSearchSorted(t, s, substringMatcher("second"), func() {}), []string{"{1 5} 0 second"}
 	if !slices.Equal(got, want) {
 		t.Errorf("found %q, want %q", got, want)
 	}
 }
 
-func TestReadsGoOnWhileRunsArePacked(t *testing.T) {
+func TestReadAtDuringPacking(t *testing.T) {
 	const runs = 200
-	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 1 << 10}, nil)
+	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
 	for run := range uint64(runs) {
-		printRun(t, s, run, 3, func(int) []byte { return []byte("early ") })
+		appendRunOutput(t, s, run, 3, func(int) []byte { return []byte("early ") })
 	}
 	var readers sync.WaitGroup
 	for run := range uint64(runs) {
@@ -223,13 +224,14 @@ func TestReadsGoOnWhileRunsArePacked(t *testing.T) {
 	readers.Wait()
 }
 
-// A pack of which a part is lost, or whose bytes are wrong, holds nothing, and the rest of the store can still be read.
-func TestBrokenPacks(t *testing.T) {
+// A pack with a lost part is treated as empty, and a pack with wrong bytes does not prevent reading the rest of the
+// store.
+func TestCorruptPackIsIsolated(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, err := Open(NewLossy(1), dir, Options{}, nil)
+		s, err := Open(NewLossy(1), testDir, Options{}, nil)
 		must(t, err)
-		printRun(t, s, 1, 3, func(i int) []byte { return fmt.Appendln(nil, "a", i%2) })
-		printRun(t, s, 2, 1, func(int) []byte { return []byte("whole\n") })
+		appendRunOutput(t, s, 1, 3, func(i int) []byte { return fmt.Appendln(nil, "a", i%2) })
+		appendRunOutput(t, s, 2, 1, func(int) []byte { return []byte("whole\n") })
 		b, err := s.Pack(1)
 		must(t, err)
 		at, cut := rapid.IntRange(0, len(b)-1).Draw(t, "at"), rapid.Bool().Draw(t, "cut")
@@ -240,26 +242,26 @@ func TestBrokenPacks(t *testing.T) {
 		if _, err := s.ReadAt(Key{1, 1}, make([]byte, 9), 0); cut && !errors.Is(err, ErrNoOutput) {
 			t.Fatalf("read from a pack that lacks a byte: %v", err)
 		}
-		answers(s, Key{1, 2}, 0, 0, 9)
-		if got := linesOf(t, s, containing(""), func() {}); !slices.Contains(got, "{2 0} 300 whole") {
+		describeReads(s, Key{1, 2}, 0, 0, 9)
+		if got := mustSearchSorted(t, s, substringMatcher(""), func() {}); !slices.Contains(got, "{2 0} 300 whole") {
 			t.Fatalf("found %q", got)
 		}
 	})
 }
 
-// BenchmarkPacks measures runs on 4,000 machines that each print a line of their own.
+// BenchmarkPacks measures packing, reading and searching runs on 4,000 machines that each print a different line.
 func BenchmarkPacks(b *testing.B) {
 	const runs, targets = 200, 4000
-	s := open(b, OS(), b.TempDir(), Options{}, nil)
+	s := mustOpen(b, OS(), b.TempDir(), Options{}, nil)
 	line := func(i int) []byte {
 		return fmt.Appendf(nil, "2026-12-01 02:00:00.%06d backup of /srv/data finished\n", i)
 	}
 	for run := range uint64(runs + 1) {
-		if printRun(b, s, run, targets, line); run < runs {
+		if appendRunOutput(b, s, run, targets, line); run < runs {
 			packRun(b, s, run)
 		}
 	}
-	printRun(b, s, runs+1, 20, func(int) []byte { return make([]byte, MaxData) }) // seals the head
+	appendRunOutput(b, s, runs+1, 20, func(int) []byte { return make([]byte, MaxData) }) // seals the head
 	must(b, s.DropRun(runs+1))
 	must(b, s.Compact(1, 1<<20))
 	b.Run("pack", func(b *testing.B) {
@@ -267,18 +269,18 @@ func BenchmarkPacks(b *testing.B) {
 			s.Pack(runs)
 		}
 	})
-	for name, others := range map[string]uint64{"read in one run": 1, "read across runs": runs} {
+	for name, runCount := range map[string]uint64{"read in one run": 1, "read across runs": runs} {
 		b.Run(name, func(b *testing.B) {
 			p := make([]byte, 100)
 			for i := uint64(0); b.Loop(); i++ {
-				s.ReadAt(Key{i % others, uint32(i % targets)}, p, 0)
+				s.ReadAt(Key{i % runCount, uint32(i % targets)}, p, 0)
 			}
 		})
 	}
 	b.Run("search", func(b *testing.B) {
 		b.SetBytes(int64((runs + 1) * targets * len(line(0))))
 		for b.Loop() {
-			linesOf(b, s, containing("timeout"), func() {})
+			mustSearchSorted(b, s, substringMatcher("timeout"), func() {})
 		}
 	})
 }

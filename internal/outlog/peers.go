@@ -9,47 +9,47 @@ import (
 	"sort"
 )
 
-// SegmentReader reads a segment as it was when it was asked for. Close it.
+// SegmentReader reads a segment as it was when the reader was opened. The caller must close it.
 type SegmentReader struct {
-	Info SegmentInfo
-	v    *view
-	c    *files
-	h    *handle
+	Info   SegmentInfo
+	view   *segmentView
+	files  *fileCache
+	handle *fileHandle
 }
 
-// ReadAt reads the segment's bytes, as from a file of Info.Bytes bytes.
-func (r *SegmentReader) ReadAt(p []byte, off int64) (int, error) { return r.v.ReadAt(p, off) }
+// ReadAt reads the segment as if it were a file of Info.Bytes bytes.
+func (r *SegmentReader) ReadAt(p []byte, off int64) (int, error) { return r.view.ReadAt(p, off) }
 
-// Close gives the file back.
+// Close releases the segment's file.
 func (r *SegmentReader) Close() error {
-	if r.h != nil {
-		r.c.put(r.h)
+	if r.handle != nil {
+		r.files.release(r.handle)
 	}
 	return nil
 }
 
-// Segment opens the segment that begins with number no, for a peer that lacks it. Errors: ErrGone if a feed has
-// dropped it, ErrStale if compaction joined it with an earlier one, ErrNotHere if this node lacks it as well or has not
-// come to it.
+// Segment opens the segment whose first number is no, to send it to a peer that is missing it. It returns ErrGone if a
+// feed has dropped the segment, and ErrStale if compaction has merged it into an earlier one. It returns ErrNotHere if
+// this node is missing the segment too, or has not created it yet.
 func (s *Store) Segment(no uint64) (*SegmentReader, error) {
 	s.mu.RLock()
-	v, err := s.segment(no)
+	v, err := s.viewByNumber(no)
 	s.mu.RUnlock()
 	if err != nil {
 		return nil, fmt.Errorf("segment %d: %w", no, err)
 	}
-	if v.info.empty() {
-		return &SegmentReader{Info: v.info, v: v}, nil
+	if v.info.isEmpty() {
+		return &SegmentReader{Info: v.info, view: v}, nil
 	}
-	h, err := s.files.get(v.info.name(), false)
+	h, err := s.files.acquire(v.info.fileName(), false)
 	if err != nil {
 		return nil, fmt.Errorf("open segment %d: %w", no, err)
 	}
-	v.f = h
-	return &SegmentReader{Info: v.info, v: v, c: s.files, h: h}, nil
+	v.file = h
+	return &SegmentReader{Info: v.info, view: v, files: s.files, handle: h}, nil
 }
 
-func (s *Store) segment(no uint64) (*view, error) {
+func (s *Store) viewByNumber(no uint64) (*segmentView, error) {
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= no })
 	switch {
 	case i == len(s.segs):
@@ -58,32 +58,32 @@ func (s *Store) segment(no uint64) (*view, error) {
 		return nil, ErrGone
 	case s.segs[i].No < no:
 		return nil, ErrStale
-	case s.segs[i].missing():
+	case s.segs[i].isMissing():
 		return nil, ErrNotHere
 	}
 	return s.viewOf(s.segs[i]), nil
 }
 
-// Vouch reads a segment back from the disk before a peer is given it; no is its first number. A damaged one gives an error, and
-// is missing here from then on.
+// Vouch verifies a segment by reading it from disk, before it is sent to a peer. no is the segment's first number. If
+// the segment is damaged, Vouch marks it as missing and returns an error.
 func (s *Store) Vouch(no uint64) error {
 	s.mu.RLock()
-	v, err := s.segment(no)
-	g := s.segs.find(no)
+	v, err := s.viewByNumber(no)
+	seg := s.segs.find(no)
 	s.mu.RUnlock()
 	if err != nil {
 		return fmt.Errorf("segment %d: %w", no, err)
 	}
-	if v.head || v.info.empty() {
+	if v.isHead || v.info.isEmpty() {
 		return nil
 	}
-	if _, err := s.readBack(v); err != nil {
-		return s.lost(g, err)
+	if _, err := s.scanSegmentFile(v); err != nil {
+		return s.markMissing(seg, err)
 	}
 	return nil
 }
 
-// Segments is what nodes exchange segments with; a Store is one.
+// Segments is the interface through which nodes exchange segments. Store implements it.
 type Segments interface {
 	Vouch(no uint64) error
 	Segment(no uint64) (*SegmentReader, error)
@@ -93,93 +93,98 @@ type Segments interface {
 	Reindex() error
 }
 
-// Missing lists the segments that this node lacks. While there are any, reads give ErrNotHere.
+// Missing returns the segments that this node has yet to fetch. While there are any, reads return ErrNotHere.
 func (s *Store) Missing() []SegmentInfo {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	var l []SegmentInfo
-	for _, g := range s.segs {
-		if g.missing() {
-			l = append(l, g.SegmentInfo)
+	var missing []SegmentInfo
+	for _, seg := range s.segs {
+		if seg.isMissing() {
+			missing = append(missing, seg.SegmentInfo)
 		}
 	}
-	return l
+	return missing
 }
 
-// Complete reports whether reads work: no segment is missing, and the index of those that were is built.
+// Complete reports whether the store can be read, which means that no segment is missing and the index is built.
 func (s *Store) Complete() bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.complete
 }
 
-// Supply gives the store a segment that it lacks, from a peer's SegmentReader: its Info and its bytes from the first
-// on. What is wanted is checked against the manifest. ErrMismatch: the peer has something else (of another generation,
-// or damaged). ErrStale: it is wanted no more. After the last one, reads work; an ErrCorrupt then says that another
-// segment here turned out to be damaged and is missing now.
+// Supply stores a missing segment that was fetched from a peer. info is the Info of the peer's SegmentReader, and r
+// reads the segment from its first byte. The bytes are checked against the manifest. Reads work again once the last
+// missing segment is supplied.
+//
+// ErrMismatch means that the peer's copy is damaged or is from another generation. ErrStale means that the segment is
+// no longer needed. After the last missing segment, ErrCorrupt means that another local segment turned out to be
+// damaged and is now missing.
 func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
 	s.mu.RLock()
-	g := s.segs.same(info)
+	seg := s.segs.findSame(info)
 	var want SegmentInfo
-	if g != nil {
-		want = g.SegmentInfo
+	if seg != nil {
+		want = seg.SegmentInfo
 	}
 	s.mu.RUnlock()
-	if g == nil || !want.missing() {
+	if seg == nil || !want.isMissing() {
 		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
 	}
-	if err := s.receive(want, info, r); err != nil {
+	if err := s.receiveSegment(want, info, r); err != nil {
 		return err
 	}
 	s.mu.Lock()
-	if s.segs.same(info) != g || g.Hole != want.Hole {
+	if s.segs.findSame(info) != seg || seg.Hole != want.Hole {
 		s.mu.Unlock()
 		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
 	}
-	if g.Unknown {
-		g.Unknown, g.Bytes, g.CRC, g.flushed = false, info.Bytes, info.CRC, info.Bytes
+	if seg.Unknown {
+		seg.Unknown, seg.Bytes, seg.CRC, seg.flushed = false, info.Bytes, info.CRC, info.Bytes
 	}
-	g.Hole, g.HoleCRC = 0, 0
-	s.newFiles = true
+	seg.Hole, seg.HoleCRC = 0, 0
+	s.dirDirty = true
 	s.mu.Unlock()
 	return s.reindex()
 }
 
-// receive writes what the segment lacks to its file, checked and synced.
-func (s *Store) receive(want, have SegmentInfo, r io.Reader) error {
-	if want.Unknown && have.empty() {
+// receiveSegment copies the missing bytes of a segment from r to its file, verifies them and syncs the file.
+func (s *Store) receiveSegment(want, offered SegmentInfo, r io.Reader) error {
+	if want.Unknown && offered.isEmpty() {
 		return nil
 	}
-	n, crc := want.Hole, want.HoleCRC
+	size, crc := want.Hole, want.HoleCRC
 	if want.Unknown {
-		n, crc = have.Bytes, have.CRC
+		size, crc = offered.Bytes, offered.CRC
 	}
-	whole := want.Unknown || want.Hole == want.Bytes
-	if have.missing() || have.Bytes < n || n < magicLen || n > maxOffset {
-		return mismatch(want.No, errShort)
+	wholeFile := want.Unknown || want.Hole == want.Bytes
+	if offered.isMissing() || offered.Bytes < size || size < magicLen || size > maxOffset {
+		return mismatchError(want.No, errTruncated)
 	}
-	head := s.isHead(want)
-	h, err := s.files.get(want.name(), whole && !head)
+	isHead := s.isHead(want)
+	h, err := s.files.acquire(want.fileName(), wholeFile && !isHead)
 	if err != nil {
 		return s.fail(fmt.Errorf("open segment %d: %w", want.No, err))
 	}
-	defer s.files.put(h)
-	got, err := s.copyIn(h, io.LimitReader(r, n))
+	defer s.files.release(h)
+	got, err := s.copyToFile(h, io.LimitReader(r, size))
 	if err != nil {
 		return fmt.Errorf("supply segment %d: %w", want.No, err)
 	}
-	if got.off != n || got.crc != crc {
-		return mismatch(want.No, errSum)
+	if got.off != size || got.crc != crc {
+		return mismatchError(want.No, errChecksum)
 	}
-	if want.Unknown { // nothing but its own frames vouches for it
-		if _, err := summarize(&view{info: have, flushed: n, f: h}); err != nil {
-			return mismatch(want.No, err)
+	// The manifest has no checksum for an Unknown segment, so verify each of its frames.
+	if want.Unknown {
+		if _, err := summarize(&segmentView{info: offered, flushed: size, file: h}); err != nil {
+			return mismatchError(want.No, err)
 		}
 	}
 	err = h.Sync()
-	if err == nil && whole { // or a power loss takes the new file, and it is fetched again
+	// Sync the directory too, or a power loss could remove the new file and force another fetch.
+	if err == nil && wholeFile {
 		err = s.fs.SyncDir(s.dir)
 	}
 	if err != nil {
@@ -188,20 +193,20 @@ func (s *Store) receive(want, have SegmentInfo, r io.Reader) error {
 	return nil
 }
 
-func (s *Store) isHead(i SegmentInfo) bool {
+func (s *Store) isHead(info SegmentInfo) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.segs.head().is(i)
+	return s.segs.head().sameAs(info)
 }
 
-// copyIn writes r to the start of a file and sums it up.
-func (s *Store) copyIn(f File, r io.Reader) (summer, error) {
-	var sum summer
-	buf := make([]byte, 4*chunk)
+// copyToFile copies r to the start of f. The result holds the CRC and the number of bytes copied.
+func (s *Store) copyToFile(f File, r io.Reader) (checksumReader, error) {
+	var sum checksumReader
+	buf := make([]byte, 4*readBufferSize)
 	for {
 		n, err := io.ReadFull(r, buf)
-		if _, werr := f.WriteAt(buf[:n], sum.off); werr != nil {
-			return sum, s.fail(werr)
+		if _, writeErr := f.WriteAt(buf[:n], sum.off); writeErr != nil {
+			return sum, s.fail(writeErr)
 		}
 		sum.crc = crc32.Update(sum.crc, castagnoli, buf[:n])
 		sum.off += int64(n)
@@ -214,101 +219,105 @@ func (s *Store) copyIn(f File, r io.Reader) (summer, error) {
 	}
 }
 
-// Reindex builds the index once more where the last Supply met an error in doing so: nothing is missing, and reads still fail.
+// Reindex retries building the index after the last Supply failed to build it. In that state no segment is missing, but
+// reads still fail.
 func (s *Store) Reindex() error {
 	s.supplyMu.Lock()
 	defer s.supplyMu.Unlock()
 	return s.reindex()
 }
 
-// reindex builds the index once nothing is missing any more.
+// reindex rebuilds the index. It does nothing if the index is already complete or segments are still missing.
 func (s *Store) reindex() error {
 	for {
 		s.mu.RLock()
 		sealed := s.segs[:len(s.segs)-1]
-		done := s.complete || s.segs.missing()
+		done := s.complete || s.segs.anyMissing()
 		s.mu.RUnlock()
 		if done {
 			return nil
 		}
-		x := newIndex()
-		all := make([]stats, 0, len(sealed))
-		for _, g := range sealed {
-			sum, err := s.summaryOf(s.lockedView(g))
+		idx := newIndex()
+		allStats := make([]segmentStats, 0, len(sealed))
+		for _, seg := range sealed {
+			summary, err := s.loadSummary(s.lockAndView(seg))
 			if err != nil {
-				return s.lost(g, err)
+				return s.markMissing(seg, err)
 			}
-			x.load(uint32(g.No), sum)
-			all = append(all, sum.stats)
+			idx.addSummary(uint32(seg.No), summary)
+			allStats = append(allStats, summary.segmentStats)
 		}
-		if done, err := s.finish(x, sealed, all); done || err != nil {
+		if done, err := s.finishReindex(idx, sealed, allStats); done || err != nil {
 			return err
 		}
 	}
 }
 
-func (s *Store) lockedView(g *segment) *view {
+func (s *Store) lockAndView(seg *segment) *segmentView {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.viewOf(g)
+	return s.viewOf(seg)
 }
 
-func (s *Store) summaryOf(v *view) (*summary, error) {
-	if v.info.empty() {
-		return &summary{stats: noStats()}, nil
+func (s *Store) loadSummary(v *segmentView) (*segmentSummary, error) {
+	if v.info.isEmpty() {
+		return &segmentSummary{segmentStats: newSegmentStats()}, nil
 	}
-	if sum, ok := s.readIndex(v.info); ok {
-		return sum, nil
+	if summary, ok := s.readIndexFile(v.info); ok {
+		return summary, nil
 	}
-	return s.readBack(v)
+	return s.scanSegmentFile(v)
 }
 
-// readBack reads a segment's file whole.
-func (s *Store) readBack(v *view) (*summary, error) {
-	h, err := s.files.get(v.info.name(), false)
+// scanSegmentFile reads and verifies a segment's whole file, and returns its summary.
+func (s *Store) scanSegmentFile(v *segmentView) (*segmentSummary, error) {
+	h, err := s.files.acquire(v.info.fileName(), false)
 	if err != nil {
 		return nil, err
 	}
-	defer s.files.put(h)
-	v.f = h
+	defer s.files.release(h)
+	v.file = h
 	return summarize(v)
 }
 
-// lost makes a segment missing that can't be read, so that it is fetched from a peer. ErrStale: it went meanwhile, and its file with it.
-func (s *Store) lost(g *segment, err error) error {
-	if !isAbsence(err) {
-		return fmt.Errorf("read segment %d: %w", g.No, err)
+// markMissing handles the error err from reading seg. If the file is absent or corrupt, it marks seg as missing so that
+// it is fetched from a peer. It returns ErrStale if seg, and therefore its file, was removed in the meantime.
+func (s *Store) markMissing(seg *segment, err error) error {
+	if !isMissingOrCorrupt(err) {
+		return fmt.Errorf("read segment %d: %w", seg.No, err)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.segs.find(g.No) != g {
-		return fmt.Errorf("read segment %d: %w", g.No, ErrStale)
+	if s.segs.find(seg.No) != seg {
+		return fmt.Errorf("read segment %d: %w", seg.No, ErrStale)
 	}
-	g.Hole, g.HoleCRC, g.synced = g.Bytes, g.CRC, false
+	seg.Hole, seg.HoleCRC, seg.synced = seg.Bytes, seg.CRC, false
 	s.complete, s.index = false, nil
-	return mismatch(g.No, err)
+	return mismatchError(seg.No, err)
 }
 
-// finish completes an index of the sealed segments with what has come since and activates it. It returns false if
-// those segments are not the same any more. The lock is held over reading the head, once in the life of a node that
-// was fed: it takes as long as reading a segment, and the writer must stand still for it.
-func (s *Store) finish(x *index, sealed []*segment, all []stats) (bool, error) {
+// finishReindex adds the segments that follow sealed to idx, and makes idx the current index. It returns false if the
+// sealed segments have changed in the meantime.
+//
+// It holds s.mu while it reads the head, which blocks the writer for as long as it takes to read one segment. That
+// happens once after a node is restored from a snapshot.
+func (s *Store) finishReindex(idx *index, sealed []*segment, allStats []segmentStats) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.segs) <= len(sealed) || !slices.Equal(s.segs[:len(sealed)], sealed) || s.segs.missing() {
+	if len(s.segs) <= len(sealed) || !slices.Equal(s.segs[:len(sealed)], sealed) || s.segs.anyMissing() {
 		return false, nil
 	}
-	for _, g := range s.segs[len(sealed):] {
-		sum, err := s.summaryOf(s.viewOf(g))
+	for _, seg := range s.segs[len(sealed):] {
+		summary, err := s.loadSummary(s.viewOf(seg))
 		if err != nil {
-			return false, fmt.Errorf("read segment %d: %w", g.No, err)
+			return false, fmt.Errorf("read segment %d: %w", seg.No, err)
 		}
-		x.load(uint32(g.No), sum)
-		all = append(all, sum.stats)
+		idx.addSummary(uint32(seg.No), summary)
+		allStats = append(allStats, summary.segmentStats)
 	}
-	for i, g := range s.segs {
-		g.stats = all[i]
+	for i, seg := range s.segs {
+		seg.segmentStats = allStats[i]
 	}
-	s.index, s.complete = x, true
+	s.index, s.complete = idx, true
 	return true, nil
 }

@@ -11,19 +11,20 @@ import (
 	"testing"
 )
 
-// pair gives a store with some segments, and one on another node that was restored from its manifest.
-func pair(t *testing.T) (a, b *Store, disk *CrashFS, m model) {
-	a = open(t, NewLossy(1), dir, testOpts, nil)
-	m = grow(t, a, 4, 60, Key{1, 1}, Key{1, 2})
+// newRestoredPair returns a store a with four segments, and a store b on another node that was restored from a's
+// manifest. It also returns b's disk and a model of the output.
+func newRestoredPair(t *testing.T) (a, b *Store, disk *CrashFS, m model) {
+	a = mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	m = appendUntilSegment(t, a, 4, 60, Key{1, 1}, Key{1, 2})
 	opts := testOpts
 	opts.Origin = "b"
 	disk = NewLossy(2)
-	b = open(t, disk, dir, opts, nil)
-	must(t, b.Restore(viaCBOR(t, a.Manifest())))
+	b = mustOpen(t, disk, testDir, opts, nil)
+	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	return a, b, disk, m
 }
 
-func readAll(t *testing.T, s *Store, no uint64) (SegmentInfo, []byte) {
+func mustReadSegment(t *testing.T, s *Store, no uint64) (SegmentInfo, []byte) {
 	t.Helper()
 	r, err := s.Segment(no)
 	must(t, err)
@@ -33,9 +34,9 @@ func readAll(t *testing.T, s *Store, no uint64) (SegmentInfo, []byte) {
 	return r.Info, b
 }
 
-func TestSupplyChecksWhatItGets(t *testing.T) {
-	a, b, _, _ := pair(t)
-	info, whole := readAll(t, a, 2)
+func TestSupplyRejectsBadSegments(t *testing.T) {
+	a, b, _, _ := newRestoredPair(t)
+	info, whole := mustReadSegment(t, a, 2)
 	flipped := bytes.Clone(whole)
 	flipped[50] ^= 1
 	for name, c := range map[string]struct {
@@ -57,7 +58,7 @@ func TestSupplyChecksWhatItGets(t *testing.T) {
 		}
 	}
 	must(t, b.Supply(info, bytes.NewReader(whole)))
-	mustBe(t, b.Supply(info, bytes.NewReader(whole)), ErrStale)
+	assertErrorIs(t, b.Supply(info, bytes.NewReader(whole)), ErrStale)
 	must(t, b.Failed())
 }
 
@@ -67,35 +68,36 @@ type errReader struct{}
 
 func (errReader) Read([]byte) (int, error) { return 0, errBroken }
 
-// TestMissingSegmentsAreNotServed: what a node lacks it can't give to others, nor compact.
+// A node with missing segments cannot serve them to peers, compact or read output.
 func TestMissingSegmentsAreNotServed(t *testing.T) {
-	_, b, _, _ := pair(t)
+	_, b, _, _ := newRestoredPair(t)
 	_, err := b.Segment(1)
-	mustBe(t, err, ErrNotHere)
+	assertErrorIs(t, err, ErrNotHere)
 	if _, _, ok := b.HalfDead(); ok {
 		t.Error("proposes a compaction")
 	}
 	if _, ok := b.Stat(Key{1, 1}); ok {
 		t.Error("knows a key")
 	}
-	mustBe(t, b.Frames(Key{1, 1}, 0, nil), ErrNotHere)
+	assertErrorIs(t, b.Frames(Key{1, 1}, 0, nil), ErrNotHere)
 }
 
-// TestMissingOutlivesACrash: what was missing at this node's own snapshot may be missing after a restart.
-func TestMissingOutlivesACrash(t *testing.T) {
-	a, b, disk, m := pair(t)
+// Segments that were missing when this node took its own snapshot are still missing after a restart, which is not an
+// error.
+func TestMissingSegmentsSurviveCrash(t *testing.T) {
+	a, b, disk, m := newRestoredPair(t)
 	for _, s := range []*Store{a, b} {
-		must(t, s.Compact(1, 2)) // b can't know the result
-		must(t, s.Append(Key{5, 1}, data(1, 100)))
+		must(t, s.Compact(1, 2)) // b cannot compute the result
+		must(t, s.Append(Key{5, 1}, dataFrame(1, 100)))
 	}
-	m[Key{5, 1}] = []Frame{data(1, 100)}
-	own := b.Manifest()
-	must(t, b.Sync(own))
-	own = viaCBOR(t, own)
+	m[Key{5, 1}] = []Frame{dataFrame(1, 100)}
+	ownManifest := b.Manifest()
+	must(t, b.Sync(ownManifest))
+	ownManifest = roundTripManifest(t, ownManifest)
 	disk.Crash()
 	opts := testOpts
 	opts.Origin = "b"
-	b = open(t, disk, dir, opts, &own)
+	b = mustOpen(t, disk, testDir, opts, &ownManifest)
 	if n := len(b.Missing()); n != 3 {
 		t.Fatalf("%d missing", n)
 	}
@@ -103,37 +105,37 @@ func TestMissingOutlivesACrash(t *testing.T) {
 		if b.Complete() {
 			t.Fatal("complete while something is missing")
 		}
-		must(t, fetch(a, b, b.Missing()[0]))
+		must(t, fetchSegment(a, b, b.Missing()[0]))
 	}
 	if !b.Complete() {
 		t.Fatal("not complete while nothing is missing")
 	}
-	m.check(t, b)
+	m.assertMatches(t, b)
 }
 
-// TestLostSegmentIsFetchedAgain: a kept segment that proves rotten when the index is built becomes missing.
-func TestLostSegmentIsFetchedAgain(t *testing.T) {
-	a, b, disk, m := pair(t)
-	todo := b.Missing()
-	for _, i := range todo[:len(todo)-1] {
-		must(t, fetch(a, b, i))
+// A local segment that turns out to be corrupt while the index is built becomes missing and can be fetched again.
+func TestReindexMarksCorruptSegmentMissing(t *testing.T) {
+	a, b, disk, m := newRestoredPair(t)
+	toFetch := b.Missing()
+	for _, info := range toFetch[:len(toFetch)-1] {
+		must(t, fetchSegment(a, b, info))
 	}
-	disk.Corrupt(segPath(todo[0]), 30, 4)
-	mustBe(t, fetch(a, b, todo[len(todo)-1]), ErrCorrupt)
-	if l := b.Missing(); len(l) != 1 || l[0].No != todo[0].No {
-		t.Fatalf("missing %+v", l)
+	disk.Corrupt(segmentPath(toFetch[0]), 30, 4)
+	assertErrorIs(t, fetchSegment(a, b, toFetch[len(toFetch)-1]), ErrCorrupt)
+	if missing := b.Missing(); len(missing) != 1 || missing[0].No != toFetch[0].No {
+		t.Fatalf("missing %+v", missing)
 	}
-	must(t, fetch(a, b, b.Missing()[0]))
-	m.check(t, b)
+	must(t, fetchSegment(a, b, b.Missing()[0]))
+	m.assertMatches(t, b)
 }
 
-// failing is a disk of which one read fails while it is armed.
-type failing struct {
+// failingFS is an FS on which the next read fails after armed is set.
+type failingFS struct {
 	FS
 	armed *atomic.Bool
 }
 
-func (f failing) Open(name string, create bool) (File, error) {
+func (f failingFS) Open(name string, create bool) (File, error) {
 	file, err := f.FS.Open(name, create)
 	return failingFile{file, f.armed}, err
 }
@@ -150,115 +152,114 @@ func (f failingFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.File.ReadAt(p, off)
 }
 
-// TestOneFailedReadIsNotForEver: where it kept the index from being built after the last segment came, the next try builds it.
-func TestOneFailedReadIsNotForEver(t *testing.T) {
-	a, _, _, m := pair(t)
+// If a read error prevents building the index after the last segment arrives, Reindex builds it.
+func TestReindexRecoversFromReadError(t *testing.T) {
+	a, _, _, m := newRestoredPair(t)
 	opts, armed := testOpts, new(atomic.Bool)
 	opts.Origin = "b"
-	b := open(t, failing{NewLossy(2), armed}, dir, opts, nil)
-	must(t, b.Restore(viaCBOR(t, a.Manifest())))
-	todo := b.Missing()
-	for i, info := range todo {
-		armed.Store(i == len(todo)-1)
-		if err := fetch(a, b, info); i < len(todo)-1 {
+	b := mustOpen(t, failingFS{NewLossy(2), armed}, testDir, opts, nil)
+	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
+	toFetch := b.Missing()
+	for i, info := range toFetch {
+		armed.Store(i == len(toFetch)-1)
+		if err := fetchSegment(a, b, info); i < len(toFetch)-1 {
 			must(t, err)
 		} else {
-			mustBe(t, err, syscall.EIO)
+			assertErrorIs(t, err, syscall.EIO)
 		}
 	}
 	if len(b.Missing()) > 0 || b.Complete() {
 		t.Fatalf("missing %+v, complete %t", b.Missing(), b.Complete())
 	}
 	must(t, b.Reindex())
-	m.check(t, b)
+	m.assertMatches(t, b)
 }
 
-// TestAGoneSegmentIsNotLost: its file went with it while somebody read it.
-func TestAGoneSegmentIsNotLost(t *testing.T) {
-	s := open(t, NewLossy(1), dir, testOpts, nil)
-	m := grow(t, s, 3, 60, Key{1, 1})
+// A segment that is compacted away during a read loses its file, but must not be marked as missing.
+func TestMarkMissingIgnoresCompactedSegment(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	m := appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	old := s.segs.find(1)
 	must(t, s.Compact(1, 2))
-	mustBe(t, s.lost(old, fs.ErrNotExist), ErrStale)
-	m.check(t, s)
+	assertErrorIs(t, s.markMissing(old, fs.ErrNotExist), ErrStale)
+	m.assertMatches(t, s)
 }
 
-// TestRestoreKeepsWhatTheOtherLacks: a node that has all output is fed by one that can't even name some of it.
-func TestRestoreKeepsWhatTheOtherLacks(t *testing.T) {
-	a, b, _, m := pair(t)
+// A node that has all output keeps it when it is restored from a manifest in which some segments are Unknown.
+func TestRestoreKeepsSegmentsUnknownToPeer(t *testing.T) {
+	a, b, _, m := newRestoredPair(t)
 	for _, s := range []*Store{a, b} {
 		must(t, s.Compact(1, 2))
 	}
 	must(t, a.Sync(a.Manifest()))
-	must(t, a.Restore(viaCBOR(t, b.Manifest())))
-	if l := a.Missing(); len(l) > 0 {
-		t.Fatalf("missing %+v", l)
+	must(t, a.Restore(roundTripManifest(t, b.Manifest())))
+	if missing := a.Missing(); len(missing) > 0 {
+		t.Fatalf("missing %+v", missing)
 	}
-	m.check(t, a)
+	m.assertMatches(t, a)
 }
 
-// TestDamagedSourceIsFetched: where others have copies, a node that can't compact a damaged segment fetches the result, and feeds
-// others like any node.
-func TestDamagedSourceIsFetched(t *testing.T) {
-	copies := testOpts
-	copies.Copies = true
+// With Options.Copies, a node that cannot compact a damaged segment fetches the result instead. Other nodes can still
+// be restored from its manifest.
+func TestCompactFetchesResultOfDamagedSource(t *testing.T) {
+	opts := testOpts
+	opts.Copies = true
 	disk := NewLossy(1)
-	good, bad := open(t, NewLossy(3), dir, copies, nil), open(t, disk, dir, copies, nil)
-	m := grow(t, good, 4, 60, Key{1, 1}, Key{1, 2})
-	grow(t, bad, 4, 60, Key{1, 1}, Key{1, 2})
-	disk.Corrupt(segPath(bad.Manifest().Segments[0]), 30, 4)
+	good, bad := mustOpen(t, NewLossy(3), testDir, opts, nil), mustOpen(t, disk, testDir, opts, nil)
+	m := appendUntilSegment(t, good, 4, 60, Key{1, 1}, Key{1, 2})
+	appendUntilSegment(t, bad, 4, 60, Key{1, 1}, Key{1, 2})
+	disk.Corrupt(segmentPath(bad.Manifest().Segments[0]), 30, 4)
 	for _, s := range []*Store{good, bad} {
 		must(t, s.Compact(1, 2))
 	}
-	copies.Origin = "fed"
-	fed := open(t, NewLossy(2), dir, copies, nil)
-	must(t, fed.Restore(viaCBOR(t, bad.Manifest())))
-	for _, s := range []*Store{bad, fed} {
-		for _, g := range s.Missing() {
-			must(t, fetch(good, s, g))
+	opts.Origin = "fed"
+	restored := mustOpen(t, NewLossy(2), testDir, opts, nil)
+	must(t, restored.Restore(roundTripManifest(t, bad.Manifest())))
+	for _, s := range []*Store{bad, restored} {
+		for _, info := range s.Missing() {
+			must(t, fetchSegment(good, s, info))
 		}
-		m.check(t, s)
+		m.assertMatches(t, s)
 	}
 }
 
-// TestVouch: a damaged segment is not given to a peer, and is missing from then on.
-func TestVouch(t *testing.T) {
-	a, b, _, m := pair(t)
-	must(t, fetch(a, b, b.Missing()[0]))
+func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
+	a, b, _, m := newRestoredPair(t)
+	must(t, fetchSegment(a, b, b.Missing()[0]))
 	damaged := a.Manifest().Segments[0]
-	a.fs.(*CrashFS).Corrupt(segPath(damaged), 30, 4)
-	mustBe(t, a.Vouch(damaged.No), ErrCorrupt)
+	a.fs.(*CrashFS).Corrupt(segmentPath(damaged), 30, 4)
+	assertErrorIs(t, a.Vouch(damaged.No), ErrCorrupt)
 	must(t, a.Vouch(damaged.No+1))
-	if l := a.Missing(); len(l) != 1 || !l[0].is(damaged) {
-		t.Fatalf("missing %+v", l)
+	if missing := a.Missing(); len(missing) != 1 || !missing[0].sameAs(damaged) {
+		t.Fatalf("missing %+v", missing)
 	}
-	must(t, fetch(b, a, a.Missing()[0]))
-	m.check(t, a)
+	must(t, fetchSegment(b, a, a.Missing()[0]))
+	m.assertMatches(t, a)
 }
 
-// TestRestoreKeepsWhatIsEqual: a node that was only behind fetches what it lacks.
-func TestRestoreKeepsWhatIsEqual(t *testing.T) {
-	a := open(t, NewLossy(1), dir, testOpts, nil)
+// A node that has only fallen behind fetches just the segments that it does not have.
+func TestRestoreKeepsMatchingSegments(t *testing.T) {
+	a := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
 	opts := testOpts
 	opts.Origin = "b"
-	b := open(t, NewLossy(2), dir, opts, nil)
-	grow(t, b, 3, 60, Key{1, 1}, Key{1, 2})
-	m := grow(t, a, 5, 60, Key{1, 1}, Key{1, 2})
-	must(t, b.Restore(viaCBOR(t, a.Manifest())))
-	l := b.Missing()
-	if len(l) != 3 || l[0].No != 3 {
-		t.Fatalf("missing %+v", l)
+	b := mustOpen(t, NewLossy(2), testDir, opts, nil)
+	appendUntilSegment(t, b, 3, 60, Key{1, 1}, Key{1, 2})
+	m := appendUntilSegment(t, a, 5, 60, Key{1, 1}, Key{1, 2})
+	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
+	missing := b.Missing()
+	if len(missing) != 3 || missing[0].No != 3 {
+		t.Fatalf("missing %+v", missing)
 	}
-	for _, i := range l {
-		must(t, fetch(a, b, i))
+	for _, info := range missing {
+		must(t, fetchSegment(a, b, info))
 	}
-	m.check(t, b)
+	m.assertMatches(t, b)
 	must(t, b.Sync(b.Manifest()))
 }
 
-func TestRestoreRefusesNonsense(t *testing.T) {
-	s := open(t, NewLossy(1), dir, testOpts, nil)
-	must(t, s.Append(Key{1, 1}, data(1, 1)))
-	mustBe(t, s.Restore(Manifest{}), ErrManifest)
-	must(t, s.Append(Key{1, 1}, data(2, 1)))
+func TestRestoreRejectsInvalidManifest(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	must(t, s.Append(Key{1, 1}, dataFrame(1, 1)))
+	assertErrorIs(t, s.Restore(Manifest{}), ErrManifest)
+	must(t, s.Append(Key{1, 1}, dataFrame(2, 1)))
 }

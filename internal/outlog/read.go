@@ -6,27 +6,28 @@ import (
 	"sort"
 )
 
-// part is a stretch to be read: an extent and the segment that it lies in, as they were at one moment.
-type part struct {
-	ext extent
-	v   *view
+// planPart is one extent to read, with a view of its segment from the same point in time.
+type planPart struct {
+	ext  extent
+	view *segmentView
 }
 
-// plan is what a read needs from the index.
-type plan struct {
-	parts []part
-	last  uint64 // seq
-	size  uint64 // of the stream
-	epoch uint64
+// readPlan is a copy of the index data that one read needs.
+type readPlan struct {
+	parts   []planPart
+	lastSeq uint64 // Seq of the key's last frame
+	size    uint64 // length of the key's stream in bytes
+	epoch   uint64
 }
 
-// entryOf gives the entry of a key whose run is expected to be packed, or not to be. s.mu must be held.
-func (s *Store) entryOf(k Key, packed bool) (entry, error) {
+// lookupEntry returns the index entry for k. It returns errPackChanged unless the run's packed state equals wantPacked.
+// The caller must hold s.mu.
+func (s *Store) lookupEntry(k Key, wantPacked bool) (entry, error) {
 	if !s.complete {
 		return entry{}, ErrNotHere
 	}
-	if s.index.packed(k.Run) != packed {
-		return entry{}, errRepacked
+	if s.index.isPacked(k.Run) != wantPacked {
+		return entry{}, errPackChanged
 	}
 	e, ok := s.index.find(k)
 	if !ok {
@@ -35,79 +36,79 @@ func (s *Store) entryOf(k Key, packed bool) (entry, error) {
 	return e, nil
 }
 
-// plan copies from the index the extents of a key that pick chooses (the half-open range i, j).
-func (s *Store) plan(k Key, packed bool, pick func([]extent) (i, j int)) (*plan, error) {
+// planRead returns a plan for reading some of the extents of k. pick selects them as the half-open range [i, j).
+func (s *Store) planRead(k Key, wantPacked bool, pick func([]extent) (i, j int)) (*readPlan, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	e, err := s.entryOf(k, packed)
+	e, err := s.lookupEntry(k, wantPacked)
 	if err != nil {
 		return nil, err
 	}
-	var one [1]extent
-	exts := s.index.extents(&e, one[:0])
+	var buf [1]extent
+	exts := s.index.extents(&e, buf[:0])
 	i, j := pick(exts)
-	p := &plan{parts: make([]part, 0, j-i), last: e.lastSeq, size: e.stored, epoch: s.epoch}
-	var v *view
+	plan := &readPlan{parts: make([]planPart, 0, j-i), lastSeq: e.lastSeq, size: e.storedBytes, epoch: s.epoch}
+	var v *segmentView
 	for _, ext := range exts[i:j] {
 		if v == nil || v.info.No != uint64(ext.seg) {
 			v = s.viewOf(s.segs.find(uint64(ext.seg)))
 		}
-		p.parts = append(p.parts, part{ext, v})
+		plan.parts = append(plan.parts, planPart{ext, v})
 	}
-	return p, nil
+	return plan, nil
 }
 
-// moved tells whether the segment was compacted or the store restored since the plan was made: then an error of a
-// read says nothing, and the read begins anew where it was.
-func (s *Store) moved(p *plan, v *view) bool {
+// isPlanStale reports whether v's segment was compacted, or the store restored, after plan was made. If so, a read
+// error is meaningless and the read must resume with a new plan.
+func (s *Store) isPlanStale(plan *readPlan, v *segmentView) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.epoch != p.epoch || s.segs.same(v.info) == nil
+	return s.epoch != plan.epoch || s.segs.findSame(v.info) == nil
 }
 
-// looseFrames is Frames for the frames that are stored under the key itself.
-func (s *Store) looseFrames(k Key, packed bool, fromSeq uint64, yield func(Frame) bool) error {
-	next, stop := fromSeq, false
+// unpackedFrames is like Frames, but reads only the frames that are stored directly under k.
+func (s *Store) unpackedFrames(k Key, wantPacked bool, fromSeq uint64, yield func(Frame) bool) error {
+	nextSeq, stopped := fromSeq, false
 	visit := func(r *record) bool {
-		if r.Seq < next {
+		if r.Seq < nextSeq {
 			return true
 		}
-		next = r.Seq + 1
-		stop = !yield(r.Frame)
-		return !stop
+		nextSeq = r.Seq + 1
+		stopped = !yield(r.Frame)
+		return !stopped
 	}
 	for {
-		p, err := s.plan(k, packed, func(exts []extent) (int, int) { return bySeq(exts, next), len(exts) })
+		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) { return findExtentBySeq(exts, nextSeq), len(exts) })
 		if err != nil {
 			return err
 		}
-		again, err := s.walk(k, p, visit)
-		if !again || stop {
+		replan, err := s.walkPlan(k, plan, visit)
+		if !replan || stopped {
 			return err
 		}
 	}
 }
 
-// bySeq gives the first extent that can hold frame seq or a later one.
-func bySeq(exts []extent, seq uint64) int {
-	i := sort.Search(len(exts), func(i int) bool { return exts[i].seq() > seq || exts[i].seq() == maxSeq })
+// findExtentBySeq returns the position of the first extent that may contain frame seq or a later frame.
+func findExtentBySeq(exts []extent, seq uint64) int {
+	i := sort.Search(len(exts), func(i int) bool { return exts[i].firstSeq() > seq || exts[i].firstSeq() == maxExtentSeq })
 	return max(i-1, 0)
 }
 
-// readLoose is ReadAt for the frames that are stored under the key itself.
-func (s *Store) readLoose(k Key, packed bool, p []byte, off int64) (int, error) {
+// readUnpacked is like ReadAt, but reads only the frames that are stored directly under k.
+func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
 		from, to := uint64(off)+uint64(n), uint64(off)+uint64(len(p))
-		pl, err := s.plan(k, packed, func(exts []extent) (int, int) { return byPos(exts, from, to) })
+		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) { return findExtentsByPos(exts, from, to) })
 		if err != nil {
 			return n, err
 		}
-		c := copier{p: p[n:], skip: from}
-		again, err := s.walkFrom(k, pl, &c)
-		n += c.n
+		c := streamCopier{dst: p[n:], startPos: from}
+		replan, err := s.copyPlan(k, plan, &c)
+		n += c.copied
 		switch {
-		case again:
+		case replan:
 			continue
 		case err != nil:
 			return n, err
@@ -118,51 +119,51 @@ func (s *Store) readLoose(k Key, packed bool, p []byte, off int64) (int, error) 
 	}
 }
 
-// byPos gives the extents that hold the bytes from..to of the stream.
-func byPos(exts []extent, from, to uint64) (int, int) {
+// findExtentsByPos returns the half-open range of extents that contain the stream's bytes from..to.
+func findExtentsByPos(exts []extent, from, to uint64) (int, int) {
 	i := sort.Search(len(exts), func(i int) bool { return exts[i].pos > from })
 	j := sort.Search(len(exts), func(i int) bool { return exts[i].pos >= to })
 	return max(i-1, 0), max(j, i)
 }
 
-// copier takes the stream's bytes from position skip on into p.
-type copier struct {
-	p    []byte
-	skip uint64
-	pos  uint64 // of the next frame's data
-	n    int
+// streamCopier copies a key's stream into dst, starting at stream position startPos.
+type streamCopier struct {
+	dst      []byte
+	startPos uint64
+	pos      uint64 // stream position of the next frame's data
+	copied   int
 }
 
-func (c *copier) copyRecord(r *record) bool {
+func (c *streamCopier) copyRecord(r *record) bool {
 	start := c.pos
 	c.pos += uint64(len(r.Data))
-	if c.pos > c.skip {
+	if c.pos > c.startPos {
 		data := r.Data
-		if start < c.skip {
-			data = data[c.skip-start:]
+		if start < c.startPos {
+			data = data[c.startPos-start:]
 		}
-		c.n += copy(c.p[c.n:], data)
+		c.copied += copy(c.dst[c.copied:], data)
 	}
-	return c.n < len(c.p)
+	return c.copied < len(c.dst)
 }
 
-func (s *Store) walkFrom(k Key, p *plan, c *copier) (bool, error) {
-	if len(p.parts) == 0 || len(c.p) == 0 {
+func (s *Store) copyPlan(k Key, plan *readPlan, c *streamCopier) (bool, error) {
+	if len(plan.parts) == 0 || len(c.dst) == 0 {
 		return false, nil
 	}
-	c.pos = p.parts[0].ext.pos
-	return s.walk(k, p, c.copyRecord)
+	c.pos = plan.parts[0].ext.pos
+	return s.walkPlan(k, plan, c.copyRecord)
 }
 
-// walk visits the frames of the plan in order. It returns true if the plan is out of date and the rest of the frames
-// needs a new one.
-func (s *Store) walk(k Key, p *plan, visit func(*record) bool) (again bool, err error) {
-	buf := s.buffer()
-	defer s.bufs.Put(buf)
-	for _, part := range p.parts {
-		more, err := s.walkPart(k, part, p.epoch, buf, visit)
+// walkPlan calls visit for each frame of the plan, in order. replan is true if the plan is out of date and the
+// remaining frames need a new one.
+func (s *Store) walkPlan(k Key, plan *readPlan, visit func(*record) bool) (replan bool, err error) {
+	buf := s.getBuffer()
+	defer s.bufPool.Put(buf)
+	for _, part := range plan.parts {
+		more, err := s.walkPart(k, part, plan.epoch, buf, visit)
 		if err != nil {
-			if s.moved(p, part.v) {
+			if s.isPlanStale(plan, part.view) {
 				return true, nil
 			}
 			return false, err
@@ -174,36 +175,36 @@ func (s *Store) walk(k Key, p *plan, visit func(*record) bool) (again bool, err 
 	return false, nil
 }
 
-func (s *Store) buffer() *[]byte {
-	if b, ok := s.bufs.Get().(*[]byte); ok {
+func (s *Store) getBuffer() *[]byte {
+	if b, ok := s.bufPool.Get().(*[]byte); ok {
 		return b
 	}
-	b := make([]byte, 0, chunk)
+	b := make([]byte, 0, readBufferSize)
 	return &b
 }
 
-// near is how many bytes of other keys' frames a read goes through before it looks for a shorter way.
-const near = 32 << 10
+// maxScanGap is how many bytes of other keys' frames a read scans before it switches to the segment's frameChain.
+const maxScanGap = 32 << 10
 
-// walkPart visits the frames of one part. It returns false if visit did.
-func (s *Store) walkPart(k Key, p part, epoch uint64, buf *[]byte, visit func(*record) bool) (bool, error) {
-	v := *p.v
-	if int64(p.ext.off) < v.flushed {
-		h, err := s.files.get(v.info.name(), false)
+// walkPart calls visit for each frame of part. It returns false if visit returned false.
+func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit func(*record) bool) (bool, error) {
+	v := *part.view
+	if int64(part.ext.off) < v.flushed {
+		h, err := s.files.acquire(v.info.fileName(), false)
 		if err != nil {
 			return false, err
 		}
-		defer s.files.put(h)
-		v.f = h
+		defer s.files.release(h)
+		v.file = h
 	}
-	left := p.ext.own()
-	last := int64(p.ext.off)
-	scan := newScanner(&v, last, min(left, chunk), *buf)
+	remaining := part.ext.diskBytes()
+	lastOff := int64(part.ext.off)
+	scan := newScanner(&v, lastOff, min(remaining, readBufferSize), *buf)
 	defer func() { *buf = scan.buf[:0] }()
-	for limit := last + near; left > 0 && scan.off < limit; {
+	for limit := lastOff + maxScanGap; remaining > 0 && scan.off < limit; {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
-			err = &CorruptError{Segment: v.info.No, Offset: off, Err: errShort}
+			err = &CorruptError{Segment: v.info.No, Offset: off, Err: errTruncated}
 		}
 		if err != nil {
 			return false, err
@@ -211,36 +212,37 @@ func (s *Store) walkPart(k Key, p part, epoch uint64, buf *[]byte, visit func(*r
 		if r.key != k || r.isDrop() {
 			continue
 		}
-		last, left, limit = off, left-r.size, limit+int64(r.size)
+		lastOff, remaining, limit = off, remaining-r.size, limit+int64(r.size)
 		if !visit(&r) {
 			return false, nil
 		}
 	}
-	if left == 0 {
+	if remaining == 0 {
 		return true, nil
 	}
-	if v.f == nil && v.flushed > 0 { // the extent is not in the file yet, but its segment's way there is read from the beginning
-		h, err := s.files.get(v.info.name(), false)
+	// The extent is not flushed yet, but building the chain reads the segment's file from the start.
+	if v.file == nil && v.flushed > 0 {
+		h, err := s.files.acquire(v.info.fileName(), false)
 		if err != nil {
 			return false, err
 		}
-		defer s.files.put(h)
-		v.f = h
+		defer s.files.release(h)
+		v.file = h
 	}
-	offs, err := s.chains.get(v.info.name(), epoch).after(&v, last, left/headLen, !v.head)
+	offsets, err := s.chains.get(v.info.fileName(), epoch).offsetsAfter(&v, lastOff, remaining/frameHeaderLen, !v.isHead)
 	if err != nil {
 		return false, err
 	}
-	return s.hop(k, scan, offs, left, visit)
+	return s.walkOffsets(k, scan, offsets, remaining, visit)
 }
 
-// hop visits the frames at offs until left bytes have gone by.
-func (s *Store) hop(k Key, scan *scanner, offs []uint32, left int, visit func(*record) bool) (bool, error) {
-	for _, off := range offs {
-		if left == 0 {
+// walkOffsets calls visit for the frames at the given offsets, until their sizes add up to remaining.
+func (s *Store) walkOffsets(k Key, scan *scanner, offsets []uint32, remaining int, visit func(*record) bool) (bool, error) {
+	for _, off := range offsets {
+		if remaining == 0 {
 			break
 		}
-		scan.seek(int64(off), left)
+		scan.seek(int64(off), remaining)
 		r, _, err := scan.next()
 		if err != nil {
 			return false, err
@@ -248,13 +250,13 @@ func (s *Store) hop(k Key, scan *scanner, offs []uint32, left int, visit func(*r
 		if r.key != k || r.isDrop() {
 			return false, &CorruptError{Segment: scan.seg, Offset: int64(off), Err: errFormat}
 		}
-		left -= r.size
+		remaining -= r.size
 		if !visit(&r) {
 			return false, nil
 		}
 	}
-	if left != 0 {
-		return false, &CorruptError{Segment: scan.seg, Offset: scan.off, Err: errShort}
+	if remaining != 0 {
+		return false, &CorruptError{Segment: scan.seg, Offset: scan.off, Err: errTruncated}
 	}
 	return true, nil
 }

@@ -6,26 +6,27 @@ import (
 	"testing"
 )
 
-// A Restore may take away the files of a manifest that is being synced. That is no fault of the disk: the store goes on.
-func TestRestoreBesideSync(t *testing.T) {
-	from := open(t, NewLossy(1), dir, testOpts, nil)
-	grow(t, from, 6, 60, Key{1, 1}, Key{1, 2})
-	there := viaCBOR(t, from.Manifest())
+// Restore may remove the files of a manifest that is being synced. That is not a disk failure, so the store must keep
+// working.
+func TestRestoreDuringSync(t *testing.T) {
+	peer := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	appendUntilSegment(t, peer, 6, 60, Key{1, 1}, Key{1, 2})
+	peerManifest := roundTripManifest(t, peer.Manifest())
 	for round := range 30 {
 		opts := testOpts
 		opts.Origin = "b"
-		s := open(t, NewLossy(uint64(round)), dir, opts, nil)
-		grow(t, s, 4, 50, Key{2, 1})
-		mine := s.Manifest()
-		var g sync.WaitGroup
-		g.Go(func() {
-			if err := s.Sync(mine); err != nil && !errors.Is(err, ErrStale) {
+		s := mustOpen(t, NewLossy(uint64(round)), testDir, opts, nil)
+		appendUntilSegment(t, s, 4, 50, Key{2, 1})
+		ownManifest := s.Manifest()
+		var wg sync.WaitGroup
+		wg.Go(func() {
+			if err := s.Sync(ownManifest); err != nil && !errors.Is(err, ErrStale) {
 				t.Errorf("sync beside a restore: %v", err)
 			}
 		})
-		must(t, s.Restore(there))
-		g.Wait()
-		mustBe(t, s.Sync(mine), ErrStale)
+		must(t, s.Restore(peerManifest))
+		wg.Wait()
+		assertErrorIs(t, s.Sync(ownManifest), ErrStale)
 		must(t, s.Failed())
 		must(t, s.Sync(s.Manifest()))
 	}

@@ -4,17 +4,17 @@ import (
 	"testing"
 )
 
-// TestRetentionKeepsTheStoreSmall lives through many runs, of which most are dropped some time later, some much later
-// and a few never, and half never wrote anything. What is on disk must stay near what is alive, the list of segments
-// short, and the work of compaction in proportion to what was written.
-func TestRetentionKeepsTheStoreSmall(t *testing.T) {
-	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 4 << 10}, nil)
+// TestCompactionKeepsStoreSmall simulates many runs, half of which have no output. Most are dropped soon, some much
+// later and a few never. Disk usage must stay close to the live size, the segment list must stay short, and compaction
+// work must be proportional to the bytes written.
+func TestCompactionKeepsStoreSmall(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 4 << 10}, nil)
 	const runs = 20_000
-	written, moved := int64(0), int64(0)
+	written, rewritten := int64(0), int64(0)
 	for run := uint64(1); run <= runs; run++ {
 		if run%2 == 0 {
 			for target := range uint32(3) {
-				must(t, s.Append(Key{run, target}, data(1, 60)))
+				must(t, s.Append(Key{run, target}, dataFrame(1, 60)))
 				written += 60
 			}
 		}
@@ -36,37 +36,37 @@ func TestRetentionKeepsTheStoreSmall(t *testing.T) {
 			}
 			before := s.Usage().Segments
 			must(t, s.Compact(from, to))
-			g := s.segs.find(from)
-			if moved += g.Bytes; s.Usage().Segments > before {
+			seg := s.segs.find(from)
+			if rewritten += seg.Bytes; s.Usage().Segments > before {
 				t.Fatal("more segments than before")
 			}
 		}
 		must(t, s.Release(s.Manifest()))
-		u := s.Usage()
-		if limit := 3*u.Live + 8*s.opts.SegmentBytes; u.Total > limit {
-			t.Fatalf("run %d: %+v on disk, want at most %d", run, u, limit)
+		usage := s.Usage()
+		if limit := 3*usage.Live + 8*s.opts.SegmentBytes; usage.Total > limit {
+			t.Fatalf("run %d: %+v on disk, want at most %d", run, usage, limit)
 		}
-		if limit := int(8*u.Live/s.opts.SegmentBytes) + 20; u.Segments > limit {
-			t.Fatalf("run %d: %+v, want at most %d segments", run, u, limit)
+		if limit := int(8*usage.Live/s.opts.SegmentBytes) + 20; usage.Segments > limit {
+			t.Fatalf("run %d: %+v, want at most %d segments", run, usage, limit)
 		}
 	}
-	if moved > 3*written {
-		t.Errorf("%d bytes moved for %d written", moved, written)
+	if rewritten > 3*written {
+		t.Errorf("%d bytes moved for %d written", rewritten, written)
 	}
-	t.Logf("%d bytes moved for %d written; %+v", moved, written, s.Usage())
+	t.Logf("%d bytes moved for %d written; %+v", rewritten, written, s.Usage())
 }
 
-// TestDeadSegmentsGoAtOnce: one compaction takes all that nothing lives of, unread, and of what has to be read no more than two
+// A single compaction removes all completely dead segments without reading them. No compaction reads more than two
 // segments.
-func TestDeadSegmentsGoAtOnce(t *testing.T) {
+func TestCompactSkipsReadingDeadSegments(t *testing.T) {
 	disk := NewLossy(1)
-	s := open(t, disk, dir, testOpts, nil)
-	grow(t, s, 50, 60, Key{1, 1}, Key{1, 2})
-	grow(t, s, 60, 60, Key{2, 1}, Key{2, 2})
+	s := mustOpen(t, disk, testDir, testOpts, nil)
+	appendUntilSegment(t, s, 50, 60, Key{1, 1}, Key{1, 2})
+	appendUntilSegment(t, s, 60, 60, Key{2, 1}, Key{2, 2})
 	must(t, s.DropRun(1))
 	must(t, s.Drop(Key{2, 1}))
 	for _, seg := range s.Manifest().Segments[:49] {
-		disk.Corrupt(segPath(seg), seg.Bytes-1, 1)
+		disk.Corrupt(segmentPath(seg), seg.Bytes-1, 1)
 	}
 	from, to, ok := s.HalfDead()
 	if !ok || from != 1 || to < 49 || to > 52 {
@@ -80,8 +80,8 @@ func TestDeadSegmentsGoAtOnce(t *testing.T) {
 			break
 		}
 		read := 0
-		for _, g := range s.segs {
-			if from <= g.No && g.Last <= to && s.index.live[uint32(g.No)] > 0 {
+		for _, seg := range s.segs {
+			if from <= seg.No && seg.Last <= to && s.index.liveBytes[uint32(seg.No)] > 0 {
 				read++
 			}
 		}
@@ -90,7 +90,7 @@ func TestDeadSegmentsGoAtOnce(t *testing.T) {
 		}
 		must(t, s.Compact(from, to))
 	}
-	if u := s.Usage(); u.Total > 2*u.Live+2*testOpts.SegmentBytes {
-		t.Errorf("%+v", u)
+	if usage := s.Usage(); usage.Total > 2*usage.Live+2*testOpts.SegmentBytes {
+		t.Errorf("%+v", usage)
 	}
 }

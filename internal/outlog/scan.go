@@ -5,92 +5,93 @@ import (
 	"io"
 )
 
-// chunk is how much a scanner reads at once.
-const chunk = 64 << 10
+// readBufferSize is the number of bytes that a scanner normally reads at once.
+const readBufferSize = 64 << 10
 
-// scanner gives the frames of a stretch of a segment in order, each checked. Its buffer is reused: a frame is valid
-// until the next call.
+// scanner reads and verifies the frames of a segment in order. It reuses its buffer, so a frame is valid only until the
+// next call.
 type scanner struct {
-	r    io.ReaderAt
-	seg  uint64
-	off  int64 // of the next frame
-	end  int64
-	want int // bytes of the next read; chunk after it
-	buf  []byte
-	lo   int // buf[lo:] are the bytes at off
+	r        io.ReaderAt
+	seg      uint64
+	off      int64 // file offset of the next frame
+	end      int64
+	readSize int // size of the next read; later reads use readBufferSize
+	buf      []byte
+	bufStart int // buf[bufStart:] holds the bytes at off
 }
 
-func newScanner(v *view, from int64, first int, buf []byte) *scanner {
-	return &scanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, want: first, buf: buf[:0]}
+func newScanner(v *segmentView, from int64, firstReadSize int, buf []byte) *scanner {
+	return &scanner{r: v, seg: v.info.No, off: from, end: v.info.Bytes, readSize: firstReadSize, buf: buf[:0]}
 }
 
-// next gives the next frame and its offset; io.EOF at the end, a *CorruptError where the bytes are wrong.
+// next returns the next frame and its offset. It returns io.EOF at the end of the segment, and a *CorruptError for
+// invalid bytes.
 func (s *scanner) next() (record, int64, error) {
-	at := s.off
-	if at == s.end {
-		return record{}, at, io.EOF
+	off := s.off
+	if off == s.end {
+		return record{}, off, io.EOF
 	}
-	if err := s.fill(headLen); err != nil {
-		return record{}, at, s.bad(at, err)
+	if err := s.fill(frameHeaderLen); err != nil {
+		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	n, err := recordSize(s.buf[s.lo:])
+	n, err := recordSize(s.buf[s.bufStart:])
 	if err != nil {
-		return record{}, at, s.bad(at, err)
+		return record{}, off, s.wrapCorrupt(off, err)
 	}
 	if err := s.fill(n); err != nil {
-		return record{}, at, s.bad(at, err)
+		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	r, err := decodeRecord(s.buf[s.lo : s.lo+n])
+	r, err := decodeRecord(s.buf[s.bufStart : s.bufStart+n])
 	if err != nil {
-		return record{}, at, s.bad(at, err)
+		return record{}, off, s.wrapCorrupt(off, err)
 	}
-	s.lo += n
+	s.bufStart += n
 	s.off += int64(n)
-	return r, at, nil
+	return r, off, nil
 }
 
-// seek goes to the frame at off; want is how much to read at once.
-func (s *scanner) seek(off int64, want int) {
-	s.off, s.want = off, min(want, chunk)
-	s.buf, s.lo = s.buf[:0], 0
+// seek moves to the frame at off. readSize is the number of bytes to request in the next read.
+func (s *scanner) seek(off int64, readSize int) {
+	s.off, s.readSize = off, min(readSize, readBufferSize)
+	s.buf, s.bufStart = s.buf[:0], 0
 }
 
-// raw gives the bytes of the frame that next gave last.
-func (s *scanner) raw(r *record) []byte { return s.buf[s.lo-r.size : s.lo] }
+// rawBytes returns the on-disk bytes of r, which must be the frame that next returned last.
+func (s *scanner) rawBytes(r *record) []byte { return s.buf[s.bufStart-r.size : s.bufStart] }
 
-func (s *scanner) bad(at int64, err error) error {
-	if errors.Is(err, errShort) || errors.Is(err, errSum) || errors.Is(err, errFormat) {
-		return &CorruptError{Segment: s.seg, Offset: at, Err: err}
+func (s *scanner) wrapCorrupt(off int64, err error) error {
+	if errors.Is(err, errTruncated) || errors.Is(err, errChecksum) || errors.Is(err, errFormat) {
+		return &CorruptError{Segment: s.seg, Offset: off, Err: err}
 	}
 	return err
 }
 
-// fill makes the n bytes at off available.
+// fill ensures that the buffer holds the n bytes at s.off.
 func (s *scanner) fill(n int) error {
-	have := len(s.buf) - s.lo
-	if have >= n {
+	buffered := len(s.buf) - s.bufStart
+	if buffered >= n {
 		return nil
 	}
 	if s.end-s.off < int64(n) {
-		return errShort
+		return errTruncated
 	}
-	want := int(min(int64(max(n, s.want)), s.end-s.off))
-	s.want = chunk
+	want := int(min(int64(max(n, s.readSize)), s.end-s.off))
+	s.readSize = readBufferSize
 	if cap(s.buf) < want {
-		grown := make([]byte, have, max(want, chunk))
-		copy(grown, s.buf[s.lo:])
+		grown := make([]byte, buffered, max(want, readBufferSize))
+		copy(grown, s.buf[s.bufStart:])
 		s.buf = grown
 	} else {
-		copy(s.buf[:have], s.buf[s.lo:])
+		copy(s.buf[:buffered], s.buf[s.bufStart:])
 	}
-	s.lo, s.buf = 0, s.buf[:want]
-	got, err := s.r.ReadAt(s.buf[have:], s.off+int64(have))
-	if got == want-have {
+	s.bufStart, s.buf = 0, s.buf[:want]
+	got, err := s.r.ReadAt(s.buf[buffered:], s.off+int64(buffered))
+	if got == want-buffered {
 		return nil
 	}
-	s.buf = s.buf[:have]
+	s.buf = s.buf[:buffered]
 	if errors.Is(err, io.EOF) {
-		return errShort
+		return errTruncated
 	}
 	return err
 }

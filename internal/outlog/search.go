@@ -10,110 +10,120 @@ import (
 )
 
 const (
-	// longLine is how many bytes of a line are put together from several frames. A longer one is searched in parts, which share overlap bytes.
-	longLine = 64 << 10
-	overlap  = 1 << 10
-	// pinned is how many files a search keeps open ahead, so that a compaction or a snapshot can't take them away.
-	pinned = 512
-	// pauseEvery is after how many bytes a search lets others have the processor.
-	pauseEvery = 256 << 10
+	// maxLineLen is the maximum length of a line that is assembled from several frames. A longer line is searched in
+	// parts, which overlap by lineOverlap bytes.
+	maxLineLen  = 64 << 10
+	lineOverlap = 1 << 10
+	// maxPinnedFiles is how many segment files a search opens in advance, so that a compaction or a snapshot cannot
+	// delete them before they are read.
+	maxPinnedFiles = 512
+	// bytesPerYield is how many bytes a search scans before it yields the processor.
+	bytesPerYield = 256 << 10
 )
 
-// Lines decides which lines a search finds.
+// Lines decides which lines a search matches.
 type Lines interface {
-	// May reports whether any of some whole lines may match. Only then is each of them looked at.
+	// May reports whether a block of complete lines may contain a match. Match is called for the individual lines only
+	// if May returns true.
 	May(lines []byte) bool
 	Match(line []byte) bool
 }
 
-// Line is a line that was found. Its text has no line feed, and is valid during the call only.
+// Line is a search result. Text has no line feed and is valid only during the call to Query.Found.
 type Line struct {
 	Key      Key
-	AtMillis uint64 // of the frame in which it begins
+	AtMillis uint64 // time of the frame in which the line starts
 	Segment  uint64
-	Place    int64 // in the segment: later lines have higher ones
+	Place    int64 // position in the segment; later lines have higher values
 	Text     []byte
 }
 
-// Query is a search in the text of all output.
+// Query describes a search through all stored output.
 type Query struct {
 	Lines Lines
-	// Segment says whether to read a segment with output of runs in the range min..max; nil reads all.
+	// Segment reports whether to read a segment that has output of runs in the range minRun..maxRun. If it is nil, all
+	// segments are read.
 	Segment func(minRun, maxRun uint64) bool
-	// Run says whether to look at a run's output; nil looks at all.
+	// Run reports whether to search the output of a run. If it is nil, all runs are searched.
 	Run func(run uint64) bool
-	// Found gets the lines of one segment, in no order.
+	// Found is called for each matching line. The lines of one segment arrive in no particular order.
 	Found func(Line)
-	// Next is called after each segment and says whether to go on.
+	// Next is called after each segment and reports whether the search should continue.
 	Next func() bool
 }
 
-// Searched says what a search has read.
+// Searched describes how much a search has read.
 type Searched struct {
 	Bytes  int64
-	Unread int // segments that could not be read to their end
+	Unread int // number of segments that could not be read completely
 }
 
-// Search finds lines in the output that is stored at the time of the call, from the newest segment to the oldest. Output that was dropped
-// is not found. It holds no lock while it reads. Errors: ErrNotHere while segments are missing, ErrStale if a Restore came between, and that of ctx.
+// Search finds matching lines in the output that is stored at the time of the call, from the newest segment to the
+// oldest. It does not find dropped output, and holds no lock while it reads.
+//
+// It returns ErrNotHere while segments are missing, ErrStale if the store is restored during the search, and ctx.Err()
+// if ctx is done.
 func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
-	f := &search{s: s, q: q, last: make(map[Key]int32), heads: make(map[Key]Line), next: make(map[Key]Line), packedSince: make(map[Key]extent)}
+	sr := &searcher{store: s, query: q, lineByKey: make(map[Key]int32), continuations: make(map[Key]Line), nextContinuations: make(map[Key]Line), packedSince: make(map[Key]extent)}
 	s.mu.Lock()
-	f.epoch, s.searches = s.epoch, append(s.searches, f)
+	sr.epoch, s.searches = s.epoch, append(s.searches, sr)
 	if s.complete {
 		for i := len(s.segs) - 1; i >= 0; i-- {
-			if g := s.segs[i]; g.data > 0 && (q.Segment == nil || q.Segment(g.minRun, g.maxRun)) {
-				f.views = append(f.views, s.viewOf(g))
+			if seg := s.segs[i]; seg.dataBytes > 0 && (q.Segment == nil || q.Segment(seg.minRun, seg.maxRun)) {
+				sr.views = append(sr.views, s.viewOf(seg))
 			}
 		}
 	}
 	s.mu.Unlock()
-	defer f.finish()
-	for i, v := range f.views {
-		f.pin(i + pinned)
-		err := f.segment(ctx, v)
+	defer sr.finish()
+	for i, v := range sr.views {
+		sr.pinFiles(i + maxPinnedFiles)
+		err := sr.searchSegment(ctx, v)
 		switch {
 		case ctx.Err() != nil:
-			return f.did, ctx.Err()
+			return sr.stats, ctx.Err()
 		case err != nil:
-			f.did.Unread++
+			sr.stats.Unread++
 		}
-		if err := f.current(); err != nil {
-			return f.did, err
+		if err := sr.checkStore(); err != nil {
+			return sr.stats, err
 		}
 		if !q.Next() {
-			return f.did, nil
+			return sr.stats, nil
 		}
 	}
-	if err := f.current(); err != nil {
-		return f.did, err
+	if err := sr.checkStore(); err != nil {
+		return sr.stats, err
 	}
-	for _, l := range f.heads { // what they go on from could not be read
-		f.look(&l)
+	// The beginnings of the remaining lines could not be read, so search their ends alone.
+	for _, line := range sr.continuations {
+		sr.searchLine(&line)
 	}
 	q.Next()
-	return f.did, nil
+	return sr.stats, nil
 }
 
-// lives reports whether a frame of k in that place is alive: all are from the first live one on. At offset 0 it says whether some lie in earlier segments.
-func (f *search) lives(k Key, seg uint64, off int64) bool {
-	s := f.s
+// isLive reports whether a frame of k at offset off of segment seg is live. All frames from the key's first live frame
+// onward are live. With off 0, it therefore reports whether k has live frames in earlier segments.
+func (sr *searcher) isLive(k Key, seg uint64, off int64) bool {
+	s := sr.store
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
 		return false
 	}
-	packed := k.Target != packTarget && s.index.packed(k.Run)
-	if packed && f.inPack {
+	packed := k.Target != packTarget && s.index.isPacked(k.Run)
+	if packed && sr.inPack {
 		return true
 	}
-	first, kept := f.packedSince[k]
-	if !packed || !kept {
+	first, packedLater := sr.packedSince[k]
+	if !packed || !packedLater {
 		e, ok := s.index.find(k)
 		if !ok {
 			return false
 		}
-		if packed { // the key goes on from its run's pack
+		// The key's output starts in the run's pack.
+		if packed {
 			e, _ = s.index.find(PackKey(k.Run))
 		}
 		first = s.index.firstExtent(&e)
@@ -121,262 +131,268 @@ func (f *search) lives(k Key, seg uint64, off int64) bool {
 	return uint64(first.seg) < seg || uint64(first.seg) == seg && int64(first.off) <= off
 }
 
-// search is a Search on its way.
-type search struct {
-	s      *Store
-	q      *Query
-	epoch  uint64
-	views  []*view
-	opened int // of views
-	did    Searched
-	// packedSince has the first extents of keys that were packed after the search began. It doesn't see their packs, so their loose
-	// frames still count. Store.mu guards it.
+// searcher holds the state of one call to Search.
+type searcher struct {
+	store       *Store
+	query       *Query
+	epoch       uint64
+	views       []*segmentView
+	pinnedViews int // number of views for which pinFiles has tried to open the file
+	stats       Searched
+	// packedSince holds the first extent of each key that was packed after the search started. The search does not see
+	// those packs, so it still treats the keys' unpacked frames as live. Store.mu guards the map.
 	packedSince map[Key]extent
 
-	packKey Key // of which pack has the parts that were read so far
-	pack    []byte
-	inPack  bool // the frames come from a pack that lives
+	packKey Key // key of the pack whose parts are being collected in packBuf
+	packBuf []byte
+	inPack  bool // the frames being searched come from a live pack
 
-	// Of the present segment. A key has a last line if one of its frames ended within one, or was not its first.
-	seg  uint64
-	last map[Key]int32 // place in list
-	list []lastLine
-	// Later segments may begin within lines that begin in earlier ones: heads are what they have of them. Those of the present segment are in next.
-	heads, next map[Key]Line
+	// These fields describe the current segment. A key has an entry in lastLines if one of its frames ended in the
+	// middle of a line or was not the key's first frame.
+	seg       uint64
+	lineByKey map[Key]int32 // position in lastLines
+	lastLines []lastLine
+	// A line can start in one segment and end in a later one. continuations holds such line endings from the later
+	// segments, which were searched first. nextContinuations collects them for the segment that is searched next.
+	continuations, nextContinuations map[Key]Line
 }
 
-// lastLine is a key's last line in the present segment as far as it is known.
+// lastLine is the part of a key's last line that has been read so far in the current segment.
 type lastLine struct {
 	Line
-	head bool // it may begin in an earlier segment
-	told bool // it is long, and was found in what came before
+	isContinuation bool // the line may start in an earlier segment
+	reported       bool // the line exceeds maxLineLen, and an earlier part already matched
 }
 
-func (f *search) current() error {
-	f.s.mu.RLock()
-	defer f.s.mu.RUnlock()
+func (sr *searcher) checkStore() error {
+	sr.store.mu.RLock()
+	defer sr.store.mu.RUnlock()
 	switch {
-	case f.s.epoch != f.epoch:
+	case sr.store.epoch != sr.epoch:
 		return ErrStale
-	case !f.s.complete:
+	case !sr.store.complete:
 		return ErrNotHere
 	}
 	return nil
 }
 
-// pin opens the files of the views before the given one.
-func (f *search) pin(before int) {
-	for ; f.opened < min(before, len(f.views)); f.opened++ {
-		v := f.views[f.opened]
-		if h, err := f.s.files.get(v.info.name(), false); err == nil { // else reading it fails
-			v.f = h
+// pinFiles opens the files of the first count views, skipping those that it has already handled.
+func (sr *searcher) pinFiles(count int) {
+	for ; sr.pinnedViews < min(count, len(sr.views)); sr.pinnedViews++ {
+		v := sr.views[sr.pinnedViews]
+		// If the file cannot be opened, searchSegment fails for this view.
+		if h, err := sr.store.files.acquire(v.info.fileName(), false); err == nil {
+			v.file = h
 		}
 	}
 }
 
-func (f *search) finish() {
-	for _, v := range f.views {
-		f.close(v)
+func (sr *searcher) finish() {
+	for _, v := range sr.views {
+		sr.releaseFile(v)
 	}
-	f.s.mu.Lock()
-	defer f.s.mu.Unlock()
-	f.s.searches = slices.DeleteFunc(f.s.searches, func(other *search) bool { return other == f })
+	sr.store.mu.Lock()
+	defer sr.store.mu.Unlock()
+	sr.store.searches = slices.DeleteFunc(sr.store.searches, func(other *searcher) bool { return other == sr })
 }
 
-func (f *search) close(v *view) {
-	if h, open := v.f.(*handle); open {
-		f.s.files.put(h)
-		v.f = nil
+func (sr *searcher) releaseFile(v *segmentView) {
+	if h, open := v.file.(*fileHandle); open {
+		sr.store.files.release(h)
+		v.file = nil
 	}
 }
 
-// segment searches one segment.
-func (f *search) segment(ctx context.Context, v *view) error {
-	defer f.close(v)
-	if v.f == nil {
+func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
+	defer sr.releaseFile(v)
+	if v.file == nil {
 		return ErrNotHere
 	}
-	f.seg = v.info.No
-	clear(f.last)
-	f.list, f.pack = f.list[:0], f.pack[:0]
-	buf := f.s.buffer()
-	defer f.s.bufs.Put(buf)
-	scan := newScanner(v, magicLen, chunk, *buf)
+	sr.seg = v.info.No
+	clear(sr.lineByKey)
+	sr.lastLines, sr.packBuf = sr.lastLines[:0], sr.packBuf[:0]
+	buf := sr.store.getBuffer()
+	defer sr.store.bufPool.Put(buf)
+	scan := newScanner(v, magicLen, readBufferSize, *buf)
 	defer func() { *buf = scan.buf[:0] }()
-	var failed error
-	for pause := int64(0); ; {
+	var scanErr error
+	for nextYield := int64(0); ; {
 		r, off, err := scan.next()
 		if err != nil {
 			if !errors.Is(err, io.EOF) {
-				failed = err
+				scanErr = err
 			}
 			break
 		}
-		if off >= pause {
+		if off >= nextYield {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
 			runtime.Gosched()
-			pause = off + pauseEvery
+			nextYield = off + bytesPerYield
 		}
 		switch {
-		case r.isDrop() || f.q.Run != nil && !f.q.Run(r.key.Run):
+		case r.isDrop() || sr.query.Run != nil && !sr.query.Run(r.key.Run):
 		case r.key.Target == packTarget:
-			failed = errors.Join(failed, f.part(&r, off))
+			scanErr = errors.Join(scanErr, sr.addPackPart(&r, off))
 		default:
-			f.frame(&r, off)
+			sr.searchFrame(&r, off)
 		}
 	}
-	f.did.Bytes += scan.off
-	f.join()
-	return failed
+	sr.stats.Bytes += scan.off
+	sr.joinContinuations()
+	return scanErr
 }
 
-// frame searches a frame's text. Its last line may go on in another frame.
-func (f *search) frame(r *record, off int64) {
+// searchFrame searches the text of a frame. The frame's last line may continue in a later frame.
+func (sr *searcher) searchFrame(r *record, off int64) {
 	text := r.Data
 	if r.Kind == Skip {
-		text = []byte{'\n'} // nobody reads two halves as one line
+		text = []byte{'\n'} // do not join the text around a gap into one line
 	}
-	p := f.partOf(r, off)
-	if p != nil && (p.head || len(p.Text) > 0) {
+	last := sr.lastLineBefore(r, off)
+	if last != nil && (last.isContinuation || len(last.Text) > 0) {
 		end := bytes.IndexByte(text, '\n')
 		if end < 0 {
-			f.extend(p, text)
+			sr.extendLine(last, text)
 			return
 		}
-		f.extend(p, text[:end])
-		f.end(p)
+		sr.extendLine(last, text[:end])
+		sr.finishLine(last)
 		text, off = text[end+1:], off+int64(end)+1
 	}
 	end := bytes.LastIndexByte(text, '\n') + 1
-	if end > 0 && f.q.Lines.May(text[:end]) {
-		f.lines(Line{Key: r.key, AtMillis: r.AtMillis, Segment: f.seg, Place: off, Text: text[:end]})
+	if end > 0 && sr.query.Lines.May(text[:end]) {
+		sr.searchLines(Line{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Place: off, Text: text[:end]})
 	}
 	if end == len(text) {
 		return
 	}
-	if p == nil {
-		p = f.add(r.key)
+	if last == nil {
+		last = sr.addLastLine(r.key)
 	}
-	p.AtMillis, p.Place = r.AtMillis, off+int64(end)
-	f.extend(p, text[end:])
+	last.AtMillis, last.Place = r.AtMillis, off+int64(end)
+	sr.extendLine(last, text[end:])
 }
 
-// partOf gives the key's last line before the frame, nil if there is none.
-func (f *search) partOf(r *record, off int64) *lastLine {
-	if i, known := f.last[r.key]; known {
-		p := &f.list[i]
-		if r.Seq == 1 { // the key was dropped, and is used again
-			p.Text, p.head, p.told = p.Text[:0], false, false
+// lastLineBefore returns the last line of r's key that precedes frame r, or nil if there is none.
+func (sr *searcher) lastLineBefore(r *record, off int64) *lastLine {
+	if i, known := sr.lineByKey[r.key]; known {
+		last := &sr.lastLines[i]
+		// The key was dropped and is being reused.
+		if r.Seq == 1 {
+			last.Text, last.isContinuation, last.reported = last.Text[:0], false, false
 		}
-		return p
+		return last
 	}
 	if r.Seq == 1 {
 		return nil
 	}
-	p := f.add(r.key)
-	p.AtMillis, p.Place, p.head = r.AtMillis, off, f.lives(r.key, f.seg, 0)
-	return p
+	last := sr.addLastLine(r.key)
+	last.AtMillis, last.Place, last.isContinuation = r.AtMillis, off, sr.isLive(r.key, sr.seg, 0)
+	return last
 }
 
-// add begins a last line, in the memory of one of an earlier segment.
-func (f *search) add(k Key) *lastLine {
-	n := len(f.list)
-	f.last[k] = int32(n)
-	if n == cap(f.list) {
-		f.list = append(f.list, lastLine{})
+// addLastLine adds an empty last line for k. It reuses memory left over from a previously searched segment.
+func (sr *searcher) addLastLine(k Key) *lastLine {
+	n := len(sr.lastLines)
+	sr.lineByKey[k] = int32(n)
+	if n == cap(sr.lastLines) {
+		sr.lastLines = append(sr.lastLines, lastLine{})
 	}
-	f.list = f.list[:n+1]
-	p := &f.list[n]
-	text := p.Text[:0]
-	if cap(text) > overlap {
+	sr.lastLines = sr.lastLines[:n+1]
+	last := &sr.lastLines[n]
+	text := last.Text[:0]
+	if cap(text) > lineOverlap {
 		text = nil
 	}
-	*p = lastLine{Line: Line{Key: k, Segment: f.seg, Text: text}}
-	return p
+	*last = lastLine{Line: Line{Key: k, Segment: sr.seg, Text: text}}
+	return last
 }
 
-// extend adds text to a line. A line that gets too long is looked at in parts.
-func (f *search) extend(p *lastLine, text []byte) {
-	for len(p.Text)+len(text) > longLine {
-		n := longLine - len(p.Text)
-		p.Text = append(p.Text, text[:n]...)
+// extendLine appends text to a line. A line that exceeds maxLineLen is searched in overlapping parts.
+func (sr *searcher) extendLine(last *lastLine, text []byte) {
+	for len(last.Text)+len(text) > maxLineLen {
+		n := maxLineLen - len(last.Text)
+		last.Text = append(last.Text, text[:n]...)
 		text = text[n:]
-		told := f.end(p)
-		p.Text, p.told = append(p.Text, p.Text[:longLine][longLine-overlap:]...), told
+		reported := sr.finishLine(last)
+		last.Text, last.reported = append(last.Text, last.Text[:maxLineLen][maxLineLen-lineOverlap:]...), reported
 	}
-	p.Text = append(p.Text, text...)
+	last.Text = append(last.Text, text...)
 }
 
-// end looks at a line that is whole, and reports whether it was found.
-func (f *search) end(p *lastLine) bool {
-	told := p.told
-	if p.head {
-		f.keep(p.Line)
-	} else if !told {
-		told = f.look(&p.Line)
+// finishLine searches a line that has ended, resets it, and reports whether it matched. If the line may start in an
+// earlier segment, it is saved for that segment instead.
+func (sr *searcher) finishLine(last *lastLine) bool {
+	reported := last.reported
+	if last.isContinuation {
+		sr.saveContinuation(last.Line)
+	} else if !reported {
+		reported = sr.searchLine(&last.Line)
 	}
-	p.Text, p.head, p.told = p.Text[:0], false, false
-	return told
+	last.Text, last.isContinuation, last.reported = last.Text[:0], false, false
+	return reported
 }
 
-// keep keeps the end of a line whose beginning is in an earlier segment.
-func (f *search) keep(l Line) {
-	l.Text = bytes.Clone(l.Text)
-	f.next[l.Key] = l
+// saveContinuation saves a copy of the end of a line that starts in an earlier segment.
+func (sr *searcher) saveContinuation(line Line) {
+	line.Text = bytes.Clone(line.Text)
+	sr.nextContinuations[line.Key] = line
 }
 
-// join looks at the lines with which outputs end in the present segment, together with what later segments have of them.
-func (f *search) join() {
-	for k, head := range f.heads {
-		i, here := f.last[k]
-		if here && len(f.list[i].Text) > 0 {
-			here = f.lives(k, f.seg, f.list[i].Place) // dropped output isn't the beginning of a later line
+// joinContinuations searches the last line of each key in the current segment, joined with its continuation from later
+// segments.
+func (sr *searcher) joinContinuations() {
+	for k, continuation := range sr.continuations {
+		i, inSegment := sr.lineByKey[k]
+		if inSegment && len(sr.lastLines[i].Text) > 0 {
+			// Dropped output must not become the beginning of a later line.
+			inSegment = sr.isLive(k, sr.seg, sr.lastLines[i].Place)
 		}
 		switch {
-		case !here && f.lives(k, f.seg, 0):
-			f.next[k] = head
-		case !here || len(f.list[i].Text)+len(head.Text) > longLine:
-			f.look(&head)
-		case len(f.list[i].Text) == 0 && !f.list[i].head:
-			f.look(&head)
+		case !inSegment && sr.isLive(k, sr.seg, 0):
+			sr.nextContinuations[k] = continuation
+		case !inSegment || len(sr.lastLines[i].Text)+len(continuation.Text) > maxLineLen:
+			sr.searchLine(&continuation)
+		case len(sr.lastLines[i].Text) == 0 && !sr.lastLines[i].isContinuation:
+			sr.searchLine(&continuation)
 		default:
-			p := &f.list[i]
-			p.Text = append(p.Text, head.Text...)
+			last := &sr.lastLines[i]
+			last.Text = append(last.Text, continuation.Text...)
 		}
 	}
-	for i := range f.list {
-		if p := &f.list[i]; len(p.Text) > 0 {
-			f.end(p)
+	for i := range sr.lastLines {
+		if last := &sr.lastLines[i]; len(last.Text) > 0 {
+			sr.finishLine(last)
 		}
 	}
-	f.heads, f.next = f.next, f.heads
-	clear(f.next)
+	sr.continuations, sr.nextContinuations = sr.nextContinuations, sr.continuations
+	clear(sr.nextContinuations)
 }
 
-// lines looks at each of some whole lines.
-func (f *search) lines(l Line) {
-	for rest := l.Text; len(rest) > 0; {
+// searchLines searches each of the complete lines in line.Text.
+func (sr *searcher) searchLines(line Line) {
+	for rest := line.Text; len(rest) > 0; {
 		end := bytes.IndexByte(rest, '\n')
-		l.Text = rest[:end]
-		if f.q.Lines.Match(l.Text) {
-			f.found(&l)
+		line.Text = rest[:end]
+		if sr.query.Lines.Match(line.Text) {
+			sr.reportIfLive(&line)
 		}
 		rest = rest[end+1:]
-		l.Place += int64(end) + 1
+		line.Place += int64(end) + 1
 	}
 }
 
-// look looks at one line, and reports whether it was found.
-func (f *search) look(l *Line) bool {
-	return f.q.Lines.May(l.Text) && f.q.Lines.Match(l.Text) && f.found(l)
+// searchLine passes line to Query.Found if it matches and is live, and reports whether it did so.
+func (sr *searcher) searchLine(line *Line) bool {
+	return sr.query.Lines.May(line.Text) && sr.query.Lines.Match(line.Text) && sr.reportIfLive(line)
 }
 
-func (f *search) found(l *Line) bool {
-	alive := f.lives(l.Key, l.Segment, l.Place)
-	if alive {
-		f.q.Found(*l)
+func (sr *searcher) reportIfLive(line *Line) bool {
+	live := sr.isLive(line.Key, line.Segment, line.Place)
+	if live {
+		sr.query.Found(*line)
 	}
-	return alive
+	return live
 }

@@ -5,107 +5,112 @@ import (
 	"slices"
 )
 
-// keepLoose notes where the keys of a run begin, just before its pack ends them. Store.mu must be held.
-func (f *search) keepLoose(run uint64) {
-	x := f.s.index
-	for _, target := range x.looseTargets(run) {
-		e, _ := x.find(Key{run, target})
-		f.packedSince[e.key()] = x.firstExtent(&e)
+// saveUnpackedExtents records the first extent of each key of run, just before the run's pack replaces those keys. The
+// caller must hold Store.mu.
+func (sr *searcher) saveUnpackedExtents(run uint64) {
+	idx := sr.store.index
+	for _, target := range idx.unpackedTargets(run) {
+		e, _ := idx.find(Key{run, target})
+		sr.packedSince[e.key()] = idx.firstExtent(&e)
 	}
 }
 
-// part takes a part of a pack, and searches the pack with its last one.
-func (f *search) part(r *record, off int64) error {
-	if r.Seq == 1 || r.key != f.packKey {
-		f.packKey, f.pack = r.key, f.pack[:0]
+// addPackPart collects one part of a pack. When the last part arrives, it searches the whole pack.
+func (sr *searcher) addPackPart(r *record, off int64) error {
+	if r.Seq == 1 || r.key != sr.packKey {
+		sr.packKey, sr.packBuf = r.key, sr.packBuf[:0]
 	}
 	if r.Seq != LastPart {
-		f.pack = append(f.pack, r.Data...)
+		sr.packBuf = append(sr.packBuf, r.Data...)
 		return nil
 	}
-	b, size := r.Data, f.packSize(r.key, off)
+	b, size := r.Data, sr.packSize(r.key, off)
 	if len(b) < size {
-		f.pack = append(f.pack, b...)
-		b = f.pack
+		sr.packBuf = append(sr.packBuf, b...)
+		b = sr.packBuf
 	}
-	if f.pack = f.pack[:0]; size == 0 {
+	if sr.packBuf = sr.packBuf[:0]; size == 0 {
 		return nil
 	}
-	if len(b) != size { // it begins in an earlier segment
-		f.pack = slices.Grow(f.pack, size)
-		b = f.pack[:size]
-		if err := f.s.readPack(r.key.Run, nil, b, 0); err != nil {
-			return unless(errRepacked, err)
+	// The pack starts in an earlier segment.
+	if len(b) != size {
+		sr.packBuf = slices.Grow(sr.packBuf, size)
+		b = sr.packBuf[:size]
+		if err := sr.store.readPack(r.key.Run, nil, b, 0); err != nil {
+			return ignoreErr(errPackChanged, err)
 		}
 	}
-	return unless(errNoPack, f.searchPack(r.key.Run, b, off))
+	return ignoreErr(errIncompletePack, sr.searchPack(r.key.Run, b, off))
 }
 
-// packSize gives the size of the pack whose last part is at an offset of the present segment, 0 if it is dead.
-func (f *search) packSize(k Key, off int64) int {
-	if !f.lives(k, f.seg, off) {
+// packSize returns the size of the pack whose last part is at offset off of the current segment, or 0 if the pack is
+// dead.
+func (sr *searcher) packSize(k Key, off int64) int {
+	if !sr.isLive(k, sr.seg, off) {
 		return 0
 	}
-	f.s.mu.RLock()
-	defer f.s.mu.RUnlock()
-	e, _ := f.s.entryOf(k, true)
-	return int(e.stored)
+	sr.store.mu.RLock()
+	defer sr.store.mu.RUnlock()
+	e, _ := sr.store.lookupEntry(k, true)
+	return int(e.storedBytes)
 }
 
-// searchPack looks at each text of a pack once. Only the targets whose text may match are searched, frame by frame, and those whose
-// lines are not the text's: they have skips, or go on in loose frames.
-func (f *search) searchPack(run uint64, b []byte, off int64) error {
-	at, skips, err := packTexts(b, uint64(len(b)))
-	late, lacking := f.s.LooseTargets(run)
-	if err := errors.Join(err, lacking); err != nil || !skips && len(late) == 0 && !f.q.Lines.May(b[at:]) {
+// searchPack searches the complete pack b. It prefilters each distinct text once, and then searches frame by frame only
+// the targets whose text may match. It also searches targets that have Skip frames or continue in unpacked frames,
+// because their lines differ from the lines of their text.
+func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
+	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
+	unpacked, targetsErr := sr.store.LooseTargets(run)
+	if err := errors.Join(err, targetsErr); err != nil || !hasSkips && len(unpacked) == 0 && !sr.query.Lines.May(b[textsStart:]) {
 		return err
 	}
 	p, err := parsePack(b, uint64(len(b)))
 	if err != nil {
 		return err
 	}
-	may := make([]bool, len(p.texts)-1)
-	for i := range may {
-		may[i] = f.q.Lines.May(b[p.texts[i]:p.texts[i+1]])
+	mayMatch := make([]bool, len(p.textOffsets)-1)
+	for i := range mayMatch {
+		mayMatch[i] = sr.query.Lines.May(b[p.textOffsets[i]:p.textOffsets[i+1]])
 	}
-	f.inPack = true
-	defer func() { f.inPack = false }()
-	for _, o := range p.outputs {
-		_, goesOn := slices.BinarySearch(late, o.target)
-		if may[o.text] || goesOn || skips && p.skips(o) {
-			f.output(Key{run, o.target}, p, o, off, goesOn)
+	sr.inPack = true
+	defer func() { sr.inPack = false }()
+	for _, output := range p.outputs {
+		_, hasUnpacked := slices.BinarySearch(unpacked, output.target)
+		if mayMatch[output.textID] || hasUnpacked || hasSkips && p.hasSkips(output) {
+			sr.searchPackedOutput(Key{run, output.target}, p, output, off, hasUnpacked)
 		}
 	}
 	return nil
 }
 
-// output searches a target's output in a whole pack.
-func (f *search) output(k Key, p *pack, o packed, off int64, goesOn bool) {
-	if i, known := f.last[k]; known { // from its dead frames
-		f.list[i].Text = nil
+// searchPackedOutput searches one target's output in p. p.data must hold the whole pack.
+func (sr *searcher) searchPackedOutput(k Key, p *pack, output packedOutput, off int64, hasUnpacked bool) {
+	// Discard a partial line left over from the key's dead frames.
+	if i, known := sr.lineByKey[k]; known {
+		sr.lastLines[i].Text = nil
 	}
-	line := f.add(k)
-	text := p.data[p.texts[o.text]:]
-	p.frames(o, func(fr Frame, from, to int) bool {
-		fr.Data = text[from:to]
-		f.frame(&record{Frame: fr, key: k}, off+int64(from))
+	line := sr.addLastLine(k)
+	text := p.data[p.textOffsets[output.textID]:]
+	p.forEachFrame(output, func(frame Frame, from, to int) bool {
+		frame.Data = text[from:to]
+		sr.searchFrame(&record{Frame: frame, key: k}, off+int64(from))
 		return true
 	})
-	if goesOn {
+	if hasUnpacked {
 		return
 	}
 	if len(line.Text) > 0 {
-		f.end(line)
+		sr.finishLine(line)
 	}
-	delete(f.last, k)
-	f.list = f.list[:len(f.list)-1]
+	delete(sr.lineByKey, k)
+	sr.lastLines = sr.lastLines[:len(sr.lastLines)-1]
 }
 
-// skips reports whether an output has Skip frames.
-func (p *pack) skips(o packed) (some bool) {
-	p.frames(o, func(f Frame, _, _ int) bool {
-		some = f.Kind == Skip
-		return !some
+// hasSkips reports whether output has any Skip frames.
+func (p *pack) hasSkips(output packedOutput) (found bool) {
+	p.forEachFrame(output, func(f Frame, _, _ int) bool {
+		found = f.Kind == Skip
+		return !found
 	})
-	return some
+	return found
 }

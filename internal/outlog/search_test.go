@@ -13,31 +13,31 @@ import (
 	"pgregory.net/rapid"
 )
 
-type containing string
+type substringMatcher string
 
-func (c containing) May(lines []byte) bool  { return bytes.Contains(lines, []byte(c)) }
-func (c containing) Match(line []byte) bool { return bytes.Contains(line, []byte(c)) }
+func (c substringMatcher) May(lines []byte) bool  { return bytes.Contains(lines, []byte(c)) }
+func (c substringMatcher) Match(line []byte) bool { return bytes.Contains(line, []byte(c)) }
 
-// found gives the lines that a search finds, as "run/target text".
-func found(t fataler, s *Store, q Query) (lines []string) {
+// mustSearch returns the lines that a search finds, formatted as "run/target text".
+func mustSearch(t fataler, s *Store, q Query) (lines []string) {
 	t.Helper()
 	q.Found = func(l Line) { lines = append(lines, fmt.Sprintf("%d/%d %s", l.Key.Run, l.Key.Target, l.Text)) }
 	if q.Next == nil {
 		q.Next = func() bool { return true }
 	}
-	did, err := s.Search(context.Background(), &q)
+	stats, err := s.Search(context.Background(), &q)
 	must(t, err)
-	if did.Unread > 0 {
-		t.Fatalf("%d segments were not read", did.Unread)
+	if stats.Unread > 0 {
+		t.Fatalf("%d segments were not read", stats.Unread)
 	}
 	return lines
 }
 
-// TestSearchFindsWhatIsStored holds a search to the lines of a model: outputs come in pieces that are cut anywhere and mixed with others, they are
-// dropped, and segments are compacted.
-func TestSearchFindsWhatIsStored(t *testing.T) {
+// TestSearchMatchesModel compares search results with the lines of a model. Outputs are split into chunks at arbitrary
+// positions, interleaved and dropped, and segments are compacted.
+func TestSearchMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, err := Open(NewLossy(1), dir, Options{SegmentBytes: int64(rapid.IntRange(60, 400).Draw(t, "segment"))}, nil)
+		s, err := Open(NewLossy(1), testDir, Options{SegmentBytes: int64(rapid.IntRange(60, 400).Draw(t, "segment"))}, nil)
 		must(t, err)
 		type output struct {
 			seq  uint64
@@ -75,7 +75,7 @@ func TestSearchFindsWhatIsStored(t *testing.T) {
 				must(t, s.Append(k, f))
 			}
 		}
-		text := containing(rapid.StringMatching("[ab]{1,4}").Draw(t, "query"))
+		text := substringMatcher(rapid.StringMatching("[ab]{1,4}").Draw(t, "query"))
 		var want []string
 		for k, o := range outputs {
 			for line := range strings.SplitSeq(o.text, "\n") {
@@ -84,7 +84,7 @@ func TestSearchFindsWhatIsStored(t *testing.T) {
 				}
 			}
 		}
-		got := found(t, s, Query{Lines: text})
+		got := mustSearch(t, s, Query{Lines: text})
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
@@ -93,41 +93,41 @@ func TestSearchFindsWhatIsStored(t *testing.T) {
 	})
 }
 
-// TestSearchOfLongLines: a line of megabytes is found, once where what is sought is in one place.
-func TestSearchOfLongLines(t *testing.T) {
-	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 1 << 20}, nil)
+// A line of several megabytes that contains one match is reported exactly once.
+func TestSearchFindsLongLineOnce(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 1 << 20}, nil)
 	k := Key{Run: 1}
 	line := strings.Repeat("x", 3<<20)
-	at := longLine - 3 // across two parts
+	at := maxLineLen - 3 // the match spans two parts of the line
 	line = line[:at] + "needle" + line[at:]
 	for i := 0; i*1000 < len(line); i++ {
 		must(t, s.Append(k, Frame{Kind: Data, Seq: uint64(i + 1), Data: []byte(line[i*1000 : min(i*1000+1000, len(line))])}))
 	}
-	if got := found(t, s, Query{Lines: containing("needle")}); len(got) != 1 || len(got[0]) > longLine+overlap {
+	if got := mustSearch(t, s, Query{Lines: substringMatcher("needle")}); len(got) != 1 || len(got[0]) > maxLineLen+lineOverlap {
 		t.Errorf("%d lines", len(got))
 	}
 }
 
-// TestSearchGoesBack: the newest segment comes first, and a search ends when it is told.
-func TestSearchGoesBack(t *testing.T) {
-	s := open(t, NewLossy(1), dir, Options{SegmentBytes: 100}, nil)
+// A search starts at the newest segment and stops when Query.Next returns false.
+func TestSearchStartsAtNewestSegment(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 100}, nil)
 	for run := range uint64(20) {
 		must(t, s.Append(Key{Run: run + 1}, Frame{Kind: Data, Seq: 1, Data: fmt.Appendf(nil, "line of %d, %s\n", run+1, strings.Repeat("-", 60))}))
 	}
 	segments := 0
-	got := found(t, s, Query{Lines: containing("line"), Next: func() bool { segments++; return segments < 3 }})
+	got := mustSearch(t, s, Query{Lines: substringMatcher("line"), Next: func() bool { segments++; return segments < 3 }})
 	if len(got) != 3 || !strings.HasPrefix(got[0], "20/0") || !strings.HasPrefix(got[2], "18/0") {
 		t.Errorf("%q", got)
 	}
-	got = found(t, s, Query{Lines: containing("line"), Run: func(run uint64) bool { return run == 7 }, Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to }})
+	got = mustSearch(t, s, Query{Lines: substringMatcher("line"), Run: func(run uint64) bool { return run == 7 }, Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to }})
 	if len(got) != 1 {
 		t.Errorf("%q", got)
 	}
 }
 
-// TestSearchWhileSegmentsGo: a compaction whose snapshot deletes the files takes nothing from a search, and a Restore ends it.
-func TestSearchWhileSegmentsGo(t *testing.T) {
-	s := open(t, OS(), t.TempDir(), Options{SegmentBytes: 200}, nil)
+// A search loses no results when a compaction and a snapshot delete its files. A Restore ends the search.
+func TestSearchDuringCompactionAndRestore(t *testing.T) {
+	s := mustOpen(t, OS(), t.TempDir(), Options{SegmentBytes: 200}, nil)
 	for run := range uint64(40) {
 		must(t, s.Append(Key{Run: run + 1}, Frame{Kind: Data, Seq: 1, Data: fmt.Appendf(nil, "line of %d\n", run+1)}))
 	}
@@ -136,7 +136,7 @@ func TestSearchWhileSegmentsGo(t *testing.T) {
 	}
 	first := s.Manifest()
 	compacted := false
-	got := found(t, s, Query{Lines: containing("line"), Next: func() bool {
+	got := mustSearch(t, s, Query{Lines: substringMatcher("line"), Next: func() bool {
 		if !compacted {
 			compacted = true
 			must(t, s.Compact(1, first.Segments[len(first.Segments)-1].No))
@@ -151,24 +151,24 @@ func TestSearchWhileSegmentsGo(t *testing.T) {
 	}
 	m := s.Manifest()
 	must(t, s.Sync(m))
-	q := Query{Lines: containing("line"), Found: func(Line) {}, Next: func() bool { must(t, s.Restore(m)); return true }}
+	q := Query{Lines: substringMatcher("line"), Found: func(Line) {}, Next: func() bool { must(t, s.Restore(m)); return true }}
 	if _, err := s.Search(t.Context(), &q); !errors.Is(err, ErrStale) {
 		t.Errorf("after a Restore: %v", err)
 	}
-	over, cancel := context.WithCancel(t.Context())
+	canceledCtx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := s.Search(over, &q); !errors.Is(err, context.Canceled) {
+	if _, err := s.Search(canceledCtx, &q); !errors.Is(err, context.Canceled) {
 		t.Errorf("after its end: %v", err)
 	}
 }
 
-// BenchmarkSearch looks for a text that is nowhere.
+// BenchmarkSearch searches for a string that does not occur.
 func BenchmarkSearch(b *testing.B) {
 	line := []byte("2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, took 5.21s\n")
-	for _, size := range sizes {
+	for _, size := range benchFrameSizes {
 		for _, keys := range []uint64{1, 1000} {
 			b.Run(fmt.Sprintf("%dB/%dkeys", size, keys), func(b *testing.B) {
-				s := open(b, OS(), b.TempDir(), Options{}, nil)
+				s := mustOpen(b, OS(), b.TempDir(), Options{}, nil)
 				text := bytes.Repeat(line, size/len(line)+2)
 				if size < len(line) {
 					text = append(bytes.Clone(line[:size-1]), '\n')
@@ -182,7 +182,7 @@ func BenchmarkSearch(b *testing.B) {
 				b.SetBytes(256 << 20)
 				b.ReportAllocs()
 				for b.Loop() {
-					if got := found(b, s, Query{Lines: containing("disk full")}); len(got) > 0 {
+					if got := mustSearch(b, s, Query{Lines: substringMatcher("disk full")}); len(got) > 0 {
 						b.Fatal(got)
 					}
 				}

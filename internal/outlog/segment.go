@@ -6,37 +6,37 @@ import (
 	"sort"
 )
 
-// segment is one segment as the store holds it. Guarded by Store.mu.
+// segment is the store's in-memory state for one segment. Store.mu guards it.
 type segment struct {
 	SegmentInfo
-	stats
-	flushed int64 // bytes that are in the file; the rest is the store's tail (head only)
-	synced  bool  // sealed, and the file and its index file are durable
-	bad     error // what kept compaction from reading it
+	segmentStats
+	flushed    int64 // bytes written to the file; the rest of the head is in Store.tail
+	synced     bool  // the segment is sealed, and its file and index file are durable
+	compactErr error // error that prevented compaction from reading the segment
 }
 
-func (g *segment) missing() bool { return g.SegmentInfo.missing() }
+func (seg *segment) isMissing() bool { return seg.SegmentInfo.isMissing() }
 
-// view is a segment's content at one moment, readable without a lock.
-type view struct {
+// segmentView is the contents of a segment at one point in time. It can be read without a lock.
+type segmentView struct {
 	info    SegmentInfo
 	flushed int64
-	tail    []byte // the bytes from flushed on
-	head    bool   // more may come
-	f       io.ReaderAt
+	tail    []byte // unflushed bytes, starting at offset flushed
+	isHead  bool   // the segment may still grow
+	file    io.ReaderAt
 }
 
-// ReadAt reads as from a file of info.Bytes bytes.
-func (v *view) ReadAt(p []byte, off int64) (int, error) {
+// ReadAt reads the view as if it were a file of info.Bytes bytes.
+func (v *segmentView) ReadAt(p []byte, off int64) (int, error) {
 	want := len(p)
-	if left := max(v.info.Bytes-off, 0); int64(want) > left {
-		p = p[:left]
+	if remaining := max(v.info.Bytes-off, 0); int64(want) > remaining {
+		p = p[:remaining]
 	}
 	n := 0
 	if off < v.flushed {
-		k, err := v.f.ReadAt(p[:min(int64(len(p)), v.flushed-off)], off)
-		n += k
-		if off+int64(k) < v.flushed && k < len(p) {
+		fromFile, err := v.file.ReadAt(p[:min(int64(len(p)), v.flushed-off)], off)
+		n += fromFile
+		if off+int64(fromFile) < v.flushed && fromFile < len(p) {
 			if err == nil {
 				err = io.ErrUnexpectedEOF
 			}
@@ -52,13 +52,13 @@ func (v *view) ReadAt(p []byte, off int64) (int, error) {
 	return n, nil
 }
 
-// segments is a store's list, ascending; the last is the head.
-type segments []*segment
+// segmentList is a store's segments in ascending order. The last one is the head.
+type segmentList []*segment
 
-func (l segments) head() *segment { return l[len(l)-1] }
+func (l segmentList) head() *segment { return l[len(l)-1] }
 
-// find gives the segment that begins with number no.
-func (l segments) find(no uint64) *segment {
+// find returns the segment whose first number is no, or nil.
+func (l segmentList) find(no uint64) *segment {
 	i := sort.Search(len(l), func(i int) bool { return l[i].No >= no })
 	if i == len(l) || l[i].No != no {
 		return nil
@@ -66,17 +66,17 @@ func (l segments) find(no uint64) *segment {
 	return l[i]
 }
 
-func (l segments) same(i SegmentInfo) *segment {
-	if g := l.find(i.No); g != nil && g.is(i) {
-		return g
+func (l segmentList) findSame(info SegmentInfo) *segment {
+	if seg := l.find(info.No); seg != nil && seg.sameAs(info) {
+		return seg
 	}
 	return nil
 }
 
-func (l segments) missing() bool { return slices.ContainsFunc(l, (*segment).missing) }
+func (l segmentList) anyMissing() bool { return slices.ContainsFunc(l, (*segment).isMissing) }
 
-// within gives the bounds of the sealed segments that lie in from..to.
-func (l segments) within(from, to uint64) (int, int) {
+// sealedRange returns the half-open range of list positions of the sealed segments that are numbered within from..to.
+func (l segmentList) sealedRange(from, to uint64) (int, int) {
 	sealed := l[:len(l)-1]
 	i := sort.Search(len(sealed), func(i int) bool { return sealed[i].No >= from })
 	j := i

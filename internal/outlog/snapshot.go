@@ -7,22 +7,25 @@ import (
 	"sort"
 )
 
-// Manifest names what the store holds now. It does no I/O and costs one small copy per segment.
+// Manifest returns a manifest of the store's current contents. It does no I/O and costs one small copy per segment.
 func (s *Store) Manifest() Manifest {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	m := Manifest{Version: manifestVersion, Origin: s.opts.Origin, Dropped: s.dropped, epoch: s.epoch}
 	m.Segments = make([]SegmentInfo, len(s.segs))
-	for i, g := range s.segs {
-		m.Segments[i] = g.SegmentInfo
+	for i, seg := range s.segs {
+		m.Segments[i] = seg.SegmentInfo
 	}
 	return m
 }
 
-// Sync makes durable all that the manifest names, one that this store's Manifest gave. A snapshot with the manifest may be
-// written only after that. It runs beside the writer. A sealed segment is read once here, checked and given its index
-// file, so that a snapshot never covers what can't be read back; that is final like an error of writing, since only a restart
-// writes it anew from the log. ErrStale means that a Restore came between.
+// Sync makes all segments listed in m durable. m must come from this store's Manifest method, and a snapshot that
+// contains m may be written only after Sync succeeds. Sync runs concurrently with the writer. It returns ErrStale if
+// the store was restored after m was created.
+//
+// Sync reads each sealed segment once, verifies it and writes its index file, so that a snapshot never covers
+// unreadable data. A failed verification is permanent, like a write error, because only a restart rewrites the segment
+// from the Raft log.
 func (s *Store) Sync(m Manifest) error {
 	if err := s.Failed(); err != nil {
 		return err
@@ -30,16 +33,16 @@ func (s *Store) Sync(m Manifest) error {
 	s.syncMu.Lock()
 	defer s.syncMu.Unlock()
 	for n := range m.Segments {
-		if err := s.syncNext(&m, n); err != nil {
+		if err := s.syncManifestEntry(&m, n); err != nil {
 			return err
 		}
 	}
 	return s.syncDir()
 }
 
-// syncNext does one segment of a manifest, which no Restore may take away meanwhile: a file that went with one is no fault of
-// the disk.
-func (s *Store) syncNext(m *Manifest, n int) error {
+// syncManifestEntry syncs m.Segments[n]. It holds filesMu so that Restore cannot remove the file in the meantime, which
+// would be mistaken for a disk failure.
+func (s *Store) syncManifestEntry(m *Manifest, n int) error {
 	s.filesMu.Lock()
 	defer s.filesMu.Unlock()
 	s.mu.RLock()
@@ -53,10 +56,10 @@ func (s *Store) syncNext(m *Manifest, n int) error {
 
 func (s *Store) syncDir() error {
 	s.mu.Lock()
-	fresh := s.newFiles
-	s.newFiles = false
+	needsSync := s.dirDirty
+	s.dirDirty = false
 	s.mu.Unlock()
-	if !fresh {
+	if !needsSync {
 		return nil
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
@@ -67,14 +70,14 @@ func (s *Store) syncDir() error {
 
 func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	s.mu.RLock()
-	g := s.lookup(info)
-	var v *view
-	if g != nil {
-		v = s.viewOf(g)
+	seg := s.findCurrentOrRetired(info)
+	var v *segmentView
+	if seg != nil {
+		v = s.viewOf(seg)
 	}
-	done := g != nil && (g.synced || info.Unknown || info.empty() || (sealed && info.Hole == info.Bytes))
+	done := seg != nil && (seg.synced || info.Unknown || info.isEmpty() || (sealed && info.Hole == info.Bytes))
 	s.mu.RUnlock()
-	if g == nil || v.info.Bytes < info.Bytes {
+	if seg == nil || v.info.Bytes < info.Bytes {
 		return fmt.Errorf("sync segment %d: %w", info.No, ErrStale)
 	}
 	if done {
@@ -83,49 +86,49 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	if err := s.syncFile(v, info); err != nil {
 		return err
 	}
-	if !sealed || info.missing() {
+	if !sealed || info.isMissing() {
 		return nil
 	}
-	if err := s.makeIndex(info); err != nil {
+	if err := s.ensureIndexFile(info); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g.synced = true
-	s.newFiles = true // the index file is one
+	seg.synced = true
+	s.dirDirty = true // the index file is new
 	return nil
 }
 
-// lookup finds the segment of a manifest's entry among the present and the retired ones.
-func (s *Store) lookup(info SegmentInfo) *segment {
-	if g := s.segs.same(info); g != nil {
-		return g
+// findCurrentOrRetired returns the current or retired segment that matches info, or nil.
+func (s *Store) findCurrentOrRetired(info SegmentInfo) *segment {
+	if seg := s.segs.findSame(info); seg != nil {
+		return seg
 	}
-	if i := slices.IndexFunc(s.retired, func(g *segment) bool { return g.is(info) }); i >= 0 {
+	if i := slices.IndexFunc(s.retired, func(seg *segment) bool { return seg.sameAs(info) }); i >= 0 {
 		return s.retired[i]
 	}
 	return nil
 }
 
-// viewOf gives a view of g without its file.
-func (s *Store) viewOf(g *segment) *view {
-	v := &view{info: g.SegmentInfo, flushed: g.flushed}
-	if g == s.segs.head() {
-		v.head, v.tail = true, s.tail
+// viewOf returns a view of seg. The view's file is not opened.
+func (s *Store) viewOf(seg *segment) *segmentView {
+	v := &segmentView{info: seg.SegmentInfo, flushed: seg.flushed}
+	if seg == s.segs.head() {
+		v.isHead, v.tail = true, s.tail
 	}
 	return v
 }
 
-// syncFile brings the first info.Bytes bytes to the disk. Those of the tail are written here, and once more by the
-// writer, with the same content.
-func (s *Store) syncFile(v *view, info SegmentInfo) error {
-	h, err := s.files.get(info.name(), false)
+// syncFile makes the first info.Bytes bytes of a segment durable. Bytes that are still in the tail are written here,
+// and the writer later writes the same bytes again.
+func (s *Store) syncFile(v *segmentView, info SegmentInfo) error {
+	h, err := s.files.acquire(info.fileName(), false)
 	if err != nil {
 		return s.fail(fmt.Errorf("open segment %d: %w", info.No, err))
 	}
-	defer s.files.put(h)
-	if rest := info.Bytes - v.flushed; rest > 0 {
-		if _, err := h.WriteAt(v.tail[:rest], v.flushed); err != nil {
+	defer s.files.release(h)
+	if unflushed := info.Bytes - v.flushed; unflushed > 0 {
+		if _, err := h.WriteAt(v.tail[:unflushed], v.flushed); err != nil {
 			return s.fail(fmt.Errorf("write segment %d: %w", info.No, err))
 		}
 	}
@@ -135,34 +138,36 @@ func (s *Store) syncFile(v *view, info SegmentInfo) error {
 	return nil
 }
 
-// makeIndex reads a sealed segment back and writes its index file.
-func (s *Store) makeIndex(info SegmentInfo) error {
-	if _, ok := s.readIndex(info); ok {
-		return nil // kept from before a restart or Restore: checked then
+// ensureIndexFile verifies a sealed segment and writes its index file, unless a valid index file already exists.
+func (s *Store) ensureIndexFile(info SegmentInfo) error {
+	if _, ok := s.readIndexFile(info); ok {
+		return nil // the segment was verified before a restart or Restore
 	}
-	sum, err := s.readBack(&view{info: info, flushed: info.Bytes})
-	if err != nil { // only a restart repairs it: the log still has the data, and Open cuts the files to an older snapshot
+	summary, err := s.scanSegmentFile(&segmentView{info: info, flushed: info.Bytes})
+	// Only a restart repairs a failure here. Open then truncates the files to an older snapshot, and the Raft log still
+	// has the data.
+	if err != nil {
 		return s.fail(fmt.Errorf("check segment %d: %w", info.No, err))
 	}
-	return s.writeIndex(info, sum, true)
+	return s.writeIndexFile(info, summary, true)
 }
 
-// Release says that the newest durable snapshot holds this manifest: the files of segments that were retired before it
-// was made are deleted. An error leaves files behind, which Open removes.
+// Release deletes the files of the segments that were retired before m was created. The caller must ensure that the
+// newest durable snapshot contains m. Files left behind after an error are removed by the next Open.
 func (s *Store) Release(m Manifest) error {
 	s.mu.Lock()
-	var free []*segment
-	s.retired = slices.DeleteFunc(s.retired, func(g *segment) bool {
-		old := m.outdates(g.SegmentInfo)
-		if old {
-			free = append(free, g)
+	var obsolete []*segment
+	s.retired = slices.DeleteFunc(s.retired, func(seg *segment) bool {
+		isObsolete := m.supersedes(seg.SegmentInfo)
+		if isObsolete {
+			obsolete = append(obsolete, seg)
 		}
-		return old
+		return isObsolete
 	})
 	s.mu.Unlock()
 	var errs []error
-	for _, g := range free {
-		errs = append(errs, s.files.remove(g.name()), s.files.remove(g.index()))
+	for _, seg := range obsolete {
+		errs = append(errs, s.files.remove(seg.fileName()), s.files.remove(seg.indexFileName()))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("delete segments: %w", err)
@@ -170,12 +175,12 @@ func (s *Store) Release(m Manifest) error {
 	return nil
 }
 
-// outdates tells whether a segment was gone when the manifest was made: a later generation stands in its place, or
-// nothing. (A segment that came after the manifest is not: the next one may name it, whose snapshot is under way.)
-func (m Manifest) outdates(g SegmentInfo) bool {
-	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= g.No })
+// supersedes reports whether a segment was already retired when m was created, because m lists a later generation of it
+// or has dropped it. It is false for a segment created after m, which a snapshot in progress may still list.
+func (m Manifest) supersedes(info SegmentInfo) bool {
+	i := sort.Search(len(m.Segments), func(i int) bool { return m.Segments[i].Last >= info.No })
 	if i == len(m.Segments) {
 		return false
 	}
-	return m.Segments[i].No > g.No || m.Segments[i].Gen > g.Gen
+	return m.Segments[i].No > info.No || m.Segments[i].Gen > info.Gen
 }

@@ -7,61 +7,67 @@ import (
 	"sync"
 )
 
-// Options are a Store's settings. SegmentBytes is part of what must be equal on all nodes.
+// Options configures a Store. SegmentBytes must be the same on all nodes.
 type Options struct {
-	SegmentBytes int64  // at which a segment is sealed; default 16 MiB, at most 1 GiB
-	Origin       string // this node's name, for its own manifests (see Manifest.Origin); without it none is its own
-	MaxOpenFiles int    // kept open while not in use; default 64
-	// Copies says that other nodes have the same segments. One that proves damaged is then missing, to be fetched from them;
-	// otherwise it is kept, since most of its frames can still be read.
+	// SegmentBytes is the size at which a segment is sealed. The default is 16 MiB and the maximum is 1 GiB.
+	SegmentBytes int64
+	// Origin is this node's name, by which the store recognizes its own manifests (see Manifest.Origin). If it is
+	// empty, the store treats every manifest as another node's.
+	Origin string
+	// MaxOpenFiles is the number of idle files that are kept open. The default is 64.
+	MaxOpenFiles int
+	// Copies means that other nodes have the same segments. A damaged segment is then marked as missing and fetched
+	// from them. Otherwise it is kept, because most of its frames can still be read.
 	Copies bool
 }
 
 const (
-	defaultSegment = 16 << 20
-	maxSegment     = 1 << 30
-	// flushAt is how many bytes gather in memory before they are written to the file.
-	flushAt = 64 << 10
+	defaultSegmentBytes = 16 << 20
+	maxSegmentBytes     = 1 << 30
+	// flushThreshold is how many bytes are buffered in memory before they are written to the head's file.
+	flushThreshold = 64 << 10
 )
 
 func (o Options) withDefaults() Options {
-	o.SegmentBytes = min(cmp.Or(o.SegmentBytes, defaultSegment), maxSegment)
+	o.SegmentBytes = min(cmp.Or(o.SegmentBytes, defaultSegmentBytes), maxSegmentBytes)
 	o.MaxOpenFiles = cmp.Or(o.MaxOpenFiles, 64)
 	return o
 }
 
-// Store holds frames by key. See the package comment for who may call what.
+// Store holds frames by key. See the package comment for the concurrency rules.
 type Store struct {
 	fs      FS
 	dir     string
 	opts    Options
-	files   *files
-	scratch []byte // the writer's
+	files   *fileCache
+	scratch []byte // encoding buffer, used only by the writer
 
-	// syncMu lets one Sync run at a time, supplyMu one Supply. They guard no memory; the writer never takes
-	// them. filesMu is held by Sync for each segment, and by Restore: it removes files.
+	// syncMu serializes calls to Sync, and supplyMu serializes calls to Supply and Reindex. They guard no memory, and
+	// the writer never acquires them. filesMu is held by Restore, which removes files, and by Sync for each segment.
 	syncMu, supplyMu, filesMu sync.Mutex
 
-	// mu guards what follows. Only the writer changes it, but for Supply, Sync and Release.
+	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Vouch, Sync, Release and Search change
+	// them.
 	mu       sync.RWMutex
-	segs     segments
-	tail     []byte     // the head's bytes that are not in its file; never written in place
-	retired  []*segment // no longer in segs, kept for the newest durable snapshot
+	segs     segmentList
+	tail     []byte     // unflushed bytes of the head; never overwritten in place
+	retired  []*segment // removed from segs, but kept for the newest durable snapshot
 	index    *index
-	complete bool   // no segment is missing: index tells all
-	epoch    uint64 // counts Restores
-	newFiles bool   // files were made since the directory was synced
-	dropped  uint64 // a Feed's records
-	failed   error
-	searches []*search // under way
+	complete bool   // no segment is missing, and index covers all of them
+	epoch    uint64 // incremented by each Restore
+	dirDirty bool   // files were created since the directory was last synced
+	dropped  uint64 // number of records dropped, in a Feed
+	failErr  error
+	searches []*searcher // searches in progress
 
-	bufs   sync.Pool // *[]byte, for reads
-	chains chains
-	packs  packs
+	bufPool sync.Pool // read buffers of type *[]byte
+	chains  chainCache
+	packs   packCache
 }
 
-// Append adds a frame to a key's stream. A frame whose number is not above the key's last is ignored: it is there
-// already. (That can't be told while segments are missing, nor of frames in a pack; the caller's own check must hold.)
+// Append adds a frame to the stream of k. A frame whose Seq is not greater than the key's last Seq is ignored as a
+// duplicate. Duplicates cannot be detected while segments are missing, or if the original frame is in a pack, so the
+// caller must check for them too.
 func (s *Store) Append(k Key, f Frame) error {
 	switch {
 	case f.Kind == Data && f.Skipped == 0, f.Kind == Skip && len(f.Data) == 0:
@@ -71,13 +77,13 @@ func (s *Store) Append(k Key, f Frame) error {
 	if len(f.Data) > MaxData {
 		return ErrTooLarge
 	}
-	if s.has(k, f.Seq) {
+	if s.hasFrame(k, f.Seq) {
 		return s.Failed()
 	}
-	return s.write(k, f)
+	return s.writeFrame(k, f)
 }
 
-func (s *Store) has(k Key, seq uint64) bool {
+func (s *Store) hasFrame(k Key, seq uint64) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
@@ -87,54 +93,56 @@ func (s *Store) has(k Key, seq uint64) bool {
 	return ok && seq <= e.lastSeq
 }
 
-// Drop ends the keys' output: it can't be read any more, and its bytes are dead. Keys without output cost a few bytes
-// too, for a node that lacks segments can't tell them apart. What a complete pack holds ends only by DropRun.
+// Drop deletes the output of the given keys. The output can no longer be read, and its frames are dead. A drop frame of
+// a few bytes is written even for a key without output, because a node with missing segments cannot know which keys
+// have output. Output in a complete pack can be deleted only by DropRun.
 func (s *Store) Drop(keys ...Key) error {
 	for _, k := range keys {
-		if err := s.write(k, Frame{Kind: kindDropKey}); err != nil {
+		if err := s.writeFrame(k, Frame{Kind: kindDropKey}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// DropRun ends the output of all targets of a run, at the price of one.
+// DropRun deletes the output of all targets of run with a single drop frame.
 func (s *Store) DropRun(run uint64) error {
-	return s.write(Key{Run: run}, Frame{Kind: kindDropRun})
+	return s.writeFrame(Key{Run: run}, Frame{Kind: kindDropRun})
 }
 
-// write puts a frame at the head's end.
-func (s *Store) write(k Key, f Frame) error {
+// writeFrame appends a frame to the head segment.
+func (s *Store) writeFrame(k Key, f Frame) error {
 	if err := s.Failed(); err != nil {
 		return err
 	}
 	s.scratch = appendRecord(s.scratch[:0], k, f)
-	if err := s.roll(int64(len(s.scratch))); err != nil {
+	if err := s.rollIfFull(int64(len(s.scratch))); err != nil {
 		return err
 	}
 	r := record{Frame: f, key: k, size: len(s.scratch)}
-	if s.put(&r) < flushAt {
+	if s.addToTail(&r) < flushThreshold {
 		return nil
 	}
 	return s.flush()
 }
 
-// put takes scratch, which is r, into the tail and the index, and returns the tail's length.
-func (s *Store) put(r *record) int {
+// addToTail appends s.scratch, which must be the encoding of r, to the tail and updates the index. It returns the new
+// length of the tail.
+func (s *Store) addToTail(r *record) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g := s.segs.head()
-	off := g.Bytes
+	seg := s.segs.head()
+	off := seg.Bytes
 	s.tail = append(s.tail, s.scratch...)
-	g.Bytes += int64(r.size)
-	g.CRC = crc32.Update(g.CRC, castagnoli, s.scratch)
-	g.add(r)
+	seg.Bytes += int64(r.size)
+	seg.CRC = crc32.Update(seg.CRC, castagnoli, s.scratch)
+	seg.countRecord(r)
 	if !s.complete {
 		return len(s.tail)
 	}
 	if completesPack(r.key, r.Seq) {
-		for _, f := range s.searches {
-			f.keepLoose(r.key.Run)
+		for _, sr := range s.searches {
+			sr.saveUnpackedExtents(r.key.Run)
 		}
 	}
 	switch r.Kind {
@@ -143,13 +151,13 @@ func (s *Store) put(r *record) int {
 	case kindDropRun:
 		s.index.dropRun(r.key.Run)
 	default:
-		s.index.add(r, uint32(g.No), off)
+		s.index.addRecord(r, uint32(seg.No), off)
 	}
 	return len(s.tail)
 }
 
-// roll begins a new segment if the head has no room for n more bytes.
-func (s *Store) roll(n int64) error {
+// rollIfFull starts a new segment if n more bytes do not fit in the head.
+func (s *Store) rollIfFull(n int64) error {
 	s.mu.RLock()
 	head := s.segs.head().SegmentInfo
 	s.mu.RUnlock()
@@ -159,119 +167,120 @@ func (s *Store) roll(n int64) error {
 	if err := s.flush(); err != nil {
 		return err
 	}
-	return s.begin(head.No + 1)
+	return s.startSegment(head.No + 1)
 }
 
-// begin makes segment no the head.
-func (s *Store) begin(no uint64) error {
-	g := &segment{
-		SegmentInfo: SegmentInfo{No: no, Last: no, Bytes: magicLen, CRC: crc32.Checksum([]byte(segMagic), castagnoli)},
-		stats:       noStats(),
-		flushed:     magicLen,
+// startSegment creates segment number no and makes it the head.
+func (s *Store) startSegment(no uint64) error {
+	seg := &segment{
+		SegmentInfo:  SegmentInfo{No: no, Last: no, Bytes: magicLen, CRC: crc32.Checksum([]byte(segmentMagic), castagnoli)},
+		segmentStats: newSegmentStats(),
+		flushed:      magicLen,
 	}
-	h, err := s.files.get(g.name(), true)
+	h, err := s.files.acquire(seg.fileName(), true)
 	if err != nil {
 		return s.fail(fmt.Errorf("create segment %d: %w", no, err))
 	}
-	defer s.files.put(h)
-	if _, err := h.WriteAt([]byte(segMagic), 0); err != nil {
+	defer s.files.release(h)
+	if _, err := h.WriteAt([]byte(segmentMagic), 0); err != nil {
 		return s.fail(fmt.Errorf("write segment %d: %w", no, err))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.segs = append(s.segs[:len(s.segs):len(s.segs)], g)
-	s.newFiles = true
+	s.segs = append(s.segs[:len(s.segs):len(s.segs)], seg)
+	s.dirDirty = true
 	return nil
 }
 
-// flush writes the tail to the head's file. Readers go on reading the tail from memory until that is done.
+// flush writes the tail to the head's file. Readers continue to read the tail from memory until the write is complete.
 func (s *Store) flush() error {
 	s.mu.RLock()
-	g, tail, at := s.segs.head(), s.tail, s.segs.head().flushed
+	seg, tail, off := s.segs.head(), s.tail, s.segs.head().flushed
 	s.mu.RUnlock()
 	if len(tail) == 0 {
 		return nil
 	}
-	if err := s.writeAt(g.name(), tail, at); err != nil {
+	if err := s.writeAt(seg.fileName(), tail, off); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	g.flushed += int64(len(tail))
-	s.tail = make([]byte, 0, flushAt+flushAt/8)
+	seg.flushed += int64(len(tail))
+	s.tail = make([]byte, 0, flushThreshold+flushThreshold/8)
 	return nil
 }
 
 func (s *Store) writeAt(name string, p []byte, off int64) error {
-	h, err := s.files.get(name, false)
+	h, err := s.files.acquire(name, false)
 	if err != nil {
 		return s.fail(fmt.Errorf("open %s: %w", name, err))
 	}
-	defer s.files.put(h)
+	defer s.files.release(h)
 	if _, err := h.WriteAt(p, off); err != nil {
 		return s.fail(fmt.Errorf("write %s: %w", name, err))
 	}
 	return nil
 }
 
-// Failed tells whether the store has failed: nil, or an error that is ErrFailed and wraps the first cause.
+// Failed returns nil if the store has not failed. Otherwise it returns an error that wraps ErrFailed and the first
+// cause.
 func (s *Store) Failed() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.failed
+	return s.failErr
 }
 
-// fail makes err final, if it is the first, and returns what is.
+// fail marks the store as permanently failed with err, unless it has already failed. It returns the first failure.
 func (s *Store) fail(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.failed == nil {
-		s.failed = fmt.Errorf("%w: %w", ErrFailed, err)
+	if s.failErr == nil {
+		s.failErr = fmt.Errorf("%w: %w", ErrFailed, err)
 	}
-	return s.failed
+	return s.failErr
 }
 
-// Close closes the files. It writes nothing: what no snapshot covers is in the log.
+// Close closes the files. It does not flush, because the Raft log holds everything that no snapshot covers.
 func (s *Store) Close() error {
 	s.files.close()
 	return nil
 }
 
-// Usage is what a Store or Feed takes, in bytes of segment files.
+// Usage describes the disk usage of a Store or Feed. Sizes are in bytes of segment files.
 type Usage struct {
-	Live     int64 // frames that can be read
-	Dead     int64 // frames that were dropped
-	Total    int64 // all segments, with drop frames and what is missing here
-	Here     int64 // of these, what this disk has
-	Retired  int64 // files that only wait for Release
+	Live     int64 // size of the frames that can be read
+	Dead     int64 // size of the frames that were dropped
+	Total    int64 // size of all segments, including drop frames and missing segments
+	Here     int64 // the part of Total that is on this node's disk
+	Retired  int64 // size of the files that are waiting for Release to delete them
 	Segments int
-	Missing  int // segments, of those
+	Missing  int // number of segments that are missing
 	Keys     int
 }
 
-// Usage tells what the store takes. Live and Dead are zero while segments are missing.
+// Usage returns the store's disk usage. Live and Dead are zero while segments are missing.
 func (s *Store) Usage() Usage {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	u := Usage{Segments: len(s.segs)}
-	for _, g := range s.segs {
-		u.Total += g.Bytes
-		if g.missing() {
-			u.Missing++
+	usage := Usage{Segments: len(s.segs)}
+	for _, seg := range s.segs {
+		usage.Total += seg.Bytes
+		if seg.isMissing() {
+			usage.Missing++
 		} else {
-			u.Here += g.Bytes
+			usage.Here += seg.Bytes
 		}
 		if s.complete {
-			live := s.index.live[uint32(g.No)]
-			u.Live += live
-			u.Dead += g.data - live
+			live := s.index.liveBytes[uint32(seg.No)]
+			usage.Live += live
+			usage.Dead += seg.dataBytes - live
 		}
 	}
-	for _, g := range s.retired {
-		u.Retired += g.Bytes
+	for _, seg := range s.retired {
+		usage.Retired += seg.Bytes
 	}
 	if s.complete {
-		u.Keys = s.index.len()
+		usage.Keys = s.index.len()
 	}
-	return u
+	return usage
 }

@@ -16,25 +16,25 @@ import (
 	"testing"
 )
 
-func data(seq uint64, n int) Frame {
+func dataFrame(seq uint64, n int) Frame {
 	return Frame{Seq: seq, Kind: Data, AtMillis: seq * 10, Data: bytes.Repeat([]byte{byte(seq)}, n)}
 }
 
-// grow appends frames of n bytes to keys in turn until segment no is begun.
-func grow(t testing.TB, s *Store, no uint64, n int, keys ...Key) model {
+// appendUntilSegment appends frames of n bytes to the keys in turn, until segment number no has been started.
+func appendUntilSegment(t testing.TB, s *Store, no uint64, n int, keys ...Key) model {
 	t.Helper()
 	m := model{}
 	for i := 0; s.Manifest().Segments[len(s.Manifest().Segments)-1].No < no; i++ {
 		k := keys[i%len(keys)]
-		o := op{name: "append", key: k, frame: data(m.next(k), n)}
+		o := writeOp{name: "append", key: k, frame: dataFrame(m.nextSeq(k), n)}
 		m.apply(o)
 		must(t, o.apply(s))
 	}
 	return m
 }
 
-func TestRefusals(t *testing.T) {
-	s := open(t, NewLossy(1), dir, testOpts, nil)
+func TestStoreRejectsInvalidArguments(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
 	k := Key{1, 1}
 	for name, c := range map[string]struct {
 		f    Frame
@@ -50,7 +50,7 @@ func TestRefusals(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-	must(t, s.Append(k, data(1, MaxData)))
+	must(t, s.Append(k, dataFrame(1, MaxData)))
 	p := make([]byte, MaxData)
 	n, err := s.ReadAt(k, p, 0)
 	must(t, err)
@@ -65,10 +65,10 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestFramesStopsWhenTold(t *testing.T) {
-	s := open(t, NewLossy(1), dir, testOpts, nil)
+func TestFramesStopsWhenYieldReturnsFalse(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
 	k := Key{1, 1}
-	grow(t, s, 4, 50, k)
+	appendUntilSegment(t, s, 4, 50, k)
 	var got []uint64
 	must(t, s.Frames(k, 3, func(f Frame) bool {
 		got = append(got, f.Seq)
@@ -79,39 +79,39 @@ func TestFramesStopsWhenTold(t *testing.T) {
 	}
 }
 
-// TestOpenRefusesWhatDiffers damages the files under a node's own manifest.
-func TestOpenRefusesWhatDiffers(t *testing.T) {
-	for name, harm := range map[string]func(*CrashFS, Manifest){
-		"sealed segment gone": func(l *CrashFS, m Manifest) { _ = l.Remove(segPath(m.Segments[1])) },
-		"sealed segment cut": func(l *CrashFS, m Manifest) {
-			f, _ := l.Open(segPath(m.Segments[1]), false)
+// TestOpenRejectsDamagedSegments damages the files that a node's own manifest lists.
+func TestOpenRejectsDamagedSegments(t *testing.T) {
+	for name, damage := range map[string]func(*CrashFS, Manifest){
+		"sealed segment gone": func(disk *CrashFS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[1])) },
+		"sealed segment cut": func(disk *CrashFS, m Manifest) {
+			f, _ := disk.Open(segmentPath(m.Segments[1]), false)
 			_ = f.Truncate(m.Segments[1].Bytes - 1)
 		},
-		"head gone": func(l *CrashFS, m Manifest) { _ = l.Remove(segPath(m.Segments[len(m.Segments)-1])) },
-		"head cut": func(l *CrashFS, m Manifest) {
+		"head gone": func(disk *CrashFS, m Manifest) { _ = disk.Remove(segmentPath(m.Segments[len(m.Segments)-1])) },
+		"head cut": func(disk *CrashFS, m Manifest) {
 			head := m.Segments[len(m.Segments)-1]
-			f, _ := l.Open(segPath(head), false)
+			f, _ := disk.Open(segmentPath(head), false)
 			_ = f.Truncate(head.Bytes - 1)
 		},
-		"bit flipped in the head": func(l *CrashFS, m Manifest) { l.Corrupt(segPath(m.Segments[len(m.Segments)-1]), 40, 1) },
-		"bit flipped and no index": func(l *CrashFS, m Manifest) {
-			l.Corrupt(segPath(m.Segments[0]), 40, 1)
-			_ = l.Remove(filepath.Join(dir, m.Segments[0].index()))
+		"bit flipped in the head": func(disk *CrashFS, m Manifest) { disk.Corrupt(segmentPath(m.Segments[len(m.Segments)-1]), 40, 1) },
+		"bit flipped and no index": func(disk *CrashFS, m Manifest) {
+			disk.Corrupt(segmentPath(m.Segments[0]), 40, 1)
+			_ = disk.Remove(filepath.Join(testDir, m.Segments[0].indexFileName()))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := NewLossy(1)
-			s := open(t, disk, dir, testOpts, nil)
-			grow(t, s, 4, 50, Key{1, 1}, Key{1, 2})
-			must(t, s.Append(Key{2, 1}, data(1, 100)))
+			s := mustOpen(t, disk, testDir, testOpts, nil)
+			appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
+			must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
 			m := s.Manifest()
 			must(t, s.Sync(m))
-			harm(disk, m)
-			_, err := Open(disk, dir, testOpts, &m)
-			mustBe(t, err, ErrMismatch)
+			damage(disk, m)
+			_, err := Open(disk, testDir, testOpts, &m)
+			assertErrorIs(t, err, ErrMismatch)
 			foreign := testOpts
 			foreign.Origin = "b"
-			b := open(t, disk, dir, foreign, &m)
+			b := mustOpen(t, disk, testDir, foreign, &m)
 			if len(b.Missing()) != 1 {
 				t.Errorf("of another's manifest %d segments are missing, want 1", len(b.Missing()))
 			}
@@ -119,27 +119,28 @@ func TestOpenRefusesWhatDiffers(t *testing.T) {
 	}
 }
 
-func TestDamagedIndexFileIsNotTrusted(t *testing.T) {
+func TestOpenIgnoresDamagedIndexFile(t *testing.T) {
 	disk := NewLossy(1)
-	s := open(t, disk, dir, testOpts, nil)
-	m := grow(t, s, 4, 50, Key{1, 1}, Key{1, 2})
+	s := mustOpen(t, disk, testDir, testOpts, nil)
+	m := appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
 	snap := s.Manifest()
 	must(t, s.Sync(snap))
 	for off := int64(0); ; off++ {
-		if !disk.Corrupt(filepath.Join(dir, snap.Segments[0].index()), off, 0x10) {
+		if !disk.Corrupt(filepath.Join(testDir, snap.Segments[0].indexFileName()), off, 0x10) {
 			break
 		}
-		s = open(t, disk, dir, testOpts, &snap)
-		m.check(t, s)
+		s = mustOpen(t, disk, testDir, testOpts, &snap)
+		m.assertMatches(t, s)
 	}
 }
 
-// TestBitFlips flips every byte of a sealed segment: reads give the right bytes or ErrCorrupt.
-func TestBitFlips(t *testing.T) {
+// TestReadDetectsBitFlips flips a bit in each byte of a sealed segment. Reads must return the correct bytes or
+// ErrCorrupt.
+func TestReadDetectsBitFlips(t *testing.T) {
 	disk := NewLossy(1)
-	s := open(t, disk, dir, testOpts, nil)
+	s := mustOpen(t, disk, testDir, testOpts, nil)
 	keys := []Key{{1, 1}, {1, 2}, {3, 1}}
-	m := grow(t, s, 3, 60, keys...)
+	m := appendUntilSegment(t, s, 3, 60, keys...)
 	want := make(map[Key][]byte)
 	for _, k := range keys {
 		for _, f := range m[k] {
@@ -149,7 +150,7 @@ func TestBitFlips(t *testing.T) {
 	seg := s.Manifest().Segments[0]
 	caught := 0
 	for off := range seg.Bytes {
-		disk.Corrupt(segPath(seg), off, 1<<(off%8))
+		disk.Corrupt(segmentPath(seg), off, 1<<(off%8))
 		for _, k := range keys {
 			got, err := io.ReadAll(io.NewSectionReader(keyReader{s, k}, 0, 1<<40))
 			var corrupt *CorruptError
@@ -162,21 +163,22 @@ func TestBitFlips(t *testing.T) {
 				t.Fatalf("byte %d: wrong bytes of %v", off, k)
 			}
 		}
-		disk.Corrupt(segPath(seg), off, 1<<(off%8))
+		disk.Corrupt(segmentPath(seg), off, 1<<(off%8))
 	}
 	if caught < int(seg.Bytes-magicLen) {
 		t.Errorf("%d flips caught of %d bytes", caught, seg.Bytes)
 	}
 }
 
-// TestCompactLeavesWhatIsCorrupt: where nobody else has a copy, the good frames of the segment can still be read, and it isn't proposed again.
-func TestCompactLeavesWhatIsCorrupt(t *testing.T) {
+// If no other node has a copy, compaction keeps a corrupt segment. Its intact frames stay readable, and it is not
+// proposed for compaction again.
+func TestCompactKeepsCorruptSegment(t *testing.T) {
 	disk := NewLossy(1)
-	s := open(t, disk, dir, testOpts, nil)
-	m := grow(t, s, 2, 60, Key{1, 2}, Key{1, 1}, Key{1, 3})
+	s := mustOpen(t, disk, testDir, testOpts, nil)
+	m := appendUntilSegment(t, s, 2, 60, Key{1, 2}, Key{1, 1}, Key{1, 3})
 	seg := s.Manifest().Segments[0]
 	must(t, s.Drop(Key{1, 1}, Key{1, 3}))
-	disk.Corrupt(segPath(seg), seg.Bytes-1, 1)
+	disk.Corrupt(segmentPath(seg), seg.Bytes-1, 1)
 	if _, _, ok := s.HalfDead(); !ok {
 		t.Fatal("nothing to compact")
 	}
@@ -184,7 +186,7 @@ func TestCompactLeavesWhatIsCorrupt(t *testing.T) {
 	if s.Manifest().Segments[0].Gen != 0 {
 		t.Error("compacted")
 	}
-	mustBe(t, s.Damaged(), ErrCorrupt)
+	assertErrorIs(t, s.Damaged(), ErrCorrupt)
 	if from, to, ok := s.HalfDead(); ok {
 		t.Errorf("proposed again: %d to %d", from, to)
 	}
@@ -196,27 +198,27 @@ func TestCompactLeavesWhatIsCorrupt(t *testing.T) {
 	}
 }
 
-func TestSyncRefusesWhatCannotBeReadBack(t *testing.T) {
+func TestSyncRejectsCorruptSegment(t *testing.T) {
 	disk := NewLossy(1)
-	s := open(t, disk, dir, testOpts, nil)
-	grow(t, s, 3, 60, Key{1, 1})
+	s := mustOpen(t, disk, testDir, testOpts, nil)
+	appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	m := s.Manifest()
-	disk.Corrupt(segPath(m.Segments[0]), 100, 1)
-	mustBe(t, s.Sync(m), ErrCorrupt)
-	mustBe(t, s.Append(Key{1, 1}, data(100, 10)), ErrFailed) // a restart repairs it
+	disk.Corrupt(segmentPath(m.Segments[0]), 100, 1)
+	assertErrorIs(t, s.Sync(m), ErrCorrupt)
+	assertErrorIs(t, s.Append(Key{1, 1}, dataFrame(100, 10)), ErrFailed) // only a restart repairs the store
 }
 
-func TestFailuresLatch(t *testing.T) {
+func TestWriteFailuresArePermanent(t *testing.T) {
 	for _, cause := range []error{syscall.ENOSPC, syscall.EIO} {
 		for name, c := range map[string]struct {
-			arm func(*CrashFS, error)
-			do  func(*Store) error
+			injectFault func(*CrashFS, error)
+			run         func(*Store) error
 		}{
 			"write": {
-				func(l *CrashFS, err error) { l.FailWrites(err, 3) },
+				func(disk *CrashFS, err error) { disk.FailWrites(err, 3) },
 				func(s *Store) error {
 					for i := uint64(1); i < 1000; i++ {
-						if err := s.Append(Key{7, 0}, data(i, 50)); err != nil {
+						if err := s.Append(Key{7, 0}, dataFrame(i, 50)); err != nil {
 							return err
 						}
 					}
@@ -224,57 +226,57 @@ func TestFailuresLatch(t *testing.T) {
 				},
 			},
 			"write in sync": {
-				func(l *CrashFS, err error) { l.FailWrites(err, 0) },
+				func(disk *CrashFS, err error) { disk.FailWrites(err, 0) },
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"sync": {
-				func(l *CrashFS, err error) { l.FailSyncs(err, 0) },
+				func(disk *CrashFS, err error) { disk.FailSyncs(err, 0) },
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"sync of the directory": {
-				func(l *CrashFS, err error) { l.FailSyncs(err, 5) }, // three segments, two index files
+				func(disk *CrashFS, err error) { disk.FailSyncs(err, 5) }, // three segments, two index files
 				func(s *Store) error { return s.Sync(s.Manifest()) },
 			},
 			"compact": {
-				func(l *CrashFS, err error) { l.FailWrites(err, 0) },
+				func(disk *CrashFS, err error) { disk.FailWrites(err, 0) },
 				func(s *Store) error { return s.Compact(1, 2) },
 			},
 		} {
 			t.Run(fmt.Sprintf("%s %v", name, cause), func(t *testing.T) {
 				disk := NewLossy(3)
-				s := open(t, disk, dir, testOpts, nil)
-				m := grow(t, s, 3, 50, Key{1, 1}, Key{1, 2})
-				must(t, s.Append(Key{2, 1}, data(1, 100)))
-				c.arm(disk, cause)
-				err := c.do(s)
-				mustBe(t, err, ErrFailed)
-				mustBe(t, err, cause)
+				s := mustOpen(t, disk, testDir, testOpts, nil)
+				m := appendUntilSegment(t, s, 3, 50, Key{1, 1}, Key{1, 2})
+				must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
+				c.injectFault(disk, cause)
+				err := c.run(s)
+				assertErrorIs(t, err, ErrFailed)
+				assertErrorIs(t, err, cause)
 				disk.FailWrites(nil, 0)
 				disk.FailSyncs(nil, 0)
-				mustBe(t, s.Append(Key{9, 1}, data(1, 1)), ErrFailed)
-				mustBe(t, s.Drop(Key{1, 1}), ErrFailed)
-				mustBe(t, s.DropRun(1), ErrFailed)
-				mustBe(t, s.Compact(1, 9), ErrFailed)
-				mustBe(t, s.Sync(s.Manifest()), ErrFailed)
-				mustBe(t, s.Restore(s.Manifest()), ErrFailed)
-				mustBe(t, s.Failed(), cause)
-				checkKey(t, s, Key{1, 2}, m[Key{1, 2}])
+				assertErrorIs(t, s.Append(Key{9, 1}, dataFrame(1, 1)), ErrFailed)
+				assertErrorIs(t, s.Drop(Key{1, 1}), ErrFailed)
+				assertErrorIs(t, s.DropRun(1), ErrFailed)
+				assertErrorIs(t, s.Compact(1, 9), ErrFailed)
+				assertErrorIs(t, s.Sync(s.Manifest()), ErrFailed)
+				assertErrorIs(t, s.Restore(s.Manifest()), ErrFailed)
+				assertErrorIs(t, s.Failed(), cause)
+				assertKeyOutput(t, s, Key{1, 2}, m[Key{1, 2}])
 			})
 		}
 	}
 }
 
-// TestFilesLiveUntilReleased: a snapshot's segments stay until a newer one is durable, then go.
-func TestFilesLiveUntilReleased(t *testing.T) {
+// The segment files of a snapshot are deleted only after a newer snapshot is durable.
+func TestRetiredFilesRemainUntilRelease(t *testing.T) {
 	root := t.TempDir()
-	s := open(t, OS(), root, testOpts, nil)
-	m := grow(t, s, 4, 60, Key{1, 1}, Key{1, 2})
+	s := mustOpen(t, OS(), root, testOpts, nil)
+	m := appendUntilSegment(t, s, 4, 60, Key{1, 1}, Key{1, 2})
 	old := s.Manifest()
 	must(t, s.Sync(old))
 	must(t, s.Drop(Key{1, 1}))
 	must(t, s.Compact(1, 3))
 	must(t, s.Release(old))
-	open(t, OS(), copyDir(t, root), testOpts, &old)
+	mustOpen(t, OS(), copyDir(t, root), testOpts, &old)
 
 	fresh := s.Manifest()
 	must(t, s.Sync(fresh))
@@ -293,7 +295,7 @@ func TestFilesLiveUntilReleased(t *testing.T) {
 		t.Errorf("files %v, want %v", names, want)
 	}
 	delete(m, Key{1, 1})
-	m.check(t, open(t, OS(), copyDir(t, root), testOpts, &fresh))
+	m.assertMatches(t, mustOpen(t, OS(), copyDir(t, root), testOpts, &fresh))
 }
 
 func copyDir(t testing.TB, from string) string {
@@ -303,11 +305,11 @@ func copyDir(t testing.TB, from string) string {
 	return to
 }
 
-func TestOpenLeavesOtherFilesAlone(t *testing.T) {
+func TestOpenKeepsUnrelatedFiles(t *testing.T) {
 	root := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(root, "notes"), []byte("x"), 0o600))
 	must(t, os.WriteFile(filepath.Join(root, "0000000099.0000.seg"), []byte("x"), 0o600))
-	open(t, OS(), root, testOpts, nil)
+	mustOpen(t, OS(), root, testOpts, nil)
 	if _, err := os.Stat(filepath.Join(root, "notes")); err != nil {
 		t.Error(err)
 	}
@@ -316,20 +318,21 @@ func TestOpenLeavesOtherFilesAlone(t *testing.T) {
 	}
 }
 
-// TestSameCallsSameFiles runs one sequence on two disks, with snapshots on one of them, and compares the bytes.
-func TestSameCallsSameFiles(t *testing.T) {
+// TestSegmentFilesAreDeterministic makes the same calls on two stores, takes snapshots on only one of them, and
+// compares their files.
+func TestSegmentFilesAreDeterministic(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
-	sums := func(dir string, snapshots bool) map[string]string {
-		s := open(t, OS(), dir, testOpts, nil)
-		r := rand.New(rand.NewPCG(1, 2))
+	runAndDigest := func(dir string, snapshots bool) map[string]string {
+		s := mustOpen(t, OS(), dir, testOpts, nil)
+		rng := rand.New(rand.NewPCG(1, 2))
 		seqs := make(map[Key]uint64)
 		for i := range 2000 {
-			k := Key{r.Uint64N(20), r.Uint32N(5)}
-			switch d := r.IntN(100); {
-			case d < 90:
+			k := Key{rng.Uint64N(20), rng.Uint32N(5)}
+			switch roll := rng.IntN(100); {
+			case roll < 90:
 				seqs[k]++
-				must(t, s.Append(k, data(seqs[k], r.IntN(200))))
-			case d < 95:
+				must(t, s.Append(k, dataFrame(seqs[k], rng.IntN(200))))
+			case roll < 95:
 				must(t, s.DropRun(k.Run))
 			default:
 				if from, to, ok := s.HalfDead(); ok {
@@ -342,18 +345,18 @@ func TestSameCallsSameFiles(t *testing.T) {
 				must(t, s.Release(m))
 			}
 		}
-		return fileSums(t, s)
+		return segmentDigests(t, s)
 	}
-	x, y := sums(a, false), sums(b, true)
+	x, y := runAndDigest(a, false), runAndDigest(b, true)
 	if len(x) < 10 || !maps.Equal(x, y) {
 		t.Errorf("files differ: %v, %v", x, y)
 	}
 }
 
-func TestFewFilesStayOpen(t *testing.T) {
-	s := open(t, OS(), t.TempDir(), Options{SegmentBytes: 600, MaxOpenFiles: 5}, nil)
-	m := grow(t, s, 200, 60, Key{1, 1}, Key{1, 2})
-	m.check(t, s)
+func TestStoreLimitsOpenFiles(t *testing.T) {
+	s := mustOpen(t, OS(), t.TempDir(), Options{SegmentBytes: 600, MaxOpenFiles: 5}, nil)
+	m := appendUntilSegment(t, s, 200, 60, Key{1, 1}, Key{1, 2})
+	m.assertMatches(t, s)
 	s.files.mu.Lock()
 	defer s.files.mu.Unlock()
 	if n := len(s.files.open); n > 5 {
@@ -361,9 +364,9 @@ func TestFewFilesStayOpen(t *testing.T) {
 	}
 }
 
-// TestReadersBesideTheWriter reads all the time while the writer appends, drops, compacts and takes snapshots.
-func TestReadersBesideTheWriter(t *testing.T) {
-	s := open(t, OS(), t.TempDir(), Options{SegmentBytes: 20 << 10, Origin: "a"}, nil)
+// TestConcurrentReadersAndWriter reads continuously during appends, drops, compactions and snapshots.
+func TestConcurrentReadersAndWriter(t *testing.T) {
+	s := mustOpen(t, OS(), t.TempDir(), Options{SegmentBytes: 20 << 10, Origin: "a"}, nil)
 	const keys, frames = 8, 1500
 	stop := make(chan struct{})
 	var readers sync.WaitGroup
@@ -376,8 +379,8 @@ func TestReadersBesideTheWriter(t *testing.T) {
 					return
 				default:
 				}
-				readOnce(t, s, Key{1, uint32(i % keys)}, p)
-				readOnce(t, s, Key{2, uint32(i % keys)}, p)
+				assertStampedReads(t, s, Key{1, uint32(i % keys)}, p)
+				assertStampedReads(t, s, Key{2, uint32(i % keys)}, p)
 			}
 		})
 	}
@@ -397,8 +400,8 @@ func TestReadersBesideTheWriter(t *testing.T) {
 	})
 	for i := uint64(1); i <= frames; i++ {
 		for k := range uint32(keys) {
-			must(t, s.Append(Key{1, k}, stamped(i)))
-			must(t, s.Append(Key{2, k}, stamped((i-1)%300+1)))
+			must(t, s.Append(Key{1, k}, stampedFrame(i)))
+			must(t, s.Append(Key{2, k}, stampedFrame((i-1)%300+1)))
 		}
 		if i%300 == 0 {
 			must(t, s.DropRun(2))
@@ -420,12 +423,12 @@ func TestReadersBesideTheWriter(t *testing.T) {
 
 const stampLen = 40
 
-// stamped is a frame whose bytes tell where in the stream they stand.
-func stamped(seq uint64) Frame {
+// stampedFrame returns a frame whose data identifies its position in the stream.
+func stampedFrame(seq uint64) Frame {
 	return Frame{Seq: seq, Kind: Data, Data: fmt.Appendf(nil, "%*d\n", stampLen-1, seq)}
 }
 
-func readOnce(t *testing.T, s *Store, k Key, p []byte) {
+func assertStampedReads(t *testing.T, s *Store, k Key, p []byte) {
 	st, ok := s.Stat(k)
 	if !ok {
 		return
@@ -437,7 +440,7 @@ func readOnce(t *testing.T, s *Store, k Key, p []byte) {
 		return
 	}
 	for i := 0; i+stampLen <= n; i += stampLen {
-		want := stamped(uint64(off+int64(i))/stampLen + 1).Data
+		want := stampedFrame(uint64(off+int64(i))/stampLen + 1).Data
 		if !bytes.Equal(p[i:i+stampLen], want) {
 			t.Errorf("%v at %d: %q", k, off+int64(i), p[i:i+stampLen])
 			return
@@ -456,22 +459,22 @@ func readOnce(t *testing.T, s *Store, k Key, p []byte) {
 	}
 }
 
-// Frames that are not in the file yet, mixed finely with those of other keys: the way from one to the next is found by reading
-// the segment from its beginning, which is in the file.
-func TestFindsMixedFramesBeforeTheyAreFlushed(t *testing.T) {
-	s := open(t, NewLossy(1), dir, Options{}, nil)
+// Reading unflushed frames that are interleaved with other keys needs a frameChain. Building the chain reads the start
+// of the segment, which is already in the file.
+func TestFramesReadsUnflushedInterleavedFrames(t *testing.T) {
+	s := mustOpen(t, NewLossy(1), testDir, Options{}, nil)
 	mixed, other := Key{1, 1}, Key{2, 1}
 	seq := uint64(0)
 	fill := func(bytes int) {
 		for range bytes / 1000 {
 			seq++
-			must(t, s.Append(other, data(seq, 1000)))
+			must(t, s.Append(other, dataFrame(seq, 1000)))
 		}
 	}
-	fill(flushAt + 2000) // what follows begins behind the file's end
-	must(t, s.Append(mixed, data(1, 100)))
-	fill(near + 10_000)
-	must(t, s.Append(mixed, data(2, 100)))
+	fill(flushThreshold + 2000) // the following frames start beyond the end of the file
+	must(t, s.Append(mixed, dataFrame(1, 100)))
+	fill(maxScanGap + 10_000)
+	must(t, s.Append(mixed, dataFrame(2, 100)))
 	var got []uint64
 	must(t, s.Frames(mixed, 0, func(f Frame) bool { got = append(got, f.Seq); return true }))
 	if !slices.Equal(got, []uint64{1, 2}) {

@@ -8,52 +8,52 @@ import (
 	"math"
 )
 
-// summary is what a segment tells the index: its extents and drops in the order of their first bytes. It is had by
-// reading the whole segment, or from the segment's index file.
-type summary struct {
-	stats
-	items []item
+// segmentSummary is the data that a segment contributes to the index: its extents and drop frames, ordered by offset.
+// It is built by reading the whole segment, or loaded from the segment's index file.
+type segmentSummary struct {
+	segmentStats
+	items []summaryItem
 }
 
-// stats is what is counted of a segment's frames, dead or alive.
-type stats struct {
-	minRun, maxRun uint64 // of Data and Skip frames; minRun > maxRun when there is none
-	data           int64  // bytes of Data and Skip frames
-	drops          int64  // bytes of drop frames
+// segmentStats holds totals for all frames of a segment, both live and dead.
+type segmentStats struct {
+	minRun, maxRun uint64 // range of runs in Data and Skip frames; minRun > maxRun if there are none
+	dataBytes      int64  // total size of Data and Skip frames
+	dropBytes      int64  // total size of drop frames
 }
 
-func noStats() stats { return stats{minRun: math.MaxUint64} }
+func newSegmentStats() segmentStats { return segmentStats{minRun: math.MaxUint64} }
 
-func (s *stats) add(r *record) {
+func (s *segmentStats) countRecord(r *record) {
 	if r.isDrop() {
-		s.drops += int64(r.size)
+		s.dropBytes += int64(r.size)
 		return
 	}
-	s.data += int64(r.size)
+	s.dataBytes += int64(r.size)
 	s.minRun, s.maxRun = min(s.minRun, r.key.Run), max(s.maxRun, r.key.Run)
 }
 
-// item is an extent (Kind Data) or a drop.
-type item struct {
-	kind            Kind
-	own             uint32
-	key             Key
-	off             int64
-	first, last     uint64 // seq
-	stored, skipped uint64 // bytes
+// summaryItem describes an extent if its kind is Data, and a drop frame otherwise.
+type summaryItem struct {
+	kind                      Kind
+	diskBytes                 uint32
+	key                       Key
+	off                       int64
+	firstSeq, lastSeq         uint64
+	storedBytes, skippedBytes uint64
 }
 
-// summarize reads a segment whole. It fails with a *CorruptError if a frame is wrong, and with ErrMismatch if the
-// bytes are not those of the checksum.
-func summarize(v *view) (*summary, error) {
-	s := &summary{stats: noStats()}
-	sum := &summer{r: v}
-	if err := checkMagic(sum, v.info.No); err != nil {
+// summarize reads a whole segment and returns its summary. It returns a *CorruptError if a frame is invalid, and
+// ErrMismatch if the segment's checksum is wrong.
+func summarize(v *segmentView) (*segmentSummary, error) {
+	summary := &segmentSummary{segmentStats: newSegmentStats()}
+	crcReader := &checksumReader{r: v}
+	if err := checkMagic(crcReader, v.info.No); err != nil {
 		return nil, err
 	}
-	scan := newScanner(v, magicLen, 4*chunk, nil)
-	scan.r = sum
-	b := itemBuilder{last: make(map[Key]int32), runDrop: make(map[uint64]int32)}
+	scan := newScanner(v, magicLen, 4*readBufferSize, nil)
+	scan.r = crcReader
+	builder := itemBuilder{lastByKey: make(map[Key]int32), runDropAt: make(map[uint64]int32)}
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {
@@ -62,35 +62,36 @@ func summarize(v *view) (*summary, error) {
 		if err != nil {
 			return nil, err
 		}
-		s.add(&r)
-		b.add(&r, off)
+		summary.countRecord(&r)
+		builder.add(&r, off)
 	}
-	if sum.crc != v.info.CRC {
-		return nil, mismatch(v.info.No, errSum)
+	if crcReader.crc != v.info.CRC {
+		return nil, mismatchError(v.info.No, errChecksum)
 	}
-	s.items = b.items
-	return s, nil
+	summary.items = builder.items
+	return summary, nil
 }
 
 func checkMagic(r io.ReaderAt, seg uint64) error {
-	head := make([]byte, magicLen)
-	if _, err := r.ReadAt(head, 0); err != nil && !errors.Is(err, io.EOF) {
+	magic := make([]byte, magicLen)
+	if _, err := r.ReadAt(magic, 0); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if string(head) != segMagic {
+	if string(magic) != segmentMagic {
 		return &CorruptError{Segment: seg, Err: errFormat}
 	}
 	return nil
 }
 
-// summer sums up the bytes that are read through it, which must be from the first on and in order.
-type summer struct {
+// checksumReader computes the CRC32C of the bytes that are read through it. Reads must be sequential and start at
+// offset 0.
+type checksumReader struct {
 	r   io.ReaderAt
 	crc uint32
 	off int64
 }
 
-func (s *summer) ReadAt(p []byte, off int64) (int, error) {
+func (s *checksumReader) ReadAt(p []byte, off int64) (int, error) {
 	n, err := s.r.ReadAt(p, off)
 	if off != s.off {
 		return 0, errFormat
@@ -100,154 +101,155 @@ func (s *summer) ReadAt(p []byte, off int64) (int, error) {
 	return n, err
 }
 
-// itemBuilder joins frames to extents as the index does.
+// itemBuilder merges frames into extents by the same rule as the index.
 type itemBuilder struct {
-	items   []item
-	last    map[Key]int32    // the key's newest extent
-	runDrop map[uint64]int32 // items before this one of the run are dead
+	items     []summaryItem
+	lastByKey map[Key]int32    // position in items of each key's newest extent
+	runDropAt map[uint64]int32 // position in items before which each run's items are dead
 }
 
 func (b *itemBuilder) add(r *record, off int64) {
 	switch r.Kind {
 	case kindDropKey:
-		delete(b.last, r.key)
-		b.items = append(b.items, item{kind: r.Kind, key: r.key, off: off})
+		delete(b.lastByKey, r.key)
+		b.items = append(b.items, summaryItem{kind: r.Kind, key: r.key, off: off})
 	case kindDropRun:
-		b.runDrop[r.key.Run] = int32(len(b.items))
-		b.items = append(b.items, item{kind: r.Kind, key: r.key, off: off})
+		b.runDropAt[r.key.Run] = int32(len(b.items))
+		b.items = append(b.items, summaryItem{kind: r.Kind, key: r.key, off: off})
 	default:
 		b.addData(r, off)
 	}
 }
 
 func (b *itemBuilder) addData(r *record, off int64) {
-	if completesPack(r.key, r.Seq) { // it is an item of its own, and no extent of the run goes past it
-		b.runDrop[r.key.Run] = int32(len(b.items))
+	// The last part of a pack is a separate item, and no extent of the run extends past it.
+	if completesPack(r.key, r.Seq) {
+		b.runDropAt[r.key.Run] = int32(len(b.items))
 	}
-	n, ok := b.last[r.key]
-	if ok && len(b.runDrop) > 0 {
-		if drop, dropped := b.runDrop[r.key.Run]; dropped && n < drop {
+	n, ok := b.lastByKey[r.key]
+	if ok && len(b.runDropAt) > 0 {
+		if drop, dropped := b.runDropAt[r.key.Run]; dropped && n < drop {
 			ok = false
 		}
 	}
 	if ok {
 		it := &b.items[n]
-		if newExtent(0, 0, 0, it.off, int(it.own)).takes(0, off, r.size) {
-			it.own += uint32(r.size)
-			it.last = r.Seq
-			it.stored += uint64(len(r.Data))
-			it.skipped += r.Skipped
+		if newExtent(0, 0, 0, it.off, int(it.diskBytes)).canExtend(0, off, r.size) {
+			it.diskBytes += uint32(r.size)
+			it.lastSeq = r.Seq
+			it.storedBytes += uint64(len(r.Data))
+			it.skippedBytes += r.Skipped
 			return
 		}
 	}
-	b.last[r.key] = int32(len(b.items))
-	b.items = append(b.items, item{
-		kind: Data, key: r.key, off: off, own: uint32(r.size),
-		first: r.Seq, last: r.Seq, stored: uint64(len(r.Data)), skipped: r.Skipped,
+	b.lastByKey[r.key] = int32(len(b.items))
+	b.items = append(b.items, summaryItem{
+		kind: Data, key: r.key, off: off, diskBytes: uint32(r.size),
+		firstSeq: r.Seq, lastSeq: r.Seq, storedBytes: uint64(len(r.Data)), skippedBytes: r.Skipped,
 	})
 }
 
-// load brings a segment's items into the index. Segments must come in order.
-func (x *index) load(seg uint32, s *summary) {
-	x.live[seg] += 0
-	for i := range s.items {
-		it := &s.items[i]
+// addSummary adds the items of segment seg to the index. Segments must be added in order.
+func (idx *index) addSummary(seg uint32, summary *segmentSummary) {
+	idx.liveBytes[seg] += 0
+	for i := range summary.items {
+		it := &summary.items[i]
 		switch it.kind {
 		case kindDropKey:
-			x.drop(it.key)
+			idx.drop(it.key)
 		case kindDropRun:
-			x.dropRun(it.key.Run)
+			idx.dropRun(it.key.Run)
 		default:
-			x.endPacked(it.key, it.last)
-			e := x.open(it.key)
-			x.push(&e, newExtent(e.stored, it.first, seg, it.off, int(it.own)))
-			x.count(&e, it.last, it.stored, it.skipped)
-			x.save(&e)
+			idx.dropPackedKeys(it.key, it.lastSeq)
+			e := idx.findOrNew(it.key)
+			idx.appendExtent(&e, newExtent(e.storedBytes, it.firstSeq, seg, it.off, int(it.diskBytes)))
+			idx.updateTotals(&e, it.lastSeq, it.storedBytes, it.skippedBytes)
+			idx.save(&e)
 		}
 	}
 }
 
-// An index file: magic, then as uvarints the segment's No, Last, Gen, Bytes, CRC, its stats, the number of items and
-// the items; then the CRC32C of all that.
-const idxMagic = "spidx\x00\x01\n"
+// indexFileMagic starts an index file. It is followed by uvarints for the segment's No, Last, Gen, Bytes and CRC, its
+// stats, the number of items, and the items. The file ends with the CRC32C of all preceding bytes.
+const indexFileMagic = "spidx\x00\x01\n"
 
-func encodeSummary(i SegmentInfo, s *summary) []byte {
-	b := make([]byte, 0, 64+16*len(s.items))
-	b = append(b, idxMagic...)
-	for _, v := range []uint64{i.No, i.Last, uint64(i.Gen), uint64(i.Bytes), uint64(i.CRC),
-		s.minRun, s.maxRun, uint64(s.data), uint64(s.drops), uint64(len(s.items))} {
+func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
+	b := make([]byte, 0, 64+16*len(summary.items))
+	b = append(b, indexFileMagic...)
+	for _, v := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC),
+		summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes), uint64(len(summary.items))} {
 		b = binary.AppendUvarint(b, v)
 	}
-	off := int64(0)
-	for n := range s.items {
-		it := &s.items[n]
+	prevOff := int64(0)
+	for n := range summary.items {
+		it := &summary.items[n]
 		b = append(b, byte(it.kind))
-		for _, v := range [...]uint64{it.key.Run, uint64(it.key.Target), uint64(it.off - off)} {
+		for _, v := range [...]uint64{it.key.Run, uint64(it.key.Target), uint64(it.off - prevOff)} {
 			b = binary.AppendUvarint(b, v)
 		}
 		if it.kind == Data {
-			for _, v := range [...]uint64{uint64(it.own), it.first, it.last - it.first, it.stored, it.skipped} {
+			for _, v := range [...]uint64{uint64(it.diskBytes), it.firstSeq, it.lastSeq - it.firstSeq, it.storedBytes, it.skippedBytes} {
 				b = binary.AppendUvarint(b, v)
 			}
 		}
-		off = it.off
+		prevOff = it.off
 	}
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 }
 
-// decodeSummary reads an index file; false if it is not whole or not that of segment i as it is now.
-func decodeSummary(b []byte, i SegmentInfo) (*summary, bool) {
+// decodeSummary decodes an index file. It returns false if the file is damaged or does not match info.
+func decodeSummary(b []byte, info SegmentInfo) (*segmentSummary, bool) {
 	end := len(b) - 4
-	if end < len(idxMagic) || string(b[:len(idxMagic)]) != idxMagic ||
+	if end < len(indexFileMagic) || string(b[:len(indexFileMagic)]) != indexFileMagic ||
 		crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
 		return nil, false
 	}
-	d := decoder{b: b[len(idxMagic):end]}
-	for _, want := range []uint64{i.No, i.Last, uint64(i.Gen), uint64(i.Bytes), uint64(i.CRC)} {
-		if d.uvarint() != want || d.bad {
+	d := decoder{buf: b[len(indexFileMagic):end]}
+	for _, want := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC)} {
+		if d.uvarint() != want || d.failed {
 			return nil, false
 		}
 	}
-	s := &summary{}
-	s.minRun, s.maxRun = d.uvarint(), d.uvarint()
-	s.data, s.drops = int64(d.uvarint()), int64(d.uvarint())
-	n := d.uvarint()
-	if d.bad || n > uint64(len(d.b)) {
+	summary := &segmentSummary{}
+	summary.minRun, summary.maxRun = d.uvarint(), d.uvarint()
+	summary.dataBytes, summary.dropBytes = int64(d.uvarint()), int64(d.uvarint())
+	count := d.uvarint()
+	if d.failed || count > uint64(len(d.buf)) {
 		return nil, false
 	}
-	s.items = make([]item, n)
-	off := int64(0)
-	for n := range s.items {
-		if !d.item(&s.items[n], off, i.Bytes) {
+	summary.items = make([]summaryItem, count)
+	prevOff := int64(0)
+	for n := range summary.items {
+		if !d.decodeItem(&summary.items[n], prevOff, info.Bytes) {
 			return nil, false
 		}
-		off = s.items[n].off
+		prevOff = summary.items[n].off
 	}
-	return s, len(d.b) == 0
+	return summary, len(d.buf) == 0
 }
 
-func (d *decoder) item(it *item, after, end int64) bool {
-	if len(d.b) == 0 {
+func (d *decoder) decodeItem(it *summaryItem, prevOff, segmentBytes int64) bool {
+	if len(d.buf) == 0 {
 		return false
 	}
-	it.kind, d.b = Kind(d.b[0]), d.b[1:]
+	it.kind, d.buf = Kind(d.buf[0]), d.buf[1:]
 	it.key.Run, it.key.Target = d.uvarint(), d.uint32()
 	delta := d.uvarint()
-	if delta > uint64(end) {
+	if delta > uint64(segmentBytes) {
 		return false
 	}
-	it.off = after + int64(delta)
+	it.off = prevOff + int64(delta)
 	switch it.kind {
 	case kindDropKey, kindDropRun:
 	case Data:
-		it.own, it.first = d.uint32(), d.uvarint()
-		it.last = it.first + d.uvarint()
-		it.stored, it.skipped = d.uvarint(), d.uvarint()
-		if it.own == 0 || it.own >= 1<<ownBits {
+		it.diskBytes, it.firstSeq = d.uint32(), d.uvarint()
+		it.lastSeq = it.firstSeq + d.uvarint()
+		it.storedBytes, it.skippedBytes = d.uvarint(), d.uvarint()
+		if it.diskBytes == 0 || it.diskBytes >= 1<<extentSizeBits {
 			return false
 		}
 	default:
 		return false
 	}
-	return !d.bad && it.off < end
+	return !d.failed && it.off < segmentBytes
 }

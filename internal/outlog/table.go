@@ -2,62 +2,62 @@ package outlog
 
 import "math/bits"
 
-// table is an open-addressed hash table of entry numbers with linear probing: 4 bytes a slot, at most 3/4 full. What
-// the numbers stand for is its user's business, who hands in how to compare and to hash one.
-type table struct {
-	slots []uint32 // number + 1; 0 is empty
-	n     int
+// hashTable is an open-addressed hash table of entry IDs with linear probing. It uses 4 bytes per slot and is at most
+// 3/4 full. It stores no keys, so the caller passes functions that compare and hash the entry behind an ID.
+type hashTable struct {
+	slots []uint32 // ID + 1, or 0 for an empty slot
+	count int
 }
 
-func (t *table) home(hash uint64) int { return int(hash & uint64(len(t.slots)-1)) }
+func (t *hashTable) homeSlot(hash uint64) int { return int(hash & uint64(len(t.slots)-1)) }
 
-func (t *table) next(i int) int { return (i + 1) & (len(t.slots) - 1) }
+func (t *hashTable) nextSlot(i int) int { return (i + 1) & (len(t.slots) - 1) }
 
-// find gives the slot of the number that is the one sought.
-func (t *table) find(hash uint64, is func(id uint32) bool) (int, bool) {
-	if t.n == 0 {
+// find returns the slot of the ID for which matches returns true.
+func (t *hashTable) find(hash uint64, matches func(id uint32) bool) (int, bool) {
+	if t.count == 0 {
 		return 0, false
 	}
-	for i := t.home(hash); t.slots[i] != 0; i = t.next(i) {
-		if is(t.slots[i] - 1) {
+	for i := t.homeSlot(hash); t.slots[i] != 0; i = t.nextSlot(i) {
+		if matches(t.slots[i] - 1) {
 			return i, true
 		}
 	}
 	return 0, false
 }
 
-func (t *table) insert(hash uint64, id uint32, hashOf func(id uint32) uint64) {
-	if (t.n+1)*4 > len(t.slots)*3 {
+func (t *hashTable) insert(hash uint64, id uint32, hashOf func(id uint32) uint64) {
+	if (t.count+1)*4 > len(t.slots)*3 {
 		t.grow(hashOf)
 	}
-	t.n++
-	t.put(hash, id)
+	t.count++
+	t.storeInFreeSlot(hash, id)
 }
 
-func (t *table) put(hash uint64, id uint32) {
-	i := t.home(hash)
+func (t *hashTable) storeInFreeSlot(hash uint64, id uint32) {
+	i := t.homeSlot(hash)
 	for t.slots[i] != 0 {
-		i = t.next(i)
+		i = t.nextSlot(i)
 	}
 	t.slots[i] = id + 1
 }
 
-func (t *table) grow(hashOf func(id uint32) uint64) {
+func (t *hashTable) grow(hashOf func(id uint32) uint64) {
 	old := t.slots
 	t.slots = make([]uint32, max(16, 2*len(old)))
 	for _, s := range old {
 		if s != 0 {
-			t.put(hashOf(s-1), s-1)
+			t.storeInFreeSlot(hashOf(s-1), s-1)
 		}
 	}
 }
 
-// remove empties a slot and closes the gap, so that no probe ends early.
-func (t *table) remove(slot int, hashOf func(id uint32) uint64) {
-	t.n--
+// remove empties a slot and shifts later IDs into the gap, so that no probe sequence ends early.
+func (t *hashTable) remove(slot int, hashOf func(id uint32) uint64) {
+	t.count--
 	mask := len(t.slots) - 1
-	for i := t.next(slot); t.slots[i] != 0; i = t.next(i) {
-		home := t.home(hashOf(t.slots[i] - 1))
+	for i := t.nextSlot(slot); t.slots[i] != 0; i = t.nextSlot(i) {
+		home := t.homeSlot(hashOf(t.slots[i] - 1))
 		if (i-home)&mask >= (i-slot)&mask {
 			t.slots[slot] = t.slots[i]
 			slot = i

@@ -1,8 +1,10 @@
-// Package column stores a list of numbers in few bits each and reads any of them without unpacking the rest.
+// Package column stores a list of numbers in a few bits each, and reads any number without decoding the others.
 //
-// A column holds a base and, for each number, its distance from the base in a fixed number of bits. The few numbers that don't fit are
-// listed apart with their positions, so one failure among 4,000 equal results costs three bytes. Snapshots contain columns: the same numbers
-// must always give the same bytes.
+// [Append] encodes a list, and a [Column] reads it. The encoding has a base value and stores each number as a
+// fixed-width difference from that base. The few numbers that do not fit, called outliers, are stored separately with
+// their positions. One failure among 4,000 equal results therefore costs three bytes.
+//
+// Snapshots contain columns, so the same numbers must always produce the same bytes. The package starts no goroutines.
 package column
 
 import (
@@ -13,148 +15,151 @@ import (
 )
 
 const (
-	// widest is the most bits that one read of eight bytes gives at any offset. Wider numbers take all 64.
-	widest = 56
-	// hasOutliers is set in the byte that holds a column's width.
-	hasOutliers = 0x80
-	// outlierBits is roughly what an outlier costs.
-	outlierBits = 40
+	// maxPackedWidth is the largest width in bits that one eight-byte load can read at any bit offset. Wider numbers
+	// are stored in 64 bits.
+	maxPackedWidth = 56
+	// outliersFlag is set in a column's width byte if the column has outliers.
+	outliersFlag = 0x80
+	// outlierCostBits is the approximate number of bits that one outlier occupies.
+	outlierCostBits = 40
 )
 
-// Column is a list of numbers. The zero value is a list of zeros of any length.
+// Column is an encoded list of numbers. The zero value is a list of zeros of any length.
 type Column struct {
-	plain
-	outliers *outliers
+	fixedWidthList
+	outliers *outlierList
 }
 
-// outliers are the numbers that don't fit, by position.
-type outliers struct {
+// outlierList holds the numbers that do not fit in a column's width, sorted by position.
+type outlierList struct {
 	count             int
-	positions, values plain
+	positions, values fixedWidthList
 }
 
-// from gives the first one at or after a position.
-func (o *outliers) from(position int) int {
+// firstAtOrAfter returns the index of the first outlier at or after position, or o.count if there is none.
+func (o *outlierList) firstAtOrAfter(position int) int {
 	return sort.Search(o.count, func(k int) bool { return o.positions.at(k) >= uint64(position) })
 }
 
-// plain is a list of numbers of one width.
-type plain struct {
+// fixedWidthList is a list of numbers, each stored in width bits as its difference from base.
+type fixedWidthList struct {
 	base  uint64
 	width uint
 	data  []byte
 }
 
-// Append appends the encoding of values, of which there is at least one.
+// Append appends the encoding of values to b. values must not be empty.
 func Append(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return binary.AppendUvarint(b, values[0])
 	}
-	p := choose(values)
+	list := chooseEncoding(values)
 	var positions, outliers []uint64
 	for i, v := range values {
-		if !p.fits(v) {
+		if !list.fits(v) {
 			positions, outliers = append(positions, uint64(i)), append(outliers, v)
 		}
 	}
-	head := len(b)
-	if b = p.append(b, values); len(outliers) == 0 {
+	headerPos := len(b)
+	if b = list.appendValues(b, values); len(outliers) == 0 {
 		return b
 	}
-	b[head] |= hasOutliers
+	b[headerPos] |= outliersFlag
 	b = binary.AppendUvarint(b, uint64(len(outliers)))
-	return spanning(outliers).append(spanning(positions).append(b, positions), outliers)
+	return encodingForAll(outliers).appendValues(encodingForAll(positions).appendValues(b, positions), outliers)
 }
 
-// AppendEven is Append for values that have no outliers. It takes a third of the time.
+// AppendEven is like Append, but does not look for outliers and takes a third of the time. Use it for values that have
+// none.
 func AppendEven(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
 	}
-	return spanning(values).append(b, values)
+	return encodingForAll(values).appendValues(b, values)
 }
 
-// choose finds the base and the width that take the fewest bits. Zero often means "none" and lies far below the other values, so the
-// least value above it is tried as the base too.
-func choose(values []uint64) (best plain) {
-	least, leastAboveZero := values[0], values[0]-1
+// chooseEncoding returns the base and width that encode values in the fewest bits. Zero often means "none" and is far
+// below the other values, so the smallest nonzero value is also tried as the base.
+func chooseEncoding(values []uint64) (best fixedWidthList) {
+	minValue, minNonzeroLess1 := values[0], values[0]-1
 	for _, v := range values {
-		least, leastAboveZero = min(least, v), min(leastAboveZero, v-1)
+		minValue, minNonzeroLess1 = min(minValue, v), min(minNonzeroLess1, v-1)
 	}
-	fewest := -1
-	for _, base := range slices.Compact([]uint64{least, leastAboveZero + 1}) {
-		var byWidth [65]int
+	bestCost := -1
+	for _, base := range slices.Compact([]uint64{minValue, minNonzeroLess1 + 1}) {
+		var countByWidth [65]int
 		for _, v := range values {
-			byWidth[bits.Len64(v-base)]++
+			countByWidth[bits.Len64(v-base)]++
 		}
-		outliers := len(values)
-		for width := uint(0); width <= 64 && outliers > 0; width++ {
-			outliers -= byWidth[width]
-			if cost := len(values)*int(usable(width)) + outliers*outlierBits; fewest < 0 || cost < fewest {
-				best, fewest = plain{base: base, width: usable(width)}, cost
+		outlierCount := len(values)
+		for width := uint(0); width <= 64 && outlierCount > 0; width++ {
+			outlierCount -= countByWidth[width]
+			if cost := len(values)*int(roundWidth(width)) + outlierCount*outlierCostBits; bestCost < 0 || cost < bestCost {
+				best, bestCost = fixedWidthList{base: base, width: roundWidth(width)}, cost
 			}
 		}
 	}
 	return best
 }
 
-// spanning gives the base and the width that all values fit.
-func spanning(values []uint64) plain {
+// encodingForAll returns the base and the smallest supported width that fit all values without outliers.
+func encodingForAll(values []uint64) fixedWidthList {
 	base := slices.Min(values)
-	return plain{base: base, width: usable(uint(bits.Len64(slices.Max(values) - base)))}
+	return fixedWidthList{base: base, width: roundWidth(uint(bits.Len64(slices.Max(values) - base)))}
 }
 
-func usable(width uint) uint {
-	if width > widest {
+func roundWidth(width uint) uint {
+	if width > maxPackedWidth {
 		return 64
 	}
 	return width
 }
 
-func (p plain) fits(v uint64) bool { return (v-p.base)>>p.width == 0 }
+func (l fixedWidthList) fits(v uint64) bool { return (v-l.base)>>l.width == 0 }
 
-// append writes zeros for the values that don't fit.
-func (p plain) append(b []byte, values []uint64) []byte {
-	b = binary.AppendUvarint(append(b, byte(p.width)), p.base)
-	if p.width == 0 {
+// appendValues appends the width, the base and the bit-packed values to b. It writes zeros for values that do not fit.
+func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
+	b = binary.AppendUvarint(append(b, byte(l.width)), l.base)
+	if l.width == 0 {
 		return b
 	}
 	var pending uint64
-	var used uint
+	var pendingBits uint
 	for _, v := range values {
-		if p.fits(v) {
-			pending |= (v - p.base) << used
+		if l.fits(v) {
+			pending |= (v - l.base) << pendingBits
 		}
-		for used += p.width; used >= 8; used -= 8 {
+		for pendingBits += l.width; pendingBits >= 8; pendingBits -= 8 {
 			b, pending = append(b, byte(pending)), pending>>8
 		}
 	}
-	if used > 0 {
+	if pendingBits > 0 {
 		b = append(b, byte(pending))
 	}
 	return b
 }
 
-// Read reads a column of n numbers from the beginning of b, which it shares, and gives the rest of b.
+// Read parses a column of n numbers from the start of b and returns the rest of b. The column retains b. ok is false if
+// the encoding is invalid.
 func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 	*c = Column{}
 	if n == 1 {
-		c.base, rest, ok = uvarint(b)
+		c.base, rest, ok = readUvarint(b)
 		return rest, ok
 	}
-	if rest, ok = c.read(b, n); !ok || b[0]&hasOutliers == 0 {
+	if rest, ok = c.read(b, n); !ok || b[0]&outliersFlag == 0 {
 		return rest, ok
 	}
-	count, rest, ok := uvarint(rest)
+	count, rest, ok := readUvarint(rest)
 	if !ok || count > uint64(n) {
 		return nil, false
 	}
-	o := &outliers{count: int(count)}
+	o := &outlierList{count: int(count)}
 	if rest, ok = o.positions.read(rest, o.count); !ok {
 		return nil, false
 	}
 	for k := range o.count {
-		if at := o.positions.at(k); at >= uint64(n) || k > 0 && at <= o.positions.at(k-1) {
+		if position := o.positions.at(k); position >= uint64(n) || k > 0 && position <= o.positions.at(k-1) {
 			return nil, false
 		}
 	}
@@ -162,114 +167,117 @@ func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 	return o.values.read(rest, o.count)
 }
 
-func (p *plain) read(b []byte, n int) (rest []byte, ok bool) {
+func (l *fixedWidthList) read(b []byte, n int) (rest []byte, ok bool) {
 	if len(b) == 0 {
 		return nil, false
 	}
-	p.width = uint(b[0] &^ hasOutliers)
-	p.base, rest, ok = uvarint(b[1:])
-	size := (n*int(p.width) + 7) / 8
-	if !ok || p.width != usable(p.width) || size > len(rest) {
+	l.width = uint(b[0] &^ outliersFlag)
+	l.base, rest, ok = readUvarint(b[1:])
+	size := (n*int(l.width) + 7) / 8
+	if !ok || l.width != roundWidth(l.width) || size > len(rest) {
 		return nil, false
 	}
-	p.data = rest // reads of eight bytes may reach into what follows
+	l.data = rest // not trimmed, so that eight-byte loads can extend past the list
 	return rest[size:], true
 }
 
-func uvarint(b []byte) (v uint64, rest []byte, ok bool) {
+func readUvarint(b []byte) (v uint64, rest []byte, ok bool) {
 	v, n := binary.Uvarint(b)
 	return v, b[max(n, 0):], n > 0
 }
 
-func (p *plain) at(i int) uint64 {
-	if p.width == 0 {
-		return p.base
+func (l *fixedWidthList) at(i int) uint64 {
+	if l.width == 0 {
+		return l.base
 	}
-	bit := uint(i) * p.width
-	from := p.data[bit/8:]
-	if len(from) < 8 {
-		var last [8]byte
-		copy(last[:], from)
-		from = last[:]
+	bit := uint(i) * l.width
+	window := l.data[bit/8:]
+	if len(window) < 8 {
+		var padded [8]byte
+		copy(padded[:], window)
+		window = padded[:]
 	}
-	return p.base + binary.LittleEndian.Uint64(from)>>(bit%8)&(1<<p.width-1)
+	return l.base + binary.LittleEndian.Uint64(window)>>(bit%8)&(1<<l.width-1)
 }
 
-// At gives number i.
+// At returns the number at position i.
 func (c *Column) At(i int) uint64 {
 	if o := c.outliers; o != nil {
-		if k := o.from(i); k < o.count && o.positions.at(k) == uint64(i) {
+		if k := o.firstAtOrAfter(i); k < o.count && o.positions.at(k) == uint64(i) {
 			return o.values.at(k)
 		}
 	}
 	return c.at(i)
 }
 
-// Fill sets into to the numbers from position from on. It is several times faster than At for each.
-func (c *Column) Fill(into []uint64, from int) {
+// Fill fills dst with consecutive numbers, starting at position from. It is several times faster than calling At for
+// each.
+func (c *Column) Fill(dst []uint64, from int) {
 	i, base, width, data := 0, c.base, c.width, c.data
 	mask := uint64(1)<<width - 1
-	for bit := uint(from) * width; i < len(into) && int(bit/8)+8 <= len(data); i, bit = i+1, bit+width {
-		into[i] = base + binary.LittleEndian.Uint64(data[bit/8:])>>(bit%8)&mask
+	for bit := uint(from) * width; i < len(dst) && int(bit/8)+8 <= len(data); i, bit = i+1, bit+width {
+		dst[i] = base + binary.LittleEndian.Uint64(data[bit/8:])>>(bit%8)&mask
 	}
-	for ; i < len(into); i++ {
-		into[i] = c.at(from + i)
+	for ; i < len(dst); i++ {
+		dst[i] = c.at(from + i)
 	}
 	if o := c.outliers; o != nil {
-		for k := o.from(from); k < o.count && o.positions.at(k) < uint64(from+len(into)); k++ {
-			into[int(o.positions.at(k))-from] = o.values.at(k)
+		for k := o.firstAtOrAfter(from); k < o.count && o.positions.at(k) < uint64(from+len(dst)); k++ {
+			dst[int(o.positions.at(k))-from] = o.values.at(k)
 		}
 	}
 }
 
-// Tally gives the column's n numbers in no order, each with how often it stands for itself. A column of equal numbers takes one call.
-func (c *Column) Tally(n int, take func(value uint64, times int)) {
+// Tally passes the column's n numbers to yield in no particular order, each with a repeat count. The same value may be
+// passed more than once. A column of equal numbers needs only one call.
+func (c *Column) Tally(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k, n = k+1, n-1 {
-			take(c.outliers.values.at(k), 1)
+			yield(c.outliers.values.at(k), 1)
 		}
 		if n > 0 {
-			take(c.base, n)
+			yield(c.base, n)
 		}
 		return
 	}
-	var piece [256]uint64
-	for from := 0; from < n; from += len(piece) {
-		part := piece[:min(len(piece), n-from)]
-		c.Fill(part, from)
-		for _, v := range part {
-			take(v, 1)
+	var buf [256]uint64
+	for from := 0; from < n; from += len(buf) {
+		batch := buf[:min(len(buf), n-from)]
+		c.Fill(batch, from)
+		for _, v := range batch {
+			yield(v, 1)
 		}
 	}
 }
 
-// Find gives the positions of those of the column's n numbers that are in a set, in order. Bit v of the set stands for the number v.
-// If only outliers can be in the set, the other numbers are not read.
-func (c *Column) Find(n int, set uint64, take func(position int)) {
+// Find calls yield, in order, with the position of each of the column's n numbers that is in set. Bit v of set
+// represents the number v. If only outliers can be in the set, the other numbers are not read.
+func (c *Column) Find(n int, set uint64, yield func(position int)) {
 	if c.width == 0 && set>>c.base&1 == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
 			if set>>c.outliers.values.at(k)&1 != 0 {
-				take(int(c.outliers.positions.at(k)))
+				yield(int(c.outliers.positions.at(k)))
 			}
 		}
 		return
 	}
-	var piece [256]uint64
-	for from := 0; from < n; from += len(piece) {
-		part := piece[:min(len(piece), n-from)]
-		c.Fill(part, from)
-		for i, v := range part {
+	var buf [256]uint64
+	for from := 0; from < n; from += len(buf) {
+		batch := buf[:min(len(buf), n-from)]
+		c.Fill(batch, from)
+		for i, v := range batch {
 			if set>>v&1 != 0 {
-				take(from + i)
+				yield(from + i)
 			}
 		}
 	}
 }
 
-// Below reports whether the column's n numbers are all below a limit. Mostly its base and its width tell.
+// Below reports whether all n numbers of the column are less than limit. Usually the base and the width are enough to
+// decide that.
 func (c *Column) Below(n int, limit uint64) bool {
 	below := true
-	if c.outliers != nil || c.base >= limit || c.width > widest || limit-c.base < 1<<c.width {
+	if c.outliers != nil || c.base >= limit || c.width > maxPackedWidth || limit-c.base < 1<<c.width {
 		c.Tally(n, func(v uint64, _ int) { below = below && v < limit })
 	}
 	return below

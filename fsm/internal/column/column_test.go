@@ -7,7 +7,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestWhatIsWrittenIsRead(t *testing.T) {
+func TestColumnRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		base, spread := rapid.Uint64().Draw(t, "base"), rapid.Uint64().Draw(t, "spread")
 		near := rapid.Map(rapid.Uint64Range(0, spread), func(d uint64) uint64 { return base + d })
@@ -23,12 +23,12 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 			}
 		}
 		var tallied []uint64
-		c.Tally(len(values), func(v uint64, times int) { tallied = append(tallied, slices.Repeat([]uint64{v}, times)...) })
+		c.Tally(len(values), func(v uint64, count int) { tallied = append(tallied, slices.Repeat([]uint64{v}, count)...) })
 		if slices.Sort(tallied); !slices.Equal(tallied, slices.Sorted(slices.Values(values))) {
 			t.Fatalf("tallied %v", tallied)
 		}
-		if most := slices.Max(values); c.Below(len(values), most) || most+1 > most && !c.Below(len(values), most+1) {
-			t.Fatalf("the highest number is not %d", most)
+		if maxValue := slices.Max(values); c.Below(len(values), maxValue) || maxValue+1 > maxValue && !c.Below(len(values), maxValue+1) {
+			t.Fatalf("the highest number is not %d", maxValue)
 		}
 		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")
 		got := make([]uint64, rapid.IntRange(0, len(values)-from).Draw(t, "count"))
@@ -38,7 +38,7 @@ func TestWhatIsWrittenIsRead(t *testing.T) {
 	})
 }
 
-func TestFewOutliersCostFewBytes(t *testing.T) {
+func TestAppendStoresOutliersCompactly(t *testing.T) {
 	values := make([]uint64, 4000)
 	for i := range values {
 		values[i] = 60_000 + uint64(i%256)
