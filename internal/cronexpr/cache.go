@@ -65,13 +65,19 @@ func Of(s *saltpeter.Schedule) *Schedule {
 
 func compileJobSchedule(s *saltpeter.Schedule) *Schedule {
 	loc, err := LoadLocation(s.Timezone)
-	if err == nil {
-		f := Fields{Sec: s.Sec, Min: s.Min, Hour: s.Hour, Dom: s.Dom, Mon: s.Mon, Dow: s.Dow, Year: s.Year}
-		var compiled *Schedule
-		if compiled, err = Compile(f, Options{Location: loc, Or: s.MatchAny, Every: s.Every, Except: s.Except}); err == nil {
-			return compiled
-		}
+	if err != nil {
+		return invalidSchedule(err)
 	}
+	fields := Fields{Sec: s.Sec, Min: s.Min, Hour: s.Hour, Dom: s.Dom, Mon: s.Mon, Dow: s.Dow, Year: s.Year}
+	compiled, err := Compile(fields, Options{Location: loc, Or: s.MatchAny, Every: s.Every, Except: s.Except})
+	if err != nil {
+		return invalidSchedule(err)
+	}
+	return compiled
+}
+
+// invalidSchedule returns a Schedule that is never due and whose Err method returns err.
+func invalidSchedule(err error) *Schedule {
 	return &Schedule{err: err, loc: time.UTC, lastWallSecond: math.MinInt64 / 2}
 }
 

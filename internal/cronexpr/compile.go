@@ -18,7 +18,9 @@ func (s *Schedule) buildBitSets(items [7][]item, or bool) Errors {
 	or = s.matchesEitherDay(or)
 	for i := range s.days {
 		for firstWeekday := range s.days[i] {
-			s.days[i][firstWeekday] = combineDays(dayBits(items[posDom], false, 28+i, firstWeekday, 0), dayBits(items[posDow], true, 28+i, firstWeekday, 0), or)
+			dom := dayBits(items[posDom], false, 28+i, firstWeekday, 0)
+			dow := dayBits(items[posDow], true, 28+i, firstWeekday, 0)
+			s.days[i][firstWeekday] = combineDays(dom, dow, or)
 		}
 	}
 	return validateWithGronx(items)
@@ -34,7 +36,9 @@ func (s *Schedule) matchesEitherDay(or bool) bool {
 func valueBits(spec *fieldSpec, items []item) (set [3]uint64) {
 	for _, it := range items {
 		if it.kind == kindAny {
-			it.lo, it.hi, it.step = spec.min, spec.max, 1
+			it.lo = spec.min
+			it.hi = spec.max
+			it.step = 1
 		}
 		for v := it.lo; v <= it.hi; v += it.step {
 			bit := v - spec.min

@@ -131,5 +131,6 @@ func (s *Schedule) Location() *time.Location { return s.loc }
 func (s *Schedule) setZone(loc *time.Location) {
 	s.loc = cmp.Or(loc, time.UTC)
 	first := zonePeriodAt(s.loc, -maxOffsetDiff)
-	s.constantOffset, s.offset = first.end == math.MaxInt64, first.offset
+	s.constantOffset = first.end == math.MaxInt64
+	s.offset = first.offset
 }

@@ -63,7 +63,7 @@ func ParseDates(text string) (*Dates, error) {
 		end := strings.IndexAny(rest, ",(")
 		if end >= 0 && rest[end] == '(' {
 			inner, after, closed := strings.Cut(rest[end+1:], ")")
-			if !closed || after != "" && after[0] != ',' {
+			if !closed || (after != "" && after[0] != ',') {
 				return nil, fmt.Errorf("%q has an open bracket", truncateText(rest))
 			}
 			if err := d.addList(rest[:end], inner); err != nil {
@@ -171,7 +171,8 @@ func (it dateItem) contains(day int64, year int) bool {
 }
 
 func (it dateItem) String() string {
-	from, to := formatDate(it.from), formatDate(it.to)
+	from := formatDate(it.from)
+	to := formatDate(it.to)
 	if it.yearly {
 		from, to = it.first.String(), it.last.String()
 	}
@@ -214,7 +215,7 @@ func parseDateItem(text string) (it dateItem, err error) {
 	switch {
 	case firstOK && lastOK:
 		return newYearlySpan(first, last), nil
-	case fromErr == nil && lastOK || toErr == nil && firstOK:
+	case fromErr == nil && lastOK, toErr == nil && firstOK:
 		return it, fmt.Errorf("%q has a year at one end only", truncateText(text))
 	case fromErr == nil:
 		return it, toErr
@@ -323,13 +324,15 @@ func (r *recurrence) String() string {
 func (r *recurrence) dayMask(d date) (set uint32) {
 	start := dateFromEpochDay(r.from)
 	months := (d.year-start.year)*12 + d.month - start.month
-	if months < 0 || r.unit == "months" && months%r.n != 0 {
+	if months < 0 || (r.unit == "months" && months%r.n != 0) {
 		return 0
 	}
 	for day := 1; day <= 31; day++ {
 		epochDay := d.monthStart + int64(day) - 1
+		if epochDay < r.from {
+			continue
+		}
 		switch {
-		case epochDay < r.from:
 		case r.unit == "months",
 			r.unit == "days" && (epochDay-r.from)%int64(r.n) == 0,
 			r.unit == "weeks" && (weekNumber(epochDay)-weekNumber(r.from))%int64(r.n) == 0:
@@ -358,8 +361,11 @@ func (f *dayFilter) apply(d date, set uint32) uint32 {
 	if f.except != nil {
 		excluded := f.except.allDays[(d.year-minYear)*12+d.month-1]
 		if f.dayItems != nil && excluded != 0 {
-			length, firstWeekday := monthLen(d.year, d.month), weekday(d.monthStart)
-			set = combineDays(dayBits(f.dayItems[0], false, length, firstWeekday, excluded), dayBits(f.dayItems[1], true, length, firstWeekday, excluded), f.matchEither)
+			length := monthLen(d.year, d.month)
+			firstWeekday := weekday(d.monthStart)
+			dom := dayBits(f.dayItems[0], false, length, firstWeekday, excluded)
+			dow := dayBits(f.dayItems[1], true, length, firstWeekday, excluded)
+			set = combineDays(dom, dow, f.matchEither)
 		}
 		set &^= excluded
 	}

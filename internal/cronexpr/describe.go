@@ -75,7 +75,9 @@ func formatTimeOfDay(h, m, sec int) string {
 
 // describeInterval describes a schedule whose times are evenly spaced within a day. It returns "" for other schedules.
 func (s *Schedule) describeInterval() string {
-	sec, minute, hour := trimSpace(s.fields.Sec), trimSpace(s.fields.Min), trimSpace(s.fields.Hour)
+	sec := trimSpace(s.fields.Sec)
+	minute := trimSpace(s.fields.Min)
+	hour := trimSpace(s.fields.Hour)
 	switch {
 	case minute == "*" && hour == "*" && sec != "0":
 		return describeStep(sec, 60, "s")
@@ -110,8 +112,10 @@ func describeStep(text string, size int, unit string) string {
 // describeDays describes the days on which the schedule is due, or returns "" for every day. It returns false if there
 // is no short description.
 func (s *Schedule) describeDays() (string, bool) {
-	dom, dow := trimSpace(s.fields.Dom), trimSpace(s.fields.Dow)
-	allDom, allDow := dom == "*" || dom == "?", dow == "*" || dow == "?"
+	dom := trimSpace(s.fields.Dom)
+	dow := trimSpace(s.fields.Dow)
+	allDom := dom == "*" || dom == "?"
+	allDow := dow == "*" || dow == "?"
 	switch {
 	case allDom && allDow:
 		return "", true

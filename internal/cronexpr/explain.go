@@ -70,7 +70,7 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 
 // collectFieldErrors returns all FieldErrors in a joined error.
 func collectFieldErrors(err error) (errs Errors) {
-	if fieldErr, ok := err.(FieldError); ok { //nolint:errorlint // what is joined is taken apart here
+	if fieldErr, ok := err.(FieldError); ok { //nolint:errorlint // this function unwraps joined errors itself
 		return Errors{fieldErr}
 	}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {

@@ -166,7 +166,7 @@ func (p *fieldParser) parseSpan(text string, offset int) (item, bool) {
 		}
 	}
 	switch {
-	case !ok || isRange && !p.checkOrder(it, text, offset):
+	case !ok || (isRange && !p.checkOrder(it, text, offset)):
 		return item{}, false
 	case hasStep && it.lo+it.step > p.max:
 		p.addError(offset, text, fmt.Sprintf("the step leads beyond the field's maximum %d after the first value", p.max),

@@ -27,7 +27,8 @@ func (p *fieldParser) outOfRangeHint(n int) string {
 
 // explainBadValue returns the error message and hint for a value that is neither a number nor one of the field's names.
 func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
-	if msg, hint = p.explainBadName(lower); msg != "" {
+	msg, hint = p.explainBadName(lower)
+	if msg != "" {
 		return msg, hint
 	}
 	switch {
@@ -57,13 +58,16 @@ func (p *fieldParser) explainBadName(lower string) (msg, hint string) {
 	}
 	short := lower[:3]
 	for _, other := range []*fieldSpec{&fieldSpecs[4], &fieldSpecs[5]} {
-		switch i := slices.Index(other.names, short); {
-		case i < 0 || !strings.HasPrefix(fullName(other.names, i), lower):
-		case other.name == p.name:
-			return "names have three letters", fmt.Sprintf("write %q", short)
-		default:
-			return fmt.Sprintf("%q is a name for %s", lower, other.name), fmt.Sprintf("write %q in %s, or a number here", short, other.name)
+		i := slices.Index(other.names, short)
+		if i < 0 || !strings.HasPrefix(fullName(other.names, i), lower) {
+			continue
 		}
+		if other.name == p.name {
+			return "names have three letters", fmt.Sprintf("write %q", short)
+		}
+		msg = fmt.Sprintf("%q is a name for %s", lower, other.name)
+		hint = fmt.Sprintf("write %q in %s, or a number here", short, other.name)
+		return msg, hint
 	}
 	return "", ""
 }

@@ -10,7 +10,8 @@ func (s *Schedule) nextWallSecond(wall int64) (int64, bool) {
 		return 0, false
 	}
 	wall = max(wall, 0)
-	day, timeOfDay := wall/daySeconds, wall%daySeconds
+	day := wall / daySeconds
+	timeOfDay := wall % daySeconds
 	d := dateFromEpochDay(day)
 	if s.dayMatches(d) {
 		if t := s.nextTimeOfDay(int(timeOfDay)); t >= 0 {
@@ -58,7 +59,9 @@ func (s *Schedule) fieldDays(d date) uint32 {
 
 // nextTimeOfDay returns the first matching second of the day at or after timeOfDay, or -1 if there is none.
 func (s *Schedule) nextTimeOfDay(timeOfDay int) int {
-	h, m, sec := timeOfDay/3600, timeOfDay/60%60, timeOfDay%60
+	h := timeOfDay / 3600
+	m := timeOfDay / 60 % 60
+	sec := timeOfDay % 60
 	if s.hour>>h&1 != 0 {
 		if s.min>>m&1 != 0 {
 			if rest := s.sec >> sec; rest != 0 {

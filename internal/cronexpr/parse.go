@@ -101,7 +101,8 @@ func splitFields(expr string) (Fields, map[string]int, error) {
 		if n < 0 {
 			n = len(rest)
 		}
-		texts, starts = append(texts, rest[:n]), append(starts, pos)
+		texts = append(texts, rest[:n])
+		starts = append(starts, pos)
 		pos += n
 	}
 	firstField := 0

@@ -254,7 +254,7 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		}
 		for range 20 {
 			unix := rapid.Int64Range(after, end-1).Draw(t, "between")
-			if again, okAgain := s.NextUnix(unix); again != next && ok || okAgain != ok {
+			if again, okAgain := s.NextUnix(unix); (again != next && ok) || okAgain != ok {
 				t.Fatalf("%+v %s: next after %d is %d %v, after %d it is %d %v", d.fields, zone, after, next, ok, unix, again, okAgain)
 			}
 		}

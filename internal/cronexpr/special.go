@@ -12,7 +12,8 @@ func isDomSpecial(lower string) bool {
 
 // isDowSpecial reports whether a lowercase dow item looks like Ln, Ln-m, nL or n#k.
 func isDowSpecial(lower string) bool {
-	return strings.HasPrefix(lower, "l") || strings.HasSuffix(lower, "l") && lower != "jul" && lower != "april" || strings.Contains(lower, "#")
+	hasTrailingL := strings.HasSuffix(lower, "l") && lower != "jul" && lower != "april"
+	return strings.HasPrefix(lower, "l") || hasTrailingL || strings.Contains(lower, "#")
 }
 
 const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, "15W" the working day nearest to the 15th, "LW" the last working day`
@@ -67,9 +68,13 @@ func (p *fieldParser) parseDowSpecial(lower, text string, offset int) (item, boo
 	if strings.Contains(lower, "#") {
 		return p.parseNthDow(lower, text, offset)
 	}
-	body, bodyOffset, hasLeadingL := text[1:], offset+1, true
+	body := text[1:]
+	bodyOffset := offset + 1
+	hasLeadingL := true
 	if lower[0] != 'l' {
-		body, bodyOffset, hasLeadingL = text[:len(text)-1], offset, false
+		body = text[:len(text)-1]
+		bodyOffset = offset
+		hasLeadingL = false
 	}
 	switch {
 	case body == "" || strings.ContainsAny(body, "/*"):

@@ -35,7 +35,8 @@ func BenchmarkAppend(b *testing.B) {
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
 			for i := uint64(0); b.Loop(); i++ {
-				if err := s.Append(Key{Run: i % 1000}, Frame{Kind: Data, Seq: i/1000 + 1, AtMillis: i, Data: data}); err != nil {
+				frame := Frame{Kind: Data, Seq: i/1000 + 1, AtMillis: i, Data: data}
+				if err := s.Append(Key{Run: i % 1000}, frame); err != nil {
 					b.Fatal(err)
 				}
 				// Limit the disk usage.
@@ -69,11 +70,13 @@ func BenchmarkReadAt(b *testing.B) {
 					if err != nil && !errors.Is(err, io.EOF) {
 						b.Fatal(err)
 					}
-					if i++; i < keys {
+					i++
+					if i < keys {
 						continue
 					}
 					i = 0
-					if off += int64(n); off+int64(len(p)) > int64(st.Stored) {
+					off += int64(n)
+					if off+int64(len(p)) > int64(st.Stored) {
 						off = 0
 					}
 				}

@@ -131,7 +131,9 @@ func (s *Store) Compact(from, to uint64) error {
 	}
 	s.mu.RLock()
 	start, end := s.segs.sealedRange(from, to)
-	sources, complete, idx := s.segs[start:end:end], s.complete, s.index
+	sources := s.segs[start:end:end]
+	complete := s.complete
+	idx := s.index
 	s.mu.RUnlock()
 	if len(sources) == 0 {
 		return nil
@@ -300,7 +302,8 @@ func (c *compactor) relocateIfLive(r *record, seg uint32, off int64) bool {
 		reloc = &relocation{pos: exts[i].pos}
 		c.relocations[r.key] = reloc
 	}
-	outSeg, outOff := uint32(c.out.No), max(c.out.Bytes, magicLen)
+	outSeg := uint32(c.out.No)
+	outOff := max(c.out.Bytes, magicLen)
 	if n := len(reloc.extents); n > 0 && reloc.extents[n-1].canExtend(outSeg, outOff, r.size) {
 		reloc.extents[n-1].seqAndSize += uint64(r.size)
 	} else {

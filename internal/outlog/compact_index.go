@@ -39,7 +39,8 @@ type compactPage struct {
 
 // locate returns the page for run, the run's position in that page, and whether the run has an entry.
 func (ci *compactIndex) locate(run uint64) (compactPage, int, bool) {
-	page, bit := ci.pages[run/64], uint64(1)<<(run%64)
+	page := ci.pages[run/64]
+	bit := uint64(1) << (run % 64)
 	return page, bits.OnesCount64(page.runBits & (bit - 1)), page.runBits&bit != 0
 }
 
@@ -74,7 +75,8 @@ func (ci *compactIndex) put(e *entry) bool {
 func (ci *compactIndex) remove(run uint64) {
 	page, i, _ := ci.locate(run)
 	page = compactPage{page.runBits &^ (1 << (run % 64)), slices.Delete(page.entries, i, i+1)}
-	if ci.count--; page.runBits == 0 {
+	ci.count--
+	if page.runBits == 0 {
 		delete(ci.pages, run/64)
 		return
 	}

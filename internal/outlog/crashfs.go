@@ -132,11 +132,11 @@ func (c *CrashFS) reachableInodes() []*inode {
 func (c *CrashFS) resolvePendingWrites(node *inode) {
 	keepAll := c.rand.IntN(3) == 0
 	for _, w := range node.pending {
-		switch draw := c.rand.IntN(3); {
-		case keepAll || draw == 0:
-		case draw == 1:
+		draw := c.rand.IntN(3) // 0: keep, 1: lose, 2: shorten
+		if !keepAll && draw == 1 {
 			continue
-		case !w.truncate && len(w.data) > 0:
+		}
+		if !keepAll && draw == 2 && !w.truncate && len(w.data) > 0 {
 			w.data = w.data[:c.rand.IntN(len(w.data))]
 		}
 		node.durable = w.apply(node.durable)

@@ -31,8 +31,12 @@ func (e extent) firstSeq() uint64 { return e.seqAndSize >> extentSizeBits }
 
 // canExtend reports whether a frame of the given size, at offset off of segment seg, can be added to e.
 func (e extent) canExtend(seg uint32, off int64, size int) bool {
+	if e.seg != seg {
+		return false
+	}
 	total := e.diskBytes() + size
-	return e.seg == seg && (total <= maxSparseExtent || (int64(e.off)+int64(e.diskBytes()) == off && total <= maxDenseExtent))
+	contiguous := int64(e.off)+int64(e.diskBytes()) == off
+	return total <= maxSparseExtent || (contiguous && total <= maxDenseExtent)
 }
 
 // entry is the index's record of one key. It occupies 48 bytes, unless it is stored as a compactEntry.
@@ -191,7 +195,8 @@ func (idx *index) dropRun(run uint64) {
 			idx.byKey.remove(slot, func(id uint32) uint64 { return hashKey(idx.entryAt(id).key()) })
 		}
 		idx.freeIDs = append(idx.freeIDs, id)
-		if id = e.nextInRun; id == first {
+		id = e.nextInRun
+		if id == first {
 			return
 		}
 	}
@@ -204,8 +209,13 @@ func (idx *index) unpackedTargets(run uint64) (targets []uint32) {
 	}
 	if slot, ok := idx.runSlot(run); ok {
 		first := idx.byRun.slots[slot] - 1
-		for id, more := first, true; more; more = id != first {
-			targets, id = append(targets, idx.entryAt(id).target), idx.entryAt(id).nextInRun
+		for id := first; ; {
+			e := idx.entryAt(id)
+			targets = append(targets, e.target)
+			id = e.nextInRun
+			if id == first {
+				break
+			}
 		}
 	}
 	return slices.DeleteFunc(targets, func(t uint32) bool { return t == packTarget })
@@ -311,7 +321,9 @@ func (idx *index) addRecord(r *record, seg uint32, off int64) {
 func (idx *index) appendExtent(e *entry, ext extent) {
 	idx.liveBytes[ext.seg] += int64(ext.diskBytes())
 	if e.overflowID == 0 && e.diskBytes == 0 && ext.pos == 0 {
-		e.seg, e.off, e.diskBytes = ext.seg, ext.off, uint32(ext.diskBytes())
+		e.seg = ext.seg
+		e.off = ext.off
+		e.diskBytes = uint32(ext.diskBytes())
 		return
 	}
 	o := idx.ensureOverflow(e)
@@ -331,7 +343,9 @@ func (idx *index) replaceExtents(k Key, from, to uint32, exts []extent) {
 	e := new(idx.findOrNew(k))
 	defer idx.save(e)
 	if e.overflowID == 0 && len(exts) == 1 {
-		e.seg, e.off, e.diskBytes = exts[0].seg, exts[0].off, uint32(exts[0].diskBytes())
+		e.seg = exts[0].seg
+		e.off = exts[0].off
+		e.diskBytes = uint32(exts[0].diskBytes())
 		return
 	}
 	o := idx.ensureOverflow(e)

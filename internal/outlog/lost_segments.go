@@ -45,7 +45,9 @@ func (s *Store) replaceWithEmpty(info SegmentInfo) {
 		s.segs = append(segmentList{}, s.segs...) // copy, because readers and Supply hold the old list
 		s.segs[i] = &segment{SegmentInfo: SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1}, segmentStats: newSegmentStats()}
 		s.retired = append(s.retired, seg)
-		s.dirDirty, s.complete, s.index = true, false, nil
+		s.dirDirty = true
+		s.complete = false
+		s.index = nil
 		return
 	}
 }

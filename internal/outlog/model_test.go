@@ -187,7 +187,9 @@ func drawOp(t *rapid.T, m model, s *Store, allowDuplicate bool) writeOp {
 		if !ok {
 			return drawOp(t, m, s, allowDuplicate)
 		}
-		o.name, o.from, o.to = "compact", from, to
+		o.name = "compact"
+		o.from = from
+		o.to = to
 	}
 	return o
 }
@@ -279,7 +281,9 @@ func (h *crashHarness) sync(t *rapid.T) {
 	}
 	must(t, h.store.Sync(*h.pending))
 	m := roundTripManifest(t, *h.pending)
-	h.durable, h.durableOps, h.pending = &m, h.pendingOps, nil
+	h.durable = &m
+	h.durableOps = h.pendingOps
+	h.pending = nil
 }
 
 func (h *crashHarness) release(t *rapid.T) {

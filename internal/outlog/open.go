@@ -96,8 +96,12 @@ func (s *Store) loadManifest(m Manifest) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.segs, s.index, s.complete = segs, idx, idx != nil
-	s.tail, s.retired, s.dropped = nil, nil, m.Dropped
+	s.segs = segs
+	s.index = idx
+	s.complete = idx != nil
+	s.tail = nil
+	s.retired = nil
+	s.dropped = m.Dropped
 	s.epoch++
 	s.dirDirty = true
 	return nil
@@ -119,7 +123,10 @@ func (s *Store) loadSegment(info SegmentInfo, sealed, ownManifest bool) (*segmen
 	}
 	summary, err := s.verifyAndTruncate(seg, sealed)
 	if err == nil {
-		seg.Hole, seg.HoleCRC, seg.segmentStats, seg.synced = 0, 0, summary.segmentStats, sealed
+		seg.Hole = 0
+		seg.HoleCRC = 0
+		seg.segmentStats = summary.segmentStats
+		seg.synced = sealed
 		return seg, summary, nil
 	}
 	if !isMissingOrCorrupt(err) {
@@ -231,7 +238,9 @@ func (s *Store) removeUnusedFiles(segs segmentList) error {
 	keep := make(map[string]bool, 2*len(segs))
 	for i, seg := range segs {
 		isHead := i == len(segs)-1
-		keep[seg.fileName()] = isHead || (!seg.isMissing() && !seg.isEmpty()) || seg.Hole < seg.Bytes
+		hasAllBytes := !seg.isMissing() && !seg.isEmpty()
+		hasBytesAfterHole := seg.Hole < seg.Bytes
+		keep[seg.fileName()] = isHead || hasAllBytes || hasBytesAfterHole
 		keep[seg.indexFileName()] = !isHead && !seg.isMissing()
 	}
 	names, err := s.fs.Names(s.dir)
@@ -240,7 +249,8 @@ func (s *Store) removeUnusedFiles(segs segmentList) error {
 	}
 	removed := false
 	for _, name := range names {
-		if keep[name] || (!strings.HasSuffix(name, ".seg") && !strings.HasSuffix(name, ".idx")) {
+		isStoreFile := strings.HasSuffix(name, ".seg") || strings.HasSuffix(name, ".idx")
+		if keep[name] || !isStoreFile {
 			continue
 		}
 		if err := s.files.remove(name); err != nil {

@@ -57,7 +57,8 @@ func (s *Store) Pack(run uint64) ([]byte, error) {
 		if w.size() > maxPackSize {
 			return nil, nil
 		}
-		if w.finishTarget(target); w.size() > packTrialSize && !w.isWorthwhile() {
+		w.finishTarget(target)
+		if w.size() > packTrialSize && !w.isWorthwhile() {
 			return nil, nil
 		}
 	}
@@ -92,10 +93,13 @@ func (w *packWriter) isWorthwhile() bool {
 func (w *packWriter) addFrame(f Frame) bool {
 	seqDelta := (f.Seq - w.lastSeq) * 2
 	if f.Kind == Skip {
-		seqDelta, w.skipFlag = seqDelta+1, 1
+		seqDelta++
+		w.skipFlag = 1
 	}
 	w.frames = appendUvarints(w.frames, seqDelta, f.AtMillis, f.Skipped+uint64(len(f.Data)))
-	w.text, w.frameCount, w.lastSeq = append(w.text, f.Data...), w.frameCount+1, f.Seq
+	w.text = append(w.text, f.Data...)
+	w.frameCount++
+	w.lastSeq = f.Seq
 	return w.size() <= maxPackSize
 }
 
@@ -104,11 +108,19 @@ func (w *packWriter) finishTarget(target uint32) {
 	if !known {
 		text := string(w.text)
 		textID = len(w.texts)
-		w.texts, w.textIDs[text], w.textBytes = append(w.texts, text), textID, w.textBytes+len(text)+1
+		w.texts = append(w.texts, text)
+		w.textIDs[text] = textID
+		w.textBytes += len(text) + 1
 	}
-	w.entries = append(appendUvarints(w.entries, uint64(target-w.prevTarget), uint64(textID), w.frameCount), w.frames...)
-	w.targetCount, w.prevTarget, w.inputBytes = w.targetCount+1, target, w.inputBytes+len(w.text)
-	w.text, w.frames, w.frameCount, w.lastSeq = w.text[:0], w.frames[:0], 0, 0
+	w.entries = appendUvarints(w.entries, uint64(target-w.prevTarget), uint64(textID), w.frameCount)
+	w.entries = append(w.entries, w.frames...)
+	w.targetCount++
+	w.prevTarget = target
+	w.inputBytes += len(w.text)
+	w.text = w.text[:0]
+	w.frames = w.frames[:0]
+	w.frameCount = 0
+	w.lastSeq = 0
 }
 
 func (w *packWriter) encode() []byte {
@@ -229,12 +241,16 @@ func (p *pack) textLen(output packedOutput) int {
 // forEachFrame calls yield for each frame of output until yield returns false. The frames have no Data. Instead, from
 // and to locate the data in the output's text.
 func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, from, to int) bool) {
-	var f Frame
-	var n int
-	for d, pos := (decoder{buf: p.data[output.framesStart:output.framesEnd]}), 0; len(d.buf) > 0; pos += n {
-		if f, n = d.packFrame(f.Seq); !yield(f, pos, pos+n) {
+	d := decoder{buf: p.data[output.framesStart:output.framesEnd]}
+	var prevSeq uint64
+	pos := 0
+	for len(d.buf) > 0 {
+		f, n := d.packFrame(prevSeq)
+		if !yield(f, pos, pos+n) {
 			return
 		}
+		prevSeq = f.Seq
+		pos += n
 	}
 }
 

@@ -29,7 +29,8 @@ func appendPack(t fataler, s *Store, run uint64, b []byte, size int, complete bo
 func packRun(t fataler, s *Store, run uint64) int {
 	t.Helper()
 	b, err := s.Pack(run)
-	if must(t, err); b != nil {
+	must(t, err)
+	if b != nil {
 		appendPack(t, s, run, b, PartBytes, true)
 	}
 	return len(b)
@@ -64,7 +65,8 @@ func mustSearchSorted(t fataler, s *Store, lines Lines, afterSegment func()) (fo
 	t.Helper()
 	stats, err := s.Search(context.Background(), &Query{Lines: lines, Next: func() bool { afterSegment(); return true },
 		Found: func(l Line) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
-	if must(t, err); stats.Unread > 0 {
+	must(t, err)
+	if stats.Unread > 0 {
 		t.Fatalf("%d segments were not read", stats.Unread)
 	}
 	slices.Sort(found)
@@ -84,9 +86,11 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 		seqs, isPacked := map[Key]uint64{}, map[uint64]bool{}
 		pack := func(run uint64, complete bool) {
 			b, err := s.Pack(run)
-			if must(t, err); b != nil && !isPacked[run] {
+			must(t, err)
+			if b != nil && !isPacked[run] {
 				appendPack(t, s, run, b, 10+intn(200), complete)
-				if isPacked[run] = complete; !complete {
+				isPacked[run] = complete
+				if !complete {
 					defer func() { must(t, s.Drop(PackKey(run))) }()
 					k := Key{run, 0}
 					if got, want := describeReads(s, k, 0, 0, 9), describeReads(unpacked, k, 0, 0, 9); got != want {
@@ -98,7 +102,8 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 1)) // for uniformly distributed choices
 		for at := range uint64(20 + intn(150)) {
 			k := Key{Run: 1 + rng.Uint64N(4), Target: rng.Uint32N(4)}
-			switch step := rng.IntN(50); {
+			step := rng.IntN(50)
+			switch {
 			case step == 0:
 				must(t, errors.Join(s.DropRun(k.Run), unpacked.DropRun(k.Run)))
 				for target := range uint32(4) {
@@ -117,7 +122,8 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 				s, err = Open(disk, testDir, opts, &m)
 				must(t, err)
 			default:
-				f := Frame{Kind: Data, Seq: seqs[k] + 1, AtMillis: at, Data: []byte([]string{"a\n", "ab", "b\nba\n", "\nb"}[rng.IntN(4)])}
+				text := []string{"a\n", "ab", "b\nba\n", "\nb"}[rng.IntN(4)]
+				f := Frame{Kind: Data, Seq: seqs[k] + 1, AtMillis: at, Data: []byte(text)}
 				if step < 10 {
 					f = Frame{Kind: Skip, Seq: f.Seq + rng.Uint64N(3), AtMillis: at, Skipped: 7}
 				}
@@ -126,8 +132,13 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 			}
 		}
 		for i := range 20 {
-			k, seq, off, size := Key{uint64(1 + i/5), uint32(i % 5)}, rng.Uint64N(4), rng.Int64N(12), rng.IntN(30)
-			if got, want := describeReads(s, k, seq, off, size), describeReads(unpacked, k, seq, off, size); got != want {
+			k := Key{uint64(1 + i/5), uint32(i % 5)}
+			seq := rng.Uint64N(4)
+			off := rng.Int64N(12)
+			size := rng.IntN(30)
+			got := describeReads(s, k, seq, off, size)
+			want := describeReads(unpacked, k, seq, off, size)
+			if got != want {
 				t.Fatalf("%v from frame %d, %d bytes at %d:\n%s\nwant\n%s", k, seq, size, off, got, want)
 			}
 		}
@@ -138,7 +149,9 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 					pack(1+rng.Uint64N(4), true)
 				}
 			}
-			if got, want := mustSearchSorted(t, s, lines, afterSegment), mustSearchSorted(t, unpacked, lines, func() {}); !reflect.DeepEqual(got, want) {
+			got := mustSearchSorted(t, s, lines, afterSegment)
+			want := mustSearchSorted(t, unpacked, lines, func() {})
+			if !reflect.DeepEqual(got, want) {
 				t.Fatalf("search %d for %q found\n%q, want\n%q", i, pattern, got, want)
 			}
 		}
@@ -170,7 +183,7 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 	} {
 		s := mustOpen(t, NewLossy(1), testDir, Options{}, nil)
 		appendRunOutput(t, s, 1, c.targets, c.text)
-		if size := packRun(t, s, 1); size > c.maxSize || c.maxSize > 0 && s.Usage().Keys != 1 {
+		if size := packRun(t, s, 1); size > c.maxSize || (c.maxSize > 0 && s.Usage().Keys != 1) {
 			t.Errorf("%s: a pack of %d bytes, and %d keys", name, size, s.Usage().Keys)
 		}
 		for _, i := range []int{0, c.targets - 1} {
@@ -235,7 +248,8 @@ func TestCorruptPackIsIsolated(t *testing.T) {
 		b, err := s.Pack(1)
 		must(t, err)
 		at, cut := rapid.IntRange(0, len(b)-1).Draw(t, "at"), rapid.Bool().Draw(t, "cut")
-		if b[at] = rapid.Byte().Draw(t, "byte"); cut {
+		b[at] = rapid.Byte().Draw(t, "byte")
+		if cut {
 			b = slices.Delete(b, at, at+1)
 		}
 		appendPack(t, s, 1, b, 20, true)
@@ -257,7 +271,8 @@ func BenchmarkPacks(b *testing.B) {
 		return fmt.Appendf(nil, "2026-12-01 02:00:00.%06d backup of /srv/data finished\n", i)
 	}
 	for run := range uint64(runs + 1) {
-		if appendRunOutput(b, s, run, targets, line); run < runs {
+		appendRunOutput(b, s, run, targets, line)
+		if run < runs {
 			packRun(b, s, run)
 		}
 	}

@@ -142,7 +142,10 @@ func (s *Store) Supply(info SegmentInfo, r io.Reader) error {
 		return fmt.Errorf("supply segment %d: %w", info.No, ErrStale)
 	}
 	if seg.Unknown {
-		seg.Unknown, seg.Bytes, seg.CRC, seg.flushed = false, info.Bytes, info.CRC, info.Bytes
+		seg.Unknown = false
+		seg.Bytes = info.Bytes
+		seg.CRC = info.CRC
+		seg.flushed = info.Bytes
 	}
 	seg.Hole, seg.HoleCRC = 0, 0
 	s.dirDirty = true
@@ -291,7 +294,9 @@ func (s *Store) markMissing(seg *segment, err error) error {
 	if s.segs.find(seg.No) != seg {
 		return fmt.Errorf("read segment %d: %w", seg.No, ErrStale)
 	}
-	seg.Hole, seg.HoleCRC, seg.synced = seg.Bytes, seg.CRC, false
+	seg.Hole = seg.Bytes
+	seg.HoleCRC = seg.CRC
+	seg.synced = false
 	s.complete, s.index = false, nil
 	return mismatchError(seg.No, err)
 }

@@ -99,7 +99,8 @@ func findExtentBySeq(exts []extent, seq uint64) int {
 func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, error) {
 	n := 0
 	for {
-		from, to := uint64(off)+uint64(n), uint64(off)+uint64(len(p))
+		from := uint64(off) + uint64(n)
+		to := uint64(off) + uint64(len(p))
 		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) { return findExtentsByPos(exts, from, to) })
 		if err != nil {
 			return n, err
@@ -212,7 +213,9 @@ func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit 
 		if r.key != k || r.isDrop() {
 			continue
 		}
-		lastOff, remaining, limit = off, remaining-r.size, limit+int64(r.size)
+		lastOff = off
+		remaining -= r.size
+		limit += int64(r.size)
 		if !visit(&r) {
 			return false, nil
 		}

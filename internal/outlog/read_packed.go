@@ -27,9 +27,12 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 	err := s.withPack(k, func(p *pack) error {
 		st = Stat{}
 		output, inPack := p.find(k.Target)
-		if ok = inPack; inPack {
+		ok = inPack
+		if inPack {
 			p.forEachFrame(output, func(f Frame, _, to int) bool {
-				st.LastSeq, st.Stored, st.Skipped = f.Seq, uint64(to), st.Skipped+f.Skipped
+				st.LastSeq = f.Seq
+				st.Stored = uint64(to)
+				st.Skipped += f.Skipped
 				return true
 			})
 		}
@@ -37,7 +40,10 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 		defer s.mu.RUnlock()
 		e, err := s.lookupEntry(k, p != nil)
 		if err == nil {
-			st.LastSeq, st.Stored, st.Skipped, ok = e.lastSeq, st.Stored+e.storedBytes, st.Skipped+s.index.skippedBytes(&e), true
+			st.LastSeq = e.lastSeq
+			st.Stored += e.storedBytes
+			st.Skipped += s.index.skippedBytes(&e)
+			ok = true
 		}
 		return ignoreErr(ErrNoOutput, err)
 	})
@@ -54,7 +60,8 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	more := true
 	visit := func(f Frame) bool {
-		fromSeq, more = f.Seq+1, yield(f)
+		more = yield(f)
+		fromSeq = f.Seq + 1
 		return more
 	}
 	return s.withPack(k, func(p *pack) error {
@@ -94,20 +101,24 @@ func (s *Store) ReadAt(k Key, b []byte, off int64) (n int, err error) {
 	}
 	err = s.withPack(k, func(p *pack) (err error) {
 		output, inPack := p.find(k.Target)
-		if n = 0; !inPack {
+		n = 0
+		if !inPack {
 			n, err = s.readUnpacked(k, p != nil, b, off)
 			return err
 		}
 		size := int64(p.textLen(output))
 		packedPart := b[:min(int64(len(b)), max(size-off, 0))]
-		if err := s.readPack(k.Run, p.data, packedPart, int(int64(p.textOffsets[output.textID])+min(off, size))); err != nil {
+		packOff := int(int64(p.textOffsets[output.textID]) + min(off, size))
+		if err := s.readPack(k.Run, p.data, packedPart, packOff); err != nil {
 			return err
 		}
-		if n = len(packedPart); n == len(b) {
+		n = len(packedPart)
+		if n == len(b) {
 			return nil
 		}
 		unpackedBytes, err := s.readUnpacked(k, true, b[n:], max(off-size, 0))
-		if n += unpackedBytes; errors.Is(err, ErrNoOutput) {
+		n += unpackedBytes
+		if errors.Is(err, ErrNoOutput) {
 			return io.EOF
 		}
 		return err
@@ -218,8 +229,14 @@ func (c *packCache) put(id packID, p *pack) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	keepFrom := len(c.entries)
-	for budget := maxCachedPackBytes; keepFrom > 0 && len(c.entries)-keepFrom < maxCachedPacks-1 && budget >= len(c.entries[keepFrom-1].data); keepFrom-- {
-		budget -= len(c.entries[keepFrom-1].data)
+	budget := maxCachedPackBytes
+	for keepFrom > 0 && len(c.entries)-keepFrom < maxCachedPacks-1 {
+		size := len(c.entries[keepFrom-1].data)
+		if size > budget {
+			break
+		}
+		budget -= size
+		keepFrom--
 	}
 	c.entries = append(slices.Delete(c.entries, 0, keepFrom), cachedPack{id, p})
 }

@@ -37,7 +37,8 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 			before := s.Usage().Segments
 			must(t, s.Compact(from, to))
 			seg := s.segs.find(from)
-			if rewritten += seg.Bytes; s.Usage().Segments > before {
+			rewritten += seg.Bytes
+			if s.Usage().Segments > before {
 				t.Fatal("more segments than before")
 			}
 		}

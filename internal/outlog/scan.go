@@ -52,7 +52,8 @@ func (s *scanner) next() (record, int64, error) {
 
 // seek moves to the frame at off. readSize is the number of bytes to request in the next read.
 func (s *scanner) seek(off int64, readSize int) {
-	s.off, s.readSize = off, min(readSize, readBufferSize)
+	s.off = off
+	s.readSize = min(readSize, readBufferSize)
 	s.buf, s.bufStart = s.buf[:0], 0
 }
 

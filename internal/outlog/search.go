@@ -66,7 +66,8 @@ type Searched struct {
 func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
 	sr := &searcher{store: s, query: q, lineByKey: make(map[Key]int32), continuations: make(map[Key]Line), nextContinuations: make(map[Key]Line), packedSince: make(map[Key]extent)}
 	s.mu.Lock()
-	sr.epoch, s.searches = s.epoch, append(s.searches, sr)
+	sr.epoch = s.epoch
+	s.searches = append(s.searches, sr)
 	if s.complete {
 		for i := len(s.segs) - 1; i >= 0; i-- {
 			if seg := s.segs[i]; seg.dataBytes > 0 && (q.Segment == nil || q.Segment(seg.minRun, seg.maxRun)) {
@@ -128,7 +129,7 @@ func (sr *searcher) isLive(k Key, seg uint64, off int64) bool {
 		}
 		first = s.index.firstExtent(&e)
 	}
-	return uint64(first.seg) < seg || uint64(first.seg) == seg && int64(first.off) <= off
+	return uint64(first.seg) < seg || (uint64(first.seg) == seg && int64(first.off) <= off)
 }
 
 // searcher holds the state of one call to Search.
@@ -210,7 +211,8 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 	}
 	sr.seg = v.info.No
 	clear(sr.lineByKey)
-	sr.lastLines, sr.packBuf = sr.lastLines[:0], sr.packBuf[:0]
+	sr.lastLines = sr.lastLines[:0]
+	sr.packBuf = sr.packBuf[:0]
 	buf := sr.store.getBuffer()
 	defer sr.store.bufPool.Put(buf)
 	scan := newScanner(v, magicLen, readBufferSize, *buf)
@@ -231,11 +233,15 @@ func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 			runtime.Gosched()
 			nextYield = off + bytesPerYield
 		}
-		switch {
-		case r.isDrop() || sr.query.Run != nil && !sr.query.Run(r.key.Run):
-		case r.key.Target == packTarget:
+		if r.isDrop() {
+			continue
+		}
+		if sr.query.Run != nil && !sr.query.Run(r.key.Run) {
+			continue
+		}
+		if r.key.Target == packTarget {
 			scanErr = errors.Join(scanErr, sr.addPackPart(&r, off))
-		default:
+		} else {
 			sr.searchFrame(&r, off)
 		}
 	}
@@ -271,7 +277,8 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	if last == nil {
 		last = sr.addLastLine(r.key)
 	}
-	last.AtMillis, last.Place = r.AtMillis, off+int64(end)
+	last.AtMillis = r.AtMillis
+	last.Place = off + int64(end)
 	sr.extendLine(last, text[end:])
 }
 
@@ -281,7 +288,9 @@ func (sr *searcher) lastLineBefore(r *record, off int64) *lastLine {
 		last := &sr.lastLines[i]
 		// The key was dropped and is being reused.
 		if r.Seq == 1 {
-			last.Text, last.isContinuation, last.reported = last.Text[:0], false, false
+			last.Text = last.Text[:0]
+			last.isContinuation = false
+			last.reported = false
 		}
 		return last
 	}
@@ -289,7 +298,9 @@ func (sr *searcher) lastLineBefore(r *record, off int64) *lastLine {
 		return nil
 	}
 	last := sr.addLastLine(r.key)
-	last.AtMillis, last.Place, last.isContinuation = r.AtMillis, off, sr.isLive(r.key, sr.seg, 0)
+	last.AtMillis = r.AtMillis
+	last.Place = off
+	last.isContinuation = sr.isLive(r.key, sr.seg, 0)
 	return last
 }
 
@@ -317,7 +328,8 @@ func (sr *searcher) extendLine(last *lastLine, text []byte) {
 		last.Text = append(last.Text, text[:n]...)
 		text = text[n:]
 		reported := sr.finishLine(last)
-		last.Text, last.reported = append(last.Text, last.Text[:maxLineLen][maxLineLen-lineOverlap:]...), reported
+		last.Text = append(last.Text, last.Text[:maxLineLen][maxLineLen-lineOverlap:]...)
+		last.reported = reported
 	}
 	last.Text = append(last.Text, text...)
 }
@@ -331,7 +343,9 @@ func (sr *searcher) finishLine(last *lastLine) bool {
 	} else if !reported {
 		reported = sr.searchLine(&last.Line)
 	}
-	last.Text, last.isContinuation, last.reported = last.Text[:0], false, false
+	last.Text = last.Text[:0]
+	last.isContinuation = false
+	last.reported = false
 	return reported
 }
 

@@ -18,7 +18,8 @@ func (sr *searcher) saveUnpackedExtents(run uint64) {
 // addPackPart collects one part of a pack. When the last part arrives, it searches the whole pack.
 func (sr *searcher) addPackPart(r *record, off int64) error {
 	if r.Seq == 1 || r.key != sr.packKey {
-		sr.packKey, sr.packBuf = r.key, sr.packBuf[:0]
+		sr.packKey = r.key
+		sr.packBuf = sr.packBuf[:0]
 	}
 	if r.Seq != LastPart {
 		sr.packBuf = append(sr.packBuf, r.Data...)
@@ -29,7 +30,8 @@ func (sr *searcher) addPackPart(r *record, off int64) error {
 		sr.packBuf = append(sr.packBuf, b...)
 		b = sr.packBuf
 	}
-	if sr.packBuf = sr.packBuf[:0]; size == 0 {
+	sr.packBuf = sr.packBuf[:0]
+	if size == 0 {
 		return nil
 	}
 	// The pack starts in an earlier segment.
@@ -61,8 +63,11 @@ func (sr *searcher) packSize(k Key, off int64) int {
 func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
 	unpacked, targetsErr := sr.store.LooseTargets(run)
-	if err := errors.Join(err, targetsErr); err != nil || !hasSkips && len(unpacked) == 0 && !sr.query.Lines.May(b[textsStart:]) {
+	if err := errors.Join(err, targetsErr); err != nil {
 		return err
+	}
+	if !hasSkips && len(unpacked) == 0 && !sr.query.Lines.May(b[textsStart:]) {
+		return nil
 	}
 	p, err := parsePack(b, uint64(len(b)))
 	if err != nil {
@@ -76,7 +81,7 @@ func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	defer func() { sr.inPack = false }()
 	for _, output := range p.outputs {
 		_, hasUnpacked := slices.BinarySearch(unpacked, output.target)
-		if mayMatch[output.textID] || hasUnpacked || hasSkips && p.hasSkips(output) {
+		if mayMatch[output.textID] || hasUnpacked || (hasSkips && p.hasSkips(output)) {
 			sr.searchPackedOutput(Key{run, output.target}, p, output, off, hasUnpacked)
 		}
 	}

@@ -46,7 +46,8 @@ func TestSearchMatchesModel(t *testing.T) {
 		outputs := map[Key]*output{}
 		for range rapid.IntRange(1, 150).Draw(t, "steps") {
 			k := Key{Run: uint64(rapid.IntRange(1, 3).Draw(t, "run")), Target: uint32(rapid.IntRange(0, 1).Draw(t, "target"))}
-			switch step := rapid.IntRange(0, 60).Draw(t, "step"); {
+			step := rapid.IntRange(0, 60).Draw(t, "step")
+			switch {
 			case step == 0:
 				must(t, s.DropRun(k.Run))
 				maps.DeleteFunc(outputs, func(o Key, _ *output) bool { return o.Run == k.Run })
@@ -64,7 +65,8 @@ func TestSearchMatchesModel(t *testing.T) {
 					outputs[k] = o
 				}
 				o.seq++
-				f := Frame{Kind: Data, Seq: o.seq, Data: []byte(rapid.StringOfN(rapid.RuneFrom([]rune("ab\n")), 1, 12, -1).Draw(t, "text"))}
+				text := rapid.StringOfN(rapid.RuneFrom([]rune("ab\n")), 1, 12, -1).Draw(t, "text")
+				f := Frame{Kind: Data, Seq: o.seq, Data: []byte(text)}
 				if step == 5 {
 					f = Frame{Kind: Skip, Seq: o.seq, Skipped: 7}
 				}

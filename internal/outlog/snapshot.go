@@ -75,7 +75,8 @@ func (s *Store) syncSegment(info SegmentInfo, sealed bool) error {
 	if seg != nil {
 		v = s.viewOf(seg)
 	}
-	done := seg != nil && (seg.synced || info.Unknown || info.isEmpty() || (sealed && info.Hole == info.Bytes))
+	noLocalBytes := info.Unknown || info.isEmpty() || (sealed && info.Hole == info.Bytes)
+	done := seg != nil && (seg.synced || noLocalBytes)
 	s.mu.RUnlock()
 	if seg == nil || v.info.Bytes < info.Bytes {
 		return fmt.Errorf("sync segment %d: %w", info.No, ErrStale)

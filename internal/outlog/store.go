@@ -69,9 +69,9 @@ type Store struct {
 // duplicate. Duplicates cannot be detected while segments are missing, or if the original frame is in a pack, so the
 // caller must check for them too.
 func (s *Store) Append(k Key, f Frame) error {
-	switch {
-	case f.Kind == Data && f.Skipped == 0, f.Kind == Skip && len(f.Data) == 0:
-	default:
+	validData := f.Kind == Data && f.Skipped == 0
+	validSkip := f.Kind == Skip && len(f.Data) == 0
+	if !validData && !validSkip {
 		return ErrKind
 	}
 	if len(f.Data) > MaxData {
@@ -195,7 +195,9 @@ func (s *Store) startSegment(no uint64) error {
 // flush writes the tail to the head's file. Readers continue to read the tail from memory until the write is complete.
 func (s *Store) flush() error {
 	s.mu.RLock()
-	seg, tail, off := s.segs.head(), s.tail, s.segs.head().flushed
+	seg := s.segs.head()
+	tail := s.tail
+	off := s.segs.head().flushed
 	s.mu.RUnlock()
 	if len(tail) == 0 {
 		return nil

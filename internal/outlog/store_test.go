@@ -328,7 +328,8 @@ func TestSegmentFilesAreDeterministic(t *testing.T) {
 		seqs := make(map[Key]uint64)
 		for i := range 2000 {
 			k := Key{rng.Uint64N(20), rng.Uint32N(5)}
-			switch roll := rng.IntN(100); {
+			roll := rng.IntN(100)
+			switch {
 			case roll < 90:
 				seqs[k]++
 				must(t, s.Append(k, dataFrame(seqs[k], rng.IntN(200))))

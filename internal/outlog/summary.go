@@ -30,7 +30,8 @@ func (s *segmentStats) countRecord(r *record) {
 		return
 	}
 	s.dataBytes += int64(r.size)
-	s.minRun, s.maxRun = min(s.minRun, r.key.Run), max(s.maxRun, r.key.Run)
+	s.minRun = min(s.minRun, r.key.Run)
+	s.maxRun = max(s.maxRun, r.key.Run)
 }
 
 // summaryItem describes an extent if its kind is Data, and a drop frame otherwise.

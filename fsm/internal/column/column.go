@@ -57,16 +57,19 @@ func Append(b []byte, values []uint64) []byte {
 	var positions, outliers []uint64
 	for i, v := range values {
 		if !list.fits(v) {
-			positions, outliers = append(positions, uint64(i)), append(outliers, v)
+			positions = append(positions, uint64(i))
+			outliers = append(outliers, v)
 		}
 	}
 	headerPos := len(b)
-	if b = list.appendValues(b, values); len(outliers) == 0 {
+	b = list.appendValues(b, values)
+	if len(outliers) == 0 {
 		return b
 	}
 	b[headerPos] |= outliersFlag
 	b = binary.AppendUvarint(b, uint64(len(outliers)))
-	return encodingForAll(outliers).appendValues(encodingForAll(positions).appendValues(b, positions), outliers)
+	b = encodingForAll(positions).appendValues(b, positions)
+	return encodingForAll(outliers).appendValues(b, outliers)
 }
 
 // AppendEven is like Append, but does not look for outliers and takes a third of the time. Use it for values that have
@@ -81,9 +84,11 @@ func AppendEven(b []byte, values []uint64) []byte {
 // chooseEncoding returns the base and width that encode values in the fewest bits. Zero often means "none" and is far
 // below the other values, so the smallest nonzero value is also tried as the base.
 func chooseEncoding(values []uint64) (best fixedWidthList) {
-	minValue, minNonzeroLess1 := values[0], values[0]-1
+	minValue := values[0]
+	minNonzeroLess1 := values[0] - 1
 	for _, v := range values {
-		minValue, minNonzeroLess1 = min(minValue, v), min(minNonzeroLess1, v-1)
+		minValue = min(minValue, v)
+		minNonzeroLess1 = min(minNonzeroLess1, v-1)
 	}
 	bestCost := -1
 	for _, base := range slices.Compact([]uint64{minValue, minNonzeroLess1 + 1}) {
@@ -94,8 +99,10 @@ func chooseEncoding(values []uint64) (best fixedWidthList) {
 		outlierCount := len(values)
 		for width := uint(0); width <= 64 && outlierCount > 0; width++ {
 			outlierCount -= countByWidth[width]
-			if cost := len(values)*int(roundWidth(width)) + outlierCount*outlierCostBits; bestCost < 0 || cost < bestCost {
-				best, bestCost = fixedWidthList{base: base, width: roundWidth(width)}, cost
+			cost := len(values)*int(roundWidth(width)) + outlierCount*outlierCostBits
+			if bestCost < 0 || cost < bestCost {
+				best = fixedWidthList{base: base, width: roundWidth(width)}
+				bestCost = cost
 			}
 		}
 	}
@@ -129,8 +136,11 @@ func (l fixedWidthList) appendValues(b []byte, values []uint64) []byte {
 		if l.fits(v) {
 			pending |= (v - l.base) << pendingBits
 		}
-		for pendingBits += l.width; pendingBits >= 8; pendingBits -= 8 {
-			b, pending = append(b, byte(pending)), pending>>8
+		pendingBits += l.width
+		for pendingBits >= 8 {
+			b = append(b, byte(pending))
+			pending >>= 8
+			pendingBits -= 8
 		}
 	}
 	if pendingBits > 0 {
@@ -147,7 +157,8 @@ func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 		c.base, rest, ok = readUvarint(b)
 		return rest, ok
 	}
-	if rest, ok = c.read(b, n); !ok || b[0]&outliersFlag == 0 {
+	rest, ok = c.read(b, n)
+	if !ok || b[0]&outliersFlag == 0 {
 		return rest, ok
 	}
 	count, rest, ok := readUvarint(rest)
@@ -155,11 +166,12 @@ func (c *Column) Read(b []byte, n int) (rest []byte, ok bool) {
 		return nil, false
 	}
 	o := &outlierList{count: int(count)}
-	if rest, ok = o.positions.read(rest, o.count); !ok {
+	rest, ok = o.positions.read(rest, o.count)
+	if !ok {
 		return nil, false
 	}
 	for k := range o.count {
-		if position := o.positions.at(k); position >= uint64(n) || k > 0 && position <= o.positions.at(k-1) {
+		if position := o.positions.at(k); position >= uint64(n) || (k > 0 && position <= o.positions.at(k-1)) {
 			return nil, false
 		}
 	}
@@ -213,7 +225,10 @@ func (c *Column) At(i int) uint64 {
 // Fill fills dst with consecutive numbers, starting at position from. It is several times faster than calling At for
 // each.
 func (c *Column) Fill(dst []uint64, from int) {
-	i, base, width, data := 0, c.base, c.width, c.data
+	i := 0
+	base := c.base
+	width := c.width
+	data := c.data
 	mask := uint64(1)<<width - 1
 	for bit := uint(from) * width; i < len(dst) && int(bit/8)+8 <= len(data); i, bit = i+1, bit+width {
 		dst[i] = base + binary.LittleEndian.Uint64(data[bit/8:])>>(bit%8)&mask
@@ -232,8 +247,9 @@ func (c *Column) Fill(dst []uint64, from int) {
 // passed more than once. A column of equal numbers needs only one call.
 func (c *Column) Tally(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
-		for k := 0; c.outliers != nil && k < c.outliers.count; k, n = k+1, n-1 {
+		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
 			yield(c.outliers.values.at(k), 1)
+			n--
 		}
 		if n > 0 {
 			yield(c.base, n)

@@ -24,15 +24,17 @@ func TestColumnRoundTrip(t *testing.T) {
 		}
 		var tallied []uint64
 		c.Tally(len(values), func(v uint64, count int) { tallied = append(tallied, slices.Repeat([]uint64{v}, count)...) })
-		if slices.Sort(tallied); !slices.Equal(tallied, slices.Sorted(slices.Values(values))) {
+		slices.Sort(tallied)
+		if !slices.Equal(tallied, slices.Sorted(slices.Values(values))) {
 			t.Fatalf("tallied %v", tallied)
 		}
-		if maxValue := slices.Max(values); c.Below(len(values), maxValue) || maxValue+1 > maxValue && !c.Below(len(values), maxValue+1) {
+		if maxValue := slices.Max(values); c.Below(len(values), maxValue) || (maxValue+1 > maxValue && !c.Below(len(values), maxValue+1)) {
 			t.Fatalf("the highest number is not %d", maxValue)
 		}
 		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")
 		got := make([]uint64, rapid.IntRange(0, len(values)-from).Draw(t, "count"))
-		if c.Fill(got, from); !slices.Equal(got, values[from:from+len(got)]) {
+		c.Fill(got, from)
+		if !slices.Equal(got, values[from:from+len(got)]) {
 			t.Fatalf("from %d on: %v", from, got)
 		}
 	})
