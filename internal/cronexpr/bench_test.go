@@ -75,7 +75,9 @@ func BenchmarkDue(b *testing.B) {
 
 // BenchmarkCompile compiles expressions that are typical of job files.
 func BenchmarkCompile(b *testing.B) {
-	for _, expr := range []string{"0 0 2 * * * *", "*/10 * * * * * *", "0 0,30 8-18/2 1-7 jan-jun 1-5 2026-2030", "0 0 0 15W * * *"} {
+	for _, expr := range []string{
+		"0 0 2 * * * *", "*/10 * * * * * *", "0 0,30 8-18/2 1-7 jan-jun 1-5 2026-2030", "0 0 0 15W * * *",
+	} {
 		b.Run(expr, func(b *testing.B) {
 			f, _ := splitSevenFields(expr)
 			b.ReportAllocs()

@@ -10,7 +10,9 @@ import (
 
 // Of must pass the whole job schedule to the compiler, including the time zone and day_match.
 func TestOfUsesAllScheduleFields(t *testing.T) {
-	s := saltpeter.Schedule{Sec: "0", Min: "0", Hour: "12", Dom: "13", Mon: "*", Dow: "5", Year: "*", Timezone: "Europe/Bucharest"}
+	s := saltpeter.Schedule{
+		Sec: "0", Min: "0", Hour: "12", Dom: "13", Mon: "*", Dow: "5", Year: "*", Timezone: "Europe/Bucharest",
+	}
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	next := func() string {
 		compiled := Of(&s)
@@ -27,7 +29,9 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 	if got := next(); got != "2026-01-02T10:00:00Z" {
 		t.Errorf("a Friday or 13th: %s", got)
 	}
-	for _, bad := range []saltpeter.Schedule{{Sec: "0", Min: "61", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}, {Timezone: "Mars/Olympus"}} {
+	for _, bad := range []saltpeter.Schedule{
+		{Sec: "0", Min: "61", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"}, {Timezone: "Mars/Olympus"},
+	} {
 		compiled := Of(&bad)
 		if compiled.Err() == nil {
 			t.Errorf("%+v was compiled", bad)

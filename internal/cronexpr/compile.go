@@ -134,8 +134,14 @@ func validateWithGronx(items [7][]item) (errs Errors) {
 				continue
 			}
 			if _, err := checker.CheckDue(it.gronxSyntax(), pos); err != nil {
-				errs = append(errs, FieldError{Field: fieldSpecs[pos].name, Offset: it.offset, Len: len(it.text), Text: it.text,
-					Msg: "the meaning is unclear: " + err.Error(), Hint: "write the values as a list"})
+				errs = append(errs, FieldError{
+					Field:  fieldSpecs[pos].name,
+					Offset: it.offset,
+					Len:    len(it.text),
+					Text:   it.text,
+					Msg:    "the meaning is unclear: " + err.Error(),
+					Hint:   "write the values as a list",
+				})
 			}
 		}
 	}

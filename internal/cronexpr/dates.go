@@ -247,7 +247,8 @@ func parseDay(text string) (int64, error) {
 
 // looksLikeDate reports whether text has the form YYYY-MM-DD, even if that date does not exist.
 func looksLikeDate(text string) bool {
-	return len(text) == len(time.DateOnly) && text[4] == '-' && text[7] == '-' && strings.Trim(text, "0123456789-") == ""
+	return len(text) == len(time.DateOnly) && text[4] == '-' && text[7] == '-' &&
+		strings.Trim(text, "0123456789-") == ""
 }
 
 // parseAnnualDay parses forms such as `25 dec`, `dec 25`, `4th thu nov` and `last mon may`. Names may also be written
@@ -392,7 +393,9 @@ func (s *Schedule) compileDayFilter(items [7][]item, opts Options) (errs Errors)
 			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateForms})
 		}
 	}
-	if slices.ContainsFunc(items[posDom], func(it item) bool { return it.kind == kindNearestWorkday || it.kind == kindLastWorkday }) {
+	if slices.ContainsFunc(items[posDom], func(it item) bool {
+		return it.kind == kindNearestWorkday || it.kind == kindLastWorkday
+	}) {
 		s.filter.dayItems = &[2][]item{items[posDom], items[posDow]}
 	}
 	return errs

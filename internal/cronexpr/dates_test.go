@@ -38,7 +38,8 @@ func TestEveryAndExceptFilterDays(t *testing.T) {
 		want                       string
 	}{
 		{"0 3 * * sat", "2 weeks from 2026-01-10", "", "2026-01-01", "01-10 01-24 02-07 02-21"},
-		{"0 3 * * sat,sun", "2 weeks from 2026-01-10", "", "2026-01-01", "01-10 01-11 01-24 01-25"}, // Saturday and Sunday are in the same week
+		// Saturday and Sunday are in the same week
+		{"0 3 * * sat,sun", "2 weeks from 2026-01-10", "", "2026-01-01", "01-10 01-11 01-24 01-25"},
 		{"0 3 * * sat", "2 weeks from 2026-01-10", "2026-01-24", "2026-01-01", "01-10 02-07 02-21 03-07"},
 		{"0 3 * * *", "3 days from 2026-02-27", "", "2026-01-01", "02-27 03-02 03-05 03-08"},
 		{"0 3 1 * *", "3 months from 2025-12-24", "", "2026-01-01", "03-01 06-01 09-01 12-01"},
@@ -69,7 +70,9 @@ func TestEveryAndExceptFilterDays(t *testing.T) {
 // change.
 func TestDayFilterUsesScheduleZone(t *testing.T) {
 	santiago := mustLoadLocation(t, "America/Santiago") // 2026-09-06 begins at 01:00
-	for except, want := range map[string]string{"": "2026-09-06T01:00:00-03:00", "2026-09-06": "2026-09-07T00:30:00-03:00"} {
+	for except, want := range map[string]string{
+		"": "2026-09-06T01:00:00-03:00", "2026-09-06": "2026-09-07T00:30:00-03:00",
+	} {
 		_, s, err := Parse("30 0 * * *", Options{Location: santiago, Except: except})
 		if err != nil {
 			t.Fatal(err)
@@ -94,12 +97,19 @@ func TestDayFilterUsesScheduleZone(t *testing.T) {
 }
 
 func TestSkipReasonNamesCalendar(t *testing.T) {
-	_, s, err := Parse("0 3 * * sat", Options{Every: "2 weeks from 2026-01-10", Except: "holidays(25 dec..26 dec,2026-01-24),2026-02-07"})
+	_, s, err := Parse("0 3 * * sat", Options{
+		Every: "2 weeks from 2026-01-10", Except: "holidays(25 dec..26 dec,2026-01-24),2026-02-07",
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for day, want := range map[string]string{
-		"2026-01-10": "", "2026-01-11": "", "2026-01-17": "every 2 weeks from 2026-01-10", "2026-01-24": "holidays", "2026-02-07": "2026-02-07", "2026-12-26": "holidays",
+		"2026-01-10": "",
+		"2026-01-11": "",
+		"2026-01-17": "every 2 weeks from 2026-01-10",
+		"2026-01-24": "holidays",
+		"2026-02-07": "2026-02-07",
+		"2026-12-26": "holidays",
 	} {
 		if got := s.Off(mustParseTime(t, day+"T12:00:00Z")); got != want {
 			t.Errorf("on %s it says %q, want %q", day, got, want)
@@ -112,16 +122,29 @@ func TestSkipReasonNamesCalendar(t *testing.T) {
 
 func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 	for text, want := range map[string]string{
-		"2026-02-30": "no day", "soon": "no date", "2026-01-05..2026-01-01": "ends before", "2026-01-05..6 jan": "one end", "31 apr": "no date",
-		"5th mon may": "no date", "1 janx": "no date", "a(1 jan": "open bracket", "1969-01-01": "not between", "a(b)c": "open bracket",
+		"2026-02-30":             "no day",
+		"soon":                   "no date",
+		"2026-01-05..2026-01-01": "ends before",
+		"2026-01-05..6 jan":      "one end",
+		"31 apr":                 "no date",
+		"5th mon may":            "no date",
+		"1 janx":                 "no date",
+		"a(1 jan":                "open bracket",
+		"1969-01-01":             "not between",
+		"a(b)c":                  "open bracket",
 	} {
 		if _, _, err := Parse("0 3 * * *", Options{Except: text}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("except %q: %v, want %q", text, err, want)
 		}
 	}
 	for text, want := range map[string]string{
-		"2 weeks": "from which date", "2 weeks from": "from which date", "0 weeks from 2026-01-01": "no number", "fortnight": "no number",
-		"2 years from 2026-01-01": "no number", "2 weeks from 2026-13-01": "no day", "5000 days from 2026-01-01": "more than",
+		"2 weeks":                   "from which date",
+		"2 weeks from":              "from which date",
+		"0 weeks from 2026-01-01":   "no number",
+		"fortnight":                 "no number",
+		"2 years from 2026-01-01":   "no number",
+		"2 weeks from 2026-13-01":   "no day",
+		"5000 days from 2026-01-01": "more than",
 	} {
 		if _, _, err := Parse("0 3 * * *", Options{Every: text}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("every %q: %v, want %q", text, err, want)
@@ -143,7 +166,9 @@ func TestDayFilterMatchesReference(t *testing.T) {
 			list = append(list, at.Format(time.DateOnly))
 		}
 		n, unit := 1+rng.IntN(4), pick("days", "weeks", "months")
-		opts := Options{Except: strings.Join(list, ","), Every: fmt.Sprintf("%d %s from %s", n, unit, start.Format(time.DateOnly))}
+		opts := Options{
+			Except: strings.Join(list, ","), Every: fmt.Sprintf("%d %s from %s", n, unit, start.Format(time.DateOnly)),
+		}
 		dom := pick("*", "LW", "1W", "15W", "L")
 		_, s, err := Parse("0 0 "+dom+" * *", opts)
 		if err != nil {
@@ -151,7 +176,8 @@ func TestDayFilterMatchesReference(t *testing.T) {
 		}
 		monday := start.AddDate(0, 0, -(int(start.Weekday())+6)%7)
 		for day := start.AddDate(0, 0, -5); day.Before(start.AddDate(0, 0, 100)); day = day.AddDate(0, 0, 1) {
-			want := !day.Before(start) && !excluded[day.Format(time.DateOnly)] && referenceDomMatches(day, dom, excluded)
+			want := !day.Before(start) && !excluded[day.Format(time.DateOnly)] &&
+				referenceDomMatches(day, dom, excluded)
 			switch unit {
 			case "days":
 				want = want && int(day.Sub(start).Hours())/24%n == 0
@@ -171,7 +197,8 @@ func TestDayFilterMatchesReference(t *testing.T) {
 func referenceDomMatches(day time.Time, dom string, excluded map[string]bool) bool {
 	last := time.Date(day.Year(), day.Month()+1, 0, 0, 0, 0, 0, time.UTC)
 	isWorkday := func(d time.Time) bool {
-		return d.Month() == day.Month() && d.Weekday() != time.Saturday && d.Weekday() != time.Sunday && !excluded[d.Format(time.DateOnly)]
+		return d.Month() == day.Month() && d.Weekday() != time.Saturday && d.Weekday() != time.Sunday &&
+			!excluded[d.Format(time.DateOnly)]
 	}
 	targetDay := map[string]int{"1W": 1, "15W": 15}[dom]
 	switch dom {
@@ -195,8 +222,13 @@ func referenceDomMatches(day time.Time, dom string, excluded map[string]bool) bo
 }
 
 func TestExplainListsSkippedDays(t *testing.T) {
-	e := Explain(Texts{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"}, mustParseTime(t, "2026-12-12T12:00:00Z"), 1)
-	want := []DayOff{{"2026-12-19", "every 2 weeks from 2026-12-12"}, {"2026-12-26", "xmas"}, {"2027-01-02", "every 2 weeks from 2026-12-12"}}
+	e := Explain(Texts{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"},
+		mustParseTime(t, "2026-12-12T12:00:00Z"), 1)
+	want := []DayOff{
+		{"2026-12-19", "every 2 weeks from 2026-12-12"},
+		{"2026-12-26", "xmas"},
+		{"2027-01-02", "every 2 weeks from 2026-12-12"},
+	}
 	if !slices.Equal(e.Off, want) || len(e.Next) != 1 || e.Next[0].Format(time.DateOnly) != "2027-01-09" {
 		t.Errorf("next %v, off %v, want %v", e.Next, e.Off, want)
 	}

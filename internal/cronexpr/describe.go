@@ -53,7 +53,8 @@ func (s *Schedule) describeSimple() string {
 		return ""
 	}
 	if bits.OnesCount64(s.sec) == 1 && bits.OnesCount64(s.min) == 1 && bits.OnesCount32(s.hour) == 1 {
-		timeOfDay := formatTimeOfDay(bits.TrailingZeros32(s.hour), bits.TrailingZeros64(s.min), bits.TrailingZeros64(s.sec))
+		timeOfDay := formatTimeOfDay(bits.TrailingZeros32(s.hour), bits.TrailingZeros64(s.min),
+			bits.TrailingZeros64(s.sec))
 		if days == "" {
 			return timeOfDay + " daily"
 		}

@@ -42,7 +42,9 @@ const maxExplained = 1000
 // if the schedule ends.
 func Explain(t Texts, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(t.Zone)
-	_, s, err := Parse(t.Expr, Options{Location: loc, Or: t.Match == "or", And: t.Match == "and", Every: t.Every, Except: t.Except})
+	_, s, err := Parse(t.Expr, Options{
+		Location: loc, Or: t.Match == "or", And: t.Match == "and", Every: t.Every, Except: t.Except,
+	})
 	if err := errors.Join(err, zoneErr); err != nil {
 		return Explanation{Errors: collectFieldErrors(err)}
 	}
@@ -54,7 +56,9 @@ func (s *Schedule) Explain(after time.Time, n int) Explanation {
 	if s.err != nil {
 		return Explanation{Errors: collectFieldErrors(s.err)}
 	}
-	e := Explanation{Valid: true, Never: s.Never(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...)}
+	e := Explanation{
+		Valid: true, Never: s.Never(after), Next: []time.Time{}, Warnings: append([]string{}, s.Warnings()...),
+	}
 	start := after
 	for range min(n, maxExplained) {
 		next, ok := s.Next(after)

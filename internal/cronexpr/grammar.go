@@ -84,7 +84,9 @@ func parseFields(f Fields) (items [7][]item, errs Errors) {
 // isIntervalSchedule reports whether the sec, min or hour field starts with `*`. Such a schedule gets no special
 // handling when the clocks change (see zonePeriod).
 func isIntervalSchedule(f Fields) bool {
-	return slices.ContainsFunc([]string{f.Sec, f.Min, f.Hour}, func(text string) bool { return strings.HasPrefix(trimSpace(text), "*") })
+	return slices.ContainsFunc([]string{f.Sec, f.Min, f.Hour}, func(text string) bool {
+		return strings.HasPrefix(trimSpace(text), "*")
+	})
 }
 
 // hasAmbiguousDays reports whether dom and dow are both restricted. Vixie cron ORs them in that case, whereas Saltpeter
@@ -99,7 +101,9 @@ func startsWithWildcard(text string) bool {
 func trimSpace(text string) string { return strings.Trim(text, " \t\r\n") }
 
 func (p *fieldParser) addError(offset int, text, msg, hint string) {
-	p.errs = append(p.errs, FieldError{Field: p.name, Offset: offset, Len: len(text), Text: truncateText(text), Msg: msg, Hint: hint})
+	p.errs = append(p.errs, FieldError{
+		Field: p.name, Offset: offset, Len: len(text), Text: truncateText(text), Msg: msg, Hint: hint,
+	})
 }
 
 func (p *fieldParser) parse(text string) []item {
@@ -110,13 +114,16 @@ func (p *fieldParser) parse(text string) []item {
 		p.addError(0, text, "the field is empty", `write "*" for every value`)
 		return nil
 	case len(body) > maxFieldLen:
-		p.addError(offset, body, fmt.Sprintf("the field is longer than %d bytes", maxFieldLen), "write ranges and steps instead of long lists")
+		p.addError(offset, body, fmt.Sprintf("the field is longer than %d bytes", maxFieldLen),
+			"write ranges and steps instead of long lists")
 		return nil
 	case strings.HasPrefix(body, "@"):
-		p.addError(offset, body, "a macro can't stand inside a field", fmt.Sprintf("write schedule: %q instead of the fields", strings.ToLower(truncateText(body))))
+		p.addError(offset, body, "a macro can't stand inside a field",
+			fmt.Sprintf("write schedule: %q instead of the fields", strings.ToLower(truncateText(body))))
 		return nil
 	case strings.ContainsAny(body, " \t\r\n"):
-		p.addError(offset, body, "there is a space inside the field", fmt.Sprintf("write %q", strings.Join(strings.Fields(truncateText(body)), "")))
+		p.addError(offset, body, "there is a space inside the field",
+			fmt.Sprintf("write %q", strings.Join(strings.Fields(truncateText(body)), "")))
 		return nil
 	}
 	var items []item
@@ -169,7 +176,8 @@ func (p *fieldParser) parseSpan(text string, offset int) (item, bool) {
 	case !ok || (isRange && !p.checkOrder(it, text, offset)):
 		return item{}, false
 	case hasStep && it.lo+it.step > p.max:
-		p.addError(offset, text, fmt.Sprintf("the step leads beyond the field's maximum %d after the first value", p.max),
+		p.addError(offset, text,
+			fmt.Sprintf("the step leads beyond the field's maximum %d after the first value", p.max),
 			fmt.Sprintf("write %q for the value that is left", strconv.Itoa(it.lo)))
 		return item{}, false
 	}
@@ -186,11 +194,13 @@ func (p *fieldParser) parseBounds(body string, offset int) (it item, isRange, ok
 		return item{kind: kindSpan, lo: lo, hi: lo, step: 1}, false, ok
 	}
 	if strings.Contains(to, "-") {
-		p.addError(offset, body, "a range has two ends", fmt.Sprintf("write a range such as %q, several of them with commas", p.exampleRange()))
+		p.addError(offset, body, "a range has two ends",
+			fmt.Sprintf("write a range such as %q, several of them with commas", p.exampleRange()))
 		return item{}, true, false
 	}
 	if from == "" || to == "" {
-		p.addError(offset, body, "a range has two ends, and no value is negative", fmt.Sprintf("write a number from %d to %d", p.min, p.max))
+		p.addError(offset, body, "a range has two ends, and no value is negative",
+			fmt.Sprintf("write a number from %d to %d", p.min, p.max))
 		return item{}, true, false
 	}
 	lo, ok := p.parseValue(from, offset)
@@ -208,7 +218,8 @@ func (p *fieldParser) normalizeSunday(it *item, text string, offset int) bool {
 		return true
 	}
 	if it.lo == 0 {
-		p.addError(offset, text, "the range from Sunday to Sunday is every day to some programs and Sunday alone to others",
+		p.addError(offset, text,
+			"the range from Sunday to Sunday is every day to some programs and Sunday alone to others",
 			`write "*" for every day or "0" for Sunday`)
 		return false
 	}
@@ -225,7 +236,8 @@ func (p *fieldParser) checkOrder(it item, text string, offset int) bool {
 	if it.kind == kindLastDow {
 		suggestion = "L" + strings.ReplaceAll(suggestion, ",", ",L")
 	}
-	p.addError(offset, text, fmt.Sprintf("the range runs backwards, from %d to %d", it.lo, it.hi), fmt.Sprintf("write %q", suggestion))
+	p.addError(offset, text, fmt.Sprintf("the range runs backwards, from %d to %d", it.lo, it.hi),
+		fmt.Sprintf("write %q", suggestion))
 	return false
 }
 

@@ -43,11 +43,13 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 	case strings.HasPrefix(lower, "h"):
 		return "hashed values are not supported", fmt.Sprintf("write a number from %d to %d", p.min, p.max)
 	case lower == "l" || strings.ContainsAny(lower, "wz"):
-		return "this form is not supported in this field", `L, Zn and nW go in dom ("L" is the last day), Ln and nL in dow ("5L" is the last Friday)`
+		return "this form is not supported in this field",
+			`L, Zn and nW go in dom ("L" is the last day), Ln and nL in dow ("5L" is the last Friday)`
 	case strings.Contains(lower, "#"):
 		return "n#k is for dow only", `write it in dow, such as "5#2" for the second Friday`
 	}
-	return "this is not a value of the field", fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.namesHint())
+	return "this is not a value of the field", fmt.Sprintf("write a whole decimal number from %d to %d%s",
+		p.min, p.max, p.namesHint())
 }
 
 // explainBadName returns the error message and hint for a month or weekday name that is too long or belongs to another

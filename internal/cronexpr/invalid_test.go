@@ -148,7 +148,8 @@ func TestCompileRejectsInvalidFields(t *testing.T) {
 			continue
 		}
 		e := errs[0]
-		if e.Field != c.field || e.Offset < 0 || e.Offset+e.Len > len(c.text) || c.text[e.Offset:e.Offset+e.Len] != c.errText {
+		if e.Field != c.field || e.Offset < 0 || e.Offset+e.Len > len(c.text) ||
+			c.text[e.Offset:e.Offset+e.Len] != c.errText {
 			t.Errorf("%s %q: points at %d+%d (%q), want %q", c.field, c.text, e.Offset, e.Len, e.Text, c.errText)
 		}
 		if !strings.Contains(e.Hint, c.hint) || e.Hint == "" || e.Msg == "" {
@@ -164,7 +165,9 @@ func TestCompileRejectsInvalidFields(t *testing.T) {
 
 // Compile reports every problem in every field, each with its position.
 func TestCompileReportsAllErrors(t *testing.T) {
-	_, err := Compile(Fields{Sec: "61", Min: "5,99,*/0", Hour: "", Dom: "1-", Mon: "x", Dow: "fri-mon", Year: "1"}, Options{})
+	_, err := Compile(Fields{
+		Sec: "61", Min: "5,99,*/0", Hour: "", Dom: "1-", Mon: "x", Dow: "fri-mon", Year: "1",
+	}, Options{})
 	var errs Errors
 	if !errors.As(err, &errs) {
 		t.Fatal(err)
@@ -178,7 +181,8 @@ func TestCompileReportsAllErrors(t *testing.T) {
 	}
 	for i, w := range want {
 		if got := errs[i]; got.Field != w.Field || got.Offset != w.Offset || got.Len != w.Len {
-			t.Errorf("problem %d: %s at %d+%d, want %s at %d+%d", i, got.Field, got.Offset, got.Len, w.Field, w.Offset, w.Len)
+			t.Errorf("problem %d: %s at %d+%d, want %s at %d+%d",
+				i, got.Field, got.Offset, got.Len, w.Field, w.Offset, w.Len)
 		}
 	}
 	var first FieldError

@@ -25,7 +25,8 @@ func LoadLocation(name string) (*time.Location, error) {
 	switch {
 	case name == "" || name == "UTC":
 		return time.UTC, nil
-	case slices.Contains(hostSpecificZones, name) || strings.HasPrefix(name, "posix/") || strings.HasPrefix(name, "right/"):
+	case slices.Contains(hostSpecificZones, name) || strings.HasPrefix(name, "posix/") ||
+		strings.HasPrefix(name, "right/"):
 		return fail("the zone is not the same on every host", `write an IANA name such as "Europe/Bucharest", or "UTC"`)
 	case len(name) > maxFieldLen || !isASCII(name):
 		return fail("this is not the name of a zone", `write an IANA name such as "Europe/Bucharest", or "UTC"`)
@@ -37,7 +38,8 @@ func LoadLocation(name string) (*time.Location, error) {
 		return fail("the zone is not known", `write "UTC"`)
 	}
 	if strings.ContainsAny(name, "+-:0123456789") {
-		return fail("an offset is not a zone", `write an IANA name such as "Europe/Bucharest"; "Etc/GMT-2" is two hours east of UTC`)
+		return fail("an offset is not a zone",
+			`write an IANA name such as "Europe/Bucharest"; "Etc/GMT-2" is two hours east of UTC`)
 	}
 	if normalized := normalizeZoneCase(name); normalized != name {
 		if _, err := zones.Load(normalized); err == nil {

@@ -37,7 +37,8 @@ const (
 // The error is of type Errors, and its offsets are relative to the start of expr.
 func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 	if len(expr) > maxExprLen {
-		return Fields{}, nil, exprError(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExprLen), "write ranges and steps instead of long lists")
+		return Fields{}, nil, exprError(expr, fmt.Sprintf("the expression is longer than %d bytes", maxExprLen),
+			"write ranges and steps instead of long lists")
 	}
 	body := trimSpace(expr)
 	if strings.HasPrefix(body, "@") || body == Never {
@@ -53,10 +54,15 @@ func Parse(expr string, opts Options) (Fields, *Schedule, error) {
 		errs[i].Offset += offsets[errs[i].Field]
 	}
 	if offsets["year"] == 0 && !opts.Or && !opts.And && hasAmbiguousDays(fields) {
-		errs = append(errs, FieldError{Field: scheduleField, Offset: offsets["dom"], Len: offsets["dow"] + len(fields.Dow) - offsets["dom"],
-			Text: truncateText(expr[offsets["dom"] : offsets["dow"]+len(fields.Dow)]),
-			Msg:  "dom and dow are both restricted: cron runs this on days that match either, Saltpeter on days that match both",
-			Hint: `set day_match to "or" or "and"`})
+		errs = append(errs, FieldError{
+			Field:  scheduleField,
+			Offset: offsets["dom"],
+			Len:    offsets["dow"] + len(fields.Dow) - offsets["dom"],
+			Text:   truncateText(expr[offsets["dom"] : offsets["dow"]+len(fields.Dow)]),
+			Msg: "dom and dow are both restricted: cron runs this on days that match either, " +
+				"Saltpeter on days that match both",
+			Hint: `set day_match to "or" or "and"`,
+		})
 	}
 	if len(errs) > 0 {
 		return Fields{}, nil, errs
@@ -120,7 +126,9 @@ func splitFields(expr string) (Fields, map[string]int, error) {
 		all[firstField+i] = text
 		offsets[fieldSpecs[firstField+i].name] = starts[i]
 	}
-	return Fields{Sec: all[0], Min: all[1], Hour: all[2], Dom: all[3], Mon: all[4], Dow: all[5], Year: all[6]}, offsets, nil
+	return Fields{
+		Sec: all[0], Min: all[1], Hour: all[2], Dom: all[3], Mon: all[4], Dow: all[5], Year: all[6],
+	}, offsets, nil
 }
 
 func exprError(expr, msg, hint string) Errors {

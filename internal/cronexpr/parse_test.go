@@ -71,7 +71,8 @@ func TestParseRejectsInvalidExpressions(t *testing.T) {
 		}
 		e := errs[0]
 		if e.Field != c.field || c.expr[e.Offset:e.Offset+e.Len] != c.errText || !strings.Contains(e.Hint, c.hint) {
-			t.Errorf("%q: got %v at %d+%d, want %s at %q with %q", c.expr, e, e.Offset, e.Len, c.field, c.errText, c.hint)
+			t.Errorf("%q: got %v at %d+%d, want %s at %q with %q",
+				c.expr, e, e.Offset, e.Len, c.field, c.errText, c.hint)
 		}
 	}
 	_, _, err := Parse("60 0 13 * 9", Options{})
@@ -167,14 +168,17 @@ func TestExplainJSON(t *testing.T) {
 		n          int
 		want       string
 	}{
-		{"0 2 * * *", "", 2, `{"valid":true,"never":false,"next":["2026-03-28T02:00:00Z","2026-03-29T02:00:00Z"],"warnings":[]}`},
-		{"30 3 * * *", "Europe/Bucharest", 2, `{"valid":true,"never":false,"next":["2026-03-28T01:30:00Z","2026-03-29T01:00:00Z"],"warnings":[]}`},
+		{"0 2 * * *", "", 2,
+			`{"valid":true,"never":false,"next":["2026-03-28T02:00:00Z","2026-03-29T02:00:00Z"],"warnings":[]}`},
+		{"30 3 * * *", "Europe/Bucharest", 2,
+			`{"valid":true,"never":false,"next":["2026-03-28T01:30:00Z","2026-03-29T01:00:00Z"],"warnings":[]}`},
 		{"never", "", 5, `{"valid":true,"never":true,"next":[],"warnings":[]}`},
 		{"0 0 0 1 1 * 2020", "", 5, `{"valid":true,"never":true,"next":[],"warnings":[]}`},
 		{"0 2 * * *", "", 0, `{"valid":true,"never":false,"next":[],"warnings":[]}`},
 		{"0 2 * * *", "", -1, `{"valid":true,"never":false,"next":[],"warnings":[]}`},
 		{"*/60 * * * *", "", 1, `{"valid":false,"errors":[{"field":"min","offset":0,"len":4,"text":"*/60",` +
-			`"message":"the step is larger than the field's maximum 59","hint":"write \"0\", the only value that it could match"}]}`},
+			`"message":"the step is larger than the field's maximum 59","hint":"write \"0\", the only value that it ` +
+			`could match"}]}`},
 	} {
 		got, err := json.Marshal(Explain(Texts{Expr: c.expr, Zone: c.zone}, after, c.n))
 		if err != nil || string(got) != c.want {
@@ -196,9 +200,20 @@ func TestLoadLocation(t *testing.T) {
 		}
 	}
 	for name, hint := range map[string]string{
-		"Local": "IANA", "localtime": "IANA", "right/Europe/Paris": "IANA", "utc": `"UTC"`, "Europe/Bukarest": "IANA",
-		"europe/bucharest": `write "Europe/Bucharest"`, "America/new york": `write "America/New_York"`, "+02:00": "Etc/GMT-2",
-		"GMT+3:30": "Etc/GMT-2", "../etc/passwd": "IANA", "/etc/localtime": "IANA", "Europe": "IANA", "Köln": "IANA", "PDT": "IANA",
+		"Local":              "IANA",
+		"localtime":          "IANA",
+		"right/Europe/Paris": "IANA",
+		"utc":                `"UTC"`,
+		"Europe/Bukarest":    "IANA",
+		"europe/bucharest":   `write "Europe/Bucharest"`,
+		"America/new york":   `write "America/New_York"`,
+		"+02:00":             "Etc/GMT-2",
+		"GMT+3:30":           "Etc/GMT-2",
+		"../etc/passwd":      "IANA",
+		"/etc/localtime":     "IANA",
+		"Europe":             "IANA",
+		"Köln":               "IANA",
+		"PDT":                "IANA",
 	} {
 		loc, err := LoadLocation(name)
 		var e FieldError
@@ -243,7 +258,9 @@ func TestScheduleConcurrentUse(t *testing.T) {
 
 // TestNextUnixWithExtremeTimes uses times far outside the supported years. Those years begin and end in local time.
 func TestNextUnixWithExtremeTimes(t *testing.T) {
-	for zone, first := range map[string]int64{"UTC": 0, "Europe/Bucharest": -7200, "Asia/Tokyo": -32400, "America/New_York": 18000} {
+	for zone, first := range map[string]int64{
+		"UTC": 0, "Europe/Bucharest": -7200, "Asia/Tokyo": -32400, "America/New_York": 18000,
+	} {
 		s := mustCompile(t, "0 0 0 * * * *", Options{Location: mustLoadLocation(t, zone)})
 		for _, at := range []int64{-1 << 63, -1 << 40} {
 			if next, ok := s.NextUnix(at); !ok || next != first {

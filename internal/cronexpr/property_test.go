@@ -42,7 +42,9 @@ func genItemPair(t *rapid.T, spec *fieldSpec) itemPair {
 		return genSpan(t, spec, form, a, b)
 	case "name":
 		i := rapid.IntRange(0, len(spec.names)-1).Draw(t, "name")
-		return itemPair{ours: strings.ToUpper(spec.names[i][:1]) + spec.names[i][1:], gronx: fmt.Sprint(spec.firstNameValue + i)}
+		return itemPair{
+			ours: strings.ToUpper(spec.names[i][:1]) + spec.names[i][1:], gronx: fmt.Sprint(spec.firstNameValue + i),
+		}
 	case "L":
 		if spec.pos == posDom {
 			return same("L")
@@ -255,7 +257,8 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 		for range 20 {
 			unix := rapid.Int64Range(after, end-1).Draw(t, "between")
 			if again, okAgain := s.NextUnix(unix); (again != next && ok) || okAgain != ok {
-				t.Fatalf("%+v %s: next after %d is %d %v, after %d it is %d %v", d.fields, zone, after, next, ok, unix, again, okAgain)
+				t.Fatalf("%+v %s: next after %d is %d %v, after %d it is %d %v",
+					d.fields, zone, after, next, ok, unix, again, okAgain)
 			}
 		}
 	})
@@ -264,8 +267,10 @@ func TestNextUnixReturnsFirstDueTime(t *testing.T) {
 // TestNextMatchesGronx compares Next with gronx's own search in UTC. gronx ORs the day fields, like Vixie cron.
 func TestNextMatchesGronx(t *testing.T) {
 	exprs := []string{
-		"* * * * * *", "*/10 * * * * *", "0 */7 * * * *", "0 0 2 * * *", "0 30 4 * * 1", "0 0 9-17 * * 1-5", "0 0 0 13 * 5",
-		"0 0 0 1,15 * 3", "0 15 10 L * *", "0 15 10 * * 5L", "0 0 12 15W * *", "0 0 0 * * 3#2", "0 5 4 29 2 *", "30 0 0 */2 * 1",
+		"* * * * * *", "*/10 * * * * *", "0 */7 * * * *", "0 0 2 * * *", "0 30 4 * * 1", "0 0 9-17 * * 1-5",
+		"0 0 0 13 * 5",
+		"0 0 0 1,15 * 3", "0 15 10 L * *", "0 15 10 * * 5L", "0 0 12 15W * *", "0 0 0 * * 3#2", "0 5 4 29 2 *",
+		"30 0 0 */2 * 1",
 		"0 0 0 1 */3 *", "59 59 23 31 12 *", "0 0 0 31 * 0", "5-50/15 1/20 */5 * 2-11/3 0-6/2",
 	}
 	start := time.Date(2026, 11, 23, 5, 0, 0, 0, time.UTC)

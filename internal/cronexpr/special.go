@@ -16,7 +16,8 @@ func isDowSpecial(lower string) bool {
 	return strings.HasPrefix(lower, "l") || hasTrailingL || strings.Contains(lower, "#")
 }
 
-const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, "15W" the working day nearest to the 15th, "LW" the last working day`
+const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, "15W" the working day nearest ` +
+	`to the 15th, "LW" the last working day`
 
 func (p *fieldParser) parseDomSpecial(lower, text string, offset int) (item, bool) {
 	switch {
@@ -30,7 +31,8 @@ func (p *fieldParser) parseDomSpecial(lower, text string, offset int) (item, boo
 		p.addError(offset, text, "days before the last are written with Z", fmt.Sprintf("write %q", "Z"+lower[2:]))
 		return item{}, false
 	case lower[0] == 'l':
-		p.addError(offset, text, "only W may follow the L", `write "LW" for the last working day, "Z1" for the day before the last`)
+		p.addError(offset, text, "only W may follow the L",
+			`write "LW" for the last working day, "Z1" for the day before the last`)
 		return item{}, false
 	}
 	n, ok := parseDigits(lower[:len(lower)-1])
@@ -62,7 +64,8 @@ func (p *fieldParser) parseBeforeLast(lower, text string, offset int) (item, boo
 	return item{}, false
 }
 
-const dowHint = `"L5" or "5L" is the last Friday, "L1-5" the last of each day from Monday to Friday, "5#2" the second Friday`
+const dowHint = `"L5" or "5L" is the last Friday, "L1-5" the last of each day from Monday to Friday, ` +
+	`"5#2" the second Friday`
 
 func (p *fieldParser) parseDowSpecial(lower, text string, offset int) (item, bool) {
 	if strings.Contains(lower, "#") {
@@ -90,7 +93,8 @@ func (p *fieldParser) parseDowSpecial(lower, text string, offset int) (item, boo
 		return item{}, false
 	}
 	if isRange && !hasLeadingL {
-		p.addError(offset, text, "a range of last weekdays begins with the L", fmt.Sprintf("write %q", "L"+formatRange(it.lo, it.hi)))
+		p.addError(offset, text, "a range of last weekdays begins with the L",
+			fmt.Sprintf("write %q", "L"+formatRange(it.lo, it.hi)))
 		return item{}, false
 	}
 	return it, true

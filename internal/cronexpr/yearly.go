@@ -66,7 +66,8 @@ func DateWarning(text string, fromYear int) string {
 	}
 	for year := fromYear; year < fromYear+weekdayCycle; year++ {
 		if from, to := it.spanIn(year); to < from {
-			return fmt.Sprintf("%q ends before it begins in %d, and excludes no day in such years", truncateText(text), year)
+			return fmt.Sprintf("%q ends before it begins in %d, and excludes no day in such years",
+				truncateText(text), year)
 		}
 	}
 	return ""

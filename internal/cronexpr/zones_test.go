@@ -89,7 +89,8 @@ func randomExprNearChange(rng *rand.Rand, period zonePeriod) string {
 	pick := func(texts ...string) string { return texts[rng.IntN(len(texts))] }
 	sec := pick("0", "0", "0", "*/20", "0,30", "7")
 	minute := pick("0", "30", "0,30", "*/15", "10-50/10", "0/20", "59", "*")
-	hours := pick("*", "*/2", "0-23", fmt.Sprint(hour), fmt.Sprint(hour), fmt.Sprintf("%d,%d", hour, (hour+1)%24), "0/1", "23,0,1")
+	hours := pick("*", "*/2", "0-23", fmt.Sprint(hour), fmt.Sprint(hour), fmt.Sprintf("%d,%d", hour, (hour+1)%24),
+		"0/1", "23,0,1")
 	dom := pick("*", "*", "*", "L", fmt.Sprint(dateFromEpochDay(max(wall, 0)/daySeconds).day))
 	return strings.Join([]string{sec, minute, hours, dom, "*", "*", "*"}, " ")
 }
@@ -118,10 +119,12 @@ func assertDueAroundChange(t *testing.T, loc *time.Location, period zonePeriod, 
 		unix := first + int64(i)
 		want := referenceDue(s, period, unix, offset)
 		if got := s.Due(unix); got != want {
-			t.Fatalf("%q in %s: due at %v is %v, want %v (change %+v)", expr, loc, time.Unix(unix, 0).In(loc), got, want, period)
+			t.Fatalf("%q in %s: due at %v is %v, want %v (change %+v)",
+				expr, loc, time.Unix(unix, 0).In(loc), got, want, period)
 		}
 		if want != (ok && next == unix) {
-			t.Fatalf("%q in %s: at %v due is %v, the next found was %v", expr, loc, time.Unix(unix, 0).In(loc), want, time.Unix(next, 0).In(loc))
+			t.Fatalf("%q in %s: at %v due is %v, the next found was %v",
+				expr, loc, time.Unix(unix, 0).In(loc), want, time.Unix(next, 0).In(loc))
 		}
 		if want {
 			next, ok = s.NextUnix(unix)

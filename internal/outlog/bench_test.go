@@ -21,7 +21,8 @@ func fillStore(t testing.TB, s *Store, total int64, size int, keys uint64) {
 	t.Helper()
 	data := make([]byte, size)
 	for i := range uint64(total) / uint64(size) {
-		must(t, s.Append(Key{Run: i % keys / 100, Target: uint32(i % keys % 100)}, Frame{Kind: Data, Seq: i/keys + 1, AtMillis: i, Data: data}))
+		must(t, s.Append(Key{Run: i % keys / 100, Target: uint32(i % keys % 100)},
+			Frame{Kind: Data, Seq: i/keys + 1, AtMillis: i, Data: data}))
 	}
 }
 

@@ -93,7 +93,9 @@ const maxCachedChains = 4
 func (c *chainCache) get(name string, epoch uint64) *frameChain {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	i := slices.IndexFunc(c.entries, func(other *cachedChain) bool { return other.name == name && other.epoch == epoch })
+	i := slices.IndexFunc(c.entries, func(other *cachedChain) bool {
+		return other.name == name && other.epoch == epoch
+	})
 	cached := &cachedChain{name: name, epoch: epoch}
 	switch {
 	case i >= 0:

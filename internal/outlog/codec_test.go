@@ -37,7 +37,9 @@ func TestFrameEncodingIsStable(t *testing.T) {
 
 func FuzzDecodeRecord(f *testing.F) {
 	f.Add(appendRecord(nil, Key{1, 2}, Frame{Seq: 3, Kind: Data, AtMillis: 4, Data: []byte("five")}))
-	f.Add(appendRecord(nil, Key{math.MaxUint64, math.MaxUint32}, Frame{Seq: math.MaxUint64, Kind: Skip, Skipped: math.MaxUint64}))
+	f.Add(appendRecord(nil, Key{math.MaxUint64, math.MaxUint32}, Frame{
+		Seq: math.MaxUint64, Kind: Skip, Skipped: math.MaxUint64,
+	}))
 	f.Add(appendRecord(nil, Key{1, 2}, Frame{Kind: kindDropRun}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r, err := decodeRecord(b)
@@ -111,7 +113,10 @@ func FuzzDecodeSummary(f *testing.F) {
 func TestManifestValidate(t *testing.T) {
 	validManifest := func() Manifest {
 		return Manifest{Version: 1, Segments: []SegmentInfo{
-			{No: 1, Last: 3, Gen: 1, Bytes: 100}, {No: 4, Last: 4, Unknown: true}, {No: 5, Last: 6, Gen: 1}, {No: 7, Last: 7, Bytes: 8},
+			{No: 1, Last: 3, Gen: 1, Bytes: 100},
+			{No: 4, Last: 4, Unknown: true},
+			{No: 5, Last: 6, Gen: 1},
+			{No: 7, Last: 7, Bytes: 8},
 		}}
 	}
 	must(t, validManifest().Validate())

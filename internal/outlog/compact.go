@@ -138,7 +138,10 @@ func (s *Store) Compact(from, to uint64) error {
 	if len(sources) == 0 {
 		return nil
 	}
-	out := &segment{SegmentInfo: SegmentInfo{No: sources[0].No, Last: sources[len(sources)-1].Last}, segmentStats: newSegmentStats()}
+	out := &segment{
+		SegmentInfo:  SegmentInfo{No: sources[0].No, Last: sources[len(sources)-1].Last},
+		segmentStats: newSegmentStats(),
+	}
 	for _, seg := range sources {
 		out.Gen = max(out.Gen, seg.Gen+1)
 	}
@@ -256,7 +259,8 @@ func (c *compactor) copySegment(seg *segment) error {
 		return err
 	}
 	defer c.store.files.release(h)
-	scan := newScanner(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}, magicLen, 4*readBufferSize, nil)
+	scan := newScanner(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}, magicLen,
+		4*readBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {

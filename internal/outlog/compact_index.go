@@ -15,12 +15,23 @@ type compactEntry struct {
 
 // toCompactEntry converts e to a compactEntry and reports whether e fits in that form.
 func toCompactEntry(e *entry) (compactEntry, bool) {
-	compact := compactEntry{e.seg, e.off, uint16(e.diskBytes), uint16(e.storedBytes), uint16(e.lastSeq), int16(e.target)}
-	return compact, e.overflowID == 0 && uint32(compact.target) == e.target && max(uint64(e.diskBytes), e.storedBytes, e.lastSeq) <= math.MaxUint16
+	compact := compactEntry{
+		e.seg, e.off, uint16(e.diskBytes), uint16(e.storedBytes), uint16(e.lastSeq), int16(e.target),
+	}
+	return compact, e.overflowID == 0 && uint32(compact.target) == e.target &&
+		max(uint64(e.diskBytes), e.storedBytes, e.lastSeq) <= math.MaxUint16
 }
 
 func (c compactEntry) expand(run uint64) entry {
-	return entry{run: run, target: uint32(c.target), lastSeq: uint64(c.lastSeq), storedBytes: uint64(c.storedBytes), seg: c.seg, off: c.off, diskBytes: uint32(c.diskBytes)}
+	return entry{
+		run:         run,
+		target:      uint32(c.target),
+		lastSeq:     uint64(c.lastSeq),
+		storedBytes: uint64(c.storedBytes),
+		seg:         c.seg,
+		off:         c.off,
+		diskBytes:   uint32(c.diskBytes),
+	}
 }
 
 // compactIndex holds at most one key per run. Most runs have only one key, because they ran on one machine or are

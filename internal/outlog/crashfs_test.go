@@ -62,7 +62,9 @@ func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 			t.Fatalf("a second crash lost more: %q, %q", a, again)
 		}
 	}
-	for _, want := range []string{"synced", "XYnced", "syncedtail", "XYncedtail", "syncedta", "Xynced", "new file kept", "new file lost"} {
+	for _, want := range []string{
+		"synced", "XYnced", "syncedtail", "XYncedtail", "syncedta", "Xynced", "new file kept", "new file lost",
+	} {
 		if seen[want] == 0 {
 			t.Errorf("never seen: %q (%v)", want, seen)
 		}

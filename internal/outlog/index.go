@@ -23,7 +23,9 @@ const (
 )
 
 func newExtent(pos, seq uint64, seg uint32, off int64, diskBytes int) extent {
-	return extent{pos: pos, seqAndSize: min(seq, maxExtentSeq)<<extentSizeBits | uint64(diskBytes), seg: seg, off: uint32(off)}
+	return extent{
+		pos: pos, seqAndSize: min(seq, maxExtentSeq)<<extentSizeBits | uint64(diskBytes), seg: seg, off: uint32(off),
+	}
 }
 
 func (e extent) diskBytes() int   { return int(e.seqAndSize & (1<<extentSizeBits - 1)) }

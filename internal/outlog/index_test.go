@@ -18,7 +18,8 @@ func TestIndexMatchesMap(t *testing.T) {
 			k := Key{rapid.Uint64Range(0, 12).Draw(t, "run"), rapid.Uint32Range(0, 12).Draw(t, "target")}
 			switch rapid.IntRange(0, 9).Draw(t, "op") {
 			default:
-				idx.addRecord(&record{key: k, Frame: Frame{Seq: m[k] + 1, Kind: Data, Data: []byte("x")}, size: 10}, uint32(i), 8)
+				idx.addRecord(&record{key: k, Frame: Frame{Seq: m[k] + 1, Kind: Data, Data: []byte("x")}, size: 10},
+					uint32(i), 8)
 				m[k]++
 			case 0, 1, 2:
 				idx.drop(k)
@@ -69,7 +70,9 @@ func TestExtentSeqSaturates(t *testing.T) {
 	if e.firstSeq() != maxExtentSeq || e.diskBytes() != 1<<20 || e.pos != 1<<63 || e.off != 1<<31 {
 		t.Errorf("%+v", e)
 	}
-	exts := []extent{newExtent(0, 1, 1, 8, 10), newExtent(0, maxExtentSeq+5, 2, 8, 10), newExtent(0, maxExtentSeq+9, 3, 8, 10)}
+	exts := []extent{
+		newExtent(0, 1, 1, 8, 10), newExtent(0, maxExtentSeq+5, 2, 8, 10), newExtent(0, maxExtentSeq+9, 3, 8, 10),
+	}
 	for seq, want := range map[uint64]int{0: 0, 1: 0, 5: 0, maxExtentSeq + 7: 0} {
 		if got := findExtentBySeq(exts, seq); got != want {
 			t.Errorf("frame %d: extent %d, want %d", seq, got, want)

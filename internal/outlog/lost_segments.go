@@ -43,7 +43,9 @@ func (s *Store) replaceWithEmpty(info SegmentInfo) {
 			continue
 		}
 		s.segs = append(segmentList{}, s.segs...) // copy, because readers and Supply hold the old list
-		s.segs[i] = &segment{SegmentInfo: SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1}, segmentStats: newSegmentStats()}
+		s.segs[i] = &segment{
+			SegmentInfo: SegmentInfo{No: seg.No, Last: seg.Last, Gen: seg.Gen + 1}, segmentStats: newSegmentStats(),
+		}
 		s.retired = append(s.retired, seg)
 		s.dirDirty = true
 		s.complete = false

@@ -152,7 +152,8 @@ func assertKeyOutput(t fataler, s *Store, k Key, want []Frame) int64 {
 }
 
 func equalFrame(a, b Frame) bool {
-	return a.Seq == b.Seq && a.Kind == b.Kind && a.AtMillis == b.AtMillis && a.Skipped == b.Skipped && bytes.Equal(a.Data, b.Data)
+	return a.Seq == b.Seq && a.Kind == b.Kind && a.AtMillis == b.AtMillis && a.Skipped == b.Skipped &&
+		bytes.Equal(a.Data, b.Data)
 }
 
 type keyReader struct {
@@ -323,7 +324,13 @@ func TestStoreMatchesModelAcrossCrashes(t *testing.T) {
 		h.reference, err = Open(NewLossy(0), testDir, testOpts, nil)
 		must(t, err)
 		t.Repeat(map[string]func(*rapid.T){
-			"do": h.applyRandomOps, "do more": h.applyRandomOps, "snapshot": h.snapshot, "sync": h.sync, "release": h.release, "crash": h.crash, "stop": h.restart,
+			"do":       h.applyRandomOps,
+			"do more":  h.applyRandomOps,
+			"snapshot": h.snapshot,
+			"sync":     h.sync,
+			"release":  h.release,
+			"crash":    h.crash,
+			"stop":     h.restart,
 		})
 		h.model.assertMatches(t, h.store)
 		if a, b := segmentDigests(t, h.store), segmentDigests(t, h.reference); !maps.Equal(a, b) {

@@ -44,11 +44,12 @@ func TestSupplyRejectsBadSegments(t *testing.T) {
 		r    io.Reader
 		want error
 	}{
-		"flipped":            {info, bytes.NewReader(flipped), ErrMismatch},
-		"short":              {info, bytes.NewReader(whole[:len(whole)-1]), ErrMismatch},
-		"another generation": {SegmentInfo{No: 2, Last: 2, Gen: 1, Bytes: info.Bytes, CRC: info.CRC}, bytes.NewReader(whole), ErrStale},
-		"unknown number":     {SegmentInfo{No: 77, Last: 77}, strings.NewReader(""), ErrStale},
-		"broken stream":      {info, io.MultiReader(bytes.NewReader(whole[:9]), errReader{}), errBroken},
+		"flipped": {info, bytes.NewReader(flipped), ErrMismatch},
+		"short":   {info, bytes.NewReader(whole[:len(whole)-1]), ErrMismatch},
+		"another generation": {SegmentInfo{No: 2, Last: 2, Gen: 1, Bytes: info.Bytes, CRC: info.CRC},
+			bytes.NewReader(whole), ErrStale},
+		"unknown number": {SegmentInfo{No: 77, Last: 77}, strings.NewReader(""), ErrStale},
+		"broken stream":  {info, io.MultiReader(bytes.NewReader(whole[:9]), errReader{}), errBroken},
 	} {
 		if err := b.Supply(c.info, c.r); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)

@@ -78,7 +78,9 @@ func (s *Store) unpackedFrames(k Key, wantPacked bool, fromSeq uint64, yield fun
 		return !stopped
 	}
 	for {
-		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) { return findExtentBySeq(exts, nextSeq), len(exts) })
+		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) {
+			return findExtentBySeq(exts, nextSeq), len(exts)
+		})
 		if err != nil {
 			return err
 		}
@@ -91,7 +93,9 @@ func (s *Store) unpackedFrames(k Key, wantPacked bool, fromSeq uint64, yield fun
 
 // findExtentBySeq returns the position of the first extent that may contain frame seq or a later frame.
 func findExtentBySeq(exts []extent, seq uint64) int {
-	i := sort.Search(len(exts), func(i int) bool { return exts[i].firstSeq() > seq || exts[i].firstSeq() == maxExtentSeq })
+	i := sort.Search(len(exts), func(i int) bool {
+		return exts[i].firstSeq() > seq || exts[i].firstSeq() == maxExtentSeq
+	})
 	return max(i-1, 0)
 }
 
@@ -101,7 +105,9 @@ func (s *Store) readUnpacked(k Key, wantPacked bool, p []byte, off int64) (int, 
 	for {
 		from := uint64(off) + uint64(n)
 		to := uint64(off) + uint64(len(p))
-		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) { return findExtentsByPos(exts, from, to) })
+		plan, err := s.planRead(k, wantPacked, func(exts []extent) (int, int) {
+			return findExtentsByPos(exts, from, to)
+		})
 		if err != nil {
 			return n, err
 		}
@@ -232,7 +238,8 @@ func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit 
 		defer s.files.release(h)
 		v.file = h
 	}
-	offsets, err := s.chains.get(v.info.fileName(), epoch).offsetsAfter(&v, lastOff, remaining/frameHeaderLen, !v.isHead)
+	offsets, err := s.chains.get(v.info.fileName(), epoch).offsetsAfter(&v, lastOff,
+		remaining/frameHeaderLen, !v.isHead)
 	if err != nil {
 		return false, err
 	}
@@ -240,7 +247,9 @@ func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit 
 }
 
 // walkOffsets calls visit for the frames at the given offsets, until their sizes add up to remaining.
-func (s *Store) walkOffsets(k Key, scan *scanner, offsets []uint32, remaining int, visit func(*record) bool) (bool, error) {
+func (s *Store) walkOffsets(
+	k Key, scan *scanner, offsets []uint32, remaining int, visit func(*record) bool,
+) (bool, error) {
 	for _, off := range offsets {
 		if remaining == 0 {
 			break

@@ -64,7 +64,14 @@ type Searched struct {
 // It returns ErrNotHere while segments are missing, ErrStale if the store is restored during the search, and ctx.Err()
 // if ctx is done.
 func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
-	sr := &searcher{store: s, query: q, lineByKey: make(map[Key]int32), continuations: make(map[Key]Line), nextContinuations: make(map[Key]Line), packedSince: make(map[Key]extent)}
+	sr := &searcher{
+		store:             s,
+		query:             q,
+		lineByKey:         make(map[Key]int32),
+		continuations:     make(map[Key]Line),
+		nextContinuations: make(map[Key]Line),
+		packedSince:       make(map[Key]extent),
+	}
 	s.mu.Lock()
 	sr.epoch = s.epoch
 	s.searches = append(s.searches, sr)

@@ -37,7 +37,9 @@ func mustSearch(t fataler, s *Store, q Query) (lines []string) {
 // positions, interleaved and dropped, and segments are compacted.
 func TestSearchMatchesModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, err := Open(NewLossy(1), testDir, Options{SegmentBytes: int64(rapid.IntRange(60, 400).Draw(t, "segment"))}, nil)
+		s, err := Open(NewLossy(1), testDir, Options{
+			SegmentBytes: int64(rapid.IntRange(60, 400).Draw(t, "segment")),
+		}, nil)
 		must(t, err)
 		type output struct {
 			seq  uint64
@@ -45,7 +47,10 @@ func TestSearchMatchesModel(t *testing.T) {
 		}
 		outputs := map[Key]*output{}
 		for range rapid.IntRange(1, 150).Draw(t, "steps") {
-			k := Key{Run: uint64(rapid.IntRange(1, 3).Draw(t, "run")), Target: uint32(rapid.IntRange(0, 1).Draw(t, "target"))}
+			k := Key{
+				Run:    uint64(rapid.IntRange(1, 3).Draw(t, "run")),
+				Target: uint32(rapid.IntRange(0, 1).Draw(t, "target")),
+			}
 			step := rapid.IntRange(0, 60).Draw(t, "step")
 			switch {
 			case step == 0:
@@ -103,9 +108,12 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 	at := maxLineLen - 3 // the match spans two parts of the line
 	line = line[:at] + "needle" + line[at:]
 	for i := 0; i*1000 < len(line); i++ {
-		must(t, s.Append(k, Frame{Kind: Data, Seq: uint64(i + 1), Data: []byte(line[i*1000 : min(i*1000+1000, len(line))])}))
+		must(t, s.Append(k, Frame{
+			Kind: Data, Seq: uint64(i + 1), Data: []byte(line[i*1000 : min(i*1000+1000, len(line))]),
+		}))
 	}
-	if got := mustSearch(t, s, Query{Lines: substringMatcher("needle")}); len(got) != 1 || len(got[0]) > maxLineLen+lineOverlap {
+	if got := mustSearch(t, s, Query{Lines: substringMatcher("needle")}); len(got) != 1 ||
+		len(got[0]) > maxLineLen+lineOverlap {
 		t.Errorf("%d lines", len(got))
 	}
 }
@@ -114,14 +122,22 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 func TestSearchStartsAtNewestSegment(t *testing.T) {
 	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 100}, nil)
 	for run := range uint64(20) {
-		must(t, s.Append(Key{Run: run + 1}, Frame{Kind: Data, Seq: 1, Data: fmt.Appendf(nil, "line of %d, %s\n", run+1, strings.Repeat("-", 60))}))
+		must(t, s.Append(Key{Run: run + 1}, Frame{
+			Kind: Data, Seq: 1, Data: fmt.Appendf(nil, "line of %d, %s\n", run+1, strings.Repeat("-", 60)),
+		}))
 	}
 	segments := 0
-	got := mustSearch(t, s, Query{Lines: substringMatcher("line"), Next: func() bool { segments++; return segments < 3 }})
+	got := mustSearch(t, s, Query{
+		Lines: substringMatcher("line"), Next: func() bool { segments++; return segments < 3 },
+	})
 	if len(got) != 3 || !strings.HasPrefix(got[0], "20/0") || !strings.HasPrefix(got[2], "18/0") {
 		t.Errorf("%q", got)
 	}
-	got = mustSearch(t, s, Query{Lines: substringMatcher("line"), Run: func(run uint64) bool { return run == 7 }, Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to }})
+	got = mustSearch(t, s, Query{
+		Lines:   substringMatcher("line"),
+		Run:     func(run uint64) bool { return run == 7 },
+		Segment: func(from, to uint64) bool { return from <= 7 && 7 <= to },
+	})
 	if len(got) != 1 {
 		t.Errorf("%q", got)
 	}
@@ -153,7 +169,9 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 	}
 	m := s.Manifest()
 	must(t, s.Sync(m))
-	q := Query{Lines: substringMatcher("line"), Found: func(Line) {}, Next: func() bool { must(t, s.Restore(m)); return true }}
+	q := Query{
+		Lines: substringMatcher("line"), Found: func(Line) {}, Next: func() bool { must(t, s.Restore(m)); return true },
+	}
 	if _, err := s.Search(t.Context(), &q); !errors.Is(err, ErrStale) {
 		t.Errorf("after a Restore: %v", err)
 	}
@@ -166,7 +184,9 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 
 // BenchmarkSearch searches for a string that does not occur.
 func BenchmarkSearch(b *testing.B) {
-	line := []byte("2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, took 5.21s\n")
+	line := []byte(
+		"2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, " +
+			"took 5.21s\n")
 	for _, size := range benchFrameSizes {
 		for _, keys := range []uint64{1, 1000} {
 			b.Run(fmt.Sprintf("%dB/%dkeys", size, keys), func(b *testing.B) {
@@ -176,7 +196,8 @@ func BenchmarkSearch(b *testing.B) {
 					text = append(bytes.Clone(line[:size-1]), '\n')
 				}
 				for i, off := uint64(0), 0; i < 256<<20/uint64(size); i++ {
-					must(b, s.Append(Key{Run: i % keys / 100, Target: uint32(i % keys % 100)}, Frame{Kind: Data, Seq: i/keys + 1, AtMillis: i, Data: text[off : off+size]}))
+					must(b, s.Append(Key{Run: i % keys / 100, Target: uint32(i % keys % 100)},
+						Frame{Kind: Data, Seq: i/keys + 1, AtMillis: i, Data: text[off : off+size]}))
 					if size > len(line) {
 						off = (off + size) % len(line)
 					}

@@ -173,7 +173,9 @@ func (s *Store) rollIfFull(n int64) error {
 // startSegment creates segment number no and makes it the head.
 func (s *Store) startSegment(no uint64) error {
 	seg := &segment{
-		SegmentInfo:  SegmentInfo{No: no, Last: no, Bytes: magicLen, CRC: crc32.Checksum([]byte(segmentMagic), castagnoli)},
+		SegmentInfo: SegmentInfo{
+			No: no, Last: no, Bytes: magicLen, CRC: crc32.Checksum([]byte(segmentMagic), castagnoli),
+		},
 		segmentStats: newSegmentStats(),
 		flushed:      magicLen,
 	}

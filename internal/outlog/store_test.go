@@ -93,7 +93,9 @@ func TestOpenRejectsDamagedSegments(t *testing.T) {
 			f, _ := disk.Open(segmentPath(head), false)
 			_ = f.Truncate(head.Bytes - 1)
 		},
-		"bit flipped in the head": func(disk *CrashFS, m Manifest) { disk.Corrupt(segmentPath(m.Segments[len(m.Segments)-1]), 40, 1) },
+		"bit flipped in the head": func(disk *CrashFS, m Manifest) {
+			disk.Corrupt(segmentPath(m.Segments[len(m.Segments)-1]), 40, 1)
+		},
 		"bit flipped and no index": func(disk *CrashFS, m Manifest) {
 			disk.Corrupt(segmentPath(m.Segments[0]), 40, 1)
 			_ = disk.Remove(filepath.Join(testDir, m.Segments[0].indexFileName()))

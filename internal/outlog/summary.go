@@ -178,7 +178,8 @@ func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
 	b := make([]byte, 0, 64+16*len(summary.items))
 	b = append(b, indexFileMagic...)
 	for _, v := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC),
-		summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes), uint64(len(summary.items))} {
+		summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes), uint64(
+			len(summary.items))} {
 		b = binary.AppendUvarint(b, v)
 	}
 	prevOff := int64(0)
@@ -189,7 +190,9 @@ func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
 			b = binary.AppendUvarint(b, v)
 		}
 		if it.kind == Data {
-			for _, v := range [...]uint64{uint64(it.diskBytes), it.firstSeq, it.lastSeq - it.firstSeq, it.storedBytes, it.skippedBytes} {
+			for _, v := range [...]uint64{
+				uint64(it.diskBytes), it.firstSeq, it.lastSeq - it.firstSeq, it.storedBytes, it.skippedBytes,
+			} {
 				b = binary.AppendUvarint(b, v)
 			}
 		}
