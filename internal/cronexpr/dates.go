@@ -393,9 +393,8 @@ func (s *Schedule) compileDayFilter(items [7][]item, opts Options) (errs Errors)
 			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateForms})
 		}
 	}
-	if slices.ContainsFunc(items[posDom], func(it item) bool {
-		return it.kind == kindNearestWorkday || it.kind == kindLastWorkday
-	}) {
+	usesWorkdays := func(it item) bool { return it.kind == kindNearestWorkday || it.kind == kindLastWorkday }
+	if slices.ContainsFunc(items[posDom], usesWorkdays) {
 		s.filter.dayItems = &[2][]item{items[posDom], items[posDow]}
 	}
 	return errs

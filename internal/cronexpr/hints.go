@@ -48,8 +48,8 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 	case strings.Contains(lower, "#"):
 		return "n#k is for dow only", `write it in dow, such as "5#2" for the second Friday`
 	}
-	return "this is not a value of the field", fmt.Sprintf("write a whole decimal number from %d to %d%s",
-		p.min, p.max, p.namesHint())
+	return "this is not a value of the field",
+		fmt.Sprintf("write a whole decimal number from %d to %d%s", p.min, p.max, p.namesHint())
 }
 
 // explainBadName returns the error message and hint for a month or weekday name that is too long or belongs to another

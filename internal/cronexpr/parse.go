@@ -126,9 +126,8 @@ func splitFields(expr string) (Fields, map[string]int, error) {
 		all[firstField+i] = text
 		offsets[fieldSpecs[firstField+i].name] = starts[i]
 	}
-	return Fields{
-		Sec: all[0], Min: all[1], Hour: all[2], Dom: all[3], Mon: all[4], Dow: all[5], Year: all[6],
-	}, offsets, nil
+	fields := Fields{Sec: all[0], Min: all[1], Hour: all[2], Dom: all[3], Mon: all[4], Dow: all[5], Year: all[6]}
+	return fields, offsets, nil
 }
 
 func exprError(expr, msg, hint string) Errors {

@@ -177,8 +177,8 @@ func TestExplainJSON(t *testing.T) {
 		{"0 2 * * *", "", 0, `{"valid":true,"never":false,"next":[],"warnings":[]}`},
 		{"0 2 * * *", "", -1, `{"valid":true,"never":false,"next":[],"warnings":[]}`},
 		{"*/60 * * * *", "", 1, `{"valid":false,"errors":[{"field":"min","offset":0,"len":4,"text":"*/60",` +
-			`"message":"the step is larger than the field's maximum 59","hint":"write \"0\", the only value that it ` +
-			`could match"}]}`},
+			`"message":"the step is larger than the field's maximum 59",` +
+			`"hint":"write \"0\", the only value that it could match"}]}`},
 	} {
 		got, err := json.Marshal(Explain(Texts{Expr: c.expr, Zone: c.zone}, after, c.n))
 		if err != nil || string(got) != c.want {

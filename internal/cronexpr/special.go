@@ -16,8 +16,8 @@ func isDowSpecial(lower string) bool {
 	return strings.HasPrefix(lower, "l") || hasTrailingL || strings.Contains(lower, "#")
 }
 
-const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, "15W" the working day nearest ` +
-	`to the 15th, "LW" the last working day`
+const domHint = `"L" is the last day, "Z3" three days before it, "Z0-3" the last four, ` +
+	`"15W" the working day nearest to the 15th, "LW" the last working day`
 
 func (p *fieldParser) parseDomSpecial(lower, text string, offset int) (item, bool) {
 	switch {

@@ -259,8 +259,8 @@ func (c *compactor) copySegment(seg *segment) error {
 		return err
 	}
 	defer c.store.files.release(h)
-	scan := newScanner(&segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}, magicLen,
-		4*readBufferSize, nil)
+	view := &segmentView{info: seg.SegmentInfo, flushed: seg.Bytes, file: h}
+	scan := newScanner(view, magicLen, 4*readBufferSize, nil)
 	for {
 		r, off, err := scan.next()
 		if errors.Is(err, io.EOF) {

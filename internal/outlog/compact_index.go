@@ -18,8 +18,9 @@ func toCompactEntry(e *entry) (compactEntry, bool) {
 	compact := compactEntry{
 		e.seg, e.off, uint16(e.diskBytes), uint16(e.storedBytes), uint16(e.lastSeq), int16(e.target),
 	}
-	return compact, e.overflowID == 0 && uint32(compact.target) == e.target &&
+	fits := e.overflowID == 0 && uint32(compact.target) == e.target &&
 		max(uint64(e.diskBytes), e.storedBytes, e.lastSeq) <= math.MaxUint16
+	return compact, fits
 }
 
 func (c compactEntry) expand(run uint64) entry {

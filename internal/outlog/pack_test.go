@@ -42,8 +42,8 @@ func describeReads(s *Store, k Key, seq uint64, off int64, size int) string {
 	text := fmt.Sprintln(st, ok)
 	for _, remaining := range []int{2, 1000} {
 		err := s.Frames(k, seq, func(f Frame) bool {
-			text, remaining = text+fmt.Sprintf("%d %d %d %d %q\n",
-				f.Seq, f.Kind, f.AtMillis, f.Skipped, f.Data), remaining-1
+			text += fmt.Sprintf("%d %d %d %d %q\n", f.Seq, f.Kind, f.AtMillis, f.Skipped, f.Data)
+			remaining--
 			return remaining > 0
 		})
 		text += fmt.Sprintln(err)
@@ -189,8 +189,8 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 		}
 		for _, i := range []int{0, c.targets - 1} {
 			got := make([]byte, len(c.text(i))+1)
-			if n, err := s.ReadAt(Key{1, uint32(i)}, got, 0); !errors.Is(err, io.EOF) ||
-				!bytes.Equal(got[:n], c.text(i)) {
+			n, err := s.ReadAt(Key{1, uint32(i)}, got, 0)
+			if !errors.Is(err, io.EOF) || !bytes.Equal(got[:n], c.text(i)) {
 				t.Errorf("%s: target %d has %d bytes that are not its own: %v", name, i, n, err)
 			}
 		}

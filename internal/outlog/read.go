@@ -238,8 +238,8 @@ func (s *Store) walkPart(k Key, part planPart, epoch uint64, buf *[]byte, visit 
 		defer s.files.release(h)
 		v.file = h
 	}
-	offsets, err := s.chains.get(v.info.fileName(), epoch).offsetsAfter(&v, lastOff,
-		remaining/frameHeaderLen, !v.isHead)
+	chain := s.chains.get(v.info.fileName(), epoch)
+	offsets, err := chain.offsetsAfter(&v, lastOff, remaining/frameHeaderLen, !v.isHead)
 	if err != nil {
 		return false, err
 	}

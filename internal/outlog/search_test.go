@@ -112,8 +112,8 @@ func TestSearchFindsLongLineOnce(t *testing.T) {
 			Kind: Data, Seq: uint64(i + 1), Data: []byte(line[i*1000 : min(i*1000+1000, len(line))]),
 		}))
 	}
-	if got := mustSearch(t, s, Query{Lines: substringMatcher("needle")}); len(got) != 1 ||
-		len(got[0]) > maxLineLen+lineOverlap {
+	got := mustSearch(t, s, Query{Lines: substringMatcher("needle")})
+	if len(got) != 1 || len(got[0]) > maxLineLen+lineOverlap {
 		t.Errorf("%d lines", len(got))
 	}
 }
@@ -184,9 +184,8 @@ func TestSearchDuringCompactionAndRestore(t *testing.T) {
 
 // BenchmarkSearch searches for a string that does not occur.
 func BenchmarkSearch(b *testing.B) {
-	line := []byte(
-		"2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, " +
-			"took 5.21s\n")
+	line := []byte("2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, " +
+		"3 retries, took 5.21s\n")
 	for _, size := range benchFrameSizes {
 		for _, keys := range []uint64{1, 1000} {
 			b.Run(fmt.Sprintf("%dB/%dkeys", size, keys), func(b *testing.B) {

@@ -177,9 +177,11 @@ const indexFileMagic = "spidx\x00\x01\n"
 func encodeSummary(info SegmentInfo, summary *segmentSummary) []byte {
 	b := make([]byte, 0, 64+16*len(summary.items))
 	b = append(b, indexFileMagic...)
-	for _, v := range []uint64{info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC),
-		summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes), uint64(
-			len(summary.items))} {
+	for _, v := range []uint64{
+		info.No, info.Last, uint64(info.Gen), uint64(info.Bytes), uint64(info.CRC),
+		summary.minRun, summary.maxRun, uint64(summary.dataBytes), uint64(summary.dropBytes),
+		uint64(len(summary.items)),
+	} {
 		b = binary.AppendUvarint(b, v)
 	}
 	prevOff := int64(0)

@@ -11,11 +11,11 @@ func TestColumnRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		base, spread := rapid.Uint64().Draw(t, "base"), rapid.Uint64().Draw(t, "spread")
 		near := rapid.Map(rapid.Uint64Range(0, spread), func(d uint64) uint64 { return base + d })
-		values := rapid.SliceOfN(rapid.OneOf(near, near, near, near, rapid.Just[uint64](0), rapid.Uint64()), 1,
-			300).Draw(t, "values")
+		value := rapid.OneOf(near, near, near, near, rapid.Just[uint64](0), rapid.Uint64())
+		values := rapid.SliceOfN(value, 1, 300).Draw(t, "values")
+		encode := rapid.SampledFrom([]func([]byte, []uint64) []byte{Append, AppendEven}).Draw(t, "how")
 		var c Column
-		rest, ok := c.Read(append(rapid.SampledFrom([]func([]byte, []uint64) []byte{Append, AppendEven}).Draw(t,
-			"how")(nil, values), "end"...), len(values))
+		rest, ok := c.Read(append(encode(nil, values), "end"...), len(values))
 		if !ok || string(rest) != "end" {
 			t.Fatalf("read: %t, and %q is left", ok, rest)
 		}
@@ -32,8 +32,8 @@ func TestColumnRoundTrip(t *testing.T) {
 		if !slices.Equal(tallied, slices.Sorted(slices.Values(values))) {
 			t.Fatalf("tallied %v", tallied)
 		}
-		if maxValue := slices.Max(values); c.Below(len(values), maxValue) ||
-			(maxValue+1 > maxValue && !c.Below(len(values), maxValue+1)) {
+		maxValue := slices.Max(values)
+		if c.Below(len(values), maxValue) || (maxValue+1 > maxValue && !c.Below(len(values), maxValue+1)) {
 			t.Fatalf("the highest number is not %d", maxValue)
 		}
 		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")
