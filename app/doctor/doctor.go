@@ -1,8 +1,8 @@
-// Package doctor finds out what is wrong on the way from the nodes to machines, and says what to do about it: it asks masters, minions and
-// wrappers, and judges what they say.
+// Package doctor diagnoses problems on the path from the nodes to the machines and suggests fixes. A [Doctor] queries
+// the Salt masters, minions and wrappers, and turns their responses into checks.
 //
-// All goroutines end with the call that started them. A diagnosis starts no job's command and changes nothing; the wrappers that it asks
-// only look at their host.
+// Every goroutine ends before the call that started it returns. A diagnosis changes nothing and never starts a job's
+// command. The wrappers that it runs only inspect their own host.
 package doctor
 
 import (
@@ -22,96 +22,106 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// diagnoseLimit bounds a whole diagnosis, below what spctl waits by default.
-const diagnoseLimit = 27 * time.Second
+// diagnoseTimeout limits a whole diagnosis. It is shorter than spctl's default timeout.
+const diagnoseTimeout = 27 * time.Second
 
-// Doctor diagnoses. All fields are required.
+// Doctor diagnoses the Salt masters, machines and wrappers of a cluster. All fields are required.
 type Doctor struct {
 	ClusterID string
 	State     *fsm.Store
 	Salt      *salt.Connections
 	Peers     *peer.Client
-	Leader    func() (id string, self bool)     // who leads, empty if nobody is known to
-	Nodes     func(context.Context) api.Cluster // how the nodes are
-	URLs      func(*saltpeter.Job) []string     // where a job's wrappers may dial
-	Secrets   func(saltpeter.LaunchID) (token, pin string, err error)
-	Waits     func(machine, place string) bool                         // at this node's knowledge, a wrapper waits there for launches
-	Lookup    func(ctx context.Context, host string) ([]string, error) // of names
-	Wall      func() time.Time
-	Log       *slog.Logger
+	// Leader returns the leader's ID and whether this node is the leader. The ID is empty if no leader is known.
+	Leader func() (id string, self bool)
+	// Nodes returns the status of all nodes.
+	Nodes func(context.Context) api.Cluster
+	// URLs returns the gateway URLs that a job's wrappers may dial.
+	URLs func(*saltpeter.Job) []string
+	// Secrets returns the token and the certificate pin for a launch.
+	Secrets func(saltpeter.LaunchID) (token, pin string, err error)
+	// Waits reports whether this node knows of a standby wrapper with that path on the machine.
+	Waits func(machine, wrapperPath string) bool
+	// Lookup resolves a host name.
+	Lookup func(ctx context.Context, host string) ([]string, error)
+	Wall   func() time.Time
+	Log    *slog.Logger
 }
 
-// Diagnose looks at the way to machines in general, as this node finds it, and at single machines as the leader does, which publishes to
-// them.
+// Diagnose runs the cluster-wide checks and checks each of the given machines. The cluster-wide checks run on this
+// node. The machine checks run on the leader, because the leader is the node that publishes to the machines.
 func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, error) {
-	ctx, cancel := context.WithTimeout(ctx, diagnoseLimit)
+	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
-	f, theirs, err := d.look(ctx, true, machines)
+	f, machineChecks, err := d.runChecks(ctx, true, machines)
 	if err != nil {
 		return api.Health{}, err
 	}
-	return append(f.Findings, theirs...).Health(), nil
+	return append(f.Findings, machineChecks...).Health(), nil
 }
 
-// look looks at machines, and beside that at the way to them in general if that is asked for.
-func (d *Doctor) look(ctx context.Context, general bool, machines []string) (f findings, theirs []api.Check, err error) {
-	var g sync.WaitGroup
-	if general {
-		g.Go(func() { d.lookAtNodes(ctx, &f) })
+// runChecks checks the given machines. If clusterWide is set, it runs the cluster-wide checks concurrently and returns
+// their results in f.
+func (d *Doctor) runChecks(ctx context.Context, clusterWide bool, machines []string) (f findings, machineChecks []api.Check, err error) {
+	var wg sync.WaitGroup
+	if clusterWide {
+		wg.Go(func() { d.runClusterChecks(ctx, &f) })
 	}
 	if len(machines) > 0 {
-		theirs, err = d.askLeader(ctx, machines)
+		machineChecks, err = d.diagnoseOnLeader(ctx, machines)
 	}
-	g.Wait()
-	return f, theirs, err
+	wg.Wait()
+	return f, machineChecks, err
 }
 
-// lookAtNodes looks at what all machines have in common.
-func (d *Doctor) lookAtNodes(ctx context.Context, f *findings) {
-	set := d.State.View().Settings()
-	bySalt := set.Launcher == saltpeter.LauncherSalt
-	if bySalt {
-		states := d.Salt.Client.Examine(ctx, set.WrapperIdentity != saltpeter.IdentityToken)
-		for _, m := range d.Salt.Masters(ctx) { // the leader knows through which ones minions answer
+// runClusterChecks checks everything that all machines depend on: the launcher, the gateway addresses and the nodes'
+// clocks.
+func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
+	settings := d.State.View().Settings()
+	usesSalt := settings.Launcher == saltpeter.LauncherSalt
+	if usesSalt {
+		states := d.Salt.Client.Examine(ctx, settings.WrapperIdentity != saltpeter.IdentityToken)
+		// Only the leader knows through which masters the minions respond.
+		for _, m := range d.Salt.Masters(ctx) {
 			if i := slices.IndexFunc(states, func(s saltclient.MasterState) bool { return s.Name == m.Name }); i >= 0 {
 				states[i].Silent = m.Silent
 			}
 		}
-		f.masters(states)
-		f.identity(set.WrapperIdentity)
+		f.checkMasters(states)
+		f.checkIdentityMode(settings.WrapperIdentity)
 	} else {
-		f.noSalt()
+		f.addLocalLauncher()
 	}
 	paths, urls := d.wrappersInUse()
-	if !bySalt {
-		d.lookAtHost(ctx, f, paths, urls)
+	if !usesSalt {
+		d.checkLocalWrappers(ctx, f, paths, urls)
 	}
-	f.gateways(ctx, urls, bySalt, d.Lookup)
-	cl := d.Nodes(ctx)
-	f.clocks(&cl)
+	f.checkGatewayURLs(ctx, urls, usesSalt, d.Lookup)
+	clusterStatus := d.Nodes(ctx)
+	f.checkNodeClocks(&clusterStatus)
 }
 
-// wrappersInUse gives the paths of jobs' wrappers, that of most jobs first, and all addresses that they dial.
+// wrappersInUse returns the wrapper paths that jobs use, the most common first, and all gateway URLs that those
+// wrappers dial.
 func (d *Doctor) wrappersInUse() (paths, urls []string) {
-	uses := map[string]int{}
-	hosts := []*saltpeter.Job{}
-	d.State.View().Jobs("", func(st saltpeter.JobStatus) bool {
-		if j := st.Job; j.UseWrapper && j.Start != saltpeter.StartDirect {
-			uses[j.WrapperPath]++
-			if len(hosts) < maxServerHosts && !slices.ContainsFunc(hosts, func(o *saltpeter.Job) bool { return o.ServerHost == j.ServerHost }) {
-				hosts = append(hosts, j)
+	jobsByPath := map[string]int{}
+	sampleJobs := []*saltpeter.Job{}
+	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		if j := status.Job; j.UseWrapper && j.Start != saltpeter.StartDirect {
+			jobsByPath[j.WrapperPath]++
+			if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs, func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }) {
+				sampleJobs = append(sampleJobs, j)
 			}
 		}
 		return true
 	})
-	if len(uses) == 0 {
-		uses[saltpeter.WrapperPath] = 1
+	if len(jobsByPath) == 0 {
+		jobsByPath[saltpeter.WrapperPath] = 1
 	}
-	paths = slices.SortedFunc(maps.Keys(uses), func(a, b string) int { return cmp.Or(uses[b]-uses[a], cmp.Compare(a, b)) })
-	if len(hosts) == 0 {
-		hosts = append(hosts, new(saltpeter.Job))
+	paths = slices.SortedFunc(maps.Keys(jobsByPath), func(a, b string) int { return cmp.Or(jobsByPath[b]-jobsByPath[a], cmp.Compare(a, b)) })
+	if len(sampleJobs) == 0 {
+		sampleJobs = append(sampleJobs, new(saltpeter.Job))
 	}
-	for _, j := range hosts {
+	for _, j := range sampleJobs {
 		for _, u := range d.URLs(j) {
 			if !slices.Contains(urls, u) {
 				urls = append(urls, u)
@@ -121,5 +131,5 @@ func (d *Doctor) wrappersInUse() (paths, urls []string) {
 	return paths, urls
 }
 
-// maxServerHosts is how many different values of saltpeter_server_host are looked at.
+// maxServerHosts is the maximum number of distinct saltpeter_server_host values that are checked.
 const maxServerHosts = 8

@@ -21,57 +21,57 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// found gives the checks of a machine, or of none, as "level check: text: hint".
-func found(h *api.Health, machine string) []string {
+// checkLines formats a machine's checks as "level check: text: hint". An empty name selects the cluster-wide checks.
+func checkLines(h *api.Health, machine string) []string {
 	var out []string
-	for _, k := range h.Checks {
-		if k.Machine == machine {
-			out = append(out, strings.TrimSuffix(fmt.Sprintf("%s %s: %s: %s", k.Level, k.Check, k.Text, k.Hint), ": "))
+	for _, check := range h.Checks {
+		if check.Machine == machine {
+			out = append(out, strings.TrimSuffix(fmt.Sprintf("%s %s: %s: %s", check.Level, check.Check, check.Text, check.Hint), ": "))
 		}
 	}
 	return out
 }
 
-// wants fails if no line begins with a text.
-func wants(t *testing.T, lines []string, begins ...string) {
+// assertHasPrefixes fails the test unless each prefix begins at least one of the lines.
+func assertHasPrefixes(t *testing.T, lines []string, prefixes ...string) {
 	t.Helper()
-	for _, b := range begins {
-		if !slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, b) }) {
-			t.Errorf("no %q in:\n%s", b, strings.Join(lines, "\n"))
+	for _, prefix := range prefixes {
+		if !slices.ContainsFunc(lines, func(l string) bool { return strings.HasPrefix(l, prefix) }) {
+			t.Errorf("no %q in:\n%s", prefix, strings.Join(lines, "\n"))
 		}
 	}
 }
 
-// checkups plays what wrappers answer, by minion.
-type checkups struct {
-	mu     sync.Mutex // guards the following
-	change map[string]func(*wire.Checkup)
-	plain  map[string]saltclient.Return
-	ids    map[saltpeter.LaunchID]string // that were asked, with the command
+// fakeWrappers simulates the wrappers' replies to self-check requests.
+type fakeWrappers struct {
+	mu         sync.Mutex // guards the fields below
+	modify     map[string]func(*wire.Checkup)
+	rawReplies map[string]saltclient.Return
+	commands   map[saltpeter.LaunchID]string // commands received, by request ID
 }
 
-func (c *checkups) do(minion string, p *saltclient.Publication) saltclient.Return {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.ids[p.ID], _ = p.Kwargs["cmd"].(string)
-	if r, ok := c.plain[minion]; ok {
+func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclient.Return {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.commands[p.ID], _ = p.Kwargs["cmd"].(string)
+	if r, ok := w.rawReplies[minion]; ok {
 		r.Minion = minion
 		return r
 	}
-	up := wire.Checkup{Version: buildinfo.Version(), Protocol: wire.Version, Millis: time.Now().UnixMilli(),
+	checkup := wire.Checkup{Version: buildinfo.Version(), Protocol: wire.Version, Millis: time.Now().UnixMilli(),
 		Key: &wire.KeyCheck{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)}, State: &wire.StateCheck{Path: "/s"},
 		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}}}
-	if f := c.change[minion]; f != nil {
-		f(&up)
+	if modify := w.modify[minion]; modify != nil {
+		modify(&checkup)
 	}
-	text, err := json.Marshal(&up)
+	text, err := json.Marshal(&checkup)
 	if err != nil {
 		return saltclient.Return{Minion: minion, Refused: err.Error()}
 	}
 	return saltclient.Return{Minion: minion, Success: true, Stdout: string(text)}
 }
 
-// acceptedDigest gives the digest of the key that the fleet's masters have accepted for a minion.
+// acceptedDigest returns the digest of the key that the fake masters have accepted for a minion.
 func acceptedDigest(minion string) []byte {
 	fleet := salttest.NewFleet(minion)
 	text, err := fleet.Master("m").Key(context.Background(), minion)
@@ -83,8 +83,8 @@ func acceptedDigest(minion string) []byte {
 	return sum[:]
 }
 
-func TestDoctorOnMachines(t *testing.T) {
-	onFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.Fake) {
+func TestDiagnoseMachines(t *testing.T) {
+	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.Fake) {
 		for _, id := range []string{"old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock"} {
 			fleet.Change(id, func(*salttest.Minion) {})
 		}
@@ -94,11 +94,11 @@ func TestDoctorOnMachines(t *testing.T) {
 		fleet.Change("unloved", func(m *salttest.Minion) { m.NoKey, m.Stands.Rejected = true, true })
 		fleet.Change("blank", func(m *salttest.Minion) { m.Stands.Blank = true })
 		fleet.Change("waits", func(m *salttest.Minion) { m.Down = true })
-		fleet.Change("elsewhere", func(m *salttest.Minion) { m.Unknown = []string{"n-a"} }) // it listens to the other master
+		fleet.Change("elsewhere", func(m *salttest.Minion) { m.Unknown = []string{"n-a"} }) // connected only to the other master
 		for _, id := range []string{"folder", "mode", "logs"} {
 			fleet.Change(id, func(*salttest.Minion) {})
 		}
-		c := &checkups{ids: map[saltpeter.LaunchID]string{}, plain: map[string]saltclient.Return{
+		wrappers := &fakeWrappers{commands: map[saltpeter.LaunchID]string{}, rawReplies: map[string]saltclient.Return{
 			"web-12":  {Code: 127, Stderr: "sp_wrapper is not at /usr/local/bin/sp_wrapper"},
 			"odd's":   {Code: 127},
 			"noexec":  {Code: 126},
@@ -106,7 +106,7 @@ func TestDoctorOnMachines(t *testing.T) {
 			"mode":    {Code: 126, Stderr: "/usr/local/bin/sp_wrapper has no mode that lets it be executed: salt"},
 			"old":     {Code: 1, Stderr: `sp_wrapper: unknown command "check" (allowed: launch, version)`},
 			"refuses": {Code: 1, Refused: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary"},
-		}, change: map[string]func(*wire.Checkup){
+		}, modify: map[string]func(*wire.Checkup){
 			"proto": func(u *wire.Checkup) { u.Protocol++ },
 			"nokey": func(u *wire.Checkup) {
 				u.Key.Public, u.Key.Error = nil, "/k can't be read by user salt (uid 7): permission denied"
@@ -120,56 +120,56 @@ func TestDoctorOnMachines(t *testing.T) {
 			"half":  func(u *wire.Checkup) { u.Gateways[1].Result = wire.DialRefused },
 			"clock": func(u *wire.Checkup) { u.Millis -= 90_000; u.Version = "0.0.1" },
 		}}
-		fleet.Does(c.do)
+		fleet.Does(wrappers.reply)
 		all := []string{"db07", "db19", "ghost", "web-12", "old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock",
 			"anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode", "waits", "logs"}
 		{
-			began := time.Now()
+			start := time.Now()
 			h, err := d.Diagnose(context.Background(), all)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if took := time.Since(began); took > diagnoseLimit || h.Healthy {
-				t.Errorf("healthy %v after %s", h.Healthy, took)
+			if elapsed := time.Since(start); elapsed > diagnoseTimeout || h.Healthy {
+				t.Errorf("healthy %v after %s", h.Healthy, elapsed)
 			}
 			version := buildinfo.Version()
-			well := found(&h, "db07")
-			wants(t, well, "ok key: accepted on ", "ok ping: answers", "ok wrapper: sp_wrapper "+version, "ok identity: its key", "ok gateway: reaches all gateways (2)", "ok clock: agrees")
-			if len(well) != 6 {
-				t.Errorf("all is well with db07: %q", well)
+			healthyLines := checkLines(&h, "db07")
+			assertHasPrefixes(t, healthyLines, "ok key: accepted on ", "ok ping: answers", "ok wrapper: sp_wrapper "+version, "ok identity: its key", "ok gateway: reaches all gateways (2)", "ok clock: agrees")
+			if len(healthyLines) != 6 {
+				t.Errorf("all is well with db07: %q", healthyLines)
 			}
-			wants(t, found(&h, "web-12"), "fail wrapper: minion web-12 answered ping but sp_wrapper is missing (exit 127): install with: salt 'web-12' state.apply saltpeter.wrapper")
-			wants(t, found(&h, "odd's"), `fail wrapper: minion odd's answered ping but sp_wrapper is missing (exit 127): install with: salt 'odd'\''s' state.apply`)
-			wants(t, found(&h, "db19"), "ok key: ", "fail ping: minion db19 does not answer test.ping within 6s: is salt-minion running there?")
-			wants(t, found(&h, "ghost"), "fail key: no master has accepted a key of minion ghost")
-			wants(t, found(&h, "old"), `fail wrapper: /usr/local/bin/sp_wrapper on old can't check itself (exit 1): sp_wrapper: unknown command "check"`)
-			wants(t, found(&h, "noexec"), "fail wrapper: /usr/local/bin/sp_wrapper on noexec can't be executed (exit 126)")
-			wants(t, found(&h, "folder"), "fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: salt 'folder' state.apply")
-			wants(t, found(&h, "mode"), "fail wrapper: /usr/local/bin/sp_wrapper on mode has no mode that lets it be executed: salt 'mode' state.apply")
-			wants(t, found(&h, "anew"), "fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, where another one is accepted: "+
+			assertHasPrefixes(t, checkLines(&h, "web-12"), "fail wrapper: minion web-12 answered ping but sp_wrapper is missing (exit 127): install with: salt 'web-12' state.apply saltpeter.wrapper")
+			assertHasPrefixes(t, checkLines(&h, "odd's"), `fail wrapper: minion odd's answered ping but sp_wrapper is missing (exit 127): install with: salt 'odd'\''s' state.apply`)
+			assertHasPrefixes(t, checkLines(&h, "db19"), "ok key: ", "fail ping: minion db19 does not answer test.ping within 6s: is salt-minion running there?")
+			assertHasPrefixes(t, checkLines(&h, "ghost"), "fail key: no master has accepted a key of minion ghost")
+			assertHasPrefixes(t, checkLines(&h, "old"), `fail wrapper: /usr/local/bin/sp_wrapper on old can't check itself (exit 1): sp_wrapper: unknown command "check"`)
+			assertHasPrefixes(t, checkLines(&h, "noexec"), "fail wrapper: /usr/local/bin/sp_wrapper on noexec can't be executed (exit 126)")
+			assertHasPrefixes(t, checkLines(&h, "folder"), "fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: salt 'folder' state.apply")
+			assertHasPrefixes(t, checkLines(&h, "mode"), "fail wrapper: /usr/local/bin/sp_wrapper on mode has no mode that lets it be executed: salt 'mode' state.apply")
+			assertHasPrefixes(t, checkLines(&h, "anew"), "fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, where another one is accepted: "+
 				"if the host was reinstalled: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
-			wants(t, found(&h, "new-1"), "fail key: no master has accepted a key of minion new-1; one waits on n-a, n-b: accept it: salt-key -a 'new-1'")
-			wants(t, found(&h, "unloved"), "fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
-			wants(t, found(&h, "blank"), "warn data: its grains and pillar are not cached on n-a, n-b, so it receives every job that targets by them: salt 'blank' saltutil.refresh_pillar")
-			wants(t, found(&h, "waits"), "ok waiting: a wrapper is waiting there", "fail ping: minion waits does not answer")
-			if other := found(&h, "elsewhere"); len(other) != 6 {
+			assertHasPrefixes(t, checkLines(&h, "new-1"), "fail key: no master has accepted a key of minion new-1; one waits on n-a, n-b: accept it: salt-key -a 'new-1'")
+			assertHasPrefixes(t, checkLines(&h, "unloved"), "fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
+			assertHasPrefixes(t, checkLines(&h, "blank"), "warn data: its grains and pillar are not cached on n-a, n-b, so it receives every job that targets by them: salt 'blank' saltutil.refresh_pillar")
+			assertHasPrefixes(t, checkLines(&h, "waits"), "ok waiting: a wrapper is waiting there", "fail ping: minion waits does not answer")
+			if other := checkLines(&h, "elsewhere"); len(other) != 6 {
 				t.Errorf("all is well with a machine that one of two masters remembers: %q", other)
 			}
-			wants(t, found(&h, "refuses"), "fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
-			wants(t, found(&h, "proto"), "fail wrapper: ")
-			wants(t, found(&h, "nokey"), "fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")
-			wants(t, found(&h, "otherkey"), "fail identity: the key in /etc/salt/pki/minion/minion.pem (SHA-256 0000000000000000…) is not the one that ")
-			wants(t, found(&h, "logs"), "warn logs: jobs run, but their logs can't be written in /l: permission denied: make it writable for the minion's user")
-			wants(t, found(&h, "state"), "fail state: the wrapper can't write its state to /s: read-only file system")
-			wants(t, found(&h, "cutoff"), "fail gateway: cutoff does not reach wss://a: timeout after 6000 ms", "fail gateway: cutoff does not reach wss://b: pin-mismatch")
-			wants(t, found(&h, "half"), "warn gateway: half does not reach wss://b: refused")
-			wants(t, found(&h, "clock"), "warn clock: the clock of clock is -1m30s off", "warn wrapper: sp_wrapper is 0.0.1")
+			assertHasPrefixes(t, checkLines(&h, "refuses"), "fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
+			assertHasPrefixes(t, checkLines(&h, "proto"), "fail wrapper: ")
+			assertHasPrefixes(t, checkLines(&h, "nokey"), "fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")
+			assertHasPrefixes(t, checkLines(&h, "otherkey"), "fail identity: the key in /etc/salt/pki/minion/minion.pem (SHA-256 0000000000000000…) is not the one that ")
+			assertHasPrefixes(t, checkLines(&h, "logs"), "warn logs: jobs run, but their logs can't be written in /l: permission denied: make it writable for the minion's user")
+			assertHasPrefixes(t, checkLines(&h, "state"), "fail state: the wrapper can't write its state to /s: read-only file system")
+			assertHasPrefixes(t, checkLines(&h, "cutoff"), "fail gateway: cutoff does not reach wss://a: timeout after 6000 ms", "fail gateway: cutoff does not reach wss://b: pin-mismatch")
+			assertHasPrefixes(t, checkLines(&h, "half"), "warn gateway: half does not reach wss://b: refused")
+			assertHasPrefixes(t, checkLines(&h, "clock"), "warn clock: the clock of clock is -1m30s off", "warn wrapper: sp_wrapper is 0.0.1")
 			if text := fmt.Sprint(h); strings.Contains(text, "canary") {
 				t.Errorf("it shows a minion's environment: %s", text)
 			}
 		}
-		for id, cmd := range c.ids {
-			if past := time.Since(id.Time()); past < 59*time.Minute || past > 3*time.Hour {
+		for id, cmd := range wrappers.commands {
+			if age := time.Since(id.Time()); age < 59*time.Minute || age > 3*time.Hour {
 				t.Errorf("question %s: a launch may be given that id", id)
 			}
 			if strings.Contains(cmd, "--token") || !strings.Contains(cmd, " check --json ") {
@@ -179,8 +179,8 @@ func TestDoctorOnMachines(t *testing.T) {
 	})
 }
 
-func TestDoctorOnMasters(t *testing.T) {
-	onFleet(t, []string{"a", "b"}, byToken, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+func TestDiagnoseMasters(t *testing.T) {
+	runWithFleet(t, []string{"a", "b"}, useTokenIdentity, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
 		for i := range 600 {
 			fleet.Change(fmt.Sprintf("m%03d", i), func(*salttest.Minion) {})
 		}
@@ -194,29 +194,29 @@ func TestDoctorOnMasters(t *testing.T) {
 			return &h
 		}
 		h := diagnose()
-		wants(t, found(h, ""), "warn master: n-a runs Salt 3008.1", "warn master: n-a: job_cache is off", "warn master: n-b sends every publish to all of its 603 minions (zmq_filtering is off): set zmq_filtering",
+		assertHasPrefixes(t, checkLines(h, ""), "warn master: n-a runs Salt 3008.1", "warn master: n-a: job_cache is off", "warn master: n-b sends every publish to all of its 603 minions (zmq_filtering is off): set zmq_filtering",
 			"warn identity: wrapper_identity: token", "ok clock: ")
 		if !h.Healthy {
-			t.Errorf("warnings are no failure: %q", found(h, ""))
+			t.Errorf("warnings are no failure: %q", checkLines(h, ""))
 		}
 		masters["a"].SetHealth(saltclient.Health{Minions: 603})
-		wants(t, found(diagnose(), ""), "warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: salt --version")
+		assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: salt --version")
 		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
-		wants(t, found(diagnose(), ""), "warn master: n-a: salt denies it: the node must run as")
+		assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: salt denies it: the node must run as")
 		masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
 		h = diagnose("db07")
-		wants(t, found(h, ""), "fail master: n-a: salt denies it", "fail master: n-b: salt master can't be reached")
-		wants(t, found(h, "db07"), "fail key: no master could say")
+		assertHasPrefixes(t, checkLines(h, ""), "fail master: n-a: salt denies it", "fail master: n-b: salt master can't be reached")
+		assertHasPrefixes(t, checkLines(h, "db07"), "fail key: no master could say")
 		if h.Healthy {
 			t.Error("nothing can be started, and it counts as healthy")
 		}
 	})
 }
 
-// Machines are well by one of two masters, and the other hangs: however many are asked about, there is time for all.
-func TestDoctorOnManyMachinesBesideAHungMaster(t *testing.T) {
-	onFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-		fleet.Does((&checkups{ids: map[saltpeter.LaunchID]string{}}).do)
+// One of two masters hangs. The diagnosis must still finish in time for all machines, using the other master.
+func TestDiagnoseManyMachinesWithHungMaster(t *testing.T) {
+	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+		fleet.Does((&fakeWrappers{commands: map[saltpeter.LaunchID]string{}}).reply)
 		var all []string
 		for i := range 100 {
 			all = append(all, fmt.Sprintf("m%02d", i))
@@ -228,7 +228,7 @@ func TestDoctorOnManyMachinesBesideAHungMaster(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, id := range all {
-			for _, line := range found(&h, id) {
+			for _, line := range checkLines(&h, id) {
 				if !strings.HasPrefix(line, "ok ") {
 					t.Errorf("%s: %s", id, line)
 				}
@@ -237,9 +237,9 @@ func TestDoctorOnManyMachinesBesideAHungMaster(t *testing.T) {
 	})
 }
 
-// The API's user may publish, but not call runners: no target is resolved, and no answer seen.
-func TestDoctorOnAMissingRight(t *testing.T) {
-	onFleet(t, []string{"a"}, nil, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
+// The API user may publish but not call runners, so targets can't be resolved and replies can't be read.
+func TestDiagnoseMissingRunnerPermission(t *testing.T) {
+	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
 		denied := fmt.Errorf("%w: Client disabled: 'runner'", saltclient.ErrDenied)
 		for _, ops := range [][]string{{"resolve", "ping"}, {"returns", "ping"}} {
 			masters["a"].Heal()
@@ -248,56 +248,56 @@ func TestDoctorOnAMissingRight(t *testing.T) {
 			if err != nil || h.Healthy {
 				t.Errorf("healthy %v, %v", h.Healthy, err)
 			}
-			general := found(&h, "")
-			wants(t, general, "fail master: ")
-			if !strings.Contains(general[0], "Client disabled: 'runner'") || !strings.Contains(general[0], "netapi_enable_clients") {
-				t.Errorf("%s: %s", ops, general[0])
+			clusterLines := checkLines(&h, "")
+			assertHasPrefixes(t, clusterLines, "fail master: ")
+			if !strings.Contains(clusterLines[0], "Client disabled: 'runner'") || !strings.Contains(clusterLines[0], "netapi_enable_clients") {
+				t.Errorf("%s: %s", ops, clusterLines[0])
 			}
-			wants(t, found(&h, "db07"), "fail ping: it could not be pinged: ")
+			assertHasPrefixes(t, checkLines(&h, "db07"), "fail ping: it could not be pinged: ")
 		}
 	})
 }
 
-// The API's user may not read keys: no wrapper can prove itself, where that is by keys.
-func TestDoctorOnKeysThatAreDenied(t *testing.T) {
+// The API user may not read keys. That is a failure only if wrappers authenticate with their keys.
+func TestDiagnoseMissingKeyPermission(t *testing.T) {
 	for identity, healthy := range map[string]bool{"salt-key": false, "token": true} {
-		onFleet(t, []string{"a"}, func(s *saltpeter.Settings) { s.WrapperIdentity = identity }, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
+		runWithFleet(t, []string{"a"}, func(s *saltpeter.Settings) { s.WrapperIdentity = identity }, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
 			masters["a"].Fail(salttest.Fault{Ops: []string{"key"}, Err: fmt.Errorf("%w: key.print", saltclient.ErrDenied)})
 			h, err := d.Diagnose(context.Background(), nil)
 			if err != nil || h.Healthy != healthy {
 				t.Errorf("%s: healthy %v, %v", identity, h.Healthy, err)
 			}
 			if !healthy {
-				wants(t, found(&h, ""), "fail master: n-a: salt denies it: key.print: the node must run as")
+				assertHasPrefixes(t, checkLines(&h, ""), "fail master: n-a: salt denies it: key.print: the node must run as")
 			}
 		})
 	}
 }
 
-func TestDoctorWithoutMaster(t *testing.T) {
-	onFleet(t, nil, nil, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+func TestDiagnoseWithoutMaster(t *testing.T) {
+	runWithFleet(t, nil, nil, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
 		h, err := d.Diagnose(context.Background(), []string{"db07"})
 		if err != nil || h.Healthy {
 			t.Fatalf("%+v, %v", h, err)
 		}
-		wants(t, found(&h, ""), "fail launcher: no node runs on a Salt master and no endpoint is given")
+		assertHasPrefixes(t, checkLines(&h, ""), "fail launcher: no node runs on a Salt master and no endpoint is given")
 	})
 }
 
-func TestDoctorWhereThisHostPlays(t *testing.T) {
-	onFleet(t, nil, func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal }, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
-		played := saltpeter.DefaultLocalMinions()[0]
-		h, err := d.Diagnose(context.Background(), []string{played, "ghost"})
+func TestDiagnoseSimulatedMachines(t *testing.T) {
+	runWithFleet(t, nil, func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal }, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+		simulated := saltpeter.DefaultLocalMinions()[0]
+		h, err := d.Diagnose(context.Background(), []string{simulated, "ghost"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		wants(t, found(&h, ""), "ok launcher: this host simulates")
-		wants(t, found(&h, played), "ok machine: ", "fail wrapper: sp_wrapper is not at /usr/local/bin/sp_wrapper on the host of n-a")
-		wants(t, found(&h, "ghost"), "fail machine: not simulated on this host")
+		assertHasPrefixes(t, checkLines(&h, ""), "ok launcher: this host simulates")
+		assertHasPrefixes(t, checkLines(&h, simulated), "ok machine: ", "fail wrapper: sp_wrapper is not at /usr/local/bin/sp_wrapper on the host of n-a")
+		assertHasPrefixes(t, checkLines(&h, "ghost"), "fail machine: not simulated on this host")
 	})
 }
 
-func TestDoctorOnGateways(t *testing.T) {
+func TestCheckGatewayURLs(t *testing.T) {
 	lookup := func(_ context.Context, host string) ([]string, error) {
 		switch host {
 		case "sp.example":
@@ -308,9 +308,9 @@ func TestDoctorOnGateways(t *testing.T) {
 		return nil, errors.New("no such host")
 	}
 	tests := map[string]struct {
-		urls []string
-		salt bool
-		want []string
+		urls     []string
+		usesSalt bool
+		want     []string
 	}{
 		"well":       {[]string{"wss://sp.example:8889", "wss://10.0.0.2:8889"}, true, []string{"ok gateway: wrappers are sent to wss://sp.example:8889, wss://10.0.0.2:8889"}},
 		"loopback":   {[]string{"wss://127.0.0.1:8889"}, true, []string{"warn gateway: wrappers are sent to wss://127.0.0.1:8889, which other hosts can't reach: give"}},
@@ -322,43 +322,43 @@ func TestDoctorOnGateways(t *testing.T) {
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
 			var f findings
-			f.gateways(t.Context(), tt.urls, tt.salt, lookup)
-			got := found(&api.Health{Checks: f.Findings}, "")
-			if wants(t, got, tt.want...); len(got) != len(tt.want) {
+			f.checkGatewayURLs(t.Context(), tt.urls, tt.usesSalt, lookup)
+			got := checkLines(&api.Health{Checks: f.Findings}, "")
+			if assertHasPrefixes(t, got, tt.want...); len(got) != len(tt.want) {
 				t.Errorf("%q", got)
 			}
 		})
 	}
 }
 
-// A whole fleet is looked at part by part, and only what is wrong is told.
-func TestDoctorOnAFleet(t *testing.T) {
-	onFleet(t, []string{"a"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-		c := &checkups{ids: map[saltpeter.LaunchID]string{}, plain: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}}}
-		fleet.Does(c.do)
+// DiagnoseFleet checks a large fleet in batches and returns only the problems.
+func TestDiagnoseFleet(t *testing.T) {
+	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+		wrappers := &fakeWrappers{commands: map[saltpeter.LaunchID]string{}, rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}}}
+		fleet.Does(wrappers.reply)
 		for i := range 1200 {
 			fleet.Change(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
 		}
 		fleet.Change("web-12", func(m *salttest.Minion) { m.Down = true })
-		looked, parts, after := 0, 0, ""
-		var ill []string
+		checked, batches, after := 0, 0, ""
+		var unhealthy []string
 		for more := true; more; more = after != "" {
 			got, err := d.DiagnoseFleet(context.Background(), after)
 			if err != nil || got.Total != 1203 {
 				t.Fatalf("%+v, %v", got, err)
 			}
-			for _, k := range got.Checks {
-				if k.Level == api.LevelOK {
-					t.Errorf("it tells what is well: %+v", k)
+			for _, check := range got.Checks {
+				if check.Level == api.LevelOK {
+					t.Errorf("it tells what is well: %+v", check)
 				}
-				if k.Machine != "" {
-					ill = append(ill, k.Machine)
+				if check.Machine != "" {
+					unhealthy = append(unhealthy, check.Machine)
 				}
 			}
-			looked, parts, after = looked+got.Machines, parts+1, got.Next
+			checked, batches, after = checked+got.Machines, batches+1, got.Next
 		}
-		if want := []string{"m0003", "m0999", "web-12"}; looked != 1203 || parts != 3 || !slices.Equal(ill, want) {
-			t.Errorf("looked at %d in %d parts: %q, want %q", looked, parts, ill, want)
+		if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 || !slices.Equal(unhealthy, want) {
+			t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)
 		}
 		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {

@@ -11,47 +11,49 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// fleetBatch is how many machines are looked at in one go: all their wrappers dial all nodes at once.
-const fleetBatch = 500
+// maxFleetBatch is the maximum number of machines that one request checks. It is limited because all their wrappers
+// dial all nodes at the same time.
+const maxFleetBatch = 500
 
-// DiagnoseFleet looks at the machines that come after one by name, as many as there is time for, and tells only what is wrong. With the first ones it looks
-// at the way to machines in general, too.
+// DiagnoseFleet checks the next batch of machines whose names sort after the given name, and returns only the warnings
+// and failures. For the first batch, when after is empty, it also runs the cluster-wide checks.
 func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis, error) {
-	ctx, cancel := context.WithTimeout(ctx, diagnoseLimit)
+	ctx, cancel := context.WithTimeout(ctx, diagnoseTimeout)
 	defer cancel()
-	fleet, err := d.fleet(ctx)
-	if err != nil && after != "" {
-		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s", health.OneLine(err)).WithHint("see: spctl doctor")
+	fleet, listErr := d.listMachines(ctx)
+	if listErr != nil && after != "" {
+		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s", health.OneLine(listErr)).WithHint("see: spctl doctor")
 	}
-	from, found := slices.BinarySearch(fleet, after)
+	start, found := slices.BinarySearch(fleet, after)
 	if found {
-		from++
+		start++
 	}
-	batch := fleet[from:min(from+fleetBatch, len(fleet))]
-	f, theirs, failed := d.look(ctx, after == "", batch)
-	if failed != nil {
-		return api.Diagnosis{}, failed
+	batch := fleet[start:min(start+maxFleetBatch, len(fleet))]
+	f, machineChecks, checkErr := d.runChecks(ctx, after == "", batch)
+	if checkErr != nil {
+		return api.Diagnosis{}, checkErr
 	}
-	if err != nil && f.Health().Healthy {
-		f.Add(api.LevelFail, "machines", "", "see the findings for the masters", "can't list the machines: %s", health.OneLine(err))
+	if listErr != nil && f.Health().Healthy {
+		f.Add(api.LevelFail, "machines", "", "see the findings for the masters", "can't list the machines: %s", health.OneLine(listErr))
 	}
-	wrong := slices.DeleteFunc(append(f.Findings, theirs...), func(k api.Check) bool { return k.Level == api.LevelOK })
-	out := api.Diagnosis{Health: wrong.Health(), Machines: len(batch), Total: len(fleet)}
-	if from+len(batch) < len(fleet) {
+	problems := slices.DeleteFunc(append(f.Findings, machineChecks...), func(check api.Check) bool { return check.Level == api.LevelOK })
+	out := api.Diagnosis{Health: problems.Health(), Machines: len(batch), Total: len(fleet)}
+	if start+len(batch) < len(fleet) {
 		out.Next = batch[len(batch)-1]
 	}
 	return out, nil
 }
 
-// fleet gives all machines, sorted: those that this host plays, or whose keys masters have accepted.
-func (d *Doctor) fleet(ctx context.Context) (all []string, err error) {
-	set := d.State.View().Settings()
-	if set.Launcher == saltpeter.LauncherLocal {
-		return slices.Sorted(slices.Values(salt.LocalMachines(set))), nil
+// listMachines returns the sorted names of all machines. These are the simulated machines if the launcher is local, and
+// otherwise the minions whose keys a master has accepted.
+func (d *Doctor) listMachines(ctx context.Context) (machines []string, err error) {
+	settings := d.State.View().Settings()
+	if settings.Launcher == saltpeter.LauncherLocal {
+		return slices.Sorted(slices.Values(salt.LocalMachines(settings))), nil
 	}
-	seen, _, err := d.Salt.Client.Look(ctx, saltclient.Expression{Type: "glob", Text: []string{"*"}})
-	for _, s := range seen {
-		all = append(all, s.Machine)
+	matches, _, err := d.Salt.Client.Look(ctx, saltclient.Expression{Type: "glob", Text: []string{"*"}})
+	for _, match := range matches {
+		machines = append(machines, match.Machine)
 	}
-	return all, err
+	return machines, err
 }

@@ -21,238 +21,245 @@ import (
 )
 
 const (
-	// pingLimit is how long machines have to answer a ping.
-	pingLimit = 6 * time.Second
-	// askLimit is how long they have to answer the question about their wrapper.
-	askLimit = 14 * time.Second
-	// machineClock is how far a machine's clock may be off before it is worth a warning; nothing but times in its own logs is
-	// wrong by it.
-	machineClock = 5 * time.Second
-	// maxWords is how much is shown of what Salt or a wrapper said. Some versions of Salt put a minion's whole environment after
-	// the command that could not be run, which is longer than this.
-	maxWords = 160
+	// pingTimeout is how long machines have to respond to a ping.
+	pingTimeout = 6 * time.Second
+	// checkupTimeout is how long machines have to return the result of their wrapper's self-check.
+	checkupTimeout = 14 * time.Second
+	// maxMachineClockSkew is how far a machine's clock may be off without a warning. A wrong clock affects only the
+	// timestamps in the machine's own logs.
+	maxMachineClockSkew = 5 * time.Second
+	// maxExcerptBytes limits how much of a message from Salt or a wrapper is shown. When a command can't be run, some
+	// Salt versions print the command followed by the minion's whole environment. The command alone exceeds this limit,
+	// so the environment is cut off.
+	maxExcerptBytes = 160
 )
 
-// machineJudge makes checks of what was found about one machine.
-type machineJudge struct {
-	f     *findings
-	m     *minion
-	path  string    // of the wrapper that was asked
-	began time.Time // by the node's wall clock, when it was asked
-	byKey bool      // machines prove themselves by their keys
-	// played says that this host plays the machine, and Salt has no part in it.
-	played bool
+// machineChecker turns the information collected about one machine into checks.
+type machineChecker struct {
+	findings    *findings
+	machine     *machineInfo
+	wrapperPath string    // path of the wrapper that ran the self-check
+	requestedAt time.Time // when the self-check was requested, by this node's wall clock
+	usesKeyAuth bool      // machines authenticate with their Salt keys
+	// simulated is set if this host simulates the machine, so that Salt is not involved.
+	simulated bool
 }
 
-func (j *machineJudge) add(level, check, hint, format string, args ...any) {
-	j.f.AddMachine(level, check, j.m.ID, hint, format, args...)
+func (c *machineChecker) add(level, check, hint, format string, args ...any) {
+	c.findings.AddMachine(level, check, c.machine.ID, hint, format, args...)
 }
 
-// salt quotes a target for a command line that a person copies.
-func (j *machineJudge) salt(rest string) string {
-	return "salt '" + strings.ReplaceAll(j.m.ID, "'", `'\''`) + "' " + rest
+// saltCommand returns a salt command line that targets the machine, quoted so that a user can paste it into a shell.
+func (c *machineChecker) saltCommand(args string) string {
+	return "salt '" + strings.ReplaceAll(c.machine.ID, "'", `'\''`) + "' " + args
 }
 
-// saltKey is a command for the machine's key.
-func (j *machineJudge) saltKey(do string) string {
-	return "salt-key " + do + " '" + strings.ReplaceAll(j.m.ID, "'", `'\''`) + "'"
+// saltKeyCommand returns a salt-key command line that applies option to the machine's key.
+func (c *machineChecker) saltKeyCommand(option string) string {
+	return "salt-key " + option + " '" + strings.ReplaceAll(c.machine.ID, "'", `'\''`) + "'"
 }
 
-// install says how a machine gets its wrapper.
-func (j *machineJudge) install() string {
-	if j.played {
+// installHint returns instructions for installing the wrapper on the machine.
+func (c *machineChecker) installHint() string {
+	if c.simulated {
 		return "install this release's sp_wrapper there"
 	}
-	return j.salt("state.apply saltpeter.wrapper")
+	return c.saltCommand("state.apply saltpeter.wrapper")
 }
 
-// minion judges what was found about one machine, step by step, as long as there is something to say. Path is that of the wrapper that
-// was asked, and began when, by this node's clock; byKey says that machines prove themselves by their keys.
-func (f *findings) minion(m *minion, path string, began time.Time, byKey bool) {
-	j := machineJudge{f: f, m: m, path: path, began: began, byKey: byKey}
-	if m.Waits {
-		j.add(api.LevelOK, "waiting", "", "a wrapper is waiting there, so commands start without Salt")
+// checkMachine adds the checks for one machine. It checks the key, the ping, the wrapper's reply and the wrapper's
+// self-check in that order, and stops at the first step that fails. The self-check was requested from the wrapper at
+// wrapperPath, at the time requestedAt.
+func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt time.Time, usesKeyAuth bool) {
+	c := machineChecker{findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth}
+	if m.HasStandby {
+		c.add(api.LevelOK, "waiting", "", "a wrapper is waiting there, so commands start without Salt")
 	}
-	if j.key() && j.ping() && j.returned() {
-		j.wrapper()
+	if c.checkKeyAccepted() && c.checkPing() && c.checkWrapperRan() {
+		c.checkWrapper()
 	}
 }
 
-// key judges whether a master knows the machine.
-func (j *machineJudge) key() bool {
-	m := j.m
+// checkKeyAccepted adds the key check, and reports whether any master has accepted the machine's key.
+func (c *machineChecker) checkKeyAccepted() bool {
+	m := c.machine
 	switch {
-	case len(m.Keys) > 0:
-		j.add(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.Keys)), ", "))
+	case len(m.AcceptedKeys) > 0:
+		c.add(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.AcceptedKeys)), ", "))
 		return true
-	case len(m.Failed) > 0:
-		j.add(api.LevelFail, "key", "see the findings for the masters", "no master could say whether it has accepted a key: %s", joined(m.Failed))
-	case j.standing(pending) != "":
-		j.add(api.LevelFail, "key", "accept it: "+j.saltKey("-a"), "no master has accepted a key of minion %s; one waits on %s", m.ID, j.standing(pending))
-	case j.standing(rejected) != "":
-		j.add(api.LevelFail, "key", "if that was a mistake: "+j.saltKey("-a")+" --include-rejected", "no master has accepted a key of minion %s; one was rejected on %s", m.ID, j.standing(rejected))
+	case len(m.KeyErrs) > 0:
+		c.add(api.LevelFail, "key", "see the findings for the masters", "no master could say whether it has accepted a key: %s", joinErrors(m.KeyErrs))
+	case c.mastersWhere(isPending) != "":
+		c.add(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"), "no master has accepted a key of minion %s; one waits on %s", m.ID, c.mastersWhere(isPending))
+	case c.mastersWhere(isRejected) != "":
+		c.add(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected", "no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWhere(isRejected))
 	default:
-		j.add(api.LevelFail, "key", "is the id right? salt-key -L lists pending keys; accept it on the master: "+j.saltKey("-a"),
+		c.add(api.LevelFail, "key", "is the id right? salt-key -L lists pending keys; accept it on the master: "+c.saltKeyCommand("-a"),
 			"no master has accepted a key of minion %s", m.ID)
 	}
 	return false
 }
 
-func (j *machineJudge) ping() bool {
-	if j.m.Pinged != nil {
-		j.add(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s", health.OneLine(j.m.Pinged))
+// checkPing adds the ping check, with the likely cause if the ping failed. It reports whether the machine responded.
+func (c *machineChecker) checkPing() bool {
+	if c.machine.PingErr != nil {
+		c.add(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s", health.OneLine(c.machine.PingErr))
 		return false
 	}
-	if on := j.standing(denied); !j.m.Up && on != "" {
-		j.add(api.LevelFail, "key", "if the host was reinstalled: "+j.saltKey("-d")+", restart salt-minion there, "+j.saltKey("-a")+"; otherwise check that salt-minion is running there",
-			"minion %s does not answer, and a new key of that id is denied on %s, where another one is accepted", j.m.ID, on)
+	if masters := c.mastersWhere(isDenied); !c.machine.Up && masters != "" {
+		c.add(api.LevelFail, "key", "if the host was reinstalled: "+c.saltKeyCommand("-d")+", restart salt-minion there, "+c.saltKeyCommand("-a")+"; otherwise check that salt-minion is running there",
+			"minion %s does not answer, and a new key of that id is denied on %s, where another one is accepted", c.machine.ID, masters)
 		return false
 	}
-	if !j.m.Up && len(j.m.SameKey) > 0 {
-		j.add(api.LevelFail, "ping", "if it was renamed, delete its old key: "+j.saltKey("-d"), "minion %s does not answer, and %s has the same key: both names are one machine", j.m.ID, list(j.m.SameKey))
+	if !c.machine.Up && len(c.machine.SameKey) > 0 {
+		c.add(api.LevelFail, "ping", "if it was renamed, delete its old key: "+c.saltKeyCommand("-d"), "minion %s does not answer, and %s has the same key: both names are one machine", c.machine.ID, formatList(c.machine.SameKey))
 		return false
 	}
-	if !j.m.Up && j.m.Unheard != nil {
-		why, hint := unheard(j.m.Unheard)
-		j.add(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s", j.m.ID, pingLimit, why)
+	if !c.machine.Up && c.machine.SilentMaster != nil {
+		reason, hint := explainSilentMaster(c.machine.SilentMaster)
+		c.add(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s", c.machine.ID, pingTimeout, reason)
 		return false
 	}
-	if !j.m.Up {
-		j.add(api.LevelFail, "ping", "is salt-minion running there? systemctl status salt-minion", "minion %s does not answer test.ping within %s", j.m.ID, pingLimit)
+	if !c.machine.Up {
+		c.add(api.LevelFail, "ping", "is salt-minion running there? systemctl status salt-minion", "minion %s does not answer test.ping within %s", c.machine.ID, pingTimeout)
 		return false
 	}
-	j.add(api.LevelOK, "ping", "", "answers")
-	if on := j.standing(blank); on != "" && !j.remembered() {
-		j.add(api.LevelWarn, "data", j.salt("saltutil.refresh_pillar"), "its grains and pillar are not cached on %s, so it receives every job that targets by them", on)
+	c.add(api.LevelOK, "ping", "", "answers")
+	if masters := c.mastersWhere(lacksCachedData); masters != "" && !c.hasCachedData() {
+		c.add(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"), "its grains and pillar are not cached on %s, so it receives every job that targets by them", masters)
 	}
 	return true
 }
 
-// What may be remarkable in a machine's standing with a master.
+// These predicates test for unusual states of a machine's key or cached data on one master.
 var (
-	pending  = func(s saltclient.KeyStatus) bool { return s.Pending }
-	rejected = func(s saltclient.KeyStatus) bool { return s.Rejected }
-	denied   = func(s saltclient.KeyStatus) bool { return s.Denied }
-	blank    = func(s saltclient.KeyStatus) bool { return s.Blank }
+	isPending       = func(s saltclient.KeyStatus) bool { return s.Pending }
+	isRejected      = func(s saltclient.KeyStatus) bool { return s.Rejected }
+	isDenied        = func(s saltclient.KeyStatus) bool { return s.Denied }
+	lacksCachedData = func(s saltclient.KeyStatus) bool { return s.Blank }
 )
 
-// remembered reports whether a master that has accepted the machine's key has its data, as far as is known. A machine may listen to one of several.
-func (j *machineJudge) remembered() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(j.m.Keys)), func(master string) bool { return !j.m.Stands[master].Blank })
+// hasCachedData reports whether any master that accepted the machine's key has its grains and pillar cached, as far as
+// is known. One master is enough, because a machine may be connected to only one of several.
+func (c *machineChecker) hasCachedData() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(c.machine.AcceptedKeys)), func(master string) bool { return !c.machine.KeyStatus[master].Blank })
 }
 
-// standing names the masters with which a machine stands so; empty = with none.
-func (j *machineJudge) standing(so func(saltclient.KeyStatus) bool) string {
-	var on []string
-	for master, s := range j.m.Stands {
-		if so(s) {
-			on = append(on, master)
+// mastersWhere returns a comma-separated list of the masters on which the machine's key status satisfies match. It
+// returns "" if there are none.
+func (c *machineChecker) mastersWhere(match func(saltclient.KeyStatus) bool) string {
+	var masters []string
+	for master, s := range c.machine.KeyStatus {
+		if match(s) {
+			masters = append(masters, master)
 		}
 	}
-	slices.Sort(on)
-	return strings.Join(on, ", ")
+	slices.Sort(masters)
+	return strings.Join(masters, ", ")
 }
 
-// returned judges whether there is an answer about the wrapper at all.
-func (j *machineJudge) returned() bool {
-	m := j.m
+// checkWrapperRan reports whether the wrapper could be executed on the machine. If not, it adds a failed check with the
+// reason.
+func (c *machineChecker) checkWrapperRan() bool {
+	m := c.machine
 	switch {
-	case m.Asked != nil:
-		j.add(api.LevelFail, "wrapper", "see the findings for the masters", "it could not be asked about its wrapper: %s", health.OneLine(m.Asked))
+	case m.CheckupErr != nil:
+		c.add(api.LevelFail, "wrapper", "see the findings for the masters", "it could not be asked about its wrapper: %s", health.OneLine(m.CheckupErr))
 	case m.Reply == nil:
-		j.add(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
-			"minion %s answered ping but returned nothing within %s", m.ID, askLimit)
+		c.add(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
+			"minion %s answered ping but returned nothing within %s", m.ID, checkupTimeout)
 	case m.Reply.Refused != "":
-		j.add(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh", "minion %s can't run cmd.run_all: %s", m.ID, words(m.Reply.Refused))
+		c.add(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh", "minion %s can't run cmd.run_all: %s", m.ID, excerpt(m.Reply.Refused))
 	case m.Reply.Code == saltclient.ExitMissing:
-		j.add(api.LevelFail, "wrapper", "install with: "+j.install(), "minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
+		c.add(api.LevelFail, "wrapper", "install with: "+c.installHint(), "minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.IsDirectory):
-		j.add(api.LevelFail, "wrapper", "remove it there, then: "+j.install(), "%s on %s is a directory", j.path, m.ID)
+		c.add(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory", c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.NoProgram):
-		j.add(api.LevelFail, "wrapper", j.install(), "%s on %s has no mode that lets it be executed", j.path, m.ID)
+		c.add(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed", c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable:
-		j.add(api.LevelFail, "wrapper", "it is for another architecture, or its file system is mounted noexec: "+j.install(), "%s on %s can't be executed (exit 126)", j.path, m.ID)
+		c.add(api.LevelFail, "wrapper", "it is for another architecture, or its file system is mounted noexec: "+c.installHint(), "%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
 	default:
 		return true
 	}
 	return false
 }
 
-// words gives the beginning of what somebody else said, as one line.
-func words(text string) string {
+// excerpt returns the beginning of text as a single line.
+func excerpt(text string) string {
 	text = strings.Join(strings.Fields(text), " ")
-	if len(text) > maxWords {
-		text = strings.ToValidUTF8(text[:maxWords], "") + "…"
+	if len(text) > maxExcerptBytes {
+		text = strings.ToValidUTF8(text[:maxExcerptBytes], "") + "…"
 	}
 	return text
 }
 
-// program reads what the wrapper found, and judges its version; it says whether there is more to judge.
-func (j *machineJudge) program(c *wire.Checkup) bool {
-	if err := json.Unmarshal([]byte(j.m.Reply.Stdout), c); err != nil || c.Version == "" {
-		j.add(api.LevelFail, "wrapper", "it is older than this node: "+j.install(), "%s on %s can't check itself (exit %d): %s", j.path, j.m.ID, j.m.Reply.Code,
-			words(j.m.Reply.Stdout+" "+j.m.Reply.Stderr))
+// checkVersion decodes the wrapper's self-check into checkup and checks the wrapper's version. It reports whether the
+// self-check could be decoded.
+func (c *machineChecker) checkVersion(checkup *wire.Checkup) bool {
+	if err := json.Unmarshal([]byte(c.machine.Reply.Stdout), checkup); err != nil || checkup.Version == "" {
+		c.add(api.LevelFail, "wrapper", "it is older than this node: "+c.installHint(), "%s on %s can't check itself (exit %d): %s", c.wrapperPath, c.machine.ID, c.machine.Reply.Code,
+			excerpt(c.machine.Reply.Stdout+" "+c.machine.Reply.Stderr))
 		return false
 	}
-	switch own := buildinfo.Version(); {
-	case c.Protocol != wire.Version:
-		j.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+j.install(), "sp_wrapper %s speaks protocol version %d, the nodes %d", c.Version, c.Protocol, wire.Version)
-	case strings.TrimPrefix(c.Version, "v") != own:
-		j.add(api.LevelWarn, "wrapper", "finish the upgrade: "+j.install(), "sp_wrapper is %s, the node %s", c.Version, own)
+	switch nodeVersion := buildinfo.Version(); {
+	case checkup.Protocol != wire.Version:
+		c.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(), "sp_wrapper %s speaks protocol version %d, the nodes %d", checkup.Version, checkup.Protocol, wire.Version)
+	case strings.TrimPrefix(checkup.Version, "v") != nodeVersion:
+		c.add(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(), "sp_wrapper is %s, the node %s", checkup.Version, nodeVersion)
 	default:
-		j.add(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s", c.Version, cmp.Or(c.Program, j.path))
+		c.add(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s", checkup.Version, cmp.Or(checkup.Program, c.wrapperPath))
 	}
 	return true
 }
 
-// wrapper judges what the wrapper found.
-func (j *machineJudge) wrapper() {
-	var c wire.Checkup
-	if !j.program(&c) {
+// checkWrapper turns the wrapper's self-check into checks of its version, key, directories, gateways and clock.
+func (c *machineChecker) checkWrapper() {
+	var checkup wire.Checkup
+	if !c.checkVersion(&checkup) {
 		return
 	}
-	j.ownKey(c.Key)
-	if s := c.State; s != nil && s.Error != "" {
-		j.add(api.LevelFail, "state", "make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration", "the wrapper can't write its state to %s: %s", s.Path, s.Error)
+	c.checkIdentityKey(checkup.Key)
+	if state := checkup.State; state != nil && state.Error != "" {
+		c.add(api.LevelFail, "state", "make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration", "the wrapper can't write its state to %s: %s", state.Path, state.Error)
 	}
-	if l := c.Logs; l != nil && l.Error != "" {
-		j.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir", "jobs run, but their logs can't be written in %s: %s", l.Path, l.Error)
+	if logs := checkup.Logs; logs != nil && logs.Error != "" {
+		c.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir", "jobs run, but their logs can't be written in %s: %s", logs.Path, logs.Error)
 	}
-	j.gateways(c.Gateways)
-	j.clock(time.UnixMilli(c.Millis))
+	c.checkGateways(checkup.Gateways)
+	c.checkClock(time.UnixMilli(checkup.Millis))
 }
 
-// ownKey judges the key that the machine would prove itself by.
-func (j *machineJudge) ownKey(k *wire.KeyCheck) {
-	if !j.byKey || k == nil {
+// checkIdentityKey checks that the wrapper can read the machine's key, and that it is the key the masters accepted.
+func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
+	if !c.usesKeyAuth || key == nil {
 		return
 	}
-	if k.Error != "" {
-		j.add(api.LevelFail, "identity", "run the minion as the user who owns its key, or set wrapper_identity: token (spctl help security explains the risk)",
-			"the wrapper can't prove which machine it is: %s", k.Error)
+	if key.Error != "" {
+		c.add(api.LevelFail, "identity", "run the minion as the user who owns its key, or set wrapper_identity: token (spctl help security explains the risk)",
+			"the wrapper can't prove which machine it is: %s", key.Error)
 		return
 	}
-	var others []string
-	for _, master := range slices.Sorted(maps.Keys(j.m.Keys)) {
-		if !isKey(j.m.Keys[master], k.Public) {
-			others = append(others, master)
+	var mismatched []string
+	for _, master := range slices.Sorted(maps.Keys(c.machine.AcceptedKeys)) {
+		if !keyMatchesDigest(c.machine.AcceptedKeys[master], key.Public) {
+			mismatched = append(mismatched, master)
 		}
 	}
-	if len(others) == 0 {
-		j.add(api.LevelOK, "identity", "", "its key is the accepted one")
+	if len(mismatched) == 0 {
+		c.add(api.LevelOK, "identity", "", "its key is the accepted one")
 		return
 	}
 	level := api.LevelWarn
-	if len(others) == len(j.m.Keys) {
+	if len(mismatched) == len(c.machine.AcceptedKeys) {
 		level = api.LevelFail
 	}
-	j.add(level, "identity", "another host has this id, or the key was regenerated: delete it on the master (salt-key -d), restart the minion, accept the new key",
-		"the key in %s (SHA-256 %s…) is not the one that %s accepted", k.Path, hex.EncodeToString(k.Public[:min(len(k.Public), 8)]), strings.Join(others, ", "))
+	c.add(level, "identity", "another host has this id, or the key was regenerated: delete it on the master (salt-key -d), restart the minion, accept the new key",
+		"the key in %s (SHA-256 %s…) is not the one that %s accepted", key.Path, hex.EncodeToString(key.Public[:min(len(key.Public), 8)]), strings.Join(mismatched, ", "))
 }
 
-// isKey reports whether an accepted key (PEM) has that digest.
-func isKey(text, digest []byte) bool {
-	block, _ := pem.Decode(text)
+// keyMatchesDigest reports whether a PEM-encoded key has the given SHA-256 digest.
+func keyMatchesDigest(pemKey, digest []byte) bool {
+	block, _ := pem.Decode(pemKey)
 	if block == nil {
 		return false
 	}
@@ -260,7 +267,7 @@ func isKey(text, digest []byte) bool {
 	return bytes.Equal(sum[:], digest)
 }
 
-// dialHints says what to do about a gateway that can't be used.
+// dialHints maps each way in which dialing a gateway can fail to advice for the user.
 var dialHints = map[string]string{
 	wire.DialHost:    "the machine can't resolve the node's name: give the node an address that it can resolve (--advertise, saltpeter_server_host)",
 	wire.DialRefused: "is the node up, and does its wrapper port (8889) listen on that address?",
@@ -270,8 +277,9 @@ var dialHints = map[string]string{
 	wire.DialFailed:  "something other than a Saltpeter node may be listening there",
 }
 
-// gateways judges whether the machine reaches nodes: one is enough to start, all are what failing over needs.
-func (j *machineJudge) gateways(dialed []wire.DialCheck) {
+// checkGateways checks which nodes the machine can reach. One node is enough to start commands, but failover needs all
+// of them.
+func (c *machineChecker) checkGateways(dialed []wire.DialCheck) {
 	reached := 0
 	for i := range dialed {
 		if dialed[i].Result == wire.DialOK {
@@ -284,44 +292,47 @@ func (j *machineJudge) gateways(dialed []wire.DialCheck) {
 	}
 	for i := range dialed {
 		if d := &dialed[i]; d.Result != wire.DialOK {
-			j.add(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)", j.m.ID, d.URL, d.Result, d.Millis, words(d.Detail))
+			c.add(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)", c.machine.ID, d.URL, d.Result, d.Millis, excerpt(d.Detail))
 		}
 	}
 	if reached == len(dialed) {
-		j.add(api.LevelOK, "gateway", "", "reaches all gateways (%d)", reached)
+		c.add(api.LevelOK, "gateway", "", "reaches all gateways (%d)", reached)
 	}
 }
 
-// clock compares the machine's clock, read somewhere between the question and its answer, with the node's.
-func (j *machineJudge) clock(at time.Time) {
-	off := time.Duration(0)
-	if behind := at.Sub(j.began); behind < 0 {
-		off = behind
-	} else if ahead := at.Sub(j.began.Add(j.m.Reply.After)); ahead > 0 {
-		off = ahead
+// checkClock compares the machine's clock with this node's. The machine read its clock at some point between the
+// request and the reply, so only the distance from that interval counts as skew.
+func (c *machineChecker) checkClock(machineTime time.Time) {
+	skew := time.Duration(0)
+	if behind := machineTime.Sub(c.requestedAt); behind < 0 {
+		skew = behind
+	} else if ahead := machineTime.Sub(c.requestedAt.Add(c.machine.Reply.After)); ahead > 0 {
+		skew = ahead
 	}
-	if off.Abs() > machineClock {
-		j.add(api.LevelWarn, "clock", "check NTP there; starts and outcomes do not depend on it", "the clock of %s is %s off the node's", j.m.ID, off.Round(time.Second))
+	if skew.Abs() > maxMachineClockSkew {
+		c.add(api.LevelWarn, "clock", "check NTP there; starts and outcomes do not depend on it", "the clock of %s is %s off the node's", c.machine.ID, skew.Round(time.Second))
 		return
 	}
-	j.add(api.LevelOK, "clock", "", "agrees with the node's")
+	c.add(api.LevelOK, "clock", "", "agrees with the node's")
 }
 
-// minion is what was found about one machine.
-type minion struct {
-	ID     string
-	Keys   map[string][]byte               // accepted ones, by master
-	Failed []error                         // why masters could not tell
-	Stands map[string]saltclient.KeyStatus // by master
-	Up     bool
-	// SameKey are other machines whose accepted key is the same, Unheard the master that it listens to if no minion answers through that.
+// machineInfo is the information that was collected about one machine.
+type machineInfo struct {
+	ID           string
+	AcceptedKeys map[string][]byte               // by master name
+	KeyErrs      []error                         // errors from masters that could not report their keys
+	KeyStatus    map[string]saltclient.KeyStatus // by master name
+	// Up is set if the machine responded to the ping.
+	Up bool
+	// SameKey lists the other machines that have the same accepted key.
 	SameKey []string
-	Unheard *saltclient.MasterState
-	Waits   bool  // a wrapper waits there for launches
-	Pinged  error // why nobody could ping it
-	Asked   error // why nobody could ask it about its wrapper
-	Reply   *saltclient.Reply
+	// SilentMaster is the machine's master if none of that master's minions respond, and otherwise nil.
+	SilentMaster *saltclient.MasterState
+	HasStandby   bool  // a standby wrapper is running on the machine
+	PingErr      error // set if the ping could not be sent
+	CheckupErr   error // set if the wrapper's self-check could not be requested
+	Reply        *saltclient.Reply
 }
 
-// joined gives several errors in one line.
-func joined(errs []error) string { return health.OneLine(errors.Join(errs...)) }
+// joinErrors formats several errors as one line.
+func joinErrors(errs []error) string { return health.OneLine(errors.Join(errs...)) }

@@ -12,113 +12,116 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// askLeader has the leader look at machines, since only it publishes through all masters. Where none answers, this node
-// does it through what it has itself.
-func (d *Doctor) askLeader(ctx context.Context, machines []string) ([]api.Check, error) {
+// diagnoseOnLeader asks the leader to check the machines, because only the leader publishes through all masters. If no
+// leader is known, this node checks them through the masters that it can reach itself.
+func (d *Doctor) diagnoseOnLeader(ctx context.Context, machines []string) ([]api.Check, error) {
 	if id, self := d.Leader(); self || id == "" {
 		return d.LookAtMachines(ctx, machines)
 	}
-	found, err := peer.AskLeader[[]api.Check](ctx, d.Peers, peer.DiagnoseMinion, machines)
-	return found, peer.Explain(err, false)
+	checks, err := peer.AskLeader[[]api.Check](ctx, d.Peers, peer.DiagnoseMinion, machines)
+	return checks, peer.Explain(err, false)
 }
 
-// LookAtMachines looks at machines one step after the other: who has no key can't answer, who doesn't answer can't be asked.
+// LookAtMachines checks the given machines from this node, in steps. It pings only the machines that have an accepted
+// key, and runs the wrapper's self-check only on those that respond to the ping.
 func (d *Doctor) LookAtMachines(ctx context.Context, machines []string) ([]api.Check, error) {
 	var f findings
-	set := d.State.View().Settings()
-	if set.Launcher == saltpeter.LauncherLocal {
-		d.lookAtPlayed(ctx, &f, machines)
+	settings := d.State.View().Settings()
+	if settings.Launcher == saltpeter.LauncherLocal {
+		d.checkSimulatedMachines(ctx, &f, machines)
 		return f.Findings, nil
 	}
 	if !d.Salt.Client.Some() {
-		return nil, nil // the one thing that is wrong is said in general
+		return nil, nil // the cluster-wide checks report that there is no master
 	}
-	keys, failed := d.Salt.Client.Accepted(ctx, machines)
-	known := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return len(keys[id]) == 0 })
-	var stands map[string]map[string]saltclient.KeyStatus
-	var g sync.WaitGroup
-	g.Go(func() { stands = d.Salt.Client.Standings(ctx, machines) })
-	up, unpinged := d.whoIsUp(ctx, known)
-	g.Wait()
-	began, path := d.Wall(), ""
+	keys, keyErrs := d.Salt.Client.Accepted(ctx, machines)
+	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return len(keys[id]) == 0 })
+	var keyStatus map[string]map[string]saltclient.KeyStatus
+	var wg sync.WaitGroup
+	wg.Go(func() { keyStatus = d.Salt.Client.Standings(ctx, machines) })
+	up, pingErr := d.pingMachines(ctx, accepted)
+	wg.Wait()
+	requestedAt, path := d.Wall(), ""
 	var masters []saltclient.MasterState
-	if len(up) == 0 && len(known) > 0 && unpinged == nil {
-		masters = d.Salt.Client.Listen(ctx) // perhaps nobody hears them
+	if len(up) == 0 && len(accepted) > 0 && pingErr == nil {
+		masters = d.Salt.Client.Listen(ctx) // no machine responded, which may be a master's fault
 	}
-	used, _ := d.wrappersInUse()
+	wrapperPaths, _ := d.wrappersInUse()
 	var replies map[string]saltclient.Reply
-	var asked error
+	var checkupErr error
 	if len(up) > 0 {
-		path, replies, asked = d.askWrappers(ctx, set, up)
+		path, replies, checkupErr = d.requestCheckups(ctx, settings, up)
 	}
 	for _, id := range machines {
-		m := &minion{ID: id, Keys: keys[id], Failed: failed, Stands: stands[id], Waits: d.Waits(id, used[0]), Up: slices.Contains(up, id), Pinged: unpinged, Asked: asked}
-		if r, ok := replies[id]; ok {
-			m.Reply = &r
+		m := &machineInfo{ID: id, AcceptedKeys: keys[id], KeyErrs: keyErrs, KeyStatus: keyStatus[id], HasStandby: d.Waits(id, wrapperPaths[0]), Up: slices.Contains(up, id), PingErr: pingErr, CheckupErr: checkupErr}
+		if reply, ok := replies[id]; ok {
+			m.Reply = &reply
 		}
 		if !m.Up {
-			m.SameKey, m.Unheard = d.Salt.Client.SameKey(id), unheardBy(keys[id], masters)
+			m.SameKey, m.SilentMaster = d.Salt.Client.SameKey(id), findSilentMaster(keys[id], masters)
 		}
-		f.minion(m, path, began, set.WrapperIdentity != saltpeter.IdentityToken)
+		f.checkMachine(m, path, requestedAt, settings.WrapperIdentity != saltpeter.IdentityToken)
 	}
 	return f.Findings, nil
 }
 
-// unheardBy gives a master that has accepted a machine's keys, if no minion answers through any that has.
-func unheardBy(keys map[string][]byte, masters []saltclient.MasterState) (by *saltclient.MasterState) {
+// findSilentMaster returns a master that accepted the machine's key but gets no response from any minion. It returns
+// nil if minions do respond through another master that accepted the key.
+func findSilentMaster(keys map[string][]byte, masters []saltclient.MasterState) (silent *saltclient.MasterState) {
 	for i := range masters {
 		if s := &masters[i]; len(keys[s.Name]) > 0 && s.Err == nil {
 			if !s.Silent {
 				return nil
 			}
-			by = s
+			silent = s
 		}
 	}
-	return by
+	return silent
 }
 
-// whoIsUp pings.
-func (d *Doctor) whoIsUp(ctx context.Context, machines []string) ([]string, error) {
+// pingMachines pings the machines and returns those that responded.
+func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string, error) {
 	if len(machines) == 0 {
 		return nil, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, pingLimit)
+	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()
 	return d.Salt.Client.Ping(ctx, machines)
 }
 
-// askWrappers has machines' wrappers check themselves.
-func (d *Doctor) askWrappers(ctx context.Context, set *saltpeter.Settings, machines []string) (string, map[string]saltclient.Reply, error) {
+// requestCheckups runs the wrapper's self-check on the machines. It returns the wrapper path that it used and the
+// replies by machine.
+func (d *Doctor) requestCheckups(ctx context.Context, settings *saltpeter.Settings, machines []string) (string, map[string]saltclient.Reply, error) {
 	paths, urls := d.wrappersInUse()
 	path := paths[0]
 	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
 	if err != nil {
 		return path, nil, err
 	}
-	q := saltclient.Checkup{Wrapper: path, Cluster: d.ClusterID, Identity: set.WrapperIdentity, Pin: pin, URLs: urls}
-	if dir := d.logsInUse(); dir != "" {
-		q.Env = map[string]any{wire.LogsVariable: dir}
+	checkup := saltclient.Checkup{Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls}
+	if dir := d.mostUsedLogDir(); dir != "" {
+		checkup.Env = map[string]any{wire.LogsVariable: dir}
 	}
-	p, err := q.Publication()
+	publication, err := checkup.Publication()
 	if err != nil {
 		return path, nil, err
 	}
-	p.ID = d.Salt.QuestionID(machines)
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+	publication.ID = d.Salt.QuestionID(machines)
+	ctx, cancel := context.WithTimeout(ctx, checkupTimeout)
 	defer cancel()
-	replies, err := d.Salt.Client.Ask(ctx, p, machines)
+	replies, err := d.Salt.Client.Ask(ctx, publication, machines)
 	if err != nil && ctx.Err() == nil {
 		d.Log.Info("no master accepted the request", "err", err)
 	}
 	return path, replies, err
 }
 
-// logsInUse gives the directory into which the wrappers of most jobs write logs, empty if none does.
-func (d *Doctor) logsInUse() (dir string) {
-	uses := map[string]int{}
-	d.State.View().Jobs("", func(st saltpeter.JobStatus) bool {
-		if j := st.Job; j.UseWrapper && !slices.Contains([]string{"", "off", "none", "quiet"}, j.WrapperLogLevel) {
-			if uses[j.WrapperLogDir]++; uses[j.WrapperLogDir] > uses[dir] {
+// mostUsedLogDir returns the wrapper log directory that the most jobs use, or "" if no job writes wrapper logs.
+func (d *Doctor) mostUsedLogDir() (dir string) {
+	jobsByDir := map[string]int{}
+	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
+		if j := status.Job; j.UseWrapper && !slices.Contains([]string{"", "off", "none", "quiet"}, j.WrapperLogLevel) {
+			if jobsByDir[j.WrapperLogDir]++; jobsByDir[j.WrapperLogDir] > jobsByDir[dir] {
 				dir = j.WrapperLogDir
 			}
 		}

@@ -12,76 +12,78 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// maxPaths is how many different paths of wrappers are tried, and how many machines of this host at a time.
-const maxPaths = 8
+// maxLocalCheckups limits both the number of wrapper paths that are tried on this host and the number of self-checks
+// that run concurrently.
+const maxLocalCheckups = 8
 
-// playedCheck is what the program at a wrapper's path said on this host, as a machine that it plays.
-type playedCheck struct {
+// localCheckup is the self-check of one wrapper binary on this host, run as a simulated machine.
+type localCheckup struct {
 	path, machine string
 	out           []byte
 	err           error
 }
 
-// checkPlayed has all of them done, some at a time.
-func (d *Doctor) checkPlayed(ctx context.Context, checks []playedCheck, urls []string) {
-	ctx, cancel := context.WithTimeout(ctx, askLimit)
+// runLocalCheckups runs the self-checks in batches and stores each result in its element of checkups.
+func (d *Doctor) runLocalCheckups(ctx context.Context, checkups []localCheckup, urls []string) {
+	ctx, cancel := context.WithTimeout(ctx, checkupTimeout)
 	defer cancel()
-	for some := range slices.Chunk(checks, maxPaths) {
-		var g sync.WaitGroup
-		for i := range some {
-			c := &some[i]
-			g.Go(func() {
+	for batch := range slices.Chunk(checkups, maxLocalCheckups) {
+		var wg sync.WaitGroup
+		for i := range batch {
+			c := &batch[i]
+			wg.Go(func() {
 				var pin string
 				if _, pin, c.err = d.Secrets(saltpeter.LaunchIDAt(d.Wall())); c.err == nil {
 					c.out, c.err = d.Salt.CheckPlayed(ctx, c.path, c.machine, urls, pin)
 				}
 			})
 		}
-		g.Wait()
+		wg.Wait()
 	}
 }
 
-// lookAtHost looks whether this host could play machines, whoever leads now: each path at which jobs have their wrapper must hold one.
-func (d *Doctor) lookAtHost(ctx context.Context, f *findings, paths, urls []string) {
-	var checks []playedCheck
-	for _, path := range paths[:min(len(paths), maxPaths)] {
-		checks = append(checks, playedCheck{path: path, machine: salt.LocalMachines(d.State.View().Settings())[0]})
+// checkLocalWrappers checks that this host could simulate machines, whichever node is the leader now. Every wrapper
+// path that jobs use must contain a working wrapper.
+func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, urls []string) {
+	var checkups []localCheckup
+	for _, path := range paths[:min(len(paths), maxLocalCheckups)] {
+		checkups = append(checkups, localCheckup{path: path, machine: salt.LocalMachines(d.State.View().Settings())[0]})
 	}
-	d.checkPlayed(ctx, checks, urls)
-	for i := range checks {
-		c := &checks[i]
+	d.runLocalCheckups(ctx, checkups, urls)
+	for i := range checkups {
+		c := &checkups[i]
 		if c.err != nil {
 			f.Add(api.LevelFail, "wrapper", "", "", "%v", c.err)
 			continue
 		}
-		d.judge(f, c, "").program(new(wire.Checkup))
+		d.newLocalChecker(f, c, "").checkVersion(new(wire.Checkup))
 	}
 }
 
-// lookAtPlayed looks at machines that this host plays: whether it does, and whether their wrappers could work.
-func (d *Doctor) lookAtPlayed(ctx context.Context, f *findings, machines []string) {
-	var checks []playedCheck
+// checkSimulatedMachines checks that this host simulates each of the machines, and that their wrappers work.
+func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machines []string) {
+	var checkups []localCheckup
 	paths, urls := d.wrappersInUse()
 	for _, id := range machines {
 		if slices.Contains(salt.LocalMachines(d.State.View().Settings()), id) {
-			checks = append(checks, playedCheck{path: paths[0], machine: id})
+			checkups = append(checkups, localCheckup{path: paths[0], machine: id})
 			continue
 		}
 		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config", "not simulated on this host (launcher: local)")
 	}
-	d.checkPlayed(ctx, checks, urls)
-	for i := range checks {
-		c := &checks[i]
+	d.runLocalCheckups(ctx, checkups, urls)
+	for i := range checkups {
+		c := &checkups[i]
 		f.AddMachine(api.LevelOK, "machine", c.machine, "", "simulated on this host")
 		if c.err != nil {
 			f.AddMachine(api.LevelFail, "wrapper", c.machine, "", "%v", c.err)
 			continue
 		}
-		d.judge(f, c, c.machine).wrapper()
+		d.newLocalChecker(f, c, c.machine).checkWrapper()
 	}
 }
 
-func (d *Doctor) judge(f *findings, c *playedCheck, machine string) *machineJudge {
-	m := &minion{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
-	return &machineJudge{f: f, m: m, path: c.path, began: d.Wall(), played: true}
+func (d *Doctor) newLocalChecker(f *findings, c *localCheckup, machine string) *machineChecker {
+	m := &machineInfo{ID: machine, Reply: &saltclient.Reply{Return: saltclient.Return{Stdout: string(c.out)}}}
+	return &machineChecker{findings: f, machine: m, wrapperPath: c.path, requestedAt: d.Wall(), simulated: true}
 }

@@ -8,37 +8,37 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// Where the machine itself is not to blame for its silence, doctor says what is.
-func TestWhyMinionsAreSilent(t *testing.T) {
-	well := saltclient.Health{Version: "3007.14", Minions: 2}
-	quiet := saltclient.MasterState{Name: "salt01", Health: well, Silent: true}
-	newKey := quiet
+// If a machine fails the ping because of its master or a duplicate key, the check names that cause.
+func TestCheckMachineExplainsFailedPing(t *testing.T) {
+	healthy := saltclient.Health{Version: "3007.14", Minions: 2}
+	silent := saltclient.MasterState{Name: "salt01", Health: healthy, Silent: true}
+	newKey := silent
 	newKey.NewKey = true
-	heard := saltclient.MasterState{Name: "salt02", Health: well}
+	responsive := saltclient.MasterState{Name: "salt02", Health: healthy}
 	keys := map[string][]byte{"salt01": []byte("key")}
-	for name, c := range map[string]struct {
-		m       minion
-		masters []saltclient.MasterState
-		machine string // what is said of it
-		general string // what is said of the masters
+	for name, tt := range map[string]struct {
+		info        machineInfo
+		masters     []saltclient.MasterState
+		wantMachine string // prefix of the machine's check
+		wantMasters string // prefix of the masters' check
 	}{
-		"it alone":        {minion{}, []saltclient.MasterState{heard}, "fail ping: minion web-2 does not answer test.ping within 6s: is salt-minion running there?", ""},
-		"renamed":         {minion{SameKey: []string{"web-9"}}, []saltclient.MasterState{heard}, "fail ping: minion web-2 does not answer, and web-9 has the same key: both names are one machine", ""},
-		"none answers":    {minion{}, []saltclient.MasterState{quiet}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 works, but none of its minions answers", "fail minions: salt01 works, but"},
-		"new key":         {minion{}, []saltclient.MasterState{newKey}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key", "fail minions: salt01 has a new key, and minions refuse a master whose key has changed: delete minion_master.pub"},
-		"another is well": {minion{}, []saltclient.MasterState{newKey, heard}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key", "warn minions: salt01 has a new key"},
+		"it alone":        {machineInfo{}, []saltclient.MasterState{responsive}, "fail ping: minion web-2 does not answer test.ping within 6s: is salt-minion running there?", ""},
+		"renamed":         {machineInfo{SameKey: []string{"web-9"}}, []saltclient.MasterState{responsive}, "fail ping: minion web-2 does not answer, and web-9 has the same key: both names are one machine", ""},
+		"none answers":    {machineInfo{}, []saltclient.MasterState{silent}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 works, but none of its minions answers", "fail minions: salt01 works, but"},
+		"new key":         {machineInfo{}, []saltclient.MasterState{newKey}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key", "fail minions: salt01 has a new key, and minions refuse a master whose key has changed: delete minion_master.pub"},
+		"another is well": {machineInfo{}, []saltclient.MasterState{newKey, responsive}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key", "warn minions: salt01 has a new key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var f findings
-			c.m.ID, c.m.Keys, c.m.Unheard = "web-2", keys, unheardBy(keys, c.masters)
-			f.minion(&c.m, "/w", time.Now(), true)
-			f.masters(c.masters)
+			tt.info.ID, tt.info.AcceptedKeys, tt.info.SilentMaster = "web-2", keys, findSilentMaster(keys, tt.masters)
+			f.checkMachine(&tt.info, "/w", time.Now(), true)
+			f.checkMasters(tt.masters)
 			h := api.Health{Checks: f.Findings}
-			wants(t, found(&h, "web-2"), c.machine)
-			wants(t, found(&h, ""), c.general)
+			assertHasPrefixes(t, checkLines(&h, "web-2"), tt.wantMachine)
+			assertHasPrefixes(t, checkLines(&h, ""), tt.wantMasters)
 		})
 	}
-	if by := unheardBy(map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}, []saltclient.MasterState{quiet, heard}); by != nil {
-		t.Errorf("a minion of two masters is taken for one of %s alone", by.Name)
+	if master := findSilentMaster(map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}, []saltclient.MasterState{silent, responsive}); master != nil {
+		t.Errorf("a minion of two masters is taken for one of %s alone", master.Name)
 	}
 }

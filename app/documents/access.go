@@ -17,21 +17,22 @@ import (
 	"github.com/syscollective/saltpeter/sinks/search"
 )
 
-// serverOf makes a server of its settings.
-func serverOf(to target) (search.Server, error) {
-	client, err := clientOf(&to.access)
+// newSearchServer builds a search server client from its settings.
+func newSearchServer(target searchConfig) (search.Server, error) {
+	client, err := newHTTPClient(&target.access)
 	if err != nil {
 		return search.Server{}, err
 	}
-	return search.Server{Addresses: strings.Split(to.addresses, ","), Index: to.index, Client: client,
-		Authorize: func(r *http.Request) error { return authorize(r, &to.access, "ApiKey") }}, nil
+	return search.Server{Addresses: strings.Split(target.addresses, ","), Index: target.index, Client: client,
+		Authorize: func(r *http.Request) error { return authorize(r, &target.access, "ApiKey") }}, nil
 }
 
-// clientOf makes a client that trusts whom the settings say, and goes through the proxy of the node's environment. Redirects are not followed: they would take the password elsewhere.
-func clientOf(access *saltpeter.SearchAccess) (*http.Client, error) {
+// newHTTPClient returns a client that uses the TLS settings in access and the proxy from the node's environment. It
+// does not follow redirects, because they could send the password to another server.
+func newHTTPClient(access *saltpeter.SearchAccess) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxResponseHeaderBytes = bounded.MaxHeader
-	transport.OnProxyConnectResponse = judgeProxy
+	transport.OnProxyConnectResponse = checkProxyResponse
 	transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: access.Insecure} //nolint:gosec // said in the settings, and warned of
 	if access.CAFile != "" {
 		pem, err := os.ReadFile(access.CAFile)
@@ -46,29 +47,30 @@ func clientOf(access *saltpeter.SearchAccess) (*http.Client, error) {
 	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
 }
 
-// judgeProxy says that it was the proxy that refused a connection.
-func judgeProxy(_ context.Context, through *url.URL, _ *http.Request, resp *http.Response) error {
+// checkProxyResponse returns an error that names the proxy if the proxy rejected a CONNECT request.
+func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, resp *http.Response) error {
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the proxy %s answers %.100s", through.Host, resp.Status)
+		return fmt.Errorf("the proxy %s answers %.100s", proxyURL.Host, resp.Status)
 	}
 	return nil
 }
 
-// authorize adds a key of the given scheme, or a user with a password. What stands in an address itself is taken by net/http.
-func authorize(r *http.Request, a *saltpeter.SearchAccess, scheme string) error {
+// authorize adds credentials to r: either an API key with the given scheme, or a user name and password. Credentials in
+// the URL itself are handled by net/http.
+func authorize(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
 	switch {
-	case a.APIKeyFile != "" || a.APIKeyEnv != "":
-		key, err := secret.Read(map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme], a.APIKeyFile, a.APIKeyEnv)
+	case access.APIKeyFile != "" || access.APIKeyEnv != "":
+		key, err := secret.Read(map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme], access.APIKeyFile, access.APIKeyEnv)
 		if err != nil {
 			return err
 		}
 		r.Header.Set("Authorization", scheme+" "+key)
-	case a.User != "":
-		password, err := secret.Read("password", a.PasswordFile, a.PasswordEnv)
+	case access.User != "":
+		password, err := secret.Read("password", access.PasswordFile, access.PasswordEnv)
 		if err != nil {
 			return err
 		}
-		r.SetBasicAuth(a.User, password)
+		r.SetBasicAuth(access.User, password)
 	}
 	return nil
 }

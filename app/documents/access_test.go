@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// through is a proxy that answers plain requests itself, and refuses connections to all others.
-var through = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// fakeProxy is an HTTP proxy that responds to plain requests itself and rejects all CONNECT requests.
+var fakeProxy = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 	if r.Method == http.MethodConnect {
 		http.Error(w, "no", http.StatusForbidden)
 		return
@@ -21,26 +21,26 @@ var through = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r 
 	_, _ = fmt.Fprintf(w, "%s for %s", r.URL, r.Header.Get("Proxy-Authorization"))
 }))
 
-// TestMain sets the proxy before anything asks for it: net/http reads the environment once. Other tests have their servers on loopback addresses,
-// to which no proxy leads.
+// TestMain sets the proxy variables before any test runs, because net/http reads them only once. The other tests are
+// not affected, since their servers are on loopback addresses, which bypass the proxy.
 func TestMain(m *testing.M) {
-	for name, value := range map[string]string{"HTTP_PROXY": strings.Replace(through.URL, "//", "//sp:hunter2@", 1), "https_proxy": through.URL, "NO_PROXY": "direct.invalid,.inside.invalid"} {
+	for name, value := range map[string]string{"HTTP_PROXY": strings.Replace(fakeProxy.URL, "//", "//sp:hunter2@", 1), "https_proxy": fakeProxy.URL, "NO_PROXY": "direct.invalid,.inside.invalid"} {
 		_ = os.Setenv(name, value)
 	}
 	code := m.Run()
-	through.Close()
+	fakeProxy.Close()
 	os.Exit(code)
 }
 
-// Channels, heartbeats and search servers are reached through the proxy that the node's environment names.
-func TestRequestsGoThroughTheProxy(t *testing.T) {
-	client, err := clientOf(&saltpeter.SearchAccess{})
+// Requests to channels, heartbeat URLs and search servers use the proxy from the node's environment.
+func TestHTTPClientUsesProxy(t *testing.T) {
+	client, err := newHTTPClient(&saltpeter.SearchAccess{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for address, want := range map[string]string{
 		"http://chat.invalid:8099/x": "http://chat.invalid:8099/x for Basic c3A6aHVudGVyMg==",
-		"https://chat.invalid/x":     "the proxy " + strings.TrimPrefix(through.URL, "http://") + " answers 403 Forbidden",
+		"https://chat.invalid/x":     "the proxy " + strings.TrimPrefix(fakeProxy.URL, "http://") + " answers 403 Forbidden",
 	} {
 		var text []byte
 		resp, err := client.Get(address)
@@ -53,8 +53,8 @@ func TestRequestsGoThroughTheProxy(t *testing.T) {
 		}
 	}
 	for _, address := range []string{"http://direct.invalid/", "https://chat.inside.invalid:8099/", "http://127.0.40.12:9200/", "https://localhost/"} {
-		if at, err := client.Transport.(*http.Transport).Proxy(httptest.NewRequest(http.MethodGet, address, nil)); at != nil || err != nil {
-			t.Errorf("%s is reached through %v, %v", address, at, err)
+		if proxyURL, err := client.Transport.(*http.Transport).Proxy(httptest.NewRequest(http.MethodGet, address, nil)); proxyURL != nil || err != nil {
+			t.Errorf("%s is reached through %v, %v", address, proxyURL, err)
 		}
 	}
 }

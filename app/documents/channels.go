@@ -15,43 +15,44 @@ import (
 	"github.com/syscollective/saltpeter/sinks/notify"
 )
 
-// channel is a saltpeter.Channel as JSON: such can be compared.
-type channel string
+// channelConfig is a saltpeter.Channel encoded as JSON, which makes it comparable.
+type channelConfig string
 
-// channelNamed gives the channel of a reader; nil if it is not set.
-func channelNamed(set *saltpeter.Settings, reader string) place {
-	for i := range set.Channels {
-		if c := &set.Channels[i]; saltpeter.ReaderOfChannel(c.Name) == reader {
+// channelForReader returns the configuration of the channel that the named reader delivers to, or nil if there is no
+// such channel.
+func channelForReader(settings *saltpeter.Settings, reader string) destinationConfig {
+	for i := range settings.Channels {
+		if c := &settings.Channels[i]; saltpeter.ReaderOfChannel(c.Name) == reader {
 			if text, err := json.Marshal(c); err == nil {
-				return channel(text)
+				return channelConfig(text)
 			}
 		}
 	}
 	return nil
 }
 
-func (channel) every() time.Duration { return notify.Every }
+func (channelConfig) minInterval() time.Duration { return notify.Every }
 
-func (c channel) open(w *Writers) (sinks.Destination, error) {
-	var set saltpeter.Channel
-	if err := json.Unmarshal([]byte(c), &set); err != nil {
+func (c channelConfig) open(w *Writers) (sinks.Destination, error) {
+	var channel saltpeter.Channel
+	if err := json.Unmarshal([]byte(c), &channel); err != nil {
 		return nil, err
 	}
-	sender, err := w.senderOf(&set)
+	sender, err := w.newSender(&channel)
 	if err != nil {
 		return nil, err
 	}
-	out := &notify.Channel{Name: set.Name, Sender: sender, Composer: w.composer()}
-	if set.Kind == saltpeter.ChannelAlertmanager {
-		out.Active = func() []sinks.Record { return w.active(set.Name) }
-		out.Ended = func() []sinks.Record { return w.ended(set.Name) }
+	out := &notify.Channel{Name: channel.Name, Sender: sender, Composer: w.newComposer()}
+	if channel.Kind == saltpeter.ChannelAlertmanager {
+		out.Active = func() []sinks.Record { return w.activeAlerts(channel.Name) }
+		out.Ended = func() []sinks.Record { return w.endedAlerts(channel.Name) }
 	}
 	return out, nil
 }
 
-// senderOf gives what brings messages to a channel.
-func (w *Writers) senderOf(c *saltpeter.Channel) (notify.Sender, error) {
-	client, err := clientOf(&c.Access)
+// newSender returns the sender that delivers messages to a channel.
+func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
+	client, err := newHTTPClient(&c.Access)
 	if err != nil {
 		return nil, err
 	}
@@ -76,82 +77,83 @@ func (w *Writers) senderOf(c *saltpeter.Channel) (notify.Sender, error) {
 	}}, nil
 }
 
-// active gives, as events, what a channel was told of and what is not over. Failures that somebody has marked as known are over for it.
-func (w *Writers) active(channel string) (all []sinks.Record) {
-	v := w.State.View()
-	v.Alerts(func(a saltpeter.JobAlert) bool {
-		if st, _ := v.Job(a.Job); st.Known != nil || !slices.Contains(a.Channels, channel) {
+// activeAlerts returns an event for each alert that was sent to the channel and has not ended. A failure that a user
+// has marked as known counts as ended.
+func (w *Writers) activeAlerts(channel string) (records []sinks.Record) {
+	view := w.State.View()
+	view.Alerts(func(alert saltpeter.JobAlert) bool {
+		if status, _ := view.Job(alert.Job); status.Known != nil || !slices.Contains(alert.Channels, channel) {
 			return true
 		}
-		e := saltpeter.Event{Type: saltpeter.EventAlertRaised, Millis: a.Millis, Since: a.Millis, State: string(a.Kind), Job: a.Job, Group: a.Group, Run: a.Run, Name: a.Name, Text: a.Text,
-			Code: int(a.Millis / 1000)}
-		if r, ok := v.RunByID(a.Run); ok && a.Kind == saltpeter.AlertFailed {
-			tally := r.Tally()
-			e.Ref.Run, e.OK, e.Counted, e.Code = r.Num, int(tally[saltpeter.OK]), tally.Counted()-r.Ignored, 0
+		event := saltpeter.Event{Type: saltpeter.EventAlertRaised, Millis: alert.Millis, Since: alert.Millis, State: string(alert.Kind), Job: alert.Job, Group: alert.Group, Run: alert.Run, Name: alert.Name, Text: alert.Text,
+			Code: int(alert.Millis / 1000)}
+		if run, ok := view.RunByID(alert.Run); ok && alert.Kind == saltpeter.AlertFailed {
+			tally := run.Tally()
+			event.Ref.Run, event.OK, event.Counted, event.Code = run.Num, int(tally[saltpeter.OK]), tally.Counted()-run.Ignored, 0
 		}
-		if due := dueOf(v, &a); due != 0 {
-			e.Code = int(due)
+		if due := alertDueTime(view, &alert); due != 0 {
+			event.Code = int(due)
 		}
-		all = append(all, sinks.Record{Event: e})
+		records = append(records, sinks.Record{Event: event})
 		return true
 	})
-	return all
+	return records
 }
 
-// ended gives the last events by which a channel was told that something is over.
-func (w *Writers) ended(channel string) (all []sinks.Record) {
+// endedAlerts returns the most recent events that notified the channel of the end of an alert.
+func (w *Writers) endedAlerts(channel string) (records []sinks.Record) {
 	for _, e := range w.State.View().Told() {
 		if e.Type == saltpeter.EventAlertEnded && slices.Contains(e.Channels, channel) {
-			all = append(all, sinks.Record{Event: e})
+			records = append(records, sinks.Record{Event: e})
 		}
 	}
-	return all
+	return records
 }
 
-// dueOf gives the second at which that was due of which people are told that it is late or was missed, 0 where that is not what they are told or
-// it is no longer known.
-func dueOf(v *fsm.View, a *saltpeter.JobAlert) int64 {
-	switch a.Kind {
+// alertDueTime returns the Unix time at which a late or missed run was due. It returns 0 for other kinds of alerts, or
+// if the time is no longer known.
+func alertDueTime(view *fsm.View, alert *saltpeter.JobAlert) int64 {
+	switch alert.Kind {
 	case saltpeter.AlertLate:
-		r, ok := v.RunByID(a.Run)
-		if ok && r.Attempt != nil {
-			if first, known := v.RunByID(r.Attempt.First); known {
-				r = first
+		run, ok := view.RunByID(alert.Run)
+		if ok && run.Attempt != nil {
+			if firstAttempt, known := view.RunByID(run.Attempt.First); known {
+				run = firstAttempt
 			}
 		}
 		if ok {
-			return cmp.Or(r.Tick, r.ClaimedMillis/1000)
+			return cmp.Or(run.Tick, run.ClaimedMillis/1000)
 		}
 	case saltpeter.AlertMissed:
-		for _, sk := range slices.Backward(v.Skips(a.Job)) {
-			if sk.Reason.String() == a.Text {
-				return sk.First
+		for _, skip := range slices.Backward(view.Skips(alert.Job)) {
+			if skip.Reason.String() == alert.Text {
+				return skip.First
 			}
 		}
 	}
 	return 0
 }
 
-// heartbeats is the place of the jobs' heartbeat_url.
-type heartbeats struct{}
+// heartbeatConfig is the destination that calls each job's heartbeat_url.
+type heartbeatConfig struct{}
 
-func (heartbeats) every() time.Duration { return time.Second }
+func (heartbeatConfig) minInterval() time.Duration { return time.Second }
 
-func (heartbeats) open(w *Writers) (sinks.Destination, error) {
-	client, err := clientOf(&saltpeter.SearchAccess{})
+func (heartbeatConfig) open(w *Writers) (sinks.Destination, error) {
+	client, err := newHTTPClient(&saltpeter.SearchAccess{})
 	return &notify.Heartbeats{
 		Client:  client,
-		Failing: saltpeter.ParseJobProblems(marks{state: w.State}.Mark(saltpeter.ReaderHeartbeat).Problem),
+		Failing: saltpeter.ParseJobProblems(cursorStore{state: w.State}.Mark(saltpeter.ReaderHeartbeat).Problem),
 		Address: func(job string) string {
-			if st, ok := w.State.View().Job(job); ok {
-				return st.Job.HeartbeatURL
+			if status, ok := w.State.View().Job(job); ok {
+				return status.Job.HeartbeatURL
 			}
 			return ""
 		},
 		OK: func(run string) bool {
 			v := w.State.View()
 			r, ok := v.RunByID(run)
-			for ok && r.Attempt != nil && r.Attempt.Next != "" { // the last attempt decides
+			for ok && r.Attempt != nil && r.Attempt.Next != "" { // the last attempt determines the result
 				r, ok = v.RunByID(r.Attempt.Next)
 			}
 			return ok && (r.Followed || r.State == saltpeter.RunOK && !v.Follows(fsm.CodeRules3))
@@ -159,26 +161,26 @@ func (heartbeats) open(w *Writers) (sinks.Destination, error) {
 	}, err
 }
 
-func (w *Writers) composer() *notify.Composer {
-	return &notify.Composer{Cluster: w.Cluster, Name: func() string { return w.State.View().Settings().ClusterName }, Page: w.Page, Runs: wrong{w.State}, Outputs: w.Outputs}
+func (w *Writers) newComposer() *notify.Composer {
+	return &notify.Composer{Cluster: w.Cluster, Name: func() string { return w.State.View().Settings().ClusterName }, Page: w.Page, Runs: runDetails{w.State}, Outputs: w.Outputs}
 }
 
-// wrong finds the machines on which a run went wrong.
-type wrong struct{ state *fsm.Store }
+// runDetails implements notify.Runs. It looks up a run's failed targets and retry count in the replicated state.
+type runDetails struct{ state *fsm.Store }
 
-func (w wrong) Retries(run uint64) int {
-	if r, ok := w.state.View().Run(run); ok && r.Attempt != nil {
+func (d runDetails) Retries(run uint64) int {
+	if r, ok := d.state.View().Run(run); ok && r.Attempt != nil {
 		return r.Attempt.Number
 	}
 	return 0
 }
 
-func (w wrong) Wrong(run uint64, most int) (first []saltpeter.Target) {
-	w.state.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
+func (d runDetails) Wrong(run uint64, limit int) (targets []saltpeter.Target) {
+	d.state.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		if index.IsFailure(t.State) {
-			first = append(first, t)
+			targets = append(targets, t)
 		}
-		return len(first) < most
+		return len(targets) < limit
 	})
-	return first
+	return targets
 }

@@ -1,8 +1,10 @@
-// Package documents brings the events of runs to the places that the settings name, such as search servers.
+// Package documents delivers run events to the destinations in the settings: search servers, notification channels and
+// heartbeat URLs.
 //
-// Duty: while this node leads, one sinks.Reader for each place that is set; another one when its settings change.
+// While this node is the leader, [Writers] runs one sinks.Reader for each configured destination. It replaces the
+// reader when the destination's settings change.
 //
-// Goroutines: Lead owns all of them, and ends them with its context.
+// [Writers.Lead] owns all goroutines and stops them when its context ends.
 package documents
 
 import (
@@ -21,79 +23,81 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// lookEvery is how often the settings are looked at.
-const lookEvery = time.Second
+// settingsPollInterval is how often the settings are checked for changed destinations.
+const settingsPollInterval = time.Second
 
-// Writers brings events to their places. All fields are required.
+// Writers delivers events to the configured destinations. All fields are required.
 type Writers struct {
-	Cluster string // id
-	Node    string // name of this one
+	Cluster string // cluster ID
+	Node    string // this node's name
 	State   *fsm.Store
 	Feed    sinks.Records
 	Outputs sinks.Outputs
-	// Page gives the address of a run's page for people, of its job's without one, or of the first; empty if there is none for them.
+	// Page returns the web UI URL of a run. If run is empty it returns the job's URL, and if job is also empty, the
+	// home page. It returns "" if users can't reach the web UI.
 	Page func(job, run string) string
 	Log  *slog.Logger
 }
 
-// Lead writes until ctx ends.
-func (w *Writers) Lead(ctx context.Context, lead commit.Term) error {
+// Lead delivers events to every configured destination until ctx ends.
+func (w *Writers) Lead(ctx context.Context, term commit.Term) error {
 	g, ctx := errgroup.WithContext(ctx)
-	var known sync.Map // places that are set, by the names of their readers
+	var running sync.Map // set of the names of the running readers
 	for {
-		for _, name := range w.names() {
-			to := w.place(name)
-			if to == nil {
+		for _, name := range w.readerNames() {
+			dest := w.destination(name)
+			if dest == nil {
 				continue
 			}
-			if _, written := known.LoadOrStore(name, true); written {
+			if _, alreadyRunning := running.LoadOrStore(name, true); alreadyRunning {
 				continue
 			}
 			g.Go(func() error {
-				defer known.Delete(name)
-				w.write(ctx, lead, name, to)
+				defer running.Delete(name)
+				w.runReader(ctx, term, name, dest)
 				return nil
 			})
 		}
-		if !sleep.For(ctx, lookEvery) {
+		if !sleep.For(ctx, settingsPollInterval) {
 			return g.Wait()
 		}
 	}
 }
 
-// write feeds a place until the settings name another one.
-func (w *Writers) write(ctx context.Context, lead commit.Term, name string, to place) {
+// runReader delivers events to one destination until its settings change or ctx ends.
+func (w *Writers) runReader(ctx context.Context, term commit.Term, name string, dest destinationConfig) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	opened, err := to.open(w)
+	sink, err := dest.open(w)
 	if err != nil {
 		w.Log.Error("event delivery can't start", "reader", name, "err", err)
-		w.waitForOther(ctx, name, to)
+		w.waitForChange(ctx, name, dest)
 		return
 	}
-	r := &sinks.Reader{Name: name, Feed: w.Feed, Marks: marks{w.State, lead}, Place: opened, Every: to.every(), Log: w.Log}
+	reader := &sinks.Reader{Name: name, Feed: w.Feed, Marks: cursorStore{w.State, term}, Place: sink, Every: dest.minInterval(), Log: w.Log}
 	var g errgroup.Group
-	g.Go(func() error { return r.Run(ctx) })
-	w.waitForOther(ctx, name, to)
+	g.Go(func() error { return reader.Run(ctx) })
+	w.waitForChange(ctx, name, dest)
 	cancel()
 	if err := g.Wait(); err != nil {
 		w.Log.Error("event delivery can't start", "reader", name, "err", err)
 	}
 }
 
-func (w *Writers) waitForOther(ctx context.Context, name string, to place) {
-	for w.place(name) == to && sleep.For(ctx, lookEvery) { //nolint:revive // waiting is all
+// waitForChange blocks until the named reader's destination differs from dest, or until ctx ends.
+func (w *Writers) waitForChange(ctx context.Context, name string, dest destinationConfig) {
+	for w.destination(name) == dest && sleep.For(ctx, settingsPollInterval) { //nolint:revive // waiting is all
 	}
 }
 
-// marks are the replicated ones.
-type marks struct {
+// cursorStore implements sinks.Marks. It keeps the readers' cursors in the replicated state.
+type cursorStore struct {
 	state *fsm.Store
-	lead  commit.Term
+	term  commit.Term
 }
 
-func (m marks) Mark(name string) saltpeter.Reader {
-	for _, r := range m.state.View().Readers() {
+func (c cursorStore) Mark(name string) saltpeter.Reader {
+	for _, r := range c.state.View().Readers() {
 		if r.Name == name {
 			return r
 		}
@@ -101,36 +105,36 @@ func (m marks) Mark(name string) saltpeter.Reader {
 	return saltpeter.Reader{Name: name}
 }
 
-func (m marks) Begin() uint64 { return m.state.View().FeedNext() }
+func (c cursorStore) Begin() uint64 { return c.state.View().FeedNext() }
 
-func (m marks) Move(ctx context.Context, r saltpeter.Reader) error {
-	if !m.state.View().Follows(fsm.CodeRules3) {
+func (c cursorStore) Move(ctx context.Context, r saltpeter.Reader) error {
+	if !c.state.View().Follows(fsm.CodeRules3) {
 		r.RefusedMillis, r.NotTold = 0, ""
 	}
-	_, err := m.lead.Propose(ctx, cluster.Low, &fsm.MoveReader{Reader: r})
+	_, err := c.term.Propose(ctx, cluster.Low, &fsm.MoveReader{Reader: r})
 	return err
 }
 
-// history is what the replicated state still knows of runs.
-type history struct{ state *fsm.Store }
+// runHistory implements search.History for the runs that are still in the replicated state.
+type runHistory struct{ state *fsm.Store }
 
-func (h history) Took(e *saltpeter.Event) (cause string, took time.Duration) {
+func (h runHistory) Took(e *saltpeter.Event) (cause string, elapsed time.Duration) {
 	v := h.state.View()
 	r, ok := v.RunByID(e.Run)
 	if !ok {
 		return "", -1
 	}
-	began := int64(0)
+	startMillis := int64(0)
 	switch e.Type {
 	case saltpeter.EventMachineResult:
 		if t, ok := v.FindTarget(r.Num, e.Machine); ok {
-			began = t.StartedMillis
+			startMillis = t.StartedMillis
 		}
 	case saltpeter.EventRunFinished:
-		began = r.ClaimedMillis
+		startMillis = r.ClaimedMillis
 	}
-	if began == 0 {
+	if startMillis == 0 {
 		return r.Cause, -1
 	}
-	return r.Cause, max(time.Duration(e.Millis-began)*time.Millisecond, 0)
+	return r.Cause, max(time.Duration(e.Millis-startMillis)*time.Millisecond, 0)
 }

@@ -20,29 +20,30 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// polled is a feed that may have moved at any time.
-type polled struct{ output.Feed }
+// pollingFeed is a feed that signals a change every few milliseconds, so that its readers poll it.
+type pollingFeed struct{ output.Feed }
 
-func (polled) Moved() <-chan struct{} {
+func (pollingFeed) Moved() <-chan struct{} {
 	moved := make(chan struct{})
 	time.AfterFunc(5*time.Millisecond, func() { close(moved) })
 	return moved
 }
 
-// asked has a state machine apply in the test's goroutine, which owns it, what a leader proposes.
-type asked chan fsm.Command
+// proposalQueue passes the leader's proposals to the test's goroutine, which owns the state machine and applies them.
+type proposalQueue chan fsm.Command
 
-func (a asked) Propose(ctx context.Context, _ cluster.Priority, c fsm.Command) (any, error) {
+func (q proposalQueue) Propose(ctx context.Context, _ cluster.Priority, c fsm.Command) (any, error) {
 	select {
-	case a <- c:
+	case q <- c:
 		return fsm.Done{}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-// searchServerFor takes every document, and tells of the jobs' runs in them.
-func searchServerFor(t *testing.T) (address string, runs <-chan string) {
+// newFakeSearchServer starts a search server that accepts every document. It returns the server's URL and a channel
+// that receives each document's run ID.
+func newFakeSearchServer(t *testing.T) (address string, runs <-chan string) {
 	got := make(chan string, 16)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
@@ -69,33 +70,33 @@ func searchServerFor(t *testing.T) (address string, runs <-chan string) {
 	return s.URL, got
 }
 
-// The events go where the active settings say, from the one after the change on.
-func TestPlacesFollowTheSettings(t *testing.T) {
-	m := apptest.NewStore(t, nil)
-	m.Do(fsm.NewestRules())
+// After the settings change, new events go to the newly configured destination.
+func TestLeadFollowsDestinationChanges(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.Do(fsm.NewestRules())
 	job := apptest.Job("j")
 	job.AllowOverlap = true
 	enc, err := job.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
-	set := func(id, server string) {
+	store.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
+	setServer := func(id, server string) {
 		s := saltpeter.DefaultSettings()
 		s.Opensearch = server
 		b, err := json.Marshal(s)
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Do(&fsm.ApplyConfig{ID: id, Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}}})
+		store.Do(&fsm.ApplyConfig{ID: id, Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}}})
 	}
-	start := func(key string) string {
-		return m.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
+	startRun := func(key string) string {
+		return store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
 	}
-	proposed := make(asked)
+	proposed := make(proposalQueue)
 	w := &Writers{
-		Cluster: "c", State: m.Store, Feed: polled{output.NewFeed(m.Store, commit.NewChanges())}, Log: slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(m.Store, nil, commit.NewChanges()),
+		Cluster: "c", State: store.Store, Feed: pollingFeed{output.NewFeed(store.Store, commit.NewChanges())}, Log: slog.New(slog.DiscardHandler),
+		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
@@ -106,55 +107,57 @@ func TestPlacesFollowTheSettings(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	first, atFirst := searchServerFor(t)
-	second, atSecond := searchServerFor(t)
-	late := time.After(time.Minute)
-	// next gives the run of the next document, and whether the second server got it.
-	next := func() (run string, moved bool) {
+	first, firstRuns := newFakeSearchServer(t)
+	second, secondRuns := newFakeSearchServer(t)
+	timeout := time.After(time.Minute)
+	// next returns the run ID of the next document, and whether the second server received it.
+	next := func() (run string, fromSecond bool) {
 		for {
 			select {
 			case c := <-proposed:
-				m.Do(c)
-			case run = <-atFirst:
+				store.Do(c)
+			case run = <-firstRuns:
 				return run, false
-			case run = <-atSecond:
+			case run = <-secondRuns:
 				return run, true
-			case <-late:
+			case <-timeout:
 				t.Fatal("no document came")
 			}
 		}
 	}
-	set("0", "")
-	start("before")
-	set("1", first)
-	one := start("one")
-	if run, moved := next(); run != one || moved {
-		t.Fatalf("the first document is of %s, want %s", run, one)
+	setServer("0", "")
+	startRun("before")
+	setServer("1", first)
+	firstRun := startRun("one")
+	if run, fromSecond := next(); run != firstRun || fromSecond {
+		t.Fatalf("the first document is of %s, want %s", run, firstRun)
 	}
-	set("2", second)
-	for n, moved := 0, false; !moved; n++ { // the first reader ends within lookEvery
-		want, run := start(strconv.Itoa(n)), ""
-		for run != want { // a new reader may bring again what the last one brought
-			run, moved = next()
+	setServer("2", second)
+	// The first reader stops within settingsPollInterval.
+	for n, fromSecond := 0, false; !fromSecond; n++ {
+		want, run := startRun(strconv.Itoa(n)), ""
+		// A new reader may deliver events that the previous reader already delivered.
+		for run != want {
+			run, fromSecond = next()
 		}
 	}
-	set("3", "")
-	if w.place(saltpeter.ReaderOpensearch) != nil || len(m.View().Readers()) != 0 {
-		t.Errorf("without a server there are readers: %v", m.View().Readers())
+	setServer("3", "")
+	if w.destination(saltpeter.ReaderOpensearch) != nil || len(store.View().Readers()) != 0 {
+		t.Errorf("without a server there are readers: %v", store.View().Readers())
 	}
 }
 
-// People are told on the channels of the settings, once for each change, by whoever leads.
-func TestChannelsTellPeople(t *testing.T) {
-	m := apptest.NewStore(t, nil)
-	m.Do(fsm.NewestRules())
+// A configured channel is notified once for each change, even across leader changes.
+func TestLeadNotifiesChannelOnce(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	store.Do(fsm.NewestRules())
 	got := make(chan string, 16)
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		var said struct{ Title string }
-		if err := json.NewDecoder(r.Body).Decode(&said); err != nil {
+		var message struct{ Title string }
+		if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
 			t.Error(err)
 		}
-		got <- said.Title
+		got <- message.Title
 	}))
 	t.Cleanup(s.Close)
 	job := apptest.Job("j")
@@ -163,40 +166,41 @@ func TestChannelsTellPeople(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	set := saltpeter.DefaultSettings()
-	set.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{s.URL}}}
-	settings, err := json.Marshal(set)
+	channelSettings := saltpeter.DefaultSettings()
+	channelSettings.Channels = []saltpeter.Channel{{Name: "ops", Kind: saltpeter.ChannelWebhook, URLs: []string{s.URL}}}
+	settings, err := json.Marshal(channelSettings)
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
-	m.Do(&fsm.ApplyConfig{ID: "1", Last: true, Settings: settings, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}}})
-	run := m.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
-	m.Do(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
+	store.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
+	store.Do(&fsm.ApplyConfig{ID: "1", Last: true, Settings: settings, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}}})
+	run := store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
+	store.Do(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
 
-	proposed := make(asked)
+	proposed := make(proposalQueue)
 	w := &Writers{
-		Cluster: "c", Node: "n", State: m.Store, Feed: polled{output.NewFeed(m.Store, commit.NewChanges())}, Log: slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(m.Store, nil, commit.NewChanges()), Page: func(string, string) string { return "" },
+		Cluster: "c", Node: "n", State: store.Store, Feed: pollingFeed{output.NewFeed(store.Store, commit.NewChanges())}, Log: slog.New(slog.DiscardHandler),
+		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()), Page: func(string, string) string { return "" },
 	}
-	for _, want := range []string{"j failed", "j: the job was removed"} { // the second leader does not begin anew
+	// The second leader must not repeat the first notification.
+	for _, want := range []string{"j failed", "j: the job was removed"} {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- w.Lead(ctx, proposed) }()
 		if title := <-got; title != want {
 			t.Errorf("told %q, want %q", title, want)
 		}
-		m.Do(<-proposed) // the mark
+		store.Do(<-proposed) // apply the cursor update
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		m.Do(&fsm.ApplyConfig{ID: "2", Last: true, Settings: settings})
+		store.Do(&fsm.ApplyConfig{ID: "2", Last: true, Settings: settings})
 	}
-	if err := w.test(t.Context(), "ops"); err != nil || <-got != "Test of ops from node n" {
+	if err := w.sendTestMessage(t.Context(), "ops"); err != nil || <-got != "Test of ops from node n" {
 		t.Errorf("test: %v", err)
 	}
-	if err := w.test(t.Context(), "other"); err == nil {
+	if err := w.sendTestMessage(t.Context(), "other"); err == nil {
 		t.Error("a channel that is none was tested")
 	}
 }

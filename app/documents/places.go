@@ -10,63 +10,66 @@ import (
 	"github.com/syscollective/saltpeter/sinks/search"
 )
 
-// place is one as the settings name it. It must be comparable: while it equals what is set, the same reader goes on.
-type place interface {
+// destinationConfig is the configuration of one destination. Implementations must be comparable, because a reader keeps
+// running for as long as its configuration equals the one in the active settings.
+type destinationConfig interface {
 	open(w *Writers) (sinks.Destination, error)
-	every() time.Duration // the least time between two deliveries
+	// minInterval returns the minimum time between two deliveries.
+	minInterval() time.Duration
 }
 
-// places has a line for the name of each reader; nil = it is not set. fsm begins and ends their marks with the same settings.
-var places = map[string]func(s *saltpeter.Settings) place{
-	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) place {
-		return searchServer(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
+// builtinDestinations maps the name of each built-in reader to a function that returns its configuration, or nil if it
+// is not configured. Package fsm creates and deletes the readers' cursors based on the same settings.
+var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConfig{
+	saltpeter.ReaderElasticsearch: func(s *saltpeter.Settings) destinationConfig {
+		return newSearchConfig(s.Elasticsearch, s.ElasticsearchIndex, s.ElasticsearchAccess)
 	},
-	saltpeter.ReaderOpensearch: func(s *saltpeter.Settings) place {
-		return searchServer(s.Opensearch, s.OpensearchIndex, s.OpensearchAccess)
+	saltpeter.ReaderOpensearch: func(s *saltpeter.Settings) destinationConfig {
+		return newSearchConfig(s.Opensearch, s.OpensearchIndex, s.OpensearchAccess)
 	},
-	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) place { return heartbeats{} },
+	saltpeter.ReaderHeartbeat: func(*saltpeter.Settings) destinationConfig { return heartbeatConfig{} },
 }
 
-// place gives one by the name of its reader; nil if it is not set.
-func (w *Writers) place(name string) place {
-	set := w.State.View().Settings()
+// destination returns the configuration of the named reader, or nil if it is not configured.
+func (w *Writers) destination(name string) destinationConfig {
+	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat && !slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.Reader) bool { return r.Name == name }) {
-		return nil // no job has an address
+		return nil // no job has a heartbeat_url
 	}
-	if of := places[name]; of != nil {
-		return of(set)
+	if configOf := builtinDestinations[name]; configOf != nil {
+		return configOf(settings)
 	}
-	return channelNamed(set, name)
+	return channelForReader(settings, name)
 }
 
-// names gives the readers of all places that may be set.
-func (w *Writers) names() []string {
-	names := slices.Collect(maps.Keys(places))
+// readerNames returns the names of all built-in readers, configured or not, and of the channels' readers.
+func (w *Writers) readerNames() []string {
+	names := slices.Collect(maps.Keys(builtinDestinations))
 	for i := range w.State.View().Settings().Channels {
 		names = append(names, saltpeter.ReaderOfChannel(w.State.View().Settings().Channels[i].Name))
 	}
 	return names
 }
 
-// target is a search server.
-type target struct {
+// searchConfig is the configuration of an Elasticsearch or OpenSearch destination.
+type searchConfig struct {
 	addresses, index string
 	access           saltpeter.SearchAccess
 }
 
-func searchServer(addresses, index string, access saltpeter.SearchAccess) place {
+func newSearchConfig(addresses, index string, access saltpeter.SearchAccess) destinationConfig {
 	if addresses == "" {
 		return nil
 	}
-	return target{addresses, index, access}
+	return searchConfig{addresses, index, access}
 }
 
-func (t target) open(w *Writers) (sinks.Destination, error) {
-	server, err := serverOf(t)
+func (c searchConfig) open(w *Writers) (sinks.Destination, error) {
+	server, err := newSearchServer(c)
 	if err != nil {
 		return nil, err
 	}
-	return &search.Writer{Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: history{w.State}, Feed: w.Feed, Log: w.Log}, nil
+	return &search.Writer{Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: runHistory{w.State}, Feed: w.Feed, Log: w.Log}, nil
 }
 
-func (target) every() time.Duration { return 0 }
+func (searchConfig) minInterval() time.Duration { return 0 }

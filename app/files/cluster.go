@@ -12,64 +12,67 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Cluster is the Leadership of a term.
+// Cluster implements [Leadership] for one leader term.
 type Cluster struct {
 	*commit.Leadership
-	Members   func() []cluster.Member
-	Roster    commit.Roster
-	Self      func() fsm.NodeRecord // what this node says of itself
+	Members func() []cluster.Member
+	Roster  commit.Roster
+	// Self returns this node's current node record.
+	Self      func() fsm.NodeRecord
 	Scheduler *scheduler.Scheduler
-	Begins    bool // the scheduler's work in this term has not begun
+	// Begins is set while the scheduler has not yet started in this term.
+	Begins bool
 }
 
-// Active implements Leadership, as do the methods that follow.
-func (l Cluster) Active() *saltpeter.Revision { return l.Roster.State.View().Revision() }
+// Active implements [Leadership]. It returns the active revision.
+func (c Cluster) Active() *saltpeter.Revision { return c.Roster.State.View().Revision() }
 
-// Known looks into the history.
-func (l Cluster) Known(digest string) bool { return l.Roster.State.View().KnowsFiles(digest) }
+// Known implements [Leadership]. It reports whether files with this digest were ever active.
+func (c Cluster) Known(digest string) bool { return c.Roster.State.View().KnowsFiles(digest) }
 
-// Have looks at what each member has announced. Programs before the newest rules don't say what their files came after.
-func (l Cluster) Have(digest, over string) Holders {
-	members, have := l.Members(), 0
-	out := Holders{Came: !l.Roster.State.View().Follows(fsm.CodeRules2)}
+// Have implements [Leadership] using the digest that each member has announced. Before fsm.CodeRules2, members don't
+// announce which files were active when their own changed, so Came is always true.
+func (c Cluster) Have(digest, activeDigest string) Holders {
+	members, count := c.Members(), 0
+	out := Holders{Came: !c.Roster.State.View().Follows(fsm.CodeRules2)}
 	for _, m := range members {
-		rec := l.Roster.About(m.ID)
-		if m.Self || rec.Files == digest {
-			have++
-			out.Came = out.Came || !m.Self && rec.FilesOver == over
+		record := c.Roster.About(m.ID)
+		if m.Self || record.Files == digest {
+			count++
+			out.Came = out.Came || !m.Self && record.FilesOver == activeDigest
 		}
 	}
-	out.All, out.Most = have == len(members), 2*have > len(members)
+	out.All, out.Most = count == len(members), 2*count > len(members)
 	return out
 }
 
-// Announce writes this node's record.
-func (l Cluster) Announce(ctx context.Context, digest string) error {
-	me := l.Self()
-	me.Files = digest
-	_, err := l.Propose(ctx, cluster.Normal, &fsm.SetNode{Node: me})
+// Announce implements [Leadership]. It writes this node's record with the given digest.
+func (c Cluster) Announce(ctx context.Context, digest string) error {
+	self := c.Self()
+	self.Files = digest
+	_, err := c.Propose(ctx, cluster.Normal, &fsm.SetNode{Node: self})
 	return err
 }
 
-// Activate brings the files' definitions first, beside the loop that claims: while a changed default makes new ones of thousands of jobs,
-// scheduled times go on.
-func (l Cluster) Activate(ctx context.Context, files *config.Result, from uint64, by string) error {
-	if err := l.BeginRulesOf(ctx, files); err != nil {
+// Activate implements [Leadership]. It stores the job definitions first, outside the scheduler's claim loop. A changed
+// default can produce thousands of new definitions, and ticks must still be claimed while they are stored.
+func (c Cluster) Activate(ctx context.Context, files *config.Result, from uint64, by string) error {
+	if err := c.BeginRulesOf(ctx, files); err != nil {
 		return err
 	}
-	if _, err := l.PutDefinitions(ctx, l.Env(), files.Jobs); err != nil {
+	if _, err := c.PutDefinitions(ctx, c.Env(), files.Jobs); err != nil {
 		return err
 	}
-	if !l.Roster.State.View().Follows(fsm.CodeRules2) {
-		from, by = 0, "" // older members don't know them
+	if !c.Roster.State.View().Follows(fsm.CodeRules2) {
+		from, by = 0, "" // older members don't support these fields
 	}
 	rev := &commit.Revision{ID: uuid.New(), Files: files, From: from, By: by}
-	if !l.Begins {
-		return l.Scheduler.Apply(ctx, rev)
+	if !c.Begins {
+		return c.Scheduler.Apply(ctx, rev)
 	}
 	schedules := make(map[string]saltpeter.Schedule, len(files.Jobs))
 	for _, j := range files.Jobs {
 		schedules[j.Name] = j.Schedule
 	}
-	return l.Scheduler.Replace(ctx, l.Term(), rev, func(job string) (s saltpeter.Schedule, stays bool) { s, stays = schedules[job]; return s, stays })
+	return c.Scheduler.Replace(ctx, c.Term(), rev, func(job string) (s saltpeter.Schedule, exists bool) { s, exists = schedules[job]; return s, exists })
 }

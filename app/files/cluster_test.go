@@ -12,18 +12,18 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// TestDefinitionsComeBeforeTheirRevision: not in the loop that claims, which has only the revision itself to commit.
-func TestDefinitionsComeBeforeTheirRevision(t *testing.T) {
-	m := apptest.NewStore(t, nil)
-	c := &commit.Committer{Roster: commit.Roster{State: m.Store}, Members: m, Proposer: m, Wall: time.Now}
+// Activate stores the definitions outside the scheduler's claim loop, so that the loop has to commit only the revision.
+func TestActivateStoresDefinitionsFirst(t *testing.T) {
+	store := apptest.NewStore(t, nil)
+	committer := &commit.Committer{Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now}
 	job := apptest.Job("j")
-	l := Cluster{Leadership: c.Leadership(1), Roster: commit.Roster{State: m.Store}, Scheduler: scheduler.New(scheduler.Options{})}
-	err := l.Activate(t.Context(), &config.Result{Jobs: []*saltpeter.Job{job}}, 0, "")
+	leader := Cluster{Leadership: committer.Leadership(1), Roster: commit.Roster{State: store.Store}, Scheduler: scheduler.New(scheduler.Options{})}
+	err := leader.Activate(t.Context(), &config.Result{Jobs: []*saltpeter.Job{job}}, 0, "")
 	if !errors.Is(err, scheduler.ErrNotLeading) {
 		t.Fatalf("there is no loop, and yet: %v", err)
 	}
 	enc, _ := job.Encode()
-	if _, ok := m.View().Definition(saltpeter.DigestOf(enc)); !ok {
+	if _, ok := store.View().Definition(saltpeter.DigestOf(enc)); !ok {
 		t.Error("the definition waits for the loop")
 	}
 }

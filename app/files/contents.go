@@ -13,30 +13,31 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// contents tell by name what a configuration says: a short digest of each job, and of settings and maintenance under the names of their sections,
-// which no job can have.
-type contents map[string]string
+// configDigests summarizes a configuration as a map from each job's name to a short digest. The settings and the
+// maintenance are stored under their section names, which no job can use.
+type configDigests map[string]string
 
 const (
 	settingsSection    = "saltpeter_config"
 	maintenanceSection = "saltpeter_maintenance"
 )
 
-func contentsOf(jobs []saltpeter.JobDigest, set saltpeter.Settings, m saltpeter.FileMaintenance) (contents, error) {
-	out := make(contents, len(jobs)+2)
+func computeDigests(jobs []saltpeter.JobDigest, settings saltpeter.Settings, maintenance saltpeter.FileMaintenance) (configDigests, error) {
+	out := make(configDigests, len(jobs)+2)
 	for _, j := range jobs {
 		out[j.Name] = hex.EncodeToString(j.Digest[:8])
 	}
-	text, err := json.Marshal(set)
-	read := saltpeter.DefaultSettings()
-	if err == nil { // as it is read out of the replicated state
-		err = json.Unmarshal(text, &read)
+	text, err := json.Marshal(settings)
+	decoded := saltpeter.DefaultSettings()
+	// Decode the settings again, to get the form in which they are read from the replicated state.
+	if err == nil {
+		err = json.Unmarshal(text, &decoded)
 	}
-	for section, v := range map[string]any{settingsSection: read, maintenanceSection: m} {
+	for section, value := range map[string]any{settingsSection: decoded, maintenanceSection: maintenance} {
 		if err != nil {
 			break
 		}
-		if text, err = json.Marshal(v); err == nil {
+		if text, err = json.Marshal(value); err == nil {
 			sum := sha256.Sum256(text)
 			out[section] = hex.EncodeToString(sum[:8])
 		}
@@ -47,13 +48,13 @@ func contentsOf(jobs []saltpeter.JobDigest, set saltpeter.Settings, m saltpeter.
 	return out, nil
 }
 
-// contentsOfRevision are those of what is active.
-func contentsOfRevision(r *saltpeter.Revision) (contents, error) {
-	return contentsOf(r.Jobs, r.Settings, r.Maintenance)
+// revisionDigests returns the digests of a revision.
+func revisionDigests(r *saltpeter.Revision) (configDigests, error) {
+	return computeDigests(r.Jobs, r.Settings, r.Maintenance)
 }
 
-// contentsOfFiles are those of files without errors.
-func contentsOfFiles(r *config.Result) (contents, error) {
+// fileDigests returns the digests of parsed files, which must have no errors.
+func fileDigests(r *config.Result) (configDigests, error) {
 	jobs := make([]saltpeter.JobDigest, len(r.Jobs))
 	for i, j := range r.Jobs {
 		enc, err := j.Encode()
@@ -62,26 +63,27 @@ func contentsOfFiles(r *config.Result) (contents, error) {
 		}
 		jobs[i] = saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)}
 	}
-	return contentsOf(jobs, r.Settings, r.Maintenance)
+	return computeDigests(jobs, r.Settings, r.Maintenance)
 }
 
-// changes tell what becomes of the active contents if others take their place, as far as the names count.
-func changes(active, next contents, counts func(name string) bool) *api.ConfigChanges {
+// diffDigests returns the changes that replacing active with next would make. It considers only the names for which
+// include returns true.
+func diffDigests(active, next configDigests, include func(name string) bool) *api.ConfigChanges {
 	out := &api.ConfigChanges{Added: []string{}, Changed: []string{}, Removed: []string{}}
-	both := maps.Collect(maps.All(active))
-	maps.Copy(both, next)
-	for _, name := range slices.Sorted(maps.Keys(both)) {
-		was, had := active[name]
-		is, has := next[name]
+	union := maps.Collect(maps.All(active))
+	maps.Copy(union, next)
+	for _, name := range slices.Sorted(maps.Keys(union)) {
+		oldDigest, inActive := active[name]
+		newDigest, inNext := next[name]
 		switch {
-		case was == is || !counts(name):
+		case oldDigest == newDigest || !include(name):
 		case name == settingsSection:
 			out.Settings = true
 		case name == maintenanceSection:
 			out.Maintenance = true
-		case !had:
+		case !inActive:
 			out.Added = append(out.Added, name)
-		case !has:
+		case !inNext:
 			out.Removed = append(out.Removed, name)
 		default:
 			out.Changed = append(out.Changed, name)

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestEscapesAreNoDifference(t *testing.T) {
-	got := differing([]byte(`{"command":"a \u0026\u0026 b"}`), []byte(`{"command":"a && b","timeout":"5m"}`))
+func TestDifferingKeysIgnoresEscaping(t *testing.T) {
+	got := differingKeys([]byte(`{"command":"a \u0026\u0026 b"}`), []byte(`{"command":"a && b","timeout":"5m"}`))
 	if !slices.Equal(got, []string{"timeout"}) {
 		t.Errorf("these keys differ: %q", got)
 	}

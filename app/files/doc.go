@@ -1,6 +1,10 @@
-// Package files is what is proposed as the configuration: a node's own directory, which it reads, watches and compares with what is active in
-// the cluster, and the files that a person pushes through any node.
+// Package files proposes the cluster's configuration from its two sources. [Files] reads and watches a node's own
+// configuration directory, and compares it with the active configuration. [Pusher] activates files that a user pushes
+// through any node.
 //
-// [Files.Run] watches the directory and [Files.Lead] does a leader's part; both own no goroutine beside their caller's. Files with errors
-// never become active, and those of a leader that lags behind never take the place of newer ones. After a push, by a [Pusher], a node's files wait.
+// Files with errors never become active, and a leader's outdated files never replace a newer configuration. After a
+// push, the nodes' own files are ignored until a user switches back to them.
+//
+// [Files.Run] watches the directory, and [Files.Lead] does the leader's work. Both run in the caller's goroutine and
+// start no others.
 package files

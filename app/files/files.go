@@ -20,71 +20,80 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// Files is this node's configuration directory: what it says by now.
+// Files tracks the current contents of this node's configuration directory.
 type Files struct {
-	node    *config.Node
-	alone   bool // no other node connects to this one
-	log     *slog.Logger
-	watcher *config.Watcher
-	start   saltpeter.Settings
+	node          *config.Node
+	standalone    bool // no other node connects to this one
+	log           *slog.Logger
+	watcher       *config.Watcher
+	startSettings saltpeter.Settings
 
-	mu      sync.Mutex // guards the following
-	kept    []byte     // what stands in settingsFile
-	latest  *config.Result
-	changed chan struct{} // closed at the next change
+	mu            sync.Mutex // guards the fields from here to pushed
+	savedSettings []byte     // contents of settingsFile
+	latest        *config.Result
+	changed       chan struct{} // closed and replaced when latest changes
 
-	// What became of the files while this node leads:
-	tried   *config.Result // the newest that are active, or could not become so
-	failed  error          // why tried are not active; nil where their own errors are the reason
-	next    chan struct{}  // closed when tried changes
-	request reason         // what a person wants
+	// The next four fields track activation while this node is the leader.
+	attempted     *config.Result // newest files that the leader has processed, successfully or not
+	activateErr   error          // why attempted is not active; nil if active or if the files have errors
+	attemptDone   chan struct{}  // closed and replaced when attempted is updated
+	pendingIntent intent         // a user's request that Lead has not picked up yet
 
-	over    string              // see Over
-	differs *api.ConfigChanges  // how the files differ from what is active; nil if they don't, or are to wait
-	pushed  *saltpeter.Revision // what is active if a person has pushed it: the files wait
+	// baseDigest is the digest of the files that were active when this node's files last changed.
+	baseDigest string
+	// diff is how the files differ from the active configuration. It is nil if they are the same, or if they are
+	// ignored after a push.
+	diff *api.ConfigChanges
+	// pushed is the active revision if a user pushed it, and otherwise nil. While it is set, the files are ignored.
+	pushed *saltpeter.Revision
 
-	applied chan struct{} // capacity 1: a configuration has become active
+	applied chan struct{} // signaled when a configuration becomes active; capacity 1
 
-	opened time.Time
-	begun  bool // Begin was called; it is by one goroutine at a time
+	openedAt    time.Time
+	beginCalled bool // not locked, because calls to Begin never overlap
 
-	memoryMu  sync.Mutex // held over a change of what the node remembers, so that none is lost; guards the following
-	memory    memory
-	forgetful bool // it remembers nothing
-	compared  comparison
+	// stateMu guards the fields below. It is held for a whole update of the persisted state, so that no update is lost.
+	stateMu        sync.Mutex
+	state          persistedState
+	stateMissing   bool // stateFile could not be read at startup
+	lastComparison comparison
 }
 
-// Before gives the settings with which a node started last, from the files or a push; false where it never did.
+// Before returns the settings that the node saved during its previous run, from its files or from a push. It returns
+// false if there are none.
 func Before(n *config.Node) (saltpeter.Settings, bool) {
-	set := saltpeter.DefaultSettings()
+	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
-	return set, err == nil && json.Unmarshal(text, &set) == nil
+	return settings, err == nil && json.Unmarshal(text, &settings) == nil
 }
 
-// Open reads the files of a node. Alone says that no other node connects to it. Progress, which may be nil, hears how far that is.
-func Open(n *config.Node, alone bool, log *slog.Logger, progress func(percent int)) *Files {
-	f := &Files{node: n, alone: alone, log: log, changed: make(chan struct{}), next: make(chan struct{}), applied: make(chan struct{}, 1), opened: time.Now()}
-	f.kept, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile)) // without it the start is a first one
-	f.remember()
-	f.watcher = config.NewWatcher(n.ConfigDir, log, f.deliver, progress)
-	f.start = f.latest.Settings
-	if before := saltpeter.DefaultSettings(); (f.memory.Pushed || !f.latest.OK()) && json.Unmarshal(f.kept, &before) == nil {
-		f.start = before // wrappers of running commands look for this node where it listened
+// Open reads a node's configuration files. The standalone argument means that no other node connects to this one. If
+// progress is not nil, it is called with the percentage that has been read.
+func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(percent int)) *Files {
+	f := &Files{node: n, standalone: standalone, log: log, changed: make(chan struct{}), attemptDone: make(chan struct{}), applied: make(chan struct{}, 1), openedAt: time.Now()}
+	// Ignore the error: without saved settings, this counts as the node's first start.
+	f.savedSettings, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile))
+	f.loadState()
+	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatest, progress)
+	f.startSettings = f.latest.Settings
+	if saved := saltpeter.DefaultSettings(); (f.state.Pushed || !f.latest.OK()) && json.Unmarshal(f.savedSettings, &saved) == nil {
+		// Keep the previous ports, because the wrappers of running commands reconnect to them.
+		f.startSettings = saved
 	}
-	for _, p := range n.Exposed(f.start) {
+	for _, p := range n.Exposed(f.startSettings) {
 		log.Warn("configuration", "problem", p.String())
 	}
 	return f
 }
 
-// Run follows changes of the files until ctx ends.
+// Run watches the files for changes until ctx ends.
 func (f *Files) Run(ctx context.Context) error { return f.watcher.Run(ctx) }
 
-// ReadWhen has the files read at once each time that somebody asks for it, until ctx ends.
-func (f *Files) ReadWhen(ctx context.Context, asked <-chan struct{}) error {
+// ReadWhen rereads the files each time it receives from requests, until ctx ends.
+func (f *Files) ReadWhen(ctx context.Context, requests <-chan struct{}) error {
 	for {
 		select {
-		case <-asked:
+		case <-requests:
 			if _, err := f.watcher.Reload(ctx); err != nil {
 				return nil //nolint:nilerr // the node stops
 			}
@@ -94,16 +103,17 @@ func (f *Files) ReadWhen(ctx context.Context, asked <-chan struct{}) error {
 	}
 }
 
-// settingsFile holds, in the data directory, the settings that this node's files had when they were last without errors, or those that were pushed.
+// settingsFile is the file in the data directory that stores the last good settings. They come from the last version of
+// this node's files that had no errors, or from a push.
 const settingsFile = "settings.json"
 
-// keep writes down the settings of files without errors, or pushed ones. Who calls it holds memoryMu.
-func (f *Files) keep(s *saltpeter.Settings) {
-	text, err := json.Marshal(s)
+// saveSettings writes settings to settingsFile if they have changed. The caller must hold stateMu.
+func (f *Files) saveSettings(settings *saltpeter.Settings) {
+	text, err := json.Marshal(settings)
 	f.mu.Lock()
-	same := bytes.Equal(text, f.kept)
+	unchanged := bytes.Equal(text, f.savedSettings)
 	f.mu.Unlock()
-	if err == nil && !same {
+	if err == nil && !unchanged {
 		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, settingsFile), text)
 	}
 	if err != nil {
@@ -112,15 +122,17 @@ func (f *Files) keep(s *saltpeter.Settings) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.kept = text
+	f.savedSettings = text
 }
 
-func (f *Files) deliver(r *config.Result) {
-	f.memoryMu.Lock()
-	if r.OK() && !f.memory.Pushed {
-		f.keep(&r.Settings)
+// setLatest is the watcher's callback. It stores a newly read version of the files and wakes anything that waits for a
+// change.
+func (f *Files) setLatest(r *config.Result) {
+	f.stateMu.Lock()
+	if r.OK() && !f.state.Pushed {
+		f.saveSettings(&r.Settings)
 	}
-	f.memoryMu.Unlock()
+	f.stateMu.Unlock()
 	r.Settings = f.node.Override(r.Settings)
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -129,33 +141,34 @@ func (f *Files) deliver(r *config.Result) {
 	f.changed = make(chan struct{})
 }
 
-// now gives the newest files, with a channel that is closed at their next change.
-func (f *Files) now() (*config.Result, <-chan struct{}) {
+// current returns the latest files, and a channel that is closed when they next change.
+func (f *Files) current() (*config.Result, <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.latest, f.changed
 }
 
-// StartSettings are those of this node's start: its ports come from them.
-func (f *Files) StartSettings() saltpeter.Settings { return f.start }
+// StartSettings returns the settings that this node started with, which determine its ports.
+func (f *Files) StartSettings() saltpeter.Settings { return f.startSettings }
 
-// Valid gives the files as they are by now, nil if they have errors.
+// Valid returns the latest files, or nil if they have errors.
 func (f *Files) Valid() *config.Result {
-	if r, _ := f.now(); r.OK() {
+	if r, _ := f.current(); r.OK() {
 		return r
 	}
 	return nil
 }
 
-// Digest tells these files from others; empty while they can't be read.
+// Digest returns the digest of the latest files, or "" if they can't be read.
 func (f *Files) Digest() string {
-	r, _ := f.now()
+	r, _ := f.current()
 	return r.Digest
 }
 
-// Source tells where a job stands in the files, empty if they have another definition of it, or none.
+// Source returns the location of a job's definition in the files. It returns "" if the files don't contain the job, or
+// contain a different definition of it.
 func (f *Files) Source(job string, definition saltpeter.Digest) string {
-	r, _ := f.now()
+	r, _ := f.current()
 	for _, j := range r.Jobs {
 		if j.Name != job {
 			continue
@@ -167,36 +180,36 @@ func (f *Files) Source(job string, definition saltpeter.Digest) string {
 	return ""
 }
 
-// Problems lists what is wrong with the files, without the lines' text, which may hold what not everybody may read. While files wait after a push,
-// none of it is an error.
+// Problems returns the problems with this node's files. It omits the source lines, which may contain text that not
+// every user may read. While the files are ignored after a push, errors are downgraded to warnings.
 func (f *Files) Problems() []saltpeter.Problem {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.pushed != nil {
-		return f.waitingProblems()
+		return f.problemsAfterPush()
 	}
-	out := f.ownProblems()
-	if f.untouched() {
+	out := f.fileProblems()
+	if f.isFreshInstall() {
 		out = nil
 	} else if f.latest.OK() {
 		out = append(out, f.restartProblems(f.latest.Settings)...)
 	}
-	if f.latest.Counts.Jobs == 0 && (f.untouched() || f.latest.OK()) {
+	if f.latest.Counts.Jobs == 0 && (f.isFreshInstall() || f.latest.OK()) {
 		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelNote, Message: "contains no jobs yet", Hint: "add a file such as hello.yaml: it becomes active within seconds"})
 	}
 	out = append(out, f.node.Exposed(f.latest.Settings)...)
-	if f.failed != nil {
-		out = append(out, f.notInForce())
+	if f.activateErr != nil {
+		out = append(out, f.activationProblem())
 	}
-	if leads := f.tried != nil; !leads && f.latest.OK() && f.differs != nil && !f.differs.Empty() {
-		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning, Message: "this node's files differ from the active configuration: they would " + f.differs.String(),
+	if isLeader := f.attempted != nil; !isLeader && f.latest.OK() && f.diff != nil && !f.diff.Empty() {
+		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning, Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
 			Hint: "copy the same files to all nodes; they apply when they change on the leader"})
 	}
 	return out
 }
 
-// ownProblems are those of the files themselves.
-func (f *Files) ownProblems() []saltpeter.Problem {
+// fileProblems returns the problems found in the files themselves, without their source lines.
+func (f *Files) fileProblems() []saltpeter.Problem {
 	out := config.News(f.latest.Problems)
 	for i := range out {
 		out[i].Source = ""
@@ -204,10 +217,11 @@ func (f *Files) ownProblems() []saltpeter.Problem {
 	return out
 }
 
-// waitingProblems are what is to be known of files that wait. A node may have none then.
-func (f *Files) waitingProblems() (out []saltpeter.Problem) {
+// problemsAfterPush returns the problems to report while the files are ignored after a push. Having no files at all is
+// not a problem then.
+func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
 	if f.latest.Counts.Files > 0 {
-		out = f.ownProblems()
+		out = f.fileProblems()
 	}
 	for i := range out {
 		if out[i].Level == config.LevelError {
@@ -217,33 +231,36 @@ func (f *Files) waitingProblems() (out []saltpeter.Problem) {
 	return append(append(out, f.restartProblems(f.pushed.Settings)...), f.node.Exposed(f.pushed.Settings)...)
 }
 
-// notInForce says why good files are not active where this node leads.
-func (f *Files) notInForce() saltpeter.Problem {
-	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: "not active: " + f.failed.Error(),
+// activationProblem describes why the leader's valid files are not active.
+func (f *Files) activationProblem() saltpeter.Problem {
+	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: "not active: " + f.activateErr.Error(),
 		Hint: "the previous configuration stays active; the node keeps trying"}
-	if h, ok := errors.AsType[*held](f.failed); ok {
-		p.Level, p.Hint = h.level, h.hint
+	if held, ok := errors.AsType[*heldError](f.activateErr); ok {
+		p.Level, p.Hint = held.level, held.hint
 	}
-	if errors.Is(f.failed, errMaintenance) {
-		p.Level, p.Message, p.Hint = config.LevelWarning, f.failed.Error(), "everything else is active; the node keeps trying"
+	if errors.Is(f.activateErr, errMaintenance) {
+		p.Level, p.Message, p.Hint = config.LevelWarning, f.activateErr.Error(), "everything else is active; the node keeps trying"
 	}
 	return p
 }
 
-// untouched says that nobody has written a file for this node yet. On a node that had files before, and in a cluster whose other nodes
-// may have them, their absence is a fault.
-func (f *Files) untouched() bool { return f.latest.Counts.Files == 0 && f.alone && len(f.kept) == 0 }
+// isFreshInstall reports whether no configuration file has been written for this node yet. Missing files are an error
+// if the node had files before, or if it is in a cluster whose other nodes may have them.
+func (f *Files) isFreshInstall() bool {
+	return f.latest.Counts.Files == 0 && f.standalone && len(f.savedSettings) == 0
+}
 
-// restartProblems says what of the settings waits for the next start of this node: until then it listens where it began to.
-func (f *Files) restartProblems(set saltpeter.Settings) []saltpeter.Problem {
+// restartProblems returns a warning if the settings would change this node's listen addresses, or would prevent it from
+// restarting. The node keeps its current addresses until it restarts.
+func (f *Files) restartProblems(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
-	is, will := config.Effective(*f.node, f.start), config.Effective(*f.node, set)
-	switch err := will.Check(f.alone); {
+	current, afterRestart := config.Effective(*f.node, f.startSettings), config.Effective(*f.node, settings)
+	switch err := afterRestart.Check(f.standalone); {
 	case err != nil:
 		p.Message = "this node could not restart with these settings: " + err.Error()
-	case is.Wrapper != will.Wrapper || !slices.Equal(is.API, will.API):
+	case current.Wrapper != afterRestart.Wrapper || !slices.Equal(current.API, afterRestart.API):
 		p.Message = fmt.Sprintf("this node listens on %s (API) and %s (wrappers); its settings say %s and %s",
-			strings.Join(is.API, " "), is.Wrapper, strings.Join(will.API, " "), will.Wrapper)
+			strings.Join(current.API, " "), current.Wrapper, strings.Join(afterRestart.API, " "), afterRestart.Wrapper)
 		p.Hint = "they apply after the next restart"
 	default:
 		return nil

@@ -9,9 +9,9 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// started gives where a node that starts with these files, by name, listens for wrappers. No files at all stand for a directory that
-// is not mounted.
-func started(t *testing.T, dir string, files map[string]string) string {
+// startWithFiles writes the files, opens them as a starting node would, and returns the address on which the node
+// listens for wrappers. Passing no files simulates a directory that is not mounted.
+func startWithFiles(t *testing.T, dir string, files map[string]string) string {
 	t.Helper()
 	if err := os.RemoveAll(filepath.Join(dir, "config")); err != nil {
 		t.Fatal(err)
@@ -30,8 +30,9 @@ func started(t *testing.T, dir string, files map[string]string) string {
 	return config.Effective(*n, Open(n, true, slog.New(slog.DiscardHandler), nil).StartSettings()).Wrapper
 }
 
-// A node that starts while its files are broken listens where it did before: there the wrappers of running commands look for it.
-func TestPortsStayOverAStartWithBrokenFiles(t *testing.T) {
+// A node that starts with broken files keeps its previous ports, so that the wrappers of running commands can
+// reconnect.
+func TestOpenKeepsPortsWithBrokenFiles(t *testing.T) {
 	dir := t.TempDir()
 	good := map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: 18889, machines_ws_bind_addr: 127.0.0.1}\n"}
 	for _, start := range []struct {
@@ -47,30 +48,30 @@ func TestPortsStayOverAStartWithBrokenFiles(t *testing.T) {
 		{"other good files", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: 18890}\n"}, "0.0.0.0:18890"},
 		{"no directory again", nil, "0.0.0.0:18890"},
 	} {
-		if got := started(t, dir, start.files); got != start.want {
+		if got := startWithFiles(t, dir, start.files); got != start.want {
 			t.Errorf("%s: listens on %s, want %s", start.name, got, start.want)
 		}
 	}
 }
 
-// Everybody begins without a job: that is no fault, but the loss of files is.
-func TestABeginningWithoutJobsIsNoFault(t *testing.T) {
+// A new installation has no jobs, which is not an error. Losing files that existed before is an error.
+func TestProblemsOnFreshInstall(t *testing.T) {
 	problem := func(dir string) string {
 		n := &config.Node{ConfigDir: filepath.Join(dir, "config"), DataDir: dir, NodePort: 1, GossipPort: 2}
-		all := Open(n, true, slog.New(slog.DiscardHandler), nil).Problems()
-		if len(all) != 1 {
-			t.Fatalf("%v", all)
+		problems := Open(n, true, slog.New(slog.DiscardHandler), nil).Problems()
+		if len(problems) != 1 {
+			t.Fatalf("%v", problems)
 		}
-		return all[0].Level + " " + all[0].Message
+		return problems[0].Level + " " + problems[0].Message
 	}
 	dir := t.TempDir()
 	for _, files := range []map[string]string{nil, {"notes.txt": "x"}, {"a.yaml": "saltpeter_config: {}\n"}} {
-		started(t, dir, files)
+		startWithFiles(t, dir, files)
 		if got := problem(dir); got != "note contains no jobs yet" {
 			t.Errorf("%v: %s", files, got)
 		}
 	}
-	started(t, dir, map[string]string{"notes.txt": "x"})
+	startWithFiles(t, dir, map[string]string{"notes.txt": "x"})
 	if got := problem(dir); got != "error contains no *.yaml file" {
 		t.Errorf("files are gone: %s", got)
 	}

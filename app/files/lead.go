@@ -14,222 +14,242 @@ import (
 )
 
 const (
-	// leadLook is how often a leader that has just begun looks whether its scheduler has too.
-	leadLook = 10 * time.Millisecond
-	// heldLook is how often a leader whose files are held looks whether that is over.
-	heldLook = 2 * time.Second
+	// schedulerPollInterval is how often a new leader retries activation while its scheduler has not started yet.
+	schedulerPollInterval = 10 * time.Millisecond
+	// heldRetryInterval is how often a leader checks whether files that it held back can now be activated.
+	heldRetryInterval = 2 * time.Second
 )
 
-// held says why a leader's good files are not active although nothing has failed.
-type held struct {
-	why, hint, level string
+// heldError explains why the leader deliberately does not activate its valid files.
+type heldError struct {
+	reason, hint, level string
 }
 
-func (h *held) Error() string { return h.why }
+func (e *heldError) Error() string { return e.reason }
 
-// Leadership is what a leader's files need of the replicated state and of the other nodes.
+// Leadership provides the leader with the operations that it needs to activate its files.
 type Leadership interface {
-	// Active gives the active revision; its number is 0 if there is none.
+	// Active returns the active revision. Its number is 0 if no configuration is active yet.
 	Active() *saltpeter.Revision
-	// Known says whether files with this digest were ever active.
+	// Known reports whether files with this digest were ever active.
 	Known(digest string) bool
-	// Have says which members have files with this digest, by what they say of themselves. Over is the digest of the active files.
-	Have(digest, over string) Holders
+	// Have reports how many members have announced files with this digest. The activeDigest argument is the digest of
+	// the active files.
+	Have(digest, activeDigest string) Holders
 	// Announce records that this node has files with this digest.
 	Announce(ctx context.Context, digest string) error
-	// Activate makes files active in the place of a revision, 0 for none; by is the person who wants that, if one does. scheduler.ErrNotLeading says that
-	// the scheduler's work begins beside this, or is about to end.
-	Activate(ctx context.Context, r *config.Result, from uint64, by string) error
-	// Maintain makes what the files say of maintenance active, beside the files themselves. Where they are not whole, nothing is lifted.
+	// Activate makes files the active configuration. It replaces the revision with the number from, which is 0 if there
+	// is none. The by argument names the user who requested it, if any. It returns scheduler.ErrNotLeading if the
+	// scheduler is still starting or is about to stop.
+	Activate(ctx context.Context, files *config.Result, from uint64, by string) error
+	// Maintain activates the maintenance windows in the files, independently of the rest of the configuration. If whole
+	// is false, m may be incomplete, so no window is ended.
 	Maintain(ctx context.Context, m saltpeter.FileMaintenance, whole bool) error
 }
 
-// Holders are the members that have the same files as the leader, which counts as one.
+// Holders describes which members have the same files as the leader. The leader itself is counted.
 type Holders struct {
+	// All is set if every member has the files, and Most if a majority has them.
 	All, Most bool
-	Came      bool // another one came to them while the active ones were active
+	// Came is set if another member received the files after the active configuration was activated.
+	Came bool
 }
 
-// reason is why a leader may put its files in the place of the active ones.
-type reason struct {
-	changed bool   // they changed while it leads
-	forced  bool   // a person insists, or the replicated state was restored
-	source  bool   // a person has files count again after a push
-	from    uint64 // with source: the revision that was pushed, 0 = any
-	by      string // that person
+// intent holds the reasons that allow a leader to replace the active configuration with its own files.
+type intent struct {
+	changed  bool   // the files changed while this node was the leader
+	forced   bool   // a user forced the reload, or the replicated state was restored
+	useFiles bool   // a user is switching back to the files after a push
+	from     uint64 // with useFiles, the pushed revision to replace; 0 means any
+	by       string // the user who made the request
 }
 
-// and adds what a person wants.
-func (w reason) and(ask reason) reason {
-	w.forced, w.source = w.forced || ask.forced, w.source || ask.source
-	if ask.by != "" {
-		w.by, w.from = ask.by, ask.from
+// merge returns the intent combined with a user's request.
+func (in intent) merge(request intent) intent {
+	in.forced, in.useFiles = in.forced || request.forced, in.useFiles || request.useFiles
+	if request.by != "" {
+		in.by, in.from = request.by, request.from
 	}
-	return w
+	return in
 }
 
 const (
-	// justStarted is how long after a node's start its first leadership begins with its files. They can have changed while all nodes were down.
-	justStarted = time.Minute
-	// beginWait is how long it waits for other nodes to say that they have the same files. Nothing is started meanwhile.
-	beginWait = 2 * time.Second
+	// startupWindow is how long after a node starts Begin may still activate its files, which may have changed while
+	// all nodes were down.
+	startupWindow = time.Minute
+	// startupAgreementTimeout is how long Begin waits for other nodes to announce the same files. No job starts during
+	// that time.
+	startupAgreementTimeout = 2 * time.Second
 )
 
-// Begin makes files active that changed while all nodes were down, before the scheduler catches up what was due: a job that was deleted then must not start.
-func (f *Files) Begin(ctx context.Context, l Leadership) {
-	if f.begun || time.Since(f.opened) > justStarted {
+// Begin activates files that changed while all nodes were down. It must run before the scheduler catches up on missed
+// ticks, so that a job that was deleted in the meantime does not start.
+func (f *Files) Begin(ctx context.Context, leader Leadership) {
+	if f.beginCalled || time.Since(f.openedAt) > startupWindow {
 		return
 	}
-	f.begun = true
-	for waited := time.Duration(0); ; waited += beginWait / 20 {
-		r, _ := f.now()
-		err := f.compare(ctx, l, r, reason{})
-		if _, waits := errors.AsType[*held](err); !waits || l.Active().Pushed || waited >= beginWait || !sleep.For(ctx, beginWait/20) {
-			return // any other error comes again in Lead, which reports it
+	f.beginCalled = true
+	for waited := time.Duration(0); ; waited += startupAgreementTimeout / 20 {
+		files, _ := f.current()
+		err := f.maybeActivate(ctx, leader, files, intent{})
+		if _, isHeld := errors.AsType[*heldError](err); !isHeld || leader.Active().Pushed || waited >= startupAgreementTimeout || !sleep.For(ctx, startupAgreementTimeout/20) {
+			// Lead runs into any other error again, and reports it.
+			return
 		}
 	}
 }
 
-// Lead makes this leader's files active until ctx ends, when they change while it leads. Leadership alone changes nothing: what is active stays so.
-// After a restore they become active as they are, and so they do when a person insists.
-func (f *Files) Lead(ctx context.Context, l Leadership, restored bool) error {
-	last, why := f.Digest(), reason{forced: restored}
-	f.asked() // of an earlier leadership
-	defer f.settle(nil, nil)
+// Lead activates this node's files whenever they change while it is the leader, until ctx ends. Becoming the leader
+// does not by itself change the active configuration. After a restore, or when a user forces a reload, the files are
+// activated as they are.
+func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) error {
+	lastDigest, pending := f.Digest(), intent{forced: restored}
+	f.takePendingIntent() // discard requests left over from an earlier term
+	defer f.recordAttempt(nil, nil)
 	for {
-		r, next := f.now()
-		why = why.and(f.asked())
-		if r.Digest != "" { // files that can't be read for a while have not changed
-			why.changed = why.changed || (last != "" && r.Digest != last)
-			last = r.Digest
+		files, filesChanged := f.current()
+		pending = pending.merge(f.takePendingIntent())
+		// Files that are temporarily unreadable don't count as changed.
+		if files.Digest != "" {
+			pending.changed = pending.changed || (lastDigest != "" && files.Digest != lastDigest)
+			lastDigest = files.Digest
 		}
-		err := f.compare(ctx, l, r, why)
+		err := f.maybeActivate(ctx, leader, files, pending)
 		if err == nil {
-			err = f.maintain(ctx, l, r, why.changed)
+			err = f.applyMaintenance(ctx, leader, files, pending.changed)
 		}
-		again := time.Second
+		retryDelay := time.Second
 		switch {
 		case errors.Is(err, scheduler.ErrNotLeading):
-			again = leadLook
-		case ctx.Err() == nil && f.settle(r, err):
+			retryDelay = schedulerPollInterval
+		case ctx.Err() == nil && f.recordAttempt(files, err):
 			f.log.Warn("configuration not applied", "err", err)
 		}
-		_, waits := errors.AsType[*held](err)
-		if err != nil && !waits && !errors.Is(err, errMaintenance) && sleep.For(ctx, again) {
+		_, isHeld := errors.AsType[*heldError](err)
+		if err != nil && !isHeld && !errors.Is(err, errMaintenance) && sleep.For(ctx, retryDelay) {
 			continue
 		}
-		why.forced, why.source = why.forced && !r.OK(), false
-		if !why.forced {
-			why.by = ""
+		pending.forced, pending.useFiles = pending.forced && !files.OK(), false
+		if !pending.forced {
+			pending.by = ""
 		}
-		var look <-chan time.Time
+		var retry <-chan time.Time
 		if err != nil {
-			look = time.After(heldLook)
+			retry = time.After(heldRetryInterval)
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-next:
-		case <-look:
+		case <-filesChanged:
+		case <-retry:
 		}
 	}
 }
 
-// compare makes files active if they are to be and are not.
-func (f *Files) compare(ctx context.Context, l Leadership, r *config.Result, why reason) error {
-	now := l.Active()
-	differs := f.compareWith(now)
-	switch same := now.Number > 0 && r.Digest == now.FilesDigest; {
-	case now.Pushed && !same && (!why.source || why.from != 0 && why.from != now.Number):
-		return heldByPush(now, differs.differs)
-	case !r.OK(), same && (!now.Pushed || !why.source):
+// maybeActivate activates the files if they are valid, not active yet, and allowed to replace the active configuration.
+// It returns a *heldError if they are held back.
+func (f *Files) maybeActivate(ctx context.Context, leader Leadership, files *config.Result, pending intent) error {
+	active := leader.Active()
+	compared := f.compareWith(active)
+	switch sameFiles := active.Number > 0 && files.Digest == active.FilesDigest; {
+	case active.Pushed && !sameFiles && (!pending.useFiles || pending.from != 0 && pending.from != active.Number):
+		return newHeldByPushError(active, compared.diff)
+	case !files.OK(), sameFiles && (!active.Pushed || !pending.useFiles):
 		return nil
 	}
-	if differs.files != r { // they have just changed again
+	// The files changed again in the meantime.
+	if compared.files != files {
 		return nil
 	}
-	if err := f.mayReplace(l, &differs, why); err != nil {
+	if err := f.checkReplace(leader, &compared, pending); err != nil {
 		return err
 	}
-	// That this node has them is recorded before: else a successor with older ones could take those for what all nodes have.
-	if err := l.Announce(ctx, r.Digest); err != nil {
+	// Announce the files before activating them. Otherwise a later leader with older files could conclude that all
+	// nodes have the older files.
+	if err := leader.Announce(ctx, files.Digest); err != nil {
 		return err
 	}
-	if err := l.Activate(ctx, r, now.Number, why.by); err != nil {
+	if err := leader.Activate(ctx, files, active.Number, pending.by); err != nil {
 		return err
 	}
-	f.compareWith(l.Active()) // it is remembered before this leadership may end
-	f.log.Info("configuration activated", "jobs", len(r.Jobs), "files", len(r.Files), "digest", r.Digest[:12])
+	f.compareWith(leader.Active()) // persist the new base now, before this term can end
+	f.log.Info("configuration activated", "jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:12])
 	return nil
 }
 
-// heldByPush says that files wait after a push.
-func heldByPush(pushed *saltpeter.Revision, differs *api.ConfigChanges) error {
-	why := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
-	if differs != nil && !differs.Empty() {
-		why += ", and these files would " + differs.String()
+// newHeldByPushError returns the error for files that are ignored because the active revision was pushed.
+func newHeldByPushError(pushed *saltpeter.Revision, diff *api.ConfigChanges) error {
+	reason := "revision " + fmt.Sprint(pushed.Number) + " was pushed by " + pushed.Actor
+	if diff != nil && !diff.Empty() {
+		reason += ", and these files would " + diff.String()
 	}
-	return &held{why, "the files are ignored until you run: spctl config source files", config.LevelNote}
+	return &heldError{reason, "the files are ignored until you run: spctl config source files", config.LevelNote}
 }
 
-// mayReplace says why good files may not take the place of the active ones, nil if they may. Files that changed on their leader do, unless they would take
-// back what they never had. Who copies files to one node after the other may see the leader change meanwhile: then they count as soon as most nodes have
-// them, and those of before once all have them again.
-func (f *Files) mayReplace(l Leadership, c *comparison, why reason) error {
-	digest, over := c.files.Digest, c.active.FilesDigest
-	if c.active.Number == 0 || why.forced || why.source && c.active.Pushed || c.differs == nil || why.changed && c.lost.Empty() {
+// checkReplace returns nil if valid files may replace the active configuration, and otherwise a *heldError that
+// explains why not.
+//
+// Files that changed on the leader may replace it, unless they would undo changes that they never contained. The leader
+// can also change while a user copies files to one node after another. In that case, new files are activated once a
+// majority of the nodes has them. Files that were active before are activated again only once all nodes have them.
+func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) error {
+	digest, activeDigest := c.files.Digest, c.active.FilesDigest
+	if c.active.Number == 0 || pending.forced || pending.useFiles && c.active.Pushed || c.diff == nil || pending.changed && c.reverted.Empty() {
 		return nil
 	}
-	have := l.Have(digest, over)
-	if have.All && (have.Came || f.Over() == over) || have.Most && c.lost.Empty() && !l.Known(digest) {
+	holders := leader.Have(digest, activeDigest)
+	if holders.All && (holders.Came || f.Over() == activeDigest) || holders.Most && c.reverted.Empty() && !leader.Known(digest) {
 		return nil
 	}
-	const force = "; if these are the right ones: spctl config reload --force"
-	if why.changed {
-		return &held{"these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) + ", and would undo later changes: " + c.lost.String(),
-			"copy the newest files to this node" + force, config.LevelWarning}
+	const forceHint = "; if these are the right ones: spctl config reload --force"
+	if pending.changed {
+		return &heldError{"these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) + ", and would undo later changes: " + c.reverted.String(),
+			"copy the newest files to this node" + forceHint, config.LevelWarning}
 	}
-	return &held{"this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) + ": they would " + c.differs.String(),
-		"they apply when they change, or when all nodes have them" + force, config.LevelWarning}
+	return &heldError{"this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) + ": they would " + c.diff.String(),
+		"they apply when they change, or when all nodes have them" + forceHint, config.LevelWarning}
 }
 
-// errMaintenance says that files are active but for some of their maintenance.
+// errMaintenance means that the files are active except for some of their maintenance windows.
 var errMaintenance = errors.New("some maintenance in the files covers nothing yet")
 
-// maintain sees to the maintenance that the files ask for: what a revision doesn't bring, and what good files say while others are broken.
-func (f *Files) maintain(ctx context.Context, l Leadership, r *config.Result, changed bool) error {
-	if r.Digest == "" || l.Active().Pushed || !r.OK() && !changed && !l.Have(r.Digest, "").All {
+// applyMaintenance activates the maintenance windows in the files. This covers windows that a revision does not carry,
+// and windows from valid files while other files have errors.
+func (f *Files) applyMaintenance(ctx context.Context, leader Leadership, files *config.Result, changed bool) error {
+	if files.Digest == "" || leader.Active().Pushed || !files.OK() && !changed && !leader.Have(files.Digest, "").All {
 		return nil
 	}
-	if err := l.Maintain(ctx, r.Maintenance, r.OK() || r.MaintenanceWhole); err != nil && ctx.Err() == nil {
+	if err := leader.Maintain(ctx, files.Maintenance, files.OK() || files.MaintenanceWhole); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: %w", errMaintenance, err)
 	}
 	return nil
 }
 
-// ask has the files become active whatever speaks against it, while this node leads.
-func (f *Files) ask(why reason) {
+// requestActivation queues a user's request for Lead. The request can override the rules that hold files back, and
+// lasts only for the current term.
+func (f *Files) requestActivation(request intent) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.request = f.request.and(why)
+	f.pendingIntent = f.pendingIntent.merge(request)
 }
 
-// asked gives what was asked for since the last time.
-func (f *Files) asked() reason {
+// takePendingIntent returns and clears the requests that were queued since the last call.
+func (f *Files) takePendingIntent() intent {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	was := f.request
-	f.request = reason{}
-	return was
+	request := f.pendingIntent
+	f.pendingIntent = intent{}
+	return request
 }
 
-// settle notes what became of files: active, or kept from it by err. It reports whether an error has to be told anew.
-func (f *Files) settle(r *config.Result, err error) (tell bool) {
+// recordAttempt records the result of trying to activate files, and wakes the callers of waitForAttempt. It reports
+// whether err is a new error that should be logged.
+func (f *Files) recordAttempt(files *config.Result, err error) (isNewErr bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	tell = err != nil && (f.failed == nil || f.failed.Error() != err.Error())
-	f.tried, f.failed = r, err
-	close(f.next)
-	f.next = make(chan struct{})
-	return tell
+	isNewErr = err != nil && (f.activateErr == nil || f.activateErr.Error() != err.Error())
+	f.attempted, f.activateErr = files, err
+	close(f.attemptDone)
+	f.attemptDone = make(chan struct{})
+	return isNewErr
 }

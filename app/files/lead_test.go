@@ -20,81 +20,82 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// state plays the replicated state and the other nodes.
-type state struct {
-	mu      sync.Mutex // guards the following
-	past    []string   // the digests of what was active, and of what is
-	active  *saltpeter.Revision
-	known   string // the digest that a node had which announced it
-	have    Holders
-	refuses error
-	covered []string // machines under maintenance
-	by      string   // who had files become active last
-	lagging error    // some member doesn't know wildcards
+// fakeLeadership simulates the replicated state and the other nodes.
+type fakeLeadership struct {
+	mu            sync.Mutex // guards the fields below
+	history       []string   // digests of all revisions, including the active one
+	active        *saltpeter.Revision
+	announced     string // digest passed to the last Announce call
+	holders       Holders
+	activateErr   error
+	inMaintenance []string // machine names
+	activatedBy   string   // user passed to the last Activate call
+	maintainErr   error    // simulates a member that is too old for wildcards
 }
 
-func (c *state) Active() *saltpeter.Revision {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.active == nil {
+func (leader *fakeLeadership) Active() *saltpeter.Revision {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	if leader.active == nil {
 		return &saltpeter.Revision{}
 	}
-	return c.active
+	return leader.active
 }
 
-// put makes a revision active that somebody else has made, with jobs that are told apart by a letter each.
-func (c *state) put(digest string, pushed bool, jobs ...string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	rev := &saltpeter.Revision{Number: uint64(len(c.past)) + 1, FilesDigest: digest, Pushed: pushed, Actor: "ann", Settings: saltpeter.DefaultSettings()}
+// addRevision activates a revision as if it came from another node or a push. Each job's digest is the first letter of
+// its name.
+func (leader *fakeLeadership) addRevision(digest string, pushed bool, jobs ...string) {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	rev := &saltpeter.Revision{Number: uint64(len(leader.history)) + 1, FilesDigest: digest, Pushed: pushed, Actor: "ann", Settings: saltpeter.DefaultSettings()}
 	for _, j := range jobs {
 		rev.Jobs = append(rev.Jobs, saltpeter.JobDigest{Name: j, Digest: saltpeter.Digest{j[0]}})
 	}
-	c.past, c.active = append(c.past, digest), rev
+	leader.history, leader.active = append(leader.history, digest), rev
 }
 
-func (c *state) Known(digest string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Contains(c.past, digest)
+func (leader *fakeLeadership) Known(digest string) bool {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	return slices.Contains(leader.history, digest)
 }
 
-func (c *state) Have(string, string) Holders {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.have
+func (leader *fakeLeadership) Have(string, string) Holders {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	return leader.holders
 }
 
-func (c *state) Announce(_ context.Context, digest string) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.known = digest
+func (leader *fakeLeadership) Announce(_ context.Context, digest string) error {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	leader.announced = digest
 	return nil
 }
 
-func (c *state) Maintain(_ context.Context, m saltpeter.FileMaintenance, whole bool) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.lagging != nil {
-		return c.lagging
+func (leader *fakeLeadership) Maintain(_ context.Context, m saltpeter.FileMaintenance, whole bool) error {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	if leader.maintainErr != nil {
+		return leader.maintainErr
 	}
 	if !whole {
-		m.Machines = append(slices.Clone(c.covered), m.Machines...)
+		m.Machines = append(slices.Clone(leader.inMaintenance), m.Machines...)
 	}
-	c.covered = m.Machines
+	leader.inMaintenance = m.Machines
 	return nil
 }
 
-func (c *state) Activate(_ context.Context, r *config.Result, from uint64, by string) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.refuses != nil {
-		return c.refuses
+func (leader *fakeLeadership) Activate(_ context.Context, r *config.Result, from uint64, by string) error {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	if leader.activateErr != nil {
+		return leader.activateErr
 	}
-	if c.known != r.Digest {
+	if leader.announced != r.Digest {
 		return errors.New("nobody knows that this node has the files")
 	}
-	if from != uint64(len(c.past)) {
+	if from != uint64(len(leader.history)) {
 		return errors.New("made from another revision")
 	}
 	rev := &saltpeter.Revision{Number: from + 1, FilesDigest: r.Digest, Settings: r.Settings, Maintenance: r.Maintenance}
@@ -105,81 +106,81 @@ func (c *state) Activate(_ context.Context, r *config.Result, from uint64, by st
 		}
 		rev.Jobs = append(rev.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)})
 	}
-	c.past, c.active, c.by = append(c.past, r.Digest), rev, by
+	leader.history, leader.active, leader.activatedBy = append(leader.history, r.Digest), rev, by
 	return nil
 }
 
-func (c *state) set(have Holders, refuses error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.have, c.refuses = have, refuses
+func (leader *fakeLeadership) setResults(holders Holders, activateErr error) {
+	leader.mu.Lock()
+	defer leader.mu.Unlock()
+	leader.holders, leader.activateErr = holders, activateErr
 }
 
-// node is a node's files in a bubble.
-type node struct {
+// testNode is one node's Files and configuration directory inside a synctest bubble.
+type testNode struct {
 	*Files
 	t   *testing.T
 	dir string
 }
 
-// inBubble runs a test with the files of a node, a job "j" at first.
-func inBubble(t *testing.T, test func(n *node)) {
+// runWithNode runs test in a synctest bubble, with a node whose files initially contain the job "j".
+func runWithNode(t *testing.T, test func(n *testNode)) {
 	t.Helper()
 	dir, data := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		n := &node{t: t, dir: dir}
-		n.write("j")
+		n := &testNode{t: t, dir: dir}
+		n.writeJob("j")
 		n.Files = Open(&config.Node{Name: "n", ConfigDir: dir, DataDir: data, NodePort: 1, GossipPort: 2}, true, slog.New(slog.DiscardHandler), nil)
 		ctx, cancel := context.WithCancel(t.Context())
-		ended := make(chan struct{})
+		done := make(chan struct{})
 		first := n.Files // a test may replace n.Files
 		go func() {
-			defer close(ended)
-			_ = first.Run(ctx) // its context's error
+			defer close(done)
+			_ = first.Run(ctx) // returns only the context's error
 		}()
 		test(n)
 		cancel()
-		<-ended
+		<-done
 	})
 }
 
-// write gives the node files with one job.
-func (n *node) write(job string) {
+// writeJob replaces the node's files with a single job.
+func (n *testNode) writeJob(job string) {
 	n.t.Helper()
 	n.writeText(job + ": {schedule: '0 0 1 1 *', targets: m1, command: 'true'}\n")
 }
 
-func (n *node) writeText(text string) {
+func (n *testNode) writeText(text string) {
 	n.t.Helper()
 	if err := os.WriteFile(filepath.Join(n.dir, "jobs.yaml"), []byte(text), 0o600); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-// lead has the node lead until the function that it gives is called.
-func (n *node) lead(c *state, restored bool) (stop func()) {
+// startLeading runs Lead in the background until stop is called.
+func (n *testNode) startLeading(leader *fakeLeadership, restored bool) (stop func()) {
 	ctx, cancel := context.WithCancel(n.t.Context())
-	ended := make(chan error, 1)
-	go func() { ended <- n.Lead(ctx, c, restored) }()
+	done := make(chan error, 1)
+	go func() { done <- n.Lead(ctx, leader, restored) }()
 	return func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			n.t.Error(err)
 		}
 	}
 }
 
-// check compares what is active a while later: the files as they are now, or the newest before.
-func (n *node) check(c *state, when string, now bool) {
+// assertActive waits ten seconds, then checks whether the node's current files are the active ones.
+func (n *testNode) assertActive(leader *fakeLeadership, step string, want bool) {
 	n.t.Helper()
 	time.Sleep(10 * time.Second)
-	if (c.Active().FilesDigest == n.Digest()) != now {
-		n.t.Errorf("%s: the files of this node are active: %t", when, !now)
+	if (leader.Active().FilesDigest == n.Digest()) != want {
+		n.t.Errorf("%s: the files of this node are active: %t", step, !want)
 	}
 }
 
-// writeJobs gives the node files with several jobs.
-func (n *node) writeJobs(jobs ...string) {
+// writeJobs replaces the node's files with several jobs, each specified as "name=text to echo".
+func (n *testNode) writeJobs(jobs ...string) {
 	n.t.Helper()
 	var text strings.Builder
 	for _, j := range jobs {
@@ -191,18 +192,19 @@ func (n *node) writeJobs(jobs ...string) {
 	}
 }
 
-// A change of leaders takes nothing back: the new one's files count when they change on it, when all nodes came to have them, or when most have what
-// never was active. After a restore they count as they are.
-func TestLeadershipAloneChangesNothing(t *testing.T) {
-	inBubble(t, func(n *node) {
-		c := &state{}
-		stop := n.lead(c, false)
-		n.check(c, "the first files of all", true)
+// A leader change does not revert the configuration. The new leader's files are activated only when they change on that
+// node, when all nodes have received them, or when a majority has them and they were never active before. After a
+// restore they are always activated.
+func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "the first files of all", true)
 		stop()
-		first := n.Digest()
-		c.put("newer", false, "j", "new")
-		stop = n.lead(c, false)
-		n.check(c, "files of before", false)
+		firstDigest := n.Digest()
+		leader.addRevision("newer", false, "j", "new")
+		stop = n.startLeading(leader, false)
+		n.assertActive(leader, "files of before", false)
 		if p := n.Problems(); len(p) != 1 || p[0].Level != config.LevelWarning || !strings.Contains(p[0].Message, "change j, saltpeter_config; remove new") {
 			t.Errorf("problems %+v", p)
 		}
@@ -214,69 +216,70 @@ func TestLeadershipAloneChangesNothing(t *testing.T) {
 		if err := os.Remove(link); err != nil {
 			t.Fatal(err)
 		}
-		n.check(c, "they could not be read for a while", false)
-		c.set(Holders{All: true, Most: true}, nil)
-		n.check(c, "all nodes have them, as the one went that had others", false)
-		c.set(Holders{All: true, Most: true, Came: true}, nil)
-		n.check(c, "all nodes came to have them", true)
-		c.set(Holders{}, nil)
-		n.write("k")
-		n.check(c, "new ones", true)
-		n.write("j")
-		n.check(c, "changed back while it leads", true)
+		n.assertActive(leader, "they could not be read for a while", false)
+		leader.setResults(Holders{All: true, Most: true}, nil)
+		n.assertActive(leader, "all nodes have them, as the one went that had others", false)
+		leader.setResults(Holders{All: true, Most: true, Came: true}, nil)
+		n.assertActive(leader, "all nodes came to have them", true)
+		leader.setResults(Holders{}, nil)
+		n.writeJob("k")
+		n.assertActive(leader, "new ones", true)
+		n.writeJob("j")
+		n.assertActive(leader, "changed back while it leads", true)
 		stop()
 
-		n.write("follows")
+		n.writeJob("follows")
 		time.Sleep(10 * time.Second)
-		stop = n.lead(c, false)
-		n.check(c, "changed while another one led", false)
-		c.set(Holders{Most: true}, nil)
-		n.check(c, "copied to most nodes meanwhile", true)
+		stop = n.startLeading(leader, false)
+		n.assertActive(leader, "changed while another one led", false)
+		leader.setResults(Holders{Most: true}, nil)
+		n.assertActive(leader, "copied to most nodes meanwhile", true)
 		stop()
 
-		n.write("j")
+		n.writeJob("j")
 		time.Sleep(10 * time.Second)
-		stop = n.lead(c, false)
-		n.check(c, "most nodes have files of before", false)
-		if n.Digest() != first {
+		stop = n.startLeading(leader, false)
+		n.assertActive(leader, "most nodes have files of before", false)
+		if n.Digest() != firstDigest {
 			t.Error("they are others")
 		}
 		stop()
-		stop = n.lead(c, true)
-		n.check(c, "after a restore", true)
+		stop = n.startLeading(leader, true)
+		n.assertActive(leader, "after a restore", true)
 		stop()
 	})
 }
 
-// Files that change on their leader count, but for those that would take back what they never had.
-func TestFilesTakeNothingBackThatTheyNeverHad(t *testing.T) {
-	inBubble(t, func(n *node) {
+// Files that change on the leader are activated, unless they would undo changes that they never contained.
+func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
 		n.writeJobs("a=1", "b=1")
 		time.Sleep(10 * time.Second)
-		c := &state{}
-		stop := n.lead(c, false)
-		n.check(c, "at first", true)
+		leader := &fakeLeadership{}
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "at first", true)
 		stop()
-		other := &node{t: n.t, dir: n.t.TempDir()} // has a changed, and a new job
+		// Another node changes job "a" and adds a job.
+		other := &testNode{t: n.t, dir: n.t.TempDir()}
 		other.writeJobs("a=2", "b=1", "fresh=1")
 		r := config.Load(other.dir)
-		c.known = r.Digest
-		if err := c.Activate(n.t.Context(), r, 1, ""); err != nil {
+		leader.announced = r.Digest
+		if err := leader.Activate(n.t.Context(), r, 1, ""); err != nil {
 			t.Fatal(err)
 		}
-		stop = n.lead(c, false)
+		stop = n.startLeading(leader, false)
 		for _, step := range []struct {
-			jobs  []string
-			wants string // empty = they count
+			jobs        []string
+			wantProblem string // empty if the files should be activated
 		}{
 			{[]string{"a=1", "b=2"}, "undo later changes: change a; remove fresh"},
 			{[]string{"a=2", "b=2"}, "undo later changes: remove fresh"},
-			{[]string{"a=2", "b=2", "fresh=1", "more=1"}, ""}, // the newest, and more
-			{[]string{"b=2"}, ""}, // now they had all that they drop
+			{[]string{"a=2", "b=2", "fresh=1", "more=1"}, ""}, // includes all newer changes
+			{[]string{"b=2"}, ""}, // the files contained every job that they now drop
 		} {
 			n.writeJobs(step.jobs...)
-			n.check(c, strings.Join(step.jobs, " "), step.wants == "")
-			if p := n.Problems(); (len(p) == 0) != (step.wants == "") || len(p) > 0 && !strings.Contains(p[0].Message, step.wants) {
+			n.assertActive(leader, strings.Join(step.jobs, " "), step.wantProblem == "")
+			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") || len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem) {
 				t.Errorf("%v: %+v", step.jobs, p)
 			}
 		}
@@ -284,45 +287,45 @@ func TestFilesTakeNothingBackThatTheyNeverHad(t *testing.T) {
 	})
 }
 
-// What a node remembers outlives it: files that were changed while the only node was down count at its next start, and those that were there before a push
-// or another node's change do not.
-func TestAnEditCountsAfterARestart(t *testing.T) {
-	inBubble(t, func(n *node) {
-		c := &state{have: Holders{All: true, Most: true}}
-		stop := n.lead(c, false)
-		n.check(c, "at first", true)
+// The persisted state survives a restart. Files that were edited while the only node was down are activated at its next
+// start. Files that predate a push or another node's change are not.
+func TestLeadActivatesEditAfterRestart(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{holders: Holders{All: true, Most: true}}
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "at first", true)
 		stop()
-		again := func(when string, counts bool) {
+		restart := func(step string, wantActive bool) {
 			ctx, cancel := context.WithCancel(n.t.Context())
 			defer cancel()
 			n.Files = Open(n.Files.node, true, slog.New(slog.DiscardHandler), nil)
-			ended := make(chan struct{})
-			go func() { defer close(ended); _ = n.Run(ctx) }()
-			stop := n.lead(c, false)
-			n.check(c, when, counts)
+			done := make(chan struct{})
+			go func() { defer close(done); _ = n.Run(ctx) }()
+			stop := n.startLeading(leader, false)
+			n.assertActive(leader, step, wantActive)
 			stop()
 			cancel()
-			<-ended
+			<-done
 		}
-		n.write("edited")
-		again("edited while it was down", true)
-		c.put("of another node", false, "x")
-		again("not edited", false)
-		c.put("pushed", true, "y")
-		n.write("waits")
-		again("edited after a push", false)
+		n.writeJob("edited")
+		restart("edited while it was down", true)
+		leader.addRevision("of another node", false, "x")
+		restart("not edited", false)
+		leader.addRevision("pushed", true, "y")
+		n.writeJob("waits")
+		restart("edited after a push", false)
 	})
 }
 
-// After a push the files wait, broken or not and whatever changes, until a person has them count again.
-func TestFilesWaitAfterAPush(t *testing.T) {
-	inBubble(t, func(n *node) {
-		c := &state{have: Holders{All: true, Most: true, Came: true}}
-		stop := n.lead(c, false)
-		n.check(c, "at first", true)
-		c.put("pushed", true, "j")
-		n.write("k")
-		n.check(c, "changed", false)
+// After a push the files are ignored, whether or not they change or have errors, until a user switches back to them.
+func TestLeadIgnoresFilesAfterPush(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "at first", true)
+		leader.addRevision("pushed", true, "j")
+		n.writeJob("k")
+		n.assertActive(leader, "changed", false)
 		if p := n.Problems(); len(p) != 0 {
 			t.Errorf("problems %+v", p)
 		}
@@ -332,45 +335,46 @@ func TestFilesWaitAfterAPush(t *testing.T) {
 		}
 		n.writeText("k: {schedule: never, targets: m1}\n")
 		got, err = n.Reload(n.t.Context(), ReloadRequest{Source: true})
-		if err != nil || got.InForce || got.Changes != nil || len(got.Problems) == 0 || got.Problems[0].Level != config.LevelError || !c.Active().Pushed {
+		if err != nil || got.InForce || got.Changes != nil || len(got.Problems) == 0 || got.Problems[0].Level != config.LevelError || !leader.Active().Pushed {
 			t.Errorf("broken files: %+v, %v", got, err)
 		}
 		if p := n.Problems(); len(p) == 0 || p[0].Level != config.LevelWarning {
 			t.Errorf("problems %+v", p)
 		}
-		n.write("k")
-		for _, dry := range []bool{true, false} {
-			got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true, DryRun: dry, Actor: saltpeter.Actor{Name: "bob"}})
-			if err != nil || got.InForce == dry || len(got.Problems) != 0 || !slices.Equal(got.Changes.Added, []string{"k"}) || c.Active().Pushed != dry {
-				t.Errorf("dry run %t: %+v, %v", dry, got, err)
+		n.writeJob("k")
+		for _, dryRun := range []bool{true, false} {
+			got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true, DryRun: dryRun, Actor: saltpeter.Actor{Name: "bob"}})
+			if err != nil || got.InForce == dryRun || len(got.Problems) != 0 || !slices.Equal(got.Changes.Added, []string{"k"}) || leader.Active().Pushed != dryRun {
+				t.Errorf("dry run %t: %+v, %v", dryRun, got, err)
 			}
 		}
-		if c.by != "bob" {
-			t.Errorf("by %q", c.by)
+		if leader.activatedBy != "bob" {
+			t.Errorf("by %q", leader.activatedBy)
 		}
-		c.put(n.Digest(), true, "j") // the same files
-		if got, err := n.Reload(n.t.Context(), ReloadRequest{}); err != nil || !got.InForce || !c.Active().Pushed {
+		leader.addRevision(n.Digest(), true, "j") // push the same files that the node has
+		if got, err := n.Reload(n.t.Context(), ReloadRequest{}); err != nil || !got.InForce || !leader.Active().Pushed {
 			t.Errorf("%+v, %v", got, err)
 		}
-		if got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true}); err != nil || !got.InForce || c.Active().Pushed {
+		if got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true}); err != nil || !got.InForce || leader.Active().Pushed {
 			t.Errorf("%+v, %v", got, err)
 		}
 		stop()
 	})
 }
 
-// Addresses and ports count from a node's next start on. After a push those are meant that were pushed, and its own once files count again.
-func TestANodeStartsAsWasPushed(t *testing.T) {
-	inBubble(t, func(n *node) {
+// Addresses and ports apply from a node's next start. After a push it uses the pushed settings, and once the files are
+// active again it uses its own.
+func TestStartSettingsFollowPush(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
 		n.writeText("saltpeter_config: {api_ws_port: 7001}\n")
-		c, port := &state{}, func() int {
-			again := Open(n.Files.node, true, slog.New(slog.DiscardHandler), nil)
-			return again.StartSettings().APIPort
+		leader, portAfterRestart := &fakeLeadership{}, func() int {
+			reopened := Open(n.Files.node, true, slog.New(slog.DiscardHandler), nil)
+			return reopened.StartSettings().APIPort
 		}
-		c.put("pushed", true, "j")
-		c.active.Settings.APIPort = 7002
-		n.compareWith(c.Active())
-		if got := port(); got != 7002 {
+		leader.addRevision("pushed", true, "j")
+		leader.active.Settings.APIPort = 7002
+		n.compareWith(leader.Active())
+		if got := portAfterRestart(); got != 7002 {
 			t.Errorf("after a push it starts on %d", got)
 		}
 		if p := n.Problems(); len(p) != 1 || !strings.Contains(p[0].Message, "7002") {
@@ -379,27 +383,27 @@ func TestANodeStartsAsWasPushed(t *testing.T) {
 		if _, err := n.watcher.Reload(n.t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		c.put("files", false, "j")
-		n.compareWith(c.Active())
-		if got := port(); got != 7001 {
+		leader.addRevision("files", false, "j")
+		n.compareWith(leader.Active())
+		if got := portAfterRestart(); got != 7001 {
 			t.Errorf("when files count again it starts on %d", got)
 		}
 	})
 }
 
-// Valid files that can't become active are a problem that the status shows until they are.
-func TestProblemsTellWhatKeepsFilesFromBeingActive(t *testing.T) {
-	inBubble(t, func(n *node) {
-		c := &state{refuses: errors.New("too large")}
-		stop := n.lead(c, false)
-		n.check(c, "while it fails", false)
+// If valid files can't be activated, Problems reports that until they are.
+func TestProblemsReportsActivationFailure(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{activateErr: errors.New("too large")}
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "while it fails", false)
 		if p := n.Problems(); len(p) != 1 || p[0].Message != "not active: too large" || p[0].Level != config.LevelError {
 			t.Errorf("problems %+v", p)
 		}
-		c.set(Holders{}, scheduler.ErrNotLeading)
+		leader.setResults(Holders{}, scheduler.ErrNotLeading)
 		time.Sleep(10 * time.Second)
-		c.set(Holders{}, nil)
-		n.check(c, "after that", true)
+		leader.setResults(Holders{}, nil)
+		n.assertActive(leader, "after that", true)
 		if p := n.Problems(); len(p) != 0 {
 			t.Errorf("problems %+v", p)
 		}
@@ -407,26 +411,27 @@ func TestProblemsTellWhatKeepsFilesFromBeingActive(t *testing.T) {
 	})
 }
 
-// What good files say of maintenance counts while another one is broken. What a broken one may say stays as it was. What some member does not
-// understand is told, and comes into force when it does.
-func TestMaintenanceOfTheFiles(t *testing.T) {
-	inBubble(t, func(n *node) {
-		put := func(name, text string) {
+// Maintenance windows in valid files apply even while another file is broken, and windows that the broken file may
+// define are kept. A window that some member doesn't support is reported as a problem, and applies once the member
+// supports it.
+func TestLeadAppliesMaintenance(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		writeFile := func(name, text string) {
 			if err := os.WriteFile(filepath.Join(n.dir, name), []byte(text), 0o600); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(10 * time.Second)
 		}
-		c := &state{lagging: errors.New("n2 is too old")}
-		stop := n.lead(c, false)
-		put("m.yaml", "saltpeter_maintenance: {machines: [a]}\n")
+		leader := &fakeLeadership{maintainErr: errors.New("n2 is too old")}
+		stop := n.startLeading(leader, false)
+		writeFile("m.yaml", "saltpeter_maintenance: {machines: [a]}\n")
 		got, err := n.Reload(n.t.Context(), ReloadRequest{})
 		if err != nil || !got.InForce || len(got.Problems) != 1 || !strings.Contains(got.Problems[0].Message, "n2 is too old") {
 			t.Errorf("%+v %v", got, err)
 		}
-		c.mu.Lock()
-		c.lagging = nil
-		c.mu.Unlock()
+		leader.mu.Lock()
+		leader.maintainErr = nil
+		leader.mu.Unlock()
 		time.Sleep(10 * time.Second)
 		for _, step := range []struct {
 			broken, machines string
@@ -434,76 +439,76 @@ func TestMaintenanceOfTheFiles(t *testing.T) {
 		}{
 			{"{}", "a", []string{"a"}}, {"saltpeter_maintenance: {machines: [", "b", []string{"a", "b"}}, {"broken: [", "b", []string{"b"}}, {"{}", "b", []string{"b"}},
 		} {
-			put("other.yaml", step.broken)
-			put("m.yaml", "saltpeter_maintenance: {machines: ["+step.machines+"]}\n")
-			c.mu.Lock()
-			slices.Sort(c.covered)
-			if got := slices.Compact(c.covered); !slices.Equal(got, step.want) {
+			writeFile("other.yaml", step.broken)
+			writeFile("m.yaml", "saltpeter_maintenance: {machines: ["+step.machines+"]}\n")
+			leader.mu.Lock()
+			slices.Sort(leader.inMaintenance)
+			if got := slices.Compact(leader.inMaintenance); !slices.Equal(got, step.want) {
 				t.Errorf("%+v: %v", step, got)
 			}
-			c.mu.Unlock()
+			leader.mu.Unlock()
 		}
 		stop()
 	})
 }
 
-// Who asks for it learns at once whether the files are active.
+// Reload reports immediately whether the files are active.
 func TestReload(t *testing.T) {
-	inBubble(t, func(n *node) {
-		c := &state{}
-		stop := n.lead(c, false)
-		n.check(c, "at first", true)
-		c.put("newer", false, "new")
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		stop := n.startLeading(leader, false)
+		n.assertActive(leader, "at first", true)
+		leader.addRevision("newer", false, "new")
 		stop()
-		stop = n.lead(c, false)
+		stop = n.startLeading(leader, false)
 		time.Sleep(10 * time.Second)
 		for _, force := range []bool{false, true} {
-			began := time.Now()
+			start := time.Now()
 			got, err := n.Reload(n.t.Context(), ReloadRequest{Actor: saltpeter.Actor{Name: "ann"}, Force: force})
-			if err != nil || got.Node != "n" || got.InForce != force || len(got.Problems) == 0 != force || time.Since(began) > time.Second {
-				t.Errorf("force %t: %+v, %v after %s", force, got, err, time.Since(began))
+			if err != nil || got.Node != "n" || got.InForce != force || len(got.Problems) == 0 != force || time.Since(start) > time.Second {
+				t.Errorf("force %t: %+v, %v after %s", force, got, err, time.Since(start))
 			}
 		}
 		stop()
 	})
 }
 
-// A node that is told to, as by SIGHUP, reads its files at once, whether it leads or not.
-func TestFilesAreReadWhenSomebodyAsks(t *testing.T) {
-	inBubble(t, func(n *node) {
+// On a request such as SIGHUP, a node rereads its files immediately, whether or not it is the leader.
+func TestFilesAreRereadOnRequest(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
 		ctx, cancel := context.WithCancel(n.t.Context())
-		asked, ended := make(chan struct{}), make(chan error)
-		go func() { ended <- n.ReadWhen(ctx, asked) }()
+		requests, done := make(chan struct{}), make(chan error)
+		go func() { done <- n.ReadWhen(ctx, requests) }()
 		for _, text := range []string{"j: [", "j: {schedule: never, targets: m1, command: 'true'}\n"} {
-			before, began := n.Digest(), time.Now()
+			before, start := n.Digest(), time.Now()
 			n.writeText(text)
-			asked <- struct{}{}
+			requests <- struct{}{}
 			synctest.Wait()
-			if n.Digest() == before || time.Since(began) > 0 {
+			if n.Digest() == before || time.Since(start) > 0 {
 				n.t.Errorf("%q was not read at once", text)
 			}
 		}
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			n.t.Error(err)
 		}
 	})
 }
 
-func TestReloadTellsAsManyProblemsAsFit(t *testing.T) {
+func TestTruncateProblems(t *testing.T) {
 	f := &Files{node: &config.Node{ConfigDir: "/c"}}
-	p := saltpeter.Problem{Message: string(make([]byte, 924))} // 1 KiB with what is counted for the rest
+	p := saltpeter.Problem{Message: string(make([]byte, 924))} // 1 KiB including the fixed overhead
 	for n, want := range map[int]int{0: 0, 200: 200, 201: 201, 5000: 201} {
-		got := f.shorten(slices.Repeat([]saltpeter.Problem{p}, n))
+		got := f.truncateProblems(slices.Repeat([]saltpeter.Problem{p}, n))
 		if len(got) != want || n > 200 && got[200].Message != fmt.Sprintf("%d more problems", n-200) {
 			t.Errorf("%d of %d", len(got), n)
 		}
 	}
 }
 
-func TestReloadNamesAsManyChangesAsFit(t *testing.T) {
+func TestTruncateChanges(t *testing.T) {
 	all := &api.ConfigChanges{Added: []string{"new"}, Removed: slices.Repeat([]string{strings.Repeat("x", 97)}, 5000), Settings: true}
-	got := shortenChanges(all)
+	got := truncateChanges(all)
 	if n := len(got.Removed); n < 2000 || n > 2100 || got.LeftOut != 5000-n || len(got.Added) != 1 || !got.Settings || len(all.Removed) != 5000 {
 		t.Errorf("%d named, %d left out", n, got.LeftOut)
 	}
@@ -512,35 +517,36 @@ func TestReloadNamesAsManyChangesAsFit(t *testing.T) {
 	}
 }
 
-// What changed while all nodes were down is active before the scheduler begins: once, and soon after the start only.
-func TestFilesThatChangedWhileDownComeFirst(t *testing.T) {
-	inBubble(t, func(n *node) {
-		c := &state{have: Holders{All: true, Most: true, Came: true}}
-		c.put("before", false, "deleted", "j")
-		n.Begin(n.t.Context(), c)
-		if c.Active().FilesDigest != n.Digest() {
+// Files that changed while all nodes were down are activated before the scheduler starts. This happens only once, and
+// only shortly after the node starts.
+func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
+		leader.addRevision("before", false, "deleted", "j")
+		n.Begin(n.t.Context(), leader)
+		if leader.Active().FilesDigest != n.Digest() {
 			t.Error("the files are not active")
 		}
-		c.put("later", false, "j")
-		n.Begin(n.t.Context(), c)
-		if c.Active().FilesDigest != "later" {
+		leader.addRevision("later", false, "j")
+		n.Begin(n.t.Context(), leader)
+		if leader.Active().FilesDigest != "later" {
 			t.Error("another leadership changed what is active")
 		}
 	})
-	inBubble(t, func(n *node) {
-		c := &state{}
-		c.put("before", false, "deleted", "j")
-		began := time.Now()
-		n.Begin(n.t.Context(), c)
-		if took := time.Since(began); c.Active().FilesDigest != "before" || took < beginWait || took > 2*beginWait {
-			t.Errorf("files that other nodes don't have: %s is active after %s", c.Active().FilesDigest, took)
+	runWithNode(t, func(n *testNode) {
+		leader := &fakeLeadership{}
+		leader.addRevision("before", false, "deleted", "j")
+		start := time.Now()
+		n.Begin(n.t.Context(), leader)
+		if elapsed := time.Since(start); leader.Active().FilesDigest != "before" || elapsed < startupAgreementTimeout || elapsed > 2*startupAgreementTimeout {
+			t.Errorf("files that other nodes don't have: %s is active after %s", leader.Active().FilesDigest, elapsed)
 		}
 	})
-	inBubble(t, func(n *node) {
-		time.Sleep(2 * justStarted)
-		c := &state{have: Holders{All: true, Most: true, Came: true}}
-		c.put("before", false, "deleted", "j")
-		if n.Begin(n.t.Context(), c); c.Active().FilesDigest != "before" {
+	runWithNode(t, func(n *testNode) {
+		time.Sleep(2 * startupWindow)
+		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
+		leader.addRevision("before", false, "deleted", "j")
+		if n.Begin(n.t.Context(), leader); leader.Active().FilesDigest != "before" {
 			t.Error("a node that has run for long changed what is active")
 		}
 	})

@@ -13,108 +13,116 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// memoryFile holds, in the data directory, what a node remembers of its files.
-const memoryFile = "files.json"
+// stateFile is the file in the data directory that stores the persistedState.
+const stateFile = "files.json"
 
-// memory is what a node remembers of its files. By that it knows after a restart too what they were made from.
-type memory struct {
-	// Holds is what was active when this node last had the same files: what its files were made from.
-	Holds contents `json:"holds"`
-	// Files is the digest of the files that it has, and Over that of the files that were active when they changed last.
+// persistedState records which configuration a node's files are based on, so that this is still known after a restart.
+type persistedState struct {
+	// Holds is the configuration that the files are based on: the one that was active when they last matched the active
+	// files.
+	Holds configDigests `json:"holds"`
+	// Files is the digest of this node's files.
 	Files string `json:"files"`
-	Over  string `json:"over"`
-	// Pushed says that the active configuration was pushed when this node last looked: then it listens as that says, and not as its files do.
+	// Over is the digest of the files that were active when this node's files last changed.
+	Over string `json:"over"`
+	// Pushed is set if the active configuration had been pushed when this node last checked. The node then takes its
+	// listen addresses from the pushed settings instead of its own files.
 	Pushed bool `json:"pushed,omitempty"`
 }
 
-// comparison is how files differ from what is active.
+// comparison is the result of comparing a node's files with the active configuration.
 type comparison struct {
-	files   *config.Result
-	active  *saltpeter.Revision
-	differs *api.ConfigChanges // nil where they are the same, or have errors
-	// lost is what would be taken back of what became active since these files were made, by them who never had it.
-	lost *api.ConfigChanges
+	files  *config.Result
+	active *saltpeter.Revision
+	diff   *api.ConfigChanges // nil if the files are the active ones or have errors
+	// reverted is the part of diff that would undo changes that were activated after the version the files are based
+	// on.
+	reverted *api.ConfigChanges
 }
 
-func (f *Files) remember() {
-	text, err := os.ReadFile(filepath.Join(f.node.DataDir, memoryFile))
+func (f *Files) loadState() {
+	text, err := os.ReadFile(filepath.Join(f.node.DataDir, stateFile))
 	if err == nil {
-		err = json.Unmarshal(text, &f.memory)
+		err = json.Unmarshal(text, &f.state)
 	}
-	f.forgetful = err != nil
+	f.stateMissing = err != nil
 }
 
-// Follow compares the files with what is active until ctx ends, whenever either changes.
+// Follow compares the files with the active configuration whenever either changes, until ctx ends.
 func (f *Files) Follow(ctx context.Context, active func() *saltpeter.Revision) error {
 	for {
-		_, next := f.now()
+		_, filesChanged := f.current()
 		f.compareWith(active())
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-next:
+		case <-filesChanged:
 		case <-f.applied:
 		}
 	}
 }
 
-// Applied says that a configuration has become active.
+// Applied notifies [Files.Follow] that a configuration has become active.
 func (f *Files) Applied() {
 	sleep.Wake(f.applied)
 }
 
-// compareWith compares the newest files with what is active, and remembers what follows from that.
+// compareWith compares the latest files with the active revision and updates the persisted state. It returns the cached
+// result if neither has changed.
 func (f *Files) compareWith(active *saltpeter.Revision) comparison {
-	f.memoryMu.Lock()
-	defer f.memoryMu.Unlock()
-	r, _ := f.now()
-	if c := f.compared; c.files == r && c.active == active {
+	f.stateMu.Lock()
+	defer f.stateMu.Unlock()
+	files, _ := f.current()
+	if c := f.lastComparison; c.files == files && c.active == active {
 		return c
 	}
-	c := comparison{files: r, active: active}
-	f.followPush(r, active)
-	if r.Digest == "" || active.Number == 0 {
+	c := comparison{files: files, active: active}
+	f.trackPush(files, active)
+	if files.Digest == "" || active.Number == 0 {
 		return c
 	}
-	changed := r.Digest != f.memory.Files
-	if changed {
-		f.memory.Files, f.memory.Over = r.Digest, active.FilesDigest
-		if f.forgetful && !f.alone { // they may have been there before
-			f.memory.Over = ""
+	stateChanged := files.Digest != f.state.Files
+	if stateChanged {
+		f.state.Files, f.state.Over = files.Digest, active.FilesDigest
+		// Without saved state, it is unknown when the files changed. They may be older than the active ones.
+		if f.stateMissing && !f.standalone {
+			f.state.Over = ""
 		}
-		f.forgetful = false
+		f.stateMissing = false
 	}
-	now, err := contentsOfRevision(active)
-	var next contents
-	if err == nil && r.OK() {
-		next, err = contentsOfFiles(r)
+	activeDigests, err := revisionDigests(active)
+	var nextDigests configDigests
+	if err == nil && files.OK() {
+		nextDigests, err = fileDigests(files)
 	}
 	switch {
 	case err != nil:
 		f.log.Warn("can't compare the files with the active configuration", "err", err)
-	case !r.OK():
-	case r.Digest == active.FilesDigest:
-		f.memory.Holds, changed = now, true
+	case !files.OK():
+	case files.Digest == active.FilesDigest:
+		f.state.Holds, stateChanged = activeDigests, true
 	default:
-		c.differs = changes(now, next, func(string) bool { return true })
-		c.lost = changes(now, next, func(name string) bool { return f.memory.Holds[name] != now[name] })
+		c.diff = diffDigests(activeDigests, nextDigests, func(string) bool { return true })
+		c.reverted = diffDigests(activeDigests, nextDigests, func(name string) bool { return f.state.Holds[name] != activeDigests[name] })
 	}
-	if changed {
-		f.saveMemory()
+	if stateChanged {
+		f.saveState()
 	}
-	f.compared = c
+	f.lastComparison = c
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.over, f.differs = f.memory.Over, c.differs
-	if active.Pushed { // they are to wait
-		f.differs = nil
+	f.baseDigest, f.diff = f.state.Over, c.diff
+	// The files are ignored after a push.
+	if active.Pushed {
+		f.diff = nil
 	}
 	return c
 }
 
-// followPush remembers whether files wait, and which settings this node starts with the next time.
-func (f *Files) followPush(r *config.Result, active *saltpeter.Revision) {
-	if active.Number == 0 { // this node has just started
+// trackPush records whether the active revision was pushed, and saves the settings for this node's next start.
+func (f *Files) trackPush(files *config.Result, active *saltpeter.Revision) {
+	// This node has just started and has no revision yet.
+	if active.Number == 0 {
 		return
 	}
 	f.mu.Lock()
@@ -122,42 +130,43 @@ func (f *Files) followPush(r *config.Result, active *saltpeter.Revision) {
 		f.pushed = active
 	}
 	f.mu.Unlock()
-	switch began := active.Pushed != f.memory.Pushed; {
+	switch sourceChanged := active.Pushed != f.state.Pushed; {
 	case active.Pushed:
-		f.keep(&active.Settings)
-	case began && r.OK():
-		f.keep(&r.Settings)
+		f.saveSettings(&active.Settings)
+	case sourceChanged && files.OK():
+		f.saveSettings(&files.Settings)
 	}
-	if active.Pushed != f.memory.Pushed {
-		f.memory.Pushed = active.Pushed
-		f.saveMemory()
+	if active.Pushed != f.state.Pushed {
+		f.state.Pushed = active.Pushed
+		f.saveState()
 	}
 }
 
-func (f *Files) saveMemory() {
-	text, err := json.Marshal(f.memory)
+func (f *Files) saveState() {
+	text, err := json.Marshal(f.state)
 	if err == nil {
-		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, memoryFile), text)
+		err = fileutil.WriteAtomic(filepath.Join(f.node.DataDir, stateFile), text)
 	}
 	if err != nil {
 		f.log.Warn("can't record which revision the files are based on", "err", err)
 	}
 }
 
-// Over is the digest of the files that were active when this node's own changed last.
+// Over returns the digest of the files that were active when this node's files last changed.
 func (f *Files) Over() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.over
+	return f.baseDigest
 }
 
-// Refresh reads the files now, and tells how they differ from what is active; nil where they don't, or are to wait.
+// Refresh rereads the files and returns how they differ from the active configuration. It returns nil if they don't
+// differ, or if they are ignored after a push.
 func (f *Files) Refresh(ctx context.Context, active func() *saltpeter.Revision) (*api.ConfigChanges, error) {
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return nil, err
 	}
-	if now := active(); !now.Pushed {
-		return f.compareWith(now).differs, nil
+	if revision := active(); !revision.Pushed {
+		return f.compareWith(revision).diff, nil
 	}
 	return nil, nil
 }

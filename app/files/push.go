@@ -18,157 +18,163 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// pushTries is how often a push begins again because parts of another one came between its own.
-const pushTries = 5
+// maxPushAttempts is how many times a push is tried when its parts get interleaved with those of another push.
+const maxPushAttempts = 5
 
-// Pusher puts the files that a person brings in the place of what is active, whichever node they come to.
+// Pusher replaces the active configuration with files that a user uploads. It works on any node.
 type Pusher struct {
-	Files *Files // of this node: its options count for what it proposes
+	Files *Files // this node's files; the node's options also apply to pushed settings
 	Peers *peer.Client
 	State *fsm.Store
 }
 
-// Push reads files as a node reads its own, compares them with what is active, and has the leader make them active if they were made from that.
+// Push parses the uploaded files in the same way as a node's own, and compares them with the active configuration. If
+// they are based on the active revision, it asks the leader to activate them.
 func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush) (api.ConfigPushed, error) {
-	r := p.Files.parse(req.Files)
+	files := p.Files.parseUploaded(req.Files)
 	if err := p.Peers.Barrier(ctx); err != nil {
 		return api.ConfigPushed{}, err
 	}
-	v := p.State.View()
-	out, err := weigh(v, r)
+	view := p.State.View()
+	out, err := previewPush(view, files)
 	switch {
 	case err != nil:
 		return out, err
-	case req.DryRun && r.OK() && req.From != 0 && req.From != out.Revision:
-		return out, outdated(v, req.From, out.Changes)
+	case req.DryRun && files.OK() && req.From != 0 && req.From != out.Revision:
+		return out, newOutdatedError(view, req.From, out.Changes)
 	case req.DryRun:
 		return out, nil
-	case !r.OK():
-		return out, invalid(r)
+	case !files.OK():
+		return out, newInvalidFilesError(files)
 	}
-	rev := &commit.Revision{ID: uuid.New(), Files: r, From: req.From, Pushed: true}
-	for try := 1; ; try++ {
-		switch now := v.Revision(); {
-		case now.Pushed && now.FilesDigest == r.Digest && out.Changes.Empty(): // it was pushed before, maybe by an earlier try
+	rev := &commit.Revision{ID: uuid.New(), Files: files, From: req.From, Pushed: true}
+	for attempt := 1; ; attempt++ {
+		switch active := view.Revision(); {
+		case active.Pushed && active.FilesDigest == files.Digest && out.Changes.Empty():
+			// These files were already pushed, possibly by an earlier attempt.
 			out.InForce = true
 			return out, nil
-		case now.Number != req.From:
-			return out, outdated(v, req.From, out.Changes)
+		case active.Number != req.From:
+			return out, newOutdatedError(view, req.From, out.Changes)
 		}
-		err = commit.Push(ctx, p.Peers, by, v, rev)
+		err = commit.Push(ctx, p.Peers, by, view, rev)
 		if err == nil {
 			break
 		}
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || try == pushTries || p.Peers.Barrier(ctx) != nil {
+		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || attempt == maxPushAttempts || p.Peers.Barrier(ctx) != nil {
 			return out, err
 		}
-		v = p.State.View()
-		if out, err = weigh(v, r); err != nil {
+		view = p.State.View()
+		if out, err = previewPush(view, files); err != nil {
 			return out, err
 		}
 	}
 	out.InForce, out.Revision = true, req.From+1
-	p.Files.log.Info("configuration pushed", "actor", by.Name, "request", by.Request, "revision", out.Revision, "jobs", len(r.Jobs), "digest", r.Digest[:12])
+	p.Files.log.Info("configuration pushed", "actor", by.Name, "request", by.Request, "revision", out.Revision, "jobs", len(files.Jobs), "digest", files.Digest[:12])
 	return out, nil
 }
 
-// parse reads files that came from elsewhere. What the Python program did otherwise is for those who check their files.
-func (f *Files) parse(sent []api.ConfigFile) *config.Result {
-	list := make([]config.File, len(sent))
-	for i, s := range sent {
-		if list[i] = (config.File{Name: s.Name, Data: s.Data}); s.Data == nil {
-			list[i].Data = []byte(s.Text)
+// parseUploaded parses uploaded files. It drops the notes about differences from the Python Saltpeter, which are shown
+// only when a user checks files.
+func (f *Files) parseUploaded(uploaded []api.ConfigFile) *config.Result {
+	list := make([]config.File, len(uploaded))
+	for i, file := range uploaded {
+		if list[i] = (config.File{Name: file.Name, Data: file.Data}); file.Data == nil {
+			list[i].Data = []byte(file.Text)
 		}
 	}
-	r := config.Parse(list)
-	r.Problems = slices.DeleteFunc(r.Problems, func(p saltpeter.Problem) bool { return p.Python })
-	r.Settings = f.node.Override(r.Settings)
-	return r
+	result := config.Parse(list)
+	result.Problems = slices.DeleteFunc(result.Problems, func(p saltpeter.Problem) bool { return p.Python })
+	result.Settings = f.node.Override(result.Settings)
+	return result
 }
 
-// weigh says what files would change of the active configuration.
-func weigh(v *fsm.View, r *config.Result) (api.ConfigPushed, error) {
-	active := v.Revision()
-	out := api.ConfigPushed{Valid: r.OK(), Revision: active.Number, Jobs: len(r.Jobs), Problems: r.Problems}
-	if !r.OK() {
+// previewPush returns what the files would change in the active configuration.
+func previewPush(view *fsm.View, files *config.Result) (api.ConfigPushed, error) {
+	active := view.Revision()
+	out := api.ConfigPushed{Valid: files.OK(), Revision: active.Number, Jobs: len(files.Jobs), Problems: files.Problems}
+	if !files.OK() {
 		return out, nil
 	}
-	now, err := contentsOfRevision(active)
+	activeDigests, err := revisionDigests(active)
 	if err != nil {
 		return out, err
 	}
-	next, err := contentsOfFiles(r)
+	nextDigests, err := fileDigests(files)
 	if err != nil {
 		return out, err
 	}
-	out.Changes = changes(now, next, func(string) bool { return true })
-	out.Changes.Deletes = wouldDelete(v, r.Settings)
-	out.Keys, err = changedKeys(v, r, out.Changes)
+	out.Changes = diffDigests(activeDigests, nextDigests, func(string) bool { return true })
+	out.Changes.Deletes = estimateDeletion(view, files.Settings)
+	out.Keys, err = changedKeys(view, files, out.Changes)
 	return out, err
 }
 
-// Reload is Files.Reload. On the way back from a push, its answer also says how much history the files delete.
+// Reload calls [Files.Reload]. For a dry run of switching back to the files after a push, the response also includes
+// how much history their settings would delete.
 func (p Pusher) Reload(ctx context.Context, req ReloadRequest) (api.FilesRead, error) {
 	out, err := p.Files.Reload(ctx, req)
-	p.Files.memoryMu.Lock()
-	files := p.Files.compared.files
-	p.Files.memoryMu.Unlock()
+	p.Files.stateMu.Lock()
+	files := p.Files.lastComparison.files
+	p.Files.stateMu.Unlock()
 	if req.DryRun && out.Changes != nil && files != nil {
-		out.Changes.Deletes = wouldDelete(p.State.View(), files.Settings)
+		out.Changes.Deletes = estimateDeletion(p.State.View(), files.Settings)
 	}
 	return out, err
 }
 
-// wouldDelete estimates what settings delete of the stored history if they become active now.
-func wouldDelete(v *fsm.View, set saltpeter.Settings) api.Deletion {
-	return api.Deletion(v.WouldDelete(set, time.Now().Add(set.DeletionDelay()).UnixMilli()))
+// estimateDeletion estimates how much stored history the settings would delete if they became active now.
+func estimateDeletion(view *fsm.View, settings saltpeter.Settings) api.Deletion {
+	return api.Deletion(view.WouldDelete(settings, time.Now().Add(settings.DeletionDelay()).UnixMilli()))
 }
 
-// changedKeys names what is written otherwise, of each changed job and of the settings; where nothing is, what became of it: a job may have another
-// default. It has no values: some are secrets.
-func changedKeys(v *fsm.View, r *config.Result, c *api.ConfigChanges) (map[string][]string, error) {
+// changedKeys returns the keys that are written differently, for each changed job and for the settings. If a job is
+// written the same, for example because only a default changed, it returns the keys whose effective values differ. It
+// omits the values, because some are secrets.
+func changedKeys(view *fsm.View, files *config.Result, changes *api.ConfigChanges) (map[string][]string, error) {
 	out := map[string][]string{}
-	if c.Settings {
-		out[settingsSection] = differing(v.Settings().Written, r.Settings.Written)
+	if changes.Settings {
+		out[settingsSection] = differingKeys(view.Settings().Written, files.Settings.Written)
 	}
-	for _, name := range c.Changed {
-		at, found := slices.BinarySearchFunc(r.Jobs, name, func(j *saltpeter.Job, name string) int { return strings.Compare(j.Name, name) })
-		was, known := v.Job(name)
+	for _, name := range changes.Changed {
+		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int { return strings.Compare(j.Name, name) })
+		oldJob, known := view.Job(name)
 		if !found || !known {
 			continue
 		}
-		is := r.Jobs[at]
-		keys := differing(was.Job.Written, is.Written)
+		newJob := files.Jobs[index]
+		keys := differingKeys(oldJob.Job.Written, newJob.Written)
 		if len(keys) == 0 {
-			before, err := was.Job.Encode()
+			before, err := oldJob.Job.Encode()
 			if err != nil {
 				return nil, err
 			}
-			after, err := is.Encode()
+			after, err := newJob.Encode()
 			if err != nil {
 				return nil, err
 			}
-			keys = differing(before, after)
+			keys = differingKeys(before, after)
 		}
 		out[name] = keys
 	}
 	return out, nil
 }
 
-// differing gives the keys of two JSON objects whose values differ.
-func differing(a, b []byte) []string {
-	var was, is map[string]any                                           // as values: one encoder escapes & and >, the other does not
-	if json.Unmarshal(a, &was) != nil || json.Unmarshal(b, &is) != nil { // one of them is not written at all
+// differingKeys returns the sorted keys whose values differ between two JSON objects.
+func differingKeys(a, b []byte) []string {
+	// Compare decoded values, because one encoder escapes & and > and the other does not.
+	var before, after map[string]any
+	if json.Unmarshal(a, &before) != nil || json.Unmarshal(b, &after) != nil { // one of the two objects is absent
 		return []string{}
 	}
 	keys := []string{}
-	for key, value := range is {
-		if old, had := was[key]; !had || !reflect.DeepEqual(old, value) {
+	for key, value := range after {
+		if old, existed := before[key]; !existed || !reflect.DeepEqual(old, value) {
 			keys = append(keys, key)
 		}
 	}
-	for key := range was {
-		if _, has := is[key]; !has {
+	for key := range before {
+		if _, exists := after[key]; !exists {
 			keys = append(keys, key)
 		}
 	}
@@ -176,10 +182,10 @@ func differing(a, b []byte) []string {
 	return keys
 }
 
-// invalid is the error about files that can't be active.
-func invalid(r *config.Result) error {
+// newInvalidFilesError returns an error that lists the errors in the files.
+func newInvalidFilesError(files *config.Result) error {
 	e := saltpeter.Errorf(saltpeter.CodeConfig, "the files have errors, and nothing was changed")
-	for _, p := range r.Problems {
+	for _, p := range files.Problems {
 		if p.Level == config.LevelError {
 			e.Problems = append(e.Problems, p)
 		}
@@ -187,28 +193,28 @@ func invalid(r *config.Result) error {
 	return e
 }
 
-// outdated is the error about files that were made from another revision than the active one. It says what they would change, and which of that is newer
-// than what they were made from.
-func outdated(v *fsm.View, from uint64, c *api.ConfigChanges) error {
-	now := v.Revision()
-	if now.Number == 0 || from > now.Number {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", from, now.Number).WithHint("see: spctl config history")
+// newOutdatedError returns the error for files that are not based on the active revision. It lists what they would
+// change, and which of those changes would undo edits made since revision from.
+func newOutdatedError(view *fsm.View, from uint64, changes *api.ConfigChanges) error {
+	active := view.Revision()
+	if active.Number == 0 || from > active.Number {
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", from, active.Number).WithHint("see: spctl config history")
 	}
-	whose := "the files of " + now.Actor
-	if now.Pushed {
-		whose = "pushed by " + now.Actor
+	origin := "the files of " + active.Actor
+	if active.Pushed {
+		origin = "pushed by " + active.Actor
 	}
-	newer := func(names []string) []string {
+	changedSince := func(names []string) []string {
 		return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-			j, ok := v.Job(name)
+			j, ok := view.Job(name)
 			return !ok || j.Revision <= from
 		})
 	}
-	back := api.ConfigChanges{Changed: newer(c.Changed), Removed: newer(c.Removed)}
-	hint := fmt.Sprintf("update them, or replace revision %d with them as they are: --from %[1]d", now.Number)
-	if !back.Empty() {
-		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", from, back.String(), hint)
+	reverted := api.ConfigChanges{Changed: changedSince(changes.Changed), Removed: changedSince(changes.Removed)}
+	hint := fmt.Sprintf("update them, or replace revision %d with them as they are: --from %[1]d", active.Number)
+	if !reverted.Empty() {
+		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", from, reverted.String(), hint)
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d is active (%s), and these files are based on revision %d: they would %s", now.Number, whose, from, c.String()).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d is active (%s), and these files are based on revision %d: they would %s", active.Number, origin, from, changes.String()).
 		WithHint("%s", hint)
 }

@@ -10,84 +10,89 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// ReloadRequest is what a person asks of the leader. Who asks is all that there was at first.
+// ReloadRequest is a user's request that the leader reload its files. Older versions send only the Actor.
 type ReloadRequest struct {
 	saltpeter.Actor
-	Force  bool `cbor:",omitempty"` // whatever speaks against it
-	Source bool `cbor:",omitempty"` // files count again after a push
-	DryRun bool `cbor:",omitempty"` // with Source: only tell what they would change
-	// From is the revision whose changes that person has seen, with Source; 0 = whatever was pushed.
+	Force  bool `cbor:",omitempty"` // activate the files even if they would be held back
+	Source bool `cbor:",omitempty"` // switch back to the files after a push
+	DryRun bool `cbor:",omitempty"` // with Source, only report what the files would change
+	// From is used with Source. It is the pushed revision that the user has reviewed, or 0 to replace any pushed
+	// revision.
 	From uint64 `cbor:",omitempty"`
 }
 
-// maxTold is how many bytes of problems an answer to Reload has; it must fit into a message between nodes.
-const maxTold = 200 << 10
+// maxReloadListBytes limits the size of the problems, and of the changes, in a Reload response. The response must fit
+// into one message between nodes.
+const maxReloadListBytes = 200 << 10
 
-// Reload has this leader look at its files at once, and waits until they are active or something keeps them from it.
+// Reload rereads the leader's files immediately, and waits until they are active or their activation has failed.
 func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRead, err error) {
 	f.log.Info("configuration reload requested", "actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
-	if req.Source { // what they change can be told only before
-		if out.InForce, err = f.look(ctx, reason{}); err != nil {
+	// The changes can only be computed before the files are activated.
+	if req.Source {
+		if out.InForce, err = f.reloadAndWait(ctx, intent{}); err != nil {
 			return out, err
 		}
-		out.Changes = f.wouldChange()
-		if err := f.pushedSince(req.From, out.Changes); err != nil {
+		out.Changes = f.pendingChanges()
+		if err := f.checkNoNewerPush(req.From, out.Changes); err != nil {
 			return out, err
 		}
 	}
 	if !req.DryRun {
-		ask := reason{forced: req.Force, source: req.Source, from: req.From}
+		request := intent{forced: req.Force, useFiles: req.Source, from: req.From}
 		if req.Force || req.Source {
-			ask.by = req.Name
+			request.by = req.Name
 		}
-		if out.InForce, err = f.look(ctx, ask); err != nil {
+		if out.InForce, err = f.reloadAndWait(ctx, request); err != nil {
 			return out, err
 		}
 	}
-	out.Node, out.Digest, out.Problems = f.node.Name, f.Digest(), f.shorten(f.whyNot(req.DryRun))
+	out.Node, out.Digest, out.Problems = f.node.Name, f.Digest(), f.truncateProblems(f.reloadProblems(req.DryRun))
 	return out, nil
 }
 
-// pushedSince refuses to take back what was pushed after the revision that a person has seen.
-func (f *Files) pushedSince(from uint64, c *api.ConfigChanges) error {
+// checkNoNewerPush returns an error if a revision was pushed after revision from, which is the one that the user
+// reviewed.
+func (f *Files) checkNoNewerPush(from uint64, changes *api.ConfigChanges) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.pushed == nil || from == 0 || from == f.pushed.Number || c == nil {
+	if f.pushed == nil || from == 0 || from == f.pushed.Number || changes == nil {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s", f.pushed.Number, f.pushed.Actor, f.node.Name, c.String()).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s", f.pushed.Number, f.pushed.Actor, f.node.Name, changes.String()).
 		WithHint("check again: spctl config source files --dry-run")
 }
 
-// look has the files read now, and reports whether they are active then.
-func (f *Files) look(ctx context.Context, ask reason) (active bool, err error) {
-	f.ask(ask)
+// reloadAndWait rereads the files, waits for Lead to process them, and reports whether they are active.
+func (f *Files) reloadAndWait(ctx context.Context, request intent) (active bool, err error) {
+	f.requestActivation(request)
 	if _, err := f.watcher.Reload(ctx); err != nil {
 		return false, err
 	}
-	return f.settled(ctx)
+	return f.waitForAttempt(ctx)
 }
 
-// wouldChange says how the files differ from what is active, as the leader has just compared them; nil where they have errors.
-func (f *Files) wouldChange() *api.ConfigChanges {
-	f.memoryMu.Lock()
-	defer f.memoryMu.Unlock()
-	switch c := f.compared; {
-	case c.files == nil || !c.files.OK():
+// pendingChanges returns how the files differed from the active configuration in the last comparison. It returns nil if
+// they have errors.
+func (f *Files) pendingChanges() *api.ConfigChanges {
+	f.stateMu.Lock()
+	defer f.stateMu.Unlock()
+	switch compared := f.lastComparison; {
+	case compared.files == nil || !compared.files.OK():
 		return nil
-	case c.differs == nil:
-		return changes(nil, nil, nil)
+	case compared.diff == nil:
+		return diffDigests(nil, nil, nil)
 	default:
-		return shortenChanges(c.differs)
+		return truncateChanges(compared.diff)
 	}
 }
 
-// shortenChanges names as many jobs as fit into an answer.
-func shortenChanges(all *api.ConfigChanges) *api.ConfigChanges {
+// truncateChanges returns a copy of all with only as many job names as fit into a response.
+func truncateChanges(all *api.ConfigChanges) *api.ConfigChanges {
 	size, out := 0, *all
 	for _, names := range []*[]string{&out.Added, &out.Changed, &out.Removed} {
 		for i, name := range *names {
-			if size += len(name) + 3; size > maxTold {
+			if size += len(name) + 3; size > maxReloadListBytes {
 				out.LeftOut += len(*names) - i
 				*names = (*names)[:i:i]
 				break
@@ -97,43 +102,44 @@ func shortenChanges(all *api.ConfigChanges) *api.ConfigChanges {
 	return &out
 }
 
-// whyNot is Problems for who wants the files to be active, also while they wait after a push. That they do is no news for who only looks.
-func (f *Files) whyNot(looks bool) []saltpeter.Problem {
+// reloadProblems returns the problems for a Reload response. Unlike Problems, it reports errors as errors after a push,
+// and explains why the files are ignored. A dry run omits that explanation.
+func (f *Files) reloadProblems(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
-	waits, out := f.pushed != nil, f.ownProblems()
-	if f.failed != nil && !looks {
-		out = append(out, f.notInForce())
+	pushed, out := f.pushed != nil, f.fileProblems()
+	if f.activateErr != nil && !dryRun {
+		out = append(out, f.activationProblem())
 	}
 	f.mu.Unlock()
-	if !waits {
+	if !pushed {
 		return f.Problems()
 	}
 	return out
 }
 
-// shorten leaves out problems behind the first that fit into an answer, and says how many.
-func (f *Files) shorten(all []saltpeter.Problem) []saltpeter.Problem {
+// truncateProblems keeps as many problems as fit into a response, and replaces the rest with their count.
+func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 	size := 0
 	for i, p := range all {
-		if size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + 100; size > maxTold && i > 0 {
+		if size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + 100; size > maxReloadListBytes && i > 0 {
 			return append(all[:i], saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: fmt.Sprintf("%d more problems", len(all)-i)})
 		}
 	}
 	return all
 }
 
-// settled waits until the newest files were tried, and reports whether they are active.
-func (f *Files) settled(ctx context.Context) (active bool, err error) {
+// waitForAttempt waits until Lead has processed the latest files, and reports whether they are active.
+func (f *Files) waitForAttempt(ctx context.Context) (active bool, err error) {
 	for {
 		f.mu.Lock()
-		done, next := f.tried == f.latest, f.next
-		active = f.latest.OK() && (f.failed == nil || errors.Is(f.failed, errMaintenance))
+		done, attemptDone := f.attempted == f.latest, f.attemptDone
+		active = f.latest.OK() && (f.activateErr == nil || errors.Is(f.activateErr, errMaintenance))
 		f.mu.Unlock()
 		if done {
 			return active, nil
 		}
 		select {
-		case <-next:
+		case <-attemptDone:
 		case <-ctx.Done():
 			return false, ctx.Err()
 		}

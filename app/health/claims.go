@@ -8,51 +8,52 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// claimWindow is of how many claims a leader knows how late they were.
-const claimWindow = 1000
+// maxClaimSamples is the number of recent claims whose lag the leader keeps.
+const maxClaimSamples = 1000
 
-// Claims is how a leadership goes: since when, and how late its newest claims were.
+// Claims tracks how long this node has been the leader, and how late its recent claims were.
 type Claims struct {
-	mu    sync.Mutex // guards the following
-	since time.Time  // zero = this node does not lead
-	late  []int64    // ms, the newest last
+	mu          sync.Mutex // guards the fields below
+	leaderSince time.Time  // zero if this node is not the leader
+	lagMillis   []int64    // oldest first
 }
 
-// Begin begins a leadership.
+// Begin records that this node became the leader, and resets the statistics.
 func (c *Claims) Begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.since, c.late = time.Now(), nil
+	c.leaderSince, c.lagMillis = time.Now(), nil
 }
 
-// End ends it.
+// End records that this node is no longer the leader.
 func (c *Claims) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.since = time.Time{}
+	c.leaderSince = time.Time{}
 }
 
-// Note takes down how long after its scheduled time each run was claimed. What was skipped does not count.
-func (c *Claims) Note(millis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
+// Note records how long after its tick each run was claimed. Skipped ticks are not counted.
+func (c *Claims) Note(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range min(len(claims), len(results)) {
 		if results[i].Run != 0 {
-			c.late = append(c.late, max(millis-claims[i].Tick*1000, 0))
+			c.lagMillis = append(c.lagMillis, max(claimedMillis-claims[i].Tick*1000, 0))
 		}
 	}
-	c.late = c.late[max(len(c.late)-claimWindow, 0):]
+	c.lagMillis = c.lagMillis[max(len(c.lagMillis)-maxClaimSamples, 0):]
 }
 
-// Figures gives for how long this node leads, and its claims' 99th percentile; leads is false where it doesn't.
-func (c *Claims) Figures() (led time.Duration, claims int, p99 int64, leads bool) {
+// Figures returns how long this node has been the leader, the number of recorded claims, and the 99th percentile of
+// their lag in milliseconds. All results are zero if this node is not the leader.
+func (c *Claims) Figures() (leaderFor time.Duration, claims int, p99 int64, isLeader bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.since.IsZero() {
+	if c.leaderSince.IsZero() {
 		return 0, 0, 0, false
 	}
-	if n := len(c.late); n > 0 {
-		p99 = slices.Sorted(slices.Values(c.late))[(n*99-1)/100]
+	if n := len(c.lagMillis); n > 0 {
+		p99 = slices.Sorted(slices.Values(c.lagMillis))[(n*99-1)/100]
 	}
-	return time.Since(c.since), len(c.late), p99, true
+	return time.Since(c.leaderSince), len(c.lagMillis), p99, true
 }

@@ -18,54 +18,59 @@ import (
 )
 
 const (
-	clockEvery = 2 * time.Second
-	// stragglers is how long the other clocks are waited for once a majority's are known: a node that is down must not hold a
-	// new leader up.
-	stragglers = 50 * time.Millisecond
-	// takeoverWait is how long a new leader waits until a majority agrees on the time, before it trusts its own clock. It asks every takeoverLook.
-	takeoverWait = 5 * time.Second
-	takeoverLook = 500 * time.Millisecond
+	clockCheckInterval = 2 * time.Second
+	// stragglerTimeout is how long to wait for the remaining clocks once a majority has responded. It is short, so that
+	// a node that is down does not delay a new leader.
+	stragglerTimeout = 50 * time.Millisecond
+	// takeoverTimeout is how long a new leader waits for a majority to agree on the time before it trusts its own
+	// clock.
+	takeoverTimeout = 5 * time.Second
+	// takeoverPollInterval is how often a new leader compares clocks while it waits for a majority to agree.
+	takeoverPollInterval = 500 * time.Millisecond
 )
 
-// errNoAgreement says that clocks answer, and that no majority of them is near to each other.
+// errNoAgreement means that enough voters responded, but no majority of their clocks is close together.
 var errNoAgreement = errors.New("no majority of the nodes agrees on the time")
 
-// Clocks compares this node's wall clock with those of the other voters, and keeps a node whose clock is off from leading.
+// Clocks compares this node's wall clock with those of the other voters. It transfers leadership away from this node if
+// its clock is off.
 type Clocks struct {
 	Voters Voters
 	Log    *slog.Logger
 
-	alarm atomic.Pointer[string] // why this node leads although its clock is off
+	problem atomic.Pointer[string] // set while this node remains the leader although its clock is off
 }
 
-// Problem says why this node leads although its clock is off, empty if it isn't.
-func (k *Clocks) Problem() string {
-	if why := k.alarm.Load(); why != nil {
-		return *why
+// Problem explains why this node is still the leader although its clock is off. It returns "" if there is no such
+// problem.
+func (c *Clocks) Problem() string {
+	if reason := c.problem.Load(); reason != nil {
+		return *reason
 	}
 	return ""
 }
 
-// Agreed implements scheduler.Clocks. A node that leads although its clock is off, for want of a better one, is agreed with by
-// nobody: it stays.
-func (k *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
-	others := k.Voters.others()
+// Agreed implements scheduler.Clocks. It returns an error while this node remains the leader with a wrong clock because
+// no better node can take over.
+func (c *Clocks) Agreed(ctx context.Context) (ahead time.Duration, alone bool, err error) {
+	others := c.Voters.others()
 	if len(others) == 0 {
 		return 0, true, nil
 	}
-	if why := k.Problem(); why != "" {
-		return 0, false, errors.New(why)
+	if reason := c.Problem(); reason != "" {
+		return 0, false, errors.New(reason)
 	}
-	got := k.askClocks(ctx, others, func(map[string]time.Duration) bool { return false })
-	ahead, err = aheadOf(append(slices.Collect(maps.Values(got)), 0), len(others)+1)
+	offsets := c.queryOffsets(ctx, others, func(map[string]time.Duration) bool { return false })
+	ahead, err = offsetFromMedian(append(slices.Collect(maps.Values(offsets)), 0), len(others)+1)
 	return ahead, false, err
 }
 
-// Offset returns how far this node's clock is ahead of the median of the clocks that answer, its own included. Unlike Agreed it needs no
-// majority, so it also shows clocks that disagree. It is unknown if no other voter answers.
-func (k *Clocks) Offset(ctx context.Context) (ahead time.Duration, known bool) {
-	got := k.askClocks(ctx, k.Voters.others(), func(map[string]time.Duration) bool { return false })
-	return -medianOf(append(slices.Collect(maps.Values(got)), 0)), len(got) > 0
+// Offset returns how far this node's clock is ahead of the median of all clocks that respond, including its own. Unlike
+// Agreed it needs no majority, so it also works when the clocks disagree. The result known is false if no other voter
+// responds.
+func (c *Clocks) Offset(ctx context.Context) (ahead time.Duration, known bool) {
+	offsets := c.queryOffsets(ctx, c.Voters.others(), func(map[string]time.Duration) bool { return false })
+	return -medianOf(append(slices.Collect(maps.Values(offsets)), 0)), len(offsets) > 0
 }
 
 // medianOf sorts offsets, which must not be empty, and returns their median.
@@ -74,54 +79,56 @@ func medianOf(offsets []time.Duration) time.Duration {
 	return (offsets[(len(offsets)-1)/2] + offsets[len(offsets)/2]) / 2
 }
 
-// askClocks asks other voters how far their clocks are ahead of this node's, until enough says so, and only for a moment more
-// once a majority's are known.
-func (k *Clocks) askClocks(ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool) map[string]time.Duration {
+// queryOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It returns early as soon
+// as enough returns true, or stragglerTimeout after a majority of the clocks is known.
+func (c *Clocks) queryOffsets(ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool) map[string]time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
-	var group sync.WaitGroup
-	defer group.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	type answer struct {
+	type response struct {
 		id string
 		Report
 	}
-	answers := make(chan answer, len(others))
+	responses := make(chan response, len(others))
 	for _, m := range others {
-		group.Go(func() { answers <- answer{m.ID, k.Voters.Reports.Ask(ctx, m)} })
+		wg.Go(func() { responses <- response{m.ID, c.Voters.Reports.Ask(ctx, m)} })
 	}
-	out := map[string]time.Duration{}
-	var last <-chan time.Time
+	offsets := map[string]time.Duration{}
+	var deadline <-chan time.Time
 	for range others {
 		select {
-		case got := <-answers:
-			if got.OK {
-				out[got.id] = got.Ahead
+		case resp := <-responses:
+			if resp.OK {
+				offsets[resp.id] = resp.Ahead
 			}
-		case <-last:
-			return out
+		case <-deadline:
+			return offsets
 		}
-		if enough(out) {
-			return out
+		if enough(offsets) {
+			return offsets
 		}
-		if last == nil && len(out)+1 > (len(others)+1)/2 {
-			last = time.After(stragglers)
+		if deadline == nil && len(offsets)+1 > (len(others)+1)/2 {
+			deadline = time.After(stragglerTimeout)
 		}
 	}
-	return out
+	return offsets
 }
 
-// aheadOf gives how far this node's clock is ahead of the median of all that answered, from how far each of them, this
-// node's own included, is ahead of this node's. It takes a majority of the voters, whose clocks are near to it: two that are far
-// apart say nothing of which is wrong (errNoAgreement).
-func aheadOf(offsets []time.Duration, voters int) (time.Duration, error) {
+// offsetFromMedian returns how far this node's clock is ahead of the median. The offsets are relative to this node's
+// clock and include its own zero offset.
+//
+// A majority of the voters must be close to the median, because two clocks that are far apart don't show which one is
+// wrong. Otherwise it returns errNoAgreement.
+func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error) {
 	n := len(offsets)
 	if n <= voters/2 {
 		return 0, fmt.Errorf("compare clocks: %d of %d voters answer", n, voters)
 	}
 	median := medianOf(offsets)
 	near := 0
-	for _, o := range offsets {
-		if (o - median).Abs() <= ClockLead {
+	for _, offset := range offsets {
+		if (offset - median).Abs() <= ClockLead {
 			near++
 		}
 	}
@@ -131,104 +138,107 @@ func aheadOf(offsets []time.Duration, voters int) (time.Duration, error) {
 	return -median, nil
 }
 
-// judgment is what a leader finds out about its clock.
-type judgment struct {
-	off     bool          // it should not lead, or nobody can tell
-	ahead   time.Duration // of the median
-	better  string        // id of the voter that should lead instead; empty where no majority agrees on the time
-	unknown bool          // no majority answers
+// skewResult is the result of comparing the leader's clock with those of the other voters.
+type skewResult struct {
+	skewed    bool          // this node's clock is too far off, or no majority agrees on the time
+	ahead     time.Duration // how far this node's clock is ahead of the median
+	successor string        // ID of the voter that should take over; empty if no majority agrees
+	noQuorum  bool          // no majority of the voters responded
 }
 
-// undecided says that another look may tell more.
-func (j judgment) undecided() bool { return j.unknown || j.off && j.better == "" }
+// inconclusive reports whether comparing the clocks again might produce a clearer result.
+func (r skewResult) inconclusive() bool { return r.noQuorum || r.skewed && r.successor == "" }
 
-// judgeClocks judges this node's clock by how far those of the other voters are ahead of it.
-func judgeClocks(others map[string]time.Duration, voters int) judgment {
-	ahead, err := aheadOf(append(slices.Collect(maps.Values(others)), 0), voters)
+// evaluateSkew evaluates this node's clock, given how far the other voters' clocks are ahead of it.
+func evaluateSkew(others map[string]time.Duration, voters int) skewResult {
+	ahead, err := offsetFromMedian(append(slices.Collect(maps.Values(others)), 0), voters)
 	switch {
 	case errors.Is(err, errNoAgreement):
-		return judgment{off: true}
+		return skewResult{skewed: true}
 	case err != nil:
-		return judgment{unknown: true}
+		return skewResult{noQuorum: true}
 	case ahead.Abs() <= ClockLead:
-		return judgment{}
+		return skewResult{}
 	}
-	// The one with the best clock, not the one with the longest log: that one's may be off too.
+	// Pick the voter with the best clock. The voter with the longest log may have a wrong clock too.
 	best := slices.MinFunc(slices.Sorted(maps.Keys(others)), func(x, y string) int {
 		return cmp.Compare((others[x] + ahead).Abs(), (others[y] + ahead).Abs())
 	})
-	return judgment{off: true, ahead: ahead, better: best}
+	return skewResult{skewed: true, ahead: ahead, successor: best}
 }
 
-// agreeSoon judges this node's clock. Once a majority's clocks are near it, so is their median, whatever the rest says: a takeover
-// doesn't wait for a dead node then.
-func (k *Clocks) agreeSoon(ctx context.Context) judgment {
-	others := k.Voters.others()
+// measureSkew compares this node's clock with those of the other voters. It returns as soon as a majority is close to
+// this clock, because the median must then be close too. That way a takeover does not wait for a dead node.
+func (c *Clocks) measureSkew(ctx context.Context) skewResult {
+	others := c.Voters.others()
 	voters := len(others) + 1
-	agreed := func(got map[string]time.Duration) bool {
+	majorityAgrees := func(offsets map[string]time.Duration) bool {
 		near := 1
-		for _, o := range got {
-			if o.Abs() <= ClockLead {
+		for _, offset := range offsets {
+			if offset.Abs() <= ClockLead {
 				near++
 			}
 		}
 		return near > voters/2
 	}
-	got := k.askClocks(ctx, others, agreed)
-	if agreed(got) {
-		return judgment{}
+	offsets := c.queryOffsets(ctx, others, majorityAgrees)
+	if majorityAgrees(offsets) {
+		return skewResult{}
 	}
-	return judgeClocks(got, voters)
+	return evaluateSkew(offsets, voters)
 }
 
-// HandOnIfOff compares clocks before a leader decides anything, and hands leadership on if this one is too far off: see handOn. A majority
-// that does not answer, or agrees on nothing, holds a leader up for a while and no longer: nothing would start at all.
-func (k *Clocks) HandOnIfOff(ctx context.Context) (handed bool) {
-	t := k.agreeSoon(ctx)
-	for begun := time.Now(); t.undecided() && time.Since(begun) < takeoverWait && sleep.For(ctx, takeoverLook); {
-		t = k.agreeSoon(ctx)
+// HandOnIfOff compares clocks before a new leader makes any decision, and transfers leadership if this node's clock is
+// too far off. It reports whether it transferred leadership. If no majority responds or agrees, it waits for at most
+// takeoverTimeout, because otherwise no job would ever start.
+func (c *Clocks) HandOnIfOff(ctx context.Context) (transferred bool) {
+	result := c.measureSkew(ctx)
+	for start := time.Now(); result.inconclusive() && time.Since(start) < takeoverTimeout && sleep.For(ctx, takeoverPollInterval); {
+		result = c.measureSkew(ctx)
 	}
-	if t.unknown && ctx.Err() == nil {
-		k.Log.Warn("leading without a majority to confirm the time")
+	if result.noQuorum && ctx.Err() == nil {
+		c.Log.Warn("leading without a majority to confirm the time")
 	}
-	return k.handOn(ctx, t)
+	return c.handleSkew(ctx, result)
 }
 
-// handOn hands leadership on if this node's clock is too far off, and says whether it did. Where nobody else can lead, or no
-// majority agrees on the time, this node stays and says so. It doesn't end itself: it would do so again and again.
-func (k *Clocks) handOn(ctx context.Context, t judgment) (handed bool) {
-	if !t.off {
-		k.alarm.Store(nil)
+// handleSkew transfers leadership if result shows that this node's clock is too far off, and reports whether it did. If
+// no other node can take over, or no majority agrees on the time, this node remains the leader and records a problem.
+// It does not exit, because it would then keep restarting and exiting.
+func (c *Clocks) handleSkew(ctx context.Context, result skewResult) (transferred bool) {
+	if !result.skewed {
+		c.problem.Store(nil)
 		return false
 	}
-	ahead := t.ahead.Round(time.Millisecond)
-	why := errNoAgreement.Error() + ": set their clocks"
-	if t.better != "" {
-		k.Log.Error("this node's wall clock is off: transferring leadership", "by", ahead, "node", k.Voters.Roster.NameOf(t.better))
-		err := k.Voters.handTo(ctx, t.better)
+	ahead := result.ahead.Round(time.Millisecond)
+	reason := errNoAgreement.Error() + ": set their clocks"
+	if result.successor != "" {
+		c.Log.Error("this node's wall clock is off: transferring leadership", "by", ahead, "node", c.Voters.Roster.NameOf(result.successor))
+		err := c.Voters.transferTo(ctx, result.successor)
 		if err == nil {
 			return true
 		}
-		why = fmt.Sprintf("this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v", ahead, err)
+		reason = fmt.Sprintf("this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v", ahead, err)
 	}
-	if old := k.alarm.Swap(&why); old == nil {
-		k.Log.Error("this node is the leader although its wall clock is off", "err", why)
+	if old := c.problem.Swap(&reason); old == nil {
+		c.Log.Error("this node is the leader although its wall clock is off", "err", reason)
 	}
 	return false
 }
 
-// Watch hands leadership on once this node's clock is far off in two looks in a row: one may have been slow.
-func (k *Clocks) Watch(ctx context.Context) error {
-	defer k.alarm.Store(nil)
-	for bad := false; sleep.For(ctx, clockEvery); {
-		t := k.agreeSoon(ctx)
-		if t.off && !bad {
-			bad = true
+// Watch checks the leader's clock periodically until ctx ends. It transfers leadership after two bad checks in a row,
+// because a single bad check may be due to a slow response.
+func (c *Clocks) Watch(ctx context.Context) error {
+	defer c.problem.Store(nil)
+	for wasSkewed := false; sleep.For(ctx, clockCheckInterval); {
+		result := c.measureSkew(ctx)
+		if result.skewed && !wasSkewed {
+			wasSkewed = true
 			continue
 		}
-		bad = t.off
-		if k.handOn(ctx, t) {
-			<-ctx.Done() // the cluster ends what is handed on
+		wasSkewed = result.skewed
+		if c.handleSkew(ctx, result) {
+			<-ctx.Done() // the cluster cancels ctx after a transfer
 		}
 	}
 	return nil

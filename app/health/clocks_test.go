@@ -5,13 +5,13 @@ import (
 	"time"
 )
 
-func TestAheadOfTheMedian(t *testing.T) {
+func TestOffsetFromMedian(t *testing.T) {
 	s := time.Second
 	tests := map[string]struct {
 		offsets []time.Duration
 		voters  int
 		want    time.Duration
-		fails   bool
+		wantErr bool
 	}{
 		"all agree":             {[]time.Duration{0, 0, 0}, 3, 0, false},
 		"this one is ahead":     {[]time.Duration{0, -10 * s, -10 * s}, 3, 10 * s, false},
@@ -25,32 +25,32 @@ func TestAheadOfTheMedian(t *testing.T) {
 		"the order is no order": {[]time.Duration{9 * s, 0, 1 * s, 2 * s, -9 * s}, 5, -1 * s, false},
 	}
 	for name, tt := range tests {
-		got, err := aheadOf(tt.offsets, tt.voters)
-		if got != tt.want || (err != nil) != tt.fails {
+		got, err := offsetFromMedian(tt.offsets, tt.voters)
+		if got != tt.want || (err != nil) != tt.wantErr {
 			t.Errorf("%s: %s, %v", name, got, err)
 		}
 	}
 }
 
-func TestWhoTakesOverHasTheRightTime(t *testing.T) {
+func TestEvaluateSkew(t *testing.T) {
 	s := time.Second
 	tests := map[string]struct {
 		others map[string]time.Duration
 		voters int
-		want   judgment
+		want   skewResult
 	}{
-		"agrees":               {map[string]time.Duration{"b": s, "c": -s}, 3, judgment{}},
-		"just within":          {map[string]time.Duration{"b": 5 * s, "c": 5 * s}, 3, judgment{}},
-		"the odd one":          {map[string]time.Duration{"b": 8 * s, "c": 9 * s}, 3, judgment{off: true, ahead: -8 * s, better: "b"}},
-		"all differ":           {map[string]time.Duration{"b": 16 * s, "c": 8 * s}, 3, judgment{off: true}},
-		"two that differ":      {map[string]time.Duration{"b": 12 * s}, 3, judgment{off: true}},
-		"two against two":      {map[string]time.Duration{"b": 0, "c": 20 * s, "d": 20 * s}, 4, judgment{off: true}},
-		"no majority answers":  {map[string]time.Duration{}, 3, judgment{unknown: true}},
-		"two of five are lost": {map[string]time.Duration{"b": -9 * s, "c": -9 * s}, 5, judgment{off: true}},
-		"one of five is lost":  {map[string]time.Duration{"b": -9 * s, "c": -8 * s, "d": -9 * s}, 5, judgment{off: true, ahead: 8*s + s/2, better: "b"}},
+		"agrees":               {map[string]time.Duration{"b": s, "c": -s}, 3, skewResult{}},
+		"just within":          {map[string]time.Duration{"b": 5 * s, "c": 5 * s}, 3, skewResult{}},
+		"the odd one":          {map[string]time.Duration{"b": 8 * s, "c": 9 * s}, 3, skewResult{skewed: true, ahead: -8 * s, successor: "b"}},
+		"all differ":           {map[string]time.Duration{"b": 16 * s, "c": 8 * s}, 3, skewResult{skewed: true}},
+		"two that differ":      {map[string]time.Duration{"b": 12 * s}, 3, skewResult{skewed: true}},
+		"two against two":      {map[string]time.Duration{"b": 0, "c": 20 * s, "d": 20 * s}, 4, skewResult{skewed: true}},
+		"no majority answers":  {map[string]time.Duration{}, 3, skewResult{noQuorum: true}},
+		"two of five are lost": {map[string]time.Duration{"b": -9 * s, "c": -9 * s}, 5, skewResult{skewed: true}},
+		"one of five is lost":  {map[string]time.Duration{"b": -9 * s, "c": -8 * s, "d": -9 * s}, 5, skewResult{skewed: true, ahead: 8*s + s/2, successor: "b"}},
 	}
 	for name, tt := range tests {
-		if got := judgeClocks(tt.others, tt.voters); got != tt.want {
+		if got := evaluateSkew(tt.others, tt.voters); got != tt.want {
 			t.Errorf("%s: %+v, want %+v", name, got, tt.want)
 		}
 	}

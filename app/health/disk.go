@@ -18,52 +18,59 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// A disk without room ends the node: what it can't write it must not acknowledge. Three things keep that from taking the schedule
-// along. Near the end a leader takes no more output. It waits on the machines, and so does the result of each command that has
-// printed something, for it is taken in order: the jobs would stand still, so leadership goes to a node that has room. And a
-// file holds room back that a node which starts on a full disk gives free.
+// A node stops when its disk is full, because it must not acknowledge entries that it can't write. Three measures keep
+// a full disk from stopping the schedule:
+//
+//   - When its disk is nearly full, the leader stops accepting output, which then waits on the machines.
+//   - Updates are accepted in order, so the result of any command that printed output waits too, and jobs would stall.
+//     The leader therefore transfers leadership to a node with free space.
+//   - A reserve file holds back some space. A node that starts on a full disk deletes it.
 
 const (
-	diskLook = time.Second
-	// reserveSize is what is held back, in bytes: hours of claims, starts and results, and a snapshot.
-	reserveSize = 64 << 20
-	// outputFloor is how much must be free for output to be taken; on a small disk DiskFail percent are enough.
-	outputFloor = 4 * reserveSize
+	diskCheckInterval = time.Second
+	// maxReserveBytes is the size of the reserve file on a large disk. It is enough for a snapshot and for hours of
+	// claims, starts and results.
+	maxReserveBytes = 64 << 20
+	// minFreeForOutput is how many bytes must be free for output to be accepted. On a small disk, DiskFail percent is
+	// enough.
+	minFreeForOutput = 4 * maxReserveBytes
 )
 
-// DiskGuard watches the disk of the data directory.
+// DiskGuard monitors the free space on the data directory's file system.
 type DiskGuard struct {
 	dir  string
-	stat func() (free, all uint64) // in place of the file system's own figures, if not nil
+	stat func() (free, total uint64) // replaces statfs if not nil
 	log  *slog.Logger
 
-	short atomic.Bool // output is not taken
-	tight atomic.Bool // there is less than is to be free
-	alarm atomic.Bool // this node leads although it is short, for nobody else has room
+	nearlyFull  atomic.Bool // output is not accepted
+	lowOnSpace  atomic.Bool // free space is below targetFreeBytes
+	noSuccessor atomic.Bool // this node leads with a nearly full disk, because no other node has space
 }
 
-// NewDiskGuard gives that of a data directory. Stat, if not nil, takes the place of the file system's own figures.
-func NewDiskGuard(dir string, stat func() (free, all uint64), log *slog.Logger) *DiskGuard {
+// NewDiskGuard returns a DiskGuard for a data directory. If stat is not nil, it is used instead of querying the file
+// system.
+func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger) *DiskGuard {
 	return &DiskGuard{dir: dir, stat: stat, log: log}
 }
 
-// Short says whether so little is free that output must wait.
-func (g *DiskGuard) Short() bool { return g.short.Load() }
+// Short reports whether the disk is so full that output must not be accepted.
+func (g *DiskGuard) Short() bool { return g.nearlyFull.Load() }
 
-// Tight reports whether the disk has less room than is to be free: what can be given back is, at once.
-func (g *DiskGuard) Tight() bool { return g.tight.Load() }
+// Tight reports whether free space is below its target, in which case reclaimable space should be released immediately.
+func (g *DiskGuard) Tight() bool { return g.lowOnSpace.Load() }
 
-// Problem says what is wrong where this node leads, is short of room, and nobody else can lead instead; else it is empty.
+// Problem returns a message if this node is the leader, its disk is nearly full, and no other node can take over.
+// Otherwise it returns "".
 func (g *DiskGuard) Problem() string {
-	if g.alarm.Load() {
-		return noRoom
+	if g.noSuccessor.Load() {
+		return diskFullProblem
 	}
 	return ""
 }
 
-// Free tells how much of the data directory's file system is free, and how large it is, in bytes; 0 and 0 if that can't be told. As in df(1),
-// what is reserved for others counts as neither.
-func (g *DiskGuard) Free() (free, all uint64) {
+// Free returns the free and total size of the data directory's file system in bytes, or zeros if they are unknown. As
+// in df(1), blocks that are reserved for other users count toward neither.
+func (g *DiskGuard) Free() (free, total uint64) {
 	if g.stat != nil {
 		return g.stat()
 	}
@@ -74,92 +81,102 @@ func (g *DiskGuard) Free() (free, all uint64) {
 	return disk.Bavail * uint64(disk.Bsize), (disk.Blocks - disk.Bfree + disk.Bavail) * uint64(disk.Bsize)
 }
 
-// Room gives how many bytes can be stored before the disk counts as nearly full. Where that can't be told, nothing speaks against it.
+// Room returns how many more bytes can be stored before the disk is nearly full. It returns math.MaxUint64 if the
+// disk's size is unknown.
 func (g *DiskGuard) Room() uint64 {
-	free, all := g.Free()
-	if all == 0 {
+	free, total := g.Free()
+	if total == 0 {
 		return math.MaxUint64
 	}
-	return free - min(free, floorOf(all))
+	return free - min(free, minFreeBytes(total))
 }
 
 func (g *DiskGuard) reserveFile() string { return filepath.Join(g.dir, "reserve") }
 
-// floorOf gives how much must be free on a disk for output to be taken.
-func floorOf(all uint64) uint64 { return min(outputFloor, all*DiskFail/100) }
+// minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
+func minFreeBytes(total uint64) uint64 { return min(minFreeForOutput, total*DiskFail/100) }
 
-// roomy says whether so much is free that the reserve can be held back as well, and output can be taken for a while.
-func roomy(free, all uint64) bool { return free > floorOf(all)+2*reserveOf(all) }
+// hasAmpleSpace reports whether there is enough free space to create the reserve file and still accept output for a
+// while.
+func hasAmpleSpace(free, total uint64) bool { return free > minFreeBytes(total)+2*reserveBytes(total) }
 
-// reserveOf gives the size of the reserve on a disk, which takes no noticeable part of a small one.
-func reserveOf(all uint64) uint64 { return min(reserveSize, all/64) }
+// reserveBytes returns the size of the reserve file for a disk of the given size. On a small disk it is only a small
+// fraction.
+func reserveBytes(total uint64) uint64 { return min(maxReserveBytes, total/64) }
 
-// spareOf is how much of a disk is to be free, in bytes: the oldest output goes before it has less. That is well above what output is
-// refused at, for what comes within some seconds.
-func spareOf(all uint64) uint64 { return floorOf(all) + min(outputFloor, all/8) }
-
-// leastOutput is how much output stays however full a disk is: below it, others fill it.
-const leastOutput = 16 << 20
-
-// OutputRoom gives for how much output the disk has room, in bytes. Has is what output takes of it now, without what is given back anyway.
-// Room for the next snapshot is kept free: it is written beside the older ones.
-func (g *DiskGuard) OutputRoom(has, snapshot int64) uint64 {
-	free, all := g.Free()
-	if all == 0 {
-		return 0
-	}
-	room := free + uint64(has)                                             //nolint:gosec // never negative
-	return max(room-min(room, spareOf(all)+uint64(snapshot)), leastOutput) //nolint:gosec // as above
+// targetFreeBytes returns how many bytes should stay free on a disk of the given size. The oldest output is deleted to
+// keep that much free. It is well above minFreeBytes, to leave space for the output that arrives within a few seconds.
+func targetFreeBytes(total uint64) uint64 {
+	return minFreeBytes(total) + min(minFreeForOutput, total/8)
 }
 
-// Where no file sets output_total, it rises to a tenth of the smallest disk. mostOutput bounds that, because the memory of the store's
-// index and the time of a search grow with it.
+// minOutputBytes is how much output is kept however full the disk is. If even that does not fit, other data is filling
+// the disk.
+const minOutputBytes = 16 << 20
+
+// OutputRoom returns how many bytes of output the disk can hold in total, or 0 if its size is unknown. The outputBytes
+// argument is the space that output uses now. OutputRoom leaves snapshotBytes free for the next snapshot, which is
+// written while the older ones still exist.
+func (g *DiskGuard) OutputRoom(outputBytes, snapshotBytes int64) uint64 {
+	free, total := g.Free()
+	if total == 0 {
+		return 0
+	}
+	capacity := free + uint64(outputBytes)                                                           //nolint:gosec // never negative
+	return max(capacity-min(capacity, targetFreeBytes(total)+uint64(snapshotBytes)), minOutputBytes) //nolint:gosec // as above
+}
+
+// If no file sets output_total, it is raised to a tenth of the smallest disk, but to at most maxAutoOutputBytes. The
+// limit exists because the index's memory use and the duration of a search grow with the stored output.
 const (
-	outputShare = 10
-	mostOutput  = 8 << 30
+	outputDiskDivisor  = 10
+	maxAutoOutputBytes = 8 << 30
 )
 
-// SmallestDisk gives what the disks of the nodes make of output_total and feed_total, 0 where they change nothing, and the node whose lack of
-// room lowers the first most, if any. Large disks raise output_total only if raise is set.
-func SmallestDisk(hosts map[string]Host, set *saltpeter.Settings, raise bool) (output, feed int64, node string) {
-	most, events := uint64(set.OutputTotal), uint64(set.FeedTotal) //nolint:gosec // never negative
-	share := uint64(mostOutput)                                    // if nobody answers, nothing that was kept so far is deleted for it
-	for _, h := range hosts {
-		if h.DiskAll > 0 {
-			share = min(share, h.DiskAll/outputShare)
+// SmallestDisk returns output_total and feed_total adjusted to the nodes' disks. A result of 0 means that the setting
+// applies unchanged. It also returns the node whose lack of space lowers output_total the most, if any. Large disks
+// raise output_total only if raise is set.
+func SmallestDisk(hosts map[string]Host, settings *saltpeter.Settings, raise bool) (output, feed int64, node string) {
+	outputLimit, feedLimit := uint64(settings.OutputTotal), uint64(settings.FeedTotal) //nolint:gosec // never negative
+	// Start at the maximum, so that no stored output is deleted just because no node responded.
+	autoOutput := uint64(maxAutoOutputBytes)
+	for _, host := range hosts {
+		if host.DiskAll > 0 {
+			autoOutput = min(autoOutput, host.DiskAll/outputDiskDivisor)
 		}
 	}
-	if raise && share > most {
-		most, output = share, int64(share) //nolint:gosec // bounded
+	if raise && autoOutput > outputLimit {
+		outputLimit, output = autoOutput, int64(autoOutput) //nolint:gosec // bounded
 	}
-	for id, h := range hosts {
-		if h.OutputRoom > 0 && h.OutputRoom < most {
-			most, output, node = h.OutputRoom, int64(h.OutputRoom), id //nolint:gosec // less than it was
+	for id, host := range hosts {
+		if host.OutputRoom > 0 && host.OutputRoom < outputLimit {
+			outputLimit, output, node = host.OutputRoom, int64(host.OutputRoom), id //nolint:gosec // less than it was
 		}
-		if share := max(h.DiskAll/16, leastFeed); h.DiskAll > 0 && share < events {
-			events, feed = share, int64(share) //nolint:gosec // as above
+		if feedShare := max(host.DiskAll/16, minFeedBytes); host.DiskAll > 0 && feedShare < feedLimit {
+			feedLimit, feed = feedShare, int64(feedShare) //nolint:gosec // as above
 		}
 	}
 	return output, feed, node
 }
 
-// leastFeed is how many bytes of events stay on the smallest disk.
-const leastFeed = 32 << 20
+// minFeedBytes is how many bytes of events are kept even on the smallest disk.
+const minFeedBytes = 32 << 20
 
-// ShortenLog has a small disk hold less of Raft's log: its file never shrinks, and has up to 256 KiB for each entry.
-func (g *DiskGuard) ShortenLog(t *cluster.Timings) {
-	_, all := g.Free()
-	if all == 0 || all >= 4<<30 || t.TrailingLogs != 0 || t.SnapshotBytes != 0 {
+// ShortenLog adjusts timings so that a small disk keeps fewer Raft log entries. The log file never shrinks, and each
+// entry can take up to 256 KiB.
+func (g *DiskGuard) ShortenLog(timings *cluster.Timings) {
+	_, total := g.Free()
+	if total == 0 || total >= 4<<30 || timings.TrailingLogs != 0 || timings.SnapshotBytes != 0 {
 		return
 	}
-	t.TrailingLogs = max(all>>22, 32)            // a sixteenth of the disk at most
-	t.SnapshotBytes = int64(min(all/16, 32<<20)) //nolint:gosec // small
+	timings.TrailingLogs = max(total>>22, 32)            // at most 1/16 of the disk
+	timings.SnapshotBytes = int64(min(total/16, 32<<20)) //nolint:gosec // small
 }
 
-// ReleaseReserve gives the reserve free if the node would not come up without it.
+// ReleaseReserve deletes the reserve file if the disk is too full for the node to start otherwise.
 func (g *DiskGuard) ReleaseReserve() error {
-	free, all := g.Free()
-	if all == 0 || free >= reserveOf(all) {
+	free, total := g.Free()
+	if total == 0 || free >= reserveBytes(total) {
 		return nil
 	}
 	err := os.Remove(g.reserveFile())
@@ -172,34 +189,36 @@ func (g *DiskGuard) ReleaseReserve() error {
 	return err
 }
 
-// Watch watches the disk as long as the node runs, and holds the reserve back once there is room for it.
+// Watch checks the free space periodically until ctx ends. It creates the reserve file once there is enough space for
+// it.
 func (g *DiskGuard) Watch(ctx context.Context) error {
-	for sleep.For(ctx, diskLook) {
-		free, all := g.Free()
-		if all == 0 {
+	for sleep.For(ctx, diskCheckInterval) {
+		free, total := g.Free()
+		if total == 0 {
 			continue
 		}
-		g.tight.Store(free < spareOf(all))
-		floor := floorOf(all)
-		if short := free < floor; short != g.short.Swap(short) {
-			if short {
-				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines", "free", free, "floor", floor)
+		g.lowOnSpace.Store(free < targetFreeBytes(total))
+		minFree := minFreeBytes(total)
+		if nearlyFull := free < minFree; nearlyFull != g.nearlyFull.Swap(nearlyFull) {
+			if nearlyFull {
+				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines", "free", free, "floor", minFree)
 			} else {
 				g.log.Info("the disk has room again: output is accepted", "free", free)
 			}
 		}
-		if roomy(free, all) {
-			g.holdReserve(int64(reserveOf(all)))
+		if hasAmpleSpace(free, total) {
+			g.createReserve(int64(reserveBytes(total)))
 		}
 	}
 	return nil
 }
 
-// holdReserve makes the reserve if there is none. Without one the node works as well.
-func (g *DiskGuard) holdReserve(size int64) {
+// createReserve creates the reserve file if it does not exist. Errors are not fatal, because the node also works
+// without a reserve.
+func (g *DiskGuard) createReserve(size int64) {
 	f, err := os.OpenFile(g.reserveFile(), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
-		return // it is there, mostly
+		return // usually because the file already exists
 	}
 	err = unix.Fallocate(int(f.Fd()), 0, 0, size)
 	if err = errors.Join(err, f.Close()); err != nil {
@@ -207,24 +226,25 @@ func (g *DiskGuard) holdReserve(size int64) {
 	}
 }
 
-// noRoom is the fault of a leader that is short of room where no other node can lead instead.
-const noRoom = "the leader's disk is nearly full and no node with free space can take over: output waits on the machines, and commands that " +
+// diskFullProblem is the message for a leader whose disk is nearly full while no other node can take over.
+const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: output waits on the machines, and commands that " +
 	"printed something are not recorded as ended"
 
-// HandOnIfShort hands leadership on once this node is short of room and a voter isn't. Where there is none it stays and says so.
-func (g *DiskGuard) HandOnIfShort(ctx context.Context, others Voters) error {
-	defer g.alarm.Store(false)
-	for sleep.For(ctx, diskLook) {
-		if !g.short.Load() {
-			g.alarm.Store(false)
+// HandOnIfShort runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter with free
+// space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
+func (g *DiskGuard) HandOnIfShort(ctx context.Context, voters Voters) error {
+	defer g.noSuccessor.Store(false)
+	for sleep.For(ctx, diskCheckInterval) {
+		if !g.nearlyFull.Load() {
+			g.noSuccessor.Store(false)
 			continue
 		}
-		if to := others.roomiest(ctx); to != "" && others.handTo(ctx, to) == nil {
-			g.log.Warn("leadership transferred: this node's disk is nearly full", "node", others.Roster.NameOf(to))
-			<-ctx.Done() // the cluster ends what is handed on
+		if successor := voters.pickByFreeSpace(ctx); successor != "" && voters.transferTo(ctx, successor) == nil {
+			g.log.Warn("leadership transferred: this node's disk is nearly full", "node", voters.Roster.NameOf(successor))
+			<-ctx.Done() // the cluster cancels ctx after a transfer
 			return nil
 		}
-		g.alarm.Store(true)
+		g.noSuccessor.Store(true)
 	}
 	return nil
 }

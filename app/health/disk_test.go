@@ -12,15 +12,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// The reserve is held back while there is room, and given free by a start without.
-func TestReserve(t *testing.T) {
+// The reserve file is created while there is free space, and deleted when a node starts on a full disk.
+func TestReserveCreatedAndReleased(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		free := uint64(100 << 20)
 		g := NewDiskGuard(dir, func() (uint64, uint64) { return free, 128 << 20 }, slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		go func() { _ = g.Watch(ctx) }()
-		time.Sleep(2 * diskLook)
+		time.Sleep(2 * diskCheckInterval)
 		if f, err := os.Stat(g.reserveFile()); err != nil || f.Size() != 2<<20 {
 			t.Errorf("the reserve is not held back: %v", err)
 		}
@@ -39,43 +39,43 @@ func TestReserve(t *testing.T) {
 	})
 }
 
-// Output waits while the disk is short of room, and no longer.
-func TestShortDisk(t *testing.T) {
+// Output is blocked only while the disk is nearly full.
+func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const all = 100 << 30
+		const total = 100 << 30
 		var free atomic.Uint64
-		free.Store(all)
-		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free.Load(), all },
+		free.Store(total)
+		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free.Load(), total },
 			slog.New(slog.DiscardHandler))
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
 		go func() { _ = g.Watch(ctx) }()
-		for _, c := range []struct {
-			free  uint64
-			short bool
-		}{{all, false}, {outputFloor - 1, true}, {outputFloor, false}, {0, true}, {all, false}} {
+		for _, tt := range []struct {
+			free           uint64
+			wantNearlyFull bool
+		}{{total, false}, {minFreeForOutput - 1, true}, {minFreeForOutput, false}, {0, true}, {total, false}} {
 			synctest.Wait()
-			free.Store(c.free)
-			time.Sleep(2 * diskLook)
+			free.Store(tt.free)
+			time.Sleep(2 * diskCheckInterval)
 			synctest.Wait()
-			if g.Short() != c.short {
-				t.Errorf("%d bytes are free: short is %t", c.free, g.Short())
+			if g.Short() != tt.wantNearlyFull {
+				t.Errorf("%d bytes are free: short is %t", tt.free, g.Short())
 			}
 		}
 	})
 }
 
-func TestLargeDisksRaiseOutputTotal(t *testing.T) {
+func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
-	set := saltpeter.DefaultSettings()
-	host := func(free, all uint64) Host {
-		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, all }, slog.New(slog.DiscardHandler))
-		return Host{DiskFree: free, DiskAll: all, OutputRoom: g.OutputRoom(0, 100*mib)}
+	settings := saltpeter.DefaultSettings()
+	host := func(free, total uint64) Host {
+		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
+		return Host{DiskFree: free, DiskAll: total, OutputRoom: g.OutputRoom(0, 100*mib)}
 	}
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		hosts  map[string]Host
-		output int64 // 0 = as the settings say
+		output int64 // 0 means that the setting is unchanged
 		node   string
 	}{
 		"very large":          {map[string]Host{"a": host(900*gib, 1024*gib)}, 8 * gib, ""},
@@ -85,23 +85,24 @@ func TestLargeDisksRaiseOutputTotal(t *testing.T) {
 		"of unknown size":     {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 8 * gib, ""},
 		"nobody answers":      {nil, 8 * gib, ""},
 	} {
-		if output, _, node := SmallestDisk(c.hosts, &set, true); output != c.output || node != c.node {
+		if output, _, node := SmallestDisk(tt.hosts, &settings, true); output != tt.output || node != tt.node {
 			t.Errorf("%s: %d MiB of output, by %q", name, output/mib, node)
 		}
 	}
 }
 
-// What the smallest disk has room for holds for all nodes; a large one lowers nothing, also if others fill most of it.
-func TestSmallestDisk(t *testing.T) {
+// The smallest disk sets the limits for all nodes. A large disk does not lower them, even if other data fills most of
+// it.
+func TestStorageLimitsLoweredBySmallestDisk(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
-	set := saltpeter.DefaultSettings() // 2 GiB of output, 256 MiB of events
-	host := func(free, all uint64, has int64) Host {
-		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, all }, slog.New(slog.DiscardHandler))
-		return Host{DiskFree: free, DiskAll: all, OutputRoom: g.OutputRoom(has, 0)}
+	settings := saltpeter.DefaultSettings() // 2 GiB of output, 256 MiB of events
+	host := func(free, total uint64, outputBytes int64) Host {
+		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
+		return Host{DiskFree: free, DiskAll: total, OutputRoom: g.OutputRoom(outputBytes, 0)}
 	}
-	for name, c := range map[string]struct {
+	for name, tt := range map[string]struct {
 		hosts        map[string]Host
-		output, feed int64 // MiB, at most; 0 = as the settings say
+		output, feed int64 // limits in MiB; 0 means that the setting is unchanged
 		node         string
 	}{
 		"large":              {map[string]Host{"a": host(900*gib, 1024*gib, gib)}, 0, 0, ""},
@@ -113,8 +114,8 @@ func TestSmallestDisk(t *testing.T) {
 		"full of other data": {map[string]Host{"b": host(0, 500*mib, mib)}, 16, 32, "b"},
 		"nobody answers":     {nil, 0, 0, ""},
 	} {
-		output, feed, node := SmallestDisk(c.hosts, &set, false)
-		if output/mib != c.output || feed/mib != c.feed || node != c.node {
+		output, feed, node := SmallestDisk(tt.hosts, &settings, false)
+		if output/mib != tt.output || feed/mib != tt.feed || node != tt.node {
 			t.Errorf("%s: %d MiB of output, %d MiB of events, by %q", name, output/mib, feed/mib, node)
 		}
 	}

@@ -1,7 +1,11 @@
-// Package health knows how this host and the others are, as far as it decides who leads: how far clocks are apart ([Clocks]), which disk has
-// room ([DiskGuard]), and who answers ([Reports]). [CheckCluster] says what is wrong, and what to do about it.
+// Package health monitors the conditions that determine whether a node is fit to be the leader: clock skew ([Clocks]),
+// free disk space ([DiskGuard]) and which members respond ([Reports]). [CheckCluster] turns the members' reports into
+// checks with suggested fixes.
 //
-// A leader whose clock is off, or whose disk is nearly full, hands on to a node that is better ([Voters]); where none is, it stays and says so
-// (the Problem methods), since a cluster that goes round in elections does no work. Nothing here starts a goroutine that outlives its
-// call: Watch and HandOnIfShort run in their caller's.
+// A leader whose clock is off, or whose disk is nearly full, transfers leadership to a healthier node (see [Voters]).
+// If there is none, it remains the leader and reports that through the Problem methods, because a cluster that keeps
+// holding elections does no work.
+//
+// No goroutine outlives the call that started it. The Watch methods and [DiskGuard.HandOnIfShort] run in the caller's
+// goroutine.
 package health

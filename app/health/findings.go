@@ -9,31 +9,32 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Findings collects checks.
+// Findings is a list of health check results.
 type Findings []api.Check
 
-// Add adds a check; of a node, if one is named.
+// Add appends a check. The node argument is empty if the check is not about a single node.
 func (f *Findings) Add(level, check, node, hint, format string, args ...any) {
 	*f = append(*f, api.Check{Level: level, Check: check, Node: node, Hint: hint, Text: fmt.Sprintf(format, args...)})
 }
 
-// Health puts the worst first, and says whether all is well enough.
+// Health sorts the checks in place, the most severe first, and returns them. The result is healthy if no check failed.
 func (f Findings) Health() api.Health {
 	rank := map[string]int{api.LevelFail: 0, api.LevelWarn: 1, api.LevelOK: 2}
 	slices.SortStableFunc(f, func(x, y api.Check) int { return cmp.Compare(rank[x.Level], rank[y.Level]) })
 	return api.Health{Checks: f, Healthy: len(f) == 0 || f[0].Level != api.LevelFail}
 }
 
-// AddMachine adds a check of a machine.
+// AddMachine appends a check about the machine with the given ID.
 func (f *Findings) AddMachine(level, check, id, hint, format string, args ...any) {
 	f.Add(level, check, "", hint, format, args...)
 	(*f)[len(*f)-1].Machine = id
 }
 
-// OneLine gives what several masters said as one line.
+// OneLine formats a multi-line error, such as the joined errors of several masters, as a single line.
 func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// Masters adds what is wrong with Salt masters. Commands go on for an hour without any, so one that fails is a warning.
+// Masters appends a check for each Salt master that has a problem. A failing master is only a warning, because commands
+// keep running for an hour without any master. A master whose minions don't respond is a failure.
 func (f *Findings) Masters(masters []api.SaltMaster) {
 	for i := range masters {
 		switch m := &masters[i]; {

@@ -12,124 +12,143 @@ import (
 )
 
 const (
-	// ClockLead is how far a node's clock may be off before the node does not lead.
+	// ClockLead is the maximum clock skew with which a node may be the leader.
 	ClockLead = 5 * time.Second
-	// DiskFail is how much of the data directory's file system must be free, in percent.
-	DiskFail = 3
-	diskWarn = 10
-	lagWarn  = 1000 // entries
+	// DiskFail is the percentage of the data directory's file system that must be free to pass the disk check.
+	DiskFail            = 3
+	warnFreeDiskPercent = 10
+	warnLagEntries      = 1000
 )
 
-// Host is what a node says of what may be wrong with it. Fields are keyed by number: later ones may be added.
+// Host is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
 type Host struct {
-	DiskFree uint64   `cbor:"1,keyasint"` // bytes, of the data directory's file system
-	DiskAll  uint64   `cbor:"2,keyasint"`
-	Missing  int      `cbor:"3,keyasint,omitempty"` // segments
-	Errors   int      `cbor:"4,keyasint,omitempty"` // in its configuration files
-	Faults   []string `cbor:"5,keyasint,omitempty"`
-	Wrappers int      `cbor:"6,keyasint,omitempty"` // connections of wrappers
-	Leads    *Leading `cbor:"7,keyasint,omitempty"` // set by who leads
-	Damaged  string   `cbor:"8,keyasint,omitempty"` // segments that can't be read back and of which nobody has a copy
-	Zones    string   `cbor:"9,keyasint,omitempty"` // version of the time zones that it reckons by; empty = those of its host, as older programs do
+	// DiskFree and DiskAll are the free and total bytes of the data directory's file system.
+	DiskFree uint64 `cbor:"1,keyasint"`
+	DiskAll  uint64 `cbor:"2,keyasint"`
+	// Missing is the number of segments that the node still has to fetch.
+	Missing int `cbor:"3,keyasint,omitempty"`
+	// Errors is the number of errors in the node's configuration files.
+	Errors int `cbor:"4,keyasint,omitempty"`
+	// Faults describes each of the node's current failures.
+	Faults []string `cbor:"5,keyasint,omitempty"`
+	// Wrappers is the number of wrapper connections.
+	Wrappers int `cbor:"6,keyasint,omitempty"`
+	// Leads is set only by the leader.
+	Leads *Leading `cbor:"7,keyasint,omitempty"`
+	// Damaged describes the segments that can't be read and that no other node has a copy of.
+	Damaged string `cbor:"8,keyasint,omitempty"`
+	// Zones is the version of the node's time zone data. It is empty for older versions, which use the host's data.
+	Zones string `cbor:"9,keyasint,omitempty"`
 
-	Trip      int64 `cbor:"10,keyasint,omitempty"` // ms, the longest round trip to another node as far as this one has led
-	Slow      int   `cbor:"11,keyasint,omitempty"` // its raft_multiplier
-	Elections int   `cbor:"12,keyasint,omitempty"` // leaders of the last ten minutes
+	// Trip is the longest round trip to another node, in milliseconds. It is measured only while the node is the
+	// leader.
+	Trip int64 `cbor:"10,keyasint,omitempty"`
+	// Slow is the node's raft_multiplier.
+	Slow int `cbor:"11,keyasint,omitempty"`
+	// Elections is the number of leaders in the last ten minutes.
+	Elections int `cbor:"12,keyasint,omitempty"`
 
-	OutputRoom uint64 `cbor:"13,keyasint,omitempty"` // bytes of output that its disk has room for; 0 = nobody knows
+	// OutputRoom is how many bytes of output the node's disk can hold, or 0 if that is unknown.
+	OutputRoom uint64 `cbor:"13,keyasint,omitempty"`
 
-	Certificate string `cbor:"14,keyasint,omitempty"` // what is wrong with that of the API's port
-	NoTLS       bool   `cbor:"15,keyasint,omitempty"` // and clients refuse it already
+	// Certificate describes a problem with the API's TLS certificate, if there is one.
+	Certificate string `cbor:"14,keyasint,omitempty"`
+	// NoTLS is set if clients already reject that certificate.
+	NoTLS bool `cbor:"15,keyasint,omitempty"`
 }
 
-// Leading is what only the leader knows.
+// Leading is the part of a health report that only the leader can provide.
 type Leading struct {
-	Millis  int64  `cbor:"1,keyasint"`           // since when
-	Next    int64  `cbor:"2,keyasint,omitempty"` // next tick; 0 = none
+	Millis  int64  `cbor:"1,keyasint"`           // how long the node has been the leader
+	Next    int64  `cbor:"2,keyasint,omitempty"` // next tick, or 0 if there is none
 	NextJob string `cbor:"3,keyasint,omitempty"`
-	Claims  int    `cbor:"4,keyasint,omitempty"` // that Lag is of
-	Lag     int64  `cbor:"5,keyasint,omitempty"` // ms, at the 99th percentile
+	Claims  int    `cbor:"4,keyasint,omitempty"` // number of claims that Lag is based on
+	Lag     int64  `cbor:"5,keyasint,omitempty"` // 99th percentile of the claim lag, in ms
 }
 
-// CheckCluster makes checks of what the members say, the worst first. Others are the clusters beside this one that have its key: their
-// ids by the address of a node.
-func CheckCluster(cl *api.Cluster, reports map[string]Host, others map[string]string) api.Health {
+// CheckCluster turns the members' reports into checks, the most severe first. The duplicates argument lists the other
+// clusters that use the same key, as a map from a node's address to its cluster ID.
+func CheckCluster(status *api.Cluster, reports map[string]Host, duplicates map[string]string) api.Health {
 	var f Findings
-	if cl.Forming != "" {
-		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", cl.Forming)
+	if status.Forming != "" {
+		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", status.Forming)
 	}
-	for _, fault := range cl.Faults {
+	for _, fault := range status.Faults {
 		f.Add(api.LevelFail, "cluster", "", "", "%s", fault)
 	}
-	for _, addr := range slices.Sorted(maps.Keys(others)) {
+	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
 		f.Add(api.LevelFail, "cluster", "", "stop the nodes of the cluster that you don't want, empty their data directories, and start them with --join",
-			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, others[addr])
+			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, duplicates[addr])
 	}
-	if cl.Forming == "" || cl.Leader != "" { // else the cluster may have a leader whom this node can't know
-		f.quorum(cl)
+	// A node that is still joining can't know whether the cluster has a leader.
+	if status.Forming == "" || status.Leader != "" {
+		f.checkQuorum(status)
 	}
-	f.links(reports)
+	f.checkLinks(reports)
 	var leader *api.ClusterMember
-	for i := range cl.Members {
-		if cl.Members[i].Leader {
-			leader = &cl.Members[i]
+	for i := range status.Members {
+		if status.Members[i].Leader {
+			leader = &status.Members[i]
 		}
 	}
-	zones := ""
+	leaderZones := ""
 	if leader != nil {
-		zones = reports[leader.ID].Zones
+		leaderZones = reports[leader.ID].Zones
 	}
-	if zones != "" {
-		f.Add(api.LevelOK, "zones", "", "", "schedules use the time zone data of %s", zones)
+	if leaderZones != "" {
+		f.Add(api.LevelOK, "zones", "", "", "schedules use the time zone data of %s", leaderZones)
 	}
-	for i := range cl.Members {
-		before := len(f)
-		m := &cl.Members[i]
-		f.member(m, leader)
-		r, ok := reports[m.ID]
+	for i := range status.Members {
+		countBefore := len(f)
+		m := &status.Members[i]
+		f.checkMember(m, leader)
+		report, ok := reports[m.ID]
 		if ok {
-			f.host(m.Name, &r)
-			f.zones(m.Name, r.Zones, zones)
+			f.checkHost(m.Name, &report)
+			f.checkTimeZones(m.Name, report.Zones, leaderZones)
 		}
-		if r.Errors == 0 && cl.ConfigSource != api.SourcePushed { // else they can't be active, and that is said, or they are to wait
-			f.files(m, cl.ConfigDigest)
+		// Skip files with errors, which checkHost has reported, and files that are ignored after a push.
+		if report.Errors == 0 && status.ConfigSource != api.SourcePushed {
+			f.checkConfigFiles(m, status.ConfigDigest)
 		}
 		switch {
-		case len(f) > before:
+		case len(f) > countBefore:
 		case leader == nil:
 			f.Add(api.LevelOK, "member", m.Name, "", "answers")
 		default:
 			f.Add(api.LevelOK, "member", m.Name, "", "answers, is caught up, and agrees with the leader")
 		}
 	}
-	if cl.ConfigSource == api.SourcePushed {
-		f.waitingFiles(cl)
+	if status.ConfigSource == api.SourcePushed {
+		f.addPushedConfig(status)
 	}
 	return f.Health()
 }
 
-func (f *Findings) quorum(cl *api.Cluster) {
-	if cl.Leader == "" {
+func (f *Findings) checkQuorum(status *api.Cluster) {
+	if status.Leader == "" {
 		f.Add(api.LevelFail, "leader", "", "runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: spctl help recovery", "no leader is known")
 		return
 	}
-	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", cl.Leader, cl.Term)
-	if cl.Voters > 1 && cl.CanLose == 0 {
-		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one", "the cluster can't lose any of its %d voters", cl.Voters)
+	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", status.Leader, status.Term)
+	if status.Voters > 1 && status.CanLose == 0 {
+		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one", "the cluster can't lose any of its %d voters", status.Voters)
 	} else {
-		f.Add(api.LevelOK, "quorum", "", "", "%d of %d voters may fail", cl.CanLose, cl.Voters)
+		f.Add(api.LevelOK, "quorum", "", "", "%d of %d voters may fail", status.CanLose, status.Voters)
 	}
 }
 
-// member judges what a member says against what the leader says.
-func (f *Findings) member(m, leader *api.ClusterMember) {
+// checkMember checks that a member responds, votes, keeps up with the log, and matches the leader's clock and version.
+// The leader argument is nil if no leader is known.
+func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	if m.Problem != "" {
 		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it", "answers, but %s", m.Problem)
 		return
 	}
 	if m.State == "unreachable" {
 		hint := "is it running?"
-		if leader != nil { // only a majority can remove a member
+		// Removing a member requires a majority.
+		if leader != nil {
 			hint += " if it is gone for good: spctl cluster remove " + m.Name
 		}
 		f.Add(api.LevelFail, "member", m.Name, hint, "does not answer")
@@ -138,7 +157,7 @@ func (f *Findings) member(m, leader *api.ClusterMember) {
 	if !m.Voter {
 		f.Add(api.LevelWarn, "member", m.Name, "it gets its vote once it has caught up", "does not vote yet")
 	}
-	if m.Lag != nil && *m.Lag > lagWarn {
+	if m.Lag != nil && *m.Lag > warnLagEntries {
 		f.Add(api.LevelWarn, "lag", m.Name, "its disk or network may be slow", "%d entries behind the leader", *m.Lag)
 	}
 	if m.ClockMillis != nil {
@@ -152,9 +171,10 @@ func (f *Findings) member(m, leader *api.ClusterMember) {
 	}
 }
 
-// files judges a node's files by the active ones. The leader's may be older: then those who have the right ones differ from it.
-func (f *Findings) files(m *api.ClusterMember, inForce string) {
-	if m.State == "unreachable" || m.ConfigDigest == "" || inForce == "" || m.ConfigDigest == inForce {
+// checkConfigFiles warns if a node's files differ from the active configuration. It does not compare with the leader's
+// files, which may be outdated themselves.
+func (f *Findings) checkConfigFiles(m *api.ClusterMember, activeDigest string) {
+	if m.State == "unreachable" || m.ConfigDigest == "" || activeDigest == "" || m.ConfigDigest == activeDigest {
 		return
 	}
 	hint := "copy the newest files to all nodes"
@@ -164,66 +184,68 @@ func (f *Findings) files(m *api.ClusterMember, inForce string) {
 	f.Add(api.LevelWarn, "files", m.Name, hint, "its configuration files differ from the active configuration")
 }
 
-// waitingFiles says that the nodes' files don't count after a push, and which of them are others.
-func (f *Findings) waitingFiles(cl *api.Cluster) {
-	var others []string
-	for i := range cl.Members {
-		if m := &cl.Members[i]; m.ConfigDigest != "" && m.ConfigDigest != cl.ConfigDigest {
-			others = append(others, m.Name)
+// addPushedConfig adds a check stating that the nodes' files are ignored after a push. It lists the nodes whose files
+// differ from the pushed configuration.
+func (f *Findings) addPushedConfig(status *api.Cluster) {
+	var differing []string
+	for i := range status.Members {
+		if m := &status.Members[i]; m.ConfigDigest != "" && m.ConfigDigest != status.ConfigDigest {
+			differing = append(differing, m.Name)
 		}
 	}
 	text := "the active configuration was pushed, so the nodes' own files are ignored"
-	if len(others) > 0 {
-		text += "; the files differ from it on " + strings.Join(others, ", ")
+	if len(differing) > 0 {
+		text += "; the files differ from it on " + strings.Join(differing, ", ")
 	}
 	f.Add(api.LevelOK, "files", "", "to use them again: spctl config source files", "%s", text)
 }
 
-// Clock judges how far a node's clock is off the leader's.
-func (f *Findings) Clock(node string, off time.Duration) {
+// Clock appends a warning or a failure if a node's clock differs too much from the leader's.
+func (f *Findings) Clock(node string, skew time.Duration) {
 	switch hint := "check NTP on it and on the leader"; {
-	case off.Abs() > ClockLead:
-		f.Add(api.LevelFail, "clock", node, hint, "%s off the leader's (a node more than %s off the median does not lead)", off, ClockLead)
-	case off.Abs() > api.ClockShown:
-		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", off, api.ClockShown)
+	case skew.Abs() > ClockLead:
+		f.Add(api.LevelFail, "clock", node, hint, "%s off the leader's (a node more than %s off the median does not lead)", skew, ClockLead)
+	case skew.Abs() > api.ClockShown:
+		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, api.ClockShown)
 	}
 }
 
-// zones judges a node's time zones by the leader's, empty where that is not known.
-func (f *Findings) zones(node, own, leading string) {
-	if leading != "" && own != leading {
+// checkTimeZones warns if a node's time zone data differs from the leader's. It does nothing if leaderZones is empty,
+// which means unknown.
+func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
+	if leaderZones != "" && nodeZones != leaderZones {
 		f.Add(api.LevelWarn, "zones", node, "finish the upgrade: jobs in a zone whose rules changed run at other times while this node is the leader",
-			"uses the time zone data of %s, the leader that of %s", cmp.Or(own, "its host"), leading)
+			"uses the time zone data of %s, the leader that of %s", cmp.Or(nodeZones, "its host"), leaderZones)
 	}
 }
 
-// host judges what a node says of itself.
-func (f *Findings) host(node string, r *Host) {
-	if len(r.Faults) > 0 {
-		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(r.Faults, "; "))
+// checkHost adds a check for each problem in a node's own report.
+func (f *Findings) checkHost(node string, report *Host) {
+	if len(report.Faults) > 0 {
+		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
 	}
-	if r.DiskAll > 0 {
-		switch free := 100 * r.DiskFree / r.DiskAll; {
-		case free < DiskFail:
-			f.Add(api.LevelFail, "disk", node, "free some space before the node stops; Saltpeter deletes its old output itself", "%d %% of its disk is free", free)
-		case free < diskWarn:
-			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself", "%d %% of its disk is free", free)
+	if report.DiskAll > 0 {
+		switch freePercent := 100 * report.DiskFree / report.DiskAll; {
+		case freePercent < DiskFail:
+			f.Add(api.LevelFail, "disk", node, "free some space before the node stops; Saltpeter deletes its old output itself", "%d %% of its disk is free", freePercent)
+		case freePercent < warnFreeDiskPercent:
+			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself", "%d %% of its disk is free", freePercent)
 		}
 	}
-	if r.Missing > 0 {
-		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output", units.Count(r.Missing, "segment"))
+	if report.Missing > 0 {
+		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output", units.Count(report.Missing, "segment"))
 	}
-	if r.Damaged != "" {
-		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read", "damaged output: %s", r.Damaged)
+	if report.Damaged != "" {
+		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read", "damaged output: %s", report.Damaged)
 	}
-	if r.Certificate != "" {
+	if report.Certificate != "" {
 		level := api.LevelWarn
-		if r.NoTLS {
+		if report.NoTLS {
 			level = api.LevelFail
 		}
-		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", r.Certificate)
+		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", report.Certificate)
 	}
-	if r.Errors > 0 {
-		f.Add(api.LevelWarn, "files", node, "see spctl status on that node", "%s in its configuration files: the last good ones stay active", units.Count(r.Errors, "error"))
+	if report.Errors > 0 {
+		f.Add(api.LevelWarn, "files", node, "see spctl status on that node", "%s in its configuration files: the last good ones stay active", units.Count(report.Errors, "error"))
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-func healthyCluster() (*api.Cluster, map[string]Host) {
+func newHealthyCluster() (*api.Cluster, map[string]Host) {
 	lag, clock := int64(3), int64(20)
-	cl := &api.Cluster{Leader: "n1", Term: 4, Voters: 3, CanLose: 1, ConfigDigest: "d"}
+	status := &api.Cluster{Leader: "n1", Term: 4, Voters: 3, CanLose: 1, ConfigDigest: "d"}
 	reports := map[string]Host{}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		m := api.ClusterMember{Member: api.Member{Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d"}, State: "follower", Lag: &lag}
@@ -18,17 +18,17 @@ func healthyCluster() (*api.Cluster, map[string]Host) {
 		} else {
 			m.ClockMillis = &clock
 		}
-		cl.Members = append(cl.Members, m)
+		status.Members = append(status.Members, m)
 		reports[name] = Host{DiskFree: 50, DiskAll: 100, Zones: "2025c"}
 	}
-	return cl, reports
+	return status, reports
 }
 
-func TestHealth(t *testing.T) {
+func TestCheckCluster(t *testing.T) {
 	tests := map[string]struct {
-		spoil func(*api.Cluster, map[string]Host)
-		level string
-		want  string // check, node and a part of the text
+		modify func(*api.Cluster, map[string]Host)
+		level  string
+		want   string // "check/node/part of the text"
 	}{
 		"well":          {func(*api.Cluster, map[string]Host) {}, api.LevelOK, ""},
 		"no leader":     {func(c *api.Cluster, _ map[string]Host) { c.Leader = "" }, api.LevelFail, "leader//no leader"},
@@ -58,9 +58,9 @@ func TestHealth(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			cl, reports := healthyCluster()
-			test.spoil(cl, reports)
-			h := CheckCluster(cl, reports, nil)
+			status, reports := newHealthyCluster()
+			test.modify(status, reports)
+			h := CheckCluster(status, reports, nil)
 			worst := h.Checks[0]
 			if worst.Level != test.level || h.Healthy != (test.level != api.LevelFail) {
 				t.Errorf("healthy %t, worst %+v", h.Healthy, worst)
@@ -76,33 +76,34 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// TestHealthOfANodeThatWaits: it can't know whether the cluster that does not let it in has a leader.
-func TestHealthOfANodeThatWaits(t *testing.T) {
+// A node that has not been admitted can't know whether the cluster has a leader, so it reports no leader check.
+func TestCheckClusterOnJoiningNode(t *testing.T) {
 	h := CheckCluster(&api.Cluster{Forming: "refused by 10.0.1.11:8890"}, nil, nil)
 	if h.Healthy || len(h.Checks) != 1 || h.Checks[0].Check != "member" {
 		t.Errorf("%+v", h)
 	}
 }
 
-// TestHealthWithoutALeader: nobody can agree with it, and nobody can be removed.
-func TestHealthWithoutALeader(t *testing.T) {
-	cl, reports := healthyCluster()
-	cl.Leader, cl.Members[0].Leader, cl.Members[0].State = "", false, "unreachable"
-	for _, c := range CheckCluster(cl, reports, nil).Checks {
+// Without a leader, no check may claim that a member agrees with the leader or suggest removing a member.
+func TestCheckClusterWithoutLeader(t *testing.T) {
+	status, reports := newHealthyCluster()
+	status.Leader, status.Members[0].Leader, status.Members[0].State = "", false, "unreachable"
+	for _, c := range CheckCluster(status, reports, nil).Checks {
 		if strings.Contains(c.Text, "agrees") || strings.Contains(c.Hint, "cluster remove") {
 			t.Errorf("%+v", c)
 		}
 	}
 }
 
-// After a push the nodes' files wait, which is no fault; those that are others are named, and the way back.
-func TestFilesThatWaitAreNoFault(t *testing.T) {
-	cl, reports := healthyCluster()
-	cl.ConfigSource, cl.ConfigDigest = api.SourcePushed, "pushed"
-	cl.Members[0].ConfigDigest, cl.Members[1].ConfigDigest, cl.Members[2].ConfigDigest = "pushed", "own", ""
-	h := CheckCluster(cl, reports, nil)
+// After a push the nodes' files are ignored, which is healthy. The check names the nodes whose files differ, and
+// explains how to switch back to the files.
+func TestCheckClusterAfterPush(t *testing.T) {
+	status, reports := newHealthyCluster()
+	status.ConfigSource, status.ConfigDigest = api.SourcePushed, "pushed"
+	status.Members[0].ConfigDigest, status.Members[1].ConfigDigest, status.Members[2].ConfigDigest = "pushed", "own", ""
+	h := CheckCluster(status, reports, nil)
 	last := h.Checks[len(h.Checks)-1]
-	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " differ from it on "+cl.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
+	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " differ from it on "+status.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
 		t.Errorf("%+v", h.Checks)
 	}
 }

@@ -7,11 +7,12 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Slow links are told with the setting that helps, before and after leaders don't last, and no more once it is set.
-func TestSlowLinksAreTold(t *testing.T) {
+// Slow links produce a warning that suggests a raft_multiplier, whether or not leaders already change often. The
+// warning disappears once the multiplier is high enough.
+func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 	for name, test := range map[string]struct {
 		host Host
-		want string // in the hint; empty = all is well
+		want string // part of the hint; empty if no warning is expected
 	}{
 		"two sites":        {Host{Trip: 100, Elections: 2}, ""},
 		"another part":     {Host{Trip: 250, Elections: 1}, "raft_multiplier: 3"},
@@ -21,7 +22,7 @@ func TestSlowLinksAreTold(t *testing.T) {
 		"an older program": {Host{}, ""},
 	} {
 		var f Findings
-		f.links(map[string]Host{"a": {Slow: test.host.Slow}, "b": test.host})
+		f.checkLinks(map[string]Host{"a": {Slow: test.host.Slow}, "b": test.host})
 		if test.want == "" && len(f) > 0 || test.want != "" && (len(f) != 1 || f[0].Level != api.LevelWarn || !strings.Contains(f[0].Hint, test.want)) {
 			t.Errorf("%s: %+v", name, f)
 		}

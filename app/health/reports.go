@@ -12,103 +12,105 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// Cluster is what health needs of this node's place in the cluster: see the methods of cluster.Node.
+// Cluster is the subset of cluster.Node that this package uses.
 type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
 	TransferTo(ctx context.Context, id string) error
 }
 
-// Reports is how nodes tell each other how they are.
+// Reports exchanges status and health reports between nodes.
 type Reports struct {
-	peers *peer.Client
-	node  Cluster
-	wall  func() time.Time
-	logs  *logEnds
+	peers   *peer.Client
+	node    Cluster
+	wall    func() time.Time
+	applied *appliedIndexes
 }
 
-// NewReports gives those of a node. Wall is its wall clock.
+// NewReports returns the Reports for a node. The wall function returns the node's wall clock time.
 func NewReports(peers *peer.Client, node Cluster, wall func() time.Time) Reports {
-	return Reports{peers: peers, node: node, wall: wall, logs: &logEnds{ends: map[string]uint64{}}}
+	return Reports{peers: peers, node: node, wall: wall, applied: &appliedIndexes{byNodeID: map[string]uint64{}}}
 }
 
-// logEnds remembers, by node id, the last entry that each node has said that it applied since this one started. What a node has applied it
-// has on its disk.
-type logEnds struct {
-	mu   sync.Mutex // guards ends
-	ends map[string]uint64
+// appliedIndexes stores the highest applied log index that each node has reported since this node started. An entry
+// that a node has applied is also on its disk.
+type appliedIndexes struct {
+	mu       sync.Mutex // guards byNodeID
+	byNodeID map[string]uint64
 }
 
-// LogEnd gives the last entry that a node was known to have, 0 if none is known.
+// LogEnd returns the index of the last log entry that a node is known to have, or 0 if none is known.
 func (r Reports) LogEnd(id string) uint64 {
-	r.logs.mu.Lock()
-	defer r.logs.mu.Unlock()
-	return r.logs.ends[id]
+	r.applied.mu.Lock()
+	defer r.applied.mu.Unlock()
+	return r.applied.byNodeID[id]
 }
 
-// Status says how this node is: the answer to peer.Status.
+// Status handles a peer.Status request. It returns this node's status.
 func (r Reports) Status(struct{}) (peer.NodeStatus, error) {
-	st := r.node.Status()
-	out := peer.NodeStatus{Version: buildinfo.Version(), Role: st.State, Term: st.Term, Applied: st.AppliedIndex, Contact: -1, Wall: r.wall().UnixNano()}
-	if st.ContactKnown {
-		out.Contact = st.ContactAge.Milliseconds()
+	status := r.node.Status()
+	out := peer.NodeStatus{Version: buildinfo.Version(), Role: status.State, Term: status.Term, Applied: status.AppliedIndex, Contact: -1, Wall: r.wall().UnixNano()}
+	if status.ContactKnown {
+		out.Contact = status.ContactAge.Milliseconds()
 	}
 	return out, nil
 }
 
-// Report is what came back from one member.
+// Report is the result of a status request to one member.
 type Report struct {
 	peer.NodeStatus
-	OK    bool          // it answered in time
-	Key   bool          // it did, and lists none of this node's keys
-	Ahead time.Duration // how far its wall clock is ahead of this node's
+	OK    bool          // the member responded in time
+	Key   bool          // the member responded, but has none of this node's keys
+	Ahead time.Duration // how far the member's wall clock is ahead of this node's
 }
 
-// AskAll asks all members at once how they are.
-func (r Reports) AskAll(ctx context.Context, list []cluster.Member) map[string]Report {
-	return peer.AskAll(ctx, list, func(ctx context.Context, m cluster.Member) (Report, bool) { return r.Ask(ctx, m), true })
+// AskAll requests the status of the members concurrently, and returns the reports by node ID.
+func (r Reports) AskAll(ctx context.Context, members []cluster.Member) map[string]Report {
+	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) { return r.Ask(ctx, m), true })
 }
 
-// Ask asks one member. It compares clocks in the middle between question and answer. An answer that took longer than it may, as when this
-// process was stopped meanwhile, says nothing.
-func (r Reports) Ask(ctx context.Context, m cluster.Member) (h Report) {
-	before, began := r.wall(), time.Now()
-	said, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
-	took := time.Since(began)
-	if err != nil || took > peer.AnswerLimit {
+// Ask requests one member's status. It measures the clock offset against the midpoint between request and response. It
+// discards a response that took longer than peer.AnswerLimit, as happens when this process was suspended.
+func (r Reports) Ask(ctx context.Context, m cluster.Member) (report Report) {
+	wallStart, start := r.wall(), time.Now()
+	status, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
+	elapsed := time.Since(start)
+	if err != nil || elapsed > peer.AnswerLimit {
 		return Report{Key: errors.Is(err, keys.ErrOtherKey)}
 	}
-	r.logs.mu.Lock()
-	r.logs.ends[m.ID] = max(r.logs.ends[m.ID], said.Applied)
-	r.logs.mu.Unlock()
-	h.NodeStatus, h.OK = said, true
-	h.Ahead = time.Unix(0, h.Wall).Sub(before.Round(0).Add(took / 2))
-	return h
+	r.applied.mu.Lock()
+	r.applied.byNodeID[m.ID] = max(r.applied.byNodeID[m.ID], status.Applied)
+	r.applied.mu.Unlock()
+	report.NodeStatus, report.OK = status, true
+	report.Ahead = time.Unix(0, report.Wall).Sub(wallStart.Round(0).Add(elapsed / 2))
+	return report
 }
 
-// Hosts asks all these members at once what may be wrong with them; who does not answer is not in it.
-func (r Reports) Hosts(ctx context.Context, list []cluster.Member) map[string]Host {
-	return peer.AskAll(ctx, list, func(ctx context.Context, m cluster.Member) (Host, bool) {
-		h, err := peer.Ask[Host](ctx, r.peers, m.ID, peer.Health, nil)
-		return h, err == nil
+// Hosts requests the members' health reports concurrently, and returns them by node ID. Members that don't respond are
+// omitted.
+func (r Reports) Hosts(ctx context.Context, members []cluster.Member) map[string]Host {
+	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Host, bool) {
+		host, err := peer.Ask[Host](ctx, r.peers, m.ID, peer.Health, nil)
+		return host, err == nil
 	})
 }
 
-// Room gives how many bytes the members that answer could store, by their ids, before their disks count as nearly full.
+// Room returns how many more bytes each member can store before its disk is nearly full, by node ID. Members that don't
+// respond are omitted.
 func (r Reports) Room(ctx context.Context) map[string]uint64 {
 	out := map[string]uint64{}
-	for id, h := range r.Hosts(ctx, r.node.Members()) {
-		if h.DiskAll > 0 {
-			out[id] = h.DiskFree - min(h.DiskFree, floorOf(h.DiskAll))
+	for id, host := range r.Hosts(ctx, r.node.Members()) {
+		if host.DiskAll > 0 {
+			out[id] = host.DiskFree - min(host.DiskFree, minFreeBytes(host.DiskAll))
 		}
 	}
 	return out
 }
 
-// Applied gives up to where the members that answer have applied the log, by their ids.
+// Applied returns each member's applied log index, by node ID. Members that don't respond are omitted.
 func (r Reports) Applied(ctx context.Context) map[string]uint64 {
 	return peer.AskAll(ctx, r.node.Members(), func(ctx context.Context, m cluster.Member) (uint64, bool) {
-		h := r.Ask(ctx, m)
-		return h.Applied, h.OK
+		report := r.Ask(ctx, m)
+		return report.Applied, report.OK
 	})
 }

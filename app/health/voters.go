@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// Voters is the other nodes that can lead, and to which a leader can hand on.
+// Voters provides access to the other voting members, to which a leader can transfer leadership.
 type Voters struct {
 	Reports Reports
 	Roster  commit.Roster
@@ -20,34 +20,35 @@ func (v Voters) others() []cluster.Member {
 	return slices.DeleteFunc(v.Reports.node.Members(), func(m cluster.Member) bool { return m.Self || !m.Voter })
 }
 
-// handTo hands leadership to a voter. Without an error this leadership is over.
-func (v Voters) handTo(ctx context.Context, id string) error {
+// transferTo transfers leadership to a voter. A nil error means that this node's leadership has ended, even if it ended
+// for another reason.
+func (v Voters) transferTo(ctx context.Context, id string) error {
 	if err := v.Reports.node.TransferTo(ctx, id); !errors.Is(err, cluster.ErrNotLeader) && ctx.Err() == nil {
 		return err
 	}
 	return nil
 }
 
-// roomiest gives the voter with the most room, empty if none has any. One whose clock is off is none: it would hand leadership
-// back.
-func (v Voters) roomiest(ctx context.Context) (id string) {
+// pickByFreeSpace returns the ID of the voter with the most free disk space, or "" if none has enough. It skips voters
+// whose clock is off, because they would transfer leadership back.
+func (v Voters) pickByFreeSpace(ctx context.Context) (id string) {
 	others := v.others()
 	reports := v.Reports.AskAll(ctx, others)
-	offsets := []time.Duration{0} // this node's own
-	for _, r := range reports {
-		if r.OK {
-			offsets = append(offsets, r.Ahead)
+	offsets := []time.Duration{0} // this node's own offset
+	for _, report := range reports {
+		if report.OK {
+			offsets = append(offsets, report.Ahead)
 		}
 	}
-	ahead, err := aheadOf(offsets, len(others)+1)
+	ahead, err := offsetFromMedian(offsets, len(others)+1)
 	if err != nil {
 		return ""
 	}
-	most := uint64(0)
-	for other, h := range v.Reports.Hosts(ctx, others) {
-		r := reports[other]
-		if r.OK && (r.Ahead+ahead).Abs() <= ClockLead && roomy(h.DiskFree, h.DiskAll) && h.DiskFree > most {
-			id, most = other, h.DiskFree
+	maxFree := uint64(0)
+	for otherID, host := range v.Reports.Hosts(ctx, others) {
+		report := reports[otherID]
+		if report.OK && (report.Ahead+ahead).Abs() <= ClockLead && hasAmpleSpace(host.DiskFree, host.DiskAll) && host.DiskFree > maxFree {
+			id, maxFree = otherID, host.DiskFree
 		}
 	}
 	return id

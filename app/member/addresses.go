@@ -7,25 +7,28 @@ import (
 	"time"
 )
 
-// lookupWait bounds how long a name server is waited for where nothing is known yet.
-const lookupWait = 5 * time.Second
+// lookupTimeout limits the wait for a DNS lookup whose result is not cached yet.
+const lookupTimeout = 5 * time.Second
 
-// Advertise gives the address of this node's port as others reach it.
+// Advertise returns the address at which other nodes reach this node's cluster port.
 func (m *Membership) Advertise() (string, error) {
-	return m.o.Node.AdvertiseNode(func(host string) ([]string, error) {
-		ctx, cancel := context.WithTimeout(context.Background(), lookupWait)
+	return m.opts.Node.AdvertiseNode(func(host string) ([]string, error) {
+		ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 		defer cancel()
-		addrs, err := m.o.Lookup(ctx, host)
-		if err != nil && m.Standing == Several { // it was good when this node became a member: a name server that is away must not end it
-			return noLookup(host)
+		addrs, err := m.opts.Lookup(ctx, host)
+		// The name was valid when this node became a member, so a DNS outage must not stop the node.
+		if err != nil && m.Standing == Several {
+			return skipLookup(host)
 		}
 		return addrs, err
 	})
 }
 
-func noLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
+// skipLookup is a substitute for a DNS lookup. It always succeeds with a placeholder address.
+func skipLookup(string) ([]string, error) { return []string{"0.0.0.0"}, nil }
 
-// Addresses lists where other nodes may be asked: members, then join addresses.
+// Addresses returns the addresses at which other nodes may be found: first those of the members, then the join
+// addresses.
 func (m *Membership) Addresses(ctx context.Context) []string {
 	var out []string
 	for _, other := range m.node.Members() {
@@ -41,27 +44,28 @@ func (m *Membership) Addresses(ctx context.Context) []string {
 	return out
 }
 
-// joinAddresses gives the join addresses but this node's own. Of a name that stands for several hosts it gives each one's address.
+// joinAddresses returns the join addresses, excluding this node's own. A name that resolves to several hosts is
+// expanded to the address of each.
 func (m *Membership) joinAddresses(ctx context.Context) (out []string) {
-	if len(m.o.Node.Join) == 0 {
+	if len(m.opts.Node.Join) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookupWait)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	self, _ := m.Advertise() // without one this node is in none of them
-	for _, addr := range m.o.Node.JoinAddresses() {
-		all := []string{addr}
+	self, _ := m.Advertise() // on error, self is empty and matches no address
+	for _, addr := range m.opts.Node.JoinAddresses() {
+		expanded := []string{addr}
 		if host, port, err := net.SplitHostPort(addr); err == nil {
-			if ips, err := m.o.Lookup(ctx, host); err == nil && len(ips) > 1 {
-				all = nil
+			if ips, err := m.opts.Lookup(ctx, host); err == nil && len(ips) > 1 {
+				expanded = nil
 				for _, ip := range ips {
-					all = append(all, net.JoinHostPort(ip, port))
+					expanded = append(expanded, net.JoinHostPort(ip, port))
 				}
 			}
 		}
-		for _, one := range all {
-			if one != self && !slices.Contains(out, one) {
-				out = append(out, one)
+		for _, candidate := range expanded {
+			if candidate != self && !slices.Contains(out, candidate) {
+				out = append(out, candidate)
 			}
 		}
 	}

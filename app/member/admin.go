@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Init makes this node the first of a cluster.
+// Init makes this node the first member of a new cluster.
 func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (api.ClusterBegun, error) {
 	id, err := o.Membership.Init(ctx, force)
 	if err != nil {
@@ -20,61 +20,63 @@ func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (ap
 	}
 	o.Log.Info("cluster begun", "cluster", id, "actor", by.Name)
 	out := api.ClusterBegun{ID: id, Node: o.Roster.Name}
-	if addr, err := o.Membership.o.Node.AdvertiseNode(noLookup); err == nil {
+	if addr, err := o.Membership.opts.Node.AdvertiseNode(skipLookup); err == nil {
 		out.Address = addr
 	}
 	return out, nil
 }
 
-// Moved takes a person's word that no other node runs with this one's data directory.
+// Moved records a user's confirmation that no other node is running with a copy of this node's data directory. The
+// cluster then accepts this node's new address.
 func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
 	if o.Membership.Standing != Several {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster of several nodes")
 	}
-	if why := o.Membership.node.Insist(ctx); why != "" {
-		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", why)
+	if reason := o.Membership.node.Insist(ctx); reason != "" {
+		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", reason)
 	}
 	addr, err := o.Membership.Advertise()
 	o.Log.Info("the address of this node is confirmed", "addr", addr, "actor", by.Name)
 	return api.Member{Name: o.Roster.Name, ID: o.Roster.ID, Address: addr, Voter: true}, err
 }
 
-// Remove has the leader take a member out.
+// Remove asks the leader to remove a member, specified by name or ID.
 func (o *Overview) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
-	got, repeated, err := peer.AskLeaderUntilKnown[Answer](ctx, o.Peers, peer.RemoveMember, Request{By: by, Node: node, Force: force})
+	resp, repeated, err := peer.AskLeaderUntilKnown[Answer](ctx, o.Peers, peer.RemoveMember, Request{By: by, Node: node, Force: force})
 	if repeated && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}
-	return api.Removed{ID: got.ID, Name: got.Name, Voters: got.Left}, err
+	return api.Removed{ID: resp.ID, Name: resp.Name, Voters: resp.Left}, err
 }
 
-// Leave takes this node out.
+// Leave removes this node from the cluster.
 func (o *Overview) Leave(ctx context.Context, by saltpeter.Actor, force bool) (api.Removed, error) {
-	if s := o.Membership.Standing; s == Waiting || s == Removed {
+	if state := o.Membership.Standing; state == Waiting || state == Removed {
 		return api.Removed{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster")
 	}
 	return o.Remove(ctx, by, o.Roster.ID, force)
 }
 
-// Transfer hands leadership on, and waits until the next leader is known.
+// Transfer asks the leader to transfer leadership, and waits until the new leader is known.
 func (o *Overview) Transfer(ctx context.Context, by saltpeter.Actor, node string) (api.Transferred, error) {
-	began := time.Now()
-	from := o.Membership.node.Status()
-	if from.LeaderID == "" {
+	start := time.Now()
+	before := o.Membership.node.Status()
+	if before.LeaderID == "" {
 		return api.Transferred{}, peer.NoLeader(errors.New("no leader is known"))
 	}
-	got, err := peer.AskLeader[Answer](ctx, o.Peers, peer.HandOver, Request{By: by, Node: node})
+	resp, err := peer.AskLeader[Answer](ctx, o.Peers, peer.HandOver, Request{By: by, Node: node})
 	if err != nil && !errors.Is(err, cluster.ErrUnknown) {
 		return api.Transferred{}, peer.Explain(err, false)
 	}
-	out := api.Transferred{From: o.Roster.NameOf(from.LeaderID)}
-	if got.ID != "" { // it leads already
-		out.To, out.Term = got.Name, got.Term
+	out := api.Transferred{From: o.Roster.NameOf(before.LeaderID)}
+	// The requested node is already the leader.
+	if resp.ID != "" {
+		out.To, out.Term = resp.Name, resp.Term
 		return out, nil
 	}
 	for {
-		if st := o.Membership.node.Status(); st.LeaderID != "" && st.LeaderID != from.LeaderID {
-			out.To, out.Term, out.Millis = o.Roster.NameOf(st.LeaderID), st.Term, time.Since(began).Milliseconds()
+		if status := o.Membership.node.Status(); status.LeaderID != "" && status.LeaderID != before.LeaderID {
+			out.To, out.Term, out.Millis = o.Roster.NameOf(status.LeaderID), status.Term, time.Since(start).Milliseconds()
 			return out, nil
 		}
 		if !sleep.For(ctx, 5*time.Millisecond) {

@@ -14,74 +14,75 @@ import (
 )
 
 const (
-	// announceEvery is how often a node looks whether the others know it as it is.
-	announceEvery = 2 * time.Second
-	// announceLimit bounds one try.
-	announceLimit = 10 * time.Second
+	// announceInterval is how often a node checks that its record in the replicated state is up to date.
+	announceInterval = 2 * time.Second
+	// announceTimeout limits one attempt to update the node's record.
+	announceTimeout = 10 * time.Second
 )
 
-// Facts are what a node says of itself beside its name and program.
+// Facts is the information that a node announces in addition to its name and version.
 type Facts struct {
-	Gateway string // where wrappers reach it; empty where it serves none
-	Files   string // the digest of its configuration files
-	Over    string // the digest of the files that were active when its own changed last
-	Salt    bool   // it stands on a Salt master
+	Gateway string // URL at which wrappers reach the node; empty if it has no gateway
+	Files   string // digest of the node's configuration files
+	Over    string // digest of the files that were active when the node's files last changed
+	Salt    bool   // the node runs on a Salt master's host
 }
 
-// Announcer tells the cluster who this node is. All exported fields are required.
+// Announcer keeps this node's record in the replicated state up to date. All exported fields are required.
 type Announcer struct {
 	Roster commit.Roster
 	Peers  *peer.Client
 	Facts  func() Facts
 	Log    *slog.Logger
 
-	logHad atomic.Uint64 // see logAge
+	agedLogIndex atomic.Uint64 // an index that has been in this node's log for at least minLogAge
 }
 
-// Self is what this node says of itself.
+// Self returns this node's up-to-date node record, as it should appear in the replicated state.
 func (a *Announcer) Self() fsm.NodeRecord {
-	me, f := commit.OwnProgram().Record(a.Roster.ID, a.Roster.Name), a.Facts()
-	me.Gateway, me.Files, me.Salt = f.Gateway, f.Files, f.Salt
-	if a.Roster.State.View().Follows(fsm.CodeRules2) { // an older leader would forget it, again and again
-		me.FilesOver = f.Over
+	self, facts := commit.OwnProgram().Record(a.Roster.ID, a.Roster.Name), a.Facts()
+	self.Gateway, self.Files, self.Salt = facts.Gateway, facts.Files, facts.Salt
+	// An older leader would drop this field, so the node would keep announcing it.
+	if a.Roster.State.View().Follows(fsm.CodeRules2) {
+		self.FilesOver = facts.Over
 	}
-	me.Log = max(a.logHad.Load(), a.Roster.About(me.ID).Log)
-	return me
+	self.Log = max(a.agedLogIndex.Load(), a.Roster.About(self.ID).Log)
+	return self
 }
 
-// Run announces this node whenever the replicated state says something else of it, until ctx ends.
+// Run updates this node's record whenever it differs from [Announcer.Self], until ctx ends.
 func (a *Announcer) Run(ctx context.Context) error {
-	var mark logMark
+	var tracker agedIndexTracker
 	for {
-		a.logHad.Store(mark.look(time.Now(), a.Roster.State.AppliedIndex()))
-		if me := a.Self(); a.Roster.About(me.ID) != me {
-			by := saltpeter.Actor{Name: me.Name, Origin: "node " + me.Name}
-			call, cancel := context.WithTimeout(ctx, announceLimit)
-			_, err := commit.AtLeader[fsm.Done](call, a.Peers, by, &fsm.SetNode{Node: me})
+		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
+		if self := a.Self(); a.Roster.About(self.ID) != self {
+			by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
+			callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
+			_, err := commit.AtLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
 			cancel()
 			if err != nil && ctx.Err() == nil {
 				a.Log.Debug("not introduced yet", "err", err)
 			}
 		}
-		if !sleep.For(ctx, announceEvery) {
+		if !sleep.For(ctx, announceInterval) {
 			return nil
 		}
 	}
 }
 
-// logAge is how long an entry must have been in this node's log before the others are told. So disks go on together that are put
-// back from copies which were made one after the other.
-const logAge = time.Hour
+// minLogAge is how long an entry must have been in this node's log before the node announces its index. The delay lets
+// a cluster start from disk backups that were taken one after another, without any of them being rejected as outdated.
+const minLogAge = time.Hour
 
-// logMark finds an entry that this node's log has had for so long.
-type logMark struct {
-	had, next uint64
-	at        time.Time // when the log reached next
+// agedIndexTracker tracks an index that has been in this node's log for at least minLogAge.
+type agedIndexTracker struct {
+	aged, candidate uint64
+	candidateAt     time.Time // when the log reached candidate
 }
 
-func (m *logMark) look(now time.Time, applied uint64) (had uint64) {
-	if now.Sub(m.at) >= logAge {
-		m.had, m.next, m.at = m.next, applied, now
+func (t *agedIndexTracker) update(now time.Time, applied uint64) (aged uint64) {
+	if now.Sub(t.candidateAt) >= minLogAge {
+		t.aged, t.candidate, t.candidateAt = t.candidate, applied, now
 	}
-	return m.had
+	return t.aged
 }

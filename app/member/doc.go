@@ -1,7 +1,10 @@
-// Package member is a node's place in its cluster: who it is, how it becomes a member, stops being one, or becomes the only one that is
-// left.
+// Package member manages a node's membership in its cluster: its identity, joining and leaving, and recovery as the
+// only remaining member.
 //
-// A [Membership] is what this node is; it changes only between two starts, so that whoever changes it ends [Membership.Run] with
-// [ErrRestart]. Run is its one goroutine. A node never becomes a cluster by itself where it is to join others, and never goes on under its id
-// once its log is lost: it would vote without knowing what it has acknowledged.
+// [Membership] holds this node's identity and [MemberState]. The state changes only across a restart, so any change
+// makes [Membership.Run] return [ErrRestart]. Run owns the Membership's background goroutines. [Admitter] handles
+// membership changes on the leader, [Announcer] publishes this node's record, and [Overview] serves the cluster API.
+//
+// A node that is configured to join others never forms a cluster on its own. A node that has lost its log never
+// continues under the same ID, because it would vote without knowing what it has acknowledged.
 package member

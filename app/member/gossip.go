@@ -10,28 +10,29 @@ import (
 	"github.com/syscollective/saltpeter/internal/buildinfo"
 )
 
-// Gossip is what a node shows of others without asking a leader. Nothing is decided on it.
+// Gossip provides information about other nodes without asking the leader. No decision depends on it.
 type Gossip interface {
 	Run(ctx context.Context) error
 	Peers() []gossip.Peer
 	Close() error
 }
 
-// Silent is the gossip of a node that hears nobody.
+// Silent is a [Gossip] that does nothing and knows no peers.
 type Silent struct{}
 
-// Run implements Gossip, as do the methods that follow.
+// Run returns immediately.
 func (Silent) Run(context.Context) error { return nil }
 
-// Peers gives none.
+// Peers returns nil.
 func (Silent) Peers() []gossip.Peer { return nil }
 
-// Close closes nothing.
+// Close does nothing.
 func (Silent) Close() error { return nil }
 
-// OpenGossip opens the gossip port of a node that has others to talk to; files gives the digest of its configuration files. A node whose
-// port can't be had works without it: nothing depends on gossip.
-func (m *Membership) OpenGossip(keys [][]byte, listen string, files func() string, wall func() time.Time) Gossip {
+// OpenGossip opens the gossip port if this node is in a multi-node cluster. The filesDigest function returns the digest
+// of the node's configuration files. If the port can't be opened, the node runs without gossip, because nothing depends
+// on it.
+func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func() string, wall func() time.Time) Gossip {
 	if m.Standing != Several {
 		return Silent{}
 	}
@@ -41,19 +42,19 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, files func() strin
 		g, err = gossip.Open(gossip.Config{
 			ID: m.NodeID, Cluster: m.ClusterID, Keys: keys, Listen: listen, Advertise: advertise,
 			About: func() gossip.About {
-				return gossip.About{Name: m.o.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: files()}
+				return gossip.About{Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest()}
 			},
-			Members: m.memberHosts, Elsewhere: m.joinHosts, Lookup: m.o.Lookup, Wall: wall, Log: m.o.Log,
+			Members: m.memberHosts, Elsewhere: m.joinHosts, Lookup: m.opts.Lookup, Wall: wall, Log: m.opts.Log,
 		})
 		if err == nil {
 			return g
 		}
 	}
-	m.o.Log.Warn("gossip is unavailable: cluster status will not show which nodes see each other", "err", err)
+	m.opts.Log.Warn("gossip is unavailable: cluster status will not show which nodes see each other", "err", err)
 	return Silent{}
 }
 
-// memberHosts gives the ids of all members and the hosts at which they were.
+// memberHosts returns the last known host of each member, by node ID.
 func (m *Membership) memberHosts() map[string]string {
 	out := map[string]string{}
 	for _, other := range m.node.Members() {
@@ -66,7 +67,7 @@ func (m *Membership) memberHosts() map[string]string {
 	return out
 }
 
-// joinHosts gives the hosts of the join addresses: members may have moved there.
+// joinHosts returns the hosts of the join addresses, to which members may have moved.
 func (m *Membership) joinHosts() (hosts []string) {
 	for _, addr := range m.joinAddresses(context.Background()) {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
@@ -76,8 +77,8 @@ func (m *Membership) joinHosts() (hosts []string) {
 	return hosts
 }
 
-// Elsewhere gives addresses at which members may be beside those that the cluster has for them: what gossip and the join addresses say. Who
-// answers there proves who it is.
+// Elsewhere returns the join addresses and the addresses known from gossip. Members may be found there if they are no
+// longer at their recorded addresses. Any node that responds still has to prove its identity.
 func (m *Membership) Elsewhere(g Gossip) []string {
 	out := m.joinAddresses(context.Background())
 	if g == nil {

@@ -13,33 +13,47 @@ import (
 	"github.com/syscollective/saltpeter/internal/uuid"
 )
 
-// identity is who a node is, for as long as its data directory lives: a lost directory means a new id.
+// identity is the contents of node.json. It lasts as long as the data directory, so a node that loses its directory
+// gets a new ID.
 type identity struct {
 	NodeID    string `json:"node_id"`    // UUID
-	ClusterID string `json:"cluster_id"` // UUID; empty = it waits to be admitted to a cluster
+	ClusterID string `json:"cluster_id"` // UUID; empty while the node waits to be admitted
 
-	Several bool   `json:"several,omitempty"` // part of a cluster that may have several nodes: its node port is open
-	Found   bool   `json:"found,omitempty"`   // it is to write the first entry of its cluster's log
-	Log     bool   `json:"log,omitempty"`     // it has a log; if that is gone the node may not go on under its id
-	Removed string `json:"removed,omitempty"` // why it is no member any more
+	// Several is set if the node's cluster may have several nodes, so that its node port is open.
+	Several bool `json:"several,omitempty"`
+	// Found is set if the node founds the cluster and has yet to write the first log entry.
+	Found bool `json:"found,omitempty"`
+	// Log is set once the node has a Raft log. If that log is lost, the node must not continue under this ID.
+	Log bool `json:"log,omitempty"`
+	// Removed is the reason why the node was removed from its cluster, if it was.
+	Removed string `json:"removed,omitempty"`
 
-	Recovered bool   `json:"recovered,omitempty"` // it was made the only member by hand and begins a new epoch when it leads
-	Epoch     uint64 `json:"epoch,omitempty"`     // that one, once it is known
+	// Recovered is set if a manual recovery made this node the only member. It starts a new epoch when it becomes the
+	// leader.
+	Recovered bool `json:"recovered,omitempty"`
+	// Epoch is the number of that new epoch, once it has been chosen.
+	Epoch uint64 `json:"epoch,omitempty"`
 }
 
-// MemberState is what a node is to a cluster. Only a restart of the node changes it.
+// MemberState is a node's relationship to a cluster. It changes only when the node restarts.
 type MemberState int
 
-// A node's standings.
+// The possible member states.
 const (
-	Alone     MemberState = iota // a cluster by itself, whose node port is closed
-	Undecided                    // alone, and told to join others: it does nothing, since they may run the same jobs
-	Waiting                      // asks to be admitted; it never becomes a cluster by itself
-	Several                      // a member of a cluster with an open node port
-	Removed                      // was a member
+	// Alone is a single-node cluster whose node port is closed.
+	Alone MemberState = iota
+	// Undecided is a node that ran alone and is now configured to join others. It stays idle, because the others may
+	// run the same jobs.
+	Undecided
+	// Waiting is a node that is asking to be admitted. It never forms a cluster on its own.
+	Waiting
+	// Several is a member of a cluster that may have several nodes. Its node port is open.
+	Several
+	// Removed is a former member.
+	Removed
 )
 
-func (id *identity) standing() MemberState {
+func (id *identity) state() MemberState {
 	switch {
 	case id.Removed != "":
 		return Removed
@@ -52,25 +66,25 @@ func (id *identity) standing() MemberState {
 	}
 }
 
-func nodeFile(dir string) string { return filepath.Join(dir, "node.json") }
+func identityPath(dir string) string { return filepath.Join(dir, "node.json") }
 
-// save writes node.json.
+// save atomically writes the identity to node.json in dir.
 func (id *identity) save(dir string) error {
 	text, err := json.MarshalIndent(id, "", "  ")
 	if err != nil {
 		return fmt.Errorf("encode node identity: %w", err)
 	}
-	return fileutil.WriteAtomic(nodeFile(dir), append(text, '\n'))
+	return fileutil.WriteAtomic(identityPath(dir), append(text, '\n'))
 }
 
-// loadIdentity reads node.json of the data directory, or writes it: with the ids that are given, else with new ones. A
-// node that is to join others has no cluster at first.
+// loadIdentity reads node.json from the data directory, or creates it. A new file uses the given IDs, or random ones if
+// they are empty. If join is set, a new node has no cluster ID yet.
 func loadIdentity(dir, nodeID, clusterID string, join bool) (identity, error) {
-	id, known, err := readIdentity(dir)
+	id, exists, err := readIdentity(dir)
 	if err != nil {
 		return id, err
 	}
-	if known {
+	if exists {
 		if nodeID != "" && id.NodeID != nodeID || clusterID != "" && id.ClusterID != clusterID {
 			return id, fmt.Errorf("data directory %s belongs to node %s of cluster %s", dir, id.NodeID, id.ClusterID)
 		}
@@ -86,9 +100,9 @@ func loadIdentity(dir, nodeID, clusterID string, join bool) (identity, error) {
 	return id, id.save(dir)
 }
 
-// readIdentity reads node.json; known is false where there is none.
-func readIdentity(dir string) (id identity, known bool, err error) {
-	path := nodeFile(dir)
+// readIdentity reads node.json from the data directory, and reports whether the file exists.
+func readIdentity(dir string) (id identity, exists bool, err error) {
+	path := identityPath(dir)
 	text, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):

@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-func TestIdentityStaysWithItsDirectory(t *testing.T) {
+func TestLoadIdentityPersistsInDataDir(t *testing.T) {
 	dir := t.TempDir()
 	first, err := loadIdentity(dir, "", "", false)
 	if err != nil || len(first.NodeID) != 36 || first.NodeID == first.ClusterID {
@@ -30,7 +30,7 @@ func TestIdentityStaysWithItsDirectory(t *testing.T) {
 	}
 }
 
-func TestStandingFollowsTheFile(t *testing.T) {
+func TestIdentityState(t *testing.T) {
 	tests := map[string]struct {
 		id   identity
 		want MemberState
@@ -41,28 +41,28 @@ func TestStandingFollowsTheFile(t *testing.T) {
 		"removed":                       {identity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"}, Removed},
 	}
 	for name, tt := range tests {
-		if got := tt.id.standing(); got != tt.want {
+		if got := tt.id.state(); got != tt.want {
 			t.Errorf("%s: %d, want %d", name, got, tt.want)
 		}
 	}
 }
 
-// Who leads and who looks after the log both note things in node.json.
-func TestNothingThatIsNotedIsLost(t *testing.T) {
-	m := &Membership{o: Options{Node: &config.Node{DataDir: t.TempDir()}}, id: identity{NodeID: "n"}}
-	var group sync.WaitGroup
-	const each = 10
+// The leader's goroutine and the membership watcher both update node.json. Neither may overwrite the other's update.
+func TestUpdateIdentityConcurrently(t *testing.T) {
+	m := &Membership{opts: Options{Node: &config.Node{DataDir: t.TempDir()}}, id: identity{NodeID: "n"}}
+	var wg sync.WaitGroup
+	const updatesPerGoroutine = 10
 	for range 2 {
-		group.Go(func() {
-			for range each {
-				if err := m.change(func(id *identity) error { id.Epoch++; return nil }); err != nil {
+		wg.Go(func() {
+			for range updatesPerGoroutine {
+				if err := m.updateIdentity(func(id *identity) error { id.Epoch++; return nil }); err != nil {
 					t.Error(err)
 				}
 			}
 		})
 	}
-	group.Wait()
-	if file, _, err := readIdentity(m.o.Node.DataDir); err != nil || file != m.identity() || file.Epoch != 2*each {
-		t.Errorf("%+v, %+v, %v", file, m.identity(), err)
+	wg.Wait()
+	if saved, _, err := readIdentity(m.opts.Node.DataDir); err != nil || saved != m.identity() || saved.Epoch != 2*updatesPerGoroutine {
+		t.Errorf("%+v, %+v, %v", saved, m.identity(), err)
 	}
 }

@@ -17,48 +17,49 @@ import (
 )
 
 const (
-	// requestEvery is the pause between a node's requests to join.
-	requestEvery = time.Second
-	// requestLimit bounds one round of them: who doesn't answer must not hold up the others.
-	requestLimit = 5 * time.Second
+	// joinInterval is the delay between rounds of join requests.
+	joinInterval = time.Second
+	// joinTimeout limits one round of join requests, so that an unresponsive node does not delay the next round.
+	joinTimeout = 5 * time.Second
 )
 
-// otherKey is the outcome where no node can be talked to for want of a common key.
-const otherKey cluster.Outcome = "other key"
+// outcomeKeyMismatch is the outcome of a join attempt in which every other node has a different cluster key.
+const outcomeKeyMismatch cluster.Outcome = "other key"
 
-// seekAdmission asks the join addresses until a cluster admits this node.
-func (m *Membership) seekAdmission(ctx context.Context) error {
+// joinUntilAdmitted sends join requests until a cluster admits this node or ctx ends.
+func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 	for {
-		v, why := m.requestJoin(ctx)
-		if v.Outcome == cluster.Admitted {
-			m.o.Log.Info("admitted", "cluster", v.ClusterID)
-			_, err := m.join(v.ClusterID, false)
-			if saltpeter.CodeOf(err) == saltpeter.CodeConflict { // the node begins again as what it has just become
-				m.o.Log.Warn("admission could not be applied", "err", err)
+		verdict, reason := m.requestJoin(ctx)
+		if verdict.Outcome == cluster.Admitted {
+			m.opts.Log.Info("admitted", "cluster", verdict.ClusterID)
+			_, err := m.enterCluster(verdict.ClusterID, false)
+			// The node has just entered another cluster and is already restarting.
+			if saltpeter.CodeOf(err) == saltpeter.CodeConflict {
+				m.opts.Log.Warn("admission could not be applied", "err", err)
 				return nil
 			}
 			return err
 		}
-		if v.NewID && m.Standing == Waiting {
-			return m.renewID(why)
+		if verdict.NewID && m.Standing == Waiting {
+			return m.renewID(reason)
 		}
-		if (v.Outcome == cluster.Later || v.Outcome == otherKey) && m.Standing == Undecided {
-			why = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to start a cluster with its data, or empty its data directory to let it join"
+		if (verdict.Outcome == cluster.Later || verdict.Outcome == outcomeKeyMismatch) && m.Standing == Undecided {
+			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to start a cluster with its data, or empty its data directory to let it join"
 		}
-		if ctx.Err() == nil && m.setProblem(why) {
-			m.o.Log.Warn("not part of a cluster yet", "reason", why)
+		if ctx.Err() == nil && m.setProblem(reason) {
+			m.opts.Log.Warn("not part of a cluster yet", "reason", reason)
 		}
-		if !sleep.For(ctx, requestEvery) {
+		if !sleep.For(ctx, joinInterval) {
 			return nil
 		}
 	}
 }
 
-// renewID has a node begin again under another id that was started once before its host was copied: the copies have the same one, and none has
-// anything to lose with it.
-func (m *Membership) renewID(why string) error {
-	m.o.Log.Warn("this node takes a new id", "reason", why)
-	return m.become(func(id *identity) error {
+// renewID restarts a node that is not yet a member under a new ID. This is needed when a host was cloned after the
+// node's first start, so that all clones have the same ID. None of them has any data tied to that ID.
+func (m *Membership) renewID(reason string) error {
+	m.opts.Log.Warn("this node takes a new id", "reason", reason)
+	return m.updateAndRestart(func(id *identity) error {
 		if id.ClusterID == "" {
 			id.NodeID = uuid.New()
 		}
@@ -66,55 +67,58 @@ func (m *Membership) renewID(why string) error {
 	})
 }
 
-// requestJoin asks every other node once, all at a time, until one admits this one or says that it was removed. why tells what they said.
-func (m *Membership) requestJoin(ctx context.Context) (v cluster.Verdict, why string) {
-	addrs := m.Addresses(ctx) // first: a slow name server must not use up the time for the requests
-	ctx, cancel := context.WithTimeout(ctx, requestLimit)
+// requestJoin sends one join request to every other node concurrently. It stops early if a node admits this one or
+// reports that it was removed. It returns the deciding response and a description for users.
+func (m *Membership) requestJoin(ctx context.Context) (verdict cluster.Verdict, reason string) {
+	// Resolve the addresses first, so that a slow DNS server does not use up the requests' timeout.
+	addrs := m.Addresses(ctx)
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
-	answers := make([]answer, len(addrs))
-	var group sync.WaitGroup
+	responses := make([]nodeResponse, len(addrs))
+	var wg sync.WaitGroup
 	for i, addr := range addrs {
-		group.Go(func() {
-			v, err := m.node.RequestJoin(ctx, addr)
-			answers[i] = answer{v, err}
-			if err == nil && (v.Outcome == cluster.Admitted || v.Outcome == cluster.Removed) {
-				cancel() // the others needn't be waited for
+		wg.Go(func() {
+			verdict, err := m.node.RequestJoin(ctx, addr)
+			responses[i] = nodeResponse{verdict, err}
+			if err == nil && (verdict.Outcome == cluster.Admitted || verdict.Outcome == cluster.Removed) {
+				cancel() // no need to wait for the other nodes
 			}
 		})
 	}
-	group.Wait()
-	return m.sumUp(addrs, answers)
+	wg.Wait()
+	return m.summarizeResponses(addrs, responses)
 }
 
-// sumUp finds what decides among the answers, or tells them all.
-func (m *Membership) sumUp(addrs []string, answers []answer) (cluster.Verdict, string) {
-	var said []string
-	var refused *answer
-	for i, v := range answers {
+// summarizeResponses returns the deciding response to a round of join requests. If none is decisive, it returns
+// cluster.Later with a message that lists all responses.
+func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse) (cluster.Verdict, string) {
+	var messages []string
+	var rejection *nodeResponse
+	for i, resp := range responses {
 		switch {
-		case errors.Is(v.err, keys.ErrPeer):
-			said = append(said, fmt.Sprintf("%s has a different key than this node", addrs[i]))
-		case v.err != nil:
-			said = append(said, fmt.Sprintf("%s does not answer: %v", addrs[i], v.err))
-		case v.Instance != "" && v.Instance == m.node.Instance():
-		case v.Outcome == cluster.Refused && refused == nil:
-			refused = &answers[i]
-			refused.Reason = fmt.Sprintf("refused by %s: %s", addrs[i], v.Reason)
-		case v.Outcome == cluster.Admitted, v.Outcome == cluster.Removed:
-			return v.Verdict, v.Reason
+		case errors.Is(resp.err, keys.ErrPeer):
+			messages = append(messages, fmt.Sprintf("%s has a different key than this node", addrs[i]))
+		case resp.err != nil:
+			messages = append(messages, fmt.Sprintf("%s does not answer: %v", addrs[i], resp.err))
+		case resp.Instance != "" && resp.Instance == m.node.Instance():
+		case resp.Outcome == cluster.Refused && rejection == nil:
+			rejection = &responses[i]
+			rejection.Reason = fmt.Sprintf("refused by %s: %s", addrs[i], resp.Reason)
+		case resp.Outcome == cluster.Admitted, resp.Outcome == cluster.Removed:
+			return resp.Verdict, resp.Reason
 		default:
-			said = append(said, fmt.Sprintf("%s: %s", addrs[i], v.Reason))
+			messages = append(messages, fmt.Sprintf("%s: %s", addrs[i], resp.Reason))
 		}
 	}
-	if refused != nil {
-		return refused.Verdict, refused.Reason
+	if rejection != nil {
+		return rejection.Verdict, rejection.Reason
 	}
-	if len(addrs) > 0 && !slices.ContainsFunc(answers, func(a answer) bool { return !errors.Is(a.err, keys.ErrOtherKey) }) {
-		return cluster.Verdict{Outcome: otherKey}, "all other nodes have a different key: copy the key file from one of them, and restart this node"
+	if len(addrs) > 0 && !slices.ContainsFunc(responses, func(r nodeResponse) bool { return !errors.Is(r.err, keys.ErrOtherKey) }) {
+		return cluster.Verdict{Outcome: outcomeKeyMismatch}, "all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
-	why := "not part of a cluster yet: run spctl cluster init on one node"
-	if len(said) > 0 {
-		why = "waiting to be admitted: " + strings.Join(said, "; ") + " (once, on one node: spctl cluster init)"
+	reason := "not part of a cluster yet: run spctl cluster init on one node"
+	if len(messages) > 0 {
+		reason = "waiting to be admitted: " + strings.Join(messages, "; ") + " (once, on one node: spctl cluster init)"
 	}
-	return cluster.Verdict{Outcome: cluster.Later}, why
+	return cluster.Verdict{Outcome: cluster.Later}, reason
 }

@@ -12,14 +12,15 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// KeyPath gives where a node's keys stand.
+// KeyPath returns the path of a node's key file.
 func KeyPath(n *config.Node) string {
 	return cmp.Or(n.KeyFile, filepath.Join(n.DataDir, "key"))
 }
 
-// LoadKeys reads the cluster's key. A node to which no other connects makes one if it has none; to another it is given.
+// LoadKeys reads the cluster's keys. A standalone node that uses the default key file creates it if it is missing. Any
+// other node must be provided with the file.
 func (m *Membership) LoadKeys() (*keys.Keyring, error) {
-	n := m.o.Node
+	n := m.opts.Node
 	path := KeyPath(n)
 	if n.KeyFile == "" && m.Lone() {
 		keyring, err := keys.LoadOrCreate(path)

@@ -16,81 +16,82 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// ErrRestart ends Run when the node's standing in a cluster has changed: it was admitted, removed, or has begun a cluster.
-// All its parts are to be made anew.
+// ErrRestart is returned by [Membership.Run] when the node's [MemberState] has changed because it was admitted, was
+// removed or founded a cluster. The caller must then rebuild all of the node's components.
 var ErrRestart = errors.New("the node is restarting")
 
 var (
-	// ErrRemoved says that this node is no member any more.
-	ErrRemoved  = errors.New("this node was removed from its cluster")
-	errNoMember = errors.New("this node is not part of a cluster yet")
+	// ErrRemoved means that this node is no longer a member of its cluster.
+	ErrRemoved   = errors.New("this node was removed from its cluster")
+	errNotMember = errors.New("this node is not part of a cluster yet")
 )
 
-// Cluster is what a Membership needs of the cluster's node.
+// Cluster is the subset of cluster.Node that a [Membership] uses.
 type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
-	Outdated(ctx context.Context) (why, original string)
+	Outdated(ctx context.Context) (reason, original string)
 	RequestJoin(ctx context.Context, addr string) (cluster.Verdict, error)
 	Who(ctx context.Context, addr string) (cluster.Verdict, error)
 	Instance() string
-	Insist(ctx context.Context) (why string)
+	Insist(ctx context.Context) (reason string)
 }
 
-// Options say who a node is to be.
+// Options configures a [Membership].
 type Options struct {
 	Node      *config.Node
-	NodeID    string       // of a statically configured cluster's node, else empty
-	ClusterID string       // as NodeID
-	Static    bool         // the cluster is configured statically: nothing changes it
-	TryPort   func() error // finds out whether the port between nodes can be opened
-	// Lookup gives the addresses of a host. It remembers them, so that it holds nothing up for long.
+	NodeID    string       // set only in a statically configured cluster
+	ClusterID string       // set only in a statically configured cluster
+	Static    bool         // the cluster is statically configured, so its membership never changes
+	TryPort   func() error // checks whether the node port can be opened
+	// Lookup resolves a host name. It must cache its results, so that it never blocks for long.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	Log    *slog.Logger
 }
 
-// Membership is this node's place in its cluster: what its node.json says, and why it is no working member if it is none.
+// Membership manages this node's identity and cluster membership, which are stored in node.json. It also tracks why the
+// node is not a working member, if it is not.
 type Membership struct {
-	// Who this node was when it started: only its next start changes that.
+	// NodeID, ClusterID and Standing hold the node's identity and state at startup. They change only on a restart.
 	NodeID, ClusterID string
 	Standing          MemberState
 
-	o       Options
-	node    Cluster // nil until Attach
-	started time.Time
-	restart chan error // one that ends Run so that the node begins again
-	rivals  rivals
+	opts       Options
+	node       Cluster // nil until Attach
+	startedAt  time.Time
+	restart    chan error // receives ErrRestart, which Run then returns
+	duplicates duplicateSet
 
-	saveMu sync.Mutex // held over a change of node.json, so that none is lost
+	saveMu sync.Mutex // held for a whole update of node.json, so that no update is lost
 
-	mu  sync.Mutex // guards the following
-	id  identity
-	why string
+	mu      sync.Mutex // guards the fields below
+	id      identity
+	problem string
 }
 
-// Open reads who this node is, or makes it somebody.
-func Open(o Options) (*Membership, error) {
-	join := len(o.Node.Join) > 0
-	id, err := loadIdentity(o.Node.DataDir, o.NodeID, o.ClusterID, join)
-	standing := id.standing()
-	if standing == Alone && join {
-		standing = Undecided
+// Open loads this node's identity from its data directory, or creates a new identity.
+func Open(opts Options) (*Membership, error) {
+	join := len(opts.Node.Join) > 0
+	id, err := loadIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, join)
+	state := id.state()
+	if state == Alone && join {
+		state = Undecided
 	}
-	return &Membership{NodeID: id.NodeID, ClusterID: id.ClusterID, Standing: standing, o: o, started: time.Now(), restart: make(chan error, 1), id: id,
-		rivals: rivals{seen: map[string]rival{}}}, err
+	return &Membership{NodeID: id.NodeID, ClusterID: id.ClusterID, Standing: state, opts: opts, startedAt: time.Now(), restart: make(chan error, 1), id: id,
+		duplicates: duplicateSet{seen: map[string]duplicateNode{}}}, err
 }
 
-// Attach gives it the cluster's node, once that is open. It refuses to go on without the log that this node had, or with an older copy of
-// its data directory.
+// Attach connects the Membership to the cluster node once that is open. It returns an error if the node has lost its
+// Raft log, or is running on an outdated copy of its data directory.
 func (m *Membership) Attach(node Cluster) error {
 	m.node = node
-	if err := m.noteLog(); err != nil {
+	if err := m.recordLogExists(); err != nil {
 		return err
 	}
-	return m.checkLog()
+	return m.checkLogNotOutdated()
 }
 
-// Run looks after this node's standing until ctx ends. ErrRestart says that it has changed.
+// Run maintains this node's membership until ctx ends. It returns [ErrRestart] if the node's [MemberState] has changed.
 func (m *Membership) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
@@ -101,42 +102,43 @@ func (m *Membership) Run(ctx context.Context) error {
 			return nil
 		}
 	})
-	g.Go(func() error { return m.follow(ctx) })
+	g.Go(func() error { return m.maintain(ctx) })
 	return g.Wait()
 }
 
-func (m *Membership) follow(ctx context.Context) error {
-	if m.o.Static {
+func (m *Membership) maintain(ctx context.Context) error {
+	if m.opts.Static {
 		return nil
 	}
 	switch m.Standing {
 	case Waiting, Undecided:
-		return m.seekAdmission(ctx)
+		return m.joinUntilAdmitted(ctx)
 	case Several:
 		return m.watchMembership(ctx)
 	case Removed:
 		m.setProblem(ErrRemoved.Error() + ": " + m.identity().Removed)
-		m.o.Log.Error("this node is idle", "err", m.Problem())
+		m.opts.Log.Error("this node is idle", "err", m.Problem())
 	}
 	return nil
 }
 
-// identity is what node.json says by now.
+// identity returns the current contents of node.json.
 func (m *Membership) identity() identity {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.id
 }
 
-// change changes node.json, and then what identity gives; neither if f fails.
-func (m *Membership) change(f func(*identity) error) error {
+// updateIdentity applies update to the identity, saves it to node.json, and then stores it in memory. Nothing changes
+// if update returns an error.
+func (m *Membership) updateIdentity(update func(*identity) error) error {
 	m.saveMu.Lock()
 	defer m.saveMu.Unlock()
 	id := m.identity()
-	if err := f(&id); err != nil {
+	if err := update(&id); err != nil {
 		return err
 	}
-	if err := id.save(m.o.Node.DataDir); err != nil {
+	if err := id.save(m.opts.Node.DataDir); err != nil {
 		return err
 	}
 	m.mu.Lock()
@@ -145,91 +147,93 @@ func (m *Membership) change(f func(*identity) error) error {
 	return nil
 }
 
-// become writes a new standing and has the node begin again.
-func (m *Membership) become(f func(*identity) error) error {
-	if err := m.change(f); err != nil {
+// updateAndRestart updates the identity and triggers a restart of the node.
+func (m *Membership) updateAndRestart(update func(*identity) error) error {
+	if err := m.updateIdentity(update); err != nil {
 		return err
 	}
 	select {
 	case m.restart <- ErrRestart:
-	default: // it will anyway
+	default: // a restart is already pending
 	}
 	return nil
 }
 
-// Recovering says that this node was made the only member by hand, and that the new epoch has not begun: before that nobody is served or
-// admitted.
+// Recovering reports whether a manual recovery made this node the only member and the new epoch has not started yet.
+// Until it starts, the node serves no requests and admits no members.
 func (m *Membership) Recovering() bool { return m.identity().Recovered }
 
-// Founds says whether this node is to write the first entry of its cluster's log.
+// Founds reports whether this node has to write the first entry of its cluster's log.
 func (m *Membership) Founds() bool { return m.identity().Found }
 
-// Serves says whether this node works as a member: only then are there wrappers, logs and a replicated state to speak of.
+// Serves reports whether this node works as a member. Only then does it have wrappers, logs and a meaningful replicated
+// state.
 func (m *Membership) Serves() bool { return m.Standing == Alone || m.Standing == Several }
 
-// Lone says whether no other node connects to this one.
+// Lone reports whether this node is standalone, meaning that no other node connects to it.
 func (m *Membership) Lone() bool { return m.Standing == Alone || m.Standing == Undecided }
 
-// Working says why this node is no working member, nil if it is one.
+// Working returns nil if this node is a working member, and otherwise an error that explains why it is not.
 func (m *Membership) Working() error {
-	if why := m.Problem(); why != "" || !m.Serves() {
-		return errors.New(cmp.Or(why, errNoMember.Error()))
+	if reason := m.Problem(); reason != "" || !m.Serves() {
+		return errors.New(cmp.Or(reason, errNotMember.Error()))
 	}
 	return nil
 }
 
-// Problem is what a node that is not, or not any more, a working member says of itself; else empty.
+// Problem explains why this node is not a working member. It returns "" if no problem is known.
 func (m *Membership) Problem() string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.why
+	return m.problem
 }
 
-// setProblem says whether the text is a new one.
-func (m *Membership) setProblem(why string) bool {
+// setProblem sets the text that Problem returns, and reports whether it changed.
+func (m *Membership) setProblem(reason string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	changed := m.why != why
-	m.why = why
+	changed := m.problem != reason
+	m.problem = reason
 	return changed
 }
 
-// noteLog notes that this node has a log, and refuses to go on under its id if the log that it had is gone: it would vote
-// without knowing what it has acknowledged.
-func (m *Membership) noteLog() error {
+// recordLogExists records in node.json that this node has a Raft log, once it has one. It returns an error if the node
+// had a log and lost it, because the node would then vote without knowing what it has acknowledged.
+func (m *Membership) recordLogExists() error {
 	if m.Standing != Several {
 		return nil
 	}
-	has := m.node.Status().LastIndex > 0
+	hasLog := m.node.Status().LastIndex > 0
 	switch {
-	case has == m.identity().Log:
+	case hasLog == m.identity().Log:
 		return nil
-	case !has:
-		return m.lost("the raft log of this node is gone from %s", m.o.Node.DataDir)
+	case !hasLog:
+		return m.newDataLossError("the raft log of this node is gone from %s", m.opts.Node.DataDir)
 	}
-	return m.change(func(id *identity) error {
+	return m.updateIdentity(func(id *identity) error {
 		id.Log, id.Found = true, false
 		return nil
 	})
 }
 
-// checkLog refuses to go on with an older copy of the data directory, as noteLog does without a log.
-func (m *Membership) checkLog() error {
+// checkLogNotOutdated returns an error if the other members report that this node's data directory is an older copy.
+// Such a node would vote without knowing what it has acknowledged.
+func (m *Membership) checkLogNotOutdated() error {
 	ctx, cancel := context.WithTimeout(context.Background(), peer.AnswerLimit)
 	defer cancel()
-	why, original := m.node.Outdated(ctx)
+	reason, originalAddr := m.node.Outdated(ctx)
 	switch {
-	case original != "":
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%s is an older copy of the data directory of the node that runs at %s: %s", m.o.Node.DataDir, original, why).
+	case originalAddr != "":
+		return saltpeter.Errorf(saltpeter.CodeConflict, "%s is an older copy of the data directory of the node that runs at %s: %s", m.opts.Node.DataDir, originalAddr, reason).
 			WithHint("to add this node to the cluster, empty the directory and start with --join")
-	case why != "":
-		return m.lost("%s is an older copy of this node's data directory: %s", m.o.Node.DataDir, why)
+	case reason != "":
+		return m.newDataLossError("%s is an older copy of this node's data directory: %s", m.opts.Node.DataDir, reason)
 	}
 	return nil
 }
 
-// lost is the error of a member that has lost what it had acknowledged.
-func (m *Membership) lost(format string, args ...any) error {
+// newDataLossError returns the error for a member that has lost log entries that it had acknowledged.
+func (m *Membership) newDataLossError(format string, args ...any) error {
 	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
-		WithHint("on another node: spctl cluster remove %s; then empty this data directory and start with --join", m.o.Node.Name)
+		WithHint("on another node: spctl cluster remove %s; then empty this data directory and start with --join", m.opts.Node.Name)
 }

@@ -19,15 +19,15 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Overview is the cluster as any node sees it, with what people do to it: an api.Cluster.
-// All fields but Masters and Retention are required.
+// Overview serves the cluster API on any node: status, health, and operations such as removing a member. All fields
+// except Masters and Retention are required.
 type Overview struct {
 	Membership *Membership
 	Roster     commit.Roster
 	Peers      *peer.Client
 	Reports    health.Reports
 	Gossip     Gossip
-	// Masters tells how the Salt masters are; nil = nobody asks.
+	// Masters returns the status of the Salt masters. If it is nil, they are not checked.
 	Masters func(context.Context) []api.SaltMaster
 	// Retention returns the warnings about history that is deleted early.
 	Retention func() []saltpeter.Alert
@@ -35,95 +35,100 @@ type Overview struct {
 	Log       *slog.Logger
 }
 
-// Cluster asks every member and tells how they are.
+// Cluster queries every member and returns the cluster's status, including a summary of the schedules.
 func (o *Overview) Cluster(ctx context.Context) (api.Cluster, error) {
-	cl, hosts := o.Look(ctx)
-	if len(cl.Members) == 0 {
-		return cl, nil
+	status, hosts := o.Look(ctx)
+	if len(status.Members) == 0 {
+		return status, nil
 	}
-	cl.Schedules = SchedulesOf(o.Roster.State.View(), o.Wall())
-	for i := range cl.Members {
-		if r, ok := hosts[cl.Members[i].ID]; ok && cl.Members[i].Leader && r.Leads != nil {
-			addLeading(&cl, r.Leads)
+	status.Schedules = SchedulesOf(o.Roster.State.View(), o.Wall())
+	for i := range status.Members {
+		if host, ok := hosts[status.Members[i].ID]; ok && status.Members[i].Leader && host.Leads != nil {
+			addLeaderStats(&status, host.Leads)
 		}
 	}
-	return cl, nil
+	return status, nil
 }
 
-// Look asks every member how it is and what may be wrong with it. It leaves out what is said of the jobs, which takes a look at each: the leader
-// looks every few seconds.
+// Look queries every member, and returns the cluster's status and the members' health reports. It omits the summary of
+// the schedules, because that requires visiting every job and the leader calls Look every few seconds.
 func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Host) {
 	out := api.Cluster{ID: o.Membership.ClusterID, Members: []api.ClusterMember{}, Forming: o.Membership.Problem()}
 	if !o.Membership.Serves() {
 		return out, nil
 	}
-	// A node that has just started may not know the others' names yet. Without a leader it tells what it knows.
-	if !o.Membership.node.Status().Serving { // who leads has everything, and would write an entry for this
-		short, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
-		_ = o.Peers.Barrier(short)
+	// A node that has just started may not know the other members' names yet, so it catches up first. Without a leader,
+	// it reports what it knows.
+	// The leader is already up to date, and a barrier would only add a log entry.
+	if !o.Membership.node.Status().Serving {
+		barrierCtx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
+		_ = o.Peers.Barrier(barrierCtx)
 		cancel()
 	}
-	st := o.Membership.node.Status()
-	out.Term = st.Term
+	nodeStatus := o.Membership.node.Status()
+	out.Term = nodeStatus.Term
 	var hosts map[string]health.Host
-	var both sync.WaitGroup
-	both.Go(func() { hosts = o.Reports.Hosts(ctx, st.Members) })
-	reports, seen := o.Reports.AskAll(ctx, st.Members), Seen(o.Gossip)
-	both.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { hosts = o.Reports.Hosts(ctx, nodeStatus.Members) })
+	reports, gossipPeers := o.Reports.AskAll(ctx, nodeStatus.Members), Seen(o.Gossip)
+	wg.Wait()
 	alive := map[string]bool{}
 	out.Faults = o.Membership.Faults()
-	out.Healthy = st.LeaderID != "" && len(out.Faults) == 0
-	for _, m := range st.Members {
-		one := memberOf(m, o.Roster.About(m.ID), reports[m.ID], reports[st.LeaderID], m.ID == st.LeaderID)
-		if p, ok := seen[m.ID]; ok {
-			addGossip(&one, p)
+	out.Healthy = nodeStatus.LeaderID != "" && len(out.Faults) == 0
+	for _, m := range nodeStatus.Members {
+		member := memberStatus(m, o.Roster.About(m.ID), reports[m.ID], reports[nodeStatus.LeaderID], m.ID == nodeStatus.LeaderID)
+		if gossipPeer, ok := gossipPeers[m.ID]; ok {
+			addGossip(&member, gossipPeer)
 		}
-		if r, ok := hosts[m.ID]; ok {
-			addHealth(&one, &r)
+		if host, ok := hosts[m.ID]; ok {
+			addHostReport(&member, &host)
 		}
-		if one.Name = cmp.Or(o.Roster.NameOf(m.ID), seen[m.ID].About.Name, m.ID); one.Leader {
-			out.Leader = one.Name
+		if member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID); member.Leader {
+			out.Leader = member.Name
 		}
 		if m.Voter {
 			out.Voters++
 		}
 		alive[m.ID] = reports[m.ID].OK
-		out.Healthy = out.Healthy && alive[m.ID] && m.Voter && (one.Lag == nil || *one.Lag <= api.HealthyLag) && hosts[m.ID].Missing == 0
-		out.Members = append(out.Members, one)
+		out.Healthy = out.Healthy && alive[m.ID] && m.Voter && (member.Lag == nil || *member.Lag <= api.HealthyLag) && hosts[m.ID].Missing == 0
+		out.Members = append(out.Members, member)
 	}
 	slices.SortFunc(out.Members, func(x, y api.ClusterMember) int { return strings.Compare(x.Name, y.Name) })
-	out.CanLose = max(cluster.CanLose(st.Members, alive), 0)
-	v := o.Roster.State.View()
-	out.ConfigDigest, out.ConfigSource = v.Revision().FilesDigest, api.SourceOf(v.Revision())
+	out.CanLose = max(cluster.CanLose(nodeStatus.Members, alive), 0)
+	view := o.Roster.State.View()
+	out.ConfigDigest, out.ConfigSource = view.Revision().FilesDigest, api.SourceOf(view.Revision())
 	return out, hosts
 }
 
-// memberOf puts together what the replicated state, the member itself and the leader say.
-func memberOf(m cluster.Member, rec fsm.NodeRecord, r, leader health.Report, leads bool) api.ClusterMember {
+// memberStatus builds a member's status from its record in the replicated state, its own report and the leader's
+// report.
+func memberStatus(m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool) api.ClusterMember {
 	out := api.ClusterMember{Self: m.Self, State: "unreachable", Member: api.Member{ID: m.ID, Address: m.Addr,
-		Voter: m.Voter, Leader: leads, Version: rec.Version, ConfigDigest: rec.Files}}
-	if m.Addr == m.ID { // a node that is alone is reached by nobody
+		Voter: m.Voter, Leader: isLeader, Version: record.Version, ConfigDigest: record.Files}}
+	// A standalone node has no address.
+	if m.Addr == m.ID {
 		out.Address = ""
 	}
-	if r.Key {
+	if report.Key {
 		out.Problem = "it has none of this node's keys: it was down while the cluster's key was rotated"
 	}
-	if !r.OK {
+	if !report.OK {
 		return out
 	}
-	out.State, out.Version, out.Applied = r.Role, r.Version, &r.Applied
-	if !leads && r.Contact >= 0 {
-		out.ContactMillis = &r.Contact
+	out.State, out.Version, out.Applied = report.Role, report.Version, &report.Applied
+	if !isLeader && report.Contact >= 0 {
+		out.ContactMillis = &report.Contact
 	}
-	if !leads && leader.OK {
-		lag := max(int64(leader.Applied)-int64(r.Applied), 0)
-		clock := (r.Ahead - leader.Ahead).Milliseconds()
+	if !isLeader && leader.OK {
+		lag := max(int64(leader.Applied)-int64(report.Applied), 0)
+		clock := (report.Ahead - leader.Ahead).Milliseconds()
 		out.Lag, out.ClockMillis = &lag, &clock
 	}
 	return out
 }
 
-// addGossip adds what gossip says, where the member itself did not answer.
+// addGossip adds the information from gossip to a member's status. If the member did not respond, gossip also supplies
+// its version, files digest and clock offset.
 func addGossip(out *api.ClusterMember, p gossip.Peer) {
 	out.Seen, out.SeenAddress = p.State, cmp.Or(p.About.Node, p.Gossip)
 	if out.State != "unreachable" {
@@ -139,7 +144,7 @@ func addGossip(out *api.ClusterMember, p gossip.Peer) {
 	}
 }
 
-// Seen is what gossip says, by node id.
+// Seen returns the peers that are known through gossip, by node ID.
 func Seen(g Gossip) map[string]gossip.Peer {
 	out := map[string]gossip.Peer{}
 	for _, p := range g.Peers() {
@@ -148,14 +153,14 @@ func Seen(g Gossip) map[string]gossip.Peer {
 	return out
 }
 
-// SchedulesOf says what the replicated state tells of the jobs.
-func SchedulesOf(v *fsm.View, now time.Time) *api.Schedules {
-	out := &api.Schedules{Jobs: v.JobCount(), Running: v.UnfinishedCount()}
-	from := now.Unix() - 24*3600
-	v.Jobs("", func(st saltpeter.JobStatus) bool {
-		for _, s := range v.LastSkips(st.Job.Name, from, 0) {
-			if s.Reason == saltpeter.SkipMissed && s.Last >= from {
-				out.Missed += s.Count
+// SchedulesOf counts the jobs, the unfinished runs and the ticks that were missed in the last 24 hours.
+func SchedulesOf(view *fsm.View, now time.Time) *api.Schedules {
+	out := &api.Schedules{Jobs: view.JobCount(), Running: view.UnfinishedCount()}
+	since := now.Unix() - 24*3600
+	view.Jobs("", func(job saltpeter.JobStatus) bool {
+		for _, skip := range view.LastSkips(job.Job.Name, since, 0) {
+			if skip.Reason == saltpeter.SkipMissed && skip.Last >= since {
+				out.Missed += skip.Count
 			}
 		}
 		return true
@@ -163,23 +168,23 @@ func SchedulesOf(v *fsm.View, now time.Time) *api.Schedules {
 	return out
 }
 
-// addLeading adds what the leader says.
-func addLeading(out *api.Cluster, l *health.Leading) {
-	out.LedMillis = &l.Millis
-	if l.Next != 0 {
-		next := api.Time(l.Next * 1000)
-		out.Schedules.Next, out.Schedules.NextJob = &next, l.NextJob
+// addLeaderStats adds the statistics that only the leader reports to the cluster's status.
+func addLeaderStats(out *api.Cluster, stats *health.Leading) {
+	out.LedMillis = &stats.Millis
+	if stats.Next != 0 {
+		next := api.Time(stats.Next * 1000)
+		out.Schedules.Next, out.Schedules.NextJob = &next, stats.NextJob
 	}
-	if l.Claims > 0 {
-		out.Schedules.LagMillis = &l.Lag
+	if stats.Claims > 0 {
+		out.Schedules.LagMillis = &stats.Lag
 	}
 }
 
-// addHealth adds what a member says of its host.
-func addHealth(out *api.ClusterMember, r *health.Host) {
-	out.Wrappers = &r.Wrappers
-	if r.DiskAll > 0 {
-		used := int(100 - 100*r.DiskFree/r.DiskAll)
+// addHostReport adds a member's wrapper count and disk usage to its status.
+func addHostReport(out *api.ClusterMember, host *health.Host) {
+	out.Wrappers = &host.Wrappers
+	if host.DiskAll > 0 {
+		used := int(100 - 100*host.DiskFree/host.DiskAll)
 		out.DiskUsed = &used
 	}
 }
@@ -187,18 +192,19 @@ func addHealth(out *api.ClusterMember, r *health.Host) {
 // Health checks the cluster and all its members.
 func (o *Overview) Health(ctx context.Context) (api.Health, error) {
 	if o.Membership.Standing == Several {
-		o.Membership.lookForRivals(ctx)
+		o.Membership.scanForDuplicates(ctx)
 	}
-	cl, reports := o.Look(ctx)
-	cl.Faults = o.Membership.silence() // of rivals it says more
-	found := health.Findings(health.CheckCluster(&cl, reports, o.Membership.DuplicateClusters()).Checks)
+	status, reports := o.Look(ctx)
+	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
+	status.Faults = o.Membership.addressFaults()
+	findings := health.Findings(health.CheckCluster(&status, reports, o.Membership.DuplicateClusters()).Checks)
 	if o.Masters != nil {
-		found.Masters(o.Masters(ctx))
+		findings.Masters(o.Masters(ctx))
 	}
 	if o.Retention != nil {
 		for _, w := range o.Retention() {
-			found.Add(api.LevelWarn, "history", "", "", "%s", w.Text)
+			findings.Add(api.LevelWarn, "history", "", "", "%s", w.Text)
 		}
 	}
-	return found.Health(), nil
+	return findings.Health(), nil
 }

@@ -9,63 +9,65 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// Recovery is what recovering a stopped node means.
+// Recovery describes the effect of recovering a stopped node after its cluster lost the majority.
 type Recovery struct {
 	NodeID, ClusterID string
 	cluster.Lost
-	Pending bool // it was done before, and the node has not begun its new epoch yet
+	Pending bool // the node was already recovered, but has not started its new epoch yet
 }
 
-// InspectLost says what recovering the stopped node would do. Errors that people may see are *saltpeter.Error.
+// InspectLost returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant for
+// users are of type *saltpeter.Error.
 func InspectLost(n config.Node) (Recovery, error) {
-	id, dir, err := recoverable(n)
+	id, raftDir, err := loadRecoverable(n)
 	if err != nil {
 		return Recovery{}, err
 	}
-	lost, err := cluster.Inspect(dir, id.NodeID)
-	return Recovery{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}, explainRecovery(n, err)
+	lost, err := cluster.Inspect(raftDir, id.NodeID)
+	return Recovery{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}, explainRecoveryError(n, err)
 }
 
-// Recover makes the stopped node the only member of its cluster. It begins a new epoch when it starts. A crash in between
-// leaves a node that is as it was, or one that is recovered; doing it again does no harm.
+// Recover makes the stopped node the only member of its cluster. The node begins a new epoch when it starts. A crash
+// during Recover leaves the node either unchanged or recovered, and it is safe to call Recover again.
 func Recover(n config.Node) error {
-	id, dir, err := recoverable(n)
+	id, raftDir, err := loadRecoverable(n)
 	if err != nil {
 		return err
 	}
-	lost, err := cluster.Inspect(dir, id.NodeID)
+	lost, err := cluster.Inspect(raftDir, id.NodeID)
 	if err != nil {
-		return explainRecovery(n, err)
+		return explainRecoveryError(n, err)
 	}
 	if lost.Alone && !id.Recovered {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").WithHint("start it")
 	}
-	// The note comes first: a node that is alone must not go on in the old epoch. One that has others ignores it.
+	// Save the flag first, because a node that is the only member must not continue in the old epoch. A node that still
+	// has other members ignores the flag.
 	id.Recovered = true
 	if err := id.save(n.DataDir); err != nil {
 		return err
 	}
-	_, err = cluster.Recover(dir, id.NodeID)
-	return explainRecovery(n, err)
+	_, err = cluster.Recover(raftDir, id.NodeID)
+	return explainRecoveryError(n, err)
 }
 
-// recoverable reads who the node is, and refuses what can't be recovered.
-func recoverable(n config.Node) (identity, string, error) {
-	id, known, err := readIdentity(n.DataDir)
+// loadRecoverable returns the node's identity and Raft directory, or an error if the node can't be recovered.
+func loadRecoverable(n config.Node) (identity, string, error) {
+	id, exists, err := readIdentity(n.DataDir)
 	switch {
 	case err != nil:
 		return id, "", err
-	case !known:
+	case !exists:
 		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a node's data directory", n.DataDir).WithHint("name it with --data-dir")
-	case id.standing() == Removed:
+	case id.state() == Removed:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).WithHint("recover a node that was a member to the end")
-	case id.standing() != Several:
+	case id.state() != Several:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster of several nodes: there is nothing to recover")
 	}
 	return id, filepath.Join(n.DataDir, "raft"), nil
 }
 
-func explainRecovery(n config.Node, err error) error {
+func explainRecoveryError(n config.Node, err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrNothingToRecover):
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "%w", err).WithHint("recover a node that still has its data directory")
@@ -75,18 +77,19 @@ func explainRecovery(n config.Node, err error) error {
 	return err
 }
 
-// FinishRecovery begins the epoch of a recovered node before it does anything else as a leader; begin does so. Which one is written down
-// first, so that a crash on the way begins none twice. Epoch is the one that the replicated state is in.
-func (m *Membership) FinishRecovery(epoch uint64, begin func(epoch uint64) error) error {
+// FinishRecovery calls begin to start the new epoch of a recovered node. It must run before the node does any other
+// work as the leader. The currentEpoch argument is the epoch of the replicated state. The new epoch's number is saved
+// first, so that a crash can't cause two epochs to be started.
+func (m *Membership) FinishRecovery(currentEpoch uint64, begin func(epoch uint64) error) error {
 	id := m.identity()
 	if !id.Recovered {
 		return nil
 	}
 	if len(m.node.Members()) == 1 {
 		if id.Epoch == 0 {
-			id.Epoch = epoch + 1
-			if err := m.change(func(now *identity) error {
-				now.Epoch = id.Epoch
+			id.Epoch = currentEpoch + 1
+			if err := m.updateIdentity(func(current *identity) error {
+				current.Epoch = id.Epoch
 				return nil
 			}); err != nil {
 				return err
@@ -96,8 +99,8 @@ func (m *Membership) FinishRecovery(epoch uint64, begin func(epoch uint64) error
 			return err
 		}
 	}
-	return m.change(func(now *identity) error {
-		now.Recovered, now.Epoch = false, 0
+	return m.updateIdentity(func(current *identity) error {
+		current.Recovered, current.Epoch = false, 0
 		return nil
 	})
 }

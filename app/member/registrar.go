@@ -15,7 +15,7 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Leader is what a Registrar needs of the cluster's node, which leads.
+// Leader is the subset of cluster.Node that an [Admitter] uses while this node is the leader.
 type Leader interface {
 	commit.Members
 	Status() cluster.Status
@@ -24,20 +24,20 @@ type Leader interface {
 	TransferTo(ctx context.Context, id string) error
 }
 
-// Admitter admits members and takes them out, where this node leads.
+// Admitter admits and removes members, and transfers leadership on request. It runs on the leader.
 type Admitter struct {
 	Membership *Membership
 	Committer  *commit.Committer
 	Roster     commit.Roster
 	Node       Leader
-	// KeepCopies refuses to let a member go that alone has some output.
+	// KeepCopies returns an error if the leaving member has the only copy of some output.
 	KeepCopies func(ctx context.Context, leaving cluster.Member, force bool) error
 	Wall       func() time.Time
 	Log        *slog.Logger
 }
 
-// strangers gives the ids of the nodes that have a record and are no members.
-func strangers(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) {
+// nonMemberIDs returns the IDs of the nodes that have a record but are not members.
+func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) {
 	for _, n := range nodes {
 		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == n.ID }) {
 			ids = append(ids, n.ID)
@@ -46,101 +46,105 @@ func strangers(members []cluster.Member, nodes []fsm.NodeRecord) (ids []string) 
 	return ids
 }
 
-// Forget drops the records of nodes that are no members any more: who was removed, who was lost with a majority, and who
-// applied and was not admitted after all. It is done by looking, not by whoever removes, so that no crash leaves one behind. The
-// members are held meanwhile: an applicant's record is written just before it becomes one. While a member's program is too old
-// for it, the records stay.
-func (r *Admitter) Forget(ctx context.Context, env fsm.Envelope) error {
-	if len(strangers(r.Node.Members(), r.Roster.State.View().Nodes())) == 0 {
+// Forget deletes the records of nodes that are not members. These are nodes that were removed, were lost with a
+// majority, or asked to join and were not admitted.
+//
+// It compares the records with the members, instead of relying on the removal to delete them, so that a crash can't
+// leave one behind. Membership changes are blocked meanwhile, because a joining node's record is written just before it
+// becomes a member. The records are kept while any member's version is too old to delete them.
+func (a *Admitter) Forget(ctx context.Context, env fsm.Envelope) error {
+	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
 		return nil
 	}
 	if !fsm.Known().Covers(fsm.CodeForgetNode) {
 		return nil
 	}
-	err := r.Node.HoldMembers(ctx, func(members []cluster.Member) error {
-		for _, id := range strangers(members, r.Roster.State.View().Nodes()) {
-			if _, err := r.Committer.ProposeTo(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
+	err := a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
+		for _, id := range nonMemberIDs(members, a.Roster.State.View().Nodes()) {
+			if _, err := a.Committer.ProposeTo(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
 				return err
 			}
-			r.Log.Info("removed the record of a former member", "node", id)
+			a.Log.Info("removed the record of a former member", "node", id)
 		}
 		return nil
 	})
 	if errors.Is(err, commit.ErrTooOld) {
-		r.Log.Debug("records of nodes that are no members stay", "err", err)
+		a.Log.Debug("records of nodes that are no members stay", "err", err)
 		return nil
 	}
 	return err
 }
 
-// Vet looks at what the cluster itself does not know of an applicant, its name and its program, and notes both: so the name is
-// reserved, and what the program knows counts from the moment in which it is a member.
-func (r *Admitter) Vet(ctx context.Context, who cluster.JoinRequest) (reason string, err error) {
-	if r.Membership.Recovering() {
+// Vet validates a joining node's name and version, which package cluster knows nothing about. It returns the reason for
+// rejecting the node, or "" to admit it. It also records both, so that the name is reserved and the node's capabilities
+// apply as soon as it is a member.
+func (a *Admitter) Vet(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
+	if a.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")
 	}
-	for _, m := range r.Node.Members() {
-		if m.ID != who.ID && r.Roster.NameOf(m.ID) == who.Name {
-			return fmt.Sprintf("the name %s is taken by the member at %s: give this node another --name", who.Name, m.Addr), nil
+	for _, m := range a.Node.Members() {
+		if m.ID != req.ID && a.Roster.NameOf(m.ID) == req.Name {
+			return fmt.Sprintf("the name %s is taken by the member at %s: give this node another --name", req.Name, m.Addr), nil
 		}
 	}
-	about := commit.DecodeProgram(who.Program)
-	if reason := r.Committer.Vet(about); reason != "" {
+	program := commit.DecodeProgram(req.Program)
+	if reason := a.Committer.Vet(program); reason != "" {
 		return reason, nil
 	}
-	env := fsm.Envelope{Millis: r.Wall().UnixMilli(), Actor: who.Name, Origin: "node " + who.Name}
-	_, err = r.Committer.Propose(ctx, cluster.High, env, &fsm.SetNode{Node: about.Record(who.ID, who.Name)})
+	env := fsm.Envelope{Millis: a.Wall().UnixMilli(), Actor: req.Name, Origin: "node " + req.Name}
+	_, err = a.Committer.Propose(ctx, cluster.High, env, &fsm.SetNode{Node: program.Record(req.ID, req.Name)})
 	return "", err
 }
 
-// Request is what a person asks of the leader about a member.
+// Request is a user's request to the leader to remove a member or to transfer leadership.
 type Request struct {
 	_     struct{} `cbor:",toarray"`
 	By    saltpeter.Actor
-	Node  string // name or id; may be empty for a transfer
+	Node  string // name or ID; may be empty for a transfer
 	Force bool
 }
 
-// Answer tells what was done.
+// Answer is the leader's response to a [Request].
 type Answer struct {
 	_        struct{} `cbor:",toarray"`
 	ID, Name string
-	Left     int // voters, after a removal
+	Left     int // number of voters that remain after a removal
 	Term     uint64
 }
 
-// find gives the member that a person means.
-func (r *Admitter) find(node string) (cluster.Member, error) {
+// findMember returns the member with the given name or ID.
+func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
 	var names []string
-	list := r.Node.Members()
-	for _, m := range list {
-		if m.ID == node || r.Roster.NameOf(m.ID) == node {
+	members := a.Node.Members()
+	for _, m := range members {
+		if m.ID == nameOrID || a.Roster.NameOf(m.ID) == nameOrID {
 			return m, nil
 		}
-		names = append(names, r.Roster.NameOf(m.ID))
+		names = append(names, a.Roster.NameOf(m.ID))
 	}
-	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", node).WithHint("members: %s", strings.Join(names, ", "))
+	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).WithHint("members: %s", strings.Join(names, ", "))
 }
 
-// Remove is the leader's part of Overview.Remove.
-func (r *Admitter) Remove(ctx context.Context, req Request) (Answer, error) {
-	m, err := r.find(req.Node)
+// Remove handles [Overview.Remove] on the leader.
+func (a *Admitter) Remove(ctx context.Context, req Request) (Answer, error) {
+	m, err := a.findMember(req.Node)
 	if err != nil {
 		return Answer{}, err
 	}
-	name := r.Roster.NameOf(m.ID)
-	if err := r.KeepCopies(ctx, m, req.Force); err != nil {
+	name := a.Roster.NameOf(m.ID)
+	if err := a.KeepCopies(ctx, m, req.Force); err != nil {
 		return Answer{}, err
 	}
-	if err := r.Node.Remove(ctx, m.ID, req.Force); err != nil {
-		return Answer{}, refusal(err)
+	if err := a.Node.Remove(ctx, m.ID, req.Force); err != nil {
+		return Answer{}, toUserError(err)
 	}
-	r.Log.Info("member removed", "node", name, "actor", req.By.Name)
-	out := Answer{ID: m.ID, Name: name, Term: r.Node.Status().Term}
-	if err := r.Forget(ctx, r.Committer.LeaderEnv(out.Term)); err != nil { // the leader's housekeeping tries again
-		r.Log.Debug("removed node not forgotten yet", "node", name, "err", err)
+	a.Log.Info("member removed", "node", name, "actor", req.By.Name)
+	out := Answer{ID: m.ID, Name: name, Term: a.Node.Status().Term}
+	// If this fails, the leader's housekeeping tries again.
+	if err := a.Forget(ctx, a.Committer.LeaderEnv(out.Term)); err != nil {
+		a.Log.Debug("removed node not forgotten yet", "node", name, "err", err)
 	}
-	for _, m := range r.Node.Members() {
+	for _, m := range a.Node.Members() {
 		if m.Voter {
 			out.Left++
 		}
@@ -148,40 +152,40 @@ func (r *Admitter) Remove(ctx context.Context, req Request) (Answer, error) {
 	return out, nil
 }
 
-// HandOver is the leader's part of Overview.Transfer.
-func (r *Admitter) HandOver(ctx context.Context, req Request) (Answer, error) {
-	var m cluster.Member
+// HandOver handles [Overview.Transfer] on the leader.
+func (a *Admitter) HandOver(ctx context.Context, req Request) (Answer, error) {
+	var successor cluster.Member
 	if req.Node != "" {
 		var err error
-		if m, err = r.find(req.Node); err != nil {
+		if successor, err = a.findMember(req.Node); err != nil {
 			return Answer{}, err
 		}
-		if m.Self {
-			return Answer{ID: m.ID, Name: r.Roster.Name, Term: r.Node.Status().Term}, nil
+		if successor.Self {
+			return Answer{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
 		}
-		if !m.Voter {
+		if !successor.Voter {
 			return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
 		}
 	}
-	err := r.Node.TransferTo(ctx, m.ID)
-	if errors.Is(err, cluster.ErrNoSuccessor) && m.ID != "" {
-		why := "can't take over leadership yet"
-		if !r.Node.Alive(ctx)[m.ID] {
-			why = "does not answer"
+	err := a.Node.TransferTo(ctx, successor.ID)
+	if errors.Is(err, cluster.ErrNoSuccessor) && successor.ID != "" {
+		reason := "can't take over leadership yet"
+		if !a.Node.Alive(ctx)[successor.ID] {
+			reason = "does not answer"
 		}
-		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", r.Roster.NameOf(m.ID), why).WithHint("name another node, or name none to let the cluster choose")
+		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
-		return Answer{}, refusal(err)
+		return Answer{}, toUserError(err)
 	}
-	r.Log.Info("leadership transferred on request", "actor", req.By.Name)
+	a.Log.Info("leadership transferred on request", "actor", req.By.Name)
 	return Answer{}, nil
 }
 
-// refusal makes an error for people out of those of the cluster that say no.
-func refusal(err error) error {
-	if r, ok := errors.AsType[*cluster.RefusedError](err); ok {
-		return &saltpeter.Error{Code: saltpeter.CodeConflict, Message: r.Reason, Hint: r.Hint}
+// toUserError converts a rejection from package cluster into an error for users. It returns other errors unchanged.
+func toUserError(err error) error {
+	if rejected, ok := errors.AsType[*cluster.RefusedError](err); ok {
+		return &saltpeter.Error{Code: saltpeter.CodeConflict, Message: rejected.Reason, Hint: rejected.Hint}
 	}
 	if errors.Is(err, cluster.ErrNoSuccessor) {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "no follower can take over leadership").WithHint("see: spctl cluster status")

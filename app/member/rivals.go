@@ -13,110 +13,117 @@ import (
 )
 
 const (
-	// rivalsEvery is how often the join addresses are asked at which no member is.
-	rivalsEvery = 5 * time.Second
-	// whoLimit is how long a node may take to say who it is, over a slow link too.
-	whoLimit = 3 * time.Second
-	// rivalKept is how long a node of another cluster is told of after the last sign of it.
-	rivalKept = 30 * time.Second
+	// duplicateScanInterval is how often the join addresses that belong to no member are probed for duplicate clusters.
+	duplicateScanInterval = 5 * time.Second
+	// identifyTimeout is how long a node may take to identify itself. It allows for slow links.
+	identifyTimeout = 3 * time.Second
+	// duplicateTTL is how long a node of a duplicate cluster is still reported after it was last seen.
+	duplicateTTL = 30 * time.Second
 )
 
-// rivals are the nodes of other clusters that have this one's key: both clusters start the same jobs. Each side finds the other by its join
-// addresses, or by being asked.
-type rivals struct {
+// duplicateSet tracks the nodes of duplicate clusters, by address. A duplicate cluster is another cluster with the same
+// key, so both start the same jobs. Each cluster discovers the other by probing its own join addresses, or by receiving
+// a request from the other.
+type duplicateSet struct {
 	mu   sync.Mutex // guards seen
-	seen map[string]rival
+	seen map[string]duplicateNode
 }
 
-type rival struct {
-	cluster string
-	at      time.Time
+type duplicateNode struct {
+	clusterID string
+	lastSeen  time.Time
 }
 
-func (r *rivals) note(addr, clusterID string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if len(r.seen) < 64 {
-		r.seen[addr] = rival{clusterID, time.Now()}
+func (s *duplicateSet) add(addr, clusterID string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.seen) < 64 {
+		s.seen[addr] = duplicateNode{clusterID, time.Now()}
 	}
 }
 
-// forget drops a node that belongs to no other cluster any more.
-func (r *rivals) forget(addr string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.seen, addr)
+// remove deletes a node that no longer belongs to a duplicate cluster.
+func (s *duplicateSet) remove(addr string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.seen, addr)
 }
 
-// DuplicateClusters gives the ids of other clusters with this one's key, by the address of a node.
+// DuplicateClusters returns the other clusters that use this cluster's key, as a map from a node's address to its
+// cluster ID.
 func (m *Membership) DuplicateClusters() map[string]string {
-	m.rivals.mu.Lock()
-	defer m.rivals.mu.Unlock()
-	maps.DeleteFunc(m.rivals.seen, func(_ string, r rival) bool { return time.Since(r.at) > rivalKept })
+	m.duplicates.mu.Lock()
+	defer m.duplicates.mu.Unlock()
+	maps.DeleteFunc(m.duplicates.seen, func(_ string, node duplicateNode) bool { return time.Since(node.lastSeen) > duplicateTTL })
 	out := map[string]string{}
-	for addr, r := range m.rivals.seen {
-		out[addr] = r.cluster
+	for addr, node := range m.duplicates.seen {
+		out[addr] = node.clusterID
 	}
 	return out
 }
 
-// Faults says what is wrong with this node's place in its cluster, beside what keeps it from being a working member (Problem).
+// Faults returns the problems with this node's membership other than the one that [Membership.Problem] reports. They
+// are an unconfirmed address and duplicate clusters.
 func (m *Membership) Faults() []string {
-	faults, found := m.silence(), m.DuplicateClusters()
-	for _, addr := range slices.Sorted(maps.Keys(found)) {
-		faults = append(faults, fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, found[addr]))
+	faults, duplicates := m.addressFaults(), m.DuplicateClusters()
+	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
+		faults = append(faults, fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, duplicates[addr]))
 	}
 	return faults
 }
 
-// silence says why this node takes no part in elections, if so.
-func (m *Membership) silence() []string {
-	if why := m.node.Status().Silent; why != "" {
-		return []string{why}
+// addressFaults returns the reason why this node takes no part in elections while its address is unconfirmed. It
+// returns nil if the node does take part.
+func (m *Membership) addressFaults() []string {
+	if reason := m.node.Status().Silent; reason != "" {
+		return []string{reason}
 	}
 	return nil
 }
 
-// Met takes note of a node of another cluster that asked here.
-func (m *Membership) Met(a cluster.JoinRequest) {
-	if m.Standing == Several && a.Addr != a.ID { // a node that ran alone and is to join others has no address, and decides nothing
-		m.rivals.note(a.Addr, a.ClusterID)
+// Met records that a node of a duplicate cluster sent a request to this node.
+func (m *Membership) Met(req cluster.JoinRequest) {
+	// Ignore a node that ran alone and is now configured to join. It has no address and is idle.
+	if m.Standing == Several && req.Addr != req.ID {
+		m.duplicates.add(req.Addr, req.ClusterID)
 	}
 }
 
-// lookForRivals asks the join addresses at which no member is.
-func (m *Membership) lookForRivals(ctx context.Context) {
+// scanForDuplicates probes the join addresses that belong to no member, and updates the set of duplicate clusters.
+func (m *Membership) scanForDuplicates(ctx context.Context) {
 	members := m.node.Members()
-	list := slices.DeleteFunc(m.joinAddresses(ctx), func(addr string) bool {
+	addrs := slices.DeleteFunc(m.joinAddresses(ctx), func(addr string) bool {
 		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Addr == addr })
 	})
-	list = slices.AppendSeq(list, maps.Keys(m.DuplicateClusters())) // they may have been fixed
-	slices.Sort(list)
-	for addr, v := range m.ask(ctx, slices.Compact(list)) {
+	// Probe the known duplicates too, because they may have been fixed.
+	addrs = slices.AppendSeq(addrs, maps.Keys(m.DuplicateClusters()))
+	slices.Sort(addrs)
+	for addr, resp := range m.identifyNodes(ctx, slices.Compact(addrs)) {
 		switch {
-		case v.err != nil:
-		case v.ClusterID != "" && !v.Idle && v.ClusterID != m.ClusterID:
-			m.rivals.note(addr, v.ClusterID)
+		case resp.err != nil:
+		case resp.ClusterID != "" && !resp.Idle && resp.ClusterID != m.ClusterID:
+			m.duplicates.add(addr, resp.ClusterID)
 		default:
-			m.rivals.forget(addr)
+			m.duplicates.remove(addr)
 		}
 	}
 }
 
-// answer is what the node at an address says of itself.
-type answer struct {
+// nodeResponse is the result of a join or identification request to one address.
+type nodeResponse struct {
 	cluster.Verdict
 	err error
 }
 
-// ask asks who is at these addresses. This node itself is left out.
-func (m *Membership) ask(ctx context.Context, addrs []string) map[string]answer {
-	var list []cluster.Member
+// identifyNodes asks the node at each address to identify itself, and returns the responses by address. An address that
+// turns out to be this node's own is omitted.
+func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[string]nodeResponse {
+	var nodes []cluster.Member
 	for _, addr := range addrs {
-		list = append(list, cluster.Member{ID: addr, Addr: addr})
+		nodes = append(nodes, cluster.Member{ID: addr, Addr: addr})
 	}
-	return peer.AskAllWithin(ctx, whoLimit, list, func(ctx context.Context, at cluster.Member) (answer, bool) {
-		v, err := m.node.Who(ctx, at.Addr)
-		return answer{v, err}, err != nil || v.Instance == "" || v.Instance != m.node.Instance()
+	return peer.AskAllWithin(ctx, identifyTimeout, nodes, func(ctx context.Context, node cluster.Member) (nodeResponse, bool) {
+		verdict, err := m.node.Who(ctx, node.Addr)
+		return nodeResponse{verdict, err}, err != nil || verdict.Instance == "" || verdict.Instance != m.node.Instance()
 	})
 }

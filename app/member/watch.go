@@ -9,50 +9,53 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// doubtAfter is how long a member hears of no leader before it asks the others whether it still is one.
-const doubtAfter = 5 * time.Second
+// leaderContactTimeout is how long a member may have no contact with a leader before it asks the other nodes whether it
+// is still a member.
+const leaderContactTimeout = 5 * time.Second
 
-// watchMembership notes the first entry of the log, looks for rivals, and finds out whether this node was removed.
+// watchMembership runs until ctx ends. It records when this node first has a log, scans for duplicate clusters, and
+// detects whether this node was removed.
 func (m *Membership) watchMembership(ctx context.Context) error {
-	var looked time.Time
-	for sleep.For(ctx, requestEvery) {
+	var lastScan time.Time
+	for sleep.For(ctx, joinInterval) {
 		if !m.identity().Log {
-			if err := m.noteLog(); err != nil {
+			if err := m.recordLogExists(); err != nil {
 				return err
 			}
 		}
-		if time.Since(looked) > rivalsEvery {
-			m.lookForRivals(ctx)
-			looked = time.Now()
+		if time.Since(lastScan) > duplicateScanInterval {
+			m.scanForDuplicates(ctx)
+			lastScan = time.Now()
 		}
-		if !m.doubtful() {
+		if !m.mayBeRemoved() {
 			m.setProblem("")
 			continue
 		}
-		silent := m.node.Status().Silent != ""
-		v, why := m.requestJoin(ctx)
-		if v.Outcome == cluster.Removed {
-			return m.become(func(id *identity) error {
-				id.Removed = v.Reason
+		wasUnconfirmed := m.node.Status().Silent != ""
+		verdict, reason := m.requestJoin(ctx)
+		if verdict.Outcome == cluster.Removed {
+			return m.updateAndRestart(func(id *identity) error {
+				id.Removed = verdict.Reason
 				return nil
 			})
 		}
-		if v.Outcome == otherKey {
-			m.setProblem(why)
+		if verdict.Outcome == outcomeKeyMismatch {
+			m.setProblem(reason)
 		}
-		// A node whose address was not confirmed when it asked is refused as well, and knows better why.
-		if v.Outcome == cluster.Refused && !silent && m.node.Status().Silent == "" && m.setProblem(why) {
-			m.o.Log.Error("the cluster does not accept this node as a member", "reason", why)
+		// A node whose address is unconfirmed is also rejected. Ignore that rejection, because the node already reports
+		// a more precise reason.
+		if verdict.Outcome == cluster.Refused && !wasUnconfirmed && m.node.Status().Silent == "" && m.setProblem(reason) {
+			m.opts.Log.Error("the cluster does not accept this node as a member", "reason", reason)
 		}
 	}
 	return nil
 }
 
-// doubtful says whether something speaks for this node being no member any more.
-func (m *Membership) doubtful() bool {
-	st := m.node.Status()
-	if len(st.Members) > 0 && !slices.ContainsFunc(st.Members, func(m cluster.Member) bool { return m.Self }) {
+// mayBeRemoved reports whether there are signs that this node is no longer a member.
+func (m *Membership) mayBeRemoved() bool {
+	status := m.node.Status()
+	if len(status.Members) > 0 && !slices.ContainsFunc(status.Members, func(m cluster.Member) bool { return m.Self }) {
 		return true
 	}
-	return st.Silent != "" || time.Since(m.started) > doubtAfter && (!st.ContactKnown || st.ContactAge > doubtAfter)
+	return status.Silent != "" || time.Since(m.startedAt) > leaderContactTimeout && (!status.ContactKnown || status.ContactAge > leaderContactTimeout)
 }

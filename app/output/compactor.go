@@ -9,37 +9,45 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// The room of output that retention drops comes back in two steps: the leader has segments compacted, and each node deletes the
-// files that they were in once a snapshot of its own no longer names them.
+// The disk space of output that retention drops is reclaimed in two steps. First the leader proposes compacting the
+// segments, which retires their old files. Then each node deletes the retired files once its own snapshot no longer
+// refers to them.
 
 const (
-	// mostRetired is how many bytes may wait for a snapshot while more is compacted, which takes up to half of that anew.
-	mostRetired = 256 << 20
-	// A snapshot writes the whole replicated state. So fewer bytes wait for releaseAfter, and fewer than a snapshot has for releaseFewAfter.
-	releaseAfter    = time.Minute
-	releaseFewAfter = time.Hour
-	// compactFor is how long, of the five seconds between two rounds, compaction goes on in each round of housekeeping. Then a node that fetches segments has time to get what has
-	// become of them.
-	compactFor = 5 * time.Second / 2
-	// releaseLook is how often it looks whether files were deleted.
-	releaseLook = 100 * time.Millisecond
+	// maxRetiredBytes is how many bytes of retired files may wait for a snapshot before compaction pauses. Compacting
+	// them writes up to half as many bytes in new files.
+	maxRetiredBytes = 256 << 20
+	// retiredSnapshotDelay is the minimum time between snapshots while less than maxRetiredBytes is retired. Snapshots
+	// are delayed because each one writes the whole replicated state.
+	retiredSnapshotDelay = time.Minute
+	// smallRetiredSnapshotDelay replaces retiredSnapshotDelay if the retired files are smaller than a snapshot.
+	smallRetiredSnapshotDelay = time.Hour
+	// maxCompactDuration is how long compaction may run in each five-second housekeeping round. The rest of the round
+	// lets a node that is fetching segments catch up with the compacted ones.
+	maxCompactDuration = 5 * time.Second / 2
+	// retiredPollInterval is how often paused compaction checks whether the retired files have been deleted.
+	retiredPollInterval = 100 * time.Millisecond
 )
 
-// Compactor gives back the room of output that retention dropped.
+// Compactor reclaims the disk space of output that retention has dropped.
 type Compactor struct {
-	state *fsm.Store
-	short func() bool // the disk is
+	state      *fsm.Store
+	lowOnSpace func() bool
 }
 
-// NewCompactor gives that of a state machine. Short says whether the disk has less room than is to be free.
-func NewCompactor(m *fsm.Store, short func() bool) Compactor { return Compactor{m, short} }
+// NewCompactor returns a Compactor for a state machine. The lowOnSpace function reports whether the disk's free space
+// is below its target.
+func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
+	return Compactor{state, lowOnSpace}
+}
 
-// Compact proposes what is worth compacting.
-func (c Compactor) Compact(ctx context.Context, lead Leadership) error {
+// Compact runs one round of compaction. It proposes each range of segments that is worth compacting, until none is left
+// or the round's time is up.
+func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	store := c.state.Output()
-	for end := time.Now().Add(compactFor); time.Now().Before(end); {
-		if c.retired() >= mostRetired || c.short() && c.retired() > 0 {
-			if !sleep.For(ctx, releaseLook) {
+	for deadline := time.Now().Add(maxCompactDuration); time.Now().Before(deadline); {
+		if c.retiredBytes() >= maxRetiredBytes || c.lowOnSpace() && c.retiredBytes() > 0 {
+			if !sleep.For(ctx, retiredPollInterval) {
 				return nil
 			}
 			continue
@@ -49,17 +57,17 @@ func (c Compactor) Compact(ctx context.Context, lead Leadership) error {
 			if from, to, ok = store.KeepsDrops(); !ok {
 				return nil
 			}
-			end = time.Time{}
+			deadline = time.Time{}
 		}
-		if _, err := lead.Propose(ctx, cluster.Low, &fsm.CompactOutput{From: from, To: to}); err != nil {
+		if _, err := leader.Propose(ctx, cluster.Low, &fsm.CompactOutput{From: from, To: to}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// retired gives the bytes of files that only wait for a snapshot.
-func (c Compactor) retired() (bytes int64) {
+// retiredBytes returns the size of the files that will be deleted after the next snapshot.
+func (c Compactor) retiredBytes() (bytes int64) {
 	if store := c.state.Output(); store != nil {
 		bytes += store.Usage().Retired
 	}
@@ -69,11 +77,11 @@ func (c Compactor) retired() (bytes int64) {
 	return bytes
 }
 
-// SnapshotDue says whether a snapshot is worth its while for the files that it lets go.
-func (c Compactor) SnapshotDue(since time.Duration) bool {
-	return worthASnapshot(c.retired(), c.state.SnapshotSize(), since, c.short())
+// SnapshotDue reports whether a snapshot should be taken now so that the retired files can be deleted.
+func (c Compactor) SnapshotDue(sinceSnapshot time.Duration) bool {
+	return shouldSnapshot(c.retiredBytes(), c.state.SnapshotSize(), sinceSnapshot, c.lowOnSpace())
 }
 
-func worthASnapshot(retired, snapshot int64, since time.Duration, short bool) bool {
-	return retired >= mostRetired || retired > 0 && (short || since >= releaseFewAfter || since >= releaseAfter && retired >= snapshot)
+func shouldSnapshot(retiredBytes, snapshotBytes int64, sinceSnapshot time.Duration, lowOnSpace bool) bool {
+	return retiredBytes >= maxRetiredBytes || retiredBytes > 0 && (lowOnSpace || sinceSnapshot >= smallRetiredSnapshotDelay || sinceSnapshot >= retiredSnapshotDelay && retiredBytes >= snapshotBytes)
 }

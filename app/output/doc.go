@@ -1,8 +1,12 @@
-// Package output is the stored output of commands on this node, and its copies on the others.
+// Package output provides access to the stored output of commands, on this node and on the others.
 //
-// Output lies in segments, which a node that was fed by a snapshot lacks at first. [Segments] fetches them, gives this node's own to others,
-// and has a leader give up those that no member has. Until it has them all, [Store] has other nodes answer reads, so that what was
-// acknowledged is never missing in an answer. [Feed] is the events that stand beside the output, in segments of their own.
+// Output is stored in segment files. A node that was initialized from a snapshot does not have them at first.
+// [Segments] fetches missing segments and serves this node's segments to others. It also lets the leader abandon
+// segments that no member has. Until a node has all segments, [Store] forwards reads to other nodes, so that a response
+// never lacks acknowledged output.
 //
-// Nothing here starts a goroutine: Fetch runs in its caller's.
+// [Feed] reads the change feed, whose events are stored in separate segments. [Scanner] searches output, and [Packer]
+// and [Compactor] reduce the space that it uses.
+//
+// The package starts no goroutines. [Segments.Fetch] runs in the caller's goroutine.
 package output

@@ -12,48 +12,49 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Feed is the events of all runs, as sinks and the API read them.
+// Feed reads the change feed, which contains the events of all runs, for the sinks and the API.
 type Feed struct {
 	state   *fsm.Store
 	changes *commit.Changes
 }
 
-// NewFeed gives that of a state machine.
-func NewFeed(m *fsm.Store, c *commit.Changes) Feed { return Feed{m, c} }
+// NewFeed returns the Feed of a state machine.
+func NewFeed(state *fsm.Store, changes *commit.Changes) Feed { return Feed{state, changes} }
 
-// Bounds gives the number of the first event that is kept, and that of the next to come.
+// Bounds returns the sequence numbers of the oldest retained event and of the next event to be written.
 func (f Feed) Bounds() (first, next uint64) {
 	store := f.state.Feed()
 	if store == nil {
 		return 1, 1
 	}
-	b := store.Bounds()
-	return b.First, b.Next
+	bounds := store.Bounds()
+	return bounds.First, bounds.Next
 }
 
-// Events gives the events from a number on, in order, until yield says no.
+// Events calls yield for each event in order, starting at sequence number from, until yield returns false.
 func (f Feed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	return f.Records(from, func(r sinks.Record) bool { return yield(r.Event) })
 }
 
-// Records gives them with their stored bytes, which are valid during yield only.
+// Records is like [Feed.Events], but also passes each event's stored bytes. They are valid only during the call to
+// yield.
 func (f Feed) Records(from uint64, yield func(sinks.Record) bool) error {
 	store := f.state.Feed()
 	if store == nil {
 		return nil
 	}
-	var bad error
-	var e sinks.Record // one for all: to decode into it makes it live on the heap
-	err := store.Read(from, func(seq uint64, rec []byte) bool {
-		e = sinks.Record{Stored: rec}
-		if bad = cbor.Unmarshal(rec, &e.Event); bad != nil {
-			bad = fmt.Errorf("decode event %d: %w", seq, bad)
+	var decodeErr error
+	var record sinks.Record // reused for all events, because decoding makes it escape to the heap
+	err := store.Read(from, func(seq uint64, data []byte) bool {
+		record = sinks.Record{Stored: data}
+		if decodeErr = cbor.Unmarshal(data, &record.Event); decodeErr != nil {
+			decodeErr = fmt.Errorf("decode event %d: %w", seq, decodeErr)
 			return false
 		}
-		return yield(e)
+		return yield(record)
 	})
-	return errors.Join(err, bad)
+	return errors.Join(err, decodeErr)
 }
 
-// Moved gives a channel that is closed when there may be more.
+// Moved returns a channel that is closed when there may be new events.
 func (f Feed) Moved() <-chan struct{} { return f.changes.Next() }

@@ -19,61 +19,62 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// node is what a node has of output, without a cluster.
-type node struct {
+// testNode is one node's state machine and output store, without a cluster.
+type testNode struct {
 	*apptest.Store
 	t       *testing.T
 	changes *commit.Changes
 }
 
-func newNode(t *testing.T) *node {
+func newTestNode(t *testing.T) *testNode {
 	changes := commit.NewChanges()
-	return &node{apptest.NewStore(t, changes.Note), t, changes}
+	return &testNode{apptest.NewStore(t, changes.Note), t, changes}
 }
 
-func (d *node) say(ref saltpeter.TargetRef, words ...saltpeter.Update) {
-	d.t.Helper()
-	d.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: words}}})
+func (n *testNode) report(ref saltpeter.TargetRef, updates ...saltpeter.Update) {
+	n.t.Helper()
+	n.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}}})
 }
 
-// follow writes the logs of all events that are there.
-func (d *node) follow(ctx context.Context, dir string) func() string {
-	logs := sinks.NewLogFiles(sinks.Options{Feed: NewFeed(d.Store.Store, d.changes), Outputs: NewStore(d.Store.Store, nil, d.changes), Cursor: filepath.Join(dir, "cursor"),
+// startJobLogs starts writing job logs into dir. It returns a function that waits for the writer and returns the log of
+// the job "slow".
+func (n *testNode) startJobLogs(ctx context.Context, dir string) func() string {
+	logs := sinks.NewLogFiles(sinks.Options{Feed: NewFeed(n.Store.Store, n.changes), Outputs: NewStore(n.Store.Store, nil, n.changes), Cursor: filepath.Join(dir, "cursor"),
 		Dir: func() string { return filepath.Join(dir, "logs") }})
 	go func() { _ = logs.Run(ctx) }()
-	go func() { _ = d.changes.Deliver(ctx, func(fsm.Change) {}) }()
+	go func() { _ = n.changes.Deliver(ctx, func(fsm.Change) {}) }()
 	return func() string {
-		d.t.Helper()
+		n.t.Helper()
 		time.Sleep(5 * time.Second)
 		b, err := os.ReadFile(filepath.Join(dir, "logs", "slow.log"))
 		if err != nil {
-			d.t.Fatal(err)
+			n.t.Fatal(err)
 		}
 		return string(b)
 	}
 }
 
-// TestLogsDoNotDependOnWhenTheyAreWritten: a node that writes a presumed result when it is told, and one that comes to it
-// when that was replaced and more output had come, write the same bytes.
-func TestLogsDoNotDependOnWhenTheyAreWritten(t *testing.T) {
+// One node logs an assumed result immediately. Another reaches that event only after more output and the confirmed
+// result have arrived. Both must write the same bytes.
+func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
-		d := newNode(t)
-		d.Activate(apptest.Job("slow"))
-		ref := d.Grant("slow")
-		fast := d.follow(ctx, filepath.Join(dir, "fast"))
-		d.say(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
+		n := newTestNode(t)
+		n.Activate(apptest.Job("slow"))
+		ref := n.Grant("slow")
+		readFast := n.startJobLogs(ctx, filepath.Join(dir, "fast"))
+		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
 			saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
-		fast()
-		d.Do(&fsm.EndTargets{Run: 1, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}}})
-		early := fast()
-		d.say(ref, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Skipped: 9}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 4, Data: []byte("end\n")},
+		readFast()
+		n.Do(&fsm.EndTargets{Run: 1, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}}})
+		early := readFast()
+		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Skipped: 9}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 4, Data: []byte("end\n")},
 			saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 5, Code: 3})
-		want := fast()
-		late := d.follow(ctx, filepath.Join(dir, "late"))()
+		want := readFast()
+		late := n.startJobLogs(ctx, filepath.Join(dir, "late"))()
 		if late != want {
 			t.Errorf("late:\n%s\nfast:\n%s", late, want)
 		}
@@ -84,51 +85,51 @@ func TestLogsDoNotDependOnWhenTheyAreWritten(t *testing.T) {
 	})
 }
 
-// save gives the parts of a backup with output.
-func (d *node) save() (parts []fsm.RestorePart) {
-	d.t.Helper()
+// backupParts takes a backup that includes output, and returns the commands that upload it for a restore.
+func (n *testNode) backupParts() (parts []fsm.RestorePart) {
+	n.t.Helper()
 	var b bytes.Buffer
-	if _, err := d.Store.WriteBackup(&b, backup.About{Output: true}); err != nil {
-		d.t.Fatal(err)
+	if _, err := n.Store.WriteBackup(&b, backup.About{Output: true}); err != nil {
+		n.t.Fatal(err)
 	}
 	_, _, err := backup.Read(&b, func(k backup.Kind, body []byte) error {
 		parts = append(parts, fsm.RestorePart{ID: "r", Part: len(parts), Kind: k, Data: slices.Clone(body)})
 		return nil
 	})
 	if err != nil {
-		d.t.Fatal(err)
+		n.t.Fatal(err)
 	}
 	return parts
 }
 
-// TestLogsOverARestore: what is written stays, a run that had ended since the backup has a second result, 253, with the output
-// that the backup has, and nothing else is written again.
-func TestLogsOverARestore(t *testing.T) {
+// A restore keeps the existing job logs. A run that ended after the backup gets a second result, 253, with the output
+// from the backup. Nothing else is written again.
+func TestJobLogsAfterRestore(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer synctest.Wait()
 		defer cancel()
-		d := newNode(t)
-		d.Activate(apptest.Job("slow"))
-		ref := d.Grant("slow")
-		read := d.follow(ctx, dir)
-		d.say(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\n")})
-		parts := d.save()
-		d.say(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("end\n")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
-		before := read()
+		n := newTestNode(t)
+		n.Activate(apptest.Job("slow"))
+		ref := n.Grant("slow")
+		readLog := n.startJobLogs(ctx, dir)
+		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\n")})
+		parts := n.backupParts()
+		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("end\n")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+		before := readLog()
 		for i := range parts {
-			d.Do(&parts[i])
+			n.Do(&parts[i])
 		}
-		d.Do(&fsm.Restore{ID: "r", Parts: len(parts)})
-		after := read()
-		more, ok := strings.CutPrefix(after, before)
+		n.Do(&fsm.Restore{ID: "r", Parts: len(parts)})
+		after := readLog()
+		appended, ok := strings.CutPrefix(after, before)
 		if !ok || strings.Count(before, "**** Exit Code 0 ******\nbegin\nend\n") != 1 {
 			t.Fatalf("what was written changed:\n%s\nbefore:\n%s", after, before)
 		}
-		if strings.Count(more, "**** Exit Code 253 ******") != 1 || strings.Count(more, "begin\n") != 1 || strings.Contains(more, "end\n") ||
-			!strings.Contains(more, "restored") || strings.Count(more, "###### Finished") != 1 || strings.Contains(more, "###### Starting") {
-			t.Errorf("after the restore:\n%s", more)
+		if strings.Count(appended, "**** Exit Code 253 ******") != 1 || strings.Count(appended, "begin\n") != 1 || strings.Contains(appended, "end\n") ||
+			!strings.Contains(appended, "restored") || strings.Count(appended, "###### Finished") != 1 || strings.Contains(appended, "###### Starting") {
+			t.Errorf("after the restore:\n%s", appended)
 		}
 	})
 }

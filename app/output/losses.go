@@ -13,77 +13,83 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// A survivor of a lost majority may name segments that only lost nodes had. Nothing brings those back, and as long as they are
-// waited for no output can be read at all: the leader asks every member, and has them given up once all of them lack them.
+// After a cluster loses its majority, the surviving node may refer to segments that only the lost nodes had. They can't
+// be recovered, and no output can be read at all while the node waits for them. The leader therefore asks every member,
+// and abandons the segments that all members lack.
 
-// giveUpLooks is how many looks in a row must find a segment nowhere. One look is not one instant.
-const giveUpLooks = 2
+// minMissingRounds is how many checks in a row must find a segment missing on all members before it is abandoned. One
+// check is not enough, because it queries the members at different times.
+const minMissingRounds = 2
 
-// missingQuestion asks a node what it lacks.
-type missingQuestion struct {
+// missingRequest asks a node which segments it lacks. Feed selects the change feed instead of the output.
+type missingRequest struct {
 	Feed bool `cbor:"1,keyasint,omitempty"`
 }
 
-// missing is what a node lacks.
-type missing struct {
+// missingResponse lists the segments that a node lacks.
+type missingResponse struct {
 	Segments []fsm.LostSegment `cbor:"1,keyasint,omitempty"`
 }
 
-// AnswerMissing answers peer.MissingSegments.
+// AnswerMissing handles a peer.MissingSegments request.
 func (s Segments) AnswerMissing(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.AsNode(s.missing)(ctx, payload)
+	return peer.AsNode(s.listMissing)(ctx, payload)
 }
 
-// missing says what this node lacks. What it has not heard of yet it does not lack: it comes with the log.
-func (s Segments) missing(ask missingQuestion) (missing, error) {
-	var out missing
-	store := s.of(ask.Feed)
+// listMissing returns the segments that this node lacks. Segments that it does not know of yet are not missing, because
+// it will create them from the log.
+func (s Segments) listMissing(req missingRequest) (missingResponse, error) {
+	var out missingResponse
+	store := s.storeFor(req.Feed)
 	if store == nil {
 		return out, outlog.ErrNotHere
 	}
-	for _, g := range store.Missing() {
-		out.Segments = append(out.Segments, lostSegment(g))
+	for _, segment := range store.Missing() {
+		out.Segments = append(out.Segments, toLostSegment(segment))
 	}
 	return out, nil
 }
 
-func lostSegment(g outlog.SegmentInfo) fsm.LostSegment {
-	return fsm.LostSegment{No: g.No, Last: g.Last, Gen: g.Gen}
+func toLostSegment(segment outlog.SegmentInfo) fsm.LostSegment {
+	return fsm.LostSegment{No: segment.No, Last: segment.Last, Gen: segment.Gen}
 }
 
-// Leadership is what a leader gives segments up with: see commit.Leadership.
+// Leadership proposes commands as the leader. It is implemented by commit.Leadership.
 type Leadership interface {
 	Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error)
 }
 
-// Losses is what a leader has found nowhere so far: how often in a row.
+// Losses tracks the segments that the leader has found missing on all members.
 type Losses struct {
 	segments Segments
-	seen     map[bool]map[fsm.LostSegment]int
+	// missingRounds counts the consecutive checks in which each segment was missing. The outer key is true for the
+	// change feed and false for output.
+	missingRounds map[bool]map[fsm.LostSegment]int
 }
 
-// Losses begins to look, for one leadership.
+// Losses returns a new tracker of lost segments, for use during one leader term.
 func (s Segments) Losses() *Losses { return &Losses{s, map[bool]map[fsm.LostSegment]int{}} }
 
-// GiveUp looks once, and proposes to give up what every member lacks. One that doesn't answer, or whose program can't say, may have it.
-func (l *Losses) GiveUp(ctx context.Context, lead Leadership) error {
+// GiveUp checks once which segments all members lack, and proposes abandoning those that have been missing for enough
+// checks. A member that does not respond, or is too old for the request, is assumed to have every segment.
+func (l *Losses) GiveUp(ctx context.Context, leader Leadership) error {
 	s := l.segments
 	for _, feed := range []bool{false, true} {
-		nowhere := s.lackedByAll(ctx, feed, append([]string{s.roster.ID}, s.peers.Others()...))
+		missingOnAll := s.findMissingOnAll(ctx, feed, append([]string{s.roster.ID}, s.peers.Others()...))
 		counts := map[fsm.LostSegment]int{}
 		var lost []fsm.LostSegment
-		for _, g := range nowhere {
-			counts[g] = l.seen[feed][g] + 1
-			if counts[g] >= giveUpLooks || len(s.peers.Members()) == 1 {
-				lost = append(lost, g)
+		for _, segment := range missingOnAll {
+			counts[segment] = l.missingRounds[feed][segment] + 1
+			if counts[segment] >= minMissingRounds || len(s.peers.Members()) == 1 {
+				lost = append(lost, segment)
 			}
 		}
-		l.seen[feed] = counts
+		l.missingRounds[feed] = counts
 		if len(lost) == 0 {
 			continue
 		}
-		c := &fsm.LoseSegments{Round: s.state.View().NextLoss(), Feed: feed, Segments: lost[:min(len(lost), maxLost)]}
-		_, err := lead.Propose(ctx, cluster.Normal, c)
+		cmd := &fsm.LoseSegments{Round: s.state.View().NextLoss(), Feed: feed, Segments: lost[:min(len(lost), maxLostPerCommand)]}
+		_, err := leader.Propose(ctx, cluster.Normal, cmd)
 		if errors.Is(err, commit.ErrTooOld) {
 			s.log.Debug("lost segments are not given up yet", "err", err)
 			continue
@@ -91,73 +97,75 @@ func (l *Losses) GiveUp(ctx context.Context, lead Leadership) error {
 		if err != nil {
 			return err
 		}
-		s.log.Error("segments that no member has are given up", "component", "outlog", "count", len(c.Segments), "feed", feed)
+		s.log.Error("segments that no member has are given up", "component", "outlog", "count", len(cmd.Segments), "feed", feed)
 	}
 	return nil
 }
 
-// maxLost bounds one command: it must fit into an entry.
-const maxLost = 5000
+// maxLostPerCommand limits the segments in one LoseSegments command, so that it fits into a log entry.
+const maxLostPerCommand = 5000
 
-// lackedByAll gives the segments that each of these members lacks. One that doesn't answer may have everything.
-func (s Segments) lackedByAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
-	var nowhere []fsm.LostSegment
+// findMissingOnAll returns the segments that all the given members lack. It returns nil if any of them does not
+// respond, because that member may have every segment.
+func (s Segments) findMissingOnAll(ctx context.Context, feed bool, ids []string) []fsm.LostSegment {
+	var missingOnAll []fsm.LostSegment
 	for i, id := range ids {
-		there, err := peer.Ask[missing](ctx, s.peers, id, peer.MissingSegments, missingQuestion{feed})
+		resp, err := peer.Ask[missingResponse](ctx, s.peers, id, peer.MissingSegments, missingRequest{feed})
 		if err != nil {
 			return nil
 		}
 		if i == 0 {
-			nowhere = there.Segments
+			missingOnAll = resp.Segments
 		} else {
-			nowhere = both(nowhere, there.Segments)
+			missingOnAll = intersect(missingOnAll, resp.Segments)
 		}
-		if len(nowhere) == 0 {
+		if len(missingOnAll) == 0 {
 			return nil
 		}
 	}
-	return nowhere
+	return missingOnAll
 }
 
-// KeepCopies refuses to remove the one member that has some output: others still fetch it. Where it does not answer, and so may
-// never again, force gives that output up.
+// KeepCopies returns an error if the leaving member has the only copy of a segment, because the other members have yet
+// to fetch it. If the member does not respond, and so may never return, force allows the removal and that output is
+// lost.
 func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force bool) error {
-	var rest []string
+	var remaining []string
 	for _, m := range s.peers.Members() {
 		if m.ID != leaving.ID {
-			rest = append(rest, m.ID)
+			remaining = append(remaining, m.ID)
 		}
 	}
-	only := 0
-	answers := true
+	soleCopies := 0
+	responded := true
 	for _, feed := range []bool{false, true} {
-		nowhere := s.lackedByAll(ctx, feed, rest)
-		if len(nowhere) == 0 {
+		missingOnAll := s.findMissingOnAll(ctx, feed, remaining)
+		if len(missingOnAll) == 0 {
 			continue
 		}
-		there, err := peer.Ask[missing](ctx, s.peers, leaving.ID, peer.MissingSegments, missingQuestion{feed})
-		answers = answers && err == nil
-		only += len(nowhere) - len(both(nowhere, there.Segments))
+		resp, err := peer.Ask[missingResponse](ctx, s.peers, leaving.ID, peer.MissingSegments, missingRequest{feed})
+		responded = responded && err == nil
+		soleCopies += len(missingOnAll) - len(intersect(missingOnAll, resp.Segments))
 	}
-	if only == 0 || force && !answers {
+	if soleCopies == 0 || force && !responded {
 		return nil
 	}
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output", s.roster.NameOf(leaving.ID), units.Count(only, "segment"))
-	if answers {
+	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output", s.roster.NameOf(leaving.ID), units.Count(soleCopies, "segment"))
+	if responded {
 		return e.WithHint("the other nodes are fetching them: wait until spctl cluster health no longer mentions segments")
 	}
 	return e.WithHint("start it and wait until the others have fetched them, or use --force to give them up")
 }
 
-// both gives what is in x and in y, in the order of x.
-func both(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
-	in := make(map[fsm.LostSegment]bool, len(y))
-	for _, g := range y {
-		in[g] = true
+// intersect returns the segments that are in both x and y, in the order of x.
+func intersect(x, y []fsm.LostSegment) (out []fsm.LostSegment) {
+	inY := make(map[fsm.LostSegment]bool, len(y))
+	for _, segment := range y {
+		inY[segment] = true
 	}
-	for _, g := range x {
-		if in[g] {
-			out = append(out, g)
+	for _, segment := range x {
+		if inY[segment] {
+			out = append(out, segment)
 		}
 	}
 	return out

@@ -15,91 +15,100 @@ import (
 )
 
 const (
-	// packFor and packOldFor say for how long a round of housekeeping goes on to the next run: of those that ended in this leadership,
-	// and of those from before.
-	packFor    = 3 * time.Second
-	packOldFor = time.Second / 2
-	// lookBack is how many runs from before this leadership a round looks at.
-	lookBack = 20_000
-	// packCommand is how many bytes of packs one command carries, and partCost what a part needs beside its data.
-	packCommand = cluster.MaxCommand - 4<<10
-	partCost    = 48
+	// maxPackNewDuration is how long one housekeeping round may spend on runs that ended during this leader term. It is
+	// checked before each run.
+	maxPackNewDuration = 3 * time.Second
+	// maxPackOldDuration is how long one housekeeping round may spend on runs that ended before this leader term.
+	maxPackOldDuration = time.Second / 2
+	// maxOldRunsPerRound is how many runs from before this leader term one round scans.
+	maxOldRunsPerRound = 20_000
+	// maxCommandBytes is how many bytes of packs one command may carry.
+	maxCommandBytes = cluster.MaxCommand - 4<<10
+	// partOverheadBytes is the space that a part needs in a command in addition to its data.
+	partOverheadBytes = 48
 )
 
-// Packer packs the outputs of settled runs during one leadership. It looks at each run once: at new ones as they come, and at the
-// history bit by bit, from the newest run back.
+// Packer packs the output of finalized runs during one leader term. It scans each run once. New runs are scanned as
+// they appear, and older runs gradually, from the newest to the oldest.
 type Packer struct {
 	state *fsm.Store
 	log   *slog.Logger
 
-	next, before uint64   // runs from next on, and those below before, are still to be looked at
-	fresh, old   []uint64 // were looked at, and wait for their turn or their end
+	// Runs numbered nextRun and up, and runs numbered below oldRunsBelow, have not been scanned yet.
+	nextRun, oldRunsBelow uint64
+	// newQueue and oldQueue hold the scanned runs that are waiting to be packed or to end.
+	newQueue, oldQueue []uint64
 
-	command fsm.PackOutput // not proposed yet
-	bytes   int
+	pending      fsm.PackOutput // parts that have not been proposed yet
+	pendingBytes int
 }
 
-// NewPacker begins the packing of a leadership.
-func NewPacker(m *fsm.Store, log *slog.Logger) *Packer {
-	v := m.View()
-	p := &Packer{state: m, log: log, next: v.NextRun(), before: v.NextRun()}
-	v.Unfinished(func(r *saltpeter.Run) bool { // they must not wait for the history's turn when they end
-		p.fresh = append(p.fresh, r.Num)
+// NewPacker returns a Packer for a new leader term.
+func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
+	view := state.View()
+	p := &Packer{state: state, log: log, nextRun: view.NextRun(), oldRunsBelow: view.NextRun()}
+	// Queue unfinished runs as new, so that they don't wait for the scan of older runs after they end.
+	view.Unfinished(func(r *saltpeter.Run) bool {
+		p.newQueue = append(p.newQueue, r.Num)
 		return true
 	})
 	return p
 }
 
-// Pack does one round.
-func (p *Packer) Pack(ctx context.Context, lead Leadership) error {
-	v, store := p.state.View(), p.state.Output()
-	if !v.Follows(fsm.CodeRules4) || store == nil || !store.Complete() {
+// Pack runs one round of packing.
+func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
+	view, store := p.state.View(), p.state.Output()
+	if !view.Follows(fsm.CodeRules4) || store == nil || !store.Complete() {
 		return nil
 	}
-	fresh, _ := v.ToPack(p.next, 0, math.MaxInt)
-	p.fresh, p.next = append(p.fresh, fresh...), v.NextRun()
-	if len(p.old) == 0 && p.before > 0 {
-		p.old, p.before = v.ToPack(0, p.before, lookBack)
+	newRuns, _ := view.ToPack(p.nextRun, 0, math.MaxInt)
+	p.newQueue, p.nextRun = append(p.newQueue, newRuns...), view.NextRun()
+	if len(p.oldQueue) == 0 && p.oldRunsBelow > 0 {
+		p.oldQueue, p.oldRunsBelow = view.ToPack(0, p.oldRunsBelow, maxOldRunsPerRound)
 	}
-	var waiting []uint64
-	err := p.work(ctx, lead, &p.old, &waiting, packOldFor)
-	if err == nil { // last, so that few runs end between this and retention
-		err = p.work(ctx, lead, &p.fresh, &waiting, packFor)
+	var retry []uint64
+	err := p.packQueue(ctx, leader, &p.oldQueue, &retry, maxPackOldDuration)
+	// Pack new runs last, so that few runs end between packing and retention.
+	if err == nil {
+		err = p.packQueue(ctx, leader, &p.newQueue, &retry, maxPackNewDuration)
 	}
-	if p.fresh = append(p.fresh, waiting...); errors.Is(err, commit.ErrTooOld) {
+	if p.newQueue = append(p.newQueue, retry...); errors.Is(err, commit.ErrTooOld) {
 		return nil
 	}
 	return err
 }
 
-// work packs the runs of a queue for some time, and moves those to waiting that the next round has to look at again.
-func (p *Packer) work(ctx context.Context, lead Leadership, queue, waiting *[]uint64, limit time.Duration) error {
-	for end := time.Now().Add(limit); len(*queue) > 0 && time.Now().Before(end) && ctx.Err() == nil; *queue = (*queue)[1:] {
-		num := (*queue)[0]
-		parts, wait, err := p.state.PackParts(num)
+// packQueue packs the runs in queue until it is empty or limit has passed. It appends the runs that the next round must
+// check again to retry.
+func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry *[]uint64, limit time.Duration) error {
+	for deadline := time.Now().Add(limit); len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil; *queue = (*queue)[1:] {
+		run := (*queue)[0]
+		parts, wait, err := p.state.PackParts(run)
 		switch {
-		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrNotHere): // late output may outdate the parts
-			*waiting = append(*waiting, num)
+		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrNotHere):
+			// Even a packed run is checked again, because late output can invalidate its parts.
+			*retry = append(*retry, run)
 		case err != nil && !errors.Is(err, outlog.ErrNoOutput):
-			p.log.Warn("the output of a run can't be read, so it isn't packed", "component", "outlog", "run", num, "err", err)
+			p.log.Warn("the output of a run can't be read, so it isn't packed", "component", "outlog", "run", run, "err", err)
 		}
 		for _, part := range parts {
-			if p.bytes+len(part.Data)+partCost > packCommand {
-				if err := p.propose(ctx, lead); err != nil {
+			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxCommandBytes {
+				if err := p.flush(ctx, leader); err != nil {
 					return err
 				}
 			}
-			p.command.Parts, p.bytes = append(p.command.Parts, part), p.bytes+len(part.Data)+partCost
+			p.pending.Parts, p.pendingBytes = append(p.pending.Parts, part), p.pendingBytes+len(part.Data)+partOverheadBytes
 		}
 	}
-	return p.propose(ctx, lead)
+	return p.flush(ctx, leader)
 }
 
-func (p *Packer) propose(ctx context.Context, lead Leadership) error {
-	c := p.command
-	if p.command, p.bytes = (fsm.PackOutput{}), 0; len(c.Parts) == 0 {
+// flush proposes the pending parts, if there are any.
+func (p *Packer) flush(ctx context.Context, leader Leadership) error {
+	cmd := p.pending
+	if p.pending, p.pendingBytes = (fsm.PackOutput{}), 0; len(cmd.Parts) == 0 {
 		return nil
 	}
-	_, err := lead.Propose(ctx, cluster.Low, &c)
+	_, err := leader.Propose(ctx, cluster.Low, &cmd)
 	return err
 }

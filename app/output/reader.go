@@ -12,159 +12,166 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// outputQuestion asks for a target's stored bytes from Off on.
-type outputQuestion struct {
+// outputRequest asks for up to Size bytes of a target's stored output, starting at Off.
+type outputRequest struct {
 	_    struct{} `cbor:",toarray"`
 	Ref  saltpeter.TargetRef
 	Off  int64
 	Size int
 }
 
-// outputPiece is the answer: what was asked for, and how much there is.
-type outputPiece struct {
+// outputChunk is the response to an outputRequest.
+type outputChunk struct {
 	_     struct{} `cbor:",toarray"`
 	Data  []byte
-	Total int64 // bytes that are stored by now
+	Total int64 // current size of the target's stored output
 	Gaps  []saltpeter.Gap
 }
 
-// AnswerOutput answers peer.Output.
+// AnswerOutput handles a peer.Output request.
 func (s Store) AnswerOutput(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.AsNode(s.piece)(ctx, payload)
+	return peer.AsNode(s.readChunk)(ctx, payload)
 }
 
-// piece answers another node that lacks the output.
-func (s Store) piece(ask outputQuestion) (outputPiece, error) {
+// readChunk reads a chunk of output for another node that lacks it.
+func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	if s.Incomplete() {
-		return outputPiece{}, outlog.ErrNotHere
+		return outputChunk{}, outlog.ErrNotHere
 	}
-	here := local{s, ask.Ref}
-	piece := outputPiece{Total: here.Size(), Gaps: here.Gaps(), Data: make([]byte, max(0, min(ask.Size, pieceSize)))}
-	n, err := here.ReadAt(piece.Data, ask.Off)
+	output := localOutput{s, req.Ref}
+	chunk := outputChunk{Total: output.Size(), Gaps: output.Gaps(), Data: make([]byte, max(0, min(req.Size, maxChunkBytes)))}
+	n, err := output.ReadAt(chunk.Data, req.Off)
 	if err != nil && !errors.Is(err, io.EOF) {
-		return outputPiece{}, fmt.Errorf("read output: %w", err)
+		return outputChunk{}, fmt.Errorf("read output: %w", err)
 	}
-	if s.Incomplete() { // a snapshot came between
-		return outputPiece{}, outlog.ErrNotHere
+	// A snapshot was installed during the read.
+	if s.Incomplete() {
+		return outputChunk{}, outlog.ErrNotHere
 	}
-	piece.Data = piece.Data[:n]
-	return piece, nil
+	chunk.Data = chunk.Data[:n]
+	return chunk, nil
 }
 
-// Incomplete reports whether this node waits for segments, or for the index of those that it has just got.
+// Incomplete reports whether this node is still fetching segments, or indexing those that it has just fetched.
 func (s Store) Incomplete() bool {
 	store := s.state.Output()
 	return store != nil && !store.Complete()
 }
 
-// Reader reads a target's output: as other nodes have it, until this one has it itself.
+// Reader reads one target's output. It reads from other nodes until this node has all segments.
 type Reader struct {
-	local
-	ctx  context.Context //nolint:containedctx // of the request that it was made for; io.ReaderAt takes none
-	from string          // who answered last
-	seen outputPiece
+	localOutput
+	ctx      context.Context //nolint:containedctx // of the request that it was made for; io.ReaderAt takes none
+	lastPeer string          // ID of the node that responded last
+	// remote holds the size and gaps that another node last reported.
+	remote outputChunk
 }
 
-// Open finds a node that has what this one lacks.
+// Open returns a Reader for a target's output. If this node lacks segments, Open fails unless another node can serve
+// the output.
 func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, error) {
-	r := &Reader{local: local{s, ref}, ctx: ctx}
+	r := &Reader{localOutput: localOutput{s, ref}, ctx: ctx}
 	if !s.Incomplete() {
 		return r, nil
 	}
-	seen, err := r.ask(0, 0)
+	chunk, err := r.fetchChunk(0, 0)
 	if err != nil {
 		return nil, err
 	}
-	r.seen = seen
+	r.remote = chunk
 	return r, nil
 }
 
-// ask asks the node that answered last, and the others if it answers no more.
-func (r *Reader) ask(off int64, size int) (outputPiece, error) {
+// fetchChunk requests a chunk from the node that responded last, and then from the other nodes until one responds.
+func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 	ids := r.store.peers.Others()
-	if i := slices.Index(ids, r.from); i > 0 {
+	if i := slices.Index(ids, r.lastPeer); i > 0 {
 		ids[0], ids[i] = ids[i], ids[0]
 	}
 	var errs []error
 	for _, id := range ids {
-		piece, err := r.askOne(id, off, size)
+		chunk, err := r.fetchChunkFrom(id, off, size)
 		if err == nil {
-			r.from = id
-			return piece, nil
+			r.lastPeer = id
+			return chunk, nil
 		}
 		errs = append(errs, err)
 	}
-	return outputPiece{}, &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node has not fetched the output yet, and no other answers", Err: errors.Join(errs...),
+	return outputChunk{}, &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node has not fetched the output yet, and no other answers", Err: errors.Join(errs...),
 		Hint: "try again, or ask another node"}
 }
 
-// errBehind says that a node has not applied yet what this one has.
+// errBehind means that another node has applied fewer log entries than this one.
 var errBehind = errors.New("it is behind this node")
 
-// askOne asks one node. If it has less than this node's replicated state counts, it may be behind: then a reader would miss what was
-// acknowledged before, and its answer counts only once it has applied as much as this node.
-func (r *Reader) askOne(id string, off int64, size int) (outputPiece, error) {
-	v := r.store.state.View()
-	ask := outputQuestion{Ref: r.ref, Off: off, Size: size}
-	piece, err := peer.Ask[outputPiece](r.ctx, r.store.peers, id, peer.Output, ask)
-	if t, ok := v.Target(r.ref); err != nil || !ok || piece.Total >= int64(t.Stored) {
-		return piece, err
+// fetchChunkFrom requests a chunk from one node. If that node has less output than this node's replicated state shows,
+// it may be lagging, and the reader would miss acknowledged output. Its response is then accepted only if it has
+// applied at least as many entries as this node.
+func (r *Reader) fetchChunkFrom(id string, off int64, size int) (outputChunk, error) {
+	view := r.store.state.View()
+	req := outputRequest{Ref: r.ref, Off: off, Size: size}
+	chunk, err := peer.Ask[outputChunk](r.ctx, r.store.peers, id, peer.Output, req)
+	if target, ok := view.Target(r.ref); err != nil || !ok || chunk.Total >= int64(target.Stored) {
+		return chunk, err
 	}
-	at, err := peer.Ask[peer.NodeStatus](r.ctx, r.store.peers, id, peer.Status, nil)
+	status, err := peer.Ask[peer.NodeStatus](r.ctx, r.store.peers, id, peer.Status, nil)
 	switch {
 	case err != nil:
-		return outputPiece{}, err
-	case at.Applied < v.Index():
-		return outputPiece{}, fmt.Errorf("ask %s: %w", id, errBehind)
+		return outputChunk{}, err
+	case status.Applied < view.Index():
+		return outputChunk{}, fmt.Errorf("ask %s: %w", id, errBehind)
 	}
-	return peer.Ask[outputPiece](r.ctx, r.store.peers, id, peer.Output, ask) // it counts what is nowhere: restored without output
+	// The node has caught up, so request the chunk again and accept it. The state may count bytes that no node has,
+	// after a restore without output.
+	return peer.Ask[outputChunk](r.ctx, r.store.peers, id, peer.Output, req)
 }
 
-// ReadAt reads as io.ReaderAt does, from another node where this one lacks the bytes.
+// ReadAt implements io.ReaderAt. It reads from another node if this node lacks the bytes.
 func (r *Reader) ReadAt(p []byte, off int64) (int, error) {
 	if !r.store.Incomplete() {
-		// A snapshot may come between, and this node lack it again.
-		if n, err := r.local.ReadAt(p, off); !errors.Is(err, outlog.ErrNotHere) {
+		// A snapshot may be installed at any time, after which this node lacks segments again.
+		if n, err := r.localOutput.ReadAt(p, off); !errors.Is(err, outlog.ErrNotHere) {
 			return n, err
 		}
 	}
-	return r.readThere(p, off)
+	return r.readRemote(p, off)
 }
 
-func (r *Reader) readThere(p []byte, off int64) (int, error) {
+func (r *Reader) readRemote(p []byte, off int64) (int, error) {
 	n := 0
 	for n < len(p) {
-		piece, err := r.ask(off+int64(n), len(p)-n)
+		chunk, err := r.fetchChunk(off+int64(n), len(p)-n)
 		if err != nil {
 			return n, err
 		}
-		if len(piece.Data) == 0 {
+		if len(chunk.Data) == 0 {
 			return n, io.EOF
 		}
-		n += copy(p[n:], piece.Data)
+		n += copy(p[n:], chunk.Data)
 	}
 	return n, nil
 }
 
-// Size gives the bytes that are stored by now.
+// Size returns the current size of the stored output in bytes.
 func (r *Reader) Size() int64 {
 	if !r.store.Incomplete() {
-		if size := r.local.Size(); !r.store.Incomplete() {
+		if size := r.localOutput.Size(); !r.store.Incomplete() {
 			return size
 		}
 	}
-	if seen, err := r.ask(0, 0); err == nil {
-		r.seen = seen
-	} else if t, ok := r.store.state.View().Target(r.ref); ok { // what is there is announced: reading it tells the error
-		r.seen.Total = max(r.seen.Total, int64(t.Stored))
+	if chunk, err := r.fetchChunk(0, 0); err == nil {
+		r.remote = chunk
+	} else if target, ok := r.store.state.View().Target(r.ref); ok {
+		// No node responded. Use the size from the replicated state, so that a read returns the error.
+		r.remote.Total = max(r.remote.Total, int64(target.Stored))
 	}
-	return r.seen.Total
+	return r.remote.Total
 }
 
-// Gaps lists where bytes were left out, in order.
+// Gaps returns the places where output is missing, in order.
 func (r *Reader) Gaps() []saltpeter.Gap {
 	if !r.store.Incomplete() {
-		return r.local.Gaps()
+		return r.localOutput.Gaps()
 	}
-	return r.seen.Gaps
+	return r.remote.Gaps
 }

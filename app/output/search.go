@@ -18,69 +18,70 @@ import (
 type Scanner struct {
 	state *fsm.Store
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	epoch    uint64
-	restored restoredRuns // of that epoch; nil until they are needed
+	restored restoredRuns // cached for that epoch; nil until first needed
 }
 
-// NewScanner starts nothing.
+// NewScanner returns a Scanner for a state machine. It starts no goroutines.
 func NewScanner(state *fsm.Store) *Scanner { return &Scanner{state: state} }
 
-// keyRange is the lowest and the highest key of a run in a segment.
+// keyRange is the range of the run keys in one segment, including both ends.
 type keyRange struct{ low, high uint64 }
 
-// Scan reads the output from the newest segment to the oldest, and counts the segments that are damaged. A node that lacks segments refuses
-// with CodeUnavailable, on which clients turn to the next node.
+// Scan searches the output from the newest segment to the oldest, and returns the number of damaged segments. If this
+// node lacks segments, it fails with CodeUnavailable, which makes clients try the next node.
 func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, err error) {
-	v, store := s.state.View(), s.state.Output()
+	view, store := s.state.View(), s.state.Output()
 	if store == nil {
 		scan.Passed(0)
 		return 0, nil
 	}
 	if !store.Complete() {
-		return 0, scanError(outlog.ErrNotHere)
+		return 0, toSearchError(outlog.ErrNotHere)
 	}
-	keys, err := s.keysOf(ctx, v, store, scan)
+	keys, err := s.buildKeyIndex(ctx, view, store, scan)
 	if err != nil || !scan.Passed(scan.Highest) {
-		return 0, scanError(err)
+		return 0, toSearchError(err)
 	}
-	var ahead []uint64 // for each segment still to read, the newest run that it may have
-	more := true
-	did, err := store.Search(ctx, &outlog.Query{
+	var remaining []uint64 // for each unread segment, the newest run that it may contain
+	shouldContinue := true
+	stats, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Lines,
 		Segment: func(low, high uint64) bool {
-			newest := keys.newestIn(keyRange{low, high}, scan)
+			newest := keys.newestRunIn(keyRange{low, high}, scan)
 			if newest > 0 {
-				ahead = append(ahead, newest)
+				remaining = append(remaining, newest)
 			}
 			return newest > 0
 		},
 		Run: func(key uint64) bool {
-			run := keys.restored.runOf(key)
+			run := keys.restored.runForKey(key)
 			return scan.Lowest <= run && run <= scan.Highest && scan.Wants(run)
 		},
-		Found: func(l outlog.Line) {
-			ref := saltpeter.TargetRef{Run: keys.restored.runOf(l.Key.Run), Target: l.Key.Target}
-			scan.Found(grep.Line{Ref: ref, AtMillis: int64(l.AtMillis), Order: [2]uint64{l.Segment, uint64(l.Place)}, Text: l.Text})
+		Found: func(line outlog.Line) {
+			ref := saltpeter.TargetRef{Run: keys.restored.runForKey(line.Key.Run), Target: line.Key.Target}
+			scan.Found(grep.Line{Ref: ref, AtMillis: int64(line.AtMillis), Order: [2]uint64{line.Segment, uint64(line.Place)}, Text: line.Text})
 		},
 		Next: func() bool {
-			if len(ahead) > 1 { // after the last segment there may be lines whose beginning was unreadable
-				ahead = ahead[1:]
-				more = s.state.View().Epoch() == v.Epoch() && scan.Passed(slices.Max(ahead))
+			// Don't stop after the last segment, because lines whose beginning was unreadable may still follow.
+			if len(remaining) > 1 {
+				remaining = remaining[1:]
+				shouldContinue = s.state.View().Epoch() == view.Epoch() && scan.Passed(slices.Max(remaining))
 			}
-			return more
+			return shouldContinue
 		},
 	})
-	if s.state.View().Epoch() != v.Epoch() {
+	if s.state.View().Epoch() != view.Epoch() {
 		err = outlog.ErrStale
 	}
-	if err == nil && more {
+	if err == nil && shouldContinue {
 		scan.Passed(0)
 	}
-	return did.Unread, scanError(err)
+	return stats.Unread, toSearchError(err)
 }
 
-func scanError(err error) error {
+func toSearchError(err error) error {
 	switch {
 	case err == nil:
 		return nil
@@ -92,22 +93,23 @@ func scanError(err error) error {
 	return fmt.Errorf("search output: %w", err)
 }
 
-// storedKeys says which runs the keys in the segments stand for.
-type storedKeys struct {
+// keyIndex maps the keys in the segments to run numbers.
+type keyIndex struct {
 	restored restoredRuns
-	// mixed has the highest run number in each segment that has both kinds of keys. Its range doesn't tell.
+	// mixed holds the highest ordinary run number in each segment that also contains restored keys. The segment's key
+	// range does not show that number.
 	mixed map[keyRange]uint64
 }
 
-// keysOf reads nothing unless the store has output from a backup.
-func (s *Scanner) keysOf(ctx context.Context, v *fsm.View, store *outlog.Store, scan *grep.Scan) (storedKeys, error) {
-	keys, some := storedKeys{mixed: map[keyRange]uint64{}}, false
+// buildKeyIndex returns the keyIndex for a scan. It reads no segments unless the store contains output from a backup.
+func (s *Scanner) buildKeyIndex(ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan) (keyIndex, error) {
+	keys, hasRestored := keyIndex{mixed: map[keyRange]uint64{}}, false
 	var mixed []keyRange
 	var highest uint64
 	_, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Lines,
 		Segment: func(low, high uint64) bool {
-			if some = some || high >= fsm.RestoredKey; low > scan.Highest || high < fsm.RestoredKey {
+			if hasRestored = hasRestored || high >= fsm.RestoredKey; low > scan.Highest || high < fsm.RestoredKey {
 				return false
 			}
 			mixed = append(mixed, keyRange{low, high})
@@ -127,18 +129,18 @@ func (s *Scanner) keysOf(ctx context.Context, v *fsm.View, store *outlog.Store, 
 			return true
 		},
 	})
-	if some {
-		keys.restored = s.restoredIn(v)
+	if hasRestored {
+		keys.restored = s.loadRestoredRuns(view)
 	}
 	return keys, err
 }
 
-// newestIn gives the newest run of a scan that a segment may have, 0 if it has none.
-func (k storedKeys) newestIn(segment keyRange, scan *grep.Scan) (newest uint64) {
+// newestRunIn returns the newest run within the scan's range that a segment may contain, or 0 if there is none.
+func (k keyIndex) newestRunIn(segment keyRange, scan *grep.Scan) (newest uint64) {
 	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.Highest && high >= scan.Lowest {
 		newest = min(high, scan.Highest)
 	}
-	for _, r := range k.restored[k.restored.from(segment.low):k.restored.from(segment.high+1)] {
+	for _, r := range k.restored[k.restored.lowerBound(segment.low):k.restored.lowerBound(segment.high+1)] {
 		if scan.Lowest <= r.num && r.num <= scan.Highest {
 			newest = max(newest, r.num)
 		}
@@ -146,17 +148,17 @@ func (k storedKeys) newestIn(segment keyRange, scan *grep.Scan) (newest uint64) 
 	return newest
 }
 
-// restoredRuns are the runs whose output came with a backup, sorted by key.
+// restoredRuns lists the runs whose output was restored from a backup, sorted by key.
 type restoredRuns []restoredRun
 
 type restoredRun struct{ key, num uint64 }
 
-func (s *Scanner) restoredIn(v *fsm.View) restoredRuns {
+func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.restored == nil || s.epoch != v.Epoch() {
-		s.epoch, s.restored = v.Epoch(), restoredRuns{}
-		v.RestoredOutputs(func(key, num uint64) bool {
+	if s.restored == nil || s.epoch != view.Epoch() {
+		s.epoch, s.restored = view.Epoch(), restoredRuns{}
+		view.RestoredOutputs(func(key, num uint64) bool {
 			s.restored = append(s.restored, restoredRun{key, num})
 			return true
 		})
@@ -165,18 +167,18 @@ func (s *Scanner) restoredIn(v *fsm.View) restoredRuns {
 	return s.restored
 }
 
-// from gives the position of the first run whose key is not lower.
-func (rs restoredRuns) from(key uint64) int {
+// lowerBound returns the index of the first run whose key is at least key.
+func (rs restoredRuns) lowerBound(key uint64) int {
 	i, _ := slices.BinarySearchFunc(rs, key, func(r restoredRun, key uint64) int { return cmp.Compare(r.key, key) })
 	return i
 }
 
-// runOf gives the number of the run that a key stands for, 0 if there is none.
-func (rs restoredRuns) runOf(key uint64) uint64 {
+// runForKey returns the number of the run whose output is stored under key, or 0 if there is none.
+func (rs restoredRuns) runForKey(key uint64) uint64 {
 	if key < fsm.RestoredKey {
 		return key
 	}
-	if i := rs.from(key); i < len(rs) && rs[i].key == key {
+	if i := rs.lowerBound(key); i < len(rs) && rs[i].key == key {
 		return rs[i].num
 	}
 	return 0

@@ -20,73 +20,73 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// searchable is a node with small segments, and a model of what its machines printed.
-type searchable struct {
+// searchNode is a node with small segments. It also records what its machines printed, to compute the expected results.
+type searchNode struct {
 	summary.Node
 	*Scanner
-	node    *node
+	node    *testNode
 	printed map[saltpeter.TargetRef]string
 	seq     map[saltpeter.TargetRef]uint64
 	runs    uint64
 }
 
-func (s *searchable) Scan(ctx context.Context, scan *grep.Scan) (int, error) {
+func (s *searchNode) Scan(ctx context.Context, scan *grep.Scan) (int, error) {
 	return s.Scanner.Scan(ctx, scan)
 }
 
-func newSearchable(t *testing.T) *searchable {
-	d := &node{Store: apptest.NewStoreWith(t, fsm.Options{Output: outlog.Options{SegmentBytes: 4 << 10}}), t: t}
+func newSearchNode(t *testing.T) *searchNode {
+	n := &testNode{Store: apptest.NewStoreWith(t, fsm.Options{Output: outlog.Options{SegmentBytes: 4 << 10}}), t: t}
 	a, b := apptest.Job("a"), apptest.Job("b")
 	a.AllowOverlap, b.AllowOverlap = true, true
-	d.Activate(a, b)
-	return &searchable{Scanner: NewScanner(d.Store.Store), node: d, printed: map[saltpeter.TargetRef]string{}, seq: map[saltpeter.TargetRef]uint64{}}
+	n.Activate(a, b)
+	return &searchNode{Scanner: NewScanner(n.Store.Store), node: n, printed: map[saltpeter.TargetRef]string{}, seq: map[saltpeter.TargetRef]uint64{}}
 }
 
-func (s *searchable) scene() *summary.Summarizer {
+func (s *searchNode) summarizer() *summary.Summarizer {
 	return summary.New(summary.Config{Node: s, Now: time.Now, Log: slog.New(slog.DiscardHandler)}).At(s.node.View())
 }
 
-// start begins a run on machines m0 and m1.
-func (s *searchable) start(job string) (refs []saltpeter.TargetRef) {
+// startRun starts a run on the machines m0 and m1.
+func (s *searchNode) startRun(job string) (refs []saltpeter.TargetRef) {
 	s.runs++
 	s.node.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(s.runs)}})
 	var run uint64
 	s.node.View().Runs(0, func(r *saltpeter.Run) bool { run = r.Num; return false })
 	s.node.Do(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
-	l := s.node.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
+	launch := s.node.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	s.node.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		s.node.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: l.ID, Machine: t.Machine, BootID: "b"}}})
+		s.node.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"}}})
 		refs = append(refs, t.Ref)
 		return true
 	})
 	return refs
 }
 
-func (s *searchable) print(ref saltpeter.TargetRef, text string) {
+func (s *searchNode) print(ref saltpeter.TargetRef, text string) {
 	s.seq[ref]++
 	s.printed[ref] += text
-	s.node.say(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: s.seq[ref], Data: []byte(text)})
+	s.node.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: s.seq[ref], Data: []byte(text)})
 }
 
-// play has runs print at the same time, some of them for long, in pieces that end within lines.
-func (s *searchable) play(rnd *rand.Rand, runs int) {
-	var going []saltpeter.TargetRef
-	for runs > 0 || len(going) > 0 {
-		if runs > 0 && len(going) < 6 {
-			going, runs = append(going, s.start([]string{"a", "b"}[rnd.IntN(2)])...), runs-1
+// simulateRuns simulates concurrent runs, some of them long, that print chunks that end in the middle of a line.
+func (s *searchNode) simulateRuns(rnd *rand.Rand, runs int) {
+	var running []saltpeter.TargetRef
+	for runs > 0 || len(running) > 0 {
+		if runs > 0 && len(running) < 6 {
+			running, runs = append(running, s.startRun([]string{"a", "b"}[rnd.IntN(2)])...), runs-1
 		}
-		i := max(rnd.IntN(len(going)), rnd.IntN(len(going)))
-		if ref := going[i]; rnd.IntN(4) > 0 {
+		i := max(rnd.IntN(len(running)), rnd.IntN(len(running)))
+		if ref := running[i]; rnd.IntN(4) > 0 {
 			s.print(ref, []string{"out\n", fmt.Sprintf("\nno. %d: time", rnd.IntN(1000)), "\n" + strings.Repeat("x", 200)}[rnd.IntN(3)])
 		} else {
-			s.node.say(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: s.seq[ref] + 1})
-			going = slices.Delete(going, i, i+1)
+			s.node.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: s.seq[ref] + 1})
+			running = slices.Delete(running, i, i+1)
 		}
 	}
 }
 
-// want gives the lines that a search for "timeout" must find, in order.
-func (s *searchable) want(job, machine string) (lines []string) {
+// expectedLines returns the lines that a search for "timeout" must find, in order.
+func (s *searchNode) expectedLines(job, machine string) (lines []string) {
 	v := s.node.View()
 	v.Runs(0, func(r *saltpeter.Run) bool {
 		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
@@ -102,21 +102,22 @@ func (s *searchable) want(job, machine string) (lines []string) {
 	return lines
 }
 
-// However a search is cut into pages, it finds each line once, newest run first, also in output that came with a backup.
-func TestSearchFindsWhatWasPrinted(t *testing.T) {
+// A search finds each line exactly once, the newest run first, however it is paginated. That includes output restored
+// from a backup.
+func TestSearchFindsAllPrintedLines(t *testing.T) {
 	seed := rand.Uint64()
 	rnd := rand.New(rand.NewPCG(seed, 0))
-	old := newSearchable(t)
-	old.play(rnd, 100)
-	s := newSearchable(t)
-	parts := old.node.save()
+	old := newSearchNode(t)
+	old.simulateRuns(rnd, 100)
+	s := newSearchNode(t)
+	parts := old.node.backupParts()
 	for i := range parts {
 		s.node.Do(&parts[i])
 	}
 	s.node.Do(&fsm.Restore{ID: "r", Parts: len(parts)})
 	s.node.Do(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
 	s.printed, s.runs = old.printed, old.runs
-	s.play(rnd, 100)
+	s.simulateRuns(rnd, 100)
 	if key, _ := s.node.View().OutputKey(saltpeter.TargetRef{Run: 50}); key.Run == 50 && s.printed[saltpeter.TargetRef{Run: 50}] != "" {
 		t.Fatal("restored output has no key of its own")
 	}
@@ -124,11 +125,11 @@ func TestSearchFindsWhatWasPrinted(t *testing.T) {
 		{}, {Limit: 3}, {Budget: 1}, {RunQuery: summary.RunQuery{Job: "a"}, Limit: 7}, {RunQuery: summary.RunQuery{Machines: []string{"m1"}}, Limit: 7},
 	} {
 		q.Text, q.IgnoreCase, q.Lines = "TimeOut", true, 100
-		want := s.want(q.Job, strings.Join(q.Machines, ""))
+		want := s.expectedLines(q.Job, strings.Join(q.Machines, ""))
 		var got []string
 		pages, grouped := 0, 0
 		for page := q; pages == 0 || page.Before != 0; pages++ {
-			found, err := s.scene().Search(t.Context(), page)
+			found, err := s.summarizer().Search(t.Context(), page)
 			if err != nil || found.Complete != (found.Before == 0) || q.Limit > 0 && len(found.Items) > q.Limit {
 				t.Fatalf("seed %d, %+v: %+v, %v", seed, page, found, err)
 			}
@@ -143,7 +144,7 @@ func TestSearchFindsWhatWasPrinted(t *testing.T) {
 			t.Errorf("seed %d, %+v in %d pages:\n got %q\nwant %q", seed, q, pages, got, want)
 		}
 		for page := q; ; {
-			messages, err := s.scene().Messages(t.Context(), page)
+			messages, err := s.summarizer().Messages(t.Context(), page)
 			if err != nil || len(messages.Items) > 1 {
 				t.Fatalf("seed %d: %+v, %v", seed, messages, err)
 			}
@@ -160,14 +161,14 @@ func TestSearchFindsWhatWasPrinted(t *testing.T) {
 	}
 }
 
-func TestSearchIsRefusedWhileSegmentsAreMissing(t *testing.T) {
-	has, lacks := newSearchable(t), newSearchable(t)
-	lacks.start("a")
-	has.print(has.start("a")[0], "timeout\n")
-	if err := lacks.node.Output().Restore(has.node.Output().Manifest()); err != nil {
+func TestSearchRejectedWhileSegmentsMissing(t *testing.T) {
+	complete, incomplete := newSearchNode(t), newSearchNode(t)
+	incomplete.startRun("a")
+	complete.print(complete.startRun("a")[0], "timeout\n")
+	if err := incomplete.node.Output().Restore(complete.node.Output().Manifest()); err != nil {
 		t.Fatal(err)
 	}
-	_, err := lacks.scene().StreamSearch(t.Context(), summary.Search{Text: "timeout"}, func(*api.FoundRun, uint64) bool {
+	_, err := incomplete.summarizer().StreamSearch(t.Context(), summary.Search{Text: "timeout"}, func(*api.FoundRun, uint64) bool {
 		t.Error("the answer has begun, so a client would not turn to another node")
 		return true
 	})

@@ -15,64 +15,68 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// A node that was fed by a snapshot has the replicated state but not the output, which lies in segments. It fetches what it lacks from
-// the other nodes, and has them answer reads until then.
+// A node that was initialized from a snapshot has the replicated state, but not the segments that contain the output.
+// It fetches the missing segments from other nodes, and forwards reads to them in the meantime.
 
 const (
-	// fetchEvery is how often a node looks whether it lacks segments. Where nobody gives it any, the pause grows up to fetchPause.
-	fetchEvery = 500 * time.Millisecond
-	fetchPause = 30 * time.Second
-	// pieceSize is how much of a segment or an output travels at once, in bytes.
-	pieceSize = 256 << 10
+	// minFetchInterval is how often a node checks for missing segments. While fetching makes no progress, the interval
+	// doubles up to maxFetchInterval.
+	minFetchInterval = 500 * time.Millisecond
+	maxFetchInterval = 30 * time.Second
+	// maxChunkBytes is the maximum amount of segment or output data in one response.
+	maxChunkBytes = 256 << 10
 )
 
-// segmentQuestion asks for the bytes of a segment from Off on.
-type segmentQuestion struct {
+// segmentRequest asks for the bytes of segment No, starting at Off. Feed selects the change feed instead of the output.
+type segmentRequest struct {
 	_    struct{} `cbor:",toarray"`
 	Feed bool
 	No   uint64
 	Off  int64
 }
 
-// segmentPiece is the answer: bytes from there on, and what the segment is.
-type segmentPiece struct {
+// segmentChunk is the response to a segmentRequest.
+type segmentChunk struct {
 	_    struct{} `cbor:",toarray"`
 	Info outlog.SegmentInfo
 	Data []byte
 }
 
-// Segments fetches segments for this node, and gives its own to others.
+// Segments fetches the segments that this node lacks, and serves this node's segments to others.
 type Segments struct {
-	peers  *peer.Client
-	state  *fsm.Store
-	roster commit.Roster
-	log    *slog.Logger
-	room   func() uint64 // may be nil
+	peers     *peer.Client
+	state     *fsm.Store
+	roster    commit.Roster
+	log       *slog.Logger
+	available func() uint64 // returns how many more bytes may be stored; may be nil
 }
 
-// NewSegments gives those of a state machine.
-func NewSegments(m *fsm.Store, peers *peer.Client, roster commit.Roster, log *slog.Logger) Segments {
-	return Segments{state: m, peers: peers, roster: roster, log: log}
+// NewSegments returns the Segments of a state machine.
+func NewSegments(state *fsm.Store, peers *peer.Client, roster commit.Roster, log *slog.Logger) Segments {
+	return Segments{state: state, peers: peers, roster: roster, log: log}
 }
 
-// WithRoom returns Segments that wait instead of filling the disk. The function returns how many bytes may be stored.
-func (s Segments) WithRoom(room func() uint64) Segments {
-	s.room = room
+// WithRoom returns a copy of s that postpones fetching instead of filling the disk. The available function returns how
+// many more bytes may be stored.
+func (s Segments) WithRoom(available func() uint64) Segments {
+	s.available = available
 	return s
 }
 
-// Lacking gives how many segments this node waits for; one that can't be read counts as well.
+// Lacking returns the number of segments that this node is waiting for. A store that has all its segments but can't
+// read them counts as one.
 func (s Segments) Lacking() (n int) {
 	for _, feed := range []bool{false, true} {
-		if store := s.of(feed); store != nil && !store.Complete() {
+		if store := s.storeFor(feed); store != nil && !store.Complete() {
 			n += max(len(store.Missing()), 1)
 		}
 	}
 	return n
 }
 
-// of gives the store of output, or that of the change feed; nil before the first entry.
-func (s Segments) of(feed bool) outlog.Segments {
+// storeFor returns the change feed's store if feed is set, and otherwise the output store. It returns nil before the
+// first log entry is applied.
+func (s Segments) storeFor(feed bool) outlog.Segments {
 	if feed {
 		if f := s.state.Feed(); f != nil {
 			return f
@@ -83,53 +87,53 @@ func (s Segments) of(feed bool) outlog.Segments {
 	return nil
 }
 
-// AnswerSegment answers peer.Segment.
+// AnswerSegment handles a peer.Segment request.
 func (s Segments) AnswerSegment(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.AsNode(s.piece)(ctx, payload)
+	return peer.AsNode(s.readChunk)(ctx, payload)
 }
 
-func (s Segments) piece(ask segmentQuestion) (segmentPiece, error) {
-	store := s.of(ask.Feed)
+func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
+	store := s.storeFor(req.Feed)
 	if store == nil {
-		return segmentPiece{}, outlog.ErrNotHere
+		return segmentChunk{}, outlog.ErrNotHere
 	}
-	if ask.Off == 0 {
-		if err := store.Vouch(ask.No); err != nil {
-			return segmentPiece{}, err
+	if req.Off == 0 {
+		if err := store.Vouch(req.No); err != nil {
+			return segmentChunk{}, err
 		}
 	}
-	r, err := store.Segment(ask.No)
+	r, err := store.Segment(req.No)
 	if err != nil {
-		return segmentPiece{}, err
+		return segmentChunk{}, err
 	}
 	defer r.Close()
-	piece := segmentPiece{Info: r.Info, Data: make([]byte, max(0, min(pieceSize, r.Info.Bytes-ask.Off)))}
-	if ask.Off < 0 || len(piece.Data) == 0 {
-		piece.Data = nil
-		return piece, nil
+	chunk := segmentChunk{Info: r.Info, Data: make([]byte, max(0, min(maxChunkBytes, r.Info.Bytes-req.Off)))}
+	if req.Off < 0 || len(chunk.Data) == 0 {
+		chunk.Data = nil
+		return chunk, nil
 	}
-	n, err := r.ReadAt(piece.Data, ask.Off)
-	if err != nil && (!errors.Is(err, io.EOF) || n < len(piece.Data)) {
-		return segmentPiece{}, fmt.Errorf("read segment %d: %w", ask.No, err)
+	n, err := r.ReadAt(chunk.Data, req.Off)
+	if err != nil && (!errors.Is(err, io.EOF) || n < len(chunk.Data)) {
+		return segmentChunk{}, fmt.Errorf("read segment %d: %w", req.No, err)
 	}
-	return piece, nil
+	return chunk, nil
 }
 
-// Fetch fetches what this node lacks, as long as it runs.
+// Fetch keeps fetching the segments that this node lacks, until ctx ends.
 func (s Segments) Fetch(ctx context.Context) error {
-	for pause := fetchEvery; sleep.For(ctx, pause); {
-		output, events := s.fetchMissing(ctx, s.of(false), false), s.fetchMissing(ctx, s.of(true), true)
-		if output && events {
-			pause = fetchEvery
+	for interval := minFetchInterval; sleep.For(ctx, interval); {
+		outputOK, feedOK := s.fetchMissing(ctx, s.storeFor(false), false), s.fetchMissing(ctx, s.storeFor(true), true)
+		if outputOK && feedOK {
+			interval = minFetchInterval
 		} else {
-			pause = min(2*pause, fetchPause)
+			interval = min(2*interval, maxFetchInterval)
 		}
 	}
 	return nil
 }
 
-// fetchMissing tries once to fetch every segment that is missing, from each node in turn. It reports whether that did any good,
-// or nothing is missing.
+// fetchMissing makes one attempt to fetch every missing segment, trying each node in turn. It reports whether it made
+// progress or nothing is missing.
 func (s Segments) fetchMissing(ctx context.Context, store outlog.Segments, feed bool) bool {
 	if store == nil {
 		return true
@@ -143,38 +147,39 @@ func (s Segments) fetchMissing(ctx context.Context, store outlog.Segments, feed 
 		}
 		return err == nil
 	}
-	var first error
+	var firstErr error
 	for _, want := range missing {
-		if err := s.fetchSegment(ctx, store, feed, want); err != nil && first == nil {
-			first = fmt.Errorf("segment %d: %w", want.No, err)
+		if err := s.fetchSegment(ctx, store, feed, want); err != nil && firstErr == nil {
+			firstErr = fmt.Errorf("segment %d: %w", want.No, err)
 		}
 		if ctx.Err() != nil {
 			return false
 		}
 	}
-	left := len(store.Missing())
+	remaining := len(store.Missing())
 	switch {
-	case left == 0:
+	case remaining == 0:
 		log.Info("segments fetched", "count", len(missing))
-	case first != nil:
-		log.Warn("segments not fetched yet", "count", left, "err", first)
+	case firstErr != nil:
+		log.Warn("segments not fetched yet", "count", remaining, "err", firstErr)
 	}
-	return left < len(missing)
+	return remaining < len(missing)
 }
 
 func (s Segments) fetchSegment(ctx context.Context, store outlog.Segments, feed bool, want outlog.SegmentInfo) error {
 	errs := []error{}
 	for _, id := range s.peers.Others() {
-		r := &segmentStream{ctx: ctx, peers: s.peers, from: id, ask: segmentQuestion{Feed: feed, No: want.No}}
-		err := r.next()
-		// Half of the room is left for new output.
-		if err == nil && !feed && s.room != nil && 2*uint64(max(r.info.Bytes, 0)) > s.room() {
+		stream := &segmentStream{ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: feed, No: want.No}}
+		err := stream.fetchChunk()
+		// Leave half of the available space for new output.
+		if err == nil && !feed && s.available != nil && 2*uint64(max(stream.info.Bytes, 0)) > s.available() {
 			return errors.New("the disk has no room for it: see spctl cluster health")
 		}
 		if err == nil {
-			err = store.Supply(r.info, r)
+			err = store.Supply(stream.info, stream)
 		}
-		if err == nil || errors.Is(err, outlog.ErrStale) { // stale: it is wanted no more
+		// ErrStale means that the segment is no longer needed.
+		if err == nil || errors.Is(err, outlog.ErrStale) {
 			return nil
 		}
 		errs = append(errs, err)
@@ -185,40 +190,42 @@ func (s Segments) fetchSegment(ctx context.Context, store outlog.Segments, feed 
 	return errors.Join(errs...)
 }
 
-// segmentStream reads another node's segment, piece by piece. It lives as long as the call that ctx is of.
+// segmentStream reads a segment from another node, one chunk at a time. It must not outlive the call that ctx belongs
+// to.
 type segmentStream struct {
-	ctx   context.Context //nolint:containedctx // an io.Reader's Read takes none
-	peers *peer.Client
-	from  string
-	ask   segmentQuestion
-	info  outlog.SegmentInfo
-	data  []byte // not read yet
+	ctx    context.Context //nolint:containedctx // an io.Reader's Read takes none
+	peers  *peer.Client
+	peerID string
+	req    segmentRequest
+	info   outlog.SegmentInfo
+	data   []byte // fetched but not yet read
 }
 
-// next asks for the next piece. One of another generation belongs to another file.
-func (r *segmentStream) next() error {
-	piece, err := peer.Ask[segmentPiece](r.ctx, r.peers, r.from, peer.Segment, r.ask)
+// fetchChunk fetches the next chunk. It fails if the segment was rewritten meanwhile, because the chunk then belongs to
+// a different file.
+func (r *segmentStream) fetchChunk() error {
+	chunk, err := peer.Ask[segmentChunk](r.ctx, r.peers, r.peerID, peer.Segment, r.req)
 	if err != nil {
 		return err
 	}
-	if r.ask.Off > 0 && (piece.Info.Gen != r.info.Gen || piece.Info.Last != r.info.Last) {
-		return fmt.Errorf("read segment %d of %s: %w", r.ask.No, r.from, outlog.ErrMismatch)
+	if r.req.Off > 0 && (chunk.Info.Gen != r.info.Gen || chunk.Info.Last != r.info.Last) {
+		return fmt.Errorf("read segment %d of %s: %w", r.req.No, r.peerID, outlog.ErrMismatch)
 	}
-	if r.ask.Off == 0 {
-		r.info = piece.Info
+	if r.req.Off == 0 {
+		r.info = chunk.Info
 	}
-	r.data = piece.Data
-	r.ask.Off += int64(len(piece.Data))
+	r.data = chunk.Data
+	r.req.Off += int64(len(chunk.Data))
 	return nil
 }
 
 // Read implements io.Reader.
 func (r *segmentStream) Read(p []byte) (int, error) {
 	if len(r.data) == 0 {
-		if r.ask.Off >= r.info.Bytes {
+		if r.req.Off >= r.info.Bytes {
 			return 0, io.EOF
 		}
-		if err := r.next(); err != nil {
+		if err := r.fetchChunk(); err != nil {
 			return 0, err
 		}
 		if len(r.data) == 0 {

@@ -18,73 +18,75 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// unread is a store that has all segments and has not managed to read them.
-type unread struct {
+// unreadableStore is a store that has all segments, but whose first Reindex calls fail.
+type unreadableStore struct {
 	outlog.Segments
-	fails int
+	failuresLeft int
 }
 
-func (*unread) Missing() []outlog.SegmentInfo { return nil }
+func (*unreadableStore) Missing() []outlog.SegmentInfo { return nil }
 
-func (u *unread) Reindex() error {
-	if u.fails--; u.fails >= 0 {
+func (s *unreadableStore) Reindex() error {
+	if s.failuresLeft--; s.failuresLeft >= 0 {
 		return errors.New("too many open files")
 	}
 	return nil
 }
 
-// What is here and could not be read is read again, as what is missing is fetched again.
-func TestSegmentsThatCouldNotBeReadAreReadAgain(t *testing.T) {
-	s, store := Segments{log: slog.New(slog.DiscardHandler)}, &unread{fails: 1}
-	if s.fetchMissing(t.Context(), store, false) || !s.fetchMissing(t.Context(), store, false) || store.fails >= 0 {
+// If the segments are present but could not be read, fetchMissing tries to read them again.
+func TestFetchMissingRetriesReindex(t *testing.T) {
+	s, store := Segments{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
+	if s.fetchMissing(t.Context(), store, false) || !s.fetchMissing(t.Context(), store, false) || store.failuresLeft >= 0 {
 		t.Errorf("not tried again: %+v", store)
 	}
 }
 
-func TestBoth(t *testing.T) {
+func TestIntersect(t *testing.T) {
 	x := []fsm.LostSegment{{No: 1, Last: 1}, {No: 2, Last: 4, Gen: 1}, {No: 5, Last: 5}}
 	y := []fsm.LostSegment{{No: 5, Last: 5}, {No: 2, Last: 4}, {No: 1, Last: 1}}
-	if got := both(x, y); !slices.Equal(got, []fsm.LostSegment{{No: 1, Last: 1}, {No: 5, Last: 5}}) {
+	if got := intersect(x, y); !slices.Equal(got, []fsm.LostSegment{{No: 1, Last: 1}, {No: 5, Last: 5}}) {
 		t.Errorf("%+v", got)
 	}
 }
 
-// pair is two nodes of which this one lacks segments: the other answers it.
-type pair struct{ other peer.Handlers }
+// twoNodeCluster is a cluster of this node and one other, whose handlers serve all requests.
+type twoNodeCluster struct{ other peer.Handlers }
 
-func (p pair) Ask(ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte) ([]byte, error) {
-	return p.other.ServeNode(ctx, kind, payload)
+func (c twoNodeCluster) Ask(ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte) ([]byte, error) {
+	return c.other.ServeNode(ctx, kind, payload)
 }
 
-func (pair) Call(context.Context, cluster.Priority, byte, any, func() ([]byte, error)) (any, error) {
+func (twoNodeCluster) Call(context.Context, cluster.Priority, byte, any, func() ([]byte, error)) (any, error) {
 	return nil, cluster.ErrNotLeader
 }
-func (pair) Barrier(context.Context) (uint64, error) { return 0, cluster.ErrNotLeader }
-func (pair) Members() []cluster.Member               { return []cluster.Member{{ID: "a", Self: true}, {ID: "b"}} }
+func (twoNodeCluster) Barrier(context.Context) (uint64, error) { return 0, cluster.ErrNotLeader }
+func (twoNodeCluster) Members() []cluster.Member {
+	return []cluster.Member{{ID: "a", Self: true}, {ID: "b"}}
+}
 
-// A node that lacks output gives what another has of it, fetches it, and reads its own then.
-func TestOutputComesFromAnotherNode(t *testing.T) {
-	has, lacks := newNode(t), newNode(t)
+// A node that lacks output reads it from another node until it has fetched the segments. It then reads its own copy.
+func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
+	complete, incomplete := newTestNode(t), newTestNode(t)
 	var ref saltpeter.TargetRef
-	text := bytes.Repeat([]byte("0123456789"), 50_000) // more than a piece
-	for _, n := range []*node{has, lacks} {
+	text := bytes.Repeat([]byte("0123456789"), 50_000) // more than one chunk
+	for _, n := range []*testNode{complete, incomplete} {
 		n.Activate(apptest.Job("j"))
 		ref = n.Grant("j")
 	}
 	for i := range 5 {
-		has.say(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: uint64(i + 1), Data: text[i*100_000 : (i+1)*100_000]})
+		complete.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: uint64(i + 1), Data: text[i*100_000 : (i+1)*100_000]})
 	}
-	here, there := lacks.Store.Output(), has.Store.Output()
-	if err := here.Restore(there.Manifest()); err != nil {
+	localStore, peerStore := incomplete.Store.Output(), complete.Store.Output()
+	if err := localStore.Restore(peerStore.Manifest()); err != nil {
 		t.Fatal(err)
 	}
-	own := Segments{state: has.Store.Store}
-	peers := peer.NewClient(pair{peer.NewHandlers(nil, map[peer.Kind]peer.Handler{
-		peer.Output: NewStore(has.Store.Store, nil, has.changes).AnswerOutput, peer.Segment: own.AnswerSegment,
-		peer.MissingSegments: own.AnswerMissing,
+	peerSegments := Segments{state: complete.Store.Store}
+	peers := peer.NewClient(twoNodeCluster{peer.NewHandlers(nil, map[peer.Kind]peer.Handler{
+		peer.Output: NewStore(complete.Store.Store, nil, complete.changes).AnswerOutput, peer.Segment: peerSegments.AnswerSegment,
+		peer.MissingSegments: peerSegments.AnswerMissing,
 	})}, func() error { return nil })
-	s := NewStore(lacks.Store.Store, peers, lacks.changes)
-	read := func() {
+	s := NewStore(incomplete.Store.Store, peers, incomplete.changes)
+	assertReadable := func() {
 		t.Helper()
 		r, err := s.Open(t.Context(), ref)
 		if err != nil {
@@ -98,10 +100,10 @@ func TestOutputComesFromAnotherNode(t *testing.T) {
 	if !s.Incomplete() {
 		t.Fatal("nothing is lacking: this shows nothing")
 	}
-	read()
-	fetch := NewSegments(lacks.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
-	if !fetch.fetchMissing(t.Context(), here, false) || s.Incomplete() || fetch.Lacking() != 0 {
-		t.Fatalf("%d segments are lacking still", fetch.Lacking())
+	assertReadable()
+	segments := NewSegments(incomplete.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
+	if !segments.fetchMissing(t.Context(), localStore, false) || s.Incomplete() || segments.Lacking() != 0 {
+		t.Fatalf("%d segments are lacking still", segments.Lacking())
 	}
-	read()
+	assertReadable()
 }
