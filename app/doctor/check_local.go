@@ -33,7 +33,8 @@ func (d *Doctor) runLocalCheckups(ctx context.Context, checkups []localCheckup, 
 			c := &batch[i]
 			wg.Go(func() {
 				var pin string
-				if _, pin, c.err = d.Secrets(saltpeter.LaunchIDAt(d.Wall())); c.err == nil {
+				_, pin, c.err = d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
+				if c.err == nil {
 					c.out, c.err = d.Salt.CheckPlayed(ctx, c.path, c.machine, urls, pin)
 				}
 			})

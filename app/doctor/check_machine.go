@@ -201,7 +201,8 @@ func (c *machineChecker) checkVersion(checkup *wire.Checkup) bool {
 			excerpt(c.machine.Reply.Stdout+" "+c.machine.Reply.Stderr))
 		return false
 	}
-	switch nodeVersion := buildinfo.Version(); {
+	nodeVersion := buildinfo.Version()
+	switch {
 	case checkup.Protocol != wire.Version:
 		c.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(), "sp_wrapper %s speaks protocol version %d, the nodes %d", checkup.Version, checkup.Protocol, wire.Version)
 	case strings.TrimPrefix(checkup.Version, "v") != nodeVersion:

@@ -53,7 +53,8 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 			f.checkMasterHealth(s.Name, &s.Health)
 			continue
 		}
-		level, hint := api.LevelFail, "is salt-master running there? systemctl status salt-master; see also the log of the node on that host"
+		level := api.LevelFail
+		hint := "is salt-master running there? systemctl status salt-master; see also the log of the node on that host"
 		if anyMasterWorks {
 			level = api.LevelWarn // the other masters can still launch
 		}

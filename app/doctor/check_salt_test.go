@@ -30,7 +30,9 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var f findings
-			tt.info.ID, tt.info.AcceptedKeys, tt.info.SilentMaster = "web-2", keys, findSilentMaster(keys, tt.masters)
+			tt.info.ID = "web-2"
+			tt.info.AcceptedKeys = keys
+			tt.info.SilentMaster = findSilentMaster(keys, tt.masters)
 			f.checkMachine(&tt.info, "/w", time.Now(), true)
 			f.checkMasters(tt.masters)
 			h := api.Health{Checks: f.Findings}
@@ -38,7 +40,8 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 			assertHasPrefixes(t, checkLines(&h, ""), tt.wantMasters)
 		})
 	}
-	if master := findSilentMaster(map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}, []saltclient.MasterState{silent, responsive}); master != nil {
+	bothKeys := map[string][]byte{"salt01": []byte("key"), "salt02": []byte("key")}
+	if master := findSilentMaster(bothKeys, []saltclient.MasterState{silent, responsive}); master != nil {
 		t.Errorf("a minion of two masters is taken for one of %s alone", master.Name)
 	}
 }

@@ -324,7 +324,8 @@ func TestCheckGatewayURLs(t *testing.T) {
 			var f findings
 			f.checkGatewayURLs(t.Context(), tt.urls, tt.usesSalt, lookup)
 			got := checkLines(&api.Health{Checks: f.Findings}, "")
-			if assertHasPrefixes(t, got, tt.want...); len(got) != len(tt.want) {
+			assertHasPrefixes(t, got, tt.want...)
+			if len(got) != len(tt.want) {
 				t.Errorf("%q", got)
 			}
 		})
@@ -340,7 +341,9 @@ func TestDiagnoseFleet(t *testing.T) {
 			fleet.Change(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
 		}
 		fleet.Change("web-12", func(m *salttest.Minion) { m.Down = true })
-		checked, batches, after := 0, 0, ""
+		checked := 0
+		batches := 0
+		after := ""
 		var unhealthy []string
 		for more := true; more; more = after != "" {
 			got, err := d.DiagnoseFleet(context.Background(), after)
@@ -355,7 +358,9 @@ func TestDiagnoseFleet(t *testing.T) {
 					unhealthy = append(unhealthy, check.Machine)
 				}
 			}
-			checked, batches, after = checked+got.Machines, batches+1, got.Next
+			checked = checked + got.Machines
+			batches = batches + 1
+			after = got.Next
 		}
 		if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 || !slices.Equal(unhealthy, want) {
 			t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)

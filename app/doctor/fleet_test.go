@@ -64,7 +64,9 @@ func useTokenIdentity(s *saltpeter.Settings) { s.WrapperIdentity = saltpeter.Ide
 func runWithFleet(t *testing.T, hosts []string, configure func(*saltpeter.Settings), test func(*Doctor, *salttest.Fleet, map[string]*salttest.Fake)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		fleet, nodes, store := salttest.NewFleet("db07", "db19", "web-12"), &fakeCluster{ids: hosts, masters: map[string]*salttest.Fake{}}, apptest.NewStore(t, nil)
+		fleet := salttest.NewFleet("db07", "db19", "web-12")
+		nodes := &fakeCluster{ids: hosts, masters: map[string]*salttest.Fake{}}
+		store := apptest.NewStore(t, nil)
 		for _, id := range hosts {
 			nodes.masters[id] = fleet.Master("n-" + id)
 			store.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})

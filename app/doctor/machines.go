@@ -121,7 +121,8 @@ func (d *Doctor) mostUsedLogDir() (dir string) {
 	jobsByDir := map[string]int{}
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
 		if j := status.Job; j.UseWrapper && !slices.Contains([]string{"", "off", "none", "quiet"}, j.WrapperLogLevel) {
-			if jobsByDir[j.WrapperLogDir]++; jobsByDir[j.WrapperLogDir] > jobsByDir[dir] {
+			jobsByDir[j.WrapperLogDir]++
+			if jobsByDir[j.WrapperLogDir] > jobsByDir[dir] {
 				dir = j.WrapperLogDir
 			}
 		}

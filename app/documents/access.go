@@ -33,7 +33,10 @@ func newHTTPClient(access *saltpeter.SearchAccess) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxResponseHeaderBytes = bounded.MaxHeader
 	transport.OnProxyConnectResponse = checkProxyResponse
-	transport.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: access.Insecure} //nolint:gosec // said in the settings, and warned of
+	transport.TLSClientConfig = &tls.Config{
+		MinVersion:         tls.VersionTLS12,
+		InsecureSkipVerify: access.Insecure, //nolint:gosec // an explicit setting, which produces a warning
+	}
 	if access.CAFile != "" {
 		pem, err := os.ReadFile(access.CAFile)
 		if err != nil {

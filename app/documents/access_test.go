@@ -53,7 +53,8 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 		}
 	}
 	for _, address := range []string{"http://direct.invalid/", "https://chat.inside.invalid:8099/", "http://127.0.40.12:9200/", "https://localhost/"} {
-		if proxyURL, err := client.Transport.(*http.Transport).Proxy(httptest.NewRequest(http.MethodGet, address, nil)); proxyURL != nil || err != nil {
+		proxyURL, err := client.Transport.(*http.Transport).Proxy(httptest.NewRequest(http.MethodGet, address, nil))
+		if proxyURL != nil || err != nil {
 			t.Errorf("%s is reached through %v, %v", address, proxyURL, err)
 		}
 	}

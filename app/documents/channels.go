@@ -89,7 +89,10 @@ func (w *Writers) activeAlerts(channel string) (records []sinks.Record) {
 			Code: int(alert.Millis / 1000)}
 		if run, ok := view.RunByID(alert.Run); ok && alert.Kind == saltpeter.AlertFailed {
 			tally := run.Tally()
-			event.Ref.Run, event.OK, event.Counted, event.Code = run.Num, int(tally[saltpeter.OK]), tally.Counted()-run.Ignored, 0
+			event.Ref.Run = run.Num
+			event.OK = int(tally[saltpeter.OK])
+			event.Counted = tally.Counted() - run.Ignored
+			event.Code = 0
 		}
 		if due := alertDueTime(view, &alert); due != 0 {
 			event.Code = int(due)
@@ -156,7 +159,11 @@ func (heartbeatConfig) open(w *Writers) (sinks.Destination, error) {
 			for ok && r.Attempt != nil && r.Attempt.Next != "" { // the last attempt determines the result
 				r, ok = v.RunByID(r.Attempt.Next)
 			}
-			return ok && (r.Followed || r.State == saltpeter.RunOK && !v.Follows(fsm.CodeRules3))
+			if !ok {
+				return false
+			}
+			// Since fsm.CodeRules3, Followed is set even if no other job depends on this one.
+			return r.Followed || (r.State == saltpeter.RunOK && !v.Follows(fsm.CodeRules3))
 		},
 	}, err
 }

@@ -86,7 +86,7 @@ func (w *Writers) runReader(ctx context.Context, term commit.Term, name string, 
 
 // waitForChange blocks until the named reader's destination differs from dest, or until ctx ends.
 func (w *Writers) waitForChange(ctx context.Context, name string, dest destinationConfig) {
-	for w.destination(name) == dest && sleep.For(ctx, settingsPollInterval) { //nolint:revive // waiting is all
+	for w.destination(name) == dest && sleep.For(ctx, settingsPollInterval) { //nolint:revive // the loop only waits
 	}
 }
 

@@ -39,10 +39,11 @@ func (c Cluster) Have(digest, activeDigest string) Holders {
 		record := c.Roster.About(m.ID)
 		if m.Self || record.Files == digest {
 			count++
-			out.Came = out.Came || !m.Self && record.FilesOver == activeDigest
+			out.Came = out.Came || (!m.Self && record.FilesOver == activeDigest)
 		}
 	}
-	out.All, out.Most = count == len(members), 2*count > len(members)
+	out.All = count == len(members)
+	out.Most = 2*count > len(members)
 	return out
 }
 
@@ -74,5 +75,8 @@ func (c Cluster) Activate(ctx context.Context, files *config.Result, from uint64
 	for _, j := range files.Jobs {
 		schedules[j.Name] = j.Schedule
 	}
-	return c.Scheduler.Replace(ctx, c.Term(), rev, func(job string) (s saltpeter.Schedule, exists bool) { s, exists = schedules[job]; return s, exists })
+	return c.Scheduler.Replace(ctx, c.Term(), rev, func(job string) (saltpeter.Schedule, bool) {
+		schedule, exists := schedules[job]
+		return schedule, exists
+	})
 }

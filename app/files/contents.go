@@ -27,23 +27,22 @@ func computeDigests(jobs []saltpeter.JobDigest, settings saltpeter.Settings, mai
 	for _, j := range jobs {
 		out[j.Name] = hex.EncodeToString(j.Digest[:8])
 	}
+	// Encode and decode the settings, to get the form in which they are read from the replicated state.
 	text, err := json.Marshal(settings)
-	decoded := saltpeter.DefaultSettings()
-	// Decode the settings again, to get the form in which they are read from the replicated state.
-	if err == nil {
-		err = json.Unmarshal(text, &decoded)
-	}
-	for section, value := range map[string]any{settingsSection: decoded, maintenanceSection: maintenance} {
-		if err != nil {
-			break
-		}
-		if text, err = json.Marshal(value); err == nil {
-			sum := sha256.Sum256(text)
-			out[section] = hex.EncodeToString(sum[:8])
-		}
-	}
 	if err != nil {
 		return nil, fmt.Errorf("encode settings: %w", err)
+	}
+	decoded := saltpeter.DefaultSettings()
+	if err := json.Unmarshal(text, &decoded); err != nil {
+		return nil, fmt.Errorf("encode settings: %w", err)
+	}
+	for section, value := range map[string]any{settingsSection: decoded, maintenanceSection: maintenance} {
+		text, err := json.Marshal(value)
+		if err != nil {
+			return nil, fmt.Errorf("encode settings: %w", err)
+		}
+		sum := sha256.Sum256(text)
+		out[section] = hex.EncodeToString(sum[:8])
 	}
 	return out, nil
 }
@@ -75,8 +74,10 @@ func diffDigests(active, next configDigests, include func(name string) bool) *ap
 	for _, name := range slices.Sorted(maps.Keys(union)) {
 		oldDigest, inActive := active[name]
 		newDigest, inNext := next[name]
+		if oldDigest == newDigest || !include(name) {
+			continue
+		}
 		switch {
-		case oldDigest == newDigest || !include(name):
 		case name == settingsSection:
 			out.Settings = true
 		case name == maintenanceSection:

@@ -76,7 +76,9 @@ func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(perce
 	f.loadState()
 	f.watcher = config.NewWatcher(n.ConfigDir, log, f.setLatest, progress)
 	f.startSettings = f.latest.Settings
-	if saved := saltpeter.DefaultSettings(); (f.state.Pushed || !f.latest.OK()) && json.Unmarshal(f.savedSettings, &saved) == nil {
+	saved := saltpeter.DefaultSettings()
+	preferSaved := f.state.Pushed || !f.latest.OK()
+	if preferSaved && json.Unmarshal(f.savedSettings, &saved) == nil {
 		// Keep the previous ports, because the wrappers of running commands reconnect to them.
 		f.startSettings = saved
 	}
@@ -95,7 +97,7 @@ func (f *Files) ReadWhen(ctx context.Context, requests <-chan struct{}) error {
 		select {
 		case <-requests:
 			if _, err := f.watcher.Reload(ctx); err != nil {
-				return nil //nolint:nilerr // the node stops
+				return nil //nolint:nilerr // the node is shutting down
 			}
 		case <-ctx.Done():
 			return nil
@@ -201,7 +203,8 @@ func (f *Files) Problems() []saltpeter.Problem {
 	if f.activateErr != nil {
 		out = append(out, f.activationProblem())
 	}
-	if isLeader := f.attempted != nil; !isLeader && f.latest.OK() && f.diff != nil && !f.diff.Empty() {
+	isLeader := f.attempted != nil
+	if !isLeader && f.latest.OK() && f.diff != nil && !f.diff.Empty() {
 		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning, Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
 			Hint: "copy the same files to all nodes; they apply when they change on the leader"})
 	}
@@ -239,7 +242,9 @@ func (f *Files) activationProblem() saltpeter.Problem {
 		p.Level, p.Hint = held.level, held.hint
 	}
 	if errors.Is(f.activateErr, errMaintenance) {
-		p.Level, p.Message, p.Hint = config.LevelWarning, f.activateErr.Error(), "everything else is active; the node keeps trying"
+		p.Level = config.LevelWarning
+		p.Message = f.activateErr.Error()
+		p.Hint = "everything else is active; the node keeps trying"
 	}
 	return p
 }
@@ -254,8 +259,10 @@ func (f *Files) isFreshInstall() bool {
 // restarting. The node keeps its current addresses until it restarts.
 func (f *Files) restartProblems(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
-	current, afterRestart := config.Effective(*f.node, f.startSettings), config.Effective(*f.node, settings)
-	switch err := afterRestart.Check(f.standalone); {
+	current := config.Effective(*f.node, f.startSettings)
+	afterRestart := config.Effective(*f.node, settings)
+	err := afterRestart.Check(f.standalone)
+	switch {
 	case err != nil:
 		p.Message = "this node could not restart with these settings: " + err.Error()
 	case current.Wrapper != afterRestart.Wrapper || !slices.Equal(current.API, afterRestart.API):

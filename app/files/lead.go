@@ -66,7 +66,8 @@ type intent struct {
 
 // merge returns the intent combined with a user's request.
 func (in intent) merge(request intent) intent {
-	in.forced, in.useFiles = in.forced || request.forced, in.useFiles || request.useFiles
+	in.forced = in.forced || request.forced
+	in.useFiles = in.useFiles || request.useFiles
 	if request.by != "" {
 		in.by, in.from = request.by, request.from
 	}
@@ -92,8 +93,14 @@ func (f *Files) Begin(ctx context.Context, leader Leadership) {
 	for waited := time.Duration(0); ; waited += startupAgreementTimeout / 20 {
 		files, _ := f.current()
 		err := f.maybeActivate(ctx, leader, files, intent{})
-		if _, isHeld := errors.AsType[*heldError](err); !isHeld || leader.Active().Pushed || waited >= startupAgreementTimeout || !sleep.For(ctx, startupAgreementTimeout/20) {
-			// Lead runs into any other error again, and reports it.
+		if _, isHeld := errors.AsType[*heldError](err); !isHeld {
+			// If there was another error, Lead runs into it again and reports it.
+			return
+		}
+		if leader.Active().Pushed || waited >= startupAgreementTimeout {
+			return
+		}
+		if !sleep.For(ctx, startupAgreementTimeout/20) {
 			return
 		}
 	}
@@ -103,7 +110,8 @@ func (f *Files) Begin(ctx context.Context, leader Leadership) {
 // does not by itself change the active configuration. After a restore, or when a user forces a reload, the files are
 // activated as they are.
 func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) error {
-	lastDigest, pending := f.Digest(), intent{forced: restored}
+	lastDigest := f.Digest()
+	pending := intent{forced: restored}
 	f.takePendingIntent() // discard requests left over from an earlier term
 	defer f.recordAttempt(nil, nil)
 	for {
@@ -119,17 +127,20 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) erro
 			err = f.applyMaintenance(ctx, leader, files, pending.changed)
 		}
 		retryDelay := time.Second
-		switch {
-		case errors.Is(err, scheduler.ErrNotLeading):
+		if errors.Is(err, scheduler.ErrNotLeading) {
 			retryDelay = schedulerPollInterval
-		case ctx.Err() == nil && f.recordAttempt(files, err):
-			f.log.Warn("configuration not applied", "err", err)
+		} else if ctx.Err() == nil {
+			isNewErr := f.recordAttempt(files, err)
+			if isNewErr {
+				f.log.Warn("configuration not applied", "err", err)
+			}
 		}
 		_, isHeld := errors.AsType[*heldError](err)
 		if err != nil && !isHeld && !errors.Is(err, errMaintenance) && sleep.For(ctx, retryDelay) {
 			continue
 		}
-		pending.forced, pending.useFiles = pending.forced && !files.OK(), false
+		pending.forced = pending.forced && !files.OK()
+		pending.useFiles = false
 		if !pending.forced {
 			pending.by = ""
 		}
@@ -151,10 +162,17 @@ func (f *Files) Lead(ctx context.Context, leader Leadership, restored bool) erro
 func (f *Files) maybeActivate(ctx context.Context, leader Leadership, files *config.Result, pending intent) error {
 	active := leader.Active()
 	compared := f.compareWith(active)
-	switch sameFiles := active.Number > 0 && files.Digest == active.FilesDigest; {
-	case active.Pushed && !sameFiles && (!pending.useFiles || pending.from != 0 && pending.from != active.Number):
+	sameFiles := active.Number > 0 && files.Digest == active.FilesDigest
+	mayReplacePush := pending.useFiles && (pending.from == 0 || pending.from == active.Number)
+	if active.Pushed && !sameFiles && !mayReplacePush {
 		return newHeldByPushError(active, compared.diff)
-	case !files.OK(), sameFiles && (!active.Pushed || !pending.useFiles):
+	}
+	if !files.OK() {
+		return nil
+	}
+	// Identical files are activated again only to switch back to them after a push.
+	switchingBack := active.Pushed && pending.useFiles
+	if sameFiles && !switchingBack {
 		return nil
 	}
 	// The files changed again in the meantime.
@@ -193,12 +211,20 @@ func newHeldByPushError(pushed *saltpeter.Revision, diff *api.ConfigChanges) err
 // can also change while a user copies files to one node after another. In that case, new files are activated once a
 // majority of the nodes has them. Files that were active before are activated again only once all nodes have them.
 func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) error {
-	digest, activeDigest := c.files.Digest, c.active.FilesDigest
-	if c.active.Number == 0 || pending.forced || pending.useFiles && c.active.Pushed || c.diff == nil || pending.changed && c.reverted.Empty() {
+	digest := c.files.Digest
+	activeDigest := c.active.FilesDigest
+	requested := pending.forced || (pending.useFiles && c.active.Pushed)
+	if c.active.Number == 0 || requested || c.diff == nil {
+		return nil
+	}
+	if pending.changed && c.reverted.Empty() {
 		return nil
 	}
 	holders := leader.Have(digest, activeDigest)
-	if holders.All && (holders.Came || f.Over() == activeDigest) || holders.Most && c.reverted.Empty() && !leader.Known(digest) {
+	if holders.All && (holders.Came || f.Over() == activeDigest) {
+		return nil
+	}
+	if holders.Most && c.reverted.Empty() && !leader.Known(digest) {
 		return nil
 	}
 	const forceHint = "; if these are the right ones: spctl config reload --force"
@@ -216,10 +242,15 @@ var errMaintenance = errors.New("some maintenance in the files covers nothing ye
 // applyMaintenance activates the maintenance windows in the files. This covers windows that a revision does not carry,
 // and windows from valid files while other files have errors.
 func (f *Files) applyMaintenance(ctx context.Context, leader Leadership, files *config.Result, changed bool) error {
-	if files.Digest == "" || leader.Active().Pushed || !files.OK() && !changed && !leader.Have(files.Digest, "").All {
+	if files.Digest == "" || leader.Active().Pushed {
 		return nil
 	}
-	if err := leader.Maintain(ctx, files.Maintenance, files.OK() || files.MaintenanceWhole); err != nil && ctx.Err() == nil {
+	// Use files with errors only if they changed on this leader, or if all members have them.
+	if !files.OK() && !changed && !leader.Have(files.Digest, "").All {
+		return nil
+	}
+	err := leader.Maintain(ctx, files.Maintenance, files.OK() || files.MaintenanceWhole)
+	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: %w", errMaintenance, err)
 	}
 	return nil

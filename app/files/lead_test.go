@@ -106,7 +106,9 @@ func (leader *fakeLeadership) Activate(_ context.Context, r *config.Result, from
 		}
 		rev.Jobs = append(rev.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)})
 	}
-	leader.history, leader.active, leader.activatedBy = append(leader.history, r.Digest), rev, by
+	leader.history = append(leader.history, r.Digest)
+	leader.active = rev
+	leader.activatedBy = by
 	return nil
 }
 
@@ -279,7 +281,7 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 		} {
 			n.writeJobs(step.jobs...)
 			n.assertActive(leader, strings.Join(step.jobs, " "), step.wantProblem == "")
-			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") || len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem) {
+			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") || (len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem)) {
 				t.Errorf("%v: %+v", step.jobs, p)
 			}
 		}
@@ -500,7 +502,7 @@ func TestTruncateProblems(t *testing.T) {
 	p := saltpeter.Problem{Message: string(make([]byte, 924))} // 1 KiB including the fixed overhead
 	for n, want := range map[int]int{0: 0, 200: 200, 201: 201, 5000: 201} {
 		got := f.truncateProblems(slices.Repeat([]saltpeter.Problem{p}, n))
-		if len(got) != want || n > 200 && got[200].Message != fmt.Sprintf("%d more problems", n-200) {
+		if len(got) != want || (n > 200 && got[200].Message != fmt.Sprintf("%d more problems", n-200)) {
 			t.Errorf("%d of %d", len(got), n)
 		}
 	}
@@ -546,7 +548,8 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		time.Sleep(2 * startupWindow)
 		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
 		leader.addRevision("before", false, "deleted", "j")
-		if n.Begin(n.t.Context(), leader); leader.Active().FilesDigest != "before" {
+		n.Begin(n.t.Context(), leader)
+		if leader.Active().FilesDigest != "before" {
 			t.Error("a node that has run for long changed what is active")
 		}
 	})

@@ -83,7 +83,8 @@ func (f *Files) compareWith(active *saltpeter.Revision) comparison {
 	}
 	stateChanged := files.Digest != f.state.Files
 	if stateChanged {
-		f.state.Files, f.state.Over = files.Digest, active.FilesDigest
+		f.state.Files = files.Digest
+		f.state.Over = active.FilesDigest
 		// Without saved state, it is unknown when the files changed. They may be older than the active ones.
 		if f.stateMissing && !f.standalone {
 			f.state.Over = ""
@@ -98,10 +99,10 @@ func (f *Files) compareWith(active *saltpeter.Revision) comparison {
 	switch {
 	case err != nil:
 		f.log.Warn("can't compare the files with the active configuration", "err", err)
-	case !files.OK():
-	case files.Digest == active.FilesDigest:
-		f.state.Holds, stateChanged = activeDigests, true
-	default:
+	case files.OK() && files.Digest == active.FilesDigest:
+		f.state.Holds = activeDigests
+		stateChanged = true
+	case files.OK():
 		c.diff = diffDigests(activeDigests, nextDigests, func(string) bool { return true })
 		c.reverted = diffDigests(activeDigests, nextDigests, func(name string) bool { return f.state.Holds[name] != activeDigests[name] })
 	}
@@ -126,17 +127,19 @@ func (f *Files) trackPush(files *config.Result, active *saltpeter.Revision) {
 		return
 	}
 	f.mu.Lock()
-	if f.pushed = nil; active.Pushed {
+	f.pushed = nil
+	if active.Pushed {
 		f.pushed = active
 	}
 	f.mu.Unlock()
-	switch sourceChanged := active.Pushed != f.state.Pushed; {
+	sourceChanged := active.Pushed != f.state.Pushed
+	switch {
 	case active.Pushed:
 		f.saveSettings(&active.Settings)
 	case sourceChanged && files.OK():
 		f.saveSettings(&files.Settings)
 	}
-	if active.Pushed != f.state.Pushed {
+	if sourceChanged {
 		f.state.Pushed = active.Pushed
 		f.saveState()
 	}

@@ -49,7 +49,8 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 	}
 	rev := &commit.Revision{ID: uuid.New(), Files: files, From: req.From, Pushed: true}
 	for attempt := 1; ; attempt++ {
-		switch active := view.Revision(); {
+		active := view.Revision()
+		switch {
 		case active.Pushed && active.FilesDigest == files.Digest && out.Changes.Empty():
 			// These files were already pushed, possibly by an earlier attempt.
 			out.InForce = true
@@ -79,7 +80,8 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 func (f *Files) parseUploaded(uploaded []api.ConfigFile) *config.Result {
 	list := make([]config.File, len(uploaded))
 	for i, file := range uploaded {
-		if list[i] = (config.File{Name: file.Name, Data: file.Data}); file.Data == nil {
+		list[i] = config.File{Name: file.Name, Data: file.Data}
+		if file.Data == nil {
 			list[i].Data = []byte(file.Text)
 		}
 	}

@@ -47,7 +47,9 @@ func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRea
 			return out, err
 		}
 	}
-	out.Node, out.Digest, out.Problems = f.node.Name, f.Digest(), f.truncateProblems(f.reloadProblems(req.DryRun))
+	out.Node = f.node.Name
+	out.Digest = f.Digest()
+	out.Problems = f.truncateProblems(f.reloadProblems(req.DryRun))
 	return out, nil
 }
 
@@ -77,7 +79,8 @@ func (f *Files) reloadAndWait(ctx context.Context, request intent) (active bool,
 func (f *Files) pendingChanges() *api.ConfigChanges {
 	f.stateMu.Lock()
 	defer f.stateMu.Unlock()
-	switch compared := f.lastComparison; {
+	compared := f.lastComparison
+	switch {
 	case compared.files == nil || !compared.files.OK():
 		return nil
 	case compared.diff == nil:
@@ -92,7 +95,8 @@ func truncateChanges(all *api.ConfigChanges) *api.ConfigChanges {
 	size, out := 0, *all
 	for _, names := range []*[]string{&out.Added, &out.Changed, &out.Removed} {
 		for i, name := range *names {
-			if size += len(name) + 3; size > maxReloadListBytes {
+			size += len(name) + 3
+			if size > maxReloadListBytes {
 				out.LeftOut += len(*names) - i
 				*names = (*names)[:i:i]
 				break
@@ -106,7 +110,8 @@ func truncateChanges(all *api.ConfigChanges) *api.ConfigChanges {
 // and explains why the files are ignored. A dry run omits that explanation.
 func (f *Files) reloadProblems(dryRun bool) []saltpeter.Problem {
 	f.mu.Lock()
-	pushed, out := f.pushed != nil, f.fileProblems()
+	pushed := f.pushed != nil
+	out := f.fileProblems()
 	if f.activateErr != nil && !dryRun {
 		out = append(out, f.activationProblem())
 	}
@@ -121,7 +126,8 @@ func (f *Files) reloadProblems(dryRun bool) []saltpeter.Problem {
 func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 	size := 0
 	for i, p := range all {
-		if size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + 100; size > maxReloadListBytes && i > 0 {
+		size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + 100
+		if size > maxReloadListBytes && i > 0 {
 			return append(all[:i], saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: fmt.Sprintf("%d more problems", len(all)-i)})
 		}
 	}
@@ -132,7 +138,8 @@ func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 func (f *Files) waitForAttempt(ctx context.Context) (active bool, err error) {
 	for {
 		f.mu.Lock()
-		done, attemptDone := f.attempted == f.latest, f.attemptDone
+		done := f.attempted == f.latest
+		attemptDone := f.attemptDone
 		active = f.latest.OK() && (f.activateErr == nil || errors.Is(f.activateErr, errMaintenance))
 		f.mu.Unlock()
 		if done {

@@ -111,11 +111,12 @@ func CheckCluster(status *api.Cluster, reports map[string]Host, duplicates map[s
 		if report.Errors == 0 && status.ConfigSource != api.SourcePushed {
 			f.checkConfigFiles(m, status.ConfigDigest)
 		}
-		switch {
-		case len(f) > countBefore:
-		case leader == nil:
+		if len(f) > countBefore {
+			continue // the member has a problem
+		}
+		if leader == nil {
 			f.Add(api.LevelOK, "member", m.Name, "", "answers")
-		default:
+		} else {
 			f.Add(api.LevelOK, "member", m.Name, "", "answers, is caught up, and agrees with the leader")
 		}
 	}
@@ -202,7 +203,8 @@ func (f *Findings) addPushedConfig(status *api.Cluster) {
 
 // Clock appends a warning or a failure if a node's clock differs too much from the leader's.
 func (f *Findings) Clock(node string, skew time.Duration) {
-	switch hint := "check NTP on it and on the leader"; {
+	const hint = "check NTP on it and on the leader"
+	switch {
 	case skew.Abs() > ClockLead:
 		f.Add(api.LevelFail, "clock", node, hint, "%s off the leader's (a node more than %s off the median does not lead)", skew, ClockLead)
 	case skew.Abs() > api.ClockShown:
@@ -225,7 +227,8 @@ func (f *Findings) checkHost(node string, report *Host) {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
 	}
 	if report.DiskAll > 0 {
-		switch freePercent := 100 * report.DiskFree / report.DiskAll; {
+		freePercent := 100 * report.DiskFree / report.DiskAll
+		switch {
 		case freePercent < DiskFail:
 			f.Add(api.LevelFail, "disk", node, "free some space before the node stops; Saltpeter deletes its old output itself", "%d %% of its disk is free", freePercent)
 		case freePercent < warnFreeDiskPercent:

@@ -14,7 +14,9 @@ func newHealthyCluster() (*api.Cluster, map[string]Host) {
 	for _, name := range []string{"n1", "n2", "n3"} {
 		m := api.ClusterMember{Member: api.Member{Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d"}, State: "follower", Lag: &lag}
 		if name == "n1" {
-			m.Leader, m.State, m.Lag = true, "leader", nil
+			m.Leader = true
+			m.State = "leader"
+			m.Lag = nil
 		} else {
 			m.ClockMillis = &clock
 		}
@@ -87,7 +89,9 @@ func TestCheckClusterOnJoiningNode(t *testing.T) {
 // Without a leader, no check may claim that a member agrees with the leader or suggest removing a member.
 func TestCheckClusterWithoutLeader(t *testing.T) {
 	status, reports := newHealthyCluster()
-	status.Leader, status.Members[0].Leader, status.Members[0].State = "", false, "unreachable"
+	status.Leader = ""
+	status.Members[0].Leader = false
+	status.Members[0].State = "unreachable"
 	for _, c := range CheckCluster(status, reports, nil).Checks {
 		if strings.Contains(c.Text, "agrees") || strings.Contains(c.Hint, "cluster remove") {
 			t.Errorf("%+v", c)
@@ -100,7 +104,9 @@ func TestCheckClusterWithoutLeader(t *testing.T) {
 func TestCheckClusterAfterPush(t *testing.T) {
 	status, reports := newHealthyCluster()
 	status.ConfigSource, status.ConfigDigest = api.SourcePushed, "pushed"
-	status.Members[0].ConfigDigest, status.Members[1].ConfigDigest, status.Members[2].ConfigDigest = "pushed", "own", ""
+	status.Members[0].ConfigDigest = "pushed"
+	status.Members[1].ConfigDigest = "own"
+	status.Members[2].ConfigDigest = ""
 	h := CheckCluster(status, reports, nil)
 	last := h.Checks[len(h.Checks)-1]
 	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " differ from it on "+status.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {

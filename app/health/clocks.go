@@ -147,7 +147,7 @@ type skewResult struct {
 }
 
 // inconclusive reports whether comparing the clocks again might produce a clearer result.
-func (r skewResult) inconclusive() bool { return r.noQuorum || r.skewed && r.successor == "" }
+func (r skewResult) inconclusive() bool { return r.noQuorum || (r.skewed && r.successor == "") }
 
 // evaluateSkew evaluates this node's clock, given how far the other voters' clocks are ahead of it.
 func evaluateSkew(others map[string]time.Duration, voters int) skewResult {
@@ -193,7 +193,8 @@ func (c *Clocks) measureSkew(ctx context.Context) skewResult {
 // takeoverTimeout, because otherwise no job would ever start.
 func (c *Clocks) HandOnIfOff(ctx context.Context) (transferred bool) {
 	result := c.measureSkew(ctx)
-	for start := time.Now(); result.inconclusive() && time.Since(start) < takeoverTimeout && sleep.For(ctx, takeoverPollInterval); {
+	start := time.Now()
+	for result.inconclusive() && time.Since(start) < takeoverTimeout && sleep.For(ctx, takeoverPollInterval) {
 		result = c.measureSkew(ctx)
 	}
 	if result.noQuorum && ctx.Err() == nil {

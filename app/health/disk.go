@@ -122,8 +122,9 @@ func (g *DiskGuard) OutputRoom(outputBytes, snapshotBytes int64) uint64 {
 	if total == 0 {
 		return 0
 	}
-	capacity := free + uint64(outputBytes)                                                           //nolint:gosec // never negative
-	return max(capacity-min(capacity, targetFreeBytes(total)+uint64(snapshotBytes)), minOutputBytes) //nolint:gosec // as above
+	capacity := free + uint64(outputBytes)                     //nolint:gosec // never negative
+	keepFree := targetFreeBytes(total) + uint64(snapshotBytes) //nolint:gosec // never negative
+	return max(capacity-min(capacity, keepFree), minOutputBytes)
 }
 
 // If no file sets output_total, it is raised to a tenth of the smallest disk, but to at most maxAutoOutputBytes. The
@@ -146,14 +147,19 @@ func SmallestDisk(hosts map[string]Host, settings *saltpeter.Settings, raise boo
 		}
 	}
 	if raise && autoOutput > outputLimit {
-		outputLimit, output = autoOutput, int64(autoOutput) //nolint:gosec // bounded
+		outputLimit = autoOutput
+		output = int64(autoOutput) //nolint:gosec // at most maxAutoOutputBytes
 	}
 	for id, host := range hosts {
 		if host.OutputRoom > 0 && host.OutputRoom < outputLimit {
-			outputLimit, output, node = host.OutputRoom, int64(host.OutputRoom), id //nolint:gosec // less than it was
+			outputLimit = host.OutputRoom
+			output = int64(host.OutputRoom) //nolint:gosec // less than the previous limit
+			node = id
 		}
-		if feedShare := max(host.DiskAll/16, minFeedBytes); host.DiskAll > 0 && feedShare < feedLimit {
-			feedLimit, feed = feedShare, int64(feedShare) //nolint:gosec // as above
+		feedShare := max(host.DiskAll/16, minFeedBytes)
+		if host.DiskAll > 0 && feedShare < feedLimit {
+			feedLimit = feedShare
+			feed = int64(feedShare) //nolint:gosec // less than the previous limit
 		}
 	}
 	return output, feed, node
@@ -170,7 +176,7 @@ func (g *DiskGuard) ShortenLog(timings *cluster.Timings) {
 		return
 	}
 	timings.TrailingLogs = max(total>>22, 32)            // at most 1/16 of the disk
-	timings.SnapshotBytes = int64(min(total/16, 32<<20)) //nolint:gosec // small
+	timings.SnapshotBytes = int64(min(total/16, 32<<20)) //nolint:gosec // at most 32 MiB
 }
 
 // ReleaseReserve deletes the reserve file if the disk is too full for the node to start otherwise.
@@ -199,7 +205,9 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 		}
 		g.lowOnSpace.Store(free < targetFreeBytes(total))
 		minFree := minFreeBytes(total)
-		if nearlyFull := free < minFree; nearlyFull != g.nearlyFull.Swap(nearlyFull) {
+		nearlyFull := free < minFree
+		wasNearlyFull := g.nearlyFull.Swap(nearlyFull)
+		if nearlyFull != wasNearlyFull {
 			if nearlyFull {
 				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines", "free", free, "floor", minFree)
 			} else {

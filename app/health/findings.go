@@ -37,12 +37,14 @@ func OneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", ";
 // keep running for an hour without any master. A master whose minions don't respond is a failure.
 func (f *Findings) Masters(masters []api.SaltMaster) {
 	for i := range masters {
-		switch m := &masters[i]; {
-		case m.Problem == "":
-		case m.Silent:
-			f.Add(api.LevelFail, "salt", "", "see: spctl doctor", "%s", m.Problem)
-		default:
-			f.Add(api.LevelWarn, "salt", "", "see: spctl doctor", "%s", m.Problem)
+		m := &masters[i]
+		if m.Problem == "" {
+			continue
 		}
+		level := api.LevelWarn
+		if m.Silent {
+			level = api.LevelFail
+		}
+		f.Add(level, "salt", "", "see: spctl doctor", "%s", m.Problem)
 	}
 }

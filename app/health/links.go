@@ -18,9 +18,12 @@ const (
 // checkLinks warns if the network between the nodes is too slow for Raft's timeouts. The signs are long round trips and
 // frequent leader changes.
 func (f *Findings) checkLinks(reports map[string]Host) {
-	roundTrip, multiplier, elections := int64(0), maxRaftMultiplier, 0
+	roundTrip := int64(0)
+	multiplier := maxRaftMultiplier
+	elections := 0
 	for _, r := range reports {
-		roundTrip, elections = max(roundTrip, r.Trip), max(elections, r.Elections)
+		roundTrip = max(roundTrip, r.Trip)
+		elections = max(elections, r.Elections)
 		multiplier = min(multiplier, max(r.Slow, 1))
 	}
 	suggested := min(max(int(roundTrip+99)/100, multiplier+1), maxRaftMultiplier)

@@ -76,7 +76,9 @@ func (o *Overview) Transfer(ctx context.Context, by saltpeter.Actor, node string
 	}
 	for {
 		if status := o.Membership.node.Status(); status.LeaderID != "" && status.LeaderID != before.LeaderID {
-			out.To, out.Term, out.Millis = o.Roster.NameOf(status.LeaderID), status.Term, time.Since(start).Milliseconds()
+			out.To = o.Roster.NameOf(status.LeaderID)
+			out.Term = status.Term
+			out.Millis = time.Since(start).Milliseconds()
 			return out, nil
 		}
 		if !sleep.For(ctx, 5*time.Millisecond) {

@@ -83,7 +83,7 @@ func TestAdmitterTransfersLeadership(t *testing.T) {
 	} {
 		node.transferErr, node.alive = test.transferErr, map[string]bool{"2": test.alive}
 		_, err := admitter.HandOver(t.Context(), Request{Node: test.to})
-		if got := fmt.Sprint(err); err == nil && test.want != "" || err != nil && (test.want == "" || !strings.Contains(got, test.want)) {
+		if got := fmt.Sprint(err); (err == nil && test.want != "") || (err != nil && (test.want == "" || !strings.Contains(got, test.want))) {
 			t.Errorf("to %q: %s, want %q", test.to, got, test.want)
 		}
 	}

@@ -40,8 +40,11 @@ type Announcer struct {
 
 // Self returns this node's up-to-date node record, as it should appear in the replicated state.
 func (a *Announcer) Self() fsm.NodeRecord {
-	self, facts := commit.OwnProgram().Record(a.Roster.ID, a.Roster.Name), a.Facts()
-	self.Gateway, self.Files, self.Salt = facts.Gateway, facts.Files, facts.Salt
+	self := commit.OwnProgram().Record(a.Roster.ID, a.Roster.Name)
+	facts := a.Facts()
+	self.Gateway = facts.Gateway
+	self.Files = facts.Files
+	self.Salt = facts.Salt
 	// An older leader would drop this field, so the node would keep announcing it.
 	if a.Roster.State.View().Follows(fsm.CodeRules2) {
 		self.FilesOver = facts.Over
@@ -82,7 +85,9 @@ type agedIndexTracker struct {
 
 func (t *agedIndexTracker) update(now time.Time, applied uint64) (aged uint64) {
 	if now.Sub(t.candidateAt) >= minLogAge {
-		t.aged, t.candidate, t.candidateAt = t.candidate, applied, now
+		t.aged = t.candidate
+		t.candidate = applied
+		t.candidateAt = now
 	}
 	return t.aged
 }

@@ -65,7 +65,8 @@ func (m *Membership) DuplicateClusters() map[string]string {
 // Faults returns the problems with this node's membership other than the one that [Membership.Problem] reports. They
 // are an unconfirmed address and duplicate clusters.
 func (m *Membership) Faults() []string {
-	faults, duplicates := m.addressFaults(), m.DuplicateClusters()
+	faults := m.addressFaults()
+	duplicates := m.DuplicateClusters()
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
 		faults = append(faults, fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, duplicates[addr]))
 	}
@@ -99,11 +100,12 @@ func (m *Membership) scanForDuplicates(ctx context.Context) {
 	addrs = slices.AppendSeq(addrs, maps.Keys(m.DuplicateClusters()))
 	slices.Sort(addrs)
 	for addr, resp := range m.identifyNodes(ctx, slices.Compact(addrs)) {
-		switch {
-		case resp.err != nil:
-		case resp.ClusterID != "" && !resp.Idle && resp.ClusterID != m.ClusterID:
+		if resp.err != nil {
+			continue
+		}
+		if resp.ClusterID != "" && !resp.Idle && resp.ClusterID != m.ClusterID {
 			m.duplicates.add(addr, resp.ClusterID)
-		default:
+		} else {
 			m.duplicates.remove(addr)
 		}
 	}

@@ -85,7 +85,9 @@ func loadIdentity(dir, nodeID, clusterID string, join bool) (identity, error) {
 		return id, err
 	}
 	if exists {
-		if nodeID != "" && id.NodeID != nodeID || clusterID != "" && id.ClusterID != clusterID {
+		otherNode := nodeID != "" && id.NodeID != nodeID
+		otherCluster := clusterID != "" && id.ClusterID != clusterID
+		if otherNode || otherCluster {
 			return id, fmt.Errorf("data directory %s belongs to node %s of cluster %s", dir, id.NodeID, id.ClusterID)
 		}
 		if id.ClusterID != "" || join {

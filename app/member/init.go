@@ -14,10 +14,10 @@ import (
 // Init makes this node the first member of a new cluster, after which the node restarts. With force, the caller asserts
 // that no node at a join address is or will be part of another cluster.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
-	switch state := m.Standing; {
-	case state == Removed:
+	if m.Standing == Removed {
 		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).WithHint("empty its data directory to reuse it")
-	case state == Several || m.opts.Static:
+	}
+	if m.Standing == Several || m.opts.Static {
 		return m.identity().ClusterID, m.checkOnlyMember()
 	}
 	if err := m.checkNoExistingCluster(ctx); err != nil && !force {
@@ -39,9 +39,11 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	responses := m.identifyNodes(ctx, addrs)
 	var clustered, unreachable []string
 	for _, addr := range addrs {
-		switch resp, ok := responses[addr]; {
-		case !ok:
-			// The address is this node's own.
+		resp, ok := responses[addr]
+		if !ok {
+			continue // the address is this node's own
+		}
+		switch {
 		case errors.Is(resp.err, keys.ErrPeer):
 			unreachable = append(unreachable, addr+" has a different key than this node")
 		case resp.err != nil:
@@ -73,7 +75,9 @@ func (m *Membership) enterCluster(clusterID string, isFounder bool) (string, err
 		case id.ClusterID != "" && id.ClusterID != clusterID:
 			return saltpeter.Errorf(saltpeter.CodeConflict, "this node has just become a member of cluster %s", id.ClusterID)
 		}
-		id.ClusterID, id.Several, id.Found = clusterID, true, isFounder
+		id.ClusterID = clusterID
+		id.Several = true
+		id.Found = isFounder
 		return nil
 	})
 	return clusterID, err

@@ -95,12 +95,14 @@ func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse
 	var messages []string
 	var rejection *nodeResponse
 	for i, resp := range responses {
+		if resp.err == nil && resp.Instance != "" && resp.Instance == m.node.Instance() {
+			continue // the response came from this node
+		}
 		switch {
 		case errors.Is(resp.err, keys.ErrPeer):
 			messages = append(messages, fmt.Sprintf("%s has a different key than this node", addrs[i]))
 		case resp.err != nil:
 			messages = append(messages, fmt.Sprintf("%s does not answer: %v", addrs[i], resp.err))
-		case resp.Instance != "" && resp.Instance == m.node.Instance():
 		case resp.Outcome == cluster.Refused && rejection == nil:
 			rejection = &responses[i]
 			rejection.Reason = fmt.Sprintf("refused by %s: %s", addrs[i], resp.Reason)
@@ -113,7 +115,8 @@ func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse
 	if rejection != nil {
 		return rejection.Verdict, rejection.Reason
 	}
-	if len(addrs) > 0 && !slices.ContainsFunc(responses, func(r nodeResponse) bool { return !errors.Is(r.err, keys.ErrOtherKey) }) {
+	keyMayMatch := func(r nodeResponse) bool { return !errors.Is(r.err, keys.ErrOtherKey) }
+	if len(addrs) > 0 && !slices.ContainsFunc(responses, keyMayMatch) {
 		return cluster.Verdict{Outcome: outcomeKeyMismatch}, "all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
 	reason := "not part of a cluster yet: run spctl cluster init on one node"

@@ -70,7 +70,8 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 	var hosts map[string]health.Host
 	var wg sync.WaitGroup
 	wg.Go(func() { hosts = o.Reports.Hosts(ctx, nodeStatus.Members) })
-	reports, gossipPeers := o.Reports.AskAll(ctx, nodeStatus.Members), Seen(o.Gossip)
+	reports := o.Reports.AskAll(ctx, nodeStatus.Members)
+	gossipPeers := Seen(o.Gossip)
 	wg.Wait()
 	alive := map[string]bool{}
 	out.Faults = o.Membership.Faults()
@@ -83,14 +84,16 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 		if host, ok := hosts[m.ID]; ok {
 			addHostReport(&member, &host)
 		}
-		if member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID); member.Leader {
+		member.Name = cmp.Or(o.Roster.NameOf(m.ID), gossipPeers[m.ID].About.Name, m.ID)
+		if member.Leader {
 			out.Leader = member.Name
 		}
 		if m.Voter {
 			out.Voters++
 		}
 		alive[m.ID] = reports[m.ID].OK
-		out.Healthy = out.Healthy && alive[m.ID] && m.Voter && (member.Lag == nil || *member.Lag <= api.HealthyLag) && hosts[m.ID].Missing == 0
+		caughtUp := member.Lag == nil || *member.Lag <= api.HealthyLag
+		out.Healthy = out.Healthy && alive[m.ID] && m.Voter && caughtUp && hosts[m.ID].Missing == 0
 		out.Members = append(out.Members, member)
 	}
 	slices.SortFunc(out.Members, func(x, y api.ClusterMember) int { return strings.Compare(x.Name, y.Name) })
@@ -115,7 +118,9 @@ func memberStatus(m cluster.Member, record fsm.NodeRecord, report, leader health
 	if !report.OK {
 		return out
 	}
-	out.State, out.Version, out.Applied = report.Role, report.Version, &report.Applied
+	out.State = report.Role
+	out.Version = report.Version
+	out.Applied = &report.Applied
 	if !isLeader && report.Contact >= 0 {
 		out.ContactMillis = &report.Contact
 	}
@@ -173,7 +178,8 @@ func addLeaderStats(out *api.Cluster, stats *health.Leading) {
 	out.LedMillis = &stats.Millis
 	if stats.Next != 0 {
 		next := api.Time(stats.Next * 1000)
-		out.Schedules.Next, out.Schedules.NextJob = &next, stats.NextJob
+		out.Schedules.Next = &next
+		out.Schedules.NextJob = stats.NextJob
 	}
 	if stats.Claims > 0 {
 		out.Schedules.LagMillis = &stats.Lag

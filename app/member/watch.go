@@ -57,5 +57,9 @@ func (m *Membership) mayBeRemoved() bool {
 	if len(status.Members) > 0 && !slices.ContainsFunc(status.Members, func(m cluster.Member) bool { return m.Self }) {
 		return true
 	}
-	return status.Silent != "" || time.Since(m.startedAt) > leaderContactTimeout && (!status.ContactKnown || status.ContactAge > leaderContactTimeout)
+	if status.Silent != "" {
+		return true
+	}
+	lostContact := !status.ContactKnown || status.ContactAge > leaderContactTimeout
+	return time.Since(m.startedAt) > leaderContactTimeout && lostContact
 }

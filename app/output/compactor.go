@@ -46,7 +46,7 @@ func NewCompactor(state *fsm.Store, lowOnSpace func() bool) Compactor {
 func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 	store := c.state.Output()
 	for deadline := time.Now().Add(maxCompactDuration); time.Now().Before(deadline); {
-		if c.retiredBytes() >= maxRetiredBytes || c.lowOnSpace() && c.retiredBytes() > 0 {
+		if c.retiredBytes() >= maxRetiredBytes || (c.lowOnSpace() && c.retiredBytes() > 0) {
 			if !sleep.For(ctx, retiredPollInterval) {
 				return nil
 			}
@@ -54,10 +54,11 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 		}
 		from, to, ok := store.HalfDead()
 		if !ok {
-			if from, to, ok = store.KeepsDrops(); !ok {
+			from, to, ok = store.KeepsDrops()
+			if !ok {
 				return nil
 			}
-			deadline = time.Time{}
+			deadline = time.Time{} // compact only one such segment per round
 		}
 		if _, err := leader.Propose(ctx, cluster.Low, &fsm.CompactOutput{From: from, To: to}); err != nil {
 			return err
@@ -83,5 +84,13 @@ func (c Compactor) SnapshotDue(sinceSnapshot time.Duration) bool {
 }
 
 func shouldSnapshot(retiredBytes, snapshotBytes int64, sinceSnapshot time.Duration, lowOnSpace bool) bool {
-	return retiredBytes >= maxRetiredBytes || retiredBytes > 0 && (lowOnSpace || sinceSnapshot >= smallRetiredSnapshotDelay || sinceSnapshot >= retiredSnapshotDelay && retiredBytes >= snapshotBytes)
+	switch {
+	case retiredBytes >= maxRetiredBytes:
+		return true
+	case retiredBytes <= 0:
+		return false
+	case lowOnSpace || sinceSnapshot >= smallRetiredSnapshotDelay:
+		return true
+	}
+	return sinceSnapshot >= retiredSnapshotDelay && retiredBytes >= snapshotBytes
 }

@@ -147,7 +147,7 @@ func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force 
 		responded = responded && err == nil
 		soleCopies += len(missingOnAll) - len(intersect(missingOnAll, resp.Segments))
 	}
-	if soleCopies == 0 || force && !responded {
+	if soleCopies == 0 || (force && !responded) {
 		return nil
 	}
 	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output", s.roster.NameOf(leaving.ID), units.Count(soleCopies, "segment"))

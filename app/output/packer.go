@@ -57,7 +57,8 @@ func NewPacker(state *fsm.Store, log *slog.Logger) *Packer {
 
 // Pack runs one round of packing.
 func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
-	view, store := p.state.View(), p.state.Output()
+	view := p.state.View()
+	store := p.state.Output()
 	if !view.Follows(fsm.CodeRules4) || store == nil || !store.Complete() {
 		return nil
 	}
@@ -72,7 +73,8 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	if err == nil {
 		err = p.packQueue(ctx, leader, &p.newQueue, &retry, maxPackNewDuration)
 	}
-	if p.newQueue = append(p.newQueue, retry...); errors.Is(err, commit.ErrTooOld) {
+	p.newQueue = append(p.newQueue, retry...)
+	if errors.Is(err, commit.ErrTooOld) {
 		return nil
 	}
 	return err
@@ -81,7 +83,8 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 // packQueue packs the runs in queue until it is empty or limit has passed. It appends the runs that the next round must
 // check again to retry.
 func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry *[]uint64, limit time.Duration) error {
-	for deadline := time.Now().Add(limit); len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil; *queue = (*queue)[1:] {
+	deadline := time.Now().Add(limit)
+	for len(*queue) > 0 && time.Now().Before(deadline) && ctx.Err() == nil {
 		run := (*queue)[0]
 		parts, wait, err := p.state.PackParts(run)
 		switch {
@@ -97,8 +100,10 @@ func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry 
 					return err
 				}
 			}
-			p.pending.Parts, p.pendingBytes = append(p.pending.Parts, part), p.pendingBytes+len(part.Data)+partOverheadBytes
+			p.pending.Parts = append(p.pending.Parts, part)
+			p.pendingBytes += len(part.Data) + partOverheadBytes
 		}
+		*queue = (*queue)[1:]
 	}
 	return p.flush(ctx, leader)
 }
@@ -106,7 +111,9 @@ func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry 
 // flush proposes the pending parts, if there are any.
 func (p *Packer) flush(ctx context.Context, leader Leadership) error {
 	cmd := p.pending
-	if p.pending, p.pendingBytes = (fsm.PackOutput{}), 0; len(cmd.Parts) == 0 {
+	p.pending = fsm.PackOutput{}
+	p.pendingBytes = 0
+	if len(cmd.Parts) == 0 {
 		return nil
 	}
 	_, err := leader.Propose(ctx, cluster.Low, &cmd)

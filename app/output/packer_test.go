@@ -25,7 +25,8 @@ type fakeLeadership struct {
 
 func (l fakeLeadership) Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error) {
 	b, err := fsm.Encode(fsm.Envelope{}, c)
-	if l.beforePropose(); err != nil {
+	l.beforePropose()
+	if err != nil {
 		return nil, err
 	}
 	return l.Store.Propose(ctx, prio, b)
@@ -107,7 +108,8 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 		packAndAssertKeys(7)
 		packAndAssertKeys(3)
 		leader.beforePropose = func() { t.Error("a proposal with nothing left to pack") }
-		if packAndAssertKeys(3); len(packer.newQueue)+len(packer.oldQueue) > 0 || packer.oldRunsBelow != 0 {
+		packAndAssertKeys(3)
+		if len(packer.newQueue)+len(packer.oldQueue) > 0 || packer.oldRunsBelow != 0 {
 			t.Errorf("runs %v and %v, and those below %d, are looked at again", packer.newQueue, packer.oldQueue, packer.oldRunsBelow)
 		}
 		for _, ref := range slices.Concat(old, slow[1:], fresh) {

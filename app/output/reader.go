@@ -61,7 +61,7 @@ func (s Store) Incomplete() bool {
 // Reader reads one target's output. It reads from other nodes until this node has all segments.
 type Reader struct {
 	localOutput
-	ctx      context.Context //nolint:containedctx // of the request that it was made for; io.ReaderAt takes none
+	ctx      context.Context //nolint:containedctx // the request's context; ReadAt has no context parameter
 	lastPeer string          // ID of the node that responded last
 	// remote holds the size and gaps that another node last reported.
 	remote outputChunk
@@ -111,7 +111,8 @@ func (r *Reader) fetchChunkFrom(id string, off int64, size int) (outputChunk, er
 	view := r.store.state.View()
 	req := outputRequest{Ref: r.ref, Off: off, Size: size}
 	chunk, err := peer.Ask[outputChunk](r.ctx, r.store.peers, id, peer.Output, req)
-	if target, ok := view.Target(r.ref); err != nil || !ok || chunk.Total >= int64(target.Stored) {
+	target, ok := view.Target(r.ref)
+	if err != nil || !ok || chunk.Total >= int64(target.Stored) {
 		return chunk, err
 	}
 	status, err := peer.Ask[peer.NodeStatus](r.ctx, r.store.peers, id, peer.Status, nil)

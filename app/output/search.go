@@ -32,7 +32,8 @@ type keyRange struct{ low, high uint64 }
 // Scan searches the output from the newest segment to the oldest, and returns the number of damaged segments. If this
 // node lacks segments, it fails with CodeUnavailable, which makes clients try the next node.
 func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, err error) {
-	view, store := s.state.View(), s.state.Output()
+	view := s.state.View()
+	store := s.state.Output()
 	if store == nil {
 		scan.Passed(0)
 		return 0, nil
@@ -103,13 +104,15 @@ type keyIndex struct {
 
 // buildKeyIndex returns the keyIndex for a scan. It reads no segments unless the store contains output from a backup.
 func (s *Scanner) buildKeyIndex(ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan) (keyIndex, error) {
-	keys, hasRestored := keyIndex{mixed: map[keyRange]uint64{}}, false
+	keys := keyIndex{mixed: map[keyRange]uint64{}}
+	hasRestored := false
 	var mixed []keyRange
 	var highest uint64
 	_, err := store.Search(ctx, &outlog.Query{
 		Lines: scan.Lines,
 		Segment: func(low, high uint64) bool {
-			if hasRestored = hasRestored || high >= fsm.RestoredKey; low > scan.Highest || high < fsm.RestoredKey {
+			hasRestored = hasRestored || high >= fsm.RestoredKey
+			if low > scan.Highest || high < fsm.RestoredKey {
 				return false
 			}
 			mixed = append(mixed, keyRange{low, high})
@@ -157,7 +160,8 @@ func (s *Scanner) loadRestoredRuns(view *fsm.View) restoredRuns {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.restored == nil || s.epoch != view.Epoch() {
-		s.epoch, s.restored = view.Epoch(), restoredRuns{}
+		s.epoch = view.Epoch()
+		s.restored = restoredRuns{}
 		view.RestoredOutputs(func(key, num uint64) bool {
 			s.restored = append(s.restored, restoredRun{key, num})
 			return true

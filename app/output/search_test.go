@@ -124,13 +124,15 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 	for _, q := range []summary.Search{
 		{}, {Limit: 3}, {Budget: 1}, {RunQuery: summary.RunQuery{Job: "a"}, Limit: 7}, {RunQuery: summary.RunQuery{Machines: []string{"m1"}}, Limit: 7},
 	} {
-		q.Text, q.IgnoreCase, q.Lines = "TimeOut", true, 100
+		q.Text = "TimeOut"
+		q.IgnoreCase = true
+		q.Lines = 100
 		want := s.expectedLines(q.Job, strings.Join(q.Machines, ""))
 		var got []string
 		pages, grouped := 0, 0
 		for page := q; pages == 0 || page.Before != 0; pages++ {
 			found, err := s.summarizer().Search(t.Context(), page)
-			if err != nil || found.Complete != (found.Before == 0) || q.Limit > 0 && len(found.Items) > q.Limit {
+			if err != nil || found.Complete != (found.Before == 0) || (q.Limit > 0 && len(found.Items) > q.Limit) {
 				t.Fatalf("seed %d, %+v: %+v, %v", seed, page, found, err)
 			}
 			for _, r := range found.Items {
@@ -140,7 +142,7 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 			}
 			page.Before = found.Before
 		}
-		if !slices.Equal(got, want) || len(want) == 0 || q.Budget > 0 && pages < 2 {
+		if !slices.Equal(got, want) || len(want) == 0 || (q.Budget > 0 && pages < 2) {
 			t.Errorf("seed %d, %+v in %d pages:\n got %q\nwant %q", seed, q, pages, got, want)
 		}
 		for page := q; ; {
@@ -151,7 +153,8 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 			for _, m := range messages.Items {
 				grouped += m.Lines
 			}
-			if page.Before = messages.Before; page.Before == 0 {
+			page.Before = messages.Before
+			if page.Before == 0 {
 				break
 			}
 		}

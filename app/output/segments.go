@@ -122,7 +122,8 @@ func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
 // Fetch keeps fetching the segments that this node lacks, until ctx ends.
 func (s Segments) Fetch(ctx context.Context) error {
 	for interval := minFetchInterval; sleep.For(ctx, interval); {
-		outputOK, feedOK := s.fetchMissing(ctx, s.storeFor(false), false), s.fetchMissing(ctx, s.storeFor(true), true)
+		outputOK := s.fetchMissing(ctx, s.storeFor(false), false)
+		feedOK := s.fetchMissing(ctx, s.storeFor(true), true)
 		if outputOK && feedOK {
 			interval = minFetchInterval
 		} else {
@@ -193,7 +194,7 @@ func (s Segments) fetchSegment(ctx context.Context, store outlog.Segments, feed 
 // segmentStream reads a segment from another node, one chunk at a time. It must not outlive the call that ctx belongs
 // to.
 type segmentStream struct {
-	ctx    context.Context //nolint:containedctx // an io.Reader's Read takes none
+	ctx    context.Context //nolint:containedctx // Read has no context parameter
 	peers  *peer.Client
 	peerID string
 	req    segmentRequest

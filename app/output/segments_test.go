@@ -27,7 +27,8 @@ type unreadableStore struct {
 func (*unreadableStore) Missing() []outlog.SegmentInfo { return nil }
 
 func (s *unreadableStore) Reindex() error {
-	if s.failuresLeft--; s.failuresLeft >= 0 {
+	s.failuresLeft--
+	if s.failuresLeft >= 0 {
 		return errors.New("too many open files")
 	}
 	return nil

@@ -50,7 +50,8 @@ func (s Store) read(ref saltpeter.TargetRef, p []byte, off int64) (int, error) {
 // restore did not include, is a gap at the beginning, because a lost machine may still send more. Any other missing
 // bytes are a gap at the end.
 func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
-	view, store := s.state.View(), s.state.Output()
+	view := s.state.View()
+	store := s.state.Output()
 	target, known := view.Target(ref)
 	if store == nil || !known {
 		return nil, nil
@@ -74,9 +75,12 @@ func (s Store) gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	}
 	if run, _ := view.Run(ref.Run); err == nil && run.OutputDropped && skipped < target.LeftOut {
 		dropped := saltpeter.Gap{Bytes: target.LeftOut - skipped, Dropped: true, NotRestored: run.OutputNotRestored}
-		out, skipped = slices.Insert(out, 0, dropped), target.LeftOut
+		out = slices.Insert(out, 0, dropped)
+		skipped = target.LeftOut
 	}
-	if have, want := uint64(off)+skipped, target.Stored+target.LeftOut; err == nil && have < want {
+	have := uint64(off) + skipped
+	want := target.Stored + target.LeftOut
+	if err == nil && have < want {
 		out = append(out, saltpeter.Gap{Offset: off, Bytes: want - have})
 	}
 	return out, err
@@ -115,7 +119,7 @@ func (o localOutput) Gaps() []saltpeter.Gap {
 
 func (o localOutput) Final() bool {
 	target, ok := o.store.state.View().Target(o.ref)
-	return !ok || target.State.Final() && !target.Back
+	return !ok || (target.State.Final() && !target.Back)
 }
 
 func (o localOutput) More() <-chan struct{} { return o.store.changes.Next() }
