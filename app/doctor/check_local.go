@@ -70,7 +70,8 @@ func (d *Doctor) checkSimulatedMachines(ctx context.Context, f *findings, machin
 			checkups = append(checkups, localCheckup{path: paths[0], machine: id})
 			continue
 		}
-		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config", "not simulated on this host (launcher: local)")
+		f.AddMachine(api.LevelFail, "machine", id, "add it to local_minions in saltpeter_config",
+			"not simulated on this host (launcher: local)")
 	}
 	d.runLocalCheckups(ctx, checkups, urls)
 	for i := range checkups {

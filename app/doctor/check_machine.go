@@ -71,7 +71,9 @@ func (c *machineChecker) installHint() string {
 // self-check in that order, and stops at the first step that fails. The self-check was requested from the wrapper at
 // wrapperPath, at the time requestedAt.
 func (f *findings) checkMachine(m *machineInfo, wrapperPath string, requestedAt time.Time, usesKeyAuth bool) {
-	c := machineChecker{findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth}
+	c := machineChecker{
+		findings: f, machine: m, wrapperPath: wrapperPath, requestedAt: requestedAt, usesKeyAuth: usesKeyAuth,
+	}
 	if m.HasStandby {
 		c.add(api.LevelOK, "waiting", "", "a wrapper is waiting there, so commands start without Salt")
 	}
@@ -88,13 +90,17 @@ func (c *machineChecker) checkKeyAccepted() bool {
 		c.add(api.LevelOK, "key", "", "accepted on %s", strings.Join(slices.Sorted(maps.Keys(m.AcceptedKeys)), ", "))
 		return true
 	case len(m.KeyErrs) > 0:
-		c.add(api.LevelFail, "key", "see the findings for the masters", "no master could say whether it has accepted a key: %s", joinErrors(m.KeyErrs))
+		c.add(api.LevelFail, "key", "see the findings for the masters",
+			"no master could say whether it has accepted a key: %s", joinErrors(m.KeyErrs))
 	case c.mastersWhere(isPending) != "":
-		c.add(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"), "no master has accepted a key of minion %s; one waits on %s", m.ID, c.mastersWhere(isPending))
+		c.add(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"),
+			"no master has accepted a key of minion %s; one waits on %s", m.ID, c.mastersWhere(isPending))
 	case c.mastersWhere(isRejected) != "":
-		c.add(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected", "no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWhere(isRejected))
+		c.add(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected",
+			"no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWhere(isRejected))
 	default:
-		c.add(api.LevelFail, "key", "is the id right? salt-key -L lists pending keys; accept it on the master: "+c.saltKeyCommand("-a"),
+		c.add(api.LevelFail, "key",
+			"is the id right? salt-key -L lists pending keys; accept it on the master: "+c.saltKeyCommand("-a"),
 			"no master has accepted a key of minion %s", m.ID)
 	}
 	return false
@@ -103,30 +109,39 @@ func (c *machineChecker) checkKeyAccepted() bool {
 // checkPing adds the ping check, with the likely cause if the ping failed. It reports whether the machine responded.
 func (c *machineChecker) checkPing() bool {
 	if c.machine.PingErr != nil {
-		c.add(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s", health.OneLine(c.machine.PingErr))
+		c.add(api.LevelFail, "ping", "see the findings for the masters", "it could not be pinged: %s",
+			health.OneLine(c.machine.PingErr))
 		return false
 	}
 	if masters := c.mastersWhere(isDenied); !c.machine.Up && masters != "" {
-		c.add(api.LevelFail, "key", "if the host was reinstalled: "+c.saltKeyCommand("-d")+", restart salt-minion there, "+c.saltKeyCommand("-a")+"; otherwise check that salt-minion is running there",
-			"minion %s does not answer, and a new key of that id is denied on %s, where another one is accepted", c.machine.ID, masters)
+		c.add(api.LevelFail, "key",
+			"if the host was reinstalled: "+c.saltKeyCommand("-d")+", restart salt-minion there, "+
+				c.saltKeyCommand("-a")+"; otherwise check that salt-minion is running there",
+			"minion %s does not answer, and a new key of that id is denied on %s, where another one is accepted",
+			c.machine.ID, masters)
 		return false
 	}
 	if !c.machine.Up && len(c.machine.SameKey) > 0 {
-		c.add(api.LevelFail, "ping", "if it was renamed, delete its old key: "+c.saltKeyCommand("-d"), "minion %s does not answer, and %s has the same key: both names are one machine", c.machine.ID, formatList(c.machine.SameKey))
+		c.add(api.LevelFail, "ping", "if it was renamed, delete its old key: "+c.saltKeyCommand("-d"),
+			"minion %s does not answer, and %s has the same key: both names are one machine",
+			c.machine.ID, formatList(c.machine.SameKey))
 		return false
 	}
 	if !c.machine.Up && c.machine.SilentMaster != nil {
 		reason, hint := explainSilentMaster(c.machine.SilentMaster)
-		c.add(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s", c.machine.ID, pingTimeout, reason)
+		c.add(api.LevelFail, "ping", hint, "minion %s does not answer test.ping within %s: %s",
+			c.machine.ID, pingTimeout, reason)
 		return false
 	}
 	if !c.machine.Up {
-		c.add(api.LevelFail, "ping", "is salt-minion running there? systemctl status salt-minion", "minion %s does not answer test.ping within %s", c.machine.ID, pingTimeout)
+		c.add(api.LevelFail, "ping", "is salt-minion running there? systemctl status salt-minion",
+			"minion %s does not answer test.ping within %s", c.machine.ID, pingTimeout)
 		return false
 	}
 	c.add(api.LevelOK, "ping", "", "answers")
 	if masters := c.mastersWhere(lacksCachedData); masters != "" && !c.hasCachedData() {
-		c.add(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"), "its grains and pillar are not cached on %s, so it receives every job that targets by them", masters)
+		c.add(api.LevelWarn, "data", c.saltCommand("saltutil.refresh_pillar"),
+			"its grains and pillar are not cached on %s, so it receives every job that targets by them", masters)
 	}
 	return true
 }
@@ -142,7 +157,8 @@ var (
 // hasCachedData reports whether any master that accepted the machine's key has its grains and pillar cached, as far as
 // is known. One master is enough, because a machine may be connected to only one of several.
 func (c *machineChecker) hasCachedData() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(c.machine.AcceptedKeys)), func(master string) bool { return !c.machine.KeyStatus[master].Blank })
+	return slices.ContainsFunc(slices.Collect(maps.Keys(c.machine.AcceptedKeys)),
+		func(master string) bool { return !c.machine.KeyStatus[master].Blank })
 }
 
 // mastersWhere returns a comma-separated list of the masters on which the machine's key status satisfies match. It
@@ -164,20 +180,26 @@ func (c *machineChecker) checkWrapperRan() bool {
 	m := c.machine
 	switch {
 	case m.CheckupErr != nil:
-		c.add(api.LevelFail, "wrapper", "see the findings for the masters", "it could not be asked about its wrapper: %s", health.OneLine(m.CheckupErr))
+		c.add(api.LevelFail, "wrapper", "see the findings for the masters",
+			"it could not be asked about its wrapper: %s", health.OneLine(m.CheckupErr))
 	case m.Reply == nil:
 		c.add(api.LevelFail, "wrapper", "a busy minion answers late: try again, or see /var/log/salt/minion there",
 			"minion %s answered ping but returned nothing within %s", m.ID, checkupTimeout)
 	case m.Reply.Refused != "":
-		c.add(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh", "minion %s can't run cmd.run_all: %s", m.ID, excerpt(m.Reply.Refused))
+		c.add(api.LevelFail, "wrapper", "the minion must have the execution module cmd, and /bin/sh",
+			"minion %s can't run cmd.run_all: %s", m.ID, excerpt(m.Reply.Refused))
 	case m.Reply.Code == saltclient.ExitMissing:
-		c.add(api.LevelFail, "wrapper", "install with: "+c.installHint(), "minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
+		c.add(api.LevelFail, "wrapper", "install with: "+c.installHint(),
+			"minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.IsDirectory):
-		c.add(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory", c.wrapperPath, m.ID)
+		c.add(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
+			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.NoProgram):
-		c.add(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed", c.wrapperPath, m.ID)
+		c.add(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed",
+			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable:
-		c.add(api.LevelFail, "wrapper", "it is for another architecture, or its file system is mounted noexec: "+c.installHint(), "%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
+		c.add(api.LevelFail, "wrapper", "it is for another architecture, or its file system is mounted noexec: "+
+			c.installHint(), "%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
 	default:
 		return true
 	}
@@ -197,18 +219,22 @@ func excerpt(text string) string {
 // self-check could be decoded.
 func (c *machineChecker) checkVersion(checkup *wire.Checkup) bool {
 	if err := json.Unmarshal([]byte(c.machine.Reply.Stdout), checkup); err != nil || checkup.Version == "" {
-		c.add(api.LevelFail, "wrapper", "it is older than this node: "+c.installHint(), "%s on %s can't check itself (exit %d): %s", c.wrapperPath, c.machine.ID, c.machine.Reply.Code,
+		c.add(api.LevelFail, "wrapper", "it is older than this node: "+c.installHint(),
+			"%s on %s can't check itself (exit %d): %s", c.wrapperPath, c.machine.ID, c.machine.Reply.Code,
 			excerpt(c.machine.Reply.Stdout+" "+c.machine.Reply.Stderr))
 		return false
 	}
 	nodeVersion := buildinfo.Version()
 	switch {
 	case checkup.Protocol != wire.Version:
-		c.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(), "sp_wrapper %s speaks protocol version %d, the nodes %d", checkup.Version, checkup.Protocol, wire.Version)
+		c.add(api.LevelFail, "wrapper", "upgrade both to the same release: "+c.installHint(),
+			"sp_wrapper %s speaks protocol version %d, the nodes %d", checkup.Version, checkup.Protocol, wire.Version)
 	case strings.TrimPrefix(checkup.Version, "v") != nodeVersion:
-		c.add(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(), "sp_wrapper is %s, the node %s", checkup.Version, nodeVersion)
+		c.add(api.LevelWarn, "wrapper", "finish the upgrade: "+c.installHint(), "sp_wrapper is %s, the node %s",
+			checkup.Version, nodeVersion)
 	default:
-		c.add(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s", checkup.Version, cmp.Or(checkup.Program, c.wrapperPath))
+		c.add(api.LevelOK, "wrapper", "", "sp_wrapper %s at %s",
+			checkup.Version, cmp.Or(checkup.Program, c.wrapperPath))
 	}
 	return true
 }
@@ -221,10 +247,13 @@ func (c *machineChecker) checkWrapper() {
 	}
 	c.checkIdentityKey(checkup.Key)
 	if state := checkup.State; state != nil && state.Error != "" {
-		c.add(api.LevelFail, "state", "make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration", "the wrapper can't write its state to %s: %s", state.Path, state.Error)
+		c.add(api.LevelFail, "state",
+			"make it writable for the minion's user, or set sp_wrapper_state in the minion's configuration",
+			"the wrapper can't write its state to %s: %s", state.Path, state.Error)
 	}
 	if logs := checkup.Logs; logs != nil && logs.Error != "" {
-		c.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir", "jobs run, but their logs can't be written in %s: %s", logs.Path, logs.Error)
+		c.add(api.LevelWarn, "logs", "make it writable for the minion's user, or set wrapper_logdir",
+			"jobs run, but their logs can't be written in %s: %s", logs.Path, logs.Error)
 	}
 	c.checkGateways(checkup.Gateways)
 	c.checkClock(time.UnixMilli(checkup.Millis))
@@ -236,7 +265,9 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
 		return
 	}
 	if key.Error != "" {
-		c.add(api.LevelFail, "identity", "run the minion as the user who owns its key, or set wrapper_identity: token (spctl help security explains the risk)",
+		c.add(api.LevelFail, "identity",
+			"run the minion as the user who owns its key, or set wrapper_identity: token (spctl help security "+
+				"explains the risk)",
 			"the wrapper can't prove which machine it is: %s", key.Error)
 		return
 	}
@@ -254,8 +285,11 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
 	if len(mismatched) == len(c.machine.AcceptedKeys) {
 		level = api.LevelFail
 	}
-	c.add(level, "identity", "another host has this id, or the key was regenerated: delete it on the master (salt-key -d), restart the minion, accept the new key",
-		"the key in %s (SHA-256 %s…) is not the one that %s accepted", key.Path, hex.EncodeToString(key.Public[:min(len(key.Public), 8)]), strings.Join(mismatched, ", "))
+	c.add(level, "identity",
+		"another host has this id, or the key was regenerated: delete it on the master (salt-key -d), "+
+			"restart the minion, accept the new key",
+		"the key in %s (SHA-256 %s…) is not the one that %s accepted",
+		key.Path, hex.EncodeToString(key.Public[:min(len(key.Public), 8)]), strings.Join(mismatched, ", "))
 }
 
 // keyMatchesDigest reports whether a PEM-encoded key has the given SHA-256 digest.
@@ -270,9 +304,11 @@ func keyMatchesDigest(pemKey, digest []byte) bool {
 
 // dialHints maps each way in which dialing a gateway can fail to advice for the user.
 var dialHints = map[string]string{
-	wire.DialHost:    "the machine can't resolve the node's name: give the node an address that it can resolve (--advertise, saltpeter_server_host)",
+	wire.DialHost: "the machine can't resolve the node's name: give the node an address that it can resolve " +
+		"(--advertise, saltpeter_server_host)",
 	wire.DialRefused: "is the node up, and does its wrapper port (8889) listen on that address?",
-	wire.DialTimeout: "check that the machine can reach the node's wrapper port (8889): firewall, routes, or a node that hangs",
+	wire.DialTimeout: "check that the machine can reach the node's wrapper port (8889): firewall, routes, " +
+		"or a node that hangs",
 	wire.DialPin:     "a node with another key file, or of another cluster, answers at that address",
 	wire.DialCluster: "a node of another cluster answers at that address",
 	wire.DialFailed:  "something other than a Saltpeter node may be listening there",
@@ -293,7 +329,8 @@ func (c *machineChecker) checkGateways(dialed []wire.DialCheck) {
 	}
 	for i := range dialed {
 		if d := &dialed[i]; d.Result != wire.DialOK {
-			c.add(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)", c.machine.ID, d.URL, d.Result, d.Millis, excerpt(d.Detail))
+			c.add(level, "gateway", dialHints[d.Result], "%s does not reach %s: %s after %d ms (%s)",
+				c.machine.ID, d.URL, d.Result, d.Millis, excerpt(d.Detail))
 		}
 	}
 	if reached == len(dialed) {
@@ -311,7 +348,8 @@ func (c *machineChecker) checkClock(machineTime time.Time) {
 		skew = ahead
 	}
 	if skew.Abs() > maxMachineClockSkew {
-		c.add(api.LevelWarn, "clock", "check NTP there; starts and outcomes do not depend on it", "the clock of %s is %s off the node's", c.machine.ID, skew.Round(time.Second))
+		c.add(api.LevelWarn, "clock", "check NTP there; starts and outcomes do not depend on it",
+			"the clock of %s is %s off the node's", c.machine.ID, skew.Round(time.Second))
 		return
 	}
 	c.add(api.LevelOK, "clock", "", "agrees with the node's")

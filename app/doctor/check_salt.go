@@ -34,12 +34,16 @@ var brokenSaltVersions = map[string]string{
 // checkMasters checks the connections to the Salt masters.
 func (f *findings) checkMasters(states []saltclient.MasterState) {
 	if len(states) == 0 {
-		f.Add(api.LevelFail, "launcher", "", "start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: local there to simulate the machines on this host",
+		f.Add(api.LevelFail, "launcher", "",
+			"start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: "+
+				"local there to simulate the machines on this host",
 			"no node runs on a Salt master and no endpoint is given: nothing can be started")
 		return
 	}
 	anyMasterWorks := slices.ContainsFunc(states, func(s saltclient.MasterState) bool { return s.Err == nil })
-	anyMinionResponds := slices.ContainsFunc(states, func(s saltclient.MasterState) bool { return s.Err == nil && !s.Silent })
+	anyMinionResponds := slices.ContainsFunc(states, func(s saltclient.MasterState) bool {
+		return s.Err == nil && !s.Silent
+	})
 	for i := range states {
 		if s := &states[i]; s.Err == nil {
 			if reason, hint := explainSilentMaster(s); s.Silent {
@@ -59,7 +63,8 @@ func (f *findings) checkMasters(states []saltclient.MasterState) {
 			level = api.LevelWarn // the other masters can still launch
 		}
 		if errors.Is(states[i].Err, saltclient.ErrDenied) {
-			hint = "the node must run as the master's user, or its API user needs the rights that spctl help salt names, and netapi_enable_clients must name local_async, runner and wheel"
+			hint = "the node must run as the master's user, or its API user needs the rights that spctl help salt " +
+				"names, and netapi_enable_clients must name local_async, runner and wheel"
 		}
 		f.Add(level, "master", "", hint, "%s", health.OneLine(states[i].Err))
 	}
@@ -71,19 +76,23 @@ func explainSilentMaster(s *saltclient.MasterState) (reason, hint string) {
 	if s.NewKey {
 		return s.Name + " has a new key, and minions refuse a master whose key has changed", hint
 	}
-	return s.Name + " works, but none of its minions answers", "is salt-minion running there? If it is, the master probably got a new key, which minions refuse: " + hint
+	return s.Name + " works, but none of its minions answers",
+		"is salt-minion running there? If it is, the master probably got a new key, which minions refuse: " + hint
 }
 
 // checkMasterHealth checks the version and settings of a master that responds.
 func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 	countBefore := len(f.Findings)
 	if reason := brokenSaltVersions[h.Version]; reason != "" {
-		f.Add(api.LevelWarn, "master", "", "upgrade to 3008.2 or newer", "%s runs Salt %s, which is known to be broken: %s", name, h.Version, reason)
+		f.Add(api.LevelWarn, "master", "", "upgrade to 3008.2 or newer",
+			"%s runs Salt %s, which is known to be broken: %s", name, h.Version, reason)
 	}
 	switch {
 	case h.Version == "":
 		// An API user with only the permissions listed in docs/salt.md may not query the version.
-		f.Add(api.LevelWarn, "master", "", "check on the master: salt --version (salt-api of 3008.0 and 3008.1 is broken) and salt-run config.get zmq_filtering (True suits many minions)",
+		f.Add(api.LevelWarn, "master", "",
+			"check on the master: salt --version (salt-api of 3008.0 and 3008.1 is broken) and salt-run config.get "+
+				"zmq_filtering (True suits many minions)",
 			"%s: version and zmq_filtering are unknown with this login", name)
 	case !h.Filtered && h.Minions > maxUnfilteredMinions:
 		f.Add(api.LevelWarn, "master", "", "set zmq_filtering: True on the master and on all minions, and restart them",
@@ -91,13 +100,15 @@ func (f *findings) checkMasterHealth(name string, h *saltclient.Health) {
 	}
 	// If the keys could not be counted, Notes explains that instead.
 	if h.Minions == 0 && h.Notes == "" {
-		f.Add(api.LevelWarn, "master", "", "accept the minions' keys: salt-key -L, salt-key -a MINION", "%s has accepted no key", name)
+		f.Add(api.LevelWarn, "master", "", "accept the minions' keys: salt-key -L, salt-key -a MINION",
+			"%s has accepted no key", name)
 	}
 	if h.Notes != "" {
 		f.Add(api.LevelWarn, "master", "", "", "%s: %s", name, h.Notes)
 	}
 	if len(f.Findings) == countBefore {
-		f.Add(api.LevelOK, "master", "", "", "%s answers in %s: Salt %s, %d accepted keys", name, h.Took.Round(time.Millisecond), h.Version, h.Minions)
+		f.Add(api.LevelOK, "master", "", "", "%s answers in %s: Salt %s, %d accepted keys",
+			name, h.Took.Round(time.Millisecond), h.Version, h.Minions)
 	}
 }
 
@@ -109,7 +120,8 @@ func (f *findings) addLocalLauncher() {
 // checkIdentityMode checks the wrapper_identity setting, which selects how machines authenticate.
 func (f *findings) checkIdentityMode(mode string) {
 	if mode == saltpeter.IdentityToken {
-		f.Add(api.LevelWarn, "identity", "", "set wrapper_identity: salt-key where wrappers can read their minion's key (see: spctl help security)",
+		f.Add(api.LevelWarn, "identity", "",
+			"set wrapper_identity: salt-key where wrappers can read their minion's key (see: spctl help security)",
 			"wrapper_identity: token: anyone who can read Salt's event bus can pose as any machine of a run")
 		return
 	}
@@ -136,24 +148,31 @@ func (f *findings) checkNodeClocks(status *api.Cluster) {
 
 // checkGatewayURLs checks the gateway URLs that launches pass to wrappers. A loopback address is correct only if all
 // machines are simulated on this host.
-func (f *findings) checkGatewayURLs(ctx context.Context, urls []string, usesSalt bool, lookup func(context.Context, string) ([]string, error)) {
+func (f *findings) checkGatewayURLs(
+	ctx context.Context, urls []string, usesSalt bool, lookup func(context.Context, string) ([]string, error),
+) {
 	countBefore := len(f.Findings)
 	for _, rawURL := range urls {
 		u, err := url.Parse(rawURL)
 		if err != nil {
-			f.Add(api.LevelFail, "gateway", "", "see --advertise and default_saltpeter_server_host", "wrappers are sent to %q, which is not an address", rawURL)
+			f.Add(api.LevelFail, "gateway", "", "see --advertise and default_saltpeter_server_host",
+				"wrappers are sent to %q, which is not an address", rawURL)
 			continue
 		}
 		addrs := []string{u.Hostname()}
 		if _, err := netip.ParseAddr(u.Hostname()); err != nil {
 			if addrs, err = lookup(ctx, u.Hostname()); err != nil {
-				f.Add(api.LevelWarn, "gateway", "", "write an address, or a name that machines can resolve: --advertise of that node, or default_saltpeter_server_host",
+				f.Add(api.LevelWarn, "gateway", "",
+					"write an address, or a name that machines can resolve: --advertise of that node, "+
+						"or default_saltpeter_server_host",
 					"wrappers are sent to %s, which this node can't resolve: %v", rawURL, err)
 				continue
 			}
 		}
 		if usesSalt && slices.ContainsFunc(addrs, isLoopbackOrUnspecified) {
-			f.Add(api.LevelWarn, "gateway", "", "give the nodes addresses that machines reach: --advertise, or default_saltpeter_server_host in saltpeter_config",
+			f.Add(api.LevelWarn, "gateway", "",
+				"give the nodes addresses that machines reach: --advertise, or default_saltpeter_server_host in "+
+					"saltpeter_config",
 				"wrappers are sent to %s, which other hosts can't reach", rawURL)
 		}
 	}

@@ -22,11 +22,20 @@ func TestCheckMachineExplainsFailedPing(t *testing.T) {
 		wantMachine string // prefix of the machine's check
 		wantMasters string // prefix of the masters' check
 	}{
-		"it alone":        {machineInfo{}, []saltclient.MasterState{responsive}, "fail ping: minion web-2 does not answer test.ping within 6s: is salt-minion running there?", ""},
-		"renamed":         {machineInfo{SameKey: []string{"web-9"}}, []saltclient.MasterState{responsive}, "fail ping: minion web-2 does not answer, and web-9 has the same key: both names are one machine", ""},
-		"none answers":    {machineInfo{}, []saltclient.MasterState{silent}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 works, but none of its minions answers", "fail minions: salt01 works, but"},
-		"new key":         {machineInfo{}, []saltclient.MasterState{newKey}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key", "fail minions: salt01 has a new key, and minions refuse a master whose key has changed: delete minion_master.pub"},
-		"another is well": {machineInfo{}, []saltclient.MasterState{newKey, responsive}, "fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key", "warn minions: salt01 has a new key"},
+		"it alone": {machineInfo{}, []saltclient.MasterState{responsive},
+			"fail ping: minion web-2 does not answer test.ping within 6s: is salt-minion running there?", ""},
+		"renamed": {machineInfo{SameKey: []string{"web-9"}}, []saltclient.MasterState{responsive},
+			"fail ping: minion web-2 does not answer, and web-9 has the same key: both names are one machine", ""},
+		"none answers": {machineInfo{}, []saltclient.MasterState{silent},
+			"fail ping: minion web-2 does not answer test.ping within 6s: salt01 works, but none of its minions " +
+				"answers", "fail minions: salt01 works, but"},
+		"new key": {machineInfo{}, []saltclient.MasterState{newKey},
+			"fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key",
+			"fail minions: salt01 has a new key, and minions refuse a master whose key has changed: " +
+				"delete minion_master.pub"},
+		"another is well": {machineInfo{}, []saltclient.MasterState{newKey, responsive},
+			"fail ping: minion web-2 does not answer test.ping within 6s: salt01 has a new key",
+			"warn minions: salt01 has a new key"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var f findings

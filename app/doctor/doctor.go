@@ -61,7 +61,9 @@ func (d *Doctor) Diagnose(ctx context.Context, machines []string) (api.Health, e
 
 // runChecks checks the given machines. If clusterWide is set, it runs the cluster-wide checks concurrently and returns
 // their results in f.
-func (d *Doctor) runChecks(ctx context.Context, clusterWide bool, machines []string) (f findings, machineChecks []api.Check, err error) {
+func (d *Doctor) runChecks(
+	ctx context.Context, clusterWide bool, machines []string,
+) (f findings, machineChecks []api.Check, err error) {
 	var wg sync.WaitGroup
 	if clusterWide {
 		wg.Go(func() { d.runClusterChecks(ctx, &f) })
@@ -108,7 +110,8 @@ func (d *Doctor) wrappersInUse() (paths, urls []string) {
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
 		if j := status.Job; j.UseWrapper && j.Start != saltpeter.StartDirect {
 			jobsByPath[j.WrapperPath]++
-			if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs, func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }) {
+			if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs,
+				func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }) {
 				sampleJobs = append(sampleJobs, j)
 			}
 		}
@@ -117,7 +120,9 @@ func (d *Doctor) wrappersInUse() (paths, urls []string) {
 	if len(jobsByPath) == 0 {
 		jobsByPath[saltpeter.WrapperPath] = 1
 	}
-	paths = slices.SortedFunc(maps.Keys(jobsByPath), func(a, b string) int { return cmp.Or(jobsByPath[b]-jobsByPath[a], cmp.Compare(a, b)) })
+	paths = slices.SortedFunc(maps.Keys(jobsByPath), func(a, b string) int {
+		return cmp.Or(jobsByPath[b]-jobsByPath[a], cmp.Compare(a, b))
+	})
 	if len(sampleJobs) == 0 {
 		sampleJobs = append(sampleJobs, new(saltpeter.Job))
 	}

@@ -26,7 +26,8 @@ func checkLines(h *api.Health, machine string) []string {
 	var out []string
 	for _, check := range h.Checks {
 		if check.Machine == machine {
-			out = append(out, strings.TrimSuffix(fmt.Sprintf("%s %s: %s: %s", check.Level, check.Check, check.Text, check.Hint), ": "))
+			out = append(out, strings.TrimSuffix(fmt.Sprintf("%s %s: %s: %s",
+				check.Level, check.Check, check.Text, check.Hint), ": "))
 		}
 	}
 	return out
@@ -58,9 +59,14 @@ func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclien
 		r.Minion = minion
 		return r
 	}
-	checkup := wire.Checkup{Version: buildinfo.Version(), Protocol: wire.Version, Millis: time.Now().UnixMilli(),
-		Key: &wire.KeyCheck{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)}, State: &wire.StateCheck{Path: "/s"},
-		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}}}
+	checkup := wire.Checkup{
+		Version:  buildinfo.Version(),
+		Protocol: wire.Version,
+		Millis:   time.Now().UnixMilli(),
+		Key:      &wire.KeyCheck{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)},
+		State:    &wire.StateCheck{Path: "/s"},
+		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}},
+	}
 	if modify := w.modify[minion]; modify != nil {
 		modify(&checkup)
 	}
@@ -85,7 +91,9 @@ func acceptedDigest(minion string) []byte {
 
 func TestDiagnoseMachines(t *testing.T) {
 	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.Fake) {
-		for _, id := range []string{"old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock"} {
+		for _, id := range []string{
+			"old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock",
+		} {
 			fleet.Change(id, func(*salttest.Minion) {})
 		}
 		fleet.Change("db19", func(m *salttest.Minion) { m.Down = true })
@@ -94,18 +102,22 @@ func TestDiagnoseMachines(t *testing.T) {
 		fleet.Change("unloved", func(m *salttest.Minion) { m.NoKey, m.Stands.Rejected = true, true })
 		fleet.Change("blank", func(m *salttest.Minion) { m.Stands.Blank = true })
 		fleet.Change("waits", func(m *salttest.Minion) { m.Down = true })
-		fleet.Change("elsewhere", func(m *salttest.Minion) { m.Unknown = []string{"n-a"} }) // connected only to the other master
+		// connected only to the other master
+		fleet.Change("elsewhere", func(m *salttest.Minion) { m.Unknown = []string{"n-a"} })
 		for _, id := range []string{"folder", "mode", "logs"} {
 			fleet.Change(id, func(*salttest.Minion) {})
 		}
 		wrappers := &fakeWrappers{commands: map[saltpeter.LaunchID]string{}, rawReplies: map[string]saltclient.Return{
-			"web-12":  {Code: 127, Stderr: "sp_wrapper is not at /usr/local/bin/sp_wrapper"},
-			"odd's":   {Code: 127},
-			"noexec":  {Code: 126},
-			"folder":  {Code: 126, Stderr: "/usr/local/bin/sp_wrapper is a directory: remove it"},
-			"mode":    {Code: 126, Stderr: "/usr/local/bin/sp_wrapper has no mode that lets it be executed: salt"},
-			"old":     {Code: 1, Stderr: `sp_wrapper: unknown command "check" (allowed: launch, version)`},
-			"refuses": {Code: 1, Refused: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary"},
+			"web-12": {Code: 127, Stderr: "sp_wrapper is not at /usr/local/bin/sp_wrapper"},
+			"odd's":  {Code: 127},
+			"noexec": {Code: 126},
+			"folder": {Code: 126, Stderr: "/usr/local/bin/sp_wrapper is a directory: remove it"},
+			"mode":   {Code: 126, Stderr: "/usr/local/bin/sp_wrapper has no mode that lets it be executed: salt"},
+			"old":    {Code: 1, Stderr: `sp_wrapper: unknown command "check" (allowed: launch, version)`},
+			"refuses": {
+				Code:    1,
+				Refused: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary",
+			},
 		}, modify: map[string]func(*wire.Checkup){
 			"proto": func(u *wire.Checkup) { u.Protocol++ },
 			"nokey": func(u *wire.Checkup) {
@@ -115,14 +127,19 @@ func TestDiagnoseMachines(t *testing.T) {
 			"logs":     func(u *wire.Checkup) { u.Logs = &wire.StateCheck{Path: "/l", Error: "permission denied"} },
 			"state":    func(u *wire.Checkup) { u.State.Error = "read-only file system" },
 			"cutoff": func(u *wire.Checkup) {
-				u.Gateways[0], u.Gateways[1] = wire.DialCheck{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}, wire.DialCheck{URL: "wss://b", Result: wire.DialPin}
+				u.Gateways[0], u.Gateways[1] = wire.DialCheck{
+					URL: "wss://a", Result: wire.DialTimeout, Millis: 6000,
+				}, wire.DialCheck{URL: "wss://b", Result: wire.DialPin}
 			},
 			"half":  func(u *wire.Checkup) { u.Gateways[1].Result = wire.DialRefused },
 			"clock": func(u *wire.Checkup) { u.Millis -= 90_000; u.Version = "0.0.1" },
 		}}
 		fleet.Does(wrappers.reply)
-		all := []string{"db07", "db19", "ghost", "web-12", "old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock",
-			"anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode", "waits", "logs"}
+		all := []string{
+			"db07", "db19", "ghost", "web-12", "old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey",
+			"state", "cutoff", "half", "clock",
+			"anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode", "waits", "logs",
+		}
 		{
 			start := time.Now()
 			h, err := d.Diagnose(context.Background(), all)
@@ -134,36 +151,68 @@ func TestDiagnoseMachines(t *testing.T) {
 			}
 			version := buildinfo.Version()
 			healthyLines := checkLines(&h, "db07")
-			assertHasPrefixes(t, healthyLines, "ok key: accepted on ", "ok ping: answers", "ok wrapper: sp_wrapper "+version, "ok identity: its key", "ok gateway: reaches all gateways (2)", "ok clock: agrees")
+			assertHasPrefixes(t, healthyLines, "ok key: accepted on ", "ok ping: answers",
+				"ok wrapper: sp_wrapper "+version, "ok identity: its key", "ok gateway: reaches all gateways (2)",
+				"ok clock: agrees")
 			if len(healthyLines) != 6 {
 				t.Errorf("all is well with db07: %q", healthyLines)
 			}
-			assertHasPrefixes(t, checkLines(&h, "web-12"), "fail wrapper: minion web-12 answered ping but sp_wrapper is missing (exit 127): install with: salt 'web-12' state.apply saltpeter.wrapper")
-			assertHasPrefixes(t, checkLines(&h, "odd's"), `fail wrapper: minion odd's answered ping but sp_wrapper is missing (exit 127): install with: salt 'odd'\''s' state.apply`)
-			assertHasPrefixes(t, checkLines(&h, "db19"), "ok key: ", "fail ping: minion db19 does not answer test.ping within 6s: is salt-minion running there?")
+			assertHasPrefixes(t, checkLines(&h, "web-12"),
+				"fail wrapper: minion web-12 answered ping but sp_wrapper is missing (exit 127): install with: "+
+					"salt 'web-12' state.apply saltpeter.wrapper")
+			assertHasPrefixes(t, checkLines(&h, "odd's"),
+				`fail wrapper: minion odd's answered ping but sp_wrapper is missing (exit 127): install with: `+
+					`salt 'odd'\''s' state.apply`)
+			assertHasPrefixes(t, checkLines(&h, "db19"), "ok key: ",
+				"fail ping: minion db19 does not answer test.ping within 6s: is salt-minion running there?")
 			assertHasPrefixes(t, checkLines(&h, "ghost"), "fail key: no master has accepted a key of minion ghost")
-			assertHasPrefixes(t, checkLines(&h, "old"), `fail wrapper: /usr/local/bin/sp_wrapper on old can't check itself (exit 1): sp_wrapper: unknown command "check"`)
-			assertHasPrefixes(t, checkLines(&h, "noexec"), "fail wrapper: /usr/local/bin/sp_wrapper on noexec can't be executed (exit 126)")
-			assertHasPrefixes(t, checkLines(&h, "folder"), "fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: salt 'folder' state.apply")
-			assertHasPrefixes(t, checkLines(&h, "mode"), "fail wrapper: /usr/local/bin/sp_wrapper on mode has no mode that lets it be executed: salt 'mode' state.apply")
-			assertHasPrefixes(t, checkLines(&h, "anew"), "fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, where another one is accepted: "+
-				"if the host was reinstalled: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
-			assertHasPrefixes(t, checkLines(&h, "new-1"), "fail key: no master has accepted a key of minion new-1; one waits on n-a, n-b: accept it: salt-key -a 'new-1'")
-			assertHasPrefixes(t, checkLines(&h, "unloved"), "fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
-			assertHasPrefixes(t, checkLines(&h, "blank"), "warn data: its grains and pillar are not cached on n-a, n-b, so it receives every job that targets by them: salt 'blank' saltutil.refresh_pillar")
-			assertHasPrefixes(t, checkLines(&h, "waits"), "ok waiting: a wrapper is waiting there", "fail ping: minion waits does not answer")
+			assertHasPrefixes(t, checkLines(&h, "old"),
+				`fail wrapper: /usr/local/bin/sp_wrapper on old can't check itself (exit 1): sp_wrapper: `+
+					`unknown command "check"`)
+			assertHasPrefixes(t, checkLines(&h, "noexec"),
+				"fail wrapper: /usr/local/bin/sp_wrapper on noexec can't be executed (exit 126)")
+			assertHasPrefixes(t, checkLines(&h, "folder"),
+				"fail wrapper: /usr/local/bin/sp_wrapper on folder is a directory: remove it there, then: "+
+					"salt 'folder' state.apply")
+			assertHasPrefixes(t, checkLines(&h, "mode"),
+				"fail wrapper: /usr/local/bin/sp_wrapper on mode has no mode that lets it be executed: "+
+					"salt 'mode' state.apply")
+			assertHasPrefixes(t, checkLines(&h, "anew"),
+				"fail key: minion anew does not answer, and a new key of that id is denied on n-a, n-b, "+
+					"where another one is accepted: "+
+					"if the host was reinstalled: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
+			assertHasPrefixes(t, checkLines(&h, "new-1"),
+				"fail key: no master has accepted a key of minion new-1; one waits on n-a, n-b: accept it: "+
+					"salt-key -a 'new-1'")
+			assertHasPrefixes(t, checkLines(&h, "unloved"),
+				"fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
+			assertHasPrefixes(t, checkLines(&h, "blank"),
+				"warn data: its grains and pillar are not cached on n-a, n-b, so it receives every job that targets "+
+					"by them: salt 'blank' saltutil.refresh_pillar")
+			assertHasPrefixes(t, checkLines(&h, "waits"), "ok waiting: a wrapper is waiting there",
+				"fail ping: minion waits does not answer")
 			if other := checkLines(&h, "elsewhere"); len(other) != 6 {
 				t.Errorf("all is well with a machine that one of two masters remembers: %q", other)
 			}
-			assertHasPrefixes(t, checkLines(&h, "refuses"), "fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
+			assertHasPrefixes(t, checkLines(&h, "refuses"),
+				"fail wrapper: minion refuses can't run cmd.run_all: ERROR: Unable")
 			assertHasPrefixes(t, checkLines(&h, "proto"), "fail wrapper: ")
-			assertHasPrefixes(t, checkLines(&h, "nokey"), "fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")
-			assertHasPrefixes(t, checkLines(&h, "otherkey"), "fail identity: the key in /etc/salt/pki/minion/minion.pem (SHA-256 0000000000000000…) is not the one that ")
-			assertHasPrefixes(t, checkLines(&h, "logs"), "warn logs: jobs run, but their logs can't be written in /l: permission denied: make it writable for the minion's user")
-			assertHasPrefixes(t, checkLines(&h, "state"), "fail state: the wrapper can't write its state to /s: read-only file system")
-			assertHasPrefixes(t, checkLines(&h, "cutoff"), "fail gateway: cutoff does not reach wss://a: timeout after 6000 ms", "fail gateway: cutoff does not reach wss://b: pin-mismatch")
+			assertHasPrefixes(t, checkLines(&h, "nokey"),
+				"fail identity: the wrapper can't prove which machine it is: /k can't be read by user salt")
+			assertHasPrefixes(t, checkLines(&h, "otherkey"),
+				"fail identity: the key in /etc/salt/pki/minion/minion.pem (SHA-256 0000000000000000…) is not the "+
+					"one that ")
+			assertHasPrefixes(t, checkLines(&h, "logs"),
+				"warn logs: jobs run, but their logs can't be written in /l: permission denied: make it writable for "+
+					"the minion's user")
+			assertHasPrefixes(t, checkLines(&h, "state"),
+				"fail state: the wrapper can't write its state to /s: read-only file system")
+			assertHasPrefixes(t, checkLines(&h, "cutoff"),
+				"fail gateway: cutoff does not reach wss://a: timeout after 6000 ms",
+				"fail gateway: cutoff does not reach wss://b: pin-mismatch")
 			assertHasPrefixes(t, checkLines(&h, "half"), "warn gateway: half does not reach wss://b: refused")
-			assertHasPrefixes(t, checkLines(&h, "clock"), "warn clock: the clock of clock is -1m30s off", "warn wrapper: sp_wrapper is 0.0.1")
+			assertHasPrefixes(t, checkLines(&h, "clock"), "warn clock: the clock of clock is -1m30s off",
+				"warn wrapper: sp_wrapper is 0.0.1")
 			if text := fmt.Sprint(h); strings.Contains(text, "canary") {
 				t.Errorf("it shows a minion's environment: %s", text)
 			}
@@ -180,37 +229,44 @@ func TestDiagnoseMachines(t *testing.T) {
 }
 
 func TestDiagnoseMasters(t *testing.T) {
-	runWithFleet(t, []string{"a", "b"}, useTokenIdentity, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-		for i := range 600 {
-			fleet.Change(fmt.Sprintf("m%03d", i), func(*salttest.Minion) {})
-		}
-		masters["a"].SetHealth(saltclient.Health{Version: "3008.1", Filtered: true, Notes: "job_cache is off"})
-		diagnose := func(machines ...string) *api.Health {
-			t.Helper()
-			h, err := d.Diagnose(context.Background(), machines)
-			if err != nil {
-				t.Fatal(err)
+	runWithFleet(t, []string{"a", "b"}, useTokenIdentity,
+		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+			for i := range 600 {
+				fleet.Change(fmt.Sprintf("m%03d", i), func(*salttest.Minion) {})
 			}
-			return &h
-		}
-		h := diagnose()
-		assertHasPrefixes(t, checkLines(h, ""), "warn master: n-a runs Salt 3008.1", "warn master: n-a: job_cache is off", "warn master: n-b sends every publish to all of its 603 minions (zmq_filtering is off): set zmq_filtering",
-			"warn identity: wrapper_identity: token", "ok clock: ")
-		if !h.Healthy {
-			t.Errorf("warnings are no failure: %q", checkLines(h, ""))
-		}
-		masters["a"].SetHealth(saltclient.Health{Minions: 603})
-		assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: salt --version")
-		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
-		assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: salt denies it: the node must run as")
-		masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
-		h = diagnose("db07")
-		assertHasPrefixes(t, checkLines(h, ""), "fail master: n-a: salt denies it", "fail master: n-b: salt master can't be reached")
-		assertHasPrefixes(t, checkLines(h, "db07"), "fail key: no master could say")
-		if h.Healthy {
-			t.Error("nothing can be started, and it counts as healthy")
-		}
-	})
+			masters["a"].SetHealth(saltclient.Health{Version: "3008.1", Filtered: true, Notes: "job_cache is off"})
+			diagnose := func(machines ...string) *api.Health {
+				t.Helper()
+				h, err := d.Diagnose(context.Background(), machines)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return &h
+			}
+			h := diagnose()
+			assertHasPrefixes(t, checkLines(h, ""), "warn master: n-a runs Salt 3008.1",
+				"warn master: n-a: job_cache is off",
+				"warn master: n-b sends every publish to all of its 603 minions (zmq_filtering is off): "+
+					"set zmq_filtering",
+				"warn identity: wrapper_identity: token", "ok clock: ")
+			if !h.Healthy {
+				t.Errorf("warnings are no failure: %q", checkLines(h, ""))
+			}
+			masters["a"].SetHealth(saltclient.Health{Minions: 603})
+			assertHasPrefixes(t, checkLines(diagnose(), ""),
+				"warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: "+
+					"salt --version")
+			masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
+			assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: salt denies it: the node must run as")
+			masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+			h = diagnose("db07")
+			assertHasPrefixes(t, checkLines(h, ""), "fail master: n-a: salt denies it",
+				"fail master: n-b: salt master can't be reached")
+			assertHasPrefixes(t, checkLines(h, "db07"), "fail key: no master could say")
+			if h.Healthy {
+				t.Error("nothing can be started, and it counts as healthy")
+			}
+		})
 }
 
 // One of two masters hangs. The diagnosis must still finish in time for all machines, using the other master.
@@ -250,7 +306,8 @@ func TestDiagnoseMissingRunnerPermission(t *testing.T) {
 			}
 			clusterLines := checkLines(&h, "")
 			assertHasPrefixes(t, clusterLines, "fail master: ")
-			if !strings.Contains(clusterLines[0], "Client disabled: 'runner'") || !strings.Contains(clusterLines[0], "netapi_enable_clients") {
+			if !strings.Contains(clusterLines[0], "Client disabled: 'runner'") ||
+				!strings.Contains(clusterLines[0], "netapi_enable_clients") {
 				t.Errorf("%s: %s", ops, clusterLines[0])
 			}
 			assertHasPrefixes(t, checkLines(&h, "db07"), "fail ping: it could not be pinged: ")
@@ -261,16 +318,20 @@ func TestDiagnoseMissingRunnerPermission(t *testing.T) {
 // The API user may not read keys. That is a failure only if wrappers authenticate with their keys.
 func TestDiagnoseMissingKeyPermission(t *testing.T) {
 	for identity, healthy := range map[string]bool{"salt-key": false, "token": true} {
-		runWithFleet(t, []string{"a"}, func(s *saltpeter.Settings) { s.WrapperIdentity = identity }, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
-			masters["a"].Fail(salttest.Fault{Ops: []string{"key"}, Err: fmt.Errorf("%w: key.print", saltclient.ErrDenied)})
-			h, err := d.Diagnose(context.Background(), nil)
-			if err != nil || h.Healthy != healthy {
-				t.Errorf("%s: healthy %v, %v", identity, h.Healthy, err)
-			}
-			if !healthy {
-				assertHasPrefixes(t, checkLines(&h, ""), "fail master: n-a: salt denies it: key.print: the node must run as")
-			}
-		})
+		runWithFleet(t, []string{"a"}, func(s *saltpeter.Settings) { s.WrapperIdentity = identity },
+			func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
+				masters["a"].Fail(salttest.Fault{
+					Ops: []string{"key"}, Err: fmt.Errorf("%w: key.print", saltclient.ErrDenied),
+				})
+				h, err := d.Diagnose(context.Background(), nil)
+				if err != nil || h.Healthy != healthy {
+					t.Errorf("%s: healthy %v, %v", identity, h.Healthy, err)
+				}
+				if !healthy {
+					assertHasPrefixes(t, checkLines(&h, ""),
+						"fail master: n-a: salt denies it: key.print: the node must run as")
+				}
+			})
 	}
 }
 
@@ -280,21 +341,24 @@ func TestDiagnoseWithoutMaster(t *testing.T) {
 		if err != nil || h.Healthy {
 			t.Fatalf("%+v, %v", h, err)
 		}
-		assertHasPrefixes(t, checkLines(&h, ""), "fail launcher: no node runs on a Salt master and no endpoint is given")
+		assertHasPrefixes(t, checkLines(&h, ""),
+			"fail launcher: no node runs on a Salt master and no endpoint is given")
 	})
 }
 
 func TestDiagnoseSimulatedMachines(t *testing.T) {
-	runWithFleet(t, nil, func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal }, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
-		simulated := saltpeter.DefaultLocalMinions()[0]
-		h, err := d.Diagnose(context.Background(), []string{simulated, "ghost"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		assertHasPrefixes(t, checkLines(&h, ""), "ok launcher: this host simulates")
-		assertHasPrefixes(t, checkLines(&h, simulated), "ok machine: ", "fail wrapper: sp_wrapper is not at /usr/local/bin/sp_wrapper on the host of n-a")
-		assertHasPrefixes(t, checkLines(&h, "ghost"), "fail machine: not simulated on this host")
-	})
+	runWithFleet(t, nil, func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal },
+		func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+			simulated := saltpeter.DefaultLocalMinions()[0]
+			h, err := d.Diagnose(context.Background(), []string{simulated, "ghost"})
+			if err != nil {
+				t.Fatal(err)
+			}
+			assertHasPrefixes(t, checkLines(&h, ""), "ok launcher: this host simulates")
+			assertHasPrefixes(t, checkLines(&h, simulated), "ok machine: ",
+				"fail wrapper: sp_wrapper is not at /usr/local/bin/sp_wrapper on the host of n-a")
+			assertHasPrefixes(t, checkLines(&h, "ghost"), "fail machine: not simulated on this host")
+		})
 }
 
 func TestCheckGatewayURLs(t *testing.T) {
@@ -312,12 +376,19 @@ func TestCheckGatewayURLs(t *testing.T) {
 		usesSalt bool
 		want     []string
 	}{
-		"well":       {[]string{"wss://sp.example:8889", "wss://10.0.0.2:8889"}, true, []string{"ok gateway: wrappers are sent to wss://sp.example:8889, wss://10.0.0.2:8889"}},
-		"loopback":   {[]string{"wss://127.0.0.1:8889"}, true, []string{"warn gateway: wrappers are sent to wss://127.0.0.1:8889, which other hosts can't reach: give"}},
-		"local":      {[]string{"wss://127.0.0.1:8889"}, false, []string{"ok gateway: "}},
-		"debian":     {[]string{"wss://sp-1:8889"}, true, []string{"warn gateway: wrappers are sent to wss://sp-1:8889, which other hosts"}},
-		"everywhere": {[]string{"wss://[::]:8889"}, true, []string{"warn gateway: wrappers are sent to wss://[::]:8889"}},
-		"no name":    {[]string{"wss://nosuch:8889"}, true, []string{"warn gateway: wrappers are sent to wss://nosuch:8889, which this node can't resolve: no such host"}},
+		"well": {[]string{"wss://sp.example:8889", "wss://10.0.0.2:8889"}, true,
+			[]string{"ok gateway: wrappers are sent to wss://sp.example:8889, wss://10.0.0.2:8889"}},
+		"loopback": {[]string{"wss://127.0.0.1:8889"}, true, []string{
+			"warn gateway: wrappers are sent to wss://127.0.0.1:8889, which other hosts can't reach: give",
+		}},
+		"local": {[]string{"wss://127.0.0.1:8889"}, false, []string{"ok gateway: "}},
+		"debian": {[]string{"wss://sp-1:8889"}, true,
+			[]string{"warn gateway: wrappers are sent to wss://sp-1:8889, which other hosts"}},
+		"everywhere": {[]string{"wss://[::]:8889"}, true,
+			[]string{"warn gateway: wrappers are sent to wss://[::]:8889"}},
+		"no name": {[]string{"wss://nosuch:8889"}, true, []string{
+			"warn gateway: wrappers are sent to wss://nosuch:8889, which this node can't resolve: no such host",
+		}},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -335,7 +406,10 @@ func TestCheckGatewayURLs(t *testing.T) {
 // DiagnoseFleet checks a large fleet in batches and returns only the problems.
 func TestDiagnoseFleet(t *testing.T) {
 	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-		wrappers := &fakeWrappers{commands: map[saltpeter.LaunchID]string{}, rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}}}
+		wrappers := &fakeWrappers{
+			commands:   map[saltpeter.LaunchID]string{},
+			rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}},
+		}
 		fleet.Does(wrappers.reply)
 		for i := range 1200 {
 			fleet.Change(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
@@ -362,14 +436,16 @@ func TestDiagnoseFleet(t *testing.T) {
 			batches = batches + 1
 			after = got.Next
 		}
-		if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 || !slices.Equal(unhealthy, want) {
+		if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 ||
+			!slices.Equal(unhealthy, want) {
 			t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)
 		}
 		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {
 			t.Errorf("without a master: %+v, %v", got, err)
 		}
-		if got, err := d.DiagnoseFleet(context.Background(), "m0003"); saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+		if got, err := d.DiagnoseFleet(context.Background(),
+			"m0003"); saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
 			t.Errorf("in the middle: %+v, %v", got, err)
 		}
 	})

@@ -22,7 +22,8 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis
 	defer cancel()
 	fleet, listErr := d.listMachines(ctx)
 	if listErr != nil && after != "" {
-		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s", health.OneLine(listErr)).WithHint("see: spctl doctor")
+		return api.Diagnosis{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "can't list the machines: %s",
+			health.OneLine(listErr)).WithHint("see: spctl doctor")
 	}
 	start, found := slices.BinarySearch(fleet, after)
 	if found {
@@ -34,9 +35,11 @@ func (d *Doctor) DiagnoseFleet(ctx context.Context, after string) (api.Diagnosis
 		return api.Diagnosis{}, checkErr
 	}
 	if listErr != nil && f.Health().Healthy {
-		f.Add(api.LevelFail, "machines", "", "see the findings for the masters", "can't list the machines: %s", health.OneLine(listErr))
+		f.Add(api.LevelFail, "machines", "", "see the findings for the masters", "can't list the machines: %s",
+			health.OneLine(listErr))
 	}
-	problems := slices.DeleteFunc(append(f.Findings, machineChecks...), func(check api.Check) bool { return check.Level == api.LevelOK })
+	problems := slices.DeleteFunc(append(f.Findings, machineChecks...),
+		func(check api.Check) bool { return check.Level == api.LevelOK })
 	out := api.Diagnosis{Health: problems.Health(), Machines: len(batch), Total: len(fleet)}
 	if start+len(batch) < len(fleet) {
 		out.Next = batch[len(batch)-1]

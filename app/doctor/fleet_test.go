@@ -61,7 +61,10 @@ func useTokenIdentity(s *saltpeter.Settings) { s.WrapperIdentity = saltpeter.Ide
 
 // runWithFleet runs test in a synctest bubble with a leader and a fake Salt fleet. Each node in hosts has its own
 // master. If configure is not nil, it modifies the settings before they become active.
-func runWithFleet(t *testing.T, hosts []string, configure func(*saltpeter.Settings), test func(*Doctor, *salttest.Fleet, map[string]*salttest.Fake)) {
+func runWithFleet(
+	t *testing.T, hosts []string, configure func(*saltpeter.Settings),
+	test func(*Doctor, *salttest.Fleet, map[string]*salttest.Fake),
+) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("db07", "db19", "web-12")
@@ -85,13 +88,34 @@ func runWithFleet(t *testing.T, hosts []string, configure func(*saltpeter.Settin
 		peers, log := peer.NewClient(nodes, func() error { return nil }), slog.New(slog.DiscardHandler)
 		urls := func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889"} }
 		secrets := func(saltpeter.LaunchID) (string, string, error) { return "token", "pin", nil }
-		opts := salt.Options{Node: &config.Node{Name: "n-a", LocalState: "/nowhere"}, ClusterID: clusterID, State: store.Store, Cluster: nodes, Peers: peers, Term: func() uint64 { return 1 }, URLs: urls, Secrets: secrets, Wall: time.Now, Log: log,
-			Metrics: prometheus.NewRegistry()}
+		opts := salt.Options{
+			Node:      &config.Node{Name: "n-a", LocalState: "/nowhere"},
+			ClusterID: clusterID,
+			State:     store.Store,
+			Cluster:   nodes,
+			Peers:     peers,
+			Term:      func() uint64 { return 1 },
+			URLs:      urls,
+			Secrets:   secrets,
+			Wall:      time.Now,
+			Log:       log,
+			Metrics:   prometheus.NewRegistry(),
+		}
 		if len(hosts) > 0 {
 			opts.Own = localMaster{nodes.masters[hosts[0]]}
 		}
-		test(&Doctor{ClusterID: clusterID, State: store.Store, Salt: salt.New(opts), Peers: peers, URLs: urls, Secrets: secrets, Wall: time.Now, Log: log,
-			Waits:  func(machine, _ string) bool { return machine == "waits" },
-			Leader: func() (string, bool) { return "a", true }, Nodes: func(context.Context) api.Cluster { return api.Cluster{Leader: "n-a"} }}, fleet, nodes.masters)
+		test(&Doctor{
+			ClusterID: clusterID,
+			State:     store.Store,
+			Salt:      salt.New(opts),
+			Peers:     peers,
+			URLs:      urls,
+			Secrets:   secrets,
+			Wall:      time.Now,
+			Log:       log,
+			Waits:     func(machine, _ string) bool { return machine == "waits" },
+			Leader:    func() (string, bool) { return "a", true },
+			Nodes:     func(context.Context) api.Cluster { return api.Cluster{Leader: "n-a"} },
+		}, fleet, nodes.masters)
 	})
 }

@@ -53,7 +53,16 @@ func (d *Doctor) LookAtMachines(ctx context.Context, machines []string) ([]api.C
 		path, replies, checkupErr = d.requestCheckups(ctx, settings, up)
 	}
 	for _, id := range machines {
-		m := &machineInfo{ID: id, AcceptedKeys: keys[id], KeyErrs: keyErrs, KeyStatus: keyStatus[id], HasStandby: d.Waits(id, wrapperPaths[0]), Up: slices.Contains(up, id), PingErr: pingErr, CheckupErr: checkupErr}
+		m := &machineInfo{
+			ID:           id,
+			AcceptedKeys: keys[id],
+			KeyErrs:      keyErrs,
+			KeyStatus:    keyStatus[id],
+			HasStandby:   d.Waits(id, wrapperPaths[0]),
+			Up:           slices.Contains(up, id),
+			PingErr:      pingErr,
+			CheckupErr:   checkupErr,
+		}
 		if reply, ok := replies[id]; ok {
 			m.Reply = &reply
 		}
@@ -91,14 +100,18 @@ func (d *Doctor) pingMachines(ctx context.Context, machines []string) ([]string,
 
 // requestCheckups runs the wrapper's self-check on the machines. It returns the wrapper path that it used and the
 // replies by machine.
-func (d *Doctor) requestCheckups(ctx context.Context, settings *saltpeter.Settings, machines []string) (string, map[string]saltclient.Reply, error) {
+func (d *Doctor) requestCheckups(
+	ctx context.Context, settings *saltpeter.Settings, machines []string,
+) (string, map[string]saltclient.Reply, error) {
 	paths, urls := d.wrappersInUse()
 	path := paths[0]
 	_, pin, err := d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
 	if err != nil {
 		return path, nil, err
 	}
-	checkup := saltclient.Checkup{Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls}
+	checkup := saltclient.Checkup{
+		Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls,
+	}
 	if dir := d.mostUsedLogDir(); dir != "" {
 		checkup.Env = map[string]any{wire.LogsVariable: dir}
 	}

@@ -47,7 +47,10 @@ func newHTTPClient(access *saltpeter.SearchAccess) (*http.Client, error) {
 			return nil, errors.New("ca_file contains no certificate")
 		}
 	}
-	return &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}, nil
+	return &http.Client{
+		Transport:     transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}, nil
 }
 
 // checkProxyResponse returns an error that names the proxy if the proxy rejected a CONNECT request.
@@ -63,7 +66,8 @@ func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, r
 func authorize(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
 	switch {
 	case access.APIKeyFile != "" || access.APIKeyEnv != "":
-		key, err := secret.Read(map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme], access.APIKeyFile, access.APIKeyEnv)
+		key, err := secret.Read(map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme], access.APIKeyFile,
+			access.APIKeyEnv)
 		if err != nil {
 			return err
 		}

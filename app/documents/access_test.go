@@ -24,7 +24,11 @@ var fakeProxy = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, 
 // TestMain sets the proxy variables before any test runs, because net/http reads them only once. The other tests are
 // not affected, since their servers are on loopback addresses, which bypass the proxy.
 func TestMain(m *testing.M) {
-	for name, value := range map[string]string{"HTTP_PROXY": strings.Replace(fakeProxy.URL, "//", "//sp:hunter2@", 1), "https_proxy": fakeProxy.URL, "NO_PROXY": "direct.invalid,.inside.invalid"} {
+	for name, value := range map[string]string{
+		"HTTP_PROXY":  strings.Replace(fakeProxy.URL, "//", "//sp:hunter2@", 1),
+		"https_proxy": fakeProxy.URL,
+		"NO_PROXY":    "direct.invalid,.inside.invalid",
+	} {
 		_ = os.Setenv(name, value)
 	}
 	code := m.Run()
@@ -40,7 +44,8 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 	}
 	for address, want := range map[string]string{
 		"http://chat.invalid:8099/x": "http://chat.invalid:8099/x for Basic c3A6aHVudGVyMg==",
-		"https://chat.invalid/x":     "the proxy " + strings.TrimPrefix(fakeProxy.URL, "http://") + " answers 403 Forbidden",
+		"https://chat.invalid/x": "the proxy " + strings.TrimPrefix(fakeProxy.URL, "http://") +
+			" answers 403 Forbidden",
 	} {
 		var text []byte
 		resp, err := client.Get(address)
@@ -52,7 +57,9 @@ func TestHTTPClientUsesProxy(t *testing.T) {
 			t.Errorf("%s: %s, want %s", address, got, want)
 		}
 	}
-	for _, address := range []string{"http://direct.invalid/", "https://chat.inside.invalid:8099/", "http://127.0.40.12:9200/", "https://localhost/"} {
+	for _, address := range []string{
+		"http://direct.invalid/", "https://chat.inside.invalid:8099/", "http://127.0.40.12:9200/", "https://localhost/",
+	} {
 		proxyURL, err := client.Transport.(*http.Transport).Proxy(httptest.NewRequest(http.MethodGet, address, nil))
 		if proxyURL != nil || err != nil {
 			t.Errorf("%s is reached through %v, %v", address, proxyURL, err)

@@ -19,11 +19,16 @@ import (
 const testMessageTimeout = 20 * time.Second
 
 // TestEverywhere asks every member to send a test message to a channel, and returns the results sorted by node name.
-func TestEverywhere(ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string) []api.ChannelTest {
-	results := peer.AskAllWithin(ctx, testMessageTimeout, peers.Members(), func(ctx context.Context, m cluster.Member) (api.ChannelTest, bool) {
-		return api.ChannelTest{Node: nameOf(m.ID), Problem: requestTestMessage(ctx, peers, m, channel)}, true
+func TestEverywhere(
+	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
+) []api.ChannelTest {
+	results := peer.AskAllWithin(ctx, testMessageTimeout, peers.Members(),
+		func(ctx context.Context, m cluster.Member) (api.ChannelTest, bool) {
+			return api.ChannelTest{Node: nameOf(m.ID), Problem: requestTestMessage(ctx, peers, m, channel)}, true
+		})
+	return slices.SortedFunc(maps.Values(results), func(a, b api.ChannelTest) int {
+		return strings.Compare(a.Node, b.Node)
 	})
-	return slices.SortedFunc(maps.Values(results), func(a, b api.ChannelTest) int { return strings.Compare(a.Node, b.Node) })
 }
 
 // requestTestMessage asks one member to send a test message. It returns a description of the failure, or "" on success.

@@ -59,8 +59,16 @@ func (w *Writers) newSender(c *saltpeter.Channel) (notify.Sender, error) {
 	bearer := func(r *http.Request) error { return authorize(r, &c.Access, "Bearer") }
 	switch c.Kind {
 	case saltpeter.ChannelEmail:
-		out := &notify.Email{Server: c.Server, From: cmp.Or(c.From, "saltpeter@"+w.Node), To: c.To, User: c.Access.User, Cluster: w.Cluster,
-			Password: func() (string, error) { return secret.Read("password", c.Access.PasswordFile, c.Access.PasswordEnv) }}
+		out := &notify.Email{
+			Server:  c.Server,
+			From:    cmp.Or(c.From, "saltpeter@"+w.Node),
+			To:      c.To,
+			User:    c.Access.User,
+			Cluster: w.Cluster,
+			Password: func() (string, error) {
+				return secret.Read("password", c.Access.PasswordFile, c.Access.PasswordEnv)
+			},
+		}
 		out.Log = w.Log
 		if !c.Plain {
 			out.TLS = client.Transport.(*http.Transport).TLSClientConfig
@@ -85,8 +93,18 @@ func (w *Writers) activeAlerts(channel string) (records []sinks.Record) {
 		if status, _ := view.Job(alert.Job); status.Known != nil || !slices.Contains(alert.Channels, channel) {
 			return true
 		}
-		event := saltpeter.Event{Type: saltpeter.EventAlertRaised, Millis: alert.Millis, Since: alert.Millis, State: string(alert.Kind), Job: alert.Job, Group: alert.Group, Run: alert.Run, Name: alert.Name, Text: alert.Text,
-			Code: int(alert.Millis / 1000)}
+		event := saltpeter.Event{
+			Type:   saltpeter.EventAlertRaised,
+			Millis: alert.Millis,
+			Since:  alert.Millis,
+			State:  string(alert.Kind),
+			Job:    alert.Job,
+			Group:  alert.Group,
+			Run:    alert.Run,
+			Name:   alert.Name,
+			Text:   alert.Text,
+			Code:   int(alert.Millis / 1000),
+		}
 		if run, ok := view.RunByID(alert.Run); ok && alert.Kind == saltpeter.AlertFailed {
 			tally := run.Tally()
 			event.Ref.Run = run.Num
@@ -169,7 +187,13 @@ func (heartbeatConfig) open(w *Writers) (sinks.Destination, error) {
 }
 
 func (w *Writers) newComposer() *notify.Composer {
-	return &notify.Composer{Cluster: w.Cluster, Name: func() string { return w.State.View().Settings().ClusterName }, Page: w.Page, Runs: runDetails{w.State}, Outputs: w.Outputs}
+	return &notify.Composer{
+		Cluster: w.Cluster,
+		Name:    func() string { return w.State.View().Settings().ClusterName },
+		Page:    w.Page,
+		Runs:    runDetails{w.State},
+		Outputs: w.Outputs,
+	}
 }
 
 // runDetails implements notify.Runs. It looks up a run's failed targets and retry count in the replicated state.

@@ -33,7 +33,8 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 // destination returns the configuration of the named reader, or nil if it is not configured.
 func (w *Writers) destination(name string) destinationConfig {
 	settings := w.State.View().Settings()
-	if name == saltpeter.ReaderHeartbeat && !slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.Reader) bool { return r.Name == name }) {
+	if name == saltpeter.ReaderHeartbeat &&
+		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.Reader) bool { return r.Name == name }) {
 		return nil // no job has a heartbeat_url
 	}
 	if configOf := builtinDestinations[name]; configOf != nil {
@@ -69,7 +70,9 @@ func (c searchConfig) open(w *Writers) (sinks.Destination, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &search.Writer{Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: runHistory{w.State}, Feed: w.Feed, Log: w.Log}, nil
+	return &search.Writer{
+		Cluster: w.Cluster, Server: server, Outputs: w.Outputs, History: runHistory{w.State}, Feed: w.Feed, Log: w.Log,
+	}, nil
 }
 
 func (searchConfig) minInterval() time.Duration { return 0 }

@@ -74,7 +74,9 @@ func (w *Writers) runReader(ctx context.Context, term commit.Term, name string, 
 		w.waitForChange(ctx, name, dest)
 		return
 	}
-	reader := &sinks.Reader{Name: name, Feed: w.Feed, Marks: cursorStore{w.State, term}, Place: sink, Every: dest.minInterval(), Log: w.Log}
+	reader := &sinks.Reader{
+		Name: name, Feed: w.Feed, Marks: cursorStore{w.State, term}, Place: sink, Every: dest.minInterval(), Log: w.Log,
+	}
 	var g errgroup.Group
 	g.Go(func() error { return reader.Run(ctx) })
 	w.waitForChange(ctx, name, dest)

@@ -88,14 +88,19 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.Do(&fsm.ApplyConfig{ID: id, Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}}})
+		store.Do(&fsm.ApplyConfig{
+			ID: id, Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}},
+		})
 	}
 	startRun := func(key string) string {
 		return store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
 	}
 	proposed := make(proposalQueue)
 	w := &Writers{
-		Cluster: "c", State: store.Store, Feed: pollingFeed{output.NewFeed(store.Store, commit.NewChanges())}, Log: slog.New(slog.DiscardHandler),
+		Cluster: "c",
+		State:   store.Store,
+		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
+		Log:     slog.New(slog.DiscardHandler),
 		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
 	}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -173,14 +178,26 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	store.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
-	store.Do(&fsm.ApplyConfig{ID: "1", Last: true, Settings: settings, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}}})
+	store.Do(&fsm.ApplyConfig{
+		ID:       "1",
+		Last:     true,
+		Settings: settings,
+		Jobs:     []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}},
+	})
 	run := store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
 	store.Do(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
 
 	proposed := make(proposalQueue)
 	w := &Writers{
-		Cluster: "c", Node: "n", State: store.Store, Feed: pollingFeed{output.NewFeed(store.Store, commit.NewChanges())}, Log: slog.New(slog.DiscardHandler),
-		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()), Page: func(string, string) string { return "" },
+		Cluster: "c",
+		Node:    "n",
+		State:   store.Store,
+		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
+		Log:     slog.New(slog.DiscardHandler),
+		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
+		Page: func(string, string) string {
+			return ""
+		},
 	}
 	// The second leader must not repeat the first notification.
 	for _, want := range []string{"j failed", "j: the job was removed"} {

@@ -15,9 +15,15 @@ import (
 // Activate stores the definitions outside the scheduler's claim loop, so that the loop has to commit only the revision.
 func TestActivateStoresDefinitionsFirst(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	committer := &commit.Committer{Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now}
+	committer := &commit.Committer{
+		Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
+	}
 	job := apptest.Job("j")
-	leader := Cluster{Leadership: committer.Leadership(1), Roster: commit.Roster{State: store.Store}, Scheduler: scheduler.New(scheduler.Options{})}
+	leader := Cluster{
+		Leadership: committer.Leadership(1),
+		Roster:     commit.Roster{State: store.Store},
+		Scheduler:  scheduler.New(scheduler.Options{}),
+	}
 	err := leader.Activate(t.Context(), &config.Result{Jobs: []*saltpeter.Job{job}}, 0, "")
 	if !errors.Is(err, scheduler.ErrNotLeading) {
 		t.Fatalf("there is no loop, and yet: %v", err)

@@ -22,7 +22,9 @@ const (
 	maintenanceSection = "saltpeter_maintenance"
 )
 
-func computeDigests(jobs []saltpeter.JobDigest, settings saltpeter.Settings, maintenance saltpeter.FileMaintenance) (configDigests, error) {
+func computeDigests(
+	jobs []saltpeter.JobDigest, settings saltpeter.Settings, maintenance saltpeter.FileMaintenance,
+) (configDigests, error) {
 	out := make(configDigests, len(jobs)+2)
 	for _, j := range jobs {
 		out[j.Name] = hex.EncodeToString(j.Digest[:8])

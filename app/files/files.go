@@ -70,7 +70,15 @@ func Before(n *config.Node) (saltpeter.Settings, bool) {
 // Open reads a node's configuration files. The standalone argument means that no other node connects to this one. If
 // progress is not nil, it is called with the percentage that has been read.
 func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(percent int)) *Files {
-	f := &Files{node: n, standalone: standalone, log: log, changed: make(chan struct{}), attemptDone: make(chan struct{}), applied: make(chan struct{}, 1), openedAt: time.Now()}
+	f := &Files{
+		node:        n,
+		standalone:  standalone,
+		log:         log,
+		changed:     make(chan struct{}),
+		attemptDone: make(chan struct{}),
+		applied:     make(chan struct{}, 1),
+		openedAt:    time.Now(),
+	}
 	// Ignore the error: without saved settings, this counts as the node's first start.
 	f.savedSettings, _ = os.ReadFile(filepath.Join(n.DataDir, settingsFile))
 	f.loadState()
@@ -197,7 +205,12 @@ func (f *Files) Problems() []saltpeter.Problem {
 		out = append(out, f.restartProblems(f.latest.Settings)...)
 	}
 	if f.latest.Counts.Jobs == 0 && (f.isFreshInstall() || f.latest.OK()) {
-		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelNote, Message: "contains no jobs yet", Hint: "add a file such as hello.yaml: it becomes active within seconds"})
+		out = append(out, saltpeter.Problem{
+			File:    f.node.ConfigDir,
+			Level:   config.LevelNote,
+			Message: "contains no jobs yet",
+			Hint:    "add a file such as hello.yaml: it becomes active within seconds",
+		})
 	}
 	out = append(out, f.node.Exposed(f.latest.Settings)...)
 	if f.activateErr != nil {
@@ -205,8 +218,12 @@ func (f *Files) Problems() []saltpeter.Problem {
 	}
 	isLeader := f.attempted != nil
 	if !isLeader && f.latest.OK() && f.diff != nil && !f.diff.Empty() {
-		out = append(out, saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning, Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
-			Hint: "copy the same files to all nodes; they apply when they change on the leader"})
+		out = append(out, saltpeter.Problem{
+			File:    f.node.ConfigDir,
+			Level:   config.LevelWarning,
+			Message: "this node's files differ from the active configuration: they would " + f.diff.String(),
+			Hint:    "copy the same files to all nodes; they apply when they change on the leader",
+		})
 	}
 	return out
 }
@@ -236,8 +253,12 @@ func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
 
 // activationProblem describes why the leader's valid files are not active.
 func (f *Files) activationProblem() saltpeter.Problem {
-	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: "not active: " + f.activateErr.Error(),
-		Hint: "the previous configuration stays active; the node keeps trying"}
+	p := saltpeter.Problem{
+		File:    f.node.ConfigDir,
+		Level:   config.LevelError,
+		Message: "not active: " + f.activateErr.Error(),
+		Hint:    "the previous configuration stays active; the node keeps trying",
+	}
 	if held, ok := errors.AsType[*heldError](f.activateErr); ok {
 		p.Level, p.Hint = held.level, held.hint
 	}

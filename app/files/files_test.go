@@ -34,18 +34,25 @@ func startWithFiles(t *testing.T, dir string, files map[string]string) string {
 // reconnect.
 func TestOpenKeepsPortsWithBrokenFiles(t *testing.T) {
 	dir := t.TempDir()
-	good := map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: 18889, machines_ws_bind_addr: 127.0.0.1}\n"}
+	good := map[string]string{
+		"a.yaml": "saltpeter_config: {machines_ws_port: 18889, machines_ws_bind_addr: 127.0.0.1}\n",
+	}
 	for _, start := range []struct {
 		name  string
 		files map[string]string
 		want  string
 	}{
-		{"first start, broken", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: '18889}\n"}, "0.0.0.0:8889"},
+		{"first start, broken", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: '18889}\n"},
+			"0.0.0.0:8889"},
 		{"good files", good, "127.0.0.1:18889"},
-		{"an open quote", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: '18889}\n"}, "127.0.0.1:18889"},
-		{"a slip elsewhere", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: 7777}\n", "b.yaml": "j: 1\n"}, "127.0.0.1:18889"},
+		{"an open quote", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: '18889}\n"},
+			"127.0.0.1:18889"},
+		{"a slip elsewhere", map[string]string{
+			"a.yaml": "saltpeter_config: {machines_ws_port: 7777}\n", "b.yaml": "j: 1\n",
+		}, "127.0.0.1:18889"},
 		{"no directory", nil, "127.0.0.1:18889"},
-		{"other good files", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: 18890}\n"}, "0.0.0.0:18890"},
+		{"other good files", map[string]string{"a.yaml": "saltpeter_config: {machines_ws_port: 18890}\n"},
+			"0.0.0.0:18890"},
 		{"no directory again", nil, "0.0.0.0:18890"},
 	} {
 		if got := startWithFiles(t, dir, start.files); got != start.want {

@@ -191,7 +191,8 @@ func (f *Files) maybeActivate(ctx context.Context, leader Leadership, files *con
 		return err
 	}
 	f.compareWith(leader.Active()) // persist the new base now, before this term can end
-	f.log.Info("configuration activated", "jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:12])
+	f.log.Info("configuration activated",
+		"jobs", len(files.Jobs), "files", len(files.Files), "digest", files.Digest[:12])
 	return nil
 }
 
@@ -229,11 +230,17 @@ func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) e
 	}
 	const forceHint = "; if these are the right ones: spctl config reload --force"
 	if pending.changed {
-		return &heldError{"these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) + ", and would undo later changes: " + c.reverted.String(),
-			"copy the newest files to this node" + forceHint, config.LevelWarning}
+		return &heldError{
+			"these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
+				", and would undo later changes: " + c.reverted.String(),
+			"copy the newest files to this node" + forceHint, config.LevelWarning,
+		}
 	}
-	return &heldError{"this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) + ": they would " + c.diff.String(),
-		"they apply when they change, or when all nodes have them" + forceHint, config.LevelWarning}
+	return &heldError{
+		"this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
+			": they would " + c.diff.String(),
+		"they apply when they change, or when all nodes have them" + forceHint, config.LevelWarning,
+	}
 }
 
 // errMaintenance means that the files are active except for some of their maintenance windows.

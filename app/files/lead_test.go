@@ -47,7 +47,13 @@ func (leader *fakeLeadership) Active() *saltpeter.Revision {
 func (leader *fakeLeadership) addRevision(digest string, pushed bool, jobs ...string) {
 	leader.mu.Lock()
 	defer leader.mu.Unlock()
-	rev := &saltpeter.Revision{Number: uint64(len(leader.history)) + 1, FilesDigest: digest, Pushed: pushed, Actor: "ann", Settings: saltpeter.DefaultSettings()}
+	rev := &saltpeter.Revision{
+		Number:      uint64(len(leader.history)) + 1,
+		FilesDigest: digest,
+		Pushed:      pushed,
+		Actor:       "ann",
+		Settings:    saltpeter.DefaultSettings(),
+	}
 	for _, j := range jobs {
 		rev.Jobs = append(rev.Jobs, saltpeter.JobDigest{Name: j, Digest: saltpeter.Digest{j[0]}})
 	}
@@ -98,7 +104,9 @@ func (leader *fakeLeadership) Activate(_ context.Context, r *config.Result, from
 	if from != uint64(len(leader.history)) {
 		return errors.New("made from another revision")
 	}
-	rev := &saltpeter.Revision{Number: from + 1, FilesDigest: r.Digest, Settings: r.Settings, Maintenance: r.Maintenance}
+	rev := &saltpeter.Revision{
+		Number: from + 1, FilesDigest: r.Digest, Settings: r.Settings, Maintenance: r.Maintenance,
+	}
 	for _, j := range r.Jobs {
 		enc, err := j.Encode()
 		if err != nil {
@@ -132,7 +140,8 @@ func runWithNode(t *testing.T, test func(n *testNode)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &testNode{t: t, dir: dir}
 		n.writeJob("j")
-		n.Files = Open(&config.Node{Name: "n", ConfigDir: dir, DataDir: data, NodePort: 1, GossipPort: 2}, true, slog.New(slog.DiscardHandler), nil)
+		n.Files = Open(&config.Node{Name: "n", ConfigDir: dir, DataDir: data, NodePort: 1, GossipPort: 2}, true,
+			slog.New(slog.DiscardHandler), nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		first := n.Files // a test may replace n.Files
@@ -207,7 +216,8 @@ func TestLeadKeepsActiveConfigOnLeaderChange(t *testing.T) {
 		leader.addRevision("newer", false, "j", "new")
 		stop = n.startLeading(leader, false)
 		n.assertActive(leader, "files of before", false)
-		if p := n.Problems(); len(p) != 1 || p[0].Level != config.LevelWarning || !strings.Contains(p[0].Message, "change j, saltpeter_config; remove new") {
+		if p := n.Problems(); len(p) != 1 || p[0].Level != config.LevelWarning ||
+			!strings.Contains(p[0].Message, "change j, saltpeter_config; remove new") {
 			t.Errorf("problems %+v", p)
 		}
 		link := filepath.Join(n.dir, "unreadable.yaml")
@@ -281,7 +291,8 @@ func TestLeadHoldsFilesThatRevertChanges(t *testing.T) {
 		} {
 			n.writeJobs(step.jobs...)
 			n.assertActive(leader, strings.Join(step.jobs, " "), step.wantProblem == "")
-			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") || (len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem)) {
+			if p := n.Problems(); (len(p) == 0) != (step.wantProblem == "") ||
+				(len(p) > 0 && !strings.Contains(p[0].Message, step.wantProblem)) {
 				t.Errorf("%v: %+v", step.jobs, p)
 			}
 		}
@@ -332,12 +343,14 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 			t.Errorf("problems %+v", p)
 		}
 		got, err := n.Reload(n.t.Context(), ReloadRequest{})
-		if p := got.Problems; err != nil || got.InForce || len(p) != 1 || p[0].Level != config.LevelNote || !strings.Contains(p[0].Message, "pushed by ann, and these files would add k; ") {
+		if p := got.Problems; err != nil || got.InForce || len(p) != 1 || p[0].Level != config.LevelNote ||
+			!strings.Contains(p[0].Message, "pushed by ann, and these files would add k; ") {
 			t.Errorf("%+v, %v", got, err)
 		}
 		n.writeText("k: {schedule: never, targets: m1}\n")
 		got, err = n.Reload(n.t.Context(), ReloadRequest{Source: true})
-		if err != nil || got.InForce || got.Changes != nil || len(got.Problems) == 0 || got.Problems[0].Level != config.LevelError || !leader.Active().Pushed {
+		if err != nil || got.InForce || got.Changes != nil || len(got.Problems) == 0 ||
+			got.Problems[0].Level != config.LevelError || !leader.Active().Pushed {
 			t.Errorf("broken files: %+v, %v", got, err)
 		}
 		if p := n.Problems(); len(p) == 0 || p[0].Level != config.LevelWarning {
@@ -345,8 +358,11 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 		}
 		n.writeJob("k")
 		for _, dryRun := range []bool{true, false} {
-			got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true, DryRun: dryRun, Actor: saltpeter.Actor{Name: "bob"}})
-			if err != nil || got.InForce == dryRun || len(got.Problems) != 0 || !slices.Equal(got.Changes.Added, []string{"k"}) || leader.Active().Pushed != dryRun {
+			got, err := n.Reload(n.t.Context(), ReloadRequest{
+				Source: true, DryRun: dryRun, Actor: saltpeter.Actor{Name: "bob"},
+			})
+			if err != nil || got.InForce == dryRun || len(got.Problems) != 0 ||
+				!slices.Equal(got.Changes.Added, []string{"k"}) || leader.Active().Pushed != dryRun {
 				t.Errorf("dry run %t: %+v, %v", dryRun, got, err)
 			}
 		}
@@ -357,7 +373,8 @@ func TestLeadIgnoresFilesAfterPush(t *testing.T) {
 		if got, err := n.Reload(n.t.Context(), ReloadRequest{}); err != nil || !got.InForce || !leader.Active().Pushed {
 			t.Errorf("%+v, %v", got, err)
 		}
-		if got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true}); err != nil || !got.InForce || leader.Active().Pushed {
+		if got, err := n.Reload(n.t.Context(), ReloadRequest{Source: true}); err != nil || !got.InForce ||
+			leader.Active().Pushed {
 			t.Errorf("%+v, %v", got, err)
 		}
 		stop()
@@ -399,7 +416,8 @@ func TestProblemsReportsActivationFailure(t *testing.T) {
 		leader := &fakeLeadership{activateErr: errors.New("too large")}
 		stop := n.startLeading(leader, false)
 		n.assertActive(leader, "while it fails", false)
-		if p := n.Problems(); len(p) != 1 || p[0].Message != "not active: too large" || p[0].Level != config.LevelError {
+		if p := n.Problems(); len(p) != 1 || p[0].Message != "not active: too large" ||
+			p[0].Level != config.LevelError {
 			t.Errorf("problems %+v", p)
 		}
 		leader.setResults(Holders{}, scheduler.ErrNotLeading)
@@ -428,7 +446,8 @@ func TestLeadAppliesMaintenance(t *testing.T) {
 		stop := n.startLeading(leader, false)
 		writeFile("m.yaml", "saltpeter_maintenance: {machines: [a]}\n")
 		got, err := n.Reload(n.t.Context(), ReloadRequest{})
-		if err != nil || !got.InForce || len(got.Problems) != 1 || !strings.Contains(got.Problems[0].Message, "n2 is too old") {
+		if err != nil || !got.InForce || len(got.Problems) != 1 ||
+			!strings.Contains(got.Problems[0].Message, "n2 is too old") {
 			t.Errorf("%+v %v", got, err)
 		}
 		leader.mu.Lock()
@@ -439,7 +458,10 @@ func TestLeadAppliesMaintenance(t *testing.T) {
 			broken, machines string
 			want             []string
 		}{
-			{"{}", "a", []string{"a"}}, {"saltpeter_maintenance: {machines: [", "b", []string{"a", "b"}}, {"broken: [", "b", []string{"b"}}, {"{}", "b", []string{"b"}},
+			{"{}", "a", []string{"a"}},
+			{"saltpeter_maintenance: {machines: [", "b", []string{"a", "b"}},
+			{"broken: [", "b", []string{"b"}},
+			{"{}", "b", []string{"b"}},
 		} {
 			writeFile("other.yaml", step.broken)
 			writeFile("m.yaml", "saltpeter_maintenance: {machines: ["+step.machines+"]}\n")
@@ -467,7 +489,8 @@ func TestReload(t *testing.T) {
 		for _, force := range []bool{false, true} {
 			start := time.Now()
 			got, err := n.Reload(n.t.Context(), ReloadRequest{Actor: saltpeter.Actor{Name: "ann"}, Force: force})
-			if err != nil || got.Node != "n" || got.InForce != force || len(got.Problems) == 0 != force || time.Since(start) > time.Second {
+			if err != nil || got.Node != "n" || got.InForce != force || len(got.Problems) == 0 != force ||
+				time.Since(start) > time.Second {
 				t.Errorf("force %t: %+v, %v after %s", force, got, err, time.Since(start))
 			}
 		}
@@ -509,9 +532,12 @@ func TestTruncateProblems(t *testing.T) {
 }
 
 func TestTruncateChanges(t *testing.T) {
-	all := &api.ConfigChanges{Added: []string{"new"}, Removed: slices.Repeat([]string{strings.Repeat("x", 97)}, 5000), Settings: true}
+	all := &api.ConfigChanges{
+		Added: []string{"new"}, Removed: slices.Repeat([]string{strings.Repeat("x", 97)}, 5000), Settings: true,
+	}
 	got := truncateChanges(all)
-	if n := len(got.Removed); n < 2000 || n > 2100 || got.LeftOut != 5000-n || len(got.Added) != 1 || !got.Settings || len(all.Removed) != 5000 {
+	if n := len(got.Removed); n < 2000 || n > 2100 || got.LeftOut != 5000-n || len(got.Added) != 1 || !got.Settings ||
+		len(all.Removed) != 5000 {
 		t.Errorf("%d named, %d left out", n, got.LeftOut)
 	}
 	if text := got.String(); !strings.HasSuffix(text, fmt.Sprintf("; and %d more", got.LeftOut)) {
@@ -540,7 +566,8 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		leader.addRevision("before", false, "deleted", "j")
 		start := time.Now()
 		n.Begin(n.t.Context(), leader)
-		if elapsed := time.Since(start); leader.Active().FilesDigest != "before" || elapsed < startupAgreementTimeout || elapsed > 2*startupAgreementTimeout {
+		if elapsed := time.Since(start); leader.Active().FilesDigest != "before" || elapsed < startupAgreementTimeout ||
+			elapsed > 2*startupAgreementTimeout {
 			t.Errorf("files that other nodes don't have: %s is active after %s", leader.Active().FilesDigest, elapsed)
 		}
 	})

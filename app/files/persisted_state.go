@@ -104,7 +104,9 @@ func (f *Files) compareWith(active *saltpeter.Revision) comparison {
 		stateChanged = true
 	case files.OK():
 		c.diff = diffDigests(activeDigests, nextDigests, func(string) bool { return true })
-		c.reverted = diffDigests(activeDigests, nextDigests, func(name string) bool { return f.state.Holds[name] != activeDigests[name] })
+		c.reverted = diffDigests(activeDigests, nextDigests, func(name string) bool {
+			return f.state.Holds[name] != activeDigests[name]
+		})
 	}
 	if stateChanged {
 		f.saveState()

@@ -62,7 +62,8 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 		if err == nil {
 			break
 		}
-		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || attempt == maxPushAttempts || p.Peers.Barrier(ctx) != nil {
+		if saltpeter.CodeOf(err) != saltpeter.CodeConflict || attempt == maxPushAttempts ||
+			p.Peers.Barrier(ctx) != nil {
 			return out, err
 		}
 		view = p.State.View()
@@ -71,7 +72,8 @@ func (p Pusher) Push(ctx context.Context, by saltpeter.Actor, req api.ConfigPush
 		}
 	}
 	out.InForce, out.Revision = true, req.From+1
-	p.Files.log.Info("configuration pushed", "actor", by.Name, "request", by.Request, "revision", out.Revision, "jobs", len(files.Jobs), "digest", files.Digest[:12])
+	p.Files.log.Info("configuration pushed", "actor", by.Name, "request", by.Request, "revision", out.Revision,
+		"jobs", len(files.Jobs), "digest", files.Digest[:12])
 	return out, nil
 }
 
@@ -139,7 +141,9 @@ func changedKeys(view *fsm.View, files *config.Result, changes *api.ConfigChange
 		out[settingsSection] = differingKeys(view.Settings().Written, files.Settings.Written)
 	}
 	for _, name := range changes.Changed {
-		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int { return strings.Compare(j.Name, name) })
+		index, found := slices.BinarySearchFunc(files.Jobs, name, func(j *saltpeter.Job, name string) int {
+			return strings.Compare(j.Name, name)
+		})
 		oldJob, known := view.Job(name)
 		if !found || !known {
 			continue
@@ -200,7 +204,8 @@ func newInvalidFilesError(files *config.Result) error {
 func newOutdatedError(view *fsm.View, from uint64, changes *api.ConfigChanges) error {
 	active := view.Revision()
 	if active.Number == 0 || from > active.Number {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", from, active.Number).WithHint("see: spctl config history")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there is no revision %d: %d is active", from, active.Number).
+			WithHint("see: spctl config history")
 	}
 	origin := "the files of " + active.Actor
 	if active.Pushed {
@@ -217,6 +222,8 @@ func newOutdatedError(view *fsm.View, from uint64, changes *api.ConfigChanges) e
 	if !reverted.Empty() {
 		hint = fmt.Sprintf("they would undo the changes since revision %d: %s\n%s", from, reverted.String(), hint)
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d is active (%s), and these files are based on revision %d: they would %s", active.Number, origin, from, changes.String()).
+	return saltpeter.Errorf(saltpeter.CodeConflict,
+		"revision %d is active (%s), and these files are based on revision %d: they would %s",
+		active.Number, origin, from, changes.String()).
 		WithHint("%s", hint)
 }

@@ -27,7 +27,8 @@ const maxReloadListBytes = 200 << 10
 
 // Reload rereads the leader's files immediately, and waits until they are active or their activation has failed.
 func (f *Files) Reload(ctx context.Context, req ReloadRequest) (out api.FilesRead, err error) {
-	f.log.Info("configuration reload requested", "actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
+	f.log.Info("configuration reload requested",
+		"actor", req.Name, "force", req.Force, "source", req.Source, "dry_run", req.DryRun)
 	// The changes can only be computed before the files are activated.
 	if req.Source {
 		if out.InForce, err = f.reloadAndWait(ctx, intent{}); err != nil {
@@ -61,7 +62,8 @@ func (f *Files) checkNoNewerPush(from uint64, changes *api.ConfigChanges) error 
 	if f.pushed == nil || from == 0 || from == f.pushed.Number || changes == nil {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s", f.pushed.Number, f.pushed.Actor, f.node.Name, changes.String()).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "revision %d was pushed by %s meanwhile: the files of %s would %s",
+		f.pushed.Number, f.pushed.Actor, f.node.Name, changes.String()).
 		WithHint("check again: spctl config source files --dry-run")
 }
 
@@ -128,7 +130,9 @@ func (f *Files) truncateProblems(all []saltpeter.Problem) []saltpeter.Problem {
 	for i, p := range all {
 		size += len(p.File) + len(p.Path) + len(p.Message) + len(p.Hint) + 100
 		if size > maxReloadListBytes && i > 0 {
-			return append(all[:i], saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelError, Message: fmt.Sprintf("%d more problems", len(all)-i)})
+			return append(all[:i], saltpeter.Problem{
+				File: f.node.ConfigDir, Level: config.LevelError, Message: fmt.Sprintf("%d more problems", len(all)-i),
+			})
 		}
 	}
 	return all

@@ -77,8 +77,11 @@ func CheckCluster(status *api.Cluster, reports map[string]Host, duplicates map[s
 		f.Add(api.LevelFail, "cluster", "", "", "%s", fault)
 	}
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
-		f.Add(api.LevelFail, "cluster", "", "stop the nodes of the cluster that you don't want, empty their data directories, and start them with --join",
-			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, duplicates[addr])
+		f.Add(api.LevelFail, "cluster", "",
+			"stop the nodes of the cluster that you don't want, empty their data directories, "+
+				"and start them with --join",
+			"the node at %s belongs to cluster %s, with the same key: both clusters start the jobs",
+			addr, duplicates[addr])
 	}
 	// A node that is still joining can't know whether the cluster has a leader.
 	if status.Forming == "" || status.Leader != "" {
@@ -128,12 +131,15 @@ func CheckCluster(status *api.Cluster, reports map[string]Host, duplicates map[s
 
 func (f *Findings) checkQuorum(status *api.Cluster) {
 	if status.Leader == "" {
-		f.Add(api.LevelFail, "leader", "", "runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: spctl help recovery", "no leader is known")
+		f.Add(api.LevelFail, "leader", "",
+			"runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: "+
+				"spctl help recovery", "no leader is known")
 		return
 	}
 	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", status.Leader, status.Term)
 	if status.Voters > 1 && status.CanLose == 0 {
-		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one", "the cluster can't lose any of its %d voters", status.Voters)
+		f.Add(api.LevelWarn, "quorum", "", "bring the missing nodes back, or add one",
+			"the cluster can't lose any of its %d voters", status.Voters)
 	} else {
 		f.Add(api.LevelOK, "quorum", "", "", "%d of %d voters may fail", status.CanLose, status.Voters)
 	}
@@ -143,7 +149,8 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 // The leader argument is nil if no leader is known.
 func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 	if m.Problem != "" {
-		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it", "answers, but %s", m.Problem)
+		f.Add(api.LevelFail, "member", m.Name, "copy the key file of another node there, and restart it",
+			"answers, but %s", m.Problem)
 		return
 	}
 	if m.State == "unreachable" {
@@ -168,7 +175,8 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 		return
 	}
 	if m.Version != "" && leader.Version != "" && m.Version != leader.Version {
-		f.Add(api.LevelWarn, "version", m.Name, "finish the upgrade", "runs %s, the leader %s", m.Version, leader.Version)
+		f.Add(api.LevelWarn, "version", m.Name, "finish the upgrade", "runs %s, the leader %s",
+			m.Version, leader.Version)
 	}
 }
 
@@ -206,7 +214,8 @@ func (f *Findings) Clock(node string, skew time.Duration) {
 	const hint = "check NTP on it and on the leader"
 	switch {
 	case skew.Abs() > ClockLead:
-		f.Add(api.LevelFail, "clock", node, hint, "%s off the leader's (a node more than %s off the median does not lead)", skew, ClockLead)
+		f.Add(api.LevelFail, "clock", node, hint,
+			"%s off the leader's (a node more than %s off the median does not lead)", skew, ClockLead)
 	case skew.Abs() > api.ClockShown:
 		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, api.ClockShown)
 	}
@@ -216,7 +225,8 @@ func (f *Findings) Clock(node string, skew time.Duration) {
 // which means unknown.
 func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 	if leaderZones != "" && nodeZones != leaderZones {
-		f.Add(api.LevelWarn, "zones", node, "finish the upgrade: jobs in a zone whose rules changed run at other times while this node is the leader",
+		f.Add(api.LevelWarn, "zones", node,
+			"finish the upgrade: jobs in a zone whose rules changed run at other times while this node is the leader",
 			"uses the time zone data of %s, the leader that of %s", cmp.Or(nodeZones, "its host"), leaderZones)
 	}
 }
@@ -230,16 +240,21 @@ func (f *Findings) checkHost(node string, report *Host) {
 		freePercent := 100 * report.DiskFree / report.DiskAll
 		switch {
 		case freePercent < DiskFail:
-			f.Add(api.LevelFail, "disk", node, "free some space before the node stops; Saltpeter deletes its old output itself", "%d %% of its disk is free", freePercent)
+			f.Add(api.LevelFail, "disk", node,
+				"free some space before the node stops; Saltpeter deletes its old output itself",
+				"%d %% of its disk is free", freePercent)
 		case freePercent < warnFreeDiskPercent:
-			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself", "%d %% of its disk is free", freePercent)
+			f.Add(api.LevelWarn, "disk", node, "make room; Saltpeter deletes its old output itself",
+				"%d %% of its disk is free", freePercent)
 		}
 	}
 	if report.Missing > 0 {
-		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output", units.Count(report.Missing, "segment"))
+		f.Add(api.LevelWarn, "segments", node, "it fetches them from the others", "lacks %s of output",
+			units.Count(report.Missing, "segment"))
 	}
 	if report.Damaged != "" {
-		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read", "damaged output: %s", report.Damaged)
+		f.Add(api.LevelWarn, "segments", node, "check the disk and its file system; all other output can be read",
+			"damaged output: %s", report.Damaged)
 	}
 	if report.Certificate != "" {
 		level := api.LevelWarn
@@ -249,6 +264,7 @@ func (f *Findings) checkHost(node string, report *Host) {
 		f.Add(level, "certificate", node, api.CertificateHint, "API: %s", report.Certificate)
 	}
 	if report.Errors > 0 {
-		f.Add(api.LevelWarn, "files", node, "see spctl status on that node", "%s in its configuration files: the last good ones stay active", units.Count(report.Errors, "error"))
+		f.Add(api.LevelWarn, "files", node, "see spctl status on that node",
+			"%s in its configuration files: the last good ones stay active", units.Count(report.Errors, "error"))
 	}
 }

@@ -12,7 +12,11 @@ func newHealthyCluster() (*api.Cluster, map[string]Host) {
 	status := &api.Cluster{Leader: "n1", Term: 4, Voters: 3, CanLose: 1, ConfigDigest: "d"}
 	reports := map[string]Host{}
 	for _, name := range []string{"n1", "n2", "n3"} {
-		m := api.ClusterMember{Member: api.Member{Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d"}, State: "follower", Lag: &lag}
+		m := api.ClusterMember{
+			Member: api.Member{Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d"},
+			State:  "follower",
+			Lag:    &lag,
+		}
 		if name == "n1" {
 			m.Leader = true
 			m.State = "leader"
@@ -32,28 +36,46 @@ func TestCheckCluster(t *testing.T) {
 		level  string
 		want   string // "check/node/part of the text"
 	}{
-		"well":          {func(*api.Cluster, map[string]Host) {}, api.LevelOK, ""},
-		"no leader":     {func(c *api.Cluster, _ map[string]Host) { c.Leader = "" }, api.LevelFail, "leader//no leader"},
-		"none may fail": {func(c *api.Cluster, _ map[string]Host) { c.CanLose = 0 }, api.LevelWarn, "quorum//any of its 3 voters"},
-		"down":          {func(c *api.Cluster, _ map[string]Host) { c.Members[2].State = "unreachable" }, api.LevelFail, "member/n3/does not answer"},
-		"no vote":       {func(c *api.Cluster, _ map[string]Host) { c.Members[2].Voter = false }, api.LevelWarn, "member/n3/does not vote"},
-		"behind":        {func(c *api.Cluster, _ map[string]Host) { *c.Members[2].Lag = 5000 }, api.LevelWarn, "lag/n2/5000"},
-		"clock shown":   {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = -1500 }, api.LevelWarn, "clock/n2/-1.5s off"},
-		"clock":         {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = 5100 }, api.LevelFail, "clock/n2/5.1s off"},
-		"version":       {func(c *api.Cluster, _ map[string]Host) { c.Members[1].Version = "0.9" }, api.LevelWarn, "version/n2/runs 0.9"},
-		"files differ":  {func(c *api.Cluster, _ map[string]Host) { c.Members[1].ConfigDigest = "e" }, api.LevelWarn, "files/n2/differ from the active configuration"},
-		"older leads":   {func(c *api.Cluster, _ map[string]Host) { c.Members[0].ConfigDigest = "e" }, api.LevelWarn, "files/n1/differ from the active configuration"},
-		"disk":          {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 9, DiskAll: 100} }, api.LevelWarn, "disk/n3/9 %"},
-		"disk full":     {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 2, DiskAll: 100} }, api.LevelFail, "disk/n3/2 %"},
-		"damaged":       {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Damaged: "segment 7"} }, api.LevelWarn, "segments/n2/segment 7"},
-		"segments":      {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Missing: 4} }, api.LevelWarn, "segments/n2/lacks 4"},
-		"broken files":  {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Errors: 1} }, api.LevelWarn, "files/n2/1 error"},
-		"certificate":   {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Certificate: "expires"} }, api.LevelWarn, "certificate/n2/API: expires"},
+		"well": {func(*api.Cluster, map[string]Host) {}, api.LevelOK, ""},
+		"no leader": {func(c *api.Cluster, _ map[string]Host) { c.Leader = "" }, api.LevelFail,
+			"leader//no leader"},
+		"none may fail": {func(c *api.Cluster, _ map[string]Host) { c.CanLose = 0 }, api.LevelWarn,
+			"quorum//any of its 3 voters"},
+		"down": {func(c *api.Cluster, _ map[string]Host) { c.Members[2].State = "unreachable" }, api.LevelFail,
+			"member/n3/does not answer"},
+		"no vote": {func(c *api.Cluster, _ map[string]Host) { c.Members[2].Voter = false }, api.LevelWarn,
+			"member/n3/does not vote"},
+		"behind": {func(c *api.Cluster, _ map[string]Host) { *c.Members[2].Lag = 5000 }, api.LevelWarn,
+			"lag/n2/5000"},
+		"clock shown": {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = -1500 }, api.LevelWarn,
+			"clock/n2/-1.5s off"},
+		"clock": {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = 5100 }, api.LevelFail,
+			"clock/n2/5.1s off"},
+		"version": {func(c *api.Cluster, _ map[string]Host) { c.Members[1].Version = "0.9" }, api.LevelWarn,
+			"version/n2/runs 0.9"},
+		"files differ": {func(c *api.Cluster, _ map[string]Host) { c.Members[1].ConfigDigest = "e" }, api.LevelWarn,
+			"files/n2/differ from the active configuration"},
+		"older leads": {func(c *api.Cluster, _ map[string]Host) { c.Members[0].ConfigDigest = "e" }, api.LevelWarn,
+			"files/n1/differ from the active configuration"},
+		"disk": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 9, DiskAll: 100} },
+			api.LevelWarn, "disk/n3/9 %"},
+		"disk full": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 2, DiskAll: 100} },
+			api.LevelFail, "disk/n3/2 %"},
+		"damaged": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Damaged: "segment 7"} },
+			api.LevelWarn, "segments/n2/segment 7"},
+		"segments": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Missing: 4} }, api.LevelWarn,
+			"segments/n2/lacks 4"},
+		"broken files": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Errors: 1} }, api.LevelWarn,
+			"files/n2/1 error"},
+		"certificate": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Certificate: "expires"} },
+			api.LevelWarn, "certificate/n2/API: expires"},
 		"no TLS": {func(_ *api.Cluster, r map[string]Host) {
 			r["n2"] = Host{Certificate: "expired", NoTLS: true}
 		}, api.LevelFail, "certificate/n2/API: expired"},
-		"other zones":  {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Zones: "2024a"} }, api.LevelWarn, "zones/n2/of 2024a, the leader that of 2025c"},
-		"host's zones": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{} }, api.LevelWarn, "zones/n3/of its host"},
+		"other zones": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Zones: "2024a"} }, api.LevelWarn,
+			"zones/n2/of 2024a, the leader that of 2025c"},
+		"host's zones": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{} }, api.LevelWarn,
+			"zones/n3/of its host"},
 		"faults": {func(_ *api.Cluster, r map[string]Host) {
 			r["n1"] = Host{Faults: []string{"store failed"}}
 		}, api.LevelFail, "node/n1/store failed"},
@@ -68,7 +90,8 @@ func TestCheckCluster(t *testing.T) {
 				t.Errorf("healthy %t, worst %+v", h.Healthy, worst)
 			}
 			want := strings.SplitN(test.want, "/", 3)
-			if test.want != "" && (worst.Check != want[0] || worst.Node != want[1] || !strings.Contains(worst.Text, want[2])) {
+			if test.want != "" &&
+				(worst.Check != want[0] || worst.Node != want[1] || !strings.Contains(worst.Text, want[2])) {
 				t.Errorf("%+v, want %s", worst, test.want)
 			}
 			if test.want == "" && len(h.Checks) != 6 {
@@ -109,7 +132,8 @@ func TestCheckClusterAfterPush(t *testing.T) {
 	status.Members[2].ConfigDigest = ""
 	h := CheckCluster(status, reports, nil)
 	last := h.Checks[len(h.Checks)-1]
-	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text, " differ from it on "+status.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
+	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text,
+		" differ from it on "+status.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
 		t.Errorf("%+v", h.Checks)
 	}
 }

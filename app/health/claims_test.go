@@ -23,7 +23,8 @@ func TestClaimLagStats(t *testing.T) {
 			claim(lag, 1)
 		}
 		time.Sleep(time.Minute)
-		if leaderFor, n, p99, isLeader := stats.Figures(); leaderFor != time.Minute || n != 200 || p99 != 197 || !isLeader {
+		if leaderFor, n, p99, isLeader := stats.Figures(); leaderFor != time.Minute || n != 200 ||
+			p99 != 197 || !isLeader {
 			t.Errorf("%s, %d claims, p99 %d, %v", leaderFor, n, p99, isLeader)
 		}
 		// Fill the window, which pushes out the earlier samples.

@@ -81,7 +81,9 @@ func medianOf(offsets []time.Duration) time.Duration {
 
 // queryOffsets returns how far each other voter's clock is ahead of this node's, by node ID. It returns early as soon
 // as enough returns true, or stragglerTimeout after a majority of the clocks is known.
-func (c *Clocks) queryOffsets(ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool) map[string]time.Duration {
+func (c *Clocks) queryOffsets(
+	ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool,
+) map[string]time.Duration {
 	ctx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -214,12 +216,15 @@ func (c *Clocks) handleSkew(ctx context.Context, result skewResult) (transferred
 	ahead := result.ahead.Round(time.Millisecond)
 	reason := errNoAgreement.Error() + ": set their clocks"
 	if result.successor != "" {
-		c.Log.Error("this node's wall clock is off: transferring leadership", "by", ahead, "node", c.Voters.Roster.NameOf(result.successor))
+		c.Log.Error("this node's wall clock is off: transferring leadership",
+			"by", ahead, "node", c.Voters.Roster.NameOf(result.successor))
 		err := c.Voters.transferTo(ctx, result.successor)
 		if err == nil {
 			return true
 		}
-		reason = fmt.Sprintf("this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v", ahead, err)
+		reason = fmt.Sprintf(
+			"this node's wall clock is %s ahead of the median of the nodes, and leadership can't be transferred: %v",
+			ahead, err)
 	}
 	if old := c.problem.Swap(&reason); old == nil {
 		c.Log.Error("this node is the leader although its wall clock is off", "err", reason)

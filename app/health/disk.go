@@ -209,7 +209,8 @@ func (g *DiskGuard) Watch(ctx context.Context) error {
 		wasNearlyFull := g.nearlyFull.Swap(nearlyFull)
 		if nearlyFull != wasNearlyFull {
 			if nearlyFull {
-				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines", "free", free, "floor", minFree)
+				g.log.Error("the disk is nearly full: output is no longer accepted and waits on the machines",
+					"free", free, "floor", minFree)
 			} else {
 				g.log.Info("the disk has room again: output is accepted", "free", free)
 			}
@@ -235,7 +236,8 @@ func (g *DiskGuard) createReserve(size int64) {
 }
 
 // diskFullProblem is the message for a leader whose disk is nearly full while no other node can take over.
-const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: output waits on the machines, and commands that " +
+const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
+	"output waits on the machines, and commands that " +
 	"printed something are not recorded as ended"
 
 // HandOnIfShort runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter with free
@@ -248,7 +250,8 @@ func (g *DiskGuard) HandOnIfShort(ctx context.Context, voters Voters) error {
 			continue
 		}
 		if successor := voters.pickByFreeSpace(ctx); successor != "" && voters.transferTo(ctx, successor) == nil {
-			g.log.Warn("leadership transferred: this node's disk is nearly full", "node", voters.Roster.NameOf(successor))
+			g.log.Warn("leadership transferred: this node's disk is nearly full",
+				"node", voters.Roster.NameOf(successor))
 			<-ctx.Done() // the cluster cancels ctx after a transfer
 			return nil
 		}

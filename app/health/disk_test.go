@@ -105,10 +105,12 @@ func TestStorageLimitsLoweredBySmallestDisk(t *testing.T) {
 		output, feed int64 // limits in MiB; 0 means that the setting is unchanged
 		node         string
 	}{
-		"large":              {map[string]Host{"a": host(900*gib, 1024*gib, gib)}, 0, 0, ""},
-		"large, and filled":  {map[string]Host{"a": host(2*gib, 1024*gib, gib)}, 0, 0, ""},
-		"large, and full":    {map[string]Host{"a": host(300*mib, 1024*gib, gib)}, 812, 0, "a"},
-		"one is small":       {map[string]Host{"a": host(900*gib, 1024*gib, 0), "b": host(450*mib, 500*mib, 0), "c": host(2*gib, 2*gib, 0)}, 372, 32, "b"},
+		"large":             {map[string]Host{"a": host(900*gib, 1024*gib, gib)}, 0, 0, ""},
+		"large, and filled": {map[string]Host{"a": host(2*gib, 1024*gib, gib)}, 0, 0, ""},
+		"large, and full":   {map[string]Host{"a": host(300*mib, 1024*gib, gib)}, 812, 0, "a"},
+		"one is small": {map[string]Host{
+			"a": host(900*gib, 1024*gib, 0), "b": host(450*mib, 500*mib, 0), "c": host(2*gib, 2*gib, 0),
+		}, 372, 32, "b"},
 		"it holds output":    {map[string]Host{"b": host(50*mib, 500*mib, 300*mib)}, 272, 32, "b"},
 		"it has grown":       {map[string]Host{"b": host(7*gib, 8*gib, 300*mib)}, 0, 0, ""},
 		"full of other data": {map[string]Host{"b": host(0, 500*mib, mib)}, 16, 32, "b"},

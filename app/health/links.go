@@ -27,11 +27,15 @@ func (f *Findings) checkLinks(reports map[string]Host) {
 		multiplier = min(multiplier, max(r.Slow, 1))
 	}
 	suggested := min(max(int(roundTrip+99)/100, multiplier+1), maxRaftMultiplier)
-	hint := fmt.Sprintf("set raft_multiplier: %d in the node file of every node, and restart them one after the other", suggested)
+	hint := fmt.Sprintf("set raft_multiplier: %d in the node file of every node, and restart them one after the other",
+		suggested)
 	switch {
 	case roundTrip > maxRoundTripMillis*int64(multiplier):
-		f.Add(api.LevelWarn, "links", "", hint, "round trips between nodes take up to %d ms: leaders may not last (%d in the last ten minutes)", roundTrip, elections)
+		f.Add(api.LevelWarn, "links", "", hint,
+			"round trips between nodes take up to %d ms: leaders may not last (%d in the last ten minutes)",
+			roundTrip, elections)
 	case elections >= warnElections:
-		f.Add(api.LevelWarn, "links", "", "look for slow disks, slow links and nodes that restart; for slow links "+hint, "%d leaders in the last ten minutes", elections)
+		f.Add(api.LevelWarn, "links", "", "look for slow disks, slow links and nodes that restart; for slow links "+
+			hint, "%d leaders in the last ten minutes", elections)
 	}
 }

@@ -49,7 +49,14 @@ func (r Reports) LogEnd(id string) uint64 {
 // Status handles a peer.Status request. It returns this node's status.
 func (r Reports) Status(struct{}) (peer.NodeStatus, error) {
 	status := r.node.Status()
-	out := peer.NodeStatus{Version: buildinfo.Version(), Role: status.State, Term: status.Term, Applied: status.AppliedIndex, Contact: -1, Wall: r.wall().UnixNano()}
+	out := peer.NodeStatus{
+		Version: buildinfo.Version(),
+		Role:    status.State,
+		Term:    status.Term,
+		Applied: status.AppliedIndex,
+		Contact: -1,
+		Wall:    r.wall().UnixNano(),
+	}
 	if status.ContactKnown {
 		out.Contact = status.ContactAge.Milliseconds()
 	}
@@ -66,7 +73,9 @@ type Report struct {
 
 // AskAll requests the status of the members concurrently, and returns the reports by node ID.
 func (r Reports) AskAll(ctx context.Context, members []cluster.Member) map[string]Report {
-	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) { return r.Ask(ctx, m), true })
+	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) {
+		return r.Ask(ctx, m), true
+	})
 }
 
 // Ask requests one member's status. It measures the clock offset against the midpoint between request and response. It

@@ -25,7 +25,9 @@ type fakeCluster struct {
 }
 
 func (*fakeCluster) Members() []cluster.Member {
-	return []cluster.Member{{ID: "a", Self: true, Voter: true, Leader: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true}}
+	return []cluster.Member{
+		{ID: "a", Self: true, Voter: true, Leader: true}, {ID: "b", Voter: true}, {ID: "c", Voter: true},
+	}
 }
 func (*fakeCluster) Status() cluster.Status                  { return cluster.Status{} }
 func (*fakeCluster) Barrier(context.Context) (uint64, error) { return 0, nil }
@@ -56,13 +58,19 @@ func TestClockCheckAtTakeover(t *testing.T) {
 		wantDelay   time.Duration
 		wantProblem bool
 	}{
-		"all agree":                  {fakeCluster{ahead: map[string]time.Duration{"b": 0, "c": s}}, 0, false},
-		"one is down":                {fakeCluster{ahead: map[string]time.Duration{"b": 4 * s}}, 0, false},
-		"its own is off":             {fakeCluster{ahead: map[string]time.Duration{"b": 40 * s, "c": 41 * s}, newLeader: "b"}, 0, false},
-		"nobody answers":             {fakeCluster{}, takeoverTimeout, false},
-		"they answer a little later": {fakeCluster{ahead: map[string]time.Duration{"b": 0, "c": 0}, silentFor: 2 * s}, 2 * s, false},
-		"a late one says it is off":  {fakeCluster{ahead: map[string]time.Duration{"b": -40 * s, "c": -40 * s}, silentFor: 2 * s, newLeader: "b"}, 2 * s, false},
-		"no majority agrees":         {fakeCluster{ahead: map[string]time.Duration{"b": 40 * s, "c": -40 * s}}, takeoverTimeout, true},
+		"all agree":   {fakeCluster{ahead: map[string]time.Duration{"b": 0, "c": s}}, 0, false},
+		"one is down": {fakeCluster{ahead: map[string]time.Duration{"b": 4 * s}}, 0, false},
+		"its own is off": {fakeCluster{
+			ahead: map[string]time.Duration{"b": 40 * s, "c": 41 * s}, newLeader: "b",
+		}, 0, false},
+		"nobody answers": {fakeCluster{}, takeoverTimeout, false},
+		"they answer a little later": {fakeCluster{ahead: map[string]time.Duration{"b": 0, "c": 0}, silentFor: 2 * s},
+			2 * s, false},
+		"a late one says it is off": {fakeCluster{
+			ahead: map[string]time.Duration{"b": -40 * s, "c": -40 * s}, silentFor: 2 * s, newLeader: "b",
+		}, 2 * s, false},
+		"no majority agrees": {fakeCluster{ahead: map[string]time.Duration{"b": 40 * s, "c": -40 * s}},
+			takeoverTimeout, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -70,10 +78,15 @@ func TestClockCheckAtTakeover(t *testing.T) {
 				fake.newLeader, fake.start = "", time.Now()
 				peers := peer.NewClient(&fake, func() error { return nil })
 				roster := commit.Roster{ID: "a", State: apptest.NewStore(t, nil).Store}
-				clocks := &Clocks{Voters: Voters{Reports: NewReports(peers, &fake, time.Now), Roster: roster}, Log: slog.New(slog.DiscardHandler)}
+				clocks := &Clocks{
+					Voters: Voters{Reports: NewReports(peers, &fake, time.Now), Roster: roster},
+					Log:    slog.New(slog.DiscardHandler),
+				}
 				transferred := clocks.HandOnIfOff(t.Context())
-				if fake.newLeader != tt.newLeader || transferred != (tt.newLeader != "") || time.Since(fake.start) != tt.wantDelay || (clocks.Problem() != "") != tt.wantProblem {
-					t.Errorf("handed to %q after %v, problem %q", fake.newLeader, time.Since(fake.start), clocks.Problem())
+				if fake.newLeader != tt.newLeader || transferred != (tt.newLeader != "") ||
+					time.Since(fake.start) != tt.wantDelay || (clocks.Problem() != "") != tt.wantProblem {
+					t.Errorf("handed to %q after %v, problem %q",
+						fake.newLeader, time.Since(fake.start), clocks.Problem())
 				}
 			})
 		})

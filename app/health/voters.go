@@ -47,7 +47,8 @@ func (v Voters) pickByFreeSpace(ctx context.Context) (id string) {
 	maxFree := uint64(0)
 	for otherID, host := range v.Reports.Hosts(ctx, others) {
 		report := reports[otherID]
-		if report.OK && (report.Ahead+ahead).Abs() <= ClockLead && hasAmpleSpace(host.DiskFree, host.DiskAll) && host.DiskFree > maxFree {
+		if report.OK && (report.Ahead+ahead).Abs() <= ClockLead && hasAmpleSpace(host.DiskFree, host.DiskAll) &&
+			host.DiskFree > maxFree {
 			id, maxFree = otherID, host.DiskFree
 		}
 	}

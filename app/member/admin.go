@@ -30,7 +30,8 @@ func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (ap
 // cluster then accepts this node's new address.
 func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
 	if o.Membership.Standing != Several {
-		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster of several nodes")
+		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,
+			"this node is not a member of a cluster of several nodes")
 	}
 	if reason := o.Membership.node.Insist(ctx); reason != "" {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s", reason)
@@ -42,7 +43,8 @@ func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, e
 
 // Remove asks the leader to remove a member, specified by name or ID.
 func (o *Overview) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
-	resp, repeated, err := peer.AskLeaderUntilKnown[Answer](ctx, o.Peers, peer.RemoveMember, Request{By: by, Node: node, Force: force})
+	resp, repeated, err := peer.AskLeaderUntilKnown[Answer](ctx, o.Peers, peer.RemoveMember,
+		Request{By: by, Node: node, Force: force})
 	if repeated && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return api.Removed{Name: node}, nil
 	}

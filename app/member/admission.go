@@ -84,7 +84,8 @@ func (a *Admitter) Vet(ctx context.Context, req cluster.JoinRequest) (reason str
 	}
 	for _, m := range a.Node.Members() {
 		if m.ID != req.ID && a.Roster.NameOf(m.ID) == req.Name {
-			return fmt.Sprintf("the name %s is taken by the member at %s: give this node another --name", req.Name, m.Addr), nil
+			return fmt.Sprintf("the name %s is taken by the member at %s: give this node another --name",
+				req.Name, m.Addr), nil
 		}
 	}
 	program := commit.DecodeProgram(req.Program)
@@ -122,7 +123,8 @@ func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
 		}
 		names = append(names, a.Roster.NameOf(m.ID))
 	}
-	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).WithHint("members: %s", strings.Join(names, ", "))
+	return cluster.Member{}, saltpeter.Errorf(saltpeter.CodeNotFound, "there is no member %q", nameOrID).
+		WithHint("members: %s", strings.Join(names, ", "))
 }
 
 // Remove handles [Overview.Remove] on the leader.
@@ -173,7 +175,8 @@ func (a *Admitter) HandOver(ctx context.Context, req Request) (Answer, error) {
 		if !a.Node.Alive(ctx)[successor.ID] {
 			reason = "does not answer"
 		}
-		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).WithHint("name another node, or name none to let the cluster choose")
+		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).
+			WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
 		return Answer{}, toUserError(err)
@@ -188,7 +191,8 @@ func toUserError(err error) error {
 		return &saltpeter.Error{Code: saltpeter.CodeConflict, Message: rejected.Reason, Hint: rejected.Hint}
 	}
 	if errors.Is(err, cluster.ErrNoSuccessor) {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "no follower can take over leadership").WithHint("see: spctl cluster status")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "no follower can take over leadership").
+			WithHint("see: spctl cluster status")
 	}
 	return err
 }

@@ -54,7 +54,9 @@ func (s *duplicateSet) remove(addr string) {
 func (m *Membership) DuplicateClusters() map[string]string {
 	m.duplicates.mu.Lock()
 	defer m.duplicates.mu.Unlock()
-	maps.DeleteFunc(m.duplicates.seen, func(_ string, node duplicateNode) bool { return time.Since(node.lastSeen) > duplicateTTL })
+	maps.DeleteFunc(m.duplicates.seen, func(_ string, node duplicateNode) bool {
+		return time.Since(node.lastSeen) > duplicateTTL
+	})
 	out := map[string]string{}
 	for addr, node := range m.duplicates.seen {
 		out[addr] = node.clusterID
@@ -68,7 +70,9 @@ func (m *Membership) Faults() []string {
 	faults := m.addressFaults()
 	duplicates := m.DuplicateClusters()
 	for _, addr := range slices.Sorted(maps.Keys(duplicates)) {
-		faults = append(faults, fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs", addr, duplicates[addr]))
+		faults = append(faults,
+			fmt.Sprintf("the node at %s belongs to cluster %s, with the same key: both clusters start the jobs",
+				addr, duplicates[addr]))
 	}
 	return faults
 }
@@ -124,8 +128,10 @@ func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[stri
 	for _, addr := range addrs {
 		nodes = append(nodes, cluster.Member{ID: addr, Addr: addr})
 	}
-	return peer.AskAllWithin(ctx, identifyTimeout, nodes, func(ctx context.Context, node cluster.Member) (nodeResponse, bool) {
-		verdict, err := m.node.Who(ctx, node.Addr)
-		return nodeResponse{verdict, err}, err != nil || verdict.Instance == "" || verdict.Instance != m.node.Instance()
-	})
+	return peer.AskAllWithin(ctx, identifyTimeout, nodes,
+		func(ctx context.Context, node cluster.Member) (nodeResponse, bool) {
+			verdict, err := m.node.Who(ctx, node.Addr)
+			return nodeResponse{verdict, err}, err != nil || verdict.Instance == "" ||
+				verdict.Instance != m.node.Instance()
+		})
 }

@@ -42,7 +42,9 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func()
 		g, err = gossip.Open(gossip.Config{
 			ID: m.NodeID, Cluster: m.ClusterID, Keys: keys, Listen: listen, Advertise: advertise,
 			About: func() gossip.About {
-				return gossip.About{Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest()}
+				return gossip.About{
+					Name: m.opts.Node.Name, Node: advertise, Version: buildinfo.Version(), Files: filesDigest(),
+				}
 			},
 			Members: m.memberHosts, Elsewhere: m.joinHosts, Lookup: m.opts.Lookup, Wall: wall, Log: m.opts.Log,
 		})

@@ -62,7 +62,8 @@ func TestUpdateIdentityConcurrently(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if saved, _, err := readIdentity(m.opts.Node.DataDir); err != nil || saved != m.identity() || saved.Epoch != 2*updatesPerGoroutine {
+	if saved, _, err := readIdentity(m.opts.Node.DataDir); err != nil || saved != m.identity() ||
+		saved.Epoch != 2*updatesPerGoroutine {
 		t.Errorf("%+v, %+v, %v", saved, m.identity(), err)
 	}
 }

@@ -15,7 +15,8 @@ import (
 // that no node at a join address is or will be part of another cluster.
 func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, err error) {
 	if m.Standing == Removed {
-		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).WithHint("empty its data directory to reuse it")
+		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
+			WithHint("empty its data directory to reuse it")
 	}
 	if m.Standing == Several || m.opts.Static {
 		return m.identity().ClusterID, m.checkOnlyMember()
@@ -55,11 +56,15 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	const forceHint = "to run two separate clusters that both start the jobs: spctl cluster init --force"
 	switch {
 	case len(clustered) > 0:
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there is a cluster at the join addresses already: %s", strings.Join(clustered, "; ")).
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there is a cluster at the join addresses already: %s",
+			strings.Join(clustered, "; ")).
 			WithHint("this node joins it by itself once it has a leader; %s", forceHint)
 	case len(unreachable) > 0:
-		return saltpeter.Errorf(saltpeter.CodeConflict, "there may be a cluster at the join addresses already: %s", strings.Join(unreachable, "; ")).
-			WithHint("start all nodes first; if none of these is or will be part of another cluster: spctl cluster init --force")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "there may be a cluster at the join addresses already: %s",
+			strings.Join(unreachable, "; ")).
+			WithHint(
+				"start all nodes first; if none of these is or will be part of another cluster: " +
+					"spctl cluster init --force")
 	}
 	return nil
 }
@@ -73,7 +78,8 @@ func (m *Membership) enterCluster(clusterID string, isFounder bool) (string, err
 		case isFounder && id.Found:
 			clusterID = id.ClusterID
 		case id.ClusterID != "" && id.ClusterID != clusterID:
-			return saltpeter.Errorf(saltpeter.CodeConflict, "this node has just become a member of cluster %s", id.ClusterID)
+			return saltpeter.Errorf(saltpeter.CodeConflict, "this node has just become a member of cluster %s",
+				id.ClusterID)
 		}
 		id.ClusterID = clusterID
 		id.Several = true
@@ -90,6 +96,7 @@ func (m *Membership) checkOnlyMember() error {
 	if len(members) == 1 && members[0].Self {
 		return nil
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "this node is a member of cluster %s already", m.identity().ClusterID).
+	return saltpeter.Errorf(saltpeter.CodeConflict, "this node is a member of cluster %s already",
+		m.identity().ClusterID).
 		WithHint("start a new node with --join to add it; see: spctl cluster members")
 }

@@ -44,7 +44,8 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 			return m.renewID(reason)
 		}
 		if (verdict.Outcome == cluster.Later || verdict.Outcome == outcomeKeyMismatch) && m.Standing == Undecided {
-			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to start a cluster with its data, or empty its data directory to let it join"
+			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to " +
+				"start a cluster with its data, or empty its data directory to let it join"
 		}
 		if ctx.Err() == nil && m.setProblem(reason) {
 			m.opts.Log.Warn("not part of a cluster yet", "reason", reason)
@@ -117,7 +118,8 @@ func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse
 	}
 	keyMayMatch := func(r nodeResponse) bool { return !errors.Is(r.err, keys.ErrOtherKey) }
 	if len(addrs) > 0 && !slices.ContainsFunc(responses, keyMayMatch) {
-		return cluster.Verdict{Outcome: outcomeKeyMismatch}, "all other nodes have a different key: copy the key file from one of them, and restart this node"
+		return cluster.Verdict{Outcome: outcomeKeyMismatch},
+			"all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
 	reason := "not part of a cluster yet: run spctl cluster init on one node"
 	if len(messages) > 0 {

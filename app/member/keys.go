@@ -32,7 +32,8 @@ func (m *Membership) LoadKeys() (*keys.Keyring, error) {
 	keyring, err := keys.Load(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, saltpeter.Errorf(saltpeter.CodeConfig, "the cluster's key is not at %s: %w", path, err).
-			WithHint("copy the key file of a node of the cluster there (mode 0600), or name it with --key-file\nfor a new cluster make one: (umask 077; spctl keygen > %s)", path)
+			WithHint("copy the key file of a node of the cluster there (mode 0600), or name it with --key-file\n"+
+				"for a new cluster make one: (umask 077; spctl keygen > %s)", path)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the cluster's key: %w", err)

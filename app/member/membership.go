@@ -77,8 +77,16 @@ func Open(opts Options) (*Membership, error) {
 	if state == Alone && join {
 		state = Undecided
 	}
-	return &Membership{NodeID: id.NodeID, ClusterID: id.ClusterID, Standing: state, opts: opts, startedAt: time.Now(), restart: make(chan error, 1), id: id,
-		duplicates: duplicateSet{seen: map[string]duplicateNode{}}}, err
+	return &Membership{
+		NodeID:     id.NodeID,
+		ClusterID:  id.ClusterID,
+		Standing:   state,
+		opts:       opts,
+		startedAt:  time.Now(),
+		restart:    make(chan error, 1),
+		id:         id,
+		duplicates: duplicateSet{seen: map[string]duplicateNode{}},
+	}, err
 }
 
 // Attach connects the Membership to the cluster node once that is open. It returns an error if the node has lost its
@@ -224,7 +232,9 @@ func (m *Membership) checkLogNotOutdated() error {
 	reason, originalAddr := m.node.Outdated(ctx)
 	switch {
 	case originalAddr != "":
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%s is an older copy of the data directory of the node that runs at %s: %s", m.opts.Node.DataDir, originalAddr, reason).
+		return saltpeter.Errorf(saltpeter.CodeConflict,
+			"%s is an older copy of the data directory of the node that runs at %s: %s",
+			m.opts.Node.DataDir, originalAddr, reason).
 			WithHint("to add this node to the cluster, empty the directory and start with --join")
 	case reason != "":
 		return m.newDataLossError("%s is an older copy of this node's data directory: %s", m.opts.Node.DataDir, reason)
@@ -235,5 +245,6 @@ func (m *Membership) checkLogNotOutdated() error {
 // newDataLossError returns the error for a member that has lost log entries that it had acknowledged.
 func (m *Membership) newDataLossError(format string, args ...any) error {
 	return saltpeter.Errorf(saltpeter.CodeConflict, format, args...).
-		WithHint("on another node: spctl cluster remove %s; then empty this data directory and start with --join", m.opts.Node.Name)
+		WithHint("on another node: spctl cluster remove %s; then empty this data directory and start with --join",
+			m.opts.Node.Name)
 }

@@ -77,7 +77,8 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 	out.Faults = o.Membership.Faults()
 	out.Healthy = nodeStatus.LeaderID != "" && len(out.Faults) == 0
 	for _, m := range nodeStatus.Members {
-		member := memberStatus(m, o.Roster.About(m.ID), reports[m.ID], reports[nodeStatus.LeaderID], m.ID == nodeStatus.LeaderID)
+		member := memberStatus(m, o.Roster.About(m.ID), reports[m.ID], reports[nodeStatus.LeaderID],
+			m.ID == nodeStatus.LeaderID)
 		if gossipPeer, ok := gossipPeers[m.ID]; ok {
 			addGossip(&member, gossipPeer)
 		}
@@ -105,7 +106,9 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 
 // memberStatus builds a member's status from its record in the replicated state, its own report and the leader's
 // report.
-func memberStatus(m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool) api.ClusterMember {
+func memberStatus(
+	m cluster.Member, record fsm.NodeRecord, report, leader health.Report, isLeader bool,
+) api.ClusterMember {
 	out := api.ClusterMember{Self: m.Self, State: "unreachable", Member: api.Member{ID: m.ID, Address: m.Addr,
 		Voter: m.Voter, Leader: isLeader, Version: record.Version, ConfigDigest: record.Files}}
 	// A standalone node has no address.

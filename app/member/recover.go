@@ -24,7 +24,9 @@ func InspectLost(n config.Node) (Recovery, error) {
 		return Recovery{}, err
 	}
 	lost, err := cluster.Inspect(raftDir, id.NodeID)
-	return Recovery{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}, explainRecoveryError(n, err)
+	return Recovery{
+		NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered,
+	}, explainRecoveryError(n, err)
 }
 
 // Recover makes the stopped node the only member of its cluster. The node begins a new epoch when it starts. A crash
@@ -39,7 +41,8 @@ func Recover(n config.Node) error {
 		return explainRecoveryError(n, err)
 	}
 	if lost.Alone && !id.Recovered {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").WithHint("start it")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "this node is the only member of its cluster already").
+			WithHint("start it")
 	}
 	// Save the flag first, because a node that is the only member must not continue in the old epoch. A node that still
 	// has other members ignores the flag.
@@ -58,11 +61,14 @@ func loadRecoverable(n config.Node) (identity, string, error) {
 	case err != nil:
 		return id, "", err
 	case !exists:
-		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a node's data directory", n.DataDir).WithHint("name it with --data-dir")
+		return id, "", saltpeter.Errorf(saltpeter.CodeNotFound, "%s is not a node's data directory", n.DataDir).
+			WithHint("name it with --data-dir")
 	case id.state() == Removed:
-		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).WithHint("recover a node that was a member to the end")
+		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
+			WithHint("recover a node that was a member to the end")
 	case id.state() != Several:
-		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "this node is not a member of a cluster of several nodes: there is nothing to recover")
+		return id, "", saltpeter.Errorf(saltpeter.CodeConflict,
+			"this node is not a member of a cluster of several nodes: there is nothing to recover")
 	}
 	return id, filepath.Join(n.DataDir, "raft"), nil
 }
@@ -70,9 +76,11 @@ func loadRecoverable(n config.Node) (identity, string, error) {
 func explainRecoveryError(n config.Node, err error) error {
 	switch {
 	case errors.Is(err, cluster.ErrNothingToRecover):
-		return saltpeter.Errorf(saltpeter.CodeNotFound, "%w", err).WithHint("recover a node that still has its data directory")
+		return saltpeter.Errorf(saltpeter.CodeNotFound, "%w", err).
+			WithHint("recover a node that still has its data directory")
 	case errors.Is(err, cluster.ErrStore):
-		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).WithHint("the node must be stopped, and its data directory %s intact", n.DataDir)
+		return saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
+			WithHint("the node must be stopped, and its data directory %s intact", n.DataDir)
 	}
 	return err
 }

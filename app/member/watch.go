@@ -44,7 +44,8 @@ func (m *Membership) watchMembership(ctx context.Context) error {
 		}
 		// A node whose address is unconfirmed is also rejected. Ignore that rejection, because the node already reports
 		// a more precise reason.
-		if verdict.Outcome == cluster.Refused && !wasUnconfirmed && m.node.Status().Silent == "" && m.setProblem(reason) {
+		if verdict.Outcome == cluster.Refused && !wasUnconfirmed && m.node.Status().Silent == "" &&
+			m.setProblem(reason) {
 			m.opts.Log.Error("the cluster does not accept this node as a member", "reason", reason)
 		}
 	}

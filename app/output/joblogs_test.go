@@ -39,8 +39,12 @@ func (n *testNode) report(ref saltpeter.TargetRef, updates ...saltpeter.Update) 
 // startJobLogs starts writing job logs into dir. It returns a function that waits for the writer and returns the log of
 // the job "slow".
 func (n *testNode) startJobLogs(ctx context.Context, dir string) func() string {
-	logs := sinks.NewLogFiles(sinks.Options{Feed: NewFeed(n.Store.Store, n.changes), Outputs: NewStore(n.Store.Store, nil, n.changes), Cursor: filepath.Join(dir, "cursor"),
-		Dir: func() string { return filepath.Join(dir, "logs") }})
+	logs := sinks.NewLogFiles(sinks.Options{
+		Feed:    NewFeed(n.Store.Store, n.changes),
+		Outputs: NewStore(n.Store.Store, nil, n.changes),
+		Cursor:  filepath.Join(dir, "cursor"),
+		Dir:     func() string { return filepath.Join(dir, "logs") },
+	})
 	go func() { _ = logs.Run(ctx) }()
 	go func() { _ = n.changes.Deliver(ctx, func(fsm.Change) {}) }()
 	return func() string {
@@ -69,17 +73,22 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
 			saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
 		readFast()
-		n.Do(&fsm.EndTargets{Run: 1, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}}})
+		n.Do(&fsm.EndTargets{
+			Run: 1, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}},
+		})
 		early := readFast()
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Skipped: 9}, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 4, Data: []byte("end\n")},
+		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Skipped: 9},
+			saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 4, Data: []byte("end\n")},
 			saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 5, Code: 3})
 		want := readFast()
 		late := n.startJobLogs(ctx, filepath.Join(dir, "late"))()
 		if late != want {
 			t.Errorf("late:\n%s\nfast:\n%s", late, want)
 		}
-		if !strings.Contains(early, "BEGIN\n\n[7 bytes left out]\n") || strings.Contains(early, "[9 bytes") || !strings.HasPrefix(want, early) ||
-			!strings.Contains(want[len(early):], "**** Exit Code 3 ******\nBEGIN\n\n[7 bytes left out]\n\n[9 bytes left out]\nend\n") {
+		if !strings.Contains(early, "BEGIN\n\n[7 bytes left out]\n") || strings.Contains(early, "[9 bytes") ||
+			!strings.HasPrefix(want, early) ||
+			!strings.Contains(want[len(early):],
+				"**** Exit Code 3 ******\nBEGIN\n\n[7 bytes left out]\n\n[9 bytes left out]\nend\n") {
 			t.Errorf("first:\n%s\nthen:\n%s", early, want)
 		}
 	})
@@ -116,7 +125,8 @@ func TestJobLogsAfterRestore(t *testing.T) {
 		readLog := n.startJobLogs(ctx, dir)
 		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\n")})
 		parts := n.backupParts()
-		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("end\n")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("end\n")},
+			saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
 		before := readLog()
 		for i := range parts {
 			n.Do(&parts[i])
@@ -127,8 +137,10 @@ func TestJobLogsAfterRestore(t *testing.T) {
 		if !ok || strings.Count(before, "**** Exit Code 0 ******\nbegin\nend\n") != 1 {
 			t.Fatalf("what was written changed:\n%s\nbefore:\n%s", after, before)
 		}
-		if strings.Count(appended, "**** Exit Code 253 ******") != 1 || strings.Count(appended, "begin\n") != 1 || strings.Contains(appended, "end\n") ||
-			!strings.Contains(appended, "restored") || strings.Count(appended, "###### Finished") != 1 || strings.Contains(appended, "###### Starting") {
+		if strings.Count(appended, "**** Exit Code 253 ******") != 1 || strings.Count(appended, "begin\n") != 1 ||
+			strings.Contains(appended, "end\n") ||
+			!strings.Contains(appended, "restored") || strings.Count(appended, "###### Finished") != 1 ||
+			strings.Contains(appended, "###### Starting") {
 			t.Errorf("after the restore:\n%s", appended)
 		}
 	})

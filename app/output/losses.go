@@ -88,7 +88,9 @@ func (l *Losses) GiveUp(ctx context.Context, leader Leadership) error {
 		if len(lost) == 0 {
 			continue
 		}
-		cmd := &fsm.LoseSegments{Round: s.state.View().NextLoss(), Feed: feed, Segments: lost[:min(len(lost), maxLostPerCommand)]}
+		cmd := &fsm.LoseSegments{
+			Round: s.state.View().NextLoss(), Feed: feed, Segments: lost[:min(len(lost), maxLostPerCommand)],
+		}
 		_, err := leader.Propose(ctx, cluster.Normal, cmd)
 		if errors.Is(err, commit.ErrTooOld) {
 			s.log.Debug("lost segments are not given up yet", "err", err)
@@ -97,7 +99,8 @@ func (l *Losses) GiveUp(ctx context.Context, leader Leadership) error {
 		if err != nil {
 			return err
 		}
-		s.log.Error("segments that no member has are given up", "component", "outlog", "count", len(cmd.Segments), "feed", feed)
+		s.log.Error("segments that no member has are given up",
+			"component", "outlog", "count", len(cmd.Segments), "feed", feed)
 	}
 	return nil
 }
@@ -150,9 +153,11 @@ func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force 
 	if soleCopies == 0 || (force && !responded) {
 		return nil
 	}
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output", s.roster.NameOf(leaving.ID), units.Count(soleCopies, "segment"))
+	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output",
+		s.roster.NameOf(leaving.ID), units.Count(soleCopies, "segment"))
 	if responded {
-		return e.WithHint("the other nodes are fetching them: wait until spctl cluster health no longer mentions segments")
+		return e.WithHint(
+			"the other nodes are fetching them: wait until spctl cluster health no longer mentions segments")
 	}
 	return e.WithHint("start it and wait until the others have fetched them, or use --force to give them up")
 }

@@ -92,7 +92,8 @@ func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry 
 			// Even a packed run is checked again, because late output can invalidate its parts.
 			*retry = append(*retry, run)
 		case err != nil && !errors.Is(err, outlog.ErrNoOutput):
-			p.log.Warn("the output of a run can't be read, so it isn't packed", "component", "outlog", "run", run, "err", err)
+			p.log.Warn("the output of a run can't be read, so it isn't packed",
+				"component", "outlog", "run", run, "err", err)
 		}
 		for _, part := range parts {
 			if p.pendingBytes+len(part.Data)+partOverheadBytes > maxCommandBytes {

@@ -47,7 +47,14 @@ func (n *testNode) startRunWithOutput(machines int) (refs []saltpeter.TargetRef)
 	launch := n.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	for i, machine := range targets.Machines {
 		ref := saltpeter.TargetRef{Run: run, Target: uint32(i)}
-		n.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine}}})
+		n.Do(&fsm.StartTarget{
+			Ask: saltpeter.GrantRequest{
+				Ref:   ref,
+				Nonce: saltpeter.Nonce{1},
+				Ask:   1,
+				Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine},
+			},
+		})
 		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte(outputOf(i))})
 		refs = append(refs, ref)
 	}
@@ -61,11 +68,14 @@ func (n *testNode) finishTargets(refs []saltpeter.TargetRef) {
 }
 
 func (n *testNode) markLost(ref saltpeter.TargetRef) {
-	n.Do(&fsm.EndTargets{Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Started, State: saltpeter.Lost}}})
+	n.Do(&fsm.EndTargets{
+		Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Started, State: saltpeter.Lost}},
+	})
 }
 
 func (n *testNode) reportLate(ref saltpeter.TargetRef) {
-	n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("late")}, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
+	n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 2, Data: []byte("late")},
+		saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
 }
 
 func (n *testNode) assertOutput(ref saltpeter.TargetRef, want string, gaps ...saltpeter.Gap) {
@@ -74,7 +84,8 @@ func (n *testNode) assertOutput(ref saltpeter.TargetRef, want string, gaps ...sa
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	if got, err := io.ReadAll(io.NewSectionReader(r, 0, r.Size())); string(got) != want || err != nil || !slices.Equal(r.Gaps(), gaps) {
+	if got, err := io.ReadAll(io.NewSectionReader(r, 0, r.Size())); string(got) != want || err != nil ||
+		!slices.Equal(r.Gaps(), gaps) {
 		n.t.Errorf("%v has %d bytes, want %d, and the gaps %v: %v", ref, len(got), len(want), r.Gaps(), err)
 	}
 }
@@ -110,7 +121,8 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 		leader.beforePropose = func() { t.Error("a proposal with nothing left to pack") }
 		packAndAssertKeys(3)
 		if len(packer.newQueue)+len(packer.oldQueue) > 0 || packer.oldRunsBelow != 0 {
-			t.Errorf("runs %v and %v, and those below %d, are looked at again", packer.newQueue, packer.oldQueue, packer.oldRunsBelow)
+			t.Errorf("runs %v and %v, and those below %d, are looked at again",
+				packer.newQueue, packer.oldQueue, packer.oldRunsBelow)
 		}
 		for _, ref := range slices.Concat(old, slow[1:], fresh) {
 			n.assertOutput(ref, outputOf(int(ref.Target)))
@@ -137,7 +149,8 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		n.assertOutput(refs[0], "", gap)
 		n.assertOutput(refs[1], "late", gap)
 		log := n.startJobLogs(ctx, dir)()
-		if strings.Count(log, "[3001 bytes deleted to make room for newer output]") != 3 || strings.Count(log, "output]\nlate") != 1 || strings.Contains(log, "can't be read") {
+		if strings.Count(log, "[3001 bytes deleted to make room for newer output]") != 3 ||
+			strings.Count(log, "output]\nlate") != 1 || strings.Contains(log, "can't be read") {
 			t.Errorf("the job's log:\n%s", log)
 		}
 	})

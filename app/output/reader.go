@@ -39,7 +39,9 @@ func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 		return outputChunk{}, outlog.ErrNotHere
 	}
 	output := localOutput{s, req.Ref}
-	chunk := outputChunk{Total: output.Size(), Gaps: output.Gaps(), Data: make([]byte, max(0, min(req.Size, maxChunkBytes)))}
+	chunk := outputChunk{
+		Total: output.Size(), Gaps: output.Gaps(), Data: make([]byte, max(0, min(req.Size, maxChunkBytes))),
+	}
 	n, err := output.ReadAt(chunk.Data, req.Off)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return outputChunk{}, fmt.Errorf("read output: %w", err)
@@ -97,8 +99,12 @@ func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
 		}
 		errs = append(errs, err)
 	}
-	return outputChunk{}, &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node has not fetched the output yet, and no other answers", Err: errors.Join(errs...),
-		Hint: "try again, or ask another node"}
+	return outputChunk{}, &saltpeter.Error{
+		Code:    saltpeter.CodeNoLeader,
+		Message: "this node has not fetched the output yet, and no other answers",
+		Err:     errors.Join(errs...),
+		Hint:    "try again, or ask another node",
+	}
 }
 
 // errBehind means that another node has applied fewer log entries than this one.

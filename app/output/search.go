@@ -62,7 +62,12 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 		},
 		Found: func(line outlog.Line) {
 			ref := saltpeter.TargetRef{Run: keys.restored.runForKey(line.Key.Run), Target: line.Key.Target}
-			scan.Found(grep.Line{Ref: ref, AtMillis: int64(line.AtMillis), Order: [2]uint64{line.Segment, uint64(line.Place)}, Text: line.Text})
+			scan.Found(grep.Line{
+				Ref:      ref,
+				AtMillis: int64(line.AtMillis),
+				Order:    [2]uint64{line.Segment, uint64(line.Place)},
+				Text:     line.Text,
+			})
 		},
 		Next: func() bool {
 			// Don't stop after the last segment, because lines whose beginning was unreadable may still follow.
@@ -87,9 +92,12 @@ func toSearchError(err error) error {
 	case err == nil:
 		return nil
 	case errors.Is(err, outlog.ErrNotHere):
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't search yet: it is still fetching output from the others").WithHint("try again, or ask another node")
+		return saltpeter.Errorf(saltpeter.CodeUnavailable,
+			"this node can't search yet: it is still fetching output from the others").
+			WithHint("try again, or ask another node")
 	case errors.Is(err, outlog.ErrStale):
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node's state was replaced during the search").WithHint("try again")
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node's state was replaced during the search").
+			WithHint("try again")
 	}
 	return fmt.Errorf("search output: %w", err)
 }
@@ -103,7 +111,9 @@ type keyIndex struct {
 }
 
 // buildKeyIndex returns the keyIndex for a scan. It reads no segments unless the store contains output from a backup.
-func (s *Scanner) buildKeyIndex(ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan) (keyIndex, error) {
+func (s *Scanner) buildKeyIndex(
+	ctx context.Context, view *fsm.View, store *outlog.Store, scan *grep.Scan,
+) (keyIndex, error) {
 	keys := keyIndex{mixed: map[keyRange]uint64{}}
 	hasRestored := false
 	var mixed []keyRange

@@ -39,7 +39,12 @@ func newSearchNode(t *testing.T) *searchNode {
 	a, b := apptest.Job("a"), apptest.Job("b")
 	a.AllowOverlap, b.AllowOverlap = true, true
 	n.Activate(a, b)
-	return &searchNode{Scanner: NewScanner(n.Store.Store), node: n, printed: map[saltpeter.TargetRef]string{}, seq: map[saltpeter.TargetRef]uint64{}}
+	return &searchNode{
+		Scanner: NewScanner(n.Store.Store),
+		node:    n,
+		printed: map[saltpeter.TargetRef]string{},
+		seq:     map[saltpeter.TargetRef]uint64{},
+	}
 }
 
 func (s *searchNode) summarizer() *summary.Summarizer {
@@ -55,7 +60,14 @@ func (s *searchNode) startRun(job string) (refs []saltpeter.TargetRef) {
 	s.node.Do(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
 	launch := s.node.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	s.node.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		s.node.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: t.Ref, Nonce: saltpeter.Nonce{1}, Ask: 1, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"}}})
+		s.node.Do(&fsm.StartTarget{
+			Ask: saltpeter.GrantRequest{
+				Ref:   t.Ref,
+				Nonce: saltpeter.Nonce{1},
+				Ask:   1,
+				Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: t.Machine, BootID: "b"},
+			},
+		})
 		refs = append(refs, t.Ref)
 		return true
 	})
@@ -77,7 +89,9 @@ func (s *searchNode) simulateRuns(rnd *rand.Rand, runs int) {
 		}
 		i := max(rnd.IntN(len(running)), rnd.IntN(len(running)))
 		if ref := running[i]; rnd.IntN(4) > 0 {
-			s.print(ref, []string{"out\n", fmt.Sprintf("\nno. %d: time", rnd.IntN(1000)), "\n" + strings.Repeat("x", 200)}[rnd.IntN(3)])
+			s.print(ref, []string{
+				"out\n", fmt.Sprintf("\nno. %d: time", rnd.IntN(1000)), "\n" + strings.Repeat("x", 200),
+			}[rnd.IntN(3)])
 		} else {
 			s.node.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: s.seq[ref] + 1})
 			running = slices.Delete(running, i, i+1)
@@ -91,7 +105,8 @@ func (s *searchNode) expectedLines(job, machine string) (lines []string) {
 	v.Runs(0, func(r *saltpeter.Run) bool {
 		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 			for line := range strings.SplitSeq(s.printed[t.Ref], "\n") {
-				if strings.Contains(line, "timeout") && r.Job == cmp.Or(job, r.Job) && t.Machine == cmp.Or(machine, t.Machine) {
+				if strings.Contains(line, "timeout") && r.Job == cmp.Or(job, r.Job) &&
+					t.Machine == cmp.Or(machine, t.Machine) {
 					lines = append(lines, r.ID+" "+t.Machine+" "+line)
 				}
 			}
@@ -118,11 +133,16 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 	s.node.Do(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
 	s.printed, s.runs = old.printed, old.runs
 	s.simulateRuns(rnd, 100)
-	if key, _ := s.node.View().OutputKey(saltpeter.TargetRef{Run: 50}); key.Run == 50 && s.printed[saltpeter.TargetRef{Run: 50}] != "" {
+	if key, _ := s.node.View().OutputKey(saltpeter.TargetRef{Run: 50}); key.Run == 50 &&
+		s.printed[saltpeter.TargetRef{Run: 50}] != "" {
 		t.Fatal("restored output has no key of its own")
 	}
 	for _, q := range []summary.Search{
-		{}, {Limit: 3}, {Budget: 1}, {RunQuery: summary.RunQuery{Job: "a"}, Limit: 7}, {RunQuery: summary.RunQuery{Machines: []string{"m1"}}, Limit: 7},
+		{},
+		{Limit: 3},
+		{Budget: 1},
+		{RunQuery: summary.RunQuery{Job: "a"}, Limit: 7},
+		{RunQuery: summary.RunQuery{Machines: []string{"m1"}}, Limit: 7},
 	} {
 		q.Text = "TimeOut"
 		q.IgnoreCase = true
@@ -171,10 +191,11 @@ func TestSearchRejectedWhileSegmentsMissing(t *testing.T) {
 	if err := incomplete.node.Output().Restore(complete.node.Output().Manifest()); err != nil {
 		t.Fatal(err)
 	}
-	_, err := incomplete.summarizer().StreamSearch(t.Context(), summary.Search{Text: "timeout"}, func(*api.FoundRun, uint64) bool {
-		t.Error("the answer has begun, so a client would not turn to another node")
-		return true
-	})
+	_, err := incomplete.summarizer().StreamSearch(t.Context(), summary.Search{Text: "timeout"},
+		func(*api.FoundRun, uint64) bool {
+			t.Error("the answer has begun, so a client would not turn to another node")
+			return true
+		})
 	if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
 		t.Errorf("got %v", err)
 	}

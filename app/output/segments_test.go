@@ -37,7 +37,8 @@ func (s *unreadableStore) Reindex() error {
 // If the segments are present but could not be read, fetchMissing tries to read them again.
 func TestFetchMissingRetriesReindex(t *testing.T) {
 	s, store := Segments{log: slog.New(slog.DiscardHandler)}, &unreadableStore{failuresLeft: 1}
-	if s.fetchMissing(t.Context(), store, false) || !s.fetchMissing(t.Context(), store, false) || store.failuresLeft >= 0 {
+	if s.fetchMissing(t.Context(), store, false) || !s.fetchMissing(t.Context(), store, false) ||
+		store.failuresLeft >= 0 {
 		t.Errorf("not tried again: %+v", store)
 	}
 }
@@ -53,7 +54,9 @@ func TestIntersect(t *testing.T) {
 // twoNodeCluster is a cluster of this node and one other, whose handlers serve all requests.
 type twoNodeCluster struct{ other peer.Handlers }
 
-func (c twoNodeCluster) Ask(ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte) ([]byte, error) {
+func (c twoNodeCluster) Ask(
+	ctx context.Context, _ string, _ cluster.Priority, kind byte, payload []byte,
+) ([]byte, error) {
 	return c.other.ServeNode(ctx, kind, payload)
 }
 
@@ -75,7 +78,9 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 		ref = n.Grant("j")
 	}
 	for i := range 5 {
-		complete.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: uint64(i + 1), Data: text[i*100_000 : (i+1)*100_000]})
+		complete.report(ref, saltpeter.Update{
+			Kind: saltpeter.UpdateOutput, Seq: uint64(i + 1), Data: text[i*100_000 : (i+1)*100_000],
+		})
 	}
 	localStore, peerStore := incomplete.Store.Output(), complete.Store.Output()
 	if err := localStore.Restore(peerStore.Manifest()); err != nil {
@@ -83,7 +88,8 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	}
 	peerSegments := Segments{state: complete.Store.Store}
 	peers := peer.NewClient(twoNodeCluster{peer.NewHandlers(nil, map[peer.Kind]peer.Handler{
-		peer.Output: NewStore(complete.Store.Store, nil, complete.changes).AnswerOutput, peer.Segment: peerSegments.AnswerSegment,
+		peer.Output:          NewStore(complete.Store.Store, nil, complete.changes).AnswerOutput,
+		peer.Segment:         peerSegments.AnswerSegment,
 		peer.MissingSegments: peerSegments.AnswerMissing,
 	})}, func() error { return nil })
 	s := NewStore(incomplete.Store.Store, peers, incomplete.changes)
