@@ -198,8 +198,9 @@ func (c *machineChecker) checkWrapperRan() bool {
 		c.add(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed",
 			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable:
-		c.add(api.LevelFail, "wrapper", "it is for another architecture, or its file system is mounted noexec: "+
-			c.installHint(), "%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
+		c.add(api.LevelFail, "wrapper",
+			"it is for another architecture, or its file system is mounted noexec: "+c.installHint(),
+			"%s on %s can't be executed (exit 126)", c.wrapperPath, m.ID)
 	default:
 		return true
 	}
@@ -266,8 +267,8 @@ func (c *machineChecker) checkIdentityKey(key *wire.KeyCheck) {
 	}
 	if key.Error != "" {
 		c.add(api.LevelFail, "identity",
-			"run the minion as the user who owns its key, or set wrapper_identity: token (spctl help security "+
-				"explains the risk)",
+			"run the minion as the user who owns its key, or set wrapper_identity: token "+
+				"(spctl help security explains the risk)",
 			"the wrapper can't prove which machine it is: %s", key.Error)
 		return
 	}

@@ -35,8 +35,8 @@ var brokenSaltVersions = map[string]string{
 func (f *findings) checkMasters(states []saltclient.MasterState) {
 	if len(states) == 0 {
 		f.Add(api.LevelFail, "launcher", "",
-			"start a node on a Salt master, set salt_api in saltpeter_config, or set launcher: "+
-				"local there to simulate the machines on this host",
+			"start a node on a Salt master, set salt_api in saltpeter_config, "+
+				"or set launcher: local there to simulate the machines on this host",
 			"no node runs on a Salt master and no endpoint is given: nothing can be started")
 		return
 	}

@@ -110,8 +110,8 @@ func (d *Doctor) wrappersInUse() (paths, urls []string) {
 	d.State.View().Jobs("", func(status saltpeter.JobStatus) bool {
 		if j := status.Job; j.UseWrapper && j.Start != saltpeter.StartDirect {
 			jobsByPath[j.WrapperPath]++
-			if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs,
-				func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }) {
+			sameHost := func(other *saltpeter.Job) bool { return other.ServerHost == j.ServerHost }
+			if len(sampleJobs) < maxServerHosts && !slices.ContainsFunc(sampleJobs, sameHost) {
 				sampleJobs = append(sampleJobs, j)
 			}
 		}

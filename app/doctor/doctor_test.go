@@ -102,7 +102,7 @@ func TestDiagnoseMachines(t *testing.T) {
 		fleet.Change("unloved", func(m *salttest.Minion) { m.NoKey, m.Stands.Rejected = true, true })
 		fleet.Change("blank", func(m *salttest.Minion) { m.Stands.Blank = true })
 		fleet.Change("waits", func(m *salttest.Minion) { m.Down = true })
-		// connected only to the other master
+		// This minion is connected only to the other master.
 		fleet.Change("elsewhere", func(m *salttest.Minion) { m.Unknown = []string{"n-a"} })
 		for _, id := range []string{"folder", "mode", "logs"} {
 			fleet.Change(id, func(*salttest.Minion) {})
@@ -127,9 +127,8 @@ func TestDiagnoseMachines(t *testing.T) {
 			"logs":     func(u *wire.Checkup) { u.Logs = &wire.StateCheck{Path: "/l", Error: "permission denied"} },
 			"state":    func(u *wire.Checkup) { u.State.Error = "read-only file system" },
 			"cutoff": func(u *wire.Checkup) {
-				u.Gateways[0], u.Gateways[1] = wire.DialCheck{
-					URL: "wss://a", Result: wire.DialTimeout, Millis: 6000,
-				}, wire.DialCheck{URL: "wss://b", Result: wire.DialPin}
+				u.Gateways[0] = wire.DialCheck{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
+				u.Gateways[1] = wire.DialCheck{URL: "wss://b", Result: wire.DialPin}
 			},
 			"half":  func(u *wire.Checkup) { u.Gateways[1].Result = wire.DialRefused },
 			"clock": func(u *wire.Checkup) { u.Millis -= 90_000; u.Version = "0.0.1" },
@@ -137,8 +136,8 @@ func TestDiagnoseMachines(t *testing.T) {
 		fleet.Does(wrappers.reply)
 		all := []string{
 			"db07", "db19", "ghost", "web-12", "old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey",
-			"state", "cutoff", "half", "clock",
-			"anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode", "waits", "logs",
+			"state", "cutoff", "half", "clock", "anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode",
+			"waits", "logs",
 		}
 		{
 			start := time.Now()
@@ -444,8 +443,8 @@ func TestDiagnoseFleet(t *testing.T) {
 		if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {
 			t.Errorf("without a master: %+v, %v", got, err)
 		}
-		if got, err := d.DiagnoseFleet(context.Background(),
-			"m0003"); saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+		got, err := d.DiagnoseFleet(context.Background(), "m0003")
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
 			t.Errorf("in the middle: %+v, %v", got, err)
 		}
 	})

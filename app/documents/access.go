@@ -66,8 +66,8 @@ func checkProxyResponse(_ context.Context, proxyURL *url.URL, _ *http.Request, r
 func authorize(r *http.Request, access *saltpeter.SearchAccess, scheme string) error {
 	switch {
 	case access.APIKeyFile != "" || access.APIKeyEnv != "":
-		key, err := secret.Read(map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme], access.APIKeyFile,
-			access.APIKeyEnv)
+		secretName := map[string]string{"ApiKey": "api_key", "Bearer": "token"}[scheme]
+		key, err := secret.Read(secretName, access.APIKeyFile, access.APIKeyEnv)
 		if err != nil {
 			return err
 		}

@@ -195,9 +195,7 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		Feed:    pollingFeed{output.NewFeed(store.Store, commit.NewChanges())},
 		Log:     slog.New(slog.DiscardHandler),
 		Outputs: output.NewStore(store.Store, nil, commit.NewChanges()),
-		Page: func(string, string) string {
-			return ""
-		},
+		Page:    func(string, string) string { return "" },
 	}
 	// The second leader must not repeat the first notification.
 	for _, want := range []string{"j failed", "j: the job was removed"} {

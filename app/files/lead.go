@@ -231,15 +231,17 @@ func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) e
 	const forceHint = "; if these are the right ones: spctl config reload --force"
 	if pending.changed {
 		return &heldError{
-			"these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
+			reason: "these files are based on an older configuration than revision " + fmt.Sprint(c.active.Number) +
 				", and would undo later changes: " + c.reverted.String(),
-			"copy the newest files to this node" + forceHint, config.LevelWarning,
+			hint:  "copy the newest files to this node" + forceHint,
+			level: config.LevelWarning,
 		}
 	}
 	return &heldError{
-		"this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
+		reason: "this node is now the leader, and its files differ from revision " + fmt.Sprint(c.active.Number) +
 			": they would " + c.diff.String(),
-		"they apply when they change, or when all nodes have them" + forceHint, config.LevelWarning,
+		hint:  "they apply when they change, or when all nodes have them" + forceHint,
+		level: config.LevelWarning,
 	}
 }
 

@@ -133,7 +133,8 @@ func (f *Findings) checkQuorum(status *api.Cluster) {
 	if status.Leader == "" {
 		f.Add(api.LevelFail, "leader", "",
 			"runs in progress continue; start the nodes that are down, or see \"Lost majority\" in: "+
-				"spctl help recovery", "no leader is known")
+				"spctl help recovery",
+			"no leader is known")
 		return
 	}
 	f.Add(api.LevelOK, "leader", "", "", "%s leads, term %d", status.Leader, status.Term)

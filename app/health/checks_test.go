@@ -132,8 +132,9 @@ func TestCheckClusterAfterPush(t *testing.T) {
 	status.Members[2].ConfigDigest = ""
 	h := CheckCluster(status, reports, nil)
 	last := h.Checks[len(h.Checks)-1]
-	if h.Checks[0].Level != api.LevelOK || last.Check != "files" || !strings.HasSuffix(last.Text,
-		" differ from it on "+status.Members[1].Name) || !strings.HasSuffix(last.Hint, "spctl config source files") {
+	if h.Checks[0].Level != api.LevelOK || last.Check != "files" ||
+		!strings.HasSuffix(last.Text, " differ from it on "+status.Members[1].Name) ||
+		!strings.HasSuffix(last.Hint, "spctl config source files") {
 		t.Errorf("%+v", h.Checks)
 	}
 }

@@ -237,8 +237,7 @@ func (g *DiskGuard) createReserve(size int64) {
 
 // diskFullProblem is the message for a leader whose disk is nearly full while no other node can take over.
 const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
-	"output waits on the machines, and commands that " +
-	"printed something are not recorded as ended"
+	"output waits on the machines, and commands that printed something are not recorded as ended"
 
 // HandOnIfShort runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter with free
 // space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.

@@ -35,7 +35,8 @@ func (f *Findings) checkLinks(reports map[string]Host) {
 			"round trips between nodes take up to %d ms: leaders may not last (%d in the last ten minutes)",
 			roundTrip, elections)
 	case elections >= warnElections:
-		f.Add(api.LevelWarn, "links", "", "look for slow disks, slow links and nodes that restart; for slow links "+
-			hint, "%d leaders in the last ten minutes", elections)
+		f.Add(api.LevelWarn, "links", "",
+			"look for slow disks, slow links and nodes that restart; for slow links "+hint,
+			"%d leaders in the last ten minutes", elections)
 	}
 }

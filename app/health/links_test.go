@@ -23,8 +23,8 @@ func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 	} {
 		var f Findings
 		f.checkLinks(map[string]Host{"a": {Slow: test.host.Slow}, "b": test.host})
-		if (test.want == "" && len(f) > 0) || (test.want != "" &&
-			(len(f) != 1 || f[0].Level != api.LevelWarn || !strings.Contains(f[0].Hint, test.want))) {
+		warned := len(f) == 1 && f[0].Level == api.LevelWarn && strings.Contains(f[0].Hint, test.want)
+		if (test.want == "" && len(f) > 0) || (test.want != "" && !warned) {
 			t.Errorf("%s: %+v", name, f)
 		}
 	}

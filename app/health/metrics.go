@@ -7,10 +7,10 @@ import (
 )
 
 var (
-	diskFreeDesc = prometheus.NewDesc("saltpeter_disk_free_bytes", "Free space on the data directory's file system.",
-		nil, nil)
-	diskSizeDesc = prometheus.NewDesc("saltpeter_disk_size_bytes", "Size of the data directory's file system.",
-		nil, nil)
+	diskFreeDesc = prometheus.NewDesc("saltpeter_disk_free_bytes",
+		"Free space on the data directory's file system.", nil, nil)
+	diskSizeDesc = prometheus.NewDesc("saltpeter_disk_size_bytes",
+		"Size of the data directory's file system.", nil, nil)
 	clockOffsetDesc = prometheus.NewDesc("saltpeter_clock_offset_seconds",
 		"How far this node's clock is ahead of the median of the nodes. Absent if no other node answers.", nil, nil)
 )

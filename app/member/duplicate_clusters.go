@@ -131,7 +131,7 @@ func (m *Membership) identifyNodes(ctx context.Context, addrs []string) map[stri
 	return peer.AskAllWithin(ctx, identifyTimeout, nodes,
 		func(ctx context.Context, node cluster.Member) (nodeResponse, bool) {
 			verdict, err := m.node.Who(ctx, node.Addr)
-			return nodeResponse{verdict, err}, err != nil || verdict.Instance == "" ||
-				verdict.Instance != m.node.Instance()
+			isSelf := err == nil && verdict.Instance != "" && verdict.Instance == m.node.Instance()
+			return nodeResponse{verdict, err}, !isSelf
 		})
 }

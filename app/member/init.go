@@ -62,9 +62,8 @@ func (m *Membership) checkNoExistingCluster(ctx context.Context) error {
 	case len(unreachable) > 0:
 		return saltpeter.Errorf(saltpeter.CodeConflict, "there may be a cluster at the join addresses already: %s",
 			strings.Join(unreachable, "; ")).
-			WithHint(
-				"start all nodes first; if none of these is or will be part of another cluster: " +
-					"spctl cluster init --force")
+			WithHint("start all nodes first; if none of these is or will be part of another cluster: " +
+				"spctl cluster init --force")
 	}
 	return nil
 }

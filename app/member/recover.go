@@ -24,9 +24,8 @@ func InspectLost(n config.Node) (Recovery, error) {
 		return Recovery{}, err
 	}
 	lost, err := cluster.Inspect(raftDir, id.NodeID)
-	return Recovery{
-		NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered,
-	}, explainRecoveryError(n, err)
+	recovery := Recovery{NodeID: id.NodeID, ClusterID: id.ClusterID, Lost: lost, Pending: id.Recovered}
+	return recovery, explainRecoveryError(n, err)
 }
 
 // Recover makes the stopped node the only member of its cluster. The node begins a new epoch when it starts. A crash

@@ -89,9 +89,8 @@ func (s *searchNode) simulateRuns(rnd *rand.Rand, runs int) {
 		}
 		i := max(rnd.IntN(len(running)), rnd.IntN(len(running)))
 		if ref := running[i]; rnd.IntN(4) > 0 {
-			s.print(ref, []string{
-				"out\n", fmt.Sprintf("\nno. %d: time", rnd.IntN(1000)), "\n" + strings.Repeat("x", 200),
-			}[rnd.IntN(3)])
+			chunks := []string{"out\n", fmt.Sprintf("\nno. %d: time", rnd.IntN(1000)), "\n" + strings.Repeat("x", 200)}
+			s.print(ref, chunks[rnd.IntN(3)])
 		} else {
 			s.node.report(ref, saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: s.seq[ref] + 1})
 			running = slices.Delete(running, i, i+1)
