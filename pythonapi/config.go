@@ -12,59 +12,60 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// masked stands in place of secrets.
-const masked = "***"
+// maskedValue replaces secrets in responses.
+const maskedValue = "***"
 
-// configuration is /config.
-type configuration struct {
+// configResponse is the response of /config.
+type configResponse struct {
 	Crons       map[string]map[string]any `json:"crons"`
-	Maintenance maintenance               `json:"maintenance"`
+	Maintenance maintenanceStatus         `json:"maintenance"`
 	Serial      float64                   `json:"serial"`
 	Settings    map[string]any            `json:"saltpeter_config"`
 }
 
-type maintenance struct {
+type maintenanceStatus struct {
 	Global   bool     `json:"global"`
 	Machines []string `json:"machines"`
 }
 
 func (s *service) getConfig(r *http.Request, _ *server.PageRequest) (any, error) {
-	v, err := s.Node.Read(r.Context(), true)
+	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
 	}
-	return s.configuration(v), nil
+	return s.buildConfig(view), nil
 }
 
-func (s *service) configuration(v summary.View) configuration {
-	c := configuration{Crons: map[string]map[string]any{}, Settings: settings(v.Settings()), Maintenance: maintenance{Machines: []string{}}}
-	if rev := v.Revision(); rev != nil {
-		c.Serial = float64(rev.Millis) / 1000
+func (s *service) buildConfig(view summary.View) configResponse {
+	config := configResponse{Crons: map[string]map[string]any{}, Settings: maskedSettings(view.Settings()), Maintenance: maintenanceStatus{Machines: []string{}}}
+	if rev := view.Revision(); rev != nil {
+		config.Serial = float64(rev.Millis) / 1000
 	}
-	v.Jobs("", func(j saltpeter.JobStatus) bool {
-		c.Crons[j.Job.Name] = cron(j.Job)
+	view.Jobs("", func(j saltpeter.JobStatus) bool {
+		config.Crons[j.Job.Name] = legacyJob(j.Job)
 		return true
 	})
 	now := s.Now().UnixMilli()
-	for _, w := range v.Windows() {
+	for _, w := range view.Windows() {
 		if w.Pause || w.FromMillis > now || w.End() != 0 && w.End() <= now {
 			continue
 		}
 		switch w.Scope {
 		case saltpeter.ScopeAll:
-			c.Maintenance.Global = true
+			config.Maintenance.Global = true
 		case saltpeter.ScopeMachine:
-			c.Maintenance.Machines = append(c.Maintenance.Machines, w.Name)
+			config.Maintenance.Machines = append(config.Maintenance.Machines, w.Name)
 		}
 	}
-	slices.Sort(c.Maintenance.Machines)
-	c.Maintenance.Machines = slices.Compact(c.Maintenance.Machines)
-	return c
+	slices.Sort(config.Maintenance.Machines)
+	config.Maintenance.Machines = slices.Compact(config.Maintenance.Machines)
+	return config
 }
 
-// cron gives a job as it is written, with what the old program filled in. A command or group that is no text leaves the old UI's list
-// empty, and it shows the seven fields of a schedule however the job has it.
-func cron(j *saltpeter.Job) map[string]any {
+// legacyJob returns a job's definition as it is written, plus the defaults that the Python Saltpeter filled in. The
+// command and group are always strings, because any other type leaves the old UI's job list empty. The seven schedule
+// fields are always present, because the old UI shows them however the schedule was written.
+func legacyJob(j *saltpeter.Job) map[string]any {
 	out := map[string]any{}
 	if json.Unmarshal(j.Written, &out) != nil || out == nil {
 		out = map[string]any{}
@@ -78,51 +79,52 @@ func cron(j *saltpeter.Job) map[string]any {
 		}
 	}
 	out["command"], out["group"] = j.Command, j.Group
-	if _, written := out["heartbeat_url"]; written { // who has it can say that all is well
-		out["heartbeat_url"] = masked
+	if _, written := out["heartbeat_url"]; written { // anyone who has the URL can report a success
+		out["heartbeat_url"] = maskedValue
 	}
 	if env, ok := out["env"].(map[string]any); ok {
 		for name := range env {
-			env[name] = masked
+			env[name] = maskedValue
 		}
 	}
 	return out
 }
 
-// settings gives saltpeter_config as it is written, without secrets.
-func settings(s *saltpeter.Settings) map[string]any {
+// maskedSettings returns saltpeter_config as it is written, with its secrets masked.
+func maskedSettings(s *saltpeter.Settings) map[string]any {
 	out := map[string]any{}
 	if json.Unmarshal(s.Written, &out) != nil || out == nil {
 		return map[string]any{}
 	}
-	return mask(out).(map[string]any)
+	return maskSecrets(out).(map[string]any)
 }
 
-// mask hides what may be a secret: by the name of its key, and in addresses.
-func mask(value any) any {
+// maskSecrets masks possible secrets in a decoded JSON value: strings whose key suggests a secret, and passwords in
+// URLs. It modifies maps and slices in place.
+func maskSecrets(value any) any {
 	switch v := value.(type) {
 	case map[string]any:
 		for key, inner := range v {
-			if _, text := inner.(string); text && secretive(key) {
-				v[key] = masked
+			if _, isString := inner.(string); isString && isSecretKey(key) {
+				v[key] = maskedValue
 				continue
 			}
-			v[key] = mask(inner)
+			v[key] = maskSecrets(inner)
 		}
 	case []any:
 		for i := range v {
-			v[i] = mask(v[i])
+			v[i] = maskSecrets(v[i])
 		}
 	case string:
 		if u, err := url.Parse(v); err == nil && u.User != nil {
-			u.User = url.UserPassword(u.User.Username(), masked)
-			return strings.Replace(u.String(), url.QueryEscape(masked), masked, 1)
+			u.User = url.UserPassword(u.User.Username(), maskedValue)
+			return strings.Replace(u.String(), url.QueryEscape(maskedValue), maskedValue, 1)
 		}
 	}
 	return value
 }
 
-func secretive(key string) bool {
+func isSecretKey(key string) bool {
 	key = strings.ToLower(key)
 	if strings.HasSuffix(key, "_file") || strings.HasSuffix(key, "_env") {
 		return false

@@ -11,131 +11,136 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// maxChunk is how much output a message holds; maxTurn how much a job may send before others have their turn.
+// maxChunkBytes limits the output in one message. maxBytesPerTurn limits the output that one subscription sends before
+// the others get their turn.
 const (
-	maxChunk = 64 << 10
-	maxTurn  = 1 << 20
+	maxChunkBytes   = 64 << 10
+	maxBytesPerTurn = 1 << 20
 )
 
-// follower sends what happens in the newest run of a job.
+// subscription sends the output and details of a job's newest run to one connection.
 //
-// The old UI empties what it shows of a machine only when a status has the machine in a run where the one before had not, and it leaves
-// out chunks that begin before what it has. So each run, even one that is over, begins with a status with all its machines; then comes the output
-// from its beginning, and the details. The UI may have the first run already, so before that comes a status without machines.
-type follower struct {
+// The old UI clears a machine's output only when a status lists the machine in a run and the previous status did not.
+// It also ignores chunks that start before the end of the output it already has. So every run, even a finished one, is
+// sent in this order: a status with all its machines, the output from the beginning, and the details. The UI may
+// already know the subscription's first run, so that run is preceded by a status without machines.
+type subscription struct {
 	*connection
-	job  string
-	old  bool   // it has looked before: no run that is new to it was shown
-	run  uint64 // that is shown
-	told told   // of what details were sent
-	read map[uint32]position
-	more bool // there is output that did not fit into this turn
+	job         string
+	polled      bool       // sendUpdates has run before, so the UI can't have shown a new run yet
+	runNum      uint64     // the run that is being sent
+	sentDetails detailsKey // identifies the details that were sent last
+	positions   map[uint32]outputPosition
+	hasMore     bool // some output did not fit into the last turn
 }
 
-// told is what details tell of; all of it is replaced when it changes.
-type told struct {
-	run     *saltpeter.Run
-	paused  *saltpeter.Window
-	skipped uint64
-	output  int64 // bytes, for version 3.1
-	once    bool
+// detailsKey holds the values that a details message depends on. They are replaced rather than modified when they
+// change, so comparing two keys detects every change.
+type detailsKey struct {
+	run         *saltpeter.Run
+	paused      *saltpeter.Window
+	skipped     uint64
+	outputBytes int64 // only set for version 3.1 of the old UI
+	valid       bool
 }
 
-// position is how far a machine's output was sent: in bytes, and as the old UI counts, in UTF-16 units.
-type position struct{ bytes, units int64 }
+// outputPosition records how much of a machine's output has been sent, both in bytes and in the UTF-16 code units that
+// the old UI counts.
+type outputPosition struct{ bytes, units int64 }
 
-func (f *follower) look(ctx context.Context, v summary.View) error {
-	defer func() { f.old = true }()
-	j, known := v.Job(f.job)
-	if !known || j.LastRun == nil {
-		return f.details(ctx, v, &j, known)
+func (s *subscription) sendUpdates(ctx context.Context, view summary.View) error {
+	defer func() { s.polled = true }()
+	j, found := view.Job(s.job)
+	if !found || j.LastRun == nil {
+		return s.sendDetails(ctx, view, &j, found)
 	}
-	if r := j.LastRun; r.Num != f.run {
+	if r := j.LastRun; r.Num != s.runNum {
 		if r.Counts.Total() == 0 && !r.State.Final() {
-			return nil // its machines are not known yet
+			return nil // the run's machines are not known yet
 		}
-		if err := f.begin(ctx, v, r); err != nil {
+		if err := s.announceRun(ctx, view, r); err != nil {
 			return err
 		}
 	}
-	if err := f.outputs(ctx, v); err != nil {
+	if err := s.sendOutput(ctx, view); err != nil {
 		return err
 	}
-	return f.details(ctx, v, &j, true)
+	return s.sendDetails(ctx, view, &j, true)
 }
 
-func (f *follower) begin(ctx context.Context, v summary.View, r *saltpeter.Run) error {
-	f.run, f.told, f.read = r.Num, told{}, map[uint32]position{}
-	all := []string{}
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		all = append(all, t.Machine)
+func (s *subscription) announceRun(ctx context.Context, view summary.View, r *saltpeter.Run) error {
+	s.runNum, s.sentDetails, s.positions = r.Num, detailsKey{}, map[uint32]outputPosition{}
+	allMachines := []string{}
+	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		allMachines = append(allMachines, t.Machine)
 		return true
 	})
-	now := f.statusOf(v, true) // an older one would follow, without this run or its machines
-	lists := [][]string{{}, all}
-	if f.old {
-		lists = lists[1:]
+	current := s.cachedStatus(view, true) // an older status would lack this run or its machines
+	machineLists := [][]string{{}, allMachines}
+	if s.polled {
+		machineLists = machineLists[1:]
 	}
-	for _, machines := range lists {
-		if err := f.sendStatus(ctx, now, &entry{r.ID, goingOf(r, machines)}); err != nil {
+	for _, machines := range machineLists {
+		if err := s.sendStatus(ctx, current, &objectEntry{r.ID, newActiveRun(r, machines)}); err != nil {
 			return err
 		}
 	}
-	f.sent = nil // the status as it is follows
+	s.sentStatus = nil // forces the real status to be sent next
 	return nil
 }
 
-// outputs sends what machines have said since the last turn.
-func (f *follower) outputs(ctx context.Context, v summary.View) (err error) {
-	left := maxTurn
-	f.more = false
-	v.TargetsOf(f.run, 0, func(t saltpeter.Target) bool {
-		for err == nil && f.read[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // sizes of output
-			if left <= 0 {
-				f.more = true
+// sendOutput sends the output that the run's machines have produced since the last turn.
+func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err error) {
+	budget := maxBytesPerTurn
+	s.hasMore = false
+	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
+		for err == nil && s.positions[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // sizes of output
+			if budget <= 0 {
+				s.hasMore = true
 				return false
 			}
 			var n int
-			if n, err = f.chunk(ctx, &t); n == 0 {
+			if n, err = s.sendChunk(ctx, &t); n == 0 {
 				break
 			}
-			left -= n
+			budget -= n
 		}
 		return err == nil
 	})
 	return err
 }
 
-// chunk sends the next piece of a machine's output and tells its length in bytes: 0 if it can't be had now.
-func (f *follower) chunk(ctx context.Context, t *saltpeter.Target) (int, error) {
-	o, err := f.Node.Output(ctx, t.Ref)
+// sendChunk sends the next chunk of a machine's output, and returns its length in bytes. It returns 0 if no output can
+// be read now.
+func (s *subscription) sendChunk(ctx context.Context, t *saltpeter.Target) (int, error) {
+	output, err := s.Node.Output(ctx, t.Ref)
 	if err != nil {
 		return 0, nil //nolint:nilerr // another node has it, and can't be asked now
 	}
-	at := f.read[t.Ref.Target]
-	p := make([]byte, maxChunk)
-	n, err := o.ReadAt(p, at.bytes)
+	pos := s.positions[t.Ref.Target]
+	buf := make([]byte, maxChunkBytes)
+	n, err := output.ReadAt(buf, pos.bytes)
 	if err != nil && err != io.EOF { //nolint:errorlint // as io.ReaderAt has it
 		return 0, nil
 	}
-	p = p[:n]
-	if !t.State.Final() || n == maxChunk {
-		p = wholeRunes(p)
+	buf = buf[:n]
+	if !t.State.Final() || n == maxChunkBytes {
+		buf = trimPartialRune(buf)
 	}
-	if len(p) == 0 {
+	if len(buf) == 0 {
 		return 0, nil
 	}
-	end := at.bytes + int64(len(p))
-	text, units := utf16Text(api.Marked(p, at.bytes, o.Gaps(), t.State.Final() && end >= o.Size()))
-	err = f.send(ctx, map[string]any{
-		"type": "output_chunk", "cron": f.job, "machine": t.Machine, "chunk": text, "position": at.units, "total_length": at.units + units, "is_complete": false,
+	end := pos.bytes + int64(len(buf))
+	text, units := toUTF16Text(api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
+	err = s.send(ctx, map[string]any{
+		"type": "output_chunk", "cron": s.job, "machine": t.Machine, "chunk": text, "position": pos.units, "total_length": pos.units + units, "is_complete": false,
 	})
-	f.read[t.Ref.Target] = position{end, at.units + units}
-	return len(p), err
+	s.positions[t.Ref.Target] = outputPosition{end, pos.units + units}
+	return len(buf), err
 }
 
-// wholeRunes leaves out a character at the end of which more is to come.
-func wholeRunes(p []byte) []byte {
+// trimPartialRune removes an incomplete UTF-8 character from the end of p.
+func trimPartialRune(p []byte) []byte {
 	for i := len(p) - 1; i >= 0 && i >= len(p)-utf8.UTFMax; i-- {
 		if utf8.RuneStart(p[i]) {
 			if !utf8.FullRune(p[i:]) {
@@ -147,31 +152,31 @@ func wholeRunes(p []byte) []byte {
 	return p
 }
 
-// utf16Text makes a text of bytes, and counts it as JavaScript does.
-func utf16Text(p []byte) (text string, units int64) {
-	runes := []rune(string(p)) // what is not UTF-8 becomes U+FFFD, byte by byte
+// toUTF16Text converts p to valid text, and returns it with its length in UTF-16 code units, as JavaScript counts.
+func toUTF16Text(p []byte) (text string, units int64) {
+	runes := []rune(string(p)) // each invalid byte becomes U+FFFD
 	return string(runes), int64(len(utf16.Encode(runes)))
 }
 
-// details sends how the job's machines are, if that has changed.
-func (f *follower) details(ctx context.Context, v summary.View, j *saltpeter.JobStatus, known bool) error {
-	now := told{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, once: true}
-	if f.texts {
-		for _, at := range f.read {
-			now.output += at.bytes
+// sendDetails sends the state of the job and its machines, if it has changed.
+func (s *subscription) sendDetails(ctx context.Context, view summary.View, j *saltpeter.JobStatus, found bool) error {
+	key := detailsKey{run: j.LastRun, paused: j.Paused, skipped: j.Skipped, valid: true}
+	if s.isVersion31 {
+		for _, pos := range s.positions {
+			key.outputBytes += pos.bytes
 		}
 	}
-	if !known || f.told == now {
+	if !found || s.sentDetails == key {
 		return nil
 	}
-	f.told = now
-	state := f.stateOf(v, j)
-	if err := f.send(ctx, map[string]any{"type": "details", "cron": f.job, "data": state}); err != nil || !f.texts {
+	s.sentDetails = key
+	state := s.buildJobState(view, j)
+	if err := s.send(ctx, map[string]any{"type": "details", "cron": s.job, "data": state}); err != nil || !s.isVersion31 {
 		return err
 	}
-	room := maxTurn // version 3.1 wants the output here, and whole
+	budget := maxBytesPerTurn // version 3.1 expects the complete output in this message
 	if j.LastRun != nil {
-		f.addOutput(ctx, v, j.LastRun.Num, state.Results, &room)
+		s.addOutput(ctx, view, j.LastRun.Num, state.Results, &budget)
 	}
-	return f.send(ctx, map[string]any{f.job: state})
+	return s.send(ctx, map[string]any{s.job: state})
 }

@@ -10,52 +10,54 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// answerTo does what a message asks for. What is refused is said to the browser's console: the old UI has no other place for it.
-func (c *connection) answerTo(ctx context.Context, q request) error {
+// handleRequest performs one request from the browser. A rejection is sent as an error message, which the old UI shows
+// only in the browser's console.
+func (c *connection) handleRequest(ctx context.Context, req request) error {
 	var err error
 	switch {
-	case q.Run != "":
-		if !c.visit.May(server.NeedStart) {
-			err = forbidden()
+	case req.Run != "":
+		if !c.pageReq.May(server.NeedStart) {
+			err = forbiddenError()
 			break
 		}
-		_, err = c.visit.Start(ctx, saltpeter.StartRequest{Job: q.Run, Key: "ws-" + rand.Text()})
-	case q.KillCron != "":
-		err = c.kill(ctx, c.visit, q.KillCron, "", nil)
-	case q.KillMachine != nil && q.KillMachine.Machine != "":
-		err = c.kill(ctx, c.visit, q.KillMachine.Cron, q.KillMachine.Instance, []string{q.KillMachine.Machine})
-	case q.Timeline != nil:
-		return c.sendTimeline(ctx, q.Timeline)
+		_, err = c.pageReq.Start(ctx, saltpeter.StartRequest{Job: req.Run, Key: "ws-" + rand.Text()})
+	case req.KillCron != "":
+		err = c.killRuns(ctx, c.pageReq, req.KillCron, "", nil)
+	case req.KillMachine != nil && req.KillMachine.Machine != "":
+		err = c.killRuns(ctx, c.pageReq, req.KillMachine.Cron, req.KillMachine.Instance, []string{req.KillMachine.Machine})
+	case req.Timeline != nil:
+		return c.sendTimeline(ctx, req.Timeline)
 	}
 	if err != nil {
 		c.Log.Info("refused what the Python program's web UI asked for", "err", err)
 		return c.send(ctx, map[string]string{"type": "error", "message": api.NewProblem(err).Detail})
 	}
-	names, text := list(q.Subscribe)
-	c.texts = c.texts || text
+	names, isString := parseJobNames(req.Subscribe)
+	c.isVersion31 = c.isVersion31 || isString
 	for _, job := range names {
-		if c.followed[job] == nil && len(c.followed) < maxFollowed {
-			c.followed[job] = &follower{connection: c, job: job}
+		if c.subscriptions[job] == nil && len(c.subscriptions) < maxSubscriptions {
+			c.subscriptions[job] = &subscription{connection: c, job: job}
 		}
 	}
-	names, _ = list(q.Unsubscribe)
+	names, _ = parseJobNames(req.Unsubscribe)
 	for _, job := range names {
-		delete(c.followed, job)
+		delete(c.subscriptions, job)
 	}
 	return nil
 }
 
-// list reads the names of jobs: version 3.2 of the old UI sends a list, 3.1 a text.
-func list(raw json.RawMessage) (names []string, text bool) {
-	var one string
-	if json.Unmarshal(raw, &one) == nil && one != "" {
-		return []string{one}, true
+// parseJobNames parses the job names of a subscribe or unsubscribe request. Version 3.2 of the old UI sends a list, and
+// version 3.1 sends a single string.
+func parseJobNames(raw json.RawMessage) (names []string, isString bool) {
+	var single string
+	if json.Unmarshal(raw, &single) == nil && single != "" {
+		return []string{single}, true
 	}
-	var any []any
-	if json.Unmarshal(raw, &any) != nil {
+	var values []any
+	if json.Unmarshal(raw, &values) != nil {
 		return nil, false
 	}
-	for _, v := range any {
+	for _, v := range values {
 		if name, ok := v.(string); ok && name != "" {
 			names = append(names, name)
 		}
@@ -63,34 +65,35 @@ func list(raw json.RawMessage) (names []string, text bool) {
 	return names, false
 }
 
-func forbidden() error {
+func forbiddenError() error {
 	return saltpeter.Errorf(saltpeter.CodeForbidden, "you may only look").WithHint("a token with the role operator may do this")
 }
 
-// kill kills the runs of a job that go on, or one of them, or machines in them.
-func (s *service) kill(ctx context.Context, visit *server.PageRequest, job, run string, machines []string) error {
-	if !visit.May(server.NeedKill) {
-		return forbidden()
+// killRuns kills the unfinished runs of a job. A non-empty runID selects one run, and non-nil machines selects machines
+// within the runs.
+func (s *service) killRuns(ctx context.Context, pageReq *server.PageRequest, job, runID string, machines []string) error {
+	if !pageReq.May(server.NeedKill) {
+		return forbiddenError()
 	}
-	v, err := s.Node.Read(ctx, false)
+	view, err := s.Node.Read(ctx, false)
 	if err != nil {
 		return err
 	}
-	if _, known := v.Job(job); !known {
+	if _, found := view.Job(job); !found {
 		return saltpeter.Errorf(saltpeter.CodeNotFound, "job %q not found", job)
 	}
-	var runs []string
-	v.Unfinished(func(r *saltpeter.Run) bool {
-		if r.Job == job && (run == "" || r.ID == run) {
-			runs = append(runs, r.ID)
+	var runIDs []string
+	view.Unfinished(func(r *saltpeter.Run) bool {
+		if r.Job == job && (runID == "" || r.ID == runID) {
+			runIDs = append(runIDs, r.ID)
 		}
 		return true
 	})
-	if len(runs) == 0 {
+	if len(runIDs) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "job %q does not run", job)
 	}
-	for _, id := range runs {
-		if _, err := visit.Kill(ctx, id, machines); err != nil {
+	for _, id := range runIDs {
+		if _, err := pageReq.Kill(ctx, id, machines); err != nil {
 			return err
 		}
 	}

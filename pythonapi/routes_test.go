@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-func ask(t *testing.T, method, url, body string) (code int, text string) {
+func mustRequest(t *testing.T, method, url, body string) (code int, text string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -30,7 +30,7 @@ func ask(t *testing.T, method, url, body string) (code int, text string) {
 	return resp.StatusCode, string(got)
 }
 
-func TestConfigKeepsSecrets(t *testing.T) {
+func TestConfigMasksSecrets(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", func(s *saltpeter.JobStatus) {
 		s.Job.Written = json.RawMessage(`{"command":"x","schedule":"0 2 * * *","env":{"PASSWORD":"hunter2"},"targets":"*","note":5}`)
@@ -39,7 +39,7 @@ func TestConfigKeepsSecrets(t *testing.T) {
 		s.Written = []byte(`{"elasticsearch":["http://es:hunter2@10.0.0.1:9200"],"api_password":"hunter2","password_file":"/etc/pw"}`)
 	})
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-1", FromMillis: 1})
-	code, text := ask(t, http.MethodGet, serve(t, n)+"/config", "")
+	code, text := mustRequest(t, http.MethodGet, startServer(t, n)+"/config", "")
 	if code != http.StatusOK || strings.Contains(text, "hunter2") {
 		t.Fatalf("%d %s", code, text)
 	}
@@ -62,16 +62,16 @@ func TestConfigKeepsSecrets(t *testing.T) {
 	}
 }
 
-func TestRoutes(t *testing.T) {
+func TestRoutesUseLegacyFormat(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", nil)
-	url := serve(t, n)
-	if code, text := ask(t, http.MethodGet, url+"/running", ""); code != http.StatusOK || text != "{}\n" {
+	url := startServer(t, n)
+	if code, text := mustRequest(t, http.MethodGet, url+"/running", ""); code != http.StatusOK || text != "{}\n" {
 		t.Errorf("nothing runs: %d %s", code, text)
 	}
 	r := n.AddRun("backup", n.Now(), "web-1", "web-2")
 	n.Print(r.Num, 0, []byte("hello"))
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		method, path, body string
 		code               int
 		want               string
@@ -86,14 +86,14 @@ func TestRoutes(t *testing.T) {
 		{http.MethodPost, "/kill", `{"job": "backup"}`, 200, `{"message":"Kill signal sent to job: backup","status":"ok"}`},
 		{http.MethodOptions, "/running", "", 204, ""},
 	} {
-		if code, text := ask(t, c.method, url+c.path, c.body); code != c.code || !strings.Contains(text, c.want) {
-			t.Errorf("%s %s: %d %s", c.method, c.path, code, text)
+		if code, text := mustRequest(t, tc.method, url+tc.path, tc.body); code != tc.code || !strings.Contains(text, tc.want) {
+			t.Errorf("%s %s: %d %s", tc.method, tc.path, code, text)
 		}
 	}
 }
 
-func TestTimelineOfBrowsersIsThePage(t *testing.T) {
-	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, serve(t, apitest.New())+"/timeline", nil)
+func TestTimelineRedirectsBrowsersToPage(t *testing.T) {
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, startServer(t, apitest.New())+"/timeline", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

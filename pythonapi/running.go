@@ -12,25 +12,26 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// going is a run in /running.
-type going struct {
+// activeRun is one run in the response of /running.
+type activeRun struct {
 	Started  string   `json:"started"`
 	Name     string   `json:"name"`
-	Machines []string `json:"machines"` // those that still run
+	Machines []string `json:"machines"` // machines that have not finished
 	Stop     bool     `json:"stop_signal"`
 }
 
-// entry is one key of an object whose order means something: of several runs of a job the old UI shows the first.
-type entry struct {
+// objectEntry is one key and value of an orderedObject.
+type objectEntry struct {
 	key   string
 	value any
 }
 
-// ordered is a JSON object with its keys in order.
-type ordered []entry
+// orderedObject is a JSON object that keeps its keys in order. The order matters because the old UI shows only the
+// first of a job's runs.
+type orderedObject []objectEntry
 
-// MarshalJSON writes the keys in order.
-func (o ordered) MarshalJSON() ([]byte, error) {
+// MarshalJSON encodes the entries in order.
+func (o orderedObject) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
 	for i, e := range o {
@@ -54,32 +55,32 @@ func (o ordered) MarshalJSON() ([]byte, error) {
 }
 
 func (s *service) getRunning(r *http.Request, _ *server.PageRequest) (any, error) {
-	v, err := s.Node.Read(r.Context(), true)
+	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
 	}
-	return running(v), nil
+	return listActiveRuns(view), nil
 }
 
-// running gives the runs that go on, the newest first.
-func running(v summary.View) ordered {
-	out := ordered{}
-	v.Unfinished(func(r *saltpeter.Run) bool {
-		out = append(out, entry{r.ID, goingOf(r, unfinished(v, r))})
+// listActiveRuns returns the unfinished runs by ID, newest first.
+func listActiveRuns(view summary.View) orderedObject {
+	out := orderedObject{}
+	view.Unfinished(func(r *saltpeter.Run) bool {
+		out = append(out, objectEntry{r.ID, newActiveRun(r, unfinishedMachines(view, r))})
 		return true
 	})
 	slices.Reverse(out)
 	return out
 }
 
-func goingOf(r *saltpeter.Run, machines []string) going {
-	return going{Started: instant(r.ClaimedMillis), Name: r.Job, Machines: machines, Stop: r.KilledBy != ""}
+func newActiveRun(r *saltpeter.Run, machines []string) activeRun {
+	return activeRun{Started: formatTime(r.ClaimedMillis), Name: r.Job, Machines: machines, Stop: r.KilledBy != ""}
 }
 
-// unfinished names a run's machines that have no outcome.
-func unfinished(v summary.View, r *saltpeter.Run) []string {
+// unfinishedMachines returns the names of the run's machines that have no outcome yet.
+func unfinishedMachines(view summary.View, r *saltpeter.Run) []string {
 	names := []string{}
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		if !t.State.Final() {
 			names = append(names, t.Machine)
 		}
@@ -88,48 +89,50 @@ func unfinished(v summary.View, r *saltpeter.Run) []string {
 	return names
 }
 
-// last is what the old UI's list shows of a job.
-type last struct {
+// lastRun holds the start time and result that the old UI shows for a job in its list.
+type lastRun struct {
 	Run string `json:"last_run"`
 	OK  bool   `json:"result_ok"`
 }
 
-// status is what changes while jobs run, made once for all who follow it.
-type status struct {
-	index   uint64
-	made    time.Time
-	running ordered
-	last    map[string]last
+// statusSnapshot holds the content of a status message: the active runs, and the last run of each job. It is computed
+// once and shared by all connections.
+type statusSnapshot struct {
+	index     uint64
+	createdAt time.Time
+	running   orderedObject
+	lastRuns  map[string]lastRun
 }
 
-// statusEvery is how long a status serves all connections.
-const statusEvery = time.Second
+// statusCacheTTL is how long all connections reuse a statusSnapshot.
+const statusCacheTTL = time.Second
 
-// statusOf gives a status that may be from before a view unless it has to be as new. None is older than those that were given before.
-func (s *service) statusOf(v summary.View, asNew bool) *status {
+// cachedStatus returns the shared status. It may be older than view, unless requireCurrent is set. It is never older
+// than a status that was returned earlier.
+func (s *service) cachedStatus(view summary.View, requireCurrent bool) *statusSnapshot {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()
-	if old := s.status; old != nil && (old.index >= v.Index() || !asNew && time.Since(old.made) < statusEvery) {
-		return old
+	if cached := s.status; cached != nil && (cached.index >= view.Index() || !requireCurrent && time.Since(cached.createdAt) < statusCacheTTL) {
+		return cached
 	}
-	now := &status{index: v.Index(), made: time.Now(), running: running(v), last: map[string]last{}}
-	v.Jobs("", func(j saltpeter.JobStatus) bool {
+	fresh := &statusSnapshot{index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRun{}}
+	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {
-			now.last[j.Job.Name] = last{instant(j.LastRun.ClaimedMillis), j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK}
+			fresh.lastRuns[j.Job.Name] = lastRun{formatTime(j.LastRun.ClaimedMillis), j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK}
 		}
 		return true
 	})
-	s.status = now
-	return now
+	s.status = fresh
+	return fresh
 }
 
-// postKill kills all runs of a job that go on.
-func (s *service) postKill(r *http.Request, visit *server.PageRequest) (any, error) {
+// postKill kills all unfinished runs of a job.
+func (s *service) postKill(r *http.Request, pageReq *server.PageRequest) (any, error) {
 	var body struct{ Job string }
 	if err := json.NewDecoder(http.MaxBytesReader(nil, r.Body, 64<<10)).Decode(&body); err != nil || body.Job == "" {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "the body names no job").WithHint(`send {"job": "NAME"}`)
 	}
-	if err := s.kill(r.Context(), visit, body.Job, "", nil); err != nil {
+	if err := s.killRuns(r.Context(), pageReq, body.Job, "", nil); err != nil {
 		return nil, err
 	}
 	return map[string]string{"status": "ok", "message": "Kill signal sent to job: " + body.Job}, nil

@@ -1,13 +1,13 @@
-// Package pythonapi serves the HTTP routes and the WebSocket of the Python Saltpeter on every node, so that its web UI and people's
-// scripts go on working.
+// Package pythonapi serves the HTTP routes and the WebSocket of the Python Saltpeter on every node, so that its web UI
+// ("the old UI") and users' scripts keep working.
 //
-// Duty: it translates what package api knows into the old shapes. Rights are those of the API. Everything is read from this node's
-// own copy of the replicated state, and so answers while there is no leader, too.
+// [Mount] adds the routes to an API server. They translate the API's data into the old formats, and require the same
+// permissions as the API. They read from the node's own copy of the replicated state, so they also respond while there
+// is no leader. Secrets that the API hides from viewers are masked here too.
 //
-// Goroutines: two for each WebSocket, owned by its request.
-//
-// Invariants: secrets that the API keeps from viewers are masked here, too; what the old UI does with a message decides its form
-// (follow.go says how).
+// Each WebSocket is a connection, with one subscription for each job that the browser follows. The form and order of
+// its messages depend on how the old UI processes them; see subscribe.go. A connection uses two goroutines, which its
+// HTTP request owns.
 package pythonapi
 
 import (
@@ -24,12 +24,12 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// Config is what the old routes are made of. All but Log and Now is required.
+// Config configures the routes. All fields except Log and Now are required.
 type Config struct {
 	Server  *server.Server
 	Node    server.Node
 	Version string
-	Built   time.Time // of this program
+	Built   time.Time // build time of this binary
 	Log     *slog.Logger
 	Now     func() time.Time
 }
@@ -38,10 +38,10 @@ type service struct {
 	Config
 
 	statusMu sync.Mutex
-	status   *status // newest one, shared by all connections
+	status   *statusSnapshot // the newest status, shared by all connections
 }
 
-// Mount adds the routes to the server of the API.
+// Mount adds the routes of the Python Saltpeter to cfg.Server.
 func Mount(cfg Config) {
 	s := &service{Config: cfg}
 	s.Log = cmp.Or(s.Log, slog.New(slog.DiscardHandler))
@@ -59,21 +59,22 @@ func Mount(cfg Config) {
 		s.Server.Mount(path, func(origin server.Origin) http.Handler { return s.handler(origin, rt) })
 	}
 	s.Server.Mount("/ws", func(origin server.Origin) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.connect(w, r, origin) })
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serveWebSocket(w, r, origin) })
 	})
 }
 
-// route is what one of the old paths does: it gives what is to be answered as JSON.
+// route describes one HTTP route. Its handle function returns the value to send as JSON.
 type route struct {
 	need   server.Need
 	method string
-	answer func(r *http.Request, v *server.PageRequest) (any, error)
+	handle func(r *http.Request, pageReq *server.PageRequest) (any, error)
 }
 
 func (s *service) handler(origin server.Origin, rt route) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Access-Control-Allow-Origin", "*") // as before; it lets nobody use another one's cookie
+		// The Python Saltpeter sent this header too. The wildcard does not let other sites use a user's cookie.
+		h.Set("Access-Control-Allow-Origin", "*")
 		if r.Method == http.MethodOptions {
 			h.Set("Access-Control-Allow-Methods", rt.method)
 			h.Set("Access-Control-Allow-Headers", "Authorization, Content-Type")
@@ -84,38 +85,38 @@ func (s *service) handler(origin server.Origin, rt route) http.Handler {
 			http.Redirect(w, r, "/ui/timeline", http.StatusSeeOther)
 			return
 		}
-		answer, err := s.answer(w, r, origin, rt)
+		response, err := s.callRoute(w, r, origin, rt)
 		if err != nil {
-			s.refuse(w, err)
+			s.sendError(w, err)
 			return
 		}
 		h.Set("Content-Type", "application/json")
-		if err := json.NewEncoder(w).Encode(answer); err != nil {
+		if err := json.NewEncoder(w).Encode(response); err != nil {
 			s.Log.Debug("client is gone", "path", r.URL.Path, "err", err)
 		}
 	})
 }
 
-func (s *service) answer(w http.ResponseWriter, r *http.Request, origin server.Origin, rt route) (any, error) {
+func (s *service) callRoute(w http.ResponseWriter, r *http.Request, origin server.Origin, rt route) (any, error) {
 	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
 		w.Header().Set("Allow", rt.method)
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s wants %s", r.URL.Path, rt.method)
 	}
-	v, err := s.Server.Visit(w, r, origin, rt.need)
+	pageReq, err := s.Server.Visit(w, r, origin, rt.need)
 	if err != nil {
 		return nil, err
 	}
-	return rt.answer(r, v)
+	return rt.handle(r, pageReq)
 }
 
-// refuse answers an error with the status that the API gives it, in the old form.
-func (s *service) refuse(w http.ResponseWriter, err error) {
-	p := api.NewProblem(err)
+// sendError sends err in the Python Saltpeter's format, with the HTTP status that the API uses for it.
+func (s *service) sendError(w http.ResponseWriter, err error) {
+	problem := api.NewProblem(err)
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(p.Status)
-	text := p.Detail
-	if p.Hint != "" {
-		text += " (" + p.Hint + ")"
+	w.WriteHeader(problem.Status)
+	text := problem.Detail
+	if problem.Hint != "" {
+		text += " (" + problem.Hint + ")"
 	}
 	if err := json.NewEncoder(w).Encode(map[string]string{"status": "error", "message": text}); err != nil {
 		s.Log.Debug("client is gone", "err", err)
@@ -130,8 +131,8 @@ func (s *service) getTimeline(*http.Request, *server.PageRequest) (any, error) {
 	return struct{}{}, nil
 }
 
-// instant writes a time as the old program did.
-func instant(millis int64) string {
+// formatTime formats Unix milliseconds as the Python Saltpeter did. It returns "" for 0.
+func formatTime(millis int64) string {
 	if millis == 0 {
 		return ""
 	}

@@ -17,29 +17,29 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Limits of a connection.
+// Limits and intervals of a WebSocket connection.
 const (
-	maxMessage   = 64 << 10 // from the browser
-	writeTimeout = 30 * time.Second
-	lookEvery    = 300 * time.Millisecond // at most, while something changes
-	signEvery    = 10 * time.Second       // at least: proxies end what is silent
-	maxFollowed  = 100                    // jobs
+	maxRequestBytes   = 64 << 10 // per message from the browser
+	writeTimeout      = 30 * time.Second
+	minUpdateInterval = 300 * time.Millisecond // between updates while the state is changing
+	keepAliveInterval = 10 * time.Second       // proxies close idle connections
+	maxSubscriptions  = 100                    // jobs per connection
 )
 
-// connection is one /ws.
+// connection is one WebSocket connection to /ws.
 type connection struct {
 	*service
-	ws       *websocket.Conn
-	visit    *server.PageRequest
-	asked    chan request
-	followed map[string]*follower
-	config   float64 // serial of the configuration that was sent
-	texts    bool    // it subscribed as version 3.1 of the old UI does
-	sent     *status
-	stale    bool // there is a newer status, which is not made yet
+	ws               *websocket.Conn
+	pageReq          *server.PageRequest
+	requests         chan request
+	subscriptions    map[string]*subscription
+	sentConfigSerial float64 // configSerial of the last config message
+	isVersion31      bool    // the browser subscribed like version 3.1 of the old UI
+	sentStatus       *statusSnapshot
+	statusStale      bool // the cached status is older than the state
 }
 
-// request is a message of the browser. Keys that are not there are empty; what can't be read is left out.
+// request is a message from the browser. Missing keys are left empty, and unreadable ones are ignored.
 type request struct {
 	Subscribe   json.RawMessage `json:"subscribe"`
 	Unsubscribe json.RawMessage `json:"unsubscribe"`
@@ -49,175 +49,181 @@ type request struct {
 		Cron, Machine string
 		Instance      string `json:"job_instance"`
 	} `json:"killMachine"`
-	Timeline *span `json:"getTimeline"`
+	Timeline *timelineRequest `json:"getTimeline"`
 }
 
-// connect serves /ws. A page may connect whose host has the name of this one: the old UI's example for nginx passes the host without its
-// port.
-func (s *service) connect(w http.ResponseWriter, r *http.Request, origin server.Origin) {
-	visit, err := s.Server.Visit(w, r, origin, server.NeedRead)
-	if err == nil && !sameHost(r) {
+// serveWebSocket serves /ws. It accepts pages from the same host name on any port, because the old UI's example nginx
+// configuration forwards the host without its port.
+func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin server.Origin) {
+	pageReq, err := s.Server.Visit(w, r, origin, server.NeedRead)
+	if err == nil && !isSameHost(r) {
 		err = saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another host may not connect here")
 	}
 	if err != nil {
-		s.refuse(w, err)
+		s.sendError(w, err)
 		return
 	}
-	release, err := visit.Stream()
+	release, err := pageReq.Stream()
 	if err != nil {
-		s.refuse(w, err)
+		s.sendError(w, err)
 		return
 	}
 	defer release()
-	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true}) // sameHost has looked
+	// The library's origin check is skipped, because isSameHost has already checked the origin.
+	ws, err := websocket.Accept(w, r, &websocket.AcceptOptions{InsecureSkipVerify: true})
 	if err != nil {
 		s.Log.Debug("no websocket", "err", err)
 		return
 	}
 	defer ws.CloseNow()
-	ws.SetReadLimit(maxMessage)
+	ws.SetReadLimit(maxRequestBytes)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	c := &connection{service: s, ws: ws, visit: visit, asked: make(chan request), followed: map[string]*follower{}}
-	go func() { defer cancel(); c.read(ctx) }()
+	c := &connection{service: s, ws: ws, pageReq: pageReq, requests: make(chan request), subscriptions: map[string]*subscription{}}
+	go func() { defer cancel(); c.readRequests(ctx) }()
 	s.Log.Debug("websocket ended", "why", c.serve(ctx))
 	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // it is gone anyway
 }
 
-func sameHost(r *http.Request) bool {
-	given := r.Header.Get("Origin")
-	if given == "" {
-		return true // no browser
+func isSameHost(r *http.Request) bool {
+	origin := r.Header.Get("Origin")
+	if origin == "" {
+		return true // not a browser
 	}
-	page, err := url.Parse(given)
+	originURL, err := url.Parse(origin)
 	host := r.Host
 	if name, _, splitErr := net.SplitHostPort(host); splitErr == nil {
 		host = name
 	}
-	return err == nil && page.Hostname() != "" && page.Hostname() == host
+	return err == nil && originURL.Hostname() != "" && originURL.Hostname() == host
 }
 
-// read hands on what the browser sends, until the connection ends. Nonsense is left out.
-func (c *connection) read(ctx context.Context) {
+// readRequests forwards the browser's messages to c.requests until the connection ends. It skips invalid JSON.
+func (c *connection) readRequests(ctx context.Context) {
 	for {
 		_, text, err := c.ws.Read(ctx)
 		if err != nil {
 			return
 		}
-		var q request
-		if json.Unmarshal(text, &q) != nil {
-			var loose map[string]json.RawMessage // one key of the wrong kind must not take the others with it
-			if json.Unmarshal(text, &loose) != nil {
+		var req request
+		if json.Unmarshal(text, &req) != nil {
+			// One key of the wrong type must not invalidate the subscription keys.
+			var fields map[string]json.RawMessage
+			if json.Unmarshal(text, &fields) != nil {
 				continue
 			}
-			q = request{Subscribe: loose["subscribe"], Unsubscribe: loose["unsubscribe"]}
+			req = request{Subscribe: fields["subscribe"], Unsubscribe: fields["unsubscribe"]}
 		}
 		select {
-		case c.asked <- q:
+		case c.requests <- req:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// serve writes everything that the browser gets until the connection ends, and says why it did. The configuration comes first: without it a status has the old UI load its page again.
+// serve sends all messages to the browser until the connection ends, and returns the reason. The configuration is sent
+// first, because the old UI reloads its page if a status arrives before it.
 func (c *connection) serve(ctx context.Context) error {
 	for {
 		changed := c.Node.Changed()
-		if err := c.look(ctx); err != nil {
+		if err := c.sendUpdates(ctx); err != nil {
 			return err
 		}
-		if err := c.rest(ctx, changed); err != nil {
+		if err := c.waitForWork(ctx, changed); err != nil {
 			return err
 		}
 	}
 }
 
-var errOver = errors.New("the connection is to end")
+var errConnectionDone = errors.New("the connection is to end")
 
-// rest waits for a moment, and then until there is something to say. It does what the browser asks for.
-func (c *connection) rest(ctx context.Context, changed <-chan struct{}) error {
-	pause, sign := time.After(lookEvery), time.After(signEvery)
-	var more <-chan struct{} // nil until the pause is over
+// waitForWork waits for minUpdateInterval, and then until there is something to send. If a request from the browser
+// arrives first, it handles that request and returns.
+func (c *connection) waitForWork(ctx context.Context, changed <-chan struct{}) error {
+	pause, keepAlive := time.After(minUpdateInterval), time.After(keepAliveInterval)
+	var changedAfterPause <-chan struct{} // nil until the pause is over
 	for {
 		select {
-		case q := <-c.asked:
-			return c.answerTo(ctx, q)
+		case req := <-c.requests:
+			return c.handleRequest(ctx, req)
 		case <-pause:
-			if more = changed; c.behind() {
+			if changedAfterPause = changed; c.hasPendingUpdates() {
 				return nil
 			}
-		case <-more:
+		case <-changedAfterPause:
 			return nil
-		case <-sign:
-			c.sent = nil
+		case <-keepAlive:
+			c.sentStatus = nil
 			return nil
-		case <-c.visit.Stopping():
-			return errOver
+		case <-c.pageReq.Stopping():
+			return errConnectionDone
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-// behind reports whether there is more to say of what is known already.
-func (c *connection) behind() bool {
-	if c.stale {
+// hasPendingUpdates reports whether there is more to send even if the state does not change again.
+func (c *connection) hasPendingUpdates() bool {
+	if c.statusStale {
 		return true
 	}
-	for _, f := range c.followed {
-		if f.more {
+	for _, sub := range c.subscriptions {
+		if sub.hasMore {
 			return true
 		}
 	}
 	return false
 }
 
-// look sends what has changed.
-func (c *connection) look(ctx context.Context) error {
-	if c.visit.Ended() {
-		return errOver // its token is no longer good
+// sendUpdates sends all changes to the configuration, the status and the subscribed jobs.
+func (c *connection) sendUpdates(ctx context.Context) error {
+	if c.pageReq.Ended() {
+		return errConnectionDone // the user's token is no longer valid
 	}
-	v, err := c.Node.Read(ctx, true)
+	view, err := c.Node.Read(ctx, true)
 	if err != nil {
 		return err
 	}
-	if serial := c.serial(v); serial != c.config {
-		cfg := c.configuration(v)
+	if serial := c.configSerial(view); serial != c.sentConfigSerial {
+		cfg := c.buildConfig(view)
 		if err := c.send(ctx, map[string]any{"type": "config", "config": cfg, "sp_version": c.Version}); err != nil {
 			return err
 		}
-		c.config, c.sent = serial, nil // it sets all jobs back to "not run": a status must follow
+		// A config message resets all jobs to "not run" in the old UI, so a status must follow.
+		c.sentConfigSerial, c.sentStatus = serial, nil
 	}
-	now := c.statusOf(v, false)
-	if now.index > v.Index() { // another connection had it made: what follows must know the same runs
-		if v, err = c.Node.Read(ctx, true); err != nil {
+	status := c.cachedStatus(view, false)
+	// Another connection computed the status from a newer state. The messages below must cover the same runs.
+	if status.index > view.Index() {
+		if view, err = c.Node.Read(ctx, true); err != nil {
 			return err
 		}
 	}
-	c.stale = now.index != v.Index()
-	if now != c.sent {
-		if err := c.sendStatus(ctx, now, nil); err != nil {
+	c.statusStale = status.index != view.Index()
+	if status != c.sentStatus {
+		if err := c.sendStatus(ctx, status, nil); err != nil {
 			return err
 		}
-		c.sent = now
+		c.sentStatus = status
 	}
-	for _, f := range c.followed {
-		if err := f.look(ctx, v); err != nil {
+	for _, sub := range c.subscriptions {
+		if err := sub.sendUpdates(ctx, view); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// serial changes with everything that a configuration message holds.
-func (c *connection) serial(v summary.View) float64 {
+// configSerial returns a number that changes whenever the content of the config message changes.
+func (c *connection) configSerial(view summary.View) float64 {
 	serial := 1.0
-	if rev := v.Revision(); rev != nil {
+	if rev := view.Revision(); rev != nil {
 		serial += float64(rev.Number)
 	}
 	now := c.Now().UnixMilli()
-	for _, w := range v.Windows() {
+	for _, w := range view.Windows() {
 		if !w.Pause && w.FromMillis <= now && (w.End() == 0 || w.End() > now) {
 			serial += float64(w.FromMillis) / 1e15
 		}
@@ -225,14 +231,15 @@ func (c *connection) serial(v summary.View) float64 {
 	return serial
 }
 
-// sendStatus sends a status, with a run in front that it may not hold any more.
-func (c *connection) sendStatus(ctx context.Context, now *status, first *entry) error {
-	going := now.running
+// sendStatus sends a status message. If first is not nil, that run is listed first, even if status no longer contains
+// it.
+func (c *connection) sendStatus(ctx context.Context, status *statusSnapshot, first *objectEntry) error {
+	running := status.running
 	if first != nil {
-		others := slices.DeleteFunc(slices.Clone(going), func(e entry) bool { return e.key == first.key })
-		going = slices.Insert(others, 0, *first)
+		others := slices.DeleteFunc(slices.Clone(running), func(e objectEntry) bool { return e.key == first.key })
+		running = slices.Insert(others, 0, *first)
 	}
-	return c.send(ctx, map[string]any{"type": "status", "running": going, "last_state": now.last})
+	return c.send(ctx, map[string]any{"type": "status", "running": running, "last_state": status.lastRuns})
 }
 
 func (c *connection) send(ctx context.Context, message any) error {

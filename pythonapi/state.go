@@ -14,23 +14,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// maxOutput is how much output an answer holds in all: beyond it the outputs are cut, and say so.
-const maxOutput = 16 << 20
+// maxOutputBytes limits the total output in one response. Outputs beyond it are truncated and marked as such.
+const maxOutputBytes = 16 << 20
 
-const cut = "\n[cut: this answer holds 16 MiB at most; /api/v1 and spctl logs have everything]\n"
+const truncationNotice = "\n[cut: this answer holds 16 MiB at most; /api/v1 and spctl logs have everything]\n"
 
-// jobState is what the old program knew of a job.
+// jobState is the state of a job in the Python Saltpeter's format.
 type jobState struct {
-	Next    string            `json:"next_run"`
-	Last    string            `json:"last_run"`
-	Overlap bool              `json:"overlap"`
-	Group   string            `json:"group"`
-	Targets []string          `json:"targets"`
-	Results map[string]result `json:"results"`
+	Next    string                   `json:"next_run"`
+	Last    string                   `json:"last_run"`
+	Overlap bool                     `json:"overlap"`
+	Group   string                   `json:"group"`
+	Targets []string                 `json:"targets"`
+	Results map[string]machineResult `json:"results"`
 }
 
-// result is a machine's. While it runs, code and end are empty texts: the old UI shows null as failed.
-type result struct {
+// machineResult is the result of one machine. While the machine is running, Code and Ended are empty strings, because
+// the old UI shows null as a failure.
+type machineResult struct {
 	Started   string `json:"starttime"`
 	Ended     string `json:"endtime"`
 	Code      any    `json:"retcode"`
@@ -40,67 +41,69 @@ type result struct {
 }
 
 func (s *service) getStatus(r *http.Request, _ *server.PageRequest) (any, error) {
-	v, err := s.Node.Read(r.Context(), true)
+	view, err := s.Node.Read(r.Context(), true)
 	if err != nil {
 		return nil, err
 	}
-	room := maxOutput
-	state := map[string]jobState{}
-	v.Jobs("", func(j saltpeter.JobStatus) bool {
-		st := s.stateOf(v, &j)
+	budget := maxOutputBytes
+	states := map[string]jobState{}
+	view.Jobs("", func(j saltpeter.JobStatus) bool {
+		state := s.buildJobState(view, &j)
 		if j.LastRun != nil {
-			s.addOutput(r.Context(), v, j.LastRun.Num, st.Results, &room)
+			s.addOutput(r.Context(), view, j.LastRun.Num, state.Results, &budget)
 		}
-		state[j.Job.Name] = st
+		states[j.Job.Name] = state
 		return r.Context().Err() == nil
 	})
-	return map[string]any{"running": running(v), "state": state}, r.Context().Err()
+	return map[string]any{"running": listActiveRuns(view), "state": states}, r.Context().Err()
 }
 
-// stateOf gives a job's state without output.
-func (s *service) stateOf(v summary.View, j *saltpeter.JobStatus) jobState {
-	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]result{}}
+// buildJobState returns the state of a job, without the machines' output.
+func (s *service) buildJobState(view summary.View, j *saltpeter.JobStatus) jobState {
+	out := jobState{Group: j.Job.Group, Targets: []string{}, Results: map[string]machineResult{}}
 	if next, due := cronexpr.Of(&j.Job.Schedule).Next(s.Now()); due && j.Paused == nil {
-		out.Next = instant(next.UnixMilli())
+		out.Next = formatTime(next.UnixMilli())
 	}
 	r := j.LastRun
 	if r != nil {
-		out.Last = instant(r.ClaimedMillis)
-		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-			out.Targets = append(out.Targets, t.Machine) // those that are down, too: the old UI shows only what stands here
-			out.Results[t.Machine] = resultOf(r, &t)
+		out.Last = formatTime(r.ClaimedMillis)
+		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+			// Include machines that are down, because the old UI shows only the machines in this list.
+			out.Targets = append(out.Targets, t.Machine)
+			out.Results[t.Machine] = newMachineResult(r, &t)
 			return true
 		})
 	}
-	if skips := v.LastSkips(j.Job.Name, math.MaxInt64, 1); len(skips) > 0 {
+	if skips := view.LastSkips(j.Job.Name, math.MaxInt64, 1); len(skips) > 0 {
 		newest := skips[len(skips)-1]
 		out.Overlap = newest.Reason == saltpeter.SkipOverlap && (r == nil || newest.Last*1000 >= r.ClaimedMillis)
 	}
 	return out
 }
 
-func resultOf(run *saltpeter.Run, t *saltpeter.Target) result {
-	r := result{Started: instant(cmp.Or(max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis), run.ClaimedMillis)), Code: "", Version: t.WrapperVersion}
+func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
+	r := machineResult{Started: formatTime(cmp.Or(max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis), run.ClaimedMillis)), Code: "", Version: t.WrapperVersion}
 	if t.State.Final() {
-		r.Code, r.Ended = t.Code, instant(t.EndedMillis)
+		r.Code, r.Ended = t.Code, formatTime(t.EndedMillis)
 	}
 	return r
 }
 
-// addOutput puts the outputs of a run's machines into their results, as long as there is room.
-func (s *service) addOutput(ctx context.Context, v summary.View, run uint64, results map[string]result, room *int) {
-	v.TargetsOf(run, 0, func(t saltpeter.Target) bool {
+// addOutput adds the output of the run's machines to their results, and subtracts its size from budget. Output that
+// exceeds the budget is truncated.
+func (s *service) addOutput(ctx context.Context, view summary.View, run uint64, results map[string]machineResult, budget *int) {
+	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		r := results[t.Machine]
 		switch {
 		case t.Stored == 0:
 			r.Output = t.Text
-		case *room <= 0:
-			r.Output = cut
+		case *budget <= 0:
+			r.Output = truncationNotice
 		default:
-			text, whole := s.output(ctx, t.Ref, *room)
-			*room -= len(text)
-			if r.Output = text; !whole {
-				r.Output += cut
+			text, complete := s.readOutput(ctx, t.Ref, *budget)
+			*budget -= len(text)
+			if r.Output = text; !complete {
+				r.Output += truncationNotice
 			}
 		}
 		results[t.Machine] = r
@@ -108,17 +111,18 @@ func (s *service) addOutput(ctx context.Context, v summary.View, run uint64, res
 	})
 }
 
-// output reads a machine's stored output from its beginning.
-func (s *service) output(ctx context.Context, ref saltpeter.TargetRef, most int) (text string, whole bool) {
-	o, err := s.Node.Output(ctx, ref)
+// readOutput returns up to limit bytes from the start of a machine's stored output. complete is false if the limit or
+// an error cut it short.
+func (s *service) readOutput(ctx context.Context, ref saltpeter.TargetRef, limit int) (text string, complete bool) {
+	output, err := s.Node.Output(ctx, ref)
 	if err != nil {
 		return "[its output can't be read now]\n", true
 	}
-	p := make([]byte, min(o.Size(), int64(most)))
-	n, err := o.ReadAt(p, 0)
+	buf := make([]byte, min(output.Size(), int64(limit)))
+	n, err := output.ReadAt(buf, 0)
 	if err != nil && err != io.EOF { //nolint:errorlint // as io.ReaderAt has it
 		s.Log.Debug("read output", "err", err)
 	}
-	whole = int64(n) == o.Size()
-	return string(api.Marked(p[:n], 0, o.Gaps(), whole)), whole
+	complete = int64(n) == output.Size()
+	return string(api.Marked(buf[:n], 0, output.Gaps(), complete)), complete
 }

@@ -10,18 +10,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// maxTimeline is how many events an answer holds: the newest.
-const maxTimeline = 5000
+// maxTimelineEvents limits the events in one timeline response. The newest events are kept.
+const maxTimelineEvents = 5000
 
-// span is what version 3.1 of the old UI asks for: ISO times, or now-5m.
-type span struct {
+// timelineRequest is the period that version 3.1 of the old UI requests. Times are in ISO format, or relative like
+// "now-5m".
+type timelineRequest struct {
 	Start string `json:"start_date"`
 	End   string `json:"end_date"`
 	ID    any    `json:"id"`
 }
 
-// moment is one event on the old UI's time line.
-type moment struct {
+// timelineEvent is one event on the old UI's timeline.
+type timelineEvent struct {
 	Job  string `json:"cron"`
 	Run  string `json:"job_instance"`
 	Time string `json:"timestamp"`
@@ -29,35 +30,35 @@ type moment struct {
 	Type string `json:"msg_type"`
 }
 
-// sendTimeline answers from the replicated history, in order of time.
-func (c *connection) sendTimeline(ctx context.Context, of *span) error {
-	from, to := c.when(of.Start, -time.Hour), c.when(of.End, 0)
-	v, err := c.Node.Read(ctx, true)
+// sendTimeline sends the events of the requested period from the replicated history, in chronological order.
+func (c *connection) sendTimeline(ctx context.Context, req *timelineRequest) error {
+	from, to := c.parseTime(req.Start, -time.Hour), c.parseTime(req.End, 0)
+	view, err := c.Node.Read(ctx, true)
 	if err != nil {
 		return err
 	}
-	moments := []moment{}
-	v.FindRuns(saltpeter.RunFilter{UntilMillis: max(to, 0) + 1}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
+	events := []timelineEvent{}
+	view.FindRuns(saltpeter.RunFilter{UntilMillis: max(to, 0) + 1}, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 		if r.EndedMillis != 0 && r.EndedMillis < from && r.ClaimedMillis < from-time.Hour.Milliseconds() {
 			return false
 		}
-		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 			if at := t.LaunchedMillis; at >= from && at <= to {
-				moments = append(moments, moment{r.Job, r.ID, instant(at), "", "machine_start"})
+				events = append(events, timelineEvent{r.Job, r.ID, formatTime(at), "", "machine_start"})
 			}
 			if at := t.EndedMillis; t.State.Final() && at >= from && at <= to {
-				moments = append(moments, moment{r.Job, r.ID, instant(at), t.Code, "machine_result"})
+				events = append(events, timelineEvent{r.Job, r.ID, formatTime(at), t.Code, "machine_result"})
 			}
-			return len(moments) < maxTimeline
+			return len(events) < maxTimelineEvents
 		})
-		return len(moments) < maxTimeline && ctx.Err() == nil
+		return len(events) < maxTimelineEvents && ctx.Err() == nil
 	})
-	slices.SortStableFunc(moments, func(a, b moment) int { return strings.Compare(a.Time, b.Time) })
-	return c.send(ctx, map[string]any{"timeline": map[string]any{"id": of.ID, "content": moments}})
+	slices.SortStableFunc(events, func(a, b timelineEvent) int { return strings.Compare(a.Time, b.Time) })
+	return c.send(ctx, map[string]any{"timeline": map[string]any{"id": req.ID, "content": events}})
 }
 
-// when reads a time as the old UI writes it; otherwise is taken from now.
-func (c *connection) when(text string, otherwise time.Duration) int64 {
+// parseTime parses a time from the old UI into Unix milliseconds. For invalid text, it returns now plus defaultOffset.
+func (c *connection) parseTime(text string, defaultOffset time.Duration) int64 {
 	now := c.Now()
 	if ago, ok := strings.CutPrefix(text, "now"); ok {
 		d, err := units.ParseDuration(strings.TrimPrefix(ago, "-"))
@@ -71,5 +72,5 @@ func (c *connection) when(text string, otherwise time.Duration) int64 {
 			return at.UnixMilli()
 		}
 	}
-	return now.Add(otherwise).UnixMilli()
+	return now.Add(defaultOffset).UnixMilli()
 }

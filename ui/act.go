@@ -15,79 +15,82 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// maxForm bounds what a form may send, in bytes: names of 10,000 machines fit.
-const maxForm = 1 << 20
+// maxFormBytes limits the body of a form. It is large enough for the names of 10,000 machines.
+const maxFormBytes = 1 << 20
 
-// act does what a form asks for, and gives the address of the page where its effect is seen.
-type act func(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error)
+// formAction performs the action of a submitted form, and returns the URL of the page that shows the result.
+type formAction func(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error)
 
-// form serves the forms of people who may do what they need. Sent twice, each leaves the same as sent once. Where a page is given, it shows what was
-// refused, beside its form.
-func (u *UI) form(need server.Need, do act, back ...builder) http.HandlerFunc {
-	return u.visited(need, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
+// formHandler returns a handler that checks the user's permission, runs action and redirects to the result. Every
+// action is idempotent, so a form may be submitted twice. If errorPage is passed, a rejected form is shown again on
+// that page, together with the error.
+func (u *UI) formHandler(need server.Need, action formAction, errorPage ...pageBuilder) http.HandlerFunc {
+	return u.authorized(need, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 		if err := r.ParseForm(); err != nil {
 			return saltpeter.Errorf(saltpeter.CodeInvalid, "read form: %w", err)
 		}
-		to, err := do(r.Context(), visit, r)
-		if err != nil && len(back) > 0 && r.Header.Get("X-View") == "" { // the script shows it in the form that is open
-			return u.again(w, r, visit, back[0], err)
+		redirectURL, err := action(r.Context(), pageReq, r)
+		// Requests with X-View come from the script, which shows the error in the open form itself.
+		if err != nil && len(errorPage) > 0 && r.Header.Get("X-View") == "" {
+			return u.renderRejectedForm(w, r, pageReq, errorPage[0], err)
 		}
 		if err != nil {
 			return err
 		}
-		// The next page may come from another node: it has to show this.
-		remember(w, "seen", strconv.FormatUint(visit.Index(), 10), 10*time.Second)
-		http.Redirect(w, r, withGroup(to, r.URL.Query().Get("group")), http.StatusSeeOther)
+		// The next page may come from another node, which must already show this change.
+		setCookie(w, "seen", strconv.FormatUint(pageReq.Index(), 10), 10*time.Second)
+		http.Redirect(w, r, withGroup(redirectURL, r.URL.Query().Get("group")), http.StatusSeeOther)
 		return nil
 	})
 }
 
-// refused is a form that the API refused, with what was typed.
-type refused struct {
+// rejectedForm holds the error for a form that the API rejected, and the values that the user submitted.
+type rejectedForm struct {
 	api.Problem
 	Form url.Values
 }
 
-// Says is why.
-func (r *refused) Says() string {
-	said := capital(r.Detail) + "."
+// Message returns the reason for the rejection and its hint, as sentences.
+func (r *rejectedForm) Message() string {
+	message := capitalize(r.Detail) + "."
 	if r.Hint != "" {
-		said += " " + capital(r.Hint) + "."
+		message += " " + capitalize(r.Hint) + "."
 	}
-	return said
+	return message
 }
 
-// Typed gives what stood in a field of a form that was refused.
-func (p *page) Typed(field string) string {
-	if p.Refused == nil {
+// SubmittedValue returns the value of a field of the rejected form, or "" if no form was rejected.
+func (p *page) SubmittedValue(field string) string {
+	if p.Rejected == nil {
 		return ""
 	}
-	return p.Refused.Form.Get(field)
+	return p.Rejected.Form.Get(field)
 }
 
-// again shows a page with its form as it was sent, and why it was refused.
-func (u *UI) again(w http.ResponseWriter, r *http.Request, visit *server.PageRequest, b builder, why error) error {
-	p := newPage(r, visit)
-	p.Refused = &refused{api.NewProblem(why), r.PostForm}
-	v, err := p.buildFresh(b)
+// renderRejectedForm sends a page that shows the submitted form and the reason for its rejection. If the page can't be
+// built, it returns reason.
+func (u *UI) renderRejectedForm(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, reason error) error {
+	p := newPage(r, pageReq)
+	p.Rejected = &rejectedForm{api.NewProblem(reason), r.PostForm}
+	v, err := p.renderFresh(build)
 	if err != nil || v.status != http.StatusOK {
-		return why
+		return reason
 	}
-	v.status = p.Refused.Status
+	v.status = p.Rejected.Status
 	return u.sendDocument(w, r, p, v)
 }
 
-func startJob(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job, parent := r.PathValue("job"), ""
-	on, machines, err := readStartChoice(r)
+	choice, machines, err := readStartChoice(r)
 	if err != nil {
 		return "", err
 	}
-	switch on {
+	switch choice {
 	case "failed":
 		parent = r.PostFormValue("parent")
-		if machines, err = v.Failed(ctx, parent); err != nil {
+		if machines, err = pageReq.Failed(ctx, parent); err != nil {
 			return "", err
 		}
 		if len(machines) == 0 {
@@ -95,9 +98,9 @@ func startJob(ctx context.Context, v *server.PageRequest, r *http.Request) (stri
 		}
 	case "alike":
 		parent = r.PostFormValue("parent")
-		sc, err := v.Look(ctx)
+		state, err := pageReq.Look(ctx)
 		if err == nil {
-			machines, err = sc.Alike(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
+			machines, err = state.Alike(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
 		}
 		if err != nil {
 			return "", err
@@ -106,72 +109,74 @@ func startJob(ctx context.Context, v *server.PageRequest, r *http.Request) (stri
 			return "", saltpeter.Errorf(saltpeter.CodeConflict, "no machine of that run matches")
 		}
 	}
-	key := startKey(v, r, job)
-	run, err := v.Start(ctx, saltpeter.StartRequest{Job: job, Key: key, Note: r.PostFormValue("note"), Machines: machines, Parent: parent, Parameters: parametersOf(r.PostForm)})
+	key := idempotencyKey(pageReq, r, job)
+	run, err := pageReq.Start(ctx, saltpeter.StartRequest{Job: job, Key: key, Note: r.PostFormValue("note"), Machines: machines, Parent: parent, Parameters: parseParameters(r.PostForm)})
 	if err != nil {
 		return "", err
 	}
-	return "/ui/runs/" + escape(run.ID), nil
+	return "/ui/runs/" + pathEscape(run.ID), nil
 }
 
-// startKey makes the idempotency key of a start from the form's key. Readers with the same rights get the same page, and each starts their own run.
-func startKey(v *server.PageRequest, r *http.Request, job string) string {
+// idempotencyKey derives the idempotency key of a manual run from the form's key. It includes the user's name, because
+// users with the same permissions share a rendered page, but each must start their own run.
+func idempotencyKey(pageReq *server.PageRequest, r *http.Request, job string) string {
 	key := r.PostFormValue("key")
 	if key == "" {
 		return ""
 	}
-	sum := sha256.Sum256([]byte(key + "\n" + v.Who().Name + "\n" + job))
+	sum := sha256.Sum256([]byte(key + "\n" + pageReq.Who().Name + "\n" + job))
 	return "ui-" + hex.EncodeToString(sum[:])
 }
 
-// fieldPrefix begins the names of the fields for parameters.
-const fieldPrefix = "set-"
+// parameterFieldPrefix is the prefix of the form fields that hold job parameters.
+const parameterFieldPrefix = "set-"
 
-// parametersOf gives the parameters that a form sets, nil for none: a run that is repeated keeps its own.
-func parametersOf(form url.Values) (set map[string]string) {
+// parseParameters returns the job parameters in form. It returns nil if there are none, so that a rerun keeps the
+// parameters of the original run.
+func parseParameters(form url.Values) (params map[string]string) {
 	for field := range form {
-		if name, ok := strings.CutPrefix(field, fieldPrefix); ok {
-			if set == nil {
-				set = map[string]string{}
+		if name, ok := strings.CutPrefix(field, parameterFieldPrefix); ok {
+			if params == nil {
+				params = map[string]string{}
 			}
-			set[name] = form.Get(field)
+			params[name] = form.Get(field)
 		}
 	}
-	return set
+	return params
 }
 
-func killRun(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func killRun(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	run := r.PathValue("run")
-	_, err := v.Kill(ctx, run, r.PostForm["machine"])
-	return "/ui/runs/" + escape(run), err
+	_, err := pageReq.Kill(ctx, run, r.PostForm["machine"])
+	return "/ui/runs/" + pathEscape(run), err
 }
 
-func pauseJob(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func pauseJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	until, err := end(ctx, v, r)
+	until, err := readFormEndTime(ctx, pageReq, r)
 	if err != nil {
 		return "", err
 	}
-	_, err = v.SetWindow(ctx, "job", job, true, r.PostFormValue("reason"), until)
-	return "/ui/jobs/" + escape(job), err
+	_, err = pageReq.SetWindow(ctx, "job", job, true, r.PostFormValue("reason"), until)
+	return "/ui/jobs/" + pathEscape(job), err
 }
 
-func resumeJob(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func resumeJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	_, err := v.LiftWindow(ctx, "job", job, true)
-	return "/ui/jobs/" + escape(job), err
+	_, err := pageReq.LiftWindow(ctx, "job", job, true)
+	return "/ui/jobs/" + pathEscape(job), err
 }
 
-func markKnown(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func markKnown(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	return "/ui/jobs/" + escape(job), v.MarkKnown(ctx, job, r.PostFormValue("remark"))
+	return "/ui/jobs/" + pathEscape(job), pageReq.MarkKnown(ctx, job, r.PostFormValue("remark"))
 }
 
-// end reads when the maintenance or pause of a form ends; 0 is when somebody ends it.
-func end(ctx context.Context, v *server.PageRequest, r *http.Request) (api.Time, error) {
-	state, err := v.Look(ctx)
+// readFormEndTime returns the end time from a maintenance or pause form. Zero means "until a user ends it".
+func readFormEndTime(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (api.Time, error) {
+	state, err := pageReq.Look(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return readEnd(r.PostFormValue("for"), state.Now, zoneOf(r))
+	return parseEndTime(r.PostFormValue("for"), state.Now, browserZone(r))
 }

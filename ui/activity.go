@@ -6,44 +6,44 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// activity is what people did.
-type activity struct {
-	filters
+// activityData is the template data of the Activity page, which lists the actions of users.
+type activityData struct {
+	queryFilters
 	api.Activity
 	Headline string
-	Kinds    []pick
-	Older    string // address
+	Kinds    []filterLink
+	OlderURL string // next page; empty if there is none
 }
 
-func activityPage(_ context.Context, p *page) (string, any, error) {
-	it := &activity{filters: p.filters(), Headline: "Who did what"}
+func buildActivityPage(_ context.Context, p *page) (string, any, error) {
+	data := &activityData{queryFilters: p.queryFilters(), Headline: "Who did what"}
 	var err error
-	if it.Activity, err = p.visit.Activity(p.state, it.Values); err != nil {
+	if data.Activity, err = p.pageReq.Activity(p.state, data.Values); err != nil {
 		return "", nil, err
 	}
 	kinds := []string{"All", "", "Starts", api.ActionStart, "Kills", api.ActionKill, "Pauses", api.ActionPause, "Maintenance", api.ActionMaintenance,
 		"Known failures", api.ActionKnown, "Configuration", api.ActionConfig}
-	if p.visit.MayListTokens() {
+	if p.pageReq.MayListTokens() {
 		kinds = append(kinds, "Tokens", api.ActionToken)
 	}
-	it.Kinds = it.picks("kind", it.Get("kind"), kinds...)
-	if it.NextCursor != "" {
-		it.Older = it.With("cursor", it.NextCursor)
+	data.Kinds = data.filterLinks("kind", data.Get("kind"), kinds...)
+	if data.NextCursor != "" {
+		data.OlderURL = data.URLWith("cursor", data.NextCursor)
 	}
-	if it.Any("person") {
-		it.Headline = "What " + brief(it.Get("person")) + " did"
+	if data.HasAny("person") {
+		data.Headline = "What " + abbreviate(data.Get("person")) + " did"
 	}
-	p.Title = it.Headline
-	return "activity", it, nil
+	p.Title = data.Headline
+	return "activity", data, nil
 }
 
-// Address leads to what an action was about; empty if no page shows that.
-func (a *activity) Address(action api.Action) string {
+// SubjectURL returns the URL of the run, job or configuration that action affected, or "" if it has no page.
+func (a *activityData) SubjectURL(action api.Action) string {
 	switch {
 	case action.Run != "":
-		return "/ui/runs/" + escape(action.Run)
+		return "/ui/runs/" + pathEscape(action.Run)
 	case action.Job != "":
-		return "/ui/jobs/" + escape(action.Job)
+		return "/ui/jobs/" + pathEscape(action.Job)
 	case action.Kind == api.ActionConfig:
 		return "/ui/cluster"
 	default:

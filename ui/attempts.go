@@ -6,40 +6,42 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// start is one of a job with the attempts before it: runs that failed and were tried again are one start, about which the last decides.
-type start struct {
+// mergedStart is one start of a job, including its retries. The embedded JobStart is the last attempt, which decides
+// the outcome.
+type mergedStart struct {
 	api.JobStart
-	Before []api.JobStart // oldest first
+	EarlierAttempts []api.JobStart // oldest first
 }
 
-// together puts the attempts of a start, newest first, into the place of the last.
-func together(all []api.JobStart) []start {
-	starts := make([]start, 0, len(all))
-	at := map[string]int{} // of runs, and of those that they have tried again
+// mergeAttempts merges the attempts of each start into the entry of its last attempt. Both all and the result are
+// sorted newest first.
+func mergeAttempts(all []api.JobStart) []mergedStart {
+	starts := make([]mergedStart, 0, len(all))
+	indexByRunID := map[string]int{} // index into starts, for every attempt
 	for _, s := range all {
 		if s.Retry != nil && s.Retry.Next != "" {
-			if i, ok := at[s.Retry.Next]; ok {
-				starts[i].Before = slices.Insert(starts[i].Before, 0, s)
-				at[s.ID] = i
+			if i, ok := indexByRunID[s.Retry.Next]; ok {
+				starts[i].EarlierAttempts = slices.Insert(starts[i].EarlierAttempts, 0, s)
+				indexByRunID[s.ID] = i
 				continue
 			}
 		}
-		if at[s.ID] = len(starts); s.ID == "" {
-			delete(at, "")
+		if indexByRunID[s.ID] = len(starts); s.ID == "" {
+			delete(indexByRunID, "")
 		}
-		starts = append(starts, start{JobStart: s})
+		starts = append(starts, mergedStart{JobStart: s})
 	}
 	return starts
 }
 
-// coming is an attempt that has its time.
-type coming struct {
+// plannedAttempt is a retry that is scheduled but has not started.
+type plannedAttempt struct {
 	Number int // the first run is 1
 	At     api.Time
 }
 
-// Coming gives the attempt that is to follow the last one of the run's start; nil if there is none.
-func (r *run) Coming() *coming {
+// NextAttempt returns the retry that is scheduled after the last attempt of this run's start, or nil if there is none.
+func (r *runData) NextAttempt() *plannedAttempt {
 	last := r.Detail.Run.Retry
 	if n := len(r.Detail.Attempts); n > 0 {
 		last = r.Detail.Attempts[n-1].Retry
@@ -47,8 +49,10 @@ func (r *run) Coming() *coming {
 	if last == nil || last.At == 0 {
 		return nil
 	}
-	return &coming{last.Number + 2, last.At}
+	return &plannedAttempt{last.Number + 2, last.At}
 }
 
-// Waits reports whether the run itself is to be tried again.
-func (r *run) Waits() bool { return r.Detail.Run.Retry != nil && r.Detail.Run.Retry.At != 0 }
+// HasPendingRetry reports whether a retry of this particular run is scheduled.
+func (r *runData) HasPendingRetry() bool {
+	return r.Detail.Run.Retry != nil && r.Detail.Run.Retry.At != 0
+}

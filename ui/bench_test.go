@@ -6,16 +6,16 @@ import (
 	"time"
 )
 
-// BenchmarkPage renders each page of a fleet of 1,500 jobs anew.
+// BenchmarkPage measures the uncached rendering of each page with 1,500 jobs.
 func BenchmarkPage(b *testing.B) {
-	f := manyJobs()
+	f := newLargeFleet()
 	for _, path := range allPages {
 		b.Run(path, func(b *testing.B) {
 			for b.Loop() {
 				w := httptest.NewRecorder()
 				r := httptest.NewRequest("GET", path, nil)
 				r.Header.Set("Accept-Encoding", "gzip")
-				serve(b, f).ServeHTTP(w, r)
+				newHandler(b, f).ServeHTTP(w, r)
 			}
 			b.ReportMetric(float64(b.Elapsed())/float64(b.N)/float64(time.Millisecond), "ms/page")
 		})

@@ -10,48 +10,48 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// cluster is how the nodes are, and the configuration.
-type cluster struct {
+// clusterData is the template data of the Cluster page, which shows the nodes and the configuration.
+type clusterData struct {
 	api.Cluster
-	Headline string
-	Checks   []api.Check // what somebody should do something about
-	Config   api.ConfigDetail
-	Errors   int
-	Others   string // the nodes whose files are others than what was pushed
-	Asked    bool   // the reader wants to move the leadership
+	Headline          string
+	Checks            []api.Check // health checks that need attention
+	Config            api.ConfigDetail
+	ConfigErrors      int
+	DifferingNodes    string // nodes whose files differ from the pushed configuration
+	TransferRequested bool   // the user wants to transfer the leadership
 }
 
-func clusterPage(ctx context.Context, p *page) (string, any, error) {
-	it := &cluster{}
+func buildClusterPage(ctx context.Context, p *page) (string, any, error) {
+	data := &clusterData{}
 	var err error
-	if it.Cluster, err = p.visit.Cluster(ctx); err != nil {
+	if data.Cluster, err = p.pageReq.Cluster(ctx); err != nil {
 		return "", nil, err
 	}
-	health, err := p.visit.Health(ctx)
+	health, err := p.pageReq.Health(ctx)
 	if err != nil {
 		return "", nil, err
 	}
 	for _, c := range health.Checks {
 		if c.Level != api.LevelOK {
-			it.Checks = append(it.Checks, c)
+			data.Checks = append(data.Checks, c)
 		}
 	}
-	it.Config = p.state.Config(ctx)
-	for _, problem := range it.Config.Problems {
+	data.Config = p.state.Config(ctx)
+	for _, problem := range data.Config.Problems {
 		if problem.Level == "error" {
-			it.Errors++
+			data.ConfigErrors++
 		}
 	}
-	if it.Config.Source == api.SourcePushed {
-		it.Others = others(&it.Cluster, it.Config.Digest)
+	if data.Config.Source == api.SourcePushed {
+		data.DifferingNodes = nodesWithOtherConfig(&data.Cluster, data.Config.Digest)
 	}
-	it.Headline = p.strength(&it.Cluster)
-	p.Title = it.Headline
-	return "cluster", it, nil
+	data.Headline = p.clusterHeadline(&data.Cluster)
+	p.Title = data.Headline
+	return "cluster", data, nil
 }
 
-// others names the nodes with other files than those of a digest.
-func others(c *api.Cluster, digest string) string {
+// nodesWithOtherConfig returns a comma-separated list of the nodes whose configuration files don't match digest.
+func nodesWithOtherConfig(c *api.Cluster, digest string) string {
 	var names []string
 	for i := range c.Members {
 		if m := &c.Members[i]; m.ConfigDigest != "" && m.ConfigDigest != digest {
@@ -61,10 +61,10 @@ func others(c *api.Cluster, digest string) string {
 	return strings.Join(names, ", ")
 }
 
-func (p *page) strength(c *api.Cluster) string {
-	word := "Healthy: "
+func (p *page) clusterHeadline(c *api.Cluster) string {
+	prefix := "Healthy: "
 	if !c.Healthy {
-		word = ""
+		prefix = ""
 	}
 	switch {
 	case c.Forming != "":
@@ -72,16 +72,16 @@ func (p *page) strength(c *api.Cluster) string {
 	case c.Leader == "":
 		return "There is no leader"
 	case c.Voters == 1:
-		return word + "a single node"
+		return prefix + "a single node"
 	case c.CanLose == 0:
 		return "The cluster can't lose another node"
 	default:
-		return word + "the cluster can lose " + number(c.CanLose) + " of " + number(c.Voters) + " nodes"
+		return prefix + "the cluster can lose " + formatNumber(c.CanLose) + " of " + formatNumber(c.Voters) + " nodes"
 	}
 }
 
-// Signed writes milliseconds with their sign.
-func (p *page) Signed(millis *int64) string {
+// SignedMillis formats milliseconds with a plus or minus sign. It returns "" for nil.
+func (p *page) SignedMillis(millis *int64) string {
 	switch {
 	case millis == nil:
 		return ""
@@ -92,15 +92,15 @@ func (p *page) Signed(millis *int64) string {
 	}
 }
 
-// Led is since when the leader leads.
-func (p *page) Led(c *cluster) api.Time {
+// LeaderSince returns the time when the current leader took over, or 0 if that is unknown.
+func (p *page) LeaderSince(c *clusterData) api.Time {
 	if c.LedMillis == nil {
 		return 0
 	}
 	return p.Frame.Now - api.Time(*c.LedMillis)
 }
 
-func moveLeadership(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
-	_, err := v.TransferLeader(ctx, r.PostFormValue("to"))
+func transferLeadership(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
+	_, err := pageReq.TransferLeader(ctx, r.PostFormValue("to"))
 	return "/ui/cluster", err
 }

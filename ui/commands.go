@@ -6,23 +6,24 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// commands are the single commands that people ran: they belong to no job, and their runs are listed where its page would be.
-type commands struct{ Starts []*start }
+// commandsData is the template data for the commands that users ran with spctl exec. They belong to no job, so they are
+// listed at the URL that a job named "exec" would have.
+type commandsData struct{ Starts []*mergedStart }
 
-func commandsPage(ctx context.Context, p *page) (string, any, error) {
-	it := &commands{}
-	for _, s := range together(p.state.Commands(ctx)) {
-		it.Starts = append(it.Starts, &s)
+func buildCommandsPage(ctx context.Context, p *page) (string, any, error) {
+	data := &commandsData{}
+	for _, s := range mergeAttempts(p.state.Commands(ctx)) {
+		data.Starts = append(data.Starts, &s)
 	}
 	p.Title = "Single commands"
-	return "commands", it, nil
+	return "commands", data, nil
 }
 
-// Commands reports whether there are any.
-func (p *page) Commands() bool { return p.state.HasCommands() }
+// HasCommands reports whether the history has any runs of spctl exec.
+func (p *page) HasCommands() bool { return p.state.HasCommands() }
 
-// isCommands reports whether the name of a job stands for the single commands.
-func (p *page) isCommands(job string) bool {
-	_, taken := p.state.View.Job(job)
-	return job == saltpeter.ExecJob && !taken
+// isExecPseudoJob reports whether job is the name that spctl exec runs use, and no real job has that name.
+func (p *page) isExecPseudoJob(job string) bool {
+	_, isRealJob := p.state.View.Job(job)
+	return job == saltpeter.ExecJob && !isRealJob
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// has fails the test for each text that a page lacks.
-func has(t *testing.T, h http.Handler, path string, texts ...string) string {
+// assertPageContains fetches a page, checks that it has status 200 and contains all texts, and returns its body.
+func assertPageContains(t *testing.T, h http.Handler, path string, texts ...string) string {
 	t.Helper()
 	w := get(t, h, path)
 	if w.Code != http.StatusOK {
@@ -26,8 +26,8 @@ func has(t *testing.T, h http.Handler, path string, texts ...string) string {
 	return w.Body.String()
 }
 
-func deploying() *fleet {
-	f := newFleet()
+func newDeployFleet() *fakeFleet {
+	f := newSampleFleet()
 	f.AddJob("deploy", func(j *saltpeter.JobStatus) {
 		j.Job.Parameters = map[string]string{"COLOR": "blue|green", "VERSION": `\d+\.\d+`}
 		j.Job.Env = map[string]string{"COLOR": "blue"}
@@ -35,11 +35,11 @@ func deploying() *fleet {
 	return f
 }
 
-func TestAStartSetsParameters(t *testing.T) {
+func TestStartFormSetsParameters(t *testing.T) {
 	const job = "/ui/jobs/deploy"
-	f := deploying()
-	h := serve(t, f)
-	page := has(t, h, job, "blue or green", `name="set-COLOR" value="blue"`, `name="set-VERSION" value="" title="must match \d&#43;\.\d&#43;"`)
+	f := newDeployFleet()
+	h := newHandler(t, f)
+	page := assertPageContains(t, h, job, "blue or green", `name="set-COLOR" value="blue"`, `name="set-VERSION" value="" title="must match \d&#43;\.\d&#43;"`)
 	if strings.Index(page, "set-VERSION") > strings.Index(page, "set-COLOR") {
 		t.Error("what must be given does not come first")
 	}
@@ -52,65 +52,65 @@ func TestAStartSetsParameters(t *testing.T) {
 	if w.Code != http.StatusBadRequest || strings.Contains(w.Body.String(), `id="start" popover`) {
 		t.Errorf("status %d", w.Code)
 	}
-	if to := get(t, h, job+"/start").Header().Get("Location"); to != job {
-		t.Errorf("reloaded, the form leads to %q", to)
+	if location := get(t, h, job+"/start").Header().Get("Location"); location != job {
+		t.Errorf("reloaded, the form leads to %q", location)
 	}
 	w = post(h, job+"/start", url.Values{"on": {"all"}, "set-COLOR": {"green"}, "set-VERSION": {"1.4"}, "key": {"b"}})
 	if w.Code != http.StatusSeeOther {
 		t.Fatalf("status %d: %s", w.Code, w.Body)
 	}
-	has(t, serve(t, f), w.Header().Get("Location"), "<code>COLOR=green</code>, <code>VERSION=1.4</code>")
+	assertPageContains(t, newHandler(t, f), w.Header().Get("Location"), "<code>COLOR=green</code>, <code>VERSION=1.4</code>")
 }
 
-func TestARepetitionKeepsParameters(t *testing.T) {
-	f := deploying()
-	r := f.run("deploy", f.ago(time.Hour), "ox", func(r *saltpeter.Run) { r.Parameters = map[string]string{"COLOR": "green", "VERSION": "1.4"} })
-	h := serve(t, f)
-	has(t, h, "/ui/runs/"+r.ID, "<code>VERSION=1.4</code>, as before")
-	has(t, h, "/ui/jobs/deploy", `name="set-VERSION" value="1.4"`)
+func TestRerunKeepsParameters(t *testing.T) {
+	f := newDeployFleet()
+	r := f.addRun("deploy", f.ago(time.Hour), "ox", func(r *saltpeter.Run) { r.Parameters = map[string]string{"COLOR": "green", "VERSION": "1.4"} })
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/ui/runs/"+r.ID, "<code>VERSION=1.4</code>, as before")
+	assertPageContains(t, h, "/ui/jobs/deploy", `name="set-VERSION" value="1.4"`)
 	w := post(h, "/ui/jobs/deploy/start", url.Values{"on": {"failed"}, "parent": {r.ID}, "key": {"c"}})
-	has(t, serve(t, f), w.Header().Get("Location"), "<code>VERSION=1.4</code>")
+	assertPageContains(t, newHandler(t, f), w.Header().Get("Location"), "<code>VERSION=1.4</code>")
 }
 
-// The browser's rules for patterns are others than those of the API.
-func TestPatternsForBrowsers(t *testing.T) {
+// Browsers use another regular expression syntax than the API.
+func TestParameterPatternsAreTranslatedAndDescribed(t *testing.T) {
 	for pattern, want := range map[string]string{
 		`\d+`: "(?:[0-9])+", "a|b-c": `(?:a|b\u{2d}c)`, `[\w-]`: `[\u{2d}-\u{2d}0-9A-Z\u{5f}-\u{5f}a-z]`, "(?i)k": `[Kk\u{212a}]`, "x{2,}": "(?:x){2,}", "^v.{1,3}$": "(?:^v(?:.){1,3}$)", `\bx`: "", "(": "",
 	} {
-		if got := forBrowsers(pattern); got != want {
+		if got := browserPattern(pattern); got != want {
 			t.Errorf("%s is %s, want %s", pattern, got, want)
 		}
 	}
 	for pattern, want := range map[string]string{"a": "only a", "a|b|c-d": "a, b or c-d", "a|b+": "must match a|b+"} {
-		if got := wants(pattern); got != want {
+		if got := describePattern(pattern); got != want {
 			t.Errorf("%s: %s", pattern, got)
 		}
 	}
 }
 
-func TestRunsThatWait(t *testing.T) {
-	f := newFleet()
-	if body := has(t, serve(t, f), "/ui/") + has(t, serve(t, f), "/ui/jobs/rotate_certs"); strings.Contains(body, "/ui/resources") {
+func TestPagesShowRunsWaitingForResource(t *testing.T) {
+	f := newSampleFleet()
+	if body := assertPageContains(t, newHandler(t, f), "/ui/") + assertPageContains(t, newHandler(t, f), "/ui/jobs/rotate_certs"); strings.Contains(body, "/ui/resources") {
 		t.Error("the pages speak of resources where there are none")
 	}
-	has(t, serve(t, f), "/ui/resources", "No resources")
-	holder := f.run("backup_databases", f.ago(time.Minute), "s")
-	run := f.run("rotate_certs", f.ago(time.Minute), "ww")
+	assertPageContains(t, newHandler(t, f), "/ui/resources", "No resources")
+	holder := f.addRun("backup_databases", f.ago(time.Minute), "s")
+	run := f.addRun("rotate_certs", f.ago(time.Minute), "ww")
 	f.Configure(func(s *saltpeter.Settings) { s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 1}} })
 	f.Wait(run, holder, "oracle")
-	h := serve(t, f)
-	has(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (1 before it)</a>`, "See which runs hold resources")
-	has(t, h, "/ui/jobs/rotate_certs", `<span class="state wait">waiting</span>`, `it waits for <a href="/ui/resources">`)
-	has(t, h, "/ui/runs/"+run.ID, "<h1>Waiting for oracle (1 before it)</h1>", "The waiting machines will not start")
-	has(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 place in use", `href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (1 before it)</a>`, "See which runs hold resources")
+	assertPageContains(t, h, "/ui/jobs/rotate_certs", `<span class="state wait">waiting</span>`, `it waits for <a href="/ui/resources">`)
+	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Waiting for oracle (1 before it)</h1>", "The waiting machines will not start")
+	assertPageContains(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 place in use", `href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
 	f.Target(run.Num, 0, func(m *saltpeter.Target) { m.State = saltpeter.Started })
-	h = serve(t, f)
-	has(t, h, "/ui/", `1 machine waits for <a href="/ui/resources">oracle`)
-	has(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>", "1 machine is waiting</span> for")
+	h = newHandler(t, f)
+	assertPageContains(t, h, "/ui/", `1 machine waits for <a href="/ui/resources">oracle`)
+	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>", "1 machine is waiting</span> for")
 }
 
-func TestWhatAJobSaysOfItself(t *testing.T) {
-	f := newFleet()
+func TestJobPageDescribesSettings(t *testing.T) {
+	f := newSampleFleet()
 	f.AddJob("much", func(s *saltpeter.JobStatus) {
 		j := s.Job
 		j.Schedule.Hour, j.Schedule.Except = "3", "holidays(25 dec),2026-12-24"
@@ -118,51 +118,51 @@ func TestWhatAJobSaysOfItself(t *testing.T) {
 		j.Uses, j.Limits = []string{"oracle"}, saltpeter.Limits{"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited}
 		j.Secrets = map[string]saltpeter.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
 	})
-	has(t, serve(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24", "Thu 24 Dec, Fri 25 Dec (holidays)", "once each has succeeded since the last start", `a failure of <a href="/ui/jobs/rotate_certs">`,
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24", "Thu 24 Dec, Fri 25 Dec (holidays)", "once each has succeeded since the last start", `a failure of <a href="/ui/jobs/rotate_certs">`,
 		"a start kills the previous run first", "after waiting for 1 h", "oracle, one place for each machine", "core unlimited, cpu 10 min, cpus 1.5, memory 2 GiB, nofile 65,536", "from /etc/pw", "from pillar report:token")
 }
 
-func TestAfterAFailure(t *testing.T) {
+func TestRunPageShowsPredecessorOutcome(t *testing.T) {
 	for outcome, want := range map[string]string{"x": "a failure of rotate_certs", "o": "a success of rotate_certs"} {
-		f := newFleet()
-		before := f.run("rotate_certs", f.ago(time.Hour), outcome)
-		r := f.run("backup_databases", f.ago(time.Minute), "o", func(r *saltpeter.Run) { r.Cause, r.Parent = saltpeter.CauseAfter, before.ID })
-		f.sees(t, r, want)
+		f := newSampleFleet()
+		predecessor := f.addRun("rotate_certs", f.ago(time.Hour), outcome)
+		r := f.addRun("backup_databases", f.ago(time.Minute), "o", func(r *saltpeter.Run) { r.Cause, r.Parent = saltpeter.CauseAfter, predecessor.ID })
+		f.assertRunPageContains(t, r, want)
 	}
 }
 
-func TestBrief(t *testing.T) {
+func TestAbbreviate(t *testing.T) {
 	for command, want := range map[string]string{"uptime\n": "uptime", "a\nb": "a …", strings.Repeat("ü", 61): strings.Repeat("ü", 60) + " …"} {
-		if got := brief(command); got != want {
+		if got := abbreviate(command); got != want {
 			t.Errorf("%q is %q", command, got)
 		}
 	}
 }
 
-// A single command belongs to no job: nothing may lead to the page of one, or start it again.
-func TestSingleCommands(t *testing.T) {
-	f := newFleet()
-	has(t, serve(t, f), "/ui/jobs/exec", "Nobody has run one yet")
-	if strings.Contains(has(t, serve(t, f), "/ui/jobs"), "Single commands") {
+// A run of spctl exec belongs to no job, so no page may link to a missing job page or offer a rerun.
+func TestPagesShowExecRuns(t *testing.T) {
+	f := newSampleFleet()
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/exec", "Nobody has run one yet")
+	if strings.Contains(assertPageContains(t, newHandler(t, f), "/ui/jobs"), "Single commands") {
 		t.Error("the list speaks of commands where there are none")
 	}
 	r, err := f.Exec(t.Context(), saltpeter.Actor{Name: "mira"}, saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>"}, saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := serve(t, f)
-	has(t, h, "/ui/", "uptime &lt;now&gt;")
-	has(t, h, "/ui/jobs", `<a href="/ui/jobs/exec">Single commands</a>`)
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/ui/", "uptime &lt;now&gt;")
+	assertPageContains(t, h, "/ui/jobs", `<a href="/ui/jobs/exec">Single commands</a>`)
 	f.Target(r.Num, 0, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli() })
 	f.Target(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
-	h = serve(t, f)
-	has(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711", "1 of 2 machines ok")
-	if page := has(t, h, "/ui/runs/"+r.ID, "uptime &lt;now&gt;", "Started by mira", "ticket 4711"); strings.Contains(page, "Start again") {
+	h = newHandler(t, f)
+	assertPageContains(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711", "1 of 2 machines ok")
+	if page := assertPageContains(t, h, "/ui/runs/"+r.ID, "uptime &lt;now&gt;", "Started by mira", "ticket 4711"); strings.Contains(page, "Start again") {
 		t.Error("the command can be started again")
 	}
-	has(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)
+	assertPageContains(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)
 	for _, path := range append([]string{"/ui/runs/" + r.ID, "/ui/machines?machine=m1"}, allPages...) {
-		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(has(t, h, path), -1) {
+		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(assertPageContains(t, h, path), -1) {
 			if w := get(t, h, strings.ReplaceAll(link[1], "&amp;", "&")); w.Code != http.StatusOK {
 				t.Errorf("%s leads to %s: status %d", path, link[1], w.Code)
 			}

@@ -17,19 +17,19 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// fleet is a small state behind a real server of the API.
-type fleet struct {
+// fakeFleet is a fake node with a small state. Tests serve it through a real API server.
+type fakeFleet struct {
 	*apitest.Node
-	later  time.Duration // than the node's clock
-	silent time.Duration // since it last heard of a leader
-	built  atomic.Int64  // pages
-	listed atomic.Int64  // all jobs
-	moved  string        // the leadership, to that node
+	clockOffset   time.Duration // added to the node's clock
+	leaderSilence time.Duration // added to the time since the last contact with a leader
+	pagesBuilt    atomic.Int64
+	jobScans      atomic.Int64 // iterations over all jobs
+	transferredTo string       // target of the last leadership transfer
 }
 
-// newFleet has a job that fails, one that runs, and one that is paused.
-func newFleet() *fleet {
-	f := &fleet{Node: apitest.SampleNode()}
+// newSampleFleet returns a fleet with a failing job, a running job and a paused job.
+func newSampleFleet() *fakeFleet {
+	f := &fakeFleet{Node: apitest.SampleNode()}
 	f.Configure(func(s *saltpeter.Settings) {
 		s.Channels = []saltpeter.Channel{{Name: "chat", Kind: "webhook", URLs: []string{"https://chat.example.org/secret"}}, {Name: "ops", Kind: "email", To: []string{"ops@example.org"}}}
 	})
@@ -39,108 +39,108 @@ func newFleet() *fleet {
 	return f
 }
 
-func (f *fleet) now() time.Time { return f.Now().Add(f.later) }
+func (f *fakeFleet) now() time.Time { return f.Now().Add(f.clockOffset) }
 
-func (f *fleet) ago(d time.Duration) time.Time { return f.Now().Add(-d) }
+func (f *fakeFleet) ago(d time.Duration) time.Time { return f.Now().Add(-d) }
 
-func (f *fleet) Contact() summary.Contact {
+func (f *fakeFleet) Contact() summary.Contact {
 	c := f.Node.Contact()
-	c.Age += f.silent
+	c.Age += f.leaderSilence
 	return c
 }
 
-// Status is asked once for every page.
-func (f *fleet) Status(ctx context.Context) summary.NodeStatus {
-	f.built.Add(1)
+// Status counts the pages that are built, because each page calls it once.
+func (f *fakeFleet) Status(ctx context.Context) summary.NodeStatus {
+	f.pagesBuilt.Add(1)
 	return f.Node.Status(ctx)
 }
 
-func (f *fleet) Read(ctx context.Context, stale bool) (summary.View, error) {
+func (f *fakeFleet) Read(ctx context.Context, stale bool) (summary.View, error) {
 	v, err := f.Node.Read(ctx, stale)
-	return listed{v, f}, err
+	return countingView{v, f}, err
 }
 
-// listed counts how often all jobs are looked at.
-type listed struct {
+// countingView is a view that counts the iterations over all jobs.
+type countingView struct {
 	summary.View
-	f *fleet
+	f *fakeFleet
 }
 
-func (l listed) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
-	l.f.listed.Add(1)
-	l.View.Jobs(after, yield)
+func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
+	v.f.jobScans.Add(1)
+	v.View.Jobs(after, yield)
 }
 
-// run adds a run that has ended: each letter of outcomes is a machine, o for ok, x for failed, k for killed, m for one under maintenance,
-// w for one that waits and s for one that runs.
-func (f *fleet) run(job string, began time.Time, outcomes string, change ...func(*saltpeter.Run)) *saltpeter.Run {
+// addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
+// waiting and s started.
+func (f *fakeFleet) addRun(job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run)) *saltpeter.Run {
 	states := map[rune]saltpeter.TargetState{'o': saltpeter.OK, 'x': saltpeter.Failed, 'k': saltpeter.Killed, 'm': saltpeter.InMaintenance, 'w': saltpeter.Waiting, 's': saltpeter.Started}
 	machines := make([]string, len(outcomes))
 	for i := range machines {
 		machines[i] = fmt.Sprintf("web-%03d", i+1)
 	}
-	r := f.AddRun(job, began, machines...)
-	for _, c := range change {
-		c(r)
+	r := f.AddRun(job, started, machines...)
+	for _, edit := range edits {
+		edit(r)
 	}
-	for i, c := range outcomes {
+	for i, outcome := range outcomes {
 		f.Target(r.Num, i, func(t *saltpeter.Target) {
-			if t.State = states[c]; t.State.Final() {
-				t.EndedMillis = began.Add(time.Minute).UnixMilli()
+			if t.State = states[outcome]; t.State.Final() {
+				t.EndedMillis = started.Add(time.Minute).UnixMilli()
 			}
 		})
 	}
 	return r
 }
 
-// The members of the cluster, and the way to machines.
+// Fakes for the API server's access to cluster members and to machines.
 type (
-	members struct {
+	fakeMembers struct {
 		server.Members
-		f *fleet
+		f *fakeFleet
 	}
-	machinery struct{ server.Machines }
+	fakeMachines struct{ server.Machines }
 )
 
-func (m members) Cluster(ctx context.Context) (api.Cluster, error) {
-	led, lag := int64(7*3600_000), int64(1)
-	c := api.Cluster{Leader: m.f.Status(ctx).Leader, Healthy: true, CanLose: 1, Voters: 3, LedMillis: &led, Schedules: &api.Schedules{LagMillis: &lag}}
+func (m fakeMembers) Cluster(ctx context.Context) (api.Cluster, error) {
+	ledMillis, lag := int64(7*3600_000), int64(1)
+	c := api.Cluster{Leader: m.f.Status(ctx).Leader, Healthy: true, CanLose: 1, Voters: 3, LedMillis: &ledMillis, Schedules: &api.Schedules{LagMillis: &lag}}
 	for i, state := range []string{"leader", "follower", "unreachable"} {
 		c.Members = append(c.Members, api.ClusterMember{Member: api.Member{Name: fmt.Sprint("sp-", i+1), Voter: true, ConfigDigest: []string{"9f2c", "b", ""}[i]}, State: state, Lag: &lag})
 	}
 	return c, nil
 }
 
-func (members) Health(context.Context) (api.Health, error) {
+func (fakeMembers) Health(context.Context) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Level: "warn", Check: "disk", Text: "the disk is full to 91 %"}}}, nil
 }
 
-func (m members) Transfer(_ context.Context, _ saltpeter.Actor, to string) (api.Transferred, error) {
-	m.f.moved = to
+func (m fakeMembers) Transfer(_ context.Context, _ saltpeter.Actor, to string) (api.Transferred, error) {
+	m.f.transferredTo = to
 	return api.Transferred{}, nil
 }
 
-func (machinery) Diagnose(context.Context, []string) (api.Health, error) {
+func (fakeMachines) Diagnose(context.Context, []string) (api.Health, error) {
 	return api.Health{Checks: []api.Check{{Level: "fail", Check: "ping", Text: "it does not answer test.ping within 15 s"}}}, nil
 }
 
-// Match knows no machines beside those of the runs.
-func (machinery) Match(context.Context, string, []string, bool) (api.Matched, error) {
+// Match matches nothing, so the only known machines are those in runs.
+func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched, error) {
 	return api.Matched{}, nil
 }
 
-func serve(t testing.TB, f *fleet) http.Handler {
+func newHandler(t testing.TB, f *fakeFleet) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	s, err := server.New(server.Config{Node: f, Cluster: members{f: f}, Machines: machinery{}, Now: f.now, Pages: Pages(log), ProblemPage: ProblemPage(log)})
+	s, err := server.New(server.Config{Node: f, Cluster: fakeMembers{f: f}, Machines: fakeMachines{}, Now: f.now, Pages: Pages(log), ProblemPage: ProblemPage(log)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s.Handler(server.OriginNetwork)
 }
 
-// token has the fleet ask for tokens, and gives the header with one of a role.
-func (f *fleet) token(t *testing.T, role saltpeter.Role) string {
+// createToken turns on token authentication, and returns the Authorization header for a new token with the role.
+func (f *fakeFleet) createToken(t *testing.T, role saltpeter.Role) string {
 	t.Helper()
 	secret := api.NewSecret()
 	f.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })

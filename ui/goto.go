@@ -9,16 +9,18 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// goTo lists where a typed text may lead. The dialog of Ctrl-K shows the list of this page.
-type goTo struct {
+// goToData is the template data of the "Go to" page, which lists the matches for a query. The Ctrl-K dialog shows the
+// same list.
+type goToData struct {
 	Query string
-	Hits  []hit
+	Hits  []goToHit
 }
 
-type hit struct{ Kind, Text, Detail, Address string }
+// goToHit is one match on the "Go to" page: a page, job, machine, run, action or search.
+type goToHit struct{ Kind, Text, Detail, URL string }
 
-// destinations are the pages. Detail has other words by which people look for them.
-var destinations = []hit{
+// pageHits lists the pages that "Go to" can find. Detail holds additional search terms.
+var pageHits = []goToHit{
 	{"page", "Overview", "failures now", "/ui/"},
 	{"page", "Jobs", "", "/ui/jobs"},
 	{"page", "Runs", "search the history", "/ui/runs"},
@@ -34,72 +36,73 @@ var destinations = []hit{
 	{"page", "Cluster", "nodes and configuration", "/ui/cluster"},
 }
 
-// verbs may begin what is typed: "kill backup". Then only that action is offered.
-var verbs = []string{"start", "pause", "resume", "kill", "stop", "maintenance"}
+// actionVerbs are the verbs that a query may start with, as in "kill backup". Only that action is then offered.
+var actionVerbs = []string{"start", "pause", "resume", "kill", "stop", "maintenance"}
 
-func goToPage(ctx context.Context, p *page) (string, any, error) {
-	it := &goTo{Query: strings.TrimSpace(p.r.URL.Query().Get("q"))}
+func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
+	data := &goToData{Query: strings.TrimSpace(p.r.URL.Query().Get("q"))}
 	p.Title = "Go to"
-	verb, rest, _ := strings.Cut(it.Query, " ")
-	if verb = strings.ToLower(verb); slices.Contains(verbs, verb) {
+	verb, rest, _ := strings.Cut(data.Query, " ")
+	if verb = strings.ToLower(verb); slices.Contains(actionVerbs, verb) {
 		names, err := p.state.Names(ctx, rest)
 		if err != nil {
 			return "", nil, err
 		}
-		it.Hits = p.actions(&names, strings.Replace(verb, "stop", "kill", 1))
+		data.Hits = p.actionHits(&names, strings.Replace(verb, "stop", "kill", 1))
 	}
-	names, err := p.state.Names(ctx, it.Query)
+	names, err := p.state.Names(ctx, data.Query)
 	if err != nil {
 		return "", nil, err
 	}
-	for _, d := range destinations {
-		if words := summary.WordsOf(it.Query); words.In(d.Text) || len(it.Query) > 2 && words.In(d.Text+" "+d.Detail) {
-			it.Hits = append(it.Hits, d)
+	for _, pageHit := range pageHits {
+		if words := summary.WordsOf(data.Query); words.In(pageHit.Text) || len(data.Query) > 2 && words.In(pageHit.Text+" "+pageHit.Detail) {
+			data.Hits = append(data.Hits, pageHit)
 		}
 	}
-	it.Hits = append(it.Hits, p.named(&names)...)
-	if it.Query != "" {
-		first := api.Names{Jobs: names.Jobs[:min(len(names.Jobs), 1)], Machines: names.Machines[:min(len(names.Machines), 1)], Runs: names.Runs}
-		it.Hits = append(append(it.Hits, p.actions(&first, "")...), hit{"search", "Runs that printed “" + brief(it.Query) + "”", "", address("/ui/runs", "q", it.Query)})
+	data.Hits = append(data.Hits, p.nameHits(&names)...)
+	if data.Query != "" {
+		bestMatches := api.Names{Jobs: names.Jobs[:min(len(names.Jobs), 1)], Machines: names.Machines[:min(len(names.Machines), 1)], Runs: names.Runs}
+		data.Hits = append(append(data.Hits, p.actionHits(&bestMatches, "")...), goToHit{"search", "Runs that printed “" + abbreviate(data.Query) + "”", "", buildURL("/ui/runs", "q", data.Query)})
 	}
-	return "goto", it, nil
+	return "goto", data, nil
 }
 
-func (p *page) named(names *api.Names) (hits []hit) {
+func (p *page) nameHits(names *api.Names) (hits []goToHit) {
 	for _, j := range names.Jobs {
-		hits = append(hits, hit{"job", j.Name, brief(j.Command), "/ui/jobs/" + escape(j.Name)})
+		hits = append(hits, goToHit{"job", j.Name, abbreviate(j.Command), "/ui/jobs/" + pathEscape(j.Name)})
 	}
 	for _, m := range names.Machines {
-		hits = append(hits, hit{"machine", m, "", address("/ui/machines", "machine", m)})
+		hits = append(hits, goToHit{"machine", m, "", buildURL("/ui/machines", "machine", m)})
 	}
 	for _, r := range names.Runs {
-		hits = append(hits, hit{"run", r.Job, p.runDetail(&r), "/ui/runs/" + escape(r.ID)})
+		hits = append(hits, goToHit{"run", r.Job, p.describeRun(&r), "/ui/runs/" + pathEscape(r.ID)})
 	}
 	return hits
 }
 
-func (p *page) runDetail(r *api.RunSummary) string {
-	return word(r.State) + ", started " + clock(r.Started.Time().In(p.zone), p.now)
+func (p *page) describeRun(r *api.RunSummary) string {
+	return stateLabel(r.State) + ", started " + formatTime(r.Started.Time().In(p.zone), p.now)
 }
 
-// actions gives those that the reader may do, with one verb or any. Each leads to the form that asks before anything happens.
-func (p *page) actions(names *api.Names, verb string) (hits []hit) {
-	add := func(does string, may bool, name, detail, to string) {
-		if may && (verb == "" || verb == does) {
-			hits = append(hits, hit{"action", capital(does) + " " + name + " …", detail, to})
+// actionHits returns the actions that the user may perform on names. A non-empty verb selects one kind of action. Each
+// hit links to a confirmation form, so following it changes nothing.
+func (p *page) actionHits(names *api.Names, verb string) (hits []goToHit) {
+	add := func(action string, allowed bool, name, detail, link string) {
+		if allowed && (verb == "" || verb == action) {
+			hits = append(hits, goToHit{"action", capitalize(action) + " " + name + " …", detail, link})
 		}
 	}
 	for _, r := range names.Runs {
-		add("kill", r.Ended == 0 && p.MayOn("kill", r.Group), r.Job, p.runDetail(&r), "/ui/runs/"+escape(r.ID)+"#kill")
+		add("kill", r.Ended == 0 && p.MayOnGroup("kill", r.Group), r.Job, p.describeRun(&r), "/ui/runs/"+pathEscape(r.ID)+"#kill")
 	}
 	for _, j := range names.Jobs {
-		at := "/ui/jobs/" + escape(j.Name)
-		add("start", p.MayOn("start", j.Group), j.Name, "", at+"#start")
-		add("pause", !j.Paused && p.MayOn("maintenance", j.Group), j.Name, "", at+"#pause")
-		add("resume", j.Paused && p.MayOn("maintenance", j.Group), j.Name, "", at+"#resume")
+		jobURL := "/ui/jobs/" + pathEscape(j.Name)
+		add("start", p.MayOnGroup("start", j.Group), j.Name, "", jobURL+"#start")
+		add("pause", !j.Paused && p.MayOnGroup("maintenance", j.Group), j.Name, "", jobURL+"#pause")
+		add("resume", j.Paused && p.MayOnGroup("maintenance", j.Group), j.Name, "", jobURL+"#resume")
 	}
 	for _, m := range names.Machines {
-		add("maintenance", p.May("maintenance") && p.visit.Who().Groups == nil, "for "+m, "", address("/ui/maintenance", "scope", "machine", "name", m))
+		add("maintenance", p.May("maintenance") && p.pageReq.Who().Groups == nil, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m))
 	}
 	return hits
 }

@@ -10,70 +10,75 @@ import (
 	"strings"
 )
 
-// The chosen group is the parameter "group" of a page's address, so a shared link shows the same to everybody. Templates don't have to know:
-// keepGroup adds it to the links and forms of a rendered page.
+// The selected group is stored in the "group" parameter of the URL, so a shared link shows the same page to everyone.
+// Templates can ignore the parameter, because addGroupToLinks adds it to the rendered page.
 
-// Only a template can write these: in users' text, "<" is escaped, and so is a quote within an attribute.
+// These patterns match only markup from templates. In text from users, "<" is escaped, and so is a quote inside an
+// attribute.
 var (
-	linkTag  = regexp.MustCompile(`<(?:a|form|button) [^>]*>`)
-	pageLink = regexp.MustCompile(` (?:href|action|formaction)="(/ui/[^"]*)"`)
+	linkTagPattern  = regexp.MustCompile(`<(?:a|form|button) [^>]*>`)
+	linkAttrPattern = regexp.MustCompile(` (?:href|action|formaction)="(/ui/[^"]*)"`)
 )
 
-// keepGroup makes the links and forms of a page lead to pages of the same group, except those that name a group themselves.
-func keepGroup(page []byte, group string) []byte {
+// addGroupToLinks adds the group parameter to all links and forms of a rendered page, except those that already have
+// one.
+func addGroupToLinks(page []byte, group string) []byte {
 	if group == "" {
 		return page
 	}
-	out, done := make([]byte, 0, len(page)+len(page)/8), 0
-	for _, at := range linkTag.FindAllIndex(page, -1) {
-		tag := page[at[0]:at[1]]
-		out, done = append(out, page[done:at[0]]...), at[1]
-		if bytes.HasPrefix(tag, []byte("<form")) && !bytes.Contains(tag, []byte(` method="post"`)) { // its fields replace the parameters of its address
+	out, copied := make([]byte, 0, len(page)+len(page)/8), 0
+	for _, loc := range linkTagPattern.FindAllIndex(page, -1) {
+		tag := page[loc[0]:loc[1]]
+		out, copied = append(out, page[copied:loc[0]]...), loc[1]
+		if bytes.HasPrefix(tag, []byte("<form")) && !bytes.Contains(tag, []byte(` method="post"`)) {
+			// The fields of a GET form replace the query of its URL, so the group must be a field.
 			out = append(out, tag...)
-			if fields, _, _ := bytes.Cut(page[done:], []byte("</form>")); !bytes.Contains(fields, []byte(` name="group"`)) {
+			if fields, _, _ := bytes.Cut(page[copied:], []byte("</form>")); !bytes.Contains(fields, []byte(` name="group"`)) {
 				out = append(out, `<input type="hidden" name="group" value="`+html.EscapeString(group)+`">`...)
 			}
-		} else if link := pageLink.FindSubmatchIndex(tag); link != nil {
-			to := withGroup(html.UnescapeString(string(tag[link[2]:link[3]])), group)
-			out = append(append(append(out, tag[:link[2]]...), html.EscapeString(to)...), tag[link[3]:]...)
+		} else if link := linkAttrPattern.FindSubmatchIndex(tag); link != nil {
+			target := withGroup(html.UnescapeString(string(tag[link[2]:link[3]])), group)
+			out = append(append(append(out, tag[:link[2]]...), html.EscapeString(target)...), tag[link[3]:]...)
 		} else {
 			out = append(out, tag...)
 		}
 	}
-	return append(out, page[done:]...)
+	return append(out, page[copied:]...)
 }
 
-// withGroup adds a group to an address that names none.
-func withGroup(address, group string) string {
-	page, fragment, hasFragment := strings.Cut(address, "#")
+// withGroup adds the group parameter to rawURL, unless it already has one.
+func withGroup(rawURL, group string) string {
+	page, fragment, hasFragment := strings.Cut(rawURL, "#")
 	path, query, _ := strings.Cut(page, "?")
 	if group == "" || strings.Contains("&"+query, "&group=") {
-		return address
+		return rawURL
 	}
-	address = path + "?" + strings.TrimPrefix(query+"&group="+url.QueryEscape(group), "&")
+	rawURL = path + "?" + strings.TrimPrefix(query+"&group="+url.QueryEscape(group), "&")
 	if hasFragment {
-		address += "#" + fragment
+		rawURL += "#" + fragment
 	}
-	return address
+	return rawURL
 }
 
-// chooseGroup goes back to a page with another group.
-func chooseGroup(w http.ResponseWriter, r *http.Request) {
+// handleChooseGroup redirects to the page in the "back" parameter, with the newly selected group.
+func handleChooseGroup(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	back, err := url.Parse(inside(query.Get("back")))
+	back, err := url.Parse(safeRedirectURL(query.Get("back")))
 	if err != nil {
 		back = &url.URL{Path: "/ui/"}
 	}
-	rest := back.Query()
-	rest.Del("group")
-	back.RawQuery = rest.Encode()
+	backQuery := back.Query()
+	backQuery.Del("group")
+	back.RawQuery = backQuery.Encode()
 	http.Redirect(w, r, withGroup(back.String(), query.Get("group")), http.StatusSeeOther)
 }
 
-// UnknownGroup reports whether the address names a group without jobs.
-func (p *page) UnknownGroup() bool { return p.Group != "" && !slices.Contains(p.Frame.Groups, p.Group) }
+// IsUnknownGroup reports whether the URL selects a group that has no jobs.
+func (p *page) IsUnknownGroup() bool {
+	return p.Group != "" && !slices.Contains(p.Frame.Groups, p.Group)
+}
 
-func inGroup(group string) string {
+func groupSuffix(group string) string {
 	if group == "" {
 		return ""
 	}

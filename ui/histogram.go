@@ -8,40 +8,42 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// histogram draws when the runs with some messages began. Each step of time is 10 units wide, and the highest bar 60 high.
+// histogram is a chart of the start times of the runs that printed the listed messages. Each time step is 10 units
+// wide, and the tallest bar is 60 units high.
 type histogram struct {
-	Width  int
-	Bar    int // width of each: few bars are no wider on the screen than many
-	Bars   []histogramBar
-	Labels []string
-	Step   string
-	Peak   api.Time // when the most began
-	Most   int
-	skip   int // steps that were not searched
+	Width int
+	// BarWidth grows with the number of steps, so that bars have the same width on the screen in every chart.
+	BarWidth     int
+	Bars         []histogramBar
+	Labels       []string
+	Step         string
+	PeakTime     api.Time // start of the step with the most runs
+	PeakCount    int
+	skippedSteps int // leading steps that were not searched
 }
 
 type histogramBar struct {
-	X, Y, Height  int
-	Title, Narrow string // Narrow is the address of that time alone
+	X, Y, Height int
+	Title, URL   string // URL narrows the search to the bar's time step
 }
 
-// histogram gives nil if nothing was found.
-func (r *runs) histogram(p *page, m *api.Messages) *histogram {
+// newHistogram returns the histogram for m, or nil if the search found no runs.
+func (r *runListData) newHistogram(p *page, m *api.Messages) *histogram {
 	if m.Runs == 0 {
 		return nil
 	}
 	step := api.Time(m.ChartStepMillis)
-	h := &histogram{Step: duration(m.ChartStepMillis), Most: slices.Max(m.Chart)}
+	h := &histogram{Step: formatDuration(m.ChartStepMillis), PeakCount: slices.Max(m.Chart)}
 	if m.Before != 0 {
-		h.skip = min(int(max(m.Reached-m.ChartFrom, 0)/step), slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 }))
+		h.skippedSteps = min(int(max(m.Reached-m.ChartFrom, 0)/step), slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 }))
 	}
-	from, counts := m.ChartFrom+api.Time(h.skip)*step, m.Chart[h.skip:]
-	h.Width, h.Peak = 10*len(counts), from+api.Time(slices.Index(counts, h.Most))*step
-	h.Bar = max(len(counts)/10, 1)
+	from, counts := m.ChartFrom+api.Time(h.skippedSteps)*step, m.Chart[h.skippedSteps:]
+	h.Width, h.PeakTime = 10*len(counts), from+api.Time(slices.Index(counts, h.PeakCount))*step
+	h.BarWidth = max(len(counts)/10, 1)
 	for i, n := range counts {
-		if at, height := from+api.Time(i)*step, max(60*n/h.Most, 3); n > 0 {
+		if at, height := from+api.Time(i)*step, max(60*n/h.PeakCount, 3); n > 0 {
 			h.Bars = append(h.Bars, histogramBar{
-				X: 10 * i, Y: 60 - height, Height: height, Title: count(n, "run", "runs") + ", " + p.Range(at, at+step), Narrow: r.With("since", stamp(at), "until", stamp(at+step)),
+				X: 10 * i, Y: 60 - height, Height: height, Title: formatCount(n, "run", "runs") + ", " + p.TimeRange(at, at+step), URL: r.URLWith("since", formatTimestamp(at), "until", formatTimestamp(at+step)),
 			})
 		}
 	}
@@ -55,14 +57,14 @@ func (r *runs) histogram(p *page, m *api.Messages) *histogram {
 	return h
 }
 
-// Small draws the counts of one message over the same time.
-func (h *histogram) Small(counts []int) template.HTML {
-	l, most := lines{}, max(slices.Max(counts), 1)
-	l.add("base", "M0 20H%d", h.Width)
-	for i, n := range counts[h.skip:] {
+// MessageChart draws a small chart of one message's counts, over the same period as h.
+func (h *histogram) MessageChart(counts []int) template.HTML {
+	paths, peak := svgPaths{}, max(slices.Max(counts), 1)
+	paths.add("base", "M0 20H%d", h.Width)
+	for i, n := range counts[h.skippedSteps:] {
 		if n > 0 {
-			l.add("bad", "M%d 20v-%d", 10*i+5, max(20*n/most, 2))
+			paths.add("bad", "M%d 20v-%d", 10*i+5, max(20*n/peak, 2))
 		}
 	}
-	return l.paths("base", "bad")
+	return paths.render("base", "bad")
 }

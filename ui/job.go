@@ -13,226 +13,234 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// job is what the page of a job shows.
-type job struct {
+// jobData is the template data of a job's page.
+type jobData struct {
 	api.JobDetail
-	Bars    template.HTML // the last starts and the next
-	Width   int
-	Labels  []string // below the bars, the last one is now
-	History []stretch
-	Local   string // the time of the next start in the schedule's own zone, where that is another
-	Failed  *api.RunSummary
-	Fields  []field // that a start may set
-	Choices startChoices
+	Bars          template.HTML // chart of recent and upcoming starts
+	Width         int
+	Labels        []string // shown below the bars; the last one is now
+	History       []historyEntry
+	NextInJobZone string // next start in the schedule's time zone, if that differs from the user's
+	FailedRun     *api.RunSummary
+	Fields        []parameterField // parameters that a manual run may set
+	Choices       startChoices
 }
 
-// stretch is a single start, or several in a row that ended in the same way.
-type stretch struct {
-	One  *start
-	Many []start
+// historyEntry is one row of a job's history: either a single start, or a series of consecutive starts with the same
+// outcome.
+type historyEntry struct {
+	Single *mergedStart
+	Series []mergedStart
 }
 
-// MinMillis and MaxMillis say how long the runs of a stretch took.
-func (s stretch) MinMillis() int64 { least, _ := s.bounds(); return least }
+// MinMillis returns the duration of the shortest run in the series.
+func (e historyEntry) MinMillis() int64 { shortest, _ := e.durationRange(); return shortest }
 
-// MaxMillis is the longest.
-func (s stretch) MaxMillis() int64 { _, most := s.bounds(); return most }
+// MaxMillis returns the duration of the longest run in the series.
+func (e historyEntry) MaxMillis() int64 { _, longest := e.durationRange(); return longest }
 
-func (s stretch) bounds() (least, most int64) {
-	for i, r := range s.Many {
-		took := int64(r.Ended - r.Started)
+func (e historyEntry) durationRange() (shortest, longest int64) {
+	for i, r := range e.Series {
+		elapsed := int64(r.Ended - r.Started)
 		if i == 0 {
-			least = took
+			shortest = elapsed
 		}
-		least, most = min(least, took), max(most, took)
+		shortest, longest = min(shortest, elapsed), max(longest, elapsed)
 	}
-	return least, most
+	return shortest, longest
 }
 
-// First and Last are the ends of a stretch in time.
-func (s stretch) First() api.Time { return s.Many[len(s.Many)-1].Started }
+// OldestStart returns the start time of the oldest run in the series.
+func (e historyEntry) OldestStart() api.Time { return e.Series[len(e.Series)-1].Started }
 
-// Last is the newest.
-func (s stretch) Last() api.Time { return s.Many[0].Started }
+// NewestStart returns the start time of the newest run in the series.
+func (e historyEntry) NewestStart() api.Time { return e.Series[0].Started }
 
-func jobPage(ctx context.Context, p *page) (string, any, error) {
+func buildJobPage(ctx context.Context, p *page) (string, any, error) {
 	name := p.r.PathValue("job")
-	if p.isCommands(name) {
-		return commandsPage(ctx, p)
+	if p.isExecPseudoJob(name) {
+		return buildCommandsPage(ctx, p)
 	}
-	d, err := p.state.Job(ctx, name)
+	detail, err := p.state.Job(ctx, name)
 	if err != nil {
 		return "", nil, err
 	}
-	starts := together(d.Starts)
-	it := &job{JobDetail: d, History: stretches(starts)}
-	it.Bars, it.Width = p.bars(&d, starts)
-	p.Title = d.Name
-	if d.State != "" {
-		p.Title += ", " + word(d.State)
+	starts := mergeAttempts(detail.Starts)
+	data := &jobData{JobDetail: detail, History: foldHistory(starts)}
+	data.Bars, data.Width = p.drawBars(&detail, starts)
+	p.Title = detail.Name
+	if detail.State != "" {
+		p.Title += ", " + stateLabel(detail.State)
 	}
-	if d.Last != nil && class(d.Last.State) == "bad" {
-		it.Failed = d.Last
+	if detail.Last != nil && stateClass(detail.Last.State) == "bad" {
+		data.FailedRun = detail.Last
 	}
-	if up := d.Upcoming; len(up) > 1 && up[1]-up[0] >= api.Time(time.Hour.Milliseconds()) { // for what comes all the time it would only be noise
-		it.Local = p.elsewhere(d.Next, d.Timezone)
+	// For jobs that run more than once an hour, a second time zone would only be noise.
+	if upcoming := detail.Upcoming; len(upcoming) > 1 && upcoming[1]-upcoming[0] >= api.Time(time.Hour.Milliseconds()) {
+		data.NextInJobZone = p.formatInZone(detail.Next, detail.Timezone)
 	}
-	it.Fields = p.fields(it)
-	it.Choices = p.startChoices(it)
-	return "job", it, nil
+	data.Fields = p.parameterFields(data)
+	data.Choices = p.startChoices(data)
+	return "job", data, nil
 }
 
-// Before gives the jobs after whose success this one starts.
-func (j *job) Before() []string {
+// Predecessors returns the jobs whose success starts this job.
+func (j *jobData) Predecessors() []string {
 	if j.Job.After != "" {
 		return []string{j.Job.After}
 	}
 	return j.Job.AfterAll
 }
 
-// Clashes reports whether the job can't start now, as it runs.
-func (j *job) Clashes() bool {
+// IsBlockedByOverlap reports whether the job can't start now because it is already running.
+func (j *jobData) IsBlockedByOverlap() bool {
 	return j.Running != nil && !j.Job.AllowOverlap && j.Job.Overlap == ""
 }
 
-// Summary is the part of a job that lists have too.
-func (j *job) Summary() *api.JobSummary { return &j.JobSummary }
+// Summary returns the embedded JobSummary, for methods that job lists use too.
+func (j *jobData) Summary() *api.JobSummary { return &j.JobSummary }
 
-// MoreFailing counts the failing machines that the page doesn't list.
-func (j *job) MoreFailing() int { return j.FailingCount - len(j.FailingMachines) }
+// UnlistedFailing returns the number of failing machines that the page doesn't list.
+func (j *jobData) UnlistedFailing() int { return j.FailingCount - len(j.FailingMachines) }
 
-// Takes says how long the job takes, and how long it took before: "takes 11 min, a month ago 3 min". It is empty if that isn't known.
-func (j *job) Takes() string {
-	t := j.Trend
-	if t.NowMillis == 0 {
+// TrendText compares the job's current duration with an earlier one: "Takes 11 min, a month ago 3 min". It returns ""
+// if the duration is unknown.
+func (j *jobData) TrendText() string {
+	trend := j.Trend
+	if trend.NowMillis == 0 {
 		return ""
 	}
-	takes := "Takes " + about(t.NowMillis)
+	text := "Takes " + formatApproxDuration(trend.NowMillis)
 	switch {
-	case t.MonthAgoMillis != 0 && t.SlowerThan != "week":
-		takes += ", a month ago " + about(t.MonthAgoMillis)
-	case t.WeekAgoMillis != 0:
-		takes += ", a week ago " + about(t.WeekAgoMillis)
+	case trend.MonthAgoMillis != 0 && trend.SlowerThan != "week":
+		text += ", a month ago " + formatApproxDuration(trend.MonthAgoMillis)
+	case trend.WeekAgoMillis != 0:
+		text += ", a week ago " + formatApproxDuration(trend.WeekAgoMillis)
 	}
-	return takes
+	return text
 }
 
-// about writes a duration precisely enough to compare it with another.
-func about(millis int64) string {
+// formatApproxDuration formats a duration for comparisons. From three minutes on, it rounds to whole minutes.
+func formatApproxDuration(millis int64) string {
 	if d := time.Duration(millis) * time.Millisecond; d >= 3*time.Minute {
-		return duration(d.Round(time.Minute).Milliseconds())
+		return formatDuration(d.Round(time.Minute).Milliseconds())
 	}
-	return duration(millis)
+	return formatDuration(millis)
 }
 
-// OlderRuns gives the address of all runs of the job.
-func (j *job) OlderRuns() string { return address("/ui/runs", "job", j.Name) }
+// AllRunsURL returns the URL of the list of all runs of the job.
+func (j *jobData) AllRunsURL() string { return buildURL("/ui/runs", "job", j.Name) }
 
-// elsewhere writes an instant in another zone, if its clocks show another time there: "02:00 UTC".
-func (p *page) elsewhere(t api.Time, zone string) string {
+// formatInZone formats t in the named time zone, such as "02:00 UTC". It returns "" if the zone is unknown, or shows
+// the same time of day as the user's zone.
+func (p *page) formatInZone(t api.Time, zone string) string {
 	loc, err := zones.Load(zone)
 	if err != nil || zone == "" {
 		return ""
 	}
-	there, here := t.Time().In(loc), t.Time().In(p.zone)
-	if there.Format("15:04") == here.Format("15:04") {
+	inZone, inUserZone := t.Time().In(loc), t.Time().In(p.zone)
+	if inZone.Format("15:04") == inUserZone.Format("15:04") {
 		return ""
 	}
-	if there.Day() != here.Day() {
-		return there.Format("Mon 15:04 MST")
+	if inZone.Day() != inUserZone.Day() {
+		return inZone.Format("Mon 15:04 MST")
 	}
-	return there.Format("15:04 MST")
+	return inZone.Format("15:04 MST")
 }
 
-// stretches folds three or more runs in a row that succeeded, or failed in the same way, into one.
-func stretches(starts []start) (all []stretch) {
+// foldHistory converts starts to history entries. Three or more consecutive runs that succeeded, or that failed in the
+// same way, become a single entry.
+func foldHistory(starts []mergedStart) (entries []historyEntry) {
 	for i := 0; i < len(starts); {
-		n := i
-		for n < len(starts) && alike(&starts[i], &starts[n]) {
-			n++
+		end := i
+		for end < len(starts) && canFold(&starts[i], &starts[end]) {
+			end++
 		}
-		if n-i >= 3 {
-			all = append(all, stretch{Many: starts[i:n]})
-			i = n
+		if end-i >= 3 {
+			entries = append(entries, historyEntry{Series: starts[i:end]})
+			i = end
 			continue
 		}
-		all = append(all, stretch{One: &starts[i]})
+		entries = append(entries, historyEntry{Single: &starts[i]})
 		i++
 	}
-	return all
+	return entries
 }
 
-// alike reports whether a start can be folded into the first one of a stretch.
-func alike(first, s *start) bool {
+// canFold reports whether s may join the series that begins with first.
+func canFold(first, s *mergedStart) bool {
 	switch {
 	case s.Skip != nil || s.State != first.State:
 		return false
 	case s.State == "ok":
-		return s.Before == nil
+		return s.EarlierAttempts == nil
 	default:
-		return class(s.State) == "bad" && s.Note == "" && (s.Retry == nil || s.Retry.At == 0) && summary.SameFailure(first.First, s.First)
+		return stateClass(s.State) == "bad" && s.Note == "" && (s.Retry == nil || s.Retry.At == 0) && summary.SameFailure(first.First, s.First)
 	}
 }
 
-// barWidth is of one start in the chart, of which barRoom is half the height.
+// Layout of a job's bar chart, in SVG units. Bars extend up or down from the baseline, so maxBarHeight applies to each
+// half of the chart.
 const (
-	barWidth = 24
-	barRoom  = 72
-	barLine  = 80
+	barWidth     = 24
+	maxBarHeight = 72
+	barBaseline  = 80
 
-	leastBars = 40 // there is room for so many: the first runs of a job are not to look like towers
+	// minBarSlots is the minimum width of the chart, in bars. It keeps a new job's few bars from growing wide.
+	minBarSlots = 40
 )
 
-// bars draws the last starts of a job, oldest first, and the next: up is ok, down is failed, the height is how long it took.
-func (p *page) bars(d *api.JobDetail, starts []start) (template.HTML, int) {
+// drawBars draws the job's recent starts, oldest first, followed by its upcoming starts. Successes point up, failures
+// point down, and the height shows the duration. It returns the SVG content and its width.
+func (p *page) drawBars(detail *api.JobDetail, starts []mergedStart) (template.HTML, int) {
 	var b strings.Builder
-	if len(starts)+len(d.Upcoming) == 0 {
+	if len(starts)+len(detail.Upcoming) == 0 {
 		return "", 0
 	}
-	longest, usual := max(d.UsualMillis, 1), d.UsualMillis
-	if usual == 0 && d.Last != nil {
-		usual = p.took(d.Last)
+	longest, usual := max(detail.UsualMillis, 1), detail.UsualMillis
+	if usual == 0 && detail.Last != nil {
+		usual = p.elapsedMillis(detail.Last)
 	}
 	for _, s := range starts {
-		longest = max(longest, p.took(&s.RunSummary))
+		longest = max(longest, p.elapsedMillis(&s.RunSummary))
 	}
-	x := max(leastBars-len(starts)-len(d.Upcoming), 0) * barWidth
+	x := max(minBarSlots-len(starts)-len(detail.Upcoming), 0) * barWidth
 	for i := len(starts) - 1; i >= 0; i, x = i-1, x+barWidth {
 		s := &starts[i]
 		if s.Skip != nil {
-			title := fmt.Sprintf("%s: skipped: %s", p.Range(s.Skip.First, s.Skip.Last), word(s.Skip.Reason))
+			title := fmt.Sprintf("%s: skipped: %s", p.TimeRange(s.Skip.First, s.Skip.Last), stateLabel(s.Skip.Reason))
 			fmt.Fprintf(&b, `<g class="skip"><title>%s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="76" width="16" height="8"/></g>`, html.EscapeString(title), x, barWidth, x+4)
 			continue
 		}
-		took := p.took(&s.RunSummary)
-		h := 3 + float64(took)/float64(longest)*(barRoom-3)
-		how, y := mark(s.State), barLine-h
-		if how == "bad" {
-			y = barLine
+		elapsed := p.elapsedMillis(&s.RunSummary)
+		height := 3 + float64(elapsed)/float64(longest)*(maxBarHeight-3)
+		class, y := chartClass(s.State), barBaseline-height
+		if class == "bad" {
+			y = barBaseline
 		}
-		title := fmt.Sprintf("%s: %s, %s", clock(s.Started.Time().In(p.zone), p.now), word(s.State), duration(took))
-		if how == "run" {
-			title = clock(s.Started.Time().In(p.zone), p.now) + ": running"
+		title := fmt.Sprintf("%s: %s, %s", formatTime(s.Started.Time().In(p.zone), p.now), stateLabel(s.State), formatDuration(elapsed))
+		if class == "run" {
+			title = formatTime(s.Started.Time().In(p.zone), p.now) + ": running"
 		}
 		fmt.Fprintf(&b, `<a href="/ui/runs/%s" tabindex="-1" class="%s"><title>%s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="%.1f" width="16" height="%.1f"/></a>`,
-			html.EscapeString(escape(s.ID)), how, html.EscapeString(title), x, barWidth, x+4, y, h)
+			html.EscapeString(pathEscape(s.ID)), class, html.EscapeString(title), x, barWidth, x+4, y, height)
 	}
-	now := x
-	for _, at := range d.Upcoming {
-		h := 3 + min(float64(usual)/float64(longest), 1)*(barRoom-3)
+	nowX := x
+	for _, at := range detail.Upcoming {
+		height := 3 + min(float64(usual)/float64(longest), 1)*(maxBarHeight-3)
 		fmt.Fprintf(&b, `<g class="plan"><title>planned %s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="%.1f" width="14" height="%.1f"/></g>`,
-			clock(at.Time().In(p.zone), p.now), x, barWidth, x+5, barLine-h, h)
+			formatTime(at.Time().In(p.zone), p.now), x, barWidth, x+5, barBaseline-height, height)
 		x += barWidth
 	}
-	fmt.Fprintf(&b, `<path class="plan" d="M0 %dH%d"/>`, barLine, x)
-	if d.UsualMillis > 0 && now > 0 {
-		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`, barLine-3-float64(d.UsualMillis)/float64(longest)*(barRoom-3), now)
+	fmt.Fprintf(&b, `<path class="plan" d="M0 %dH%d"/>`, barBaseline, x)
+	if detail.UsualMillis > 0 && nowX > 0 {
+		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`, barBaseline-3-float64(detail.UsualMillis)/float64(longest)*(maxBarHeight-3), nowX)
 	}
-	fmt.Fprintf(&b, `<path class="now" d="M%d 0V160"/>`, now)
+	fmt.Fprintf(&b, `<path class="now" d="M%d 0V160"/>`, nowX)
 	return template.HTML(b.String()), x //nolint:gosec // its texts are escaped
 }
 
-func (p *page) took(r *api.RunSummary) int64 {
+func (p *page) elapsedMillis(r *api.RunSummary) int64 {
 	if r.Started == 0 {
 		return 0
 	}

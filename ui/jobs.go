@@ -10,99 +10,99 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// jobs is what the list of jobs shows.
-type jobs struct {
-	List     *api.JobList
-	Headline string
-	Query    string
-	State    string
-	Groups   []jobGroup
-	Shown    int
-	Picks    []pick
+// jobListData is the template data of the Jobs page.
+type jobListData struct {
+	List       *api.JobList
+	Headline   string
+	Query      string
+	State      string
+	Groups     []jobGroup
+	ShownCount int
+	Filters    []filterLink
 }
 
-// jobGroup has the jobs of one group.
+// jobGroup holds the listed jobs of one group.
 type jobGroup struct {
-	Name string
-	Jobs []api.JobSummary
-	Off  *api.Window // the maintenance that covers all of it
+	Name        string
+	Jobs        []api.JobSummary
+	Maintenance *api.Window // window that covers the whole group, or nil
 }
 
-// pick is one of several choices with its count.
-type pick struct {
-	Word, Address string
-	N             int
-	Current       bool
+// filterLink is a link that selects one value of a filter. Count is the number of matches, or -1 to show no number.
+type filterLink struct {
+	Label, URL string
+	Count      int
+	IsCurrent  bool
 }
 
-// maxJobs bounds the rows of the list. The search finds the others.
-const maxJobs = 1000
+// maxListedJobs limits the rows of a job list. Users find the other jobs by searching.
+const maxListedJobs = 1000
 
-func jobsPage(ctx context.Context, p *page) (string, any, error) {
+func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	it := &jobs{Query: query.Get("q"), State: query.Get("state")}
-	list, err := p.state.Jobs(ctx, summary.JobFilter{Query: it.Query, State: it.State, Group: p.Group}, "", p.state.View.JobCount())
+	data := &jobListData{Query: query.Get("q"), State: query.Get("state")}
+	list, err := p.state.Jobs(ctx, summary.JobFilter{Query: data.Query, State: data.State, Group: p.Group}, "", p.state.View.JobCount())
 	if err != nil {
 		return "", nil, err
 	}
-	it.List = &list
-	it.Shown = min(len(list.Jobs), maxJobs)
-	for _, j := range list.Jobs[:it.Shown] {
-		if n := len(it.Groups); n == 0 || it.Groups[n-1].Name != j.Group {
-			it.Groups = append(it.Groups, jobGroup{Name: j.Group})
+	data.List = &list
+	data.ShownCount = min(len(list.Jobs), maxListedJobs)
+	for _, j := range list.Jobs[:data.ShownCount] {
+		if n := len(data.Groups); n == 0 || data.Groups[n-1].Name != j.Group {
+			data.Groups = append(data.Groups, jobGroup{Name: j.Group})
 		}
-		g := &it.Groups[len(it.Groups)-1]
-		g.Jobs = append(g.Jobs, j)
+		group := &data.Groups[len(data.Groups)-1]
+		group.Jobs = append(group.Jobs, j)
 		if w := j.Maintenance; w != nil && (w.Scope == "group" || w.Scope == "all") {
-			g.Off = w
+			group.Maintenance = w
 		}
 	}
 	failing := list.Counts["failing"]
-	it.Headline = count(list.Counts["all"], "job", "jobs") + inGroup(p.Group)
-	if it.Query != "" {
-		it.Headline += " found"
+	data.Headline = formatCount(list.Counts["all"], "job", "jobs") + groupSuffix(p.Group)
+	if data.Query != "" {
+		data.Headline += " found"
 	}
 	switch failing {
 	case 0:
 	case 1:
-		it.Headline += ", 1 is failing"
+		data.Headline += ", 1 is failing"
 	default:
-		it.Headline += fmt.Sprintf(", %s are failing", number(failing))
+		data.Headline += fmt.Sprintf(", %s are failing", formatNumber(failing))
 	}
-	p.Title = it.Headline
-	for _, c := range []struct{ state, word string }{{"", "All"}, {"failing", "Failing"}, {"running", "Running"}, {"paused", "Paused"}, {"skipped", "Recently skipped"}, {"hand", "Manual only"}} {
-		n := list.Counts[c.state]
-		if c.state == "" {
+	p.Title = data.Headline
+	for _, choice := range []struct{ state, label string }{{"", "All"}, {"failing", "Failing"}, {"running", "Running"}, {"paused", "Paused"}, {"skipped", "Recently skipped"}, {"hand", "Manual only"}} {
+		n := list.Counts[choice.state]
+		if choice.state == "" {
 			n = list.Counts["all"]
 		}
-		if n > 0 || c.state == "" || c.state == it.State {
-			it.Picks = append(it.Picks, pick{c.word, address("/ui/jobs", "state", c.state, "q", it.Query), n, c.state == it.State})
+		if n > 0 || choice.state == "" || choice.state == data.State {
+			data.Filters = append(data.Filters, filterLink{choice.label, buildURL("/ui/jobs", "state", choice.state, "q", data.Query), n, choice.state == data.State})
 		}
 	}
-	return "jobs", it, nil
+	return "jobs", data, nil
 }
 
-// daysOnly begins what the words of a schedule say of days after the time.
-var daysOnly = regexp.MustCompile(`, (every \d|except )`)
+// dayClausePattern matches the start of the clause about days that follows the time in a schedule's description.
+var dayClausePattern = regexp.MustCompile(`, (every \d|except )`)
 
-// Schedule writes when a job is due, as briefly as it can be said.
-func (p *page) Schedule(j *api.JobSummary) string {
-	words := j.Words
-	if words == "" {
+// ScheduleText returns a short description of the job's schedule, with the time zone if it names a time of day.
+func (p *page) ScheduleText(j *api.JobSummary) string {
+	text := j.Words
+	if text == "" {
 		return j.Expr
 	}
-	if j.Timezone != "" && !strings.Contains(words, j.Timezone) && strings.Contains(words, ":") {
-		end := len(words)
-		if only := daysOnly.FindStringIndex(words); only != nil {
-			end = only[0]
+	if j.Timezone != "" && !strings.Contains(text, j.Timezone) && strings.Contains(text, ":") {
+		end := len(text)
+		if loc := dayClausePattern.FindStringIndex(text); loc != nil {
+			end = loc[0]
 		}
-		words = words[:end] + " " + j.Timezone + words[end:]
+		text = text[:end] + " " + j.Timezone + text[end:]
 	}
-	return words
+	return text
 }
 
-// Seems gives the state that a job is shown with: what keeps it from starting, what it does, or how it ended.
-func (p *page) Seems(j *api.JobSummary) string {
+// JobState returns the state to display for a job: "running", "paused", or the outcome of its last run.
+func (p *page) JobState(j *api.JobSummary) string {
 	switch {
 	case j.Running != nil:
 		return "running"
@@ -113,5 +113,5 @@ func (p *page) Seems(j *api.JobSummary) string {
 	}
 }
 
-// Fine counts the machines of a run that were ok.
-func (p *page) Fine(r *api.RunSummary) int { return r.Finished - r.Failed }
+// OKCount returns the number of machines that finished the run without failing.
+func (p *page) OKCount(r *api.RunSummary) int { return r.Finished - r.Failed }

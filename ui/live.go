@@ -17,26 +17,26 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// A browser holds one stream for all its open tabs. It tells when there is something new, at most once a second, upon which the script
-// fetches the view of its page; and it carries the output that tabs follow, as HTML, from the offset that each of them has. So a browser
-// that was cut off goes on anywhere, on any node.
+// Each browser keeps one event stream for all its tabs. The stream reports state changes at most once a second, and the
+// script then fetches the view of its page. The stream also carries the output that tabs follow, as HTML, starting at
+// each tab's offset. A browser that loses the connection can therefore resume on any node.
 
 const (
-	newsEvery  = time.Second           // at most: that there is news
-	pieceEvery = 50 * time.Millisecond // at most: output
-	aliveEvery = 15 * time.Second      // at least: something
-	writeTime  = 30 * time.Second      // for a browser to take what was sent
-	maxFollows = 32                    // outputs in one stream
+	minUpdateInterval  = time.Second           // between two state updates
+	minChunkInterval   = 50 * time.Millisecond // between two rounds of output
+	keepAliveInterval  = 15 * time.Second      // longest time without a write
+	writeTimeout       = 30 * time.Second      // for the browser to accept a write
+	maxFollowedOutputs = 32                    // per stream
 )
 
-// news is what the browser compares with what it shows.
-type news struct {
+// stateUpdate is the payload of a "news" event. The browser compares it with its page to decide whether to refresh.
+type stateUpdate struct {
 	Index  uint64 `json:"index"`
 	Leader string `json:"leader"`
 }
 
-// piece is a part of an output.
-type piece struct {
+// outputChunk is the payload of a "piece" event: the next part of a machine's output, as HTML.
+type outputChunk struct {
 	ID    string `json:"id"`
 	Next  int64  `json:"next"`
 	Style string `json:"style"`
@@ -44,126 +44,129 @@ type piece struct {
 	Final bool   `json:"final"`
 }
 
-// follow is an output that a tab follows.
-type follow struct {
-	id     string
-	next   int64
-	paint  painter
-	stored summary.Output
-	more   <-chan struct{} // closed when there is more than was read
-	rest   bool            // there was more already
-	done   bool
+// followedOutput is the output of one machine that a browser tab follows.
+type followedOutput struct {
+	id       string
+	offset   int64
+	renderer ansiRenderer
+	stored   summary.Output
+	changed  <-chan struct{} // closed when new output arrives after the last read
+	hasMore  bool            // the last read filled its buffer
+	done     bool
 }
 
-type stream struct {
-	visit   *server.PageRequest
-	w       http.ResponseWriter
-	rc      *http.ResponseController
-	follows []*follow
-	told    news
-	toldAt  time.Time
-	sentAt  time.Time
-	buf     bytes.Buffer
+// liveStream is the event stream of one browser.
+type liveStream struct {
+	pageReq      *server.PageRequest
+	w            http.ResponseWriter
+	rc           *http.ResponseController
+	outputs      []*followedOutput
+	lastUpdate   stateUpdate
+	lastUpdateAt time.Time
+	lastSentAt   time.Time
+	buf          bytes.Buffer
 }
 
-func live(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
-	s := &stream{visit: visit, w: w, rc: http.NewResponseController(w)}
-	if err := s.parse(r); err != nil {
+func serveLiveStream(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+	s := &liveStream{pageReq: pageReq, w: w, rc: http.NewResponseController(w)}
+	if err := s.openOutputs(r); err != nil {
 		return err
 	}
-	release, err := visit.Stream()
+	release, err := pageReq.Stream()
 	if err != nil {
 		return err
 	}
 	defer release()
 	w.Header().Set("Content-Type", "text/event-stream")
-	w.Header().Set("X-Accel-Buffering", "no") // proxies in front must not hold it back
+	w.Header().Set("X-Accel-Buffering", "no") // stops proxies from buffering the stream
 	w.WriteHeader(http.StatusOK)
-	for s.collect() && s.flush() && s.wait(r) {
+	for s.bufferEvents() && s.flush() && s.wait(r) {
 	}
 	return nil
 }
 
-// parse reads what to follow: each parameter "out" has an id, run, machine, offset and style, one after the other.
-func (s *stream) parse(r *http.Request) error {
-	given := r.URL.Query()["out"]
-	if len(given) > maxFollows {
-		return saltpeter.Errorf(saltpeter.CodeInvalid, "more than %d outputs in one stream", maxFollows)
+// openOutputs opens the outputs that the request wants to follow. Each "out" parameter holds an ID, run, machine,
+// offset and style, separated by newlines.
+func (s *liveStream) openOutputs(r *http.Request) error {
+	specs := r.URL.Query()["out"]
+	if len(specs) > maxFollowedOutputs {
+		return saltpeter.Errorf(saltpeter.CodeInvalid, "more than %d outputs in one stream", maxFollowedOutputs)
 	}
-	for _, text := range given {
-		part := strings.Split(text, "\n")
-		if len(part) != 5 {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "out has %d parts, not 5", len(part))
+	for _, spec := range specs {
+		fields := strings.Split(spec, "\n")
+		if len(fields) != 5 {
+			return saltpeter.Errorf(saltpeter.CodeInvalid, "out has %d parts, not 5", len(fields))
 		}
-		next, err := strconv.ParseInt(part[3], 10, 64)
-		if err != nil || next < 0 {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is no offset", part[3])
+		offset, err := strconv.ParseInt(fields[3], 10, 64)
+		if err != nil || offset < 0 {
+			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is no offset", fields[3])
 		}
-		f := &follow{id: part[0], next: next, paint: painter{parseStyle(part[4])}}
-		// One that can't be opened now, as its node is away, does not keep the others: the browser asks again.
-		state, err := s.visit.Look(r.Context())
+		out := &followedOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseStyle(fields[4])}}
+		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.
+		// The browser requests it again.
+		state, err := s.pageReq.Look(r.Context())
 		if err == nil {
-			f.stored, err = state.Output(r.Context(), part[1], part[2])
+			out.stored, err = state.Output(r.Context(), fields[1], fields[2])
 		}
 		if err == nil {
-			s.follows = append(s.follows, f)
+			s.outputs = append(s.outputs, out)
 		}
 	}
 	return nil
 }
 
-// collect gathers what is new.
-func (s *stream) collect() bool {
-	now := news{Index: s.visit.Index(), Leader: s.visit.Leader()}
-	if now != s.told && time.Since(s.toldAt) >= newsEvery {
-		s.told, s.toldAt = now, time.Now()
-		s.put("news", now)
+// bufferEvents appends all pending events to s.buf. It returns false if an output can't be read.
+func (s *liveStream) bufferEvents() bool {
+	update := stateUpdate{Index: s.pageReq.Index(), Leader: s.pageReq.Leader()}
+	if update != s.lastUpdate && time.Since(s.lastUpdateAt) >= minUpdateInterval {
+		s.lastUpdate, s.lastUpdateAt = update, time.Now()
+		s.bufferEvent("news", update)
 	}
-	for _, f := range s.follows {
-		if !f.done && !s.read(f) {
+	for _, out := range s.outputs {
+		if !out.done && !s.bufferChunk(out) {
 			return false
 		}
 	}
 	return true
 }
 
-// read takes one piece of an output.
-func (s *stream) read(f *follow) bool {
-	f.more = f.stored.More() // before anything is read: nothing is missed
-	final := f.stored.Final()
-	text := make([]byte, max(min(f.stored.Size()-f.next, shownOutput), 0))
-	n, err := f.stored.ReadAt(text, f.next)
+// bufferChunk reads the next chunk of an output and appends it to s.buf. It returns false if the read fails.
+func (s *liveStream) bufferChunk(out *followedOutput) bool {
+	out.changed = out.stored.More() // before reading, so that no change is missed
+	final := out.stored.Final()
+	text := make([]byte, max(min(out.stored.Size()-out.offset, maxOutputChunk), 0))
+	n, err := out.stored.ReadAt(text, out.offset)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return false
 	}
-	f.rest = n == shownOutput
-	last := final && f.next+int64(n) >= f.stored.Size()
+	out.hasMore = n == maxOutputChunk
+	last := final && out.offset+int64(n) >= out.stored.Size()
 	var b bytes.Buffer
-	taken := f.paint.output(&b, text[:n], f.next, f.stored.Gaps(), last)
-	if f.next += int64(taken); taken > 0 || last {
-		f.done = last
-		s.put("piece", piece{f.id, f.next, f.paint.style.String(), b.String(), last})
+	consumed := out.renderer.renderOutput(&b, text[:n], out.offset, out.stored.Gaps(), last)
+	if out.offset += int64(consumed); consumed > 0 || last {
+		out.done = last
+		s.bufferEvent("piece", outputChunk{out.id, out.offset, out.renderer.style.String(), b.String(), last})
 	}
 	return true
 }
 
-func (s *stream) put(kind string, v any) {
+func (s *liveStream) bufferEvent(kind string, v any) {
 	body, err := json.Marshal(v)
 	if err != nil {
-		return // no shape has a field that could fail
+		return // not reached: all event types can be marshaled
 	}
 	fmt.Fprintf(&s.buf, "event: %s\ndata: %s\n\n", kind, body)
 }
 
-func (s *stream) flush() bool {
+func (s *liveStream) flush() bool {
 	if s.buf.Len() == 0 {
-		if time.Since(s.sentAt) < aliveEvery {
+		if time.Since(s.lastSentAt) < keepAliveInterval {
 			return true
 		}
 		s.buf.WriteString(": still here\n\n")
 	}
-	s.sentAt = time.Now()
-	if err := s.rc.SetWriteDeadline(time.Now().Add(writeTime)); err != nil && !errors.Is(err, http.ErrNotSupported) {
+	s.lastSentAt = time.Now()
+	if err := s.rc.SetWriteDeadline(time.Now().Add(writeTimeout)); err != nil && !errors.Is(err, http.ErrNotSupported) {
 		return false
 	}
 	_, err := s.w.Write(s.buf.Bytes())
@@ -171,30 +174,30 @@ func (s *stream) flush() bool {
 	return err == nil && s.rc.Flush() == nil
 }
 
-// wait waits until there may be something to send, and reports whether to go on.
-func (s *stream) wait(r *http.Request) bool {
-	pause := time.NewTimer(pieceEvery)
+// wait blocks until there may be something to send. It reports whether the stream should continue.
+func (s *liveStream) wait(r *http.Request) bool {
+	pause := time.NewTimer(minChunkInterval)
 	defer pause.Stop()
 	select {
 	case <-pause.C:
 	case <-r.Context().Done():
 		return false
 	}
-	second := time.NewTimer(newsEvery)
-	defer second.Stop()
-	ends := []reflect.SelectCase{receive(r.Context().Done()), receive(s.visit.Stopping()), receive(second.C)}
-	for _, f := range s.follows {
-		if f.rest {
+	poll := time.NewTimer(minUpdateInterval)
+	defer poll.Stop()
+	cases := []reflect.SelectCase{recvCase(r.Context().Done()), recvCase(s.pageReq.Stopping()), recvCase(poll.C)}
+	for _, out := range s.outputs {
+		if out.hasMore {
 			return true
 		}
-		if !f.done {
-			ends = append(ends, receive(f.more))
+		if !out.done {
+			cases = append(cases, recvCase(out.changed))
 		}
 	}
-	chosen, _, _ := reflect.Select(ends)
-	return chosen > 1 && !s.visit.Ended()
+	chosen, _, _ := reflect.Select(cases)
+	return chosen > 1 && !s.pageReq.Ended()
 }
 
-func receive[T any](c <-chan T) reflect.SelectCase {
+func recvCase[T any](c <-chan T) reflect.SelectCase {
 	return reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(c)}
 }

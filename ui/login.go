@@ -11,64 +11,66 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// login is what the page to sign in shows.
-type login struct {
-	Back    string // where to go then
+// loginData is the template data of the sign-in page.
+type loginData struct {
+	BackURL string // page to return to after signing in
 	Problem *api.Problem
-	Company string // address of the single sign-on, if it is set up
+	SSOURL  string // starts single sign-on; empty if that is not configured
 	Who     *api.Who
 }
 
-// signOn is the path below which the API has single sign-on: it is no page.
-const signOn = "/ui/oidc"
+// ssoPathPrefix is the prefix of the single sign-on routes. The API serves them, although they are below /ui/.
+const ssoPathPrefix = "/ui/oidc"
 
-// company gives where single sign-on begins, which then leads back; empty if it is not set up.
-func (u *UI) company(ctx context.Context, back string) string {
-	at := u.door.SignInURL(ctx)
-	if at == "" {
+// ssoURL returns the URL that starts single sign-on and then redirects to back. It returns "" if single sign-on is not
+// configured.
+func (u *UI) ssoURL(ctx context.Context, back string) string {
+	signInURL := u.apiServer.SignInURL(ctx)
+	if signInURL == "" {
 		return ""
 	}
-	return address(at, "next", back)
+	return buildURL(signInURL, "next", back)
 }
 
 func (u *UI) showLogin(w http.ResponseWriter, r *http.Request) {
-	back := inside(r.URL.Query().Get("back"))
-	it := &login{Back: back, Company: u.company(r.Context(), back)}
-	if visit, err := u.door.Visit(w, r, u.origin, server.NeedRead); err == nil {
-		if who := visit.Who(); who.Role != "" {
-			it.Who = &who
+	back := safeRedirectURL(r.URL.Query().Get("back"))
+	data := &loginData{BackURL: back, SSOURL: u.ssoURL(r.Context(), back)}
+	if pageReq, err := u.apiServer.Visit(w, r, u.origin, server.NeedRead); err == nil {
+		if who := pageReq.Who(); who.Role != "" {
+			data.Who = &who
 		}
 	}
-	u.plain(w, r, http.StatusOK, "Sign in", "login", it)
+	u.sendStandalonePage(w, r, http.StatusOK, "Sign in", "login", data)
 }
 
 func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
-	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	back := inside(r.PostFormValue("back"))
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+	back := safeRedirectURL(r.PostFormValue("back"))
 	token := strings.TrimSpace(r.PostFormValue("token"))
 	err := error(saltpeter.Errorf(saltpeter.CodeUnauthenticated, "that is not a token: a token begins with sp_ and has 51 characters"))
 	if api.IsSecret(token) {
-		err = u.door.SignIn(w, r, token)
+		err = u.apiServer.SignIn(w, r, token)
 	}
 	if err != nil {
 		problem := api.NewProblem(err)
-		u.plain(w, r, problem.Status, "Sign in", "login", &login{Back: back, Problem: &problem, Company: u.company(r.Context(), back)})
+		u.sendStandalonePage(w, r, problem.Status, "Sign in", "login", &loginData{BackURL: back, Problem: &problem, SSOURL: u.ssoURL(r.Context(), back)})
 		return
 	}
 	http.Redirect(w, r, back, http.StatusSeeOther)
 }
 
 func (u *UI) signOut(w http.ResponseWriter, r *http.Request) {
-	if err := u.door.SignOut(w, r); err != nil {
-		u.refuse(w, r, err)
+	if err := u.apiServer.SignOut(w, r); err != nil {
+		u.sendError(w, r, err)
 		return
 	}
 	http.Redirect(w, r, "/ui/login", http.StatusSeeOther)
 }
 
-// inside gives an address if it is one of the pages, else the first page: nobody is led away from here.
-func inside(address string) string {
-	u, err := url.Parse(address)
+// safeRedirectURL returns rawURL if it is a page of the UI other than the sign-in page, and the overview's URL
+// otherwise. This prevents redirects to other sites.
+func safeRedirectURL(rawURL string) string {
+	u, err := url.Parse(rawURL)
 	if err != nil || u.IsAbs() || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") || strings.HasPrefix(u.Path, "/ui/login") || strings.Contains(u.Path, "\\") {
 		return "/ui/"
 	}

@@ -11,29 +11,29 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// machines is what is known of the machines that jobs ran on.
-type machines struct {
+// machinesData is the template data of the Machines page, which lists the machines that jobs have run on.
+type machinesData struct {
 	api.MachineList
-	Headline     string
-	Query, State string
-	Picks        []pick
-	First, Rest  []api.MachineSummary // of Notable: shown, and folded
-	Silent       int                  // machines that don't answer, for any reason
-	Chosen       *api.MachineSummary
-	Checks       []api.Check // what a diagnosis found
-	Sought       bool
+	Headline          string
+	Query, State      string
+	Filters           []filterLink
+	Shown, Folded     []api.MachineSummary // Notable, split into visible and collapsed rows
+	UnresponsiveCount int                  // machines that don't respond, for any reason
+	Selected          *api.MachineSummary
+	Checks            []api.Check // results of diagnosing Selected
+	Diagnosed         bool
 }
 
-const shownMachines = 15
+const maxUnfoldedMachines = 15
 
-func machinesPage(ctx context.Context, p *page) (string, any, error) {
+func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	it := &machines{Query: query.Get("q"), State: query.Get("state")}
-	if it.State != "" && !slices.Contains(summary.MachineStates, it.State) {
-		return "", nil, badAddress("state", it.State, "one of "+strings.Join(summary.MachineStates, ", "))
+	data := &machinesData{Query: query.Get("q"), State: query.Get("state")}
+	if data.State != "" && !slices.Contains(summary.MachineStates, data.State) {
+		return "", nil, invalidParamError("state", data.State, "one of "+strings.Join(summary.MachineStates, ", "))
 	}
 	var err error
-	if it.MachineList, err = p.state.Machines(ctx, it.Query, it.State, p.Group); err != nil {
+	if data.MachineList, err = p.state.Machines(ctx, data.Query, data.State, p.Group); err != nil {
 		return "", nil, err
 	}
 	if name := query.Get("machine"); name != "" {
@@ -41,73 +41,75 @@ func machinesPage(ctx context.Context, p *page) (string, any, error) {
 		if err != nil {
 			return "", nil, err
 		}
-		it.Chosen = &m
+		data.Selected = &m
 		if p.r.Method == http.MethodPost {
-			if it.Checks, err = p.visit.Doctor(ctx, name); err != nil {
+			if data.Checks, err = p.pageReq.Doctor(ctx, name); err != nil {
 				return "", nil, err
 			}
-			it.Sought = true
+			data.Diagnosed = true
 		}
 	}
-	if it.First = it.Notable; it.Query == "" && it.State == "" {
-		it.First, it.Rest = split(it.Notable, shownMachines)
+	if data.Shown = data.Notable; data.Query == "" && data.State == "" {
+		data.Shown, data.Folded = splitFolded(data.Notable, maxUnfoldedMachines)
 	}
-	it.Silent = it.Counts["unreachable"] + it.Counts["silent"]
-	it.Headline = it.headline()
-	p.Title = it.Headline
-	for _, c := range []struct{ state, word string }{{"", "All"}, {"unreachable", "Unreachable"}, {"silent", "Silent"}, {"failed", "With failures"}, {"maintenance", "In maintenance"}, {"old", "Old wrapper"}} {
-		n := it.Counts[c.state]
-		if c.state == "" {
-			n = it.Total
+	data.UnresponsiveCount = data.Counts["unreachable"] + data.Counts["silent"]
+	data.Headline = data.headline()
+	p.Title = data.Headline
+	for _, choice := range []struct{ state, label string }{{"", "All"}, {"unreachable", "Unreachable"}, {"silent", "Silent"}, {"failed", "With failures"}, {"maintenance", "In maintenance"}, {"old", "Old wrapper"}} {
+		n := data.Counts[choice.state]
+		if choice.state == "" {
+			n = data.Total
 		}
-		if n > 0 || c.state == it.State {
-			it.Picks = append(it.Picks, pick{c.word, address("/ui/machines", "state", c.state, "q", it.Query), n, c.state == it.State})
+		if n > 0 || choice.state == data.State {
+			data.Filters = append(data.Filters, filterLink{choice.label, buildURL("/ui/machines", "state", choice.state, "q", data.Query), n, choice.state == data.State})
 		}
 	}
-	return "machines", it, nil
+	return "machines", data, nil
 }
 
-// headline says how many machines answer. Nothing is known of those in maintenance: no job runs there.
-func (m *machines) headline() string {
+// headline summarizes how many machines respond. Machines in maintenance are counted separately: no job runs there, so
+// their state is unknown.
+func (m *machinesData) headline() string {
 	noun := "machine"
 	if m.Query != "" {
 		noun = "matching machine"
 	}
-	all, off := count(m.Total, noun, noun+"s"), m.Counts["maintenance"]
+	total, inMaintenance := formatCount(m.Total, noun, noun+"s"), m.Counts["maintenance"]
 	switch {
 	case m.Total == 0 && m.Query != "":
 		return "No machine matches"
 	case m.Total == 0:
 		return "No machines yet"
-	case m.Silent == 1:
-		return "1 of " + all + " does not answer"
-	case m.Silent > 1:
-		return number(m.Silent) + " of " + all + " do not answer"
-	case off > 0:
-		return count(m.Total-off, noun+" answers", noun+"s answer") + ", " + count(off, "is", "are") + " in maintenance"
+	case m.UnresponsiveCount == 1:
+		return "1 of " + total + " does not answer"
+	case m.UnresponsiveCount > 1:
+		return formatNumber(m.UnresponsiveCount) + " of " + total + " do not answer"
+	case inMaintenance > 0:
+		return formatCount(m.Total-inMaintenance, noun+" answers", noun+"s answer") + ", " + formatCount(inMaintenance, "is", "are") + " in maintenance"
 	case m.Total == 1:
 		return "The only " + noun + " answers"
 	default:
-		return "All " + all + " answer"
+		return "All " + total + " answer"
 	}
 }
 
-// Runs gives the address of the chosen machine's runs, with more filters.
-func (m *machines) Runs(filters ...string) string {
-	return address("/ui/runs", append(filters, "machine", m.Chosen.Name)...)
+// RunsURL returns the URL of the selected machine's runs. The filters are additional pairs of name and value.
+func (m *machinesData) RunsURL(filters ...string) string {
+	return buildURL("/ui/runs", append(filters, "machine", m.Selected.Name)...)
 }
 
-// Address gives the address of the page with another machine.
-func (m *machines) Address(name string) string {
-	return address("/ui/machines", "machine", name, "q", m.Query, "state", m.State)
+// MachineURL returns the URL of this page with the named machine selected.
+func (m *machinesData) MachineURL(name string) string {
+	return buildURL("/ui/machines", "machine", name, "q", m.Query, "state", m.State)
 }
 
-// look serves the forms that ask machines or receivers something: the answer is the page with what they said.
-func (u *UI) look(b builder) http.HandlerFunc {
-	return u.visited(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
-		r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-		p := newPage(r, visit)
-		v, err := p.buildFresh(b)
+// diagnosticHandler returns a handler for forms that test a machine or a notification channel. It responds with a page
+// that shows the result, instead of redirecting.
+func (u *UI) diagnosticHandler(build pageBuilder) http.HandlerFunc {
+	return u.authorized(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+		p := newPage(r, pageReq)
+		v, err := p.renderFresh(build)
 		if err != nil {
 			return err
 		}

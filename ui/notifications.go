@@ -9,56 +9,57 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// notifications is what people are told, and whether it arrives.
-type notifications struct {
+// notificationsData is the template data of the Notifications page, which shows channels and recent notifications.
+type notificationsData struct {
 	api.Notifications
-	Headline string
-	Tested   *api.ChannelTested
+	Headline   string
+	TestResult *api.ChannelTested
 }
 
-func notificationsPage(ctx context.Context, p *page) (string, any, error) {
-	it := &notifications{Notifications: p.state.Notifications()}
-	if p.Group != "" { // what is about the cluster is about all groups
-		it.Alerts = slices.DeleteFunc(it.Alerts, func(a api.Alert) bool { return a.Job != "" && a.Group != p.Group })
-		it.Recent = slices.DeleteFunc(it.Recent, func(n api.Notification) bool { return n.Job != "" && n.Group != p.Group })
+func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
+	data := &notificationsData{Notifications: p.state.Notifications()}
+	// Notifications about the cluster have no job, and are shown for every group.
+	if p.Group != "" {
+		data.Alerts = slices.DeleteFunc(data.Alerts, func(a api.Alert) bool { return a.Job != "" && a.Group != p.Group })
+		data.Recent = slices.DeleteFunc(data.Recent, func(n api.Notification) bool { return n.Job != "" && n.Group != p.Group })
 	}
-	down := 0
-	for i := range it.Channels {
-		if it.Channels[i].Problem != "" {
-			down++
+	failing := 0
+	for i := range data.Channels {
+		if data.Channels[i].Problem != "" {
+			failing++
 		}
 	}
-	switch n := len(it.Channels); {
+	switch n := len(data.Channels); {
 	case n == 0:
-		it.Headline = "Notifications are not set up"
-	case down == 1 && n == 1:
-		it.Headline = "The only channel is failing"
-	case down == 1:
-		it.Headline = "1 of " + number(n) + " channels is failing"
-	case down > 1:
-		it.Headline = number(down) + " of " + number(n) + " channels are failing"
+		data.Headline = "Notifications are not set up"
+	case failing == 1 && n == 1:
+		data.Headline = "The only channel is failing"
+	case failing == 1:
+		data.Headline = "1 of " + formatNumber(n) + " channels is failing"
+	case failing > 1:
+		data.Headline = formatNumber(failing) + " of " + formatNumber(n) + " channels are failing"
 	case n == 1:
-		it.Headline = "The only channel reports no errors"
+		data.Headline = "The only channel reports no errors"
 	default:
-		it.Headline = "None of the " + number(n) + " channels reports errors"
+		data.Headline = "None of the " + formatNumber(n) + " channels reports errors"
 	}
-	p.Title = it.Headline
+	p.Title = data.Headline
 	if p.r.Method == http.MethodPost {
 		name := p.r.PostFormValue("channel")
 		if name == "" {
 			return "", nil, saltpeter.Errorf(saltpeter.CodeInvalid, "choose a channel")
 		}
-		tested, err := p.visit.TestChannel(ctx, name)
+		tested, err := p.pageReq.TestChannel(ctx, name)
 		if err != nil {
 			return "", nil, err
 		}
-		it.Tested = &tested
+		data.TestResult = &tested
 	}
-	return "notifications", it, nil
+	return "notifications", data, nil
 }
 
-// Standing gives the state that a channel is shown with.
-func (*page) Standing(c *api.Channel) string {
+// ChannelState returns the state to display for a notification channel.
+func (*page) ChannelState(c *api.Channel) string {
 	switch {
 	case c.Problem != "":
 		return "down"
@@ -71,8 +72,8 @@ func (*page) Standing(c *api.Channel) string {
 	}
 }
 
-// Told names the channels that were told of something.
-func (*page) Told(n *api.Notification) string {
-	told := n.Told()
-	return list(told, len(told), 9)
+// NotifiedChannels lists the channels that a notification was sent to.
+func (*page) NotifiedChannels(n *api.Notification) string {
+	channels := n.Told()
+	return joinNames(channels, len(channels), 9)
 }

@@ -10,138 +10,141 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// overview is what the first page shows.
-type overview struct {
+// overviewData is the template data of the Overview page.
+type overviewData struct {
 	*api.Overview
-	Headline       string
-	NoLeader       string // what happens without one
-	Picks          []pick // since when a failure is new
-	LastNight      string // address of its failed runs
-	Problems, More []api.Trouble
-	Unlisted       int // jobs with a new failure that are in no problem
-	Skips, Older   []api.SkipSummary
-	Beat           *beat
+	Headline                 string
+	NoLeaderText             string       // explains the consequences of having no leader
+	Filters                  []filterLink // periods in which a failure counts as new
+	LastNightURL             string       // lists last night's failed runs
+	Problems, FoldedProblems []api.Trouble
+	UnlistedJobs             int // newly failing jobs that belong to no listed problem
+	Skips, FoldedSkips       []api.SkipSummary
+	Chart                    *startsChart
 }
 
-// How many rows are shown before the rest is folded.
+// The number of rows that the overview shows before it collapses the rest.
 const (
-	shownProblems = 8
-	shownSkips    = 4
+	maxUnfoldedProblems = 8
+	maxUnfoldedSkips    = 4
 )
 
-func overviewPage(ctx context.Context, p *page) (string, any, error) {
-	which := p.r.URL.Query().Get("new")
+func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
+	period := p.r.URL.Query().Get("new")
 	evening, morning := p.lastNight()
-	since, ok := map[string]time.Time{"": {}, "night": evening, "week": p.now.AddDate(0, 0, -7)}[which]
+	since, ok := map[string]time.Time{"": {}, "night": evening, "week": p.now.AddDate(0, 0, -7)}[period]
 	if !ok {
-		return "", nil, badAddress("new", which, "night or week")
+		return "", nil, invalidParamError("new", period, "night or week")
 	}
-	o, err := p.state.Overview(ctx, p.Group, since)
+	overview, err := p.state.Overview(ctx, p.Group, since)
 	if err != nil {
 		return "", nil, err
 	}
-	if o.Jobs == 0 && p.Group == "" {
+	if overview.Jobs == 0 && p.Group == "" {
 		p.Title = "No jobs yet"
 		return "empty", nil, nil
 	}
-	it := &overview{Overview: &o, Headline: p.health(&o), Unlisted: o.Triage.NewJobs}
-	it.LastNight = address("/ui/runs", "view", "messages", "state", "failed", "since", stamp(api.TimeOf(evening)), "until", stamp(api.TimeOf(morning)))
-	for _, c := range []struct{ which, word string }{{"", "24 hours"}, {"night", "Since " + clock(evening, p.now)}, {"week", "7 days"}} {
-		it.Picks = append(it.Picks, pick{c.word, address("/ui/", "new", c.which), -1, c.which == which})
+	data := &overviewData{Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs}
+	data.LastNightURL = buildURL("/ui/runs", "view", "messages", "state", "failed", "since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
+	for _, choice := range []struct{ period, label string }{{"", "24 hours"}, {"night", "Since " + formatTime(evening, p.now)}, {"week", "7 days"}} {
+		data.Filters = append(data.Filters, filterLink{choice.label, buildURL("/ui/", "new", choice.period), -1, choice.period == period})
 	}
-	for _, t := range o.Triage.Problems {
-		it.Unlisted -= len(t.Jobs)
+	for _, problem := range overview.Triage.Problems {
+		data.UnlistedJobs -= len(problem.Jobs)
 	}
-	it.Problems, it.More = split(o.Triage.Problems, shownProblems)
-	// Starts that nobody meant to skip come first.
-	slices.SortStableFunc(o.Skipped, func(a, b api.SkipSummary) int { return intended(&a) - intended(&b) })
-	it.Skips, it.Older = split(o.Skipped, shownSkips)
-	if len(o.Minutes.OK) > 0 {
-		it.Beat = new(p.beat(o.Minutes))
+	data.Problems, data.FoldedProblems = splitFolded(overview.Triage.Problems, maxUnfoldedProblems)
+	// Unintended skips come first.
+	slices.SortStableFunc(overview.Skipped, func(a, b api.SkipSummary) int { return skipRank(&a) - skipRank(&b) })
+	data.Skips, data.FoldedSkips = splitFolded(overview.Skipped, maxUnfoldedSkips)
+	if len(overview.Minutes.OK) > 0 {
+		data.Chart = new(p.newStartsChart(overview.Minutes))
 	}
-	p.Title = it.Headline
+	p.Title = data.Headline
 	if p.Frame.Leader == "" {
 		p.Title = "No leader"
-		it.Headline, it.NoLeader = "No job can start", "There is no leader. When enough nodes are back, jobs that have just missed a start run at once; the others wait for their next scheduled time."
+		data.Headline, data.NoLeaderText = "No job can start", "There is no leader. When enough nodes are back, jobs that have just missed a start run at once; the others wait for their next scheduled time."
 		if lost := p.Frame.LeaderLost; lost != 0 {
-			it.Headline = "No job has started since " + clock(lost.Time().In(p.zone), p.now)
+			data.Headline = "No job has started since " + formatTime(lost.Time().In(p.zone), p.now)
 		}
 	}
-	return "overview", it, nil
+	return "overview", data, nil
 }
 
-// split divides a list into the rows that are shown and those that are folded. A single row is not worth folding.
-func split[T any](all []T, shown int) (first, rest []T) {
-	if len(all) <= shown+1 {
+// splitFolded splits rows into the first limit, which are visible, and the rest, which are collapsed. It never
+// collapses a single row.
+func splitFolded[T any](all []T, limit int) (visible, folded []T) {
+	if len(all) <= limit+1 {
 		return all, nil
 	}
-	return all[:shown], all[shown:]
+	return all[:limit], all[limit:]
 }
 
-func intended(s *api.SkipSummary) int {
-	if class(s.Reason) == "wait" {
+// skipRank is a sort key: 1 for intended skips, such as those of a paused job, and 0 for all others.
+func skipRank(s *api.SkipSummary) int {
+	if stateClass(s.Reason) == "wait" {
 		return 1
 	}
 	return 0
 }
 
-// health says in a line how the jobs are.
-func (p *page) health(o *api.Overview) string {
-	t, in := &o.Triage, inGroup(p.Group)
+// overviewHeadline summarizes the health of all jobs in one line.
+func (p *page) overviewHeadline(o *api.Overview) string {
+	triage, suffix := &o.Triage, groupSuffix(p.Group)
 	switch {
 	case o.Jobs == 0:
 		return "No job is in group " + p.Group
 	case o.Failures == 0 && o.Jobs == 1:
-		return "The only job" + in + " is fine"
+		return "The only job" + suffix + " is fine"
 	case o.Failures == 0:
-		return "All " + number(o.Jobs) + " jobs" + in + " are fine"
-	case t.NewJobs == 0:
-		return "No new problems" + in + ", " + count(t.OldJobs, "job is", "jobs are") + " still failing"
-	case t.NewJobs == len(t.Problems):
-		return count(t.NewJobs, "new problem", "new problems") + in
+		return "All " + formatNumber(o.Jobs) + " jobs" + suffix + " are fine"
+	case triage.NewJobs == 0:
+		return "No new problems" + suffix + ", " + formatCount(triage.OldJobs, "job is", "jobs are") + " still failing"
+	case triage.NewJobs == len(triage.Problems):
+		return formatCount(triage.NewJobs, "new problem", "new problems") + suffix
 	default:
-		return count(len(t.Problems), "new problem", "new problems") + in + ", affecting " + number(t.NewJobs) + " jobs"
+		return formatCount(len(triage.Problems), "new problem", "new problems") + suffix + ", affecting " + formatNumber(triage.NewJobs) + " jobs"
 	}
 }
 
-// Select gives the address of the page that starts jobs again, or marks them as known.
-func (*page) Select(do string, jobs []api.FailingJob) string {
-	query := url.Values{"do": {do}}
+// SelectionURL returns the URL of the page that confirms an action, "start" or "known", on the jobs.
+func (*page) SelectionURL(action string, jobs []api.FailingJob) string {
+	query := url.Values{"do": {action}}
 	for i := range jobs {
 		query.Add("job", jobs[i].Name)
 	}
 	return "/ui/failing?" + query.Encode()
 }
 
-// MayOnAny reports whether the reader may do something to at least one of some jobs.
-func (p *page) MayOnAny(what string, jobs []api.FailingJob) bool {
-	return slices.ContainsFunc(jobs, func(j api.FailingJob) bool { return p.MayOn(what, j.Group) })
+// MayOnAnyJob reports whether the user may perform action on at least one of the jobs.
+func (p *page) MayOnAnyJob(action string, jobs []api.FailingJob) bool {
+	return slices.ContainsFunc(jobs, func(j api.FailingJob) bool { return p.MayOnGroup(action, j.Group) })
 }
 
-// Names lists the first few of some jobs.
-func (*page) Names(jobs []api.FailingJob) string {
-	const most = 3
+// JobNames lists the names of the first three jobs, and counts the rest.
+func (*page) JobNames(jobs []api.FailingJob) string {
+	const maxNames = 3
 	var names []string
-	for i := range jobs[:min(len(jobs), most)] {
+	for i := range jobs[:min(len(jobs), maxNames)] {
 		names = append(names, jobs[i].Name)
 	}
-	return list(names, len(jobs), most)
+	return joinNames(names, len(jobs), maxNames)
 }
 
-// Where says on how many machines a job still fails.
-func (p *page) Where(j api.FailingJob) string {
+// FailingOnText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
+func (p *page) FailingOnText(j api.FailingJob) string {
 	run := *j.Last
-	if j.Machines > 0 && (run.Cause == saltpeter.CauseRerun || run.Cause == saltpeter.CauseRetry || run.Machines < j.Machines) { // that run was not on all of the job's machines
-		return "on " + count(j.Machines, "machine", "machines")
+	if j.Machines > 0 && (run.Cause == saltpeter.CauseRerun || run.Cause == saltpeter.CauseRetry || run.Machines < j.Machines) {
+		// The last run did not include all of the job's machines, so its total would be misleading.
+		return "on " + formatCount(j.Machines, "machine", "machines")
 	}
 	run.Failed = j.Machines
-	return p.On(&run)
+	return p.FailedOnText(&run)
 }
 
-// LastFailed gives the last start that failed, or nil.
-func (*page) LastFailed(starts []api.Start) *api.Start {
+// LastFailedStart returns the most recent start that failed, or nil.
+func (*page) LastFailedStart(starts []api.Start) *api.Start {
 	for _, s := range slices.Backward(starts) {
-		if s.Run != "" && class(s.State) == "bad" {
+		if s.Run != "" && stateClass(s.State) == "bad" {
 			return &s
 		}
 	}

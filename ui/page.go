@@ -19,78 +19,81 @@ import (
 )
 
 //go:embed pages/*.html
-var sources embed.FS
+var templateFS embed.FS
 
-var pages = template.Must(template.New("").Funcs(template.FuncMap{
-	"number": number[int], "count": count[int],
-	"duration": duration, "span": span, "class": class, "word": word, "times": times, "list": list, "stamp": stamp, "capital": capital,
-	"spark": spark, "size": bytesOf,
-	"job":      func(name string) string { return "/ui/jobs/" + escape(name) },
-	"run":      func(id string) string { return "/ui/runs/" + escape(id) },
-	"number64": number[uint64], "count64": count[int64], "counts": count[uint64], "yaml": yamlOf, "deref": func(n *int64) int64 { return *n },
-	"pair": func(a, b any) []any { return []any{a, b} }, "masked": api.Masked, "limits": limitsOf, "brief": brief, "place": placeOf, "ordinal": ordinal, "inc": func(n int) int { return n + 1 }, "share": share,
-	"seconds": func(s float64) string { return duration(int64(s * 1000)) },
-}).ParseFS(sources, "pages/*.html"))
+var templates = template.Must(template.New("").Funcs(template.FuncMap{
+	"number": formatNumber[int], "count": formatCount[int],
+	"duration": formatDuration, "span": formatDurationRange, "class": stateClass, "word": stateLabel, "times": formatTimes, "list": joinNames, "stamp": formatTimestamp, "capital": capitalize,
+	"spark": sparkline, "size": formatAnySize,
+	"job":      func(name string) string { return "/ui/jobs/" + pathEscape(name) },
+	"run":      func(id string) string { return "/ui/runs/" + pathEscape(id) },
+	"number64": formatNumber[uint64], "count64": formatCount[int64], "counts": formatCount[uint64], "yaml": formatJobYAML, "deref": func(n *int64) int64 { return *n },
+	"pair": func(a, b any) []any { return []any{a, b} }, "masked": api.Masked, "limits": formatLimits, "brief": abbreviate, "place": secretSource, "ordinal": formatOrdinal, "inc": func(n int) int { return n + 1 }, "share": formatMachineLimit,
+	"seconds": func(s float64) string { return formatDuration(int64(s * 1000)) },
+}).ParseFS(templateFS, "pages/*.html"))
 
-// page is what a template is given: the frame, and what the page itself shows.
+// page is the value that templates receive. It holds the data for the page header and, in Data, the data of the
+// specific page. Its exported methods are helpers for the templates.
 type page struct {
-	Title string // of the document: the answer in a few words
-	Nav   string // path of the link in the frame that is current
-	Frame api.Frame
-	Group string // that all pages show alone; "" is all
-	Path  string // of the page with its parameters
-	It    any
-	Main  template.HTML
-	// Refused is the form that led here, nil on all pages that are only looked at.
-	Refused *refused
+	Title      string // document title, which summarizes the page in a few words
+	NavPath    string // path that selects the current navigation link
+	Frame      api.Frame
+	Group      string // group that all pages are filtered by; "" means all
+	RequestURI string // path and query of this page
+	Data       any
+	Main       template.HTML
+	// Rejected is the form whose rejection this page shows. It is nil on all other pages.
+	Rejected *rejectedForm
 
-	visit *server.PageRequest
-	state *summary.Summarizer // that the page shows
-	r     *http.Request
-	zone  *time.Location
-	now   time.Time
+	pageReq *server.PageRequest
+	state   *summary.Summarizer // the state that the page shows
+	r       *http.Request
+	zone    *time.Location
+	now     time.Time
 }
 
-// document is what stands around a view: it is the reader's own.
+// document is the template data for the HTML around a view. Unlike the view, it is rendered for each user.
 type document struct {
-	Title   string
-	Tag     string // of the view
-	Index   uint64
-	Version string // of the files beside the pages
-	Who     api.Who
-	Frame   api.Frame
-	Others  []otherNode
+	Title        string
+	ETag         string // the view's ETag
+	Index        uint64
+	AssetVersion string // used in the URLs of static files
+	Who          api.Who
+	Frame        api.Frame
+	OtherNodes   []nodeLink
 }
 
-// place marks where the view goes.
-const place = "<!--view-->"
+// viewPlaceholder marks the position in a document where the view is inserted.
+const viewPlaceholder = "<!--view-->"
 
-// Place is place, past the templates, which leave comments out.
-func (document) Place() template.HTML { return place }
+// ViewPlaceholder returns viewPlaceholder. A template can't contain it literally, because html/template strips
+// comments.
+func (document) ViewPlaceholder() template.HTML { return viewPlaceholder }
 
-// With is the page for a part of it: methods need to know its zone.
-func (p *page) With(it any) *page {
-	part := *p
-	part.It = it
-	return &part
+// WithData returns a copy of p with other Data. Nested templates receive such a copy, because the page's methods need
+// the user's time zone.
+func (p *page) WithData(data any) *page {
+	clone := *p
+	clone.Data = data
+	return &clone
 }
 
-// Now is the node's time.
+// Now returns the node's current time.
 func (p *page) Now() api.Time { return p.Frame.Now }
 
-// Key makes a form safe to send twice: what it starts is started once for each key and person.
-func (p *page) Key() string { return rand.Text() }
+// FormKey returns a random key that makes a form safe to submit twice: each key starts one run per user.
+func (p *page) FormKey() string { return rand.Text() }
 
-// May reports whether the reader may do something.
-func (p *page) May(what string) bool {
-	if p.Frame.Leader == "" && what != "diagnose" { // nothing could be written down
+// May reports whether the user may perform action: "start", "kill", "maintenance", "diagnose" or "cluster".
+func (p *page) May(action string) bool {
+	if p.Frame.Leader == "" && action != "diagnose" { // no change can be committed without a leader
 		return false
 	}
-	return p.visit.May(needs(what))
+	return p.pageReq.May(permissionFor(action))
 }
 
-func needs(what string) server.Need {
-	switch what {
+func permissionFor(action string) server.Need {
+	switch action {
 	case "start":
 		return server.NeedStart
 	case "kill":
@@ -104,56 +107,57 @@ func needs(what string) server.Need {
 	}
 }
 
-// MayOn is May for jobs of a group: somebody's rights may end at some groups.
-func (p *page) MayOn(what, group string) bool {
-	groups := p.visit.Who().Groups
-	return p.May(what) && (groups == nil || slices.Contains(groups, group))
+// MayOnGroup is like May, for the jobs of one group. A user's role may be limited to certain groups.
+func (p *page) MayOnGroup(action, group string) bool {
+	groups := p.pageReq.Who().Groups
+	return p.May(action) && (groups == nil || slices.Contains(groups, group))
 }
 
-// Lacks says why the reader may not do something.
-func (p *page) Lacks(what string) string {
-	who := p.visit.Who()
+// DenyReason explains why the user may not perform action.
+func (p *page) DenyReason(action string) string {
+	who := p.pageReq.Who()
 	switch {
 	case p.Frame.Leader == "":
 		return "Not possible without a leader."
-	case p.May(what):
-		return "You may act only on " + list(who.Groups, len(who.Groups), 5) + "."
+	case p.May(action):
+		return "You may act only on " + joinNames(who.Groups, len(who.Groups), 5) + "."
 	case who.Role == "":
-		return "Needs the role " + roleFor(what) + "."
+		return "Needs the role " + roleFor(action) + "."
 	default:
-		return "Needs the role " + roleFor(what) + "; you are " + who.Role + "."
+		return "Needs the role " + roleFor(action) + "; you are " + who.Role + "."
 	}
 }
 
-func roleFor(what string) string {
-	if what == "cluster" {
+func roleFor(action string) string {
+	if action == "cluster" {
 		return "admin"
 	}
 	return "operator"
 }
 
-// builder finds out what a page shows. It sets the title and gives the name of the template and its data.
-type builder func(ctx context.Context, p *page) (name string, it any, err error)
+// pageBuilder collects the data of a page. It sets p.Title, and returns the name of the template and its data.
+type pageBuilder func(ctx context.Context, p *page) (name string, data any, err error)
 
-// Parts that change by themselves as time goes by stand between these, so that the tag of a page does not change with them.
+// These markers enclose text that changes merely because time passes. Such text is excluded from a view's ETag.
 const (
-	ticking = "\x01"
-	ticked  = "\x02"
+	volatileStart = "\x01"
+	volatileEnd   = "\x02"
 )
 
-// buildFresh builds the page from the state as it is now, instead of the state that pages share.
-func (p *page) buildFresh(b builder) (v *view, err error) {
-	if p.state, err = p.visit.Look(p.r.Context()); err != nil {
+// renderFresh renders the view from the current state, instead of the cached state that pages share.
+func (p *page) renderFresh(build pageBuilder) (v *view, err error) {
+	if p.state, err = p.pageReq.Look(p.r.Context()); err != nil {
 		return nil, err
 	}
-	return p.build(p.r.Context(), b)
+	return p.render(p.r.Context(), build)
 }
 
-// build renders the view of a page: what changes while it is open, from the frame's head to the end of what it shows.
-func (p *page) build(ctx context.Context, b builder) (*view, error) {
+// render renders the view of a page. The view is the part that is refreshed while the page is open: everything from the
+// page header to the end of the content.
+func (p *page) render(ctx context.Context, build pageBuilder) (*view, error) {
 	p.Frame = p.state.Frame(ctx, p.Group)
 	p.now = p.Frame.Now.Time().In(p.zone)
-	name, it, err := b(ctx, p)
+	name, data, err := build(ctx, p)
 	status := http.StatusOK
 	if err != nil {
 		if errors.Is(err, context.Canceled) {
@@ -161,69 +165,69 @@ func (p *page) build(ctx context.Context, b builder) (*view, error) {
 		}
 		var problem api.Problem
 		name, problem = "problem", api.NewProblem(err)
-		it, status, p.Title = problem, problem.Status, problem.Title
+		data, status, p.Title = problem, problem.Status, problem.Title
 	}
-	var main, whole bytes.Buffer
-	if err := pages.ExecuteTemplate(&main, name, p.With(it)); err != nil {
+	var content, viewHTML bytes.Buffer
+	if err := templates.ExecuteTemplate(&content, name, p.WithData(data)); err != nil {
 		return nil, err
 	}
-	p.Main = template.HTML(main.String()) //nolint:gosec // a template made it
-	if err := pages.ExecuteTemplate(&whole, "view", p); err != nil {
+	p.Main = template.HTML(content.String()) //nolint:gosec // a template made it
+	if err := templates.ExecuteTemplate(&viewHTML, "view", p); err != nil {
 		return nil, err
 	}
-	return newView(keepGroup(whole.Bytes(), p.Group), p.Title, status, p.Frame), nil
+	return newView(addGroupToLinks(viewHTML.Bytes(), p.Group), p.Title, status, p.Frame), nil
 }
 
-// Ticks marks a text that changes by itself.
-func (p *page) Ticks(text string) string { return ticking + text + ticked }
+// Volatile marks text that changes on every rendering, so that it does not affect the view's ETag.
+func (p *page) Volatile(text string) string { return volatileStart + text + volatileEnd }
 
-// At writes an instant with its distance from now.
-func (p *page) At(t api.Time) template.HTML {
+// TimeWithRelative formats t followed by its distance from now, such as "03:00 in 17 h".
+func (p *page) TimeWithRelative(t api.Time) template.HTML {
 	at := t.Time().In(p.zone)
-	return template.HTML(`<time datetime="` + stamp(t) + `">` + clock(at, p.now) + ` <small>` + ticking + distance(at, p.now) + ticked + `</small></time>`) //nolint:gosec // no text of others
+	return template.HTML(`<time datetime="` + formatTimestamp(t) + `">` + formatTime(at, p.now) + ` <small>` + volatileStart + formatRelativeTime(at, p.now) + volatileEnd + `</small></time>`) //nolint:gosec // no text of others
 }
 
-// Clock writes an instant alone.
-func (p *page) Clock(t api.Time) template.HTML {
-	return template.HTML(`<time datetime="` + stamp(t) + `">` + clock(t.Time().In(p.zone), p.now) + `</time>`) //nolint:gosec // no text of others
+// ShortTime formats t as a time element, without its distance from now.
+func (p *page) ShortTime(t api.Time) template.HTML {
+	return template.HTML(`<time datetime="` + formatTimestamp(t) + `">` + formatTime(t.Time().In(p.zone), p.now) + `</time>`) //nolint:gosec // no text of others
 }
 
-// For writes for how long something goes on.
-func (p *page) For(since api.Time) template.HTML {
-	return template.HTML(`<time class="for" datetime="` + stamp(since) + `">` + ticking + duration(p.millisSince(since)) + ticked + `</time>`) //nolint:gosec // no text of others
+// Elapsed formats the time that has passed since the given time. The script keeps it counting.
+func (p *page) Elapsed(since api.Time) template.HTML {
+	return template.HTML(`<time class="for" datetime="` + formatTimestamp(since) + `">` + volatileStart + formatDuration(p.millisSince(since)) + volatileEnd + `</time>`) //nolint:gosec // no text of others
 }
 
-// Took writes how long a run took, or takes.
-func (p *page) Took(r *api.RunSummary) template.HTML {
+// RunDuration formats how long a run took, or how long it has been running.
+func (p *page) RunDuration(r *api.RunSummary) template.HTML {
 	if r.Ended == 0 {
-		return p.For(r.Started)
+		return p.Elapsed(r.Started)
 	}
-	return template.HTML(duration(int64(r.Ended - r.Started))) //nolint:gosec // no text of others
+	return template.HTML(formatDuration(int64(r.Ended - r.Started))) //nolint:gosec // no text of others
 }
 
-// Late reports whether a run takes clearly longer than the job usually does.
-func (p *page) Late(r *api.RunSummary) bool {
+// IsSlow reports whether an unfinished run has taken much longer than the job usually does.
+func (p *page) IsSlow(r *api.RunSummary) bool {
 	return r.Ended == 0 && r.UsualMillis > 0 && p.millisSince(r.Started) > 2*r.UsualMillis+10_000
 }
 
 func (p *page) millisSince(t api.Time) int64 { return p.now.UnixMilli() - int64(t) }
 
-// Zone names the reader's time zone as it is now: "CET".
-func (p *page) Zone() string {
+// ZoneName returns the current abbreviation of the user's time zone, such as "CET".
+func (p *page) ZoneName() string {
 	name := p.now.Format("MST")
-	if name[0] == '+' || name[0] == '-' { // it has no name
+	if name[0] == '+' || name[0] == '-' { // the zone has no abbreviation
 		return "UTC" + name
 	}
 	return name
 }
 
-// badAddress says what is wrong with a parameter in the address of a page.
-func badAddress(name, value, want string) error {
+// invalidParamError returns the error for an invalid query parameter. want describes the valid values.
+func invalidParamError(name, value, want string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s=%q is not valid on this page", name, value).WithHint("use %s", want)
 }
 
-// nowhere is the page of addresses that have none.
-func nowhere(_ context.Context, p *page) (string, any, error) {
+// buildNotFoundPage returns a "not found" error. It is the builder for URLs that match no page.
+func buildNotFoundPage(_ context.Context, p *page) (string, any, error) {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "there is no page %s", p.r.URL.Path)
 	if strings.HasPrefix(p.r.URL.Path, "/ui/jobs/") {
 		err = err.WithHint("If this job has a slash in its name, a proxy has changed the address. In nginx, proxy_pass must not end with a slash:\nproxy_pass http://127.0.0.1:8888;")

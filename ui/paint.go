@@ -12,122 +12,123 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// painter turns what a command wrote to its terminal into HTML: text stays text, colour codes become colour, and other control
-// sequences do nothing. It goes on from piece to piece.
-type painter struct{ style style }
+// ansiRenderer converts a command's terminal output to HTML. It escapes text, turns color codes into CSS classes, and
+// drops other control sequences. The current style carries over from one chunk to the next.
+type ansiRenderer struct{ style textStyle }
 
-// style is how text is shown at a place of the output. Colours count from 1; 0 is the terminal's own.
-type style struct {
-	ink, ground                     int
-	bold, faint, slanted, lined, in bool // in: inverse
+// textStyle is the style in effect at some position of the output. Colors are numbered from 1; 0 is the default.
+type textStyle struct {
+	foreground, background                  int
+	bold, faint, italic, underline, inverse bool
 }
 
-// String is the style for the address of a stream that goes on here; parseStyle is the inverse.
-func (s style) String() string {
+// String encodes the style for the URL of a stream that resumes at this position. parseStyle decodes it.
+func (s textStyle) String() string {
 	flags := 0
-	for i, on := range []bool{s.bold, s.faint, s.slanted, s.lined, s.in} {
+	for i, on := range []bool{s.bold, s.faint, s.italic, s.underline, s.inverse} {
 		if on {
 			flags |= 1 << i
 		}
 	}
-	return fmt.Sprintf("%d.%d.%d", s.ink, s.ground, flags)
+	return fmt.Sprintf("%d.%d.%d", s.foreground, s.background, flags)
 }
 
-func parseStyle(text string) style {
-	var n [3]int
+func parseStyle(text string) textStyle {
+	var fields [3]int
 	for i, part := range strings.SplitN(text, ".", 3) {
 		v, err := strconv.Atoi(part)
 		if err != nil || v < 0 || v > 31 {
-			return style{}
+			return textStyle{}
 		}
-		n[i] = v
+		fields[i] = v
 	}
-	on := func(bit int) bool { return n[2]&(1<<bit) != 0 }
-	return style{min(n[0], 16), min(n[1], 16), on(0), on(1), on(2), on(3), on(4)}
+	hasFlag := func(bit int) bool { return fields[2]&(1<<bit) != 0 }
+	return textStyle{min(fields[0], 16), min(fields[1], 16), hasFlag(0), hasFlag(1), hasFlag(2), hasFlag(3), hasFlag(4)}
 }
 
-func (s style) classes() string {
-	var c []string
-	if s.ink > 0 {
-		c = append(c, "c"+strconv.Itoa(s.ink-1))
+func (s textStyle) cssClasses() string {
+	var classes []string
+	if s.foreground > 0 {
+		classes = append(classes, "c"+strconv.Itoa(s.foreground-1))
 	}
-	if s.ground > 0 {
-		c = append(c, "g"+strconv.Itoa(s.ground-1))
+	if s.background > 0 {
+		classes = append(classes, "g"+strconv.Itoa(s.background-1))
 	}
-	for _, f := range []struct {
+	for _, attr := range []struct {
 		on   bool
 		name string
-	}{{s.bold, "bo"}, {s.faint, "fa"}, {s.slanted, "sl"}, {s.lined, "li"}, {s.in, "in"}} {
-		if f.on {
-			c = append(c, f.name)
+	}{{s.bold, "bo"}, {s.faint, "fa"}, {s.italic, "sl"}, {s.underline, "li"}, {s.inverse, "in"}} {
+		if attr.on {
+			classes = append(classes, attr.name)
 		}
 	}
-	return strings.Join(c, " ")
+	return strings.Join(classes, " ")
 }
 
-// maxSequence bounds how much is held back for the end of a control sequence.
-const maxSequence = 512
+// maxEscapeLen limits how many bytes are held back while waiting for the end of a control sequence.
+const maxEscapeLen = 512
 
-// output is paint for a stretch of output that begins at an offset. Where bytes were left out a line says so.
-func (p *painter) output(b *bytes.Buffer, text []byte, from int64, gaps []saltpeter.Gap, last bool) (taken int) {
-	list := api.Stretches(text, from, gaps, last)
-	for i, s := range list {
-		end := i == len(list)-1
-		var painted bytes.Buffer
-		n := p.paint(&painted, s.Text, last || !end)
-		if end && i > 0 && n == 0 && !last {
-			return taken // the gap before it is shown with what follows
+// renderOutput is like render, for output that starts at offset and may have gaps. It marks each gap with a line that
+// explains the missing bytes.
+func (a *ansiRenderer) renderOutput(b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.Gap, last bool) (consumed int) {
+	spans := api.Stretches(text, offset, gaps, last)
+	for i, span := range spans {
+		isLastSpan := i == len(spans)-1
+		var rendered bytes.Buffer
+		n := a.render(&rendered, span.Text, last || !isLastSpan)
+		if isLastSpan && i > 0 && n == 0 && !last {
+			return consumed // the preceding gap is shown with the next chunk
 		}
 		if i > 0 {
-			fmt.Fprintf(b, "<span class=\"dim\">%s</span>\n", list[i-1].Remark)
+			fmt.Fprintf(b, "<span class=\"dim\">%s</span>\n", spans[i-1].Remark)
 		}
-		b.Write(painted.Bytes())
-		if before := from > 0 || i > 0; !end && (len(s.Text) == 0 && before || len(s.Text) > 0 && s.Text[len(s.Text)-1] != '\n') {
-			b.WriteByte('\n') // also where an earlier piece may have ended within a line
+		b.Write(rendered.Bytes())
+		if hasEarlierOutput := offset > 0 || i > 0; !isLastSpan && (len(span.Text) == 0 && hasEarlierOutput || len(span.Text) > 0 && span.Text[len(span.Text)-1] != '\n') {
+			b.WriteByte('\n') // also if the previous chunk may have ended in mid-line
 		}
-		taken += n
+		consumed += n
 	}
-	return taken
+	return consumed
 }
 
-// paint appends HTML for text and tells how many bytes it took. What may be the beginning of a character or sequence stays for the next
-// piece, unless this is the last one.
-func (p *painter) paint(b *bytes.Buffer, text []byte, last bool) int {
-	open := false
-	shut := func() {
-		if open {
+// render appends the HTML for text to b, and returns the number of bytes consumed. Unless last is set, it leaves an
+// incomplete character or control sequence at the end for the next chunk.
+func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
+	inSpan := false
+	closeSpan := func() {
+		if inSpan {
 			b.WriteString("</span>")
 		}
-		open = false
+		inSpan = false
 	}
-	defer shut()
-	put := func(s string) {
-		if !open && p.style != (style{}) {
-			b.WriteString(`<span class="` + p.style.classes() + `">`)
-			open = true
+	defer closeSpan()
+	write := func(s string) {
+		if !inSpan && a.style != (textStyle{}) {
+			b.WriteString(`<span class="` + a.style.cssClasses() + `">`)
+			inSpan = true
 		}
 		b.WriteString(s)
 	}
 	i := 0
 	for i < len(text) {
-		plain := i
-		for plain < len(text) && text[plain] >= ' ' && text[plain] < 0x7f || plain < len(text) && (text[plain] == '\n' || text[plain] == '\t') {
-			plain++
+		plainEnd := i
+		for plainEnd < len(text) && text[plainEnd] >= ' ' && text[plainEnd] < 0x7f || plainEnd < len(text) && (text[plainEnd] == '\n' || text[plainEnd] == '\t') {
+			plainEnd++
 		}
-		if plain > i {
-			put(html.EscapeString(string(text[i:plain])))
-			i = plain
+		if plainEnd > i {
+			write(html.EscapeString(string(text[i:plainEnd])))
+			i = plainEnd
 			continue
 		}
 		switch c := text[i]; {
 		case c == 0x1b:
-			n, codes := sequence(text[i:])
-			if n == 0 && !last && len(text)-i < maxSequence {
+			n, codes := parseEscape(text[i:])
+			if n == 0 && !last && len(text)-i < maxEscapeLen {
 				return i
 			}
 			if codes != nil {
-				shut()
-				p.style.apply(codes)
+				closeSpan()
+				a.style.applySGR(codes)
 			}
 			i += max(n, 1)
 		case c == '\r':
@@ -135,14 +136,14 @@ func (p *painter) paint(b *bytes.Buffer, text []byte, last bool) int {
 				return i
 			}
 			if i+1 < len(text) && text[i+1] != '\n' {
-				put("\n") // it would be written over
+				write("\n") // a terminal would overwrite the line
 			}
 			i++
 		case c < ' ':
-			put(string(rune(0x2400 + int(c))))
+			write(string(rune(0x2400 + int(c))))
 			i++
 		case c == 0x7f:
-			put("\u2421")
+			write("\u2421")
 			i++
 		default:
 			if !utf8.FullRune(text[i:]) && !last {
@@ -150,18 +151,18 @@ func (p *painter) paint(b *bytes.Buffer, text []byte, last bool) int {
 			}
 			r, n := utf8.DecodeRune(text[i:])
 			if r >= 0x80 && r < 0xa0 || r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 {
-				r = utf8.RuneError // it would change how others are shown
+				r = utf8.RuneError // these controls would change how other characters are displayed
 			}
-			put(string(r))
+			write(string(r))
 			i += n
 		}
 	}
 	return i
 }
 
-// sequence gives the length of the control sequence that text begins with, 0 if its end is not there, and its codes if it is one that sets the
-// style.
-func sequence(text []byte) (n int, codes []int) {
+// parseEscape parses the control sequence at the start of text. It returns the sequence's length, or 0 if it is
+// incomplete. If the sequence sets the style (SGR), it also returns the codes.
+func parseEscape(text []byte) (n int, codes []int) {
 	if len(text) < 2 {
 		return 0, nil
 	}
@@ -170,15 +171,15 @@ func sequence(text []byte) (n int, codes []int) {
 		for n = 2; n < len(text); n++ {
 			if text[n] >= 0x40 && text[n] <= 0x7e {
 				if text[n] == 'm' {
-					codes = numbers(string(text[2:n]))
+					codes = parseSGRCodes(string(text[2:n]))
 				}
 				return n + 1, codes
 			}
 			if text[n] < ' ' {
-				return n, nil // it was broken off
+				return n, nil // a control character aborted the sequence
 			}
 		}
-	case ']', 'P', '_', '^', 'X': // text for the terminal itself, until BEL or ESC \
+	case ']', 'P', '_', '^', 'X': // a string for the terminal itself, ended by BEL or ESC \
 		for n = 2; n < len(text); n++ {
 			if text[n] == 0x07 {
 				return n + 1, nil
@@ -200,7 +201,7 @@ func sequence(text []byte) (n int, codes []int) {
 	return 0, nil
 }
 
-func numbers(text string) []int {
+func parseSGRCodes(text string) []int {
 	codes := []int{}
 	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, ";;", ";0;"), func(r rune) bool { return r == ';' || r == ':' }) {
 		n, err := strconv.Atoi(part)
@@ -215,54 +216,55 @@ func numbers(text string) []int {
 	return codes
 }
 
-func (s *style) apply(codes []int) {
+func (s *textStyle) applySGR(codes []int) {
 	for i := 0; i < len(codes); i++ {
 		switch c := codes[i]; {
 		case c == 0:
-			*s = style{}
+			*s = textStyle{}
 		case c == 1:
 			s.bold = true
 		case c == 2:
 			s.faint = true
 		case c == 3:
-			s.slanted = true
+			s.italic = true
 		case c == 4:
-			s.lined = true
+			s.underline = true
 		case c == 7:
-			s.in = true
+			s.inverse = true
 		case c == 22:
 			s.bold, s.faint = false, false
 		case c == 23:
-			s.slanted = false
+			s.italic = false
 		case c == 24:
-			s.lined = false
+			s.underline = false
 		case c == 27:
-			s.in = false
+			s.inverse = false
 		case c >= 30 && c <= 37:
-			s.ink = c - 30 + 1
+			s.foreground = c - 30 + 1
 		case c >= 90 && c <= 97:
-			s.ink = c - 90 + 9
+			s.foreground = c - 90 + 9
 		case c == 39:
-			s.ink = 0
+			s.foreground = 0
 		case c >= 40 && c <= 47:
-			s.ground = c - 40 + 1
+			s.background = c - 40 + 1
 		case c >= 100 && c <= 107:
-			s.ground = c - 100 + 9
+			s.background = c - 100 + 9
 		case c == 49:
-			s.ground = 0
+			s.background = 0
 		case c == 38 || c == 48:
-			colour, n := mixed(codes[i+1:])
+			color, n := parseExtendedColor(codes[i+1:])
 			if i += n; c == 38 {
-				s.ink = colour
+				s.foreground = color
 			} else {
-				s.ground = colour
+				s.background = color
 			}
 		}
 	}
 }
 
-// mixed reads a colour of 256, or of red, green and blue, gives the nearest of the terminal's 16, and tells how many codes it took.
-func mixed(codes []int) (colour, taken int) {
+// parseExtendedColor parses the arguments of a 256-color or RGB code. It returns the nearest of the 16 basic colors,
+// and the number of codes consumed.
+func parseExtendedColor(codes []int) (color, consumed int) {
 	switch {
 	case len(codes) >= 2 && codes[0] == 5:
 		n := codes[1]
@@ -272,31 +274,31 @@ func mixed(codes []int) (colour, taken int) {
 		case n < 16:
 			return n + 1, 2
 		case n >= 232:
-			grey := (n-232)*10 + 8
-			return nearest(grey, grey, grey), 2
+			gray := (n-232)*10 + 8
+			return nearestColor(gray, gray, gray), 2
 		default:
-			return nearest((n-16)/36*51, (n-16)/6%6*51, (n-16)%6*51), 2
+			return nearestColor((n-16)/36*51, (n-16)/6%6*51, (n-16)%6*51), 2
 		}
 	case len(codes) >= 4 && codes[0] == 2:
-		return nearest(codes[1], codes[2], codes[3]), 4
+		return nearestColor(codes[1], codes[2], codes[3]), 4
 	default:
 		return 0, len(codes)
 	}
 }
 
-func nearest(red, green, blue int) int {
-	most := max(red, green, blue)
-	if most < 64 {
+func nearestColor(red, green, blue int) int {
+	brightest := max(red, green, blue)
+	if brightest < 64 {
 		return 1
 	}
-	n := 0
-	for bit, part := range []int{red, green, blue} {
-		if part*2 > most {
-			n |= 1 << bit
+	index := 0
+	for bit, channel := range []int{red, green, blue} {
+		if channel*2 > brightest {
+			index |= 1 << bit
 		}
 	}
-	if most > 200 && n != 7 || most > 230 {
-		n += 8
+	if brightest > 200 && index != 7 || brightest > 230 {
+		index += 8
 	}
-	return n + 1
+	return index + 1
 }

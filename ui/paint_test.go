@@ -10,29 +10,29 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func painted(text string) string {
+func renderANSI(text string) string {
 	var b bytes.Buffer
-	new(painter).paint(&b, []byte(text), true)
+	new(ansiRenderer).render(&b, []byte(text), true)
 	return b.String()
 }
 
-// Halves of lines around what was left out are not joined, whatever pieces a page gets.
-func TestPaintShowsWhatWasLeftOut(t *testing.T) {
+// The partial lines on both sides of a gap must not be joined, wherever the chunk boundary falls.
+func TestRenderOutputMarksGaps(t *testing.T) {
 	const text = "row 1 dele9 deleted\n"
 	gaps := []saltpeter.Gap{{Offset: 10, Bytes: 148}}
 	const want = "row 1 dele\n<span class=\"dim\">[148 bytes left out]</span>\n9 deleted\n"
 	for cut := range len(text) {
 		var b bytes.Buffer
-		var p painter
-		n := p.output(&b, []byte(text[:cut]), 0, gaps, false)
-		n += p.output(&b, []byte(text[n:]), int64(n), gaps, true)
+		var renderer ansiRenderer
+		n := renderer.renderOutput(&b, []byte(text[:cut]), 0, gaps, false)
+		n += renderer.renderOutput(&b, []byte(text[n:]), int64(n), gaps, true)
 		if b.String() != want || n != len(text) {
 			t.Errorf("cut at %d: %q", cut, b.String())
 		}
 	}
 }
 
-func TestPaint(t *testing.T) {
+func TestANSIRendererConvertsToHTML(t *testing.T) {
 	for text, want := range map[string]string{
 		"plain <b> & \"text\"\n":       "plain &lt;b&gt; &amp; &#34;text&#34;\n",
 		"\x1b[32mok\x1b[0m then":       `<span class="c2">ok</span> then`,
@@ -49,33 +49,33 @@ func TestPaint(t *testing.T) {
 		"Grüße, 世界":                    "Grüße, 世界",
 		"cut off \x1b[3":               "cut off [3",
 	} {
-		if got := painted(text); got != want {
+		if got := renderANSI(text); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
 	}
 }
 
-var tags = regexp.MustCompile(`</?span[^>]*>`)
+var spanTagPattern = regexp.MustCompile(`</?span[^>]*>`)
 
-// In pieces of any size, the text is the same as in one.
-func FuzzPaint(f *testing.F) {
+// Rendering in chunks of any size must produce the same text as rendering everything at once.
+func FuzzANSIRenderer(f *testing.F) {
 	f.Add([]byte("a\x1b[31mb\x1b[0mc\r\nd\re \u00e4\xff<script>\x1b]0;t\x07"), 3)
 	f.Add([]byte("\x1b[38;5;1m\x1bP..\x1b\\ \x1b"), 1)
 	f.Fuzz(func(t *testing.T, text []byte, size int) {
 		size = max(size%64, 1)
-		whole := painted(string(text))
-		if bare := tags.ReplaceAllString(whole, ""); strings.ContainsAny(bare, "<>\x1b\x07\x00") || !utf8.ValidString(whole) || strings.Count(whole, "<span") != strings.Count(whole, "</span") {
+		whole := renderANSI(string(text))
+		if stripped := spanTagPattern.ReplaceAllString(whole, ""); strings.ContainsAny(stripped, "<>\x1b\x07\x00") || !utf8.ValidString(whole) || strings.Count(whole, "<span") != strings.Count(whole, "</span") {
 			t.Fatalf("%q becomes %q", text, whole)
 		}
 		var b bytes.Buffer
-		p, rest, held := painter{}, text, 0
-		for len(rest) > held {
-			held = min(held+size, len(rest))
-			taken := p.paint(&b, rest[:held], held == len(rest))
-			p = painter{parseStyle(p.style.String())} // as a browser that comes back brings it
-			rest, held = rest[taken:], held-taken
+		renderer, rest, buffered := ansiRenderer{}, text, 0
+		for len(rest) > buffered {
+			buffered = min(buffered+size, len(rest))
+			consumed := renderer.render(&b, rest[:buffered], buffered == len(rest))
+			renderer = ansiRenderer{parseStyle(renderer.style.String())} // as when a browser reconnects
+			rest, buffered = rest[consumed:], buffered-consumed
 		}
-		if got, want := tags.ReplaceAllString(b.String(), ""), tags.ReplaceAllString(whole, ""); got != want && len(text) < maxSequence {
+		if got, want := spanTagPattern.ReplaceAllString(b.String(), ""), spanTagPattern.ReplaceAllString(whole, ""); got != want && len(text) < maxEscapeLen {
 			t.Fatalf("in pieces of %d, %q becomes %q, not %q", size, text, got, want)
 		}
 	})

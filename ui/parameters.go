@@ -10,48 +10,49 @@ import (
 	"unicode"
 )
 
-// field is a parameter in the form that starts a job.
-type field struct {
+// parameterField is the input field for one job parameter in the Start form.
+type parameterField struct {
 	Name, Value string
-	Wants       string // in words
-	Pattern     string // for the browser, empty where it has no such
+	Hint        string // describes the allowed values
+	Pattern     string // for the pattern attribute; empty if browsers can't check it
 	Required    bool
 }
 
-// fields gives what a start of the job may set, as it was typed, as the run had it that is to be repeated, or as the job has it.
-func (p *page) fields(j *job) (all []field) {
-	byDefault := func(name string) bool { _, has := j.Job.Env[name]; return has }
+// parameterFields returns a field for each parameter of the job. A field's value comes from the rejected form, the
+// failed run that is being repeated, or the job's default, in that order of preference.
+func (p *page) parameterFields(j *jobData) (fields []parameterField) {
+	hasDefault := func(name string) bool { _, ok := j.Job.Env[name]; return ok }
 	names := slices.Sorted(maps.Keys(j.Job.Parameters))
-	names = slices.Concat(slices.DeleteFunc(slices.Clone(names), byDefault), slices.DeleteFunc(names, func(name string) bool { return !byDefault(name) }))
-	for _, name := range names { // those that must be given first
+	names = slices.Concat(slices.DeleteFunc(slices.Clone(names), hasDefault), slices.DeleteFunc(names, func(name string) bool { return !hasDefault(name) }))
+	for _, name := range names { // parameters without a default come first
 		pattern := j.Job.Parameters[name]
-		f := field{Name: name, Wants: wants(pattern), Pattern: forBrowsers(pattern)}
-		value, has := j.Job.Env[name]
-		f.Value, f.Required = value, !has || !allows(pattern, "")
-		if j.Failed != nil && j.Job.LastEnd != nil && j.Job.LastEnd.ID == j.Failed.ID {
-			if was, ok := j.Job.LastEnd.Parameters[name]; ok {
-				f.Value = was
+		field := parameterField{Name: name, Hint: describePattern(pattern), Pattern: browserPattern(pattern)}
+		value, isSet := j.Job.Env[name]
+		field.Value, field.Required = value, !isSet || !matchesWhole(pattern, "")
+		if j.FailedRun != nil && j.Job.LastEnd != nil && j.Job.LastEnd.ID == j.FailedRun.ID {
+			if previous, ok := j.Job.LastEnd.Parameters[name]; ok {
+				field.Value = previous
 			}
 		}
-		if p.Refused != nil && p.Refused.Form.Has(fieldPrefix+name) {
-			f.Value = p.Refused.Form.Get(fieldPrefix + name)
+		if p.Rejected != nil && p.Rejected.Form.Has(parameterFieldPrefix+name) {
+			field.Value = p.Rejected.Form.Get(parameterFieldPrefix + name)
 		}
-		all = append(all, f)
+		fields = append(fields, field)
 	}
-	return all
+	return fields
 }
 
-func allows(pattern, value string) bool {
-	whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
-	return err == nil && whole.MatchString(value)
+func matchesWhole(pattern, value string) bool {
+	re, err := regexp.Compile(`^(?:` + pattern + `)$`)
+	return err == nil && re.MatchString(value)
 }
 
-var plainChoice = regexp.MustCompile(`^[\w -]+$`)
+var literalChoicePattern = regexp.MustCompile(`^[\w -]+$`)
 
-// wants says in words what a pattern lets pass: "blue or green".
-func wants(pattern string) string {
+// describePattern describes the values that a pattern accepts, such as "blue or green".
+func describePattern(pattern string) string {
 	choices := strings.Split(pattern, "|")
-	if slices.ContainsFunc(choices, func(c string) bool { return !plainChoice.MatchString(c) }) {
+	if slices.ContainsFunc(choices, func(c string) bool { return !literalChoicePattern.MatchString(c) }) {
 		return "must match " + pattern
 	}
 	if last := len(choices) - 1; last > 0 {
@@ -60,9 +61,9 @@ func wants(pattern string) string {
 	return "only " + pattern
 }
 
-// forBrowsers writes a pattern as browsers read it: they have other rules for what must be escaped, and lack some of what Go knows. It is empty for
-// those, which the API alone then checks.
-func forBrowsers(pattern string) string {
+// browserPattern translates a Go regular expression for browsers, which have different escaping rules. It returns "" if
+// the pattern uses a feature that browsers lack; only the API checks the value then.
+func browserPattern(pattern string) string {
 	parsed, err := syntax.Parse(pattern, syntax.Perl)
 	if err != nil {
 		return ""
@@ -75,7 +76,7 @@ func forBrowsers(pattern string) string {
 }
 
 func writePattern(b *strings.Builder, re *syntax.Regexp) bool {
-	between, after := "", ""
+	separator, suffix := "", ""
 	switch re.Op {
 	case syntax.OpEmptyMatch, syntax.OpConcat, syntax.OpCapture:
 	case syntax.OpLiteral:
@@ -85,27 +86,27 @@ func writePattern(b *strings.Builder, re *syntax.Regexp) bool {
 	case syntax.OpCharClass:
 		b.WriteString("[")
 		for i := 0; i+1 < len(re.Rune); i += 2 {
-			b.WriteString(escaped(re.Rune[i]) + "-" + escaped(re.Rune[i+1]))
+			b.WriteString(escapeRune(re.Rune[i]) + "-" + escapeRune(re.Rune[i+1]))
 		}
 		b.WriteString("]")
-	case syntax.OpAnyChar, syntax.OpAnyCharNotNL: // a field has one line
+	case syntax.OpAnyChar, syntax.OpAnyCharNotNL: // an input field has no newlines
 		b.WriteString(".")
 	case syntax.OpBeginText, syntax.OpBeginLine:
 		b.WriteString("^")
 	case syntax.OpEndText, syntax.OpEndLine:
 		b.WriteString("$")
 	case syntax.OpAlternate:
-		between = "|"
+		separator = "|"
 	case syntax.OpStar:
-		after = "*"
+		suffix = "*"
 	case syntax.OpPlus:
-		after = "+"
+		suffix = "+"
 	case syntax.OpQuest:
-		after = "?"
+		suffix = "?"
 	case syntax.OpRepeat:
-		after = fmt.Sprintf("{%d,%d}", re.Min, re.Max)
+		suffix = fmt.Sprintf("{%d,%d}", re.Min, re.Max)
 		if re.Max < 0 {
-			after = fmt.Sprintf("{%d,}", re.Min)
+			suffix = fmt.Sprintf("{%d,}", re.Min)
 		}
 	default:
 		return false
@@ -116,29 +117,29 @@ func writePattern(b *strings.Builder, re *syntax.Regexp) bool {
 	b.WriteString("(?:")
 	for i, sub := range re.Sub {
 		if i > 0 {
-			b.WriteString(between)
+			b.WriteString(separator)
 		}
 		if !writePattern(b, sub) {
 			return false
 		}
 	}
-	b.WriteString(")" + after)
+	b.WriteString(")" + suffix)
 	return true
 }
 
 func writeRune(b *strings.Builder, r rune, fold bool) {
 	if !fold {
-		b.WriteString(escaped(r))
+		b.WriteString(escapeRune(r))
 		return
 	}
-	b.WriteString("[" + escaped(r))
+	b.WriteString("[" + escapeRune(r))
 	for other := unicode.SimpleFold(r); other != r; other = unicode.SimpleFold(other) {
-		b.WriteString(escaped(other))
+		b.WriteString(escapeRune(other))
 	}
 	b.WriteString("]")
 }
 
-func escaped(r rune) string {
+func escapeRune(r rune) string {
 	if r < unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r)) {
 		return string(r)
 	}

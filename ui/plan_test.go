@@ -12,9 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/api/apitest"
 )
 
-// The clock of a fleet shows Monday, 23 November 2026, 07:05 UTC.
+// The clock of a fakeFleet is set to Monday, 23 November 2026, 07:05 UTC.
 
-func lacks(t *testing.T, body string, texts ...string) {
+func assertBodyLacks(t *testing.T, body string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		if strings.Contains(body, text) {
@@ -23,39 +23,39 @@ func lacks(t *testing.T, body string, texts ...string) {
 	}
 }
 
-// took adds a successful run on two machines.
-func (f *fleet) took(job string, ago, length time.Duration) {
-	r := f.run(job, f.ago(ago), "oo")
+// addSuccessfulRun adds a run that succeeded on two machines and took the given length of time.
+func (f *fakeFleet) addSuccessfulRun(job string, ago, length time.Duration) {
+	r := f.addRun(job, f.ago(ago), "oo")
 	f.Edit(r.Num, func(r *saltpeter.Run) {
 		r.StartedMillis, r.EndedMillis = f.ago(ago).UnixMilli(), f.ago(ago-length).UnixMilli()
 	})
 }
 
-func nightly() *fleet {
-	f := &fleet{Node: apitest.New()}
+func newNightlyFleet() *fakeFleet {
+	f := &fakeFleet{Node: apitest.New()}
 	for name, at := range map[string][2]string{"dump": {"1", "30"}, "index": {"2", "10"}, "poll": {"*", "*/5"}} {
 		f.AddJob(name, func(s *saltpeter.JobStatus) {
 			s.Job.Schedule.Hour, s.Job.Schedule.Min, s.Job.Targets, s.Job.Command = at[0], at[1], []string{"web-*"}, "pg_"+name
 		})
 	}
-	f.took("dump", 6*time.Hour, time.Hour)
-	f.took("index", 5*time.Hour, 11*time.Minute)
-	f.took("poll", time.Hour, 7*time.Minute)
+	f.addSuccessfulRun("dump", 6*time.Hour, time.Hour)
+	f.addSuccessfulRun("index", 5*time.Hour, 11*time.Minute)
+	f.addSuccessfulRun("poll", time.Hour, 7*time.Minute)
 	return f
 }
 
-func TestTonight(t *testing.T) {
-	f := nightly()
+func TestTonightPageShowsPlan(t *testing.T) {
+	f := newNightlyFleet()
 	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "index", Planned: true, FromMillis: f.ago(-30 * time.Hour).UnixMilli(), Reason: "new disks"})
-	h := serve(t, f)
-	lacks(t, has(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>", "<b>Tue 02:00</b>", "11 min", "1 job starts too often",
+	h := newHandler(t, f)
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>", "<b>Tue 02:00</b>", "11 min", "1 job starts too often",
 		"Usually takes 7 min, so it will still be running at its next start. That start will be skipped.", "same time on web-001 and 1 more"), "new disks")
-	has(t, h, "/ui/tonight?from=02:00&to=03:00", "from Tue 02:00 to 03:00</h1>", `dump</a> <small>still running`)
-	has(t, h, "/ui/tonight?date=2026-11-24", "2 jobs start from Tue 18:00 to Wed 12:00", "skipped: maintenance", "new disks")
-	has(t, h, "/ui/tonight?date=2026-11-01", "That time is over", "/ui/timeline?date=2026-11-01")
-	has(t, h, "/ui/timeline?date=2026-11-24", "3 jobs start from Tue 00:00 to Wed 00:00")
-	lacks(t, has(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
-	has(t, h, "/ui/maintenance", "Active and planned", "new disks")
+	assertPageContains(t, h, "/ui/tonight?from=02:00&to=03:00", "from Tue 02:00 to 03:00</h1>", `dump</a> <small>still running`)
+	assertPageContains(t, h, "/ui/tonight?date=2026-11-24", "2 jobs start from Tue 18:00 to Wed 12:00", "skipped: maintenance", "new disks")
+	assertPageContains(t, h, "/ui/tonight?date=2026-11-01", "That time is over", "/ui/timeline?date=2026-11-01")
+	assertPageContains(t, h, "/ui/timeline?date=2026-11-24", "3 jobs start from Tue 00:00 to Wed 00:00")
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
+	assertPageContains(t, h, "/ui/maintenance", "Active and planned", "new disks")
 	// It is 02:05 in New York: tonight has begun, and last night isn't over.
 	if body := get(t, h, "/ui/tonight", "Cookie", "ui_zone=America%2FNew_York").Body.String(); !strings.Contains(body, "starts before 12:00</h1>") {
 		t.Error("after midnight, tonight doesn't end at the next noon")
@@ -70,35 +70,35 @@ func TestTonight(t *testing.T) {
 	}
 }
 
-func TestJobsAreFoundByCommandAndMachine(t *testing.T) {
-	f := nightly()
+func TestJobListSearchesCommandAndMachine(t *testing.T) {
+	f := newNightlyFleet()
 	f.AddJob("mail", func(s *saltpeter.JobStatus) { s.Job.Group, s.Job.Targets = "office", []string{"mail-*"} })
 	f.AddJob("grain", func(s *saltpeter.JobStatus) { s.Job.TargetType, s.Job.Targets = "grain", []string{"os:Debian"} })
-	f.run("grain", f.ago(time.Hour), "o")
-	h := serve(t, f)
+	f.addRun("grain", f.ago(time.Hour), "o")
+	h := newHandler(t, f)
 	for query, want := range map[string]string{
 		"q=pg_dump": "1 job found", "q=WEB-001": "4 jobs found", "q=web-002": "3 jobs found", "q=web-002+poll": "1 job found", "q=web-003": "0 jobs found", "group=office": "1 job in group office",
 	} {
-		has(t, h, "/ui/jobs?"+query, "<h1>"+want+"</h1>")
+		assertPageContains(t, h, "/ui/jobs?"+query, "<h1>"+want+"</h1>")
 	}
 }
 
-func TestTimelineSaysWhatItOmits(t *testing.T) {
-	f := &fleet{Node: apitest.New()}
+func TestTimelineReportsOmittedRuns(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
 	for i := range 210 {
 		f.AddJob(fmt.Sprint("j", i), nil)
-		f.run(fmt.Sprint("j", i), f.ago(20*time.Hour), "x")
+		f.addRun(fmt.Sprint("j", i), f.ago(20*time.Hour), "x")
 	}
 	f.AddJob("late", func(s *saltpeter.JobStatus) { s.Skipped, s.Job.Schedule.Hour = 1, "0,23" })
 	midnight := f.Now().Truncate(24 * time.Hour).Unix()
 	f.AddSkips("late", saltpeter.Skip{Reason: saltpeter.SkipMissed, First: midnight, Last: midnight, Count: 1})
-	h := serve(t, f)
-	lacks(t, has(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs", "60 of the 210 jobs"), "Skipped starts")
-	lacks(t, has(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts", `210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
+	h := newHandler(t, f)
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs", "60 of the 210 jobs"), "Skipped starts")
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts", `210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
 }
 
-func TestMaintenanceUntilATime(t *testing.T) {
-	h := serve(t, nightly())
+func TestMaintenanceFormAcceptsEndTime(t *testing.T) {
+	h := newHandler(t, newNightlyFleet())
 	const zurich = "ui_zone=Europe%2FZurich"
 	body := get(t, h, "/ui/maintenance?name=web-*&for=tomorrow+06:00", "Cookie", zurich).Body.String()
 	for _, want := range []string{"It covers 2 machines", "web-001 and web-002", "3 jobs, first poll", "It ends on Tue 24 Nov 06:00 CET", "Begin maintenance"} {
@@ -107,39 +107,39 @@ func TestMaintenanceUntilATime(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{"6": "could be a duration or a time", "yesterday 06:00": "is not in the future", "soon": "is not a time", "0m": "is not in the future"} {
-		lacks(t, has(t, h, "/ui/maintenance?name=web-*&for="+url.QueryEscape(text), want), "Begin maintenance")
+		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?name=web-*&for="+url.QueryEscape(text), want), "Begin maintenance")
 	}
 	post(h, "/ui/maintenance/begin", url.Values{"scope": {"machine"}, "name": {"web-*"}, "for": {"tomorrow 06:00 Europe/Zurich"}})
-	has(t, h, "/api/v1/maintenance", `"until":"2026-11-24T05:00:00.000Z"`)
+	assertPageContains(t, h, "/api/v1/maintenance", `"until":"2026-11-24T05:00:00.000Z"`)
 }
 
-func TestMaintenanceWarnsOfWhatMatchesNothing(t *testing.T) {
-	h := serve(t, nightly())
+func TestMaintenanceFormWarnsAboutUnmatchedNames(t *testing.T) {
+	h := newHandler(t, newNightlyFleet())
 	for query, want := range map[string]string{
 		"name=wbe-*": "No known machine matches wbe-*", "name=web-01": "did you mean web-001", "name=main": ">group main</a>?", "scope=group&name=mian*": "No group matches mian*",
 		"scope=group&name=mian": "Groups: main", "scope=job&name=dump,x*": "No job matches x*", "scope=job&name=web-*": ">machine web-*</a>?",
 	} {
-		lacks(t, has(t, h, "/ui/maintenance?"+query, want), "Begin maintenance")
+		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?"+query, want), "Begin maintenance")
 	}
-	has(t, h, "/ui/maintenance?name=web-*,web-00*", "It covers 2 machines", "Begin maintenance")
+	assertPageContains(t, h, "/ui/maintenance?name=web-*,web-00*", "It covers 2 machines", "Begin maintenance")
 	form := url.Values{"scope": {"machine"}, "name": {"wbe-*"}, "for": {"2h"}}
-	has(t, h, strings.TrimSuffix(post(h, "/ui/maintenance/begin", form).Header().Get("Location"), "#begin"), "Begin anyway", `name="anyway" value="machine wbe-*"`)
-	has(t, h, "/api/v1/maintenance", `"items":[]`)
+	assertPageContains(t, h, strings.TrimSuffix(post(h, "/ui/maintenance/begin", form).Header().Get("Location"), "#begin"), "Begin anyway", `name="anyway" value="machine wbe-*"`)
+	assertPageContains(t, h, "/api/v1/maintenance", `"items":[]`)
 	form.Set("anyway", "machine wbe-*")
 	post(h, "/ui/maintenance/begin", form)
-	has(t, h, "/api/v1/maintenance", `"name":"wbe-*"`)
+	assertPageContains(t, h, "/api/v1/maintenance", `"name":"wbe-*"`)
 }
 
-func TestAJobSaysHowItHasChanged(t *testing.T) {
-	f := &fleet{Node: apitest.New()}
+func TestJobPageShowsTrend(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("j", nil)
 	for days := 32; days > 0; days-- {
-		f.took("j", time.Duration(days)*24*time.Hour, map[bool]time.Duration{true: 3 * time.Minute, false: 11 * time.Minute}[days > 20])
+		f.addSuccessfulRun("j", time.Duration(days)*24*time.Hour, map[bool]time.Duration{true: 3 * time.Minute, false: 11 * time.Minute}[days > 20])
 	}
 	for hours := 4; hours > 0; hours-- {
-		r := f.run("j", f.ago(time.Duration(hours)*time.Hour), strings.Repeat("x", 200))
+		r := f.addRun("j", f.ago(time.Duration(hours)*time.Hour), strings.Repeat("x", 200))
 		f.Print(r.Num, 0, fmt.Appendf(nil, "locked by process %d\n", 4710+hours))
 	}
-	has(t, serve(t, f), "/ui/jobs/j", "Takes 11 min, a month ago 3 min.", "Slower than before", "Sun 07:05 <small>24 h ago", "failed 4 times</span> in a row",
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/j", "Takes 11 min, a month ago 3 min.", "Slower than before", "Sun 07:05 <small>24 h ago", "failed 4 times</span> in a row",
 		"190 more machines", "and 195 more", `href="/ui/runs?job=j"`)
 }

@@ -10,56 +10,57 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// resources is who holds places of what jobs share, and who waits for them.
-type resources struct {
+// resourcesData is the template data of the Resources page, which lists the runs that hold or wait for resource slots.
+type resourcesData struct {
 	Headline string
 	All      []saltpeter.ResourceUse
 }
 
-func resourcesPage(_ context.Context, p *page) (string, any, error) {
-	it := &resources{All: p.state.View.Resources(), Headline: "No run is waiting for a resource"}
+func buildResourcesPage(_ context.Context, p *page) (string, any, error) {
+	data := &resourcesData{All: p.state.View.Resources(), Headline: "No run is waiting for a resource"}
 	waiting := map[string]bool{}
-	for i := range it.All {
-		for _, r := range it.All[i].Waiting {
+	for i := range data.All {
+		for _, r := range data.All[i].Waiting {
 			waiting[r.Run] = true
 		}
 	}
 	if len(waiting) > 0 {
-		it.Headline = count(len(waiting), "run is waiting for a resource", "runs are waiting for resources")
+		data.Headline = formatCount(len(waiting), "run is waiting for a resource", "runs are waiting for resources")
 	}
-	if len(it.All) == 0 {
-		it.Headline = "No resources"
+	if len(data.All) == 0 {
+		data.Headline = "No resources"
 	}
-	p.Title = it.Headline
-	return "resources", it, nil
+	p.Title = data.Headline
+	return "resources", data, nil
 }
 
-// Shared reports whether jobs share resources: only then something is said of them.
-func (p *page) Shared() bool { return len(p.state.View.Settings().Resources) > 0 }
+// HasResources reports whether any resources are configured. Other pages mention resources only in that case.
+func (p *page) HasResources() bool { return len(p.state.View.Settings().Resources) > 0 }
 
-// endOf begins what a run waits for, if that is another run.
-const endOf = "the end of "
+// waitsForRunPrefix starts the WaitsFor text of a run that waits for another run. The other run's ID follows it.
+const waitsForRunPrefix = "the end of "
 
-// Waits says for what a run waits, and how many of its machines do if others are under way.
-func (p *page) Waits(r *api.RunSummary) template.HTML {
-	if run, ok := strings.CutPrefix(r.WaitsFor, endOf); ok {
-		return template.HTML(`waits for the end of <a href="/ui/runs/` + html.EscapeString(escape(run)) + `">its last run</a>`) //nolint:gosec // it is escaped
+// WaitText describes what a run is waiting for. If some machines are already running, it includes the number of waiting
+// machines.
+func (p *page) WaitText(r *api.RunSummary) template.HTML {
+	if run, ok := strings.CutPrefix(r.WaitsFor, waitsForRunPrefix); ok {
+		return template.HTML(`waits for the end of <a href="/ui/runs/` + html.EscapeString(pathEscape(run)) + `">its last run</a>`) //nolint:gosec // it is escaped
 	}
-	who := "waits"
-	if !p.Idle(r) {
-		who = count(r.Waiting, "machine waits", "machines wait")
+	phrase := "waits"
+	if !p.IsOnlyWaiting(r) {
+		phrase = formatCount(r.Waiting, "machine waits", "machines wait")
 	}
-	return template.HTML(who + ` for <a href="/ui/resources">` + html.EscapeString(r.WaitsFor) + `</a>`) //nolint:gosec // it is escaped
+	return template.HTML(phrase + ` for <a href="/ui/resources">` + html.EscapeString(r.WaitsFor) + `</a>`) //nolint:gosec // it is escaped
 }
 
-// Idle reports whether a run does nothing but wait.
-func (p *page) Idle(r *api.RunSummary) bool {
+// IsOnlyWaiting reports whether all unfinished machines of a run are waiting.
+func (p *page) IsOnlyWaiting(r *api.RunSummary) bool {
 	return r.WaitsFor != "" && r.Waiting == r.Machines-r.Finished
 }
 
-// Doing gives the state of a run as lists show it.
-func (p *page) Doing(r *api.RunSummary) string {
-	if p.Idle(r) {
+// RunState returns the state to display for a run in lists.
+func (p *page) RunState(r *api.RunSummary) string {
+	if p.IsOnlyWaiting(r) {
 		return "waiting"
 	}
 	return r.State

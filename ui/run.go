@@ -16,119 +16,121 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// run is what the page of a run shows.
-type run struct {
-	Detail   *api.RunDetail
-	Query    string
-	Headline string
-	Parts    template.HTML // machines by outcome, as parts of a whole
-	Sections []section
-	Machine  *machine // that is looked at
-	Failed   int
-	Killed   int
-	Left     int // machines without an outcome
-	Started  api.Time
-	Final    bool
-	Before   *saltpeter.Run // whose end started it
+// runData is the template data of a run's page.
+type runData struct {
+	Detail      *api.RunDetail
+	Query       string
+	Headline    string
+	OutcomeBar  template.HTML // stacked bar of the machines by outcome
+	Sections    []outcomeSection
+	Selected    *machinePanel // the machine whose output is shown
+	Failed      int
+	Killed      int
+	Unfinished  int // number of machines without an outcome
+	Started     api.Time
+	Final       bool
+	Predecessor *saltpeter.Run // the run whose end started this one, or nil
 }
 
-// section has the machines that came to the same end.
-type section struct {
+// outcomeSection lists the machines of a run that have the same kind of outcome, such as failed or ok.
+type outcomeSection struct {
 	Class, Title string
 	Groups       []api.MachineGroup
 }
 
-// machine is one machine of a run with its output.
-type machine struct {
+// machinePanel is the template data for the selected machine of a run, including its output.
+type machinePanel struct {
 	api.Machine
-	Run     string
-	Output  *output
-	Raw     string        // address of all its output
-	Earlier string        // address of the page with the part before
-	Dropped bool          // the run's output is gone
-	New     *api.NewLines // of a machine that failed, if there is a success to compare with
+	Run        string
+	Output     *renderedOutput
+	RawURL     string        // serves the complete output
+	EarlierURL string        // page with the preceding part of the output
+	Dropped    bool          // the run's output was deleted
+	NewLines   *api.NewLines // set if the machine failed and there is a success to compare with
 
 	NotRestored bool // the reason for Dropped is that a restored backup lacked the output
 }
 
-// OutputGone reports whether the machine has no output to show because the run's was dropped. A machine that was
-// assumed lost may have sent more since, or may still do so.
-func (m *machine) OutputGone() bool { return m.Dropped && m.Stored == 0 && !m.Back }
+// IsOutputMissing reports whether the machine has no output to show because the run's output was dropped. A machine
+// that was assumed lost may have sent more output since then, or may still do so.
+func (m *machinePanel) IsOutputMissing() bool { return m.Dropped && m.Stored == 0 && !m.Back }
 
-func runPage(ctx context.Context, p *page) (string, any, error) {
+func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	id, query := p.r.PathValue("run"), p.r.URL.Query()
-	d, err := p.state.Run(ctx, id, query.Get("q"))
+	detail, err := p.state.Run(ctx, id, query.Get("q"))
 	if err != nil {
 		return "", nil, err
 	}
-	it := &run{Detail: &d, Query: query.Get("q"), Final: d.Run.Final(), Started: cmp.Or(d.Run.Scheduled, d.Run.Claimed)}
-	if parent, ok := p.state.View.RunByID(d.Run.Parent); ok && d.Run.Cause == saltpeter.CauseAfter {
-		it.Before = parent
+	data := &runData{Detail: &detail, Query: query.Get("q"), Final: detail.Run.Final(), Started: cmp.Or(detail.Run.Scheduled, detail.Run.Claimed)}
+	if parent, ok := p.state.View.RunByID(detail.Run.Parent); ok && detail.Run.Cause == saltpeter.CauseAfter {
+		data.Predecessor = parent
 	}
-	it.divide(d.Run.Counts)
-	it.Headline = it.headline()
-	p.Title = d.Run.Job + ", " + it.Headline
+	data.groupByOutcome(detail.Run.Counts)
+	data.Headline = data.headline()
+	p.Title = detail.Run.Job + ", " + data.Headline
 	name := query.Get("machine")
 	if name == "" {
-		name = it.first()
+		name = data.defaultMachine()
 	}
 	if name != "" {
-		if it.Machine, err = p.machine(ctx, id, name); err != nil && query.Get("machine") != "" {
+		if data.Selected, err = p.buildMachinePanel(ctx, id, name); err != nil && query.Get("machine") != "" {
 			return "", nil, err
 		}
 	}
-	if m := it.Machine; m != nil {
-		m.Dropped, m.NotRestored = d.Run.OutputDropped, d.Run.OutputNotRestored
-		if class(m.State) == "bad" && m.Stored > 0 {
-			if lines, err := p.state.NewLines(ctx, id, name); err == nil && lines.Run != "" { // the page does without it
-				m.New = &lines
+	if m := data.Selected; m != nil {
+		m.Dropped, m.NotRestored = detail.Run.OutputDropped, detail.Run.OutputNotRestored
+		if stateClass(m.State) == "bad" && m.Stored > 0 {
+			// The comparison is optional, so errors are ignored.
+			if lines, err := p.state.NewLines(ctx, id, name); err == nil && lines.Run != "" {
+				m.NewLines = &lines
 			}
 		}
 	}
-	return "run", it, nil
+	return "run", data, nil
 }
 
-// divide sorts the machines into sections: what failed first, what went well last.
-func (r *run) divide(counts map[string]int) {
+// groupByOutcome sorts the machines into sections, with failures first and successes last. It also draws the outcome
+// bar, and counts the failed, killed and unfinished machines.
+func (r *runData) groupByOutcome(counts map[string]int) {
 	sections := []struct {
-		class, word string
-		section     section
-		n           int
-	}{{class: "bad", word: "failed"}, {class: "", word: "killed"}, {class: "run", word: "running"}, {class: "wait", word: "waiting"}, {class: "skip", word: "skipped"}, {class: "ok", word: "ok"}}
+		class, label string
+		section      outcomeSection
+		count        int
+	}{{class: "bad", label: "failed"}, {class: "", label: "killed"}, {class: "run", label: "running"}, {class: "wait", label: "waiting"}, {class: "skip", label: "skipped"}, {class: "ok", label: "ok"}}
 	for _, g := range r.Detail.Groups {
-		at := sectionOf(g.State)
-		sections[at].n += g.Count
-		sections[at].section.Groups = append(sections[at].section.Groups, g)
+		i := sectionIndex(g.State)
+		sections[i].count += g.Count
+		sections[i].section.Groups = append(sections[i].section.Groups, g)
 	}
-	l, x := lines{}, 0
+	paths, x := svgPaths{}, 0
 	total := max(counts["total"], 1)
 	for _, s := range sections {
-		if s.n == 0 {
+		if s.count == 0 {
 			continue
 		}
-		s.section.Class, s.section.Title = s.class, number(s.n)+" "+s.word
+		s.section.Class, s.section.Title = s.class, formatNumber(s.count)+" "+s.label
 		if s.class == "skip" {
 			s.section.Class = "wait"
 		}
 		r.Sections = append(r.Sections, s.section)
-		l.add(partClass(s.class), "M%d 5H%d", x, x+max(s.n*1000/total, 3)-2)
-		x += max(s.n*1000/total, 3)
+		paths.add(outcomeBarClass(s.class), "M%d 5H%d", x, x+max(s.count*1000/total, 3)-2)
+		x += max(s.count*1000/total, 3)
 	}
-	r.Parts = l.paths("bad", "skip", "run", "plan", "ok")
+	r.OutcomeBar = paths.render("bad", "skip", "run", "plan", "ok")
 	for state, n := range counts {
 		switch {
 		case state == "total" || state == "counted":
-		case class(state) == "bad":
+		case stateClass(state) == "bad":
 			r.Failed += n
-		case class(state) == "run" || state == "waiting":
-			r.Left += n
+		case stateClass(state) == "run" || state == "waiting":
+			r.Unfinished += n
 		case state == "killed":
 			r.Killed = n
 		}
 	}
 }
 
-func partClass(class string) string {
+func outcomeBarClass(class string) string {
 	switch class {
 	case "", "skip":
 		return "skip"
@@ -139,9 +141,9 @@ func partClass(class string) string {
 	}
 }
 
-func sectionOf(state string) int {
+func sectionIndex(state string) int {
 	switch {
-	case class(state) == "bad":
+	case stateClass(state) == "bad":
 		return 0
 	case state == "killed":
 		return 1
@@ -156,32 +158,32 @@ func sectionOf(state string) int {
 	}
 }
 
-// headline says how the run is.
-func (r *run) headline() string {
+// headline summarizes the state of the run in one line.
+func (r *runData) headline() string {
 	run, total := &r.Detail.Run, r.Detail.Run.Counts["total"]
 	switch {
 	case run.State == "no-targets":
 		return "No machine matched"
 	case run.State == "launch-failed":
 		return "It could not be started"
-	case r.Idle() && r.Blocker() != "":
+	case r.IsOnlyWaiting() && r.BlockingRun() != "":
 		return "Waiting for the previous run to end"
-	case r.Idle():
+	case r.IsOnlyWaiting():
 		return "Waiting for " + r.Detail.WaitsFor
 	case total == 0:
 		return "Looking for its machines"
-	case r.Failed > 0 && r.Left > 0:
-		return fmt.Sprintf("%s of %s failed, %s still running", number(r.Failed), count(total, "machine", "machines"), isAre(r.Left))
+	case r.Failed > 0 && r.Unfinished > 0:
+		return fmt.Sprintf("%s of %s failed, %s still running", formatNumber(r.Failed), formatCount(total, "machine", "machines"), countWithVerb(r.Unfinished))
 	case r.Failed > 0 && total == 1:
 		return "It failed on its only machine"
 	case r.Failed > 0:
-		return fmt.Sprintf("%s of %s failed", number(r.Failed), count(total, "machine", "machines"))
-	case r.Left > 0 && r.Detail.WaitsFor != "":
-		return runningOn(r.Left-run.Counts["waiting"], total)
-	case r.Left > 0 && total == 1:
+		return fmt.Sprintf("%s of %s failed", formatNumber(r.Failed), formatCount(total, "machine", "machines"))
+	case r.Unfinished > 0 && r.Detail.WaitsFor != "":
+		return runningHeadline(r.Unfinished-run.Counts["waiting"], total)
+	case r.Unfinished > 0 && total == 1:
 		return "Running on its only machine"
-	case r.Left > 0:
-		return runningOn(r.Left, total)
+	case r.Unfinished > 0:
+		return runningHeadline(r.Unfinished, total)
 	case run.State == "killed":
 		return "Killed by " + run.KilledBy
 	case run.Counts["ok"] == total && total == 1:
@@ -189,39 +191,45 @@ func (r *run) headline() string {
 	case run.Counts["ok"] == total && total == 2:
 		return "Ok on both machines"
 	case run.Counts["ok"] == total:
-		return "Ok on all " + number(total) + " machines"
+		return "Ok on all " + formatNumber(total) + " machines"
 	default:
-		return fmt.Sprintf("Ok on %s of %s", number(run.Counts["ok"]), count(total, "machine", "machines"))
+		return fmt.Sprintf("Ok on %s of %s", formatNumber(run.Counts["ok"]), formatCount(total, "machine", "machines"))
 	}
 }
 
-// Idle reports whether the run does nothing but wait for another one, or for resources.
-func (r *run) Idle() bool { return r.Detail.WaitsFor != "" && r.Left == r.Detail.Run.Counts["waiting"] }
+// IsOnlyWaiting reports whether all unfinished machines are waiting for another run or for a resource.
+func (r *runData) IsOnlyWaiting() bool {
+	return r.Detail.WaitsFor != "" && r.Unfinished == r.Detail.Run.Counts["waiting"]
+}
 
-// Blocker names the run for whose end this one waits.
-func (r *run) Blocker() string {
-	id, found := strings.CutPrefix(r.Detail.WaitsFor, endOf)
+// BlockingRun returns the ID of the run that this run is waiting for, or "" if there is none.
+func (r *runData) BlockingRun() string {
+	id, found := strings.CutPrefix(r.Detail.WaitsFor, waitsForRunPrefix)
 	if !found {
 		return ""
 	}
 	return id
 }
 
-// OneOff reports whether it is a single command, of no job.
-func (r *run) OneOff() bool { return r.Detail.Run.Cause == saltpeter.CauseExec }
+// IsExec reports whether the run is a single command from spctl exec, which belongs to no job.
+func (r *runData) IsExec() bool { return r.Detail.Run.Cause == saltpeter.CauseExec }
 
-// AfterFailure reports whether the failure of another job started it.
-func (r *run) AfterFailure() bool { return r.Before != nil && r.Before.State != saltpeter.RunOK }
+// IsAfterFailure reports whether the failure of another job started this run.
+func (r *runData) IsAfterFailure() bool {
+	return r.Predecessor != nil && r.Predecessor.State != saltpeter.RunOK
+}
 
-func isAre(n int) string {
+// countWithVerb returns "1 is" or "n are".
+func countWithVerb(n int) string {
 	if n == 1 {
 		return "1 is"
 	}
-	return number(n) + " are"
+	return formatNumber(n) + " are"
 }
 
-// first gives the machine to look at while none was chosen: one that failed, else one that runs.
-func (r *run) first() string {
+// defaultMachine returns the machine to show when the user has selected none. It is the first one listed, so failed
+// machines are preferred over running ones.
+func (r *runData) defaultMachine() string {
 	for _, s := range r.Sections {
 		for _, g := range s.Groups {
 			if len(g.Machines) > 0 {
@@ -232,80 +240,83 @@ func (r *run) first() string {
 	return ""
 }
 
-// Address gives the address of the page with another machine.
-func (r *run) Address(name string) string {
-	return address("/ui/runs/"+escape(r.Detail.Run.ID), "machine", name, "q", r.Query) + "#panel"
+// MachineURL returns the URL of this page with the named machine selected.
+func (r *runData) MachineURL(name string) string {
+	return buildURL("/ui/runs/"+pathEscape(r.Detail.Run.ID), "machine", name, "q", r.Query) + "#panel"
 }
 
-// Repeatable gives the groups that can each be started again alone: none if one group has all machines that failed.
-func (r *run) Repeatable() (groups []api.MachineGroup) {
+// RerunGroups returns the machine groups that can be rerun separately. It returns none if a single group contains all
+// failed machines.
+func (r *runData) RerunGroups() (groups []api.MachineGroup) {
 	for _, g := range r.Detail.Groups {
-		if r.Repeats(g) {
+		if r.CanRerunGroup(g) {
 			groups = append(groups, g)
 		}
 	}
 	return groups
 }
 
-// Repeats reports whether a group is one of those.
-func (r *run) Repeats(g api.MachineGroup) bool {
-	return r.Final && r.Detail.Job && g.Same && g.Count < r.Again() && (class(g.State) == "bad" || g.State == "killed")
+// CanRerunGroup reports whether the page offers to rerun the job on just the machines of g.
+func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
+	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && (stateClass(g.State) == "bad" || g.State == "killed")
 }
 
-// Took is how long the run took, in milliseconds.
-func (r *run) Took() int64 { return int64(r.Detail.Run.Ended - r.Started) }
+// DurationMillis returns how long the finished run took.
+func (r *runData) DurationMillis() int64 { return int64(r.Detail.Run.Ended - r.Started) }
 
-// Late reports whether the run takes clearly longer than usual.
-func (r *run) Late(now api.Time) bool {
+// IsSlow reports whether the run has taken much longer than usual.
+func (r *runData) IsSlow(now api.Time) bool {
 	end := now
 	if r.Final {
 		end = r.Detail.Run.Ended
 	}
-	return !r.Idle() && r.Detail.UsualMillis > 0 && int64(end-r.Started) > 2*r.Detail.UsualMillis+10_000
+	return !r.IsOnlyWaiting() && r.Detail.UsualMillis > 0 && int64(end-r.Started) > 2*r.Detail.UsualMillis+10_000
 }
 
-// Again is on how many machines the run can be started again: those that failed, and those on which somebody killed it.
-func (r *run) Again() int { return r.Failed + r.Killed }
+// RerunCount returns the number of machines that a rerun would include: those that failed or were killed.
+func (r *runData) RerunCount() int { return r.Failed + r.Killed }
 
-// AgainNames gives those machines, as far as the page has them.
-func (r *run) AgainNames() (names []string) {
+// RerunMachines returns the names of the machines that failed or were killed. The list is incomplete if a group has
+// more machines than it names.
+func (r *runData) RerunMachines() (names []string) {
 	for _, g := range r.Detail.Groups {
-		if class(g.State) == "bad" || g.State == "killed" {
+		if stateClass(g.State) == "bad" || g.State == "killed" {
 			names = append(names, g.Machines...)
 		}
 	}
 	return names
 }
 
-// Chosen reports whether the machine that is looked at is one of these.
-func (r *run) Chosen(names []string) bool {
-	return r.Machine != nil && slices.Contains(names, r.Machine.Machine.Machine)
+// ContainsSelected reports whether names includes the selected machine.
+func (r *runData) ContainsSelected(names []string) bool {
+	return r.Selected != nil && slices.Contains(names, r.Selected.Machine.Machine)
 }
 
-// shownOutput is how much of a machine's output a page has; a script adds what comes.
-const shownOutput = 64 << 10
+// maxOutputChunk limits the bytes of output in a page, and in one chunk of the live stream. The script appends output
+// that arrives later.
+const maxOutputChunk = 64 << 10
 
-// output is a part of a machine's output as HTML.
-type output struct {
-	HTML        template.HTML
-	From, Next  int64
-	Size        int64
-	Style       string // where it ends
-	Final       bool
-	Unavailable string // why there is none
+// renderedOutput is a part of a machine's output, rendered as HTML.
+type renderedOutput struct {
+	HTML              template.HTML
+	From, Next        int64
+	Size              int64
+	Style             string // encoded text style at offset Next
+	Final             bool
+	UnavailableReason string // set if the output can't be read
 }
 
-func (p *page) machine(ctx context.Context, run, name string) (*machine, error) {
-	t, err := p.state.Target(run, name)
+func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machinePanel, error) {
+	target, err := p.state.Target(run, name)
 	if err != nil {
 		return nil, err
 	}
-	at := "/api/v1/runs/" + escape(run) + "/machines/" + escape(name) + "/output"
-	shown := &machine{Machine: summary.MachineOf(&t), Run: run, Raw: at + "?format=raw"}
+	outputPath := "/api/v1/runs/" + pathEscape(run) + "/machines/" + pathEscape(name) + "/output"
+	panel := &machinePanel{Machine: summary.MachineOf(&target), Run: run, RawURL: outputPath + "?format=raw"}
 	stored, err := p.state.Output(ctx, run, name)
 	if err != nil {
-		shown.Output = &output{Unavailable: api.NewProblem(err).Detail}
-		return shown, nil
+		panel.Output = &renderedOutput{UnavailableReason: api.NewProblem(err).Detail}
+		return panel, nil
 	}
 	before := int64(-1)
 	if text := p.r.URL.Query().Get("before"); text != "" {
@@ -313,47 +324,49 @@ func (p *page) machine(ctx context.Context, run, name string) (*machine, error) 
 			before = -1
 		}
 	}
-	shown.Output, err = readOutput(stored, before)
+	panel.Output, err = readOutput(stored, before)
 	if err != nil {
 		return nil, err
 	}
-	if shown.Output.From > 0 {
-		shown.Earlier = address("/ui/runs/"+escape(run), "machine", name, "before", fmt.Sprint(shown.Output.From)) + "#panel"
+	if panel.Output.From > 0 {
+		panel.EarlierURL = buildURL("/ui/runs/"+pathEscape(run), "machine", name, "before", fmt.Sprint(panel.Output.From)) + "#panel"
 	}
-	return shown, nil
+	return panel, nil
 }
 
-// readOutput gives the end of a machine's output, or what stands before an offset.
-func readOutput(stored summary.Output, before int64) (*output, error) {
+// readOutput renders the last part of a machine's output. If before is a valid offset, it renders the part that ends
+// there instead.
+func readOutput(stored summary.Output, before int64) (*renderedOutput, error) {
 	final, size := stored.Final(), stored.Size()
 	end := size
 	if before > 0 && before < size {
 		end, final = before, true
 	}
-	from := max(end-shownOutput, 0)
+	from := max(end-maxOutputChunk, 0)
 	text := make([]byte, end-from)
 	n, err := stored.ReadAt(text, from)
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("read output: %w", err)
 	}
 	text = text[:n]
-	if from > 0 { // not in the middle of a line, if there is one
+	// Start at a line boundary, if there is one.
+	if from > 0 {
 		if i := bytes.IndexByte(text, '\n'); i >= 0 && i < len(text)-1 {
 			from, text = from+int64(i)+1, text[i+1:]
 		}
 	}
 	var b bytes.Buffer
-	var paint painter
-	taken := paint.output(&b, text, from, stored.Gaps(), final)
-	return &output{
+	var renderer ansiRenderer
+	consumed := renderer.renderOutput(&b, text, from, stored.Gaps(), final)
+	return &renderedOutput{
 		HTML: template.HTML(b.String()), //nolint:gosec // paint escapes it
-		From: from, Next: from + int64(taken), Size: size, Style: paint.style.String(), Final: final,
+		From: from, Next: from + int64(consumed), Size: size, Style: renderer.style.String(), Final: final,
 	}, nil
 }
 
-func runningOn(left, total int) string {
-	if left == total {
-		return "Running on " + number(total) + " machines"
+func runningHeadline(running, total int) string {
+	if running == total {
+		return "Running on " + formatNumber(total) + " machines"
 	}
-	return fmt.Sprintf("Running on %s of %s", number(left), count(total, "machine", "machines"))
+	return fmt.Sprintf("Running on %s of %s", formatNumber(running), formatCount(total, "machine", "machines"))
 }

@@ -20,96 +20,99 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// Bounds of the page Runs.
+// Limits and formats of the Runs page.
 const (
-	runsTime     = 150 * time.Millisecond // of a search; then the page says how far it came
-	longRunsTime = 5 * time.Second        // if the reader asks for that
-	maxRuns      = 100
-	maxMessages  = 50
-	maxRunning   = 5
-	fieldTime    = "2006-01-02T15:04" // as datetime-local has it
+	searchBudget     = 150 * time.Millisecond // after this, the page shows how far the search got
+	longSearchBudget = 5 * time.Second        // used if the user chooses to search further
+	maxRunsPerPage   = 100
+	maxMessages      = 50
+	maxListedRunning = 5
+	inputTimeLayout  = "2006-01-02T15:04" // format of datetime-local inputs
 )
 
-// runs is what the page Runs shows: runs, or their messages.
-type runs struct {
-	filters
-	Headline     string
-	Since, Until string // in the fields
-	Times, Views []pick
-	Choices      []menu
-	Running      []api.Run // the longest first
-	MoreRunning  bool
-	Runs         []api.FoundRun
-	Messages     *api.Messages
-	Chart        *histogram
-	End          api.SearchEnd
-	Older        string // address
-	Longer       string // address of the same search with more time
-	HistoryFrom  api.Time
-	match        *regexp.Regexp
+// runListData is the template data of the Runs page, which lists either runs or their messages.
+type runListData struct {
+	queryFilters
+	Headline               string
+	Since, Until           string // values of the time inputs
+	PeriodLinks, ViewLinks []filterLink
+	Menus                  []selectMenu
+	Running                []api.Run // longest-running first
+	HasMoreRunning         bool
+	Runs                   []api.FoundRun
+	Messages               *api.Messages
+	Chart                  *histogram
+	End                    api.SearchEnd
+	OlderURL               string // next page; empty if there is none
+	LongSearchURL          string // repeats the search with longSearchBudget
+	HistoryFrom            api.Time
+	highlight              *regexp.Regexp
 }
 
-// filters are the parameters in the address of a page that lists the history.
-type filters struct {
+// queryFilters holds the path and query parameters of a page that lists the history.
+type queryFilters struct {
 	path string
 	url.Values
 }
 
-func (p *page) filters() filters { return filters{p.r.URL.Path, p.r.URL.Query()} }
+func (p *page) queryFilters() queryFilters { return queryFilters{p.r.URL.Path, p.r.URL.Query()} }
 
-// With gives the address of the first page with some parameters changed.
-func (f filters) With(params ...string) string {
+// URLWith returns the URL of the first page of results with some parameters replaced. params holds pairs of name and
+// value.
+func (f queryFilters) URLWith(params ...string) string {
 	query := maps.Clone(f.Values)
 	query.Del("cursor")
 	query.Del("long")
 	for pair := range slices.Chunk(params, 2) {
 		query.Set(pair[0], pair[1])
 	}
-	var all []string
+	var pairs []string
 	for name := range query {
-		all = append(all, name, query.Get(name))
+		pairs = append(pairs, name, query.Get(name))
 	}
-	return address(f.path, all...)
+	return buildURL(f.path, pairs...)
 }
 
-// picks gives a link for each value of a parameter. Words and values take turns.
-func (f filters) picks(name, current string, choices ...string) (picks []pick) {
+// filterLinks returns a link for each value of the named parameter. choices holds pairs of label and value.
+func (f queryFilters) filterLinks(name, current string, choices ...string) (links []filterLink) {
 	for c := range slices.Chunk(choices, 2) {
-		picks = append(picks, pick{c[0], f.With(name, c[1]), -1, c[1] == current})
+		links = append(links, filterLink{c[0], f.URLWith(name, c[1]), -1, c[1] == current})
 	}
-	return picks
+	return links
 }
 
-// Any reports whether one of some parameters is set.
-func (f filters) Any(names ...string) bool {
+// HasAny reports whether at least one of the named parameters is set.
+func (f queryFilters) HasAny(names ...string) bool {
 	return slices.ContainsFunc(names, func(name string) bool { return f.Get(name) != "" })
 }
 
-// menu is a select of a form.
-type menu struct {
+// selectMenu is the template data of a select element.
+type selectMenu struct {
 	Label, Name, Value string
-	Options            [][]string // word and value
+	Options            [][]string // pairs of label and value
 }
 
-// menu also offers what the address has chosen, such as a list of several values.
-func (f filters) menu(label, name string, choices ...string) menu {
-	m := menu{label, name, f.Get(name), slices.Collect(slices.Chunk(append([]string{"any", ""}, choices...), 2))}
+// newMenu returns a menu for the named parameter. choices holds pairs of label and value. If the URL has some other
+// value, such as a comma-separated list, that value becomes an extra option.
+func (f queryFilters) newMenu(label, name string, choices ...string) selectMenu {
+	m := selectMenu{label, name, f.Get(name), slices.Collect(slices.Chunk(append([]string{"any", ""}, choices...), 2))}
 	if !slices.ContainsFunc(m.Options, func(o []string) bool { return o[1] == m.Value }) {
 		m.Options = append(m.Options, []string{m.Value, m.Value})
 	}
 	return m
 }
 
-// still serves a page that reads the history. It is made for one reader, so that a long search delays nobody else, and the script does not refresh
-// it. What a form sent is first tidied into an address that means the same in every time zone.
-func (u *UI) still(b builder) http.Handler {
-	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
-		p := newPage(r, visit)
-		if query, changed := tidy(r.URL.Query(), p.zone); changed {
+// uncachedPageHandler returns a handler for a page that searches the history. The page is rendered for each request, so
+// a long search delays no other user, and the script does not refresh it. A submitted form is first redirected to a
+// normalized URL, which means the same in every time zone.
+func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
+	return u.authorized(server.NeedRead, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		p := newPage(r, pageReq)
+		if query, changed := normalizeQuery(r.URL.Query(), p.zone); changed {
 			http.Redirect(w, r, strings.TrimSuffix(r.URL.Path+"?"+query.Encode(), "?"), http.StatusSeeOther)
 			return nil
 		}
-		v, err := p.buildFresh(b)
+		v, err := p.renderFresh(build)
 		switch {
 		case r.Context().Err() != nil:
 			return nil //nolint:nilerr // nobody is there any more
@@ -123,23 +126,23 @@ func (u *UI) still(b builder) http.Handler {
 	})
 }
 
-// tidy drops empty parameters, keeps the first value of each, and gives local times their zone.
-func tidy(query url.Values, zone *time.Location) (tidied url.Values, changed bool) {
-	tidied = url.Values{}
+// normalizeQuery drops empty parameters, keeps only the first non-empty value of each, and converts local times to UTC.
+func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Values, changed bool) {
+	normalized = url.Values{}
 	for name, values := range query {
 		value := cmp.Or(values...)
-		if at, err := time.ParseInLocation(fieldTime, value, zone); err == nil && (name == "since" || name == "until") {
-			value = stamp(api.TimeOf(at))
+		if at, err := time.ParseInLocation(inputTimeLayout, value, zone); err == nil && (name == "since" || name == "until") {
+			value = formatTimestamp(api.TimeOf(at))
 		}
 		if value != "" {
-			tidied.Set(name, value)
+			normalized.Set(name, value)
 		}
 	}
-	return tidied, !maps.EqualFunc(query, tidied, slices.Equal)
+	return normalized, !maps.EqualFunc(query, normalized, slices.Equal)
 }
 
-// age reads a time before now as pages write it: "24h", "7d".
-func age(text string) (time.Duration, bool) {
+// parseAge parses a relative time as the pages' links write it, such as "24h" or "7d".
+func parseAge(text string) (time.Duration, bool) {
 	for suffix, unit := range map[string]time.Duration{"m": time.Minute, "h": time.Hour, "d": 24 * time.Hour} {
 		if digits, ok := strings.CutSuffix(text, suffix); ok {
 			n, err := strconv.ParseUint(digits, 10, 16)
@@ -149,115 +152,116 @@ func age(text string) (time.Duration, bool) {
 	return 0, false
 }
 
-func runsPage(ctx context.Context, p *page) (string, any, error) {
-	it := &runs{filters: p.filters(), HistoryFrom: api.Time(p.state.View.HistoryFrom(""))}
-	s, err := it.search(p)
+func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
+	data := &runListData{queryFilters: p.queryFilters(), HistoryFrom: api.Time(p.state.View.HistoryFrom(""))}
+	search, err := data.parseSearch(p)
 	if err != nil {
 		return "", nil, err
 	}
-	view := it.Get("view")
+	view := data.Get("view")
 	switch {
-	case view == "messages" || view == "" && s.Text != "":
-		view, s.Limit = "messages", maxMessages
-		var m api.Messages
-		m, err = p.state.Messages(ctx, s)
-		it.Messages, it.End, it.Chart = &m, m.SearchEnd, it.histogram(p, &m)
+	case view == "messages" || view == "" && search.Text != "":
+		view, search.Limit = "messages", maxMessages
+		var messages api.Messages
+		messages, err = p.state.Messages(ctx, search)
+		data.Messages, data.End, data.Chart = &messages, messages.SearchEnd, data.newHistogram(p, &messages)
 	case view != "" && view != "list":
-		err = badAddress("view", view, "list or messages")
-	case s.Text != "":
+		err = invalidParamError("view", view, "list or messages")
+	case search.Text != "":
 		var found api.Found
-		found, err = p.state.Search(ctx, s)
-		it.Runs, it.End = found.Items, found.SearchEnd
+		found, err = p.state.Search(ctx, search)
+		data.Runs, data.End = found.Items, found.SearchEnd
 	default:
-		it.list(p, s)
+		data.listRuns(p, search)
 	}
 	if err != nil {
 		return "", nil, err
 	}
-	if cursor := p.visit.Cursor(it.End); cursor != "" {
-		it.Older = it.With("cursor", cursor, "long", it.Get("long"))
-		if len(it.Runs) < maxRuns && !it.Any("long") {
-			it.Longer = it.With("cursor", it.Get("cursor"), "long", "1")
+	if cursor := p.pageReq.Cursor(data.End); cursor != "" {
+		data.OlderURL = data.URLWith("cursor", cursor, "long", data.Get("long"))
+		if len(data.Runs) < maxRunsPerPage && !data.HasAny("long") {
+			data.LongSearchURL = data.URLWith("cursor", data.Get("cursor"), "long", "1")
 		}
 	}
-	it.offer(cmp.Or(view, "list"))
-	it.Headline = it.headline(s)
-	p.Title = it.Headline
-	return "runs", it, nil
+	data.buildControls(cmp.Or(view, "list"))
+	data.Headline = data.headline(search)
+	p.Title = data.Headline
+	return "runs", data, nil
 }
 
-// search reads the address.
-func (r *runs) search(p *page) (summary.Search, error) {
+// parseSearch builds the search from the URL's parameters. It also sets the time inputs and the highlight pattern.
+func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	query := maps.Clone(r.Values)
-	ago, relative := age(r.Get("since"))
+	ago, relative := parseAge(r.Get("since"))
 	if relative {
-		query.Set("since", stamp(api.TimeOf(p.now.Add(-ago))))
+		query.Set("since", formatTimestamp(api.TimeOf(p.now.Add(-ago))))
 	}
-	s, err := p.visit.Search(query)
-	s.IgnoreCase, s.Limit, s.Lines, s.Budget = true, maxRuns, 1, runsTime
-	if r.Any("long") {
-		s.Budget = longRunsTime
+	search, err := p.pageReq.Search(query)
+	search.IgnoreCase, search.Limit, search.Lines, search.Budget = true, maxRunsPerPage, 1, searchBudget
+	if r.HasAny("long") {
+		search.Budget = longSearchBudget
 	}
-	if s.SinceMillis != 0 && !relative {
-		r.Since = time.UnixMilli(s.SinceMillis).In(p.zone).Format(fieldTime)
+	if search.SinceMillis != 0 && !relative {
+		r.Since = time.UnixMilli(search.SinceMillis).In(p.zone).Format(inputTimeLayout)
 	}
-	if s.UntilMillis != 0 {
-		r.Until = time.UnixMilli(s.UntilMillis).In(p.zone).Format(fieldTime)
+	if search.UntilMillis != 0 {
+		r.Until = time.UnixMilli(search.UntilMillis).In(p.zone).Format(inputTimeLayout)
 	}
-	pattern := s.Text
-	if !s.Regexp {
-		pattern = regexp.QuoteMeta(s.Text)
+	pattern := search.Text
+	if !search.Regexp {
+		pattern = regexp.QuoteMeta(search.Text)
 	}
 	if pattern != "" {
-		r.match, _ = regexp.Compile("(?i)" + pattern) // the search reports a mistake in it
+		r.highlight, _ = regexp.Compile("(?i)" + pattern) // the search itself reports an invalid pattern
 	}
-	return s, err
+	return search, err
 }
 
-// list finds runs without reading their output. On the first page the unfinished ones come first, however old they are.
-func (r *runs) list(p *page, s summary.Search) {
+// listRuns finds the matching runs without reading their output. The first page also lists unfinished runs at the top,
+// however old they are.
+func (r *runListData) listRuns(p *page, search summary.Search) {
 	var found []api.Run
-	found, r.End = p.state.Runs(s)
+	found, r.End = p.state.Runs(search)
 	for _, run := range found {
 		r.Runs = append(r.Runs, api.FoundRun{Run: run})
 	}
-	if s.Before != 0 || s.State != nil {
+	if search.Before != 0 || search.State != nil {
 		return
 	}
 	p.state.View.Unfinished(func(run *saltpeter.Run) bool {
-		if s.Passes(p.state.View, run) {
-			if r.MoreRunning = len(r.Running) == maxRunning; !r.MoreRunning {
+		if search.Passes(p.state.View, run) {
+			if r.HasMoreRunning = len(r.Running) == maxListedRunning; !r.HasMoreRunning {
 				r.Running = append(r.Running, summary.RunOf(run))
 			}
 		}
-		return !r.MoreRunning
+		return !r.HasMoreRunning
 	})
 }
 
-// offer sets the links and menus.
-func (r *runs) offer(view string) {
-	open := filters{r.path, maps.Clone(r.Values)}
-	open.Del("until")
-	r.Times = open.picks("since", r.Get("since")+r.Get("until"), "24 hours", "24h", "7 days", "7d", "All", "")
-	r.Views = r.picks("view", view, "List", "list", "By message", "messages")
-	r.Choices = []menu{
-		r.menu("Run", "state", "failed", "failed", "ok", "ok", "killed", "killed", "running", "unfinished", "could not start", "launch-failed", "no machines", "no-targets"),
-		r.menu("Machine’s result", "outcome", "failed", "failed", "timeout", "timeout", "lost", "lost", "unreachable", "unreachable", "not started", "not-started", "killed", "killed", "ok", "ok"),
-		r.menu("Started by", "cause", "the schedule", "tick,misfire", "a person", "manual,rerun,exec", "a retry", "retry", "another job", "after"),
+// buildControls fills in the page's filter links and menus.
+func (r *runListData) buildControls(view string) {
+	openEnded := queryFilters{r.path, maps.Clone(r.Values)}
+	openEnded.Del("until")
+	r.PeriodLinks = openEnded.filterLinks("since", r.Get("since")+r.Get("until"), "24 hours", "24h", "7 days", "7d", "All", "")
+	r.ViewLinks = r.filterLinks("view", view, "List", "list", "By message", "messages")
+	r.Menus = []selectMenu{
+		r.newMenu("Run", "state", "failed", "failed", "ok", "ok", "killed", "killed", "running", "unfinished", "could not start", "launch-failed", "no machines", "no-targets"),
+		r.newMenu("Machine’s result", "outcome", "failed", "failed", "timeout", "timeout", "lost", "lost", "unreachable", "unreachable", "not started", "not-started", "killed", "killed", "ok", "ok"),
+		r.newMenu("Started by", "cause", "the schedule", "tick,misfire", "a person", "manual,rerun,exec", "a retry", "retry", "another job", "after"),
 	}
 }
 
-// Active says which filters are set, for the line above the closed form.
-func (r *runs) Active() string {
-	var set []string
-	add := func(word, value string) {
+// ActiveFilters describes the filters that are set, for the heading of the collapsed filter form.
+func (r *runListData) ActiveFilters() string {
+	var active []string
+	add := func(label, value string) {
 		if value != "" {
-			set = append(set, word+" "+value)
+			active = append(active, label+" "+value)
 		}
 	}
 	add("job", r.Get("job"))
 	add("machine", r.Get("machine"))
-	for _, m := range r.Choices {
+	for _, m := range r.Menus {
 		if i := slices.IndexFunc(m.Options, func(o []string) bool { return o[1] == m.Value }); i > 0 {
 			add(strings.ToLower(m.Label), m.Options[i][0])
 		}
@@ -265,121 +269,123 @@ func (r *runs) Active() string {
 	add("started or killed by", r.Get("person"))
 	add("from", strings.Replace(r.Since, "T", " ", 1))
 	add("to", strings.Replace(r.Until, "T", " ", 1))
-	if r.Any("regexp") {
+	if r.HasAny("regexp") {
 		add("regular", "expression")
 	}
-	return strings.Join(set, ", ")
+	return strings.Join(active, ", ")
 }
 
-// Ungrouped returns the number of lines that are in no message, except those that End.Missing explains.
-func (r *runs) Ungrouped() int {
+// UngroupedCount returns the number of lines that belong to no message, except those that End.Missing explains.
+func (r *runListData) UngroupedCount() int {
 	if r.Messages == nil {
 		return 0
 	}
 	return r.Messages.Ungrouped - r.Messages.UngroupedMissing
 }
 
-func (r *runs) headline(s summary.Search) string {
-	n, text := len(r.Runs), " printed “"+brief(s.Text)+"”"
+func (r *runListData) headline(search summary.Search) string {
+	n, printed := len(r.Runs), " printed “"+abbreviate(search.Text)+"”"
 	if r.Messages != nil {
 		n = r.Messages.Runs
 	}
-	what := count(n, "run", "runs")
-	if s.Before != 0 {
-		what = count(n, "older run", "older runs")
+	subject := formatCount(n, "run", "runs")
+	if search.Before != 0 {
+		subject = formatCount(n, "older run", "older runs")
 	}
 	switch {
-	case n == 0 && r.Older != "":
+	case n == 0 && r.OlderURL != "":
 		return "Nothing found so far"
 	case n == 0 && r.End.Missing != (api.MissingOutput{}):
 		return "Nothing found in the output that is still stored"
-	case n == 0 && s.Text != "":
-		return "No run" + text
-	case n == 0 && r.Ungrouped() > 0:
+	case n == 0 && search.Text != "":
+		return "No run" + printed
+	case n == 0 && r.UngroupedCount() > 0:
 		return "No messages to show"
-	case n == 0 && r.Messages != nil && s.Outcome == nil:
+	case n == 0 && r.Messages != nil && search.Outcome == nil:
 		return "No run failed on a machine"
 	case n == 0:
 		return "No run matches"
-	case r.Older != "" && s.Text == "" && r.Messages == nil:
+	case r.OlderURL != "" && search.Text == "" && r.Messages == nil:
 		return "Runs"
-	case r.Older != "" || r.End.Missing != (api.MissingOutput{}):
-		what = "At least " + what
+	case r.OlderURL != "" || r.End.Missing != (api.MissingOutput{}):
+		subject = "At least " + subject
 	}
 	switch {
-	case s.Text != "":
-		return what + text
+	case search.Text != "":
+		return subject + printed
 	case r.Messages != nil:
-		return what + " ended with " + count(r.Messages.Messages, "message", "different messages")
+		return subject + " ended with " + formatCount(r.Messages.Messages, "message", "different messages")
 	default:
-		return what
+		return subject
 	}
 }
 
-// Mark writes a line with what was searched for marked.
-func (r *runs) Mark(line string) template.HTML {
+// Highlight escapes line, and wraps up to five matches of the search in mark elements.
+func (r *runListData) Highlight(line string) template.HTML {
 	var b strings.Builder
-	done := 0
-	if r.match != nil {
-		for _, at := range r.match.FindAllStringIndex(line, 5) {
-			if at[0] < at[1] {
-				b.WriteString(template.HTMLEscapeString(line[done:at[0]]) + "<mark>" + template.HTMLEscapeString(line[at[0]:at[1]]) + "</mark>")
-				done = at[1]
+	copied := 0
+	if r.highlight != nil {
+		for _, loc := range r.highlight.FindAllStringIndex(line, 5) {
+			if loc[0] < loc[1] {
+				b.WriteString(template.HTMLEscapeString(line[copied:loc[0]]) + "<mark>" + template.HTMLEscapeString(line[loc[0]:loc[1]]) + "</mark>")
+				copied = loc[1]
 			}
 		}
 	}
-	return template.HTML(b.String() + template.HTMLEscapeString(line[done:])) //nolint:gosec // escaped above
+	return template.HTML(b.String() + template.HTMLEscapeString(line[copied:])) //nolint:gosec // escaped above
 }
 
-// placeholders are what the pattern of a message has for the parts that vary.
-var placeholders = regexp.MustCompile(`#|<machine>`)
+// placeholderPattern matches the placeholders that replace the variable parts in a message's pattern.
+var placeholderPattern = regexp.MustCompile(`#|<machine>`)
 
-// Phrase gives the longest part of a message that does not vary, to search for all runs that printed it; empty if there is none.
-func (r *runs) Phrase(m api.Message) (longest string) {
-	for _, part := range placeholders.Split(m.Pattern, -1) {
+// SearchPhrase returns the longest constant part of a message, which can be used to find all runs that printed it. It
+// returns "" if there is no such part.
+func (r *runListData) SearchPhrase(m api.Message) (longest string) {
+	for _, part := range placeholderPattern.Split(m.Pattern, -1) {
 		if part = strings.TrimSpace(part); len(part) > max(len(longest), 3) && strings.Contains(m.Examples[0].Line, part) {
 			longest = part
 		}
 	}
-	if e := m.Examples[0]; !r.Any("q") && e.State != "failed" && e.State != "ok" { // the line says why it ended, and is not in its output
+	if example := m.Examples[0]; !r.HasAny("q") && example.State != "failed" && example.State != "ok" {
+		// The line is the reason why the machine ended, and does not appear in its output.
 		return ""
 	}
 	return longest
 }
 
-// Machines says on how many machines a run went how.
-func (r *runs) Machines(run api.Run) string {
+// MachinesText summarizes the results of a run's machines, such as "failed on 2 of 5 machines".
+func (r *runListData) MachinesText(run api.Run) string {
 	failed := 0
 	for state, n := range run.Counts {
-		if class(state) == "bad" {
+		if stateClass(state) == "bad" {
 			failed += n
 		}
 	}
-	all := count(run.Counts["total"], "machine", "machines")
+	total := formatCount(run.Counts["total"], "machine", "machines")
 	switch {
 	case run.Machine != nil:
-		return run.Machine.Machine + ": " + word(run.Machine.State)
+		return run.Machine.Machine + ": " + stateLabel(run.Machine.State)
 	case run.Counts["total"] == 0:
 		return ""
 	case failed > 0:
-		return fmt.Sprintf("failed on %s of %s", number(failed), all)
+		return fmt.Sprintf("failed on %s of %s", formatNumber(failed), total)
 	default:
-		return all
+		return total
 	}
 }
 
-// Address leads to a run, and there to the machine that it was found by.
-func (r *runs) Address(f api.FoundRun) string {
+// RunURL returns the URL of a run that a search found, with the matching machine selected.
+func (r *runListData) RunURL(f api.FoundRun) string {
 	machine := ""
 	if len(f.Lines) > 0 {
 		machine = f.Lines[0].Machine
 	} else if f.Run.Machine != nil {
 		machine = f.Run.Machine.Machine
 	}
-	return address("/ui/runs/"+escape(f.Run.ID), "machine", machine)
+	return buildURL("/ui/runs/"+pathEscape(f.Run.ID), "machine", machine)
 }
 
-// Lasted writes how long a run took, or has been running.
-func (p *page) Lasted(r api.Run) template.HTML {
-	return p.Took(&api.RunSummary{Started: r.Claimed, Ended: r.Ended})
+// DurationSinceClaim is like RunDuration for an api.Run. It measures from the time when the run was claimed.
+func (p *page) DurationSinceClaim(r api.Run) template.HTML {
+	return p.RunDuration(&api.RunSummary{Started: r.Claimed, Ended: r.Ended})
 }

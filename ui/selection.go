@@ -12,38 +12,40 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// selection is the page that confirms an action on the failing jobs that were selected on the overview.
-type selection struct {
-	Start bool // again; otherwise they are marked as known
-	Jobs  []selected
-	Ready int      // jobs without an obstacle
-	Fine  []string // selected, and not failing
+// selectionData is the template data of the page that confirms an action on the failing jobs that the user selected on
+// the overview.
+type selectionData struct {
+	IsRerun    bool // if false, the action marks the failures as known
+	Jobs       []selectedJob
+	ReadyCount int      // jobs without a BlockedReason
+	NotFailing []string // selected jobs that are not failing
 }
 
-type selected struct {
+type selectedJob struct {
 	api.JobSummary
-	Where    string
-	Obstacle string
+	FailingOn     string
+	BlockedReason string
 }
 
-// maxSelected bounds the jobs of one form.
-const maxSelected = 500
+// maxSelectedJobs limits the number of jobs in one form.
+const maxSelectedJobs = 500
 
-func selectedJobs(names []string) ([]string, error) {
+// normalizeSelection sorts the job names and removes duplicates. It fails if there are none, or too many.
+func normalizeSelection(names []string) ([]string, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
-	if len(names) == 0 || len(names) > maxSelected {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", count(len(names), "job is", "jobs are")).WithHint("select between 1 and %d jobs", maxSelected)
+	if len(names) == 0 || len(names) > maxSelectedJobs {
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", formatCount(len(names), "job is", "jobs are")).WithHint("select between 1 and %d jobs", maxSelectedJobs)
 	}
 	return names, nil
 }
 
-func selectionPage(ctx context.Context, p *page) (string, any, error) {
+func buildSelectionPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	do := query.Get("do")
-	if do != "start" && do != "known" {
-		return "", nil, badAddress("do", do, "start or known")
+	action := query.Get("do")
+	if action != "start" && action != "known" {
+		return "", nil, invalidParamError("do", action, "start or known")
 	}
-	names, err := selectedJobs(query["job"])
+	names, err := normalizeSelection(query["job"])
 	if err != nil {
 		return "", nil, err
 	}
@@ -51,86 +53,88 @@ func selectionPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	it := &selection{Start: do == "start"}
+	data := &selectionData{IsRerun: action == "start"}
 	for _, name := range names {
 		i := slices.IndexFunc(failing.Jobs, func(j api.JobSummary) bool { return j.Name == name })
 		if i < 0 {
-			it.Fine = append(it.Fine, name)
+			data.NotFailing = append(data.NotFailing, name)
 			continue
 		}
 		_, machines, err := summary.WhereFailing(p.state.View, name)
 		if err != nil {
 			return "", nil, err
 		}
-		j := selected{JobSummary: failing.Jobs[i], Where: "on all its machines"}
+		selected := selectedJob{JobSummary: failing.Jobs[i], FailingOn: "on all its machines"}
 		if len(machines) > 0 {
-			j.Where = "on " + list(machines, len(machines), 4)
+			selected.FailingOn = "on " + joinNames(machines, len(machines), 4)
 		}
-		if j.Obstacle = p.obstacle(&j.JobSummary, it.Start); j.Obstacle == "" {
-			it.Ready++
+		if selected.BlockedReason = p.blockedReason(&selected.JobSummary, data.IsRerun); selected.BlockedReason == "" {
+			data.ReadyCount++
 		}
-		it.Jobs = append(it.Jobs, j)
+		data.Jobs = append(data.Jobs, selected)
 	}
 	p.Title = "Mark failures as known"
-	if it.Start {
+	if data.IsRerun {
 		p.Title = "Start jobs again where they failed"
 	}
-	return "selection", it, nil
+	return "selection", data, nil
 }
 
-// obstacle says why the reader can't start a job, or mark it as known.
-func (p *page) obstacle(j *api.JobSummary, start bool) string {
-	what := "maintenance"
-	if start {
-		what = "start"
+// blockedReason explains why the user can't rerun the job or mark its failure as known. It returns "" if the action is
+// possible.
+func (p *page) blockedReason(j *api.JobSummary, isRerun bool) string {
+	action := "maintenance"
+	if isRerun {
+		action = "start"
 	}
 	switch {
-	case !p.MayOn(what, j.Group):
-		return p.Lacks(what)
-	case start && j.Maintenance != nil:
-		return capital(p.Covered(*j.Maintenance)) + " is in maintenance."
+	case !p.MayOnGroup(action, j.Group):
+		return p.DenyReason(action)
+	case isRerun && j.Maintenance != nil:
+		return capitalize(p.WindowScope(*j.Maintenance)) + " is in maintenance."
 	default:
 		return ""
 	}
 }
 
-func startSelected(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	var runs []string
-	err := eachSelected(r, "started", func(job string) error {
-		run, err := v.StartAgain(ctx, job, startKey(v, r, job), r.PostFormValue("note"))
+	err := forEachSelectedJob(r, "started", func(job string) error {
+		run, err := pageReq.StartAgain(ctx, job, idempotencyKey(pageReq, r, job), r.PostFormValue("note"))
 		runs = append(runs, run.ID)
 		return err
 	})
 	if len(runs) == 1 {
-		return "/ui/runs/" + escape(runs[0]), err
+		return "/ui/runs/" + pathEscape(runs[0]), err
 	}
 	return "/ui/", err
 }
 
-func markSelected(ctx context.Context, v *server.PageRequest, r *http.Request) (string, error) {
+func markSelectedKnown(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	remark := strings.TrimSpace(r.PostFormValue("remark"))
 	if remark == "" {
 		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the remark is empty").WithHint("say what others should know")
 	}
-	return "/ui/", eachSelected(r, "marked", func(job string) error { return v.MarkKnown(ctx, job, remark) })
+	return "/ui/", forEachSelectedJob(r, "marked", func(job string) error { return pageReq.MarkKnown(ctx, job, remark) })
 }
 
-// eachSelected acts on every job of a form, also after one was refused. The error says how many were done, and why the others were not.
-func eachSelected(r *http.Request, done string, do func(job string) error) error {
-	names, err := selectedJobs(r.PostForm["job"])
+// forEachSelectedJob calls action for every job in the form, even after a failure. The error reports how many jobs
+// succeeded and why the others failed. verb names the action in that error, such as "started".
+func forEachSelectedJob(r *http.Request, verb string, action func(job string) error) error {
+	names, err := normalizeSelection(r.PostForm["job"])
 	if err != nil {
 		return err
 	}
-	var last api.Problem
+	var lastProblem api.Problem
 	var reasons []string
 	for _, name := range names {
-		if err := do(name); err != nil {
-			last = api.NewProblem(err)
-			reasons = append(reasons, name+": "+last.Detail)
+		if err := action(name); err != nil {
+			lastProblem = api.NewProblem(err)
+			reasons = append(reasons, name+": "+lastProblem.Detail)
 		}
 	}
 	if len(reasons) == 0 {
 		return nil
 	}
-	return saltpeter.Errorf(last.Code, "%s %d of %s, but not %s", done, len(names)-len(reasons), count(len(names), "job", "jobs"), list(reasons, len(reasons), 10))
+	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s", verb, len(names)-len(reasons), formatCount(len(names), "job", "jobs"), joinNames(reasons, len(reasons), 10))
 }

@@ -10,57 +10,59 @@ import (
 )
 
 //go:embed static
-var files embed.FS
+var staticFS embed.FS
 
-// asset is a file beside the pages, compressed once.
+// asset is a static file, with a copy that is compressed once at startup.
 type asset struct {
-	kind         string
-	body, zipped []byte
+	contentType   string
+	body, gzipped []byte
 }
 
-var kinds = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+var contentTypes = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 
-// version is of the contents of all files. It stands in their addresses, so that browsers may keep them, and ask anew after an upgrade.
-var assets, version = load()
+// assets holds the static files by name, and assetVersion is a hash of their contents. The hash is part of their URLs,
+// so browsers can cache the files and still get the new ones after an upgrade.
+var assets, assetVersion = loadAssets()
 
-func load() (map[string]asset, string) {
+func loadAssets() (map[string]asset, string) {
 	all, sum := map[string]asset{}, sha256.New()
-	entries, err := files.ReadDir("static")
+	entries, err := staticFS.ReadDir("static")
 	if err != nil {
-		panic(err) // they are in the program
+		panic(err) // the files are embedded in the binary
 	}
 	for _, e := range entries {
-		body, err := files.ReadFile("static/" + e.Name())
+		body, err := staticFS.ReadFile("static/" + e.Name())
 		if err != nil {
 			panic(err)
 		}
 		sum.Write(body)
-		all[e.Name()] = asset{kind: kinds[path.Ext(e.Name())], body: body, zipped: zip(body)}
+		all[e.Name()] = asset{contentType: contentTypes[path.Ext(e.Name())], body: body, gzipped: gzipBytes(body)}
 	}
 	return all, hex.EncodeToString(sum.Sum(nil)[:6])
 }
 
-// static serves the files. A node of another version gives its own: during an upgrade that is better than none.
-func static(w http.ResponseWriter, r *http.Request) {
+// serveStatic serves a static file. If the URL has another version, the node serves its own file anyway, because during
+// an upgrade that is better than none.
+func serveStatic(w http.ResponseWriter, r *http.Request) {
 	a, ok := assets[r.PathValue("file")]
-	if !ok || a.kind == "" {
+	if !ok || a.contentType == "" {
 		http.NotFound(w, r)
 		return
 	}
 	h := w.Header()
-	h.Set("Content-Type", a.kind)
+	h.Set("Content-Type", a.contentType)
 	h.Set("Vary", "Accept-Encoding")
 	h.Set("Cache-Control", "no-cache")
-	if r.PathValue("version") == version {
+	if r.PathValue("version") == assetVersion {
 		h.Set("Cache-Control", "public, max-age=31536000, immutable")
 	}
 	body := a.body
 	if useGzip(w, r) {
-		body = a.zipped
+		body = a.gzipped
 	}
 	h.Set("Content-Length", strconv.Itoa(len(body)))
-	_, _ = w.Write(body) // a browser that has gone is no error
+	_, _ = w.Write(body) // a browser that disconnects is not an error
 }
 
-// Files is the version of the files beside the pages, for their addresses.
-func (p *page) Files() string { return version }
+// AssetVersion returns the version to put in the URLs of static files.
+func (p *page) AssetVersion() string { return assetVersion }

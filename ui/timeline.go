@@ -11,96 +11,98 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// timeline is what happened in a time, and what comes in the next hour.
-type timeline struct {
+// timelineData is the template data of the Timeline page, which shows the runs of a period and, by default, the starts
+// of the next hour.
+type timelineData struct {
 	api.Timeline
-	Headline  string
-	Query     string
-	Date      string // in the field
-	Lanes     []lane
-	Hours     []hour
-	Now       int // place of now; -1 if it is not in the time shown
-	Picks     []pick
-	Show      string // in the address
-	AllFailed string // address of the list of failed runs
+	Headline     string
+	Query        string
+	Date         string // value of the date input
+	Lanes        []timelineLane
+	Hours        []axisLabel
+	NowX         int // position of the current time; -1 if it is outside the period
+	Filters      []filterLink
+	Show         string // value of the "show" parameter
+	AllFailedURL string // lists all failed runs of the period
 
-	Failures, MoreFailures, Skips []api.TimelineEvent
+	Failures, FoldedFailures, Skips []api.TimelineEvent
 }
 
-// firstFailures is how many lines of failures are shown unfolded.
-const firstFailures = 12
+// maxUnfoldedFailures is the number of failures that the timeline shows before it collapses the rest.
+const maxUnfoldedFailures = 12
 
-// CalmShown gives the calm jobs that the page names.
-func (t *timeline) CalmShown() []string { return t.Calm[:min(len(t.Calm), maxJobs)] }
+// ListedHealthyJobs returns the jobs that ran as planned, up to maxListedJobs.
+func (t *timelineData) ListedHealthyJobs() []string { return t.Calm[:min(len(t.Calm), maxListedJobs)] }
 
-// NotDue counts the jobs that have not started in the period, and won't.
-func (t *timeline) NotDue() int { return t.Quiet - t.Later }
+// NotDueCount returns the number of jobs that have not started in the period and are not due later in it.
+func (t *timelineData) NotDueCount() int { return t.Quiet - t.Later }
 
-// lane is the row of a job.
-type lane struct {
-	Job   string
-	Paths template.HTML
-	Says  string
+// timelineLane is one job's row in the timeline.
+type timelineLane struct {
+	Job         string
+	Paths       template.HTML
+	Description string
 }
 
-// hour is a label above the lanes.
-type hour struct {
-	Text string
-	Day  bool
-	Now  bool
+// axisLabel is a label on the time axis above the lanes.
+type axisLabel struct {
+	Text  string
+	IsDay bool
+	IsNow bool
 }
 
-// laneWidth is the width of a lane in its own units.
+// laneWidth is the width of a lane in SVG units.
 const laneWidth = 2880
 
-func timelinePage(ctx context.Context, p *page) (string, any, error) {
+func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	from, to, which, err := p.between(query.Get("date"), query.Get("show"))
+	from, to, period, err := p.timelinePeriod(query.Get("date"), query.Get("show"))
 	if err != nil {
 		return "", nil, err
 	}
-	var picks []pick
-	for _, c := range []struct{ show, word string }{{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"}} {
-		picks = append(picks, pick{c.word, address("/ui/timeline", "show", c.show, "q", query.Get("q")), -1, c.show == which})
+	var links []filterLink
+	for _, choice := range []struct{ show, label string }{{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"}} {
+		links = append(links, filterLink{choice.label, buildURL("/ui/timeline", "show", choice.show, "q", query.Get("q")), -1, choice.show == period})
 	}
 	if from.After(p.now) {
-		return p.plan(ctx, &tonight{Query: query.Get("q"), Date: query.Get("date"), Picks: picks}, from, to)
+		return p.buildPlanPage(ctx, &planData{Query: query.Get("q"), Date: query.Get("date"), Filters: links}, from, to)
 	}
-	t, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), summary.JobFilter{Query: query.Get("q"), Group: p.Group})
+	timeline, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), summary.JobFilter{Query: query.Get("q"), Group: p.Group})
 	if err != nil {
 		return "", nil, err
 	}
-	it := &timeline{Timeline: t, Query: query.Get("q"), Date: query.Get("date"), Show: query.Get("show"), Now: -1, Picks: picks}
-	it.AllFailed = address("/ui/runs", "state", "failed", "since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
-	for _, e := range t.Events {
+	data := &timelineData{Timeline: timeline, Query: query.Get("q"), Date: query.Get("date"), Show: query.Get("show"), NowX: -1, Filters: links}
+	data.AllFailedURL = buildURL("/ui/runs", "state", "failed", "since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
+	for _, e := range timeline.Events {
 		switch {
 		case !e.Failed:
-			it.Skips = append(it.Skips, e)
-		case len(it.Failures) < firstFailures:
-			it.Failures = append(it.Failures, e)
+			data.Skips = append(data.Skips, e)
+		case len(data.Failures) < maxUnfoldedFailures:
+			data.Failures = append(data.Failures, e)
 		default:
-			it.MoreFailures = append(it.MoreFailures, e)
+			data.FoldedFailures = append(data.FoldedFailures, e)
 		}
 	}
-	axis := axis{from.UnixMilli(), to.UnixMilli()}
+	axis := timeAxis{from.UnixMilli(), to.UnixMilli()}
 	if p.now.After(from) && p.now.Before(to) {
-		it.Now = axis.at(api.TimeOf(p.now))
+		data.NowX = axis.position(api.TimeOf(p.now))
 	}
-	for _, l := range t.Lanes {
-		it.Lanes = append(it.Lanes, axis.lane(&l))
+	for _, l := range timeline.Lanes {
+		data.Lanes = append(data.Lanes, axis.drawLane(&l))
 	}
-	it.Hours = p.hours(from, to)
-	it.Headline = p.happened(from, which, &t)
-	p.Title = it.Headline
-	return "timeline", it, nil
+	data.Hours = p.axisLabels(from, to)
+	data.Headline = p.timelineHeadline(from, period, &timeline)
+	p.Title = data.Headline
+	return "timeline", data, nil
 }
 
-// between gives the time that is asked for: a day, the last night, a week, or the last 24 hours with the next one.
-func (p *page) between(date, show string) (from, to time.Time, which string, err error) {
+// timelinePeriod returns the period that the parameters select: a day, last night, a week, or by default the last 24
+// hours and the next hour. The period result is "date" or the value of show.
+func (p *page) timelinePeriod(date, show string) (from, to time.Time, period string, err error) {
 	y, m, d := p.now.Date()
 	switch {
 	case date != "":
-		from, err = p.dayOf(date)
+		from, err = p.parseDate(date)
 		return from, from.AddDate(0, 0, 1), "date", err
 	case show == "night":
 		from, to = p.lastNight()
@@ -111,31 +113,32 @@ func (p *page) between(date, show string) (from, to time.Time, which string, err
 		hour := p.now.Truncate(time.Hour)
 		return hour.Add(-24 * time.Hour), hour.Add(2 * time.Hour), show, nil
 	default:
-		return from, to, "", badAddress("show", show, "night or week")
+		return from, to, "", invalidParamError("show", show, "night or week")
 	}
 }
 
-func (p *page) happened(from time.Time, which string, t *api.Timeline) string {
-	when := "In the last 24 hours, "
-	switch which {
+func (p *page) timelineHeadline(from time.Time, period string, t *api.Timeline) string {
+	prefix := "In the last 24 hours, "
+	switch period {
 	case "night":
-		when = "Last night "
+		prefix = "Last night "
 	case "week":
-		when = "In the last 7 days, "
+		prefix = "In the last 7 days, "
 	case "date":
-		when = "On " + from.Format("2 January") + ", "
+		prefix = "On " + from.Format("2 January") + ", "
 	}
 	if t.Failed == 0 && t.OK == 0 {
-		return when + "nothing ran"
+		return prefix + "nothing ran"
 	}
 	if t.Failed == 0 {
-		return when + "no run failed"
+		return prefix + "no run failed"
 	}
-	return when + count(t.Failed, "run failed", "runs failed")
+	return prefix + formatCount(t.Failed, "run failed", "runs failed")
 }
 
-// hours labels the axis, in places of the same width: of a day, two hours or one.
-func (p *page) hours(from, to time.Time) (all []hour) {
+// axisLabels returns evenly spaced labels for the time axis: one per day, per two hours or per hour, depending on the
+// length of the period.
+func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 	step := 2 * time.Hour
 	switch length := to.Sub(from); {
 	case length > 48*time.Hour:
@@ -144,67 +147,67 @@ func (p *page) hours(from, to time.Time) (all []hour) {
 		step = time.Hour
 	}
 	for at := from.In(p.zone); at.Before(to); at = at.Add(step) {
-		h := hour{Text: at.Format("15:04")}
-		if at.Hour() < int(step.Hours()) && len(all) > 0 || step > 2*time.Hour {
-			h = hour{Text: at.Format("Mon"), Day: true}
+		label := axisLabel{Text: at.Format("15:04")}
+		if at.Hour() < int(step.Hours()) && len(labels) > 0 || step > 2*time.Hour {
+			label = axisLabel{Text: at.Format("Mon"), IsDay: true}
 		}
 		if step <= 2*time.Hour && !p.now.Before(at) && p.now.Before(at.Add(step)) {
-			h = hour{Text: "now", Now: true}
+			label = axisLabel{Text: "now", IsNow: true}
 		}
-		all = append(all, h)
+		labels = append(labels, label)
 	}
-	return all
+	return labels
 }
 
-// axis places instants on a lane.
-type axis struct{ from, to int64 }
+// timeAxis maps times to positions on a lane. from and to are in Unix milliseconds.
+type timeAxis struct{ from, to int64 }
 
-func (a axis) at(t api.Time) int {
+func (a timeAxis) position(t api.Time) int {
 	return int(min(max(int64(t)-a.from, 0), a.to-a.from) * laneWidth / (a.to - a.from))
 }
 
-// wide is the least width of a span that is drawn as a band, not as single marks.
-const wide = 12
+// minBandWidth is the width from which a span is drawn as a band instead of a single mark.
+const minBandWidth = 12
 
-func (a axis) lane(l *api.Lane) lane {
-	d, n := lines{}, map[string]int{}
-	for _, s := range l.Off {
-		x, end := a.at(s.From), laneWidth
+func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
+	paths, counts := svgPaths{}, map[string]int{}
+	for _, s := range lane.Off {
+		x, end := a.position(s.From), laneWidth
 		if s.To != 0 {
-			end = a.at(s.To)
+			end = a.position(s.To)
 		}
-		d.add("band", "M%d 0H%dV22H%dz", x, max(end, x+4), x)
+		paths.add("band", "M%d 0H%dV22H%dz", x, max(end, x+4), x)
 	}
-	for _, part := range []struct {
-		class     string
-		spans     []api.Span
-		mark, way string
-	}{{"ok", l.OK, "M%d 10V3", "M%d 6.5H%d"}, {"bad", l.Failed, "M%d 12V20", "M%d 16H%d"}, {"skip", l.Skipped, "M%d 9V13", "M%d 11H%d"}, {"run", l.Running, "M%d 10V3", "M%d 6.5H%d"}, {"plan", l.Planned, "M%d 10V3", "M%d 6.5H%d"}} {
-		for _, s := range part.spans {
-			n[part.class] += max(s.N, 1)
-			from, to := a.at(s.From), a.at(s.To)
+	for _, series := range []struct {
+		class                  string
+		spans                  []api.Span
+		markFormat, bandFormat string
+	}{{"ok", lane.OK, "M%d 10V3", "M%d 6.5H%d"}, {"bad", lane.Failed, "M%d 12V20", "M%d 16H%d"}, {"skip", lane.Skipped, "M%d 9V13", "M%d 11H%d"}, {"run", lane.Running, "M%d 10V3", "M%d 6.5H%d"}, {"plan", lane.Planned, "M%d 10V3", "M%d 6.5H%d"}} {
+		for _, s := range series.spans {
+			counts[series.class] += max(s.N, 1)
+			from, to := a.position(s.From), a.position(s.To)
 			switch {
-			case to-from < wide:
-				d.add(part.class, part.mark, from)
-			case part.class == "plan": // hollow
-				d.add(part.class, "M%d 3H%dM%d 9.5H%d", from, to, from, to)
+			case to-from < minBandWidth:
+				paths.add(series.class, series.markFormat, from)
+			case series.class == "plan": // planned starts are drawn as an outline
+				paths.add(series.class, "M%d 3H%dM%d 9.5H%d", from, to, from, to)
 			default:
-				d.add(part.class+" many", part.way, from, to)
+				paths.add(series.class+" many", series.bandFormat, from, to)
 			}
 		}
 	}
-	said := []string{}
-	for _, w := range []struct{ class, word string }{{"ok", "ok"}, {"bad", "failed"}, {"skip", "skipped"}, {"run", "running"}, {"plan", "planned"}} {
-		if n[w.class] > 0 {
-			said = append(said, fmt.Sprintf("%s %s", number(n[w.class]), w.word))
+	labels := []string{}
+	for _, kind := range []struct{ class, label string }{{"ok", "ok"}, {"bad", "failed"}, {"skip", "skipped"}, {"run", "running"}, {"plan", "planned"}} {
+		if counts[kind.class] > 0 {
+			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
 		}
 	}
-	return lane{l.Job, d.paths("band", "ok many", "ok", "bad many", "bad", "skip many", "skip", "run many", "run", "plan"), strings.Join(said, ", ")}
+	return timelineLane{lane.Job, paths.render("band", "ok many", "ok", "bad many", "bad", "skip many", "skip", "run many", "run", "plan"), strings.Join(labels, ", ")}
 }
 
-// Why explains a reason for skipped starts.
-func (p *page) Why(state string) string {
-	switch state {
+// SkipReasonText explains why starts were skipped. It returns "" for reasons without an explanation.
+func (p *page) SkipReasonText(reason string) string {
+	switch reason {
 	case "overlap":
 		return "the previous run was still running"
 	case "missed":

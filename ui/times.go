@@ -11,23 +11,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Pages read typed times as spctl does, in the viewer's time zone.
+// Pages accept the same time formats as spctl, and interpret them in the user's time zone.
 
-// readEnd reads when a maintenance or pause ends: after a duration, or at a time. "forever" and the empty text give 0.
-func readEnd(text string, now time.Time, zone *time.Location) (api.Time, error) {
+// parseEndTime parses the end of a maintenance window or pause, which is either a duration or a time. It returns 0 for
+// "forever" and for empty text.
+func parseEndTime(text string, now time.Time, zone *time.Location) (api.Time, error) {
 	text = strings.TrimSpace(text)
 	if text == "" || strings.EqualFold(text, "forever") {
 		return 0, nil
 	}
 	const hint = "write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 or 2026-12-24 22:00, or forever"
-	if _, err := strconv.ParseFloat(text, 64); err == nil { // whoever types 6 doesn't mean seconds
+	if _, err := strconv.ParseFloat(text, 64); err == nil { // a user who types 6 doesn't mean seconds
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%q could be a duration or a time", text).WithHint(hint)
 	}
 	var end time.Time
 	if length, err := units.ParseDuration(text); err == nil {
 		end = now.Add(length)
-	} else if m, err := units.ParseMoment(text, now, zone); err == nil {
-		end = m.After(now)
+	} else if moment, err := units.ParseMoment(text, now, zone); err == nil {
+		end = moment.After(now)
 	} else {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint(hint)
 	}
@@ -37,13 +38,13 @@ func readEnd(text string, now time.Time, zone *time.Location) (api.Time, error) 
 	return api.TimeOf(end), nil
 }
 
-// period reads the ends of a period that is to come. From 22:00 to 06:00 is the next night, or this one if it has begun. Without a start it
-// begins now, and without an end it lasts an hour.
-func (p *page) period(from, to string) (begin, end time.Time, err error) {
+// parseFuturePeriod parses the start and end of an upcoming period. For example, 22:00 to 06:00 is the next night, or
+// the current night if it has begun. An empty from means now, and an empty to means one hour after the start.
+func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err error) {
 	from = cmp.Or(from, p.now.Truncate(time.Minute).Format(time.RFC3339))
 	first, err := units.ParseMoment(from, p.now, p.zone)
 	if err != nil {
-		return begin, end, badAddress("from", from, "a time such as 02:00 or sat 22:00")
+		return begin, end, invalidParamError("from", from, "a time such as 02:00 or sat 22:00")
 	}
 	if to == "" {
 		begin = first.After(p.now).In(p.zone)
@@ -51,23 +52,23 @@ func (p *page) period(from, to string) (begin, end time.Time, err error) {
 	}
 	last, err := units.ParseMoment(to, p.now, cmp.Or(first.Zone(), p.zone))
 	if err != nil {
-		return begin, end, badAddress("to", to, "a time such as 03:00 or sun 06:00")
+		return begin, end, invalidParamError("to", to, "a time such as 03:00 or sun 06:00")
 	}
 	begin, end = units.Span(first, last, p.now)
 	return begin.In(p.zone), end.In(p.zone), nil
 }
 
-// dayOf reads the parameter date, and gives the start of that day.
-func (p *page) dayOf(date string) (time.Time, error) {
+// parseDate parses the "date" parameter, and returns the start of that day in the user's time zone.
+func (p *page) parseDate(date string) (time.Time, error) {
 	day, err := time.ParseInLocation(time.DateOnly, date, p.zone)
 	if err != nil {
-		return day, badAddress("date", date, "a day, like 2026-12-24")
+		return day, invalidParamError("date", date, "a day, like 2026-12-24")
 	}
 	return day, nil
 }
 
-// Exactly writes an instant with its day and zone, for what people have to check: "Sat 26 Dec 06:00 CET".
-func (p *page) Exactly(t api.Time) string {
+// FullTime formats t with its date and time zone, for times that the user must verify: "Sat 26 Dec 06:00 CET".
+func (p *page) FullTime(t api.Time) string {
 	at := t.Time().In(p.zone)
 	if at.Year() != p.now.Year() {
 		return at.Format("Mon 2 Jan 2006 15:04 MST")

@@ -9,141 +9,142 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// tonight is what will run in a night, or in another period that is still to come.
-type tonight struct {
+// planData is the template data of the Tonight page, which shows what will run during a night or another future period.
+type planData struct {
 	api.Plan
 	Headline, Query, Date string
-	From, To              string // as typed
+	From, To              string // as the user typed them
 	Hours                 []plannedHour
-	Trouble, Shared       []api.Collision // those that skip or delay runs, and those on machines
-	Picks                 []pick
+	// BlockingCollisions skip or delay runs. MachineCollisions are jobs that run on a machine at the same time.
+	BlockingCollisions, MachineCollisions []api.Collision
+	Filters                               []filterLink
 }
 
-// plannedHour is an hour in which something runs.
+// plannedHour is an hour of the plan that has starts or running jobs.
 type plannedHour struct {
 	api.PlanHour
-	Label, Address string
-	Bar            int // its starts, in percent of the busiest hour's
-	Collides       bool
-	Open           bool
+	Label, URL   string
+	BarPercent   int // number of starts, as a percentage of the busiest hour
+	HasCollision bool
+	IsOpen       bool
 }
 
-// A night runs from the evening until noon. Until morning, "tonight" is the night that has begun.
+// A night lasts from eveningHour until noonHour. Before morningHour, "tonight" means the night that has already begun.
 const (
-	evening = 18
-	morning = 6
-	noon    = 12
+	eveningHour = 18
+	morningHour = 6
+	noonHour    = 12
 )
 
-// fewStarts is how many starts a plan shows without folding its hours.
-const fewStarts = 60
+// maxUnfoldedStarts is the largest number of starts for which a plan shows its hours expanded.
+const maxUnfoldedStarts = 60
 
-func tonightPage(ctx context.Context, p *page) (string, any, error) {
+func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
-	it := &tonight{Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to")}
+	data := &planData{Query: query.Get("q"), Date: query.Get("date"), From: query.Get("from"), To: query.Get("to")}
 	y, m, d := p.now.Date()
-	if p.now.Hour() < morning {
+	if p.now.Hour() < morningHour {
 		d--
 	}
-	next := time.Date(y, m, d+1, noon, 0, 0, 0, p.zone)
-	from, to := p.now.Add(-time.Duration(p.now.Minute())*time.Minute).Truncate(time.Minute), next
+	nextNoon := time.Date(y, m, d+1, noonHour, 0, 0, 0, p.zone)
+	from, to := p.now.Add(-time.Duration(p.now.Minute())*time.Minute).Truncate(time.Minute), nextNoon
 	var err error
 	switch {
-	case it.Date != "":
-		it.From, it.To = "", ""
-		from, err = p.dayOf(it.Date)
+	case data.Date != "":
+		data.From, data.To = "", ""
+		from, err = p.parseDate(data.Date)
 		y, m, d = from.Date()
-		from, to = time.Date(y, m, d, evening, 0, 0, 0, p.zone), time.Date(y, m, d+1, noon, 0, 0, 0, p.zone)
-	case it.From != "" || it.To != "":
-		from, to, err = p.period(it.From, it.To)
+		from, to = time.Date(y, m, d, eveningHour, 0, 0, 0, p.zone), time.Date(y, m, d+1, noonHour, 0, 0, 0, p.zone)
+	case data.From != "" || data.To != "":
+		from, to, err = p.parseFuturePeriod(data.From, data.To)
 	}
 	if err != nil {
 		return "", nil, err
 	}
-	tomorrow := next.Format(time.DateOnly)
-	it.Picks = []pick{
-		{"Tonight", address("/ui/tonight", "q", it.Query), -1, it.Date+it.From+it.To == ""},
-		{"The night after", address("/ui/tonight", "date", tomorrow, "q", it.Query), -1, it.Date == tomorrow},
+	tomorrow := nextNoon.Format(time.DateOnly)
+	data.Filters = []filterLink{
+		{"Tonight", buildURL("/ui/tonight", "q", data.Query), -1, data.Date+data.From+data.To == ""},
+		{"The night after", buildURL("/ui/tonight", "date", tomorrow, "q", data.Query), -1, data.Date == tomorrow},
 	}
-	return p.plan(ctx, it, from, to)
+	return p.buildPlanPage(ctx, data, from, to)
 }
 
-// plan fills the page with what will run in a period.
-func (p *page) plan(ctx context.Context, it *tonight, from, to time.Time) (_ string, _ any, err error) {
-	if it.Plan, err = p.state.Plan(ctx, from, to, summary.JobFilter{Query: it.Query, Group: p.Group}); err != nil {
+// buildPlanPage fills data with the starts that are planned in a period. Its results are those of a pageBuilder.
+func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.Time) (_ string, _ any, err error) {
+	if data.Plan, err = p.state.Plan(ctx, from, to, summary.JobFilter{Query: data.Query, Group: p.Group}); err != nil {
 		return "", nil, err
 	}
-	when := "before " + clock(to, p.now)
+	periodText := "before " + formatTime(to, p.now)
 	if from.After(p.now) {
-		when = "from " + p.Range(api.TimeOf(from), api.TimeOf(to))
+		periodText = "from " + p.TimeRange(api.TimeOf(from), api.TimeOf(to))
 	}
 	switch {
 	case !to.After(p.now):
-		it.Headline = "That time is over"
-		it.Date = from.Format(time.DateOnly)
-	case it.Jobs == 0:
-		it.Headline = "No job" + inGroup(p.Group) + " starts " + when
-	case it.Jobs == 1:
-		it.Headline = "1 job" + inGroup(p.Group) + " starts " + when
+		data.Headline = "That time is over"
+		data.Date = from.Format(time.DateOnly)
+	case data.Jobs == 0:
+		data.Headline = "No job" + groupSuffix(p.Group) + " starts " + periodText
+	case data.Jobs == 1:
+		data.Headline = "1 job" + groupSuffix(p.Group) + " starts " + periodText
 	default:
-		it.Headline = number(it.Jobs) + " jobs" + inGroup(p.Group) + " start " + when
+		data.Headline = formatNumber(data.Jobs) + " jobs" + groupSuffix(p.Group) + " start " + periodText
 	}
-	if it.Incomplete && it.Jobs > 0 {
-		it.Headline = "At least " + it.Headline
+	if data.Incomplete && data.Jobs > 0 {
+		data.Headline = "At least " + data.Headline
 	}
-	p.Title = it.Headline
-	for _, c := range it.Collisions {
+	p.Title = data.Headline
+	for _, c := range data.Collisions {
 		if c.Kind == api.CollisionMachine {
-			it.Shared = append(it.Shared, c)
+			data.MachineCollisions = append(data.MachineCollisions, c)
 		} else {
-			it.Trouble = append(it.Trouble, c)
+			data.BlockingCollisions = append(data.BlockingCollisions, c)
 		}
 	}
 	busiest, rows := 1, 0
-	for _, h := range it.Plan.Hours {
+	for _, h := range data.Plan.Hours {
 		busiest, rows = max(busiest, h.Starts), rows+len(h.Listed)
 	}
-	for _, h := range it.Plan.Hours {
+	for _, h := range data.Plan.Hours {
 		if h.Starts+h.Skipped+h.Still == 0 {
 			continue
 		}
 		begin := h.From.Time().In(p.zone)
 		hour := plannedHour{
-			PlanHour: h, Label: clock(begin, p.now), Bar: (100*h.Starts + busiest - 1) / busiest, Open: rows <= fewStarts || len(it.Plan.Hours) == 1,
-			Address: address("/ui/tonight", "from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", it.Query),
+			PlanHour: h, Label: formatTime(begin, p.now), BarPercent: (100*h.Starts + busiest - 1) / busiest, IsOpen: rows <= maxUnfoldedStarts || len(data.Plan.Hours) == 1,
+			URL: buildURL("/ui/tonight", "from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", data.Query),
 		}
 		for _, s := range h.Listed {
-			hour.Collides = hour.Collides || s.Collides
+			hour.HasCollision = hour.HasCollision || s.Collides
 		}
-		it.Hours = append(it.Hours, hour)
+		data.Hours = append(data.Hours, hour)
 	}
-	return "tonight", it, nil
+	return "tonight", data, nil
 }
 
-// Over reports whether the period lies in the past.
-func (t *tonight) Over() bool { return len(t.Plan.Hours) == 0 }
+// IsPast reports whether the whole period is in the past.
+func (d *planData) IsPast() bool { return len(d.Plan.Hours) == 0 }
 
-// Cut counts the starts of an hour that are not listed.
-func (h plannedHour) Cut() int { return h.Starts + h.Skipped - len(h.Listed) }
+// UnlistedCount returns the number of starts in the hour that the page does not list.
+func (h plannedHour) UnlistedCount() int { return h.Starts + h.Skipped - len(h.Listed) }
 
-// Collision says what happens in a collision.
-func (p *page) Collision(c api.Collision) string {
-	on := list(c.Machines, c.MachineCount, 1)
+// CollisionText describes the consequences of a collision.
+func (p *page) CollisionText(c api.Collision) string {
+	machines := joinNames(c.Machines, c.MachineCount, 1)
 	switch c.Kind {
 	case api.CollisionOverrun:
-		return "Usually takes " + duration(c.UsualMillis) + ", so it will still be running at its next start. " + map[string]string{
+		return "Usually takes " + formatDuration(c.UsualMillis) + ", so it will still be running at its next start. " + map[string]string{
 			"skip": "That start will be skipped.", "wait": "That start will wait.", "replace": "That start will kill the run.",
 			"machine": "That start will skip the busy machines.", "allow": "Both will run at once.",
 		}[c.Overlap]
 	case api.CollisionResource:
-		if on != "" {
-			on = " on " + on
+		if machines != "" {
+			machines = " on " + machines
 		}
-		return fmt.Sprintf("They need %s places of resource %s%s, which has %s. Some will wait.", number(c.Needed), c.Resource, on, number(c.Places))
+		return fmt.Sprintf("They need %s places of resource %s%s, which has %s. Some will wait.", formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Places))
 	default:
-		return "They run at the same time on " + on + "."
+		return "They run at the same time on " + machines + "."
 	}
 }
 
-// Minute writes the time of day of a start.
-func (p *page) Minute(t api.Time) string { return t.Time().In(p.zone).Format("15:04") }
+// HourMinute formats the time of day of t, such as "15:04".
+func (p *page) HourMinute(t api.Time) string { return t.Time().In(p.zone).Format("15:04") }

@@ -20,9 +20,9 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// failsWith adds a run whose failed machines print a line. In the line, # stands for the machine's number.
-func (f *fleet) failsWith(job string, ago time.Duration, outcomes, line string) *saltpeter.Run {
-	r := f.run(job, f.ago(ago), outcomes)
+// addFailedRun adds a run whose failed machines print line. A # in line is replaced with the machine's number.
+func (f *fakeFleet) addFailedRun(job string, ago time.Duration, outcomes, line string) *saltpeter.Run {
+	r := f.addRun(job, f.ago(ago), outcomes)
 	for i, c := range outcomes {
 		if c == 'x' {
 			f.Print(r.Num, i, []byte(strings.ReplaceAll(line, "#", fmt.Sprint(i+1))+"\n"))
@@ -31,29 +31,30 @@ func (f *fleet) failsWith(job string, ago time.Duration, outcomes, line string) 
 	return r
 }
 
-// badNight has a broken machine, two jobs with one message, one job that fails on many machines, and two old failures, one of which spreads.
-func badNight() *fleet {
-	f := &fleet{Node: apitest.New()}
+// newFailingFleet returns a fleet with a broken machine, two jobs that fail with the same message, a job that fails on
+// many machines, and two old failures, one of which has spread to another machine.
+func newFailingFleet() *fakeFleet {
+	f := &fakeFleet{Node: apitest.New()}
 	for _, name := range []string{"load", "purge", "heartbeat", "fetch-a", "fetch-b", "update", "chronic", "fine"} {
 		f.AddJob(name, nil)
 	}
-	f.failsWith("chronic", 50*time.Hour, "xxo", "no licence")
-	f.failsWith("heartbeat", 49*time.Hour, "xooo", "no pong")
-	f.failsWith("load", 30*time.Hour, "xoo", "long over")
-	f.run("load", f.ago(26*time.Hour), "ooo")
-	f.failsWith("load", 5*time.Hour, "oox", "read-only file system")
-	f.failsWith("purge", 4*time.Hour, "ooxo", "read-only file system")
-	f.failsWith("heartbeat", 3*time.Hour, "xoxo", "read-only file system")
-	f.failsWith("fetch-a", 3*time.Hour, "xx", "mirror timed out after #0 s")
-	f.failsWith("fetch-b", 2*time.Hour, "ox", "mirror timed out after 7 s")
-	f.failsWith("update", 2*time.Hour, "xxxxxo", "pid #: checksum mismatch")
-	f.failsWith("chronic", time.Hour, "xxo", "no licence")
-	f.run("fine", f.ago(time.Hour), "ooo")
+	f.addFailedRun("chronic", 50*time.Hour, "xxo", "no licence")
+	f.addFailedRun("heartbeat", 49*time.Hour, "xooo", "no pong")
+	f.addFailedRun("load", 30*time.Hour, "xoo", "long over")
+	f.addRun("load", f.ago(26*time.Hour), "ooo")
+	f.addFailedRun("load", 5*time.Hour, "oox", "read-only file system")
+	f.addFailedRun("purge", 4*time.Hour, "ooxo", "read-only file system")
+	f.addFailedRun("heartbeat", 3*time.Hour, "xoxo", "read-only file system")
+	f.addFailedRun("fetch-a", 3*time.Hour, "xx", "mirror timed out after #0 s")
+	f.addFailedRun("fetch-b", 2*time.Hour, "ox", "mirror timed out after 7 s")
+	f.addFailedRun("update", 2*time.Hour, "xxxxxo", "pid #: checksum mismatch")
+	f.addFailedRun("chronic", time.Hour, "xxo", "no licence")
+	f.addRun("fine", f.ago(time.Hour), "ooo")
 	return f
 }
 
-// inOrder fails the test unless a page has the texts in this order.
-func inOrder(t *testing.T, page string, texts ...string) {
+// assertInOrder checks that page contains the texts in the given order.
+func assertInOrder(t *testing.T, page string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		var found bool
@@ -63,19 +64,19 @@ func inOrder(t *testing.T, page string, texts ...string) {
 	}
 }
 
-func TestNewFailuresAreGroupedByCause(t *testing.T) {
-	h := serve(t, badNight())
-	inOrder(t, has(t, h, "/ui/"), "<h1>3 new problems, affecting 6 jobs</h1>", "1 more job was already failing",
+func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
+	h := newHandler(t, newFailingFleet())
+	assertInOrder(t, assertPageContains(t, h, "/ui/"), "<h1>3 new problems, affecting 6 jobs</h1>", "1 more job was already failing",
 		">web-003</a> <small>3 jobs fail there,", "read-only file system", "scope=machine&amp;name=web-003", `id="j-heartbeat"`,
 		"2 jobs <small>fail with the same message", "mirror timed out",
 		">update</a> <small>fails on 5 of 6 machines", "5 machines:</span> pid 1: checksum mismatch",
 		`id="old"><summary><strong>1 older failure`, `id="j-chronic"`, "twice in a row")
-	if strings.Contains(has(t, h, "/ui/?new=week", "affecting 7 jobs"), `id="old"`) {
+	if strings.Contains(assertPageContains(t, h, "/ui/?new=week", "affecting 7 jobs"), `id="old"`) {
 		t.Error("a failure of this week is old")
 	}
-	night := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(has(t, h, "/ui/"))
-	has(t, h, html.UnescapeString(night[1]), "read-only file system", "checksum mismatch")
-	has(t, h, "/api/v1/overview?new_since=2020-01-01T00:00:00Z", `"new_jobs":7`)
+	night := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(assertPageContains(t, h, "/ui/"))
+	assertPageContains(t, h, html.UnescapeString(night[1]), "read-only file system", "checksum mismatch")
+	assertPageContains(t, h, "/api/v1/overview?new_since=2020-01-01T00:00:00Z", `"new_jobs":7`)
 	for _, path := range []string{"/ui/?new=year", "/api/v1/overview?new_since=soon", "/ui/failing?do=start", "/ui/failing?job=load", "/ui/machines?state=sad"} {
 		if w := get(t, h, path); w.Code != http.StatusBadRequest {
 			t.Errorf("%s: status %d", path, w.Code)
@@ -83,46 +84,49 @@ func TestNewFailuresAreGroupedByCause(t *testing.T) {
 	}
 }
 
-// A job that runs every minute fails more often in a day than its failures are counted.
-func TestFrequentFailuresAreNewOrOld(t *testing.T) {
+// A job that runs every minute can fail more often in a day than the overview counts. Its failure must still be
+// classified correctly as new or old.
+func TestOverviewClassifiesFrequentFailures(t *testing.T) {
 	for outcome, want := range map[string]string{"o": "<h1>1 new problem</h1>", "x": "<h1>No new problems, 1 job is still failing</h1>"} {
-		f := &fleet{Node: apitest.New()}
+		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("poll", nil)
-		f.run("poll", f.ago(30*time.Hour), "x")
-		f.run("poll", f.ago(10*time.Hour), outcome)
+		f.addRun("poll", f.ago(30*time.Hour), "x")
+		f.addRun("poll", f.ago(10*time.Hour), outcome)
 		for i := range 120 {
-			f.run("poll", f.ago(time.Duration(130-i)*time.Minute), "x")
+			f.addRun("poll", f.ago(time.Duration(130-i)*time.Minute), "x")
 		}
-		has(t, serve(t, f), "/ui/", want)
+		assertPageContains(t, newHandler(t, f), "/ui/", want)
 	}
 }
 
-// A restore starts the count of failures again, and a run on some machines may fix all of a failure or only a part.
-func TestWhenAFailureBegan(t *testing.T) {
+// A restore resets the failure count, and a run on a subset of the machines may fix a failure completely or only in
+// part.
+func TestOverviewDatesFailureAfterPartialRerun(t *testing.T) {
 	for fixed, want := range map[string]string{"o": "<h1>No new problems", "oo": "<h1>1 new problem</h1>"} {
-		f := &fleet{Node: apitest.New()}
+		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("load", func(j *saltpeter.JobStatus) { j.Failures = 1 })
-		f.run("load", f.ago(50*time.Hour), "xxo")
-		f.run("load", f.ago(40*time.Hour), fixed, func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"}[:len(fixed)] })
-		f.run("load", f.ago(2*time.Hour), "xxo")
-		f.run("load", f.ago(time.Hour), "xxo")
-		has(t, serve(t, f), "/ui/", want, "twice in a row")
+		f.addRun("load", f.ago(50*time.Hour), "xxo")
+		f.addRun("load", f.ago(40*time.Hour), fixed, func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"}[:len(fixed)] })
+		f.addRun("load", f.ago(2*time.Hour), "xxo")
+		f.addRun("load", f.ago(time.Hour), "xxo")
+		assertPageContains(t, newHandler(t, f), "/ui/", want, "twice in a row")
 	}
 }
 
-func TestSelectedJobsStartWhereTheyFail(t *testing.T) {
-	f := badNight()
-	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web-002", "web-004"} }) // the others have succeeded since
-	h := serve(t, f)
-	has(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines", `href="/ui/failing?do=start&amp;job=update"`)
-	has(t, h, "/ui/failing?do=start&job=load&job=update&job=fine", "on web-003<", "on web-002 and web-004<", "Not failing: fine.")
+func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
+	f := newFailingFleet()
+	// The job's other machines have succeeded since its last run.
+	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web-002", "web-004"} })
+	h := newHandler(t, f)
+	assertPageContains(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines", `href="/ui/failing?do=start&amp;job=update"`)
+	assertPageContains(t, h, "/ui/failing?do=start&job=load&job=update&job=fine", "on web-003<", "on web-002 and web-004<", "Not failing: fine.")
 	form := url.Values{"job": {"load", "update"}, "key": {"k"}}
 	for range 2 {
 		if w := post(h, "/ui/failing/start?group=main", form); w.Header().Get("Location") != "/ui/?group=main" {
 			t.Fatalf("status %d: %s", w.Code, w.Body)
 		}
 	}
-	runs := has(t, h, "/api/v1/runs?state=unfinished", `"subset":["web-003"]`, `"subset":["web-002","web-004"]`)
+	runs := assertPageContains(t, h, "/api/v1/runs?state=unfinished", `"subset":["web-003"]`, `"subset":["web-002","web-004"]`)
 	if n := strings.Count(runs, `"subset":[`); n != 2 {
 		t.Errorf("a form that was sent twice started %d runs", n)
 	}
@@ -131,22 +135,22 @@ func TestSelectedJobsStartWhereTheyFail(t *testing.T) {
 		t.Errorf("status %d: %s", w.Code, w.Body)
 	}
 	post(h, "/ui/failing/known", url.Values{"job": {"fetch-a", "fetch-b"}, "remark": {"mirror <moves>"}})
-	inOrder(t, has(t, serve(t, f), "/ui/"), "<h1>2 new problems", "3 older failures", "2 known", "mirror &lt;moves&gt;")
+	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/"), "<h1>2 new problems", "3 older failures", "2 known", "mirror &lt;moves&gt;")
 
-	viewer := f.token(t, saltpeter.RoleViewer)
-	if page := get(t, serve(t, f), "/ui/", "Authorization", viewer).Body.String(); !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") || strings.Contains(page, "checkbox") {
+	viewer := f.createToken(t, saltpeter.RoleViewer)
+	if page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String(); !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") || strings.Contains(page, "checkbox") {
 		t.Error("a viewer is offered actions")
 	}
 }
 
-func TestRepeatedSkipsAreOneRow(t *testing.T) {
-	f := &fleet{Node: apitest.New()}
+func TestOverviewMergesRepeatedSkips(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("slow", func(j *saltpeter.JobStatus) { j.Skipped = 150 })
 	for i := range 150 {
 		at := f.ago(time.Duration(150-i) * time.Minute).Unix()
 		f.AddSkips("slow", saltpeter.Skip{Reason: []saltpeter.SkipReason{saltpeter.SkipOverlap, saltpeter.SkipMissed}[i%2], First: at, Last: at, Count: 1, Detail: fmt.Sprint("slow_", at)})
 	}
-	if page := has(t, serve(t, f), "/ui/"); strings.Count(page, "<small>75 starts") != 2 || strings.Contains(page, "more-skipped") {
+	if page := assertPageContains(t, newHandler(t, f), "/ui/"); strings.Count(page, "<small>75 starts") != 2 || strings.Contains(page, "more-skipped") {
 		t.Error("150 skips of one job for two reasons are not two rows")
 	}
 }
@@ -155,43 +159,44 @@ func TestLastNightIncludesTheNightInProgress(t *testing.T) {
 	zurich := must(time.LoadLocation("Europe/Zurich"))
 	for _, hour := range []int{0, 3, 9, 23} {
 		p := &page{zone: zurich, now: time.Date(2026, 3, 29, hour, 30, 0, 0, zurich)} // the clocks go forward
-		if from, to := p.lastNight(); from.Format("2 15:04")+" "+to.Format("2 15:04") != "28 18:00 29 08:00" {
-			t.Errorf("at %d:30, last night is from %s to %s", hour, from, to)
+		if from, target := p.lastNight(); from.Format("2 15:04")+" "+target.Format("2 15:04") != "28 18:00 29 08:00" {
+			t.Errorf("at %d:30, last night is from %s to %s", hour, from, target)
 		}
 	}
 }
 
-func TestMachinesThatFailAloneComeFirst(t *testing.T) {
-	f := &fleet{Node: apitest.New()}
+func TestMachinesPageListsIsolatedFailuresFirst(t *testing.T) {
+	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("chronic", nil)
 	f.AddJob("load", nil)
 	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "web-001"})
 	for i := range 25 {
-		f.run("chronic", f.ago(time.Duration(30-i)*time.Hour), "xxxo")
+		f.addRun("chronic", f.ago(time.Duration(30-i)*time.Hour), "xxxo")
 	}
-	f.run("load", f.ago(time.Hour), "ooox")
-	h := serve(t, f)
-	inOrder(t, has(t, h, "/ui/machines"), "<h1>3 machines answer, 1 is in maintenance</h1>", `id="m-web-004"`, "1 run of 1 job", `id="m-web-001"`, "25 runs")
-	has(t, h, "/ui/machines?machine=web-004", `href="/ui/runs?machine=web-004"`, `href="/ui/runs?job=load&amp;machine=web-004"`)
-	has(t, h, "/ui/machines?q=004", "The only matching machine answers")
-	has(t, h, "/ui/machines?group=other", "No run in group other has failed")
+	f.addRun("load", f.ago(time.Hour), "ooox")
+	h := newHandler(t, f)
+	assertInOrder(t, assertPageContains(t, h, "/ui/machines"), "<h1>3 machines answer, 1 is in maintenance</h1>", `id="m-web-004"`, "1 run of 1 job", `id="m-web-001"`, "25 runs")
+	assertPageContains(t, h, "/ui/machines?machine=web-004", `href="/ui/runs?machine=web-004"`, `href="/ui/runs?job=load&amp;machine=web-004"`)
+	assertPageContains(t, h, "/ui/machines?q=004", "The only matching machine answers")
+	assertPageContains(t, h, "/ui/machines?group=other", "No run in group other has failed")
 
-	f.Target(f.run("load", f.ago(time.Minute), "oooo").Num, 1, func(m *saltpeter.Target) { m.State = saltpeter.Lost })
-	has(t, serve(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>", `No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")
+	f.Target(f.addRun("load", f.ago(time.Minute), "oooo").Num, 1, func(m *saltpeter.Target) { m.State = saltpeter.Lost })
+	assertPageContains(t, newHandler(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>", `No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")
 }
 
-func TestTheGroupIsInEveryAddress(t *testing.T) {
+func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	const group = `b&ü "ro#`
-	f := newFleet()
+	f := newSampleFleet()
 	f.AddJob("print", func(j *saltpeter.JobStatus) { j.Job.Group = group })
-	f.failsWith("print", time.Hour, "x", `<a href="/ui/jobs">`)
-	h := serve(t, f)
+	f.addFailedRun("print", time.Hour, "x", `<a href="/ui/jobs">`)
+	h := newHandler(t, f)
 	links, forms := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`), regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
 	for _, path := range slices.DeleteFunc(slices.Clone(allPages), func(path string) bool { return path == "/ui/login" }) {
 		w := get(t, h, withGroup(path, group), "X-View", "1")
 		for _, link := range links.FindAllStringSubmatch(w.Body.String(), -1) {
-			if to := must(url.Parse(html.UnescapeString(link[1]))); !slices.Equal(to.Query()["group"], []string{group}) && to.Query().Get("group") != "db" { // a job's own group
-				t.Errorf("%s leads to %s", path, to)
+			// A job's page links to the job's own group, db.
+			if target := must(url.Parse(html.UnescapeString(link[1]))); !slices.Equal(target.Query()["group"], []string{group}) && target.Query().Get("group") != "db" {
+				t.Errorf("%s leads to %s", path, target)
 			}
 		}
 		for _, form := range forms.FindAllStringSubmatch(w.Body.String(), -1) {
@@ -203,25 +208,25 @@ func TestTheGroupIsInEveryAddress(t *testing.T) {
 			t.Errorf("%s: status %d, cookie %q", path, w.Code, w.Header().Get("Set-Cookie"))
 		}
 	}
-	has(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`, `Jobs <span class="state bad">1<`)
-	has(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
+	assertPageContains(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`, `Jobs <span class="state bad">1<`)
+	assertPageContains(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
 	if page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String(); !strings.Contains(page, "<h1>2 new problems</h1>") {
 		t.Error("a cookie chooses the group")
 	}
-	for chosen, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
-		if to := get(t, h, "/ui/group?group="+chosen+"&back="+url.QueryEscape("/ui/jobs?group=old&q=a")).Header().Get("Location"); to != want {
-			t.Errorf("choosing %q leads to %s", chosen, to)
+	for selected, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
+		if target := get(t, h, "/ui/group?group="+selected+"&back="+url.QueryEscape("/ui/jobs?group=old&q=a")).Header().Get("Location"); target != want {
+			t.Errorf("choosing %q leads to %s", selected, target)
 		}
 	}
 }
 
-func TestAPageKnowsItsAddressOnOtherNodes(t *testing.T) {
-	f := newFleet()
+func TestPageLinksToOtherNodes(t *testing.T) {
+	f := newSampleFleet()
 	f.SetStatus(func(s *summary.NodeStatus) {
 		s.Members = append(s.Members, api.Member{Name: "sp-2", Address: "sp-2.example.org:8890"}, api.Member{Name: "sp-3", Address: "[2001:db8::3]:8890"})
 	})
 	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{Port: 8888})
 	w := httptest.NewRecorder()
-	serve(t, f).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/ui/jobs?q=a", nil))
-	inOrder(t, w.Body.String(), `id="cut"`, `on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or <a href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
+	newHandler(t, f).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/ui/jobs?q=a", nil))
+	assertInOrder(t, w.Body.String(), `id="cut"`, `on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or <a href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
 }

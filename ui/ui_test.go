@@ -41,26 +41,26 @@ func post(h http.Handler, path string, form url.Values) *httptest.ResponseRecord
 	return w
 }
 
-const failedRun = "backup_databases_1795399500"
+const failedRunID = "backup_databases_1795399500"
 
 var allPages = []string{
-	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRun, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22", "/ui/tonight",
+	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRunID, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22", "/ui/tonight",
 	"/ui/machines?machine=db19", "/ui/maintenance?scope=group&name=db&for=2h", "/ui/notifications", "/ui/cluster", "/ui/login",
 	"/ui/failing?do=start&job=backup_databases",
 	"/ui/runs", "/ui/runs?q=space", "/ui/runs?q=space&view=list", "/ui/runs?view=messages", "/ui/activity", "/ui/goto?q=b",
 }
 
-func TestHeadlines(t *testing.T) {
-	f := newFleet()
-	f.run("backup_databases", f.ago(time.Minute), "os")
-	h := serve(t, f)
+func TestPageHeadlines(t *testing.T) {
+	f := newSampleFleet()
+	f.addRun("backup_databases", f.ago(time.Minute), "os")
+	h := newHandler(t, f)
 	for path, want := range map[string]string{
 		"/ui/":                       "1 new problem",
 		"/ui/?group=db":              "1 new problem in group db",
 		"/ui/?group=nothing":         "No job is in group nothing",
 		"/ui/jobs":                   "3 jobs, 1 is failing",
 		"/ui/jobs/backup_databases":  "backup_databases",
-		"/ui/runs/" + failedRun:      "2 of 3 machines failed",
+		"/ui/runs/" + failedRunID:    "2 of 3 machines failed",
 		"/ui/timeline":               "In the last 24 hours, 1 run failed",
 		"/ui/machines":               "1 of 7 machines does not answer",
 		"/ui/maintenance":            "Machine server01 is in maintenance",
@@ -78,11 +78,11 @@ func TestHeadlines(t *testing.T) {
 	}
 }
 
-func TestWithoutLeaderPagesSayItAndGoOn(t *testing.T) {
-	f := newFleet()
-	f.silent = 3 * time.Minute
+func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
+	f := newSampleFleet()
+	f.leaderSilence = 3 * time.Minute
 	f.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
-	body := get(t, serve(t, f), "/ui/").Body.String()
+	body := get(t, newHandler(t, f), "/ui/").Body.String()
 	for _, want := range []string{"No job has started since 07:01", `role="alert"`, "3 min</time> old", "backup_databases"} {
 		if !strings.Contains(body, want) {
 			t.Errorf("the page lacks %q", want)
@@ -90,21 +90,21 @@ func TestWithoutLeaderPagesSayItAndGoOn(t *testing.T) {
 	}
 }
 
-func TestFirstPageWithoutJobsSaysWhatToDo(t *testing.T) {
-	if body := get(t, serve(t, &fleet{Node: apitest.New()}), "/ui/").Body.String(); !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
+func TestOverviewWithoutJobsShowsInstructions(t *testing.T) {
+	if body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/").Body.String(); !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
 		t.Error("it does not")
 	}
 }
 
-// What people and machines write must stay text wherever it stands.
-func TestWhatIsWrittenStaysText(t *testing.T) {
+// Text from users and machines must never be interpreted as markup, on any page.
+func TestPagesEscapeUntrustedText(t *testing.T) {
 	for _, evil := range []string{`<script>alert(1)</script>`, `"><img src=x onerror=alert(1)>`, `javascript:alert(1)`, "a\x1b[31mb\x07", "\u202Ereversed", "\xff\xfe", "'; alert(1); '", "{{.}}", "a/b?c#d%2e", "</pre></title><b>"} {
-		f := newFleet()
+		f := newSampleFleet()
 		f.AddJob(evil, nil)
-		r := f.run(evil, f.ago(time.Hour), "x")
+		r := f.addRun(evil, f.ago(time.Hour), "x")
 		f.Print(r.Num, 0, []byte(evil+"\n"))
-		h, run := serve(t, f), "/ui/runs/"+escape(r.ID)
-		for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/" + escape(evil), run, "/ui/timeline", "/ui/tonight", "/ui/notifications", "/ui/jobs?q=" + url.QueryEscape(evil), "/ui/?group=" + url.QueryEscape(evil), run + "?q=" + url.QueryEscape(evil), "/ui/maintenance?for=2h&scope=job&name=" + url.QueryEscape(evil), "/ui/login?back=" + url.QueryEscape(evil)} {
+		h, run := newHandler(t, f), "/ui/runs/"+pathEscape(r.ID)
+		for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/" + pathEscape(evil), run, "/ui/timeline", "/ui/tonight", "/ui/notifications", "/ui/jobs?q=" + url.QueryEscape(evil), "/ui/?group=" + url.QueryEscape(evil), run + "?q=" + url.QueryEscape(evil), "/ui/maintenance?for=2h&scope=job&name=" + url.QueryEscape(evil), "/ui/login?back=" + url.QueryEscape(evil)} {
 			w := get(t, h, path)
 			if w.Code != http.StatusOK {
 				t.Errorf("%s: status %d for %q", path, w.Code, evil)
@@ -122,8 +122,8 @@ func TestWhatIsWrittenStaysText(t *testing.T) {
 	}
 }
 
-func TestPagesKeepToTheirPolicy(t *testing.T) {
-	h := serve(t, newFleet())
+func TestPagesFollowContentSecurityPolicy(t *testing.T) {
+	h := newHandler(t, newSampleFleet())
 	for _, path := range allPages {
 		w := get(t, h, path)
 		policy := w.Header().Get("Content-Security-Policy")
@@ -136,84 +136,84 @@ func TestPagesKeepToTheirPolicy(t *testing.T) {
 	}
 }
 
-func TestOneRenderingServesManyReaders(t *testing.T) {
-	f := newFleet()
-	h := serve(t, f)
+func TestViewCacheServesManyRequests(t *testing.T) {
+	f := newSampleFleet()
+	h := newHandler(t, f)
 	first := get(t, h, "/ui/", "X-View", "1")
 	for range 20 {
 		get(t, h, "/ui/")
 	}
-	if n := f.built.Load(); n != 1 {
+	if n := f.pagesBuilt.Load(); n != 1 {
 		t.Errorf("it was rendered %d times", n)
 	}
-	if again := get(t, h, "/ui/", "X-View", "1", "If-None-Match", first.Header().Get("Etag")); again.Code != http.StatusNotModified || again.Body.Len() > 0 {
-		t.Errorf("an unchanged view has status %d", again.Code)
+	if second := get(t, h, "/ui/", "X-View", "1", "If-None-Match", first.Header().Get("Etag")); second.Code != http.StatusNotModified || second.Body.Len() > 0 {
+		t.Errorf("an unchanged view has status %d", second.Code)
 	}
-	// What only grows older is the same page.
-	for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRun, "/ui/machines"} {
-		f := newFleet()
-		a := get(t, serve(t, f), path, "X-View", "1").Header().Get("Etag")
-		f.later = 7 * time.Second
-		if b := get(t, serve(t, f), path, "X-View", "1").Header().Get("Etag"); a != b || a == "" {
+	// The mere passing of time must not change a page's ETag.
+	for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRunID, "/ui/machines"} {
+		f := newSampleFleet()
+		oldTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag")
+		f.clockOffset = 7 * time.Second
+		if newTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag"); oldTag != newTag || oldTag == "" {
 			t.Errorf("%s is another one after some seconds", path)
 		}
 	}
-	viewer := f.token(t, saltpeter.RoleViewer)
+	viewer := f.createToken(t, saltpeter.RoleViewer)
 	if body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String(); !strings.Contains(body, "Needs the role operator; you are viewer") {
 		t.Error("a viewer is not told what he lacks")
 	}
 }
 
-// However many look for something else, the jobs are gathered and sorted once.
-func TestSearchesShareTheJobs(t *testing.T) {
-	f := newFleet()
-	h := serve(t, f)
-	var all sync.WaitGroup
+// The jobs are collected and sorted once, however many different searches there are.
+func TestJobSearchesShareOneJobScan(t *testing.T) {
+	f := newSampleFleet()
+	h := newHandler(t, f)
+	var wg sync.WaitGroup
 	for i := range 20 {
-		all.Go(func() { get(t, h, "/ui/jobs?q="+strconv.Itoa(i)) })
+		wg.Go(func() { get(t, h, "/ui/jobs?q="+strconv.Itoa(i)) })
 	}
-	all.Wait()
+	wg.Wait()
 	get(t, h, "/ui/")
-	if built, listed := f.built.Load(), f.listed.Load(); built != 21 || listed > 2 { // for what stands around each page, and for the lists
-		t.Errorf("%d pages looked %d times at all jobs", built, listed)
+	// Expect one scan for the page headers, and one for the lists.
+	if built, scans := f.pagesBuilt.Load(), f.jobScans.Load(); built != 21 || scans > 2 {
+		t.Errorf("%d pages looked %d times at all jobs", built, scans)
 	}
 }
 
-// Pages share a state for a second. Who follows the address of a run that began since then sees it.
-func TestTheNewestRunHasAPage(t *testing.T) {
-	f := newFleet()
-	h := serve(t, f)
+// Pages share a snapshot for a second. A link to a run that started after the snapshot must still work.
+func TestRunPageFindsRunNewerThanSnapshot(t *testing.T) {
+	f := newSampleFleet()
+	h := newHandler(t, f)
 	get(t, h, "/ui/")
-	run := f.run("backup_databases", f.ago(0), "s")
+	run := f.addRun("backup_databases", f.ago(0), "s")
 	if w := get(t, h, "/ui/runs/"+run.ID); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), "Running on") {
 		t.Errorf("the page of a new run answers %d", w.Code)
 	}
 }
 
-// Where pages take long, a state is shown for longer.
-func TestAStateIsShownForAsLongAsItsPagesTook(t *testing.T) {
-	for took, want := range map[time.Duration]bool{0: true, 400 * time.Millisecond: true, 2 * time.Second: false} {
-		m := &moment{began: time.Now().Add(-3 * time.Second), took: took}
-		m.done = make(chan struct{})
-		close(m.done)
-		m.it = &summary.Summarizer{View: listed{View: must(apitest.New().Read(t.Context(), true))}}
-		if m.over(0) != want {
-			t.Errorf("after 3 s, with pages that took %s: over %v", took, !want)
+func TestSnapshotLifetimeGrowsWithRenderTime(t *testing.T) {
+	for renderTime, want := range map[time.Duration]bool{0: true, 400 * time.Millisecond: true, 2 * time.Second: false} {
+		snap := &snapshot{createdAt: time.Now().Add(-3 * time.Second), slowestRender: renderTime}
+		snap.done = make(chan struct{})
+		close(snap.done)
+		snap.value = &summary.Summarizer{View: countingView{View: must(apitest.New().Read(t.Context(), true))}}
+		if snap.isExpired(0) != want {
+			t.Errorf("after 3 s, with pages that took %s: over %v", renderTime, !want)
 		}
 	}
 }
 
-func must[T any](it T, err error) T {
+func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
 	}
-	return it
+	return value
 }
 
-// A change must be seen on the next page, also where that comes from a node that rendered it a moment ago.
-func TestOwnChangeIsSeenAtOnce(t *testing.T) {
-	f := newFleet()
-	h := serve(t, f)
+// The next page must show the user's change, even if it comes from a node that has just cached that page.
+func TestPageShowsOwnChangeImmediately(t *testing.T) {
+	f := newSampleFleet()
+	h := newHandler(t, f)
 	index := get(t, h, "/ui/", "X-View", "1").Header().Get("X-Index")
 	f.AddJob("fresh", nil)
 	if n, _ := strconv.Atoi(index); !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
@@ -221,47 +221,47 @@ func TestOwnChangeIsSeenAtOnce(t *testing.T) {
 	}
 }
 
-// What forms do is seen where the API shows it.
-func TestForms(t *testing.T) {
+// Each form is submitted, and its effect is then checked through the API.
+func TestFormsChangeState(t *testing.T) {
 	const job = "/ui/jobs/rotate_certs"
-	f := newFleet()
-	going := f.run("rotate_certs", f.ago(time.Minute), "ss").ID
-	for _, c := range []struct {
-		path      string
-		form      url.Values
-		to        string
-		see, says string
+	f := newSampleFleet()
+	activeRun := f.addRun("rotate_certs", f.ago(time.Minute), "ss").ID
+	for _, tc := range []struct {
+		path              string
+		form              url.Values
+		wantLocation      string
+		apiPath, wantJSON string
 	}{
 		{job + "/start", url.Values{"on": {"all"}, "note": {"hi"}, "key": {"k"}}, "/ui/runs/rotate_certs_1795417500", "runs/rotate_certs_1795417500", `"note":"hi"`},
-		{"/ui/jobs/backup_databases/start", url.Values{"on": {"failed"}, "parent": {failedRun}, "key": {"f"}}, "/ui/runs/backup_databases_1795417500", "runs/backup_databases_1795417500", `"parent":"` + failedRun + `","idempotency_key":"ui-`},
+		{"/ui/jobs/backup_databases/start", url.Values{"on": {"failed"}, "parent": {failedRunID}, "key": {"f"}}, "/ui/runs/backup_databases_1795417500", "runs/backup_databases_1795417500", `"parent":"` + failedRunID + `","idempotency_key":"ui-`},
 		{job + "/start", url.Values{"on": {"some"}, "machines": {" m1, m2\nm3 "}, "key": {"l"}}, "/ui/runs/rotate_certs_1795417501", "runs/rotate_certs_1795417501", `"subset":["m1","m2","m3"]`},
 		{job + "/resume", nil, job, "jobs/rotate_certs", `"paused":null`},
 		{job + "/pause", url.Values{"for": {"8h"}, "reason": {"why"}}, job, "jobs/rotate_certs", `"until":"20`},
 		{job + "/pause", url.Values{"for": {""}}, job, "jobs/rotate_certs", `"until":null`},
 		{job + "/known", url.Values{"remark": {"disk ordered"}}, job, "summaries/jobs/rotate_certs", `"remark":"disk ordered"`},
-		{"/ui/runs/" + going + "/kill", url.Values{"machine": {"web-002"}}, "/ui/runs/" + going, "runs/" + going + "/machines/web-002", `"killing":true`},
+		{"/ui/runs/" + activeRun + "/kill", url.Values{"machine": {"web-002"}}, "/ui/runs/" + activeRun, "runs/" + activeRun + "/machines/web-002", `"killing":true`},
 		{"/ui/maintenance/begin", url.Values{"scope": {"group"}, "name": {"db"}, "for": {""}}, "/ui/maintenance", "maintenance/group/db", `"name":"db"`},
 		{"/ui/maintenance/end", url.Values{"scope": {"group"}, "name": {"db"}}, "/ui/maintenance", "maintenance/group/db", `"items":[]`},
 	} {
-		h := serve(t, f)
-		w := post(h, c.path, c.form)
-		if w.Code != http.StatusSeeOther || w.Header().Get("Location") != c.to {
-			t.Errorf("%s %v: status %d to %q", c.path, c.form, w.Code, w.Header().Get("Location"))
+		h := newHandler(t, f)
+		w := post(h, tc.path, tc.form)
+		if w.Code != http.StatusSeeOther || w.Header().Get("Location") != tc.wantLocation {
+			t.Errorf("%s %v: status %d to %q", tc.path, tc.form, w.Code, w.Header().Get("Location"))
 		}
-		if body := get(t, h, "/api/v1/"+c.see).Body.String(); !strings.Contains(body, c.says) {
-			t.Errorf("%s %v: %s lacks %s: %s", c.path, c.form, c.see, c.says, body)
+		if body := get(t, h, "/api/v1/"+tc.apiPath).Body.String(); !strings.Contains(body, tc.wantJSON) {
+			t.Errorf("%s %v: %s lacks %s: %s", tc.path, tc.form, tc.apiPath, tc.wantJSON, body)
 		}
 	}
-	h, wrote := serve(t, f), len(f.Actors())
+	h, writes := newHandler(t, f), len(f.Actors())
 	for path, form := range map[string]url.Values{
 		job + "/start": {"on": {"some"}}, job + "/pause": {"for": {"a while"}}, "/ui/maintenance/begin": {"scope": {"group"}, "for": {"2h"}},
 	} {
-		if w := post(h, path, form); w.Code != http.StatusBadRequest || len(f.Actors()) > wrote {
+		if w := post(h, path, form); w.Code != http.StatusBadRequest || len(f.Actors()) > writes {
 			t.Errorf("%s %v: status %d", path, form, w.Code)
 		}
 	}
-	if w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}}); w.Header().Get("Location") != "/ui/cluster" || f.moved != "sp-2" {
-		t.Errorf("the leadership went to %q", f.moved)
+	if w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}}); w.Header().Get("Location") != "/ui/cluster" || f.transferredTo != "sp-2" {
+		t.Errorf("the leadership went to %q", f.transferredTo)
 	}
 	if body := post(h, "/ui/machines?machine=db19", nil).Body.String(); !strings.Contains(body, "does not answer test.ping") {
 		t.Error("the page does not say what is wrong with a machine")
@@ -269,12 +269,12 @@ func TestForms(t *testing.T) {
 }
 
 func TestSignIn(t *testing.T) {
-	f := newFleet()
-	_, secret, _ := strings.Cut(f.token(t, saltpeter.RoleOperator), " ")
-	h := serve(t, f)
-	for back, to := range map[string]string{"/ui/jobs?q=a": "/ui/jobs?q=a", "//evil.example/ui/": "/ui/"} {
+	f := newSampleFleet()
+	_, secret, _ := strings.Cut(f.createToken(t, saltpeter.RoleOperator), " ")
+	h := newHandler(t, f)
+	for back, wantLocation := range map[string]string{"/ui/jobs?q=a": "/ui/jobs?q=a", "//evil.example/ui/": "/ui/"} {
 		w := post(h, "/ui/login", url.Values{"token": {" " + secret + "\n"}, "back": {back}})
-		if w.Header().Get("Location") != to || !strings.Contains(w.Header().Get("Set-Cookie"), secret) {
+		if w.Header().Get("Location") != wantLocation || !strings.Contains(w.Header().Get("Set-Cookie"), secret) {
 			t.Errorf("status %d to %q", w.Code, w.Header().Get("Location"))
 		}
 	}
@@ -283,10 +283,10 @@ func TestSignIn(t *testing.T) {
 	}
 }
 
-// A test of a channel shows what became of it on each node. Who may not send one sees why.
-func TestChannelsAreTestedFromThePage(t *testing.T) {
-	f := newFleet()
-	h := serve(t, f)
+// Testing a channel shows the result from each node. Users who may not send a test see the reason.
+func TestNotificationsPageTestsChannel(t *testing.T) {
+	f := newSampleFleet()
+	h := newHandler(t, f)
 	w := post(h, "/ui/notifications", url.Values{"channel": {"ops"}})
 	if body := w.Body.String(); w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") || !strings.Contains(body, "no such file") {
 		t.Errorf("status %d", w.Code)
@@ -294,29 +294,29 @@ func TestChannelsAreTestedFromThePage(t *testing.T) {
 	if w := post(h, "/ui/notifications", nil); w.Code != http.StatusBadRequest {
 		t.Errorf("without a channel: status %d", w.Code)
 	}
-	viewer := f.token(t, saltpeter.RoleViewer)
+	viewer := f.createToken(t, saltpeter.RoleViewer)
 	if body := get(t, h, "/ui/notifications", "Authorization", viewer).Body.String(); !strings.Contains(body, "Needs the role operator") || !strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
 		t.Error("a viewer may send tests")
 	}
-	if body := get(t, serve(t, &fleet{Node: apitest.New()}), "/ui/notifications").Body.String(); !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
+	if body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String(); !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
 		t.Error("without a channel the page does not say what to do")
 	}
 }
 
-func TestWhoIsNotKnownSignsIn(t *testing.T) {
-	f := newFleet()
-	f.token(t, saltpeter.RoleViewer)
-	if w := get(t, serve(t, f), "/ui/jobs?q=a"); w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
+func TestUnauthenticatedUserIsRedirectedToLogin(t *testing.T) {
+	f := newSampleFleet()
+	f.createToken(t, saltpeter.RoleViewer)
+	if w := get(t, newHandler(t, f), "/ui/jobs?q=a"); w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
 		t.Errorf("led to %q", w.Header().Get("Location"))
 	}
 	f.SetStatus(func(s *summary.NodeStatus) { s.Forming = "it waits" })
-	if w := get(t, serve(t, f), "/ui/"); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "spctl cluster init") {
+	if w := get(t, newHandler(t, f), "/ui/"); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "spctl cluster init") {
 		t.Errorf("status %d", w.Code)
 	}
 }
 
-func TestOldAddressesLeadToThePages(t *testing.T) {
-	h := serve(t, newFleet())
+func TestLegacyURLsRedirect(t *testing.T) {
+	h := newHandler(t, newSampleFleet())
 	for path, want := range map[string]string{"/": "/ui/", "/details/a%2Fb": "/ui/jobs/a%2Fb"} {
 		if got := get(t, h, path, "Accept", "text/html").Header().Get("Location"); got != want {
 			t.Errorf("%s leads to %q", path, got)
@@ -324,33 +324,32 @@ func TestOldAddressesLeadToThePages(t *testing.T) {
 	}
 }
 
-// manyJobs is a fleet of 1,500 jobs, one of which has printed much.
-func manyJobs() *fleet {
-	f := newFleet()
+// newLargeFleet returns a fleet with 1,500 jobs, and one run with a large output.
+func newLargeFleet() *fakeFleet {
+	f := newSampleFleet()
 	for i := range 1500 {
 		name := fmt.Sprintf("job-%04d", i)
 		f.AddJob(name, nil)
-		f.run(name, f.ago(time.Hour), "o")
+		f.addRun(name, f.ago(time.Hour), "o")
 	}
 	f.Print(2, 1, []byte(strings.Repeat("a line of output that is not very long\n", 100_000)))
 	return f
 }
 
-// The budgets of what a browser loads, compressed.
-func TestSizes(t *testing.T) {
-	style, script := 0, 0
+func TestCompressedSizesStayWithinBudget(t *testing.T) {
+	cssBytes, jsBytes := 0, 0
 	for name, a := range assets {
 		switch {
 		case strings.HasSuffix(name, ".css"):
-			style += len(a.zipped)
+			cssBytes += len(a.gzipped)
 		case strings.HasSuffix(name, ".js"):
-			script += len(a.zipped)
+			jsBytes += len(a.gzipped)
 		}
 	}
-	if style > 10<<10 || script > 12<<10 || style == 0 || script == 0 {
-		t.Errorf("the style sheet has %d bytes, the scripts %d", style, script)
+	if cssBytes > 10<<10 || jsBytes > 12<<10 || cssBytes == 0 || jsBytes == 0 {
+		t.Errorf("the style sheet has %d bytes, the scripts %d", cssBytes, jsBytes)
 	}
-	h := serve(t, manyJobs())
+	h := newHandler(t, newLargeFleet())
 	for _, path := range allPages {
 		w := get(t, h, path, "Accept-Encoding", "gzip")
 		if w.Body.Len() > 300<<10 {
@@ -368,19 +367,19 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-// TestDecodedSlash: a proxy may have taken the name of a job apart.
-func TestDecodedSlash(t *testing.T) {
-	h := serve(t, newFleet())
-	for path, hint := range map[string]bool{"/ui/jobs/srv/backup": true, "/ui/nowhere": false} {
+// A proxy may decode an escaped slash, which splits a job's name into two path segments.
+func TestNotFoundPageHintsAtDecodedSlash(t *testing.T) {
+	h := newHandler(t, newSampleFleet())
+	for path, wantHint := range map[string]bool{"/ui/jobs/srv/backup": true, "/ui/nowhere": false} {
 		w := get(t, h, path)
-		if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "proxy_pass must not end with a slash") != hint {
+		if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "proxy_pass must not end with a slash") != wantHint {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
 }
 
-// TestProblemPage: what the API refuses outside the pages is told as they tell it.
-func TestProblemPage(t *testing.T) {
+// Errors from the API, such as a failed sign-in, look the same as the errors of pages.
+func TestProblemPageRendersAPIError(t *testing.T) {
 	w := httptest.NewRecorder()
 	problem := api.NewProblem(saltpeter.Errorf(saltpeter.CodeForbidden, "<no>").WithHint("use $http_host"))
 	ProblemPage(slog.New(slog.DiscardHandler))(w, httptest.NewRequest(http.MethodPost, "/ui/login", nil), problem)

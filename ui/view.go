@@ -19,64 +19,66 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// freshness is how long a state is shown before a newer one is looked at. Where pages take long, it is dear times as long as the slowest took: they
-// don't take all of a node.
+// A snapshot is reused for minSnapshotLifetime, or for renderCostFactor times its slowest rendering if that is longer.
+// This keeps expensive pages from using all of a node's CPU.
 const (
-	freshness = time.Second
-	dear      = 4
+	minSnapshotLifetime = time.Second
+	renderCostFactor    = 4
 )
 
-// maxViews bounds how many views a node holds.
-const maxViews = 500
+// maxCachedViews limits the number of views that a node caches.
+const maxCachedViews = 500
 
-// view is a rendered page without what is the reader's own.
+// view is the rendered part of a page that users can share. It omits everything specific to one user.
 type view struct {
-	title  string
-	html   []byte
-	zipped []byte // html, compressed
-	tag    string
-	status int
-	index  uint64 // of the replicated state that it shows, at least
-	frame  api.Frame
+	title   string
+	html    []byte
+	gzipped []byte // html, compressed
+	etag    string
+	status  int
+	index   uint64 // the view shows the replicated state at this index or later
+	frame   api.Frame
 }
 
+// newView removes the volatile markers from html, and computes the ETag from the title and the text outside the
+// markers.
 func newView(html []byte, title string, status int, frame api.Frame) *view {
 	sum := sha256.New()
 	sum.Write([]byte(title))
 	out := make([]byte, 0, len(html))
 	for rest := html; ; {
-		steady, moving, found := bytes.Cut(rest, []byte(ticking))
-		sum.Write(steady)
-		out = append(out, steady...)
+		stable, volatile, found := bytes.Cut(rest, []byte(volatileStart))
+		sum.Write(stable)
+		out = append(out, stable...)
 		if !found {
 			break
 		}
-		moving, rest, _ = bytes.Cut(moving, []byte(ticked))
-		out = append(out, moving...)
+		volatile, rest, _ = bytes.Cut(volatile, []byte(volatileEnd))
+		out = append(out, volatile...)
 	}
-	v := &view{title: title, html: harmless(out), status: status, index: frame.Index, frame: frame, tag: `"` + hex.EncodeToString(sum.Sum(nil)[:12]) + `"`}
-	v.zipped = zip(v.html)
+	v := &view{title: title, html: sanitizeControls(out), status: status, index: frame.Index, frame: frame, etag: `"` + hex.EncodeToString(sum.Sum(nil)[:12]) + `"`}
+	v.gzipped = gzipBytes(v.html)
 	return v
 }
 
-func zip(html []byte) []byte {
+func gzipBytes(html []byte) []byte {
 	var b bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // the level is valid, and a buffer takes every write
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestSpeed) // the level is valid, and writes to a buffer can't fail
 	_, _ = w.Write(html)
 	_ = w.Close()
 	return b.Bytes()
 }
 
-// harmless takes control characters out of a page, and those that turn the direction of what comes after them into the replacement
-// character: what people and machines write may not disguise what stands beside it.
-func harmless(html []byte) []byte {
+// sanitizeControls removes control characters from html in place, and replaces bidirectional controls with U+FFFD. This
+// keeps text from users and machines from disguising the text around it.
+func sanitizeControls(html []byte) []byte {
 	out := html[:0]
 	for i := 0; i < len(html); i++ {
 		b := html[i]
 		switch {
 		case b < ' ' && b != '\n' && b != '\t', b == 0x7f:
 			continue
-		case b == 0xe2 && i+2 < len(html) && turns(html[i+1], html[i+2]):
+		case b == 0xe2 && i+2 < len(html) && isBidiControl(html[i+1], html[i+2]):
 			out = append(out, "\uFFFD"...)
 			i += 2
 			continue
@@ -86,142 +88,150 @@ func harmless(html []byte) []byte {
 	return out
 }
 
-// turns reports whether the two bytes after 0xE2 make one of U+202A to U+202E and U+2066 to U+2069.
-func turns(a, b byte) bool {
+// isBidiControl reports whether the bytes 0xE2, a and b encode a bidirectional control character: U+202A to U+202E, or
+// U+2066 to U+2069.
+func isBidiControl(a, b byte) bool {
 	return a == 0x80 && b >= 0xaa && b <= 0xae || a == 0x81 && b >= 0xa6 && b <= 0xa9
 }
 
-// moments has the newest moment.
-type moments struct {
-	mu   sync.Mutex
-	last *moment
+// snapshotCache holds the newest snapshot.
+type snapshotCache struct {
+	mu      sync.Mutex
+	current *snapshot
 }
 
-// moment is one state of the cluster with the pages that were made of it: many readers cost what one does, and their pages share what takes long.
-type moment struct {
-	began time.Time
-	made[*summary.Summarizer]
+// snapshot is one state of the cluster, with the views that were rendered from it. Many users thus cost no more than
+// one, and different pages share their expensive computations.
+type snapshot struct {
+	createdAt time.Time
+	future[*summary.Summarizer]
 
-	mu    sync.Mutex // guards what follows
-	pages map[string]*made[*view]
-	took  time.Duration // the page that took longest
+	mu            sync.Mutex // guards the fields below
+	views         map[string]*future[*view]
+	slowestRender time.Duration
 }
 
-// made is something that the first who wants it makes, while others wait for it.
-type made[T any] struct {
-	done chan struct{}
-	it   T
-	err  error
+// future is a value that the first caller computes while later callers wait for it.
+type future[T any] struct {
+	done  chan struct{}
+	value T
+	err   error
 }
 
-// make makes it. Others may wait for that: it must not end with this request.
-func (m *made[T]) make(ctx context.Context, build func(context.Context) (T, error)) (T, error) {
-	defer close(m.done)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renderTime)
+// compute calls build and stores the result. It ignores the cancellation of ctx, because other requests may be waiting
+// for the result.
+func (f *future[T]) compute(ctx context.Context, build func(context.Context) (T, error)) (T, error) {
+	defer close(f.done)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renderTimeout)
 	defer cancel()
-	m.err = errors.New("the page was not made")
-	m.it, m.err = build(ctx)
-	return m.it, m.err
+	f.err = errors.New("the page was not made")
+	f.value, f.err = build(ctx)
+	return f.value, f.err
 }
 
-func (m *made[T]) wait(ctx context.Context) (T, error) {
+func (f *future[T]) wait(ctx context.Context) (T, error) {
 	select {
-	case <-m.done:
-		return m.it, m.err
+	case <-f.done:
+		return f.value, f.err
 	case <-ctx.Done():
-		var none T
-		return none, ctx.Err()
+		var zero T
+		return zero, ctx.Err()
 	}
 }
 
-// failed reports whether it is to be made anew.
-func (m *made[T]) failed() bool {
+// failed reports whether the computation has finished with an error, and must therefore be repeated.
+func (f *future[T]) failed() bool {
 	select {
-	case <-m.done:
-		return m.err != nil
+	case <-f.done:
+		return f.err != nil
 	default:
 		return false
 	}
 }
 
-// get gives a moment that has at least the state at index, and looks at the state if there is none that is fresh.
-func (s *moments) get(ctx context.Context, index uint64, look func(context.Context) (*summary.Summarizer, error)) (*moment, error) {
+// get returns a snapshot of the state at minIndex or later. It calls readState if the cached snapshot is missing or
+// expired.
+func (c *snapshotCache) get(ctx context.Context, minIndex uint64, readState func(context.Context) (*summary.Summarizer, error)) (*snapshot, error) {
 	for {
-		s.mu.Lock()
-		m := s.last
-		if m == nil || m.over(index) {
-			m = &moment{began: time.Now(), made: made[*summary.Summarizer]{done: make(chan struct{})}, pages: map[string]*made[*view]{}}
-			s.last = m
-			s.mu.Unlock()
-			time.AfterFunc(2*renderTime, func() { s.forget(m) })
-			_, err := m.make(ctx, look)
-			return m, err
+		c.mu.Lock()
+		snap := c.current
+		if snap == nil || snap.isExpired(minIndex) {
+			snap = &snapshot{createdAt: time.Now(), future: future[*summary.Summarizer]{done: make(chan struct{})}, views: map[string]*future[*view]{}}
+			c.current = snap
+			c.mu.Unlock()
+			time.AfterFunc(2*renderTimeout, func() { c.evict(snap) })
+			_, err := snap.compute(ctx, readState)
+			return snap, err
 		}
-		s.mu.Unlock()
-		if state, err := m.wait(ctx); err != nil || state.View.Index() >= index {
-			return m, err
+		c.mu.Unlock()
+		if state, err := snap.wait(ctx); err != nil || state.View.Index() >= minIndex {
+			return snap, err
 		}
 	}
 }
 
-// forget lets go of a state that nobody asks for any more: what has changed since is held twice for it.
-func (s *moments) forget(m *moment) {
+// evict drops snap if it is still the cached snapshot. An unused snapshot wastes memory, because it keeps the old copy
+// of everything that has changed since.
+func (c *snapshotCache) evict(snap *snapshot) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.current == snap {
+		c.current = nil
+	}
+}
+
+// isExpired reports whether the snapshot failed, is too old, or is from before minIndex. A snapshot that is still being
+// read is not expired.
+func (s *snapshot) isExpired(minIndex uint64) bool {
+	select {
+	case <-s.done:
+	default:
+		return false
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.last == m {
-		s.last = nil
-	}
+	return s.err != nil || s.value.View.Index() < minIndex || time.Since(s.createdAt) >= max(minSnapshotLifetime, min(renderCostFactor*s.slowestRender, renderTimeout))
 }
 
-// over reports whether a moment is too old, or lacks what is in the state at index.
-func (m *moment) over(index uint64) bool {
-	select {
-	case <-m.done:
-	default:
-		return false
+// viewFor returns the cached view for key. It calls render if there is none.
+func (s *snapshot) viewFor(ctx context.Context, key string, render func(context.Context) (*view, error)) (*view, error) {
+	s.mu.Lock()
+	entry := s.views[key]
+	if entry != nil && !entry.failed() {
+		s.mu.Unlock()
+		return entry.wait(ctx)
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.err != nil || m.it.View.Index() < index || time.Since(m.began) >= max(freshness, min(dear*m.took, renderTime))
-}
-
-// page gives the view of a key, and makes it if there is none.
-func (m *moment) page(ctx context.Context, key string, build func(context.Context) (*view, error)) (*view, error) {
-	m.mu.Lock()
-	v := m.pages[key]
-	if v != nil && !v.failed() {
-		m.mu.Unlock()
-		return v.wait(ctx)
+	if len(s.views) >= maxCachedViews {
+		clear(s.views)
 	}
-	if len(m.pages) >= maxViews {
-		clear(m.pages)
-	}
-	v = &made[*view]{done: make(chan struct{})}
-	m.pages[key] = v
-	m.mu.Unlock()
-	began := time.Now()
+	entry = &future[*view]{done: make(chan struct{})}
+	s.views[key] = entry
+	s.mu.Unlock()
+	start := time.Now()
 	defer func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.took = max(m.took, time.Since(began))
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.slowestRender = max(s.slowestRender, time.Since(start))
 	}()
-	return v.make(ctx, build)
+	return entry.compute(ctx, render)
 }
 
-// page serves a page, or its view alone to the script of an open one.
-func (u *UI) page(b builder) http.Handler {
-	return u.visited(server.NeedRead, func(w http.ResponseWriter, r *http.Request, visit *server.PageRequest) error {
-		p := newPage(r, visit)
-		who := visit.Who()
-		key := strings.Join([]string{p.Path, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String()}, "\x00\x00")
+// cachedPageHandler returns a handler that serves a page from the shared snapshot. The script of an open page sends the
+// X-View header, and receives only the view.
+func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
+	return u.authorized(server.NeedRead, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		p := newPage(r, pageReq)
+		who := pageReq.Who()
+		key := strings.Join([]string{p.RequestURI, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String()}, "\x00\x00")
 		var v *view
-		m, err := u.moments.get(r.Context(), seen(r), visit.Look)
+		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Look)
 		if err == nil {
-			p.state = m.it
-			v, err = m.page(r.Context(), key, func(ctx context.Context) (*view, error) { return p.build(ctx, b) })
+			p.state = snap.value
+			v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) { return p.render(ctx, build) })
 		}
-		if err == nil && v.status == http.StatusNotFound { // what it is of may be younger than the state that pages share
-			v, err = p.buildFresh(b)
+		// The requested job or run may be newer than the shared snapshot.
+		if err == nil && v.status == http.StatusNotFound {
+			v, err = p.renderFresh(build)
 		}
 		switch {
 		case r.Context().Err() != nil:
@@ -236,26 +246,26 @@ func (u *UI) page(b builder) http.Handler {
 	})
 }
 
-func newPage(r *http.Request, visit *server.PageRequest) *page {
-	p := &page{Nav: r.URL.Path, visit: visit, r: r, zone: zoneOf(r), now: time.Now()}
+func newPage(r *http.Request, pageReq *server.PageRequest) *page {
+	p := &page{NavPath: r.URL.Path, pageReq: pageReq, r: r, zone: browserZone(r), now: time.Now()}
 	query := r.URL.Query()
-	p.Path = r.URL.EscapedPath()
+	p.RequestURI = r.URL.EscapedPath()
 	if len(query) > 0 {
-		p.Path += "?" + query.Encode()
+		p.RequestURI += "?" + query.Encode()
 	}
 	p.Group = query.Get("group")
 	return p
 }
 
-func remember(w http.ResponseWriter, name, value string, age time.Duration) {
-	c := &http.Cookie{Name: "ui_" + name, Value: url.QueryEscape(value), Path: "/ui", MaxAge: int(age.Seconds()), SameSite: http.SameSiteLaxMode, HttpOnly: true}
+func setCookie(w http.ResponseWriter, name, value string, maxAge time.Duration) {
+	c := &http.Cookie{Name: "ui_" + name, Value: url.QueryEscape(value), Path: "/ui", MaxAge: int(maxAge.Seconds()), SameSite: http.SameSiteLaxMode, HttpOnly: true}
 	if value == "" {
 		c.MaxAge = -1
 	}
 	http.SetCookie(w, c)
 }
 
-func remembered(r *http.Request, name string) string {
+func cookieValue(r *http.Request, name string) string {
 	c, err := r.Cookie("ui_" + name)
 	if err != nil {
 		return ""
@@ -267,9 +277,10 @@ func remembered(r *http.Request, name string) string {
 	return value
 }
 
-// seen gives the index that a page must show at least: of the last change that the browser made, on any node.
-func seen(r *http.Request) uint64 {
-	n, err := strconv.ParseUint(remembered(r, "seen"), 10, 64)
+// minStateIndex returns the lowest index of the replicated state that a page may show. It is the index of the last
+// change that this browser made, on any node.
+func minStateIndex(r *http.Request) uint64 {
+	n, err := strconv.ParseUint(cookieValue(r, "seen"), 10, 64)
 	if err != nil {
 		return 0
 	}
@@ -278,41 +289,41 @@ func seen(r *http.Request) uint64 {
 
 func (u *UI) sendView(w http.ResponseWriter, r *http.Request, v *view) {
 	h := w.Header()
-	h.Set("Etag", v.tag)
+	h.Set("Etag", v.etag)
 	h.Set("X-Index", strconv.FormatUint(v.index, 10))
 	h.Set("X-Title", url.PathEscape(v.title+" · Saltpeter"))
 	h.Set("Vary", "Accept-Encoding, Cookie, X-View")
-	if r.Header.Get("If-None-Match") == v.tag {
+	if r.Header.Get("If-None-Match") == v.etag {
 		w.WriteHeader(http.StatusNotModified)
 		return
 	}
 	body := v.html
 	if useGzip(w, r) {
-		body = v.zipped
+		body = v.gzipped
 	}
-	u.write(w, v.status, body)
+	u.writeHTML(w, v.status, body)
 }
 
-// sendDocument sends the whole page: a view between head and foot, which names the reader.
+// sendDocument sends a complete page: the view inside a document, whose footer names the user.
 func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *view) error {
 	var b bytes.Buffer
-	err := pages.ExecuteTemplate(&b, "document", document{
-		Title: v.title, Tag: v.tag, Index: v.index, Version: version, Who: p.visit.Who(), Frame: v.frame, Others: otherNodes(r, &v.frame),
+	err := templates.ExecuteTemplate(&b, "document", document{
+		Title: v.title, ETag: v.etag, Index: v.index, AssetVersion: assetVersion, Who: p.pageReq.Who(), Frame: v.frame, OtherNodes: linksToOtherNodes(r, &v.frame),
 	})
 	if err != nil {
 		return err
 	}
-	before, after, _ := bytes.Cut(b.Bytes(), []byte(place))
-	html := append(append(harmless(before), v.html...), harmless(after)...)
+	before, after, _ := bytes.Cut(b.Bytes(), []byte(viewPlaceholder))
+	html := append(append(sanitizeControls(before), v.html...), sanitizeControls(after)...)
 	w.Header().Set("Vary", "Accept-Encoding, Cookie, X-View")
 	if useGzip(w, r) {
-		html = zip(html)
+		html = gzipBytes(html)
 	}
-	u.write(w, v.status, html)
+	u.writeHTML(w, v.status, html)
 	return nil
 }
 
-// useGzip reports whether the browser accepts gzip, and if so announces it in the answer.
+// useGzip reports whether the browser accepts gzip, and if so sets the response's Content-Encoding.
 func useGzip(w http.ResponseWriter, r *http.Request) bool {
 	accepts := strings.Contains(r.Header.Get("Accept-Encoding"), "gzip")
 	if accepts {
@@ -321,8 +332,7 @@ func useGzip(w http.ResponseWriter, r *http.Request) bool {
 	return accepts
 }
 
-// write sends HTML.
-func (u *UI) write(w http.ResponseWriter, status int, html []byte) {
+func (u *UI) writeHTML(w http.ResponseWriter, status int, html []byte) {
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.Header().Set("Content-Length", strconv.Itoa(len(html)))
 	w.WriteHeader(status)

@@ -12,8 +12,8 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// number writes n with its thousands apart: 3,209.
-func number[N int | int64 | uint64](n N) string {
+// formatNumber formats n with thousands separators, such as "3,209".
+func formatNumber[N int | int64 | uint64](n N) string {
 	text := strconv.FormatInt(int64(n), 10)
 	for i := len(text) - 3; i > 0 && text[i-1] != '-'; i -= 3 {
 		text = text[:i] + "," + text[i:]
@@ -21,42 +21,42 @@ func number[N int | int64 | uint64](n N) string {
 	return text
 }
 
-// count writes a number with its noun: "1 job", "3,209 runs".
-func count[N int | int64 | uint64](n N, one, many string) string {
+// formatCount formats n followed by the singular or plural noun: "1 job", "3,209 runs".
+func formatCount[N int | int64 | uint64](n N, singular, plural string) string {
 	if n == 1 {
-		return "1 " + one
+		return "1 " + singular
 	}
-	return number(n) + " " + many
+	return formatNumber(n) + " " + plural
 }
 
-// times writes how often something happened in a row.
-func times(n int) string {
+// formatTimes formats a number of repetitions: "twice", "three times", "4 times".
+func formatTimes(n int) string {
 	switch n {
 	case 2:
 		return "twice"
 	case 3:
 		return "three times"
 	default:
-		return number(n) + " times"
+		return formatNumber(n) + " times"
 	}
 }
 
-// ordinal writes which one of several something is: "2nd".
-func ordinal(n int) string {
+// formatOrdinal formats n as an ordinal number, such as "2nd".
+func formatOrdinal(n int) string {
 	switch {
 	case n%10 == 1 && n%100 != 11:
-		return number(n) + "st"
+		return formatNumber(n) + "st"
 	case n%10 == 2 && n%100 != 12:
-		return number(n) + "nd"
+		return formatNumber(n) + "nd"
 	case n%10 == 3 && n%100 != 13:
-		return number(n) + "rd"
+		return formatNumber(n) + "rd"
 	default:
-		return number(n) + "th"
+		return formatNumber(n) + "th"
 	}
 }
 
-// share writes how many of a run's machines are meant: "3", or "5%".
-func share(text string) string {
+// formatMachineLimit describes a number or percentage of a run's machines: "3 machines", "5% of the machines".
+func formatMachineLimit(text string) string {
 	switch {
 	case text == "1":
 		return "1 machine"
@@ -67,9 +67,9 @@ func share(text string) string {
 	}
 }
 
-// duration writes milliseconds in the two largest units that matter: "850 ms", "26 s", "14 min 51 s", "1 h 44 min", "3 d". The script has the
-// same in ui.js, to go on counting.
-func duration(millis int64) string {
+// formatDuration formats milliseconds in at most two units: "850 ms", "26 s", "14 min 51 s", "1 h 44 min", "3 d". ui.js
+// uses the same format to keep durations counting.
+func formatDuration(millis int64) string {
 	s := millis / 1000
 	switch {
 	case millis < 1000:
@@ -77,41 +77,41 @@ func duration(millis int64) string {
 	case s < 60:
 		return fmt.Sprintf("%d s", s)
 	case s < 3600:
-		return pair(s/60, "min", s%60, "s")
+		return formatTwoUnits(s/60, "min", s%60, "s")
 	case s < 172800:
-		return pair(s/3600, "h", s%3600/60, "min")
+		return formatTwoUnits(s/3600, "h", s%3600/60, "min")
 	default:
 		return fmt.Sprintf("%d d", s/86400)
 	}
 }
 
-func pair(large int64, unit string, small int64, smaller string) string {
+func formatTwoUnits(large int64, largeUnit string, small int64, smallUnit string) string {
 	if small == 0 {
-		return fmt.Sprintf("%d %s", large, unit)
+		return fmt.Sprintf("%d %s", large, largeUnit)
 	}
-	return fmt.Sprintf("%d %s %02d %s", large, unit, small, smaller)
+	return fmt.Sprintf("%d %s %02d %s", large, largeUnit, small, smallUnit)
 }
 
-// span writes two durations as one, "12 to 14 min", in the unit of the larger.
-func span(least, most int64) string {
-	a, b := rough(least), rough(most)
-	if a == b {
-		return a
+// formatDurationRange formats a range of durations, such as "12 to 14 min". A shared unit appears only once.
+func formatDurationRange(minMillis, maxMillis int64) string {
+	low, high := formatRoughMillis(minMillis), formatRoughMillis(maxMillis)
+	if low == high {
+		return low
 	}
-	n, unit, _ := strings.Cut(a, " ")
-	if _, other, _ := strings.Cut(b, " "); unit == other {
-		a = n
+	n, lowUnit, _ := strings.Cut(low, " ")
+	if _, highUnit, _ := strings.Cut(high, " "); lowUnit == highUnit {
+		low = n
 	}
-	return a + " to " + b
+	return low + " to " + high
 }
 
-// rough writes milliseconds in one unit.
-func rough(millis int64) string {
-	return unit(max(time.Duration(millis)*time.Millisecond, time.Second))
+// formatRoughMillis formats milliseconds in a single unit, and as at least one second.
+func formatRoughMillis(millis int64) string {
+	return formatOneUnit(max(time.Duration(millis)*time.Millisecond, time.Second))
 }
 
-// size writes bytes: "1.3 KiB".
-func size[N int | int64 | uint64](n N) string {
+// formatSize formats a number of bytes, such as "1.3 KiB".
+func formatSize[N int | int64 | uint64](n N) string {
 	value, unit := float64(n), ""
 	for _, next := range []string{"KiB", "MiB", "GiB"} {
 		if value < 1024 {
@@ -121,7 +121,7 @@ func size[N int | int64 | uint64](n N) string {
 	}
 	switch {
 	case unit == "":
-		return count(int64(n), "byte", "bytes")
+		return formatCount(int64(n), "byte", "bytes")
 	case value < 10 && value != float64(int64(value)):
 		return fmt.Sprintf("%.1f %s", value, unit)
 	default:
@@ -129,20 +129,20 @@ func size[N int | int64 | uint64](n N) string {
 	}
 }
 
-// bytesOf is size for templates, where counts of bytes have two types.
-func bytesOf(n any) string {
+// formatAnySize is formatSize for templates, which pass sizes as either int64 or uint64.
+func formatAnySize(n any) string {
 	switch n := n.(type) {
 	case uint64:
-		return size(n)
+		return formatSize(n)
 	case int64:
-		return size(n)
+		return formatSize(n)
 	default:
 		return ""
 	}
 }
 
-// class gives the class that draws the glyph and colour of a state.
-func class(state string) string {
+// stateClass returns the CSS class that draws the icon and color of a state.
+func stateClass(state string) string {
 	switch state {
 	case "ok", "answers", "leads", "follows", "live":
 		return "ok"
@@ -159,8 +159,9 @@ func class(state string) string {
 	}
 }
 
-// word gives the state as people read it: the steps of a start are one for them.
-func word(state string) string {
+// stateLabel returns the text that users see for a state. It merges the internal steps of a launch into "starting" and
+// "running".
+func stateLabel(state string) string {
 	switch state {
 	case "started", "granted":
 		return "running"
@@ -183,16 +184,18 @@ func word(state string) string {
 	}
 }
 
-// clock writes an instant as short as it is clear on the day of now: "03:00", "Wed 03:00", "3 Nov 03:00", "3 Nov 2025".
-func clock(at, now time.Time) string {
-	if at.Second() != 0 && at.Nanosecond() == 0 { // a scheduled time that has seconds, or something of the same second
-		return day(at, now) + at.Format("15:04:05")
+// formatTime formats at in the shortest form that is unambiguous relative to now: "03:00", "Wed 03:00", "3 Nov 03:00",
+// "3 Nov 2025 03:00".
+func formatTime(at, now time.Time) string {
+	// A whole second is most likely a scheduled time that has seconds, so show them.
+	if at.Second() != 0 && at.Nanosecond() == 0 {
+		return dayPrefix(at, now) + at.Format("15:04:05")
 	}
-	return day(at, now) + at.Format("15:04")
+	return dayPrefix(at, now) + at.Format("15:04")
 }
 
-// day writes the day of an instant with a blank after it; today is nothing.
-func day(at, now time.Time) string {
+// dayPrefix returns the weekday or date of at, followed by a space. It returns "" for today.
+func dayPrefix(at, now time.Time) string {
 	y, m, d := now.Date()
 	midnight := time.Date(y, m, d, 0, 0, 0, 0, now.Location())
 	switch {
@@ -207,19 +210,19 @@ func day(at, now time.Time) string {
 	}
 }
 
-// distance writes how far an instant lies from now: "in 17 h", "3 min ago". ui.js has the same.
-func distance(at, now time.Time) string {
+// formatRelativeTime formats the distance from now to at: "in 17 h", "3 min ago". ui.js uses the same format.
+func formatRelativeTime(at, now time.Time) string {
 	d := at.Sub(now)
 	if d < 0 {
-		return unit(-d) + " ago"
+		return formatOneUnit(-d) + " ago"
 	}
 	if d >= time.Hour && d < 10*time.Hour {
 		return fmt.Sprintf("in %d h %d min", int(d.Hours()), int(d.Minutes())%60)
 	}
-	return "in " + unit(d)
+	return "in " + formatOneUnit(d)
 }
 
-func unit(d time.Duration) string {
+func formatOneUnit(d time.Duration) string {
 	switch s := int(d.Seconds()); {
 	case s < 60:
 		return fmt.Sprintf("%d s", s)
@@ -232,8 +235,9 @@ func unit(d time.Duration) string {
 	}
 }
 
-// DayOff writes a day that a job's schedule leaves out, with the name of the calendar that says so: "Fri 25 Dec (holidays)".
-func (p *page) DayOff(off api.DayOff) string {
+// DayOffText formats a day that a job's schedule excludes, with the name of the calendar that lists it: "Fri 25 Dec
+// (holidays)".
+func (p *page) DayOffText(off api.DayOff) string {
 	day, err := time.Parse(time.DateOnly, off.Day)
 	if err != nil {
 		return off.Day
@@ -242,18 +246,18 @@ func (p *page) DayOff(off api.DayOff) string {
 	if day.Year() != p.now.Year() {
 		text += day.Format(" 2006")
 	}
-	if off.For == "" || off.For[0] >= '0' && off.For[0] <= '9' { // the file names the day itself
+	if off.For == "" || off.For[0] >= '0' && off.For[0] <= '9' { // the job lists the date itself, not a calendar
 		return text
 	}
 	return text + " (" + off.For + ")"
 }
 
-// brief gives the beginning of a command, where there is little room.
-func brief(command string) string {
-	const most = 60
+// abbreviate shortens a command to the first 60 characters of its first line, and marks any omission with "…".
+func abbreviate(command string) string {
+	const maxRunes = 60
 	line, rest, _ := strings.Cut(strings.TrimSpace(command), "\n")
-	if letters := []rune(line); len(letters) > most {
-		line, rest = string(letters[:most]), "more"
+	if runes := []rune(line); len(runes) > maxRunes {
+		line, rest = string(runes[:maxRunes]), "more"
 	}
 	if rest != "" {
 		line += " …"
@@ -261,8 +265,8 @@ func brief(command string) string {
 	return line
 }
 
-// limitsOf writes what a command may use: "memory 2 GiB, nofile 65,536".
-func limitsOf(limits saltpeter.Limits) string {
+// formatLimits formats a command's resource limits, such as "memory 2 GiB, nofile 65,536".
+func formatLimits(limits saltpeter.Limits) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		var text string
@@ -272,34 +276,34 @@ func limitsOf(limits saltpeter.Limits) string {
 		case name == saltpeter.LimitCPUs:
 			text = strconv.FormatFloat(float64(n)/1000, 'f', -1, 64)
 		case name == "cpu":
-			text = duration(n * 1000)
+			text = formatDuration(n * 1000)
 		case name == "nofile" || name == "nproc" || name == "sigpending":
-			text = number(n)
+			text = formatNumber(n)
 		default:
-			text = size(n)
+			text = formatSize(n)
 		}
 		parts = append(parts, name+" "+text)
 	}
 	return strings.Join(parts, ", ")
 }
 
-// placeOf says where a machine finds the value of a secret.
-func placeOf(s saltpeter.Secret) string {
+// secretSource describes where a machine reads the value of a secret: a pillar key or a file.
+func secretSource(s saltpeter.Secret) string {
 	if s.Pillar != "" {
 		return "pillar " + s.Pillar
 	}
 	return s.File + s.EnvFile
 }
 
-// stamp is an instant as the attribute datetime has it.
-func stamp(t api.Time) string { return t.Time().Format("2006-01-02T15:04:05Z") }
+// formatTimestamp formats t in UTC, as the datetime attribute requires.
+func formatTimestamp(t api.Time) string { return t.Time().Format("2006-01-02T15:04:05Z") }
 
-// list writes names as a sentence has them: "a, b and 3 more".
-func list(names []string, total, most int) string {
-	shown := names[:min(len(names), most)]
+// joinNames joins up to limit names for use in a sentence, and counts the rest of total: "a, b and 3 more".
+func joinNames(names []string, total, limit int) string {
+	shown := names[:min(len(names), limit)]
 	switch rest := total - len(shown); {
 	case rest > 0:
-		return strings.Join(shown, ", ") + fmt.Sprintf(" and %s more", number(rest))
+		return strings.Join(shown, ", ") + fmt.Sprintf(" and %s more", formatNumber(rest))
 	case len(shown) > 1:
 		return strings.Join(shown[:len(shown)-1], ", ") + " and " + shown[len(shown)-1]
 	default:
@@ -307,8 +311,8 @@ func list(names []string, total, most int) string {
 	}
 }
 
-// capital begins a sentence with a capital letter, unless its first word looks like a name or an id.
-func capital(text string) string {
+// capitalize converts the first letter of a sentence to upper case, unless the first word looks like a name or an ID.
+func capitalize(text string) string {
 	first, _, _ := strings.Cut(text, " ")
 	if first = strings.TrimRight(first, ",:;."); first == "" || first == "spctl" || strings.Trim(first, "abcdefghijklmnopqrstuvwxyz'") != "" {
 		return text

@@ -10,19 +10,20 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// yamlOf writes a job as it stands in the files: the API has what is written there as JSON, keys in order.
-func yamlOf(name, definition string) string {
+// formatJobYAML formats a job as it is written in the configuration files. The API provides that definition as JSON,
+// with the keys in their original order.
+func formatJobYAML(name, definition string) string {
 	d := json.NewDecoder(strings.NewReader(definition))
 	d.UseNumber()
 	var b bytes.Buffer
-	b.WriteString(scalar(name) + ":")
+	b.WriteString(yamlString(name) + ":")
 	if err := writeYAML(&b, d, "  "); err != nil {
 		return definition
 	}
 	return strings.TrimSpace(b.String())
 }
 
-// writeYAML writes the next value after a key.
+// writeYAML converts the next JSON value in d to YAML. The caller has already written the value's key.
 func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 	token, err := d.Token()
 	if err != nil {
@@ -30,7 +31,7 @@ func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 	}
 	delim, nested := token.(json.Delim)
 	if !nested {
-		b.WriteString(" " + plain(token, indent) + "\n")
+		b.WriteString(" " + yamlValue(token, indent) + "\n")
 		return nil
 	}
 	if !d.More() {
@@ -46,14 +47,14 @@ func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 			if err != nil {
 				return err
 			}
-			text, _ := key.(string)
-			b.WriteString(indent + scalar(text) + ":")
-			if text == "heartbeat_url" { // who has it can call it
-				var address any
-				if err := d.Decode(&address); err != nil {
+			name, _ := key.(string)
+			b.WriteString(indent + yamlString(name) + ":")
+			if name == "heartbeat_url" { // anyone who has the URL can call it
+				var heartbeatURL any
+				if err := d.Decode(&heartbeatURL); err != nil {
 					return err
 				}
-				b.WriteString(" " + api.Masked(fmt.Sprint(address)) + "\n")
+				b.WriteString(" " + api.Masked(fmt.Sprint(heartbeatURL)) + "\n")
 				continue
 			}
 		}
@@ -61,17 +62,17 @@ func writeYAML(b *bytes.Buffer, d *json.Decoder, indent string) error {
 			return err
 		}
 	}
-	_, err = d.Token() // its end
+	_, err = d.Token() // the closing delimiter
 	return err
 }
 
-func plain(token json.Token, indent string) string {
+func yamlValue(token json.Token, indent string) string {
 	switch value := token.(type) {
 	case string:
 		if lines := strings.Split(strings.TrimSuffix(value, "\n"), "\n"); len(lines) > 1 {
 			return "|\n" + indent + strings.Join(lines, "\n"+indent)
 		}
-		return scalar(value)
+		return yamlString(value)
 	case json.Number, bool:
 		return fmt.Sprint(value)
 	default:
@@ -79,15 +80,15 @@ func plain(token json.Token, indent string) string {
 	}
 }
 
-// bare is text that YAML takes for text without quotes.
-var bare = regexp.MustCompile(`^[A-Za-z/_][^\x00-\x1f:#'"{}\[\],&*!|>%@` + "`" + `]*$`)
+// unquotedPattern matches text that YAML reads as a string even without quotes.
+var unquotedPattern = regexp.MustCompile(`^[A-Za-z/_][^\x00-\x1f:#'"{}\[\],&*!|>%@` + "`" + `]*$`)
 
-func scalar(text string) string {
+func yamlString(text string) string {
 	switch strings.ToLower(text) {
 	case "true", "false", "yes", "no", "on", "off", "null", "y", "n":
 		return "'" + text + "'"
 	}
-	if bare.MatchString(text) && strings.TrimSpace(text) == text {
+	if unquotedPattern.MatchString(text) && strings.TrimSpace(text) == text {
 		return text
 	}
 	return "'" + strings.ReplaceAll(text, "'", "''") + "'"

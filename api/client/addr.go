@@ -8,13 +8,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Addr is the address of one node's API: a URL, or a unix socket.
+// Addr is the address of one node's API: either a URL or a Unix socket.
 type Addr struct {
-	Socket string // path, for unix:///PATH
-	URL    string // "http://host:port", without a slash at its end
+	Socket string // path of the socket, from unix:///PATH
+	URL    string // "http://host:port", without a trailing slash
 }
 
-// String gives the address as it is written.
+// String returns the address in a form that ParseAddrs accepts.
 func (a Addr) String() string {
 	if a.Socket != "" {
 		return "unix://" + a.Socket
@@ -22,17 +22,18 @@ func (a Addr) String() string {
 	return a.URL
 }
 
-func (a Addr) base() string {
+func (a Addr) baseURL() string {
 	if a.Socket != "" {
 		return "http://saltpeter"
 	}
 	return a.URL
 }
 
-// defaultPort is that of the API.
+// defaultPort is the port that the API listens on by default.
 const defaultPort = "8888"
 
-// ParseAddrs takes a comma list of http://HOST:PORT, https://HOST:PORT, HOST, HOST:PORT and unix:///PATH.
+// ParseAddrs parses a comma-separated list of addresses. Each has the form http://HOST:PORT, https://HOST:PORT, HOST,
+// HOST:PORT or unix:///PATH.
 func ParseAddrs(list string) ([]Addr, error) {
 	var addrs []Addr
 	for part := range strings.SplitSeq(list, ",") {
@@ -47,7 +48,7 @@ func ParseAddrs(list string) ([]Addr, error) {
 		addrs = append(addrs, a)
 	}
 	if len(addrs) == 0 {
-		return nil, badAddr(list)
+		return nil, invalidAddrError(list)
 	}
 	return addrs, nil
 }
@@ -55,16 +56,16 @@ func ParseAddrs(list string) ([]Addr, error) {
 func parseAddr(text string) (Addr, error) {
 	if path, ok := strings.CutPrefix(text, "unix://"); ok {
 		if !strings.HasPrefix(path, "/") {
-			return Addr{}, badAddr(text)
+			return Addr{}, invalidAddrError(text)
 		}
 		return Addr{Socket: path}, nil
 	}
 	if strings.HasPrefix(text, "/") { // the path of a socket
 		return Addr{Socket: text}, nil
 	}
-	written := strings.Contains(text, "://")
-	if !written {
-		if strings.Count(text, ":") > 1 && !strings.HasPrefix(text, "[") { // IPv6 alone
+	hasScheme := strings.Contains(text, "://")
+	if !hasScheme {
+		if strings.Count(text, ":") > 1 && !strings.HasPrefix(text, "[") { // a bare IPv6 address
 			text = "[" + text + "]"
 		}
 		text = "http://" + text
@@ -72,15 +73,16 @@ func parseAddr(text string) (Addr, error) {
 	u, err := url.Parse(text)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
 		u.RawQuery != "" || u.Fragment != "" || u.User != nil {
-		return Addr{}, badAddr(text)
+		return Addr{}, invalidAddrError(text)
 	}
-	if u.Port() == "" && !written { // a URL keeps its scheme's port: a proxy may stand there
+	// A full URL keeps the default port of its scheme, because it may point to a proxy.
+	if u.Port() == "" && !hasScheme {
 		u.Host = net.JoinHostPort(u.Hostname(), defaultPort)
 	}
 	return Addr{URL: strings.TrimSuffix(u.String(), "/")}, nil
 }
 
-func badAddr(text string) error {
+func invalidAddrError(text string) error {
 	return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a node address", text).
 		WithHint("use http://IP:PORT or unix:///PATH; separate several with commas")
 }

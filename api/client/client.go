@@ -1,8 +1,11 @@
-// Package client speaks the HTTP API of a cluster's nodes. It owns no goroutine of its own: each call runs in its
-// caller's and ends with its context.
+// Package client is a Go client for the HTTP API of a Saltpeter cluster.
 //
-// A call goes to the node that answered last, and over the others when that one does not answer or can't serve. What
-// may be done twice without harm is repeated; anything else only when it certainly was not sent.
+// A [Client] sends each request to the node that responded last, and fails over to the other nodes if that node does
+// not respond or can't serve the request. Idempotent requests are retried. Other requests are retried only if they
+// certainly were not sent. Most methods return an [Answer] or a [List], which hold both the decoded response and its
+// raw JSON.
+//
+// The package starts no goroutines. Each call runs in its caller's goroutine, and ends when its context does.
 package client
 
 import (
@@ -33,72 +36,78 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// How often and how fast a call is repeated.
+// Retry settings and limits of a request.
 const (
-	rounds      = 3 // over all addresses
-	firstPause  = 100 * time.Millisecond
-	dialTimeout = 3 * time.Second
-	maxAnswer   = 256 << 20 // bytes of one JSON answer
-	// patience is how long a node may be silent before another one is asked: one that is stopped accepts connections.
-	patience = 10 * time.Second
+	maxRounds        = 3 // passes over all addresses
+	initialBackoff   = 100 * time.Millisecond
+	dialTimeout      = 3 * time.Second
+	maxResponseBytes = 256 << 20 // per JSON response
+	// responseTimeout is how long to wait for a node's response before trying another node. A stopped process still
+	// accepts connections, so the dial timeout is not enough.
+	responseTimeout = 10 * time.Second
 )
 
-// Config says where the nodes are.
+// Config configures a Client.
 type Config struct {
-	Addrs     []Addr // at least one
+	Addrs     []Addr // addresses of the nodes; at least one is required
 	UserAgent string
-	// Token is the secret of a token, empty for none.
+	// Token is the secret of an API token. If it is empty, requests are not authenticated.
 	Token string
-	// Stale has reads answered by what a node knows by itself while there is no leader. Client.Stale tells of it.
+	// Stale allows a node to serve reads from its local state while there is no leader. Client.Stale reports when that
+	// has happened.
 	Stale bool
-	// CAs are the authorities whose certificates are taken from nodes with https://; nil is those of this host.
+	// CAs holds the certificate authorities to trust for https:// addresses. If it is nil, the system's are used.
 	CAs *x509.CertPool
-	// Dial opens connections; nil uses the network of this host. Of a unix socket it gets the path.
+	// Dial opens connections. If it is nil, a net.Dialer is used. For a Unix socket, address is the socket's path.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Client is a client of one cluster. It is safe for concurrent use.
+// Client is a client for one cluster. It is safe for concurrent use.
 type Client struct {
 	nodes      []*node
-	agent      string
+	userAgent  string
 	token      string
-	last       atomic.Int64 // the node that answered last
-	mayStale   bool         // Config.Stale
-	leaderless atomic.Bool  // from an answer that had to be stale to the next strong one
-	age        atomic.Int64 // ms since the node that answered last heard of a leader; 0 = it doesn't say
+	lastNode   atomic.Int64 // index of the node that responded last
+	allowStale bool         // Config.Stale
+	leaderless atomic.Bool  // set by a stale read, cleared by the next successful neverStale request
+	ageMillis  atomic.Int64 // time since the last responding node had contact with a leader; 0 if not reported
 }
 
 type node struct {
-	addr Addr
-	http *http.Client
-	open atomic.Bool // it said that it asks nobody for a token
+	addr         Addr
+	http         *http.Client
+	authDisabled atomic.Bool // the node reported that it requires no token
 }
 
-// New gives a client; it does not connect yet.
+// New returns a client for the nodes in cfg. It does not connect until the first request.
 func New(cfg Config) (*Client, error) {
 	if len(cfg.Addrs) == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "no node address given")
 	}
-	c := &Client{agent: cfg.UserAgent, token: cfg.Token, mayStale: cfg.Stale}
+	c := &Client{userAgent: cfg.UserAgent, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
-		c.nodes = append(c.nodes, &node{addr: a, http: &http.Client{Transport: transport(a, cfg), CheckRedirect: noRedirect}})
+		c.nodes = append(c.nodes, &node{addr: a, http: &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect}})
 	}
 	return c, nil
 }
 
-// First gives a client of the first address alone: for what is asked of one node and must not fall to another.
-func (c *Client) First() *Client { return &Client{nodes: c.nodes[:1], agent: c.agent, token: c.token} }
-
-// Unguarded reports whether a node that was asked lets everybody do everything: auth: none is set.
-func (c *Client) Unguarded() bool {
-	return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.open.Load() })
+// First returns a client that uses only the first address. Use it for requests that concern one node and must not fail
+// over to another.
+func (c *Client) First() *Client {
+	return &Client{nodes: c.nodes[:1], userAgent: c.userAgent, token: c.token}
 }
 
-// Stale reports whether there was no leader to ask: what was read last is what a node knows by itself.
+// Unguarded reports whether any node that the client has contacted has authentication turned off (auth: none).
+func (c *Client) Unguarded() bool {
+	return slices.ContainsFunc(c.nodes, func(n *node) bool { return n.authDisabled.Load() })
+}
+
+// Stale reports whether the last read came from a node's local state because there was no leader.
 func (c *Client) Stale() bool { return c.leaderless.Load() }
 
-// Age gives how old what was read last may be: how long ago the node that answered heard of a leader; 0 if it doesn't say.
-func (c *Client) Age() time.Duration { return time.Duration(c.age.Load()) * time.Millisecond }
+// Age returns how outdated the last read may be, which is the time since the responding node had contact with a leader.
+// It returns 0 if the node did not report that time.
+func (c *Client) Age() time.Duration { return time.Duration(c.ageMillis.Load()) * time.Millisecond }
 
 // Close closes idle connections.
 func (c *Client) Close() {
@@ -109,7 +118,7 @@ func (c *Client) Close() {
 
 func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
-func transport(a Addr, cfg Config) *http.Transport {
+func newTransport(a Addr, cfg Config) *http.Transport {
 	dial := cfg.Dial
 	if dial == nil {
 		dial = (&net.Dialer{Timeout: dialTimeout}).DialContext
@@ -132,33 +141,38 @@ func transport(a Addr, cfg Config) *http.Transport {
 	return t
 }
 
-// request is one call of the API.
+// request describes one call to the API, and how it may be retried.
 type request struct {
-	method string
-	path   string // escaped, under /api/v1/
-	query  url.Values
-	body   any
-	stream io.Reader // instead of body: read once, so only one node is asked
-	header http.Header
-	once   bool          // must not be repeated when it may have been done
-	looks  bool          // changes nothing, though it is no GET
-	strong bool          // is not answered stale unasked: it waits for what comes, or is to be kept
-	idle   bool          // with once: a node that answers that there is no leader, or that it can't serve, has done nothing
-	wait   time.Duration // that the node takes on purpose
+	method        string
+	path          string // escaped, and relative to /api/v1/
+	query         url.Values
+	body          any
+	stream        io.Reader // replaces body; it can be read only once, so only one node receives it
+	header        http.Header
+	nonIdempotent bool // must not be retried if it may have taken effect
+	readOnly      bool // changes nothing, although its method is not GET
+	// neverStale disables the automatic fallback to a stale read. It is set for requests that wait for changes, and for
+	// responses that will be stored.
+	neverStale bool
+	// retryIfUnavailable allows a nonIdempotent request to be retried after a "no leader" or "unavailable" response,
+	// because the node has done nothing in that case.
+	retryIfUnavailable bool
+	extraTimeout       time.Duration // added to responseTimeout if the node is expected to take long
 }
 
-// send gives the answer to a request; the caller closes its body. Other answers than 2xx and 304 come as errors. Once a read has
-// found no leader, those after it don't wait for one.
+// send sends a request and returns the response, whose body the caller must close. Any status other than 2xx and 304 is
+// returned as an error. If stale reads are allowed and one read finds no leader, later reads no longer wait for a
+// leader.
 func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
-	if !c.mayStale || r.method != http.MethodGet || r.strong {
-		resp, err := c.ask(ctx, r)
-		if r.strong && err == nil {
+	if !c.allowStale || r.method != http.MethodGet || r.neverStale {
+		resp, err := c.sendWithRetries(ctx, r)
+		if r.neverStale && err == nil {
 			c.leaderless.Store(false)
 		}
 		return resp, err
 	}
 	if !c.leaderless.Load() {
-		resp, err := c.ask(ctx, r)
+		resp, err := c.sendWithRetries(ctx, r)
 		if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 			return resp, err
 		}
@@ -166,82 +180,83 @@ func (c *Client) send(ctx context.Context, r request) (*http.Response, error) {
 	query := url.Values{"consistency": {"stale"}}
 	maps.Copy(query, r.query)
 	r.query = query
-	resp, err := c.ask(ctx, r)
+	resp, err := c.sendWithRetries(ctx, r)
 	if err == nil {
 		c.leaderless.Store(true)
 	}
 	return resp, err
 }
 
-// ask gives the answer of the first node that serves the request.
-func (c *Client) ask(ctx context.Context, r request) (*http.Response, error) {
+// sendWithRetries tries the nodes in turn, and returns the response of the first one that serves the request.
+func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response, error) {
 	var body bytes.Buffer
 	if r.body != nil {
 		encoder := json.NewEncoder(&body)
-		encoder.SetEscapeHTML(false) // escaped, a "<" would count six times toward the limit of a request
+		encoder.SetEscapeHTML(false) // an escaped "<" would count as six bytes toward the request size limit
 		if err := encoder.Encode(r.body); err != nil {
 			return nil, fmt.Errorf("encode request: %w", err)
 		}
 	}
-	var last, doubt error // doubt is of a try that may have changed something
-	start, begun := int(c.last.Load()), time.Now()
-	for try := range rounds * len(c.nodes) {
-		if try > 0 && try%len(c.nodes) == 0 {
-			if time.Since(begun) >= api.LeaderWait {
-				break // the nodes have waited themselves
+	var lastErr, ambiguousErr error // ambiguousErr is from an attempt that may have taken effect
+	firstNode, started := int(c.lastNode.Load()), time.Now()
+	for attempt := range maxRounds * len(c.nodes) {
+		if attempt > 0 && attempt%len(c.nodes) == 0 {
+			if time.Since(started) >= api.LeaderWait {
+				break // the nodes have already waited for a leader
 			}
-			if !around(ctx, firstPause<<(try/len(c.nodes)-1)) {
+			if !sleepWithJitter(ctx, initialBackoff<<(attempt/len(c.nodes)-1)) {
 				break
 			}
 		}
-		at := (start + try) % len(c.nodes)
-		resp, again, err := c.try(ctx, c.nodes[at], r, body.Bytes())
+		nodeIndex := (firstNode + attempt) % len(c.nodes)
+		resp, retry, err := c.sendToNode(ctx, c.nodes[nodeIndex], r, body.Bytes())
 		if err == nil {
-			c.last.Store(int64(at))
+			c.lastNode.Store(int64(nodeIndex))
 			return resp, nil
 		}
-		if saltpeter.CodeOf(last) != saltpeter.CodeNoLeader || answered(err) {
-			last = err // that nobody leads says more than that the next node is down
+		if saltpeter.CodeOf(lastErr) != saltpeter.CodeNoLeader || isDefinitive(err) {
+			lastErr = err // "no leader" is more informative than a later node being down
 		}
-		if r.mayBeDone(err) {
-			doubt = err
+		if r.mayHaveApplied(err) {
+			ambiguousErr = err
 		}
-		if !again || ctx.Err() != nil {
+		if !retry || ctx.Err() != nil {
 			break
 		}
 	}
-	if doubt != nil && !answered(last) && !errors.Is(ctx.Err(), context.Canceled) {
-		return nil, inDoubt(doubt)
+	if ambiguousErr != nil && !isDefinitive(lastErr) && !errors.Is(ctx.Err(), context.Canceled) {
+		return nil, outcomeUnknownError(ambiguousErr)
 	}
-	return nil, c.explain(ctx, last)
+	return nil, c.explainError(ctx, lastErr)
 }
 
-// answered reports whether a failure is a node's word on what was asked.
-func answered(err error) bool {
-	_, lost := errors.AsType[*unreachable](err)
-	return !lost && !api.Retryable(saltpeter.CodeOf(err))
+// isDefinitive reports whether err is a node's final response to the request, rather than a connection error or a
+// temporary failure.
+func isDefinitive(err error) bool {
+	_, isUnreachable := errors.AsType[*unreachableError](err)
+	return !isUnreachable && !api.Retryable(saltpeter.CodeOf(err))
 }
 
-// inDoubt makes the error about a change that may have been made out of the failure that leaves this open.
-func inDoubt(err error) error {
+// outcomeUnknownError converts err into a timeout error, with the hint that the change may or may not have been made.
+func outcomeUnknownError(err error) error {
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Code == saltpeter.CodeTimeout && e.Hint != "" {
 		return e
 	}
 	return saltpeter.Errorf(saltpeter.CodeTimeout, "%w", err).WithHint(api.LookFirst)
 }
 
-// try sends the request to one node; again says whether another try can do no harm and may help.
-func (c *Client) try(ctx context.Context, n *node, r request, body []byte) (resp *http.Response, again bool, err error) {
-	target := n.addr.base() + "/api/v1/" + r.path
+// sendToNode sends the request to one node. retry reports whether another attempt is safe and may succeed.
+func (c *Client) sendToNode(ctx context.Context, n *node, r request, body []byte) (resp *http.Response, retry bool, err error) {
+	target := n.addr.baseURL() + "/api/v1/" + r.path
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var from io.Reader = bytes.NewReader(body)
+	var reader io.Reader = bytes.NewReader(body)
 	if r.stream != nil {
-		from = io.NopCloser(r.stream)
+		reader = io.NopCloser(r.stream)
 	}
-	req, err := http.NewRequestWithContext(ctx, r.method, target, from)
+	req, err := http.NewRequestWithContext(ctx, r.method, target, reader)
 	if err != nil {
 		cancel(nil)
 		return nil, false, fmt.Errorf("make request: %w", err)
@@ -253,76 +268,77 @@ func (c *Client) try(ctx context.Context, n *node, r request, body []byte) (resp
 	case r.body != nil:
 		req.Header.Set("Content-Type", "application/json")
 	}
-	if c.agent != "" {
-		req.Header.Set("User-Agent", c.agent)
+	if c.userAgent != "" {
+		req.Header.Set("User-Agent", c.userAgent)
 	}
 	if c.token != "" {
 		req.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	silence := time.AfterFunc(patience+r.wait, func() { cancel(errSilent) })
+	timer := time.AfterFunc(responseTimeout+r.extraTimeout, func() { cancel(errResponseTimeout) })
 	resp, err = n.http.Do(req)
-	silence.Stop()
+	timer.Stop()
 	if err != nil {
-		if errors.Is(context.Cause(ctx), errSilent) {
-			err = errSilent
+		if errors.Is(context.Cause(ctx), errResponseTimeout) {
+			err = errResponseTimeout
 		}
 		cancel(nil)
-		return nil, unsent(err) || (r.stream == nil && !r.once), &unreachable{n.addr.String(), err}
+		return nil, wasNeverSent(err) || (r.stream == nil && !r.nonIdempotent), &unreachableError{n.addr.String(), err}
 	}
 	if resp.Header.Get("X-Saltpeter-Auth") == "none" {
-		n.open.Store(true)
+		n.authDisabled.Store(true)
 	}
 	age, _ := strconv.ParseInt(resp.Header.Get("X-Saltpeter-Last-Contact"), 10, 64)
-	c.age.Store(age)
-	resp.Body = &answerBody{resp.Body, cancel}
+	c.ageMillis.Store(age)
+	resp.Body = &cancelableBody{resp.Body, cancel}
 	if resp.StatusCode < 300 || resp.StatusCode == http.StatusNotModified {
 		return resp, false, nil
 	}
-	err = problem(n.addr, resp)
-	return nil, r.again(err), err
+	err = decodeError(n.addr, resp)
+	return nil, r.shouldRetry(err), err
 }
 
-// again reports whether a request that was answered by an error may be made again, and that may help.
-func (r *request) again(err error) bool {
+// shouldRetry reports whether it is safe and useful to send the request again after a node responded with err.
+func (r *request) shouldRetry(err error) bool {
 	code := saltpeter.CodeOf(err)
-	if r.once {
-		return r.idle && !r.mayBeDone(err) && (code == saltpeter.CodeNoLeader || code == saltpeter.CodeUnavailable)
+	if r.nonIdempotent {
+		return r.retryIfUnavailable && !r.mayHaveApplied(err) && (code == saltpeter.CodeNoLeader || code == saltpeter.CodeUnavailable)
 	}
 	return api.Retryable(code)
 }
 
-func (r *request) changes() bool { return r.method != http.MethodGet && !r.looks }
+func (r *request) isWrite() bool { return r.method != http.MethodGet && !r.readOnly }
 
-// mayBeDone reports whether a request that failed so may have changed something all the same.
-func (r *request) mayBeDone(err error) bool {
-	if !r.changes() {
+// mayHaveApplied reports whether the request may have changed something, although it failed with err.
+func (r *request) mayHaveApplied(err error) bool {
+	if !r.isWrite() {
 		return false
 	}
-	if _, lost := errors.AsType[*unreachable](err); lost {
-		return !unsent(err)
+	if _, isUnreachable := errors.AsType[*unreachableError](err); isUnreachable {
+		return !wasNeverSent(err)
 	}
-	return saltpeter.CodeOf(err) == saltpeter.CodeTimeout || errors.Is(err, errRelay)
+	return saltpeter.CodeOf(err) == saltpeter.CodeTimeout || errors.Is(err, errBadGateway)
 }
 
-// errRelay says that a proxy had no answer of the node to which it passed a request on.
-var errRelay = errors.New("no answer behind the proxy")
+// errBadGateway means that a proxy forwarded the request, but got no response from the node.
+var errBadGateway = errors.New("no answer behind the proxy")
 
-// errSilent says that a node took a connection and said nothing.
-var errSilent = errors.New("no answer in time")
+// errResponseTimeout means that a node accepted the connection, but did not respond in time.
+var errResponseTimeout = errors.New("no answer in time")
 
-// answerBody is a body that frees its request's context when it is closed, and can be given up before.
-type answerBody struct {
+// cancelableBody is a response body that releases its request's context on Close. Calling cancel earlier aborts a
+// pending read.
+type cancelableBody struct {
 	io.ReadCloser
 	cancel context.CancelCauseFunc
 }
 
-func (b *answerBody) Close() error {
+func (b *cancelableBody) Close() error {
 	b.cancel(nil)
 	return b.ReadCloser.Close()
 }
 
-// unsent reports whether a request certainly did not reach a node.
-func unsent(err error) bool {
+// wasNeverSent reports whether err proves that the request did not reach a node.
+func wasNeverSent(err error) bool {
 	if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 		return true
 	}
@@ -330,32 +346,32 @@ func unsent(err error) bool {
 	return ok && op.Op == "dial"
 }
 
-// unreachable says which node did not answer.
-type unreachable struct {
+// unreachableError is the error for a node that did not respond.
+type unreachableError struct {
 	addr string
 	err  error
 }
 
-func (e *unreachable) Error() string {
+func (e *unreachableError) Error() string {
 	err := e.err
 	if u, ok := errors.AsType[*url.Error](err); ok {
-		err = u.Err // without the URL, which says nothing to people
+		err = u.Err // omit the URL, which does not help users
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		err = errSilent
+		err = errResponseTimeout
 	}
-	if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return fmt.Sprintf("%s has a certificate that is not trusted: %v", e.addr, bad.Err)
+	if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return fmt.Sprintf("%s has a certificate that is not trusted: %v", e.addr, certErr.Err)
 	}
 	return fmt.Sprintf("%s does not answer: %v", e.addr, err)
 }
-func (e *unreachable) Unwrap() error { return e.err }
+func (e *unreachableError) Unwrap() error { return e.err }
 
-// explain makes an error for people out of the last failure.
-func (c *Client) explain(ctx context.Context, err error) error {
+// explainError converts the last error of a request into an error for users, with a hint where possible.
+func (c *Client) explainError(ctx context.Context, err error) error {
 	if cause := ctx.Err(); cause != nil {
 		if errors.Is(cause, context.DeadlineExceeded) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").WithHint("%s", "the last failure: "+text(err))
+			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").WithHint("%s", "the last failure: "+errorText(err))
 		}
 		return cause
 	}
@@ -363,10 +379,10 @@ func (c *Client) explain(ctx context.Context, err error) error {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "may not open the socket: %w", err).
 			WithHint("run as root or as a member of the group saltpeter")
 	}
-	if bad, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).WithHint("%s", distrusted(bad))
+	if certErr, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).WithHint("%s", certificateHint(certErr))
 	}
-	if _, ok := errors.AsType[*unreachable](err); ok {
+	if _, ok := errors.AsType[*unreachableError](err); ok {
 		names := make([]string, len(c.nodes))
 		for i, n := range c.nodes {
 			names[i] = n.addr.String()
@@ -377,10 +393,10 @@ func (c *Client) explain(ctx context.Context, err error) error {
 	return err
 }
 
-// distrusted says what to do about a certificate that is not trusted.
-func distrusted(bad *tls.CertificateVerificationError) string {
-	invalid, _ := errors.AsType[x509.CertificateInvalidError](bad.Err)
-	if _, other := errors.AsType[x509.HostnameError](bad.Err); other {
+// certificateHint returns advice on how to fix a certificate that failed verification.
+func certificateHint(certErr *tls.CertificateVerificationError) string {
+	invalid, _ := errors.AsType[x509.CertificateInvalidError](certErr.Err)
+	if _, wrongHost := errors.AsType[x509.HostnameError](certErr.Err); wrongHost {
 		return "use an address that the certificate covers"
 	}
 	if invalid.Cert != nil && invalid.Reason == x509.Expired {
@@ -389,24 +405,24 @@ func distrusted(bad *tls.CertificateVerificationError) string {
 	return "pass the CA certificate with --ca-file or SPCTL_CA_FILE"
 }
 
-func text(err error) string {
+func errorText(err error) string {
 	if err == nil {
 		return "none"
 	}
 	return err.Error()
 }
 
-// around waits for a time around d; false if ctx ended before.
-func around(ctx context.Context, d time.Duration) bool {
+// sleepWithJitter sleeps for a random time between d/2 and 3d/2. It returns false if ctx ends first.
+func sleepWithJitter(ctx context.Context, d time.Duration) bool {
 	return sleep.For(ctx, d/2+rand.N(d))
 }
 
-// problem reads an error answer.
-func problem(a Addr, resp *http.Response) error {
-	defer discard(resp.Body)
+// decodeError converts an error response into an error, and closes its body.
+func decodeError(a Addr, resp *http.Response) error {
+	defer drainAndClose(resp.Body)
 	var p api.Problem
-	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if media == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
+	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
+	if mediaType == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
 		return p.Err()
 	}
 	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %.100s and does not look like a saltpeter node",
@@ -416,51 +432,51 @@ func problem(a Addr, resp *http.Response) error {
 	case http.StatusServiceUnavailable:
 		e.Code = saltpeter.CodeUnavailable
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
-		e.Code, e.Err = saltpeter.CodeUnavailable, errRelay
+		e.Code, e.Err = saltpeter.CodeUnavailable, errBadGateway
 	}
 	return e
 }
 
-// discard reads the rest of a small answer, so that its connection can be used again.
-func discard(body io.ReadCloser) {
+// drainAndClose reads the rest of a small response body and closes it, so that the connection can be reused.
+func drainAndClose(body io.ReadCloser) {
 	io.Copy(io.Discard, io.LimitReader(body, 64<<10)) //nolint:errcheck // the answer is not needed
 	body.Close()                                      //nolint:errcheck // as above
 }
 
-// read decodes a JSON answer; the caller closes its body.
-func read[T any](resp *http.Response) (Answer[T], error) {
-	var a Answer[T]
-	raw, err := bounded.ReadAll(resp.Body, maxAnswer)
+// decodeResponse decodes a JSON response. The caller must close its body.
+func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
+	var result Answer[T]
+	raw, err := bounded.ReadAll(resp.Body, maxResponseBytes)
 	if errors.Is(err, bounded.ErrTooLarge) {
-		return a, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).WithHint("is this the address of the HTTP API?")
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).WithHint("is this the address of the HTTP API?")
 	}
 	if err != nil {
-		return a, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
+		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
 	}
-	if err := json.Unmarshal(raw, &a.Value); err != nil {
-		return a, saltpeter.Errorf(saltpeter.CodeInternal, "the answer does not look like a saltpeter node's: %w", err).
+	if err := json.Unmarshal(raw, &result.Value); err != nil {
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, "the answer does not look like a saltpeter node's: %w", err).
 			WithHint("is this the address of the HTTP API?")
 	}
-	a.Raw = bytes.TrimSpace(raw)
-	return a, nil
+	result.Raw = bytes.TrimSpace(raw)
+	return result, nil
 }
 
-// Answer is what a node said, decoded and as it was.
+// Answer is a node's response, both decoded and as raw JSON.
 type Answer[T any] struct {
 	Value T
 	Raw   json.RawMessage
 }
 
-// call sends a request and decodes its answer.
+// call sends a request and decodes its JSON response.
 func call[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
 	resp, err := c.send(ctx, r)
 	if err != nil {
 		return Answer[T]{}, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read from
-	a, err := read[T](resp)
-	if r.changes() && saltpeter.CodeOf(err) == saltpeter.CodeUnavailable {
-		return a, inDoubt(err)
+	result, err := decodeResponse[T](resp)
+	if r.isWrite() && saltpeter.CodeOf(err) == saltpeter.CodeUnavailable {
+		return result, outcomeUnknownError(err)
 	}
-	return a, err
+	return result, err
 }

@@ -26,8 +26,8 @@ import (
 	"github.com/syscollective/saltpeter/api/server"
 )
 
-// serve gives the address of a node; wrap may come between.
-func serve(t *testing.T, n *apitest.Node, wrap func(http.Handler) http.Handler) string {
+// startServer starts an API server for n and returns its URL. wrap is optional middleware.
+func startServer(t *testing.T, n *apitest.Node, wrap func(http.Handler) http.Handler) string {
 	t.Helper()
 	s, err := server.New(server.Config{Node: n, Now: n.Now})
 	if err != nil {
@@ -42,8 +42,8 @@ func serve(t *testing.T, n *apitest.Node, wrap func(http.Handler) http.Handler) 
 	return srv.URL
 }
 
-// dead gives an address where nothing listens.
-func dead(t *testing.T) string {
+// unusedAddr returns a local URL on which nothing listens.
+func unusedAddr(t *testing.T) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,12 +53,12 @@ func dead(t *testing.T) string {
 	return "http://" + ln.Addr().String()
 }
 
-func connect(t *testing.T, addrs ...string) *client.Client {
+func newClient(t *testing.T, addrs ...string) *client.Client {
 	t.Helper()
-	return connectAs(t, client.Config{}, addrs...)
+	return newClientWithConfig(t, client.Config{}, addrs...)
 }
 
-func connectAs(t *testing.T, cfg client.Config, addrs ...string) *client.Client {
+func newClientWithConfig(t *testing.T, cfg client.Config, addrs ...string) *client.Client {
 	t.Helper()
 	var err error
 	if cfg.Addrs, err = client.ParseAddrs(strings.Join(addrs, ",")); err != nil {
@@ -72,9 +72,9 @@ func connectAs(t *testing.T, cfg client.Config, addrs ...string) *client.Client 
 	return c
 }
 
-func TestGoesOnToTheNextAddress(t *testing.T) {
+func TestClientFailsOverToNextAddress(t *testing.T) {
 	n := apitest.SampleNode()
-	c := connect(t, dead(t), serve(t, n, nil))
+	c := newClient(t, unusedAddr(t), startServer(t, n, nil))
 	status, err := c.Status(t.Context())
 	if err != nil || status.Value.Node.Name != "sp-1" {
 		t.Fatalf("status = %+v, %v", status.Value.Node, err)
@@ -84,40 +84,41 @@ func TestGoesOnToTheNextAddress(t *testing.T) {
 	}
 }
 
-func TestRestoreGoesOnToTheNextAddress(t *testing.T) {
+func TestRestoreSnapshotFailsOverToNextAddress(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		backup, _ := io.ReadAll(r.Body)
 		fmt.Fprintf(w, `{"cluster": %q}`, backup)
 	}))
 	defer node.Close()
-	got, err := connect(t, dead(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"), false, false)
+	got, err := newClient(t, unusedAddr(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"), false, false)
 	if err != nil || got.Value.Cluster != "whole" {
 		t.Errorf("the second node received %q, %v", got.Value.Cluster, err)
 	}
 }
 
-// Escaped, these values would exceed the limit of a request, and the error would not name them.
+// If these values were escaped, they would exceed the request size limit, and the error would not name them.
 func TestRequestDoesNotEscapeHTML(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("load", func(s *saltpeter.JobStatus) { s.Job.Parameters = map[string]string{"A": ".*", "B": ".*"} })
 	value := strings.Repeat("<", 100_000)
 	start := client.Start{Job: "load", Parameters: map[string]string{"A": value, "B": value}}
-	_, err := connect(t, serve(t, n, nil)).Start(t.Context(), start)
+	_, err := newClient(t, startServer(t, n, nil)).Start(t.Context(), start)
 	if !strings.Contains(fmt.Sprint(err), "parameters has 1200015 bytes when <") {
 		t.Errorf("got %v", err)
 	}
 }
 
-// TestStaleWithoutALeader: who takes stale answers gets them while there is no leader, but not for what is followed.
-func TestStaleWithoutALeader(t *testing.T) {
+// A client that allows stale reads gets them while there is no leader, except when it waits for changes.
+func TestStaleReadsWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
 	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	var calls atomic.Int64
-	addr := serve(t, n, count(&calls, 0, nil))
-	if _, err := connect(t, addr).Jobs(t.Context(), nil, 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	addr := startServer(t, n, interceptFirst(&calls, 0, nil))
+	if _, err := newClient(t, addr).Jobs(t.Context(), nil, 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		t.Errorf("who does not take them: %v", err)
 	}
-	c := connectAs(t, client.Config{Stale: true}, dead(t), addr, dead(t)) // two of three are down
+	// Two of the three nodes are down.
+	c := newClientWithConfig(t, client.Config{Stale: true}, unusedAddr(t), addr, unusedAddr(t))
 	run := "backup_databases_1795399500"
 	if jobs, err := c.Jobs(t.Context(), nil, 0); err != nil || len(jobs.Items) != 3 || !c.Stale() {
 		t.Errorf("%d jobs, stale %v, %v", len(jobs.Items), c.Stale(), err)
@@ -135,7 +136,7 @@ func TestStaleWithoutALeader(t *testing.T) {
 	}
 }
 
-func TestNoBackupIsStaleUnasked(t *testing.T) {
+func TestSaveSnapshotIsStaleOnlyOnRequest(t *testing.T) {
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("consistency") != "stale" {
 			w.Header().Set("Content-Type", "application/problem+json")
@@ -144,7 +145,7 @@ func TestNoBackupIsStaleUnasked(t *testing.T) {
 		}
 	}))
 	defer srv.Close()
-	c := connectAs(t, client.Config{Stale: true}, srv.URL)
+	c := newClientWithConfig(t, client.Config{Stale: true}, srv.URL)
 	if err := c.SaveSnapshot(t.Context(), io.Discard, false, false); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		t.Errorf("unasked: %v", err)
 	}
@@ -153,16 +154,16 @@ func TestNoBackupIsStaleUnasked(t *testing.T) {
 	}
 }
 
-func TestUnreachable(t *testing.T) {
-	addr := dead(t)
-	_, err := connect(t, addr).Status(t.Context())
+func TestUnreachableErrorNamesAddress(t *testing.T) {
+	addr := unusedAddr(t)
+	_, err := newClient(t, addr).Status(t.Context())
 	e, ok := errors.AsType[*saltpeter.Error](err)
 	if !ok || e.Code != saltpeter.CodeUnavailable || !strings.Contains(e.Hint, addr) {
 		t.Errorf("error = %#v", err)
 	}
 }
 
-func TestSocketThatMayNotBeOpened(t *testing.T) {
+func TestSocketPermissionDeniedIsForbidden(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
 	ln, err := net.Listen("unix", path)
 	if err != nil {
@@ -178,17 +179,17 @@ func TestSocketThatMayNotBeOpened(t *testing.T) {
 		}
 		defer syscall.Setreuid(-1, 0)
 	}
-	if _, err := connect(t, "unix://"+path).Status(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
+	if _, err := newClient(t, "unix://"+path).Status(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
 		t.Errorf("error = %v", err)
 	}
 }
 
-// count counts requests, and answers the first few itself.
-func count(calls *atomic.Int64, first int64, answer http.HandlerFunc) func(http.Handler) http.Handler {
+// interceptFirst returns middleware that counts requests in calls, and serves the first n with intercept.
+func interceptFirst(calls *atomic.Int64, n int64, intercept http.HandlerFunc) func(http.Handler) http.Handler {
 	return func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if calls.Add(1) <= first {
-				answer(w, r)
+			if calls.Add(1) <= n {
+				intercept(w, r)
 				return
 			}
 			h.ServeHTTP(w, r)
@@ -196,7 +197,7 @@ func count(calls *atomic.Int64, first int64, answer http.HandlerFunc) func(http.
 	}
 }
 
-func noLeader(w http.ResponseWriter, _ *http.Request) {
+func respondNoLeader(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/problem+json")
 	w.WriteHeader(http.StatusServiceUnavailable)
 	io.WriteString(w, `{"status":503,"code":"no-leader","detail":"no leader","retryable":true}`)
@@ -209,39 +210,39 @@ func hangUp(w http.ResponseWriter, _ *http.Request) {
 	}
 }
 
-// cutOffFirst hangs up once and knows no leader from then on.
-func cutOffFirst() http.HandlerFunc {
+// hangUpThenNoLeader returns a handler that drops the first connection, and responds "no leader" afterwards.
+func hangUpThenNoLeader() http.HandlerFunc {
 	var calls atomic.Int64
 	return func(w http.ResponseWriter, r *http.Request) {
 		if calls.Add(1) == 1 {
 			hangUp(w, r)
 			return
 		}
-		noLeader(w, r)
+		respondNoLeader(w, r)
 	}
 }
 
-func badGateway(w http.ResponseWriter, _ *http.Request) {
+func respondBadGateway(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, "<html>", http.StatusBadGateway)
 }
 
-// half promises more of an answer than comes.
-func half(w http.ResponseWriter, r *http.Request) {
+// respondTruncated sends a shorter body than its Content-Length announces.
+func respondTruncated(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Length", "100")
 	io.WriteString(w, `{"id":`)
 	http.NewResponseController(w).Flush()
 	hangUp(w, r)
 }
 
-// TestRepeats pins what is asked again after which failure, and how often a node is asked for it. A change that may have been made
-// is never told as one that was not.
-func TestRepeats(t *testing.T) {
+// TestRetryPolicy checks which requests are retried after which failures, and how often. A change that may have been
+// made must never be reported as not made.
+func TestRetryPolicy(t *testing.T) {
 	get := func(c *client.Client) error { _, err := c.Status(context.Background()); return err }
-	startOnce := func(c *client.Client) error {
+	startWithoutKey := func(c *client.Client) error {
 		_, err := c.Start(context.Background(), client.Start{Job: "backup_databases"})
 		return err
 	}
-	startKey := func(c *client.Client) error {
+	startWithKey := func(c *client.Client) error {
 		_, err := c.Start(context.Background(), client.Start{Job: "backup_databases", Key: "k"})
 		return err
 	}
@@ -249,38 +250,39 @@ func TestRepeats(t *testing.T) {
 		_, err := c.TransferLeader(context.Background(), "")
 		return err
 	}
-	unknown := func(c *client.Client) error { _, err := c.Job(context.Background(), "nothing"); return err }
+	getUnknownJob := func(c *client.Client) error { _, err := c.Job(context.Background(), "nothing"); return err }
 	tests := []struct {
-		name   string
-		call   func(*client.Client) error
-		first  int64
-		answer http.HandlerFunc
-		code   saltpeter.ErrorCode // "" = success
-		calls  int64
+		name        string
+		call        func(*client.Client) error
+		intercepted int64
+		handler     http.HandlerFunc
+		code        saltpeter.ErrorCode // "" means success
+		calls       int64
 	}{
-		{"read, no leader for a moment", get, 1, noLeader, "", 2},
-		{"read, no leader", get, 100, noLeader, saltpeter.CodeNoLeader, 3},
+		{"read, no leader for a moment", get, 1, respondNoLeader, "", 2},
+		{"read, no leader", get, 100, respondNoLeader, saltpeter.CodeNoLeader, 3},
 		{"read, cut off", get, 2, hangUp, "", 3},
-		{"start with a key, cut off", startKey, 1, hangUp, "", 2},
-		{"start with a key, cut off, then no leader", startKey, 100, cutOffFirst(), saltpeter.CodeTimeout, 3},
-		{"start with a key, no leader", startKey, 100, noLeader, saltpeter.CodeNoLeader, 3},
-		{"start without a key, cut off", startOnce, 1, hangUp, saltpeter.CodeTimeout, 1},
-		{"start without a key, no leader", startOnce, 1, noLeader, saltpeter.CodeNoLeader, 1},
-		{"start without a key, a proxy without an answer", startOnce, 1, badGateway, saltpeter.CodeTimeout, 1},
-		{"start without a key, half an answer", startOnce, 1, half, saltpeter.CodeTimeout, 1},
-		{"transfer, no leader for a moment", transfer, 2, noLeader, saltpeter.CodeNotFound, 3}, // the scene's node has no cluster
+		{"start with a key, cut off", startWithKey, 1, hangUp, "", 2},
+		{"start with a key, cut off, then no leader", startWithKey, 100, hangUpThenNoLeader(), saltpeter.CodeTimeout, 3},
+		{"start with a key, no leader", startWithKey, 100, respondNoLeader, saltpeter.CodeNoLeader, 3},
+		{"start without a key, cut off", startWithoutKey, 1, hangUp, saltpeter.CodeTimeout, 1},
+		{"start without a key, no leader", startWithoutKey, 1, respondNoLeader, saltpeter.CodeNoLeader, 1},
+		{"start without a key, a proxy without an answer", startWithoutKey, 1, respondBadGateway, saltpeter.CodeTimeout, 1},
+		{"start without a key, half an answer", startWithoutKey, 1, respondTruncated, saltpeter.CodeTimeout, 1},
+		// NotFound, because the test server has no cluster.
+		{"transfer, no leader for a moment", transfer, 2, respondNoLeader, saltpeter.CodeNotFound, 3},
 		{"transfer, cut off", transfer, 1, hangUp, saltpeter.CodeTimeout, 1},
-		{"transfer, a proxy without an answer", transfer, 1, badGateway, saltpeter.CodeTimeout, 1},
-		{"not found", unknown, 0, nil, saltpeter.CodeNotFound, 1},
+		{"transfer, a proxy without an answer", transfer, 1, respondBadGateway, saltpeter.CodeTimeout, 1},
+		{"not found", getUnknownJob, 0, nil, saltpeter.CodeNotFound, 1},
 		{"something else answers", get, 100, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>", http.StatusNotFound) }, saltpeter.CodeInternal, 1},
-		{"a proxy without a node", get, 100, badGateway, saltpeter.CodeUnavailable, 3},
+		{"a proxy without a node", get, 100, respondBadGateway, saltpeter.CodeUnavailable, 3},
 		{"not JSON", get, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }, saltpeter.CodeInternal, 1},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int64
-			err := test.call(connect(t, serve(t, apitest.SampleNode(), count(&calls, test.first, test.answer))))
+			err := test.call(newClient(t, startServer(t, apitest.SampleNode(), interceptFirst(&calls, test.intercepted, test.handler))))
 			if test.code == "" && err != nil || test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code) {
 				t.Errorf("error = %v, want %s", err, test.code)
 			}
@@ -291,10 +293,10 @@ func TestRepeats(t *testing.T) {
 	}
 }
 
-func TestGivesUp(t *testing.T) {
+func TestRequestEndsWithContext(t *testing.T) {
 	var calls atomic.Int64
 	hang := func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
-	c := connect(t, serve(t, apitest.SampleNode(), count(&calls, 100, hang)))
+	c := newClient(t, startServer(t, apitest.SampleNode(), interceptFirst(&calls, 100, hang)))
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if _, err := c.Status(ctx); saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
@@ -307,19 +309,19 @@ func TestGivesUp(t *testing.T) {
 	}
 }
 
-// TestOneNodeIsAskedForWhatIsItsOwn: a cluster that a second node begins because the first gave no answer starts the same jobs, and
-// the wrong node would leave.
-func TestOneNodeIsAskedForWhatIsItsOwn(t *testing.T) {
+// If init failed over, a second node would create a second cluster that runs the same jobs. If leave failed over, the
+// wrong node would leave.
+func TestNodeSpecificRequestsDoNotFailOver(t *testing.T) {
 	var first, second atomic.Int64
-	silent := serve(t, apitest.New(), count(&first, 100, hangUp))
-	next := serve(t, apitest.New(), count(&second, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
-	for _, addr := range []string{silent, dead(t)} {
-		for what, ask := range map[string]func(*client.Client) error{
+	silent := startServer(t, apitest.New(), interceptFirst(&first, 100, hangUp))
+	next := startServer(t, apitest.New(), interceptFirst(&second, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	for _, addr := range []string{silent, unusedAddr(t)} {
+		for name, call := range map[string]func(*client.Client) error{
 			"init":  func(c *client.Client) error { _, err := c.InitCluster(t.Context()); return err },
 			"leave": func(c *client.Client) error { _, err := c.LeaveCluster(t.Context(), false); return err },
 		} {
-			if err := ask(connect(t, addr, next)); err == nil || second.Load() != 0 {
-				t.Errorf("%s at %s: %v, the next node was asked %d times", what, addr, err, second.Load())
+			if err := call(newClient(t, addr, next)); err == nil || second.Load() != 0 {
+				t.Errorf("%s at %s: %v, the next node was asked %d times", name, addr, err, second.Load())
 			}
 		}
 	}
@@ -328,40 +330,41 @@ func TestOneNodeIsAskedForWhatIsItsOwn(t *testing.T) {
 	}
 }
 
-// cutter ends the connection after so many bytes of an answer.
-type cutter struct {
+// truncatingWriter closes the connection after a given number of response bytes.
+type truncatingWriter struct {
 	http.ResponseWriter
-	left int
+	remaining int
 }
 
-func (c *cutter) Unwrap() http.ResponseWriter { return c.ResponseWriter }
+func (w *truncatingWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-func (c *cutter) Write(p []byte) (int, error) {
-	if len(p) <= c.left {
-		c.left -= len(p)
-		return c.ResponseWriter.Write(p)
+func (w *truncatingWriter) Write(p []byte) (int, error) {
+	if len(p) <= w.remaining {
+		w.remaining -= len(p)
+		return w.ResponseWriter.Write(p)
 	}
-	n, _ := c.ResponseWriter.Write(p[:c.left])
-	rc := http.NewResponseController(c.ResponseWriter)
+	n, _ := w.ResponseWriter.Write(p[:w.remaining])
+	rc := http.NewResponseController(w.ResponseWriter)
 	rc.Flush()
-	hangUp(c.ResponseWriter, nil)
+	hangUp(w.ResponseWriter, nil)
 	return n, io.ErrClosedPipe
 }
 
-// cutAt counts requests, and ends the first answers after so many bytes.
-func cutAt(calls *atomic.Int64, cuts ...int) func(http.Handler) http.Handler {
+// truncateResponses returns middleware that counts requests in calls, and cuts the first responses off at the given
+// lengths.
+func truncateResponses(calls *atomic.Int64, lengths ...int) func(http.Handler) http.Handler {
 	return func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if i := int(calls.Add(1)) - 1; i < len(cuts) {
-				w = &cutter{w, cuts[i]}
+			if i := int(calls.Add(1)) - 1; i < len(lengths) {
+				w = &truncatingWriter{w, lengths[i]}
 			}
 			h.ServeHTTP(w, r)
 		})
 	}
 }
 
-// TestOutputGoesOn cuts streams at many places; what arrives must be the whole output, each byte once.
-func TestOutputGoesOn(t *testing.T) {
+// The stream is cut at many positions. The client must still deliver each byte of the output exactly once.
+func TestOutputResumesBrokenStream(t *testing.T) {
 	for _, follow := range []bool{false, true} {
 		n := apitest.New()
 		n.AddJob("j", nil)
@@ -370,9 +373,9 @@ func TestOutputGoesOn(t *testing.T) {
 		n.Print(run.Num, 0, want)
 		n.Finish(run.Num, 0, saltpeter.OK, 0)
 		var calls atomic.Int64
-		addr := serve(t, n, cutAt(&calls, 0, 1, 7, 70_000, 3, 200_000))
+		addr := startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000))
 		var got bytes.Buffer
-		if err := connect(t, addr).Output(t.Context(), run.ID, "m/☃", 0, follow, &got); err != nil {
+		if err := newClient(t, addr).Output(t.Context(), run.ID, "m/☃", 0, follow, &got); err != nil {
 			t.Fatalf("follow %v: %v", follow, err)
 		}
 		if !bytes.Equal(got.Bytes(), want) {
@@ -384,8 +387,7 @@ func TestOutputGoesOn(t *testing.T) {
 	}
 }
 
-// TestPiecesGoOn: the same, where pieces are followed.
-func TestPiecesGoOn(t *testing.T) {
+func TestPiecesResumesBrokenStream(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
@@ -393,7 +395,7 @@ func TestPiecesGoOn(t *testing.T) {
 	n.Print(run.Num, 0, []byte(want))
 	n.Finish(run.Num, 0, saltpeter.OK, 0)
 	var calls atomic.Int64
-	c := connect(t, serve(t, n, cutAt(&calls, 0, 1, 7, 70_000, 3, 200_000)))
+	c := newClient(t, startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000)))
 	var got strings.Builder
 	err := c.Pieces(t.Context(), run.ID, "m", true, func(raw json.RawMessage) error {
 		var p api.OutputPiece
@@ -408,34 +410,34 @@ func TestPiecesGoOn(t *testing.T) {
 	}
 }
 
-type full struct{}
+type failingWriter struct{}
 
-func (full) Write([]byte) (int, error) { return 0, errors.New("no space left") }
+func (failingWriter) Write([]byte) (int, error) { return 0, errors.New("no space left") }
 
-func TestOutputStopsWhereItCanNotWrite(t *testing.T) {
+func TestOutputStopsOnWriteError(t *testing.T) {
 	n := apitest.SampleNode()
 	var calls atomic.Int64
-	c := connect(t, serve(t, n, count(&calls, 0, nil)))
-	err := c.Output(t.Context(), "backup_databases_1795399500", "db07", 0, true, full{})
+	c := newClient(t, startServer(t, n, interceptFirst(&calls, 0, nil)))
+	err := c.Output(t.Context(), "backup_databases_1795399500", "db07", 0, true, failingWriter{})
 	if err == nil || !strings.Contains(err.Error(), "no space left") || calls.Load() != 1 {
 		t.Errorf("error %v after %d requests", err, calls.Load())
 	}
 }
 
-func TestListsHaveAllPages(t *testing.T) {
+func TestListFetchesAllPages(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	for range 2500 {
 		n.AddRun("j", n.Now())
 	}
-	c := connect(t, serve(t, n, nil))
+	c := newClient(t, startServer(t, n, nil))
 	all, err := c.Runs(t.Context(), url.Values{"job": {"j"}}, 0)
 	if err != nil || len(all.Items) != 2500 || len(all.Raw) != 2500 || all.Next != "" {
 		t.Errorf("%d items, next %q, %v", len(all.Items), all.Next, err)
 	}
-	some, err := c.Runs(t.Context(), nil, 1200)
-	if err != nil || len(some.Items) != 1200 || some.Next == "" || some.Items[1199].Num != 1301 {
-		t.Errorf("%d items, next %q, %v", len(some.Items), some.Next, err)
+	limited, err := c.Runs(t.Context(), nil, 1200)
+	if err != nil || len(limited.Items) != 1200 || limited.Next == "" || limited.Items[1199].Num != 1301 {
+		t.Errorf("%d items, next %q, %v", len(limited.Items), limited.Next, err)
 	}
 }
 

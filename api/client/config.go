@@ -9,37 +9,38 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// reloadWait is how long the leader may take to read its files, beside what every answer may take.
-const reloadWait = 20 * time.Second
+// reloadTimeout is how long the leader may take to read its configuration files, in addition to responseTimeout.
+const reloadTimeout = 20 * time.Second
 
-// Reload has the leader read its configuration files at once. Force has older ones go into force too.
+// Reload makes the leader read its configuration files immediately. With force, it activates them even if they are
+// older than the active configuration.
 func (c *Client) Reload(ctx context.Context, force bool) (Answer[api.Reloaded], error) {
-	return call[api.Reloaded](ctx, c, request{method: http.MethodPost, path: "config/reload", body: api.ForceBody{Force: force}, wait: reloadWait})
+	return call[api.Reloaded](ctx, c, request{method: http.MethodPost, path: "config/reload", body: api.ForceBody{Force: force}, extraTimeout: reloadTimeout})
 }
 
-// ConfigSource tells what is in force, and where it came from.
+// ConfigSource returns the active configuration's revision and where it came from.
 func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], error) {
 	got, err := get[api.ConfigSource](ctx, c, "config")
-	return got, known(err)
+	return got, explainOldNode(err)
 }
 
-// PushConfig puts files into force in the place of the nodes' own, or only tells what they would change. What is in force already is not pushed
-// again: so a push may be repeated.
+// PushConfig activates the files in p instead of the nodes' own files. With p.DryRun, it only reports what would
+// change. It is safe to repeat, because a configuration that is already active is not pushed again.
 func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.ConfigPushed], error) {
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
-	got, err := call[api.ConfigPushed](ctx, c, request{method: http.MethodPut, path: "config", body: body, looks: p.DryRun, wait: reloadWait})
-	return got, known(err)
+	got, err := call[api.ConfigPushed](ctx, c, request{method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout})
+	return got, explainOldNode(err)
 }
 
-// UseFiles has the nodes' files count again after a push, or only tells what they would change. If another revision than from was
-// pushed, nothing changes; 0 stands for any.
+// UseFiles switches back from a pushed configuration to the nodes' own files. With dryRun, it only reports what would
+// change. Nothing changes unless from is 0 or the revision that was pushed.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
-	got, err := call[api.Reloaded](ctx, c, request{method: http.MethodPost, path: "config/files", body: api.BackBody{From: from, DryRun: dryRun}, looks: dryRun, wait: reloadWait})
-	return got, known(err)
+	got, err := call[api.Reloaded](ctx, c, request{method: http.MethodPost, path: "config/files", body: api.BackBody{From: from, DryRun: dryRun}, readOnly: dryRun, extraTimeout: reloadTimeout})
+	return got, explainOldNode(err)
 }
 
-// known puts it for people that an older node has no such resource.
-func known(err error) error {
+// explainOldNode replaces a "not found" error with one that explains that the node is too old for the request.
+func explainOldNode(err error) error {
 	if err == nil || saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return err
 	}

@@ -10,78 +10,78 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// EventsAfter says which events are wanted.
+// EventsAfter selects the events that Client.Events delivers.
 type EventsAfter struct {
-	Since  string   // the id of the last one that is known; "0" = from the oldest on, empty = only new ones
-	Topics []string // as the API takes them, one or several with commas in each; empty = all
-	Follow bool     // go on until ctx ends
-	// Trouble, if set, is told why no node answers, each time that it is tried again.
+	Since  string   // ID of the last known event; "0" starts at the oldest, and "" at the next new event
+	Topics []string // each may be a comma-separated list; empty means all topics
+	Follow bool     // keep waiting for new events until the context ends
+	// Trouble, if set, is called with the error before each retry while no node responds.
 	Trouble func(error)
 }
 
-// StreamEvent is an event, or a gap in which events are missing.
+// StreamEvent is either an event or a gap, which marks missing events.
 type StreamEvent struct {
 	Event api.Event
-	Gap   *api.EventGap   // in place of the event
-	Raw   json.RawMessage // as it came
+	Gap   *api.EventGap   // if not nil, Event is unset
+	Raw   json.RawMessage // the JSON as received
 }
 
-// Events hands the events of the cluster to each, in order, until it returns an error. A stream that breaks off goes on after
-// the last event, on another node if there is one.
-func (c *Client) Events(ctx context.Context, want EventsAfter, each func(StreamEvent) error) error {
-	limit := patienceOnce
-	if want.Follow {
-		limit = patienceFollow
+// Events calls handle for each of the cluster's events, in order, and stops if handle returns an error. If the stream
+// breaks, it resumes after the last event, on another node if there is one.
+func (c *Client) Events(ctx context.Context, opts EventsAfter, handle func(StreamEvent) error) error {
+	timeout := streamRetryTimeout
+	if opts.Follow {
+		timeout = followRetryTimeout
 	}
-	return c.keepOn(ctx, limit, want.Trouble, func() (moved, done bool, err error) {
-		before := want.Since
-		done, err = c.eventsOnce(ctx, &want, each)
-		return want.Since != before, done, err
+	return c.retryStream(ctx, timeout, opts.Trouble, func() (progressed, done bool, err error) {
+		previous := opts.Since
+		done, err = c.readEvents(ctx, &opts, handle)
+		return opts.Since != previous, done, err
 	})
 }
 
-// eventsOnce reads one stream; since is where to go on after it.
-func (c *Client) eventsOnce(ctx context.Context, want *EventsAfter, each func(StreamEvent) error) (done bool, err error) {
+// readEvents reads events from a single response. It advances opts.Since, so that the next call can resume there.
+func (c *Client) readEvents(ctx context.Context, opts *EventsAfter, handle func(StreamEvent) error) (done bool, err error) {
 	query := url.Values{}
-	if len(want.Topics) > 0 {
-		query.Set("topics", strings.Join(want.Topics, ","))
+	if len(opts.Topics) > 0 {
+		query.Set("topics", strings.Join(opts.Topics, ","))
 	}
-	if !want.Follow {
+	if !opts.Follow {
 		query.Set("follow", "false")
 	}
-	if want.Since != "" {
-		query.Set("since", want.Since)
+	if opts.Since != "" {
+		query.Set("since", opts.Since)
 	}
-	enough, err := c.stream(ctx, "events", query, want.Follow, func(e sent) error { return want.take(e, each) })
-	if err == nil && want.Follow {
-		return false, errBroken // a node that stops ends its streams
+	stopped, err := c.streamEvents(ctx, "events", query, opts.Follow, func(e sseEvent) error { return opts.handleEvent(e, handle) })
+	if err == nil && opts.Follow {
+		return false, errStreamBroken // a node ends its streams when it shuts down
 	}
-	return enough || err == nil, err
+	return stopped || err == nil, err
 }
 
-// take hands an event on, and remembers where to go on after it.
-func (want *EventsAfter) take(from sent, each func(StreamEvent) error) error {
-	if len(from.data) == 0 {
-		want.Since = from.id
+// handleEvent decodes an event, passes it to handle, and advances opts.Since past it.
+func (opts *EventsAfter) handleEvent(raw sseEvent, handle func(StreamEvent) error) error {
+	if len(raw.data) == 0 {
+		opts.Since = raw.id
 		return nil
 	}
-	e := StreamEvent{Raw: from.data}
-	var into any = &e.Event
-	if from.kind == "gap" {
+	e := StreamEvent{Raw: raw.data}
+	var dest any = &e.Event
+	if raw.kind == "gap" {
 		e.Gap = new(api.EventGap)
-		into = e.Gap
+		dest = e.Gap
 	}
-	if err := json.Unmarshal(e.Raw, into); err != nil {
-		return fmt.Errorf("read event %q: %w", from.id, err)
+	if err := json.Unmarshal(e.Raw, dest); err != nil {
+		return fmt.Errorf("read event %q: %w", raw.id, err)
 	}
-	if err := each(e); err != nil {
+	if err := handle(e); err != nil {
 		return err
 	}
 	switch {
-	case from.id != "":
-		want.Since = from.id
+	case raw.id != "":
+		opts.Since = raw.id
 	case e.Gap != nil:
-		want.Since = e.Gap.Next
+		opts.Since = e.Gap.Next
 	}
 	return nil
 }

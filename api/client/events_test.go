@@ -12,9 +12,9 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// TestEventsGoOnAfterABreak: a stream that ends is asked for again after the last event; what is missing is told.
-func TestEventsGoOnAfterABreak(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, _ *network, n *apitest.Node, c *client.Client) {
+// When a stream ends, the client resumes after the last event, and missing events are reported as a gap.
+func TestEventsResumesAndReportsGap(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
 		claimed := func(id string) saltpeter.Event { return saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: id} }
 		n.Emit(claimed("a"), claimed("b"))
 		time.AfterFunc(time.Minute, func() { n.Emit(claimed("c")) })
@@ -22,7 +22,7 @@ func TestEventsGoOnAfterABreak(t *testing.T) {
 			n.BeginEpoch()
 			n.Emit(claimed("d"))
 		})
-		stop := errors.New("enough")
+		stopErr := errors.New("enough")
 		var got []string
 		err := c.Events(t.Context(), client.EventsAfter{Since: "1-1", Follow: true}, func(e client.StreamEvent) error {
 			if e.Gap != nil {
@@ -30,40 +30,40 @@ func TestEventsGoOnAfterABreak(t *testing.T) {
 				return nil
 			}
 			if got = append(got, e.Event.Run); e.Event.Run == "d" {
-				return stop
+				return stopErr
 			}
 			return nil
 		})
-		if want := []string{"b", "c", "gap", "d"}; !errors.Is(err, stop) || !slices.Equal(got, want) {
+		if want := []string{"b", "c", "gap", "d"}; !errors.Is(err, stopErr) || !slices.Equal(got, want) {
 			t.Errorf("%v, %v, want %v", got, err, want)
 		}
 	})
 }
 
-// TestEventsMissNothingBeforeTheFirst: who follows from now on and is cut off before anything came goes on from where it began.
-func TestEventsMissNothingBeforeTheFirst(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, w *network, n *apitest.Node, c *client.Client) {
+// A client that follows only new events, and is cut off before the first one, resumes from where it started.
+func TestEventsResumesBeforeFirstEvent(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, n *apitest.Node, c *client.Client) {
 		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "old"})
 		time.AfterFunc(time.Second, func() {
-			w.cut("a:1")
+			fakeNet.disconnect("a:1")
 			n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "missed"})
 		})
-		stop := errors.New("enough")
+		stopErr := errors.New("enough")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		var got string
 		err := c.Events(ctx, client.EventsAfter{Follow: true}, func(e client.StreamEvent) error {
 			got = e.Event.Run
-			return stop
+			return stopErr
 		})
-		if !errors.Is(err, stop) || got != "missed" {
+		if !errors.Is(err, stopErr) || got != "missed" {
 			t.Errorf("%q, %v", got, err)
 		}
 	})
 }
 
-func TestEventsEndWithTheFeed(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, _ *network, n *apitest.Node, c *client.Client) {
+func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
 		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"}, saltpeter.Event{Type: saltpeter.EventSkipped, Job: "j"})
 		seen := 0
 		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}}, func(e client.StreamEvent) error {
@@ -84,19 +84,20 @@ func TestEventsEndWithTheFeed(t *testing.T) {
 	})
 }
 
-// TestEventsWithoutANode: who asks for what there is waits seconds for it, who follows minutes; both are told why nothing comes.
-func TestEventsWithoutANode(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, w *network, _ *apitest.Node, c *client.Client) {
-		w.frozen["a:1"], w.frozen["b:1"] = true, true
+// If no node responds, Events fails after seconds, or after minutes when following. The Trouble callback receives the
+// errors in the meantime.
+func TestEventsTimesOutWithoutNode(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, _ *apitest.Node, c *client.Client) {
+		fakeNet.frozen["a:1"], fakeNet.frozen["b:1"] = true, true
 		for _, follow := range []bool{false, true} {
-			began, told := time.Now(), 0
-			err := c.Events(t.Context(), client.EventsAfter{Since: "0", Follow: follow, Trouble: func(error) { told++ }}, func(client.StreamEvent) error { return nil })
-			took, most := time.Since(began), time.Minute
+			start, errorCount := time.Now(), 0
+			err := c.Events(t.Context(), client.EventsAfter{Since: "0", Follow: follow, Trouble: func(error) { errorCount++ }}, func(client.StreamEvent) error { return nil })
+			elapsed, maxElapsed := time.Since(start), time.Minute
 			if follow {
-				most = 3 * time.Minute
+				maxElapsed = 3 * time.Minute
 			}
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || took > most || follow && (told == 0 || took < 2*time.Minute) {
-				t.Errorf("follow %v: %v after %v, told %d times", follow, err, took, told)
+			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed || follow && (errorCount == 0 || elapsed < 2*time.Minute) {
+				t.Errorf("follow %v: %v after %v, told %d times", follow, err, elapsed, errorCount)
 			}
 		}
 	})

@@ -9,12 +9,13 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// CountRuns counts the runs that match a query like that of Runs, and tells how far back the history reaches.
+// CountRuns counts the runs that match query, which takes the same filters as Runs. The result also reports how far
+// back the history goes.
 func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts, error) {
-	asked, states := url.Values{}, map[string]int{}
-	maps.Copy(asked, query)
+	params, states := url.Values{}, map[string]int{}
+	maps.Copy(params, query)
 	for {
-		part, err := call[api.RunCounts](ctx, c, request{method: http.MethodGet, path: "summaries/runs", query: asked})
+		part, err := call[api.RunCounts](ctx, c, request{method: http.MethodGet, path: "summaries/runs", query: params})
 		for state, n := range part.Value.States {
 			states[state] += n
 		}
@@ -22,16 +23,17 @@ func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts
 			part.Value.States = states
 			return part.Value, err
 		}
-		asked.Set("cursor", part.Value.NextCursor)
+		params.Set("cursor", part.Value.NextCursor)
 	}
 }
 
-// RankMachines lists the machines that fail where others don't. The query is like that of Runs, and may have a limit.
+// RankMachines lists the machines that fail in runs where other machines succeed. The query takes the same filters as
+// Runs, and an optional limit.
 func (c *Client) RankMachines(ctx context.Context, query url.Values) (Answer[api.MachineRanking], error) {
 	return call[api.MachineRanking](ctx, c, request{method: http.MethodGet, path: "summaries/failures", query: query})
 }
 
-// JobDetail tells how a job has been doing, with its trend.
+// JobDetail returns a job's recent history and its trend.
 func (c *Client) JobDetail(ctx context.Context, job string) (Answer[api.JobDetail], error) {
-	return get[api.JobDetail](ctx, c, "summaries/jobs/"+seg(job))
+	return get[api.JobDetail](ctx, c, "summaries/jobs/"+pathEscape(job))
 }

@@ -12,7 +12,7 @@ import (
 
 func TestStreamLimitsEventOfManyLines(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		io.WriteString(w, strings.Repeat("data: "+strings.Repeat("x", maxEvent/4)+"\n", 5)+"\n")
+		io.WriteString(w, strings.Repeat("data: "+strings.Repeat("x", maxEventBytes/4)+"\n", 5)+"\n")
 	}))
 	defer server.Close()
 	addrs, err := ParseAddrs(server.URL)
@@ -24,7 +24,7 @@ func TestStreamLimitsEventOfManyLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	_, err = c.stream(t.Context(), "events", nil, false, func(sent) error { return nil })
+	_, err = c.streamEvents(t.Context(), "events", nil, false, func(sseEvent) error { return nil })
 	if !errors.Is(err, bufio.ErrTooLong) {
 		t.Errorf("got %v", err)
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// Plan says when a maintenance is on, and why.
+// Plan specifies the period and reason of a maintenance window.
 type Plan struct {
-	From   time.Time     // zero = at once
-	For    time.Duration // by the node's clock, in place of Until
-	Until  time.Time     // zero = until it is lifted
+	From   time.Time     // zero means immediately
+	For    time.Duration // measured by the node's clock; overrides Until
+	Until  time.Time     // zero means until a user ends the window
 	Reason string
 }
 
@@ -34,12 +34,12 @@ func (p Plan) body() api.MaintenanceBody {
 	return body
 }
 
-// BeginMaintenance begins or plans a maintenance of everything ("all"), or of a "group", "job" or "machine". A name may be a list with commas
-// and have wildcards. The answer says what is covered.
+// BeginMaintenance starts or schedules a maintenance window. scope is "all", "group", "job" or "machine". name may be a
+// comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
 	got, err := call[api.Maintenance](ctx, c, request{method: http.MethodPut, path: windowPath(scope, name), body: p.body()})
 	if err == nil && got.Value.Windows == nil && (saltpeter.IsPattern(name) || strings.Contains(name, ",")) {
-		// An older node has put under maintenance what is called so by the letter.
+		// An older node has taken the name literally, so undo that window.
 		if _, err := c.MaintenanceOff(ctx, scope, name); err != nil {
 			return got, err
 		}
@@ -49,18 +49,18 @@ func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Pla
 	return got, err
 }
 
-// PlannedMaintenance lists the maintenances that are on, and those that are to come.
+// PlannedMaintenance lists the active and the scheduled maintenance windows.
 func (c *Client) PlannedMaintenance(ctx context.Context) (List[api.Window], error) {
-	all, err := list[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}}, 0)
+	all, err := listAll[api.Window](ctx, c, "maintenance", url.Values{"all": {"1"}}, 0)
 	return all.Where(func(w *api.Window) bool { return w.Active || w.Planned }), err
 }
 
-// AllSkips lists what was due and did not run, over all jobs, newest first.
-func (c *Client) AllSkips(ctx context.Context, query url.Values, most int) (List[api.JobSkip], error) {
-	return list[api.JobSkip](ctx, c, "skips", query, most)
+// AllSkips lists the skipped starts of all jobs, newest first. A limit of 0 means no limit.
+func (c *Client) AllSkips(ctx context.Context, query url.Values, limit int) (List[api.JobSkip], error) {
+	return listAll[api.JobSkip](ctx, c, "skips", query, limit)
 }
 
-// Fleet lists the machines that are known.
+// Fleet lists all known machines.
 func (c *Client) Fleet(ctx context.Context) (List[api.FleetMachine], error) {
-	return list[api.FleetMachine](ctx, c, "machines", nil, 0)
+	return listAll[api.FleetMachine](ctx, c, "machines", nil, 0)
 }

@@ -15,124 +15,128 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// How long a stream that breaks off is tried again without a byte before the call fails: a node that restarts, or a
-// cluster without a leader, comes back.
+// These timeouts limit how long a broken stream is retried without receiving any data. Retrying helps because a node
+// may be restarting, or the cluster may be electing a leader.
 const (
-	patienceFollow = 2 * time.Minute
-	patienceOnce   = 10 * time.Second
+	followRetryTimeout = 2 * time.Minute
+	streamRetryTimeout = 10 * time.Second
 )
 
-// quiet is how long a stream may bring nothing before it is asked for again: the node may have stopped.
-const quiet = 30 * time.Second
+// streamIdleTimeout is how long a stream may deliver nothing before the client reconnects, in case the node has
+// stopped.
+const streamIdleTimeout = 30 * time.Second
 
-// errQuiet says that a stream was given up because it brought nothing.
-var errQuiet = errors.New("the stream was idle for too long")
+// errStreamIdle means that a stream was aborted because it delivered nothing for streamIdleTimeout.
+var errStreamIdle = errors.New("the stream was idle for too long")
 
-// errSink is under the errors of the writer that a stream goes to.
-var errSink = errors.New("write output")
+// errWriteOutput wraps the errors of the writer that a stream is copied to.
+var errWriteOutput = errors.New("write output")
 
-// Output writes the exact output of a machine, from offset, to w: what is stored by now, or, with follow, until the
-// machine has its outcome. A stream that breaks off goes on from where it was, on another node if there is one.
+// Output writes a machine's raw output to w, starting at offset. It writes the output stored so far or, with follow,
+// continues until the machine has an outcome. If the stream breaks, it resumes at the same position, on another node if
+// there is one.
 func (c *Client) Output(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) error {
-	limit := patienceOnce
+	timeout := streamRetryTimeout
 	if follow {
-		limit = patienceFollow
+		timeout = followRetryTimeout
 	}
-	err := c.keepOn(ctx, limit, nil, func() (moved, done bool, err error) {
-		n, done, err := c.outputOnce(ctx, run, machine, offset, follow, w)
+	err := c.retryStream(ctx, timeout, nil, func() (progressed, done bool, err error) {
+		n, done, err := c.copyOutput(ctx, run, machine, offset, follow, w)
 		offset += n
 		return n > 0, done, err
 	})
-	if errors.Is(err, errBroken) {
+	if errors.Is(err, errStreamBroken) {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s broke off at byte %d: %w", machine, offset, err)
 	}
 	return err
 }
 
 func outputPath(run, machine string) string {
-	return "runs/" + seg(run) + "/machines/" + seg(machine) + "/output"
+	return "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output"
 }
 
-// Pieces hands the output of a machine to each as the API has it in JSON (api.OutputPiece): what is stored by now, or, with
-// follow, until the machine has its outcome. The first piece comes even if there is no output.
-func (c *Client) Pieces(ctx context.Context, run, machine string, follow bool, each func(json.RawMessage) error) error {
-	return c.PiecesFrom(ctx, run, machine, 0, follow, each)
+// Pieces calls handle for each chunk of a machine's output, with the JSON of an api.OutputPiece. It delivers the output
+// stored so far or, with follow, continues until the machine has an outcome. The first chunk is delivered even if there
+// is no output.
+func (c *Client) Pieces(ctx context.Context, run, machine string, follow bool, handle func(json.RawMessage) error) error {
+	return c.PiecesFrom(ctx, run, machine, 0, follow, handle)
 }
 
-// PiecesFrom is Pieces from an offset on.
-func (c *Client) PiecesFrom(ctx context.Context, run, machine string, offset int64, follow bool, each func(json.RawMessage) error) error {
+// PiecesFrom is like Pieces, but starts at offset.
+func (c *Client) PiecesFrom(ctx context.Context, run, machine string, offset int64, follow bool, handle func(json.RawMessage) error) error {
 	from := strconv.FormatInt(offset, 10)
 	if follow {
-		return c.followPieces(ctx, outputPath(run, machine), from, each)
+		return c.followChunks(ctx, outputPath(run, machine), from, handle)
 	}
 	query := url.Values{"offset": {from}}
 	for {
-		piece, err := call[api.OutputPiece](ctx, c, request{method: http.MethodGet, path: outputPath(run, machine), query: query})
+		chunk, err := call[api.OutputPiece](ctx, c, request{method: http.MethodGet, path: outputPath(run, machine), query: query})
 		if err != nil {
 			return err
 		}
-		if err := each(piece.Raw); err != nil || piece.Value.Next >= piece.Value.Size {
+		if err := handle(chunk.Raw); err != nil || chunk.Value.Next >= chunk.Value.Size {
 			return err
 		}
-		query.Set("offset", strconv.FormatInt(piece.Value.Next, 10))
+		query.Set("offset", strconv.FormatInt(chunk.Value.Next, 10))
 	}
 }
 
-func (c *Client) followPieces(ctx context.Context, path, next string, each func(json.RawMessage) error) error {
-	return c.keepOn(ctx, patienceFollow, nil, func() (moved, done bool, err error) {
+func (c *Client) followChunks(ctx context.Context, path, next string, handle func(json.RawMessage) error) error {
+	return c.retryStream(ctx, followRetryTimeout, nil, func() (progressed, done bool, err error) {
 		from, ended := next, false
-		enough, err := c.stream(ctx, path, url.Values{"format": {"sse"}, "offset": {from}}, true, func(e sent) error {
+		stopped, err := c.streamEvents(ctx, path, url.Values{"format": {"sse"}, "offset": {from}}, true, func(e sseEvent) error {
 			next, ended = e.id, e.kind == "end"
-			return each(e.data)
+			return handle(e.data)
 		})
 		switch {
-		case enough:
+		case stopped:
 			return true, true, err
 		case ended:
 			return true, true, nil
 		case err == nil:
-			err = errBroken
+			err = errStreamBroken
 		}
 		return next != from, false, err
 	})
 }
 
-// keepOn reads a stream until it is done, again whenever it breaks off, until nothing has come for as long as limit. Once says whether
-// anything came. Trouble, if set, is told why no node answers.
-func (c *Client) keepOn(ctx context.Context, limit time.Duration, trouble func(error), once func() (moved, done bool, err error)) error {
-	alive, breaks := time.Now(), 0
+// retryStream calls read until the stream is done, and retries whenever it breaks. It fails once read has made no
+// progress for timeout. If onError is set, it is called with the error before each retry while no node responds.
+func (c *Client) retryStream(ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error)) error {
+	lastProgress, failures := time.Now(), 0
 	for {
-		moved, done, err := once()
-		if moved || errors.Is(err, errQuiet) {
-			alive, breaks = time.Now(), 0
+		progressed, done, err := read()
+		if progressed || errors.Is(err, errStreamIdle) {
+			lastProgress, failures = time.Now(), 0
 		}
 		switch {
-		case done || err != nil && !broken(err):
+		case done || err != nil && !isResumable(err):
 			return err
 		case ctx.Err() != nil:
-			return c.explain(ctx, err)
-		case time.Since(alive) > limit && errors.Is(err, errBroken):
+			return c.explainError(ctx, err)
+		case time.Since(lastProgress) > timeout && errors.Is(err, errStreamBroken):
 			return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err)
-		case time.Since(alive) > limit:
+		case time.Since(lastProgress) > timeout:
 			return err
-		case trouble != nil && !errors.Is(err, errBroken): // a break alone is healed by the next try
-			trouble(err)
+		case onError != nil && !errors.Is(err, errStreamBroken):
+			// A broken connection alone is not worth reporting, because the next attempt usually fixes it.
+			onError(err)
 		}
-		if !around(ctx, min(firstPause<<breaks, 5*time.Second)) {
-			return c.explain(ctx, ctx.Err())
+		if !sleepWithJitter(ctx, min(initialBackoff<<failures, 5*time.Second)) {
+			return c.explainError(ctx, ctx.Err())
 		}
-		breaks = min(breaks+1, 10)
+		failures = min(failures+1, 10)
 	}
 }
 
-// errBroken says that a stream ended before its end.
-var errBroken = errors.New("the connection broke off")
+// errStreamBroken means that a stream ended prematurely.
+var errStreamBroken = errors.New("the connection broke off")
 
-func broken(err error) bool {
-	return errors.Is(err, errBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
+func isResumable(err error) bool {
+	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
 }
 
-func (c *Client) outputOnce(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) (n int64, done bool, err error) {
+func (c *Client) copyOutput(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) (n int64, done bool, err error) {
 	query := url.Values{"format": {"raw"}}
 	if offset > 0 {
 		query.Set("offset", strconv.FormatInt(offset, 10))
@@ -140,67 +144,68 @@ func (c *Client) outputOnce(ctx context.Context, run, machine string, offset int
 	if follow {
 		query.Set("follow", "true")
 	}
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: outputPath(run, machine), query: query, strong: follow})
+	resp, err := c.send(ctx, request{method: http.MethodGet, path: outputPath(run, machine), query: query, neverStale: follow})
 	if err != nil {
 		return 0, false, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read from
-	body := listen(resp)
-	n, err = io.Copy(sink{w}, body)
+	body := newIdleTimeoutReader(resp)
+	n, err = io.Copy(outputWriter{w}, body)
 	switch {
 	case err != nil:
 		return n, false, err
 	case follow && resp.Trailer.Get("X-Saltpeter-Output-Final") != "true":
-		return n, false, errBroken
+		return n, false, errStreamBroken
 	}
 	return n, true, nil
 }
 
-// lively is the body of a stream, which is given up when it brings nothing for a while. That it breaks off is errBroken.
-type lively struct {
+// idleTimeoutReader reads the body of a stream, and aborts the request if a read blocks for streamIdleTimeout. It wraps
+// all read errors in errStreamBroken.
+type idleTimeoutReader struct {
 	body  io.Reader
-	alarm *time.Timer // runs during a read only: what is read may take longer to write
+	timer *time.Timer // runs only during Read, because the caller may be slow to write the data
 }
 
-func listen(resp *http.Response) *lively {
-	l := &lively{resp.Body, time.AfterFunc(quiet, func() { resp.Body.(*answerBody).cancel(errQuiet) })}
-	l.alarm.Stop()
-	return l
+func newIdleTimeoutReader(resp *http.Response) *idleTimeoutReader {
+	r := &idleTimeoutReader{resp.Body, time.AfterFunc(streamIdleTimeout, func() { resp.Body.(*cancelableBody).cancel(errStreamIdle) })}
+	r.timer.Stop()
+	return r
 }
 
-func (l *lively) Read(p []byte) (int, error) {
-	l.alarm.Reset(quiet)
-	n, err := l.body.Read(p)
-	rang := !l.alarm.Stop()
+func (r *idleTimeoutReader) Read(p []byte) (int, error) {
+	r.timer.Reset(streamIdleTimeout)
+	n, err := r.body.Read(p)
+	timedOut := !r.timer.Stop()
 	switch {
 	case err == nil || err == io.EOF:
 		return n, err
-	case rang:
-		err = errQuiet
+	case timedOut:
+		err = errStreamIdle
 	}
-	return n, fmt.Errorf("%w: %w", errBroken, err)
+	return n, fmt.Errorf("%w: %w", errStreamBroken, err)
 }
 
-// sink marks the errors of a writer, so that they are told from those of the connection.
-type sink struct{ w io.Writer }
+// outputWriter wraps the errors of a writer in errWriteOutput, to distinguish them from connection errors.
+type outputWriter struct{ w io.Writer }
 
-func (s sink) Write(p []byte) (int, error) {
-	n, err := s.w.Write(p)
+func (o outputWriter) Write(p []byte) (int, error) {
+	n, err := o.w.Write(p)
 	if err != nil {
-		return n, fmt.Errorf("%w: %w", errSink, err)
+		return n, fmt.Errorf("%w: %w", errWriteOutput, err)
 	}
 	return n, nil
 }
 
-// TailOffset gives where the last lines of a machine's output begin, so many.
+// TailOffset returns the offset at which the given number of last lines of a machine's output begins.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
-	piece, err := call[api.OutputPiece](ctx, c, request{
-		method: http.MethodGet, path: "runs/" + seg(run) + "/machines/" + seg(machine) + "/output", query: url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}},
+	chunk, err := call[api.OutputPiece](ctx, c, request{
+		method: http.MethodGet, path: "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output", query: url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}},
 	})
-	return piece.Value.Offset, err
+	return chunk.Value.Offset, err
 }
 
-// RunGroups gives a run with its machines in groups of the same outcome and output.
+// RunGroups returns a run with its machines grouped by outcome and output.
 func (c *Client) RunGroups(ctx context.Context, id string) (Answer[api.RunDetail], error) {
-	return get[api.RunDetail](ctx, c, "runs/"+seg(id)+"/groups")
+	return get[api.RunDetail](ctx, c, "runs/"+pathEscape(id)+"/groups")
 }

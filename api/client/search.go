@@ -15,34 +15,35 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// messagesWait is how long a node may work on the answer to Messages.
-const messagesWait = 20 * time.Second
+// messagesTimeout is how long a node may take to compute the response to Messages.
+const messagesTimeout = 20 * time.Second
 
-// Search hands the runs whose output matches to each as they are found, newest first: so many at most, all for 0. The query has q, and may
-// have regexp, ignore_case, lines, cursor and the filters of Runs. A search that breaks off continues where it was, on another node if
-// there is one.
-func (c *Client) Search(ctx context.Context, query url.Values, most int, each func(Answer[api.FoundRun]) error) (api.SearchEnd, error) {
-	s := searchStream{query: url.Values{"format": {"sse"}}, each: each}
+// Search calls handle for each run whose output matches, newest first, as the runs are found. It stops after limit
+// runs; 0 means no limit. The query must contain q, and may contain regexp, ignore_case, lines, cursor and the filters
+// of Runs. If the stream breaks, the search resumes at the same position, on another node if there is one.
+func (c *Client) Search(ctx context.Context, query url.Values, limit int, handle func(Answer[api.FoundRun]) error) (api.SearchEnd, error) {
+	s := searchStream{query: url.Values{"format": {"sse"}}, handle: handle}
 	maps.Copy(s.query, query)
-	most = cmp.Or(most, 1<<31-1)
+	limit = cmp.Or(limit, 1<<31-1)
 	unreadable := 0
 	var missing api.MissingOutput
 	for {
 		s.end = nil
-		err := c.keepOn(ctx, patienceOnce, nil, func() (moved, done bool, err error) {
+		err := c.retryStream(ctx, streamRetryTimeout, nil, func() (progressed, done bool, err error) {
 			cursor := s.query.Get("cursor")
-			if s.runs == most { // it broke off just before its end
+			if s.runCount == limit { // the stream broke just before its end event
 				s.end = &api.SearchEnd{NextCursor: cursor}
 				return true, true, nil
 			}
-			s.query.Set("limit", strconv.Itoa(most-s.runs))
-			refused, err := c.stream(ctx, "search", s.query, false, s.take)
+			s.query.Set("limit", strconv.Itoa(limit-s.runCount))
+			stopped, err := c.streamEvents(ctx, "search", s.query, false, s.handleEvent)
 			if s.end != nil {
 				return true, true, nil
 			}
-			moved = s.query.Get("cursor") != cursor
-			missing.AtLeast = missing.AtLeast || moved // the count for the runs passed so far was in the lost end
-			return moved, refused && !errors.Is(err, errBroken), cmp.Or(err, errBroken)
+			progressed = s.query.Get("cursor") != cursor
+			// The count for the runs searched so far was in the end event, which was lost.
+			missing.AtLeast = missing.AtLeast || progressed
+			return progressed, stopped && !errors.Is(err, errStreamBroken), cmp.Or(err, errStreamBroken)
 		})
 		if err != nil {
 			return api.SearchEnd{}, err
@@ -51,22 +52,22 @@ func (c *Client) Search(ctx context.Context, query url.Values, most int, each fu
 		missing.NotRestored += s.end.Missing.NotRestored
 		missing.AtLeast = missing.AtLeast || s.end.Missing.AtLeast
 		s.end.Missing = missing
-		if unreadable = max(unreadable, s.end.Unreadable); s.end.NextCursor == "" || s.runs == most {
+		if unreadable = max(unreadable, s.end.Unreadable); s.end.NextCursor == "" || s.runCount == limit {
 			s.end.Unreadable, s.end.Complete = unreadable, s.end.Complete && unreadable == 0
 			return *s.end, nil
 		}
 	}
 }
 
-// searchStream is a search in progress. The cursor in its query follows the events.
+// searchStream is the state of a search in progress. Each event advances the cursor in its query.
 type searchStream struct {
-	query url.Values
-	each  func(Answer[api.FoundRun]) error
-	runs  int
-	end   *api.SearchEnd
+	query    url.Values
+	handle   func(Answer[api.FoundRun]) error
+	runCount int
+	end      *api.SearchEnd
 }
 
-func (s *searchStream) take(e sent) error {
+func (s *searchStream) handleEvent(e sseEvent) error {
 	if e.id != "" {
 		s.query.Set("cursor", e.id)
 	}
@@ -75,8 +76,8 @@ func (s *searchStream) take(e sent) error {
 	case "run":
 		found := Answer[api.FoundRun]{Raw: e.data}
 		if err = json.Unmarshal(e.data, &found.Value); err == nil {
-			s.runs++
-			return s.each(found)
+			s.runCount++
+			return s.handle(found)
 		}
 	case "end":
 		var end api.SearchEnd
@@ -86,7 +87,7 @@ func (s *searchStream) take(e sent) error {
 	case "error":
 		var p api.Problem
 		if err = json.Unmarshal(e.data, &p); err == nil && p.Retryable {
-			return fmt.Errorf("%w: %w", errBroken, p.Err())
+			return fmt.Errorf("%w: %w", errStreamBroken, p.Err())
 		} else if err == nil {
 			return p.Err()
 		}
@@ -97,8 +98,8 @@ func (s *searchStream) take(e sent) error {
 	return nil
 }
 
-// Messages groups the lines that match the query's q by their message; without q, the last lines of machines that failed. If the history is
-// too long for one answer, its NextCursor continues with older runs.
+// Messages groups the output lines that match the query's q by message. Without q, it groups the last lines of the
+// machines that failed. If the history is too long for one response, NextCursor continues with older runs.
 func (c *Client) Messages(ctx context.Context, query url.Values) (Answer[api.Messages], error) {
-	return call[api.Messages](ctx, c, request{method: http.MethodGet, path: "messages", query: query, wait: messagesWait})
+	return call[api.Messages](ctx, c, request{method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout})
 }

@@ -14,17 +14,17 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// Every answer breaks off after its first run: the search still gives each run once.
-func TestSearchContinuesAfterABreak(t *testing.T) {
+// Every response is cut off after its first run. The search must still deliver each run exactly once.
+func TestSearchResumesBrokenStream(t *testing.T) {
 	n := apitest.New()
 	for i := range 3 {
 		n.Print(n.AddRun("j", n.Now().Add(time.Duration(i-9)*time.Minute), "m").Num, 0, []byte("timeout\n"))
 	}
-	addrs, err := client.ParseAddrs(serve(t, n, func(h http.Handler) http.Handler {
+	addrs, err := client.ParseAddrs(startServer(t, n, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			whole := httptest.NewRecorder()
-			h.ServeHTTP(whole, r)
-			first, _, _ := bytes.Cut(whole.Body.Bytes(), []byte("]}\n\n"))
+			recorder := httptest.NewRecorder()
+			h.ServeHTTP(recorder, r)
+			first, _, _ := bytes.Cut(recorder.Body.Bytes(), []byte("]}\n\n"))
 			w.Write(append(first, "]}\n\n"...))
 		})
 	}))
@@ -36,17 +36,17 @@ func TestSearchContinuesAfterABreak(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	for most, want := range map[int][]uint64{0: {3, 2, 1}, 2: {3, 2}} {
+	for limit, want := range map[int][]uint64{0: {3, 2, 1}, 2: {3, 2}} {
 		var got []uint64
-		end, err := c.Search(t.Context(), url.Values{"q": {"timeout"}}, most, func(r client.Answer[api.FoundRun]) error {
+		end, err := c.Search(t.Context(), url.Values{"q": {"timeout"}}, limit, func(r client.Answer[api.FoundRun]) error {
 			got = append(got, r.Value.Run.Num)
 			return nil
 		})
-		if err != nil || !slices.Equal(got, want) || end.Complete != (most == 0) || (end.NextCursor == "") != (most == 0) {
-			t.Errorf("at most %d: runs %v, %+v, %v", most, got, end, err)
+		if err != nil || !slices.Equal(got, want) || end.Complete != (limit == 0) || (end.NextCursor == "") != (limit == 0) {
+			t.Errorf("at most %d: runs %v, %+v, %v", limit, got, end, err)
 		}
 		if !end.Missing.AtLeast {
-			t.Errorf("at most %d: the count of missing output is reported as exact", most)
+			t.Errorf("at most %d: the count of missing output is reported as exact", limit)
 		}
 	}
 }

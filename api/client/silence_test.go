@@ -20,59 +20,60 @@ import (
 	"github.com/syscollective/saltpeter/api/summary"
 )
 
-// network joins clients and servers by pipes, so that both may live in a bubble. A node that is frozen takes
-// connections and says nothing.
-type network struct {
+// fakeNetwork connects clients and servers with pipes, so that both can run in a synctest bubble. A frozen node accepts
+// connections but never responds.
+type fakeNetwork struct {
 	mu     sync.Mutex
 	nodes  map[string]chan net.Conn
 	frozen map[string]bool
 	conns  map[string][]net.Conn
 }
 
-// cut breaks what is connected to a node and freezes it.
-func (w *network) cut(address string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.frozen[address] = true
-	for _, conn := range w.conns[address] {
+// disconnect closes all connections to a node and freezes it.
+func (n *fakeNetwork) disconnect(address string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.frozen[address] = true
+	for _, conn := range n.conns[address] {
 		conn.Close()
 	}
 }
 
-func (w *network) dial(ctx context.Context, _, address string) (net.Conn, error) {
-	w.mu.Lock()
-	accept, frozen := w.nodes[address], w.frozen[address]
-	w.mu.Unlock()
-	here, there := net.Pipe()
+func (n *fakeNetwork) dial(ctx context.Context, _, address string) (net.Conn, error) {
+	n.mu.Lock()
+	accept, frozen := n.nodes[address], n.frozen[address]
+	n.mu.Unlock()
+	clientConn, serverConn := net.Pipe()
 	if frozen {
-		context.AfterFunc(ctx, func() { there.Close() })
-		go func() { // swallow what is sent, as a kernel does for a stopped process
+		context.AfterFunc(ctx, func() { serverConn.Close() })
+		// Discard all data, as the kernel accepts data for a stopped process.
+		go func() {
 			for b := make([]byte, 4096); ; {
-				if _, err := there.Read(b); err != nil {
+				if _, err := serverConn.Read(b); err != nil {
 					return
 				}
 			}
 		}()
-		return here, nil
+		return clientConn, nil
 	}
 	select {
-	case accept <- there:
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.conns[address] = append(w.conns[address], here)
-		return here, nil
+	case accept <- serverConn:
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.conns[address] = append(n.conns[address], clientConn)
+		return clientConn, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-type listener struct {
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 	once   sync.Once
 }
 
-func (l *listener) Accept() (net.Conn, error) {
+func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-l.conns:
 		return c, nil
@@ -80,23 +81,23 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
-func (l *listener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
-func (l *listener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
-// bubble runs a test with nodes a:1 and b:1 that both serve n.
-func bubble(t *testing.T, n func() *apitest.Node, test func(*testing.T, *network, *apitest.Node, *client.Client)) {
+// runWithFakeNetwork runs test in a synctest bubble with two servers, a:1 and b:1, that serve the same node.
+func runWithFakeNetwork(t *testing.T, newNode func() *apitest.Node, test func(*testing.T, *fakeNetwork, *apitest.Node, *client.Client)) {
 	synctest.Test(t, func(t *testing.T) {
-		node := n()
-		w := &network{nodes: map[string]chan net.Conn{}, frozen: map[string]bool{}, conns: map[string][]net.Conn{}}
+		node := newNode()
+		fakeNet := &fakeNetwork{nodes: map[string]chan net.Conn{}, frozen: map[string]bool{}, conns: map[string][]net.Conn{}}
 		ctx, stop := context.WithCancel(t.Context())
 		var served sync.WaitGroup
 		for _, addr := range []string{"a:1", "b:1"} {
-			s, err := server.New(server.Config{Node: node, Backups: hanging{}})
+			s, err := server.New(server.Config{Node: node, Backups: hangingBackups{}})
 			if err != nil {
 				t.Fatal(err)
 			}
-			ln := &listener{conns: make(chan net.Conn), closed: make(chan struct{})}
-			w.nodes[addr] = ln.conns
+			ln := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+			fakeNet.nodes[addr] = ln.conns
 			served.Go(func() {
 				if err := s.Serve(ctx, ln, server.OriginNetwork); err != nil {
 					t.Errorf("serve: %v", err)
@@ -107,18 +108,18 @@ func bubble(t *testing.T, n func() *apitest.Node, test func(*testing.T, *network
 		if err != nil {
 			t.Fatal(err)
 		}
-		c, err := client.New(client.Config{Addrs: addrs, Dial: w.dial})
+		c, err := client.New(client.Config{Addrs: addrs, Dial: fakeNet.dial})
 		if err != nil {
 			t.Fatal(err)
 		}
-		test(t, w, node, c)
+		test(t, fakeNet, node, c)
 		c.Close()
 		stop()
 		served.Wait()
 	})
 }
 
-func oneRun() *apitest.Node {
+func newNodeWithRun() *apitest.Node {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	n.AddRun("j", n.Now(), "m")
@@ -128,10 +129,10 @@ func oneRun() *apitest.Node {
 
 const runID = "j_1795417500"
 
-// TestFollowThroughSilence: a command that is quiet for hours is followed to its end; deadlines of the server that are
-// made for short answers don't cut it, and asking again loses and doubles nothing.
-func TestFollowThroughSilence(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, _ *network, n *apitest.Node, c *client.Client) {
+// A command that prints nothing for hours is followed to its end. The server's deadlines for short responses must not
+// cut it off, and reconnecting must not lose or duplicate output.
+func TestOutputFollowsIdleCommand(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
 		var got bytes.Buffer
 		done := make(chan error, 1)
 		go func() { done <- c.Output(t.Context(), runID, "m", 0, true, &got) }()
@@ -149,11 +150,13 @@ func TestFollowThroughSilence(t *testing.T) {
 	})
 }
 
-// TestServerKeepsSilentStreams: the server's deadlines are for short answers; a stream may be silent for hours and still
-// end as it should, for clients that do not ask again.
-func TestServerKeepsSilentStreams(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, w *network, n *apitest.Node, _ *client.Client) {
-		tr := &http.Transport{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) { return w.dial(ctx, network, "a:1") }}
+// The server's deadlines apply only to short responses. A stream may be idle for hours and still end normally, which
+// matters for clients that don't reconnect.
+func TestServerKeepsIdleStreamsOpen(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, n *apitest.Node, _ *client.Client) {
+		tr := &http.Transport{DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return fakeNet.dial(ctx, network, "a:1")
+		}}
 		defer tr.CloseIdleConnections()
 		resp, err := (&http.Client{Transport: tr}).Get("http://a:1/api/v1/runs/" + runID + "/machines/m/output?format=raw&follow=true")
 		if err != nil {
@@ -169,22 +172,22 @@ func TestServerKeepsSilentStreams(t *testing.T) {
 	})
 }
 
-// TestFrozenNode: a node that takes connections and says nothing costs ten seconds, not the call.
-func TestFrozenNode(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, w *network, n *apitest.Node, c *client.Client) {
-		w.frozen["a:1"] = true
+// A node that accepts connections but never responds delays a call by ten seconds, and does not make it fail.
+func TestClientFailsOverFromFrozenNode(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, n *apitest.Node, c *client.Client) {
+		fakeNet.frozen["a:1"] = true
 		before := time.Now()
 		if _, err := c.Status(t.Context()); err != nil {
 			t.Errorf("status: %v", err)
 		}
-		if took := time.Since(before); took < 9*time.Second || took > 12*time.Second {
-			t.Errorf("the other node was asked after %v", took)
+		if elapsed := time.Since(before); elapsed < 9*time.Second || elapsed > 12*time.Second {
+			t.Errorf("the other node was asked after %v", elapsed)
 		}
 		before = time.Now()
 		if _, err := c.Status(t.Context()); err != nil || time.Since(before) > time.Second {
 			t.Errorf("the node that answered was not asked first: %v, %v", time.Since(before), err)
 		}
-		w.frozen["b:1"] = true
+		fakeNet.frozen["b:1"] = true
 		c.Close()
 		_, err := c.Start(t.Context(), client.Start{Job: "j"})
 		if saltpeter.CodeOf(err) != saltpeter.CodeTimeout || len(n.Actors()) != 0 {
@@ -193,10 +196,10 @@ func TestFrozenNode(t *testing.T) {
 	})
 }
 
-// hanging saves the beginning of a backup and nothing more.
-type hanging struct{ server.Backups }
+// hangingBackups writes the beginning of a backup and then blocks.
+type hangingBackups struct{ server.Backups }
 
-func (hanging) Save(ctx context.Context, w io.Writer, _ api.SaveOptions) error {
+func (hangingBackups) Save(ctx context.Context, w io.Writer, _ api.SaveOptions) error {
 	if _, err := w.Write(make([]byte, 100_000)); err != nil {
 		return err
 	}
@@ -204,22 +207,21 @@ func (hanging) Save(ctx context.Context, w io.Writer, _ api.SaveOptions) error {
 	return ctx.Err()
 }
 
-// TestBackupFromAFrozenNode: a node that stops costs seconds before the first byte, and the backup afterwards. It never holds whoever
-// saves one each night for ever.
-func TestBackupFromAFrozenNode(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, w *network, _ *apitest.Node, c *client.Client) {
-		w.frozen["a:1"] = true
-		began := time.Now()
+// A node that freezes before the first byte delays the backup by seconds, and one that freezes later makes it fail. A
+// nightly backup must never hang forever.
+func TestSaveSnapshotTimesOutOnFrozenNode(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, _ *apitest.Node, c *client.Client) {
+		fakeNet.frozen["a:1"] = true
+		start := time.Now()
 		err := c.SaveSnapshot(t.Context(), io.Discard, false, false)
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || time.Since(began) > 2*time.Minute {
-			t.Errorf("%v after %v", err, time.Since(began))
+		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || time.Since(start) > 2*time.Minute {
+			t.Errorf("%v after %v", err, time.Since(start))
 		}
 	})
 }
 
-// TestWaitRunAcrossNodes waits longer for a change than for an answer.
-func TestWaitRunAcrossNodes(t *testing.T) {
-	bubble(t, oneRun, func(t *testing.T, _ *network, n *apitest.Node, c *client.Client) {
+func TestWaitRunOutlastsResponseTimeout(t *testing.T) {
+	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
 		_, tag, err := c.WaitRun(t.Context(), runID, "", 30*time.Second)
 		if err != nil || tag == "" {
 			t.Fatal(tag, err)
@@ -241,20 +243,20 @@ func TestWaitRunAcrossNodes(t *testing.T) {
 	})
 }
 
-// TestShutdownLetsRequestsFinish: a request in progress is answered though the server has been told to stop.
+// A request in progress still gets its response after the server starts to shut down.
 func TestShutdownLetsRequestsFinish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &slow{Node: oneRun()}
+		n := &slowNode{Node: newNodeWithRun()}
 		s, err := server.New(server.Config{Node: n})
 		if err != nil {
 			t.Fatal(err)
 		}
-		ln := &listener{conns: make(chan net.Conn), closed: make(chan struct{})}
-		w := &network{nodes: map[string]chan net.Conn{"a:80": ln.conns}, conns: map[string][]net.Conn{}}
+		ln := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
+		fakeNet := &fakeNetwork{nodes: map[string]chan net.Conn{"a:80": ln.conns}, conns: map[string][]net.Conn{}}
 		ctx, stop := context.WithCancel(t.Context())
 		served := make(chan error, 1)
 		go func() { served <- s.Serve(ctx, ln, server.OriginNetwork) }()
-		tr := &http.Transport{DialContext: w.dial}
+		tr := &http.Transport{DialContext: fakeNet.dial}
 		time.AfterFunc(time.Second, stop)
 		resp, err := (&http.Client{Transport: tr}).Get("http://a/api/v1/jobs")
 		if err != nil || resp.StatusCode != 200 {
@@ -269,10 +271,10 @@ func TestShutdownLetsRequestsFinish(t *testing.T) {
 	})
 }
 
-// slow answers strong reads after three seconds.
-type slow struct{ *apitest.Node }
+// slowNode delays strongly consistent reads by three seconds.
+type slowNode struct{ *apitest.Node }
 
-func (s *slow) Read(ctx context.Context, stale bool) (summary.View, error) {
+func (s *slowNode) Read(ctx context.Context, stale bool) (summary.View, error) {
 	if !stale {
 		time.Sleep(3 * time.Second)
 	}

@@ -13,26 +13,27 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// restoreWait is how long a node may take to put a backup into force after it has taken it, at the most.
-const restoreWait = 30 * time.Minute
+// restoreTimeout is how long a node may take to restore a backup after receiving it.
+const restoreTimeout = 30 * time.Minute
 
-// SaveSnapshot writes a backup of the cluster to w. Whether it is whole only its own end tells: read it again.
-func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, output, stale bool) error {
+// SaveSnapshot writes a backup of the cluster to w. Only the end of the backup shows whether it is complete, so the
+// caller should read it back to verify it.
+func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stale bool) error {
 	query := url.Values{}
-	if output {
+	if withOutput {
 		query.Set("output", "true")
 	}
 	if stale {
 		query.Set("consistency", "stale")
 	}
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: "snapshot", query: query, wait: quiet, strong: true})
+	resp, err := c.send(ctx, request{method: http.MethodGet, path: "snapshot", query: query, extraTimeout: streamIdleTimeout, neverStale: true})
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read from
-	body := listen(resp)
+	body := newIdleTimeoutReader(resp)
 	_, err = io.Copy(w, body)
-	if errors.Is(err, errBroken) {
+	if errors.Is(err, errStreamBroken) {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "save snapshot: %w", err)
 	}
 	if err != nil {
@@ -41,7 +42,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, output, stale bo
 	return nil
 }
 
-// RestoreSnapshot sends a backup, which is read once, to one node.
+// RestoreSnapshot restores the cluster from a backup. It reads backup only once, and so sends it to a single node.
 func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, dryRun, foreign bool) (Answer[api.Restored], error) {
 	query := url.Values{}
 	if dryRun {
@@ -50,5 +51,5 @@ func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, dryRun, 
 	if foreign {
 		query.Set("foreign", "true")
 	}
-	return call[api.Restored](ctx, c, request{method: http.MethodPut, path: "snapshot", query: query, stream: backup, once: true, wait: restoreWait})
+	return call[api.Restored](ctx, c, request{method: http.MethodPut, path: "snapshot", query: query, stream: backup, nonIdempotent: true, extraTimeout: restoreTimeout})
 }

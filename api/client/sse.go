@@ -8,44 +8,45 @@ import (
 	"strings"
 )
 
-// maxEvent limits one event of a stream, and each of its lines, in bytes.
-const maxEvent = 8 << 20
+// maxEventBytes limits the size of one server-sent event, and of each of its lines.
+const maxEventBytes = 8 << 20
 
-// sent is one server-sent event. Without data it only says where the stream is.
-type sent struct {
+// sseEvent is one server-sent event. An event without data only reports the stream's position.
+type sseEvent struct {
 	kind, id string
 	data     []byte
 }
 
-// stream hands the events of one answer, which follow says goes on, to each. enough says that an error of each ended it; else the answer ended.
-func (c *Client) stream(ctx context.Context, path string, query url.Values, follow bool, each func(sent) error) (enough bool, err error) {
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query, strong: follow})
+// streamEvents sends one request, and calls handle for each server-sent event in the response. Set follow if the
+// response waits for new events. stopped is true if handle ended the stream by returning an error.
+func (c *Client) streamEvents(ctx context.Context, path string, query url.Values, follow bool, handle func(sseEvent) error) (stopped bool, err error) {
+	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query, neverStale: follow})
 	if err != nil {
 		return false, err
 	}
 	defer resp.Body.Close() //nolint:errcheck // only read from
-	lines := bufio.NewScanner(listen(resp))
-	lines.Buffer(nil, maxEvent)
-	var e sent
-	for lines.Scan() {
-		if lines.Text() != "" {
-			e.line(lines.Text())
-			if len(e.data) > maxEvent {
+	scanner := bufio.NewScanner(newIdleTimeoutReader(resp))
+	scanner.Buffer(nil, maxEventBytes)
+	var e sseEvent
+	for scanner.Scan() {
+		if scanner.Text() != "" {
+			e.parseLine(scanner.Text())
+			if len(e.data) > maxEventBytes {
 				return false, bufio.ErrTooLong
 			}
 			continue
 		}
 		if e.id != "" || len(e.data) > 0 {
-			if err := each(e); err != nil {
+			if err := handle(e); err != nil {
 				return true, err
 			}
 		}
-		e = sent{}
+		e = sseEvent{}
 	}
-	return false, lines.Err()
+	return false, scanner.Err()
 }
 
-func (e *sent) line(text string) {
+func (e *sseEvent) parseLine(text string) {
 	field, value, _ := strings.Cut(text, ":")
 	value = strings.TrimPrefix(value, " ")
 	switch field {
