@@ -47,7 +47,8 @@ func (s *service) buildConfig(view summary.View) configResponse {
 	})
 	now := s.Now().UnixMilli()
 	for _, w := range view.Windows() {
-		if w.Pause || w.FromMillis > now || w.End() != 0 && w.End() <= now {
+		hasEnded := w.End() != 0 && w.End() <= now
+		if w.Pause || w.FromMillis > now || hasEnded {
 			continue
 		}
 		switch w.Scope {

@@ -112,13 +112,19 @@ const statusCacheTTL = time.Second
 func (s *service) cachedStatus(view summary.View, requireCurrent bool) *statusSnapshot {
 	s.statusMu.Lock()
 	defer s.statusMu.Unlock()
-	if cached := s.status; cached != nil && (cached.index >= view.Index() || !requireCurrent && time.Since(cached.createdAt) < statusCacheTTL) {
-		return cached
+	if cached := s.status; cached != nil {
+		if cached.index >= view.Index() {
+			return cached
+		}
+		if !requireCurrent && time.Since(cached.createdAt) < statusCacheTTL {
+			return cached
+		}
 	}
 	fresh := &statusSnapshot{index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRun{}}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {
-			fresh.lastRuns[j.Job.Name] = lastRun{formatTime(j.LastRun.ClaimedMillis), j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK}
+			ok := j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK
+			fresh.lastRuns[j.Job.Name] = lastRun{formatTime(j.LastRun.ClaimedMillis), ok}
 		}
 		return true
 	})

@@ -82,7 +82,7 @@ func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin 
 	c := &connection{service: s, ws: ws, pageReq: pageReq, requests: make(chan request), subscriptions: map[string]*subscription{}}
 	go func() { defer cancel(); c.readRequests(ctx) }()
 	s.Log.Debug("websocket ended", "why", c.serve(ctx))
-	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // it is gone anyway
+	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // the connection is ending anyway
 }
 
 func isSameHost(r *http.Request) bool {
@@ -141,14 +141,16 @@ var errConnectionDone = errors.New("the connection is to end")
 // waitForWork waits for minUpdateInterval, and then until there is something to send. If a request from the browser
 // arrives first, it handles that request and returns.
 func (c *connection) waitForWork(ctx context.Context, changed <-chan struct{}) error {
-	pause, keepAlive := time.After(minUpdateInterval), time.After(keepAliveInterval)
+	pause := time.After(minUpdateInterval)
+	keepAlive := time.After(keepAliveInterval)
 	var changedAfterPause <-chan struct{} // nil until the pause is over
 	for {
 		select {
 		case req := <-c.requests:
 			return c.handleRequest(ctx, req)
 		case <-pause:
-			if changedAfterPause = changed; c.hasPendingUpdates() {
+			changedAfterPause = changed
+			if c.hasPendingUpdates() {
 				return nil
 			}
 		case <-changedAfterPause:
@@ -192,7 +194,8 @@ func (c *connection) sendUpdates(ctx context.Context) error {
 			return err
 		}
 		// A config message resets all jobs to "not run" in the old UI, so a status must follow.
-		c.sentConfigSerial, c.sentStatus = serial, nil
+		c.sentConfigSerial = serial
+		c.sentStatus = nil
 	}
 	status := c.cachedStatus(view, false)
 	// Another connection computed the status from a newer state. The messages below must cover the same runs.
@@ -224,7 +227,8 @@ func (c *connection) configSerial(view summary.View) float64 {
 	}
 	now := c.Now().UnixMilli()
 	for _, w := range view.Windows() {
-		if !w.Pause && w.FromMillis <= now && (w.End() == 0 || w.End() > now) {
+		hasEnded := w.End() != 0 && w.End() <= now
+		if !w.Pause && w.FromMillis <= now && !hasEnded {
 			serial += float64(w.FromMillis) / 1e15
 		}
 	}

@@ -82,7 +82,8 @@ func (s *service) buildJobState(view summary.View, j *saltpeter.JobStatus) jobSt
 }
 
 func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
-	r := machineResult{Started: formatTime(cmp.Or(max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis), run.ClaimedMillis)), Code: "", Version: t.WrapperVersion}
+	started := cmp.Or(max(t.StartedMillis, t.GrantedMillis, t.LaunchedMillis), run.ClaimedMillis)
+	r := machineResult{Started: formatTime(started), Code: "", Version: t.WrapperVersion}
 	if t.State.Final() {
 		r.Code, r.Ended = t.Code, formatTime(t.EndedMillis)
 	}
@@ -102,7 +103,8 @@ func (s *service) addOutput(ctx context.Context, view summary.View, run uint64, 
 		default:
 			text, complete := s.readOutput(ctx, t.Ref, *budget)
 			*budget -= len(text)
-			if r.Output = text; !complete {
+			r.Output = text
+			if !complete {
 				r.Output += truncationNotice
 			}
 		}
@@ -120,7 +122,7 @@ func (s *service) readOutput(ctx context.Context, ref saltpeter.TargetRef, limit
 	}
 	buf := make([]byte, min(output.Size(), int64(limit)))
 	n, err := output.ReadAt(buf, 0)
-	if err != nil && err != io.EOF { //nolint:errorlint // as io.ReaderAt has it
+	if err != nil && err != io.EOF { //nolint:errorlint // io.ReaderAt returns io.EOF unwrapped
 		s.Log.Debug("read output", "err", err)
 	}
 	complete = int64(n) == output.Size()

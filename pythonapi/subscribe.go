@@ -69,7 +69,9 @@ func (s *subscription) sendUpdates(ctx context.Context, view summary.View) error
 }
 
 func (s *subscription) announceRun(ctx context.Context, view summary.View, r *saltpeter.Run) error {
-	s.runNum, s.sentDetails, s.positions = r.Num, detailsKey{}, map[uint32]outputPosition{}
+	s.runNum = r.Num
+	s.sentDetails = detailsKey{}
+	s.positions = map[uint32]outputPosition{}
 	allMachines := []string{}
 	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		allMachines = append(allMachines, t.Machine)
@@ -94,7 +96,7 @@ func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err e
 	budget := maxBytesPerTurn
 	s.hasMore = false
 	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
-		for err == nil && s.positions[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // sizes of output
+		for err == nil && s.positions[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // the size fits in an int64
 			if budget <= 0 {
 				s.hasMore = true
 				return false
@@ -115,12 +117,12 @@ func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err e
 func (s *subscription) sendChunk(ctx context.Context, t *saltpeter.Target) (int, error) {
 	output, err := s.Node.Output(ctx, t.Ref)
 	if err != nil {
-		return 0, nil //nolint:nilerr // another node has it, and can't be asked now
+		return 0, nil //nolint:nilerr // the output is on a node that is unreachable now
 	}
 	pos := s.positions[t.Ref.Target]
 	buf := make([]byte, maxChunkBytes)
 	n, err := output.ReadAt(buf, pos.bytes)
-	if err != nil && err != io.EOF { //nolint:errorlint // as io.ReaderAt has it
+	if err != nil && err != io.EOF { //nolint:errorlint // io.ReaderAt returns io.EOF unwrapped
 		return 0, nil
 	}
 	buf = buf[:n]
@@ -171,7 +173,8 @@ func (s *subscription) sendDetails(ctx context.Context, view summary.View, j *sa
 	}
 	s.sentDetails = key
 	state := s.buildJobState(view, j)
-	if err := s.send(ctx, map[string]any{"type": "details", "cron": s.job, "data": state}); err != nil || !s.isVersion31 {
+	err := s.send(ctx, map[string]any{"type": "details", "cron": s.job, "data": state})
+	if err != nil || !s.isVersion31 {
 		return err
 	}
 	budget := maxBytesPerTurn // version 3.1 expects the complete output in this message

@@ -32,7 +32,8 @@ type timelineEvent struct {
 
 // sendTimeline sends the events of the requested period from the replicated history, in chronological order.
 func (c *connection) sendTimeline(ctx context.Context, req *timelineRequest) error {
-	from, to := c.parseTime(req.Start, -time.Hour), c.parseTime(req.End, 0)
+	from := c.parseTime(req.Start, -time.Hour)
+	to := c.parseTime(req.End, 0)
 	view, err := c.Node.Read(ctx, true)
 	if err != nil {
 		return err

@@ -21,8 +21,15 @@ func buildActivityPage(_ context.Context, p *page) (string, any, error) {
 	if data.Activity, err = p.pageReq.Activity(p.state, data.Values); err != nil {
 		return "", nil, err
 	}
-	kinds := []string{"All", "", "Starts", api.ActionStart, "Kills", api.ActionKill, "Pauses", api.ActionPause, "Maintenance", api.ActionMaintenance,
-		"Known failures", api.ActionKnown, "Configuration", api.ActionConfig}
+	kinds := []string{ // pairs of label and value
+		"All", "",
+		"Starts", api.ActionStart,
+		"Kills", api.ActionKill,
+		"Pauses", api.ActionPause,
+		"Maintenance", api.ActionMaintenance,
+		"Known failures", api.ActionKnown,
+		"Configuration", api.ActionConfig,
+	}
 	if p.pageReq.MayListTokens() {
 		kinds = append(kinds, "Tokens", api.ActionToken)
 	}

@@ -83,12 +83,36 @@ func (a *ansiRenderer) renderOutput(b *bytes.Buffer, text []byte, offset int64, 
 			fmt.Fprintf(b, "<span class=\"dim\">%s</span>\n", spans[i-1].Remark)
 		}
 		b.Write(rendered.Bytes())
-		if hasEarlierOutput := offset > 0 || i > 0; !isLastSpan && (len(span.Text) == 0 && hasEarlierOutput || len(span.Text) > 0 && span.Text[len(span.Text)-1] != '\n') {
-			b.WriteByte('\n') // also if the previous chunk may have ended in mid-line
+		if !isLastSpan && mayEndMidLine(span.Text, offset > 0 || i > 0) {
+			b.WriteByte('\n')
 		}
 		consumed += n
 	}
 	return consumed
+}
+
+// mayEndMidLine reports whether the output up to the end of text may lack a final newline. If text is empty, that
+// depends on the earlier output, which is not available here.
+func mayEndMidLine(text []byte, hasEarlierOutput bool) bool {
+	if len(text) == 0 {
+		return hasEarlierOutput
+	}
+	return text[len(text)-1] != '\n'
+}
+
+// isPlainASCII reports whether c is a printable ASCII character, a newline or a tab.
+func isPlainASCII(c byte) bool {
+	isPrintable := c >= ' ' && c < 0x7f
+	return isPrintable || c == '\n' || c == '\t'
+}
+
+// isUnsafeControl reports whether r is a C1 or bidirectional control character. Such characters would change how
+// other characters are displayed.
+func isUnsafeControl(r rune) bool {
+	isC1 := r >= 0x80 && r < 0xa0
+	isBidiOverride := r >= 0x202a && r <= 0x202e
+	isBidiIsolate := r >= 0x2066 && r <= 0x2069
+	return isC1 || isBidiOverride || isBidiIsolate
 }
 
 // render appends the HTML for text to b, and returns the number of bytes consumed. Unless last is set, it leaves an
@@ -112,7 +136,7 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
 	i := 0
 	for i < len(text) {
 		plainEnd := i
-		for plainEnd < len(text) && text[plainEnd] >= ' ' && text[plainEnd] < 0x7f || plainEnd < len(text) && (text[plainEnd] == '\n' || text[plainEnd] == '\t') {
+		for plainEnd < len(text) && isPlainASCII(text[plainEnd]) {
 			plainEnd++
 		}
 		if plainEnd > i {
@@ -120,7 +144,8 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
 			i = plainEnd
 			continue
 		}
-		switch c := text[i]; {
+		c := text[i]
+		switch {
 		case c == 0x1b:
 			n, codes := parseEscape(text[i:])
 			if n == 0 && !last && len(text)-i < maxEscapeLen {
@@ -150,8 +175,8 @@ func (a *ansiRenderer) render(b *bytes.Buffer, text []byte, last bool) int {
 				return i
 			}
 			r, n := utf8.DecodeRune(text[i:])
-			if r >= 0x80 && r < 0xa0 || r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 {
-				r = utf8.RuneError // these controls would change how other characters are displayed
+			if isUnsafeControl(r) {
+				r = utf8.RuneError
 			}
 			write(string(r))
 			i += n
@@ -203,7 +228,8 @@ func parseEscape(text []byte) (n int, codes []int) {
 
 func parseSGRCodes(text string) []int {
 	codes := []int{}
-	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, ";;", ";0;"), func(r rune) bool { return r == ';' || r == ':' }) {
+	isSeparator := func(r rune) bool { return r == ';' || r == ':' }
+	for part := range strings.FieldsFuncSeq(strings.ReplaceAll(text, ";;", ";0;"), isSeparator) {
 		n, err := strconv.Atoi(part)
 		if err != nil || len(codes) > 32 {
 			return codes
@@ -218,7 +244,8 @@ func parseSGRCodes(text string) []int {
 
 func (s *textStyle) applySGR(codes []int) {
 	for i := 0; i < len(codes); i++ {
-		switch c := codes[i]; {
+		c := codes[i]
+		switch {
 		case c == 0:
 			*s = textStyle{}
 		case c == 1:
@@ -253,7 +280,8 @@ func (s *textStyle) applySGR(codes []int) {
 			s.background = 0
 		case c == 38 || c == 48:
 			color, n := parseExtendedColor(codes[i+1:])
-			if i += n; c == 38 {
+			i += n
+			if c == 38 {
 				s.foreground = color
 			} else {
 				s.background = color
@@ -297,7 +325,7 @@ func nearestColor(red, green, blue int) int {
 			index |= 1 << bit
 		}
 	}
-	if brightest > 200 && index != 7 || brightest > 230 {
+	if (brightest > 200 && index != 7) || brightest > 230 {
 		index += 8
 	}
 	return index + 1

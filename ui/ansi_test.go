@@ -68,14 +68,18 @@ func FuzzANSIRenderer(f *testing.F) {
 			t.Fatalf("%q becomes %q", text, whole)
 		}
 		var b bytes.Buffer
-		renderer, rest, buffered := ansiRenderer{}, text, 0
+		renderer := ansiRenderer{}
+		rest := text
+		buffered := 0
 		for len(rest) > buffered {
 			buffered = min(buffered+size, len(rest))
 			consumed := renderer.render(&b, rest[:buffered], buffered == len(rest))
 			renderer = ansiRenderer{parseStyle(renderer.style.String())} // as when a browser reconnects
 			rest, buffered = rest[consumed:], buffered-consumed
 		}
-		if got, want := spanTagPattern.ReplaceAllString(b.String(), ""), spanTagPattern.ReplaceAllString(whole, ""); got != want && len(text) < maxEscapeLen {
+		got := spanTagPattern.ReplaceAllString(b.String(), "")
+		want := spanTagPattern.ReplaceAllString(whole, "")
+		if got != want && len(text) < maxEscapeLen {
 			t.Fatalf("in pieces of %d, %q becomes %q, not %q", size, text, got, want)
 		}
 	})

@@ -26,7 +26,8 @@ func mergeAttempts(all []api.JobStart) []mergedStart {
 				continue
 			}
 		}
-		if indexByRunID[s.ID] = len(starts); s.ID == "" {
+		indexByRunID[s.ID] = len(starts)
+		if s.ID == "" {
 			delete(indexByRunID, "")
 		}
 		starts = append(starts, mergedStart{JobStart: s})

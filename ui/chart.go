@@ -29,7 +29,7 @@ func (p svgPaths) render(classes ...string) template.HTML {
 			b.WriteString(`<path class="` + class + `" d="` + p[class].String() + `"/>`)
 		}
 	}
-	return template.HTML(b.String()) //nolint:gosec // numbers, and classes of our own
+	return template.HTML(b.String()) //nolint:gosec // only numbers and constant class names
 }
 
 // chartClass returns the CSS class that charts use for a start in the given state.
@@ -54,9 +54,11 @@ func sparkline(starts []api.Start) template.HTML {
 	if len(starts) == 0 {
 		return ""
 	}
-	paths, counts := svgPaths{}, map[string]int{}
+	paths := svgPaths{}
+	counts := map[string]int{}
 	for i, s := range starts {
-		x, class := 2+4*(20-len(starts)+i), chartClass(s.State)
+		x := 2 + 4*(20-len(starts)+i)
+		class := chartClass(s.State)
 		counts[class]++
 		switch class {
 		case "bad":
@@ -73,8 +75,9 @@ func sparkline(starts []api.Start) template.HTML {
 			labels = append(labels, fmt.Sprintf("%d %s", counts[part.class], part.label))
 		}
 	}
-	return template.HTML(fmt.Sprintf(`<svg class="spark" viewBox="0 0 80 18" role="img" aria-label="last %s: %s">`, formatCount(len(starts), "start", "starts"), strings.Join(labels, ", "))) + //nolint:gosec // numbers
-		paths.render("ok", "bad", "skip", "run") + "</svg>"
+	svg := fmt.Sprintf(`<svg class="spark" viewBox="0 0 80 18" role="img" aria-label="last %s: %s">`,
+		formatCount(len(starts), "start", "starts"), strings.Join(labels, ", "))
+	return template.HTML(svg) + paths.render("ok", "bad", "skip", "run") + "</svg>" //nolint:gosec // no user input
 }
 
 // startsChart is the overview's chart of starts per minute, for the last hour and the next.
@@ -101,7 +104,10 @@ func (p *page) newStartsChart(m api.Minutes) startsChart {
 	peak := 1
 	for i := range m.OK {
 		peak = max(peak, m.OK[i]+m.Failed[i], m.Planned[i])
-		chart.Started, chart.Failed, chart.Skipped, chart.Planned = chart.Started+m.OK[i]+m.Failed[i], chart.Failed+m.Failed[i], chart.Skipped+m.Skipped[i], chart.Planned+m.Planned[i]
+		chart.Started += m.OK[i] + m.Failed[i]
+		chart.Failed += m.Failed[i]
+		chart.Skipped += m.Skipped[i]
+		chart.Planned += m.Planned[i]
 	}
 	height := func(n, minHeight, maxHeight int) float64 {
 		return float64(minHeight) + float64(n)/float64(peak)*float64(maxHeight-minHeight)

@@ -47,7 +47,7 @@ func (u *UI) sendStandalonePage(w http.ResponseWriter, r *http.Request, status i
 	p := &page{Title: title, Data: data, r: r, zone: browserZone(r), now: time.Now()}
 	err := templates.ExecuteTemplate(&content, name, p)
 	if err == nil {
-		p.Main = template.HTML(content.String()) //nolint:gosec // a template made it
+		p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
 		err = templates.ExecuteTemplate(&html, "bare", p)
 	}
 	if err != nil {

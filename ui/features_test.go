@@ -90,7 +90,9 @@ func TestParameterPatternsAreTranslatedAndDescribed(t *testing.T) {
 
 func TestPagesShowRunsWaitingForResource(t *testing.T) {
 	f := newSampleFleet()
-	if body := assertPageContains(t, newHandler(t, f), "/ui/") + assertPageContains(t, newHandler(t, f), "/ui/jobs/rotate_certs"); strings.Contains(body, "/ui/resources") {
+	overview := assertPageContains(t, newHandler(t, f), "/ui/")
+	jobPage := assertPageContains(t, newHandler(t, f), "/ui/jobs/rotate_certs")
+	if strings.Contains(overview+jobPage, "/ui/resources") {
 		t.Error("the pages speak of resources where there are none")
 	}
 	assertPageContains(t, newHandler(t, f), "/ui/resources", "No resources")
@@ -114,7 +116,10 @@ func TestJobPageDescribesSettings(t *testing.T) {
 	f.AddJob("much", func(s *saltpeter.JobStatus) {
 		j := s.Job
 		j.Schedule.Hour, j.Schedule.Except = "3", "holidays(25 dec),2026-12-24"
-		j.AfterAll, j.AfterFailure, j.Queue, j.StartWithin = []string{"rotate_certs", "backup_databases"}, "rotate_certs", saltpeter.QueueReplace, time.Hour
+		j.AfterAll = []string{"rotate_certs", "backup_databases"}
+		j.AfterFailure = "rotate_certs"
+		j.Queue = saltpeter.QueueReplace
+		j.StartWithin = time.Hour
 		j.Uses, j.Limits = []string{"oracle"}, saltpeter.Limits{"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited}
 		j.Secrets = map[string]saltpeter.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
 	})
@@ -157,7 +162,8 @@ func TestPagesShowExecRuns(t *testing.T) {
 	f.Target(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
 	h = newHandler(t, f)
 	assertPageContains(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711", "1 of 2 machines ok")
-	if page := assertPageContains(t, h, "/ui/runs/"+r.ID, "uptime &lt;now&gt;", "Started by mira", "ticket 4711"); strings.Contains(page, "Start again") {
+	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "uptime &lt;now&gt;", "Started by mira", "ticket 4711")
+	if strings.Contains(page, "Start again") {
 		t.Error("the command can be started again")
 	}
 	assertPageContains(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)

@@ -85,7 +85,8 @@ func (f *fakeFleet) addRun(job string, started time.Time, outcomes string, edits
 	}
 	for i, outcome := range outcomes {
 		f.Target(r.Num, i, func(t *saltpeter.Target) {
-			if t.State = states[outcome]; t.State.Final() {
+			t.State = states[outcome]
+			if t.State.Final() {
 				t.EndedMillis = started.Add(time.Minute).UnixMilli()
 			}
 		})
@@ -144,7 +145,8 @@ func (f *fakeFleet) createToken(t *testing.T, role saltpeter.Role) string {
 	t.Helper()
 	secret := api.NewSecret()
 	f.Configure(func(s *saltpeter.Settings) { s.Auth = "token" })
-	if _, err := f.PutToken(t.Context(), saltpeter.Actor{}, saltpeter.Token{Name: strings.ToLower(role.String()), Role: role, Hash: saltpeter.DigestOf([]byte(secret))}); err != nil {
+	token := saltpeter.Token{Name: strings.ToLower(role.String()), Role: role, Hash: saltpeter.DigestOf([]byte(secret))}
+	if _, err := f.PutToken(t.Context(), saltpeter.Actor{}, token); err != nil {
 		t.Fatal(err)
 	}
 	return "Bearer " + secret

@@ -94,7 +94,8 @@ func formatTwoUnits(large int64, largeUnit string, small int64, smallUnit string
 
 // formatDurationRange formats a range of durations, such as "12 to 14 min". A shared unit appears only once.
 func formatDurationRange(minMillis, maxMillis int64) string {
-	low, high := formatRoughMillis(minMillis), formatRoughMillis(maxMillis)
+	low := formatRoughMillis(minMillis)
+	high := formatRoughMillis(maxMillis)
 	if low == high {
 		return low
 	}
@@ -223,7 +224,8 @@ func formatRelativeTime(at, now time.Time) string {
 }
 
 func formatOneUnit(d time.Duration) string {
-	switch s := int(d.Seconds()); {
+	s := int(d.Seconds())
+	switch {
 	case s < 60:
 		return fmt.Sprintf("%d s", s)
 	case s < 3600:
@@ -246,7 +248,7 @@ func (p *page) DayOffText(off api.DayOff) string {
 	if day.Year() != p.now.Year() {
 		text += day.Format(" 2006")
 	}
-	if off.For == "" || off.For[0] >= '0' && off.For[0] <= '9' { // the job lists the date itself, not a calendar
+	if off.For == "" || (off.For[0] >= '0' && off.For[0] <= '9') { // the job lists the date itself, not a calendar
 		return text
 	}
 	return text + " (" + off.For + ")"
@@ -257,7 +259,8 @@ func abbreviate(command string) string {
 	const maxRunes = 60
 	line, rest, _ := strings.Cut(strings.TrimSpace(command), "\n")
 	if runes := []rune(line); len(runes) > maxRunes {
-		line, rest = string(runes[:maxRunes]), "more"
+		line = string(runes[:maxRunes])
+		rest = "more"
 	}
 	if rest != "" {
 		line += " …"
@@ -270,7 +273,8 @@ func formatLimits(limits saltpeter.Limits) string {
 	var parts []string
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		var text string
-		switch n := limits[name]; {
+		n := limits[name]
+		switch {
 		case n == saltpeter.Unlimited:
 			text = "unlimited"
 		case name == saltpeter.LimitCPUs:
@@ -301,7 +305,8 @@ func formatTimestamp(t api.Time) string { return t.Time().Format("2006-01-02T15:
 // joinNames joins up to limit names for use in a sentence, and counts the rest of total: "a, b and 3 more".
 func joinNames(names []string, total, limit int) string {
 	shown := names[:min(len(names), limit)]
-	switch rest := total - len(shown); {
+	rest := total - len(shown)
+	switch {
 	case rest > 0:
 		return strings.Join(shown, ", ") + fmt.Sprintf(" and %s more", formatNumber(rest))
 	case len(shown) > 1:
@@ -314,7 +319,8 @@ func joinNames(names []string, total, limit int) string {
 // capitalize converts the first letter of a sentence to upper case, unless the first word looks like a name or an ID.
 func capitalize(text string) string {
 	first, _, _ := strings.Cut(text, " ")
-	if first = strings.TrimRight(first, ",:;."); first == "" || first == "spctl" || strings.Trim(first, "abcdefghijklmnopqrstuvwxyz'") != "" {
+	first = strings.TrimRight(first, ",:;.")
+	if first == "" || first == "spctl" || strings.Trim(first, "abcdefghijklmnopqrstuvwxyz'") != "" {
 		return text
 	}
 	return strings.ToUpper(text[:1]) + text[1:]

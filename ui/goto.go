@@ -43,7 +43,8 @@ func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
 	data := &goToData{Query: strings.TrimSpace(p.r.URL.Query().Get("q"))}
 	p.Title = "Go to"
 	verb, rest, _ := strings.Cut(data.Query, " ")
-	if verb = strings.ToLower(verb); slices.Contains(actionVerbs, verb) {
+	verb = strings.ToLower(verb)
+	if slices.Contains(actionVerbs, verb) {
 		names, err := p.state.Names(ctx, rest)
 		if err != nil {
 			return "", nil, err
@@ -55,14 +56,17 @@ func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
 		return "", nil, err
 	}
 	for _, pageHit := range pageHits {
-		if words := summary.WordsOf(data.Query); words.In(pageHit.Text) || len(data.Query) > 2 && words.In(pageHit.Text+" "+pageHit.Detail) {
+		words := summary.WordsOf(data.Query)
+		if words.In(pageHit.Text) || (len(data.Query) > 2 && words.In(pageHit.Text+" "+pageHit.Detail)) {
 			data.Hits = append(data.Hits, pageHit)
 		}
 	}
 	data.Hits = append(data.Hits, p.nameHits(&names)...)
 	if data.Query != "" {
 		bestMatches := api.Names{Jobs: names.Jobs[:min(len(names.Jobs), 1)], Machines: names.Machines[:min(len(names.Machines), 1)], Runs: names.Runs}
-		data.Hits = append(append(data.Hits, p.actionHits(&bestMatches, "")...), goToHit{"search", "Runs that printed “" + abbreviate(data.Query) + "”", "", buildURL("/ui/runs", "q", data.Query)})
+		data.Hits = append(data.Hits, p.actionHits(&bestMatches, "")...)
+		text := "Runs that printed “" + abbreviate(data.Query) + "”"
+		data.Hits = append(data.Hits, goToHit{"search", text, "", buildURL("/ui/runs", "q", data.Query)})
 	}
 	return "goto", data, nil
 }
@@ -93,7 +97,8 @@ func (p *page) actionHits(names *api.Names, verb string) (hits []goToHit) {
 		}
 	}
 	for _, r := range names.Runs {
-		add("kill", r.Ended == 0 && p.MayOnGroup("kill", r.Group), r.Job, p.describeRun(&r), "/ui/runs/"+pathEscape(r.ID)+"#kill")
+		allowed := r.Ended == 0 && p.MayOnGroup("kill", r.Group)
+		add("kill", allowed, r.Job, p.describeRun(&r), "/ui/runs/"+pathEscape(r.ID)+"#kill")
 	}
 	for _, j := range names.Jobs {
 		jobURL := "/ui/jobs/" + pathEscape(j.Name)
@@ -102,7 +107,8 @@ func (p *page) actionHits(names *api.Names, verb string) (hits []goToHit) {
 		add("resume", j.Paused && p.MayOnGroup("maintenance", j.Group), j.Name, "", jobURL+"#resume")
 	}
 	for _, m := range names.Machines {
-		add("maintenance", p.May("maintenance") && p.pageReq.Who().Groups == nil, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m))
+		allowed := p.May("maintenance") && p.pageReq.Who().Groups == nil
+		add("maintenance", allowed, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m))
 	}
 	return hits
 }

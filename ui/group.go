@@ -26,19 +26,24 @@ func addGroupToLinks(page []byte, group string) []byte {
 	if group == "" {
 		return page
 	}
-	out, copied := make([]byte, 0, len(page)+len(page)/8), 0
+	out := make([]byte, 0, len(page)+len(page)/8)
+	copied := 0
 	for _, loc := range linkTagPattern.FindAllIndex(page, -1) {
 		tag := page[loc[0]:loc[1]]
-		out, copied = append(out, page[copied:loc[0]]...), loc[1]
+		out = append(out, page[copied:loc[0]]...)
+		copied = loc[1]
 		if bytes.HasPrefix(tag, []byte("<form")) && !bytes.Contains(tag, []byte(` method="post"`)) {
 			// The fields of a GET form replace the query of its URL, so the group must be a field.
 			out = append(out, tag...)
-			if fields, _, _ := bytes.Cut(page[copied:], []byte("</form>")); !bytes.Contains(fields, []byte(` name="group"`)) {
+			fields, _, _ := bytes.Cut(page[copied:], []byte("</form>"))
+			if !bytes.Contains(fields, []byte(` name="group"`)) {
 				out = append(out, `<input type="hidden" name="group" value="`+html.EscapeString(group)+`">`...)
 			}
 		} else if link := linkAttrPattern.FindSubmatchIndex(tag); link != nil {
 			target := withGroup(html.UnescapeString(string(tag[link[2]:link[3]])), group)
-			out = append(append(append(out, tag[:link[2]]...), html.EscapeString(target)...), tag[link[3]:]...)
+			out = append(out, tag[:link[2]]...)
+			out = append(out, html.EscapeString(target)...)
+			out = append(out, tag[link[3]:]...)
 		} else {
 			out = append(out, tag...)
 		}

@@ -35,15 +35,24 @@ func (r *runListData) newHistogram(p *page, m *api.Messages) *histogram {
 	step := api.Time(m.ChartStepMillis)
 	h := &histogram{Step: formatDuration(m.ChartStepMillis), PeakCount: slices.Max(m.Chart)}
 	if m.Before != 0 {
-		h.skippedSteps = min(int(max(m.Reached-m.ChartFrom, 0)/step), slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 }))
+		firstWithRuns := slices.IndexFunc(m.Chart, func(n int) bool { return n > 0 })
+		h.skippedSteps = min(int(max(m.Reached-m.ChartFrom, 0)/step), firstWithRuns)
 	}
-	from, counts := m.ChartFrom+api.Time(h.skippedSteps)*step, m.Chart[h.skippedSteps:]
-	h.Width, h.PeakTime = 10*len(counts), from+api.Time(slices.Index(counts, h.PeakCount))*step
+	from := m.ChartFrom + api.Time(h.skippedSteps)*step
+	counts := m.Chart[h.skippedSteps:]
+	h.Width = 10 * len(counts)
+	h.PeakTime = from + api.Time(slices.Index(counts, h.PeakCount))*step
 	h.BarWidth = max(len(counts)/10, 1)
 	for i, n := range counts {
-		if at, height := from+api.Time(i)*step, max(60*n/h.PeakCount, 3); n > 0 {
+		at := from + api.Time(i)*step
+		height := max(60*n/h.PeakCount, 3)
+		if n > 0 {
 			h.Bars = append(h.Bars, histogramBar{
-				X: 10 * i, Y: 60 - height, Height: height, Title: formatCount(n, "run", "runs") + ", " + p.TimeRange(at, at+step), URL: r.URLWith("since", formatTimestamp(at), "until", formatTimestamp(at+step)),
+				X:      10 * i,
+				Y:      60 - height,
+				Height: height,
+				Title:  formatCount(n, "run", "runs") + ", " + p.TimeRange(at, at+step),
+				URL:    r.URLWith("since", formatTimestamp(at), "until", formatTimestamp(at+step)),
 			})
 		}
 	}
@@ -59,7 +68,8 @@ func (r *runListData) newHistogram(p *page, m *api.Messages) *histogram {
 
 // MessageChart draws a small chart of one message's counts, over the same period as h.
 func (h *histogram) MessageChart(counts []int) template.HTML {
-	paths, peak := svgPaths{}, max(slices.Max(counts), 1)
+	paths := svgPaths{}
+	peak := max(slices.Max(counts), 1)
 	paths.add("base", "M0 20H%d", h.Width)
 	for i, n := range counts[h.skippedSteps:] {
 		if n > 0 {

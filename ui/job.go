@@ -45,7 +45,8 @@ func (e historyEntry) durationRange() (shortest, longest int64) {
 		if i == 0 {
 			shortest = elapsed
 		}
-		shortest, longest = min(shortest, elapsed), max(longest, elapsed)
+		shortest = min(shortest, elapsed)
+		longest = max(longest, elapsed)
 	}
 	return shortest, longest
 }
@@ -138,7 +139,8 @@ func (p *page) formatInZone(t api.Time, zone string) string {
 	if err != nil || zone == "" {
 		return ""
 	}
-	inZone, inUserZone := t.Time().In(loc), t.Time().In(p.zone)
+	inZone := t.Time().In(loc)
+	inUserZone := t.Time().In(p.zone)
 	if inZone.Format("15:04") == inUserZone.Format("15:04") {
 		return ""
 	}
@@ -175,7 +177,9 @@ func canFold(first, s *mergedStart) bool {
 	case s.State == "ok":
 		return s.EarlierAttempts == nil
 	default:
-		return stateClass(s.State) == "bad" && s.Note == "" && (s.Retry == nil || s.Retry.At == 0) && summary.SameFailure(first.First, s.First)
+		retryPending := s.Retry != nil && s.Retry.At != 0
+		return stateClass(s.State) == "bad" && s.Note == "" && !retryPending &&
+			summary.SameFailure(first.First, s.First)
 	}
 }
 
@@ -197,7 +201,8 @@ func (p *page) drawBars(detail *api.JobDetail, starts []mergedStart) (template.H
 	if len(starts)+len(detail.Upcoming) == 0 {
 		return "", 0
 	}
-	longest, usual := max(detail.UsualMillis, 1), detail.UsualMillis
+	longest := max(detail.UsualMillis, 1)
+	usual := detail.UsualMillis
 	if usual == 0 && detail.Last != nil {
 		usual = p.elapsedMillis(detail.Last)
 	}
@@ -209,26 +214,32 @@ func (p *page) drawBars(detail *api.JobDetail, starts []mergedStart) (template.H
 		s := &starts[i]
 		if s.Skip != nil {
 			title := fmt.Sprintf("%s: skipped: %s", p.TimeRange(s.Skip.First, s.Skip.Last), stateLabel(s.Skip.Reason))
-			fmt.Fprintf(&b, `<g class="skip"><title>%s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="76" width="16" height="8"/></g>`, html.EscapeString(title), x, barWidth, x+4)
+			fmt.Fprintf(&b, `<g class="skip"><title>%s</title><rect class="hit" x="%d" width="%d" height="160"/>`+
+				`<rect x="%d" y="76" width="16" height="8"/></g>`,
+				html.EscapeString(title), x, barWidth, x+4)
 			continue
 		}
 		elapsed := p.elapsedMillis(&s.RunSummary)
 		height := 3 + float64(elapsed)/float64(longest)*(maxBarHeight-3)
-		class, y := chartClass(s.State), barBaseline-height
+		class := chartClass(s.State)
+		y := barBaseline - height
 		if class == "bad" {
 			y = barBaseline
 		}
-		title := fmt.Sprintf("%s: %s, %s", formatTime(s.Started.Time().In(p.zone), p.now), stateLabel(s.State), formatDuration(elapsed))
+		started := formatTime(s.Started.Time().In(p.zone), p.now)
+		title := fmt.Sprintf("%s: %s, %s", started, stateLabel(s.State), formatDuration(elapsed))
 		if class == "run" {
-			title = formatTime(s.Started.Time().In(p.zone), p.now) + ": running"
+			title = started + ": running"
 		}
-		fmt.Fprintf(&b, `<a href="/ui/runs/%s" tabindex="-1" class="%s"><title>%s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="%.1f" width="16" height="%.1f"/></a>`,
+		fmt.Fprintf(&b, `<a href="/ui/runs/%s" tabindex="-1" class="%s"><title>%s</title>`+
+			`<rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="%.1f" width="16" height="%.1f"/></a>`,
 			html.EscapeString(pathEscape(s.ID)), class, html.EscapeString(title), x, barWidth, x+4, y, height)
 	}
 	nowX := x
 	for _, at := range detail.Upcoming {
 		height := 3 + min(float64(usual)/float64(longest), 1)*(maxBarHeight-3)
-		fmt.Fprintf(&b, `<g class="plan"><title>planned %s</title><rect class="hit" x="%d" width="%d" height="160"/><rect x="%d" y="%.1f" width="14" height="%.1f"/></g>`,
+		fmt.Fprintf(&b, `<g class="plan"><title>planned %s</title><rect class="hit" x="%d" width="%d" height="160"/>`+
+			`<rect x="%d" y="%.1f" width="14" height="%.1f"/></g>`,
 			formatTime(at.Time().In(p.zone), p.now), x, barWidth, x+5, barBaseline-height, height)
 		x += barWidth
 	}
@@ -237,7 +248,7 @@ func (p *page) drawBars(detail *api.JobDetail, starts []mergedStart) (template.H
 		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`, barBaseline-3-float64(detail.UsualMillis)/float64(longest)*(maxBarHeight-3), nowX)
 	}
 	fmt.Fprintf(&b, `<path class="now" d="M%d 0V160"/>`, nowX)
-	return template.HTML(b.String()), x //nolint:gosec // its texts are escaped
+	return template.HTML(b.String()), x //nolint:gosec // all text in it is escaped
 }
 
 func (p *page) elapsedMillis(r *api.RunSummary) int64 {

@@ -41,7 +41,8 @@ const maxListedJobs = 1000
 func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 	query := p.r.URL.Query()
 	data := &jobListData{Query: query.Get("q"), State: query.Get("state")}
-	list, err := p.state.Jobs(ctx, summary.JobFilter{Query: data.Query, State: data.State, Group: p.Group}, "", p.state.View.JobCount())
+	filter := summary.JobFilter{Query: data.Query, State: data.State, Group: p.Group}
+	list, err := p.state.Jobs(ctx, filter, "", p.state.View.JobCount())
 	if err != nil {
 		return "", nil, err
 	}
@@ -76,7 +77,8 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 			n = list.Counts["all"]
 		}
 		if n > 0 || choice.state == "" || choice.state == data.State {
-			data.Filters = append(data.Filters, filterLink{choice.label, buildURL("/ui/jobs", "state", choice.state, "q", data.Query), n, choice.state == data.State})
+			link := buildURL("/ui/jobs", "state", choice.state, "q", data.Query)
+			data.Filters = append(data.Filters, filterLink{choice.label, link, n, choice.state == data.State})
 		}
 	}
 	return "jobs", data, nil

@@ -67,8 +67,10 @@ func (p *page) WindowScope(w api.Window) string {
 
 // TimeRange formats the period from first to last. It omits the end if both fall in the same minute.
 func (p *page) TimeRange(first, last api.Time) string {
-	firstTime, lastTime := first.Time().In(p.zone), last.Time().In(p.zone)
-	from, to := formatTime(firstTime, p.now), formatTime(lastTime, p.now)
+	firstTime := first.Time().In(p.zone)
+	lastTime := last.Time().In(p.zone)
+	from := formatTime(firstTime, p.now)
+	to := formatTime(lastTime, p.now)
 	if from == to {
 		return from
 	}

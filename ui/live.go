@@ -119,7 +119,8 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 func (s *liveStream) bufferEvents() bool {
 	update := stateUpdate{Index: s.pageReq.Index(), Leader: s.pageReq.Leader()}
 	if update != s.lastUpdate && time.Since(s.lastUpdateAt) >= minUpdateInterval {
-		s.lastUpdate, s.lastUpdateAt = update, time.Now()
+		s.lastUpdate = update
+		s.lastUpdateAt = time.Now()
 		s.bufferEvent("news", update)
 	}
 	for _, out := range s.outputs {
@@ -143,7 +144,8 @@ func (s *liveStream) bufferChunk(out *followedOutput) bool {
 	last := final && out.offset+int64(n) >= out.stored.Size()
 	var b bytes.Buffer
 	consumed := out.renderer.renderOutput(&b, text[:n], out.offset, out.stored.Gaps(), last)
-	if out.offset += int64(consumed); consumed > 0 || last {
+	out.offset += int64(consumed)
+	if consumed > 0 || last {
 		out.done = last
 		s.bufferEvent("piece", outputChunk{out.id, out.offset, out.renderer.style.String(), b.String(), last})
 	}

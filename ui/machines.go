@@ -49,7 +49,8 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 			data.Diagnosed = true
 		}
 	}
-	if data.Shown = data.Notable; data.Query == "" && data.State == "" {
+	data.Shown = data.Notable
+	if data.Query == "" && data.State == "" {
 		data.Shown, data.Folded = splitFolded(data.Notable, maxUnfoldedMachines)
 	}
 	data.UnresponsiveCount = data.Counts["unreachable"] + data.Counts["silent"]
@@ -61,7 +62,8 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 			n = data.Total
 		}
 		if n > 0 || choice.state == data.State {
-			data.Filters = append(data.Filters, filterLink{choice.label, buildURL("/ui/machines", "state", choice.state, "q", data.Query), n, choice.state == data.State})
+			link := buildURL("/ui/machines", "state", choice.state, "q", data.Query)
+			data.Filters = append(data.Filters, filterLink{choice.label, link, n, choice.state == data.State})
 		}
 	}
 	return "machines", data, nil
@@ -74,7 +76,8 @@ func (m *machinesData) headline() string {
 	if m.Query != "" {
 		noun = "matching machine"
 	}
-	total, inMaintenance := formatCount(m.Total, noun, noun+"s"), m.Counts["maintenance"]
+	total := formatCount(m.Total, noun, noun+"s")
+	inMaintenance := m.Counts["maintenance"]
 	switch {
 	case m.Total == 0 && m.Query != "":
 		return "No machine matches"

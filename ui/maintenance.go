@@ -57,7 +57,9 @@ func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading
 			continue
 		}
 		counts[w.Scope]++
-		if w.Scope == "all" || broadest == nil || broadest.Scope != "all" && w.Scope == "group" && broadest.Scope != "group" {
+		if broadest == nil || w.Scope == "all" {
+			broadest = &active[i]
+		} else if w.Scope == "group" && broadest.Scope != "all" && broadest.Scope != "group" {
 			broadest = &active[i]
 		}
 	}
@@ -71,8 +73,12 @@ func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading
 		}
 		counts[broadest.Scope]--
 	}
-	for _, kind := range []struct{ scope, singular, plural string }{{"group", "group is in maintenance", "groups are in maintenance"}, {"machine", "machine is in maintenance", "machines are in maintenance"},
-		{"job", "job is in maintenance", "jobs are in maintenance"}, {"pause", "job is paused", "jobs are paused"}} {
+	for _, kind := range []struct{ scope, singular, plural string }{
+		{"group", "group is in maintenance", "groups are in maintenance"},
+		{"machine", "machine is in maintenance", "machines are in maintenance"},
+		{"job", "job is in maintenance", "jobs are in maintenance"},
+		{"pause", "job is paused", "jobs are paused"},
+	} {
 		if counts[kind.scope] > 0 {
 			others = append(others, formatCount(counts[kind.scope], kind.singular, kind.plural))
 		}
@@ -80,7 +86,8 @@ func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading
 	if len(others) > 0 {
 		subheading = "Also, " + joinNames(others, len(others), 9) + "."
 		if broadest == nil {
-			headline, subheading = capitalize(joinNames(others, len(others), 9)), ""
+			headline = capitalize(joinNames(others, len(others), 9))
+			subheading = ""
 		}
 	}
 	if broadest == nil || broadest.Scope != "all" {
@@ -124,7 +131,7 @@ func (p *page) previewDraft(ctx context.Context) windowDraft {
 	default:
 		d.Problem = (&rejectedForm{Problem: api.NewProblem(err)}).Message()
 	}
-	if err != nil || len(impact.Warnings) > 0 && impact.MachineCount+impact.Jobs == 0 {
+	if err != nil || (len(impact.Warnings) > 0 && impact.MachineCount+impact.Jobs == 0) {
 		d.Suggestion = p.suggestOtherScope(ctx, d)
 	}
 	return d
@@ -146,7 +153,11 @@ func (p *page) suggestOtherScope(ctx context.Context, d windowDraft) *filterLink
 		if scope == d.Scope {
 			continue
 		}
-		if impact, err := p.pageReq.Impact(ctx, scope, d.Name, d.Until); err == nil && len(impact.Warnings) == 0 && (scope != "machine" || impact.MachineCount > 0) {
+		impact, err := p.pageReq.Impact(ctx, scope, d.Name, d.Until)
+		if err != nil || len(impact.Warnings) > 0 {
+			continue
+		}
+		if scope != "machine" || impact.MachineCount > 0 {
 			d.Scope = scope
 			return &filterLink{Label: scope + " " + d.Name, URL: d.previewURL()}
 		}
@@ -168,9 +179,15 @@ func (p *page) ImpactText(d windowDraft) string {
 	starts := formatCount(impact.Starts, "start", "starts") + within
 	switch {
 	case d.Scope == "machine" && impact.Starts > 0:
-		return fmt.Sprintf("It covers %s. %s will skip %s.", formatCount(impact.MachineCount, "machine", "machines"), starts, map[bool]string{true: "it", false: "them"}[impact.MachineCount == 1])
+		pronoun := "them"
+		if impact.MachineCount == 1 {
+			pronoun = "it"
+		}
+		machines := formatCount(impact.MachineCount, "machine", "machines")
+		return fmt.Sprintf("It covers %s. %s will skip %s.", machines, starts, pronoun)
 	case d.Scope == "machine":
-		return fmt.Sprintf("It covers %s. No start is due there%s.", formatCount(impact.MachineCount, "known machine", "known machines"), cmp.Or(within, " in that time"))
+		machines := formatCount(impact.MachineCount, "known machine", "known machines")
+		return fmt.Sprintf("It covers %s. No start is due there%s.", machines, cmp.Or(within, " in that time"))
 	case impact.Starts > 0:
 		return starts + " will be skipped."
 	default:

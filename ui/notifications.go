@@ -29,7 +29,8 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 			failing++
 		}
 	}
-	switch n := len(data.Channels); {
+	n := len(data.Channels)
+	switch {
 	case n == 0:
 		data.Headline = "Notifications are not set up"
 	case failing == 1 && n == 1:

@@ -45,9 +45,11 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 		return "empty", nil, nil
 	}
 	data := &overviewData{Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs}
-	data.LastNightURL = buildURL("/ui/runs", "view", "messages", "state", "failed", "since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
+	data.LastNightURL = buildURL("/ui/runs", "view", "messages", "state", "failed",
+		"since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
 	for _, choice := range []struct{ period, label string }{{"", "24 hours"}, {"night", "Since " + formatTime(evening, p.now)}, {"week", "7 days"}} {
-		data.Filters = append(data.Filters, filterLink{choice.label, buildURL("/ui/", "new", choice.period), -1, choice.period == period})
+		link := buildURL("/ui/", "new", choice.period)
+		data.Filters = append(data.Filters, filterLink{choice.label, link, -1, choice.period == period})
 	}
 	for _, problem := range overview.Triage.Problems {
 		data.UnlistedJobs -= len(problem.Jobs)
@@ -62,7 +64,8 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	p.Title = data.Headline
 	if p.Frame.Leader == "" {
 		p.Title = "No leader"
-		data.Headline, data.NoLeaderText = "No job can start", "There is no leader. When enough nodes are back, jobs that have just missed a start run at once; the others wait for their next scheduled time."
+		data.Headline = "No job can start"
+		data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run at once; the others wait for their next scheduled time."
 		if lost := p.Frame.LeaderLost; lost != 0 {
 			data.Headline = "No job has started since " + formatTime(lost.Time().In(p.zone), p.now)
 		}
@@ -89,7 +92,8 @@ func skipRank(s *api.SkipSummary) int {
 
 // overviewHeadline summarizes the health of all jobs in one line.
 func (p *page) overviewHeadline(o *api.Overview) string {
-	triage, suffix := &o.Triage, groupSuffix(p.Group)
+	triage := &o.Triage
+	suffix := groupSuffix(p.Group)
 	switch {
 	case o.Jobs == 0:
 		return "No job is in group " + p.Group
@@ -133,7 +137,8 @@ func (*page) JobNames(jobs []api.FailingJob) string {
 // FailingOnText describes how many machines a job is still failing on, such as "on 2 of 5 machines".
 func (p *page) FailingOnText(j api.FailingJob) string {
 	run := *j.Last
-	if j.Machines > 0 && (run.Cause == saltpeter.CauseRerun || run.Cause == saltpeter.CauseRetry || run.Machines < j.Machines) {
+	isPartial := run.Cause == saltpeter.CauseRerun || run.Cause == saltpeter.CauseRetry || run.Machines < j.Machines
+	if j.Machines > 0 && isPartial {
 		// The last run did not include all of the job's machines, so its total would be misleading.
 		return "on " + formatCount(j.Machines, "machine", "machines")
 	}

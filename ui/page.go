@@ -22,14 +22,34 @@ import (
 var templateFS embed.FS
 
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
-	"number": formatNumber[int], "count": formatCount[int],
-	"duration": formatDuration, "span": formatDurationRange, "class": stateClass, "word": stateLabel, "times": formatTimes, "list": joinNames, "stamp": formatTimestamp, "capital": capitalize,
-	"spark": sparkline, "size": formatAnySize,
+	"number":   formatNumber[int],
+	"number64": formatNumber[uint64],
+	"count":    formatCount[int],
+	"count64":  formatCount[int64],
+	"counts":   formatCount[uint64],
+	"ordinal":  formatOrdinal,
+	"times":    formatTimes,
+	"size":     formatAnySize,
+	"duration": formatDuration,
+	"span":     formatDurationRange,
+	"seconds":  func(s float64) string { return formatDuration(int64(s * 1000)) },
+	"stamp":    formatTimestamp,
+	"class":    stateClass,
+	"word":     stateLabel,
+	"list":     joinNames,
+	"capital":  capitalize,
+	"brief":    abbreviate,
+	"spark":    sparkline,
+	"yaml":     formatJobYAML,
+	"masked":   api.Masked,
+	"limits":   formatLimits,
+	"place":    secretSource,
+	"share":    formatMachineLimit,
 	"job":      func(name string) string { return "/ui/jobs/" + pathEscape(name) },
 	"run":      func(id string) string { return "/ui/runs/" + pathEscape(id) },
-	"number64": formatNumber[uint64], "count64": formatCount[int64], "counts": formatCount[uint64], "yaml": formatJobYAML, "deref": func(n *int64) int64 { return *n },
-	"pair": func(a, b any) []any { return []any{a, b} }, "masked": api.Masked, "limits": formatLimits, "brief": abbreviate, "place": secretSource, "ordinal": formatOrdinal, "inc": func(n int) int { return n + 1 }, "share": formatMachineLimit,
-	"seconds": func(s float64) string { return formatDuration(int64(s * 1000)) },
+	"deref":    func(n *int64) int64 { return *n },
+	"pair":     func(a, b any) []any { return []any{a, b} },
+	"inc":      func(n int) int { return n + 1 },
 }).ParseFS(templateFS, "pages/*.html"))
 
 // page is the value that templates receive. It holds the data for the page header and, in Data, the data of the
@@ -165,13 +185,15 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*view, error) {
 		}
 		var problem api.Problem
 		name, problem = "problem", api.NewProblem(err)
-		data, status, p.Title = problem, problem.Status, problem.Title
+		data = problem
+		status = problem.Status
+		p.Title = problem.Title
 	}
 	var content, viewHTML bytes.Buffer
 	if err := templates.ExecuteTemplate(&content, name, p.WithData(data)); err != nil {
 		return nil, err
 	}
-	p.Main = template.HTML(content.String()) //nolint:gosec // a template made it
+	p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
 	if err := templates.ExecuteTemplate(&viewHTML, "view", p); err != nil {
 		return nil, err
 	}
@@ -184,17 +206,22 @@ func (p *page) Volatile(text string) string { return volatileStart + text + vola
 // TimeWithRelative formats t followed by its distance from now, such as "03:00 in 17 h".
 func (p *page) TimeWithRelative(t api.Time) template.HTML {
 	at := t.Time().In(p.zone)
-	return template.HTML(`<time datetime="` + formatTimestamp(t) + `">` + formatTime(at, p.now) + ` <small>` + volatileStart + formatRelativeTime(at, p.now) + volatileEnd + `</small></time>`) //nolint:gosec // no text of others
+	relative := `<small>` + volatileStart + formatRelativeTime(at, p.now) + volatileEnd + `</small>`
+	element := `<time datetime="` + formatTimestamp(t) + `">` + formatTime(at, p.now) + " " + relative + `</time>`
+	return template.HTML(element) //nolint:gosec // no user input
 }
 
 // ShortTime formats t as a time element, without its distance from now.
 func (p *page) ShortTime(t api.Time) template.HTML {
-	return template.HTML(`<time datetime="` + formatTimestamp(t) + `">` + formatTime(t.Time().In(p.zone), p.now) + `</time>`) //nolint:gosec // no text of others
+	element := `<time datetime="` + formatTimestamp(t) + `">` + formatTime(t.Time().In(p.zone), p.now) + `</time>`
+	return template.HTML(element) //nolint:gosec // no user input
 }
 
 // Elapsed formats the time that has passed since the given time. The script keeps it counting.
 func (p *page) Elapsed(since api.Time) template.HTML {
-	return template.HTML(`<time class="for" datetime="` + formatTimestamp(since) + `">` + volatileStart + formatDuration(p.millisSince(since)) + volatileEnd + `</time>`) //nolint:gosec // no text of others
+	elapsed := volatileStart + formatDuration(p.millisSince(since)) + volatileEnd
+	element := `<time class="for" datetime="` + formatTimestamp(since) + `">` + elapsed + `</time>`
+	return template.HTML(element) //nolint:gosec // no user input
 }
 
 // RunDuration formats how long a run took, or how long it has been running.
@@ -202,7 +229,7 @@ func (p *page) RunDuration(r *api.RunSummary) template.HTML {
 	if r.Ended == 0 {
 		return p.Elapsed(r.Started)
 	}
-	return template.HTML(formatDuration(int64(r.Ended - r.Started))) //nolint:gosec // no text of others
+	return template.HTML(formatDuration(int64(r.Ended - r.Started))) //nolint:gosec // no user input
 }
 
 // IsSlow reports whether an unfinished run has taken much longer than the job usually does.

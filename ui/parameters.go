@@ -23,8 +23,9 @@ type parameterField struct {
 func (p *page) parameterFields(j *jobData) (fields []parameterField) {
 	hasDefault := func(name string) bool { _, ok := j.Job.Env[name]; return ok }
 	names := slices.Sorted(maps.Keys(j.Job.Parameters))
-	names = slices.Concat(slices.DeleteFunc(slices.Clone(names), hasDefault), slices.DeleteFunc(names, func(name string) bool { return !hasDefault(name) }))
-	for _, name := range names { // parameters without a default come first
+	withoutDefault := slices.DeleteFunc(slices.Clone(names), hasDefault)
+	withDefault := slices.DeleteFunc(names, func(name string) bool { return !hasDefault(name) })
+	for _, name := range slices.Concat(withoutDefault, withDefault) { // the values that users must enter come first
 		pattern := j.Job.Parameters[name]
 		field := parameterField{Name: name, Hint: describePattern(pattern), Pattern: browserPattern(pattern)}
 		value, isSet := j.Job.Env[name]

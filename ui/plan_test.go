@@ -35,7 +35,10 @@ func newNightlyFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.New()}
 	for name, at := range map[string][2]string{"dump": {"1", "30"}, "index": {"2", "10"}, "poll": {"*", "*/5"}} {
 		f.AddJob(name, func(s *saltpeter.JobStatus) {
-			s.Job.Schedule.Hour, s.Job.Schedule.Min, s.Job.Targets, s.Job.Command = at[0], at[1], []string{"web-*"}, "pg_"+name
+			s.Job.Schedule.Hour = at[0]
+			s.Job.Schedule.Min = at[1]
+			s.Job.Targets = []string{"web-*"}
+			s.Job.Command = "pg_" + name
 		})
 	}
 	f.addSuccessfulRun("dump", 6*time.Hour, time.Hour)
@@ -57,10 +60,12 @@ func TestTonightPageShowsPlan(t *testing.T) {
 	assertBodyLacks(t, assertPageContains(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
 	assertPageContains(t, h, "/ui/maintenance", "Active and planned", "new disks")
 	// It is 02:05 in New York: tonight has begun, and last night isn't over.
-	if body := get(t, h, "/ui/tonight", "Cookie", "ui_zone=America%2FNew_York").Body.String(); !strings.Contains(body, "starts before 12:00</h1>") {
+	body := get(t, h, "/ui/tonight", "Cookie", "ui_zone=America%2FNew_York").Body.String()
+	if !strings.Contains(body, "starts before 12:00</h1>") {
 		t.Error("after midnight, tonight doesn't end at the next noon")
 	}
-	if body := get(t, h, "/ui/timeline?show=night", "Cookie", "ui_zone=America%2FNew_York").Body.String(); !strings.Contains(body, "3 runs succeeded") {
+	body = get(t, h, "/ui/timeline?show=night", "Cookie", "ui_zone=America%2FNew_York").Body.String()
+	if !strings.Contains(body, "3 runs succeeded") {
 		t.Error("after midnight, last night is the night before")
 	}
 	for _, query := range []string{"date=soon", "from=25:00", "to=x", "to=2027-01-01"} {

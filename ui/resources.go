@@ -44,13 +44,15 @@ const waitsForRunPrefix = "the end of "
 // machines.
 func (p *page) WaitText(r *api.RunSummary) template.HTML {
 	if run, ok := strings.CutPrefix(r.WaitsFor, waitsForRunPrefix); ok {
-		return template.HTML(`waits for the end of <a href="/ui/runs/` + html.EscapeString(pathEscape(run)) + `">its last run</a>`) //nolint:gosec // it is escaped
+		link := `<a href="/ui/runs/` + html.EscapeString(pathEscape(run)) + `">its last run</a>`
+		return template.HTML("waits for the end of " + link) //nolint:gosec // escaped above
 	}
 	phrase := "waits"
 	if !p.IsOnlyWaiting(r) {
 		phrase = formatCount(r.Waiting, "machine waits", "machines wait")
 	}
-	return template.HTML(phrase + ` for <a href="/ui/resources">` + html.EscapeString(r.WaitsFor) + `</a>`) //nolint:gosec // it is escaped
+	link := `<a href="/ui/resources">` + html.EscapeString(r.WaitsFor) + `</a>`
+	return template.HTML(phrase + " for " + link) //nolint:gosec // escaped above
 }
 
 // IsOnlyWaiting reports whether all unfinished machines of a run are waiting.

@@ -56,7 +56,8 @@ type machinePanel struct {
 func (m *machinePanel) IsOutputMissing() bool { return m.Dropped && m.Stored == 0 && !m.Back }
 
 func buildRunPage(ctx context.Context, p *page) (string, any, error) {
-	id, query := p.r.PathValue("run"), p.r.URL.Query()
+	id := p.r.PathValue("run")
+	query := p.r.URL.Query()
 	detail, err := p.state.Run(ctx, id, query.Get("q"))
 	if err != nil {
 		return "", nil, err
@@ -78,7 +79,8 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 		}
 	}
 	if m := data.Selected; m != nil {
-		m.Dropped, m.NotRestored = detail.Run.OutputDropped, detail.Run.OutputNotRestored
+		m.Dropped = detail.Run.OutputDropped
+		m.NotRestored = detail.Run.OutputNotRestored
 		if stateClass(m.State) == "bad" && m.Stored > 0 {
 			// The comparison is optional, so errors are ignored.
 			if lines, err := p.state.NewLines(ctx, id, name); err == nil && lines.Run != "" {
@@ -118,8 +120,10 @@ func (r *runData) groupByOutcome(counts map[string]int) {
 	}
 	r.OutcomeBar = paths.render("bad", "skip", "run", "plan", "ok")
 	for state, n := range counts {
+		if state == "total" || state == "counted" {
+			continue
+		}
 		switch {
-		case state == "total" || state == "counted":
 		case stateClass(state) == "bad":
 			r.Failed += n
 		case stateClass(state) == "run" || state == "waiting":
@@ -160,7 +164,8 @@ func sectionIndex(state string) int {
 
 // headline summarizes the state of the run in one line.
 func (r *runData) headline() string {
-	run, total := &r.Detail.Run, r.Detail.Run.Counts["total"]
+	run := &r.Detail.Run
+	total := r.Detail.Run.Counts["total"]
 	switch {
 	case run.State == "no-targets":
 		return "No machine matched"
@@ -258,7 +263,8 @@ func (r *runData) RerunGroups() (groups []api.MachineGroup) {
 
 // CanRerunGroup reports whether the page offers to rerun the job on just the machines of g.
 func (r *runData) CanRerunGroup(g api.MachineGroup) bool {
-	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && (stateClass(g.State) == "bad" || g.State == "killed")
+	failedOrKilled := stateClass(g.State) == "bad" || g.State == "killed"
+	return r.Final && r.Detail.Job && g.Same && g.Count < r.RerunCount() && failedOrKilled
 }
 
 // DurationMillis returns how long the finished run took.
@@ -359,7 +365,7 @@ func readOutput(stored summary.Output, before int64) (*renderedOutput, error) {
 	var renderer ansiRenderer
 	consumed := renderer.renderOutput(&b, text, from, stored.Gaps(), final)
 	return &renderedOutput{
-		HTML: template.HTML(b.String()), //nolint:gosec // paint escapes it
+		HTML: template.HTML(b.String()), //nolint:gosec // the renderer escapes the output
 		From: from, Next: from + int64(consumed), Size: size, Style: renderer.style.String(), Final: final,
 	}, nil
 }

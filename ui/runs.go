@@ -115,7 +115,7 @@ func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
 		v, err := p.renderFresh(build)
 		switch {
 		case r.Context().Err() != nil:
-			return nil //nolint:nilerr // nobody is there any more
+			return nil //nolint:nilerr // the browser has disconnected
 		case err != nil:
 			return err
 		case r.Header.Get("X-View") != "":
@@ -131,7 +131,8 @@ func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Value
 	normalized = url.Values{}
 	for name, values := range query {
 		value := cmp.Or(values...)
-		if at, err := time.ParseInLocation(inputTimeLayout, value, zone); err == nil && (name == "since" || name == "until") {
+		at, err := time.ParseInLocation(inputTimeLayout, value, zone)
+		if err == nil && (name == "since" || name == "until") {
 			value = formatTimestamp(api.TimeOf(at))
 		}
 		if value != "" {
@@ -160,17 +161,20 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	view := data.Get("view")
 	switch {
-	case view == "messages" || view == "" && search.Text != "":
+	case view == "messages" || (view == "" && search.Text != ""):
 		view, search.Limit = "messages", maxMessages
 		var messages api.Messages
 		messages, err = p.state.Messages(ctx, search)
-		data.Messages, data.End, data.Chart = &messages, messages.SearchEnd, data.newHistogram(p, &messages)
+		data.Messages = &messages
+		data.End = messages.SearchEnd
+		data.Chart = data.newHistogram(p, &messages)
 	case view != "" && view != "list":
 		err = invalidParamError("view", view, "list or messages")
 	case search.Text != "":
 		var found api.Found
 		found, err = p.state.Search(ctx, search)
-		data.Runs, data.End = found.Items, found.SearchEnd
+		data.Runs = found.Items
+		data.End = found.SearchEnd
 	default:
 		data.listRuns(p, search)
 	}
@@ -197,7 +201,10 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 		query.Set("since", formatTimestamp(api.TimeOf(p.now.Add(-ago))))
 	}
 	search, err := p.pageReq.Search(query)
-	search.IgnoreCase, search.Limit, search.Lines, search.Budget = true, maxRunsPerPage, 1, searchBudget
+	search.IgnoreCase = true
+	search.Limit = maxRunsPerPage
+	search.Lines = 1
+	search.Budget = searchBudget
 	if r.HasAny("long") {
 		search.Budget = longSearchBudget
 	}
@@ -230,7 +237,8 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 	}
 	p.state.View.Unfinished(func(run *saltpeter.Run) bool {
 		if search.Passes(p.state.View, run) {
-			if r.HasMoreRunning = len(r.Running) == maxListedRunning; !r.HasMoreRunning {
+			r.HasMoreRunning = len(r.Running) == maxListedRunning
+			if !r.HasMoreRunning {
 				r.Running = append(r.Running, summary.RunOf(run))
 			}
 		}
@@ -242,12 +250,33 @@ func (r *runListData) listRuns(p *page, search summary.Search) {
 func (r *runListData) buildControls(view string) {
 	openEnded := queryFilters{r.path, maps.Clone(r.Values)}
 	openEnded.Del("until")
-	r.PeriodLinks = openEnded.filterLinks("since", r.Get("since")+r.Get("until"), "24 hours", "24h", "7 days", "7d", "All", "")
+	r.PeriodLinks = openEnded.filterLinks("since", r.Get("since")+r.Get("until"),
+		"24 hours", "24h", "7 days", "7d", "All", "")
 	r.ViewLinks = r.filterLinks("view", view, "List", "list", "By message", "messages")
 	r.Menus = []selectMenu{
-		r.newMenu("Run", "state", "failed", "failed", "ok", "ok", "killed", "killed", "running", "unfinished", "could not start", "launch-failed", "no machines", "no-targets"),
-		r.newMenu("Machine’s result", "outcome", "failed", "failed", "timeout", "timeout", "lost", "lost", "unreachable", "unreachable", "not started", "not-started", "killed", "killed", "ok", "ok"),
-		r.newMenu("Started by", "cause", "the schedule", "tick,misfire", "a person", "manual,rerun,exec", "a retry", "retry", "another job", "after"),
+		r.newMenu("Run", "state",
+			"failed", "failed",
+			"ok", "ok",
+			"killed", "killed",
+			"running", "unfinished",
+			"could not start", "launch-failed",
+			"no machines", "no-targets",
+		),
+		r.newMenu("Machine’s result", "outcome",
+			"failed", "failed",
+			"timeout", "timeout",
+			"lost", "lost",
+			"unreachable", "unreachable",
+			"not started", "not-started",
+			"killed", "killed",
+			"ok", "ok",
+		),
+		r.newMenu("Started by", "cause",
+			"the schedule", "tick,misfire",
+			"a person", "manual,rerun,exec",
+			"a retry", "retry",
+			"another job", "after",
+		),
 	}
 }
 
@@ -284,7 +313,8 @@ func (r *runListData) UngroupedCount() int {
 }
 
 func (r *runListData) headline(search summary.Search) string {
-	n, printed := len(r.Runs), " printed “"+abbreviate(search.Text)+"”"
+	n := len(r.Runs)
+	printed := " printed “" + abbreviate(search.Text) + "”"
 	if r.Messages != nil {
 		n = r.Messages.Runs
 	}
@@ -327,7 +357,8 @@ func (r *runListData) Highlight(line string) template.HTML {
 	if r.highlight != nil {
 		for _, loc := range r.highlight.FindAllStringIndex(line, 5) {
 			if loc[0] < loc[1] {
-				b.WriteString(template.HTMLEscapeString(line[copied:loc[0]]) + "<mark>" + template.HTMLEscapeString(line[loc[0]:loc[1]]) + "</mark>")
+				b.WriteString(template.HTMLEscapeString(line[copied:loc[0]]))
+				b.WriteString("<mark>" + template.HTMLEscapeString(line[loc[0]:loc[1]]) + "</mark>")
 				copied = loc[1]
 			}
 		}
@@ -342,7 +373,8 @@ var placeholderPattern = regexp.MustCompile(`#|<machine>`)
 // returns "" if there is no such part.
 func (r *runListData) SearchPhrase(m api.Message) (longest string) {
 	for _, part := range placeholderPattern.Split(m.Pattern, -1) {
-		if part = strings.TrimSpace(part); len(part) > max(len(longest), 3) && strings.Contains(m.Examples[0].Line, part) {
+		part = strings.TrimSpace(part)
+		if len(part) > max(len(longest), 3) && strings.Contains(m.Examples[0].Line, part) {
 			longest = part
 		}
 	}

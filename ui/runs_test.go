@@ -104,7 +104,10 @@ func TestPaginationListsEachRunOnce(t *testing.T) {
 	const n = 230
 	for i := range n {
 		r := f.addRun("backup", f.ago(time.Duration(n-i)*time.Minute), "k", func(r *saltpeter.Run) {
-			r.Cause, r.Actor, r.KilledBy, r.KilledMillis = saltpeter.CauseManual, "mira", "ben", r.ClaimedMillis+int64(i%3)*60_000
+			r.Cause = saltpeter.CauseManual
+			r.Actor = "mira"
+			r.KilledBy = "ben"
+			r.KilledMillis = r.ClaimedMillis + int64(i%3)*60_000
 		})
 		f.Print(r.Num, 0, []byte("begun\n"))
 	}
@@ -132,7 +135,11 @@ func TestActivityPageListsUserActions(t *testing.T) {
 	f.addRun("sync", f.ago(8*time.Hour), "k", func(r *saltpeter.Run) {
 		r.KilledBy, r.KilledMillis = saltpeter.KilledByNextStart+"x", millisAgo(time.Hour)
 	})
-	f.addRun("backup", f.ago(7*time.Hour), "o", func(r *saltpeter.Run) { r.Cause, r.Actor, r.Note = saltpeter.CauseManual, "mira", "<ticket>" })
+	f.addRun("backup", f.ago(7*time.Hour), "o", func(r *saltpeter.Run) {
+		r.Cause = saltpeter.CauseManual
+		r.Actor = "mira"
+		r.Note = "<ticket>"
+	})
 	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true, FromMillis: millisAgo(2 * time.Hour), UntilMillis: millisAgo(-time.Hour), Actor: "ada"})
 	f.Emit(
 		saltpeter.Event{Millis: millisAgo(99 * time.Hour), Type: saltpeter.EventWindowSet, Actor: "ada", Text: `maintenance of machine "db \"1\"" by ada (new (larger) disk)`},
@@ -150,7 +157,9 @@ func TestActivityPageListsUserActions(t *testing.T) {
 	assertOmits(t, rest, "token", "next start")
 	for _, want := range []string{"ben killed sync", "ada paused backup until", "mira started backup · <ticket>", "eve ended maintenance of all jobs", `ada set maintenance for machine db "1" and 1 more · new (larger) disk`} {
 		var found bool
-		if _, rest, found = strings.Cut(rest, want); !found || strings.Contains(rest, "paused") && strings.Contains(want, "paused") {
+		_, rest, found = strings.Cut(rest, want)
+		pausedTwice := strings.Contains(rest, "paused") && strings.Contains(want, "paused")
+		if !found || pausedTwice {
 			t.Fatalf("%q is not next, or is there twice: %s", want, tableText("", viewer))
 		}
 	}
@@ -166,7 +175,8 @@ func TestActivityPageListsUserActions(t *testing.T) {
 	}
 	assertOmits(t, tableText("", viewer), "may be missing")
 	f.DropEvents(3)
-	if h = newHandler(t, f); !strings.Contains(tableText("", viewer), "may be missing") {
+	h = newHandler(t, f)
+	if !strings.Contains(tableText("", viewer), "may be missing") {
 		t.Error("the page does not say that events were dropped")
 	}
 }

@@ -68,7 +68,8 @@ func buildSelectionPage(ctx context.Context, p *page) (string, any, error) {
 		if len(machines) > 0 {
 			selected.FailingOn = "on " + joinNames(machines, len(machines), 4)
 		}
-		if selected.BlockedReason = p.blockedReason(&selected.JobSummary, data.IsRerun); selected.BlockedReason == "" {
+		selected.BlockedReason = p.blockedReason(&selected.JobSummary, data.IsRerun)
+		if selected.BlockedReason == "" {
 			data.ReadyCount++
 		}
 		data.Jobs = append(data.Jobs, selected)

@@ -24,7 +24,8 @@ func (p *page) startChoices(j *jobData) startChoices {
 		runID = j.FailedRun.ID
 	}
 	if r, ok := p.state.View.RunByID(runID); ok {
-		if choices.FailedMachines = summary.FailedOn(p.state.View, r); len(choices.FailedMachines) > 0 {
+		choices.FailedMachines = summary.FailedOn(p.state.View, r)
+		if len(choices.FailedMachines) > 0 {
 			choices.FailedRun = runID
 		}
 	}

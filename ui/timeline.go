@@ -62,12 +62,14 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	}
 	var links []filterLink
 	for _, choice := range []struct{ show, label string }{{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"}} {
-		links = append(links, filterLink{choice.label, buildURL("/ui/timeline", "show", choice.show, "q", query.Get("q")), -1, choice.show == period})
+		link := buildURL("/ui/timeline", "show", choice.show, "q", query.Get("q"))
+		links = append(links, filterLink{choice.label, link, -1, choice.show == period})
 	}
 	if from.After(p.now) {
 		return p.buildPlanPage(ctx, &planData{Query: query.Get("q"), Date: query.Get("date"), Filters: links}, from, to)
 	}
-	timeline, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), summary.JobFilter{Query: query.Get("q"), Group: p.Group})
+	filter := summary.JobFilter{Query: query.Get("q"), Group: p.Group}
+	timeline, err := p.state.Timeline(ctx, from, to.Add(-time.Millisecond), filter)
 	if err != nil {
 		return "", nil, err
 	}
@@ -140,7 +142,8 @@ func (p *page) timelineHeadline(from time.Time, period string, t *api.Timeline) 
 // length of the period.
 func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 	step := 2 * time.Hour
-	switch length := to.Sub(from); {
+	length := to.Sub(from)
+	switch {
 	case length > 48*time.Hour:
 		step = 24 * time.Hour
 	case length < 20*time.Hour:
@@ -148,7 +151,7 @@ func (p *page) axisLabels(from, to time.Time) (labels []axisLabel) {
 	}
 	for at := from.In(p.zone); at.Before(to); at = at.Add(step) {
 		label := axisLabel{Text: at.Format("15:04")}
-		if at.Hour() < int(step.Hours()) && len(labels) > 0 || step > 2*time.Hour {
+		if (at.Hour() < int(step.Hours()) && len(labels) > 0) || step > 2*time.Hour {
 			label = axisLabel{Text: at.Format("Mon"), IsDay: true}
 		}
 		if step <= 2*time.Hour && !p.now.Before(at) && p.now.Before(at.Add(step)) {
@@ -170,7 +173,8 @@ func (a timeAxis) position(t api.Time) int {
 const minBandWidth = 12
 
 func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
-	paths, counts := svgPaths{}, map[string]int{}
+	paths := svgPaths{}
+	counts := map[string]int{}
 	for _, s := range lane.Off {
 		x, end := a.position(s.From), laneWidth
 		if s.To != 0 {
@@ -185,7 +189,8 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 	}{{"ok", lane.OK, "M%d 10V3", "M%d 6.5H%d"}, {"bad", lane.Failed, "M%d 12V20", "M%d 16H%d"}, {"skip", lane.Skipped, "M%d 9V13", "M%d 11H%d"}, {"run", lane.Running, "M%d 10V3", "M%d 6.5H%d"}, {"plan", lane.Planned, "M%d 10V3", "M%d 6.5H%d"}} {
 		for _, s := range series.spans {
 			counts[series.class] += max(s.N, 1)
-			from, to := a.position(s.From), a.position(s.To)
+			from := a.position(s.From)
+			to := a.position(s.To)
 			switch {
 			case to-from < minBandWidth:
 				paths.add(series.class, series.markFormat, from)
@@ -202,7 +207,8 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
 		}
 	}
-	return timelineLane{lane.Job, paths.render("band", "ok many", "ok", "bad many", "bad", "skip many", "skip", "run many", "run", "plan"), strings.Join(labels, ", ")}
+	svg := paths.render("band", "ok many", "ok", "bad many", "bad", "skip many", "skip", "run many", "run", "plan")
+	return timelineLane{lane.Job, svg, strings.Join(labels, ", ")}
 }
 
 // SkipReasonText explains why starts were skipped. It returns "" for reasons without an explanation.

@@ -47,7 +47,8 @@ func buildTonightPage(ctx context.Context, p *page) (string, any, error) {
 		d--
 	}
 	nextNoon := time.Date(y, m, d+1, noonHour, 0, 0, 0, p.zone)
-	from, to := p.now.Add(-time.Duration(p.now.Minute())*time.Minute).Truncate(time.Minute), nextNoon
+	from := p.now.Add(-time.Duration(p.now.Minute()) * time.Minute).Truncate(time.Minute)
+	to := nextNoon
 	var err error
 	switch {
 	case data.Date != "":
@@ -102,7 +103,8 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 	}
 	busiest, rows := 1, 0
 	for _, h := range data.Plan.Hours {
-		busiest, rows = max(busiest, h.Starts), rows+len(h.Listed)
+		busiest = max(busiest, h.Starts)
+		rows = rows + len(h.Listed)
 	}
 	for _, h := range data.Plan.Hours {
 		if h.Starts+h.Skipped+h.Still == 0 {

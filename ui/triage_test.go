@@ -58,7 +58,8 @@ func assertInOrder(t *testing.T, page string, texts ...string) {
 	t.Helper()
 	for _, text := range texts {
 		var found bool
-		if _, page, found = strings.Cut(page, text); !found {
+		_, page, found = strings.Cut(page, text)
+		if !found {
 			t.Fatalf("%q is missing, or comes too early", text)
 		}
 	}
@@ -214,7 +215,8 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 		t.Error("a cookie chooses the group")
 	}
 	for selected, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
-		if target := get(t, h, "/ui/group?group="+selected+"&back="+url.QueryEscape("/ui/jobs?group=old&q=a")).Header().Get("Location"); target != want {
+		w := get(t, h, "/ui/group?group="+selected+"&back="+url.QueryEscape("/ui/jobs?group=old&q=a"))
+		if target := w.Header().Get("Location"); target != want {
 			t.Errorf("choosing %q leads to %s", selected, target)
 		}
 	}

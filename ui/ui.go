@@ -85,8 +85,11 @@ func (u *UI) handler(next http.Handler) http.Handler {
 	})
 	pages := withSecurityHeaders(mux)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		path, isRead := r.URL.Path, r.Method == http.MethodGet || r.Method == http.MethodHead
-		if path == "/ui" || strings.HasPrefix(path, "/ui/") && !strings.HasPrefix(path, ssoPathPrefix) || isRead && (path == "/" || strings.HasPrefix(path, "/details/")) {
+		path := r.URL.Path
+		isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
+		isPage := path == "/ui" || (strings.HasPrefix(path, "/ui/") && !strings.HasPrefix(path, ssoPathPrefix))
+		isRedirect := isRead && (path == "/" || strings.HasPrefix(path, "/details/"))
+		if isPage || isRedirect {
 			pages.ServeHTTP(w, r)
 			return
 		}
@@ -99,8 +102,8 @@ func (u *UI) handler(next http.Handler) http.Handler {
 func withSecurityHeaders(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; worker-src 'self'; "+
-			"form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
+		h.Set("Content-Security-Policy", "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; "+
+			"connect-src 'self'; worker-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'")
 		h.Set("X-Frame-Options", "DENY")
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")

@@ -111,7 +111,7 @@ func TestPagesEscapeUntrustedText(t *testing.T) {
 			}
 			body := w.Body.String()
 			for _, tag := range regexp.MustCompile(`<(script|img|b)\b[^>]*>`).FindAllString(body, -1) {
-				if tag != `<b>` && tag != `<b class="here">` && !strings.HasPrefix(tag, `<script type="module" src="/ui/static/`) || strings.Contains(evil, "<b>") && strings.Contains(body, "</pre></title>") {
+				if (tag != `<b>` && tag != `<b class="here">` && !strings.HasPrefix(tag, `<script type="module" src="/ui/static/`)) || (strings.Contains(evil, "<b>") && strings.Contains(body, "</pre></title>")) {
 					t.Errorf("%s has %s from %q", path, tag, evil)
 				}
 			}
@@ -130,7 +130,8 @@ func TestPagesFollowContentSecurityPolicy(t *testing.T) {
 		if !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") || !strings.Contains(policy, "frame-ancestors 'none'") {
 			t.Errorf("%s: policy %q", path, policy)
 		}
-		if found := regexp.MustCompile(`<style|\sstyle=|\son[a-z]+=|<script>|https?://`).FindString(w.Body.String()); found != "" {
+		forbidden := regexp.MustCompile(`<style|\sstyle=|\son[a-z]+=|<script>|https?://`)
+		if found := forbidden.FindString(w.Body.String()); found != "" {
 			t.Errorf("%s has %q", path, found)
 		}
 	}
@@ -146,7 +147,8 @@ func TestViewCacheServesManyRequests(t *testing.T) {
 	if n := f.pagesBuilt.Load(); n != 1 {
 		t.Errorf("it was rendered %d times", n)
 	}
-	if second := get(t, h, "/ui/", "X-View", "1", "If-None-Match", first.Header().Get("Etag")); second.Code != http.StatusNotModified || second.Body.Len() > 0 {
+	second := get(t, h, "/ui/", "X-View", "1", "If-None-Match", first.Header().Get("Etag"))
+	if second.Code != http.StatusNotModified || second.Body.Len() > 0 {
 		t.Errorf("an unchanged view has status %d", second.Code)
 	}
 	// The mere passing of time must not change a page's ETag.
@@ -298,7 +300,8 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 	if body := get(t, h, "/ui/notifications", "Authorization", viewer).Body.String(); !strings.Contains(body, "Needs the role operator") || !strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
 		t.Error("a viewer may send tests")
 	}
-	if body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String(); !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
+	body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String()
+	if !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
 		t.Error("without a channel the page does not say what to do")
 	}
 }

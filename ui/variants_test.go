@@ -29,10 +29,14 @@ func TestJobPageRendersEveryState(t *testing.T) {
 			j.Job.Retry = saltpeter.Retry{Times: 2, Delay: 5 * time.Minute}
 		},
 		"no further batch starts": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Job.StopAfter, j.Job.Splay, j.Job.Overlap = saltpeter.Limit{Machines: 5}, 10*time.Minute, saltpeter.OverlapMachine
+			j.Job.StopAfter = saltpeter.Limit{Machines: 5}
+			j.Job.Splay = 10 * time.Minute
+			j.Job.Overlap = saltpeter.OverlapMachine
 		},
 		">ops</a>, starting with the 3rd failure in a row": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Job.Notify, j.Job.NotifyAfter, j.Job.FinishWithin = []string{"ops"}, 3, 3*time.Hour
+			j.Job.Notify = []string{"ops"}
+			j.Job.NotifyAfter = 3
+			j.Job.FinishWithin = 3 * time.Hour
 		},
 		"https://hc.example/… is called": func(_ *fakeFleet, j *saltpeter.JobStatus) { j.Job.HeartbeatURL = "https://hc.example/secret" },
 		"heartbeat_url: https://hc.example/…": func(_ *fakeFleet, j *saltpeter.JobStatus) {
@@ -55,7 +59,7 @@ func TestJobPageRendersEveryState(t *testing.T) {
 		h := newHandler(t, f)
 		for _, path := range []string{"/ui/jobs/backup", "/ui/jobs", "/ui/"} {
 			w := get(t, h, path)
-			if w.Code != http.StatusOK || path == "/ui/jobs/backup" && !strings.Contains(w.Body.String(), want) || strings.Contains(w.Body.String(), "secret") {
+			if w.Code != http.StatusOK || (path == "/ui/jobs/backup" && !strings.Contains(w.Body.String(), want)) || strings.Contains(w.Body.String(), "secret") {
 				t.Errorf("%s: status %d, want it to say %q", path, w.Code, want)
 			}
 		}
@@ -68,7 +72,9 @@ func (f *fakeFleet) addRetriedRun() *saltpeter.Run {
 		r.Attempt = &saltpeter.Attempt{First: r.ID, Next: fmt.Sprint("backup_", f.ago(time.Hour).Unix())}
 	})
 	return f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) {
-		r.Cause, r.Parent, r.Attempt = saltpeter.CauseRetry, first.ID, &saltpeter.Attempt{Number: 1, First: first.ID, Before: saltpeter.Counts{saltpeter.OK: 2}}
+		r.Cause = saltpeter.CauseRetry
+		r.Parent = first.ID
+		r.Attempt = &saltpeter.Attempt{Number: 1, First: first.ID, Before: saltpeter.Counts{saltpeter.OK: 2}}
 	})
 }
 
@@ -88,7 +94,11 @@ func TestRunPageRendersEveryState(t *testing.T) {
 	} {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("backup", nil)
-		r := f.addRun("backup", f.ago(time.Hour), outcomes, func(r *saltpeter.Run) { r.Note, r.Text, r.Parent = "a note", "a text", "run-0" })
+		r := f.addRun("backup", f.ago(time.Hour), outcomes, func(r *saltpeter.Run) {
+			r.Note = "a note"
+			r.Text = "a text"
+			r.Parent = "run-0"
+		})
 		f.assertRunPageContains(t, r, want)
 	}
 	for want, addRun := range map[string]func(*fakeFleet) *saltpeter.Run{

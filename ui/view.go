@@ -91,7 +91,9 @@ func sanitizeControls(html []byte) []byte {
 // isBidiControl reports whether the bytes 0xE2, a and b encode a bidirectional control character: U+202A to U+202E, or
 // U+2066 to U+2069.
 func isBidiControl(a, b byte) bool {
-	return a == 0x80 && b >= 0xaa && b <= 0xae || a == 0x81 && b >= 0xa6 && b <= 0xa9
+	isOverride := a == 0x80 && b >= 0xaa && b <= 0xae
+	isIsolate := a == 0x81 && b >= 0xa6 && b <= 0xa9
+	return isOverride || isIsolate
 }
 
 // snapshotCache holds the newest snapshot.
@@ -190,7 +192,8 @@ func (s *snapshot) isExpired(minIndex uint64) bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.err != nil || s.value.View.Index() < minIndex || time.Since(s.createdAt) >= max(minSnapshotLifetime, min(renderCostFactor*s.slowestRender, renderTimeout))
+	lifetime := max(minSnapshotLifetime, min(renderCostFactor*s.slowestRender, renderTimeout))
+	return s.err != nil || s.value.View.Index() < minIndex || time.Since(s.createdAt) >= lifetime
 }
 
 // viewFor returns the cached view for key. It calls render if there is none.
@@ -235,7 +238,7 @@ func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 		}
 		switch {
 		case r.Context().Err() != nil:
-			return nil //nolint:nilerr // nobody is there any more
+			return nil //nolint:nilerr // the browser has disconnected
 		case err != nil:
 			return err
 		case r.Header.Get("X-View") != "":

@@ -71,8 +71,11 @@ func parseAddr(text string) (Addr, error) {
 		text = "http://" + text
 	}
 	u, err := url.Parse(text)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
-		u.RawQuery != "" || u.Fragment != "" || u.User != nil {
+	if err != nil {
+		return Addr{}, invalidAddrError(text)
+	}
+	isHTTP := u.Scheme == "http" || u.Scheme == "https"
+	if !isHTTP || u.Hostname() == "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
 		return Addr{}, invalidAddrError(text)
 	}
 	// A full URL keeps the default port of its scheme, because it may point to a proxy.

@@ -198,7 +198,8 @@ func (c *Client) sendWithRetries(ctx context.Context, r request) (*http.Response
 		}
 	}
 	var lastErr, ambiguousErr error // ambiguousErr is from an attempt that may have taken effect
-	firstNode, started := int(c.lastNode.Load()), time.Now()
+	firstNode := int(c.lastNode.Load())
+	started := time.Now()
 	for attempt := range maxRounds * len(c.nodes) {
 		if attempt > 0 && attempt%len(c.nodes) == 0 {
 			if time.Since(started) >= api.LeaderWait {
@@ -301,7 +302,8 @@ func (c *Client) sendToNode(ctx context.Context, n *node, r request, body []byte
 func (r *request) shouldRetry(err error) bool {
 	code := saltpeter.CodeOf(err)
 	if r.nonIdempotent {
-		return r.retryIfUnavailable && !r.mayHaveApplied(err) && (code == saltpeter.CodeNoLeader || code == saltpeter.CodeUnavailable)
+		unavailable := code == saltpeter.CodeNoLeader || code == saltpeter.CodeUnavailable
+		return r.retryIfUnavailable && !r.mayHaveApplied(err) && unavailable
 	}
 	return api.Retryable(code)
 }
@@ -432,15 +434,16 @@ func decodeError(a Addr, resp *http.Response) error {
 	case http.StatusServiceUnavailable:
 		e.Code = saltpeter.CodeUnavailable
 	case http.StatusBadGateway, http.StatusGatewayTimeout:
-		e.Code, e.Err = saltpeter.CodeUnavailable, errBadGateway
+		e.Code = saltpeter.CodeUnavailable
+		e.Err = errBadGateway
 	}
 	return e
 }
 
 // drainAndClose reads the rest of a small response body and closes it, so that the connection can be reused.
 func drainAndClose(body io.ReadCloser) {
-	io.Copy(io.Discard, io.LimitReader(body, 64<<10)) //nolint:errcheck // the answer is not needed
-	body.Close()                                      //nolint:errcheck // as above
+	io.Copy(io.Discard, io.LimitReader(body, 64<<10)) //nolint:errcheck // the body is not needed
+	body.Close()                                      //nolint:errcheck // the body is not needed
 }
 
 // decodeResponse decodes a JSON response. The caller must close its body.
@@ -473,7 +476,7 @@ func call[T any](ctx context.Context, c *Client, r request) (Answer[T], error) {
 	if err != nil {
 		return Answer[T]{}, err
 	}
-	defer resp.Body.Close() //nolint:errcheck // only read from
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
 	result, err := decodeResponse[T](resp)
 	if r.isWrite() && saltpeter.CodeOf(err) == saltpeter.CodeUnavailable {
 		return result, outcomeUnknownError(err)

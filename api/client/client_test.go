@@ -283,7 +283,7 @@ func TestRetryPolicy(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int64
 			err := test.call(newClient(t, startServer(t, apitest.SampleNode(), interceptFirst(&calls, test.intercepted, test.handler))))
-			if test.code == "" && err != nil || test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code) {
+			if (test.code == "" && err != nil) || (test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code)) {
 				t.Errorf("error = %v, want %s", err, test.code)
 			}
 			if calls.Load() != test.calls {

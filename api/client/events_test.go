@@ -29,7 +29,8 @@ func TestEventsResumesAndReportsGap(t *testing.T) {
 				got = append(got, "gap")
 				return nil
 			}
-			if got = append(got, e.Event.Run); e.Event.Run == "d" {
+			got = append(got, e.Event.Run)
+			if e.Event.Run == "d" {
 				return stopErr
 			}
 			return nil
@@ -67,7 +68,8 @@ func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"}, saltpeter.Event{Type: saltpeter.EventSkipped, Job: "j"})
 		seen := 0
 		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}}, func(e client.StreamEvent) error {
-			if seen++; e.Event.Job != "j" {
+			seen++
+			if e.Event.Job != "j" {
 				t.Errorf("got %+v", e.Event)
 			}
 			return nil
@@ -96,7 +98,7 @@ func TestEventsTimesOutWithoutNode(t *testing.T) {
 			if follow {
 				maxElapsed = 3 * time.Minute
 			}
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed || follow && (errorCount == 0 || elapsed < 2*time.Minute) {
+			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed || (follow && (errorCount == 0 || elapsed < 2*time.Minute)) {
 				t.Errorf("follow %v: %v after %v, told %d times", follow, err, elapsed, errorCount)
 			}
 		}

@@ -12,7 +12,8 @@ import (
 // CountRuns counts the runs that match query, which takes the same filters as Runs. The result also reports how far
 // back the history goes.
 func (c *Client) CountRuns(ctx context.Context, query url.Values) (api.RunCounts, error) {
-	params, states := url.Values{}, map[string]int{}
+	params := url.Values{}
+	states := map[string]int{}
 	maps.Copy(params, query)
 	for {
 		part, err := call[api.RunCounts](ctx, c, request{method: http.MethodGet, path: "summaries/runs", query: params})

@@ -24,12 +24,14 @@ func (p Plan) body() api.MaintenanceBody {
 	if !p.From.IsZero() {
 		body.From = api.TimeOf(p.From)
 	}
-	switch {
-	case p.For > 0:
-	case p.Until.IsZero():
-		body.For, body.Forever = 0, true
-	default:
-		body.For, body.Until = 0, api.TimeOf(p.Until)
+	if p.For > 0 {
+		return body
+	}
+	body.For = 0
+	if p.Until.IsZero() {
+		body.Forever = true
+	} else {
+		body.Until = api.TimeOf(p.Until)
 	}
 	return body
 }
@@ -38,7 +40,8 @@ func (p Plan) body() api.MaintenanceBody {
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
 	got, err := call[api.Maintenance](ctx, c, request{method: http.MethodPut, path: windowPath(scope, name), body: p.body()})
-	if err == nil && got.Value.Windows == nil && (saltpeter.IsPattern(name) || strings.Contains(name, ",")) {
+	isPatternOrList := saltpeter.IsPattern(name) || strings.Contains(name, ",")
+	if err == nil && got.Value.Windows == nil && isPatternOrList {
 		// An older node has taken the name literally, so undo that window.
 		if _, err := c.MaintenanceOff(ctx, scope, name); err != nil {
 			return got, err

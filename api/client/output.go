@@ -110,7 +110,7 @@ func (c *Client) retryStream(ctx context.Context, timeout time.Duration, onError
 			lastProgress, failures = time.Now(), 0
 		}
 		switch {
-		case done || err != nil && !isResumable(err):
+		case done || (err != nil && !isResumable(err)):
 			return err
 		case ctx.Err() != nil:
 			return c.explainError(ctx, err)
@@ -148,7 +148,7 @@ func (c *Client) copyOutput(ctx context.Context, run, machine string, offset int
 	if err != nil {
 		return 0, false, err
 	}
-	defer resp.Body.Close() //nolint:errcheck // only read from
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
 	body := newIdleTimeoutReader(resp)
 	n, err = io.Copy(outputWriter{w}, body)
 	switch {
@@ -168,7 +168,8 @@ type idleTimeoutReader struct {
 }
 
 func newIdleTimeoutReader(resp *http.Response) *idleTimeoutReader {
-	r := &idleTimeoutReader{resp.Body, time.AfterFunc(streamIdleTimeout, func() { resp.Body.(*cancelableBody).cancel(errStreamIdle) })}
+	abort := func() { resp.Body.(*cancelableBody).cancel(errStreamIdle) }
+	r := &idleTimeoutReader{resp.Body, time.AfterFunc(streamIdleTimeout, abort)}
 	r.timer.Stop()
 	return r
 }

@@ -26,7 +26,8 @@ func (l List[T]) Where(keep func(*T) bool) List[T] {
 	kept := List[T]{Items: []T{}, Raw: []json.RawMessage{}, Next: l.Next, Index: l.Index}
 	for i := range l.Items {
 		if keep(&l.Items[i]) {
-			kept.Items, kept.Raw = append(kept.Items, l.Items[i]), append(kept.Raw, l.Raw[i])
+			kept.Items = append(kept.Items, l.Items[i])
+			kept.Raw = append(kept.Raw, l.Raw[i])
 		}
 	}
 	return kept
@@ -47,8 +48,10 @@ func listAll[T any](ctx context.Context, c *Client, path string, query url.Value
 		if err != nil {
 			return result, err
 		}
-		result.Raw, result.Next, result.Index = append(result.Raw, page.Value.Items...), page.Value.NextCursor, page.Value.Index
-		if result.Next == "" || limit > 0 && len(result.Raw) >= limit {
+		result.Raw = append(result.Raw, page.Value.Items...)
+		result.Next = page.Value.NextCursor
+		result.Index = page.Value.Index
+		if result.Next == "" || (limit > 0 && len(result.Raw) >= limit) {
 			break
 		}
 		params.Set("cursor", result.Next)
@@ -139,7 +142,7 @@ func longPoll[T any](ctx context.Context, c *Client, path string, query url.Valu
 	if err != nil {
 		return result, tag, err
 	}
-	defer resp.Body.Close() //nolint:errcheck // only read from
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
 	if resp.StatusCode == http.StatusNotModified {
 		return result, tag, nil
 	}

@@ -52,8 +52,10 @@ func (c *Client) Search(ctx context.Context, query url.Values, limit int, handle
 		missing.NotRestored += s.end.Missing.NotRestored
 		missing.AtLeast = missing.AtLeast || s.end.Missing.AtLeast
 		s.end.Missing = missing
-		if unreadable = max(unreadable, s.end.Unreadable); s.end.NextCursor == "" || s.runCount == limit {
-			s.end.Unreadable, s.end.Complete = unreadable, s.end.Complete && unreadable == 0
+		unreadable = max(unreadable, s.end.Unreadable)
+		if s.end.NextCursor == "" || s.runCount == limit {
+			s.end.Unreadable = unreadable
+			s.end.Complete = s.end.Complete && unreadable == 0
 			return *s.end, nil
 		}
 	}

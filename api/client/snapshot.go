@@ -30,7 +30,7 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // only read from
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
 	body := newIdleTimeoutReader(resp)
 	_, err = io.Copy(w, body)
 	if errors.Is(err, errStreamBroken) {

@@ -24,7 +24,7 @@ func (c *Client) streamEvents(ctx context.Context, path string, query url.Values
 	if err != nil {
 		return false, err
 	}
-	defer resp.Body.Close() //nolint:errcheck // only read from
+	defer resp.Body.Close() //nolint:errcheck // the body was only read
 	scanner := bufio.NewScanner(newIdleTimeoutReader(resp))
 	scanner.Buffer(nil, maxEventBytes)
 	var e sseEvent

@@ -16,7 +16,10 @@ const diagnoseTimeout = 30 * time.Second
 func (c *Client) Targets(ctx context.Context, job string, ping bool) (Answer[api.JobTargets], error) {
 	r := request{method: http.MethodGet, path: "jobs/" + pathEscape(job) + "/targets"}
 	if ping {
-		r.method, r.body, r.readOnly, r.extraTimeout = http.MethodPost, struct{}{}, true, diagnoseTimeout
+		r.method = http.MethodPost
+		r.body = struct{}{}
+		r.readOnly = true
+		r.extraTimeout = diagnoseTimeout
 	}
 	return call[api.JobTargets](ctx, c, r)
 }
