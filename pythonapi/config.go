@@ -37,7 +37,11 @@ func (s *service) getConfig(r *http.Request, _ *server.PageRequest) (any, error)
 }
 
 func (s *service) buildConfig(view summary.View) configResponse {
-	config := configResponse{Crons: map[string]map[string]any{}, Settings: maskedSettings(view.Settings()), Maintenance: maintenanceStatus{Machines: []string{}}}
+	config := configResponse{
+		Crons:       map[string]map[string]any{},
+		Settings:    maskedSettings(view.Settings()),
+		Maintenance: maintenanceStatus{Machines: []string{}},
+	}
 	if rev := view.Revision(); rev != nil {
 		config.Serial = float64(rev.Millis) / 1000
 	}
@@ -72,8 +76,15 @@ func legacyJob(j *saltpeter.Job) map[string]any {
 		out = map[string]any{}
 	}
 	for key, value := range map[string]any{
-		"sec": j.Schedule.Sec, "min": j.Schedule.Min, "hour": j.Schedule.Hour, "dom": j.Schedule.Dom, "mon": j.Schedule.Mon,
-		"dow": j.Schedule.Dow, "year": j.Schedule.Year, "utc": false, "timeout": int64(j.Timeout.Seconds()),
+		"sec":     j.Schedule.Sec,
+		"min":     j.Schedule.Min,
+		"hour":    j.Schedule.Hour,
+		"dom":     j.Schedule.Dom,
+		"mon":     j.Schedule.Mon,
+		"dow":     j.Schedule.Dow,
+		"year":    j.Schedule.Year,
+		"utc":     false,
+		"timeout": int64(j.Timeout.Seconds()),
 	} {
 		if _, written := out[key]; !written {
 			out[key] = value
@@ -130,5 +141,6 @@ func isSecretKey(key string) bool {
 	if strings.HasSuffix(key, "_file") || strings.HasSuffix(key, "_env") {
 		return false
 	}
-	return slices.ContainsFunc([]string{"password", "secret", "token", "api_key", "apikey"}, func(word string) bool { return strings.Contains(key, word) })
+	return slices.ContainsFunc([]string{"password", "secret", "token", "api_key", "apikey"},
+		func(word string) bool { return strings.Contains(key, word) })
 }

@@ -56,7 +56,9 @@ func connectOldUI(t *testing.T, url string, header http.Header) *fakeOldUI {
 		t.Fatal(err)
 	}
 	ws.SetReadLimit(16 << 20)
-	u := &fakeOldUI{t: t, ws: ws, outputs: map[string][]uint16{}, listed: map[string]bool{}, updated: make(chan struct{}, 1)}
+	u := &fakeOldUI{
+		t: t, ws: ws, outputs: map[string][]uint16{}, listed: map[string]bool{}, updated: make(chan struct{}, 1),
+	}
 	done := make(chan struct{})
 	ctx, cancel := context.WithCancel(context.Background())
 	t.Cleanup(func() { cancel(); ws.CloseNow(); <-done })
@@ -173,7 +175,9 @@ func (u *fakeOldUI) waitFor(description string, condition func() bool) {
 }
 
 func (u *fakeOldUI) String() string {
-	text, _ := json.Marshal(map[string]any{"running": u.running, "details": u.details, "errors": u.errs, "whole": u.fullState})
+	text, _ := json.Marshal(map[string]any{
+		"running": u.running, "details": u.details, "errors": u.errs, "whole": u.fullState,
+	})
 	return string(text)
 }
 
@@ -200,7 +204,8 @@ func TestSubscriptionStreamsOutputOfEachRun(t *testing.T) {
 	n.LeaveOut(r.Num, 1, 148)
 	n.Print(r.Num, 1, []byte("9 deleted\n"))
 	u.waitFor("everything once", func() bool {
-		return u.output("web-1") == "café 😀\n"+strings.Repeat("x", 200_000) && u.output("web-2") == "row 1 dele\n[148 bytes left out]\n9 deleted\n"
+		return u.output("web-1") == "café 😀\n"+strings.Repeat("x", 200_000) &&
+			u.output("web-2") == "row 1 dele\n[148 bytes left out]\n9 deleted\n"
 	})
 	u.waitFor("details", func() bool {
 		results, _ := u.details["results"].(map[string]any)
@@ -275,7 +280,9 @@ func TestWebSocketSupportsVersion31(t *testing.T) {
 
 func TestWebSocketRejectsOtherOrigins(t *testing.T) {
 	url := startServer(t, apitest.New())
-	_, resp, err := websocket.Dial(t.Context(), url+"/ws", &websocket.DialOptions{HTTPHeader: http.Header{"Origin": {"https://evil.example"}}})
+	_, resp, err := websocket.Dial(t.Context(), url+"/ws", &websocket.DialOptions{
+		HTTPHeader: http.Header{"Origin": {"https://evil.example"}},
+	})
 	if err == nil || resp.StatusCode != http.StatusForbidden {
 		t.Errorf("connected: %v", resp)
 	}

@@ -24,7 +24,8 @@ func (c *connection) handleRequest(ctx context.Context, req request) error {
 	case req.KillCron != "":
 		err = c.killRuns(ctx, c.pageReq, req.KillCron, "", nil)
 	case req.KillMachine != nil && req.KillMachine.Machine != "":
-		err = c.killRuns(ctx, c.pageReq, req.KillMachine.Cron, req.KillMachine.Instance, []string{req.KillMachine.Machine})
+		err = c.killRuns(ctx, c.pageReq, req.KillMachine.Cron, req.KillMachine.Instance,
+			[]string{req.KillMachine.Machine})
 	case req.Timeline != nil:
 		return c.sendTimeline(ctx, req.Timeline)
 	}
@@ -66,12 +67,15 @@ func parseJobNames(raw json.RawMessage) (names []string, isString bool) {
 }
 
 func forbiddenError() error {
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "you may only look").WithHint("a token with the role operator may do this")
+	return saltpeter.Errorf(saltpeter.CodeForbidden, "you may only look").
+		WithHint("a token with the role operator may do this")
 }
 
 // killRuns kills the unfinished runs of a job. A non-empty runID selects one run, and non-nil machines selects machines
 // within the runs.
-func (s *service) killRuns(ctx context.Context, pageReq *server.PageRequest, job, runID string, machines []string) error {
+func (s *service) killRuns(
+	ctx context.Context, pageReq *server.PageRequest, job, runID string, machines []string,
+) error {
 	if !pageReq.May(server.NeedKill) {
 		return forbiddenError()
 	}

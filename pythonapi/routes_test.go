@@ -33,10 +33,12 @@ func mustRequest(t *testing.T, method, url, body string) (code int, text string)
 func TestConfigMasksSecrets(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", func(s *saltpeter.JobStatus) {
-		s.Job.Written = json.RawMessage(`{"command":"x","schedule":"0 2 * * *","env":{"PASSWORD":"hunter2"},"targets":"*","note":5}`)
+		s.Job.Written = json.RawMessage(
+			`{"command":"x","schedule":"0 2 * * *","env":{"PASSWORD":"hunter2"},"targets":"*","note":5}`)
 	})
 	n.Configure(func(s *saltpeter.Settings) {
-		s.Written = []byte(`{"elasticsearch":["http://es:hunter2@10.0.0.1:9200"],"api_password":"hunter2","password_file":"/etc/pw"}`)
+		s.Written = []byte(
+			`{"elasticsearch":["http://es:hunter2@10.0.0.1:9200"],"api_password":"hunter2","password_file":"/etc/pw"}`)
 	})
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "db-1", FromMillis: 1})
 	code, text := mustRequest(t, http.MethodGet, startServer(t, n)+"/config", "")
@@ -52,7 +54,9 @@ func TestConfigMasksSecrets(t *testing.T) {
 		t.Fatal(err)
 	}
 	job := got.Crons["backup"]
-	for key, want := range map[string]any{"command": "true", "group": "main", "min": "0", "sec": "0", "year": "*", "utc": false, "note": 5.0} {
+	for key, want := range map[string]any{
+		"command": "true", "group": "main", "min": "0", "sec": "0", "year": "*", "utc": false, "note": 5.0,
+	} {
 		if job[key] != want {
 			t.Errorf("%s: %v, want %v", key, job[key], want)
 		}
@@ -77,16 +81,20 @@ func TestRoutesUseLegacyFormat(t *testing.T) {
 		want               string
 	}{
 		{http.MethodGet, "/version", "", 200, `{"last_build":"2026-11-23","version":"1.2.3"}`},
-		{http.MethodGet, "/running", "", 200, `{"` + r.ID + `":{"started":"2026-11-23T07:05:00.003000+00:00","name":"backup","machines":["web-1","web-2"],"stop_signal":false}}`},
+		{http.MethodGet, "/running", "", 200,
+			`{"` + r.ID +
+				`":{"started":"2026-11-23T07:05:00.003000+00:00","name":"backup","machines":["web-1","web-2"],"stop_signal":false}}`},
 		{http.MethodGet, "/timeline", "", 200, `{}`},
 		{http.MethodGet, "/status", "", 200, `"ret":"hello"`},
 		{http.MethodPost, "/kill", `{"job": "nobody"}`, 404, `"status":"error"`},
 		{http.MethodPost, "/kill", `{`, 400, `"status":"error"`},
 		{http.MethodGet, "/kill", "", 400, `POST`},
-		{http.MethodPost, "/kill", `{"job": "backup"}`, 200, `{"message":"Kill signal sent to job: backup","status":"ok"}`},
+		{http.MethodPost, "/kill", `{"job": "backup"}`, 200,
+			`{"message":"Kill signal sent to job: backup","status":"ok"}`},
 		{http.MethodOptions, "/running", "", 204, ""},
 	} {
-		if code, text := mustRequest(t, tc.method, url+tc.path, tc.body); code != tc.code || !strings.Contains(text, tc.want) {
+		if code, text := mustRequest(t, tc.method, url+tc.path, tc.body); code != tc.code ||
+			!strings.Contains(text, tc.want) {
 			t.Errorf("%s %s: %d %s", tc.method, tc.path, code, text)
 		}
 	}
@@ -98,7 +106,10 @@ func TestTimelineRedirectsBrowsersToPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	req.Header.Set("Accept", "text/html,application/xhtml+xml")
-	c := http.Client{Timeout: 10 * time.Second, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c := http.Client{
+		Timeout:       10 * time.Second,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
 	resp, err := c.Do(req)
 	if err != nil {
 		t.Fatal(err)

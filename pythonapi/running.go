@@ -120,7 +120,9 @@ func (s *service) cachedStatus(view summary.View, requireCurrent bool) *statusSn
 			return cached
 		}
 	}
-	fresh := &statusSnapshot{index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRun{}}
+	fresh := &statusSnapshot{
+		index: view.Index(), createdAt: time.Now(), running: listActiveRuns(view), lastRuns: map[string]lastRun{},
+	}
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
 		if j.LastRun != nil {
 			ok := j.LastEnd == nil || j.LastEnd.State == saltpeter.RunOK

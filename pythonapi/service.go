@@ -81,7 +81,8 @@ func (s *service) handler(origin server.Origin, rt route) http.Handler {
 			w.WriteHeader(http.StatusNoContent)
 			return
 		}
-		if rt.method == http.MethodGet && r.URL.Path == "/timeline" && strings.Contains(r.Header.Get("Accept"), "text/html") {
+		if rt.method == http.MethodGet && r.URL.Path == "/timeline" &&
+			strings.Contains(r.Header.Get("Accept"), "text/html") {
 			http.Redirect(w, r, "/ui/timeline", http.StatusSeeOther)
 			return
 		}

@@ -79,7 +79,9 @@ func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin 
 	ws.SetReadLimit(maxRequestBytes)
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
-	c := &connection{service: s, ws: ws, pageReq: pageReq, requests: make(chan request), subscriptions: map[string]*subscription{}}
+	c := &connection{
+		service: s, ws: ws, pageReq: pageReq, requests: make(chan request), subscriptions: map[string]*subscription{},
+	}
 	go func() { defer cancel(); c.readRequests(ctx) }()
 	s.Log.Debug("websocket ended", "why", c.serve(ctx))
 	_ = ws.Close(websocket.StatusGoingAway, "") //nolint:errcheck // the connection is ending anyway

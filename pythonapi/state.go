@@ -92,7 +92,9 @@ func newMachineResult(run *saltpeter.Run, t *saltpeter.Target) machineResult {
 
 // addOutput adds the output of the run's machines to their results, and subtracts its size from budget. Output that
 // exceeds the budget is truncated.
-func (s *service) addOutput(ctx context.Context, view summary.View, run uint64, results map[string]machineResult, budget *int) {
+func (s *service) addOutput(
+	ctx context.Context, view summary.View, run uint64, results map[string]machineResult, budget *int,
+) {
 	view.TargetsOf(run, 0, func(t saltpeter.Target) bool {
 		r := results[t.Machine]
 		switch {

@@ -96,7 +96,8 @@ func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err e
 	budget := maxBytesPerTurn
 	s.hasMore = false
 	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
-		for err == nil && s.positions[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // the size fits in an int64
+		for err == nil &&
+			s.positions[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // the size fits in an int64
 			if budget <= 0 {
 				s.hasMore = true
 				return false
@@ -135,7 +136,13 @@ func (s *subscription) sendChunk(ctx context.Context, t *saltpeter.Target) (int,
 	end := pos.bytes + int64(len(buf))
 	text, units := toUTF16Text(api.Marked(buf, pos.bytes, output.Gaps(), t.State.Final() && end >= output.Size()))
 	err = s.send(ctx, map[string]any{
-		"type": "output_chunk", "cron": s.job, "machine": t.Machine, "chunk": text, "position": pos.units, "total_length": pos.units + units, "is_complete": false,
+		"type":         "output_chunk",
+		"cron":         s.job,
+		"machine":      t.Machine,
+		"chunk":        text,
+		"position":     pos.units,
+		"total_length": pos.units + units,
+		"is_complete":  false,
 	})
 	s.positions[t.Ref.Target] = outputPosition{end, pos.units + units}
 	return len(buf), err

@@ -70,7 +70,9 @@ func (p *page) SubmittedValue(field string) string {
 
 // renderRejectedForm sends a page that shows the submitted form and the reason for its rejection. If the page can't be
 // built, it returns reason.
-func (u *UI) renderRejectedForm(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, reason error) error {
+func (u *UI) renderRejectedForm(
+	w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest, build pageBuilder, reason error,
+) error {
 	p := newPage(r, pageReq)
 	p.Rejected = &rejectedForm{api.NewProblem(reason), r.PostForm}
 	v, err := p.renderFresh(build)
@@ -110,7 +112,14 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		}
 	}
 	key := idempotencyKey(pageReq, r, job)
-	run, err := pageReq.Start(ctx, saltpeter.StartRequest{Job: job, Key: key, Note: r.PostFormValue("note"), Machines: machines, Parent: parent, Parameters: parseParameters(r.PostForm)})
+	run, err := pageReq.Start(ctx, saltpeter.StartRequest{
+		Job:        job,
+		Key:        key,
+		Note:       r.PostFormValue("note"),
+		Machines:   machines,
+		Parent:     parent,
+		Parameters: parseParameters(r.PostForm),
+	})
 	if err != nil {
 		return "", err
 	}

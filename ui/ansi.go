@@ -70,7 +70,9 @@ const maxEscapeLen = 512
 
 // renderOutput is like render, for output that starts at offset and may have gaps. It marks each gap with a line that
 // explains the missing bytes.
-func (a *ansiRenderer) renderOutput(b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.Gap, last bool) (consumed int) {
+func (a *ansiRenderer) renderOutput(
+	b *bytes.Buffer, text []byte, offset int64, gaps []saltpeter.Gap, last bool,
+) (consumed int) {
 	spans := api.Stretches(text, offset, gaps, last)
 	for i, span := range spans {
 		isLastSpan := i == len(spans)-1

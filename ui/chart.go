@@ -70,7 +70,9 @@ func sparkline(starts []api.Start) template.HTML {
 		}
 	}
 	labels := []string{}
-	for _, part := range []struct{ class, label string }{{"ok", "ok"}, {"bad", "failed"}, {"skip", "did not start"}, {"run", "running"}} {
+	for _, part := range []struct{ class, label string }{
+		{"ok", "ok"}, {"bad", "failed"}, {"skip", "did not start"}, {"run", "running"},
+	} {
 		if counts[part.class] > 0 {
 			labels = append(labels, fmt.Sprintf("%d %s", counts[part.class], part.label))
 		}

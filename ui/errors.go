@@ -14,7 +14,9 @@ import (
 
 // authorized returns a handler that calls handle only if the user has the required permission. An error from the check
 // or from handle becomes the response.
-func (u *UI) authorized(need server.Need, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error) http.HandlerFunc {
+func (u *UI) authorized(
+	need server.Need, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error,
+) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		pageReq, err := u.apiServer.Visit(w, r, u.origin, need)
 		if err == nil {

@@ -39,12 +39,23 @@ func TestStartFormSetsParameters(t *testing.T) {
 	const job = "/ui/jobs/deploy"
 	f := newDeployFleet()
 	h := newHandler(t, f)
-	page := assertPageContains(t, h, job, "blue or green", `name="set-COLOR" value="blue"`, `name="set-VERSION" value="" title="must match \d&#43;\.\d&#43;"`)
+	page := assertPageContains(t, h, job, "blue or green", `name="set-COLOR" value="blue"`,
+		`name="set-VERSION" value="" title="must match \d&#43;\.\d&#43;"`)
 	if strings.Index(page, "set-VERSION") > strings.Index(page, "set-COLOR") {
 		t.Error("what must be given does not come first")
 	}
-	w := post(h, job+"/start", url.Values{"on": {"some"}, "machines": {"m1"}, "note": {"<hi>"}, "set-COLOR": {"green"}, "set-VERSION": {"one"}, "key": {"a"}})
-	for _, want := range []string{`role="alert">VERSION=&#34;one&#34; is not allowed. The whole value must match`, `value="one"`, `value="green"`, "&lt;hi&gt;", ">m1</textarea>", `value="some" checked`} {
+	w := post(h, job+"/start", url.Values{
+		"on":          {"some"},
+		"machines":    {"m1"},
+		"note":        {"<hi>"},
+		"set-COLOR":   {"green"},
+		"set-VERSION": {"one"},
+		"key":         {"a"},
+	})
+	for _, want := range []string{
+		`role="alert">VERSION=&#34;one&#34; is not allowed. The whole value must match`, `value="one"`, `value="green"`,
+		"&lt;hi&gt;", ">m1</textarea>", `value="some" checked`,
+	} {
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("what was refused lacks %q", want)
 		}
@@ -59,12 +70,15 @@ func TestStartFormSetsParameters(t *testing.T) {
 	if w.Code != http.StatusSeeOther {
 		t.Fatalf("status %d: %s", w.Code, w.Body)
 	}
-	assertPageContains(t, newHandler(t, f), w.Header().Get("Location"), "<code>COLOR=green</code>, <code>VERSION=1.4</code>")
+	assertPageContains(t, newHandler(t, f), w.Header().Get("Location"),
+		"<code>COLOR=green</code>, <code>VERSION=1.4</code>")
 }
 
 func TestRerunKeepsParameters(t *testing.T) {
 	f := newDeployFleet()
-	r := f.addRun("deploy", f.ago(time.Hour), "ox", func(r *saltpeter.Run) { r.Parameters = map[string]string{"COLOR": "green", "VERSION": "1.4"} })
+	r := f.addRun("deploy", f.ago(time.Hour), "ox", func(r *saltpeter.Run) {
+		r.Parameters = map[string]string{"COLOR": "green", "VERSION": "1.4"}
+	})
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/runs/"+r.ID, "<code>VERSION=1.4</code>, as before")
 	assertPageContains(t, h, "/ui/jobs/deploy", `name="set-VERSION" value="1.4"`)
@@ -75,7 +89,14 @@ func TestRerunKeepsParameters(t *testing.T) {
 // Browsers use another regular expression syntax than the API.
 func TestParameterPatternsAreTranslatedAndDescribed(t *testing.T) {
 	for pattern, want := range map[string]string{
-		`\d+`: "(?:[0-9])+", "a|b-c": `(?:a|b\u{2d}c)`, `[\w-]`: `[\u{2d}-\u{2d}0-9A-Z\u{5f}-\u{5f}a-z]`, "(?i)k": `[Kk\u{212a}]`, "x{2,}": "(?:x){2,}", "^v.{1,3}$": "(?:^v(?:.){1,3}$)", `\bx`: "", "(": "",
+		`\d+`:       "(?:[0-9])+",
+		"a|b-c":     `(?:a|b\u{2d}c)`,
+		`[\w-]`:     `[\u{2d}-\u{2d}0-9A-Z\u{5f}-\u{5f}a-z]`,
+		"(?i)k":     `[Kk\u{212a}]`,
+		"x{2,}":     "(?:x){2,}",
+		"^v.{1,3}$": "(?:^v(?:.){1,3}$)",
+		`\bx`:       "",
+		"(":         "",
 	} {
 		if got := browserPattern(pattern); got != want {
 			t.Errorf("%s is %s, want %s", pattern, got, want)
@@ -101,14 +122,19 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 	f.Configure(func(s *saltpeter.Settings) { s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 1}} })
 	f.Wait(run, holder, "oracle")
 	h := newHandler(t, f)
-	assertPageContains(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (1 before it)</a>`, "See which runs hold resources")
-	assertPageContains(t, h, "/ui/jobs/rotate_certs", `<span class="state wait">waiting</span>`, `it waits for <a href="/ui/resources">`)
-	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Waiting for oracle (1 before it)</h1>", "The waiting machines will not start")
-	assertPageContains(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 place in use", `href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
+	assertPageContains(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (1 before it)</a>`,
+		"See which runs hold resources")
+	assertPageContains(t, h, "/ui/jobs/rotate_certs", `<span class="state wait">waiting</span>`,
+		`it waits for <a href="/ui/resources">`)
+	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Waiting for oracle (1 before it)</h1>",
+		"The waiting machines will not start")
+	assertPageContains(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 place in use",
+		`href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
 	f.Target(run.Num, 0, func(m *saltpeter.Target) { m.State = saltpeter.Started })
 	h = newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `1 machine waits for <a href="/ui/resources">oracle`)
-	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>", "1 machine is waiting</span> for")
+	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>",
+		"1 machine is waiting</span> for")
 }
 
 func TestJobPageDescribesSettings(t *testing.T) {
@@ -120,24 +146,33 @@ func TestJobPageDescribesSettings(t *testing.T) {
 		j.AfterFailure = "rotate_certs"
 		j.Queue = saltpeter.QueueReplace
 		j.StartWithin = time.Hour
-		j.Uses, j.Limits = []string{"oracle"}, saltpeter.Limits{"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited}
+		j.Uses, j.Limits = []string{"oracle"}, saltpeter.Limits{
+			"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited,
+		}
 		j.Secrets = map[string]saltpeter.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
 	})
-	assertPageContains(t, newHandler(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24", "Thu 24 Dec, Fri 25 Dec (holidays)", "once each has succeeded since the last start", `a failure of <a href="/ui/jobs/rotate_certs">`,
-		"a start kills the previous run first", "after waiting for 1 h", "oracle, one place for each machine", "core unlimited, cpu 10 min, cpus 1.5, memory 2 GiB, nofile 65,536", "from /etc/pw", "from pillar report:token")
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/much", "03:00 daily UTC, except holidays, 2026-12-24",
+		"Thu 24 Dec, Fri 25 Dec (holidays)", "once each has succeeded since the last start",
+		`a failure of <a href="/ui/jobs/rotate_certs">`,
+		"a start kills the previous run first", "after waiting for 1 h", "oracle, one place for each machine",
+		"core unlimited, cpu 10 min, cpus 1.5, memory 2 GiB, nofile 65,536", "from /etc/pw", "from pillar report:token")
 }
 
 func TestRunPageShowsPredecessorOutcome(t *testing.T) {
 	for outcome, want := range map[string]string{"x": "a failure of rotate_certs", "o": "a success of rotate_certs"} {
 		f := newSampleFleet()
 		predecessor := f.addRun("rotate_certs", f.ago(time.Hour), outcome)
-		r := f.addRun("backup_databases", f.ago(time.Minute), "o", func(r *saltpeter.Run) { r.Cause, r.Parent = saltpeter.CauseAfter, predecessor.ID })
+		r := f.addRun("backup_databases", f.ago(time.Minute), "o", func(r *saltpeter.Run) {
+			r.Cause, r.Parent = saltpeter.CauseAfter, predecessor.ID
+		})
 		f.assertRunPageContains(t, r, want)
 	}
 }
 
 func TestAbbreviate(t *testing.T) {
-	for command, want := range map[string]string{"uptime\n": "uptime", "a\nb": "a …", strings.Repeat("ü", 61): strings.Repeat("ü", 60) + " …"} {
+	for command, want := range map[string]string{
+		"uptime\n": "uptime", "a\nb": "a …", strings.Repeat("ü", 61): strings.Repeat("ü", 60) + " …",
+	} {
 		if got := abbreviate(command); got != want {
 			t.Errorf("%q is %q", command, got)
 		}
@@ -151,7 +186,9 @@ func TestPagesShowExecRuns(t *testing.T) {
 	if strings.Contains(assertPageContains(t, newHandler(t, f), "/ui/jobs"), "Single commands") {
 		t.Error("the list speaks of commands where there are none")
 	}
-	r, err := f.Exec(t.Context(), saltpeter.Actor{Name: "mira"}, saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>"}, saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}})
+	r, err := f.Exec(t.Context(), saltpeter.Actor{Name: "mira"}, saltpeter.Job{
+		Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>",
+	}, saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,14 +198,16 @@ func TestPagesShowExecRuns(t *testing.T) {
 	f.Target(r.Num, 0, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli() })
 	f.Target(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
 	h = newHandler(t, f)
-	assertPageContains(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711", "1 of 2 machines ok")
+	assertPageContains(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711",
+		"1 of 2 machines ok")
 	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "uptime &lt;now&gt;", "Started by mira", "ticket 4711")
 	if strings.Contains(page, "Start again") {
 		t.Error("the command can be started again")
 	}
 	assertPageContains(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)
 	for _, path := range append([]string{"/ui/runs/" + r.ID, "/ui/machines?machine=m1"}, allPages...) {
-		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(assertPageContains(t, h, path), -1) {
+		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(
+			assertPageContains(t, h, path), -1) {
 			if w := get(t, h, strings.ReplaceAll(link[1], "&amp;", "&")); w.Code != http.StatusOK {
 				t.Errorf("%s leads to %s: status %d", path, link[1], w.Code)
 			}

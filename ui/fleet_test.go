@@ -31,11 +31,25 @@ type fakeFleet struct {
 func newSampleFleet() *fakeFleet {
 	f := &fakeFleet{Node: apitest.SampleNode()}
 	f.Configure(func(s *saltpeter.Settings) {
-		s.Channels = []saltpeter.Channel{{Name: "chat", Kind: "webhook", URLs: []string{"https://chat.example.org/secret"}}, {Name: "ops", Kind: "email", To: []string{"ops@example.org"}}}
+		s.Channels = []saltpeter.Channel{
+			{Name: "chat", Kind: "webhook", URLs: []string{"https://chat.example.org/secret"}},
+			{Name: "ops", Kind: "email", To: []string{"ops@example.org"}},
+		}
 	})
-	f.SetReaders(saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
-		saltpeter.Reader{Name: saltpeter.ReaderHeartbeat, Problem: saltpeter.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String()})
-	f.Alert([]saltpeter.JobAlert{{Job: "backup_databases", Group: "db", Alert: saltpeter.Alert{Kind: "failed", Text: "2 of 3 failed", Channels: []string{"ops"}}}})
+	f.SetReaders(saltpeter.Reader{
+		Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>",
+	},
+		saltpeter.Reader{
+			Name:    saltpeter.ReaderHeartbeat,
+			Problem: saltpeter.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String(),
+		})
+	f.Alert([]saltpeter.JobAlert{
+		{
+			Job:   "backup_databases",
+			Group: "db",
+			Alert: saltpeter.Alert{Kind: "failed", Text: "2 of 3 failed", Channels: []string{"ops"}},
+		},
+	})
 	return f
 }
 
@@ -73,8 +87,17 @@ func (v countingView) Jobs(after string, yield func(saltpeter.JobStatus) bool) {
 
 // addRun adds a run with one machine for each letter of outcomes: o is ok, x failed, k killed, m in maintenance, w
 // waiting and s started.
-func (f *fakeFleet) addRun(job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run)) *saltpeter.Run {
-	states := map[rune]saltpeter.TargetState{'o': saltpeter.OK, 'x': saltpeter.Failed, 'k': saltpeter.Killed, 'm': saltpeter.InMaintenance, 'w': saltpeter.Waiting, 's': saltpeter.Started}
+func (f *fakeFleet) addRun(
+	job string, started time.Time, outcomes string, edits ...func(*saltpeter.Run),
+) *saltpeter.Run {
+	states := map[rune]saltpeter.TargetState{
+		'o': saltpeter.OK,
+		'x': saltpeter.Failed,
+		'k': saltpeter.Killed,
+		'm': saltpeter.InMaintenance,
+		'w': saltpeter.Waiting,
+		's': saltpeter.Started,
+	}
 	machines := make([]string, len(outcomes))
 	for i := range machines {
 		machines[i] = fmt.Sprintf("web-%03d", i+1)
@@ -105,9 +128,20 @@ type (
 
 func (m fakeMembers) Cluster(ctx context.Context) (api.Cluster, error) {
 	ledMillis, lag := int64(7*3600_000), int64(1)
-	c := api.Cluster{Leader: m.f.Status(ctx).Leader, Healthy: true, CanLose: 1, Voters: 3, LedMillis: &ledMillis, Schedules: &api.Schedules{LagMillis: &lag}}
+	c := api.Cluster{
+		Leader:    m.f.Status(ctx).Leader,
+		Healthy:   true,
+		CanLose:   1,
+		Voters:    3,
+		LedMillis: &ledMillis,
+		Schedules: &api.Schedules{LagMillis: &lag},
+	}
 	for i, state := range []string{"leader", "follower", "unreachable"} {
-		c.Members = append(c.Members, api.ClusterMember{Member: api.Member{Name: fmt.Sprint("sp-", i+1), Voter: true, ConfigDigest: []string{"9f2c", "b", ""}[i]}, State: state, Lag: &lag})
+		c.Members = append(c.Members, api.ClusterMember{
+			Member: api.Member{Name: fmt.Sprint("sp-", i+1), Voter: true, ConfigDigest: []string{"9f2c", "b", ""}[i]},
+			State:  state,
+			Lag:    &lag,
+		})
 	}
 	return c, nil
 }
@@ -122,7 +156,9 @@ func (m fakeMembers) Transfer(_ context.Context, _ saltpeter.Actor, to string) (
 }
 
 func (fakeMachines) Diagnose(context.Context, []string) (api.Health, error) {
-	return api.Health{Checks: []api.Check{{Level: "fail", Check: "ping", Text: "it does not answer test.ping within 15 s"}}}, nil
+	return api.Health{
+		Checks: []api.Check{{Level: "fail", Check: "ping", Text: "it does not answer test.ping within 15 s"}},
+	}, nil
 }
 
 // Match matches nothing, so the only known machines are those in runs.
@@ -133,7 +169,14 @@ func (fakeMachines) Match(context.Context, string, []string, bool) (api.Matched,
 func newHandler(t testing.TB, f *fakeFleet) http.Handler {
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
-	s, err := server.New(server.Config{Node: f, Cluster: fakeMembers{f: f}, Machines: fakeMachines{}, Now: f.now, Pages: Pages(log), ProblemPage: ProblemPage(log)})
+	s, err := server.New(server.Config{
+		Node:        f,
+		Cluster:     fakeMembers{f: f},
+		Machines:    fakeMachines{},
+		Now:         f.now,
+		Pages:       Pages(log),
+		ProblemPage: ProblemPage(log),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

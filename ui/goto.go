@@ -63,7 +63,11 @@ func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	data.Hits = append(data.Hits, p.nameHits(&names)...)
 	if data.Query != "" {
-		bestMatches := api.Names{Jobs: names.Jobs[:min(len(names.Jobs), 1)], Machines: names.Machines[:min(len(names.Machines), 1)], Runs: names.Runs}
+		bestMatches := api.Names{
+			Jobs:     names.Jobs[:min(len(names.Jobs), 1)],
+			Machines: names.Machines[:min(len(names.Machines), 1)],
+			Runs:     names.Runs,
+		}
 		data.Hits = append(data.Hits, p.actionHits(&bestMatches, "")...)
 		text := "Runs that printed “" + abbreviate(data.Query) + "”"
 		data.Hits = append(data.Hits, goToHit{"search", text, "", buildURL("/ui/runs", "q", data.Query)})

@@ -245,7 +245,8 @@ func (p *page) drawBars(detail *api.JobDetail, starts []mergedStart) (template.H
 	}
 	fmt.Fprintf(&b, `<path class="plan" d="M0 %dH%d"/>`, barBaseline, x)
 	if detail.UsualMillis > 0 && nowX > 0 {
-		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`, barBaseline-3-float64(detail.UsualMillis)/float64(longest)*(maxBarHeight-3), nowX)
+		fmt.Fprintf(&b, `<path class="usual" d="M0 %.1fH%d"/>`,
+			barBaseline-3-float64(detail.UsualMillis)/float64(longest)*(maxBarHeight-3), nowX)
 	}
 	fmt.Fprintf(&b, `<path class="now" d="M%d 0V160"/>`, nowX)
 	return template.HTML(b.String()), x //nolint:gosec // all text in it is escaped

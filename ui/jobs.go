@@ -71,7 +71,14 @@ func buildJobListPage(ctx context.Context, p *page) (string, any, error) {
 		data.Headline += fmt.Sprintf(", %s are failing", formatNumber(failing))
 	}
 	p.Title = data.Headline
-	for _, choice := range []struct{ state, label string }{{"", "All"}, {"failing", "Failing"}, {"running", "Running"}, {"paused", "Paused"}, {"skipped", "Recently skipped"}, {"hand", "Manual only"}} {
+	for _, choice := range []struct{ state, label string }{
+		{"", "All"},
+		{"failing", "Failing"},
+		{"running", "Running"},
+		{"paused", "Paused"},
+		{"skipped", "Recently skipped"},
+		{"hand", "Manual only"},
+	} {
 		n := list.Counts[choice.state]
 		if choice.state == "" {
 			n = list.Counts["all"]

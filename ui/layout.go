@@ -39,7 +39,8 @@ func (p *page) Notice() *notice {
 	frame := &p.Frame
 	switch {
 	case frame.Leader == "":
-		text := "No job starts until more than half of the nodes can reach each other. Running commands continue, and their results are kept."
+		text := "No job starts until more than half of the nodes can reach each other. " +
+			"Running commands continue, and their results are kept."
 		if frame.LeaderLost != 0 {
 			text = "The leader was lost at " + formatTime(frame.LeaderLost.Time().In(p.zone), p.now) + ". " + text
 		}

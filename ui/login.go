@@ -47,13 +47,15 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 	r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
 	back := safeRedirectURL(r.PostFormValue("back"))
 	token := strings.TrimSpace(r.PostFormValue("token"))
-	err := error(saltpeter.Errorf(saltpeter.CodeUnauthenticated, "that is not a token: a token begins with sp_ and has 51 characters"))
+	err := error(saltpeter.Errorf(saltpeter.CodeUnauthenticated,
+		"that is not a token: a token begins with sp_ and has 51 characters"))
 	if api.IsSecret(token) {
 		err = u.apiServer.SignIn(w, r, token)
 	}
 	if err != nil {
 		problem := api.NewProblem(err)
-		u.sendStandalonePage(w, r, problem.Status, "Sign in", "login", &loginData{BackURL: back, Problem: &problem, SSOURL: u.ssoURL(r.Context(), back)})
+		u.sendStandalonePage(w, r, problem.Status, "Sign in",
+			"login", &loginData{BackURL: back, Problem: &problem, SSOURL: u.ssoURL(r.Context(), back)})
 		return
 	}
 	http.Redirect(w, r, back, http.StatusSeeOther)
@@ -71,7 +73,8 @@ func (u *UI) signOut(w http.ResponseWriter, r *http.Request) {
 // otherwise. This prevents redirects to other sites.
 func safeRedirectURL(rawURL string) string {
 	u, err := url.Parse(rawURL)
-	if err != nil || u.IsAbs() || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") || strings.HasPrefix(u.Path, "/ui/login") || strings.Contains(u.Path, "\\") {
+	if err != nil || u.IsAbs() || u.Host != "" || !strings.HasPrefix(u.Path, "/ui/") ||
+		strings.HasPrefix(u.Path, "/ui/login") || strings.Contains(u.Path, "\\") {
 		return "/ui/"
 	}
 	return u.String()

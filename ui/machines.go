@@ -56,7 +56,14 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 	data.UnresponsiveCount = data.Counts["unreachable"] + data.Counts["silent"]
 	data.Headline = data.headline()
 	p.Title = data.Headline
-	for _, choice := range []struct{ state, label string }{{"", "All"}, {"unreachable", "Unreachable"}, {"silent", "Silent"}, {"failed", "With failures"}, {"maintenance", "In maintenance"}, {"old", "Old wrapper"}} {
+	for _, choice := range []struct{ state, label string }{
+		{"", "All"},
+		{"unreachable", "Unreachable"},
+		{"silent", "Silent"},
+		{"failed", "With failures"},
+		{"maintenance", "In maintenance"},
+		{"old", "Old wrapper"},
+	} {
 		n := data.Counts[choice.state]
 		if choice.state == "" {
 			n = data.Total
@@ -88,7 +95,8 @@ func (m *machinesData) headline() string {
 	case m.UnresponsiveCount > 1:
 		return formatNumber(m.UnresponsiveCount) + " of " + total + " do not answer"
 	case inMaintenance > 0:
-		return formatCount(m.Total-inMaintenance, noun+" answers", noun+"s answer") + ", " + formatCount(inMaintenance, "is", "are") + " in maintenance"
+		return formatCount(m.Total-inMaintenance, noun+" answers", noun+"s answer") + ", " +
+			formatCount(inMaintenance, "is", "are") + " in maintenance"
 	case m.Total == 1:
 		return "The only " + noun + " answers"
 	default:
@@ -109,13 +117,14 @@ func (m *machinesData) MachineURL(name string) string {
 // diagnosticHandler returns a handler for forms that test a machine or a notification channel. It responds with a page
 // that shows the result, instead of redirecting.
 func (u *UI) diagnosticHandler(build pageBuilder) http.HandlerFunc {
-	return u.authorized(server.NeedDiagnose, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
-		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
-		p := newPage(r, pageReq)
-		v, err := p.renderFresh(build)
-		if err != nil {
-			return err
-		}
-		return u.sendDocument(w, r, p, v)
-	})
+	return u.authorized(server.NeedDiagnose,
+		func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+			r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+			p := newPage(r, pageReq)
+			v, err := p.renderFresh(build)
+			if err != nil {
+				return err
+			}
+			return u.sendDocument(w, r, p, v)
+		})
 }

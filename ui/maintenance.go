@@ -102,7 +102,12 @@ func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading
 // previewDraft reads a draft from the URL's query, and computes which machines and jobs it would affect.
 func (p *page) previewDraft(ctx context.Context) windowDraft {
 	query := p.r.URL.Query()
-	d := windowDraft{Scope: cmp.Or(query.Get("scope"), "machine"), Name: strings.TrimSpace(query.Get("name")), For: "2h", Reason: query.Get("reason")}
+	d := windowDraft{
+		Scope:  cmp.Or(query.Get("scope"), "machine"),
+		Name:   strings.TrimSpace(query.Get("name")),
+		For:    "2h",
+		Reason: query.Get("reason"),
+	}
 	if query.Has("for") {
 		d.For = cmp.Or(query.Get("for"), "forever")
 	}
@@ -167,7 +172,8 @@ func (p *page) suggestOtherScope(ctx context.Context, d windowDraft) *filterLink
 
 // previewURL returns the URL of the page that previews the draft.
 func (d windowDraft) previewURL() string {
-	return buildURL("/ui/maintenance", "scope", d.Scope, "name", d.Name, "for", cmp.Or(d.For, "forever"), "reason", d.Reason) + "#begin"
+	return buildURL("/ui/maintenance", "scope", d.Scope, "name", d.Name, "for", cmp.Or(d.For, "forever"), "reason",
+		d.Reason) + "#begin"
 }
 
 // ImpactText describes the starts that the draft would skip.
@@ -200,7 +206,12 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 	if err != nil {
 		return "", err
 	}
-	d := windowDraft{Scope: r.PostFormValue("scope"), Name: strings.TrimSpace(r.PostFormValue("name")), For: r.PostFormValue("for"), Reason: r.PostFormValue("reason")}
+	d := windowDraft{
+		Scope:  r.PostFormValue("scope"),
+		Name:   strings.TrimSpace(r.PostFormValue("name")),
+		For:    r.PostFormValue("for"),
+		Reason: r.PostFormValue("reason"),
+	}
 	if err := d.checkScope(); err != nil {
 		return "", err
 	}
@@ -220,6 +231,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 }
 
 func endMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
-	_, err := pageReq.LiftWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"), r.PostFormValue("pause") == "true")
+	_, err := pageReq.LiftWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"),
+		r.PostFormValue("pause") == "true")
 	return "/ui/maintenance", err
 }

@@ -20,8 +20,12 @@ func buildNotificationsPage(ctx context.Context, p *page) (string, any, error) {
 	data := &notificationsData{Notifications: p.state.Notifications()}
 	// Notifications about the cluster have no job, and are shown for every group.
 	if p.Group != "" {
-		data.Alerts = slices.DeleteFunc(data.Alerts, func(a api.Alert) bool { return a.Job != "" && a.Group != p.Group })
-		data.Recent = slices.DeleteFunc(data.Recent, func(n api.Notification) bool { return n.Job != "" && n.Group != p.Group })
+		data.Alerts = slices.DeleteFunc(data.Alerts, func(a api.Alert) bool {
+			return a.Job != "" && a.Group != p.Group
+		})
+		data.Recent = slices.DeleteFunc(data.Recent, func(n api.Notification) bool {
+			return n.Job != "" && n.Group != p.Group
+		})
 	}
 	failing := 0
 	for i := range data.Channels {

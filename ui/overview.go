@@ -44,10 +44,14 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 		p.Title = "No jobs yet"
 		return "empty", nil, nil
 	}
-	data := &overviewData{Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs}
+	data := &overviewData{
+		Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs,
+	}
 	data.LastNightURL = buildURL("/ui/runs", "view", "messages", "state", "failed",
 		"since", formatTimestamp(api.TimeOf(evening)), "until", formatTimestamp(api.TimeOf(morning)))
-	for _, choice := range []struct{ period, label string }{{"", "24 hours"}, {"night", "Since " + formatTime(evening, p.now)}, {"week", "7 days"}} {
+	for _, choice := range []struct{ period, label string }{
+		{"", "24 hours"}, {"night", "Since " + formatTime(evening, p.now)}, {"week", "7 days"},
+	} {
 		link := buildURL("/ui/", "new", choice.period)
 		data.Filters = append(data.Filters, filterLink{choice.label, link, -1, choice.period == period})
 	}
@@ -65,7 +69,8 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	if p.Frame.Leader == "" {
 		p.Title = "No leader"
 		data.Headline = "No job can start"
-		data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run at once; the others wait for their next scheduled time."
+		data.NoLeaderText = "There is no leader. When enough nodes are back, jobs that have just missed a start run " +
+			"at once; the others wait for their next scheduled time."
 		if lost := p.Frame.LeaderLost; lost != 0 {
 			data.Headline = "No job has started since " + formatTime(lost.Time().In(p.zone), p.now)
 		}
@@ -106,7 +111,8 @@ func (p *page) overviewHeadline(o *api.Overview) string {
 	case triage.NewJobs == len(triage.Problems):
 		return formatCount(triage.NewJobs, "new problem", "new problems") + suffix
 	default:
-		return formatCount(len(triage.Problems), "new problem", "new problems") + suffix + ", affecting " + formatNumber(triage.NewJobs) + " jobs"
+		return formatCount(len(triage.Problems), "new problem", "new problems") + suffix + ", affecting " +
+			formatNumber(triage.NewJobs) + " jobs"
 	}
 }
 

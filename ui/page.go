@@ -250,14 +250,17 @@ func (p *page) ZoneName() string {
 
 // invalidParamError returns the error for an invalid query parameter. want describes the valid values.
 func invalidParamError(name, value, want string) error {
-	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s=%q is not valid on this page", name, value).WithHint("use %s", want)
+	return saltpeter.Errorf(saltpeter.CodeInvalid, "%s=%q is not valid on this page", name, value).
+		WithHint("use %s", want)
 }
 
 // buildNotFoundPage returns a "not found" error. It is the builder for URLs that match no page.
 func buildNotFoundPage(_ context.Context, p *page) (string, any, error) {
 	err := saltpeter.Errorf(saltpeter.CodeNotFound, "there is no page %s", p.r.URL.Path)
 	if strings.HasPrefix(p.r.URL.Path, "/ui/jobs/") {
-		err = err.WithHint("If this job has a slash in its name, a proxy has changed the address. In nginx, proxy_pass must not end with a slash:\nproxy_pass http://127.0.0.1:8888;")
+		err = err.WithHint(
+			"If this job has a slash in its name, a proxy has changed the address. " +
+				"In nginx, proxy_pass must not end with a slash:\nproxy_pass http://127.0.0.1:8888;")
 	}
 	return "", nil, err
 }

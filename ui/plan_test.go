@@ -49,12 +49,22 @@ func newNightlyFleet() *fakeFleet {
 
 func TestTonightPageShowsPlan(t *testing.T) {
 	f := newNightlyFleet()
-	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "index", Planned: true, FromMillis: f.ago(-30 * time.Hour).UnixMilli(), Reason: "new disks"})
+	f.AddWindow(saltpeter.Window{
+		Scope:      saltpeter.ScopeJob,
+		Name:       "index",
+		Planned:    true,
+		FromMillis: f.ago(-30 * time.Hour).UnixMilli(),
+		Reason:     "new disks",
+	})
 	h := newHandler(t, f)
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>", "<b>Tue 02:00</b>", "11 min", "1 job starts too often",
-		"Usually takes 7 min, so it will still be running at its next start. That start will be skipped.", "same time on web-001 and 1 more"), "new disks")
-	assertPageContains(t, h, "/ui/tonight?from=02:00&to=03:00", "from Tue 02:00 to 03:00</h1>", `dump</a> <small>still running`)
-	assertPageContains(t, h, "/ui/tonight?date=2026-11-24", "2 jobs start from Tue 18:00 to Wed 12:00", "skipped: maintenance", "new disks")
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>",
+		"<b>Tue 02:00</b>", "11 min", "1 job starts too often",
+		"Usually takes 7 min, so it will still be running at its next start. That start will be skipped.",
+		"same time on web-001 and 1 more"), "new disks")
+	assertPageContains(t, h, "/ui/tonight?from=02:00&to=03:00", "from Tue 02:00 to 03:00</h1>",
+		`dump</a> <small>still running`)
+	assertPageContains(t, h, "/ui/tonight?date=2026-11-24", "2 jobs start from Tue 18:00 to Wed 12:00",
+		"skipped: maintenance", "new disks")
 	assertPageContains(t, h, "/ui/tonight?date=2026-11-01", "That time is over", "/ui/timeline?date=2026-11-01")
 	assertPageContains(t, h, "/ui/timeline?date=2026-11-24", "3 jobs start from Tue 00:00 to Wed 00:00")
 	assertBodyLacks(t, assertPageContains(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
@@ -82,7 +92,12 @@ func TestJobListSearchesCommandAndMachine(t *testing.T) {
 	f.addRun("grain", f.ago(time.Hour), "o")
 	h := newHandler(t, f)
 	for query, want := range map[string]string{
-		"q=pg_dump": "1 job found", "q=WEB-001": "4 jobs found", "q=web-002": "3 jobs found", "q=web-002+poll": "1 job found", "q=web-003": "0 jobs found", "group=office": "1 job in group office",
+		"q=pg_dump":      "1 job found",
+		"q=WEB-001":      "4 jobs found",
+		"q=web-002":      "3 jobs found",
+		"q=web-002+poll": "1 job found",
+		"q=web-003":      "0 jobs found",
+		"group=office":   "1 job in group office",
 	} {
 		assertPageContains(t, h, "/ui/jobs?"+query, "<h1>"+want+"</h1>")
 	}
@@ -98,37 +113,56 @@ func TestTimelineReportsOmittedRuns(t *testing.T) {
 	midnight := f.Now().Truncate(24 * time.Hour).Unix()
 	f.AddSkips("late", saltpeter.Skip{Reason: saltpeter.SkipMissed, First: midnight, Last: midnight, Count: 1})
 	h := newHandler(t, f)
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs", "60 of the 210 jobs"), "Skipped starts")
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts", `210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs",
+		"60 of the 210 jobs"), "Skipped starts")
+	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts",
+		`210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
 }
 
 func TestMaintenanceFormAcceptsEndTime(t *testing.T) {
 	h := newHandler(t, newNightlyFleet())
 	const zurich = "ui_zone=Europe%2FZurich"
 	body := get(t, h, "/ui/maintenance?name=web-*&for=tomorrow+06:00", "Cookie", zurich).Body.String()
-	for _, want := range []string{"It covers 2 machines", "web-001 and web-002", "3 jobs, first poll", "It ends on Tue 24 Nov 06:00 CET", "Begin maintenance"} {
+	for _, want := range []string{
+		"It covers 2 machines", "web-001 and web-002", "3 jobs, first poll", "It ends on Tue 24 Nov 06:00 CET",
+		"Begin maintenance",
+	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("the preview lacks %q", want)
 		}
 	}
-	for text, want := range map[string]string{"6": "could be a duration or a time", "yesterday 06:00": "is not in the future", "soon": "is not a time", "0m": "is not in the future"} {
-		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?name=web-*&for="+url.QueryEscape(text), want), "Begin maintenance")
+	for text, want := range map[string]string{
+		"6":               "could be a duration or a time",
+		"yesterday 06:00": "is not in the future",
+		"soon":            "is not a time",
+		"0m":              "is not in the future",
+	} {
+		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?name=web-*&for="+url.QueryEscape(text), want),
+			"Begin maintenance")
 	}
-	post(h, "/ui/maintenance/begin", url.Values{"scope": {"machine"}, "name": {"web-*"}, "for": {"tomorrow 06:00 Europe/Zurich"}})
+	post(h, "/ui/maintenance/begin", url.Values{
+		"scope": {"machine"}, "name": {"web-*"}, "for": {"tomorrow 06:00 Europe/Zurich"},
+	})
 	assertPageContains(t, h, "/api/v1/maintenance", `"until":"2026-11-24T05:00:00.000Z"`)
 }
 
 func TestMaintenanceFormWarnsAboutUnmatchedNames(t *testing.T) {
 	h := newHandler(t, newNightlyFleet())
 	for query, want := range map[string]string{
-		"name=wbe-*": "No known machine matches wbe-*", "name=web-01": "did you mean web-001", "name=main": ">group main</a>?", "scope=group&name=mian*": "No group matches mian*",
-		"scope=group&name=mian": "Groups: main", "scope=job&name=dump,x*": "No job matches x*", "scope=job&name=web-*": ">machine web-*</a>?",
+		"name=wbe-*":             "No known machine matches wbe-*",
+		"name=web-01":            "did you mean web-001",
+		"name=main":              ">group main</a>?",
+		"scope=group&name=mian*": "No group matches mian*",
+		"scope=group&name=mian":  "Groups: main",
+		"scope=job&name=dump,x*": "No job matches x*",
+		"scope=job&name=web-*":   ">machine web-*</a>?",
 	} {
 		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?"+query, want), "Begin maintenance")
 	}
 	assertPageContains(t, h, "/ui/maintenance?name=web-*,web-00*", "It covers 2 machines", "Begin maintenance")
 	form := url.Values{"scope": {"machine"}, "name": {"wbe-*"}, "for": {"2h"}}
-	assertPageContains(t, h, strings.TrimSuffix(post(h, "/ui/maintenance/begin", form).Header().Get("Location"), "#begin"), "Begin anyway", `name="anyway" value="machine wbe-*"`)
+	assertPageContains(t, h, strings.TrimSuffix(post(h, "/ui/maintenance/begin", form).Header().Get("Location"),
+		"#begin"), "Begin anyway", `name="anyway" value="machine wbe-*"`)
 	assertPageContains(t, h, "/api/v1/maintenance", `"items":[]`)
 	form.Set("anyway", "machine wbe-*")
 	post(h, "/ui/maintenance/begin", form)
@@ -139,12 +173,14 @@ func TestJobPageShowsTrend(t *testing.T) {
 	f := &fakeFleet{Node: apitest.New()}
 	f.AddJob("j", nil)
 	for days := 32; days > 0; days-- {
-		f.addSuccessfulRun("j", time.Duration(days)*24*time.Hour, map[bool]time.Duration{true: 3 * time.Minute, false: 11 * time.Minute}[days > 20])
+		f.addSuccessfulRun("j", time.Duration(days)*24*time.Hour,
+			map[bool]time.Duration{true: 3 * time.Minute, false: 11 * time.Minute}[days > 20])
 	}
 	for hours := 4; hours > 0; hours-- {
 		r := f.addRun("j", f.ago(time.Duration(hours)*time.Hour), strings.Repeat("x", 200))
 		f.Print(r.Num, 0, fmt.Appendf(nil, "locked by process %d\n", 4710+hours))
 	}
-	assertPageContains(t, newHandler(t, f), "/ui/jobs/j", "Takes 11 min, a month ago 3 min.", "Slower than before", "Sun 07:05 <small>24 h ago", "failed 4 times</span> in a row",
+	assertPageContains(t, newHandler(t, f), "/ui/jobs/j", "Takes 11 min, a month ago 3 min.", "Slower than before",
+		"Sun 07:05 <small>24 h ago", "failed 4 times</span> in a row",
 		"190 more machines", "and 195 more", `href="/ui/runs?job=j"`)
 }

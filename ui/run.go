@@ -62,7 +62,12 @@ func buildRunPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	data := &runData{Detail: &detail, Query: query.Get("q"), Final: detail.Run.Final(), Started: cmp.Or(detail.Run.Scheduled, detail.Run.Claimed)}
+	data := &runData{
+		Detail:  &detail,
+		Query:   query.Get("q"),
+		Final:   detail.Run.Final(),
+		Started: cmp.Or(detail.Run.Scheduled, detail.Run.Claimed),
+	}
 	if parent, ok := p.state.View.RunByID(detail.Run.Parent); ok && detail.Run.Cause == saltpeter.CauseAfter {
 		data.Predecessor = parent
 	}
@@ -98,7 +103,14 @@ func (r *runData) groupByOutcome(counts map[string]int) {
 		class, label string
 		section      outcomeSection
 		count        int
-	}{{class: "bad", label: "failed"}, {class: "", label: "killed"}, {class: "run", label: "running"}, {class: "wait", label: "waiting"}, {class: "skip", label: "skipped"}, {class: "ok", label: "ok"}}
+	}{
+		{class: "bad", label: "failed"},
+		{class: "", label: "killed"},
+		{class: "run", label: "running"},
+		{class: "wait", label: "waiting"},
+		{class: "skip", label: "skipped"},
+		{class: "ok", label: "ok"},
+	}
 	for _, g := range r.Detail.Groups {
 		i := sectionIndex(g.State)
 		sections[i].count += g.Count
@@ -178,7 +190,8 @@ func (r *runData) headline() string {
 	case total == 0:
 		return "Looking for its machines"
 	case r.Failed > 0 && r.Unfinished > 0:
-		return fmt.Sprintf("%s of %s failed, %s still running", formatNumber(r.Failed), formatCount(total, "machine", "machines"), countWithVerb(r.Unfinished))
+		return fmt.Sprintf("%s of %s failed, %s still running",
+			formatNumber(r.Failed), formatCount(total, "machine", "machines"), countWithVerb(r.Unfinished))
 	case r.Failed > 0 && total == 1:
 		return "It failed on its only machine"
 	case r.Failed > 0:
@@ -335,7 +348,8 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 		return nil, err
 	}
 	if panel.Output.From > 0 {
-		panel.EarlierURL = buildURL("/ui/runs/"+pathEscape(run), "machine", name, "before", fmt.Sprint(panel.Output.From)) + "#panel"
+		panel.EarlierURL = buildURL("/ui/runs/"+pathEscape(run), "machine", name, "before",
+			fmt.Sprint(panel.Output.From)) + "#panel"
 	}
 	return panel, nil
 }

@@ -58,10 +58,15 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 	f := newBackupFleet()
 	f.addRunWithOutput("backup", 72*time.Hour, "xo", "Timeout waiting for lock 17\n", "fine\n")
 	f.addRunWithOutput("backup", 2*time.Hour, "ox", "fine\n", "Timeout waiting for lock 4711\n")
-	f.Edit(f.addRunWithOutput("sync", time.Hour, "x", "<img> i/o timeout\n").Num, func(r *saltpeter.Run) { r.Group = "web" })
-	f.addRun("sync", f.ago(time.Minute), "s", func(r *saltpeter.Run) { r.Cause, r.Actor = saltpeter.CauseManual, "mira" })
+	f.Edit(f.addRunWithOutput("sync", time.Hour, "x", "<img> i/o timeout\n").Num,
+		func(r *saltpeter.Run) { r.Group = "web" })
+	f.addRun("sync", f.ago(time.Minute), "s", func(r *saltpeter.Run) {
+		r.Cause, r.Actor = saltpeter.CauseManual, "mira"
+	})
 	h := newHandler(t, f)
-	page := assertPageContains(t, h, "/ui/runs?q=timeout&long=1", "data-still>3 runs printed “timeout”", "<strong>2 runs</strong> on 2 machines", "<mark>Timeout</mark> waiting for lock 4711", "&lt;img&gt; i/o <mark>timeout</mark>", "Runs per ")
+	page := assertPageContains(t, h, "/ui/runs?q=timeout&long=1", "data-still>3 runs printed “timeout”",
+		"<strong>2 runs</strong> on 2 machines", "<mark>Timeout</mark> waiting for lock 4711",
+		"&lt;img&gt; i/o <mark>timeout</mark>", "Runs per ")
 	if strings.Index(page, "waiting for lock") > strings.Index(page, "i/o") {
 		t.Error("the most frequent message is not first")
 	}
@@ -93,7 +98,8 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 }
 
 func TestRunListNormalizesSearchURL(t *testing.T) {
-	w := get(t, newHandler(t, newBackupFleet()), "/ui/runs?q=a&job=&since=&since=7d&until=2026-11-20T06:00", "Cookie", "ui_zone=Europe%2FBerlin")
+	w := get(t, newHandler(t, newBackupFleet()), "/ui/runs?q=a&job=&since=&since=7d&until=2026-11-20T06:00", "Cookie",
+		"ui_zone=Europe%2FBerlin")
 	if location := w.Header().Get("Location"); location != "/ui/runs?q=a&since=7d&until=2026-11-20T05%3A00%3A00Z" {
 		t.Errorf("the form leads to %q", location)
 	}
@@ -112,7 +118,9 @@ func TestPaginationListsEachRunOnce(t *testing.T) {
 		f.Print(r.Num, 0, []byte("begun\n"))
 	}
 	h := newHandler(t, f)
-	for path, wantCount := range map[string]int{"/ui/runs": 1, "/ui/runs?q=begun&view=list&long=1": 1, "/ui/activity": 2, "/ui/activity?person=ben": 1} {
+	for path, wantCount := range map[string]int{
+		"/ui/runs": 1, "/ui/runs?q=begun&view=list&long=1": 1, "/ui/activity": 2, "/ui/activity?person=ben": 1,
+	} {
 		pages, seen := fetchAllPages(t, h, path), map[string]int{}
 		for _, id := range regexp.MustCompile(`/ui/runs/backup_\d+`).FindAllString(strings.Join(pages, ""), -1) {
 			seen[id]++
@@ -131,7 +139,9 @@ func TestPaginationListsEachRunOnce(t *testing.T) {
 func TestActivityPageListsUserActions(t *testing.T) {
 	f := newBackupFleet()
 	millisAgo := func(ago time.Duration) int64 { return f.ago(ago).UnixMilli() }
-	f.addRun("sync", f.ago(9*time.Hour), "k", func(r *saltpeter.Run) { r.KilledBy, r.KilledMillis = "ben", millisAgo(time.Minute) })
+	f.addRun("sync", f.ago(9*time.Hour), "k", func(r *saltpeter.Run) {
+		r.KilledBy, r.KilledMillis = "ben", millisAgo(time.Minute)
+	})
 	f.addRun("sync", f.ago(8*time.Hour), "k", func(r *saltpeter.Run) {
 		r.KilledBy, r.KilledMillis = saltpeter.KilledByNextStart+"x", millisAgo(time.Hour)
 	})
@@ -140,12 +150,39 @@ func TestActivityPageListsUserActions(t *testing.T) {
 		r.Actor = "mira"
 		r.Note = "<ticket>"
 	})
-	f.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", Pause: true, FromMillis: millisAgo(2 * time.Hour), UntilMillis: millisAgo(-time.Hour), Actor: "ada"})
+	f.AddWindow(saltpeter.Window{
+		Scope:       saltpeter.ScopeJob,
+		Name:        "backup",
+		Pause:       true,
+		FromMillis:  millisAgo(2 * time.Hour),
+		UntilMillis: millisAgo(-time.Hour),
+		Actor:       "ada",
+	})
 	f.Emit(
-		saltpeter.Event{Millis: millisAgo(99 * time.Hour), Type: saltpeter.EventWindowSet, Actor: "ada", Text: `maintenance of machine "db \"1\"" by ada (new (larger) disk)`},
-		saltpeter.Event{Millis: millisAgo(99 * time.Hour), Type: saltpeter.EventWindowSet, Actor: "ada", Text: `maintenance of machine "db2" by ada (new (larger) disk)`},
-		saltpeter.Event{Millis: millisAgo(98 * time.Hour), Type: saltpeter.EventWindowLifted, Actor: "eve", Text: `maintenance of all by eve`},
-		saltpeter.Event{Millis: millisAgo(2 * time.Hour), Type: saltpeter.EventWindowSet, Actor: "ada", Text: `pause of job "backup" by ada`},
+		saltpeter.Event{
+			Millis: millisAgo(99 * time.Hour),
+			Type:   saltpeter.EventWindowSet,
+			Actor:  "ada",
+			Text:   `maintenance of machine "db \"1\"" by ada (new (larger) disk)`,
+		},
+		saltpeter.Event{
+			Millis: millisAgo(99 * time.Hour),
+			Type:   saltpeter.EventWindowSet,
+			Actor:  "ada",
+			Text:   `maintenance of machine "db2" by ada (new (larger) disk)`,
+		},
+		saltpeter.Event{
+			Millis: millisAgo(98 * time.Hour),
+			Type:   saltpeter.EventWindowLifted,
+			Actor:  "eve",
+			Text:   `maintenance of all by eve`,
+		},
+		saltpeter.Event{
+			Millis: millisAgo(2 * time.Hour),
+			Type:   saltpeter.EventWindowSet,
+			Actor:  "ada",
+			Text:   `pause of job "backup" by ada`,
+		},
 	)
 	viewer, admin := f.createToken(t, saltpeter.RoleViewer), f.createToken(t, saltpeter.RoleAdmin)
 	h := newHandler(t, f)
@@ -155,7 +192,10 @@ func TestActivityPageListsUserActions(t *testing.T) {
 	}
 	rest := tableText("", viewer)
 	assertOmits(t, rest, "token", "next start")
-	for _, want := range []string{"ben killed sync", "ada paused backup until", "mira started backup · <ticket>", "eve ended maintenance of all jobs", `ada set maintenance for machine db "1" and 1 more · new (larger) disk`} {
+	for _, want := range []string{
+		"ben killed sync", "ada paused backup until", "mira started backup · <ticket>",
+		"eve ended maintenance of all jobs", `ada set maintenance for machine db "1" and 1 more · new (larger) disk`,
+	} {
 		var found bool
 		_, rest, found = strings.Cut(rest, want)
 		pausedTwice := strings.Contains(rest, "paused") && strings.Contains(want, "paused")
@@ -187,24 +227,39 @@ func TestGoToPageRanksBestMatchFirst(t *testing.T) {
 	r := f.addRun("backup", f.ago(time.Hour), "s")
 	h := newHandler(t, f)
 	for query, wantURL := range map[string]string{
-		"BACK": "/ui/jobs/backup", "pg_dump": "/ui/jobs/backup", "001 web": "/ui/machines?machine=web-001", r.ID: "/ui/runs/" + r.ID, "who did": "/ui/activity",
-		"stop back": "/ui/runs/" + r.ID + "#kill", "start sy": "/ui/jobs/sync#start", "<no such>": "/ui/runs?q=%3Cno&#43;such%3E", "": "/ui/",
+		"BACK":    "/ui/jobs/backup",
+		"pg_dump": "/ui/jobs/backup",
+		"001 web": "/ui/machines?machine=web-001",
+		r.ID:      "/ui/runs/" + r.ID,
+		"who did": "/ui/activity",
+		"stop back": "/ui/runs/" + r.ID +
+			"#kill",
+		"start sy":  "/ui/jobs/sync#start",
+		"<no such>": "/ui/runs?q=%3Cno&#43;such%3E",
+		"":          "/ui/",
 	} {
 		assertPageContains(t, h, "/ui/goto?q="+url.QueryEscape(query), `id="hits"><a href="`+wantURL+`"`)
 	}
-	assertOmits(t, get(t, h, "/ui/goto?q=back", "Authorization", f.createToken(t, saltpeter.RoleViewer)).Body.String(), "#kill", "#start", "#pause")
+	assertOmits(t, get(t, h, "/ui/goto?q=back", "Authorization", f.createToken(t, saltpeter.RoleViewer)).Body.String(),
+		"#kill", "#start", "#pause")
 }
 
 func TestRunPageShowsNewLinesOfFailure(t *testing.T) {
 	f := newBackupFleet()
 	first := f.addRunWithOutput("backup", 4*time.Hour, "x", "no success yet\n")
-	f.addRunWithOutput("backup", 3*time.Hour, "oo", "02:00:01 dumped 17 tables on web-001\n", "02:00:01 dumped 4 tables on web-002\nreplica is behind\n")
+	f.addRunWithOutput("backup", 3*time.Hour, "oo", "02:00:01 dumped 17 tables on web-001\n",
+		"02:00:01 dumped 4 tables on web-002\nreplica is behind\n")
 	f.addRunWithOutput("backup", 2*time.Hour, "ox", "dumped 1 table\n", "broken\n")
-	r := f.addRunWithOutput("backup", time.Hour, "oxx", "", "03:10:00 dumped 5 tables on web-002\nreplica is behind\ndisk 1 is <full>\ndisk 2 is <full>\n", "dumped 7 table\nno route\n")
+	r := f.addRunWithOutput("backup", time.Hour, "oxx", "",
+		"03:10:00 dumped 5 tables on web-002\nreplica is behind\ndisk 1 is <full>\ndisk 2 is <full>\n",
+		"dumped 7 table\nno route\n")
 	h := newHandler(t, f)
-	assertPageContains(t, h, "/ui/runs/"+r.ID+"?machine=web-002", "1 new line <small>", "\"New lines\">disk 1 is &lt;full&gt;\n</pre>", "</a></small></h3>")
-	assertPageContains(t, h, "/ui/runs/"+r.ID+"?machine=web-003", "\"New lines\">no route\n</pre>", "</a> on web-001</small>")
-	assertOmits(t, assertPageContains(t, h, "/ui/runs/"+r.ID+"?machine=web-001")+assertPageContains(t, h, "/ui/runs/"+first.ID), "new line")
+	assertPageContains(t, h, "/ui/runs/"+r.ID+"?machine=web-002", "1 new line <small>",
+		"\"New lines\">disk 1 is &lt;full&gt;\n</pre>", "</a></small></h3>")
+	assertPageContains(t, h, "/ui/runs/"+r.ID+"?machine=web-003", "\"New lines\">no route\n</pre>",
+		"</a> on web-001</small>")
+	assertOmits(t, assertPageContains(t, h, "/ui/runs/"+r.ID+"?machine=web-001")+
+		assertPageContains(t, h, "/ui/runs/"+first.ID), "new line")
 }
 
 func TestRerunOnMachinesWithSameMessage(t *testing.T) {
@@ -223,8 +278,10 @@ func TestRerunOnMachinesWithSameMessage(t *testing.T) {
 			break
 		}
 	}
-	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "Start again on these 250 …", "Start again on this machine …", `name="like" value="web-002"`, `machine=web-002#panel"`)
-	if n := strings.Count(page, `class="say"`); n != 3 || strings.Index(page, "these 250") > strings.Index(page, "this machine") {
+	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "Start again on these 250 …", "Start again on this machine …",
+		`name="like" value="web-002"`, `machine=web-002#panel"`)
+	if n := strings.Count(page, `class="say"`); n != 3 ||
+		strings.Index(page, "these 250") > strings.Index(page, "this machine") {
 		t.Errorf("%d groups, want three with the largest first", n)
 	}
 	form := url.Values{"on": {"alike"}, "parent": {r.ID}, "like": {"web-252"}, "key": {"k"}}
@@ -242,7 +299,8 @@ func TestRerunOnMachinesWithSameMessage(t *testing.T) {
 func TestRunPageReportsDroppedOutput(t *testing.T) {
 	f := newBackupFleet()
 	r := f.addRun("backup", f.ago(time.Hour), "xxxxxk", func(r *saltpeter.Run) { r.OutputDropped = true })
-	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/runs/"+r.ID, "output was deleted to make room"), "No output", "the same output", "Raw")
+	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/runs/"+r.ID, "output was deleted to make room"),
+		"No output", "the same output", "Raw")
 }
 
 func TestPagesReportMissingOutput(t *testing.T) {
@@ -258,7 +316,8 @@ func TestPagesReportMissingOutput(t *testing.T) {
 			"The output of 1 run could not be", "deleted to make room", "not in the restored backup")
 		assertOmits(t, page, "No run ", "No output", "not shown")
 	}
-	page := assertPageContains(t, h, "/ui/runs/"+restored.ID+"?machine=web-001", "run’s output was not in the restored backup. Its")
+	page := assertPageContains(t, h, "/ui/runs/"+restored.ID+"?machine=web-001",
+		"run’s output was not in the restored backup. Its")
 	assertOmits(t, page, "make room", "exceeded the limit", "No output")
 	page = assertPageContains(t, h, "/ui/runs/"+restored.ID+"?machine=web-002",
 		"sent after the restore", "[6 bytes were not in the restored backup]")
@@ -266,7 +325,15 @@ func TestPagesReportMissingOutput(t *testing.T) {
 }
 
 func TestCapitalizeLeavesNamesUnchanged(t *testing.T) {
-	for text, want := range map[string]string{"no leader": "No leader", "can't, now": "Can't, now", "backup_17 is running": "backup_17 is running", "db-a: gone": "db-a: gone", "über": "über", "spctl logs": "spctl logs", "": ""} {
+	for text, want := range map[string]string{
+		"no leader":            "No leader",
+		"can't, now":           "Can't, now",
+		"backup_17 is running": "backup_17 is running",
+		"db-a: gone":           "db-a: gone",
+		"über":                 "über",
+		"spctl logs":           "spctl logs",
+		"":                     "",
+	} {
 		if got := capitalize(text); got != want {
 			t.Errorf("%q is %q", text, got)
 		}

@@ -34,7 +34,8 @@ const maxSelectedJobs = 500
 func normalizeSelection(names []string) ([]string, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) == 0 || len(names) > maxSelectedJobs {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", formatCount(len(names), "job is", "jobs are")).WithHint("select between 1 and %d jobs", maxSelectedJobs)
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected",
+			formatCount(len(names), "job is", "jobs are")).WithHint("select between 1 and %d jobs", maxSelectedJobs)
 	}
 	return names, nil
 }
@@ -114,9 +115,12 @@ func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http
 func markSelectedKnown(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	remark := strings.TrimSpace(r.PostFormValue("remark"))
 	if remark == "" {
-		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the remark is empty").WithHint("say what others should know")
+		return "", saltpeter.Errorf(saltpeter.CodeInvalid, "the remark is empty").
+			WithHint("say what others should know")
 	}
-	return "/ui/", forEachSelectedJob(r, "marked", func(job string) error { return pageReq.MarkKnown(ctx, job, remark) })
+	return "/ui/", forEachSelectedJob(r, "marked", func(job string) error {
+		return pageReq.MarkKnown(ctx, job, remark)
+	})
 }
 
 // forEachSelectedJob calls action for every job in the form, even after a failure. The error reports how many jobs
@@ -137,5 +141,6 @@ func forEachSelectedJob(r *http.Request, verb string, action func(job string) er
 	if len(reasons) == 0 {
 		return nil
 	}
-	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s", verb, len(names)-len(reasons), formatCount(len(names), "job", "jobs"), joinNames(reasons, len(reasons), 10))
+	return saltpeter.Errorf(lastProblem.Code, "%s %d of %s, but not %s",
+		verb, len(names)-len(reasons), formatCount(len(names), "job", "jobs"), joinNames(reasons, len(reasons), 10))
 }

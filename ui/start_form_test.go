@@ -34,11 +34,13 @@ func TestStartDialogCountsAllMachinesFromFullRun(t *testing.T) {
 	f := newSampleFleet()
 	f.AddJob("deploy", nil)
 	f.addRun("deploy", f.ago(3*time.Hour), "x", withMachines("web-001"))
-	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/jobs/deploy", "Start on all its machines"), "1 last time", "its only machine")
+	assertOmits(t, assertPageContains(t, newHandler(t, f), "/ui/jobs/deploy", "Start on all its machines"),
+		"1 last time", "its only machine")
 
 	f.addRun("deploy", f.ago(2*time.Hour), "xxo")
 	f.addRun("deploy", f.ago(time.Hour), "x", withMachines("web-001"))
-	page := assertPageContains(t, newHandler(t, f), "/ui/jobs/deploy", "all its machines (3 last time)", `"on-all">Start on 3 machines<`,
+	page := assertPageContains(t, newHandler(t, f), "/ui/jobs/deploy", "all its machines (3 last time)",
+		`"on-all">Start on 3 machines<`,
 		"the machine that failed last time: web-001<", `"on-failed">Start on 1 machine<`)
 	assertOmits(t, page, "its only machine")
 }
@@ -46,7 +48,8 @@ func TestStartDialogCountsAllMachinesFromFullRun(t *testing.T) {
 func TestMaintenanceFormRejectsNamesWithScopeAll(t *testing.T) {
 	h := newHandler(t, newSampleFleet())
 	const want = "Names are entered, but “Everything” is chosen"
-	assertOmits(t, assertPageContains(t, h, "/ui/maintenance?scope=all&name=db07&for=2h", want, `value="db07"`), "Begin maintenance")
+	assertOmits(t, assertPageContains(t, h, "/ui/maintenance?scope=all&name=db07&for=2h", want, `value="db07"`),
+		"Begin maintenance")
 	w := post(h, "/ui/maintenance/begin", url.Values{"scope": {"all"}, "name": {"db07"}, "for": {"2h"}})
 	if w.Code != http.StatusBadRequest {
 		t.Errorf("status %d", w.Code)

@@ -18,7 +18,9 @@ type asset struct {
 	body, gzipped []byte
 }
 
-var contentTypes = map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
+var contentTypes = map[string]string{
+	".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml",
+}
 
 // assets holds the static files by name, and assetVersion is a hash of their contents. The hash is part of their URLs,
 // so browsers can cache the files and still get the new ones after an upgrade.

@@ -61,7 +61,9 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		return "", nil, err
 	}
 	var links []filterLink
-	for _, choice := range []struct{ show, label string }{{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"}} {
+	for _, choice := range []struct{ show, label string }{
+		{"", "24 hours"}, {"night", "Last night"}, {"week", "7 days"},
+	} {
 		link := buildURL("/ui/timeline", "show", choice.show, "q", query.Get("q"))
 		links = append(links, filterLink{choice.label, link, -1, choice.show == period})
 	}
@@ -73,8 +75,16 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	data := &timelineData{Timeline: timeline, Query: query.Get("q"), Date: query.Get("date"), Show: query.Get("show"), NowX: -1, Filters: links}
-	data.AllFailedURL = buildURL("/ui/runs", "state", "failed", "since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
+	data := &timelineData{
+		Timeline: timeline,
+		Query:    query.Get("q"),
+		Date:     query.Get("date"),
+		Show:     query.Get("show"),
+		NowX:     -1,
+		Filters:  links,
+	}
+	data.AllFailedURL = buildURL("/ui/runs", "state", "failed", "since", from.Format(time.RFC3339), "until",
+		to.Format(time.RFC3339))
 	for _, e := range timeline.Events {
 		switch {
 		case !e.Failed:
@@ -186,7 +196,13 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 		class                  string
 		spans                  []api.Span
 		markFormat, bandFormat string
-	}{{"ok", lane.OK, "M%d 10V3", "M%d 6.5H%d"}, {"bad", lane.Failed, "M%d 12V20", "M%d 16H%d"}, {"skip", lane.Skipped, "M%d 9V13", "M%d 11H%d"}, {"run", lane.Running, "M%d 10V3", "M%d 6.5H%d"}, {"plan", lane.Planned, "M%d 10V3", "M%d 6.5H%d"}} {
+	}{
+		{"ok", lane.OK, "M%d 10V3", "M%d 6.5H%d"},
+		{"bad", lane.Failed, "M%d 12V20", "M%d 16H%d"},
+		{"skip", lane.Skipped, "M%d 9V13", "M%d 11H%d"},
+		{"run", lane.Running, "M%d 10V3", "M%d 6.5H%d"},
+		{"plan", lane.Planned, "M%d 10V3", "M%d 6.5H%d"},
+	} {
 		for _, s := range series.spans {
 			counts[series.class] += max(s.N, 1)
 			from := a.position(s.From)
@@ -202,7 +218,9 @@ func (a timeAxis) drawLane(lane *api.Lane) timelineLane {
 		}
 	}
 	labels := []string{}
-	for _, kind := range []struct{ class, label string }{{"ok", "ok"}, {"bad", "failed"}, {"skip", "skipped"}, {"run", "running"}, {"plan", "planned"}} {
+	for _, kind := range []struct{ class, label string }{
+		{"ok", "ok"}, {"bad", "failed"}, {"skip", "skipped"}, {"run", "running"}, {"plan", "planned"},
+	} {
 		if counts[kind.class] > 0 {
 			labels = append(labels, fmt.Sprintf("%s %s", formatNumber(counts[kind.class]), kind.label))
 		}

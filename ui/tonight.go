@@ -112,8 +112,12 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 		}
 		begin := h.From.Time().In(p.zone)
 		hour := plannedHour{
-			PlanHour: h, Label: formatTime(begin, p.now), BarPercent: (100*h.Starts + busiest - 1) / busiest, IsOpen: rows <= maxUnfoldedStarts || len(data.Plan.Hours) == 1,
-			URL: buildURL("/ui/tonight", "from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", data.Query),
+			PlanHour:   h,
+			Label:      formatTime(begin, p.now),
+			BarPercent: (100*h.Starts + busiest - 1) / busiest,
+			IsOpen:     rows <= maxUnfoldedStarts || len(data.Plan.Hours) == 1,
+			URL: buildURL("/ui/tonight", "from", begin.Format(time.RFC3339), "to",
+				begin.Add(time.Hour).Format(time.RFC3339), "q", data.Query),
 		}
 		for _, s := range h.Listed {
 			hour.HasCollision = hour.HasCollision || s.Collides
@@ -134,15 +138,20 @@ func (p *page) CollisionText(c api.Collision) string {
 	machines := joinNames(c.Machines, c.MachineCount, 1)
 	switch c.Kind {
 	case api.CollisionOverrun:
-		return "Usually takes " + formatDuration(c.UsualMillis) + ", so it will still be running at its next start. " + map[string]string{
-			"skip": "That start will be skipped.", "wait": "That start will wait.", "replace": "That start will kill the run.",
-			"machine": "That start will skip the busy machines.", "allow": "Both will run at once.",
-		}[c.Overlap]
+		return "Usually takes " + formatDuration(c.UsualMillis) + ", so it will still be running at its next start. " +
+			map[string]string{
+				"skip":    "That start will be skipped.",
+				"wait":    "That start will wait.",
+				"replace": "That start will kill the run.",
+				"machine": "That start will skip the busy machines.",
+				"allow":   "Both will run at once.",
+			}[c.Overlap]
 	case api.CollisionResource:
 		if machines != "" {
 			machines = " on " + machines
 		}
-		return fmt.Sprintf("They need %s places of resource %s%s, which has %s. Some will wait.", formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Places))
+		return fmt.Sprintf("They need %s places of resource %s%s, which has %s. Some will wait.",
+			formatNumber(c.Needed), c.Resource, machines, formatNumber(c.Places))
 	default:
 		return "They run at the same time on " + machines + "."
 	}

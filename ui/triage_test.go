@@ -67,18 +67,24 @@ func assertInOrder(t *testing.T, page string, texts ...string) {
 
 func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
 	h := newHandler(t, newFailingFleet())
-	assertInOrder(t, assertPageContains(t, h, "/ui/"), "<h1>3 new problems, affecting 6 jobs</h1>", "1 more job was already failing",
-		">web-003</a> <small>3 jobs fail there,", "read-only file system", "scope=machine&amp;name=web-003", `id="j-heartbeat"`,
+	assertInOrder(t, assertPageContains(t, h, "/ui/"), "<h1>3 new problems, affecting 6 jobs</h1>",
+		"1 more job was already failing",
+		">web-003</a> <small>3 jobs fail there,", "read-only file system",
+		"scope=machine&amp;name=web-003", `id="j-heartbeat"`,
 		"2 jobs <small>fail with the same message", "mirror timed out",
 		">update</a> <small>fails on 5 of 6 machines", "5 machines:</span> pid 1: checksum mismatch",
 		`id="old"><summary><strong>1 older failure`, `id="j-chronic"`, "twice in a row")
 	if strings.Contains(assertPageContains(t, h, "/ui/?new=week", "affecting 7 jobs"), `id="old"`) {
 		t.Error("a failure of this week is old")
 	}
-	night := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(assertPageContains(t, h, "/ui/"))
+	night := regexp.MustCompile(`href="([^"]*)">What failed last night`).FindStringSubmatch(
+		assertPageContains(t, h, "/ui/"))
 	assertPageContains(t, h, html.UnescapeString(night[1]), "read-only file system", "checksum mismatch")
 	assertPageContains(t, h, "/api/v1/overview?new_since=2020-01-01T00:00:00Z", `"new_jobs":7`)
-	for _, path := range []string{"/ui/?new=year", "/api/v1/overview?new_since=soon", "/ui/failing?do=start", "/ui/failing?job=load", "/ui/machines?state=sad"} {
+	for _, path := range []string{
+		"/ui/?new=year", "/api/v1/overview?new_since=soon", "/ui/failing?do=start", "/ui/failing?job=load",
+		"/ui/machines?state=sad",
+	} {
 		if w := get(t, h, path); w.Code != http.StatusBadRequest {
 			t.Errorf("%s: status %d", path, w.Code)
 		}
@@ -88,7 +94,9 @@ func TestOverviewGroupsNewFailuresByCause(t *testing.T) {
 // A job that runs every minute can fail more often in a day than the overview counts. Its failure must still be
 // classified correctly as new or old.
 func TestOverviewClassifiesFrequentFailures(t *testing.T) {
-	for outcome, want := range map[string]string{"o": "<h1>1 new problem</h1>", "x": "<h1>No new problems, 1 job is still failing</h1>"} {
+	for outcome, want := range map[string]string{
+		"o": "<h1>1 new problem</h1>", "x": "<h1>No new problems, 1 job is still failing</h1>",
+	} {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("poll", nil)
 		f.addRun("poll", f.ago(30*time.Hour), "x")
@@ -107,7 +115,9 @@ func TestOverviewDatesFailureAfterPartialRerun(t *testing.T) {
 		f := &fakeFleet{Node: apitest.New()}
 		f.AddJob("load", func(j *saltpeter.JobStatus) { j.Failures = 1 })
 		f.addRun("load", f.ago(50*time.Hour), "xxo")
-		f.addRun("load", f.ago(40*time.Hour), fixed, func(r *saltpeter.Run) { r.Machines = []string{"web-001", "web-002"}[:len(fixed)] })
+		f.addRun("load", f.ago(40*time.Hour), fixed, func(r *saltpeter.Run) {
+			r.Machines = []string{"web-001", "web-002"}[:len(fixed)]
+		})
 		f.addRun("load", f.ago(2*time.Hour), "xxo")
 		f.addRun("load", f.ago(time.Hour), "xxo")
 		assertPageContains(t, newHandler(t, f), "/ui/", want, "twice in a row")
@@ -119,15 +129,18 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 	// The job's other machines have succeeded since its last run.
 	f.AddJob("update", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web-002", "web-004"} })
 	h := newHandler(t, f)
-	assertPageContains(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines", `href="/ui/failing?do=start&amp;job=update"`)
-	assertPageContains(t, h, "/ui/failing?do=start&job=load&job=update&job=fine", "on web-003<", "on web-002 and web-004<", "Not failing: fine.")
+	assertPageContains(t, h, "/ui/", `form="selected" name="job" value="chronic"`, "fails on 2 of 6 machines",
+		`href="/ui/failing?do=start&amp;job=update"`)
+	assertPageContains(t, h, "/ui/failing?do=start&job=load&job=update&job=fine", "on web-003<",
+		"on web-002 and web-004<", "Not failing: fine.")
 	form := url.Values{"job": {"load", "update"}, "key": {"k"}}
 	for range 2 {
 		if w := post(h, "/ui/failing/start?group=main", form); w.Header().Get("Location") != "/ui/?group=main" {
 			t.Fatalf("status %d: %s", w.Code, w.Body)
 		}
 	}
-	runs := assertPageContains(t, h, "/api/v1/runs?state=unfinished", `"subset":["web-003"]`, `"subset":["web-002","web-004"]`)
+	runs := assertPageContains(t, h, "/api/v1/runs?state=unfinished", `"subset":["web-003"]`,
+		`"subset":["web-002","web-004"]`)
 	if n := strings.Count(runs, `"subset":[`); n != 2 {
 		t.Errorf("a form that was sent twice started %d runs", n)
 	}
@@ -136,10 +149,12 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 		t.Errorf("status %d: %s", w.Code, w.Body)
 	}
 	post(h, "/ui/failing/known", url.Values{"job": {"fetch-a", "fetch-b"}, "remark": {"mirror <moves>"}})
-	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/"), "<h1>2 new problems", "3 older failures", "2 known", "mirror &lt;moves&gt;")
+	assertInOrder(t, assertPageContains(t, newHandler(t, f), "/ui/"), "<h1>2 new problems", "3 older failures",
+		"2 known", "mirror &lt;moves&gt;")
 
 	viewer := f.createToken(t, saltpeter.RoleViewer)
-	if page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String(); !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") || strings.Contains(page, "checkbox") {
+	if page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String(); !strings.Contains(page,
+		"2 new problems") || strings.Contains(page, "/ui/failing") || strings.Contains(page, "checkbox") {
 		t.Error("a viewer is offered actions")
 	}
 }
@@ -149,9 +164,16 @@ func TestOverviewMergesRepeatedSkips(t *testing.T) {
 	f.AddJob("slow", func(j *saltpeter.JobStatus) { j.Skipped = 150 })
 	for i := range 150 {
 		at := f.ago(time.Duration(150-i) * time.Minute).Unix()
-		f.AddSkips("slow", saltpeter.Skip{Reason: []saltpeter.SkipReason{saltpeter.SkipOverlap, saltpeter.SkipMissed}[i%2], First: at, Last: at, Count: 1, Detail: fmt.Sprint("slow_", at)})
+		f.AddSkips("slow", saltpeter.Skip{
+			Reason: []saltpeter.SkipReason{saltpeter.SkipOverlap, saltpeter.SkipMissed}[i%2],
+			First:  at,
+			Last:   at,
+			Count:  1,
+			Detail: fmt.Sprint("slow_", at),
+		})
 	}
-	if page := assertPageContains(t, newHandler(t, f), "/ui/"); strings.Count(page, "<small>75 starts") != 2 || strings.Contains(page, "more-skipped") {
+	if page := assertPageContains(t, newHandler(t, f), "/ui/"); strings.Count(page, "<small>75 starts") != 2 ||
+		strings.Contains(page, "more-skipped") {
 		t.Error("150 skips of one job for two reasons are not two rows")
 	}
 }
@@ -176,13 +198,17 @@ func TestMachinesPageListsIsolatedFailuresFirst(t *testing.T) {
 	}
 	f.addRun("load", f.ago(time.Hour), "ooox")
 	h := newHandler(t, f)
-	assertInOrder(t, assertPageContains(t, h, "/ui/machines"), "<h1>3 machines answer, 1 is in maintenance</h1>", `id="m-web-004"`, "1 run of 1 job", `id="m-web-001"`, "25 runs")
-	assertPageContains(t, h, "/ui/machines?machine=web-004", `href="/ui/runs?machine=web-004"`, `href="/ui/runs?job=load&amp;machine=web-004"`)
+	assertInOrder(t, assertPageContains(t, h, "/ui/machines"), "<h1>3 machines answer, 1 is in maintenance</h1>",
+		`id="m-web-004"`, "1 run of 1 job", `id="m-web-001"`, "25 runs")
+	assertPageContains(t, h, "/ui/machines?machine=web-004", `href="/ui/runs?machine=web-004"`,
+		`href="/ui/runs?job=load&amp;machine=web-004"`)
 	assertPageContains(t, h, "/ui/machines?q=004", "The only matching machine answers")
 	assertPageContains(t, h, "/ui/machines?group=other", "No run in group other has failed")
 
-	f.Target(f.addRun("load", f.ago(time.Minute), "oooo").Num, 1, func(m *saltpeter.Target) { m.State = saltpeter.Lost })
-	assertPageContains(t, newHandler(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>", `No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")
+	f.Target(f.addRun("load", f.ago(time.Minute), "oooo").Num, 1,
+		func(m *saltpeter.Target) { m.State = saltpeter.Lost })
+	assertPageContains(t, newHandler(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>",
+		`No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")
 }
 
 func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
@@ -191,12 +217,15 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	f.AddJob("print", func(j *saltpeter.JobStatus) { j.Job.Group = group })
 	f.addFailedRun("print", time.Hour, "x", `<a href="/ui/jobs">`)
 	h := newHandler(t, f)
-	links, forms := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`), regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
-	for _, path := range slices.DeleteFunc(slices.Clone(allPages), func(path string) bool { return path == "/ui/login" }) {
+	links, forms := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`),
+		regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
+	for _, path := range slices.DeleteFunc(slices.Clone(allPages),
+		func(path string) bool { return path == "/ui/login" }) {
 		w := get(t, h, withGroup(path, group), "X-View", "1")
 		for _, link := range links.FindAllStringSubmatch(w.Body.String(), -1) {
 			// A job's page links to the job's own group, db.
-			if target := must(url.Parse(html.UnescapeString(link[1]))); !slices.Equal(target.Query()["group"], []string{group}) && target.Query().Get("group") != "db" {
+			if target := must(url.Parse(html.UnescapeString(link[1]))); !slices.Equal(target.Query()["group"],
+				[]string{group}) && target.Query().Get("group") != "db" {
 				t.Errorf("%s leads to %s", path, target)
 			}
 		}
@@ -209,9 +238,11 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 			t.Errorf("%s: status %d, cookie %q", path, w.Code, w.Header().Get("Set-Cookie"))
 		}
 	}
-	assertPageContains(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`, `Jobs <span class="state bad">1<`)
+	assertPageContains(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`,
+		`Jobs <span class="state bad">1<`)
 	assertPageContains(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
-	if page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String(); !strings.Contains(page, "<h1>2 new problems</h1>") {
+	if page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String(); !strings.Contains(page,
+		"<h1>2 new problems</h1>") {
 		t.Error("a cookie chooses the group")
 	}
 	for selected, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
@@ -225,10 +256,13 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 func TestPageLinksToOtherNodes(t *testing.T) {
 	f := newSampleFleet()
 	f.SetStatus(func(s *summary.NodeStatus) {
-		s.Members = append(s.Members, api.Member{Name: "sp-2", Address: "sp-2.example.org:8890"}, api.Member{Name: "sp-3", Address: "[2001:db8::3]:8890"})
+		s.Members = append(s.Members, api.Member{Name: "sp-2", Address: "sp-2.example.org:8890"},
+			api.Member{Name: "sp-3", Address: "[2001:db8::3]:8890"})
 	})
 	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.TCPAddr{Port: 8888})
 	w := httptest.NewRecorder()
 	newHandler(t, f).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/ui/jobs?q=a", nil))
-	assertInOrder(t, w.Body.String(), `id="cut"`, `on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or <a href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
+	assertInOrder(t, w.Body.String(), `id="cut"`,
+		`on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or <a `+
+			`href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
 }

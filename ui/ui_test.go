@@ -44,10 +44,13 @@ func post(h http.Handler, path string, form url.Values) *httptest.ResponseRecord
 const failedRunID = "backup_databases_1795399500"
 
 var allPages = []string{
-	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRunID, "/ui/timeline", "/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22", "/ui/tonight",
-	"/ui/machines?machine=db19", "/ui/maintenance?scope=group&name=db&for=2h", "/ui/notifications", "/ui/cluster", "/ui/login",
+	"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRunID, "/ui/timeline",
+	"/ui/timeline?show=week", "/ui/timeline?show=night", "/ui/timeline?date=2026-11-22", "/ui/tonight",
+	"/ui/machines?machine=db19", "/ui/maintenance?scope=group&name=db&for=2h", "/ui/notifications", "/ui/cluster",
+	"/ui/login",
 	"/ui/failing?do=start&job=backup_databases",
-	"/ui/runs", "/ui/runs?q=space", "/ui/runs?q=space&view=list", "/ui/runs?view=messages", "/ui/activity", "/ui/goto?q=b",
+	"/ui/runs", "/ui/runs?q=space", "/ui/runs?q=space&view=list", "/ui/runs?view=messages", "/ui/activity",
+	"/ui/goto?q=b",
 }
 
 func TestPageHeadlines(t *testing.T) {
@@ -83,7 +86,9 @@ func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
 	f.leaderSilence = 3 * time.Minute
 	f.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
 	body := get(t, newHandler(t, f), "/ui/").Body.String()
-	for _, want := range []string{"No job has started since 07:01", `role="alert"`, "3 min</time> old", "backup_databases"} {
+	for _, want := range []string{
+		"No job has started since 07:01", `role="alert"`, "3 min</time> old", "backup_databases",
+	} {
 		if !strings.Contains(body, want) {
 			t.Errorf("the page lacks %q", want)
 		}
@@ -91,31 +96,43 @@ func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
 }
 
 func TestOverviewWithoutJobsShowsInstructions(t *testing.T) {
-	if body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/").Body.String(); !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
+	if body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}),
+		"/ui/").Body.String(); !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
 		t.Error("it does not")
 	}
 }
 
 // Text from users and machines must never be interpreted as markup, on any page.
 func TestPagesEscapeUntrustedText(t *testing.T) {
-	for _, evil := range []string{`<script>alert(1)</script>`, `"><img src=x onerror=alert(1)>`, `javascript:alert(1)`, "a\x1b[31mb\x07", "\u202Ereversed", "\xff\xfe", "'; alert(1); '", "{{.}}", "a/b?c#d%2e", "</pre></title><b>"} {
+	for _, evil := range []string{
+		`<script>alert(1)</script>`, `"><img src=x onerror=alert(1)>`, `javascript:alert(1)`, "a\x1b[31mb\x07",
+		"\u202Ereversed", "\xff\xfe", "'; alert(1); '", "{{.}}", "a/b?c#d%2e", "</pre></title><b>",
+	} {
 		f := newSampleFleet()
 		f.AddJob(evil, nil)
 		r := f.addRun(evil, f.ago(time.Hour), "x")
 		f.Print(r.Num, 0, []byte(evil+"\n"))
 		h, run := newHandler(t, f), "/ui/runs/"+pathEscape(r.ID)
-		for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/" + pathEscape(evil), run, "/ui/timeline", "/ui/tonight", "/ui/notifications", "/ui/jobs?q=" + url.QueryEscape(evil), "/ui/?group=" + url.QueryEscape(evil), run + "?q=" + url.QueryEscape(evil), "/ui/maintenance?for=2h&scope=job&name=" + url.QueryEscape(evil), "/ui/login?back=" + url.QueryEscape(evil)} {
+		for _, path := range []string{
+			"/ui/", "/ui/jobs", "/ui/jobs/" + pathEscape(evil), run, "/ui/timeline", "/ui/tonight", "/ui/notifications",
+			"/ui/jobs?q=" + url.QueryEscape(evil), "/ui/?group=" + url.QueryEscape(evil),
+			run + "?q=" + url.QueryEscape(evil), "/ui/maintenance?for=2h&scope=job&name=" + url.QueryEscape(evil),
+			"/ui/login?back=" + url.QueryEscape(evil),
+		} {
 			w := get(t, h, path)
 			if w.Code != http.StatusOK {
 				t.Errorf("%s: status %d for %q", path, w.Code, evil)
 			}
 			body := w.Body.String()
 			for _, tag := range regexp.MustCompile(`<(script|img|b)\b[^>]*>`).FindAllString(body, -1) {
-				if (tag != `<b>` && tag != `<b class="here">` && !strings.HasPrefix(tag, `<script type="module" src="/ui/static/`)) || (strings.Contains(evil, "<b>") && strings.Contains(body, "</pre></title>")) {
+				if (tag != `<b>` && tag != `<b class="here">` &&
+					!strings.HasPrefix(tag, `<script type="module" src="/ui/static/`)) ||
+					(strings.Contains(evil, "<b>") && strings.Contains(body, "</pre></title>")) {
 					t.Errorf("%s has %s from %q", path, tag, evil)
 				}
 			}
-			if regexp.MustCompile(`(href|src|action|style|on\w+)="?(javascript:|//)`).MatchString(body) || strings.ContainsAny(body, "\x1b\x07\x01\x02") || strings.Contains(body, "\u202E") {
+			if regexp.MustCompile(`(href|src|action|style|on\w+)="?(javascript:|//)`).MatchString(body) ||
+				strings.ContainsAny(body, "\x1b\x07\x01\x02") || strings.Contains(body, "\u202E") {
 				t.Errorf("%s does not make %q harmless", path, evil)
 			}
 		}
@@ -127,7 +144,8 @@ func TestPagesFollowContentSecurityPolicy(t *testing.T) {
 	for _, path := range allPages {
 		w := get(t, h, path)
 		policy := w.Header().Get("Content-Security-Policy")
-		if !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") || !strings.Contains(policy, "frame-ancestors 'none'") {
+		if !strings.HasPrefix(policy, "default-src 'none'") || strings.Contains(policy, "unsafe") ||
+			!strings.Contains(policy, "frame-ancestors 'none'") {
 			t.Errorf("%s: policy %q", path, policy)
 		}
 		forbidden := regexp.MustCompile(`<style|\sstyle=|\son[a-z]+=|<script>|https?://`)
@@ -152,16 +170,20 @@ func TestViewCacheServesManyRequests(t *testing.T) {
 		t.Errorf("an unchanged view has status %d", second.Code)
 	}
 	// The mere passing of time must not change a page's ETag.
-	for _, path := range []string{"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRunID, "/ui/machines"} {
+	for _, path := range []string{
+		"/ui/", "/ui/jobs", "/ui/jobs/backup_databases", "/ui/runs/" + failedRunID, "/ui/machines",
+	} {
 		f := newSampleFleet()
 		oldTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag")
 		f.clockOffset = 7 * time.Second
-		if newTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag"); oldTag != newTag || oldTag == "" {
+		if newTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag"); oldTag != newTag ||
+			oldTag == "" {
 			t.Errorf("%s is another one after some seconds", path)
 		}
 	}
 	viewer := f.createToken(t, saltpeter.RoleViewer)
-	if body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String(); !strings.Contains(body, "Needs the role operator; you are viewer") {
+	if body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String(); !strings.Contains(body,
+		"Needs the role operator; you are viewer") {
 		t.Error("a viewer is not told what he lacks")
 	}
 }
@@ -194,7 +216,9 @@ func TestRunPageFindsRunNewerThanSnapshot(t *testing.T) {
 }
 
 func TestSnapshotLifetimeGrowsWithRenderTime(t *testing.T) {
-	for renderTime, want := range map[time.Duration]bool{0: true, 400 * time.Millisecond: true, 2 * time.Second: false} {
+	for renderTime, want := range map[time.Duration]bool{
+		0: true, 400 * time.Millisecond: true, 2 * time.Second: false,
+	} {
 		snap := &snapshot{createdAt: time.Now().Add(-3 * time.Second), slowestRender: renderTime}
 		snap.done = make(chan struct{})
 		close(snap.done)
@@ -218,7 +242,8 @@ func TestPageShowsOwnChangeImmediately(t *testing.T) {
 	h := newHandler(t, f)
 	index := get(t, h, "/ui/", "X-View", "1").Header().Get("X-Index")
 	f.AddJob("fresh", nil)
-	if n, _ := strconv.Atoi(index); !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
+	if n, _ := strconv.Atoi(index); !strings.Contains(
+		get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
 		t.Errorf("a page of before the change was shown again")
 	}
 }
@@ -234,16 +259,24 @@ func TestFormsChangeState(t *testing.T) {
 		wantLocation      string
 		apiPath, wantJSON string
 	}{
-		{job + "/start", url.Values{"on": {"all"}, "note": {"hi"}, "key": {"k"}}, "/ui/runs/rotate_certs_1795417500", "runs/rotate_certs_1795417500", `"note":"hi"`},
-		{"/ui/jobs/backup_databases/start", url.Values{"on": {"failed"}, "parent": {failedRunID}, "key": {"f"}}, "/ui/runs/backup_databases_1795417500", "runs/backup_databases_1795417500", `"parent":"` + failedRunID + `","idempotency_key":"ui-`},
-		{job + "/start", url.Values{"on": {"some"}, "machines": {" m1, m2\nm3 "}, "key": {"l"}}, "/ui/runs/rotate_certs_1795417501", "runs/rotate_certs_1795417501", `"subset":["m1","m2","m3"]`},
+		{job + "/start", url.Values{"on": {"all"}, "note": {"hi"}, "key": {"k"}}, "/ui/runs/rotate_certs_1795417500",
+			"runs/rotate_certs_1795417500", `"note":"hi"`},
+		{"/ui/jobs/backup_databases/start", url.Values{"on": {"failed"}, "parent": {failedRunID}, "key": {"f"}},
+			"/ui/runs/backup_databases_1795417500", "runs/backup_databases_1795417500",
+			`"parent":"` + failedRunID + `","idempotency_key":"ui-`},
+		{job + "/start", url.Values{"on": {"some"}, "machines": {" m1, m2\nm3 "}, "key": {"l"}},
+			"/ui/runs/rotate_certs_1795417501", "runs/rotate_certs_1795417501", `"subset":["m1","m2","m3"]`},
 		{job + "/resume", nil, job, "jobs/rotate_certs", `"paused":null`},
 		{job + "/pause", url.Values{"for": {"8h"}, "reason": {"why"}}, job, "jobs/rotate_certs", `"until":"20`},
 		{job + "/pause", url.Values{"for": {""}}, job, "jobs/rotate_certs", `"until":null`},
-		{job + "/known", url.Values{"remark": {"disk ordered"}}, job, "summaries/jobs/rotate_certs", `"remark":"disk ordered"`},
-		{"/ui/runs/" + activeRun + "/kill", url.Values{"machine": {"web-002"}}, "/ui/runs/" + activeRun, "runs/" + activeRun + "/machines/web-002", `"killing":true`},
-		{"/ui/maintenance/begin", url.Values{"scope": {"group"}, "name": {"db"}, "for": {""}}, "/ui/maintenance", "maintenance/group/db", `"name":"db"`},
-		{"/ui/maintenance/end", url.Values{"scope": {"group"}, "name": {"db"}}, "/ui/maintenance", "maintenance/group/db", `"items":[]`},
+		{job + "/known", url.Values{"remark": {"disk ordered"}}, job, "summaries/jobs/rotate_certs",
+			`"remark":"disk ordered"`},
+		{"/ui/runs/" + activeRun + "/kill", url.Values{"machine": {"web-002"}}, "/ui/runs/" + activeRun,
+			"runs/" + activeRun + "/machines/web-002", `"killing":true`},
+		{"/ui/maintenance/begin", url.Values{"scope": {"group"}, "name": {"db"}, "for": {""}}, "/ui/maintenance",
+			"maintenance/group/db", `"name":"db"`},
+		{"/ui/maintenance/end", url.Values{"scope": {"group"}, "name": {"db"}}, "/ui/maintenance",
+			"maintenance/group/db", `"items":[]`},
 	} {
 		h := newHandler(t, f)
 		w := post(h, tc.path, tc.form)
@@ -256,16 +289,20 @@ func TestFormsChangeState(t *testing.T) {
 	}
 	h, writes := newHandler(t, f), len(f.Actors())
 	for path, form := range map[string]url.Values{
-		job + "/start": {"on": {"some"}}, job + "/pause": {"for": {"a while"}}, "/ui/maintenance/begin": {"scope": {"group"}, "for": {"2h"}},
+		job + "/start":          {"on": {"some"}},
+		job + "/pause":          {"for": {"a while"}},
+		"/ui/maintenance/begin": {"scope": {"group"}, "for": {"2h"}},
 	} {
 		if w := post(h, path, form); w.Code != http.StatusBadRequest || len(f.Actors()) > writes {
 			t.Errorf("%s %v: status %d", path, form, w.Code)
 		}
 	}
-	if w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}}); w.Header().Get("Location") != "/ui/cluster" || f.transferredTo != "sp-2" {
+	if w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}}); w.Header().Get("Location") != "/ui/cluster" ||
+		f.transferredTo != "sp-2" {
 		t.Errorf("the leadership went to %q", f.transferredTo)
 	}
-	if body := post(h, "/ui/machines?machine=db19", nil).Body.String(); !strings.Contains(body, "does not answer test.ping") {
+	if body := post(h, "/ui/machines?machine=db19", nil).Body.String(); !strings.Contains(body,
+		"does not answer test.ping") {
 		t.Error("the page does not say what is wrong with a machine")
 	}
 }
@@ -280,7 +317,8 @@ func TestSignIn(t *testing.T) {
 			t.Errorf("status %d to %q", w.Code, w.Header().Get("Location"))
 		}
 	}
-	if body := get(t, h, "/ui/login", "Cookie", "saltpeter="+secret).Body.String(); !strings.Contains(body, "You are operator") {
+	if body := get(t, h, "/ui/login", "Cookie", "saltpeter="+secret).Body.String(); !strings.Contains(body,
+		"You are operator") {
 		t.Error("the page does not say who is signed in")
 	}
 }
@@ -290,14 +328,17 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 	f := newSampleFleet()
 	h := newHandler(t, f)
 	w := post(h, "/ui/notifications", url.Values{"channel": {"ops"}})
-	if body := w.Body.String(); w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") || !strings.Contains(body, "no such file") {
+	if body := w.Body.String(); w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") ||
+		!strings.Contains(body, "no such file") {
 		t.Errorf("status %d", w.Code)
 	}
 	if w := post(h, "/ui/notifications", nil); w.Code != http.StatusBadRequest {
 		t.Errorf("without a channel: status %d", w.Code)
 	}
 	viewer := f.createToken(t, saltpeter.RoleViewer)
-	if body := get(t, h, "/ui/notifications", "Authorization", viewer).Body.String(); !strings.Contains(body, "Needs the role operator") || !strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
+	if body := get(t, h, "/ui/notifications", "Authorization",
+		viewer).Body.String(); !strings.Contains(body, "Needs the role operator") ||
+		!strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
 		t.Error("a viewer may send tests")
 	}
 	body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String()
@@ -309,11 +350,13 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 func TestUnauthenticatedUserIsRedirectedToLogin(t *testing.T) {
 	f := newSampleFleet()
 	f.createToken(t, saltpeter.RoleViewer)
-	if w := get(t, newHandler(t, f), "/ui/jobs?q=a"); w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
+	if w := get(t, newHandler(t, f),
+		"/ui/jobs?q=a"); w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
 		t.Errorf("led to %q", w.Header().Get("Location"))
 	}
 	f.SetStatus(func(s *summary.NodeStatus) { s.Forming = "it waits" })
-	if w := get(t, newHandler(t, f), "/ui/"); w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "spctl cluster init") {
+	if w := get(t, newHandler(t, f), "/ui/"); w.Code != http.StatusServiceUnavailable ||
+		!strings.Contains(w.Body.String(), "spctl cluster init") {
 		t.Errorf("status %d", w.Code)
 	}
 }
@@ -375,7 +418,8 @@ func TestNotFoundPageHintsAtDecodedSlash(t *testing.T) {
 	h := newHandler(t, newSampleFleet())
 	for path, wantHint := range map[string]bool{"/ui/jobs/srv/backup": true, "/ui/nowhere": false} {
 		w := get(t, h, path)
-		if w.Code != http.StatusNotFound || strings.Contains(w.Body.String(), "proxy_pass must not end with a slash") != wantHint {
+		if w.Code != http.StatusNotFound ||
+			strings.Contains(w.Body.String(), "proxy_pass must not end with a slash") != wantHint {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
 		}
 	}
@@ -387,7 +431,9 @@ func TestProblemPageRendersAPIError(t *testing.T) {
 	problem := api.NewProblem(saltpeter.Errorf(saltpeter.CodeForbidden, "<no>").WithHint("use $http_host"))
 	ProblemPage(slog.New(slog.DiscardHandler))(w, httptest.NewRequest(http.MethodPost, "/ui/login", nil), problem)
 	body := w.Body.String()
-	if w.Code != http.StatusForbidden || !strings.Contains(body, "<h1>Forbidden</h1>") || !strings.Contains(body, "&lt;no&gt;") || !strings.Contains(body, "use $http_host") || w.Header().Get("Content-Security-Policy") == "" {
+	if w.Code != http.StatusForbidden || !strings.Contains(body, "<h1>Forbidden</h1>") ||
+		!strings.Contains(body, "&lt;no&gt;") || !strings.Contains(body, "use $http_host") ||
+		w.Header().Get("Content-Security-Policy") == "" {
 		t.Errorf("%d %s", w.Code, body)
 	}
 }

@@ -38,12 +38,16 @@ func TestJobPageRendersEveryState(t *testing.T) {
 			j.Job.NotifyAfter = 3
 			j.Job.FinishWithin = 3 * time.Hour
 		},
-		"https://hc.example/… is called": func(_ *fakeFleet, j *saltpeter.JobStatus) { j.Job.HeartbeatURL = "https://hc.example/secret" },
+		"https://hc.example/… is called": func(_ *fakeFleet, j *saltpeter.JobStatus) {
+			j.Job.HeartbeatURL = "https://hc.example/secret"
+		},
 		"heartbeat_url: https://hc.example/…": func(_ *fakeFleet, j *saltpeter.JobStatus) {
 			j.Job.Written = []byte(`{"heartbeat_url": "https://hc.example/secret", "command": "true"}`)
 		},
 		"Not retried: the next start came first.": func(f *fakeFleet, _ *saltpeter.JobStatus) {
-			f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) { r.Attempt = &saltpeter.Attempt{Dropped: "the next start came first"} })
+			f.addRun("backup", f.ago(time.Hour), "x", func(r *saltpeter.Run) {
+				r.Attempt = &saltpeter.Attempt{Dropped: "the next start came first"}
+			})
 		},
 		"Tried twice: earlier at": func(f *fakeFleet, _ *saltpeter.JobStatus) {
 			f.addRetriedRun()
@@ -59,7 +63,8 @@ func TestJobPageRendersEveryState(t *testing.T) {
 		h := newHandler(t, f)
 		for _, path := range []string{"/ui/jobs/backup", "/ui/jobs", "/ui/"} {
 			w := get(t, h, path)
-			if w.Code != http.StatusOK || (path == "/ui/jobs/backup" && !strings.Contains(w.Body.String(), want)) || strings.Contains(w.Body.String(), "secret") {
+			if w.Code != http.StatusOK || (path == "/ui/jobs/backup" && !strings.Contains(w.Body.String(), want)) ||
+				strings.Contains(w.Body.String(), "secret") {
 				t.Errorf("%s: status %d, want it to say %q", path, w.Code, want)
 			}
 		}
@@ -131,7 +136,8 @@ func TestRunPageRendersEveryState(t *testing.T) {
 // assertRunPageContains checks that the page of r contains want.
 func (f *fakeFleet) assertRunPageContains(t *testing.T, r *saltpeter.Run, want string) {
 	t.Helper()
-	if w := get(t, newHandler(t, f), "/ui/runs/"+r.ID); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
+	if w := get(t, newHandler(t, f), "/ui/runs/"+r.ID); w.Code != http.StatusOK ||
+		!strings.Contains(w.Body.String(), want) {
 		t.Errorf("status %d, want it to say %q", w.Code, want)
 	}
 }
@@ -143,7 +149,9 @@ func TestClusterPageShowsPushedConfiguration(t *testing.T) {
 		t.Fatal(err)
 	}
 	page := get(t, newHandler(t, f), "/ui/cluster").Body.String()
-	for _, want := range []string{"pushed by mira", "spctl config source files", "1 warning about the files of", "from the pushed ones: sp-2<"} {
+	for _, want := range []string{
+		"pushed by mira", "spctl config source files", "1 warning about the files of", "from the pushed ones: sp-2<",
+	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
 		}

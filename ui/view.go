@@ -56,7 +56,14 @@ func newView(html []byte, title string, status int, frame api.Frame) *view {
 		volatile, rest, _ = bytes.Cut(volatile, []byte(volatileEnd))
 		out = append(out, volatile...)
 	}
-	v := &view{title: title, html: sanitizeControls(out), status: status, index: frame.Index, frame: frame, etag: `"` + hex.EncodeToString(sum.Sum(nil)[:12]) + `"`}
+	v := &view{
+		title:  title,
+		html:   sanitizeControls(out),
+		status: status,
+		index:  frame.Index,
+		frame:  frame,
+		etag:   `"` + hex.EncodeToString(sum.Sum(nil)[:12]) + `"`,
+	}
 	v.gzipped = gzipBytes(v.html)
 	return v
 }
@@ -153,12 +160,18 @@ func (f *future[T]) failed() bool {
 
 // get returns a snapshot of the state at minIndex or later. It calls readState if the cached snapshot is missing or
 // expired.
-func (c *snapshotCache) get(ctx context.Context, minIndex uint64, readState func(context.Context) (*summary.Summarizer, error)) (*snapshot, error) {
+func (c *snapshotCache) get(
+	ctx context.Context, minIndex uint64, readState func(context.Context) (*summary.Summarizer, error),
+) (*snapshot, error) {
 	for {
 		c.mu.Lock()
 		snap := c.current
 		if snap == nil || snap.isExpired(minIndex) {
-			snap = &snapshot{createdAt: time.Now(), future: future[*summary.Summarizer]{done: make(chan struct{})}, views: map[string]*future[*view]{}}
+			snap = &snapshot{
+				createdAt: time.Now(),
+				future:    future[*summary.Summarizer]{done: make(chan struct{})},
+				views:     map[string]*future[*view]{},
+			}
 			c.current = snap
 			c.mu.Unlock()
 			time.AfterFunc(2*renderTimeout, func() { c.evict(snap) })
@@ -197,7 +210,9 @@ func (s *snapshot) isExpired(minIndex uint64) bool {
 }
 
 // viewFor returns the cached view for key. It calls render if there is none.
-func (s *snapshot) viewFor(ctx context.Context, key string, render func(context.Context) (*view, error)) (*view, error) {
+func (s *snapshot) viewFor(
+	ctx context.Context, key string, render func(context.Context) (*view, error),
+) (*view, error) {
 	s.mu.Lock()
 	entry := s.views[key]
 	if entry != nil && !entry.failed() {
@@ -222,31 +237,36 @@ func (s *snapshot) viewFor(ctx context.Context, key string, render func(context.
 // cachedPageHandler returns a handler that serves a page from the shared snapshot. The script of an open page sends the
 // X-View header, and receives only the view.
 func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
-	return u.authorized(server.NeedRead, func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
-		p := newPage(r, pageReq)
-		who := pageReq.Who()
-		key := strings.Join([]string{p.RequestURI, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String()}, "\x00\x00")
-		var v *view
-		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Look)
-		if err == nil {
-			p.state = snap.value
-			v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) { return p.render(ctx, build) })
-		}
-		// The requested job or run may be newer than the shared snapshot.
-		if err == nil && v.status == http.StatusNotFound {
-			v, err = p.renderFresh(build)
-		}
-		switch {
-		case r.Context().Err() != nil:
-			return nil //nolint:nilerr // the browser has disconnected
-		case err != nil:
-			return err
-		case r.Header.Get("X-View") != "":
-			u.sendView(w, r, v)
-			return nil
-		}
-		return u.sendDocument(w, r, p, v)
-	})
+	return u.authorized(server.NeedRead,
+		func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+			p := newPage(r, pageReq)
+			who := pageReq.Who()
+			key := strings.Join([]string{
+				p.RequestURI, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String(),
+			}, "\x00\x00")
+			var v *view
+			snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Look)
+			if err == nil {
+				p.state = snap.value
+				v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) {
+					return p.render(ctx, build)
+				})
+			}
+			// The requested job or run may be newer than the shared snapshot.
+			if err == nil && v.status == http.StatusNotFound {
+				v, err = p.renderFresh(build)
+			}
+			switch {
+			case r.Context().Err() != nil:
+				return nil //nolint:nilerr // the browser has disconnected
+			case err != nil:
+				return err
+			case r.Header.Get("X-View") != "":
+				u.sendView(w, r, v)
+				return nil
+			}
+			return u.sendDocument(w, r, p, v)
+		})
 }
 
 func newPage(r *http.Request, pageReq *server.PageRequest) *page {
@@ -261,7 +281,14 @@ func newPage(r *http.Request, pageReq *server.PageRequest) *page {
 }
 
 func setCookie(w http.ResponseWriter, name, value string, maxAge time.Duration) {
-	c := &http.Cookie{Name: "ui_" + name, Value: url.QueryEscape(value), Path: "/ui", MaxAge: int(maxAge.Seconds()), SameSite: http.SameSiteLaxMode, HttpOnly: true}
+	c := &http.Cookie{
+		Name:     "ui_" + name,
+		Value:    url.QueryEscape(value),
+		Path:     "/ui",
+		MaxAge:   int(maxAge.Seconds()),
+		SameSite: http.SameSiteLaxMode,
+		HttpOnly: true,
+	}
 	if value == "" {
 		c.MaxAge = -1
 	}
@@ -311,7 +338,13 @@ func (u *UI) sendView(w http.ResponseWriter, r *http.Request, v *view) {
 func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *view) error {
 	var b bytes.Buffer
 	err := templates.ExecuteTemplate(&b, "document", document{
-		Title: v.title, ETag: v.etag, Index: v.index, AssetVersion: assetVersion, Who: p.pageReq.Who(), Frame: v.frame, OtherNodes: linksToOtherNodes(r, &v.frame),
+		Title:        v.title,
+		ETag:         v.etag,
+		Index:        v.index,
+		AssetVersion: assetVersion,
+		Who:          p.pageReq.Who(),
+		Frame:        v.frame,
+		OtherNodes:   linksToOtherNodes(r, &v.frame),
 	})
 	if err != nil {
 		return err

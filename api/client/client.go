@@ -86,7 +86,9 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{userAgent: cfg.UserAgent, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
-		c.nodes = append(c.nodes, &node{addr: a, http: &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect}})
+		c.nodes = append(c.nodes, &node{
+			addr: a, http: &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect},
+		})
 	}
 	return c, nil
 }
@@ -247,7 +249,9 @@ func outcomeUnknownError(err error) error {
 }
 
 // sendToNode sends the request to one node. retry reports whether another attempt is safe and may succeed.
-func (c *Client) sendToNode(ctx context.Context, n *node, r request, body []byte) (resp *http.Response, retry bool, err error) {
+func (c *Client) sendToNode(
+	ctx context.Context, n *node, r request, body []byte,
+) (resp *http.Response, retry bool, err error) {
 	target := n.addr.baseURL() + "/api/v1/" + r.path
 	if len(r.query) > 0 {
 		target += "?" + r.query.Encode()
@@ -373,7 +377,8 @@ func (e *unreachableError) Unwrap() error { return e.err }
 func (c *Client) explainError(ctx context.Context, err error) error {
 	if cause := ctx.Err(); cause != nil {
 		if errors.Is(cause, context.DeadlineExceeded) {
-			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").WithHint("%s", "the last failure: "+errorText(err))
+			return saltpeter.Errorf(saltpeter.CodeTimeout, "gave up waiting").
+				WithHint("%s", "the last failure: "+errorText(err))
 		}
 		return cause
 	}
@@ -390,7 +395,8 @@ func (c *Client) explainError(ctx context.Context, err error) error {
 			names[i] = n.addr.String()
 		}
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "%w", err).
-			WithHint("is saltpeter running there? tried: %s; other addresses: SPCTL_ADDR or --addr", strings.Join(names, ", "))
+			WithHint("is saltpeter running there? tried: %s; other addresses: SPCTL_ADDR or --addr",
+				strings.Join(names, ", "))
 	}
 	return err
 }
@@ -424,7 +430,8 @@ func decodeError(a Addr, resp *http.Response) error {
 	defer drainAndClose(resp.Body)
 	var p api.Problem
 	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if mediaType == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
+	if mediaType == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil &&
+		p.Code != "" {
 		return p.Err()
 	}
 	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %.100s and does not look like a saltpeter node",
@@ -451,13 +458,15 @@ func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
 	var result Answer[T]
 	raw, err := bounded.ReadAll(resp.Body, maxResponseBytes)
 	if errors.Is(err, bounded.ErrTooLarge) {
-		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).WithHint("is this the address of the HTTP API?")
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, "%w", err).
+			WithHint("is this the address of the HTTP API?")
 	}
 	if err != nil {
 		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
 	}
 	if err := json.Unmarshal(raw, &result.Value); err != nil {
-		return result, saltpeter.Errorf(saltpeter.CodeInternal, "the answer does not look like a saltpeter node's: %w", err).
+		return result, saltpeter.Errorf(saltpeter.CodeInternal, "the answer does not look like a saltpeter node's: %w",
+			err).
 			WithHint("is this the address of the HTTP API?")
 	}
 	result.Raw = bytes.TrimSpace(raw)

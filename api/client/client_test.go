@@ -90,7 +90,8 @@ func TestRestoreSnapshotFailsOverToNextAddress(t *testing.T) {
 		fmt.Fprintf(w, `{"cluster": %q}`, backup)
 	}))
 	defer node.Close()
-	got, err := newClient(t, unusedAddr(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"), false, false)
+	got, err := newClient(t, unusedAddr(t), node.URL).RestoreSnapshot(t.Context(), strings.NewReader("whole"),
+		false, false)
 	if err != nil || got.Value.Cluster != "whole" {
 		t.Errorf("the second node received %q, %v", got.Value.Cluster, err)
 	}
@@ -263,27 +264,34 @@ func TestRetryPolicy(t *testing.T) {
 		{"read, no leader", get, 100, respondNoLeader, saltpeter.CodeNoLeader, 3},
 		{"read, cut off", get, 2, hangUp, "", 3},
 		{"start with a key, cut off", startWithKey, 1, hangUp, "", 2},
-		{"start with a key, cut off, then no leader", startWithKey, 100, hangUpThenNoLeader(), saltpeter.CodeTimeout, 3},
+		{"start with a key, cut off, then no leader", startWithKey, 100, hangUpThenNoLeader(),
+			saltpeter.CodeTimeout, 3},
 		{"start with a key, no leader", startWithKey, 100, respondNoLeader, saltpeter.CodeNoLeader, 3},
 		{"start without a key, cut off", startWithoutKey, 1, hangUp, saltpeter.CodeTimeout, 1},
 		{"start without a key, no leader", startWithoutKey, 1, respondNoLeader, saltpeter.CodeNoLeader, 1},
-		{"start without a key, a proxy without an answer", startWithoutKey, 1, respondBadGateway, saltpeter.CodeTimeout, 1},
+		{"start without a key, a proxy without an answer", startWithoutKey, 1, respondBadGateway,
+			saltpeter.CodeTimeout, 1},
 		{"start without a key, half an answer", startWithoutKey, 1, respondTruncated, saltpeter.CodeTimeout, 1},
 		// NotFound, because the test server has no cluster.
 		{"transfer, no leader for a moment", transfer, 2, respondNoLeader, saltpeter.CodeNotFound, 3},
 		{"transfer, cut off", transfer, 1, hangUp, saltpeter.CodeTimeout, 1},
 		{"transfer, a proxy without an answer", transfer, 1, respondBadGateway, saltpeter.CodeTimeout, 1},
 		{"not found", getUnknownJob, 0, nil, saltpeter.CodeNotFound, 1},
-		{"something else answers", get, 100, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<html>", http.StatusNotFound) }, saltpeter.CodeInternal, 1},
+		{"something else answers", get, 100, func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "<html>", http.StatusNotFound)
+		}, saltpeter.CodeInternal, 1},
 		{"a proxy without a node", get, 100, respondBadGateway, saltpeter.CodeUnavailable, 3},
-		{"not JSON", get, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") }, saltpeter.CodeInternal, 1},
+		{"not JSON", get, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "hello") },
+			saltpeter.CodeInternal, 1},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			var calls atomic.Int64
-			err := test.call(newClient(t, startServer(t, apitest.SampleNode(), interceptFirst(&calls, test.intercepted, test.handler))))
-			if (test.code == "" && err != nil) || (test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code)) {
+			err := test.call(newClient(t,
+				startServer(t, apitest.SampleNode(), interceptFirst(&calls, test.intercepted, test.handler))))
+			if (test.code == "" && err != nil) ||
+				(test.code != "" && (err == nil || saltpeter.CodeOf(err) != test.code)) {
 				t.Errorf("error = %v, want %s", err, test.code)
 			}
 			if calls.Load() != test.calls {
@@ -314,7 +322,8 @@ func TestRequestEndsWithContext(t *testing.T) {
 func TestNodeSpecificRequestsDoNotFailOver(t *testing.T) {
 	var first, second atomic.Int64
 	silent := startServer(t, apitest.New(), interceptFirst(&first, 100, hangUp))
-	next := startServer(t, apitest.New(), interceptFirst(&second, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
+	next := startServer(t, apitest.New(),
+		interceptFirst(&second, 100, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "{}") }))
 	for _, addr := range []string{silent, unusedAddr(t)} {
 		for name, call := range map[string]func(*client.Client) error{
 			"init":  func(c *client.Client) error { _, err := c.InitCluster(t.Context()); return err },
@@ -461,7 +470,10 @@ func TestParseAddrs(t *testing.T) {
 			t.Errorf("ParseAddrs(%q) = %q, %v, want %q", list, got, err, want)
 		}
 	}
-	for _, list := range []string{"", ",", "unix://relative", "unix://", "ftp://a", "http://", "http://a:b:c", "http://u:p@a", "http://a?x=1", "http://a#x", ":8888"} {
+	for _, list := range []string{
+		"", ",", "unix://relative", "unix://", "ftp://a", "http://", "http://a:b:c", "http://u:p@a", "http://a?x=1",
+		"http://a#x", ":8888",
+	} {
 		if addrs, err := client.ParseAddrs(list); saltpeter.CodeOf(err) != saltpeter.CodeInvalid || err == nil {
 			t.Errorf("ParseAddrs(%q) = %v, %v, want an error", list, addrs, err)
 		}

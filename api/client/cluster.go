@@ -21,13 +21,17 @@ func (c *Client) Health(ctx context.Context) (Answer[api.Health], error) {
 // InitCluster makes the node at the first address the first member of a new cluster. The node restarts after it
 // responds. The request never fails over, because a second node would create a second cluster that runs the same jobs.
 func (c *Client) InitCluster(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return call[api.ClusterBegun](ctx, c.First(), request{method: http.MethodPost, path: "cluster/init", body: struct{}{}})
+	return call[api.ClusterBegun](ctx, c.First(), request{
+		method: http.MethodPost, path: "cluster/init", body: struct{}{},
+	})
 }
 
 // InitClusterBeside is like InitCluster, but proceeds even if the nodes that it should join don't respond or belong to
 // another cluster.
 func (c *Client) InitClusterBeside(ctx context.Context) (Answer[api.ClusterBegun], error) {
-	return call[api.ClusterBegun](ctx, c.First(), request{method: http.MethodPost, path: "cluster/init", body: api.ForceBody{Force: true}})
+	return call[api.ClusterBegun](ctx, c.First(), request{
+		method: http.MethodPost, path: "cluster/init", body: api.ForceBody{Force: true},
+	})
 }
 
 // ConfirmMove confirms that the node at the first address has moved, and that no other node is running with its data
@@ -39,7 +43,13 @@ func (c *Client) ConfirmMove(ctx context.Context) (Answer[api.Member], error) {
 // TransferLeader transfers the leadership to the named member. If to is empty, the leader chooses one. A node that
 // knows no leader, for example because it has just started, has transferred nothing, so the next node is tried.
 func (c *Client) TransferLeader(ctx context.Context, to string) (Answer[api.Transferred], error) {
-	return call[api.Transferred](ctx, c, request{method: http.MethodPost, path: "cluster/transfer-leader", body: api.ToBody{To: to}, nonIdempotent: true, retryIfUnavailable: true})
+	return call[api.Transferred](ctx, c, request{
+		method:             http.MethodPost,
+		path:               "cluster/transfer-leader",
+		body:               api.ToBody{To: to},
+		nonIdempotent:      true,
+		retryIfUnavailable: true,
+	})
 }
 
 // RemoveMember removes a member from the cluster. node is the member's name or ID.
@@ -53,5 +63,7 @@ func (c *Client) RemoveMember(ctx context.Context, node string, force bool) (Ans
 
 // LeaveCluster removes the node at the first address from the cluster. The request never fails over to another node.
 func (c *Client) LeaveCluster(ctx context.Context, force bool) (Answer[api.Removed], error) {
-	return call[api.Removed](ctx, c.First(), request{method: http.MethodPost, path: "cluster/leave", body: api.ForceBody{Force: force}, nonIdempotent: true})
+	return call[api.Removed](ctx, c.First(), request{
+		method: http.MethodPost, path: "cluster/leave", body: api.ForceBody{Force: force}, nonIdempotent: true,
+	})
 }

@@ -15,7 +15,9 @@ const reloadTimeout = 20 * time.Second
 // Reload makes the leader read its configuration files immediately. With force, it activates them even if they are
 // older than the active configuration.
 func (c *Client) Reload(ctx context.Context, force bool) (Answer[api.Reloaded], error) {
-	return call[api.Reloaded](ctx, c, request{method: http.MethodPost, path: "config/reload", body: api.ForceBody{Force: force}, extraTimeout: reloadTimeout})
+	return call[api.Reloaded](ctx, c, request{
+		method: http.MethodPost, path: "config/reload", body: api.ForceBody{Force: force}, extraTimeout: reloadTimeout,
+	})
 }
 
 // ConfigSource returns the active configuration's revision and where it came from.
@@ -28,14 +30,22 @@ func (c *Client) ConfigSource(ctx context.Context) (Answer[api.ConfigSource], er
 // change. It is safe to repeat, because a configuration that is already active is not pushed again.
 func (c *Client) PushConfig(ctx context.Context, p api.ConfigPush) (Answer[api.ConfigPushed], error) {
 	body := api.PushBody{Files: append(api.ConfigFiles{}, p.Files...), From: &p.From, DryRun: p.DryRun}
-	got, err := call[api.ConfigPushed](ctx, c, request{method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout})
+	got, err := call[api.ConfigPushed](ctx, c, request{
+		method: http.MethodPut, path: "config", body: body, readOnly: p.DryRun, extraTimeout: reloadTimeout,
+	})
 	return got, explainOldNode(err)
 }
 
 // UseFiles switches back from a pushed configuration to the nodes' own files. With dryRun, it only reports what would
 // change. Nothing changes unless from is 0 or the revision that was pushed.
 func (c *Client) UseFiles(ctx context.Context, from uint64, dryRun bool) (Answer[api.Reloaded], error) {
-	got, err := call[api.Reloaded](ctx, c, request{method: http.MethodPost, path: "config/files", body: api.BackBody{From: from, DryRun: dryRun}, readOnly: dryRun, extraTimeout: reloadTimeout})
+	got, err := call[api.Reloaded](ctx, c, request{
+		method:       http.MethodPost,
+		path:         "config/files",
+		body:         api.BackBody{From: from, DryRun: dryRun},
+		readOnly:     dryRun,
+		extraTimeout: reloadTimeout,
+	})
 	return got, explainOldNode(err)
 }
 
@@ -44,5 +54,6 @@ func explainOldNode(err error) error {
 	if err == nil || saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		return err
 	}
-	return saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is too old for this request").WithHint("upgrade it, or ask another one: --addr")
+	return saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is too old for this request").
+		WithHint("upgrade it, or ask another one: --addr")
 }

@@ -41,7 +41,9 @@ func (c *Client) Events(ctx context.Context, opts EventsAfter, handle func(Strea
 }
 
 // readEvents reads events from a single response. It advances opts.Since, so that the next call can resume there.
-func (c *Client) readEvents(ctx context.Context, opts *EventsAfter, handle func(StreamEvent) error) (done bool, err error) {
+func (c *Client) readEvents(
+	ctx context.Context, opts *EventsAfter, handle func(StreamEvent) error,
+) (done bool, err error) {
 	query := url.Values{}
 	if len(opts.Topics) > 0 {
 		query.Set("topics", strings.Join(opts.Topics, ","))
@@ -52,7 +54,8 @@ func (c *Client) readEvents(ctx context.Context, opts *EventsAfter, handle func(
 	if opts.Since != "" {
 		query.Set("since", opts.Since)
 	}
-	stopped, err := c.streamEvents(ctx, "events", query, opts.Follow, func(e sseEvent) error { return opts.handleEvent(e, handle) })
+	stopped, err := c.streamEvents(ctx, "events", query, opts.Follow,
+		func(e sseEvent) error { return opts.handleEvent(e, handle) })
 	if err == nil && opts.Follow {
 		return false, errStreamBroken // a node ends its streams when it shuts down
 	}

@@ -65,21 +65,25 @@ func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 
 func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
-		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"}, saltpeter.Event{Type: saltpeter.EventSkipped, Job: "j"})
+		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"},
+			saltpeter.Event{Type: saltpeter.EventSkipped, Job: "j"})
 		seen := 0
-		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}}, func(e client.StreamEvent) error {
-			seen++
-			if e.Event.Job != "j" {
-				t.Errorf("got %+v", e.Event)
-			}
-			return nil
-		})
+		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}},
+			func(e client.StreamEvent) error {
+				seen++
+				if e.Event.Job != "j" {
+					t.Errorf("got %+v", e.Event)
+				}
+				return nil
+			})
 		if err != nil || seen != 1 {
 			t.Errorf("%d events, %v", seen, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		err = c.Events(ctx, client.EventsAfter{Follow: true}, func(client.StreamEvent) error { return errors.New("there is nothing new") })
+		err = c.Events(ctx, client.EventsAfter{Follow: true}, func(client.StreamEvent) error {
+			return errors.New("there is nothing new")
+		})
 		if saltpeter.CodeOf(err) != saltpeter.CodeTimeout {
 			t.Errorf("followed without events: %v", err)
 		}
@@ -93,12 +97,15 @@ func TestEventsTimesOutWithoutNode(t *testing.T) {
 		fakeNet.frozen["a:1"], fakeNet.frozen["b:1"] = true, true
 		for _, follow := range []bool{false, true} {
 			start, errorCount := time.Now(), 0
-			err := c.Events(t.Context(), client.EventsAfter{Since: "0", Follow: follow, Trouble: func(error) { errorCount++ }}, func(client.StreamEvent) error { return nil })
+			err := c.Events(t.Context(), client.EventsAfter{
+				Since: "0", Follow: follow, Trouble: func(error) { errorCount++ },
+			}, func(client.StreamEvent) error { return nil })
 			elapsed, maxElapsed := time.Since(start), time.Minute
 			if follow {
 				maxElapsed = 3 * time.Minute
 			}
-			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed || (follow && (errorCount == 0 || elapsed < 2*time.Minute)) {
+			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || elapsed > maxElapsed ||
+				(follow && (errorCount == 0 || elapsed < 2*time.Minute)) {
 				t.Errorf("follow %v: %v after %v, told %d times", follow, err, elapsed, errorCount)
 			}
 		}

@@ -39,14 +39,17 @@ func (p Plan) body() api.MaintenanceBody {
 // BeginMaintenance starts or schedules a maintenance window. scope is "all", "group", "job" or "machine". name may be a
 // comma-separated list, and may contain wildcards. The response describes what the window covers.
 func (c *Client) BeginMaintenance(ctx context.Context, scope, name string, p Plan) (Answer[api.Maintenance], error) {
-	got, err := call[api.Maintenance](ctx, c, request{method: http.MethodPut, path: windowPath(scope, name), body: p.body()})
+	got, err := call[api.Maintenance](ctx, c, request{
+		method: http.MethodPut, path: windowPath(scope, name), body: p.body(),
+	})
 	isPatternOrList := saltpeter.IsPattern(name) || strings.Contains(name, ",")
 	if err == nil && got.Value.Windows == nil && isPatternOrList {
 		// An older node has taken the name literally, so undo that window.
 		if _, err := c.MaintenanceOff(ctx, scope, name); err != nil {
 			return got, err
 		}
-		return got, saltpeter.Errorf(saltpeter.CodeConflict, "the node that answered is too old for lists and wildcards: no maintenance was started").
+		return got, saltpeter.Errorf(saltpeter.CodeConflict,
+			"the node that answered is too old for lists and wildcards: no maintenance was started").
 			WithHint("name one %s at a time, or upgrade the node", scope)
 	}
 	return got, err

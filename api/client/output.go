@@ -46,7 +46,8 @@ func (c *Client) Output(ctx context.Context, run, machine string, offset int64, 
 		return n > 0, done, err
 	})
 	if errors.Is(err, errStreamBroken) {
-		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s broke off at byte %d: %w", machine, offset, err)
+		return saltpeter.Errorf(saltpeter.CodeUnavailable, "the output of %s broke off at byte %d: %w",
+			machine, offset, err)
 	}
 	return err
 }
@@ -58,19 +59,25 @@ func outputPath(run, machine string) string {
 // Pieces calls handle for each chunk of a machine's output, with the JSON of an api.OutputPiece. It delivers the output
 // stored so far or, with follow, continues until the machine has an outcome. The first chunk is delivered even if there
 // is no output.
-func (c *Client) Pieces(ctx context.Context, run, machine string, follow bool, handle func(json.RawMessage) error) error {
+func (c *Client) Pieces(
+	ctx context.Context, run, machine string, follow bool, handle func(json.RawMessage) error,
+) error {
 	return c.PiecesFrom(ctx, run, machine, 0, follow, handle)
 }
 
 // PiecesFrom is like Pieces, but starts at offset.
-func (c *Client) PiecesFrom(ctx context.Context, run, machine string, offset int64, follow bool, handle func(json.RawMessage) error) error {
+func (c *Client) PiecesFrom(
+	ctx context.Context, run, machine string, offset int64, follow bool, handle func(json.RawMessage) error,
+) error {
 	from := strconv.FormatInt(offset, 10)
 	if follow {
 		return c.followChunks(ctx, outputPath(run, machine), from, handle)
 	}
 	query := url.Values{"offset": {from}}
 	for {
-		chunk, err := call[api.OutputPiece](ctx, c, request{method: http.MethodGet, path: outputPath(run, machine), query: query})
+		chunk, err := call[api.OutputPiece](ctx, c, request{
+			method: http.MethodGet, path: outputPath(run, machine), query: query,
+		})
 		if err != nil {
 			return err
 		}
@@ -84,10 +91,11 @@ func (c *Client) PiecesFrom(ctx context.Context, run, machine string, offset int
 func (c *Client) followChunks(ctx context.Context, path, next string, handle func(json.RawMessage) error) error {
 	return c.retryStream(ctx, followRetryTimeout, nil, func() (progressed, done bool, err error) {
 		from, ended := next, false
-		stopped, err := c.streamEvents(ctx, path, url.Values{"format": {"sse"}, "offset": {from}}, true, func(e sseEvent) error {
-			next, ended = e.id, e.kind == "end"
-			return handle(e.data)
-		})
+		stopped, err := c.streamEvents(ctx, path, url.Values{"format": {"sse"}, "offset": {from}}, true,
+			func(e sseEvent) error {
+				next, ended = e.id, e.kind == "end"
+				return handle(e.data)
+			})
 		switch {
 		case stopped:
 			return true, true, err
@@ -102,7 +110,9 @@ func (c *Client) followChunks(ctx context.Context, path, next string, handle fun
 
 // retryStream calls read until the stream is done, and retries whenever it breaks. It fails once read has made no
 // progress for timeout. If onError is set, it is called with the error before each retry while no node responds.
-func (c *Client) retryStream(ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error)) error {
+func (c *Client) retryStream(
+	ctx context.Context, timeout time.Duration, onError func(error), read func() (progressed, done bool, err error),
+) error {
 	lastProgress, failures := time.Now(), 0
 	for {
 		progressed, done, err := read()
@@ -133,10 +143,13 @@ func (c *Client) retryStream(ctx context.Context, timeout time.Duration, onError
 var errStreamBroken = errors.New("the connection broke off")
 
 func isResumable(err error) bool {
-	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable || saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
+	return errors.Is(err, errStreamBroken) || saltpeter.CodeOf(err) == saltpeter.CodeUnavailable ||
+		saltpeter.CodeOf(err) == saltpeter.CodeNoLeader
 }
 
-func (c *Client) copyOutput(ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer) (n int64, done bool, err error) {
+func (c *Client) copyOutput(
+	ctx context.Context, run, machine string, offset int64, follow bool, w io.Writer,
+) (n int64, done bool, err error) {
 	query := url.Values{"format": {"raw"}}
 	if offset > 0 {
 		query.Set("offset", strconv.FormatInt(offset, 10))
@@ -144,7 +157,9 @@ func (c *Client) copyOutput(ctx context.Context, run, machine string, offset int
 	if follow {
 		query.Set("follow", "true")
 	}
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: outputPath(run, machine), query: query, neverStale: follow})
+	resp, err := c.send(ctx, request{
+		method: http.MethodGet, path: outputPath(run, machine), query: query, neverStale: follow,
+	})
 	if err != nil {
 		return 0, false, err
 	}
@@ -201,7 +216,9 @@ func (o outputWriter) Write(p []byte) (int, error) {
 // TailOffset returns the offset at which the given number of last lines of a machine's output begins.
 func (c *Client) TailOffset(ctx context.Context, run, machine string, lines int) (int64, error) {
 	chunk, err := call[api.OutputPiece](ctx, c, request{
-		method: http.MethodGet, path: "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output", query: url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}},
+		method: http.MethodGet,
+		path:   "runs/" + pathEscape(run) + "/machines/" + pathEscape(machine) + "/output",
+		query:  url.Values{"tail": {strconv.Itoa(lines)}, "limit": {"1"}},
 	})
 	return chunk.Value.Offset, err
 }

@@ -121,17 +121,23 @@ func (c *Client) Run(ctx context.Context, id string) (Answer[api.Run], error) {
 
 // WaitRun waits until a run's ETag differs from tag, and returns the run and its new ETag. If nothing changes within
 // wait, it returns an empty result and the same tag. Pass an empty tag in the first call, which does not wait.
-func (c *Client) WaitRun(ctx context.Context, id, tag string, wait time.Duration) (result Answer[api.Run], newTag string, err error) {
+func (c *Client) WaitRun(
+	ctx context.Context, id, tag string, wait time.Duration,
+) (result Answer[api.Run], newTag string, err error) {
 	return longPoll[api.Run](ctx, c, "runs/"+pathEscape(id), url.Values{}, tag, wait)
 }
 
 // WaitNewest is like WaitRun, for a list that holds only the newest run of a job. The list is empty until the job's
 // first run.
-func (c *Client) WaitNewest(ctx context.Context, job, tag string, wait time.Duration) (result Answer[api.Page[api.Run]], newTag string, err error) {
+func (c *Client) WaitNewest(
+	ctx context.Context, job, tag string, wait time.Duration,
+) (result Answer[api.Page[api.Run]], newTag string, err error) {
 	return longPoll[api.Page[api.Run]](ctx, c, "runs", url.Values{"job": {job}, "limit": {"1"}}, tag, wait)
 }
 
-func longPoll[T any](ctx context.Context, c *Client, path string, query url.Values, tag string, wait time.Duration) (result Answer[T], newTag string, err error) {
+func longPoll[T any](
+	ctx context.Context, c *Client, path string, query url.Values, tag string, wait time.Duration,
+) (result Answer[T], newTag string, err error) {
 	r := request{method: http.MethodGet, path: path, query: query, header: http.Header{}, neverStale: true}
 	if tag != "" {
 		r.query.Set("wait", strconv.Itoa(int(wait.Seconds())))
@@ -174,8 +180,16 @@ type Start struct {
 
 // Start starts a manual run of a job.
 func (c *Client) Start(ctx context.Context, s Start) (Answer[api.Run], error) {
-	body := api.StartBody{Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters}
-	r := request{method: http.MethodPost, path: "jobs/" + pathEscape(s.Job) + "/runs", body: body, header: http.Header{}, nonIdempotent: s.Key == ""}
+	body := api.StartBody{
+		Note: s.Note, Machines: s.Machines, Parent: s.Parent, FailedOf: s.FailedOf, Parameters: s.Parameters,
+	}
+	r := request{
+		method:        http.MethodPost,
+		path:          "jobs/" + pathEscape(s.Job) + "/runs",
+		body:          body,
+		header:        http.Header{},
+		nonIdempotent: s.Key == "",
+	}
 	if s.Key != "" {
 		r.header.Set("Idempotency-Key", s.Key)
 	}
@@ -199,7 +213,9 @@ func (c *Client) Resources(ctx context.Context) (List[api.ResourceUse], error) {
 
 // Kill kills a run on the named machines, or on all of them if machines is nil. An empty list is rejected.
 func (c *Client) Kill(ctx context.Context, run string, machines []string) (Answer[api.Killed], error) {
-	return call[api.Killed](ctx, c, request{method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines}})
+	return call[api.Killed](ctx, c, request{
+		method: http.MethodPost, path: "runs/" + pathEscape(run) + "/kill", body: api.MachinesBody{Machines: machines},
+	})
 }
 
 // Span specifies the duration and reason of a maintenance window or pause.
@@ -222,7 +238,9 @@ func windowPath(scope, name string) string {
 
 // MaintenanceOn starts a maintenance window. It replaces any window with the same scope and name.
 func (c *Client) MaintenanceOn(ctx context.Context, scope, name string, s Span) (Answer[api.Window], error) {
-	return call[api.Window](ctx, c, request{method: http.MethodPut, path: windowPath(scope, name), body: Plan{For: s.For, Reason: s.Reason}.body()})
+	return call[api.Window](ctx, c, request{
+		method: http.MethodPut, path: windowPath(scope, name), body: Plan{For: s.For, Reason: s.Reason}.body(),
+	})
 }
 
 // MaintenanceOff ends a maintenance window.
@@ -232,12 +250,18 @@ func (c *Client) MaintenanceOff(ctx context.Context, scope, name string) (Answer
 
 // Pause pauses a job, so that its scheduled starts are skipped.
 func (c *Client) Pause(ctx context.Context, job string, s Span) (Answer[api.Window], error) {
-	return call[api.Window](ctx, c, request{method: http.MethodPost, path: "jobs/" + pathEscape(job) + "/pause", body: api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason}})
+	return call[api.Window](ctx, c, request{
+		method: http.MethodPost,
+		path:   "jobs/" + pathEscape(job) + "/pause",
+		body:   api.PauseBody{For: api.Duration(max(s.For, 0)), Reason: s.Reason},
+	})
 }
 
 // MarkKnown marks a job's failure as known until the job's next success.
 func (c *Client) MarkKnown(ctx context.Context, job, remark string) (Answer[api.KnownJob], error) {
-	return call[api.KnownJob](ctx, c, request{method: http.MethodPut, path: "jobs/" + pathEscape(job) + "/known", body: api.KnownBody{Remark: remark}})
+	return call[api.KnownJob](ctx, c, request{
+		method: http.MethodPut, path: "jobs/" + pathEscape(job) + "/known", body: api.KnownBody{Remark: remark},
+	})
 }
 
 // UnmarkKnown removes the mark that MarkKnown set.
@@ -252,10 +276,17 @@ func (c *Client) Notifications(ctx context.Context) (Answer[api.Notifications], 
 
 // TestChannel makes every node send a test message to a notification channel.
 func (c *Client) TestChannel(ctx context.Context, channel string) (Answer[api.ChannelTested], error) {
-	return call[api.ChannelTested](ctx, c, request{method: http.MethodPost, path: "notifications/" + pathEscape(channel) + "/test", body: struct{}{}, extraTimeout: diagnoseTimeout})
+	return call[api.ChannelTested](ctx, c, request{
+		method:       http.MethodPost,
+		path:         "notifications/" + pathEscape(channel) + "/test",
+		body:         struct{}{},
+		extraTimeout: diagnoseTimeout,
+	})
 }
 
 // Resume resumes a paused job.
 func (c *Client) Resume(ctx context.Context, job string) (Answer[api.Lifted], error) {
-	return call[api.Lifted](ctx, c, request{method: http.MethodPost, path: "jobs/" + pathEscape(job) + "/resume", body: struct{}{}})
+	return call[api.Lifted](ctx, c, request{
+		method: http.MethodPost, path: "jobs/" + pathEscape(job) + "/resume", body: struct{}{},
+	})
 }

@@ -21,7 +21,9 @@ const messagesTimeout = 20 * time.Second
 // Search calls handle for each run whose output matches, newest first, as the runs are found. It stops after limit
 // runs; 0 means no limit. The query must contain q, and may contain regexp, ignore_case, lines, cursor and the filters
 // of Runs. If the stream breaks, the search resumes at the same position, on another node if there is one.
-func (c *Client) Search(ctx context.Context, query url.Values, limit int, handle func(Answer[api.FoundRun]) error) (api.SearchEnd, error) {
+func (c *Client) Search(
+	ctx context.Context, query url.Values, limit int, handle func(Answer[api.FoundRun]) error,
+) (api.SearchEnd, error) {
 	s := searchStream{query: url.Values{"format": {"sse"}}, handle: handle}
 	maps.Copy(s.query, query)
 	limit = cmp.Or(limit, 1<<31-1)
@@ -103,5 +105,7 @@ func (s *searchStream) handleEvent(e sseEvent) error {
 // Messages groups the output lines that match the query's q by message. Without q, it groups the last lines of the
 // machines that failed. If the history is too long for one response, NextCursor continues with older runs.
 func (c *Client) Messages(ctx context.Context, query url.Values) (Answer[api.Messages], error) {
-	return call[api.Messages](ctx, c, request{method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout})
+	return call[api.Messages](ctx, c, request{
+		method: http.MethodGet, path: "messages", query: query, extraTimeout: messagesTimeout,
+	})
 }

@@ -38,11 +38,13 @@ func TestSearchResumesBrokenStream(t *testing.T) {
 	defer c.Close()
 	for limit, want := range map[int][]uint64{0: {3, 2, 1}, 2: {3, 2}} {
 		var got []uint64
-		end, err := c.Search(t.Context(), url.Values{"q": {"timeout"}}, limit, func(r client.Answer[api.FoundRun]) error {
-			got = append(got, r.Value.Run.Num)
-			return nil
-		})
-		if err != nil || !slices.Equal(got, want) || end.Complete != (limit == 0) || (end.NextCursor == "") != (limit == 0) {
+		end, err := c.Search(t.Context(), url.Values{"q": {"timeout"}}, limit,
+			func(r client.Answer[api.FoundRun]) error {
+				got = append(got, r.Value.Run.Num)
+				return nil
+			})
+		if err != nil || !slices.Equal(got, want) || end.Complete != (limit == 0) ||
+			(end.NextCursor == "") != (limit == 0) {
 			t.Errorf("at most %d: runs %v, %+v, %v", limit, got, end, err)
 		}
 		if !end.Missing.AtLeast {

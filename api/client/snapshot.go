@@ -26,7 +26,9 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 	if stale {
 		query.Set("consistency", "stale")
 	}
-	resp, err := c.send(ctx, request{method: http.MethodGet, path: "snapshot", query: query, extraTimeout: streamIdleTimeout, neverStale: true})
+	resp, err := c.send(ctx, request{
+		method: http.MethodGet, path: "snapshot", query: query, extraTimeout: streamIdleTimeout, neverStale: true,
+	})
 	if err != nil {
 		return err
 	}
@@ -43,7 +45,9 @@ func (c *Client) SaveSnapshot(ctx context.Context, w io.Writer, withOutput, stal
 }
 
 // RestoreSnapshot restores the cluster from a backup. It reads backup only once, and so sends it to a single node.
-func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, dryRun, foreign bool) (Answer[api.Restored], error) {
+func (c *Client) RestoreSnapshot(
+	ctx context.Context, backup io.Reader, dryRun, foreign bool,
+) (Answer[api.Restored], error) {
 	query := url.Values{}
 	if dryRun {
 		query.Set("dry_run", "true")
@@ -51,5 +55,12 @@ func (c *Client) RestoreSnapshot(ctx context.Context, backup io.Reader, dryRun, 
 	if foreign {
 		query.Set("foreign", "true")
 	}
-	return call[api.Restored](ctx, c, request{method: http.MethodPut, path: "snapshot", query: query, stream: backup, nonIdempotent: true, extraTimeout: restoreTimeout})
+	return call[api.Restored](ctx, c, request{
+		method:        http.MethodPut,
+		path:          "snapshot",
+		query:         query,
+		stream:        backup,
+		nonIdempotent: true,
+		extraTimeout:  restoreTimeout,
+	})
 }

@@ -19,7 +19,9 @@ type sseEvent struct {
 
 // streamEvents sends one request, and calls handle for each server-sent event in the response. Set follow if the
 // response waits for new events. stopped is true if handle ended the stream by returning an error.
-func (c *Client) streamEvents(ctx context.Context, path string, query url.Values, follow bool, handle func(sseEvent) error) (stopped bool, err error) {
+func (c *Client) streamEvents(
+	ctx context.Context, path string, query url.Values, follow bool, handle func(sseEvent) error,
+) (stopped bool, err error) {
 	resp, err := c.send(ctx, request{method: http.MethodGet, path: path, query: query, neverStale: follow})
 	if err != nil {
 		return false, err

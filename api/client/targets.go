@@ -34,11 +34,15 @@ func (c *Client) Match(ctx context.Context, targetType string, targets []string)
 // chooses the page size. To continue, pass the response's Next as after.
 func (c *Client) DoctorAll(ctx context.Context, after string) (Answer[api.Diagnosis], error) {
 	body := api.DoctorBody{All: true, After: after}
-	return call[api.Diagnosis](ctx, c, request{method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout})
+	return call[api.Diagnosis](ctx, c, request{
+		method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout,
+	})
 }
 
 // Doctor diagnoses the connections between the responding node, Salt and the named machines.
 func (c *Client) Doctor(ctx context.Context, machines []string) (Answer[api.Health], error) {
 	body := api.DoctorBody{Machines: machines}
-	return call[api.Health](ctx, c, request{method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout})
+	return call[api.Health](ctx, c, request{
+		method: http.MethodPost, path: "doctor", body: body, readOnly: true, extraTimeout: diagnoseTimeout,
+	})
 }

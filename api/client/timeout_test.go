@@ -85,10 +85,14 @@ func (l *pipeListener) Close() error   { l.once.Do(func() { close(l.closed) }); 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 // runWithFakeNetwork runs test in a synctest bubble with two servers, a:1 and b:1, that serve the same node.
-func runWithFakeNetwork(t *testing.T, newNode func() *apitest.Node, test func(*testing.T, *fakeNetwork, *apitest.Node, *client.Client)) {
+func runWithFakeNetwork(
+	t *testing.T, newNode func() *apitest.Node, test func(*testing.T, *fakeNetwork, *apitest.Node, *client.Client),
+) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newNode()
-		fakeNet := &fakeNetwork{nodes: map[string]chan net.Conn{}, frozen: map[string]bool{}, conns: map[string][]net.Conn{}}
+		fakeNet := &fakeNetwork{
+			nodes: map[string]chan net.Conn{}, frozen: map[string]bool{}, conns: map[string][]net.Conn{},
+		}
 		ctx, stop := context.WithCancel(t.Context())
 		var served sync.WaitGroup
 		for _, addr := range []string{"a:1", "b:1"} {
@@ -137,7 +141,9 @@ func TestOutputFollowsIdleCommand(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { done <- c.Output(t.Context(), runID, "m", 0, true, &got) }()
 		var want bytes.Buffer
-		for _, silence := range []time.Duration{time.Second, 29 * time.Second, 31 * time.Second, 3 * time.Hour, 0, time.Minute} {
+		for _, silence := range []time.Duration{
+			time.Second, 29 * time.Second, 31 * time.Second, 3 * time.Hour, 0, time.Minute,
+		} {
 			time.Sleep(silence)
 			n.Print(1, 0, []byte(silence.String()+"\n"))
 			want.WriteString(silence.String() + "\n")
@@ -158,7 +164,8 @@ func TestServerKeepsIdleStreamsOpen(t *testing.T) {
 			return fakeNet.dial(ctx, network, "a:1")
 		}}
 		defer tr.CloseIdleConnections()
-		resp, err := (&http.Client{Transport: tr}).Get("http://a:1/api/v1/runs/" + runID + "/machines/m/output?format=raw&follow=true")
+		resp, err := (&http.Client{Transport: tr}).Get(
+			"http://a:1/api/v1/runs/" + runID + "/machines/m/output?format=raw&follow=true")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -227,7 +234,8 @@ func TestWaitRunOutlastsResponseTimeout(t *testing.T) {
 			t.Fatal(tag, err)
 		}
 		before := time.Now()
-		if _, same, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second); err != nil || same != tag || time.Since(before) != 30*time.Second {
+		if _, same, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second); err != nil || same != tag ||
+			time.Since(before) != 30*time.Second {
 			t.Errorf("nothing changed: %v after %v", err, time.Since(before))
 		}
 		time.AfterFunc(20*time.Second, func() { n.Finish(1, 0, saltpeter.OK, 0) })

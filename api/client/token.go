@@ -32,5 +32,7 @@ func (c *Client) CreateToken(ctx context.Context, name, role string, expires tim
 
 // RevokeToken revokes the named API token.
 func (c *Client) RevokeToken(ctx context.Context, name string) (Answer[api.Token], error) {
-	return call[api.Token](ctx, c, request{method: http.MethodDelete, path: "tokens/" + pathEscape(name), nonIdempotent: true})
+	return call[api.Token](ctx, c, request{
+		method: http.MethodDelete, path: "tokens/" + pathEscape(name), nonIdempotent: true,
+	})
 }
