@@ -82,8 +82,8 @@ func TestRoutesUseLegacyFormat(t *testing.T) {
 	}{
 		{http.MethodGet, "/version", "", 200, `{"last_build":"2026-11-23","version":"1.2.3"}`},
 		{http.MethodGet, "/running", "", 200,
-			`{"` + r.ID +
-				`":{"started":"2026-11-23T07:05:00.003000+00:00","name":"backup","machines":["web-1","web-2"],"stop_signal":false}}`},
+			`{"` + r.ID + `":{"started":"2026-11-23T07:05:00.003000+00:00","name":"backup",` +
+				`"machines":["web-1","web-2"],"stop_signal":false}}`},
 		{http.MethodGet, "/timeline", "", 200, `{}`},
 		{http.MethodGet, "/status", "", 200, `"ret":"hello"`},
 		{http.MethodPost, "/kill", `{"job": "nobody"}`, 404, `"status":"error"`},
@@ -93,8 +93,8 @@ func TestRoutesUseLegacyFormat(t *testing.T) {
 			`{"message":"Kill signal sent to job: backup","status":"ok"}`},
 		{http.MethodOptions, "/running", "", 204, ""},
 	} {
-		if code, text := mustRequest(t, tc.method, url+tc.path, tc.body); code != tc.code ||
-			!strings.Contains(text, tc.want) {
+		code, text := mustRequest(t, tc.method, url+tc.path, tc.body)
+		if code != tc.code || !strings.Contains(text, tc.want) {
 			t.Errorf("%s %s: %d %s", tc.method, tc.path, code, text)
 		}
 	}

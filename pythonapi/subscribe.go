@@ -96,8 +96,8 @@ func (s *subscription) sendOutput(ctx context.Context, view summary.View) (err e
 	budget := maxBytesPerTurn
 	s.hasMore = false
 	view.TargetsOf(s.runNum, 0, func(t saltpeter.Target) bool {
-		for err == nil &&
-			s.positions[t.Ref.Target].bytes < int64(t.Stored) { //nolint:gosec // the size fits in an int64
+		stored := int64(t.Stored) //nolint:gosec // the size fits in an int64
+		for err == nil && s.positions[t.Ref.Target].bytes < stored {
 			if budget <= 0 {
 				s.hasMore = true
 				return false

@@ -64,7 +64,8 @@ func FuzzANSIRenderer(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte, size int) {
 		size = max(size%64, 1)
 		whole := renderANSI(string(text))
-		if stripped := spanTagPattern.ReplaceAllString(whole, ""); strings.ContainsAny(stripped, "<>\x1b\x07\x00") ||
+		stripped := spanTagPattern.ReplaceAllString(whole, "")
+		if strings.ContainsAny(stripped, "<>\x1b\x07\x00") ||
 			!utf8.ValidString(whole) || strings.Count(whole, "<span") != strings.Count(whole, "</span") {
 			t.Fatalf("%q becomes %q", text, whole)
 		}

@@ -146,7 +146,8 @@ func TestJobPageDescribesSettings(t *testing.T) {
 		j.AfterFailure = "rotate_certs"
 		j.Queue = saltpeter.QueueReplace
 		j.StartWithin = time.Hour
-		j.Uses, j.Limits = []string{"oracle"}, saltpeter.Limits{
+		j.Uses = []string{"oracle"}
+		j.Limits = saltpeter.Limits{
 			"memory": 2 << 30, "cpus": 1500, "nofile": 65536, "cpu": 600, "core": saltpeter.Unlimited,
 		}
 		j.Secrets = map[string]saltpeter.Secret{"PGPASSWORD": {File: "/etc/pw"}, "TOKEN": {Pillar: "report:token"}}
@@ -186,9 +187,9 @@ func TestPagesShowExecRuns(t *testing.T) {
 	if strings.Contains(assertPageContains(t, newHandler(t, f), "/ui/jobs"), "Single commands") {
 		t.Error("the list speaks of commands where there are none")
 	}
-	r, err := f.Exec(t.Context(), saltpeter.Actor{Name: "mira"}, saltpeter.Job{
-		Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>",
-	}, saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}})
+	job := saltpeter.Job{Name: saltpeter.ExecJob, Group: saltpeter.ExecJob, OneOff: true, Command: "uptime <now>"}
+	req := saltpeter.StartRequest{Job: saltpeter.ExecJob, Key: "k", Note: "ticket 4711", Machines: []string{"m1", "m2"}}
+	r, err := f.Exec(t.Context(), saltpeter.Actor{Name: "mira"}, job, req)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,8 +207,8 @@ func TestPagesShowExecRuns(t *testing.T) {
 	}
 	assertPageContains(t, h, "/ui/timeline", `<a href="/ui/jobs/exec">exec</a>`, `<a href="/ui/runs/`+r.ID)
 	for _, path := range append([]string{"/ui/runs/" + r.ID, "/ui/machines?machine=m1"}, allPages...) {
-		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(
-			assertPageContains(t, h, path), -1) {
+		body := assertPageContains(t, h, path)
+		for _, link := range regexp.MustCompile(`href="(/ui/(?:jobs|runs)/[^"#]*)`).FindAllStringSubmatch(body, -1) {
 			if w := get(t, h, strings.ReplaceAll(link[1], "&amp;", "&")); w.Code != http.StatusOK {
 				t.Errorf("%s leads to %s: status %d", path, link[1], w.Code)
 			}

@@ -36,13 +36,13 @@ func newSampleFleet() *fakeFleet {
 			{Name: "ops", Kind: "email", To: []string{"ops@example.org"}},
 		}
 	})
-	f.SetReaders(saltpeter.Reader{
-		Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>",
-	},
+	f.SetReaders(
+		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
 		saltpeter.Reader{
 			Name:    saltpeter.ReaderHeartbeat,
 			Problem: saltpeter.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String(),
-		})
+		},
+	)
 	f.Alert([]saltpeter.JobAlert{
 		{
 			Job:   "backup_databases",

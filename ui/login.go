@@ -54,8 +54,8 @@ func (u *UI) signIn(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		problem := api.NewProblem(err)
-		u.sendStandalonePage(w, r, problem.Status, "Sign in",
-			"login", &loginData{BackURL: back, Problem: &problem, SSOURL: u.ssoURL(r.Context(), back)})
+		data := &loginData{BackURL: back, Problem: &problem, SSOURL: u.ssoURL(r.Context(), back)}
+		u.sendStandalonePage(w, r, problem.Status, "Sign in", "login", data)
 		return
 	}
 	http.Redirect(w, r, back, http.StatusSeeOther)

@@ -117,14 +117,14 @@ func (m *machinesData) MachineURL(name string) string {
 // diagnosticHandler returns a handler for forms that test a machine or a notification channel. It responds with a page
 // that shows the result, instead of redirecting.
 func (u *UI) diagnosticHandler(build pageBuilder) http.HandlerFunc {
-	return u.authorized(server.NeedDiagnose,
-		func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
-			r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
-			p := newPage(r, pageReq)
-			v, err := p.renderFresh(build)
-			if err != nil {
-				return err
-			}
-			return u.sendDocument(w, r, p, v)
-		})
+	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		r.Body = http.MaxBytesReader(w, r.Body, maxFormBytes)
+		p := newPage(r, pageReq)
+		v, err := p.renderFresh(build)
+		if err != nil {
+			return err
+		}
+		return u.sendDocument(w, r, p, v)
+	}
+	return u.authorized(server.NeedDiagnose, handle)
 }

@@ -57,9 +57,8 @@ func (p *page) summarizeWindows(active []api.WindowDetail) (headline, subheading
 			continue
 		}
 		counts[w.Scope]++
-		if broadest == nil || w.Scope == "all" {
-			broadest = &active[i]
-		} else if w.Scope == "group" && broadest.Scope != "all" && broadest.Scope != "group" {
+		broadestIsNarrow := broadest != nil && broadest.Scope != "all" && broadest.Scope != "group"
+		if broadest == nil || w.Scope == "all" || (w.Scope == "group" && broadestIsNarrow) {
 			broadest = &active[i]
 		}
 	}
@@ -172,8 +171,8 @@ func (p *page) suggestOtherScope(ctx context.Context, d windowDraft) *filterLink
 
 // previewURL returns the URL of the page that previews the draft.
 func (d windowDraft) previewURL() string {
-	return buildURL("/ui/maintenance", "scope", d.Scope, "name", d.Name, "for", cmp.Or(d.For, "forever"), "reason",
-		d.Reason) + "#begin"
+	return buildURL("/ui/maintenance",
+		"scope", d.Scope, "name", d.Name, "for", cmp.Or(d.For, "forever"), "reason", d.Reason) + "#begin"
 }
 
 // ImpactText describes the starts that the draft would skip.

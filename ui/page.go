@@ -183,8 +183,8 @@ func (p *page) render(ctx context.Context, build pageBuilder) (*view, error) {
 		if errors.Is(err, context.Canceled) {
 			return nil, err
 		}
-		var problem api.Problem
-		name, problem = "problem", api.NewProblem(err)
+		problem := api.NewProblem(err)
+		name = "problem"
 		data = problem
 		status = problem.Status
 		p.Title = problem.Title

@@ -14,15 +14,6 @@ import (
 
 // The clock of a fakeFleet is set to Monday, 23 November 2026, 07:05 UTC.
 
-func assertBodyLacks(t *testing.T, body string, texts ...string) {
-	t.Helper()
-	for _, text := range texts {
-		if strings.Contains(body, text) {
-			t.Errorf("the page has %q", text)
-		}
-	}
-}
-
 // addSuccessfulRun adds a run that succeeded on two machines and took the given length of time.
 func (f *fakeFleet) addSuccessfulRun(job string, ago, length time.Duration) {
 	r := f.addRun(job, f.ago(ago), "oo")
@@ -57,7 +48,7 @@ func TestTonightPageShowsPlan(t *testing.T) {
 		Reason:     "new disks",
 	})
 	h := newHandler(t, f)
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>",
+	assertOmits(t, assertPageContains(t, h, "/ui/tonight", "<h1>3 jobs start before Tue 12:00</h1>",
 		"<b>Tue 02:00</b>", "11 min", "1 job starts too often",
 		"Usually takes 7 min, so it will still be running at its next start. That start will be skipped.",
 		"same time on web-001 and 1 more"), "new disks")
@@ -67,7 +58,7 @@ func TestTonightPageShowsPlan(t *testing.T) {
 		"skipped: maintenance", "new disks")
 	assertPageContains(t, h, "/ui/tonight?date=2026-11-01", "That time is over", "/ui/timeline?date=2026-11-01")
 	assertPageContains(t, h, "/ui/timeline?date=2026-11-24", "3 jobs start from Tue 00:00 to Wed 00:00")
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
+	assertOmits(t, assertPageContains(t, h, "/ui/jobs/index", "Tue 02:10"), "Wed 02:10")
 	assertPageContains(t, h, "/ui/maintenance", "Active and planned", "new disks")
 	// It is 02:05 in New York: tonight has begun, and last night isn't over.
 	body := get(t, h, "/ui/tonight", "Cookie", "ui_zone=America%2FNew_York").Body.String()
@@ -113,9 +104,9 @@ func TestTimelineReportsOmittedRuns(t *testing.T) {
 	midnight := f.Now().Truncate(24 * time.Hour).Unix()
 	f.AddSkips("late", saltpeter.Skip{Reason: saltpeter.SkipMissed, First: midnight, Last: midnight, Count: 1})
 	h := newHandler(t, f)
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs",
+	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs",
 		"60 of the 210 jobs"), "Skipped starts")
-	assertBodyLacks(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts",
+	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts",
 		`210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
 }
 
@@ -137,7 +128,7 @@ func TestMaintenanceFormAcceptsEndTime(t *testing.T) {
 		"soon":            "is not a time",
 		"0m":              "is not in the future",
 	} {
-		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?name=web-*&for="+url.QueryEscape(text), want),
+		assertOmits(t, assertPageContains(t, h, "/ui/maintenance?name=web-*&for="+url.QueryEscape(text), want),
 			"Begin maintenance")
 	}
 	post(h, "/ui/maintenance/begin", url.Values{
@@ -157,12 +148,12 @@ func TestMaintenanceFormWarnsAboutUnmatchedNames(t *testing.T) {
 		"scope=job&name=dump,x*": "No job matches x*",
 		"scope=job&name=web-*":   ">machine web-*</a>?",
 	} {
-		assertBodyLacks(t, assertPageContains(t, h, "/ui/maintenance?"+query, want), "Begin maintenance")
+		assertOmits(t, assertPageContains(t, h, "/ui/maintenance?"+query, want), "Begin maintenance")
 	}
 	assertPageContains(t, h, "/ui/maintenance?name=web-*,web-00*", "It covers 2 machines", "Begin maintenance")
 	form := url.Values{"scope": {"machine"}, "name": {"wbe-*"}, "for": {"2h"}}
-	assertPageContains(t, h, strings.TrimSuffix(post(h, "/ui/maintenance/begin", form).Header().Get("Location"),
-		"#begin"), "Begin anyway", `name="anyway" value="machine wbe-*"`)
+	preview := strings.TrimSuffix(post(h, "/ui/maintenance/begin", form).Header().Get("Location"), "#begin")
+	assertPageContains(t, h, preview, "Begin anyway", `name="anyway" value="machine wbe-*"`)
 	assertPageContains(t, h, "/api/v1/maintenance", `"items":[]`)
 	form.Set("anyway", "machine wbe-*")
 	post(h, "/ui/maintenance/begin", form)

@@ -348,8 +348,8 @@ func (p *page) buildMachinePanel(ctx context.Context, run, name string) (*machin
 		return nil, err
 	}
 	if panel.Output.From > 0 {
-		panel.EarlierURL = buildURL("/ui/runs/"+pathEscape(run), "machine", name, "before",
-			fmt.Sprint(panel.Output.From)) + "#panel"
+		panel.EarlierURL = buildURL("/ui/runs/"+pathEscape(run),
+			"machine", name, "before", fmt.Sprint(panel.Output.From)) + "#panel"
 	}
 	return panel, nil
 }

@@ -106,25 +106,25 @@ func (f queryFilters) newMenu(label, name string, choices ...string) selectMenu 
 // a long search delays no other user, and the script does not refresh it. A submitted form is first redirected to a
 // normalized URL, which means the same in every time zone.
 func (u *UI) uncachedPageHandler(build pageBuilder) http.Handler {
-	return u.authorized(server.NeedRead,
-		func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
-			p := newPage(r, pageReq)
-			if query, changed := normalizeQuery(r.URL.Query(), p.zone); changed {
-				http.Redirect(w, r, strings.TrimSuffix(r.URL.Path+"?"+query.Encode(), "?"), http.StatusSeeOther)
-				return nil
-			}
-			v, err := p.renderFresh(build)
-			switch {
-			case r.Context().Err() != nil:
-				return nil //nolint:nilerr // the browser has disconnected
-			case err != nil:
-				return err
-			case r.Header.Get("X-View") != "":
-				u.sendView(w, r, v)
-				return nil
-			}
-			return u.sendDocument(w, r, p, v)
-		})
+	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		p := newPage(r, pageReq)
+		if query, changed := normalizeQuery(r.URL.Query(), p.zone); changed {
+			http.Redirect(w, r, strings.TrimSuffix(r.URL.Path+"?"+query.Encode(), "?"), http.StatusSeeOther)
+			return nil
+		}
+		v, err := p.renderFresh(build)
+		switch {
+		case r.Context().Err() != nil:
+			return nil //nolint:nilerr // the browser has disconnected
+		case err != nil:
+			return err
+		case r.Header.Get("X-View") != "":
+			u.sendView(w, r, v)
+			return nil
+		}
+		return u.sendDocument(w, r, p, v)
+	}
+	return u.authorized(server.NeedRead, handle)
 }
 
 // normalizeQuery drops empty parameters, keeps only the first non-empty value of each, and converts local times to UTC.

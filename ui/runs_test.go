@@ -98,8 +98,8 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 }
 
 func TestRunListNormalizesSearchURL(t *testing.T) {
-	w := get(t, newHandler(t, newBackupFleet()), "/ui/runs?q=a&job=&since=&since=7d&until=2026-11-20T06:00", "Cookie",
-		"ui_zone=Europe%2FBerlin")
+	w := get(t, newHandler(t, newBackupFleet()), "/ui/runs?q=a&job=&since=&since=7d&until=2026-11-20T06:00",
+		"Cookie", "ui_zone=Europe%2FBerlin")
 	if location := w.Header().Get("Location"); location != "/ui/runs?q=a&since=7d&until=2026-11-20T05%3A00%3A00Z" {
 		t.Errorf("the form leads to %q", location)
 	}
@@ -227,13 +227,12 @@ func TestGoToPageRanksBestMatchFirst(t *testing.T) {
 	r := f.addRun("backup", f.ago(time.Hour), "s")
 	h := newHandler(t, f)
 	for query, wantURL := range map[string]string{
-		"BACK":    "/ui/jobs/backup",
-		"pg_dump": "/ui/jobs/backup",
-		"001 web": "/ui/machines?machine=web-001",
-		r.ID:      "/ui/runs/" + r.ID,
-		"who did": "/ui/activity",
-		"stop back": "/ui/runs/" + r.ID +
-			"#kill",
+		"BACK":      "/ui/jobs/backup",
+		"pg_dump":   "/ui/jobs/backup",
+		"001 web":   "/ui/machines?machine=web-001",
+		r.ID:        "/ui/runs/" + r.ID,
+		"who did":   "/ui/activity",
+		"stop back": "/ui/runs/" + r.ID + "#kill",
 		"start sy":  "/ui/jobs/sync#start",
 		"<no such>": "/ui/runs?q=%3Cno&#43;such%3E",
 		"":          "/ui/",
@@ -280,8 +279,8 @@ func TestRerunOnMachinesWithSameMessage(t *testing.T) {
 	}
 	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "Start again on these 250 …", "Start again on this machine …",
 		`name="like" value="web-002"`, `machine=web-002#panel"`)
-	if n := strings.Count(page, `class="say"`); n != 3 ||
-		strings.Index(page, "these 250") > strings.Index(page, "this machine") {
+	n := strings.Count(page, `class="say"`)
+	if n != 3 || strings.Index(page, "these 250") > strings.Index(page, "this machine") {
 		t.Errorf("%d groups, want three with the largest first", n)
 	}
 	form := url.Values{"on": {"alike"}, "parent": {r.ID}, "like": {"web-252"}, "key": {"k"}}

@@ -34,8 +34,9 @@ const maxSelectedJobs = 500
 func normalizeSelection(names []string) ([]string, error) {
 	names = slices.Compact(slices.Sorted(slices.Values(names)))
 	if len(names) == 0 || len(names) > maxSelectedJobs {
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected",
-			formatCount(len(names), "job is", "jobs are")).WithHint("select between 1 and %d jobs", maxSelectedJobs)
+		jobs := formatCount(len(names), "job is", "jobs are")
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s selected", jobs).
+			WithHint("select between 1 and %d jobs", maxSelectedJobs)
 	}
 	return names, nil
 }

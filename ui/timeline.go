@@ -83,8 +83,8 @@ func buildTimelinePage(ctx context.Context, p *page) (string, any, error) {
 		NowX:     -1,
 		Filters:  links,
 	}
-	data.AllFailedURL = buildURL("/ui/runs", "state", "failed", "since", from.Format(time.RFC3339), "until",
-		to.Format(time.RFC3339))
+	data.AllFailedURL = buildURL("/ui/runs", "state", "failed",
+		"since", from.Format(time.RFC3339), "until", to.Format(time.RFC3339))
 	for _, e := range timeline.Events {
 		switch {
 		case !e.Failed:

@@ -20,8 +20,8 @@ func parseEndTime(text string, now time.Time, zone *time.Location) (api.Time, er
 	if text == "" || strings.EqualFold(text, "forever") {
 		return 0, nil
 	}
-	const hint = "write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 or 2026-12-24 22:00, " +
-		"or forever"
+	const hint = "write a duration such as 2h, a time such as 06:00, tomorrow 06:00, sat 22:00 " +
+		"or 2026-12-24 22:00, or forever"
 	if _, err := strconv.ParseFloat(text, 64); err == nil { // a user who types 6 doesn't mean seconds
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%q could be a duration or a time", text).WithHint(hint)
 	}

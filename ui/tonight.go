@@ -116,8 +116,8 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 			Label:      formatTime(begin, p.now),
 			BarPercent: (100*h.Starts + busiest - 1) / busiest,
 			IsOpen:     rows <= maxUnfoldedStarts || len(data.Plan.Hours) == 1,
-			URL: buildURL("/ui/tonight", "from", begin.Format(time.RFC3339), "to",
-				begin.Add(time.Hour).Format(time.RFC3339), "q", data.Query),
+			URL: buildURL("/ui/tonight",
+				"from", begin.Format(time.RFC3339), "to", begin.Add(time.Hour).Format(time.RFC3339), "q", data.Query),
 		}
 		for _, s := range h.Listed {
 			hour.HasCollision = hour.HasCollision || s.Collides
@@ -138,14 +138,15 @@ func (p *page) CollisionText(c api.Collision) string {
 	machines := joinNames(c.Machines, c.MachineCount, 1)
 	switch c.Kind {
 	case api.CollisionOverrun:
-		return "Usually takes " + formatDuration(c.UsualMillis) + ", so it will still be running at its next start. " +
-			map[string]string{
-				"skip":    "That start will be skipped.",
-				"wait":    "That start will wait.",
-				"replace": "That start will kill the run.",
-				"machine": "That start will skip the busy machines.",
-				"allow":   "Both will run at once.",
-			}[c.Overlap]
+		consequence := map[string]string{
+			"skip":    "That start will be skipped.",
+			"wait":    "That start will wait.",
+			"replace": "That start will kill the run.",
+			"machine": "That start will skip the busy machines.",
+			"allow":   "Both will run at once.",
+		}[c.Overlap]
+		usual := formatDuration(c.UsualMillis)
+		return "Usually takes " + usual + ", so it will still be running at its next start. " + consequence
 	case api.CollisionResource:
 		if machines != "" {
 			machines = " on " + machines

@@ -153,8 +153,9 @@ func TestSelectionRerunsJobsOnFailingMachines(t *testing.T) {
 		"2 known", "mirror &lt;moves&gt;")
 
 	viewer := f.createToken(t, saltpeter.RoleViewer)
-	if page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String(); !strings.Contains(page,
-		"2 new problems") || strings.Contains(page, "/ui/failing") || strings.Contains(page, "checkbox") {
+	page := get(t, newHandler(t, f), "/ui/", "Authorization", viewer).Body.String()
+	if !strings.Contains(page, "2 new problems") || strings.Contains(page, "/ui/failing") ||
+		strings.Contains(page, "checkbox") {
 		t.Error("a viewer is offered actions")
 	}
 }
@@ -172,8 +173,8 @@ func TestOverviewMergesRepeatedSkips(t *testing.T) {
 			Detail: fmt.Sprint("slow_", at),
 		})
 	}
-	if page := assertPageContains(t, newHandler(t, f), "/ui/"); strings.Count(page, "<small>75 starts") != 2 ||
-		strings.Contains(page, "more-skipped") {
+	page := assertPageContains(t, newHandler(t, f), "/ui/")
+	if strings.Count(page, "<small>75 starts") != 2 || strings.Contains(page, "more-skipped") {
 		t.Error("150 skips of one job for two reasons are not two rows")
 	}
 }
@@ -217,15 +218,15 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	f.AddJob("print", func(j *saltpeter.JobStatus) { j.Job.Group = group })
 	f.addFailedRun("print", time.Hour, "x", `<a href="/ui/jobs">`)
 	h := newHandler(t, f)
-	links, forms := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`),
-		regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
+	links := regexp.MustCompile(`<(?:a [^>]*href|form [^>]*method="post" action)="(/ui/[^"]*)"`)
+	forms := regexp.MustCompile(`(?s)<form ([^>]*)>(.*?)</form>`)
 	for _, path := range slices.DeleteFunc(slices.Clone(allPages),
 		func(path string) bool { return path == "/ui/login" }) {
 		w := get(t, h, withGroup(path, group), "X-View", "1")
 		for _, link := range links.FindAllStringSubmatch(w.Body.String(), -1) {
 			// A job's page links to the job's own group, db.
-			if target := must(url.Parse(html.UnescapeString(link[1]))); !slices.Equal(target.Query()["group"],
-				[]string{group}) && target.Query().Get("group") != "db" {
+			target := must(url.Parse(html.UnescapeString(link[1])))
+			if !slices.Equal(target.Query()["group"], []string{group}) && target.Query().Get("group") != "db" {
 				t.Errorf("%s leads to %s", path, target)
 			}
 		}
@@ -241,8 +242,8 @@ func TestGroupIsAddedToAllLinksAndForms(t *testing.T) {
 	assertPageContains(t, h, withGroup("/ui/", group), `&lt;a href=&#34;/ui/jobs&#34;&gt;`,
 		`Jobs <span class="state bad">1<`)
 	assertPageContains(t, h, "/ui/jobs?group=db", "<h1>1 job in group db")
-	if page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String(); !strings.Contains(page,
-		"<h1>2 new problems</h1>") {
+	page := get(t, h, "/ui/", "Cookie", "ui_group=db").Body.String()
+	if !strings.Contains(page, "<h1>2 new problems</h1>") {
 		t.Error("a cookie chooses the group")
 	}
 	for selected, want := range map[string]string{"db": "/ui/jobs?q=a&group=db", "": "/ui/jobs?q=a"} {
@@ -263,6 +264,6 @@ func TestPageLinksToOtherNodes(t *testing.T) {
 	w := httptest.NewRecorder()
 	newHandler(t, f).ServeHTTP(w, httptest.NewRequestWithContext(ctx, http.MethodGet, "/ui/jobs?q=a", nil))
 	assertInOrder(t, w.Body.String(), `id="cut"`,
-		`on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or <a `+
-			`href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
+		`on <a href="http://sp-2.example.org:8888/ui/jobs?q=a">sp-2</a> or `+
+			`<a href="http://[2001:db8::3]:8888/ui/jobs?q=a">sp-3</a>.`)
 }

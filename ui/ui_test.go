@@ -96,8 +96,8 @@ func TestOverviewWithoutLeaderShowsLastState(t *testing.T) {
 }
 
 func TestOverviewWithoutJobsShowsInstructions(t *testing.T) {
-	if body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}),
-		"/ui/").Body.String(); !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
+	body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/").Body.String()
+	if !strings.Contains(body, "No jobs yet") || !strings.Contains(body, "schedule:") {
 		t.Error("it does not")
 	}
 }
@@ -176,14 +176,14 @@ func TestViewCacheServesManyRequests(t *testing.T) {
 		f := newSampleFleet()
 		oldTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag")
 		f.clockOffset = 7 * time.Second
-		if newTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag"); oldTag != newTag ||
-			oldTag == "" {
+		newTag := get(t, newHandler(t, f), path, "X-View", "1").Header().Get("Etag")
+		if oldTag != newTag || oldTag == "" {
 			t.Errorf("%s is another one after some seconds", path)
 		}
 	}
 	viewer := f.createToken(t, saltpeter.RoleViewer)
-	if body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String(); !strings.Contains(body,
-		"Needs the role operator; you are viewer") {
+	body := get(t, h, "/ui/jobs/backup_databases", "Authorization", viewer).Body.String()
+	if !strings.Contains(body, "Needs the role operator; you are viewer") {
 		t.Error("a viewer is not told what he lacks")
 	}
 }
@@ -242,8 +242,8 @@ func TestPageShowsOwnChangeImmediately(t *testing.T) {
 	h := newHandler(t, f)
 	index := get(t, h, "/ui/", "X-View", "1").Header().Get("X-Index")
 	f.AddJob("fresh", nil)
-	if n, _ := strconv.Atoi(index); !strings.Contains(
-		get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
+	n, _ := strconv.Atoi(index)
+	if !strings.Contains(get(t, h, "/ui/", "Cookie", "ui_seen="+strconv.Itoa(n+1)).Body.String(), ">fresh</a>") {
 		t.Errorf("a page of before the change was shown again")
 	}
 }
@@ -297,12 +297,12 @@ func TestFormsChangeState(t *testing.T) {
 			t.Errorf("%s %v: status %d", path, form, w.Code)
 		}
 	}
-	if w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}}); w.Header().Get("Location") != "/ui/cluster" ||
-		f.transferredTo != "sp-2" {
+	w := post(h, "/ui/cluster/leader", url.Values{"to": {"sp-2"}})
+	if w.Header().Get("Location") != "/ui/cluster" || f.transferredTo != "sp-2" {
 		t.Errorf("the leadership went to %q", f.transferredTo)
 	}
-	if body := post(h, "/ui/machines?machine=db19", nil).Body.String(); !strings.Contains(body,
-		"does not answer test.ping") {
+	body := post(h, "/ui/machines?machine=db19", nil).Body.String()
+	if !strings.Contains(body, "does not answer test.ping") {
 		t.Error("the page does not say what is wrong with a machine")
 	}
 }
@@ -317,8 +317,8 @@ func TestSignIn(t *testing.T) {
 			t.Errorf("status %d to %q", w.Code, w.Header().Get("Location"))
 		}
 	}
-	if body := get(t, h, "/ui/login", "Cookie", "saltpeter="+secret).Body.String(); !strings.Contains(body,
-		"You are operator") {
+	body := get(t, h, "/ui/login", "Cookie", "saltpeter="+secret).Body.String()
+	if !strings.Contains(body, "You are operator") {
 		t.Error("the page does not say who is signed in")
 	}
 }
@@ -328,7 +328,8 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 	f := newSampleFleet()
 	h := newHandler(t, f)
 	w := post(h, "/ui/notifications", url.Values{"channel": {"ops"}})
-	if body := w.Body.String(); w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") ||
+	body := w.Body.String()
+	if w.Code != http.StatusOK || !strings.Contains(body, "sp-1</span> sent it") ||
 		!strings.Contains(body, "no such file") {
 		t.Errorf("status %d", w.Code)
 	}
@@ -336,12 +337,12 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 		t.Errorf("without a channel: status %d", w.Code)
 	}
 	viewer := f.createToken(t, saltpeter.RoleViewer)
-	if body := get(t, h, "/ui/notifications", "Authorization",
-		viewer).Body.String(); !strings.Contains(body, "Needs the role operator") ||
+	body = get(t, h, "/ui/notifications", "Authorization", viewer).Body.String()
+	if !strings.Contains(body, "Needs the role operator") ||
 		!strings.Contains(body, "hc-ping.com answers: not found") || strings.Count(body, " disabled") != 2 {
 		t.Error("a viewer may send tests")
 	}
-	body := get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String()
+	body = get(t, newHandler(t, &fakeFleet{Node: apitest.New()}), "/ui/notifications").Body.String()
 	if !strings.Contains(body, "Notifications are not set up") || !strings.Contains(body, "saltpeter_notify:") {
 		t.Error("without a channel the page does not say what to do")
 	}
@@ -350,13 +351,13 @@ func TestNotificationsPageTestsChannel(t *testing.T) {
 func TestUnauthenticatedUserIsRedirectedToLogin(t *testing.T) {
 	f := newSampleFleet()
 	f.createToken(t, saltpeter.RoleViewer)
-	if w := get(t, newHandler(t, f),
-		"/ui/jobs?q=a"); w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
+	w := get(t, newHandler(t, f), "/ui/jobs?q=a")
+	if w.Header().Get("Location") != "/ui/login?back=%2Fui%2Fjobs%3Fq%3Da" {
 		t.Errorf("led to %q", w.Header().Get("Location"))
 	}
 	f.SetStatus(func(s *summary.NodeStatus) { s.Forming = "it waits" })
-	if w := get(t, newHandler(t, f), "/ui/"); w.Code != http.StatusServiceUnavailable ||
-		!strings.Contains(w.Body.String(), "spctl cluster init") {
+	w = get(t, newHandler(t, f), "/ui/")
+	if w.Code != http.StatusServiceUnavailable || !strings.Contains(w.Body.String(), "spctl cluster init") {
 		t.Errorf("status %d", w.Code)
 	}
 }

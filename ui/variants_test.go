@@ -136,8 +136,8 @@ func TestRunPageRendersEveryState(t *testing.T) {
 // assertRunPageContains checks that the page of r contains want.
 func (f *fakeFleet) assertRunPageContains(t *testing.T, r *saltpeter.Run, want string) {
 	t.Helper()
-	if w := get(t, newHandler(t, f), "/ui/runs/"+r.ID); w.Code != http.StatusOK ||
-		!strings.Contains(w.Body.String(), want) {
+	w := get(t, newHandler(t, f), "/ui/runs/"+r.ID)
+	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
 		t.Errorf("status %d, want it to say %q", w.Code, want)
 	}
 }

@@ -237,36 +237,35 @@ func (s *snapshot) viewFor(
 // cachedPageHandler returns a handler that serves a page from the shared snapshot. The script of an open page sends the
 // X-View header, and receives only the view.
 func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
-	return u.authorized(server.NeedRead,
-		func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
-			p := newPage(r, pageReq)
-			who := pageReq.Who()
-			key := strings.Join([]string{
-				p.RequestURI, who.Role, strings.Join(who.Groups, "\x00"), p.zone.String(),
-			}, "\x00\x00")
-			var v *view
-			snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Look)
-			if err == nil {
-				p.state = snap.value
-				v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) {
-					return p.render(ctx, build)
-				})
-			}
-			// The requested job or run may be newer than the shared snapshot.
-			if err == nil && v.status == http.StatusNotFound {
-				v, err = p.renderFresh(build)
-			}
-			switch {
-			case r.Context().Err() != nil:
-				return nil //nolint:nilerr // the browser has disconnected
-			case err != nil:
-				return err
-			case r.Header.Get("X-View") != "":
-				u.sendView(w, r, v)
-				return nil
-			}
-			return u.sendDocument(w, r, p, v)
-		})
+	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
+		p := newPage(r, pageReq)
+		who := pageReq.Who()
+		groups := strings.Join(who.Groups, "\x00")
+		key := strings.Join([]string{p.RequestURI, who.Role, groups, p.zone.String()}, "\x00\x00")
+		var v *view
+		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Look)
+		if err == nil {
+			p.state = snap.value
+			v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) {
+				return p.render(ctx, build)
+			})
+		}
+		// The requested job or run may be newer than the shared snapshot.
+		if err == nil && v.status == http.StatusNotFound {
+			v, err = p.renderFresh(build)
+		}
+		switch {
+		case r.Context().Err() != nil:
+			return nil //nolint:nilerr // the browser has disconnected
+		case err != nil:
+			return err
+		case r.Header.Get("X-View") != "":
+			u.sendView(w, r, v)
+			return nil
+		}
+		return u.sendDocument(w, r, p, v)
+	}
+	return u.authorized(server.NeedRead, handle)
 }
 
 func newPage(r *http.Request, pageReq *server.PageRequest) *page {

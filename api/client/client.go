@@ -86,9 +86,8 @@ func New(cfg Config) (*Client, error) {
 	}
 	c := &Client{userAgent: cfg.UserAgent, token: cfg.Token, allowStale: cfg.Stale}
 	for _, a := range cfg.Addrs {
-		c.nodes = append(c.nodes, &node{
-			addr: a, http: &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect},
-		})
+		httpClient := &http.Client{Transport: newTransport(a, cfg), CheckRedirect: noRedirect}
+		c.nodes = append(c.nodes, &node{addr: a, http: httpClient})
 	}
 	return c, nil
 }
@@ -430,8 +429,8 @@ func decodeError(a Addr, resp *http.Response) error {
 	defer drainAndClose(resp.Body)
 	var p api.Problem
 	mediaType, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type"))
-	if mediaType == "application/problem+json" && json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil &&
-		p.Code != "" {
+	if mediaType == "application/problem+json" &&
+		json.NewDecoder(io.LimitReader(resp.Body, 1<<20)).Decode(&p) == nil && p.Code != "" {
 		return p.Err()
 	}
 	e := saltpeter.Errorf(saltpeter.CodeInternal, "%s answers %.100s and does not look like a saltpeter node",
@@ -465,8 +464,8 @@ func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
 		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
 	}
 	if err := json.Unmarshal(raw, &result.Value); err != nil {
-		return result, saltpeter.Errorf(saltpeter.CodeInternal, "the answer does not look like a saltpeter node's: %w",
-			err).
+		return result, saltpeter.Errorf(saltpeter.CodeInternal,
+			"the answer does not look like a saltpeter node's: %w", err).
 			WithHint("is this the address of the HTTP API?")
 	}
 	result.Raw = bytes.TrimSpace(raw)

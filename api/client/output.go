@@ -91,11 +91,11 @@ func (c *Client) PiecesFrom(
 func (c *Client) followChunks(ctx context.Context, path, next string, handle func(json.RawMessage) error) error {
 	return c.retryStream(ctx, followRetryTimeout, nil, func() (progressed, done bool, err error) {
 		from, ended := next, false
-		stopped, err := c.streamEvents(ctx, path, url.Values{"format": {"sse"}, "offset": {from}}, true,
-			func(e sseEvent) error {
-				next, ended = e.id, e.kind == "end"
-				return handle(e.data)
-			})
+		query := url.Values{"format": {"sse"}, "offset": {from}}
+		stopped, err := c.streamEvents(ctx, path, query, true, func(e sseEvent) error {
+			next, ended = e.id, e.kind == "end"
+			return handle(e.data)
+		})
 		switch {
 		case stopped:
 			return true, true, err

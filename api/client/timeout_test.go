@@ -234,8 +234,8 @@ func TestWaitRunOutlastsResponseTimeout(t *testing.T) {
 			t.Fatal(tag, err)
 		}
 		before := time.Now()
-		if _, same, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second); err != nil || same != tag ||
-			time.Since(before) != 30*time.Second {
+		_, same, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second)
+		if err != nil || same != tag || time.Since(before) != 30*time.Second {
 			t.Errorf("nothing changed: %v after %v", err, time.Since(before))
 		}
 		time.AfterFunc(20*time.Second, func() { n.Finish(1, 0, saltpeter.OK, 0) })
