@@ -122,7 +122,7 @@ func (p *page) newStartsChart(m api.Minutes) startsChart {
 		}
 		if n := m.Planned[i]; n > 0 {
 			paths.add("plan", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove))
-			paths.add("hole", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove)-1.2)
+			paths.add("hollow", "M%.1f %dv-%.1f", x, chartBaseline, height(n, 5, chartMaxAbove)-1.2)
 		}
 		y := chartBaseline + 2.0
 		if n := m.Failed[i]; n > 0 {
@@ -134,7 +134,7 @@ func (p *page) newStartsChart(m api.Minutes) startsChart {
 			paths.add("skip", "M%.1f %.1fv%.1f", x, y, min(height(n, 4, chartMaxBelow/2), 100-y))
 		}
 	}
-	chart.Paths = paths.render("ok", "bad", "skip", "plan", "hole")
+	chart.Paths = paths.render("ok", "bad", "skip", "plan", "hollow")
 	for _, minutes := range []int{0, 30, 60, 90, 120} {
 		chart.Labels = append(chart.Labels, (m.From + api.Time(minutes*60_000)).Time().In(p.zone).Format("15:04"))
 	}

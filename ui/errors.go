@@ -50,7 +50,7 @@ func (u *UI) sendStandalonePage(w http.ResponseWriter, r *http.Request, status i
 	err := templates.ExecuteTemplate(&content, name, p)
 	if err == nil {
 		p.Main = template.HTML(content.String()) //nolint:gosec // rendered by a template
-		err = templates.ExecuteTemplate(&html, "bare", p)
+		err = templates.ExecuteTemplate(&html, "standalone", p)
 	}
 	if err != nil {
 		u.log.Error("page failed", "path", r.URL.EscapedPath(), "err", err)

@@ -42,7 +42,7 @@ func buildOverviewPage(ctx context.Context, p *page) (string, any, error) {
 	}
 	if overview.Jobs == 0 && p.Group == "" {
 		p.Title = "No jobs yet"
-		return "empty", nil, nil
+		return "no-jobs", nil, nil
 	}
 	data := &overviewData{
 		Overview: &overview, Headline: p.overviewHeadline(&overview), UnlistedJobs: overview.Triage.NewJobs,

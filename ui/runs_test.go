@@ -279,7 +279,7 @@ func TestRerunOnMachinesWithSameMessage(t *testing.T) {
 	}
 	page := assertPageContains(t, h, "/ui/runs/"+r.ID, "Start again on these 250 …", "Start again on this machine …",
 		`name="like" value="web-002"`, `machine=web-002#panel"`)
-	n := strings.Count(page, `class="say"`)
+	n := strings.Count(page, `class="machine-group"`)
 	if n != 3 || strings.Index(page, "these 250") > strings.Index(page, "this machine") {
 		t.Errorf("%d groups, want three with the largest first", n)
 	}

@@ -1,15 +1,19 @@
-// Keeps an open page new: fetches its view, and changes what is different, so that focus, selection and open parts stay.
+// Refreshes an open page. It changes only the nodes that differ, to keep the focus, selection and open sections.
 
-/** What the reader does with an element is the reader's. */
-const own = new Set(['open', 'aria-pressed', 'data-next', 'data-style']);
+/** A refresh must not change these attributes. */
+const userAttributes = new Set(['open', 'aria-pressed', 'data-next', 'data-style']);
 
 /** @param {Element} old @param {Element} next */
-function attributes(old, next) {
-  for (const { name } of [...old.attributes]) if (!next.hasAttribute(name) && !own.has(name)) old.removeAttribute(name);
-  for (const { name, value } of next.attributes) if (old.getAttribute(name) !== value && !own.has(name)) old.setAttribute(name, value);
+function copyAttributes(old, next) {
+  for (const { name } of [...old.attributes]) {
+    if (!next.hasAttribute(name) && !userAttributes.has(name)) old.removeAttribute(name);
+  }
+  for (const { name, value } of next.attributes) {
+    if (old.getAttribute(name) !== value && !userAttributes.has(name)) old.setAttribute(name, value);
+  }
 }
 
-/** Makes a node like another one. @param {Node} old @param {Node} next */
+/** Updates old to match next. @param {Node} old @param {Node} next */
 export function morph(old, next) {
   if (!(old instanceof Element && next instanceof Element)) {
     if (old.nodeValue !== next.nodeValue) old.nodeValue = next.nodeValue;
@@ -17,113 +21,118 @@ export function morph(old, next) {
   }
   if (old.isEqualNode(next) || old === document.activeElement && old.matches('input, select, textarea')) return;
   if (old.id === 'out' && old.getAttribute('data-machine') === next.getAttribute('data-machine')) return;
-  if (old.matches(':popover-open #start-label')) return; // it describes the dialog's choices, which stay as they are
-  if (old.matches(':popover-open')) { // what the reader fills in stays, and whether it can be done is kept new
-    for (const part of old.querySelectorAll('.fresh')) {
+  if (old.matches(':popover-open #start-label')) return; // it describes the user's choices, which don't change
+  if (old.matches(':popover-open')) { // keep the user's input, and refresh only the marked parts
+    for (const part of old.querySelectorAll('.always-refresh')) {
       const fresh = next.querySelector(`#${part.id}`);
       if (fresh) morph(part, fresh);
     }
     return;
   }
-  attributes(old, next);
-  const named = new Map([...old.children].filter((e) => e.id).map((e) => [e.id, e]));
+  copyAttributes(old, next);
+  const byID = new Map([...old.children].filter((e) => e.id).map((e) => [e.id, e]));
   /** @type {ChildNode | null} */
-  let at = old.firstChild;
+  let cursor = old.firstChild;
   for (const child of [...next.childNodes]) {
     const id = child instanceof Element && child.id;
-    const twin = id ? named.get(id) : at && !(at instanceof Element && at.id) && at.nodeName === child.nodeName ? at : null;
-    if (!twin) {
-      old.insertBefore(child, at);
+    const match = id ? byID.get(id)
+      : cursor && !(cursor instanceof Element && cursor.id) && cursor.nodeName === child.nodeName ? cursor : null;
+    if (!match) {
+      old.insertBefore(child, cursor);
       continue;
     }
-    if (twin === at) at = at.nextSibling; else old.insertBefore(twin, at);
-    morph(twin, child);
+    if (match === cursor) cursor = cursor.nextSibling; else old.insertBefore(match, cursor);
+    morph(match, child);
   }
-  while (at) {
-    const gone = at;
-    at = at.nextSibling;
-    if (!(gone instanceof HTMLElement && 'keep' in gone.dataset)) gone.remove();
+  while (cursor) {
+    const stale = cursor;
+    cursor = cursor.nextSibling;
+    if (!(stale instanceof HTMLElement && 'keep' in stale.dataset)) stale.remove();
   }
 }
 
-/** What an element is known by in the next page. @param {Element} e */
-const label = (e) => ['href', 'id', 'name', 'value', 'popovertarget'].map((name) => e.getAttribute(name) ?? '').join('\n').trim() || e.textContent;
+/** Identifies an element in the next page. @param {Element} e */
+const identity = (e) => ['href', 'id', 'name', 'value', 'popovertarget']
+  .map((name) => e.getAttribute(name) ?? '').join('\n').trim() || e.textContent;
 
 /**
- * Tells whether what the pointer is on would move from under it. The new page is laid out unseen to find out.
+ * Reports whether the hovered element would move. It lays out a hidden copy of the next page to find out.
  * @param {Element} main @param {Element} next
  */
-function moves(main, next) {
-  const under = [...main.querySelectorAll('a:hover, button:hover, summary:hover, label:hover, input:hover')].pop();
-  if (!under || under.closest(':popover-open')) return false; // a dialog stays where it is, whatever is behind it
-  const trial = /** @type {HTMLElement} */ (next.cloneNode(true));
-  trial.className = 'trial';
-  main.after(trial);
-  const twin = [...trial.querySelectorAll(under.tagName)].find((e) => label(e) === label(under));
-  const from = (/** @type {Element} */ e, /** @type {Element} */ top) => e.getBoundingClientRect().top - top.getBoundingClientRect().top;
-  const moved = !twin || Math.abs(from(twin, trial) - from(under, main)) > 2;
-  trial.remove();
+function wouldShift(main, next) {
+  const hovered = [...main.querySelectorAll('a:hover, button:hover, summary:hover, label:hover, input:hover')].pop();
+  if (!hovered || hovered.closest(':popover-open')) return false; // a dialog never moves
+  const probe = /** @type {HTMLElement} */ (next.cloneNode(true));
+  probe.className = 'layout-probe';
+  main.after(probe);
+  const match = [...probe.querySelectorAll(hovered.tagName)].find((e) => identity(e) === identity(hovered));
+  const offset = (/** @type {Element} */ e, /** @type {Element} */ top) =>
+    e.getBoundingClientRect().top - top.getBoundingClientRect().top;
+  const moved = !match || Math.abs(offset(match, probe) - offset(hovered, main)) > 2;
+  probe.remove();
   return moved;
 }
 
-let pointed = 0; // when the pointer moved last
-addEventListener('pointermove', () => { pointed = Date.now(); }, { passive: true });
+let lastPointerMove = 0;
+addEventListener('pointermove', () => { lastPointerMove = Date.now(); }, { passive: true });
 
-const patience = 20_000; // how long a pointer that rests holds back what would move
-let tag = document.documentElement.dataset.tag ?? '';
-let shown = Number(document.documentElement.dataset.index);
-let wanted = 0;
+const maxHoverDelay = 20_000; // how long a resting pointer delays a refresh that would move the hovered element
+let etag = document.documentElement.dataset.tag ?? '';
+let shownIndex = Number(document.documentElement.dataset.index);
+let wantedIndex = 0;
 /** @type {ReturnType<typeof setTimeout> | undefined} */
 let timer;
 let busy = false;
-let more = false; // once that is done, again
-let asked = false; // the reader did something, and waits for its effect
+let queued = false; // refresh again after the current request
+let forced = false; // the user is waiting for the result of an action
 
-/** Asks for the page as it is at an index of the replicated state, soon. @param {number} index */
-export function want(index) {
-  wanted = Math.max(wanted, index);
-  if (wanted > shown && !timer && !busy) timer = setTimeout(refresh, 300, false);
+/** Schedules a refresh if the page is older than this index of the replicated state. @param {number} index */
+export function requestIndex(index) {
+  wantedIndex = Math.max(wantedIndex, index);
+  if (wantedIndex > shownIndex && !timer && !busy) timer = setTimeout(refresh, 300, false);
 }
 
-/** Fetches the view, and puts it in place. @param {boolean} [now] whatever the pointer is on */
-export async function refresh(now = false) {
-  asked ||= now;
+/** Fetches and applies the view. @param {boolean} [force] even if the hovered element moves */
+export async function refresh(force = false) {
+  forced ||= force;
   clearTimeout(timer);
   timer = undefined;
   if (busy) {
-    more = true; // what is on its way may be of before
+    queued = true; // the current request may return an older state
     return;
   }
-  more = false;
+  queued = false;
   busy = true;
-  let again = 1000;
+  let retryDelay = 1000;
   try {
-    const answer = await fetch(location.href, { headers: { 'X-View': '1', 'If-None-Match': tag } });
-    if (answer.status === 401) location.reload();
-    if (answer.status === 304 || answer.headers.has('X-Index')) {
-      const index = Number(answer.headers.get('X-Index'));
-      if (answer.status !== 304 && !put(await answer.text(), answer)) return;
-      shown = Math.max(shown, index);
+    const response = await fetch(location.href, { headers: { 'X-View': '1', 'If-None-Match': etag } });
+    if (response.status === 401) location.reload();
+    if (response.status === 304 || response.headers.has('X-Index')) {
+      const index = Number(response.headers.get('X-Index'));
+      if (response.status !== 304 && !applyView(await response.text(), response)) return;
+      shownIndex = Math.max(shownIndex, index);
     }
   } catch {
-    again = 3000; // the stream tells when a node is there again
+    retryDelay = 3000; // the stream reports when a node is back
   } finally {
     busy = false;
-    if (more || wanted > shown) timer = setTimeout(refresh, more ? 0 : again, false);
+    if (queued || wantedIndex > shownIndex) timer = setTimeout(refresh, queued ? 0 : retryDelay, false);
   }
 }
 
-/** @param {string} html @param {Response} answer */
-function put(html, answer) {
+/** @param {string} html @param {Response} response */
+function applyView(html, response) {
   const view = /** @type {HTMLElement} */ (document.getElementById('view'));
   const main = /** @type {HTMLElement} */ (document.getElementById('main'));
   const next = new DOMParser().parseFromString(`<div id="view">${html}</div>`, 'text/html').getElementById('view');
   const fresh = next?.querySelector('main');
-  if (!next || !fresh || !asked && Date.now() - pointed < patience && moves(main, fresh)) return false;
-  asked = false;
+  if (!next || !fresh || !forced && Date.now() - lastPointerMove < maxHoverDelay && wouldShift(main, fresh)) {
+    return false;
+  }
+  forced = false;
   morph(view, next);
-  tag = answer.headers.get('Etag') ?? '';
-  document.title = decodeURIComponent(answer.headers.get('X-Title') ?? '') || document.title;
+  etag = response.headers.get('Etag') ?? '';
+  document.title = decodeURIComponent(response.headers.get('X-Title') ?? '') || document.title;
   dispatchEvent(new Event('refreshed'));
   return true;
 }

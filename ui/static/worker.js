@@ -4,6 +4,6 @@ import { Stream } from './stream.js';
 const stream = new Stream();
 self.addEventListener('connect', (e) => {
   const [port] = /** @type {MessageEvent} */ (e).ports;
-  const speak = stream.join((word) => port.postMessage(word));
-  port.onmessage = ({ data }) => speak(data);
+  const report = stream.join((message) => port.postMessage(message));
+  port.onmessage = ({ data }) => report(data);
 });
