@@ -21,6 +21,7 @@ import (
 //go:embed pages/*.html
 var templateFS embed.FS
 
+// templates holds all page templates. They use trim markers to wrap long lines without adding whitespace to the text.
 var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"number":        formatNumber[int],
 	"numberUint64":  formatNumber[uint64],
