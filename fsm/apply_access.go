@@ -18,7 +18,8 @@ func (c *PutToken) apply(a *applier) any {
 	token := c.Token
 	if old, ok := a.s.tokens.Get(string(token.Hash[:])); ok {
 		if old.Name != token.Name || old.RevokedMillis != 0 {
-			return reject(saltpeter.CodeConflict, "this token was made before, as %q, and may not come again", old.Name)
+			return reject(saltpeter.CodeConflict, "this secret was already used for token %q; create a new one",
+				old.Name)
 		}
 		return TokenTaken{Token: old}
 	}
@@ -27,9 +28,9 @@ func (c *PutToken) apply(a *applier) any {
 	}
 	switch {
 	case !token.Role.Valid():
-		return reject(saltpeter.CodeInvalid, "there is no role %d", token.Role)
+		return reject(saltpeter.CodeInvalid, "unknown role %d", token.Role)
 	case len(token.Groups) > 0 && token.Role != saltpeter.RoleOperator:
-		return reject(saltpeter.CodeInvalid, "only an operator can be bounded to groups")
+		return reject(saltpeter.CodeInvalid, "only the operator role can be limited to groups")
 	case saltpeter.CheckGroups(token.Groups) != nil:
 		return reject(saltpeter.CodeInvalid, "%v", saltpeter.CheckGroups(token.Groups))
 	case token.Hash == saltpeter.Digest{}:
@@ -38,12 +39,12 @@ func (c *PutToken) apply(a *applier) any {
 		return reject(saltpeter.CodeInvalid, "the token would expire before it begins, or after the year 9999")
 	}
 	if old, ok := a.s.findTokenByName(token.Name); ok {
-		refusal := reject(saltpeter.CodeConflict, "there is a token %q already (%s)", token.Name, old.Role)
-		refusal.Hint = "revoke it first, or take another name"
+		refusal := reject(saltpeter.CodeConflict, "token %q already exists (%s)", token.Name, old.Role)
+		refusal.Hint = "revoke it first, or use another name"
 		return refusal
 	}
 	if a.s.tokens.Len()-a.s.countRevokedTokens() >= saltpeter.MaxTokens {
-		refusal := reject(saltpeter.CodeTooMany, "there are %d tokens", saltpeter.MaxTokens)
+		refusal := reject(saltpeter.CodeTooMany, "the limit of %d tokens is reached", saltpeter.MaxTokens)
 		refusal.Hint = "revoke those that are not used: spctl token list"
 		return refusal
 	}

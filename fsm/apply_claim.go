@@ -65,7 +65,7 @@ func (a *applier) applyClaim(claim *saltpeter.Claim) saltpeter.ClaimResult {
 	if reason, detail := a.claimSkipReason(j, def, claim, lastTick); reason != 0 {
 		if reason == saltpeter.SkipOverlap && a.overlapCountsAsMissed(j, claim, previousTick) {
 			reason = saltpeter.SkipMissed
-			detail = "nobody led in time, and " + detail + " was in progress afterwards"
+			detail = fmt.Sprintf(a.s.wording(missedThenOverlapFormat), detail)
 		}
 		a.recordSkip(j, saltpeter.Skip{Reason: reason, First: claim.Tick, Last: lastTick, Count: count, Detail: detail})
 		return saltpeter.ClaimResult{Outcome: saltpeter.ClaimSkipped, Skip: reason}
@@ -353,7 +353,7 @@ func (a *applier) beginRun(j *job, r *run) {
 // endWindowHint returns a hint that explains to the user how to end w.
 func endWindowHint(w *saltpeter.Window) string {
 	if w.File {
-		return "take it out of saltpeter_maintenance in the configuration files"
+		return "remove it from saltpeter_maintenance in the configuration files"
 	}
 	switch w.Scope {
 	case saltpeter.ScopeGroup:

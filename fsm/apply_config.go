@@ -38,7 +38,9 @@ func (c *ForgetNode) apply(a *applier) any {
 		return refusal
 	}
 	if old, ok := a.s.nodes.Delete(c.ID); ok {
-		a.emitEvent(saltpeter.Event{Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: "no member any more"})
+		a.emitEvent(saltpeter.Event{
+			Type: saltpeter.EventNodeChanged, Actor: old.Name, Text: a.s.wording(nodeRemovedText),
+		})
 	}
 	return Done{}
 }
@@ -86,7 +88,8 @@ func (c *ApplyConfig) apply(a *applier) any {
 		draft = *s.configDraft
 	}
 	if draft.ID != c.ID || c.Part < 0 || draft.NextPart < c.Part {
-		return reject(saltpeter.CodeConflict, "part %d of configuration %s without the parts before it", c.Part, c.ID)
+		return reject(saltpeter.CodeConflict, "part %d of configuration %s arrived before the earlier parts",
+			c.Part, c.ID)
 	}
 	if draft.NextPart == c.Part { // otherwise this part is a repeat
 		draft.Jobs = slices.Concat(draft.Jobs, c.Jobs)
@@ -109,7 +112,7 @@ func (a *applier) activateRevision(
 ) any {
 	s := a.s
 	if (c.From != 0 || c.Pushed) && c.From != s.revision.Number {
-		return reject(saltpeter.CodeConflict, "revision %d is active, and this was made from %d",
+		return reject(saltpeter.CodeConflict, "revision %d is active, but these files are based on revision %d",
 			s.revision.Number, c.From)
 	}
 	settings := saltpeter.DefaultSettings()
@@ -164,10 +167,10 @@ func (s *state) checkJobs(jobs []saltpeter.JobDigest) *Refusal {
 		def := s.definition(jd.Digest)
 		switch {
 		case def == nil:
-			return reject(saltpeter.CodeConflict, "the definition of job %q (%s) was not put before its revision",
+			return reject(saltpeter.CodeConflict, "the definition of job %q (%s) was not stored before its revision",
 				jd.Name, jd.Digest)
 		case def.job.Name != jd.Name:
-			return reject(saltpeter.CodeInvalid, "the definition %s of job %q is that of %q",
+			return reject(saltpeter.CodeInvalid, "the definition %s of job %q belongs to job %q",
 				jd.Digest, jd.Name, def.job.Name)
 		case i > 0 && jobs[i-1].Name >= jd.Name:
 			return reject(saltpeter.CodeInvalid, "jobs %q and %q are not in order", jobs[i-1].Name, jd.Name)

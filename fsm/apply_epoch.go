@@ -94,14 +94,14 @@ const restoredKeyBit = 1 << 63
 func (c *RestorePart) apply(a *applier) any {
 	s, draft := a.s, a.s.restoreDraft
 	if c.ID == "" || c.Part < 0 {
-		return reject(saltpeter.CodeInvalid, "a part of no restore")
+		return reject(saltpeter.CodeInvalid, "invalid restore id or part number")
 	}
 	switch {
 	case draft != nil && draft.id == c.ID && c.Part < draft.nextPart, c.ID == s.lastRestore.ID:
 		return PartTaken{Next: c.Part + 1} // this part was already received, or the restore is complete
 	case c.Part == 0 && c.Epoch != 0 && c.Epoch != s.Epoch:
-		return reject(saltpeter.CodeConflict, "the record became another since this restore began").
-			withHint("look at what was restored, then begin again")
+		return reject(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
+			withHint("check what was restored, then start again")
 	case c.Part == 0:
 		a.dropRestoreDraft()
 		draft = &restoreDraft{id: c.ID, outputKeys: new(btree.Map[uint64, uint64])}
@@ -124,7 +124,7 @@ func (c *RestorePart) apply(a *applier) any {
 		}
 		a.stageOutput(&updated, frames)
 	default:
-		return reject(saltpeter.CodeInvalid, "a part of kind %d", c.Kind)
+		return reject(saltpeter.CodeInvalid, "unknown part kind %d", c.Kind)
 	}
 	s.restoreDraft = &updated
 	return PartTaken{Next: updated.nextPart}

@@ -21,7 +21,7 @@ func (c *StartRun) apply(a *applier) any {
 	}
 	if s.isShadowed(j.Group) {
 		return reject(saltpeter.CodeConflict,
-			"not started: this cluster is the shadow of another scheduler, which still starts the jobs of group %q",
+			"not started: group %q is in shadow mode, so another scheduler runs its jobs",
 			j.Group).
 			withHint("start it there, or take the group over: taken_over in saltpeter_config")
 	}
@@ -34,7 +34,8 @@ func (c *StartRun) apply(a *applier) any {
 	}
 	if blocker := s.overlapBlocker(j, def, req.Machines, nil, a.env.Millis); blocker != "" && !s.canQueue(j, def) {
 		if def.Queue != "" {
-			return reject(saltpeter.CodeConflict, "not started: another start is waiting already, and only one may").
+			return reject(saltpeter.CodeConflict,
+				"not started: another start is already queued, and only one can wait").
 				withHint("see: spctl runs %s", j.Name)
 		}
 		return reject(saltpeter.CodeConflict, "not started: previous run %s is still running (allow_overlap is off)",
@@ -61,11 +62,11 @@ func (c *RunCommand) apply(a *applier) any {
 		return result
 	}
 	if len(a.env.Groups) > 0 {
-		return reject(saltpeter.CodeForbidden, "a role that is bounded to groups may not run commands of its own")
+		return reject(saltpeter.CodeForbidden, "a role limited to groups can't use spctl exec")
 	}
 	def, err := saltpeter.DecodeJob(c.Definition)
 	if err != nil || !def.OneOff || def.Name != saltpeter.ExecJob {
-		return reject(saltpeter.CodeInvalid, "this is no definition of a single command")
+		return reject(saltpeter.CodeInvalid, "invalid definition for spctl exec")
 	}
 	if w := s.windows.activeForJob(def.Name, def.Group, a.env.Millis, false); w != nil {
 		return reject(saltpeter.CodeConflict, "not started: %s%s", describeWindow(w), w.UntilText(a.env.Millis)).
@@ -78,7 +79,7 @@ func (c *RunCommand) apply(a *applier) any {
 		s.jobs.Set(j.Name, j)
 	case j.Active:
 		return reject(saltpeter.CodeConflict,
-			"not started: a job in the files is named %s, as the runs of single commands are", def.Name).
+			"not started: spctl exec needs the name %s, but a job has it", def.Name).
 			withHint("rename that job")
 	}
 	if s.definition(digest) == nil {
@@ -96,7 +97,7 @@ const maxShownCommandBytes = 500
 // returns a *Refusal if the key is missing or was used for a different request.
 func (a *applier) checkIdempotencyKey(req *saltpeter.StartRequest, defDigest saltpeter.Digest) any {
 	if req.Key == "" {
-		return reject(saltpeter.CodeInvalid, "a start by hand needs an idempotency key")
+		return reject(saltpeter.CodeInvalid, "a manual start needs an idempotency key")
 	}
 	previous, ok := a.s.startKeys.Get(req.Key)
 	switch {

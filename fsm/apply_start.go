@@ -8,7 +8,7 @@ import (
 
 // Reasons for denying a grant. They are sent to the wrapper.
 const (
-	rejectUnknownLaunch  = "the record has no such launch"
+	rejectUnknownLaunch  = "unknown launch"
 	rejectNotLaunched    = "this machine's batch is not launched"
 	rejectAlreadyGranted = "another wrapper has won this start"
 	rejectAlreadyStarted = "the command was started already"

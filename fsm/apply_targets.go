@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"unique"
 
@@ -30,7 +31,8 @@ func (c *SetTargets) apply(a *applier) any {
 		draft = *r.draft
 	}
 	if draft.Attempt != c.Attempt || c.Part < 0 || draft.NextPart < c.Part {
-		return reject(saltpeter.CodeConflict, "part %d of the targets of %s without the parts before it", c.Part, r.ID)
+		return reject(saltpeter.CodeConflict, "part %d of the targets of %s arrived before the earlier parts",
+			c.Part, r.ID)
 	}
 	if draft.NextPart == c.Part {
 		down := make([]bool, len(c.Machines))
@@ -94,7 +96,7 @@ func (a *applier) selectTargets(r *run) {
 			t.State = saltpeter.Overlapping
 			t.Code = 0
 			t.EndedMillis = a.env.Millis
-			t.Text = busyRunID + " still goes on here"
+			t.Text = fmt.Sprintf(a.s.wording(machineBusyFormat), busyRunID)
 		}
 		if t.State.LeftOut() {
 			t.State = a.s.stateForSkippedTarget(r, name, t.State)
@@ -536,5 +538,5 @@ func (r *run) targetIndexes(machines []string) ([]uint32, *Refusal) {
 }
 
 func rejectMissingRun(num uint64) *Refusal {
-	return reject(saltpeter.CodeNotFound, "run number %d is not in the record", num)
+	return reject(saltpeter.CodeNotFound, "run number %d not found", num)
 }

@@ -15,7 +15,7 @@ func hasValidScope(w *saltpeter.Window) bool {
 func (c *SetWindow) apply(a *applier) any {
 	w := c.Window
 	if !hasValidScope(&w) || (w.Pause && w.Scope != saltpeter.ScopeJob) {
-		return reject(saltpeter.CodeInvalid, "a window of %s %q makes no sense", w.Scope, w.Name)
+		return reject(saltpeter.CodeInvalid, "invalid scope for a maintenance or pause: %s %q", w.Scope, w.Name)
 	}
 	if refusal := a.checkScopeAccess(w.Scope, w.Name); refusal != nil {
 		return refusal
@@ -81,7 +81,7 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 	for i := range list {
 		w := &list[i]
 		if !hasValidScope(w) || w.Pause || (w.Pattern && !saltpeter.IsPattern(w.Name)) {
-			return reject(saltpeter.CodeInvalid, "a maintenance of %s %q makes no sense", w.Scope, w.Name)
+			return reject(saltpeter.CodeInvalid, "invalid maintenance scope: %s %q", w.Scope, w.Name)
 		}
 		if refusal := a.checkWindowAccess(w); refusal != nil {
 			return refusal
@@ -105,7 +105,7 @@ func (a *applier) validateWindows(list []saltpeter.Window) *Refusal {
 	}
 	if newPatterns > 0 && existingPatterns+newPatterns > maxPatternWindows {
 		return reject(saltpeter.CodeConflict,
-			"%d maintenances with wildcards are on or planned, and no more than %d may be",
+			"%d maintenances with wildcards are on or planned (limit %d)",
 			existingPatterns, maxPatternWindows).
 			withHint("end some: spctl maintenance off; or name machines without wildcards")
 	}

@@ -121,12 +121,12 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 		return lostText + ", and the command may still run there (`retry: {lost: true}` retries those too)"
 	}
 	if r.retryNumber() >= retry.Times {
-		return fmt.Sprintf("its job is tried again %s at most", formatTimes(retry.Times))
+		return fmt.Sprintf(a.s.wording(retryLimitFormat), formatTimes(retry.Times))
 	}
 	if r.Tally()[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
 		return "killed machines are not retried"
 	}
-	return a.s.noMachineToRetryText()
+	return a.s.wording(noMachineToRetryText)
 }
 
 func formatTimes(n int) string {

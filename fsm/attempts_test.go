@@ -189,7 +189,7 @@ func TestNoRetryReason(t *testing.T) {
 	h.now += 300_000
 	next, launch := h.launchRetry(launch.Run)
 	h.endTargets(launch, 1)
-	if got := h.run(next.Num).Attempt.Dropped; got != "its job is tried again once at most" {
+	if got := h.run(next.Num).Attempt.Dropped; got != "the retry limit is reached (once)" {
 		t.Errorf("after the last: %q", got)
 	}
 }

@@ -41,7 +41,7 @@ func (c *MoveReader) apply(a *applier) any {
 	case reader.Next == 0:
 		a.s.removeReader(reader.Name)
 	case !exists && len(a.s.Readers) >= maxReaders:
-		return reject(saltpeter.CodeConflict, "there are %d readers of events already", maxReaders)
+		return reject(saltpeter.CodeConflict, "the limit of %d event readers is reached", maxReaders)
 	case !exists:
 		a.s.Readers = slices.Insert(slices.Clone(a.s.Readers), i, reader)
 	case a.s.Readers[i].Next <= reader.Next:

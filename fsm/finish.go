@@ -189,7 +189,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		}
 	}
 	if state == saltpeter.RunNoTargets {
-		r.Text = cmp.Or(r.Text, noTargetsText(r))
+		r.Text = cmp.Or(r.Text, s.noTargetsText(r))
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
 	}
 	a.markChanged(r.Num)
@@ -214,12 +214,12 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 	a.startOnSuccessJobs(r)
 }
 
-func noTargetsText(r *run) string {
+func (s *state) noTargetsText(r *run) string {
 	switch {
 	case r.numTargets() == 0:
 		return "no machine matched"
 	case int(r.Counts[saltpeter.Unmatched]) == int(r.numTargets()):
-		return "no machine matched by its own data"
+		return s.wording(noneMatchedOwnDataText)
 	case r.Counts[saltpeter.Unmatched] > 0:
 		return "no machine that matched could take part"
 	case r.Counts[saltpeter.InMaintenance] == 0:
@@ -245,7 +245,7 @@ func (a *applier) recomputeOutcome(r *run) {
 	a.s.recordRunResult(r)
 	wasFailing := j != nil && a.s.isFailingOrAwaitingRetry(j)
 	if r.State == saltpeter.RunOK && r.awaitsRetry() {
-		a.cancelRetry(r, "it is ok after all")
+		a.cancelRetry(r, a.s.wording(lateSuccessText))
 	}
 	if a.s.follows(CodeRules3) && j != nil {
 		a.updateJobHealth(j, r, false, alreadyFailed, wasFailing && a.hasRecovered(j, r))

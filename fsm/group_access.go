@@ -39,7 +39,7 @@ func formatGroups(groups []string) string {
 // groups.
 func (a *applier) checkWindowAccess(w *saltpeter.Window) *Refusal {
 	if w.Pattern && len(a.env.Groups) > 0 {
-		return a.rejectForbidden("%q may cover others", w.Name)
+		return a.rejectForbidden("%q may match machines of other groups", w.Name)
 	}
 	return a.checkScopeAccess(w.Scope, w.Name)
 }

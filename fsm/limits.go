@@ -82,7 +82,7 @@ func (a *applier) checkWindowLimit(list ...saltpeter.Window) *Refusal {
 	if existing+added <= maxOpenWindows {
 		return nil
 	}
-	return reject(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned, and no more than %d may be",
+	return reject(saltpeter.CodeTooMany, "%d maintenances and pauses are on or planned (limit %d)",
 		existing, maxOpenWindows).
 		withHint("end some: spctl maintenance off; one for a group, or a pattern such as web-*, covers many")
 }
@@ -97,15 +97,15 @@ func (a *applier) checkManualRunLimits(j *job, req *saltpeter.StartRequest) *Ref
 		return nil
 	case j.ActiveRuns >= limit:
 		return reject(saltpeter.CodeTooMany,
-			"not started: %d runs of the job are unfinished, and no more than %d may be", j.ActiveRuns, limit).
+			"not started: %d runs of the job are unfinished (limit %d)", j.ActiveRuns, limit).
 			withHint("see: spctl runs %s; a timeout ends commands that hang", j.Name)
 	case s.startKeys.Len() >= maxStartKeys:
-		return reject(saltpeter.CodeTooMany, "%d runs were started by hand within a day, and no more may be",
+		return reject(saltpeter.CodeTooMany, "the limit of %d manual runs per day is reached",
 			s.startKeys.Len()).
 			withHint("give the job a schedule, or start one run for many machines")
 	case s.namedMachines+len(req.Machines) > s.maxUnpackedMachines():
 		return reject(saltpeter.CodeTooMany,
-			"runs that have no machines yet, or never had any, name %d, and no more than %d may be named",
+			"runs without resolved targets already list %d machines (limit %d)",
 			s.namedMachines, s.maxUnpackedMachines()).withHint("find out why they have none: spctl runs; spctl doctor")
 	default:
 		return nil

@@ -337,7 +337,7 @@ func (r *run) validatePackedTargets(packed []byte, symbolCount int) error {
 	})
 	c.cols[colStored].Tally(n, func(bytes uint64, count int) { stored += bytes * uint64(count) })
 	if counts != r.Counts || assumed != r.assumedCount || stored != r.storedBytes {
-		return errors.New("its targets contradict it")
+		return errors.New("its counts don't match its targets")
 	}
 	return nil
 }

@@ -230,13 +230,13 @@ func (a *applier) retryCancelReason(j *job, def *saltpeter.Job, r *run, machines
 	skipReason, detail := a.skipReasonNow(j, def, machines, r)
 	switch {
 	case r.retryNumber() >= def.Retry.Times:
-		return "the job is not tried again any more"
+		return a.s.wording(noRetriesLeftText)
 	case skipReason != 0:
 		return detail
 	case len(machines) == 0 && r.State == saltpeter.RunFailed:
-		return a.s.noMachineToRetryText()
+		return a.s.wording(noMachineToRetryText)
 	case a.s.namedMachines+len(machines) > a.s.maxUnpackedMachines():
-		return "too many machines are named by runs that have none yet (history_targets)"
+		return a.s.wording(tooManyUnresolvedText)
 	default:
 		return ""
 	}
@@ -340,14 +340,6 @@ func (r *run) isUnstartedRetryOn(machine string) bool {
 func (s *state) isRetryOfEditedJob(r *run) bool {
 	repeated := s.runs.findByID(r.Parent)
 	return s.follows(CodeRules5) && r.retryNumber() > 0 && repeated != nil && repeated.Digest != r.Digest
-}
-
-// noMachineToRetryText returns the reason for not retrying a failed run when no more specific reason applies.
-func (s *state) noMachineToRetryText() string {
-	if s.follows(CodeRules5) {
-		return "it has no failed machine that can be retried"
-	}
-	return "no machine is left on which it certainly ended"
 }
 
 func supersededText(r *run) string {

@@ -70,7 +70,7 @@ func (l *snapshotLoader) addRecord(kind recordKind, body []byte) error {
 	case kindRestoreChunk:
 		var chunk []byte
 		if err := snapshotDecMode.Unmarshal(body, &chunk); err != nil || l.s.restoreDraft == nil {
-			return errors.Join(errors.New("a piece of a backup stands elsewhere"), err)
+			return errors.Join(errors.New("a backup chunk is out of order"), err)
 		}
 		l.s.restoreDraft.stateChunks = append(l.s.restoreDraft.stateChunks, chunk)
 	default:
@@ -177,7 +177,7 @@ func (l *snapshotLoader) addPage(body []byte) error {
 	r := l.currentRun
 	if r == nil || r.Num != record.Run || r.numTargets()%pageSize != 0 || len(record.Targets) == 0 ||
 		len(record.Targets) > pageSize {
-		return fmt.Errorf("a page of run %d with %d targets stands elsewhere", record.Run, len(record.Targets))
+		return fmt.Errorf("a page of run %d with %d targets is out of order", record.Run, len(record.Targets))
 	}
 	targets := make([]target, len(record.Targets))
 	for i := range record.Targets {
@@ -278,7 +278,7 @@ func (l *snapshotLoader) indexRun(r *run) (*job, error) {
 	case def == nil:
 		return nil, errors.New("it has no definition")
 	case r.Num <= s.runs.highestNum || r.Num > math.MaxInt64 || r.State > saltpeter.RunNoTargets:
-		return nil, fmt.Errorf("it has state %d and stands after run %d", r.State, s.runs.highestNum)
+		return nil, fmt.Errorf("invalid state %d, or out of order after run %d", r.State, s.runs.highestNum)
 	}
 	bucket, entry := runIDEntry(r.ID, r.Num)
 	s.runs.count++

@@ -241,7 +241,7 @@ func (n *Node) PutToken(_ context.Context, actor saltpeter.Actor, t saltpeter.To
 		if slices.ContainsFunc(state.tokens, func(other saltpeter.Token) bool {
 			return other.Name == t.Name && other.RevokedMillis == 0
 		}) {
-			err = saltpeter.Errorf(saltpeter.CodeConflict, "there is a token %q already", t.Name)
+			err = saltpeter.Errorf(saltpeter.CodeConflict, "token %q already exists", t.Name)
 			return
 		}
 		t.Actor = actor.Name

@@ -79,7 +79,7 @@ func TestTokenCommands(t *testing.T) {
 		{port, secret, []string{"token", "list"}, 4, "", "this needs admin"},
 		{port, admin.Secret, []string{"start", "backup_databases", "-o", "json"}, 0, `"actor":"boss"`, ""},
 		{port, admin.Secret, []string{"token"}, 0, "ci", ""},
-		{socket, "", []string{"token", "create", "ci", "--role", "viewer"}, 5, "", `there is a token "ci" already`},
+		{socket, "", []string{"token", "create", "ci", "--role", "viewer"}, 5, "", `token "ci" already exists`},
 		{socket, "", []string{"token", "create", "c i", "--role", "viewer"}, 2, "", `"c i" can't name a token`},
 		{socket, "", []string{"token", "create", "x"}, 2, "", `--role "" is none of viewer, operator, admin`},
 		{socket, "", []string{"token", "create", "x", "--role", "root"}, 2, "", `--role "root" is none of`},
