@@ -7,93 +7,97 @@ import (
 	"slices"
 )
 
-// errDirectory says that no file can be made in the log directory.
-var errDirectory = errors.New("log directory can't be written to")
+// errDirUnwritable means that no file can be created in the log directory.
+var errDirUnwritable = errors.New("log directory can't be written to")
 
-// appendFile is a log file during one batch.
+// appendFile is a buffered log file that is open for the duration of one batch.
 type appendFile struct {
-	b    *batch
-	path string
+	batch *batch
+	path  string
 
-	f     logFile
-	id    fileID
-	size  int64 // that it has if nobody else touched it
-	buf   []byte
-	part  bool // buf begins in the midst of a record
-	dirty bool // written to since the last sync
+	file      logFile
+	id        fileID
+	size      int64 // expected size, unless another process changed the file
+	buf       []byte
+	midRecord bool // buf starts in the middle of a record
+	dirty     bool // written to since the last sync
 }
 
-// open opens the file, making it and its directory where they are not there. The error is errDirectory where it is not
-// the file's own fault.
+// open opens the file, creating it and its directory if necessary. The error wraps errDirUnwritable unless the problem
+// is specific to this file.
 func (a *appendFile) open() error {
-	d := a.b.l.disk
-	f, err := d.open(a.path, true)
-	if absent(err) {
-		if merr := d.mkdir(a.b.dir); merr != nil {
-			return fmt.Errorf("%w: %w", errDirectory, merr)
+	fileSystem := a.batch.logs.disk
+	f, err := fileSystem.open(a.path, true)
+	if isNotExist(err) {
+		if mkdirErr := fileSystem.mkdir(a.batch.dir); mkdirErr != nil {
+			return fmt.Errorf("%w: %w", errDirUnwritable, mkdirErr)
 		}
-		a.b.madeIn(filepath.Dir(a.b.dir))
-		f, err = d.open(a.path, true)
+		a.batch.markDirUnsynced(filepath.Dir(a.batch.dir))
+		f, err = fileSystem.open(a.path, true)
 	}
 	if err != nil {
-		if perr := d.probe(a.b.dir); perr != nil {
-			return fmt.Errorf("%w: %w", errDirectory, perr)
+		if probeErr := fileSystem.checkWritable(a.batch.dir); probeErr != nil {
+			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
 		}
 		return fmt.Errorf("open log: %w", err)
 	}
-	a.f = f
+	a.file = f
 	if a.id, a.size, err = f.stat(); err != nil {
-		a.f = nil
-		return fmt.Errorf("%w: %w", errDirectory, errors.Join(err, f.Close()))
+		a.file = nil
+		return fmt.Errorf("%w: %w", errDirUnwritable, errors.Join(err, f.Close()))
 	}
-	if a.size == 0 { // perhaps new
-		a.b.madeIn(a.b.dir)
+	if a.size == 0 { // the file may have just been created
+		a.batch.markDirUnsynced(a.batch.dir)
 	}
 	return nil
 }
 
-func (b *batch) madeIn(dir string) {
-	if !slices.Contains(b.made, dir) {
-		b.made = append(b.made, dir)
+// markDirUnsynced records that dir may have a new entry, so that the batch syncs the directory.
+func (b *batch) markDirUnsynced(dir string) {
+	if !slices.Contains(b.unsyncedDirs, dir) {
+		b.unsyncedDirs = append(b.unsyncedDirs, dir)
 	}
 }
 
-func (a *appendFile) declared() declared { return declared{Path: a.path, fileID: a.id, Size: a.size} }
+func (a *appendFile) checkpoint() checkpoint {
+	return checkpoint{Path: a.path, fileID: a.id, Size: a.size}
+}
 
-// Write takes a part of a record.
+// Write buffers part of a record, and flushes the buffer once it is large enough.
 func (a *appendFile) Write(p []byte) (int, error) {
 	a.buf = append(a.buf, p...)
-	a.b.bytes += int64(len(p))
-	if len(a.buf) >= a.b.l.bounds.flush {
+	a.batch.byteCount += int64(len(p))
+	if len(a.buf) >= a.batch.logs.limits.flushBytes {
 		if err := a.flush(); err != nil {
 			return 0, err
 		}
-		a.part = true
+		a.midRecord = true
 	}
 	return len(p), nil
 }
 
-// endRecord is called after each record: a record that was begun in one file ends in it, though it be rotated meanwhile.
+// endRecord must be called after each record. If part of the record has already been flushed, it flushes the rest to
+// the same file, so that log rotation never splits a record.
 func (a *appendFile) endRecord() error {
-	if !a.part {
+	if !a.midRecord {
 		return nil
 	}
 	err := a.flush()
-	a.part = err != nil
+	a.midRecord = err != nil
 	return err
 }
 
-// flush writes what was gathered.
+// flush writes the buffer to the file. At a record boundary, it first checks whether the file was rotated.
 func (a *appendFile) flush() error {
 	if len(a.buf) == 0 {
 		return nil
 	}
-	if !a.part {
-		if err := a.follow(); err != nil {
+	if !a.midRecord {
+		if err := a.handleExternalChanges(); err != nil {
 			return err
 		}
 	}
-	n, err := a.f.Write(a.buf)
+	n, err := a.file.Write(a.buf)
 	a.size += int64(n)
 	a.dirty = true
 	if err != nil {
@@ -103,37 +107,38 @@ func (a *appendFile) flush() error {
 	return nil
 }
 
-// follow looks whether the path still leads to the file as it was left, and goes along with what others did to it.
-func (a *appendFile) follow() error {
-	id, size, err := a.b.l.disk.stat(a.path)
+// handleExternalChanges checks whether the path still refers to the open file, and whether that file has the expected
+// size. It reopens a file that was renamed or removed, and saves a new checkpoint after any change.
+func (a *appendFile) handleExternalChanges() error {
+	id, size, err := a.batch.logs.disk.stat(a.path)
 	switch {
 	case err == nil && id == a.id && size == a.size:
 		return nil
-	case err == nil && id == a.id: // cut by copytruncate, or written to by somebody else
+	case err == nil && id == a.id: // truncated by copytruncate, or written by another process
 		a.size = size
-		return a.b.declareAnew(a)
-	case err != nil && !absent(err):
+		return a.batch.updateCheckpoint(a)
+	case err != nil && !isNotExist(err):
 		return fmt.Errorf("look at log: %w", err)
 	}
 	if err := a.sync(); err != nil {
 		return err
 	}
-	f := a.f
-	a.f = nil
+	f := a.file
+	a.file = nil
 	if err := f.Close(); err != nil {
 		return fmt.Errorf("close log: %w", err)
 	}
 	if err := a.open(); err != nil {
 		return err
 	}
-	return a.b.declareAnew(a)
+	return a.batch.updateCheckpoint(a)
 }
 
 func (a *appendFile) sync() error {
 	if !a.dirty {
 		return nil
 	}
-	if err := a.f.Sync(); err != nil {
+	if err := a.file.Sync(); err != nil {
 		return fmt.Errorf("sync log: %w", err)
 	}
 	a.dirty = false

@@ -9,134 +9,138 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// batch is a stretch of the feed on its way into the files.
+// batch holds the state for writing one range of events to the log files.
 type batch struct {
-	l       *LogFiles
-	dir     string
-	skipped func(name string, seq uint64, err error) error
-	files   map[string]*appendFile
-	order   []*appendFile
-	bytes   int64    // taken so far
-	made    []string // directories whose entries aren't safe
+	logs         *LogFiles
+	dir          string
+	onOpenError  func(name string, seq uint64, err error) error
+	files        map[string]*appendFile
+	opened       []*appendFile
+	byteCount    int64    // bytes rendered so far
+	unsyncedDirs []string // directories that may have new, unsynced entries
 }
 
-// write writes a stretch of the feed into the files of dir and syncs it. It gives the number of the event that comes
-// next, and why that one has to wait, if it has. Files that can't be opened are skipped if that is all right with
-// skipped, which is told their first event. After an error the files hold anything: they must be repaired.
-func (l *LogFiles) write(ctx context.Context, dir string, w work, skipped func(string, uint64, error) error) (next uint64, waits, err error) {
-	b := &batch{l: l, dir: dir, skipped: skipped, files: make(map[string]*appendFile)}
+// writeBatch writes events to the log files in dir and syncs them. It returns the sequence number of the first event
+// that it did not process. If that event's output is not on this node yet, waitErr is the reason.
+//
+// If a file can't be opened, writeBatch calls onOpenError with the file's first event, and skips the file unless
+// onOpenError returns an error. If err is not nil, the files' contents are undefined and must be repaired.
+func (l *LogFiles) writeBatch(ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error) (next uint64, waitErr, err error) {
+	b := &batch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*appendFile)}
 	defer func() { err = errors.Join(err, b.close()) }()
-	if err := b.open(w.items); err != nil {
+	if err := b.openFiles(events.items); err != nil {
 		return 0, nil, err
 	}
-	if len(b.order) == 0 {
-		return w.next, nil, nil
+	if len(b.opened) == 0 {
+		return events.next, nil, nil
 	}
-	next, waits, err = b.records(ctx, w)
+	next, waitErr, err = b.writeRecords(ctx, events)
 	if err == nil {
 		err = b.sync()
 	}
-	return next, waits, err
+	return next, waitErr, err
 }
 
-// open opens the files of all items and declares them.
-func (b *batch) open(items []item) error {
+// openFiles opens the log file of every item, and saves a cursor with a checkpoint for each file.
+func (b *batch) openFiles(items []logItem) error {
 	for i := range items {
 		name := items[i].name
-		if _, known := b.files[name]; known {
+		if _, seen := b.files[name]; seen {
 			continue
 		}
-		a := &appendFile{b: b, path: filepath.Join(b.dir, name+logSuffix)}
-		err := a.open()
-		if errors.Is(err, errDirectory) {
+		file := &appendFile{batch: b, path: filepath.Join(b.dir, name+logSuffix)}
+		err := file.open()
+		if errors.Is(err, errDirUnwritable) {
 			return err
 		}
 		if err != nil {
-			if err := b.skipped(name, items[i].event.Seq, err); err != nil {
+			if err := b.onOpenError(name, items[i].event.Seq, err); err != nil {
 				return err
 			}
 			b.files[name] = nil
 			continue
 		}
-		a.buf = b.l.buffer()
-		b.files[name] = a
-		b.order = append(b.order, a)
+		file.buf = b.logs.getBuffer()
+		b.files[name] = file
+		b.opened = append(b.opened, file)
 	}
-	if len(b.order) == 0 {
+	if len(b.opened) == 0 {
 		return nil
 	}
-	c := b.l.now.clone()
-	c.Files = nil
-	for _, a := range b.order {
-		c.Files = append(c.Files, a.declared()) // each path once
+	updated := b.logs.current.clone()
+	updated.Files = nil
+	for _, file := range b.opened {
+		updated.Files = append(updated.Files, file.checkpoint()) // b.opened has no duplicates
 	}
-	return b.l.save(c)
+	return b.logs.save(updated)
 }
 
-func (b *batch) records(ctx context.Context, w work) (next uint64, waits, err error) {
-	for i := range w.items {
-		e := &w.items[i].event
-		a := b.files[w.items[i].name]
-		if a == nil { // skipped
+// writeRecords renders events into the open files until all are done, the batch is full, or an event's output is not
+// available yet. Its results are the same as those of writeBatch.
+func (b *batch) writeRecords(ctx context.Context, events eventRange) (next uint64, waitErr, err error) {
+	for i := range events.items {
+		e := &events.items[i].event
+		file := b.files[events.items[i].name]
+		if file == nil { // the file could not be opened
 			continue
 		}
-		before := len(a.buf)
-		err := b.l.render.record(ctx, a, e)
+		recordStart := len(file.buf)
+		err := b.logs.renderer.writeRecord(ctx, file, e)
 		if err == nil {
-			err = a.endRecord()
+			err = file.endRecord()
 		}
 		switch {
-		case errors.Is(err, ErrNotYet) && !a.part:
-			a.buf = a.buf[:before]
+		case errors.Is(err, ErrNotYet) && !file.midRecord:
+			file.buf = file.buf[:recordStart]
 			return e.Seq, err, nil
 		case err != nil:
 			return 0, nil, err
-		case b.bytes >= b.l.bounds.batch:
+		case b.byteCount >= b.logs.limits.maxBytes:
 			return e.Seq + 1, nil, nil
 		}
 	}
-	return w.next, nil, nil
+	return events.next, nil, nil
 }
 
-// sync makes all that was written safe.
+// sync flushes the batch's files, and makes their contents and directory entries durable.
 func (b *batch) sync() error {
-	for _, a := range b.order {
-		if err := a.flush(); err != nil {
+	for _, file := range b.opened {
+		if err := file.flush(); err != nil {
 			return err
 		}
 	}
-	// Side by side, for then the file system's journal takes many of them at once.
+	// Sync concurrently, so that the file system can combine many syncs into one journal commit.
 	var g errgroup.Group
-	g.SetLimit(b.l.bounds.syncs)
-	for _, a := range b.order {
-		g.Go(a.sync)
+	g.SetLimit(b.logs.limits.maxSyncs)
+	for _, file := range b.opened {
+		g.Go(file.sync)
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	for _, dir := range b.made {
-		if err := b.l.disk.syncDir(dir); err != nil {
+	for _, dir := range b.unsyncedDirs {
+		if err := b.logs.disk.syncDir(dir); err != nil {
 			return fmt.Errorf("sync log directory: %w", err)
 		}
 	}
 	return nil
 }
 
-// declareAnew notes that a file isn't what it was at the beginning of the batch.
-func (b *batch) declareAnew(a *appendFile) error {
-	c := b.l.saved.clone()
-	c.declare(a.declared())
-	return b.l.save(c)
+// updateCheckpoint saves a new checkpoint for a file that another process changed during the batch.
+func (b *batch) updateCheckpoint(file *appendFile) error {
+	updated := b.logs.saved.clone()
+	updated.setCheckpoint(file.checkpoint())
+	return b.logs.save(updated)
 }
 
 func (b *batch) close() error {
 	var errs []error
-	for _, a := range b.order {
-		if cap(a.buf) <= 8*b.l.bounds.flush && len(b.l.free) < maxFree {
-			b.l.free = append(b.l.free, a.buf[:0])
+	for _, file := range b.opened {
+		if cap(file.buf) <= 8*b.logs.limits.flushBytes && len(b.logs.freeBuffers) < maxFreeBuffers {
+			b.logs.freeBuffers = append(b.logs.freeBuffers, file.buf[:0])
 		}
-		if a.f != nil {
-			errs = append(errs, a.f.Close())
+		if file.file != nil {
+			errs = append(errs, file.file.Close())
 		}
 	}
 	return errors.Join(errs...)

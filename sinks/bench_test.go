@@ -8,16 +8,16 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// BenchmarkRecords writes short records, syncs included, into one file and into many.
+// BenchmarkRecords measures writing and syncing short records, to one file and to many.
 func BenchmarkRecords(b *testing.B) {
 	for _, jobs := range []int{1, 100, 1000} {
 		b.Run(fmt.Sprintf("jobs=%d", jobs), func(b *testing.B) {
-			n, l := newLogs(b)
+			n, l := setUpLogFiles(b)
 			for i := range b.N {
-				n.events = append(n.events, claimed(fmt.Sprintf("job-%d", i%jobs)))
+				n.events = append(n.events, claimedEvent(fmt.Sprintf("job-%d", i%jobs)))
 				n.events[i].Seq = uint64(i) + 1
 			}
-			l.o.Feed = &indexed{n}
+			l.opts.Feed = &indexedFeed{n}
 			b.ReportAllocs()
 			b.ResetTimer()
 			drain(b, l)
@@ -26,10 +26,10 @@ func BenchmarkRecords(b *testing.B) {
 	}
 }
 
-// indexed finds the first event at once, as the feed on disk does.
-type indexed struct{ *node }
+// indexedFeed seeks to the first requested event in constant time, like the real feed on disk.
+type indexedFeed struct{ *fakeNode }
 
-func (n *indexed) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (n *indexedFeed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	for _, e := range n.events[from-n.first:] {
 		if !yield(e) {
 			break
@@ -38,13 +38,13 @@ func (n *indexed) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	return nil
 }
 
-// BenchmarkOutput writes results with a megabyte of output each.
+// BenchmarkOutput measures writing results that have 1 MiB of output each.
 func BenchmarkOutput(b *testing.B) {
 	for name, line := range map[string]string{
 		"lines": strings.Repeat("x", 79) + "\n", "progress": strings.Repeat("x", 19) + "\r" + strings.Repeat("y", 59) + "\n",
 	} {
 		b.Run(name, func(b *testing.B) {
-			n, l := newLogs(b)
+			n, l := setUpLogFiles(b)
 			ref := saltpeter.TargetRef{Run: 1}
 			n.outputs[ref] = strings.Repeat(line, 1<<20/len(line))
 			result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok"}
@@ -52,7 +52,7 @@ func BenchmarkOutput(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				n.add(result)
-				n.drop(len(n.events) - 1)
+				n.dropOldest(len(n.events) - 1)
 				drain(b, l)
 			}
 		})

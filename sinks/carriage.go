@@ -5,11 +5,11 @@ import (
 	"strings"
 )
 
-// maxSegment is how much of a line is kept in memory, in bytes. What is longer is read again when its line ends.
-const maxSegment = 64 << 10
+// maxSegmentBytes is how much of a line segment is held in memory. A longer segment is read again when its line ends.
+const maxSegmentBytes = 64 << 10
 
-// LastSegments does to a whole text what carriage does to a stream: of each line it keeps what follows the last carriage
-// return, or what stands before it where nothing follows.
+// LastSegments removes the text that carriage returns overwrite. Of each line, it keeps the last non-empty segment
+// between carriage returns. crFilter does the same for a stream.
 func LastSegments(text string) string {
 	if !strings.Contains(text, "\r") {
 		return text
@@ -24,40 +24,41 @@ func LastSegments(text string) string {
 
 var newline = []byte{'\n'}
 
-// segment is a stretch of a stream.
+// segment is a range of a stream that contains no carriage return or newline.
 type segment struct {
 	start, size int64
-	mem         []byte // the bytes, if size is within the limit
+	data        []byte // the segment's bytes, if size is within the limit
 }
 
-func (s *segment) add(p []byte, at, limit int64) {
+func (s *segment) add(p []byte, offset, limit int64) {
 	if s.size == 0 {
-		s.start, s.mem = at, s.mem[:0]
+		s.start, s.data = offset, s.data[:0]
 	}
 	s.size += int64(len(p))
 	if s.size <= limit {
-		s.mem = append(s.mem, p...)
+		s.data = append(s.data, p...)
 	}
 }
 
-// carriage keeps of each line of a stream the last segment between carriage returns that is not empty: what a terminal
-// shows in the end. Memory is bounded whatever the lines' length; a segment too long for it is read again.
-type carriage struct {
-	out   func(p []byte) error
-	again func(start, size int64) error // gives a stretch of the stream to out
-	limit int64                         // maxSegment
+// crFilter is a streaming filter that removes the text that carriage returns overwrite. Of each line, it keeps the last
+// non-empty segment between carriage returns, which is roughly what a terminal ends up showing. Memory use is bounded
+// for lines of any length, because a segment above the limit is reread from the source.
+type crFilter struct {
+	emit   func(p []byte) error
+	reread func(start, size int64) error // reads a range of the stream again and emits it
+	limit  int64                         // maxSegmentBytes, except in tests
 
-	at        int64 // position in the stream
-	last, cur segment
+	offset            int64 // position in the stream
+	previous, current segment
 }
 
-// reset begins a new stream.
-func (c *carriage) reset() { c.at, c.last.size, c.cur.size = 0, 0, 0 }
+// reset prepares the filter for a new stream.
+func (f *crFilter) reset() { f.offset, f.previous.size, f.current.size = 0, 0, 0 }
 
-// write takes the next bytes of the stream.
-func (c *carriage) write(p []byte) error {
-	if i := bytes.LastIndexByte(p, '\n'); i >= 0 && c.last.size == 0 && bytes.IndexByte(p[:i], '\r') < 0 {
-		if err := c.lines(p[:i+1]); err != nil {
+// write filters the next bytes of the stream.
+func (f *crFilter) write(p []byte) error {
+	if i := bytes.LastIndexByte(p, '\n'); i >= 0 && f.previous.size == 0 && bytes.IndexByte(p[:i], '\r') < 0 {
+		if err := f.writePlainLines(p[:i+1]); err != nil {
 			return err
 		}
 		p = p[i+1:]
@@ -65,14 +66,14 @@ func (c *carriage) write(p []byte) error {
 	for len(p) > 0 {
 		i := bytes.IndexAny(p, "\r\n")
 		if i < 0 {
-			c.add(p)
+			f.add(p)
 			return nil
 		}
-		c.add(p[:i])
-		c.at++
+		f.add(p[:i])
+		f.offset++
 		if p[i] == '\r' {
-			c.turn()
-		} else if err := c.endLine(); err != nil {
+			f.endSegment()
+		} else if err := f.endLine(); err != nil {
 			return err
 		}
 		p = p[i+1:]
@@ -80,48 +81,49 @@ func (c *carriage) write(p []byte) error {
 	return nil
 }
 
-// lines takes whole lines without carriage returns, but for the part of the first that came before.
-func (c *carriage) lines(p []byte) error {
-	if err := c.end(); err != nil {
+// writePlainLines is the fast path for complete lines without carriage returns. It first emits the start of the first
+// line, which an earlier write may have buffered.
+func (f *crFilter) writePlainLines(p []byte) error {
+	if err := f.flush(); err != nil {
 		return err
 	}
-	c.at += int64(len(p))
-	return c.out(p)
+	f.offset += int64(len(p))
+	return f.emit(p)
 }
 
-func (c *carriage) add(p []byte) {
+func (f *crFilter) add(p []byte) {
 	if len(p) > 0 {
-		c.cur.add(p, c.at, c.limit)
-		c.at += int64(len(p))
+		f.current.add(p, f.offset, f.limit)
+		f.offset += int64(len(p))
 	}
 }
 
-// turn takes a carriage return.
-func (c *carriage) turn() {
-	if c.cur.size > 0 {
-		c.last, c.cur = c.cur, c.last
-		c.cur.size = 0
+// endSegment handles a carriage return: a non-empty current segment replaces the previous segment.
+func (f *crFilter) endSegment() {
+	if f.current.size > 0 {
+		f.previous, f.current = f.current, f.previous
+		f.current.size = 0
 	}
 }
 
-func (c *carriage) endLine() error {
-	if err := c.end(); err != nil {
+func (f *crFilter) endLine() error {
+	if err := f.flush(); err != nil {
 		return err
 	}
-	return c.out(newline)
+	return f.emit(newline)
 }
 
-// end gives out what is left of the line without its end.
-func (c *carriage) end() error {
-	c.turn()
-	s := &c.last
+// flush emits the surviving segment of the current line, without a newline.
+func (f *crFilter) flush() error {
+	f.endSegment()
+	s := &f.previous
 	defer func() { s.size = 0 }()
 	switch {
 	case s.size == 0:
 		return nil
-	case s.size <= c.limit:
-		return c.out(s.mem)
+	case s.size <= f.limit:
+		return f.emit(s.data)
 	default:
-		return c.again(s.start, s.size)
+		return f.reread(s.start, s.size)
 	}
 }

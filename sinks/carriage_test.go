@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// reference is the Python program's way, on a whole text.
-func reference(text string) string {
+// referenceFilter applies carriage returns to a whole text in the same way as the Python Saltpeter.
+func referenceFilter(text string) string {
 	lines := strings.Split(text, "\n")
 	for i, line := range lines {
 		last := ""
@@ -21,24 +21,24 @@ func reference(text string) string {
 	return strings.Join(lines, "\n")
 }
 
-// filter runs a text through the stream filter, cut where cuts says.
-func filter(text string, limit int64, cuts []byte) string {
+// filterInChunks passes text through a crFilter, in writes of the given sizes followed by the remainder.
+func filterInChunks(text string, limit int64, chunkSizes []byte) string {
 	var out bytes.Buffer
-	c := carriage{limit: limit}
-	c.out = func(p []byte) error { out.Write(p); return nil }
-	c.again = func(start, size int64) error { out.WriteString(text[start : start+size]); return nil }
+	c := crFilter{limit: limit}
+	c.emit = func(p []byte) error { out.Write(p); return nil }
+	c.reread = func(start, size int64) error { out.WriteString(text[start : start+size]); return nil }
 	rest := []byte(text)
-	for _, cut := range cuts {
-		k := min(int(cut), len(rest))
-		_ = c.write(rest[:k]) // out and again give no errors
+	for _, chunkSize := range chunkSizes {
+		k := min(int(chunkSize), len(rest))
+		_ = c.write(rest[:k]) // emit and reread never fail here
 		rest = rest[k:]
 	}
 	_ = c.write(rest)
-	_ = c.end()
+	_ = c.flush()
 	return out.String()
 }
 
-func TestCarriage(t *testing.T) {
+func TestCRFilter(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                        "",
 		"\n":                      "\n",
@@ -49,7 +49,7 @@ func TestCarriage(t *testing.T) {
 		"plain\n":                 "plain\n",
 		"10%\r50%\r100%\r\n":      "100%\n",
 		"10%\r50%\r100%":          "100%",
-		"long first\rab\n":        "ab\n", // not a terminal: what is overwritten goes whole
+		"long first\rab\n":        "ab\n", // unlike a terminal, drops all of the overwritten segment
 		"dos\r\nlines\r\n":        "dos\nlines\n",
 		"\rleading\n":             "leading\n",
 		"a\r\rb\r\r\nc\r":         "b\nc",
@@ -57,30 +57,30 @@ func TestCarriage(t *testing.T) {
 		"x\rä€😀\r\n":              "ä€😀\n",
 		"one\ntwo\rthree\nfour\r": "one\nthree\nfour",
 	} {
-		if got := reference(text); got != want {
+		if got := referenceFilter(text); got != want {
 			t.Errorf("reference(%q) = %q, want %q", text, got, want)
 		}
 		if got := LastSegments(text); got != want {
 			t.Errorf("LastSegments(%q) = %q, want %q", text, got, want)
 		}
-		for at := range len(text) + 1 {
+		for splitAt := range len(text) + 1 {
 			for _, limit := range []int64{0, 1, 3, 100} {
-				if got := filter(text, limit, []byte{byte(at)}); got != want {
-					t.Errorf("filter(%q, limit %d) cut at %d = %q, want %q", text, limit, at, got, want)
+				if got := filterInChunks(text, limit, []byte{byte(splitAt)}); got != want {
+					t.Errorf("filter(%q, limit %d) cut at %d = %q, want %q", text, limit, splitAt, got, want)
 				}
 			}
 		}
 	}
 }
 
-func FuzzCarriage(f *testing.F) {
+func FuzzCRFilter(f *testing.F) {
 	f.Add("10%\r50%\r100%\r\n", uint8(4), []byte{1, 2, 3})
 	f.Add("\r\n\r\r\nabc\r", uint8(0), []byte{})
 	f.Add("a\rbcdefghij\r\nk\nl\r\r", uint8(3), []byte{2, 0, 9})
-	f.Fuzz(func(t *testing.T, text string, limit uint8, cuts []byte) {
-		want := reference(text)
-		if got := filter(text, int64(limit), cuts); got != want {
-			t.Errorf("filter(%q, %d, %v) = %q, want %q", text, limit, cuts, got, want)
+	f.Fuzz(func(t *testing.T, text string, limit uint8, chunkSizes []byte) {
+		want := referenceFilter(text)
+		if got := filterInChunks(text, int64(limit), chunkSizes); got != want {
+			t.Errorf("filter(%q, %d, %v) = %q, want %q", text, limit, chunkSizes, got, want)
 		}
 		if got := LastSegments(text); got != want {
 			t.Errorf("LastSegments(%q) = %q, want %q", text, got, want)
@@ -88,12 +88,11 @@ func FuzzCarriage(f *testing.F) {
 	})
 }
 
-// TestCarriageMemory: a line of any length costs a bounded amount of memory.
-func TestCarriageMemory(t *testing.T) {
+func TestCRFilterBoundsMemory(t *testing.T) {
 	var size int64
-	c := carriage{limit: maxSegment}
-	c.out = func(p []byte) error { size += int64(len(p)); return nil }
-	c.again = func(_, n int64) error { size += n; return nil }
+	c := crFilter{limit: maxSegmentBytes}
+	c.emit = func(p []byte) error { size += int64(len(p)); return nil }
+	c.reread = func(_, n int64) error { size += n; return nil }
 	chunk := bytes.Repeat([]byte("x"), 1<<20)
 	for i := range 256 {
 		if err := c.write(chunk); err != nil {
@@ -105,10 +104,10 @@ func TestCarriageMemory(t *testing.T) {
 			}
 		}
 	}
-	if err := c.end(); err != nil {
+	if err := c.flush(); err != nil {
 		t.Fatal(err)
 	}
-	if held := cap(c.cur.mem) + cap(c.last.mem); size != 64<<20 || held > 4*maxSegment {
-		t.Errorf("%d bytes given out, %d held; want %d and at most %d", size, held, 64<<20, 4*maxSegment)
+	if retained := cap(c.current.data) + cap(c.previous.data); size != 64<<20 || retained > 4*maxSegmentBytes {
+		t.Errorf("%d bytes given out, %d held; want %d and at most %d", size, retained, 64<<20, 4*maxSegmentBytes)
 	}
 }

@@ -6,63 +6,68 @@ import (
 )
 
 const (
-	// ownName is the file for what concerns no single job. No job's name is escaped to it.
-	ownName   = "%saltpeter"
-	logSuffix = ".log"
+	// systemLogName is the name of the log file for records that belong to no job. No job name escapes to this name.
+	systemLogName = "%saltpeter"
+	logSuffix     = ".log"
 )
 
-// What one batch takes at most. Its files are open at the same time. It takes the runs of some seconds from thousands of jobs, so
-// that each file is opened and synced once for all of them (bench cluster-runs: a third of a node's CPU went into that).
+// Limits of one batch, whose files are all open at the same time. A batch is large enough for several seconds of runs
+// from thousands of jobs, so that each file is opened and synced only once for all of them. With smaller batches,
+// opening and syncing used a third of a node's CPU in the cluster-runs benchmark.
 const (
-	maxItems   = 1 << 15
-	maxFiles   = 2048
-	maxTexts   = 1 << 20 // bytes of the events' texts
-	maxScanned = 1 << 17 // events
-	maxFree    = 256     // buffers that are kept for the next batch
+	maxItems         = 1 << 15
+	maxFiles         = 2048
+	maxTextBytes     = 1 << 20 // total size of the events' Text fields
+	maxScannedEvents = 1 << 17 // including events that produce no record
+	maxFreeBuffers   = 256     // buffers kept for reuse by the next batch
 )
 
-// item is an event and the name of the file that it belongs to.
-type item struct {
+// logItem is an event together with the name of the log file that it is written to.
+type logItem struct {
 	name  string
 	event saltpeter.Event
 }
 
-// work is a stretch of the feed: what is to be written of the events before next.
-type work struct {
-	items []item
+// eventRange is a range of the change feed that ends before sequence number next. Its items are the events in the range
+// that need a record.
+type eventRange struct {
+	items []logItem
 	next  uint64
 }
 
-// collect reads the feed from number from up to (not including) number to, or as much of it as one batch takes. It
-// leaves out the files that keep doesn't want. What the feed has dropped is noted in the file gaps.
-func (l *LogFiles) collect(from, to uint64, gaps string, keep func(name string) bool) (work, error) {
-	// A busy node's batches are of some MiB: grown by doubling they were an eighth of what it allocated (bench cluster-runs).
-	w := work{next: from, items: make([]item, 0, l.last)}
-	defer func() { l.last = len(w.items) }()
+// readRange reads the events in [from, to) from the change feed, or as many of them as fit in one batch. It omits
+// events whose log file wantsFile rejects. If the feed has dropped events, it adds a gap record for the log file
+// gapLogName.
+func (l *LogFiles) readRange(from, to uint64, gapLogName string, wantsFile func(name string) bool) (eventRange, error) {
+	// Preallocate, because a busy node's batches take several MiB. Growing them by doubling caused an eighth of all
+	// allocations in the cluster-runs benchmark.
+	events := eventRange{next: from, items: make([]logItem, 0, l.lastItemCount)}
+	defer func() { l.lastItemCount = len(events.items) }()
 	names := make(map[string]bool)
-	texts, scanned := 0, 0
-	err := l.o.Feed.Events(from, func(e saltpeter.Event) bool {
+	textBytes, scanned := 0, 0
+	err := l.opts.Feed.Events(from, func(e saltpeter.Event) bool {
 		if e.Seq >= to {
 			return false
 		}
-		if e.Seq < w.next {
+		if e.Seq < events.next {
 			return true
 		}
-		if e.Seq > w.next { // numbered so that what follows is not taken for written with it
-			lost := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: int(e.Seq - w.next)}
-			w.items = append(w.items, item{gaps, lost})
-			names[gaps] = true
+		// The gap gets the last dropped number, so that writing the gap record does not move the cursor past e.
+		if e.Seq > events.next {
+			gap := saltpeter.Event{Seq: e.Seq - 1, Millis: e.Millis, Type: gapEvent, Code: int(e.Seq - events.next)}
+			events.items = append(events.items, logItem{gapLogName, gap})
+			names[gapLogName] = true
 		}
-		w.next = e.Seq + 1
+		events.next = e.Seq + 1
 		scanned++
-		if written(e.Type) && e.Job != "" {
-			if name := fileutil.SafeName(e.Job); keep(name) {
-				w.items = append(w.items, item{name, e})
+		if isLogged(e.Type) && e.Job != "" {
+			if name := fileutil.SafeName(e.Job); wantsFile(name) {
+				events.items = append(events.items, logItem{name, e})
 				names[name] = true
-				texts += len(e.Text)
+				textBytes += len(e.Text)
 			}
 		}
-		return len(w.items) < maxItems && len(names) < maxFiles && texts < maxTexts && scanned < maxScanned
+		return len(events.items) < maxItems && len(names) < maxFiles && textBytes < maxTextBytes && scanned < maxScannedEvents
 	})
-	return w, err
+	return events, err
 }

@@ -12,50 +12,50 @@ import (
 	"syscall"
 )
 
-// cursor says how far the log files have come. It lies in the node's data directory.
+// cursor records how far the log files have been written. It is stored as JSON in the node's data directory.
 type cursor struct {
-	// Next is the number of the event to be written next.
+	// Next is the sequence number of the next event to write.
 	Next uint64 `json:"next"`
-	// Files are those that the events from Next on may have been written to, with their sizes before that.
-	Files []declared `json:"files,omitempty"`
-	// Held are the files (by escaped name) that can't be opened though their directory can be written to, with the
-	// number of the first event that each of them lacks.
-	Held map[string]uint64 `json:"held,omitempty"`
-	// Torn are those of them that hold more than was declared, which couldn't be cut.
-	Torn []declared `json:"torn,omitempty"`
+	// Files has a checkpoint for each log file that may already contain records of event Next or later events.
+	Files []checkpoint `json:"files,omitempty"`
+	// Blocked lists the log files that can't be opened although their directory is writable. It maps each file's
+	// escaped job name to the sequence number of the first event that the file lacks.
+	Blocked map[string]uint64 `json:"held,omitempty"`
+	// Torn has the checkpoints of blocked files that could not be rolled back, and so may end in extra data.
+	Torn []checkpoint `json:"torn,omitempty"`
 }
 
-// declared is a log file as it was before a batch.
-type declared struct {
+// checkpoint is the identity and size of a log file before a batch wrote to it.
+type checkpoint struct {
 	Path string `json:"path"`
 	fileID
 	Size int64 `json:"size"`
 }
 
-// name gives the escaped name of the file's job.
-func (f *declared) name() string { return strings.TrimSuffix(filepath.Base(f.Path), logSuffix) }
+// name returns the escaped job name that the file is named after.
+func (c *checkpoint) name() string { return strings.TrimSuffix(filepath.Base(c.Path), logSuffix) }
 
 func (c *cursor) clone() cursor {
-	return cursor{Next: c.Next, Files: slices.Clone(c.Files), Held: maps.Clone(c.Held), Torn: slices.Clone(c.Torn)}
+	return cursor{Next: c.Next, Files: slices.Clone(c.Files), Blocked: maps.Clone(c.Blocked), Torn: slices.Clone(c.Torn)}
 }
 
-// hold notes the first event that a file lacks.
-func (c *cursor) hold(name string, seq uint64) {
-	if c.Held == nil {
-		c.Held = make(map[string]uint64)
+// markBlocked records seq as the first event that the named file lacks, unless the file is already blocked.
+func (c *cursor) markBlocked(name string, seq uint64) {
+	if c.Blocked == nil {
+		c.Blocked = make(map[string]uint64)
 	}
-	if _, held := c.Held[name]; !held {
-		c.Held[name] = seq
+	if _, blocked := c.Blocked[name]; !blocked {
+		c.Blocked[name] = seq
 	}
 }
 
-// declare notes a file as it is now, in place of what was noted of the same file before.
-func (c *cursor) declare(d declared) {
-	same := func(o declared) bool { return o.Path == d.Path && o.fileID == d.fileID }
-	c.Files = append(slices.DeleteFunc(c.Files, same), d)
+// setCheckpoint adds a checkpoint, replacing any earlier checkpoint for the same path and file ID.
+func (c *cursor) setCheckpoint(updated checkpoint) {
+	isSameFile := func(other checkpoint) bool { return other.Path == updated.Path && other.fileID == updated.fileID }
+	c.Files = append(slices.DeleteFunc(c.Files, isSameFile), updated)
 }
 
-// loadCursor reads the cursor; fs.ErrNotExist says that there is none.
+// loadCursor reads the cursor file. The error wraps fs.ErrNotExist if there is none.
 func loadCursor(d disk, path string) (cursor, error) {
 	var c cursor
 	data, err := d.read(path)
@@ -79,27 +79,29 @@ func saveCursor(d disk, path string, c *cursor) error {
 	return nil
 }
 
-// absent reports whether an error says that a path leads nowhere.
-func absent(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
+// isNotExist reports whether err means that a path does not exist, or that one of its parents is not a directory.
+func isNotExist(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
 
-// cut takes back what was written after the file was declared. A file that is not there any more, or is another one or
-// shorter by now, was rotated: nothing is to be taken back from it.
-func (f *declared) cut(d disk) error {
-	if id, size, err := d.stat(f.Path); absent(err) || err == nil && (id != f.fileID || size < f.Size) {
+// rollBack truncates the file to its size at the checkpoint. It does nothing if the file is missing, was replaced, or
+// is now shorter, because that means the file was rotated.
+func (c *checkpoint) rollBack(d disk) error {
+	if id, size, err := d.stat(c.Path); isNotExist(err) || err == nil && (id != c.fileID || size < c.Size) {
 		return nil
 	}
-	h, err := d.open(f.Path, false)
+	file, err := d.open(c.Path, false)
 	if err != nil {
 		return fmt.Errorf("repair log: %w", err)
 	}
-	if id, size, serr := h.stat(); serr != nil || id != f.fileID || size < f.Size {
-		return errors.Join(serr, h.Close())
+	if id, size, statErr := file.stat(); statErr != nil || id != c.fileID || size < c.Size {
+		return errors.Join(statErr, file.Close())
 	}
-	// Also where the size is right: an earlier attempt may have ended between the two.
-	if err = h.Truncate(f.Size); err == nil {
-		err = h.Sync()
+	// Truncate and sync even if the size is already right, because an earlier attempt may have stopped between the two.
+	if err = file.Truncate(c.Size); err == nil {
+		err = file.Sync()
 	}
-	if err = errors.Join(err, h.Close()); err != nil {
+	if err = errors.Join(err, file.Close()); err != nil {
 		return fmt.Errorf("repair log: %w", err)
 	}
 	return nil

@@ -10,26 +10,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// fileID tells one file from another whatever their names. The zero value is no file.
+// fileID identifies a file independently of its name. The zero value means no file.
 type fileID struct {
 	Dev   uint64 `json:"dev"`
 	Inode uint64 `json:"inode"`
 }
 
-// disk is what the log files need of a file system. Tests give one that loses what was not synced.
+// disk is the set of file system operations that LogFiles needs. Tests use an implementation that loses unsynced data.
 type disk interface {
-	// open opens a log file for appending; create makes it where it is not there.
+	// open opens a log file for appending. If create is true, a missing file is created.
 	open(path string, create bool) (logFile, error)
-	// stat tells which file a path leads to now, and its size in bytes.
+	// stat returns the ID of the file that is now at path, and its size in bytes.
 	stat(path string) (fileID, int64, error)
 	mkdir(dir string) error
-	// probe reports whether files can be made in dir.
-	probe(dir string) error
-	// syncDir makes a directory's entries safe.
+	// checkWritable returns an error if files can't be created in dir.
+	checkWritable(dir string) error
+	// syncDir makes a directory's entries durable.
 	syncDir(dir string) error
 	read(path string) ([]byte, error)
-	// replace puts a file's new content in place of the old one, at once and safe when it returns. After an error
-	// the one or the other is there.
+	// replace atomically and durably replaces a file's contents. After an error, the file has either the old or the new
+	// contents.
 	replace(path string, data []byte) error
 }
 
@@ -49,11 +49,11 @@ type osFile struct{ *os.File }
 var errNotRegular = errors.New("not a regular file")
 
 func (osDisk) open(path string, create bool) (logFile, error) {
-	more := syscall.O_NONBLOCK // a pipe without a reader must not hold us up
+	extraFlags := syscall.O_NONBLOCK // don't block on a named pipe without a reader
 	if create {
-		more |= os.O_CREATE
+		extraFlags |= os.O_CREATE
 	}
-	f, _, err := fileutil.OpenAppend(path, more)
+	f, _, err := fileutil.OpenAppend(path, extraFlags)
 	if err != nil {
 		return nil, err
 	}
@@ -67,11 +67,11 @@ func (osDisk) open(path string, create bool) (logFile, error) {
 	return osFile{f}, nil
 }
 
-func (osDisk) stat(path string) (fileID, int64, error) { return identify(os.Stat(path)) }
+func (osDisk) stat(path string) (fileID, int64, error) { return fileIDAndSize(os.Stat(path)) }
 
-func (f osFile) stat() (fileID, int64, error) { return identify(f.Stat()) }
+func (f osFile) stat() (fileID, int64, error) { return fileIDAndSize(f.Stat()) }
 
-func identify(info fs.FileInfo, err error) (fileID, int64, error) {
+func fileIDAndSize(info fs.FileInfo, err error) (fileID, int64, error) {
 	if err != nil {
 		return fileID{}, 0, err
 	}
@@ -84,7 +84,7 @@ func identify(info fs.FileInfo, err error) (fileID, int64, error) {
 
 func (osDisk) mkdir(dir string) error { return os.MkdirAll(dir, 0o755) }
 
-func (osDisk) probe(dir string) error {
+func (osDisk) checkWritable(dir string) error {
 	f, err := os.CreateTemp(dir, ".saltpeter-*")
 	if err != nil {
 		return err

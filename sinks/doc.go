@@ -1,17 +1,21 @@
-// Package sinks carries the change feed of the replicated state to where people look beside the API: the log files of
-// jobs.
+// Package sinks exports the change feed of the replicated state to places other than the API.
 //
-// Duty: LogFiles writes each record of a job to {logdir}/{job}.log, in the Python program's format, exactly once. Every
-// node writes its own files from its own copy of that state.
+// [LogFiles] writes each record of a job exactly once to {logdir}/{job}.log, in the format of the Python Saltpeter.
+// Every node writes its own files from its own copy of the replicated state. [Renderer] formats the records.
 //
-// Goroutines: Run is the only one and owns everything: cursor, open files, what is held back. New owns nothing.
+// [Reader] runs on the leader and delivers events at least once to a [Destination], such as a search server (package
+// search) or a notification channel (package notify).
 //
-// Invariants:
-//   - No byte is written to a log file unless a cursor that is safe on disk names that file and the length that it had
-//     when the cursor's next event was the next. So after a crash (or any error, which is treated as one) files are cut
-//     to those lengths and the events from the cursor on are written again: nothing is lost, torn or doubled.
-//   - The cursor moves past an event only after its bytes were synced.
-//   - Only files that the present batch writes to are named. Between batches none is, and then nothing is ever cut.
-//   - A log file that is not as it was left (renamed, removed, cut, written to by somebody else) is declared anew as it
-//     is; what others did to it is never undone.
+// The caller owns the goroutines that execute [LogFiles.Run] and [Reader.Run], and the constructors start none. The
+// goroutine of LogFiles.Run owns the cursor, the open files and the list of blocked files. It starts short-lived
+// goroutines only to sync files, and waits for them.
+//
+// LogFiles maintains these invariants:
+//   - Nothing is written to a log file until the cursor on disk has a checkpoint for it: the size that the file had
+//     before the cursor's next event. After a crash, or after any error, files are truncated to their checkpoints and
+//     the events from the cursor on are written again. No record is lost, torn or duplicated.
+//   - The cursor moves past an event only after the event's record has been synced.
+//   - Only the files of the current batch have checkpoints. Between batches there are none, so nothing is truncated.
+//   - If another process renames, removes, truncates or writes to a log file, the file gets a new checkpoint in its new
+//     state. The other process's changes are never undone.
 package sinks

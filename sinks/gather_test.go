@@ -10,52 +10,53 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// deliveries notes when events were brought, and how many at a time.
-type deliveries struct {
-	*memory
-	at    []time.Duration
+// deliveryRecorder is a Destination that records the time and size of each delivery.
+type deliveryRecorder struct {
+	*fakeReaderEnv
+	times []time.Duration
 	sizes []int
-	began time.Time
+	start time.Time
 }
 
-func (d *deliveries) Bring(ctx context.Context, events []Record, tell StatusReporter) error {
-	if err := d.memory.Bring(ctx, events, tell); err != nil {
+func (recorder *deliveryRecorder) Bring(ctx context.Context, events []Record, reporter StatusReporter) error {
+	if err := recorder.fakeReaderEnv.Bring(ctx, events, reporter); err != nil {
 		return err
 	}
-	d.at, d.sizes = append(d.at, time.Since(d.began).Truncate(time.Second)), append(d.sizes, len(events))
+	recorder.times, recorder.sizes = append(recorder.times, time.Since(recorder.start).Truncate(time.Second)), append(recorder.sizes, len(events))
 	return nil
 }
 
-// A Reader that gathers brings the first event at once, and what happens in the time after it together; its mark moves with each delivery.
-func TestReaderGathers(t *testing.T) {
+// A Reader with Every set delivers the first event immediately and later events in groups. It saves its cursor after
+// each delivery.
+func TestReaderCoalescesEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &memory{moved: make(chan struct{}), mark: saltpeter.Reader{Name: "r", Next: 1}}
-		d := &deliveries{memory: m, began: time.Now()}
+		env := &fakeReaderEnv{moved: make(chan struct{}), cursor: saltpeter.Reader{Name: "r", Next: 1}}
+		recorder := &deliveryRecorder{fakeReaderEnv: env, start: time.Now()}
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() {
-			done <- (&Reader{Name: "r", Feed: m, Marks: m, Place: d, Every: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+			done <- (&Reader{Name: "r", Feed: env, Marks: env, Place: recorder, Every: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
 		}()
 		seq := uint64(1)
-		for range 3000 { // for a minute
-			m.add(seq)
+		for range 3000 { // one minute in total
+			env.add(seq)
 			seq++
 			time.Sleep(20 * time.Millisecond)
 		}
 		time.Sleep(time.Minute)
 		synctest.Wait()
-		if len(d.at) != 7 || d.at[0] != 0 || d.sizes[0] > 30 || m.mark.Next < seq-10 {
-			t.Errorf("%v at %v, mark %+v", d.sizes, d.at, m.mark)
+		if len(recorder.times) != 7 || recorder.times[0] != 0 || recorder.sizes[0] > 30 || env.cursor.Next < seq-10 {
+			t.Errorf("%v at %v, mark %+v", recorder.sizes, recorder.times, env.cursor)
 		}
-		for i := 1; i < len(d.at); i++ {
-			if d.at[i]-d.at[i-1] < 10*time.Second {
-				t.Errorf("deliveries at %v", d.at)
+		for i := 1; i < len(recorder.times); i++ {
+			if recorder.times[i]-recorder.times[i-1] < 10*time.Second {
+				t.Errorf("deliveries at %v", recorder.times)
 			}
 		}
-		m.add(seq)
+		env.add(seq)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if len(d.at) != 8 {
+		if len(recorder.times) != 8 {
 			t.Error("after a while without news the next one waits")
 		}
 		cancel()

@@ -9,85 +9,89 @@ import (
 	"time"
 )
 
-// releaseEvery is how often files that are held back are tried again.
-const releaseEvery = 10 * time.Second
+// blockedRetryInterval is how often LogFiles retries the log files that it could not open.
+const blockedRetryInterval = 10 * time.Second
 
-var errStillHeld = errors.New("log still can't be opened")
+var errStillBlocked = errors.New("log still can't be opened")
 
-const sayHeld = "a job log can't be opened: its records wait in the change feed"
+const blockedWarning = "a job log can't be opened: its records wait in the change feed"
 
-// hold notes that a file can't be opened, though its directory is all right: it must not keep the others waiting.
-func (l *LogFiles) hold(name string, seq uint64, err error) error {
-	l.now.hold(name, seq)
-	l.complain(sayHeld, "err", err)
+// markBlocked records that a log file can't be opened although its directory is writable. It returns nil, so that the
+// batch continues with the other files.
+func (l *LogFiles) markBlocked(name string, seq uint64, err error) error {
+	l.current.markBlocked(name, seq)
+	l.warnThrottled(blockedWarning, "err", err)
 	return nil
 }
 
-// release tries the files that are held back and writes what they lack.
-func (l *LogFiles) release(ctx context.Context, dir string) error {
-	if len(l.now.Held) == 0 || time.Since(l.released) < releaseEvery {
+// retryBlocked tries to write the missing records of every blocked log file, at most once per blockedRetryInterval.
+func (l *LogFiles) retryBlocked(ctx context.Context, dir string) error {
+	if len(l.current.Blocked) == 0 || time.Since(l.lastBlockedRetry) < blockedRetryInterval {
 		return nil
 	}
-	l.released = time.Now()
-	for _, name := range slices.Sorted(maps.Keys(l.now.Held)) {
+	l.lastBlockedRetry = time.Now()
+	for _, name := range slices.Sorted(maps.Keys(l.current.Blocked)) {
 		err := l.catchUp(ctx, dir, name)
-		if errors.Is(err, errStillHeld) {
-			l.complain(sayHeld, "err", err)
+		if errors.Is(err, errStillBlocked) {
+			l.warnThrottled(blockedWarning, "err", err)
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		delete(l.now.Held, name)
+		delete(l.current.Blocked, name)
 	}
 	return nil
 }
 
-// catchUp writes what a file lacks of the events before the cursor.
+// catchUp writes the records that a blocked log file missed, up to the cursor.
 func (l *LogFiles) catchUp(ctx context.Context, dir, name string) error {
-	if err := l.cutTorn(name); err != nil {
+	if err := l.rollBackTorn(name); err != nil {
 		return err
 	}
-	for from := l.now.Held[name]; from < l.now.Next; from = l.now.Held[name] {
-		w, err := l.collect(from, l.now.Next, name, func(n string) bool { return n == name })
+	for from := l.current.Blocked[name]; from < l.current.Next; from = l.current.Blocked[name] {
+		events, err := l.readRange(from, l.current.Next, name, func(n string) bool { return n == name })
 		if err != nil {
 			return fmt.Errorf("read change feed: %w", err)
 		}
-		if w.next == from { // nothing is there before the cursor any more
+		if events.next == from { // the feed has no more events before the cursor
 			return nil
 		}
 		if dir == "" {
-			w.items = nil
+			events.items = nil
 		}
-		next, waits, err := l.write(ctx, dir, w, refuse)
+		next, waitErr, err := l.writeBatch(ctx, dir, events, failStillBlocked)
 		switch {
-		case errors.Is(err, errStillHeld):
+		case errors.Is(err, errStillBlocked):
 			return err
 		case err != nil:
-			l.ready = false
+			l.consistent = false
 			return err
 		}
-		l.now.Held[name] = next
-		if waits != nil {
-			return waits
+		l.current.Blocked[name] = next
+		if waitErr != nil {
+			return waitErr
 		}
 	}
 	return nil
 }
 
-func (l *LogFiles) cutTorn(name string) error {
-	for i := 0; i < len(l.now.Torn); {
-		f := &l.now.Torn[i]
-		if f.name() != name {
+func (l *LogFiles) rollBackTorn(name string) error {
+	for i := 0; i < len(l.current.Torn); {
+		torn := &l.current.Torn[i]
+		if torn.name() != name {
 			i++
 			continue
 		}
-		if err := f.cut(l.disk); err != nil {
-			return fmt.Errorf("%w: %w", errStillHeld, err)
+		if err := torn.rollBack(l.disk); err != nil {
+			return fmt.Errorf("%w: %w", errStillBlocked, err)
 		}
-		l.now.Torn = slices.Delete(l.now.Torn, i, i+1)
+		l.current.Torn = slices.Delete(l.current.Torn, i, i+1)
 	}
 	return nil
 }
 
-func refuse(_ string, _ uint64, err error) error { return fmt.Errorf("%w: %w", errStillHeld, err) }
+// failStillBlocked is the onOpenError callback for a blocked file that is being retried. It aborts the batch.
+func failStillBlocked(_ string, _ uint64, err error) error {
+	return fmt.Errorf("%w: %w", errStillBlocked, err)
+}

@@ -14,32 +14,34 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// node plays what LogFiles needs of a node.
-type node struct {
-	mu      sync.Mutex
-	first   uint64
-	events  []saltpeter.Event // numbered from first
-	outputs map[saltpeter.TargetRef]string
-	gaps    map[saltpeter.TargetRef][]saltpeter.Gap
-	errs    map[saltpeter.TargetRef]error // of reading, at the end of what is in outputs
-	feedErr error
-	moved   chan struct{}
-	dir     string
+// fakeNode implements the Feed and Outputs that LogFiles needs.
+type fakeNode struct {
+	mu       sync.Mutex
+	first    uint64
+	events   []saltpeter.Event // sequence numbers start at first
+	outputs  map[saltpeter.TargetRef]string
+	gaps     map[saltpeter.TargetRef][]saltpeter.Gap
+	readErrs map[saltpeter.TargetRef]error // returned when a read reaches the end of the output
+	feedErr  error
+	moved    chan struct{}
+	dir      string
 }
 
-func newNode(dir string) *node {
-	return &node{first: 1, dir: dir, moved: make(chan struct{}), outputs: make(map[saltpeter.TargetRef]string),
-		gaps: make(map[saltpeter.TargetRef][]saltpeter.Gap), errs: make(map[saltpeter.TargetRef]error)}
+func newFakeNode(dir string) *fakeNode {
+	return &fakeNode{first: 1, dir: dir, moved: make(chan struct{}), outputs: make(map[saltpeter.TargetRef]string),
+		gaps: make(map[saltpeter.TargetRef][]saltpeter.Gap), readErrs: make(map[saltpeter.TargetRef]error)}
 }
 
-func (n *node) add(events ...saltpeter.Event) {
+func (n *fakeNode) add(events ...saltpeter.Event) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, e := range events {
 		e.Seq = n.first + uint64(len(n.events))
-		if e.Type == saltpeter.EventMachineResult && e.Stored == 0 { // as the state machine does; what is to fail must be read
+		// Set the sizes as the state machine does. An output with a read error gets one extra byte, so that a read
+		// reaches the error.
+		if e.Type == saltpeter.EventMachineResult && e.Stored == 0 {
 			e.Stored = uint64(len(n.outputs[e.Ref]))
-			if n.errs[e.Ref] != nil {
+			if n.readErrs[e.Ref] != nil {
 				e.Stored++
 			}
 			for _, g := range n.gaps[e.Ref] {
@@ -52,22 +54,22 @@ func (n *node) add(events ...saltpeter.Event) {
 	n.moved = make(chan struct{})
 }
 
-// set changes the node under its lock.
-func (n *node) set(change func()) {
+// withLock calls change with the node's lock held.
+func (n *fakeNode) withLock(change func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	change()
 }
 
-// drop takes the oldest events away.
-func (n *node) drop(count int) {
+// dropOldest removes the oldest count events from the feed.
+func (n *fakeNode) dropOldest(count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.events = n.events[count:]
 	n.first += uint64(count)
 }
 
-func (n *node) Events(from uint64, yield func(saltpeter.Event) bool) error {
+func (n *fakeNode) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	n.mu.Lock()
 	events, err := n.events, n.feedErr
 	n.mu.Unlock()
@@ -79,22 +81,22 @@ func (n *node) Events(from uint64, yield func(saltpeter.Event) bool) error {
 	return err
 }
 
-func (n *node) Bounds() (first, next uint64) {
+func (n *fakeNode) Bounds() (first, next uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.first, n.first + uint64(len(n.events))
 }
 
-func (n *node) Moved() <-chan struct{} {
+func (n *fakeNode) Moved() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.moved
 }
 
-func (n *node) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (n *fakeNode) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	text, err := n.outputs[ref], n.errs[ref]
+	text, err := n.outputs[ref], n.readErrs[ref]
 	if off > int64(len(text)) {
 		off = int64(len(text))
 	}
@@ -108,31 +110,31 @@ func (n *node) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error)
 	return c, io.EOF
 }
 
-func (n *node) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
+func (n *fakeNode) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.gaps[ref], nil
 }
 
-func (n *node) logDir() string {
+func (n *fakeNode) logDir() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.dir
 }
 
-// sink gives a LogFiles for n, on the real disk, with its cursor beside the log directory.
-func (n *node) sink() *LogFiles {
+// newLogFiles returns a LogFiles for n that uses the real disk. Its cursor file is next to the log directory.
+func (n *fakeNode) newLogFiles() *LogFiles {
 	return NewLogFiles(Options{Feed: n, Outputs: n, Dir: n.logDir, Cursor: filepath.Join(filepath.Dir(n.dir), "cursor")})
 }
 
-// newLogs gives a node and its sink in a directory of its own.
-func newLogs(t testing.TB) (*node, *LogFiles) {
+// setUpLogFiles returns a fake node and a LogFiles that writes to a new temporary directory.
+func setUpLogFiles(t testing.TB) (*fakeNode, *LogFiles) {
 	t.Helper()
-	n := newNode(filepath.Join(t.TempDir(), "logs"))
-	return n, n.sink()
+	n := newFakeNode(filepath.Join(t.TempDir(), "logs"))
+	return n, n.newLogFiles()
 }
 
-// drain takes steps until there is no more to write.
+// drain calls step until there is nothing more to write.
 func drain(t testing.TB, l *LogFiles) {
 	t.Helper()
 	for i := 0; ; i++ {
@@ -149,7 +151,7 @@ func drain(t testing.TB, l *LogFiles) {
 	}
 }
 
-func readLog(t testing.TB, n *node, job string) string {
+func mustReadLog(t testing.TB, n *fakeNode, job string) string {
 	t.Helper()
 	b, err := os.ReadFile(filepath.Join(n.logDir(), fileutil.SafeName(job)+".log"))
 	if err != nil {
@@ -158,29 +160,29 @@ func readLog(t testing.TB, n *node, job string) string {
 	return string(b)
 }
 
-func wantLog(t testing.TB, n *node, job, want string) {
+func assertLog(t testing.TB, n *fakeNode, job, want string) {
 	t.Helper()
-	if got := readLog(t, n, job); got != want {
-		t.Errorf("log of %s:\n got %q\nwant %q", job, clip(got), clip(want))
+	if got := mustReadLog(t, n, job); got != want {
+		t.Errorf("log of %s:\n got %q\nwant %q", job, abbreviate(got), abbreviate(want))
 	}
 }
 
-func clip(s string) string {
+func abbreviate(s string) string {
 	if len(s) > 2000 {
 		return s[:1000] + " … " + s[len(s)-1000:]
 	}
 	return s
 }
 
-// t0 is 2026-11-23 04:26:08 UTC, in milliseconds.
-const t0 = 1795407968000
+// baseMillis is 2026-11-23 04:26:08 UTC in Unix milliseconds.
+const baseMillis = 1795407968000
 
-func claimed(job string) saltpeter.Event {
-	return saltpeter.Event{Type: saltpeter.EventRunClaimed, Job: job, Run: job + "_1795407968", Millis: t0}
+func claimedEvent(job string) saltpeter.Event {
+	return saltpeter.Event{Type: saltpeter.EventRunClaimed, Job: job, Run: job + "_1795407968", Millis: baseMillis}
 }
 
-func finished(job string) saltpeter.Event {
-	return saltpeter.Event{Type: saltpeter.EventRunFinished, Job: job, Run: job + "_1795407968", Millis: t0}
+func finishedEvent(job string) saltpeter.Event {
+	return saltpeter.Event{Type: saltpeter.EventRunFinished, Job: job, Run: job + "_1795407968", Millis: baseMillis}
 }
 
 func startLine(job string) string {
@@ -191,8 +193,8 @@ func endLine(job string) string {
 	return strings.Replace(startLine(job), "Starting", "Finished", 1)
 }
 
-// all gives the contents of the files of a directory that are not empty.
-func all(t testing.TB, dir string) map[string]string {
+// mustReadFiles returns the contents of the non-empty files in dir, by file name.
+func mustReadFiles(t testing.TB, dir string) map[string]string {
 	t.Helper()
 	out := make(map[string]string)
 	entries, err := os.ReadDir(dir)
@@ -211,16 +213,16 @@ func all(t testing.TB, dir string) map[string]string {
 	return out
 }
 
-// wantSame compares files by name.
-func wantSame(t interface{ Fatalf(string, ...any) }, got, want map[string]string) {
+// assertSameFiles fails the test unless got and want have the same file names and contents.
+func assertSameFiles(t interface{ Fatalf(string, ...any) }, got, want map[string]string) {
 	for name := range maps.Keys(want) {
 		if got[name] != want[name] {
-			t.Fatalf("%s:\n got %q\nwant %q", name, clip(got[name]), clip(want[name]))
+			t.Fatalf("%s:\n got %q\nwant %q", name, abbreviate(got[name]), abbreviate(want[name]))
 		}
 	}
 	for name := range got {
 		if _, ok := want[name]; !ok {
-			t.Fatalf("%s was written: %q", name, clip(got[name]))
+			t.Fatalf("%s was written: %q", name, abbreviate(got[name]))
 		}
 	}
 }

@@ -15,20 +15,21 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// killEnv makes the test binary a process that only writes logs, in the directory that it names.
-const killEnv = "SALTPETER_TEST_LOGS"
+// childDirEnv is the environment variable that makes the test binary write logs to the given directory instead of
+// running tests.
+const childDirEnv = "SALTPETER_TEST_LOGS"
 
 func TestMain(m *testing.M) {
-	if dir := os.Getenv(killEnv); dir != "" {
-		writeAll(dir)
+	if dir := os.Getenv(childDirEnv); dir != "" {
+		runChild(dir)
 		return
 	}
 	os.Exit(m.Run())
 }
 
-// writeAll writes all logs and prints a line after each step.
-func writeAll(dir string) {
-	_, l := killable(dir)
+// runChild is the main function of the child process. It writes all logs and prints a line after each step.
+func runChild(dir string) {
+	_, l := setUpKillTest(dir)
 	for more := true; more; {
 		var err error
 		if more, err = l.step(context.Background()); err != nil {
@@ -40,30 +41,30 @@ func writeAll(dir string) {
 	fmt.Println("done")
 }
 
-// killable gives a node with a fixed feed and a sink that syncs often.
-func killable(dir string) (*node, *LogFiles) {
-	n := newNode(filepath.Join(dir, "logs"))
+// setUpKillTest returns a node with a fixed feed, and a LogFiles that syncs often.
+func setUpKillTest(dir string) (*fakeNode, *LogFiles) {
+	n := newFakeNode(filepath.Join(dir, "logs"))
 	for i := range 2000 {
 		ref := saltpeter.TargetRef{Run: uint64(i)}
 		n.outputs[ref] = strings.Repeat(fmt.Sprintf("%d: line\n", i), i%40*30)
 		n.add(saltpeter.Event{Type: saltpeter.EventMachineResult, Job: fmt.Sprintf("job%d", i%7), Run: fmt.Sprintf("r_%d", i),
-			Machine: "m", Ref: ref, State: "ok", Millis: t0 + int64(i)})
+			Machine: "m", Ref: ref, State: "ok", Millis: baseMillis + int64(i)})
 	}
-	l := n.sink()
-	l.bounds.batch = 256 << 10
+	l := n.newLogFiles()
+	l.limits.maxBytes = 256 << 10
 	return n, l
 }
 
-// killOnce starts a process that writes logs and kills it some moments after it has made some steps. It says whether the
-// process came to its end instead.
-func killOnce(t *testing.T, dir string, steps int, moments time.Duration) (done bool) {
+// startAndKillChild starts a child process that writes logs, and kills it delay after the given number of steps. It
+// reports whether the child finished first.
+func startAndKillChild(t *testing.T, dir string, steps int, delay time.Duration) (done bool) {
 	t.Helper()
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), exe)
-	cmd.Env = append(os.Environ(), killEnv+"="+dir)
+	cmd.Env = append(os.Environ(), childDirEnv+"="+dir)
 	out, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -75,7 +76,7 @@ func killOnce(t *testing.T, dir string, steps int, moments time.Duration) (done 
 		switch text := lines.Text(); text {
 		case "step":
 			if steps--; steps == 0 {
-				kill := time.AfterFunc(moments, func() { _ = cmd.Process.Kill() }) // it may have ended
+				kill := time.AfterFunc(delay, func() { _ = cmd.Process.Kill() }) // the child may have exited
 				defer kill.Stop()
 			}
 		case "done":
@@ -90,14 +91,14 @@ func killOnce(t *testing.T, dir string, steps int, moments time.Duration) (done 
 	return done
 }
 
-// TestKill kills a real process with SIGKILL, again and again, until it has come through.
-func TestKill(t *testing.T) {
-	smooth, rough := t.TempDir(), t.TempDir()
-	n, l := killable(smooth)
+// A real process is killed and restarted repeatedly, until it has written all logs.
+func TestLogFilesSurviveSIGKILL(t *testing.T) {
+	referenceDir, killedDir := t.TempDir(), t.TempDir()
+	n, l := setUpKillTest(referenceDir)
 	drain(t, l)
 	rng := rand.New(rand.NewPCG(1, 2))
 	kills := 0
-	for !killOnce(t, rough, 2+rng.IntN(6), time.Duration(rng.Int64N(int64(10*time.Millisecond)))) {
+	for !startAndKillChild(t, killedDir, 2+rng.IntN(6), time.Duration(rng.Int64N(int64(10*time.Millisecond)))) {
 		if kills++; kills > 200 || t.Failed() {
 			t.Fatalf("did not come through after %d kills", kills)
 		}
@@ -105,6 +106,6 @@ func TestKill(t *testing.T) {
 	if kills == 0 {
 		t.Error("the process was never killed")
 	}
-	wantSame(t, all(t, filepath.Join(rough, "logs")), all(t, n.dir))
+	assertSameFiles(t, mustReadFiles(t, filepath.Join(killedDir, "logs")), mustReadFiles(t, n.dir))
 	t.Logf("killed %d times", kills)
 }

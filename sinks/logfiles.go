@@ -13,85 +13,88 @@ import (
 	"time"
 )
 
-// Options are the settings of LogFiles. Feed, Outputs, Dir and Cursor must be given.
+// Options configures LogFiles. Feed, Outputs, Dir and Cursor are required.
 type Options struct {
 	Feed    Feed
 	Outputs Outputs
-	// Dir gives the log directory of the active settings; empty means that no logs are written.
+	// Dir returns the log directory from the active settings. If it returns "", no logs are written.
 	Dir func() string
-	// Cursor is the path of the file, in the node's data directory, that says how far the logs have come.
+	// Cursor is the path of the file that records how far the logs are written. It belongs in the node's data
+	// directory.
 	Cursor string
-	Logger *slog.Logger // nil = discard
-	// Interval is the least time between two syncs while the feed is followed; default 1 s. Where a sync takes long, because
-	// many files were written to, it is up to five times that, so that logs don't keep the disk from the replicated state.
+	Logger *slog.Logger // nil discards the messages
+	// Interval is the minimum pause between batches once the logs have caught up with the feed. The default is 1s.
+	// After a slow batch, such as one that synced many files, the pause grows to at most five times Interval, so that
+	// the logs don't compete with the replicated state for the disk.
 	Interval time.Duration
-	// Retry is the pause after an error; default 1 s.
+	// Retry is the pause after an error. The default is 1s.
 	Retry time.Duration
 }
 
 const (
-	// sayEvery is how often one kind of trouble is logged.
-	sayEvery = time.Minute
-	// A batch takes at most one part in share of the time, unless that would make it wait more than patient intervals.
-	share   = 10
-	patient = 5
-	// saveEvery is how many events that make no record go by before the cursor is saved.
-	saveEvery = 4096
+	// warnInterval is the minimum time between two log messages about the same kind of problem.
+	warnInterval = time.Minute
+	// Writing batches takes at most 1/dutyCycleDivisor of the time, unless that would require a pause of more than
+	// maxIdleIntervals times Options.Interval.
+	dutyCycleDivisor = 10
+	maxIdleIntervals = 5
+	// maxUnsavedEvents is how many events that produce no record may pass before the cursor is saved.
+	maxUnsavedEvents = 4096
 )
 
-// bounds of one batch.
-type bounds struct {
-	flush int   // bytes gathered of one file before they are written
-	batch int64 // bytes written before they are synced and the cursor may move on
-	syncs int   // files that are synced at the same time
+// batchLimits holds the limits that apply while one batch is written.
+type batchLimits struct {
+	flushBytes int   // bytes buffered for one file before they are written
+	maxBytes   int64 // bytes after which the batch is synced and the cursor may advance
+	maxSyncs   int   // files that are synced concurrently
 }
 
-// LogFiles writes the log files of jobs.
+// LogFiles follows the change feed and writes one log file for each job.
 type LogFiles struct {
-	o      Options
-	log    *slog.Logger
-	disk   disk
-	render *Renderer
-	bounds bounds
+	opts     Options
+	log      *slog.Logger
+	disk     disk
+	renderer *Renderer
+	limits   batchLimits
 
-	// What follows is Run's own.
-	ready bool   // the files are as saved says, but for what was written after it in order
-	saved cursor // as it is on disk
-	now   cursor // as it will be once all that was written is safe; Files is unused
-	// unsure says that saving went wrong: the cursor on disk may be a later one than saved.
-	unsure   bool
-	free     [][]byte
-	last     int                  // items of the last batch
-	said     map[string]time.Time // when each kind of trouble was logged
-	released time.Time
+	// The remaining fields are owned by the goroutine that calls Run.
+	consistent bool   // the files match saved, plus any batches completed since
+	saved      cursor // the cursor on disk
+	current    cursor // the cursor once all writes are durable; Files is unused
+	// saveFailed is true after a failed save, when the cursor on disk may be newer than saved.
+	saveFailed       bool
+	freeBuffers      [][]byte
+	lastItemCount    int                  // number of items in the last batch
+	lastWarned       map[string]time.Time // when each warning was last logged
+	lastBlockedRetry time.Time
 }
 
-// NewLogFiles gives the sink; Run makes it work.
+// NewLogFiles returns a LogFiles, which writes nothing until Run is called.
 func NewLogFiles(o Options) *LogFiles {
 	o.Interval = cmp.Or(o.Interval, time.Second)
 	o.Retry = cmp.Or(o.Retry, time.Second)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &LogFiles{
-		o: o, log: o.Logger, disk: osDisk{}, render: NewRenderer(o.Outputs), bounds: bounds{flush: 16 << 10, batch: 8 << 20, syncs: 16},
-		said: make(map[string]time.Time),
+		opts: o, log: o.Logger, disk: osDisk{}, renderer: NewRenderer(o.Outputs), limits: batchLimits{flushBytes: 16 << 10, maxBytes: 8 << 20, maxSyncs: 16},
+		lastWarned: make(map[string]time.Time),
 	}
 }
 
-// Run follows the feed until ctx ends. Trouble with the files is logged, once a minute, and tried again: it never ends
-// Run, which returns nil.
+// Run follows the change feed until ctx is done, and always returns nil. It retries after file errors, and logs them
+// once a minute.
 func (l *LogFiles) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
-		moved := l.o.Feed.Moved()
-		began := time.Now()
+		moved := l.opts.Feed.Moved()
+		start := time.Now()
 		more, err := l.step(ctx)
 		switch {
 		case ctx.Err() != nil:
 		case err != nil:
-			l.complain("job logs are behind: trying again", "err", err)
-			pause(ctx, nil, l.o.Retry)
+			l.warnThrottled("job logs are behind: trying again", "err", err)
+			waitFor(ctx, nil, l.opts.Retry)
 		case !more:
-			pause(ctx, nil, l.rest(time.Since(began)))
-			pause(ctx, moved, l.patience())
+			waitFor(ctx, nil, l.idleDelay(time.Since(start)))
+			waitFor(ctx, moved, l.feedTimeout())
 		}
 	}
 	if err := l.stop(); err != nil {
@@ -100,138 +103,141 @@ func (l *LogFiles) Run(ctx context.Context) error {
 	return nil
 }
 
-// rest is how long to wait at least after a batch that took so long.
-func (l *LogFiles) rest(took time.Duration) time.Duration {
-	return min(max((share-1)*took, l.o.Interval), patient*l.o.Interval)
+// idleDelay returns the minimum pause after a batch that took the given time.
+func (l *LogFiles) idleDelay(elapsed time.Duration) time.Duration {
+	return min(max((dutyCycleDivisor-1)*elapsed, l.opts.Interval), maxIdleIntervals*l.opts.Interval)
 }
 
-// patience is how long to wait for something new; 0 = as long as it takes.
-func (l *LogFiles) patience() time.Duration {
-	if len(l.now.Held) > 0 {
-		return releaseEvery
+// feedTimeout returns how long to wait for new events before blocked files are retried, or 0 to wait indefinitely.
+func (l *LogFiles) feedTimeout() time.Duration {
+	if len(l.current.Blocked) > 0 {
+		return blockedRetryInterval
 	}
 	return 0
 }
 
-// pause waits until wake is closed, d is over (if it is not 0) or ctx ends.
-func pause(ctx context.Context, wake <-chan struct{}, d time.Duration) {
-	var over <-chan time.Time
+// waitFor blocks until wake is closed, d has elapsed or ctx is done. A d of 0 means no timeout.
+func waitFor(ctx context.Context, wake <-chan struct{}, d time.Duration) {
+	var timeout <-chan time.Time
 	if d > 0 {
-		over = time.After(d)
+		timeout = time.After(d)
 	}
 	select {
 	case <-ctx.Done():
 	case <-wake:
-	case <-over:
+	case <-timeout:
 	}
 }
 
-// step writes one batch, or notes that there is nothing to write. It says whether there is more.
+// step writes at most one batch of new events, and reports whether more are ready. Once it has caught up, it also
+// retries blocked files and saves the cursor if necessary.
 func (l *LogFiles) step(ctx context.Context) (more bool, err error) {
 	if err := l.repair(); err != nil {
 		return false, err
 	}
-	first, next := l.o.Feed.Bounds()
-	if l.now.Next == 0 {
+	first, next := l.opts.Feed.Bounds()
+	if l.current.Next == 0 {
 		if first == next {
 			return false, nil
 		}
-		l.now.Next = first // a new node begins with what the feed still has
+		l.current.Next = first // a new node starts with the oldest event in the feed
 	}
-	// The directory is asked for after the bounds: it is that of settings at least as new as the events.
-	dir := l.o.Dir()
-	if l.now.Next < next {
-		more, err = l.advance(ctx, dir, next)
+	// Read the directory after the bounds, so that it comes from settings that are at least as new as the events.
+	dir := l.opts.Dir()
+	if l.current.Next < next {
+		more, err = l.writeNextBatch(ctx, dir, next)
 	}
 	if err == nil && !more {
-		if err = l.release(ctx, dir); err == nil {
-			err = l.settle(saveEvery)
+		if err = l.retryBlocked(ctx, dir); err == nil {
+			err = l.saveIfNeeded(maxUnsavedEvents)
 		}
 	}
 	return more, err
 }
 
-// advance writes a batch of the events before number to.
-func (l *LogFiles) advance(ctx context.Context, dir string, to uint64) (more bool, err error) {
-	from := l.now.Next
-	w, err := l.collect(from, to, ownName, func(name string) bool {
-		_, held := l.now.Held[name]
-		return !held
+// writeNextBatch writes one batch of the events between the cursor and sequence number to. It reports whether more
+// events are ready.
+func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, to uint64) (more bool, err error) {
+	from := l.current.Next
+	events, err := l.readRange(from, to, systemLogName, func(name string) bool {
+		_, blocked := l.current.Blocked[name]
+		return !blocked
 	})
 	if err != nil {
 		return false, fmt.Errorf("read change feed: %w", err)
 	}
 	if dir == "" {
-		w.items = nil
+		events.items = nil
 	}
-	next, waits, err := l.write(ctx, dir, w, l.hold)
+	next, waitErr, err := l.writeBatch(ctx, dir, events, l.markBlocked)
 	if err != nil {
-		l.ready = false
+		l.consistent = false
 		return false, err
 	}
-	l.now.Next = next
-	return next > from && next < to && waits == nil, waits
+	l.current.Next = next
+	return next > from && next < to && waitErr == nil, waitErr
 }
 
-// settle saves the cursor when files are declared in it that needn't be any more, or when it has moved by at least so
-// many events.
-func (l *LogFiles) settle(moved uint64) error {
-	if len(l.saved.Files) == 0 && maps.Equal(l.saved.Held, l.now.Held) && len(l.saved.Torn) == len(l.now.Torn) &&
-		l.now.Next-l.saved.Next < moved {
+// saveIfNeeded saves the cursor without file checkpoints. It does so only if the saved cursor still has checkpoints, if
+// the blocked or torn files have changed, or if the cursor has advanced by at least minAdvance events.
+func (l *LogFiles) saveIfNeeded(minAdvance uint64) error {
+	if len(l.saved.Files) == 0 && maps.Equal(l.saved.Blocked, l.current.Blocked) && len(l.saved.Torn) == len(l.current.Torn) &&
+		l.current.Next-l.saved.Next < minAdvance {
 		return nil
 	}
-	c := l.now.clone()
+	c := l.current.clone()
 	c.Files = nil
 	if err := l.save(c); err != nil {
-		l.ready = false
+		l.consistent = false
 		return err
 	}
 	return nil
 }
 
 func (l *LogFiles) stop() error {
-	if !l.ready {
-		return nil // the next start repairs
+	if !l.consistent {
+		return nil // the next start repairs the files
 	}
-	return l.settle(1)
+	return l.saveIfNeeded(1)
 }
 
-// repair brings the files to the state that the cursor tells: at start and after every error.
+// repair rolls the log files back to the checkpoints in the saved cursor. It does so at startup and after every failed
+// write. A file that can't be rolled back becomes blocked.
 func (l *LogFiles) repair() error {
-	if l.ready {
+	if l.consistent {
 		return nil
 	}
 	if err := l.load(); err != nil {
 		return err
 	}
-	now := l.saved.clone()
-	now.Files, now.Torn = nil, nil
+	current := l.saved.clone()
+	current.Files, current.Torn = nil, nil
 	for _, f := range slices.Concat(l.saved.Torn, l.saved.Files) {
-		err := f.cut(l.disk)
+		err := f.rollBack(l.disk)
 		if err == nil {
 			continue
 		}
-		if perr := l.disk.probe(filepath.Dir(f.Path)); perr != nil {
-			return fmt.Errorf("%w: %w", errDirectory, perr)
+		if probeErr := l.disk.checkWritable(filepath.Dir(f.Path)); probeErr != nil {
+			return fmt.Errorf("%w: %w", errDirUnwritable, probeErr)
 		}
-		now.hold(f.name(), now.Next)
-		now.Torn = append(now.Torn, f)
-		l.complain(sayHeld, "err", err)
+		current.markBlocked(f.name(), current.Next)
+		current.Torn = append(current.Torn, f)
+		l.warnThrottled(blockedWarning, "err", err)
 	}
-	l.now = now
-	l.ready = true
+	l.current = current
+	l.consistent = true
 	return nil
 }
 
-// load makes saved be what is on disk.
+// load makes l.saved match the cursor on disk. It reads the cursor at startup, and rewrites it after a failed save.
 func (l *LogFiles) load() error {
-	if l.unsure {
+	if l.saveFailed {
 		return l.save(l.saved)
 	}
 	if l.saved.Next > 0 {
 		return nil
 	}
-	c, err := loadCursor(l.disk, l.o.Cursor)
+	c, err := loadCursor(l.disk, l.opts.Cursor)
 	switch _, unreadable := errors.AsType[*fs.PathError](err); {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
@@ -246,30 +252,31 @@ func (l *LogFiles) load() error {
 }
 
 func (l *LogFiles) save(c cursor) error {
-	l.unsure = true
-	if err := saveCursor(l.disk, l.o.Cursor, &c); err != nil {
+	l.saveFailed = true
+	if err := saveCursor(l.disk, l.opts.Cursor, &c); err != nil {
 		return err
 	}
-	l.unsure = false
+	l.saveFailed = false
 	l.saved = c
 	return nil
 }
 
-func (l *LogFiles) complain(msg string, args ...any) {
-	if t, said := l.said[msg]; said && time.Since(t) < sayEvery {
+func (l *LogFiles) warnThrottled(msg string, args ...any) {
+	if last, warned := l.lastWarned[msg]; warned && time.Since(last) < warnInterval {
 		return
 	}
-	l.said[msg] = time.Now()
+	l.lastWarned[msg] = time.Now()
 	l.log.Warn(msg, args...)
 }
 
-// buffer gives an empty buffer for a file: it grows as needed, since most files get a few records.
-func (l *LogFiles) buffer() []byte {
-	n := len(l.free)
+// getBuffer returns an empty write buffer for a file, reusing an old one if possible. A new buffer is nil and grows as
+// needed, because most files receive only a few records.
+func (l *LogFiles) getBuffer() []byte {
+	n := len(l.freeBuffers)
 	if n == 0 {
 		return nil
 	}
-	b := l.free[n-1]
-	l.free = l.free[:n-1]
+	b := l.freeBuffers[n-1]
+	l.freeBuffers = l.freeBuffers[:n-1]
 	return b
 }

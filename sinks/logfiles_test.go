@@ -18,13 +18,13 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestFileModes(t *testing.T) {
+func TestLogAndCursorFileModes(t *testing.T) {
 	old := syscall.Umask(0o022)
 	defer syscall.Umask(old)
-	n, l := newLogs(t)
-	n.add(claimed("a"))
+	n, l := setUpLogFiles(t)
+	n.add(claimedEvent("a"))
 	drain(t, l)
-	for path, want := range map[string]os.FileMode{filepath.Join(n.dir, "a.log"): 0o644, l.o.Cursor: 0o600} {
+	for path, want := range map[string]os.FileMode{filepath.Join(n.dir, "a.log"): 0o644, l.opts.Cursor: 0o600} {
 		info, err := os.Stat(path)
 		if err != nil {
 			t.Fatal(err)
@@ -35,210 +35,209 @@ func TestFileModes(t *testing.T) {
 	}
 }
 
-// TestContinues: a second sink goes on where the first one ended, stopped in order or not.
-func TestContinues(t *testing.T) {
+// A second LogFiles resumes where the first ended, whether or not the first stopped cleanly.
+func TestLogFilesResumeAfterRestart(t *testing.T) {
 	for _, stopped := range []bool{true, false} {
-		n, l := newLogs(t)
-		n.add(claimed("a"), claimed("b/c"))
+		n, l := setUpLogFiles(t)
+		n.add(claimedEvent("a"), claimedEvent("b/c"))
 		drain(t, l)
 		if stopped {
 			if err := l.stop(); err != nil {
 				t.Fatal(err)
 			}
 		}
-		n.add(finished("a"))
-		drain(t, n.sink())
-		wantSame(t, all(t, n.dir), map[string]string{"a.log": startLine("a") + endLine("a"), "b%2Fc.log": startLine("b/c")})
+		n.add(finishedEvent("a"))
+		drain(t, n.newLogFiles())
+		assertSameFiles(t, mustReadFiles(t, n.dir), map[string]string{"a.log": startLine("a") + endLine("a"), "b%2Fc.log": startLine("b/c")})
 	}
 }
 
-func TestDirChanges(t *testing.T) {
-	n, l := newLogs(t)
+func TestLogFilesFollowDirChange(t *testing.T) {
+	n, l := setUpLogFiles(t)
 	first := n.dir
-	n.add(claimed("a"))
+	n.add(claimedEvent("a"))
 	drain(t, l)
-	n.set(func() { n.dir = "" }) // switched off: records of that time are not caught up
-	n.add(claimed("off"))
+	n.withLock(func() { n.dir = "" }) // logging is off, and these records are never written
+	n.add(claimedEvent("off"))
 	drain(t, l)
-	n.set(func() { n.dir = filepath.Join(first, "deeper", "still") })
-	n.add(finished("a"))
+	n.withLock(func() { n.dir = filepath.Join(first, "deeper", "still") })
+	n.add(finishedEvent("a"))
 	drain(t, l)
-	wantLog(t, n, "a", endLine("a"))
-	n.set(func() { n.dir = first })
-	wantLog(t, n, "a", startLine("a"))
+	assertLog(t, n, "a", endLine("a"))
+	n.withLock(func() { n.dir = first })
+	assertLog(t, n, "a", startLine("a"))
 	if _, err := os.Stat(filepath.Join(first, "off.log")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a record of the time without logs was written: %v", err)
 	}
 }
 
-// TestDropped: events that the feed dropped before they were seen are counted in a file of the sink's own.
-func TestDropped(t *testing.T) {
-	n, l := newLogs(t)
-	n.add(claimed("a"), claimed("x"), claimed("x"))
-	n.drop(1) // a new node begins with what there is, without a remark
+// Events that the feed dropped before they were read are counted in the system log file.
+func TestLogFilesRecordDroppedEvents(t *testing.T) {
+	n, l := setUpLogFiles(t)
+	n.add(claimedEvent("a"), claimedEvent("x"), claimedEvent("x"))
+	n.dropOldest(1) // a new node starts at the oldest event, without a gap record
 	drain(t, l)
-	n.add(claimed("x"), claimed("x"), claimed("x"), finished("a"))
-	n.drop(5)
+	n.add(claimedEvent("x"), claimedEvent("x"), claimedEvent("x"), finishedEvent("a"))
+	n.dropOldest(5)
 	drain(t, l)
-	wantSame(t, all(t, n.dir), map[string]string{
+	assertSameFiles(t, mustReadFiles(t, n.dir), map[string]string{
 		"x.log": startLine("x") + startLine("x"), "a.log": endLine("a"),
 		"%saltpeter.log": "!!!!!! 3 events were dropped before they could be written, found at 2026-11-23 04:26:08.000000+00:00 !!!!!!\n",
 	})
-	drain(t, n.sink())
-	if got := all(t, n.dir)["%saltpeter.log"]; strings.Count(got, "\n") != 1 {
+	drain(t, n.newLogFiles())
+	if got := mustReadFiles(t, n.dir)["%saltpeter.log"]; strings.Count(got, "\n") != 1 {
 		t.Errorf("told twice: %q", got)
 	}
 }
 
-// TestManyFiles: more files than are open at once.
-func TestManyFiles(t *testing.T) {
-	n, l := newLogs(t)
+func TestLogFilesWriteMoreFilesThanBatchLimit(t *testing.T) {
+	n, l := setUpLogFiles(t)
 	want := make(map[string]string)
 	for i := range 3 * maxFiles {
 		job := fmt.Sprintf("job-%d", i)
-		n.add(claimed(job), finished(job))
+		n.add(claimedEvent(job), finishedEvent(job))
 		want[job+".log"] = startLine(job) + endLine(job)
 	}
 	drain(t, l)
-	wantSame(t, all(t, n.dir), want)
+	assertSameFiles(t, mustReadFiles(t, n.dir), want)
 	if len(l.saved.Files) != 0 {
 		t.Errorf("%d files are declared though all is written", len(l.saved.Files))
 	}
 }
 
-func TestOutputNotYet(t *testing.T) {
-	for _, size := range []int{10, 100_000} { // the second begins to be written before it has to wait
-		n, l := newLogs(t)
+func TestLogFilesWaitForPendingOutput(t *testing.T) {
+	for _, size := range []int{10, 100_000} { // the larger record is partly flushed before it has to wait
+		n, l := setUpLogFiles(t)
 		ref := saltpeter.TargetRef{Run: 1}
 		text := strings.Repeat("0123456789\n", size/10)
-		n.outputs[ref], n.errs[ref] = text[:size/2], ErrNotYet
-		result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: t0,
+		n.outputs[ref], n.readErrs[ref] = text[:size/2], ErrNotYet
+		result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis,
 			Stored: uint64(len(text))}
-		n.add(claimed("a"), result, finished("a"))
+		n.add(claimedEvent("a"), result, finishedEvent("a"))
 		for range 3 {
 			if more, err := l.step(t.Context()); !errors.Is(err, ErrNotYet) || more {
 				t.Fatalf("step: %v, %v", more, err)
 			}
 		}
-		n.set(func() { n.outputs[ref] = text; delete(n.errs, ref) })
+		n.withLock(func() { n.outputs[ref] = text; delete(n.readErrs, ref) })
 		drain(t, l)
-		wantLog(t, n, "a", startLine("a")+"########## m from a_1 ################\n**** Exit Code 0 ******\n"+text+
+		assertLog(t, n, "a", startLine("a")+"########## m from a_1 ################\n**** Exit Code 0 ******\n"+text+
 			"\n####### END m from a_1 at 2026-11-23 04:26:08.000000+00:00 #########\n"+endLine("a"))
 	}
 }
 
-// TestHeld: a log that can't be opened waits alone, is written when it can be, and that survives restarts.
-func TestHeld(t *testing.T) {
-	n, l := newLogs(t)
+// A log file that can't be opened does not delay the others. It catches up once it can be opened, even after a restart.
+func TestBlockedLogCatchesUp(t *testing.T) {
+	n, l := setUpLogFiles(t)
 	bad := filepath.Join(n.dir, "bad.log")
 	if err := os.MkdirAll(bad, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	n.add(claimed("a"), claimed("bad"), finished("a"))
+	n.add(claimedEvent("a"), claimedEvent("bad"), finishedEvent("a"))
 	drain(t, l)
-	n.add(finished("bad"), claimed("a"))
+	n.add(finishedEvent("bad"), claimedEvent("a"))
 	drain(t, l)
-	wantLog(t, n, "a", startLine("a")+endLine("a")+startLine("a"))
-	l = n.sink()
+	assertLog(t, n, "a", startLine("a")+endLine("a")+startLine("a"))
+	l = n.newLogFiles()
 	drain(t, l)
 	if err := os.Remove(bad); err != nil {
 		t.Fatal(err)
 	}
-	n.add(claimed("bad"))
-	l.released = time.Time{}
+	n.add(claimedEvent("bad"))
+	l.lastBlockedRetry = time.Time{}
 	drain(t, l)
-	wantLog(t, n, "bad", startLine("bad")+endLine("bad")+startLine("bad"))
-	wantLog(t, n, "a", startLine("a")+endLine("a")+startLine("a"))
-	if len(l.saved.Held) != 0 {
-		t.Errorf("still held: %v", l.saved.Held)
+	assertLog(t, n, "bad", startLine("bad")+endLine("bad")+startLine("bad"))
+	assertLog(t, n, "a", startLine("a")+endLine("a")+startLine("a"))
+	if len(l.saved.Blocked) != 0 {
+		t.Errorf("still held: %v", l.saved.Blocked)
 	}
 }
 
-func TestPipeDoesNotBlock(t *testing.T) {
-	n, l := newLogs(t)
+func TestNamedPipeDoesNotBlockOtherLogs(t *testing.T) {
+	n, l := setUpLogFiles(t)
 	if err := os.MkdirAll(n.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	if err := syscall.Mkfifo(filepath.Join(n.dir, "pipe.log"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.add(claimed("pipe"), claimed("a"))
+	n.add(claimedEvent("pipe"), claimedEvent("a"))
 	drain(t, l)
-	wantLog(t, n, "a", startLine("a"))
-	if _, held := l.now.Held["pipe"]; !held {
+	assertLog(t, n, "a", startLine("a"))
+	if _, blocked := l.current.Blocked["pipe"]; !blocked {
 		t.Error("the pipe is not held back")
 	}
 }
 
-func TestBadCursor(t *testing.T) {
-	n, l := newLogs(t)
-	if err := os.WriteFile(l.o.Cursor, []byte("{\"next\": 12"), 0o600); err != nil {
+func TestLogFilesHandleBadCursor(t *testing.T) {
+	n, l := setUpLogFiles(t)
+	if err := os.WriteFile(l.opts.Cursor, []byte("{\"next\": 12"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.add(claimed("a"))
+	n.add(claimedEvent("a"))
 	drain(t, l)
-	wantLog(t, n, "a", startLine("a"))
-	if err := os.Remove(l.o.Cursor); err != nil {
+	assertLog(t, n, "a", startLine("a"))
+	if err := os.Remove(l.opts.Cursor); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Mkdir(l.o.Cursor, 0o755); err != nil { // can't be read: not the same as none
+	if err := os.Mkdir(l.opts.Cursor, 0o755); err != nil { // an unreadable cursor is not a missing cursor
 		t.Fatal(err)
 	}
-	if _, err := n.sink().step(t.Context()); err == nil {
+	if _, err := n.newLogFiles().step(t.Context()); err == nil {
 		t.Error("a cursor that can't be read counts as none")
 	}
 }
 
-func TestFeedError(t *testing.T) {
-	n, l := newLogs(t)
-	n.add(claimed("a"))
+func TestLogFilesRecoverFromFeedError(t *testing.T) {
+	n, l := setUpLogFiles(t)
+	n.add(claimedEvent("a"))
 	n.feedErr = io.ErrUnexpectedEOF
 	if _, err := l.step(t.Context()); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Fatalf("step: %v", err)
 	}
 	n.feedErr = nil
 	drain(t, l)
-	wantLog(t, n, "a", startLine("a"))
+	assertLog(t, n, "a", startLine("a"))
 }
 
-// TestRun: the directory can't be written for ten minutes; that is said ten times, and then everything is there. While
-// nothing is wrong, files are synced at most once a second.
-func TestRun(t *testing.T) {
+// While the directory is unwritable for ten minutes, Run logs ten warnings, and afterwards it catches up. In normal
+// operation, it syncs files at most once a second.
+func TestRunThrottlesWarningsAndSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := newNode(filepath.Join(t.TempDir(), "logs"))
+		n := newFakeNode(filepath.Join(t.TempDir(), "logs"))
 		if err := os.WriteFile(n.dir, []byte("in the way"), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		var said bytes.Buffer
-		l := n.sink()
-		l.log = slog.New(slog.NewTextHandler(&said, nil))
+		var logged bytes.Buffer
+		l := n.newLogFiles()
+		l.log = slog.New(slog.NewTextHandler(&logged, nil))
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- l.Run(ctx) }()
-		n.add(claimed("a"))
+		n.add(claimedEvent("a"))
 		time.Sleep(10*time.Minute - time.Second)
 		synctest.Wait()
-		if got := strings.Count(said.String(), "\n"); got != 10 {
-			t.Errorf("said %d times in 10 minutes:\n%s", got, said.String())
+		if got := strings.Count(logged.String(), "\n"); got != 10 {
+			t.Errorf("said %d times in 10 minutes:\n%s", got, logged.String())
 		}
 		if err := os.Remove(n.dir); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		wantLog(t, n, "a", startLine("a"))
+		assertLog(t, n, "a", startLine("a"))
 
-		d := &hookDisk{stats: func() error { return nil }}
+		d := &hookDisk{beforeStat: func() error { return nil }}
 		syncs := 0
-		d.opened = func(f logFile) logFile { return &countSync{f, &syncs} }
-		l.disk = d // Run waits: nobody reads this now
+		d.wrapFile = func(f logFile) logFile { return &syncCountingFile{f, &syncs} }
+		l.disk = d // safe, because Run is blocked
 		for range 1000 {
-			n.add(finished("a"))
+			n.add(finishedEvent("a"))
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
-		wantLog(t, n, "a", startLine("a")+strings.Repeat(endLine("a"), 1000))
+		assertLog(t, n, "a", startLine("a")+strings.Repeat(endLine("a"), 1000))
 		if syncs < 5 || syncs > 12 {
 			t.Errorf("%d syncs in 10 seconds", syncs)
 		}
@@ -249,56 +248,56 @@ func TestRun(t *testing.T) {
 	})
 }
 
-type countSync struct {
+type syncCountingFile struct {
 	logFile
-	n *int
+	syncs *int
 }
 
-func (f *countSync) Sync() error {
-	*f.n++
+func (f *syncCountingFile) Sync() error {
+	*f.syncs++
 	return f.logFile.Sync()
 }
 
-// TestStopsInOutput: Run ends in the midst of a long record, which is whole after the next start.
-func TestStopsInOutput(t *testing.T) {
-	n, l := newLogs(t)
+// If Run is canceled in the middle of a long record, the record is complete after the next start.
+func TestRunCanceledInsideRecord(t *testing.T) {
+	n, l := setUpLogFiles(t)
 	ref := saltpeter.TargetRef{Run: 1}
 	n.outputs[ref] = strings.Repeat("0123456789\n", 200_000)
-	n.add(saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: t0})
+	n.add(saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis})
 	ctx, cancel := context.WithCancel(t.Context())
-	l.render.outputs = &endsAfter{n, 5, cancel}
+	l.renderer.outputs = &cancelingOutputs{n, 5, cancel}
 	if err := l.Run(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if got := readLog(t, n, "a"); strings.Contains(got, "END") {
+	if got := mustReadLog(t, n, "a"); strings.Contains(got, "END") {
 		t.Fatal("the record was written whole: the test tests nothing")
 	}
-	drain(t, n.sink())
-	wantLog(t, n, "a", "########## m from a_1 ################\n**** Exit Code 0 ******\n"+n.outputs[ref]+
+	drain(t, n.newLogFiles())
+	assertLog(t, n, "a", "########## m from a_1 ################\n**** Exit Code 0 ******\n"+n.outputs[ref]+
 		"\n####### END m from a_1 at 2026-11-23 04:26:08.000000+00:00 #########\n")
 }
 
-// endsAfter cancels a context after some reads.
-type endsAfter struct {
-	*node
-	left   int
-	cancel func()
+// cancelingOutputs cancels a context after a given number of reads.
+type cancelingOutputs struct {
+	*fakeNode
+	readsLeft int
+	cancel    func()
 }
 
-func (e *endsAfter) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
-	if e.left--; e.left == 0 {
+func (e *cancelingOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+	if e.readsLeft--; e.readsLeft == 0 {
 		e.cancel()
 	}
-	return e.node.Output(ref, off, p)
+	return e.fakeNode.Output(ref, off, p)
 }
 
-func TestRestGrowsWithTheWork(t *testing.T) {
+func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
 	l := NewLogFiles(Options{Interval: time.Second})
-	for _, c := range []struct{ took, want time.Duration }{
+	for _, c := range []struct{ elapsed, want time.Duration }{
 		{0, time.Second}, {100 * time.Millisecond, time.Second}, {300 * time.Millisecond, 2700 * time.Millisecond}, {time.Minute, 5 * time.Second},
 	} {
-		if got := l.rest(c.took); got != c.want {
-			t.Errorf("after a batch of %v it rests %v, want %v", c.took, got, c.want)
+		if got := l.idleDelay(c.elapsed); got != c.want {
+			t.Errorf("after a batch of %v it rests %v, want %v", c.elapsed, got, c.want)
 		}
 	}
 }

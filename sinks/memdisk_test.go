@@ -10,81 +10,82 @@ import (
 )
 
 var (
-	errDead   = errors.New("the process is dead")
-	errNoRoom = errors.New("no room on the disk")
-	errDenied = errors.New("this file can't be opened")
+	errCrashed  = errors.New("the process is dead")
+	errDiskFull = errors.New("no room on the disk")
+	errDenied   = errors.New("this file can't be opened")
 )
 
-// memDisk is a file system in memory that can stop the program at any operation and then lose what was not synced.
+// memDisk is an in-memory disk that can simulate a crash at any operation, and then lose unsynced data.
 type memDisk struct {
-	draw    func(n int) int // random, 0 ≤ draw(n) < n
-	names   map[string]*memNode
-	durable map[string]*memNode
-	inodes  uint64
-	left    int // operations until the program is dead; < 0: for ever
-	room    int // bytes until there is no room; < 0: for ever
-	denied  map[string]bool
-	before  func(op, path string) // called before each operation
+	randIntN  func(n int) int // returns a random number in [0, n)
+	files     map[string]*memInode
+	durable   map[string]*memInode
+	lastInode uint64
+	opsLeft   int // operations until the crash; negative means never
+	freeBytes int // bytes until the disk is full; negative means unlimited
+	denied    map[string]bool
+	beforeOp  func(op, path string) // called before each operation
 }
 
-type memNode struct {
+type memInode struct {
 	inode        uint64
 	data, synced []byte
 }
 
 type memFile struct {
-	d    *memDisk
+	disk *memDisk
 	path string
-	node *memNode
+	node *memInode
 }
 
-func newMemDisk(draw func(n int) int) *memDisk {
-	return &memDisk{draw: draw, names: make(map[string]*memNode), durable: make(map[string]*memNode), left: -1, room: -1,
+func newMemDisk(randIntN func(n int) int) *memDisk {
+	return &memDisk{randIntN: randIntN, files: make(map[string]*memInode), durable: make(map[string]*memInode), opsLeft: -1, freeBytes: -1,
 		denied: make(map[string]bool)}
 }
 
-// step counts an operation: dying says that the program ends in the midst of it.
-func (d *memDisk) step(op, path string) (dying bool, err error) {
-	if d.before != nil {
-		d.before(op, path)
+// countOp counts one operation. It reports whether the process crashes in the middle of this operation, and returns
+// errCrashed if the process has already crashed.
+func (d *memDisk) countOp(op, path string) (crashing bool, err error) {
+	if d.beforeOp != nil {
+		d.beforeOp(op, path)
 	}
-	if d.left == 0 {
-		return false, errDead
+	if d.opsLeft == 0 {
+		return false, errCrashed
 	}
-	if d.left > 0 {
-		d.left--
+	if d.opsLeft > 0 {
+		d.opsLeft--
 	}
-	return d.left == 0, nil
+	return d.opsLeft == 0, nil
 }
 
-// crash ends the process; with power lost, what was not synced is lost in part.
-func (d *memDisk) crash(power bool) {
-	d.left, d.room = -1, -1
-	if !power {
+// crash simulates the end of the process. With powerLoss, a random part of the unsynced data is lost.
+func (d *memDisk) crash(powerLoss bool) {
+	d.opsLeft, d.freeBytes = -1, -1
+	if !powerLoss {
 		return
 	}
-	for _, path := range slices.Sorted(mapKeys(d.names, d.durable)) {
-		if n, old := d.names[path], d.durable[path]; n != old && d.draw(2) == 0 {
-			d.names[path] = old
+	for _, path := range slices.Sorted(mapKeys(d.files, d.durable)) {
+		if n, old := d.files[path], d.durable[path]; n != old && d.randIntN(2) == 0 {
+			d.files[path] = old
 			if old == nil {
-				delete(d.names, path)
+				delete(d.files, path)
 			}
 		}
 	}
-	for _, n := range d.names {
-		n.tear(d.draw)
+	for _, n := range d.files {
+		n.loseUnsynced(d.randIntN)
 	}
-	d.durable = make(map[string]*memNode)
-	for path, n := range d.names {
+	d.durable = make(map[string]*memInode)
+	for path, n := range d.files {
 		d.durable[path] = n
 	}
 }
 
-func mapKeys(ms ...map[string]*memNode) func(func(string) bool) {
+func mapKeys(dirs ...map[string]*memInode) func(func(string) bool) {
 	return func(yield func(string) bool) {
-		for i, m := range ms {
+		for i, m := range dirs {
 			for k := range m {
-				if i > 0 && ms[0][k] != nil {
+				if i > 0 && dirs[0][k] != nil {
 					continue
 				}
 				if !yield(k) {
@@ -95,46 +96,46 @@ func mapKeys(ms ...map[string]*memNode) func(func(string) bool) {
 	}
 }
 
-// tear keeps of what was not synced a part, with some of it garbled.
-func (n *memNode) tear(draw func(int) int) {
+// loseUnsynced discards a random part of the unsynced data, and may corrupt the remainder.
+func (n *memInode) loseUnsynced(randIntN func(int) int) {
 	switch tail := len(n.data) - len(n.synced); {
 	case tail > 0 && bytes.HasPrefix(n.data, n.synced):
-		n.data = n.data[:len(n.synced)+draw(tail+1)]
-		if draw(2) == 0 {
+		n.data = n.data[:len(n.synced)+randIntN(tail+1)]
+		if randIntN(2) == 0 {
 			for i := len(n.synced); i < len(n.data); i++ {
-				n.data[i] = byte(draw(2) * 'x')
+				n.data[i] = byte(randIntN(2) * 'x')
 			}
 		}
-	case draw(2) == 0:
+	case randIntN(2) == 0:
 		n.data = slices.Clone(n.synced)
 	}
 	n.synced = slices.Clone(n.data)
 }
 
 func (d *memDisk) open(path string, create bool) (logFile, error) {
-	if _, err := d.step("open", path); err != nil {
+	if _, err := d.countOp("open", path); err != nil {
 		return nil, err
 	}
 	if d.denied[path] {
 		return nil, errDenied
 	}
-	n := d.names[path]
+	n := d.files[path]
 	if n == nil && !create {
 		return nil, fs.ErrNotExist
 	}
 	if n == nil {
-		d.inodes++
-		n = &memNode{inode: d.inodes}
-		d.names[path] = n
+		d.lastInode++
+		n = &memInode{inode: d.lastInode}
+		d.files[path] = n
 	}
 	return &memFile{d, path, n}, nil
 }
 
 func (d *memDisk) stat(path string) (fileID, int64, error) {
-	if _, err := d.step("stat", path); err != nil {
+	if _, err := d.countOp("stat", path); err != nil {
 		return fileID{}, 0, err
 	}
-	n := d.names[path]
+	n := d.files[path]
 	if n == nil {
 		return fileID{}, 0, fs.ErrNotExist
 	}
@@ -143,20 +144,20 @@ func (d *memDisk) stat(path string) (fileID, int64, error) {
 
 func (d *memDisk) mkdir(string) error { return nil }
 
-func (d *memDisk) probe(string) error {
-	_, err := d.step("probe", "")
+func (d *memDisk) checkWritable(string) error {
+	_, err := d.countOp("probe", "")
 	return err
 }
 
 func (d *memDisk) syncDir(dir string) error {
-	if _, err := d.step("syncdir", dir); err != nil {
+	if _, err := d.countOp("syncdir", dir); err != nil {
 		return err
 	}
-	for path := range mapKeys(d.names, d.durable) {
+	for path := range mapKeys(d.files, d.durable) {
 		if filepath.Dir(path) != dir {
 			continue
 		}
-		if n := d.names[path]; n != nil {
+		if n := d.files[path]; n != nil {
 			d.durable[path] = n
 		} else {
 			delete(d.durable, path)
@@ -166,32 +167,32 @@ func (d *memDisk) syncDir(dir string) error {
 }
 
 func (d *memDisk) read(path string) ([]byte, error) {
-	if _, err := d.step("read", path); err != nil {
+	if _, err := d.countOp("read", path); err != nil {
 		return nil, err
 	}
-	if n := d.names[path]; n != nil {
+	if n := d.files[path]; n != nil {
 		return n.data, nil
 	}
 	return nil, fs.ErrNotExist
 }
 
 func (d *memDisk) replace(path string, data []byte) error {
-	dying, err := d.step("replace", path)
+	crashing, err := d.countOp("replace", path)
 	if err != nil {
 		return err
 	}
-	if dying && d.draw(2) == 0 {
-		return errDead
+	if crashing && d.randIntN(2) == 0 {
+		return errCrashed
 	}
-	d.inodes++
-	n := &memNode{d.inodes, data, data}
-	d.names[path] = n
-	if dying && d.draw(2) == 0 {
-		return errDead // the name is not safe yet
+	d.lastInode++
+	n := &memInode{d.lastInode, data, data}
+	d.files[path] = n
+	if crashing && d.randIntN(2) == 0 {
+		return errCrashed // the directory entry is not durable yet
 	}
 	d.durable[path] = n
-	if dying {
-		return errDead
+	if crashing {
+		return errCrashed
 	}
 	return nil
 }
@@ -201,26 +202,26 @@ func (f *memFile) stat() (fileID, int64, error) {
 }
 
 func (f *memFile) Write(p []byte) (int, error) {
-	dying, err := f.d.step("write", f.path)
+	crashing, err := f.disk.countOp("write", f.path)
 	if err != nil {
 		return 0, err
 	}
 	n := len(p)
-	if dying {
-		n, err = f.d.draw(n+1), errDead
+	if crashing {
+		n, err = f.disk.randIntN(n+1), errCrashed
 	}
-	if f.d.room >= 0 && n > f.d.room {
-		n, err = f.d.room, errNoRoom
+	if f.disk.freeBytes >= 0 && n > f.disk.freeBytes {
+		n, err = f.disk.freeBytes, errDiskFull
 	}
-	if f.d.room >= 0 {
-		f.d.room -= n
+	if f.disk.freeBytes >= 0 {
+		f.disk.freeBytes -= n
 	}
 	f.node.data = append(slices.Clip(f.node.data), p[:n]...)
 	return n, err
 }
 
 func (f *memFile) Truncate(size int64) error {
-	if _, err := f.d.step("truncate", f.path); err != nil {
+	if _, err := f.disk.countOp("truncate", f.path); err != nil {
 		return err
 	}
 	f.node.data = slices.Clone(f.node.data[:size])
@@ -228,9 +229,9 @@ func (f *memFile) Truncate(size int64) error {
 }
 
 func (f *memFile) Sync() error {
-	dying, err := f.d.step("sync", f.path)
-	if err != nil || dying {
-		return errors.Join(err, errDead)
+	crashing, err := f.disk.countOp("sync", f.path)
+	if err != nil || crashing {
+		return errors.Join(err, errCrashed)
 	}
 	f.node.synced = slices.Clone(f.node.data)
 	return nil
@@ -238,10 +239,10 @@ func (f *memFile) Sync() error {
 
 func (f *memFile) Close() error { return nil }
 
-// logs gives the contents of the log files that are not empty.
+// logs returns the contents of the non-empty log files, by path.
 func (d *memDisk) logs() map[string]string {
 	out := make(map[string]string)
-	for path, n := range d.names {
+	for path, n := range d.files {
 		if strings.HasSuffix(path, ".log") && len(n.data) > 0 {
 			out[path] = string(n.data)
 		}

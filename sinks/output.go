@@ -9,53 +9,55 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Renderer writes the records of job log files. It is used by one goroutine, for one record after the other.
+// Renderer formats the records of job log files, one record at a time. It is not safe for concurrent use.
 type Renderer struct {
 	outputs Outputs
 
-	cr carriage
-	// Of the record that is being written: where to, whose output, whether to stop.
-	w       io.Writer
-	ref     saltpeter.TargetRef
-	stopped func() error
-	failed  error // of w
-	// The filter reads again in the midst of a read, so each of the two has a buffer.
-	ahead, back []byte
+	filter crFilter
+	// These fields describe the current record: its writer, the target whose output is read, and the check for
+	// cancellation.
+	w        io.Writer
+	ref      saltpeter.TargetRef
+	ctxErr   func() error
+	writeErr error // result of the last write to w
+	// The filter may reread a segment in the middle of a read, so reads and rereads need separate buffers.
+	readBuf, rereadBuf []byte
 }
 
-// NewRenderer reads from these outputs.
+// NewRenderer returns a Renderer that reads command output from o.
 func NewRenderer(o Outputs) *Renderer {
-	r := &Renderer{outputs: o, ahead: make([]byte, maxSegment), back: make([]byte, maxSegment)}
-	r.cr = carriage{out: r.put, again: r.copy, limit: maxSegment}
+	r := &Renderer{outputs: o, readBuf: make([]byte, maxSegmentBytes), rereadBuf: make([]byte, maxSegmentBytes)}
+	r.filter = crFilter{emit: r.write, reread: r.copyRange, limit: maxSegmentBytes}
 	return r
 }
 
-// output writes a target's output, as it was at the event, without what carriage returns have overwritten, and says whether
-// there is any. What can't be read is said in brackets.
-func (r *Renderer) output(ctx context.Context, w io.Writer, e *saltpeter.Event) (some bool, err error) {
+// writeOutput writes a target's output as it was at the time of the event, without the text that carriage returns
+// overwrite. It reports whether the target had any output. Output that can't be read is replaced by a note in brackets.
+func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Event) (hasOutput bool, err error) {
 	if e.Stored == 0 && e.LeftOut == 0 {
 		return false, nil
 	}
-	r.w, r.ref, r.stopped, r.failed = w, e.Ref, ctx.Err, nil
-	r.cr.reset()
+	r.w, r.ref, r.ctxErr, r.writeErr = w, e.Ref, ctx.Err, nil
+	r.filter.reset()
 	gaps, err := r.outputs.Gaps(e.Ref)
-	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // since the event
-		all := gaps[0]
-		all.Bytes = e.Stored + e.LeftOut
-		return true, r.put([]byte(all.Remark()))
+	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // the output was dropped after the event
+		dropped := gaps[0]
+		dropped.Bytes = e.Stored + e.LeftOut
+		return true, r.write([]byte(dropped.Remark()))
 	}
-	gaps = until(gaps, e.LeftOut)
+	gaps = gapsAtEvent(gaps, e.LeftOut)
 	if err == nil {
-		err = r.read(gaps, int64(e.Stored))
+		err = r.filterOutput(gaps, int64(e.Stored))
 	}
-	if err == nil || r.failed != nil || errors.Is(err, ErrNotYet) || ctx.Err() != nil {
+	if err == nil || r.writeErr != nil || errors.Is(err, ErrNotYet) || ctx.Err() != nil {
 		return true, err
 	}
-	return true, r.unread(err, r.cr.at > 0 || len(gaps) > 0)
+	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
 }
 
-// until cuts a list of gaps to the first ones, which together have so many bytes: later ones came after the event.
-func until(gaps []saltpeter.Gap, leftOut uint64) []saltpeter.Gap {
+// gapsAtEvent returns the first gaps, which add up to the event's leftOut bytes. Any later gaps appeared after the
+// event.
+func gapsAtEvent(gaps []saltpeter.Gap, leftOut uint64) []saltpeter.Gap {
 	for i, g := range gaps {
 		if leftOut == 0 {
 			return gaps[:i]
@@ -65,60 +67,63 @@ func until(gaps []saltpeter.Gap, leftOut uint64) []saltpeter.Gap {
 	return gaps
 }
 
-// unread says in the log why output, or the rest of it, is missing.
-func (r *Renderer) unread(why error, some bool) error {
-	if err := r.cr.end(); r.failed != nil {
+// writeReadError writes a note that explains why the output, or the rest of it, is missing.
+func (r *Renderer) writeReadError(readErr error, hasOutput bool) error {
+	if err := r.filter.flush(); r.writeErr != nil {
 		return err
 	}
-	text := "output can't be read: " + LastSegments(why.Error())
-	if errors.Is(why, ErrGone) {
+	text := "output can't be read: " + LastSegments(readErr.Error())
+	if errors.Is(readErr, ErrGone) {
 		text = "output is gone: the limits of the history have dropped this run"
 	}
-	if some {
-		return r.put([]byte(bracket(text, "")))
+	if hasOutput {
+		return r.write([]byte(bracketedLine(text, "")))
 	}
-	return r.put([]byte("[" + text + "]"))
+	return r.write([]byte("[" + text + "]"))
 }
 
-func (r *Renderer) put(p []byte) error {
-	_, r.failed = r.w.Write(p)
-	return r.failed
+func (r *Renderer) write(p []byte) error {
+	_, r.writeErr = r.w.Write(p)
+	return r.writeErr
 }
 
-// read runs so many bytes of the output through the filter, with a remark at each gap.
-func (r *Renderer) read(gaps []saltpeter.Gap, stored int64) error {
+// filterOutput passes the first stored bytes of the output through the filter, and writes a note at each gap.
+func (r *Renderer) filterOutput(gaps []saltpeter.Gap, stored int64) error {
 	for _, g := range gaps {
-		err := r.stretch(r.ahead, r.cr.at, g.Offset-r.cr.at, r.cr.write)
+		err := r.readRange(r.readBuf, r.filter.offset, g.Offset-r.filter.offset, r.filter.write)
 		if err == nil {
-			err = r.cr.end()
+			err = r.filter.flush()
 		}
 		if err == nil {
-			err = r.put(fmt.Appendf(nil, "\n%s\n", g.Remark()))
+			err = r.write(fmt.Appendf(nil, "\n%s\n", g.Remark()))
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := r.stretch(r.ahead, r.cr.at, stored-r.cr.at, r.cr.write); err != nil {
+	if err := r.readRange(r.readBuf, r.filter.offset, stored-r.filter.offset, r.filter.write); err != nil {
 		return err
 	}
-	return r.cr.end()
+	return r.filter.flush()
 }
 
-// copy gives a stretch that has been read before to the log.
-func (r *Renderer) copy(start, size int64) error { return r.stretch(r.back, start, size, r.put) }
+// copyRange rereads a range of the output and writes it unfiltered.
+func (r *Renderer) copyRange(start, size int64) error {
+	return r.readRange(r.rereadBuf, start, size, r.write)
+}
 
-// stretch reads size bytes and gives them to use. If the output ends before, it returns io.ErrUnexpectedEOF.
-func (r *Renderer) stretch(buf []byte, start, size int64, use func([]byte) error) error {
+// readRange reads size bytes of output from offset start and passes them to consume. It returns io.ErrUnexpectedEOF if
+// the output ends early.
+func (r *Renderer) readRange(buf []byte, start, size int64, consume func([]byte) error) error {
 	for off := start; off < start+size; {
-		if err := r.stopped(); err != nil {
+		if err := r.ctxErr(); err != nil {
 			return err
 		}
 		p := buf[:min(int64(len(buf)), start+size-off)]
 		n, err := r.outputs.Output(r.ref, off, p)
 		off += int64(n)
-		if useErr := use(p[:n]); useErr != nil {
-			return useErr
+		if consumeErr := consume(p[:n]); consumeErr != nil {
+			return consumeErr
 		}
 		if err != nil && off < start+size {
 			if errors.Is(err, io.EOF) {

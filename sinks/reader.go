@@ -13,33 +13,33 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Times of a Reader.
+// Intervals and limits of a Reader.
 const (
-	markEvery   = 5 * time.Second // while there is always something to bring
-	markQuiet   = time.Second     // after the last event
-	tellEvery   = time.Minute     // of the same problem
-	retryFirst  = time.Second
-	retryMost   = time.Minute
-	readEvents  = 2000 // at a time
-	readScanned = 50_000
-	readTexts   = 4 << 20 // bytes of stored events
+	busySaveInterval = 5 * time.Second // between cursor saves while events keep arriving
+	idleSaveDelay    = time.Second     // between the last event and the cursor save
+	problemInterval  = time.Minute     // between reports of the same problem
+	minRetryDelay    = time.Second
+	maxRetryDelay    = time.Minute
+	maxReadEvents    = 2000 // events per delivery
+	maxReadScanned   = 50_000
+	maxReadBytes     = 4 << 20 // stored bytes of the events in one delivery
 )
 
-// The same of a Reader that gathers.
+// Intervals and limits of a Reader that coalesces events because Reader.Every is set.
 const (
-	gatherEvents = 10_000
-	gatherQuiet  = 500 * time.Millisecond // after the feed has moved
-	gatherMark   = time.Minute            // while there is nothing to bring
+	maxCoalescedEvents   = 10_000
+	coalesceDelay        = 500 * time.Millisecond // between a change of the feed and the next read
+	coalesceSaveInterval = time.Minute            // between cursor saves while there is nothing to deliver
 )
 
-// Record is an event with the bytes that are stored of it, the same on every node.
+// Record is an event together with its stored encoding, which is the same on every node.
 type Record struct {
 	saltpeter.Event
 	Stored []byte
 }
 
-// ID is the same whenever and by whomever the event is brought: a hash of the cluster and of the event as it is stored, since its number may
-// come again after a recovery.
+// ID returns an identifier that is the same for every delivery of the event, from any node. It is a hash of the cluster
+// ID and the stored event, because a sequence number may be reused after a cluster recovery.
 func (r *Record) ID(cluster string) string {
 	h := sha256.New()
 	h.Write([]byte(cluster))
@@ -48,110 +48,125 @@ func (r *Record) ID(cluster string) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
 }
 
-// Records is what a Reader needs of the change feed.
+// Records is the part of the change feed that a Reader needs.
 type Records interface {
-	// Records gives the events from number from on, until yield returns false. It begins with the oldest that is there. The bytes are
-	// valid during yield only.
+	// Records calls yield for each event from sequence number from on, until yield returns false. If that event was
+	// dropped, it starts with the oldest remaining event. Record.Stored is valid only during the call to yield.
 	Records(from uint64, yield func(Record) bool) error
+	// Moved returns a channel that is closed when new events may be available.
 	Moved() <-chan struct{}
 }
 
-// Marks is what a Reader needs of the replicated state.
+// Marks stores the cursors of Readers in the replicated state.
 type Marks interface {
-	// Mark gives how far the reader of a name has come; Next is 0 where there is none yet.
+	// Mark returns the cursor of the named reader. Its Next is 0 if the reader has no cursor yet.
 	Mark(name string) saltpeter.Reader
-	// Begin gives the number of the next event.
+	// Begin returns the sequence number of the feed's next event, where a new reader starts.
 	Begin() uint64
+	// Move saves a reader's cursor.
 	Move(ctx context.Context, r saltpeter.Reader) error
 }
 
-// Destination is where events are brought.
+// Destination receives events from a Reader.
 type Destination interface {
-	// Wants reports whether the place is told of an event.
+	// Wants reports whether the event should be delivered to this destination.
 	Wants(e *saltpeter.Event) bool
-	// Bring returns once every event is there, or refused for good. It goes on until then; the error is ctx's.
-	Bring(ctx context.Context, events []Record, tell StatusReporter) error
+	// Bring delivers events. It retries until each event is delivered or permanently rejected, and returns an error
+	// only if ctx is done.
+	Bring(ctx context.Context, events []Record, reporter StatusReporter) error
 }
 
-// BackgroundWorker is a Place with something to do without events too.
+// BackgroundWorker is an optional interface for a Destination that has work to do between deliveries, such as retries.
 type BackgroundWorker interface {
-	// Keep is called between deliveries, and when it asked for it.
-	Keep(ctx context.Context, tell StatusReporter) Kept
+	// Keep does the background work that is due, and returns the status of the remaining work. The Reader calls it
+	// between deliveries, and after the delay that the previous call requested.
+	Keep(ctx context.Context, reporter StatusReporter) Kept
 }
 
-// Kept is what a Keeper still works on.
+// Kept describes the work that a BackgroundWorker still has pending.
 type Kept struct {
-	Again   time.Duration // when to call it again; 0 = with the next event
-	Oldest  uint64        // number of the first event that it works on, 0 if there is none: the next leader goes on from there
-	Problem string        // what is wrong although events are brought
+	// Again is the delay until Keep should be called again. If it is 0, Keep is called after the next event.
+	Again time.Duration
+	// Oldest is the sequence number of the oldest pending event, or 0 if there is none. The next leader resumes there.
+	Oldest uint64
+	// Problem describes a current problem that does not block the delivery of other events.
+	Problem string
 }
 
-// StatusReporter takes what people should know of a place.
+// StatusReporter holds the callbacks through which a Destination reports delivery problems to operators.
 type StatusReporter struct {
-	Problem func(text string)               // holds everything up
-	Refused func(event uint64, text string) // an event that will never be taken, and why
+	// Problem reports a problem that blocks all deliveries.
+	Problem func(text string)
+	// Refused reports an event that the destination has permanently rejected, and the reason.
+	Refused func(event uint64, text string)
 }
 
-// Reader brings the replicated events to a place, each at least once and in order, while this node leads. The next leader goes on from the
-// replicated mark; so the place has to know what it has got already.
+// Reader delivers the events of the change feed to a Destination while this node is the leader. Events are delivered in
+// order and at least once. The next leader resumes from the replicated cursor, so the destination must be able to
+// recognize duplicates.
 type Reader struct {
-	Name  string
-	Feed  Records
+	// Name identifies the reader's cursor in the replicated state.
+	Name string
+	Feed Records
+	// Marks loads and saves the reader's cursor.
 	Marks Marks
+	// Place is the destination that receives the events.
 	Place Destination
 	Log   *slog.Logger
-	// Every is the least time from one delivery to the next: what happens meanwhile is brought together. 0 = as it comes.
+	// Every is the minimum time between two deliveries. Events that arrive in the meantime are delivered together. If
+	// it is 0, events are delivered as they arrive.
 	Every time.Duration
 
-	mark  saltpeter.Reader
-	saved saltpeter.Reader
-	at    time.Time // of the last save
-	held  uint64    // number of the first event that a Keeper still works on
-	wrong bool      // it has told of a problem
+	cursor           saltpeter.Reader
+	saved            saltpeter.Reader
+	savedAt          time.Time // time of the last save
+	oldestPending    uint64    // first event that a BackgroundWorker still has pending, or 0
+	hasWorkerProblem bool      // the BackgroundWorker's last status had a problem
 }
 
-// Run reads until ctx ends. It owns no other goroutine.
+// Run delivers events until ctx is done, and always returns nil. It starts no goroutines.
 func (r *Reader) Run(ctx context.Context) error {
-	if err := r.begin(ctx); err != nil {
+	if err := r.initCursor(ctx); err != nil {
 		return nil //nolint:nilerr // ctx has ended
 	}
 	for ctx.Err() == nil {
 		moved := r.Feed.Moved()
-		events, next, dropped, err := r.collect()
+		events, next, dropped, err := r.readBatch()
 		if err != nil {
-			r.problem(ctx, "the change feed can't be read: "+err.Error())
-			pause(ctx, nil, retryFirst)
+			r.reportProblem(ctx, "the change feed can't be read: "+err.Error())
+			waitFor(ctx, nil, minRetryDelay)
 			continue
 		}
 		if dropped > 0 {
-			r.mark.Dropped += dropped
+			r.cursor.Dropped += dropped
 			r.Log.Warn("events were dropped before delivery: feed_total was too small for the outage", "reader", r.Name, "events", dropped)
 		}
 		if len(events) > 0 {
-			err := r.Place.Bring(ctx, events, r.teller(ctx))
+			err := r.Place.Bring(ctx, events, r.newReporter(ctx))
 			if err != nil {
 				return nil //nolint:nilerr // ctx has ended
 			}
 		}
-		more := next > r.mark.Next
-		again, done := r.keep(ctx, len(events) > 0) // before the mark moves: it may leave events for later
-		r.mark.Next = next
+		more := next > r.cursor.Next
+		// Do background work before the cursor advances, because the destination may have postponed some events.
+		delay, resolved := r.doBackgroundWork(ctx, len(events) > 0)
+		r.cursor.Next = next
 		if r.Every > 0 {
-			if len(events) > 0 || done || r.known() != r.saved && time.Since(r.at) >= gatherMark {
+			if len(events) > 0 || resolved || r.resumeCursor() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval {
 				r.save(ctx)
 			}
-			r.gather(ctx, moved, again, len(events) > 0, more)
+			r.waitToCoalesce(ctx, moved, delay, len(events) > 0, more)
 			continue
 		}
-		if more && time.Since(r.at) < markEvery {
+		if more && time.Since(r.savedAt) < busySaveInterval {
 			continue
 		}
 		if !more {
-			if r.known() == r.saved {
-				pause(ctx, moved, again)
+			if r.resumeCursor() == r.saved {
+				waitFor(ctx, moved, delay)
 				continue
 			}
-			if pause(ctx, moved, markQuiet); time.Since(r.at) < markQuiet {
+			if waitFor(ctx, moved, idleSaveDelay); time.Since(r.savedAt) < idleSaveDelay {
 				continue
 			}
 		}
@@ -160,79 +175,84 @@ func (r *Reader) Run(ctx context.Context) error {
 	return nil
 }
 
-// keep has a Keeper do what is due, and tells what is wrong meanwhile. It reports whether something that was worked on, or was wrong, is done.
-func (r *Reader) keep(ctx context.Context, brought bool) (again time.Duration, done bool) {
-	var now Kept
-	if k, ok := r.Place.(BackgroundWorker); ok {
-		now = k.Keep(ctx, r.teller(ctx))
+// doBackgroundWork lets a BackgroundWorker do the work that is due, and updates the problem in the cursor. It returns
+// the delay that the worker requested. resolved is true if the worker's pending events or its problem have just gone
+// away.
+func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
+	var status Kept
+	if worker, ok := r.Place.(BackgroundWorker); ok {
+		status = worker.Keep(ctx, r.newReporter(ctx))
 	}
 	if ctx.Err() != nil {
 		return 0, false
 	}
-	done = r.held != 0 && now.Oldest == 0 || r.wrong && now.Problem == ""
-	r.held = now.Oldest
+	resolved = r.oldestPending != 0 && status.Oldest == 0 || r.hasWorkerProblem && status.Problem == ""
+	r.oldestPending = status.Oldest
 	switch {
-	case now.Problem != "" && now.Problem != r.mark.Problem:
-		r.problem(ctx, now.Problem)
-	case now.Problem == "" && r.mark.Problem != "" && (brought || r.wrong):
-		r.mark.Problem, r.mark.Since = "", 0
+	case status.Problem != "" && status.Problem != r.cursor.Problem:
+		r.reportProblem(ctx, status.Problem)
+	case status.Problem == "" && r.cursor.Problem != "" && (delivered || r.hasWorkerProblem):
+		r.cursor.Problem, r.cursor.Since = "", 0
 		r.Log.Info("event delivery resumed", "reader", r.Name)
 	}
-	r.wrong = now.Problem != ""
-	return now.Again, done
+	r.hasWorkerProblem = status.Problem != ""
+	return status.Again, resolved
 }
 
-// gather waits until it is time to look again. The mark was saved with the delivery, so that a change of leader repeats at most one, and
-// rarely otherwise: what was looked at and not wanted may be looked at again.
-func (r *Reader) gather(ctx context.Context, moved <-chan struct{}, again time.Duration, brought, more bool) {
+// waitToCoalesce waits until a Reader with Every set should read the feed again.
+//
+// Such a Reader saves its cursor after each delivery, so a change of leader repeats at most one delivery. It rarely
+// saves otherwise, because rescanning unwanted events is harmless.
+func (r *Reader) waitToCoalesce(ctx context.Context, moved <-chan struct{}, delay time.Duration, delivered, more bool) {
 	switch {
-	case brought:
-		pause(ctx, nil, r.Every)
+	case delivered:
+		waitFor(ctx, nil, r.Every)
 	case !more:
-		pause(ctx, moved, again)
-		pause(ctx, nil, gatherQuiet)
+		waitFor(ctx, moved, delay)
+		waitFor(ctx, nil, coalesceDelay)
 	}
 }
 
-func (r *Reader) teller(ctx context.Context) StatusReporter {
+func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 	return StatusReporter{
-		Problem: func(text string) { r.problem(ctx, text) },
+		Problem: func(text string) { r.reportProblem(ctx, text) },
 		Refused: func(event uint64, text string) {
-			r.mark.Refused, r.mark.Refusal, r.mark.RefusedMillis = r.mark.Refused+1, text, time.Now().UnixMilli()
-			r.mark.NotTold = r.mark.NotTold.With(event)
+			r.cursor.Refused, r.cursor.Refusal, r.cursor.RefusedMillis = r.cursor.Refused+1, text, time.Now().UnixMilli()
+			r.cursor.NotTold = r.cursor.NotTold.With(event)
 		},
 	}
 }
 
-// begin finds where to go on.
-func (r *Reader) begin(ctx context.Context) error {
-	for told := false; ; {
-		if r.mark = r.Marks.Mark(r.Name); r.mark.Next != 0 {
-			r.saved, r.at = r.mark, time.Now()
+// initCursor loads the reader's replicated cursor, or creates one at the end of the feed. It retries until ctx is done.
+func (r *Reader) initCursor(ctx context.Context) error {
+	for warned := false; ; {
+		if r.cursor = r.Marks.Mark(r.Name); r.cursor.Next != 0 {
+			r.saved, r.savedAt = r.cursor, time.Now()
 			return nil
 		}
 		err := r.Marks.Move(ctx, saltpeter.Reader{Name: r.Name, Next: r.Marks.Begin()})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err != nil && !told {
+		if err != nil && !warned {
 			r.Log.Warn("event delivery is delayed", "reader", r.Name, "err", err)
-			told = true
+			warned = true
 		}
 		if err != nil {
-			pause(ctx, nil, markEvery) // until the last node is upgraded
+			waitFor(ctx, nil, busySaveInterval) // Move fails until the last node is upgraded
 		}
 	}
 }
 
-// collect reads the next events that the place wants, and tells the number after the last one that it looked at.
-func (r *Reader) collect() (events []Record, next, dropped uint64, err error) {
-	next = r.mark.Next
-	scanned, size, most := 0, 0, readEvents
+// readBatch reads the next events that the destination wants. It also returns the sequence number after the last event
+// that it scanned, and the number of events that the feed dropped before they were read.
+func (r *Reader) readBatch() (events []Record, next, dropped uint64, err error) {
+	next = r.cursor.Next
+	scanned, size, maxEvents := 0, 0, maxReadEvents
 	if r.Every > 0 {
-		most = gatherEvents
+		maxEvents = maxCoalescedEvents
 	}
-	var at saltpeter.Event // one for all that the place looks at: most it does not want
+	var candidate saltpeter.Event // reused for all calls of Wants, which rejects most events
 	err = r.Feed.Records(next, func(e Record) bool {
 		if e.Seq < next {
 			return true
@@ -240,43 +260,46 @@ func (r *Reader) collect() (events []Record, next, dropped uint64, err error) {
 		dropped += e.Seq - next
 		next = e.Seq + 1
 		scanned++
-		if at = e.Event; r.Place.Wants(&at) {
+		if candidate = e.Event; r.Place.Wants(&candidate) {
 			e.Stored = bytes.Clone(e.Stored)
 			events = append(events, e)
 			size += len(e.Stored)
 		}
-		return len(events) < most && scanned < readScanned && size < readTexts
+		return len(events) < maxEvents && scanned < maxReadScanned && size < maxReadBytes
 	})
 	return events, next, dropped, err
 }
 
-// known is the mark as the next leader needs it: before what a Keeper still works on.
-func (r *Reader) known() saltpeter.Reader {
-	known := r.mark
-	if r.held != 0 {
-		known.Next = min(known.Next, r.held)
+// resumeCursor returns the cursor from which the next leader must resume. It does not pass any event that a
+// BackgroundWorker still has pending.
+func (r *Reader) resumeCursor() saltpeter.Reader {
+	resume := r.cursor
+	if r.oldestPending != 0 {
+		resume.Next = min(resume.Next, r.oldestPending)
 	}
-	return known
+	return resume
 }
 
-// save has every node know how far this one has come. What a failure costs is that some events are brought twice.
+// save replicates the cursor to all nodes. If that fails, the only consequence is that some events may be delivered
+// twice.
 func (r *Reader) save(ctx context.Context) {
-	r.mark.Millis = time.Now().UnixMilli()
-	r.saved, r.at = r.known(), time.Now()
+	r.cursor.Millis = time.Now().UnixMilli()
+	r.saved, r.savedAt = r.resumeCursor(), time.Now()
 	if err := r.Marks.Move(ctx, r.saved); err != nil && ctx.Err() == nil {
 		r.Log.Debug("save how far events were brought", "reader", r.Name, "err", err)
 	}
 }
 
-// problem tells, on every node, why nothing moves.
-func (r *Reader) problem(ctx context.Context, text string) {
-	if errors.Is(ctx.Err(), context.Canceled) || r.mark.Problem == text && time.Since(r.at) < tellEvery {
+// reportProblem logs a delivery problem and saves it in the replicated cursor, so that every node can show it. An
+// unchanged problem is reported at most once per problemInterval.
+func (r *Reader) reportProblem(ctx context.Context, text string) {
+	if errors.Is(ctx.Err(), context.Canceled) || r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval {
 		return
 	}
-	if r.mark.Problem == "" {
-		r.mark.Since = time.Now().UnixMilli()
+	if r.cursor.Problem == "" {
+		r.cursor.Since = time.Now().UnixMilli()
 	}
-	r.mark.Problem = text
+	r.cursor.Problem = text
 	r.Log.Warn("event delivery failed", "reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
 	r.save(ctx)
 }

@@ -13,32 +13,32 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// memory is a change feed, the replicated mark, and a place, in one.
-type memory struct {
-	mu     sync.Mutex
-	events []Record
-	moved  chan struct{}
-	mark   saltpeter.Reader
-	old    int // moves that are refused: a member's program is too old
+// fakeReaderEnv is an in-memory change feed, cursor store and Destination for a Reader.
+type fakeReaderEnv struct {
+	mu            sync.Mutex
+	events        []Record
+	moved         chan struct{}
+	cursor        saltpeter.Reader
+	movesToReject int // simulates a node whose version is too old for Move
 
-	brought []uint64
-	away    bool
+	delivered []uint64
+	isDown    bool
 }
 
-func (m *memory) add(seqs ...uint64) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
+func (env *fakeReaderEnv) add(seqs ...uint64) {
+	env.mu.Lock()
+	defer env.mu.Unlock()
 	for _, seq := range seqs {
-		m.events = append(m.events, Record{Event: saltpeter.Event{Seq: seq, Type: saltpeter.EventRunClaimed}})
+		env.events = append(env.events, Record{Event: saltpeter.Event{Seq: seq, Type: saltpeter.EventRunClaimed}})
 	}
-	close(m.moved)
-	m.moved = make(chan struct{})
+	close(env.moved)
+	env.moved = make(chan struct{})
 }
 
-func (m *memory) Records(from uint64, yield func(Record) bool) error {
-	m.mu.Lock()
-	all := slices.Clone(m.events)
-	m.mu.Unlock()
+func (env *fakeReaderEnv) Records(from uint64, yield func(Record) bool) error {
+	env.mu.Lock()
+	all := slices.Clone(env.events)
+	env.mu.Unlock()
 	for _, e := range all {
 		if e.Seq >= from && !yield(e) {
 			break
@@ -47,44 +47,44 @@ func (m *memory) Records(from uint64, yield func(Record) bool) error {
 	return nil
 }
 
-func (m *memory) Moved() <-chan struct{} {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.moved
+func (env *fakeReaderEnv) Moved() <-chan struct{} {
+	env.mu.Lock()
+	defer env.mu.Unlock()
+	return env.moved
 }
 
-func (m *memory) Mark(string) saltpeter.Reader {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.mark
+func (env *fakeReaderEnv) Mark(string) saltpeter.Reader {
+	env.mu.Lock()
+	defer env.mu.Unlock()
+	return env.cursor
 }
 
-func (m *memory) Begin() uint64 { return 1 }
+func (env *fakeReaderEnv) Begin() uint64 { return 1 }
 
-func (m *memory) Move(_ context.Context, r saltpeter.Reader) error {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.old--; m.old >= 0 {
+func (env *fakeReaderEnv) Move(_ context.Context, r saltpeter.Reader) error {
+	env.mu.Lock()
+	defer env.mu.Unlock()
+	if env.movesToReject--; env.movesToReject >= 0 {
 		return errors.New("node n3 doesn't know MoveReader yet")
 	}
-	m.mark = r
+	env.cursor = r
 	return nil
 }
 
-func (m *memory) Wants(e *saltpeter.Event) bool { return e.Seq%10 != 0 }
+func (env *fakeReaderEnv) Wants(e *saltpeter.Event) bool { return e.Seq%10 != 0 }
 
-func (m *memory) Bring(ctx context.Context, events []Record, tell StatusReporter) error {
+func (env *fakeReaderEnv) Bring(ctx context.Context, events []Record, reporter StatusReporter) error {
 	for {
-		m.mu.Lock()
-		if !m.away {
+		env.mu.Lock()
+		if !env.isDown {
 			for _, e := range events {
-				m.brought = append(m.brought, e.Seq)
+				env.delivered = append(env.delivered, e.Seq)
 			}
-			m.mu.Unlock()
+			env.mu.Unlock()
 			return nil
 		}
-		m.mu.Unlock()
-		tell.Problem("it is away")
+		env.mu.Unlock()
+		reporter.Problem("it is away")
 		select {
 		case <-time.After(time.Second):
 		case <-ctx.Done():
@@ -93,14 +93,15 @@ func (m *memory) Bring(ctx context.Context, events []Record, tell StatusReporter
 	}
 }
 
-// lead has a leader read for some time, as of the replicated mark.
-func (m *memory) lead(t *testing.T, d time.Duration, meanwhile func()) {
+// runReader simulates one term of a leader. It runs a new Reader from the replicated cursor for d, and calls meanwhile
+// during that time.
+func (env *fakeReaderEnv) runReader(t *testing.T, d time.Duration, meanwhile func()) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() {
-		done <- (&Reader{Name: "r", Feed: m, Marks: m, Place: m, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+		done <- (&Reader{Name: "r", Feed: env, Marks: env, Place: env, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
 	}()
 	meanwhile()
 	if err := <-done; err != nil {
@@ -108,65 +109,67 @@ func (m *memory) lead(t *testing.T, d time.Duration, meanwhile func()) {
 	}
 }
 
-// Every event that the place wants is brought, in order, whoever leads; and what went before it was read is counted.
-func TestReaderGoesOnFromTheReplicatedMark(t *testing.T) {
+// Every wanted event is delivered in order across changes of leader. Events that the feed dropped before they were read
+// are counted.
+func TestReaderResumesFromReplicatedCursor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &memory{moved: make(chan struct{}), old: 1}
-		m.lead(t, 5*time.Minute, func() {
-			m.add(1, 2, 3)
-			time.Sleep(2 * time.Minute) // a member is too old at first
-			m.add(10, 11)
+		env := &fakeReaderEnv{moved: make(chan struct{}), movesToReject: 1}
+		env.runReader(t, 5*time.Minute, func() {
+			env.add(1, 2, 3)
+			time.Sleep(2 * time.Minute) // the first Move is rejected
+			env.add(10, 11)
 		})
-		if !slices.Equal(m.brought, []uint64{1, 2, 3, 11}) || m.mark.Next != 12 || m.mark.Dropped != 6 {
-			t.Fatalf("brought %v, mark %+v", m.brought, m.mark)
+		if !slices.Equal(env.delivered, []uint64{1, 2, 3, 11}) || env.cursor.Next != 12 || env.cursor.Dropped != 6 {
+			t.Fatalf("brought %v, mark %+v", env.delivered, env.cursor)
 		}
-		m.away = true
-		m.lead(t, time.Minute, func() { m.add(12) })
-		if m.mark.Problem != "it is away" || m.mark.Since == 0 || m.mark.Next != 12 {
-			t.Errorf("while the place is away: %+v", m.mark)
+		env.isDown = true
+		env.runReader(t, time.Minute, func() { env.add(12) })
+		if env.cursor.Problem != "it is away" || env.cursor.Since == 0 || env.cursor.Next != 12 {
+			t.Errorf("while the place is away: %+v", env.cursor)
 		}
-		m.away = false
-		m.lead(t, time.Minute, func() { m.add(13) })
-		if !slices.Equal(m.brought[4:], []uint64{12, 13}) || m.mark.Next != 14 || m.mark.Problem != "" {
-			t.Errorf("the next leader brought %v, mark %+v", m.brought[4:], m.mark)
+		env.isDown = false
+		env.runReader(t, time.Minute, func() { env.add(13) })
+		if !slices.Equal(env.delivered[4:], []uint64{12, 13}) || env.cursor.Next != 14 || env.cursor.Problem != "" {
+			t.Errorf("the next leader brought %v, mark %+v", env.delivered[4:], env.cursor)
 		}
 	})
 }
 
-// choosy is a place that leaves an event for later, and says so until it has it.
-type choosy struct {
-	*memory
+// postponingDestination reports event 2 as pending until a given time.
+type postponingDestination struct {
+	*fakeReaderEnv
 	until time.Time
 }
 
-func (c *choosy) Keep(context.Context, StatusReporter) Kept {
-	if wait := time.Until(c.until); wait > 0 {
+func (d *postponingDestination) Keep(context.Context, StatusReporter) Kept {
+	if wait := time.Until(d.until); wait > 0 {
 		return Kept{Again: wait, Oldest: 2, Problem: "2 waits"}
 	}
 	return Kept{}
 }
 
-// What a place leaves for later holds up nothing but the mark: the next leader begins with it.
-func TestAPlaceLeavesEventsForLater(t *testing.T) {
+// A pending event does not delay other events. It only holds back the replicated cursor, so that the next leader starts
+// with it.
+func TestReaderHoldsCursorAtPendingEvent(t *testing.T) {
 	for _, every := range []time.Duration{0, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &memory{moved: make(chan struct{}), mark: saltpeter.Reader{Name: "r", Next: 1}}
-			m.add(1, 2, 3)
+			env := &fakeReaderEnv{moved: make(chan struct{}), cursor: saltpeter.Reader{Name: "r", Next: 1}}
+			env.add(1, 2, 3)
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)
 			go func() {
-				place := &choosy{m, time.Now().Add(time.Hour)}
-				done <- (&Reader{Name: "r", Feed: m, Marks: m, Place: place, Every: every, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+				destination := &postponingDestination{env, time.Now().Add(time.Hour)}
+				done <- (&Reader{Name: "r", Feed: env, Marks: env, Place: destination, Every: every, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
 			}()
 			time.Sleep(10 * time.Minute)
-			m.add(4)
+			env.add(4)
 			time.Sleep(10 * time.Minute)
-			if mark := m.Mark("r"); mark.Next != 2 || mark.Problem != "2 waits" || !slices.Equal(m.brought, []uint64{1, 2, 3, 4}) {
-				t.Errorf("brought %v, mark %+v", m.brought, mark)
+			if cursor := env.Mark("r"); cursor.Next != 2 || cursor.Problem != "2 waits" || !slices.Equal(env.delivered, []uint64{1, 2, 3, 4}) {
+				t.Errorf("brought %v, mark %+v", env.delivered, cursor)
 			}
 			time.Sleep(time.Hour)
-			if mark := m.Mark("r"); mark.Next != 5 || mark.Problem != "" || mark.Since != 0 {
-				t.Errorf("in the end: %+v", mark)
+			if cursor := env.Mark("r"); cursor.Next != 5 || cursor.Problem != "" || cursor.Since != 0 {
+				t.Errorf("in the end: %+v", cursor)
 			}
 			cancel()
 			if err := <-done; err != nil {

@@ -10,10 +10,11 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// gapEvent is the type of the record, made by the sink itself, that Code events were dropped from the feed unseen.
+// gapEvent is the type of a synthetic event that LogFiles creates when the feed dropped events before they were read.
+// The event's Code is the number of dropped events.
 const gapEvent saltpeter.EventType = 0
 
-// Texts that the Python program wrote.
+// These messages are the same as in the Python Saltpeter.
 const (
 	textMaintenance = "Target under maintenance"
 	textUnreachable = "Target did not respond"
@@ -22,8 +23,8 @@ const (
 	textLost        = "SALTPETER ERROR: Job lost connection"
 )
 
-// written reports whether events of this type make a record in a log file.
-func written(t saltpeter.EventType) bool {
+// isLogged reports whether events of type t produce a record in a log file.
+func isLogged(t saltpeter.EventType) bool {
 	switch t {
 	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventRunFinished,
 		saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError, saltpeter.EventMachineMaintenance,
@@ -34,56 +35,59 @@ func written(t saltpeter.EventType) bool {
 	}
 }
 
-// stamp writes a time as Python's str(datetime) does, in UTC, always with six digits of a fraction: there it was never zero.
-func stamp(millis int64) string {
+// formatTimestamp formats Unix milliseconds in UTC, like Python's str(datetime). It always writes six fractional
+// digits, because the fraction was never zero in the Python Saltpeter's logs.
+func formatTimestamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000000-07:00")
 }
 
-// record writes one record to w. Errors are those of w, ErrNotYet, and ctx's.
-func (r *Renderer) record(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
-	at := stamp(e.Millis)
+// writeRecord writes the record for one event to w. It returns w's error, ErrNotYet or ctx's error.
+func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
+	timestamp := formatTimestamp(e.Millis)
 	var err error
 	switch e.Type {
 	case saltpeter.EventRunClaimed:
-		_, err = fmt.Fprintf(w, "###### Starting %s at %s ################\n", e.Run, at)
+		_, err = fmt.Fprintf(w, "###### Starting %s at %s ################\n", e.Run, timestamp)
 	case saltpeter.EventMachineStarted:
-		_, err = fmt.Fprintf(w, "###### Starting %s on %s at %s ################\n", e.Run, e.Machine, at)
+		_, err = fmt.Fprintf(w, "###### Starting %s on %s at %s ################\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventOverlap:
-		_, err = fmt.Fprintf(w, "###### Overlap detected on %s at %s ################\n", e.Run, at)
+		_, err = fmt.Fprintf(w, "###### Overlap detected on %s at %s ################\n", e.Run, timestamp)
 	case saltpeter.EventNoTargets:
 		_, err = fmt.Fprintf(w, "!!!!!! No targets matched for %s !!!!!!\n", e.Run)
 	case saltpeter.EventLauncherError:
-		_, err = fmt.Fprintf(w, "!!!!!! SALT-MASTER ERROR during test.ping for %s at %s !!!!!!\n%s\n", e.Run, at, LastSegments(e.Text))
+		_, err = fmt.Fprintf(w, "!!!!!! SALT-MASTER ERROR during test.ping for %s at %s !!!!!!\n%s\n", e.Run, timestamp, LastSegments(e.Text))
 	case saltpeter.EventSoftTimeout:
-		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, at)
+		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventRunFinished:
-		if (e.State == saltpeter.RunOK.String() || e.State == saltpeter.RunFailed.String()) && e.Text != "" { // of jobs that do without some machines
+		// Text is set for jobs that tolerate failures on some machines.
+		if (e.State == saltpeter.RunOK.String() || e.State == saltpeter.RunFailed.String()) && e.Text != "" {
 			_, err = fmt.Fprintf(w, "!!!!!! %s: %s !!!!!!\n", e.Run, e.Text)
 		}
 		if err == nil {
-			_, err = fmt.Fprintf(w, "###### Finished %s at %s ################\n", e.Run, at)
+			_, err = fmt.Fprintf(w, "###### Finished %s at %s ################\n", e.Run, timestamp)
 		}
 	case gapEvent:
-		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n", e.Code, at)
+		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n", e.Code, timestamp)
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
-		err = r.result(ctx, w, e, at)
+		err = r.writeResult(ctx, w, e, timestamp)
 	}
 	return err
 }
 
-func (r *Renderer) result(ctx context.Context, w io.Writer, e *saltpeter.Event, at string) error {
+func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Event, timestamp string) error {
 	if _, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n", e.Machine, e.Run, e.Code); err != nil {
 		return err
 	}
 	if err := r.Body(ctx, w, e); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "\n####### END %s from %s at %s #########\n", e.Machine, e.Run, at)
+	_, err := fmt.Fprintf(w, "\n####### END %s from %s at %s #########\n", e.Machine, e.Run, timestamp)
 	return err
 }
 
-// Body writes a machine's output, after carriage returns, and why the command ended if it did not end by itself. Errors are those of w,
-// ErrNotYet, and ctx's.
+// Body writes the body of a machine's result to w. The body is the output, without text that carriage returns
+// overwrite, followed by the reason if the command did not exit by itself. It returns w's error, ErrNotYet or ctx's
+// error.
 func (r *Renderer) Body(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	switch {
 	case e.Type == saltpeter.EventMachineMaintenance:
@@ -93,32 +97,32 @@ func (r *Renderer) Body(ctx context.Context, w io.Writer, e *saltpeter.Event) er
 		_, err := io.WriteString(w, textUnreachable)
 		return err
 	}
-	some, err := r.output(ctx, w, e)
+	hasOutput, err := r.writeOutput(ctx, w, e)
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(w, remark(e, some))
+	_, err = io.WriteString(w, exitNote(e, hasOutput))
 	return err
 }
 
-// remark gives what follows the output: why the command ended, where not by itself.
-func remark(e *saltpeter.Event, some bool) string {
+// exitNote returns the note that follows the output. It explains why the command ended, if it did not exit by itself.
+func exitNote(e *saltpeter.Event, hasOutput bool) string {
 	text := LastSegments(e.Text)
 	switch e.State {
 	case saltpeter.Killed.String():
-		return bracket(text, textKilled)
+		return bracketedLine(text, textKilled)
 	case saltpeter.TimedOut.String():
-		return bracket(text, textTimeout)
+		return bracketedLine(text, textTimeout)
 	case saltpeter.Lost.String():
 		if text != "" {
 			text = textLost + " - " + text
 		}
-		return bracket(text, textLost)
+		return bracketedLine(text, textLost)
 	}
-	if text == "" || !some {
+	if text == "" || !hasOutput {
 		return text
 	}
-	return bracket(text, "")
+	return bracketedLine(text, "")
 }
 
-func bracket(text, otherwise string) string { return "\n[" + cmp.Or(text, otherwise) + "]\n" }
+func bracketedLine(text, fallback string) string { return "\n[" + cmp.Or(text, fallback) + "]\n" }

@@ -8,59 +8,60 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func TestStamp(t *testing.T) {
-	// What Python gives for str(datetime.fromtimestamp(ms/1000, timezone.utc)), but for the zeros.
+func TestFormatTimestamp(t *testing.T) {
+	// These are the results of Python's str(datetime.fromtimestamp(ms/1000, timezone.utc)), except that Python omits a
+	// zero fraction.
 	for millis, want := range map[int64]string{
-		t0:            "2026-11-23 04:26:08.000000+00:00",
-		t0 + 338:      "2026-11-23 04:26:08.338000+00:00",
-		t0 + 1:        "2026-11-23 04:26:08.001000+00:00",
-		0:             "1970-01-01 00:00:00.000000+00:00",
-		951827696789:  "2000-02-29 12:34:56.789000+00:00",
-		4102444799999: "2099-12-31 23:59:59.999000+00:00",
+		baseMillis:       "2026-11-23 04:26:08.000000+00:00",
+		baseMillis + 338: "2026-11-23 04:26:08.338000+00:00",
+		baseMillis + 1:   "2026-11-23 04:26:08.001000+00:00",
+		0:                "1970-01-01 00:00:00.000000+00:00",
+		951827696789:     "2000-02-29 12:34:56.789000+00:00",
+		4102444799999:    "2099-12-31 23:59:59.999000+00:00",
 	} {
-		if got := stamp(millis); got != want {
+		if got := formatTimestamp(millis); got != want {
 			t.Errorf("stamp(%d) = %q, want %q", millis, got, want)
 		}
 	}
 	t.Setenv("TZ", "America/New_York")
-	if got := stamp(t0); !strings.HasSuffix(got, "+00:00") {
+	if got := formatTimestamp(baseMillis); !strings.HasSuffix(got, "+00:00") {
 		t.Errorf("the zone of the host shows: %q", got)
 	}
 }
 
-// TestRecords holds each record against the Python program's format of it: the format strings of its log(), filled in.
-func TestRecords(t *testing.T) {
-	const inst, at = "backup_1795407968", "2026-11-23 04:26:08.338000+00:00"
+// The expected records come from the format strings of log() in the Python Saltpeter.
+func TestRecordsMatchPythonFormat(t *testing.T) {
+	const runID, timestamp = "backup_1795407968", "2026-11-23 04:26:08.338000+00:00"
 	ref := func(target uint32) saltpeter.TargetRef { return saltpeter.TargetRef{Run: 7, Target: target} }
 	head := func(code string) string {
-		return "########## web1 from " + inst + " ################\n**** Exit Code " + code + " ******\n"
+		return "########## web1 from " + runID + " ################\n**** Exit Code " + code + " ******\n"
 	}
-	const tail = "\n####### END web1 from " + inst + " at " + at + " #########\n"
+	const tail = "\n####### END web1 from " + runID + " at " + timestamp + " #########\n"
 	result := func(target uint32, state saltpeter.TargetState, code int, text string) saltpeter.Event {
 		return saltpeter.Event{Type: saltpeter.EventMachineResult, Machine: "web1", Ref: ref(target), Code: code, State: state.String(), Text: text}
 	}
 	outputs := map[uint32]string{1: "hello\nworld\n", 2: "no newline", 3: "10%\r50%\r100%\r\ndone\r\n", 4: "part", 5: "\xff\x00\xfe\n"}
-	again := result(1, saltpeter.OK, 0, "")
-	again.Again = true
+	secondResult := result(1, saltpeter.OK, 0, "")
+	secondResult.Again = true
 	tests := []struct {
-		name string // of the Python program's record, where it has one
-		e    saltpeter.Event
-		want string
+		name  string // the record's name in the Python Saltpeter, if it has one
+		event saltpeter.Event
+		want  string
 	}{
-		{"start", saltpeter.Event{Type: saltpeter.EventRunClaimed}, "###### Starting " + inst + " at " + at + " ################\n"},
-		{"machine_start", saltpeter.Event{Type: saltpeter.EventMachineStarted, Machine: "web1"}, "###### Starting " + inst + " on web1 at " + at + " ################\n"},
-		{"overlap names the running instance", saltpeter.Event{Type: saltpeter.EventOverlap, Text: inst}, "###### Overlap detected on " + inst + " at " + at + " ################\n"},
-		{"no_machines", saltpeter.Event{Type: saltpeter.EventNoTargets, Text: "nothing matched"}, "!!!!!! No targets matched for " + inst + " !!!!!!\n"},
-		{"test_ping_failed", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "no master\nat all"}, "!!!!!! SALT-MASTER ERROR during test.ping for " + inst + " at " + at + " !!!!!!\nno master\nat all\n"},
-		{"test_ping_failed, text is CR-processed too", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "a\rb\r"}, "!!!!!! SALT-MASTER ERROR during test.ping for " + inst + " at " + at + " !!!!!!\nb\n"},
-		{"end", saltpeter.Event{Type: saltpeter.EventRunFinished, Code: 1, State: "failed"}, "###### Finished " + inst + " at " + at + " ################\n"},
+		{"start", saltpeter.Event{Type: saltpeter.EventRunClaimed}, "###### Starting " + runID + " at " + timestamp + " ################\n"},
+		{"machine_start", saltpeter.Event{Type: saltpeter.EventMachineStarted, Machine: "web1"}, "###### Starting " + runID + " on web1 at " + timestamp + " ################\n"},
+		{"overlap names the running instance", saltpeter.Event{Type: saltpeter.EventOverlap, Text: runID}, "###### Overlap detected on " + runID + " at " + timestamp + " ################\n"},
+		{"no_machines", saltpeter.Event{Type: saltpeter.EventNoTargets, Text: "nothing matched"}, "!!!!!! No targets matched for " + runID + " !!!!!!\n"},
+		{"test_ping_failed", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "no master\nat all"}, "!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp + " !!!!!!\nno master\nat all\n"},
+		{"test_ping_failed, text is CR-processed too", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "a\rb\r"}, "!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp + " !!!!!!\nb\n"},
+		{"end", saltpeter.Event{Type: saltpeter.EventRunFinished, Code: 1, State: "failed"}, "###### Finished " + runID + " at " + timestamp + " ################\n"},
 		{"ours: not all machines had to be ok", saltpeter.Event{Type: saltpeter.EventRunFinished, State: "ok", Text: "1 of 2 machines ok"},
-			"!!!!!! " + inst + ": 1 of 2 machines ok !!!!!!\n###### Finished " + inst + " at " + at + " ################\n"},
+			"!!!!!! " + runID + ": 1 of 2 machines ok !!!!!!\n###### Finished " + runID + " at " + timestamp + " ################\n"},
 		{"what a run without machines says has a record of its own", saltpeter.Event{Type: saltpeter.EventRunFinished, State: "no-targets", Text: "no machine matched"},
-			"###### Finished " + inst + " at " + at + " ################\n"},
+			"###### Finished " + runID + " at " + timestamp + " ################\n"},
 		{"maintenance", saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Machine: "web1", Ref: ref(1), Text: "maintenance of all"}, head("0") + "Target under maintenance" + tail},
 		{"machine_result", result(1, saltpeter.OK, 0, ""), head("0") + "hello\nworld\n" + tail},
-		{"machine_result, a second one", again, head("0") + "hello\nworld\n" + tail},
+		{"machine_result, a second one", secondResult, head("0") + "hello\nworld\n" + tail},
 		{"machine_result without newline", result(2, saltpeter.Failed, 3, ""), head("3") + "no newline" + tail},
 		{"machine_result, CR", result(3, saltpeter.Failed, 252, ""), head("252") + "100%\ndone\n" + tail},
 		{"machine_result, any bytes", result(5, saltpeter.OK, 0, ""), head("0") + "\xff\x00\xfe\n" + tail},
@@ -74,7 +75,7 @@ func TestRecords(t *testing.T) {
 		{"machine_result, timeout of an older wrapper", result(4, saltpeter.TimedOut, 124, ""), head("124") + "part\n[Job exceeded timeout]\n" + tail},
 		{"machine_result, lost", result(4, saltpeter.Lost, 253, "no heartbeat for 1m0s"), head("253") + "part\n[SALTPETER ERROR: Job lost connection - no heartbeat for 1m0s]\n" + tail},
 		{"ours: a remark on a result with output", result(4, saltpeter.Failed, 1, "no such\ruser"), head("1") + "part\n[user]\n" + tail},
-		{"ours: soft timeout", saltpeter.Event{Type: saltpeter.EventSoftTimeout, Machine: "web1"}, "!!!!!! Soft timeout of " + inst + " on web1 at " + at + " !!!!!!\n"},
+		{"ours: soft timeout", saltpeter.Event{Type: saltpeter.EventSoftTimeout, Machine: "web1"}, "!!!!!! Soft timeout of " + runID + " on web1 at " + timestamp + " !!!!!!\n"},
 		{"nothing", saltpeter.Event{Type: saltpeter.EventSkipped, State: "maintenance"}, ""},
 		{"nothing", saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: "ann"}, ""},
 		{"nothing", saltpeter.Event{Type: saltpeter.EventConfigApplied}, ""},
@@ -83,12 +84,12 @@ func TestRecords(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			n, l := newLogs(t)
+			n, l := setUpLogFiles(t)
 			for target, text := range outputs {
 				n.outputs[ref(target)] = text
 			}
-			tt.e.Job, tt.e.Run, tt.e.Millis = "backup", inst, t0+338
-			n.add(tt.e)
+			tt.event.Job, tt.event.Run, tt.event.Millis = "backup", runID, baseMillis+338
+			n.add(tt.event)
 			drain(t, l)
 			if tt.want == "" {
 				if got, err := l.disk.read(n.dir + "/backup.log"); err == nil {
@@ -96,15 +97,15 @@ func TestRecords(t *testing.T) {
 				}
 				return
 			}
-			wantLog(t, n, "backup", tt.want)
+			assertLog(t, n, "backup", tt.want)
 		})
 	}
 }
 
-// TestOutput: what is missing of the output is said where it is missing.
-func TestOutput(t *testing.T) {
+// Long output is written in full, and a note marks each position where output is missing.
+func TestResultRecordOutput(t *testing.T) {
 	long := strings.Repeat("0123456789abcde\n", 100_000) // 1.6 MB
-	wide := strings.Repeat("x", 3*maxSegment+17)
+	wide := strings.Repeat("x", 3*maxSegmentBytes+17)
 	tests := []struct {
 		name, output string
 		gaps         []saltpeter.Gap
@@ -127,13 +128,13 @@ func TestOutput(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			n, l := newLogs(t)
+			n, l := setUpLogFiles(t)
 			ref := saltpeter.TargetRef{Run: 1}
-			n.outputs[ref], n.gaps[ref], n.errs[ref] = tt.output, tt.gaps, tt.err
-			e := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "j", Run: "j_1", Machine: "m", Ref: ref, State: "ok", Millis: t0}
-			n.add(e, finished("j"))
+			n.outputs[ref], n.gaps[ref], n.readErrs[ref] = tt.output, tt.gaps, tt.err
+			e := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "j", Run: "j_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis}
+			n.add(e, finishedEvent("j"))
 			drain(t, l)
-			wantLog(t, n, "j", "########## m from j_1 ################\n**** Exit Code 0 ******\n"+tt.want+
+			assertLog(t, n, "j", "########## m from j_1 ################\n**** Exit Code 0 ******\n"+tt.want+
 				"\n####### END m from j_1 at 2026-11-23 04:26:08.000000+00:00 #########\n"+endLine("j"))
 		})
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// rotations are what logrotate and people do to a log, and what the files then hold.
+// rotations lists the changes that logrotate and operators make to a log file, and their expected results.
 var rotations = []struct {
-	name string
-	do   func(path string) error
-	// old is the name of the file that keeps the earlier records, empty if none does.
-	old string
-	// kept says that the earlier records stay in place.
-	kept bool
+	name  string
+	apply func(path string) error
+	// rotatedSuffix is the suffix of the file that keeps the earlier records, or "" if there is no such file.
+	rotatedSuffix string
+	// keepsRecords is true if the earlier records stay in the log file.
+	keepsRecords bool
 }{
 	{"rename", func(p string) error { return os.Rename(p, p+".1") }, ".1", false},
 	{"rename and create", func(p string) error {
@@ -45,43 +45,44 @@ func appendTo(path, text string) error {
 func TestRotateBetweenBatches(t *testing.T) {
 	for _, tt := range rotations {
 		t.Run(tt.name, func(t *testing.T) {
-			n, l := newLogs(t)
+			n, l := setUpLogFiles(t)
 			path := filepath.Join(n.dir, "a.log")
-			n.add(claimed("a"))
+			n.add(claimedEvent("a"))
 			drain(t, l)
-			if err := tt.do(path); err != nil {
+			if err := tt.apply(path); err != nil {
 				t.Fatal(err)
 			}
-			n.add(finished("a"))
+			n.add(finishedEvent("a"))
 			drain(t, l)
-			checkRotated(t, n, path, tt.old, tt.kept, startLine("a"), endLine("a"))
+			assertRotated(t, n, path, tt.rotatedSuffix, tt.keepsRecords, startLine("a"), endLine("a"))
 		})
 	}
 }
 
-func checkRotated(t *testing.T, n *node, path, old string, kept bool, before, after string) {
+func assertRotated(t *testing.T, n *fakeNode, path, rotatedSuffix string, keepsRecords bool, before, after string) {
 	t.Helper()
-	if kept {
+	if keepsRecords {
 		before, after = "", before+"by hand\n"+after
 	}
-	wantLog(t, n, "a", after)
-	if old == "" {
+	assertLog(t, n, "a", after)
+	if rotatedSuffix == "" {
 		return
 	}
-	if b, err := os.ReadFile(path + old); err != nil || string(b) != before {
+	if b, err := os.ReadFile(path + rotatedSuffix); err != nil || string(b) != before {
 		t.Errorf("rotated file: %q, %v; want %q", b, err, before)
 	}
 }
 
-// hookDisk calls a function before each flush looks at its file.
+// hookDisk is the real disk with two hooks. It calls beforeStat before each stat of a path, and wraps opened files with
+// wrapFile.
 type hookDisk struct {
 	osDisk
-	stats  func() error
-	opened func(logFile) logFile
+	beforeStat func() error
+	wrapFile   func(logFile) logFile
 }
 
 func (d *hookDisk) stat(path string) (fileID, int64, error) {
-	if err := d.stats(); err != nil {
+	if err := d.beforeStat(); err != nil {
 		return fileID{}, 0, err
 	}
 	return d.osDisk.stat(path)
@@ -89,83 +90,83 @@ func (d *hookDisk) stat(path string) (fileID, int64, error) {
 
 func (d *hookDisk) open(path string, create bool) (logFile, error) {
 	f, err := d.osDisk.open(path, create)
-	if err == nil && d.opened != nil {
-		f = d.opened(f)
+	if err == nil && d.wrapFile != nil {
+		f = d.wrapFile(f)
 	}
 	return f, err
 }
 
-// TestRotateInBatch rotates in the midst of a batch, between two records that are written one after the other; then the
-// process is killed at the end of the batch, and what was declared must still be enough to repair the new file.
-func TestRotateInBatch(t *testing.T) {
+// The file is rotated between two records of one batch. If the process is then killed at the end of the batch, the
+// saved checkpoints must be enough to repair the new file.
+func TestRotateDuringBatch(t *testing.T) {
 	for _, tt := range rotations {
 		for _, killed := range []bool{false, true} {
 			t.Run(tt.name+map[bool]string{true: ", killed"}[killed], func(t *testing.T) {
-				n, l := newLogs(t)
+				n, l := setUpLogFiles(t)
 				path := filepath.Join(n.dir, "a.log")
-				looks := 0
-				l.disk = &hookDisk{stats: func() error {
-					switch looks++; {
-					case looks == 2:
-						return tt.do(path)
-					case looks == 3 && killed:
-						return errDead
+				statCalls := 0
+				l.disk = &hookDisk{beforeStat: func() error {
+					switch statCalls++; {
+					case statCalls == 2:
+						return tt.apply(path)
+					case statCalls == 3 && killed:
+						return errCrashed
 					}
 					return nil
 				}}
-				l.bounds.flush = 1 // every write is a flush
-				n.add(claimed("a"), finished("a"), finished("a"))
+				l.limits.flushBytes = 1 // every write is a flush
+				n.add(claimedEvent("a"), finishedEvent("a"), finishedEvent("a"))
 				_, err := l.step(t.Context())
 				if killed != (err != nil) {
 					t.Fatalf("step: %v", err)
 				}
-				if looks < 3 {
-					t.Fatalf("%d looks", looks)
+				if statCalls < 3 {
+					t.Fatalf("%d looks", statCalls)
 				}
 				after := endLine("a") + endLine("a")
 				if !killed {
-					checkRotated(t, n, path, tt.old, tt.kept, startLine("a"), after)
+					assertRotated(t, n, path, tt.rotatedSuffix, tt.keepsRecords, startLine("a"), after)
 					return
 				}
-				drain(t, n.sink())
-				// The rotated file keeps what it has; all is written again to the present one, cut to what others left.
+				drain(t, n.newLogFiles())
+				// The rotated file is unchanged. The current file is truncated to what the rotation left, and then
+				// receives all records again.
 				want := startLine("a") + after
-				if tt.kept {
+				if tt.keepsRecords {
 					want = startLine("a") + "by hand\n" + want
 				}
-				wantLog(t, n, "a", want)
+				assertLog(t, n, "a", want)
 			})
 		}
 	}
 }
 
-// TestRecordNotSplit: a long record stays in the file in which it began.
-func TestRecordNotSplit(t *testing.T) {
-	n, l := newLogs(t)
+func TestRotateDoesNotSplitRecord(t *testing.T) {
+	n, l := setUpLogFiles(t)
 	path := filepath.Join(n.dir, "a.log")
 	ref := saltpeter.TargetRef{Run: 1}
 	n.outputs[ref] = strings.Repeat("line\n", 100_000)
-	looks := 0
-	l.disk = &hookDisk{stats: func() error {
-		if looks++; looks == 2 {
+	statCalls := 0
+	l.disk = &hookDisk{beforeStat: func() error {
+		if statCalls++; statCalls == 2 {
 			return os.Rename(path, path+".1")
 		}
 		return nil
 	}}
-	result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: t0}
-	n.add(claimed("a"), result, result, finished("a"))
+	result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis}
+	n.add(claimedEvent("a"), result, result, finishedEvent("a"))
 	drain(t, l)
 	record := "########## m from a_1 ################\n**** Exit Code 0 ******\n" + n.outputs[ref] +
 		"\n####### END m from a_1 at 2026-11-23 04:26:08.000000+00:00 #########\n"
-	old, err := os.ReadFile(path + ".1")
+	rotated, err := os.ReadFile(path + ".1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	now := readLog(t, n, "a")
-	if string(old)+now != startLine("a")+record+record+endLine("a") {
+	current := mustReadLog(t, n, "a")
+	if string(rotated)+current != startLine("a")+record+record+endLine("a") {
 		t.Error("the two files together are not the records")
 	}
-	if !strings.HasSuffix(string(old), " #########\n") || now == "" {
-		t.Errorf("a record is split between files: the first ends in %q", old[max(0, len(old)-80):])
+	if !strings.HasSuffix(string(rotated), " #########\n") || current == "" {
+		t.Errorf("a record is split between files: the first ends in %q", rotated[max(0, len(rotated)-80):])
 	}
 }

@@ -7,29 +7,30 @@ import (
 )
 
 var (
-	// ErrGone says that the run was dropped by retention, and its output with it.
+	// ErrGone means that retention has dropped the run and its output.
 	ErrGone = errors.New("output gone")
-	// ErrNotYet says that this node lacks output for the time being: it was fed by a snapshot and still fetches.
+	// ErrNotYet means that this node does not have the output yet. The node received a snapshot and is still fetching
+	// the output from other nodes.
 	ErrNotYet = errors.New("output not on this node yet")
 )
 
-// Feed is what a sink needs of the change feed. It may be shorter than it was before a restart, for as long as the log
-// is replayed.
+// Feed is the part of the change feed that LogFiles needs. After a restart, the feed may be shorter than before until
+// the Raft log has been replayed.
 type Feed interface {
-	// Events gives the events from number from on, in order, as they are at the time of the call, until yield returns
-	// false. It begins with the oldest that is there.
+	// Events calls yield in order for each event from sequence number from on, until yield returns false. It sees the
+	// feed as of the time of the call. If event from was dropped, it starts with the oldest remaining event.
 	Events(from uint64, yield func(saltpeter.Event) bool) error
-	// Bounds gives the number of the oldest event that is there, and the number that the next one will have.
+	// Bounds returns the sequence number of the oldest event in the feed, and the number that the next event will have.
 	Bounds() (first, next uint64)
-	// Moved gives a channel that is closed when there may be more than at the time of the call.
+	// Moved returns a channel that is closed when events may have been added since the call.
 	Moved() <-chan struct{}
 }
 
-// Outputs is what a sink needs of the stored output. Errors are ErrGone, ErrNotYet, or of the disk.
+// Outputs reads stored command output. Its methods return ErrGone, ErrNotYet or a disk error.
 type Outputs interface {
-	// Output reads a target's bytes from offset off on, as io.ReaderAt does: io.EOF at the end, at once where nothing
-	// was ever stored for a target that is in the replicated state.
+	// Output reads a target's output from offset off, like io.ReaderAt. It returns io.EOF at the end, which is at
+	// offset 0 for a target that exists in the replicated state but never stored any output.
 	Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error)
-	// Gaps tells where bytes beyond the job's output limit were left out, in order.
+	// Gaps returns, in order, the positions where bytes were omitted because of the job's output limit.
 	Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error)
 }

@@ -1,11 +1,14 @@
-// Package backup is the file that a cluster is saved to and restored from.
+// Package backup implements the file format for saving and restoring a cluster. [Writer] writes a backup, and [Read]
+// reads and verifies one.
 //
-// Duty: the container alone. What the record's own bytes mean is the state machine's business; here they are parts that
-// are small enough for a log entry. It starts no goroutine and holds no more than one part in memory.
+// The package only handles the container. It treats the snapshot of the replicated state as opaque bytes, which it
+// splits into parts that are small enough for a Raft log entry. It starts no goroutines and holds at most one part in
+// memory.
 //
-// A file is a magic, a format version, then parts: length as unsigned varint, kind (1 byte), body. The first part is the
-// description, the last one the end with the totals; after it stand 32 bytes, SHA-256 of all before. So a file that was
-// cut short, changed or extended anywhere is told from a whole one. Old versions must be read for ever (testdata).
+// A file consists of a magic string, a format version and a sequence of parts. Each part has a length (unsigned
+// varint), a kind (1 byte) and a body. The first part is the description, and the last part holds the totals. The file
+// ends with the 32-byte SHA-256 of everything before it, so any truncation, change or extension is detected. Old format
+// versions must stay readable forever (see testdata).
 package backup
 
 import (
@@ -16,61 +19,63 @@ import (
 )
 
 const (
-	magic   = "saltpeter backup\n"
-	version = 1
-	// PartSize is about how many bytes of the record or of output one part holds.
+	magic         = "saltpeter backup\n"
+	formatVersion = 1
+	// PartSize is the approximate number of bytes of snapshot or output in one part.
 	PartSize = 96 << 10
-	// MaxPart is the most bytes that a part may have.
-	MaxPart = 240 << 10
-	sumSize = 32
+	// MaxPart is the maximum size of a part, in bytes.
+	MaxPart      = 240 << 10
+	checksumSize = 32
 )
 
-// Errors of this package.
+// Errors returned when reading a backup.
 var (
-	// ErrDamaged is under every error about a file that is cut short or changed.
+	// ErrDamaged is wrapped by every error about a truncated or modified file.
 	ErrDamaged = errors.New("the backup is damaged")
-	// ErrForeign says that a file is no backup of this program.
+	// ErrForeign means that the file is not a Saltpeter backup.
 	ErrForeign = errors.New("not a backup of saltpeter")
-	// ErrNewer says that a file's format is newer than this program.
+	// ErrNewer means that the file's format is newer than this version supports.
 	ErrNewer = errors.New("the backup's format is newer than this program")
 )
 
-// Kind tells what a part is. The numbers are in files and logs: append only.
+// Kind is the type of a part. The values are stored in backup files and the Raft log, so existing values must never
+// change.
 type Kind byte
 
 // The kinds of parts.
 const (
 	KindEnd    Kind = 0 // the totals
 	KindAbout  Kind = 1 // the description
-	KindRecord Kind = 2 // a piece of the record's snapshot
-	KindOutput Kind = 3 // frames of output: see Frames
+	KindRecord Kind = 2 // a chunk of the snapshot of the replicated state
+	KindOutput Kind = 3 // frames of output; see DecodeFrames
 )
 
 // About describes a backup. Times are in Unix milliseconds.
 type About struct {
-	Cluster string `cbor:"1,keyasint" json:"cluster"`           // UUID
-	Epoch   uint64 `cbor:"2,keyasint" json:"epoch"`             // of the cluster
-	Index   uint64 `cbor:"3,keyasint" json:"index"`             // of the last entry in the record
-	Term    uint64 `cbor:"4,keyasint" json:"term"`              // in which it was saved
-	Created int64  `cbor:"5,keyasint" json:"created_ms"`        // by the clock of the node that saved it
-	Node    string `cbor:"6,keyasint,omitempty" json:"node"`    // its name
-	Program string `cbor:"7,keyasint,omitempty" json:"program"` // its version
-	Jobs    int    `cbor:"8,keyasint" json:"jobs"`              // active
+	Cluster string `cbor:"1,keyasint" json:"cluster"`           // the cluster's UUID
+	Epoch   uint64 `cbor:"2,keyasint" json:"epoch"`             // the cluster's epoch
+	Index   uint64 `cbor:"3,keyasint" json:"index"`             // last Raft index in the snapshot
+	Term    uint64 `cbor:"4,keyasint" json:"term"`              // Raft term at the time of the backup
+	Created int64  `cbor:"5,keyasint" json:"created_ms"`        // by the clock of the saving node
+	Node    string `cbor:"6,keyasint,omitempty" json:"node"`    // name of the saving node
+	Program string `cbor:"7,keyasint,omitempty" json:"program"` // version of the saving node
+	Jobs    int    `cbor:"8,keyasint" json:"jobs"`              // number of active jobs
 	Runs    int    `cbor:"9,keyasint" json:"runs"`
 	Targets int    `cbor:"10,keyasint" json:"targets"`
 	Output  bool   `cbor:"11,keyasint,omitempty" json:"with_output"`
 }
 
-// Totals count what a file holds.
+// Totals summarizes the contents of a backup file.
 type Totals struct {
-	Parts  int    `cbor:"1,keyasint" json:"parts"`  // of record and output
-	Record uint64 `cbor:"2,keyasint" json:"record"` // bytes
-	Frames uint64 `cbor:"3,keyasint" json:"frames"` // of output
+	Parts  int    `cbor:"1,keyasint" json:"parts"`  // snapshot and output parts
+	Record uint64 `cbor:"2,keyasint" json:"record"` // bytes of the snapshot
+	Frames uint64 `cbor:"3,keyasint" json:"frames"` // frames of output
 	Output uint64 `cbor:"4,keyasint" json:"output"` // bytes of output
-	SHA256 string `cbor:"-" json:"sha256"`          // of the file but for the checksum itself; in hexadecimal
+	SHA256 string `cbor:"-" json:"sha256"`          // hex checksum of the file, excluding the checksum itself
 }
 
-// Frame is a numbered piece of a target's output, as the record keeps it: data, or a count of bytes that were left out.
+// Frame is a numbered chunk of a target's output, as stored in the replicated state. It holds either data or, if Skip
+// is set, the number of bytes that were omitted.
 type Frame struct {
 	_        struct{} `cbor:",toarray"`
 	Run      uint64
@@ -82,21 +87,22 @@ type Frame struct {
 	Data     []byte
 }
 
-// DecodeFrames reads the body of a part of output.
+// DecodeFrames decodes the body of a KindOutput part.
 func DecodeFrames(body []byte) ([]Frame, error) {
-	var list []Frame
-	if err := decMode.Unmarshal(body, &list); err != nil {
+	var frames []Frame
+	if err := decMode.Unmarshal(body, &frames); err != nil {
 		return nil, fmt.Errorf("%w: output: %w", ErrDamaged, err)
 	}
-	return list, nil
+	return frames, nil
 }
 
-// decMode bounds what hostile input may ask for; a part has at most MaxPart bytes anyway.
-var decMode = mustDec(cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: MaxPart, MaxMapPairs: 1 << 10, MaxNestedLevels: 8,
+// decMode limits what malicious input can make the decoder allocate. A valid part has at most MaxPart bytes anyway.
+var decMode = mustDecMode(cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: MaxPart, MaxMapPairs: 1 << 10, MaxNestedLevels: 8,
 	UTF8: cbor.UTF8DecodeInvalid})
 
-// mustDec turns constant options into a mode; an error is a bug that every test would show.
-func mustDec(o cbor.DecOptions) cbor.DecMode {
+// mustDecMode returns the decoding mode for constant options. It panics on an error, which would be a bug that every
+// test detects.
+func mustDecMode(o cbor.DecOptions) cbor.DecMode {
 	m, err := o.DecMode()
 	if err != nil {
 		panic(err)

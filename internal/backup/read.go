@@ -11,44 +11,45 @@ import (
 	"io"
 )
 
-// Read reads a whole backup and checks it. Each part of the record and of output is given to visit, which may be nil, in
-// the file's order; what it was given may be acted upon only when Read has returned without an error. Errors: ErrForeign,
-// ErrNewer, ErrDamaged, visit's and the reader's own.
-func Read(from io.Reader, visit func(Kind, []byte) error) (About, Totals, error) {
-	r := &reader{r: bufio.NewReaderSize(from, 64<<10), sum: sha256.New()}
-	about, err := r.about()
+// Read reads and verifies a whole backup. It calls visit, unless that is nil, for each snapshot part and output part in
+// file order. The caller must not act on the parts until Read has returned without an error.
+//
+// The error wraps ErrForeign, ErrNewer or ErrDamaged, or comes from visit or src.
+func Read(src io.Reader, visit func(Kind, []byte) error) (About, Totals, error) {
+	r := &reader{src: bufio.NewReaderSize(src, 64<<10), checksum: sha256.New()}
+	about, err := r.readMetadata()
 	if err != nil {
 		return About{}, Totals{}, err
 	}
-	totals, err := r.parts(visit)
+	totals, err := r.readParts(visit)
 	if err != nil {
 		return about, Totals{}, err
 	}
 	return about, totals, nil
 }
 
-// Describe reads a backup's description alone: nothing else is checked.
-func Describe(from io.Reader) (About, error) {
-	r := &reader{r: bufio.NewReader(from), sum: sha256.New()}
-	return r.about()
+// Describe reads only the description of a backup. It does not verify the rest of the file.
+func Describe(src io.Reader) (About, error) {
+	r := &reader{src: bufio.NewReader(src), checksum: sha256.New()}
+	return r.readMetadata()
 }
 
-// about reads the beginning of a backup and its description.
-func (r *reader) about() (about About, err error) {
-	if err := r.begin(); err != nil {
+// readMetadata reads the header and the description at the start of a backup.
+func (r *reader) readMetadata() (about About, err error) {
+	if err := r.readHeader(); err != nil {
 		return about, err
 	}
-	kind, body, err := r.part()
+	kind, body, err := r.readPart()
 	if err == nil && kind != KindAbout {
 		err = fmt.Errorf("%w: it has no description", ErrDamaged)
 	}
 	if err == nil {
-		err = damaged(decMode.Unmarshal(body, &about))
+		err = wrapDamaged(decMode.Unmarshal(body, &about))
 	}
 	return about, err
 }
 
-func damaged(err error) error {
+func wrapDamaged(err error) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
@@ -56,57 +57,57 @@ func damaged(err error) error {
 }
 
 type reader struct {
-	r   *bufio.Reader
-	sum hash.Hash
-	buf []byte
+	src      *bufio.Reader
+	checksum hash.Hash
+	buf      []byte
 }
 
-func (r *reader) begin() error {
-	head := make([]byte, len(magic)+1)
-	n, err := io.ReadFull(r.r, head)
+func (r *reader) readHeader() error {
+	header := make([]byte, len(magic)+1)
+	n, err := io.ReadFull(r.src, header)
 	switch {
-	case n < len(magic) || string(head[:len(magic)]) != magic:
-		if err != nil && !short(err) {
+	case n < len(magic) || string(header[:len(magic)]) != magic:
+		if err != nil && !isEOF(err) {
 			return err
 		}
 		return ErrForeign
 	case err != nil:
 		return fmt.Errorf("%w: it is cut short", ErrDamaged)
-	case head[len(magic)] == 0:
+	case header[len(magic)] == 0:
 		return fmt.Errorf("%w: format version 0", ErrDamaged)
-	case head[len(magic)] > version:
-		return fmt.Errorf("%w: version %d, known is %d", ErrNewer, head[len(magic)], version)
+	case header[len(magic)] > formatVersion:
+		return fmt.Errorf("%w: version %d, known is %d", ErrNewer, header[len(magic)], formatVersion)
 	}
-	r.sum.Write(head)
+	r.checksum.Write(header)
 	return nil
 }
 
-func short(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
 
-func cutShort(err error) error {
-	if short(err) {
+func wrapTruncated(err error) error {
+	if isEOF(err) {
 		return fmt.Errorf("%w: it is cut short", ErrDamaged)
 	}
 	return err
 }
 
-// ReadByte lets binary.ReadUvarint read through the checksum.
+// ReadByte implements io.ByteReader, so that the bytes that binary.ReadUvarint reads are included in the checksum.
 func (r *reader) ReadByte() (byte, error) {
-	b, err := r.r.ReadByte()
+	b, err := r.src.ReadByte()
 	if err == nil {
-		r.sum.Write([]byte{b})
+		r.checksum.Write([]byte{b})
 	}
 	return b, err
 }
 
-// part gives the next part; body is valid until the next call.
-func (r *reader) part() (Kind, []byte, error) {
+// readPart returns the kind and body of the next part. The body is valid until the next call.
+func (r *reader) readPart() (Kind, []byte, error) {
 	n, err := binary.ReadUvarint(r)
 	switch {
-	case err != nil && !short(err):
-		return 0, nil, damaged(err)
+	case err != nil && !isEOF(err):
+		return 0, nil, wrapDamaged(err)
 	case err != nil:
-		return 0, nil, cutShort(err)
+		return 0, nil, wrapTruncated(err)
 	case n == 0 || n > MaxPart:
 		return 0, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, n)
 	}
@@ -114,64 +115,65 @@ func (r *reader) part() (Kind, []byte, error) {
 		r.buf = make([]byte, n)
 	}
 	b := r.buf[:n]
-	if _, err := io.ReadFull(r.r, b); err != nil {
-		return 0, nil, cutShort(err)
+	if _, err := io.ReadFull(r.src, b); err != nil {
+		return 0, nil, wrapTruncated(err)
 	}
-	r.sum.Write(b)
+	r.checksum.Write(b)
 	return Kind(b[0]), b[1:], nil
 }
 
-// parts reads all up to the end and checks totals and checksum.
-func (r *reader) parts(visit func(Kind, []byte) error) (Totals, error) {
-	var seen, said Totals
+// readParts reads all remaining parts, and verifies the totals and the checksum.
+func (r *reader) readParts(visit func(Kind, []byte) error) (Totals, error) {
+	var counted, declared Totals
 	for {
-		kind, body, err := r.part()
+		kind, body, err := r.readPart()
 		if err != nil {
-			return said, err
+			return declared, err
 		}
 		switch kind {
 		case KindEnd:
-			if err := damaged(decMode.Unmarshal(body, &said)); err != nil {
-				return said, err
+			if err := wrapDamaged(decMode.Unmarshal(body, &declared)); err != nil {
+				return declared, err
 			}
-			return r.end(seen, said)
+			return r.verifyTrailer(counted, declared)
 		case KindRecord:
-			seen.Record += uint64(len(body))
+			counted.Record += uint64(len(body))
 		case KindOutput:
-			list, err := DecodeFrames(body)
+			frames, err := DecodeFrames(body)
 			if err != nil {
-				return said, err
+				return declared, err
 			}
-			seen.Frames += uint64(len(list))
-			for i := range list {
-				seen.Output += uint64(len(list[i].Data))
+			counted.Frames += uint64(len(frames))
+			for i := range frames {
+				counted.Output += uint64(len(frames[i].Data))
 			}
 		default:
-			return said, fmt.Errorf("%w: a part of kind %d", ErrDamaged, kind)
+			return declared, fmt.Errorf("%w: a part of kind %d", ErrDamaged, kind)
 		}
-		seen.Parts++
+		counted.Parts++
 		if visit == nil {
 			continue
 		}
 		if err := visit(kind, body); err != nil {
-			return said, err
+			return declared, err
 		}
 	}
 }
 
-// end checks what stands after the last part.
-func (r *reader) end(seen, said Totals) (Totals, error) {
-	want := r.sum.Sum(nil)
-	got := make([]byte, sumSize)
-	if _, err := io.ReadFull(r.r, got); err != nil {
-		return said, cutShort(err)
+// verifyTrailer reads the checksum after the last part. It verifies the checksum, that the counted totals match the
+// declared totals, and that the file ends there.
+func (r *reader) verifyTrailer(counted, declared Totals) (Totals, error) {
+	want := r.checksum.Sum(nil)
+	got := make([]byte, checksumSize)
+	if _, err := io.ReadFull(r.src, got); err != nil {
+		return declared, wrapTruncated(err)
 	}
-	if string(got) != string(want) || seen != said {
-		return said, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
+	if string(got) != string(want) || counted != declared {
+		return declared, fmt.Errorf("%w: the checksum is wrong", ErrDamaged)
 	}
-	if _, err := r.r.ReadByte(); !errors.Is(err, io.EOF) {
-		return said, fmt.Errorf("%w: there are bytes after its end", ErrDamaged)
+	if _, err := r.src.ReadByte(); !errors.Is(err, io.EOF) {
+		return declared, fmt.Errorf("%w: there are bytes after its end", ErrDamaged)
 	}
-	said.SHA256 = hex.EncodeToString(want)
-	return said, nil
+	declared.SHA256 = hex.EncodeToString(want)
+	return declared, nil
 }

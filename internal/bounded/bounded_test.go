@@ -31,9 +31,9 @@ func TestReadAllAtTheLimit(t *testing.T) {
 func TestTransportLimitsDecompressedBody(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
-		packed := gzip.NewWriter(w)
-		packed.Write(make([]byte, 100_000))
-		packed.Close()
+		compressor := gzip.NewWriter(w)
+		compressor.Write(make([]byte, 100_000))
+		compressor.Close()
 	}))
 	defer server.Close()
 	resp, err := (&http.Client{Transport: Transport(server.Client().Transport, 4<<10)}).Get(server.URL)
@@ -59,14 +59,14 @@ func TestOutputKillsCommandAboveLimit(t *testing.T) {
 
 func TestCombinedOutputKeepsTheEnd(t *testing.T) {
 	out, err := CombinedOutput(exec.Command("sh", "-c", "printf %0100000d 0; printf reason >&2"))
-	if len(out) != maxMessages || !strings.HasSuffix(string(out), "0reason") || err != nil {
+	if len(out) != maxTailBytes || !strings.HasSuffix(string(out), "0reason") || err != nil {
 		t.Errorf("%d bytes, error %v", len(out), err)
 	}
 }
 
 func TestErrorIsOneShortLine(t *testing.T) {
 	err := Error(fmt.Errorf("%w:\n\x1b[31m%s", io.EOF, strings.Repeat("x", 1<<20)))
-	if want := "EOF: " + strings.Repeat("x", maxErrorText-5) + "…"; err.Error() != want || !errors.Is(err, io.EOF) {
+	if want := "EOF: " + strings.Repeat("x", maxErrorBytes-5) + "…"; err.Error() != want || !errors.Is(err, io.EOF) {
 		t.Errorf("%.400q", err)
 	}
 	if Error(nil) != nil {

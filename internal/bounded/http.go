@@ -11,24 +11,24 @@ const MaxHeader = 64 << 10
 // Transport returns a transport whose response bodies fail with ErrTooLarge after limit bytes, counted after
 // decompression. It is for libraries that read whole responses.
 func Transport(next http.RoundTripper, limit int64) http.RoundTripper {
-	return &transport{next: next, limit: limit}
+	return &limitedTransport{next: next, limit: limit}
 }
 
-type transport struct {
+type limitedTransport struct {
 	next  http.RoundTripper
 	limit int64
 }
 
-func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t *limitedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := t.next.RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
-	resp.Body = body{&reader{source: resp.Body, limit: t.limit}, resp.Body}
+	resp.Body = limitedBody{&limitedReader{source: resp.Body, limit: t.limit}, resp.Body}
 	return resp, nil
 }
 
-type body struct {
+type limitedBody struct {
 	io.Reader
 	io.Closer
 }

@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// Built gives when the program was made: the time of its sources where the build noted it, else that of its file.
+// Built returns when the binary was built. That is the commit time of its sources if the build recorded it, and
+// otherwise the modification time of the executable. It returns the zero time if neither is known.
 func Built() time.Time {
 	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			if at, err := time.Parse(time.RFC3339, s.Value); s.Key == "vcs.time" && err == nil {
-				return at
+		for _, setting := range info.Settings {
+			if commitTime, err := time.Parse(time.RFC3339, setting.Value); setting.Key == "vcs.time" && err == nil {
+				return commitTime
 			}
 		}
 	}

@@ -1,5 +1,8 @@
-// Package dnscache finds hosts by their names and remembers where they were, so that a name server that is away or slow holds nothing up
-// that worked before.
+// Package dnscache resolves host names and remembers their addresses, so that a slow or unavailable DNS server does not
+// delay connections that worked before.
+//
+// A [Cache] runs each lookup in its own goroutine, and [Cache.Close] cancels and waits for them. [Cache.Dial] starts a
+// short-lived goroutine for each connection attempt.
 package dnscache
 
 import (
@@ -17,194 +20,199 @@ import (
 )
 
 const (
-	// freshFor is how long an answer is used without another question.
-	freshFor = 2 * time.Second
-	// patience is how long a name server is waited for where an older answer is there.
-	patience = 100 * time.Millisecond
-	// stagger is the pause between the addresses of a host that are dialed.
-	stagger = 250 * time.Millisecond
-	// lookupLimit bounds one question, askAgain one about a host of which an older answer is there: a server that is back is not to wait for a
-	// question that it never got.
-	lookupLimit = 10 * time.Second
-	askAgain    = 3 * time.Second
-	// maxNames bounds what is remembered: the names of nodes are few.
-	maxNames = 256
+	// cacheTTL is how long a result is used without a new lookup.
+	cacheTTL = 2 * time.Second
+	// maxRefreshWait is how long a caller waits for a lookup before it falls back to stale addresses.
+	maxRefreshWait = 100 * time.Millisecond
+	// dialDelay is the delay between connection attempts to the addresses of one host.
+	dialDelay = 250 * time.Millisecond
+	// lookupTimeout limits one lookup, and refreshTimeout a lookup for a host that has cached addresses. The latter is
+	// shorter, so that a query that was lost during an outage does not delay the refresh once the server is back.
+	lookupTimeout  = 10 * time.Second
+	refreshTimeout = 3 * time.Second
+	// maxHosts limits the size of the cache. A cluster has only a few node names.
+	maxHosts = 256
 )
 
-// Lookup asks for the addresses of a host.
+// Lookup returns the addresses of a host.
 type Lookup func(ctx context.Context, host string) ([]string, error)
 
-// Cache is what this host knows of others' addresses. Its methods are safe for concurrent use.
+// Cache holds the last known addresses of other hosts. It is safe for concurrent use.
 type Cache struct {
-	lookup Lookup
-	file   string // empty = nothing outlives this process
-	ctx    context.Context
-	cancel context.CancelFunc
-	asking sync.WaitGroup
+	lookup  Lookup
+	file    string // where the cache is saved; "" disables saving
+	ctx     context.Context
+	cancel  context.CancelFunc
+	lookups sync.WaitGroup
 
-	saving sync.Mutex // held while the file is written, so that the newest stays
+	saveMu sync.Mutex // held while the file is written, so that the newest contents win
 
 	mu    sync.Mutex // guards hosts
-	hosts map[string]*host
+	hosts map[string]*hostEntry
 }
 
-// host is a name with its newest answer.
-type host struct {
-	addrs []string
-	at    time.Time     // of the answer; zero = from an earlier process
-	err   error         // of the newest question
-	done  chan struct{} // closed when the question that is on its way is answered; nil = none is
+// hostEntry is the cached lookup result for one host name.
+type hostEntry struct {
+	addrs      []string
+	updatedAt  time.Time     // when the last lookup ended; zero if loaded from the file
+	lookupErr  error         // result of the last lookup
+	lookupDone chan struct{} // closed when the running lookup ends; nil if none is running
 }
 
-// Open gives what the file has of earlier times, which is nothing where it can't be read. A nil lookup is this host's resolver. Close ends
-// what it started.
+// Open returns a Cache with the addresses saved in file, or an empty Cache if the file can't be read. A nil lookup
+// means the system's resolver. The caller must call Close.
 func Open(file string, lookup Lookup) *Cache {
 	if lookup == nil {
 		lookup = net.DefaultResolver.LookupHost
 	}
-	n := &Cache{lookup: lookup, file: file, hosts: map[string]*host{}}
-	n.ctx, n.cancel = context.WithCancel(context.Background())
-	var known map[string][]string
-	if text, err := os.ReadFile(file); err == nil && json.Unmarshal(text, &known) == nil {
-		for name, addrs := range known {
-			n.hosts[name] = &host{addrs: addrs}
+	c := &Cache{lookup: lookup, file: file, hosts: map[string]*hostEntry{}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	var saved map[string][]string
+	if data, err := os.ReadFile(file); err == nil && json.Unmarshal(data, &saved) == nil {
+		for name, addrs := range saved {
+			c.hosts[name] = &hostEntry{addrs: addrs}
 		}
 	}
-	return n
+	return c
 }
 
-// Close ends the questions that are on their way.
-func (n *Cache) Close() {
-	n.cancel()
-	n.asking.Wait()
+// Close cancels the running lookups and waits for them to end.
+func (c *Cache) Close() {
+	c.cancel()
+	c.lookups.Wait()
 }
 
-// Addresses gives those of a host, in the order in which they are to be tried. An address is its own.
-func (n *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
+// Addresses returns the addresses of a host in the order in which to try them. If name is an IP address, it is the only
+// result.
+func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	if net.ParseIP(name) != nil {
 		return []string{name}, nil
 	}
-	addrs, asked := n.known(name)
-	if asked == nil {
+	addrs, lookupDone := c.getOrRefresh(name)
+	if lookupDone == nil {
 		return addrs, nil
 	}
-	var enough <-chan time.Time
+	var giveUp <-chan time.Time
 	if len(addrs) > 0 {
-		timer := time.NewTimer(patience)
+		timer := time.NewTimer(maxRefreshWait)
 		defer timer.Stop()
-		enough = timer.C
+		giveUp = timer.C
 	}
 	select {
-	case <-asked:
-	case <-enough:
+	case <-lookupDone:
+	case <-giveUp:
 		return addrs, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("look up %s: %w", name, ctx.Err())
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if h := n.hosts[name]; h != nil && len(h.addrs) > 0 {
-		return h.addrs, nil
-	} else if h != nil && h.err != nil {
-		return nil, h.err
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if entry := c.hosts[name]; entry != nil && len(entry.addrs) > 0 {
+		return entry.addrs, nil
+	} else if entry != nil && entry.lookupErr != nil {
+		return nil, entry.lookupErr
 	}
 	return nil, fmt.Errorf("look up %s: no address", name)
 }
 
-// known gives what is known of a host, and unless that is fresh a channel that is closed when the question for more is answered.
-func (n *Cache) known(name string) (addrs []string, asked <-chan struct{}) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	h := n.hosts[name]
-	if h == nil {
-		if len(n.hosts) >= maxNames {
-			clear(n.hosts)
+// getOrRefresh returns the cached addresses of a host. Unless they are fresh, it also makes sure that a lookup is
+// running, and returns a channel that is closed when that lookup ends.
+func (c *Cache) getOrRefresh(name string) (addrs []string, lookupDone <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	entry := c.hosts[name]
+	if entry == nil {
+		if len(c.hosts) >= maxHosts {
+			clear(c.hosts)
 		}
-		h = &host{}
-		n.hosts[name] = h
+		entry = &hostEntry{}
+		c.hosts[name] = entry
 	}
 	switch {
-	case !h.at.IsZero() && time.Since(h.at) < freshFor && len(h.addrs) > 0:
-		return h.addrs, nil
-	case h.done == nil:
-		h.done = make(chan struct{})
-		limit := lookupLimit
-		if len(h.addrs) > 0 {
-			limit = askAgain
+	case !entry.updatedAt.IsZero() && time.Since(entry.updatedAt) < cacheTTL && len(entry.addrs) > 0:
+		return entry.addrs, nil
+	case entry.lookupDone == nil:
+		entry.lookupDone = make(chan struct{})
+		timeout := lookupTimeout
+		if len(entry.addrs) > 0 {
+			timeout = refreshTimeout
 		}
-		n.asking.Go(func() { n.ask(name, h, limit) })
+		c.lookups.Go(func() { c.refresh(name, entry, timeout) })
 	}
-	return h.addrs, h.done
+	return entry.addrs, entry.lookupDone
 }
 
-// ask asks for one host and notes the answer.
-func (n *Cache) ask(name string, h *host, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(n.ctx, limit)
+// refresh looks up one host and records the result. It saves the cache if the addresses have changed.
+func (c *Cache) refresh(name string, entry *hostEntry, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
-	addrs, err := n.lookup(ctx, name)
-	if n.note(h, addrs, err) {
-		n.save()
+	addrs, err := c.lookup(ctx, name)
+	if c.recordResult(entry, addrs, err) {
+		c.save()
 	}
 }
 
-// note notes an answer, and says whether it is another than before. A failure leaves the older one as good as new for a while: who dials again
-// and again is not to wait for a name server each time.
-func (n *Cache) note(h *host, addrs []string, err error) (changed bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+// recordResult stores the result of a lookup, and reports whether the addresses have changed. After a failure, the old
+// addresses count as fresh again, so that a caller that dials repeatedly does not wait for the DNS server each time.
+func (c *Cache) recordResult(entry *hostEntry, addrs []string, err error) (changed bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	if err == nil && len(addrs) > 0 {
-		changed = !slices.Equal(h.addrs, addrs)
-		h.addrs = addrs
+		changed = !slices.Equal(entry.addrs, addrs)
+		entry.addrs = addrs
 	}
-	h.at, h.err = time.Now(), err
-	close(h.done)
-	h.done = nil
+	entry.updatedAt, entry.lookupErr = time.Now(), err
+	close(entry.lookupDone)
+	entry.lookupDone = nil
 	return changed
 }
 
-// save writes down what is known, while others go on to ask. Without the file a node is slower after a restart at worst.
-func (n *Cache) save() {
-	if n.file == "" {
+// save writes the cache to its file without blocking lookups. It ignores errors, because without the file a node is at
+// worst slower after a restart.
+func (c *Cache) save() {
+	if c.file == "" {
 		return
 	}
-	n.saving.Lock()
-	defer n.saving.Unlock()
-	if text, err := json.Marshal(n.all()); err == nil {
-		_ = fileutil.WriteAtomic(n.file, append(text, '\n'))
+	c.saveMu.Lock()
+	defer c.saveMu.Unlock()
+	if data, err := json.Marshal(c.snapshot()); err == nil {
+		_ = fileutil.WriteAtomic(c.file, append(data, '\n'))
 	}
 }
 
-// all gives the hosts whose addresses are known.
-func (n *Cache) all() map[string][]string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	known := map[string][]string{}
-	for name, h := range n.hosts {
-		if len(h.addrs) > 0 {
-			known[name] = h.addrs
+// snapshot returns the addresses of all hosts that have any, by host name.
+func (c *Cache) snapshot() map[string][]string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	resolved := map[string][]string{}
+	for name, entry := range c.hosts {
+		if len(entry.addrs) > 0 {
+			resolved[name] = entry.addrs
 		}
 	}
-	return known
+	return resolved
 }
 
-// Dial connects to host:port. Another address of the host is tried beside one that has not answered for a while.
-func (n *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
+// Dial opens a TCP connection to addr, which has the form host:port. If one of the host's addresses does not respond
+// quickly, Dial tries the next one in parallel.
+func (c *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	name, port, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}
-	addrs, err := n.Addresses(ctx, name)
+	addrs, err := c.Addresses(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	places := make([]string, len(addrs))
+	hostPorts := make([]string, len(addrs))
 	for i, ip := range addrs {
-		places[i] = net.JoinHostPort(ip, port)
+		hostPorts[i] = net.JoinHostPort(ip, port)
 	}
-	return dialAny(ctx, places, new(net.Dialer).DialContext)
+	return dialAny(ctx, hostPorts, new(net.Dialer).DialContext)
 }
 
-// dialAny gives the first connection that comes about, and closes the others.
+// dialAny dials addrs in order, dialDelay apart or immediately after a failure. It returns the first connection that
+// succeeds, and closes any others.
 func dialAny(ctx context.Context, addrs []string, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -213,30 +221,30 @@ func dialAny(ctx context.Context, addrs []string, dial func(ctx context.Context,
 		err  error
 	}
 	results := make(chan result, len(addrs))
-	next := time.NewTimer(0)
-	defer next.Stop()
+	nextDial := time.NewTimer(0)
+	defer nextDial.Stop()
 	var errs []error
-	for begun := 0; len(errs) < len(addrs); {
+	for started := 0; len(errs) < len(addrs); {
 		select {
-		case <-next.C:
-			if begun == len(addrs) {
+		case <-nextDial.C:
+			if started == len(addrs) {
 				continue
 			}
-			addr := addrs[begun]
+			addr := addrs[started]
 			go func() {
 				conn, err := dial(ctx, "tcp", addr)
 				results <- result{conn, err}
 			}()
-			begun++
-			next.Reset(stagger)
+			started++
+			nextDial.Reset(dialDelay)
 		case r := <-results:
 			if r.err != nil {
 				errs = append(errs, r.err)
-				next.Reset(0)
+				nextDial.Reset(0)
 				continue
 			}
 			go func() {
-				for range begun - len(errs) - 1 {
+				for range started - len(errs) - 1 {
 					if late := <-results; late.err == nil {
 						late.conn.Close()
 					}

@@ -13,98 +13,98 @@ import (
 	"time"
 )
 
-// server is a name server whose answers a test changes.
-type server struct {
-	addrs atomic.Pointer[[]string] // nil = it is away
-	delay atomic.Int64
-	asked atomic.Int32
+// fakeResolver is a DNS server whose responses a test can change.
+type fakeResolver struct {
+	addrs   atomic.Pointer[[]string] // nil means that the server is down
+	delay   atomic.Int64
+	lookups atomic.Int32
 }
 
-func (s *server) lookup(ctx context.Context, _ string) ([]string, error) {
-	s.asked.Add(1)
+func (resolver *fakeResolver) lookup(ctx context.Context, _ string) ([]string, error) {
+	resolver.lookups.Add(1)
 	select {
-	case <-time.After(time.Duration(s.delay.Load())):
+	case <-time.After(time.Duration(resolver.delay.Load())):
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if a := s.addrs.Load(); a != nil {
+	if a := resolver.addrs.Load(); a != nil {
 		return *a, nil
 	}
 	return nil, errors.New("no such host")
 }
 
-func (s *server) has(addrs ...string) { s.addrs.Store(&addrs) }
+func (resolver *fakeResolver) setAddrs(addrs ...string) { resolver.addrs.Store(&addrs) }
 
-// A name server that is away, or hangs, holds up nobody who has asked before, not even after a restart.
-func TestANameServerThatIsAway(t *testing.T) {
+// A DNS server that is down or hangs does not delay lookups of cached names, even after a restart.
+func TestAddressesUsesCacheWhileDNSIsDown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "names.json")
 	synctest.Test(t, func(t *testing.T) {
-		s := &server{}
-		n := Open(file, s.lookup)
-		ask := func(want string, most time.Duration) {
+		resolver := &fakeResolver{}
+		cache := Open(file, resolver.lookup)
+		assertAddress := func(want string, maxWait time.Duration) {
 			t.Helper()
-			began := time.Now()
-			got, err := n.Addresses(t.Context(), "sp-1")
-			if took := time.Since(began); err != nil || !slices.Equal(got, []string{want}) || took > most {
-				t.Errorf("%v after %s, %v", got, took, err)
+			start := time.Now()
+			got, err := cache.Addresses(t.Context(), "sp-1")
+			if elapsed := time.Since(start); err != nil || !slices.Equal(got, []string{want}) || elapsed > maxWait {
+				t.Errorf("%v after %s, %v", got, elapsed, err)
 			}
 		}
-		if _, err := n.Addresses(t.Context(), "sp-1"); err == nil {
+		if _, err := cache.Addresses(t.Context(), "sp-1"); err == nil {
 			t.Error("a name that nobody knows")
 		}
-		s.has("10.0.0.1")
-		ask("10.0.0.1", 0)
-		s.addrs.Store(nil)
+		resolver.setAddrs("10.0.0.1")
+		assertAddress("10.0.0.1", 0)
+		resolver.addrs.Store(nil)
 		time.Sleep(time.Minute)
-		ask("10.0.0.1", 0)
-		s.delay.Store(int64(time.Hour))
+		assertAddress("10.0.0.1", 0)
+		resolver.delay.Store(int64(time.Hour))
 		time.Sleep(time.Minute)
-		ask("10.0.0.1", patience)
-		n.Close()
+		assertAddress("10.0.0.1", maxRefreshWait)
+		cache.Close()
 
-		n = Open(file, s.lookup)
-		defer n.Close()
-		ask("10.0.0.1", patience)
-		s.delay.Store(int64(time.Second)) // slow, and the host has another address
-		s.has("10.0.0.2")
+		cache = Open(file, resolver.lookup)
+		defer cache.Close()
+		assertAddress("10.0.0.1", maxRefreshWait)
+		resolver.delay.Store(int64(time.Second)) // the server is slow, and the host has a new address
+		resolver.setAddrs("10.0.0.2")
 		time.Sleep(time.Minute)
-		ask("10.0.0.1", patience)
+		assertAddress("10.0.0.1", maxRefreshWait)
 		time.Sleep(time.Second)
-		ask("10.0.0.2", 0)
-		before := s.asked.Load()
+		assertAddress("10.0.0.2", 0)
+		before := resolver.lookups.Load()
 		for range 100 {
-			ask("10.0.0.2", 0)
+			assertAddress("10.0.0.2", 0)
 		}
-		if s.asked.Load() != before {
+		if resolver.lookups.Load() != before {
 			t.Error("a fresh answer is asked for again")
 		}
 	})
 }
 
-// A host with several addresses is reached by whichever answers.
+// Dial connects to whichever of a host's addresses responds.
 func TestDialTriesAllAddresses(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	s := &server{}
-	s.has("127.0.0.2", "127.0.0.1")
-	n := Open("", s.lookup)
-	defer n.Close()
+	resolver := &fakeResolver{}
+	resolver.setAddrs("127.0.0.2", "127.0.0.1")
+	cache := Open("", resolver.lookup)
+	defer cache.Close()
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
-	conn, err := n.Dial(t.Context(), net.JoinHostPort("all", port))
+	conn, err := cache.Dial(t.Context(), net.JoinHostPort("all", port))
 	if err != nil {
 		t.Fatal(err)
 	}
 	conn.Close()
-	if _, err := n.Dial(t.Context(), "127.0.0.2:"+port); err == nil {
+	if _, err := cache.Dial(t.Context(), "127.0.0.2:"+port); err == nil {
 		t.Error("nobody listens there")
 	}
 }
 
-// An address at which nobody answers holds up the next for a moment only. Who answers too late is not left with a connection.
-func TestASilentAddressHoldsNothingUp(t *testing.T) {
+// An unresponsive address delays the next address only by dialDelay. A connection that succeeds too late is closed.
+func TestDialAnySkipsSlowAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late, latePeer := net.Pipe()
 		dial := func(_ context.Context, _, addr string) (net.Conn, error) {
@@ -118,10 +118,10 @@ func TestASilentAddressHoldsNothingUp(t *testing.T) {
 			conn, _ := net.Pipe()
 			return conn, nil
 		}
-		began := time.Now()
+		start := time.Now()
 		conn, err := dialAny(t.Context(), []string{"refused", "late", "good"}, dial)
-		if took := time.Since(began); err != nil || took != stagger {
-			t.Fatalf("after %s: %v", took, err)
+		if elapsed := time.Since(start); err != nil || elapsed != dialDelay {
+			t.Fatalf("after %s: %v", elapsed, err)
 		}
 		time.Sleep(time.Minute)
 		if _, err := latePeer.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
@@ -134,20 +134,20 @@ func TestASilentAddressHoldsNothingUp(t *testing.T) {
 	})
 }
 
-// While the file is written, which a slow disk may hold up, others get their answers.
-func TestSavingHoldsNobodyUp(t *testing.T) {
-	s := &server{}
-	s.has("10.0.0.1")
-	n := Open(filepath.Join(t.TempDir(), "names.json"), s.lookup)
-	n.saving.Lock()
+// Lookups must complete while the file is being written, which can take long on a slow disk.
+func TestSaveDoesNotBlockLookups(t *testing.T) {
+	resolver := &fakeResolver{}
+	resolver.setAddrs("10.0.0.1")
+	cache := Open(filepath.Join(t.TempDir(), "names.json"), resolver.lookup)
+	cache.saveMu.Lock()
 	for _, name := range []string{"a", "b"} {
-		if got, err := n.Addresses(t.Context(), name); err != nil || len(got) != 1 {
+		if got, err := cache.Addresses(t.Context(), name); err != nil || len(got) != 1 {
 			t.Errorf("%s: %v, %v", name, got, err)
 		}
 	}
-	n.saving.Unlock()
-	n.Close()
-	if known := Open(n.file, s.lookup); len(known.hosts) != 2 {
-		t.Errorf("%d names are in the file", len(known.hosts))
+	cache.saveMu.Unlock()
+	cache.Close()
+	if reopened := Open(cache.file, resolver.lookup); len(reopened.hosts) != 2 {
+		t.Errorf("%d names are in the file", len(reopened.hosts))
 	}
 }

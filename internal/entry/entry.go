@@ -1,9 +1,11 @@
-// Package entry frames one raft log entry as a batch of opaque commands.
+// Package entry encodes a batch of opaque commands as one Raft log entry.
 //
-// The leader coalesces what is proposed within a millisecond or two into one entry, because an entry costs two
-// syncs of the disk whatever it holds; the state machine takes it apart again. The first byte is the version of this
-// framing, so that a log written by one release is read, or refused, by another. Then each command follows as its
-// length (unsigned varint) and its bytes. An entry without commands is valid: barriers and the leader's tick are such.
+// An entry costs two disk syncs regardless of its size, so the leader combines the commands proposed within a
+// millisecond or two into one entry with [Append]. The state machine separates them with [Split].
+//
+// The first byte is the format version, so that one release can either read or cleanly reject another release's log.
+// Each command follows as its length (unsigned varint) and its bytes. An entry without commands is valid, and is used
+// for barriers and the leader's tick.
 //
 // The package starts no goroutines and keeps no state.
 package entry
@@ -14,14 +16,14 @@ import (
 	"fmt"
 )
 
-// Version is the framing that this release writes, the first byte of every entry.
+// Version is the format version that this release writes as the first byte of every entry.
 const Version = 1
 
-// ErrMalformed is what Split returns, wrapped, for bytes that Append did not make.
+// ErrMalformed is wrapped by the error that Split returns for data that Append did not produce.
 var ErrMalformed = errors.New("malformed log entry")
 
-// Append adds cmd to the entry in dst and returns the extended slice. An empty dst begins a new entry; a nil cmd
-// adds no command, so Append(nil, nil) is the entry without commands.
+// Append adds cmd to the entry in dst and returns the extended slice. An empty dst starts a new entry. A nil cmd adds
+// no command, so Append(nil, nil) returns an entry without commands.
 func Append(dst, cmd []byte) []byte {
 	if len(dst) == 0 {
 		dst = append(dst, Version)
@@ -33,7 +35,7 @@ func Append(dst, cmd []byte) []byte {
 	return append(dst, cmd...)
 }
 
-// Overhead is the largest number of bytes that Append adds to those of a command of n bytes.
+// Overhead returns the size of the length prefix that Append adds to a command of n bytes.
 func Overhead(n int) int {
 	size := 1
 	for v := uint64(n); v >= 0x80; v >>= 7 {
@@ -42,8 +44,8 @@ func Overhead(n int) int {
 	return size
 }
 
-// Split returns the commands of an entry in their order. The slices lie in data, which must not change while they are
-// used. Its error wraps ErrMalformed.
+// Split returns the commands of an entry in order. The slices alias data, which must not change while they are in use.
+// Any error wraps ErrMalformed.
 func Split(data []byte) ([][]byte, error) {
 	if len(data) == 0 {
 		return nil, fmt.Errorf("%w: empty", ErrMalformed)

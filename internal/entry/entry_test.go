@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSplitGivesBackWhatWasAppended(t *testing.T) {
+func TestAppendSplitRoundTrip(t *testing.T) {
 	long := bytes.Repeat([]byte{7}, 300)
 	tests := map[string][][]byte{
 		"none":          {},
@@ -36,7 +36,7 @@ func TestSplitGivesBackWhatWasAppended(t *testing.T) {
 	}
 }
 
-func TestSplitRefuses(t *testing.T) {
+func TestSplitRejectsMalformedEntry(t *testing.T) {
 	tests := map[string][]byte{
 		"nothing":          {},
 		"unknown version":  {2, 1, 'a'},
@@ -54,7 +54,7 @@ func TestSplitRefuses(t *testing.T) {
 	}
 }
 
-func TestSplitSlicesDoNotReachIntoTheNextCommand(t *testing.T) {
+func TestSplitLimitsSliceCapacity(t *testing.T) {
 	data := Append(Append(nil, []byte("ab")), []byte("cd"))
 	cmds, err := Split(data)
 	if err != nil {
@@ -84,12 +84,12 @@ func FuzzSplit(f *testing.F) {
 		if err != nil {
 			return
 		}
-		again := Append(nil, nil)
+		reencoded := Append(nil, nil)
 		for _, cmd := range cmds {
-			again = Append(again, cmd)
+			reencoded = Append(reencoded, cmd)
 		}
-		if !bytes.Equal(again, data) {
-			t.Fatalf("an entry has two encodings: %x and %x", data, again)
+		if !bytes.Equal(reencoded, data) {
+			t.Fatalf("an entry has two encodings: %x and %x", data, reencoded)
 		}
 	})
 }

@@ -9,24 +9,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// This file opens files that lie where others than this user may write: there a name may be a link that leads to any file.
-
-// ErrUntrustedLink is under the error about a name that somebody may have put there to have another file written.
+// ErrUntrustedLink is wrapped by the error for a hard link or an untrusted symbolic link. Another user may have created
+// such a link to redirect writes to a different file.
 var ErrUntrustedLink = errors.New("a second name of another file, or a link that others could have made")
 
-// OpenAppend opens a file to append to it; more flags may be given, such as os.O_CREATE. Who may read a new one is up to the process's umask, as with
-// most programs. A link counts only if this user or root made it and nobody else could have.
-func OpenAppend(path string, more int) (f *os.File, linked bool, err error) {
-	flags := os.O_WRONLY | os.O_APPEND | more
+// OpenAppend opens a file for appending, with optional extra flags such as os.O_CREATE. As in most programs, the
+// process's umask decides who may read a new file. isSymlink reports whether path is a symbolic link.
+//
+// OpenAppend is meant for directories that other users can write to, where a name may be a link to any file. It rejects
+// a file that has several hard links. It follows a symbolic link only if this user or root created the link and no
+// other user could have.
+func OpenAppend(path string, extraFlags int) (f *os.File, isSymlink bool, err error) {
+	flags := os.O_WRONLY | os.O_APPEND | extraFlags
 	f, err = os.OpenFile(path, flags|unix.O_NOFOLLOW, 0o666)
-	if linked = errors.Is(err, unix.ELOOP); linked {
-		if !ownLink(path) {
+	if isSymlink = errors.Is(err, unix.ELOOP); isSymlink {
+		if !isTrustedSymlink(path) {
 			return nil, true, fmt.Errorf("open %s: %w", path, ErrUntrustedLink)
 		}
 		f, err = os.OpenFile(path, flags, 0o666)
 	}
-	if err != nil || linked {
-		return f, linked, err
+	if err != nil || isSymlink {
+		return f, isSymlink, err
 	}
 	var st unix.Stat_t
 	if err = unix.Fstat(int(f.Fd()), &st); err == nil && st.Nlink > 1 {
@@ -38,13 +41,14 @@ func OpenAppend(path string, more int) (f *os.File, linked bool, err error) {
 	return f, false, nil
 }
 
-// ownLink reports whether a link is this user's or root's, in a directory where no one else can replace it.
-func ownLink(path string) bool {
+// isTrustedSymlink reports whether the link at path belongs to this user or root, and is in a directory where no other
+// user can replace it.
+func isTrustedSymlink(path string) bool {
 	var link, dir unix.Stat_t
 	if unix.Lstat(path, &link) != nil || unix.Stat(filepath.Dir(path), &dir) != nil {
 		return false
 	}
-	return trusted(link.Uid) && trusted(dir.Uid) && (dir.Mode&0o022 == 0 || dir.Mode&unix.S_ISVTX != 0)
+	return isTrustedUser(link.Uid) && isTrustedUser(dir.Uid) && (dir.Mode&0o022 == 0 || dir.Mode&unix.S_ISVTX != 0)
 }
 
-func trusted(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }
+func isTrustedUser(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }

@@ -9,24 +9,24 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// stranger is another user.
-const stranger = 65534
+// otherUID is the ID of a user other than root.
+const otherUID = 65534
 
-// Whoever may write to a log's directory has no other file written by its writer.
-func TestNoWayToOtherFiles(t *testing.T) {
+// A user who can write to a log directory must not be able to redirect the log writer to another file.
+func TestOpenAppendRejectsUntrustedLinks(t *testing.T) {
 	testenv.RequireRoot(t)
 	dir := t.TempDir()
 	victim := filepath.Join(dir, "victim")
 	for name, test := range map[string]struct {
-		mode    os.FileMode
-		owner   int
-		hard    bool
-		follows bool
+		mode         os.FileMode
+		owner        int
+		hardLink     bool
+		wantFollowed bool
 	}{
-		"a link of another user":                         {0o755, stranger, false, false},
+		"a link of another user":                         {0o755, otherUID, false, false},
 		"root's link, which others could have put there": {0o777, 0, false, false},
 		"root's link in a directory like /tmp":           {0o777 | os.ModeSticky, 0, false, true},
-		"another's link in a directory like /tmp":        {0o777 | os.ModeSticky, stranger, false, false},
+		"another's link in a directory like /tmp":        {0o777 | os.ModeSticky, otherUID, false, false},
 		"root's link in root's directory":                {0o755, 0, false, true},
 		"a second name of the file":                      {0o755, 0, true, false},
 	} {
@@ -36,7 +36,7 @@ func TestNoWayToOtherFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			path, link := filepath.Join(logs, "j.log"), os.Symlink
-			if test.hard {
+			if test.hardLink {
 				link = os.Link
 			}
 			err = errors.Join(os.Chmod(logs, test.mode), os.WriteFile(victim, []byte("precious\n"), 0o600), link(victim, path), os.Lchown(path, test.owner, test.owner))
@@ -48,10 +48,10 @@ func TestNoWayToOtherFiles(t *testing.T) {
 				_, err = f.WriteString("record\n")
 				err = errors.Join(err, f.Close())
 			}
-			if (err == nil) != test.follows { // the kernel itself may refuse some
+			if (err == nil) != test.wantFollowed { // the kernel itself may reject some links
 				t.Error(err)
 			}
-			if text, err := os.ReadFile(victim); err != nil || string(text) != "precious\n" != test.follows {
+			if text, err := os.ReadFile(victim); err != nil || string(text) != "precious\n" != test.wantFollowed {
 				t.Errorf("the file is %q, %v", text, err)
 			}
 			if err := os.Remove(victim); err != nil {

@@ -7,16 +7,15 @@ import (
 	"syscall"
 )
 
-// This file puts files on disk that are there whole or not at all, also after a power loss. They have mode 0600.
+// WriteAtomic creates or replaces the file at path, with mode 0600. Even after a power loss, the file is either written
+// completely or not at all.
+func WriteAtomic(path string, content []byte) error { return writeAndCommit(path, content, os.Rename) }
 
-// WriteAtomic writes a file in the place of the one at path, if there is one.
-func WriteAtomic(path string, content []byte) error { return write(path, content, os.Rename) }
+// CreateAtomic is like WriteAtomic, but leaves an existing file unchanged and returns an error that wraps fs.ErrExist.
+// If several callers try at the same time, exactly one succeeds.
+func CreateAtomic(path string, content []byte) error { return writeAndCommit(path, content, os.Link) }
 
-// CreateAtomic writes a file unless there is one at path: that stays as it is, and the error is under fs.ErrExist. Of several that
-// try at once one succeeds.
-func CreateAtomic(path string, content []byte) error { return write(path, content, os.Link) }
-
-func write(path string, content []byte, place func(from, to string) error) error {
+func writeAndCommit(path string, content []byte, install func(from, to string) error) error {
 	f, err := NewAtomicFile(path)
 	if err != nil {
 		return err
@@ -25,16 +24,18 @@ func write(path string, content []byte, place func(from, to string) error) error
 	if _, err := f.Write(content); err != nil {
 		return err
 	}
-	return f.place(place)
+	return f.commit(install)
 }
 
-// AtomicFile is a file that is still being written, under another name in the directory where it is to be.
+// AtomicFile is a file that is written under a temporary name in its final directory. Even after a power loss, it
+// appears at its final path either completely or not at all. It has mode 0600.
 type AtomicFile struct {
 	*os.File
 	path string
 }
 
-// NewAtomicFile begins a file that WriteAtomic puts at path. It must be given up by Discard, which does nothing after WriteAtomic.
+// NewAtomicFile creates a temporary file that Replace moves to path. The caller must call Discard, which does nothing
+// after a successful Replace.
 func NewAtomicFile(path string) (*AtomicFile, error) {
 	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
 	if err != nil {
@@ -43,26 +44,27 @@ func NewAtomicFile(path string) (*AtomicFile, error) {
 	return &AtomicFile{f, path}, nil
 }
 
-// WriteAtomic syncs and closes the file and puts it in the place of the one at its path, if there is one.
-func (f *AtomicFile) Replace() error { return f.place(os.Rename) }
+// Replace syncs and closes the file, and renames it to its final path, replacing any existing file.
+func (f *AtomicFile) Replace() error { return f.commit(os.Rename) }
 
-func (f *AtomicFile) place(place func(from, to string) error) error {
+// commit syncs and closes the file, calls install to rename or link it to its final path, and syncs the directory.
+func (f *AtomicFile) commit(install func(from, to string) error) error {
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	if err := place(f.Name(), f.path); err != nil {
+	if err := install(f.Name(), f.path); err != nil {
 		return err
 	}
 	return SyncDir(filepath.Dir(f.path))
 }
 
-// Discard closes the file and removes what has no place.
+// Discard closes the file and removes its temporary name.
 func (f *AtomicFile) Discard() {
 	f.Close()
 	os.Remove(f.Name())
 }
 
-// SyncDir makes the entries of a directory safe, where its file system can do that.
+// SyncDir makes the entries of a directory durable, if its file system supports that.
 func SyncDir(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {

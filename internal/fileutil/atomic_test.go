@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// only checks that a directory holds one file, private, with this content.
-func only(t *testing.T, path, content string) {
+// assertOnlyFile checks that path is the only file in its directory, and has mode 0600 and the given content.
+func assertOnlyFile(t *testing.T, path, content string) {
 	t.Helper()
 	entries, err := os.ReadDir(filepath.Dir(path))
 	if err != nil || len(entries) != 1 {
@@ -33,16 +33,16 @@ func TestWriteAtomic(t *testing.T) {
 		if err := WriteAtomic(path, []byte(text)); err != nil {
 			t.Fatal(err)
 		}
-		only(t, path, text)
+		assertOnlyFile(t, path, text)
 	}
 }
 
-func TestCreateOnce(t *testing.T) {
+func TestCreateAtomicSucceedsOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	var winner atomic.Value
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range 20 {
-		all.Go(func() {
+		wg.Go(func() {
 			text := fmt.Sprint(i)
 			err := CreateAtomic(path, []byte(text))
 			if err == nil && winner.Swap(text) != nil {
@@ -53,11 +53,11 @@ func TestCreateOnce(t *testing.T) {
 			}
 		})
 	}
-	all.Wait()
-	only(t, path, winner.Load().(string))
+	wg.Wait()
+	assertOnlyFile(t, path, winner.Load().(string))
 }
 
-func TestDiscard(t *testing.T) {
+func TestDiscardKeepsExistingFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
 	if err := CreateAtomic(path, []byte("kept")); err != nil {
 		t.Fatal(err)
@@ -70,10 +70,10 @@ func TestDiscard(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.Discard()
-	only(t, path, "kept")
+	assertOnlyFile(t, path, "kept")
 }
 
-func TestNoDirectory(t *testing.T) {
+func TestWriteAtomicFailsWithoutDirectory(t *testing.T) {
 	if err := WriteAtomic(filepath.Join(t.TempDir(), "none", "f"), nil); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}

@@ -1,3 +1,4 @@
-// Package fileutil creates files safely: atomic writes ([AtomicFile]), appends that refuse untrusted links, file names
-// for arbitrary text, and state directories. It starts no goroutines.
+// Package fileutil creates files safely. It provides atomic writes ([WriteAtomic], [AtomicFile]), appends that reject
+// untrusted links ([OpenAppend]), file names for arbitrary text ([SafeName]), and private state directories
+// ([StateDir]). It starts no goroutines.
 package fileutil

@@ -8,17 +8,19 @@ import (
 	"unicode/utf8"
 )
 
-// This file makes any name, a job's or a machine's, the name of a file. It is pure, and different names never meet in
-// one file: who may name a job must not reach another's log or lock.
-
-// MaxNameLen is the longest result, in bytes. A file name has 255: this leaves room for a prefix, a suffix and what rotation appends.
+// MaxNameLen is the maximum length of a result of SafeName, in bytes. File names may have 255 bytes, so this leaves
+// room for a prefix, a suffix, and an extension added by log rotation.
 const MaxNameLen = 200
 
-// SafeName escapes a name for the file system: bytes that a path can't hold, % itself and a leading dot become
-// %XX; other names stay as they are. What gets too long ends in %- and a hash. Different names give different results:
-// without %- the escaping can be undone, and with it the hash tells them apart.
+// SafeName converts any name, such as that of a job or machine, to a file name. It is a pure function.
+//
+// Bytes that are unsafe in a file name, "%" and a leading dot are escaped as %XX. Other names are unchanged. A result
+// that would be too long is truncated, and ends in "%-" and a hash.
+//
+// Different names always have different results, so that a user who can name a job can't reach another job's log or
+// lock file. Without "%-" the escaping is reversible, and with it the hash distinguishes the names.
 func SafeName(name string) string {
-	if plain(name) {
+	if isPlainName(name) {
 		return name
 	}
 	var b strings.Builder
@@ -32,20 +34,21 @@ func SafeName(name string) string {
 		b.WriteString(name[i : i+n])
 		i += n
 	}
-	switch out := b.String(); {
-	case out == "":
+	switch escaped := b.String(); {
+	case escaped == "":
 		return "%"
-	case len(out) <= MaxNameLen:
-		return out
+	case len(escaped) <= MaxNameLen:
+		return escaped
 	default:
 		sum := sha256.Sum256([]byte(name))
-		tail := "%-" + hex.EncodeToString(sum[:16])
-		return strings.ToValidUTF8(out[:MaxNameLen-len(tail)], "") + tail // a cut character goes whole
+		suffix := "%-" + hex.EncodeToString(sum[:16])
+		return strings.ToValidUTF8(escaped[:MaxNameLen-len(suffix)], "") + suffix // drop a partial character
 	}
 }
 
-// plain reports whether a name needs no escaping: nearly all do not.
-func plain(name string) bool {
+// isPlainName is the fast path of SafeName. It reports whether name is ASCII and needs no escaping, like nearly all
+// names.
+func isPlainName(name string) bool {
 	if name == "" || len(name) > MaxNameLen || name[0] == '.' {
 		return false
 	}

@@ -27,7 +27,7 @@ func TestSafeName(t *testing.T) {
 		"a\xffb":          "a%FFb",
 		"":                "%",
 		long[:66]:         strings.Repeat("%2F", 66),
-		"%saltpeter":      "%25saltpeter", // the log of what concerns no job is named %saltpeter
+		"%saltpeter":      "%25saltpeter", // %saltpeter is reserved for the log that belongs to no job
 		long:              strings.Repeat("%2F", 55) + "%%-a85b73755224ef42365ed693f4ba95be",
 		"\ufffdx":         "\ufffdx",
 		"con":             "con",
@@ -40,15 +40,15 @@ func TestSafeName(t *testing.T) {
 	}
 }
 
-func checkName(t interface{ Fatalf(string, ...any) }, in string) {
+func assertValidSafeName(t interface{ Fatalf(string, ...any) }, in string) {
 	name := SafeName(in)
 	if name == "" || len(name) > MaxNameLen || strings.ContainsAny(name, "/\x00\n") || name[0] == '.' || !utf8.ValidString(name) {
 		t.Fatalf("SafeName(%q) = %q", in, name)
 	}
 }
 
-// TestNobodyForgesALongName: what a long name becomes is no other name's own.
-func TestNobodyForgesALongName(t *testing.T) {
+// No other name may produce the same result as a long name.
+func TestSafeNameHashCannotBeForged(t *testing.T) {
 	for _, long := range []string{strings.Repeat("a", 128) + strings.Repeat("/", 40), strings.Repeat("%", 100), strings.Repeat("é", 120)} {
 		got := SafeName(long)
 		if len(got) > MaxNameLen {
@@ -62,18 +62,19 @@ func TestNobodyForgesALongName(t *testing.T) {
 	}
 }
 
-// TestNamesDiffer draws pairs that lie near each other: names, their own escapings, long ones that differ at the end.
-func TestNamesDiffer(t *testing.T) {
-	piece := rapid.SampledFrom([]string{"/", "%", ".", "2F", "%2F", "-", "%-", "a", "é", "\xc3", strings.Repeat("/", 40), strings.Repeat("b", 60)})
+// The test generates pairs of similar names, such as a name and its escaped form, or long names that differ only at the
+// end.
+func TestSafeNameHasNoCollisions(t *testing.T) {
+	fragment := rapid.SampledFrom([]string{"/", "%", ".", "2F", "%2F", "-", "%-", "a", "é", "\xc3", strings.Repeat("/", 40), strings.Repeat("b", 60)})
 	rapid.Check(t, func(t *rapid.T) {
-		a := strings.Join(rapid.SliceOfN(piece, 0, 8).Draw(t, "a"), "")
+		a := strings.Join(rapid.SliceOfN(fragment, 0, 8).Draw(t, "a"), "")
 		b := rapid.OneOf(
-			rapid.Custom(func(t *rapid.T) string { return strings.Join(rapid.SliceOfN(piece, 0, 8).Draw(t, "pieces"), "") }),
+			rapid.Custom(func(t *rapid.T) string { return strings.Join(rapid.SliceOfN(fragment, 0, 8).Draw(t, "pieces"), "") }),
 			rapid.Just(SafeName(a)),
-			rapid.Custom(func(t *rapid.T) string { return a + piece.Draw(t, "more") }),
+			rapid.Custom(func(t *rapid.T) string { return a + fragment.Draw(t, "more") }),
 		).Draw(t, "b")
-		checkName(t, a)
-		checkName(t, b)
+		assertValidSafeName(t, a)
+		assertValidSafeName(t, b)
 		if a != b && SafeName(a) == SafeName(b) {
 			t.Fatalf("%q and %q are both %q", a, b, SafeName(a))
 		}
@@ -83,7 +84,7 @@ func TestNamesDiffer(t *testing.T) {
 func FuzzSafeName(f *testing.F) {
 	f.Add("a/b", "a%2Fb")
 	f.Fuzz(func(t *testing.T, a, b string) {
-		checkName(t, a)
+		assertValidSafeName(t, a)
 		if a != b && SafeName(a) == SafeName(b) {
 			t.Fatalf("%q and %q are both %q", a, b, SafeName(a))
 		}

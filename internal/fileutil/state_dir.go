@@ -8,21 +8,21 @@ import (
 	"syscall"
 )
 
-// This file says where a program keeps its state on this host if nobody says otherwise.
-
-// WrapperProgram is the program whose directory holds the state of all machines' wrappers, started by Salt or by the local launcher.
+// WrapperProgram is the program name whose state directory holds the state of the wrappers for all machines on a host,
+// whether Salt or the local launcher started them.
 const WrapperProgram = "sp_wrapper"
 
-// StateDir gives the directory of a program: /var/lib/PROGRAM for root, else one below the user's state directory. It need not exist.
+// StateDir returns the default directory in which a program keeps its state on this host. That is /var/lib/PROGRAM for
+// root, and a subdirectory of the user's state directory otherwise. The directory need not exist.
 func StateDir(program string) string {
 	if os.Geteuid() == 0 {
 		return filepath.Join("/var/lib", program)
 	}
-	return forUser(program)
+	return userStateDir(program)
 }
 
-func forUser(program string) string {
-	if base := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(base) { // others are to be ignored, says its specification
+func userStateDir(program string) string {
+	if base := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(base) { // the XDG specification says to ignore relative paths
 		return filepath.Join(base, program)
 	}
 	if home := os.Getenv("HOME"); filepath.IsAbs(home) {
@@ -31,12 +31,18 @@ func forUser(program string) string {
 	return filepath.Join(os.TempDir(), fmt.Sprintf("%s-%d", program, os.Geteuid()))
 }
 
-// MakeStateDir makes a directory for this user alone, with those above it. In that of a program it refuses to if that one is another user's: below
-// /tmp anybody can make it first, and would then decide by links which files of ours are written to and removed.
-func MakeStateDir(program, dir string) error { return makeIn(StateDir(program), dir, os.Geteuid()) }
+// MakeStateDir creates dir and its parents, accessible only to this user.
+//
+// If dir is inside the program's StateDir and that directory belongs to another user, MakeStateDir fails. Under /tmp,
+// any user could create the directory first, and then use links to choose which of this user's files are overwritten or
+// removed.
+func MakeStateDir(program, dir string) error {
+	return makePrivateDir(StateDir(program), dir, os.Geteuid())
+}
 
-func makeIn(base, dir string, user int) error {
-	if user != 0 && strings.HasPrefix(filepath.Clean(dir)+"/", base+"/") { // nobody comes before root in /var/lib
+func makePrivateDir(base, dir string, uid int) error {
+	// For root, no other user can create the directory in /var/lib first.
+	if uid != 0 && strings.HasPrefix(filepath.Clean(dir)+"/", base+"/") {
 		if err := os.MkdirAll(base, 0o700); err != nil {
 			return err
 		}
@@ -44,7 +50,7 @@ func makeIn(base, dir string, user int) error {
 		if err != nil {
 			return err
 		}
-		if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != user {
+		if st, ok := info.Sys().(*syscall.Stat_t); !ok || int(st.Uid) != uid {
 			return fmt.Errorf("%s belongs to another user: remove it, or set HOME", base)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestForUser(t *testing.T) {
+func TestUserStateDir(t *testing.T) {
 	t.Setenv("TMPDIR", "/tmp")
 	for _, c := range []struct{ state, home, want string }{
 		{"/state", "/home/a", "/state/p"},
@@ -17,26 +17,26 @@ func TestForUser(t *testing.T) {
 	} {
 		t.Setenv("XDG_STATE_HOME", c.state)
 		t.Setenv("HOME", c.home)
-		if got := forUser("p"); got != c.want {
+		if got := userStateDir("p"); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }
 
 func TestMakeStateDir(t *testing.T) {
-	me, base := os.Geteuid(), filepath.Join(t.TempDir(), "p")
-	if err := makeIn(base, filepath.Join(base, "c", "m"), me); err != nil {
+	ownUID, base := os.Geteuid(), filepath.Join(t.TempDir(), "p")
+	if err := makePrivateDir(base, filepath.Join(base, "c", "m"), ownUID); err != nil {
 		t.Errorf("own: %v", err)
 	}
-	other := me + 1
-	if err := makeIn(base, filepath.Join(base, "new"), other); err == nil {
+	foreignUID := ownUID + 1
+	if err := makePrivateDir(base, filepath.Join(base, "new"), foreignUID); err == nil {
 		t.Error("another user's directory is taken")
 	}
 	link := filepath.Join(t.TempDir(), "p")
 	if err := os.Symlink("/", link); err != nil {
 		t.Fatal(err)
 	}
-	if err := makeIn(link, filepath.Join(link, "tmp"), other); err == nil {
+	if err := makePrivateDir(link, filepath.Join(link, "tmp"), foreignUID); err == nil {
 		t.Error("another user's link is followed")
 	}
 	for _, dir := range []string{filepath.Join(base, "new"), filepath.Join(link, "new")} {
@@ -44,7 +44,7 @@ func TestMakeStateDir(t *testing.T) {
 			t.Errorf("%s was made", dir)
 		}
 	}
-	if err := makeIn(base, base+"-2", other); err != nil { // somebody named it
+	if err := makePrivateDir(base, base+"-2", foreignUID); err != nil { // an explicitly configured directory outside base
 		t.Errorf("elsewhere: %v", err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func compile(t testing.TB, text string, isRegexp, ignoreCase bool) *Pattern {
+func mustCompile(t testing.TB, text string, isRegexp, ignoreCase bool) *Pattern {
 	t.Helper()
 	p, err := Compile(text, isRegexp, ignoreCase)
 	if err != nil {
@@ -17,13 +17,13 @@ func compile(t testing.TB, text string, isRegexp, ignoreCase bool) *Pattern {
 	return p
 }
 
-// The prefilter must never change the answer of package regexp.
-func TestMatchesAsRegexpDoes(t *testing.T) {
+// The prefilter must never change the result of package regexp.
+func TestMatchAgreesWithRegexp(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(rand.Uint64(), 0))
 	letters := []string{"a", "A", "b", "B", "ä", "Ä", "ß", "ẞ", "р", "Р", "@", "`", "1", " ", "\x00", "\uFFFD"}
-	pick := func(from []string, most int) (s string) {
-		for range 1 + rnd.IntN(most) {
-			s += from[rnd.IntN(len(from))]
+	pick := func(choices []string, maxCount int) (s string) {
+		for range 1 + rnd.IntN(maxCount) {
+			s += choices[rnd.IntN(len(choices))]
 		}
 		return s
 	}
@@ -35,8 +35,8 @@ func TestMatchesAsRegexpDoes(t *testing.T) {
 			text = pick(operators, 5)
 		}
 		want, err := regexp.Compile(map[bool]string{true: "(?i)"}[ignoreCase] + text)
-		p, ours := Compile(text, isRegexp, ignoreCase)
-		if ours != nil || err != nil {
+		p, compileErr := Compile(text, isRegexp, ignoreCase)
+		if compileErr != nil || err != nil {
 			continue
 		}
 		for range 10 {
@@ -48,15 +48,15 @@ func TestMatchesAsRegexpDoes(t *testing.T) {
 	}
 }
 
-func TestRequiredTextsRuleOutLines(t *testing.T) {
+func TestPrefilterRejectsUnrelatedLines(t *testing.T) {
 	for _, expr := range []string{`time(d )?out`, `\d+ errors?`, `refused|denied`, `(?i)größe`, `^(fatal)+`} {
-		if compile(t, expr, true, true).May([]byte("all is well\n")) {
+		if mustCompile(t, expr, true, true).May([]byte("all is well\n")) {
 			t.Errorf("%s has no prefilter", expr)
 		}
 	}
 }
 
-func TestBadPatterns(t *testing.T) {
+func TestCompileRejectsInvalidPatterns(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "empty", "a(": `missing closing ): "a("`, "*": "missing argument", "a\nb": "line by line", "\xff": "UTF-8", strings.Repeat("a", 1001): "limit is 1000",
 	} {
@@ -73,16 +73,16 @@ func TestExcerpt(t *testing.T) {
 		"\x1b[31mdisk full\x1b[0m\x07 \xff!": "disk full \uFFFD!",
 		strings.Repeat("ä", 99) + " disk full " + strings.Repeat("b", 99): "…ääää disk full " + strings.Repeat("b", 21) + "…",
 	} {
-		if got := compile(t, "DISK full", false, true).Excerpt([]byte(line), 40); got != want {
+		if got := mustCompile(t, "DISK full", false, true).Excerpt([]byte(line), 40); got != want {
 			t.Errorf("%q: got %q, want %q", line, got, want)
 		}
 	}
-	if !compile(t, "full$", true, false).Match([]byte("disk full\r")) {
+	if !mustCompile(t, "full$", true, false).Match([]byte("disk full\r")) {
 		t.Error("$ does not match before CRLF")
 	}
 }
 
-func TestMessage(t *testing.T) {
+func TestLineNormalization(t *testing.T) {
 	for want, lines := range map[string][]string{
 		"worker[#]: took #":           {"worker[4711]: took 5.21s", " worker[9]:  took 1m3s\r"},
 		"request # failed":            {"request 550e8400-e29b-41d4-a716-446655440000 failed", "request abcdefab-cafe-4fff-beef-aaaaaaaaaaaa failed", "request 0x7f failed", "request f3a9c01 failed", "request Xk3jS9aQ failed"},
@@ -99,11 +99,11 @@ func TestMessage(t *testing.T) {
 	}
 }
 
-func BenchmarkMay(b *testing.B) {
+func BenchmarkPrefilter(b *testing.B) {
 	text := bytes.Repeat([]byte("2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, took 5.21s\n"), 500)
 	for _, expr := range []string{"timeout", "error", "refused|denied"} {
 		b.Run(expr, func(b *testing.B) {
-			p := compile(b, expr, true, true)
+			p := mustCompile(b, expr, true, true)
 			b.SetBytes(int64(len(text)))
 			for b.Loop() {
 				if p.May(text) {

@@ -5,12 +5,13 @@ import (
 	"strings"
 )
 
-// Message appends a line to dst in a form that is equal for lines that say the same. Numbers, ids, addresses and times become "#", the
-// machine's own name becomes "<machine>", and white space is reduced to single spaces.
+// Message appends a normalized form of line to dst, so that lines with the same message compare equal. Numbers, IDs,
+// addresses and times become "#", the machine's own name becomes "<machine>", and white space is reduced to single
+// spaces.
 func Message(dst []byte, line, machine string) []byte {
 	start := len(dst)
 	host, _, _ := strings.Cut(machine, ".")
-	if host == "" || isDigit(host[0]) { // of an address
+	if host == "" || isDigit(host[0]) { // the machine is named by an IP address
 		host = machine
 	}
 	for i := 0; i < len(line); {
@@ -20,19 +21,19 @@ func Message(dst []byte, line, machine string) []byte {
 			if len(dst) > start && dst[len(dst)-1] != ' ' {
 				dst = append(dst, ' ')
 			}
-		case beginsWith(rest, machine):
+		case hasWordPrefix(rest, machine):
 			dst, n = append(dst, "<machine>"...), len(machine)
-		case beginsWith(rest, host):
+		case hasWordPrefix(rest, host):
 			dst, n = append(dst, "<machine>"...), len(host)
 		case !isAlnum(c):
 			dst = append(dst, c)
 		default:
-			if n = address(rest); n > 0 {
+			if n = addressLength(rest); n > 0 {
 				dst = appendNumber(dst, start)
 				break
 			}
 			n = wordLength(rest)
-			if isID(rest[:n]) || isDate(rest) || strings.HasSuffix(line[:i], "/tmp.") { // as mktemp names files
+			if isID(rest[:n]) || isDate(rest) || strings.HasSuffix(line[:i], "/tmp.") { // mktemp creates names with this prefix
 				dst = appendNumber(dst, start)
 			} else {
 				dst = appendWord(dst, rest[:n])
@@ -47,8 +48,8 @@ func isDigit(c byte) bool { return c-'0' < 10 }
 func isHex(c byte) bool   { return isDigit(c) || c|0x20-'a' < 6 }
 func isAlnum(c byte) bool { return isDigit(c) || c|0x20-'a' < 26 }
 
-// beginsWith reports whether a name is at the beginning of s, and is not only part of a word.
-func beginsWith(s, name string) bool {
+// hasWordPrefix reports whether s starts with name, and name is not just the start of a longer word.
+func hasWordPrefix(s, name string) bool {
 	return name != "" && s[0] == name[0] && strings.HasPrefix(s, name) && (len(s) == len(name) || !isAlnum(s[len(name)]))
 }
 
@@ -59,18 +60,18 @@ func wordLength(s string) (n int) {
 	return n
 }
 
-// address gives the length of the UUID, MAC address or IPv6 address at the beginning of s, 0 if there is none.
-func address(s string) (length int) {
-	const longest = 64
-	separators, digits := 0, false
-	for i := 0; i < min(len(s), longest); i++ {
+// addressLength returns the length of the UUID, MAC address or IPv6 address at the start of s, or 0 if there is none.
+func addressLength(s string) (length int) {
+	const maxLength = 64
+	separators, hasDigit := 0, false
+	for i := 0; i < min(len(s), maxLength); i++ {
 		switch c := s[i]; {
 		case c == ':' || c == '-':
 			separators++
 		case !isHex(c):
 			return length
 		default:
-			if digits = digits || isDigit(c); digits && separators >= 2 && (i+1 == len(s) || !isAlnum(s[i+1])) {
+			if hasDigit = hasDigit || isDigit(c); hasDigit && separators >= 2 && (i+1 == len(s) || !isAlnum(s[i+1])) {
 				length = i + 1
 			}
 		}
@@ -78,22 +79,23 @@ func address(s string) (length int) {
 	return length
 }
 
-// isID reports whether a word is a number with or without a unit, a hash, or random letters and digits.
+// isID reports whether word is a number with an optional unit, a hash, or a random mix of letters and digits.
 func isID(word string) bool {
 	if isDigit(word[0]) {
 		return true
 	}
-	hex, changes := true, 0
+	allHex, transitions := true, 0
 	for i := range len(word) {
-		hex = hex && isHex(word[i])
+		allHex = allHex && isHex(word[i])
 		if i > 0 && isDigit(word[i]) != isDigit(word[i-1]) {
-			changes++
+			transitions++
 		}
 	}
-	return hex && (changes > 0 || len(word) >= 7) || changes >= 3 && len(word) >= 8
+	return allHex && (transitions > 0 || len(word) >= 7) || transitions >= 3 && len(word) >= 8
 }
 
-// isDate reports whether s begins with the short name of a day or month that a number follows, as in "Mon Jan 2".
+// isDate reports whether s starts with an abbreviated day or month name that is followed by a number, as in "Mon Jan
+// 2".
 func isDate(s string) bool {
 	const names = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec "
 	for range 2 {
@@ -107,7 +109,8 @@ func isDate(s string) bool {
 	return false
 }
 
-// appendNumber appends "#". Numbers with only punctuation between them count as one: 5, 5.25, 1,024 and 10.0.0.1:443 are all the same.
+// appendNumber appends "#" to the line that starts at dst[start]. Numbers that are separated only by punctuation are
+// merged, so 5, 5.25, 1,024 and 10.0.0.1:443 all become a single "#".
 func appendNumber(dst []byte, start int) []byte {
 	if before := bytes.TrimRight(dst[start:], ".,:/+- "); bytes.HasSuffix(before, []byte{'#'}) {
 		return dst[:start+len(before)]
@@ -115,7 +118,7 @@ func appendNumber(dst []byte, start int) []byte {
 	return append(dst, '#')
 }
 
-// appendWord appends a word that begins with a letter, with "#" for each number in it.
+// appendWord appends a word that starts with a letter, replacing each number in it with "#".
 func appendWord(dst []byte, word string) []byte {
 	for i := range len(word) {
 		if !isDigit(word[i]) {

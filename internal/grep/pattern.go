@@ -1,4 +1,7 @@
-// Package grep finds lines in the output of commands, and says which lines are the same message. It is pure.
+// Package grep searches command output for matching lines, and normalizes lines so that equal messages can be grouped.
+//
+// [Pattern] is a compiled search, and [Scan] describes one pass over stored output. The package does no I/O and starts
+// no goroutines.
 package grep
 
 import (
@@ -13,16 +16,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPattern is the longest text that can be searched for, in bytes. The parts of a very long line overlap by more.
+// MaxPattern is the maximum length of a search text, in bytes. When a very long line is searched in parts, the parts
+// overlap by more than this.
 const MaxPattern = 1000
 
-// Pattern matches lines. It is safe for concurrent use.
+// Pattern is a compiled search that matches lines. It is safe for concurrent use.
 type Pattern struct {
-	needles []needle       // every matching line contains one of them; empty if no such text is known
-	re      *regexp.Regexp // nil if the only needle decides
+	needles []needle       // prefilter: every matching line contains one; empty if unknown
+	re      *regexp.Regexp // nil if a single exact needle decides the match
 }
 
-// Compile prepares a search for a text, or for a regular expression in the syntax of RE2.
+// Compile returns a Pattern that searches for a literal text, or for a regular expression in RE2 syntax.
 func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 	switch {
 	case text == "":
@@ -42,21 +46,21 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 		flags, prefix = flags|syntax.FoldCase, "(?i)"
 	}
 	tree, err := syntax.Parse(expr, flags)
-	if bad, ok := errors.AsType[*syntax.Error](err); ok {
-		return nil, fmt.Errorf("the regular expression is not valid: %s: %q", bad.Code, bad.Expr)
+	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
+		return nil, fmt.Errorf("the regular expression is not valid: %s: %q", syntaxErr.Code, syntaxErr.Expr)
 	}
 	p := &Pattern{}
 	if p.re, err = regexp.Compile(prefix + expr); err != nil {
 		return nil, fmt.Errorf("the regular expression is not valid: %w", err)
 	}
-	p.needles = required(tree)
+	p.needles = requiredNeedles(tree)
 	if tree.Op == syntax.OpLiteral && len(p.needles) == 1 && p.needles[0].exact {
 		p.re = nil
 	}
 	return p, nil
 }
 
-// May reports whether any of some lines may match. It is much faster than Match on each.
+// May reports whether any of the given lines might match. It is much faster than calling Match on each line.
 func (p *Pattern) May(lines []byte) bool {
 	for i := range p.needles {
 		if p.needles[i].index(lines) >= 0 {
@@ -66,44 +70,44 @@ func (p *Pattern) May(lines []byte) bool {
 	return len(p.needles) == 0
 }
 
-// Match reports whether a line matches. A carriage return at its end is ignored.
+// Match reports whether line matches. It ignores a trailing carriage return.
 func (p *Pattern) Match(line []byte) bool {
 	line = bytes.TrimSuffix(line, []byte{'\r'})
 	return p.May(line) && (p.re == nil || p.re.Match(line))
 }
 
-// start gives the offset of the first match in a line, 0 if there is none.
-func (p *Pattern) start(line []byte) int {
+// matchOffset returns the offset of the first match in line, or 0 if there is none.
+func (p *Pattern) matchOffset(line []byte) int {
 	if p.re == nil {
 		return max(p.needles[0].index(line), 0)
 	}
-	if at := p.re.FindIndex(line); at != nil {
-		return at[0]
+	if matchAt := p.re.FindIndex(line); matchAt != nil {
+		return matchAt[0]
 	}
 	return 0
 }
 
-// Excerpt gives the part of a matching line that people should see: of a progress bar the state that matched, of a long line about so many
-// bytes around the match. It has no escape sequences and no control characters.
-func (p *Pattern) Excerpt(line []byte, most int) string {
+// Excerpt returns the part of a matching line to show to the user, without escape sequences or control characters. For
+// a progress bar, that is the update that matched. For a long line, it is about maxBytes around the match.
+func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 	line = bytes.TrimSuffix(line, []byte{'\r'})
 	if bytes.IndexByte(line, '\r') >= 0 {
-		at := p.start(line)
-		if end := bytes.IndexByte(line[min(at+1, len(line)):], '\r'); end >= 0 {
-			line = line[:at+1+end]
+		matchAt := p.matchOffset(line)
+		if end := bytes.IndexByte(line[min(matchAt+1, len(line)):], '\r'); end >= 0 {
+			line = line[:matchAt+1+end]
 		}
-		line = line[bytes.LastIndexByte(line[:at], '\r')+1:]
+		line = line[bytes.LastIndexByte(line[:matchAt], '\r')+1:]
 	}
-	if len(line) <= most {
-		return plain.Line(string(line), most)
+	if len(line) <= maxBytes {
+		return plain.Line(string(line), maxBytes)
 	}
 	line = []byte(plain.WithoutEscapes(string(line)))
-	from, cut := 0, ""
-	if at := p.start(line); len(line) > most && at > most/2 {
-		from, cut = at-most/4, "…"
-		for from < at && !utf8.RuneStart(line[from]) {
+	from, ellipsis := 0, ""
+	if matchAt := p.matchOffset(line); len(line) > maxBytes && matchAt > maxBytes/2 {
+		from, ellipsis = matchAt-maxBytes/4, "…"
+		for from < matchAt && !utf8.RuneStart(line[from]) {
 			from++
 		}
 	}
-	return cut + plain.Line(string(line[from:min(from+2*most, len(line))]), most)
+	return ellipsis + plain.Line(string(line[from:min(from+2*maxBytes, len(line))]), maxBytes)
 }

@@ -1,7 +1,8 @@
-// Package jobparams checks the values of a manual run against its job's parameters.
+// Package jobparams checks the values of a manual run against its job's parameters. It starts no goroutines.
 //
-// The API checks them when the run is requested, and the state machine again if the job was edited before the run or
-// its retry starts. All nodes must decide alike, so a change to what Check returns needs new rules in package fsm.
+// The API checks the values when the run is requested. The state machine checks them again if the job was edited before
+// the run or its retry starts. All nodes must reach the same decision, so any change to the results of [Check] needs a
+// new version of the rules in package fsm.
 package jobparams
 
 import (
@@ -18,7 +19,7 @@ import (
 // Problem describes a value that is unknown, invalid or missing.
 type Problem struct {
 	Message string
-	Hint    string // how to correct it
+	Hint    string // how to correct the value
 }
 
 // Check returns the first problem with values, or nil if job accepts them.
@@ -31,8 +32,8 @@ func Check(job *saltpeter.Job, values map[string]string) *Problem {
 			return &Problem{name + " is not a parameter of the job", hint}
 		}
 		value := values[name]
-		whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
-		if err != nil || !whole.MatchString(value) || strings.ContainsRune(value, 0) {
+		anchored, err := regexp.Compile(`^(?:` + pattern + `)$`)
+		if err != nil || !anchored.MatchString(value) || strings.ContainsRune(value, 0) {
 			return &Problem{fmt.Sprintf("%s=%q is not allowed", name, value), "the whole value must match " + pattern}
 		}
 	}

@@ -1,4 +1,5 @@
-// Package plain makes text for people of what programs print. It is pure.
+// Package plain converts program output to plain text that is safe to show to users. It does no I/O and starts no
+// goroutines.
 package plain
 
 import (
@@ -7,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// Line makes a text fit for one line of at most so many bytes, without escape sequences and control characters.
-func Line(text string, most int) string {
+// Line converts text to a single line without escape sequences or control characters. It truncates a line that is
+// longer than maxBytes, and appends an ellipsis.
+func Line(text string, maxBytes int) string {
 	text = strings.ToValidUTF8(WithoutEscapes(text), "\uFFFD")
 	text = strings.TrimSpace(strings.Map(func(r rune) rune {
 		switch {
@@ -19,17 +21,17 @@ func Line(text string, most int) string {
 		}
 		return r
 	}, text))
-	if len(text) <= most {
+	if len(text) <= maxBytes {
 		return text
 	}
-	cut := most
+	cut := maxBytes
 	for !utf8.RuneStart(text[cut]) {
 		cut--
 	}
 	return text[:cut] + "…"
 }
 
-// WithoutEscapes takes out what terminals understand as commands, colours among them (ECMA-48).
+// WithoutEscapes removes terminal escape sequences (ECMA-48), such as colors, from text.
 func WithoutEscapes(text string) string {
 	if !strings.Contains(text, "\x1b") {
 		return text
@@ -41,12 +43,12 @@ func WithoutEscapes(text string) string {
 		if !found {
 			return b.String()
 		}
-		text = afterEscape(rest)
+		text = skipEscape(rest)
 	}
 }
 
-// afterEscape gives what follows an escape sequence, whose first character was ESC.
-func afterEscape(s string) string {
+// skipEscape returns the text after an escape sequence. s starts just after the sequence's ESC byte.
+func skipEscape(s string) string {
 	switch {
 	case s == "":
 		return ""
@@ -57,7 +59,7 @@ func afterEscape(s string) string {
 			}
 		}
 		return ""
-	case strings.ContainsRune("]P_^X", rune(s[0])): // a string, up to BEL or ESC \
+	case strings.ContainsRune("]P_^X", rune(s[0])): // a control string, terminated by BEL or ESC \
 		if i := strings.IndexAny(s, "\a\x1b"); i >= 0 && s[i] == '\a' {
 			return s[i+1:]
 		} else if i >= 0 {
@@ -68,12 +70,12 @@ func afterEscape(s string) string {
 	return s[1:]
 }
 
-// Word makes an argument of a shell out of a name.
+// Word quotes name, if necessary, for use as a single shell argument.
 func Word(name string) string {
-	unsafe := strings.ContainsFunc(name, func(r rune) bool {
+	needsQuotes := strings.ContainsFunc(name, func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_.:/@%+=", r)
 	})
-	if !unsafe && name != "" {
+	if !needsQuotes && name != "" {
 		return name
 	}
 	return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"

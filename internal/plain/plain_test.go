@@ -4,9 +4,9 @@ import "testing"
 
 func TestLine(t *testing.T) {
 	for _, test := range []struct {
-		text string
-		most int
-		want string
+		text     string
+		maxBytes int
+		want     string
 	}{
 		{"", 9, ""},
 		{" a\tb\r\n c ", 99, "a b   c"},
@@ -17,7 +17,7 @@ func TestLine(t *testing.T) {
 		{"0123456789äb", 11, "0123456789…"},
 		{"0123456789a", 11, "0123456789a"},
 	} {
-		if got := Line(test.text, test.most); got != test.want {
+		if got := Line(test.text, test.maxBytes); got != test.want {
 			t.Errorf("%q gives %q, want %q", test.text, got, test.want)
 		}
 	}

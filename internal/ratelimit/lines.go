@@ -5,27 +5,28 @@ import (
 	"time"
 )
 
-// LogLimiter lets lines of a log pass at a pace, and counts the others.
+// LogLimiter limits the rate of log lines for each key, and counts the lines that it suppresses.
 type LogLimiter struct {
-	pacer *RateLimiter[string]
+	limiter *RateLimiter[string]
 
-	mu      sync.Mutex // guards missing
-	missing int        // since the last line that passed
+	mu         sync.Mutex // guards suppressed
+	suppressed int        // lines suppressed since the last allowed line
 }
 
-// NewLogLimiter gives one that allows so many lines about anybody at once, and then one each interval.
-func NewLogLimiter(every time.Duration, burst int) *LogLimiter {
-	return &LogLimiter{pacer: New[string](every, burst)}
+// NewLogLimiter returns a LogLimiter that allows burst lines for each key at once, and then one line per interval.
+func NewLogLimiter(interval time.Duration, burst int) *LogLimiter {
+	return &LogLimiter{limiter: New[string](interval, burst)}
 }
 
-// Take says whether a line about somebody may be written, and how many were not since the last one that was.
-func (l *LogLimiter) Take(about string) (missing int, ok bool) {
+// Take reports whether a line for key may be logged. If so, it also returns how many lines, for any key, were
+// suppressed since the last allowed line.
+func (l *LogLimiter) Take(key string) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.pacer.Take(about) > 0 {
-		l.missing++
+	if l.limiter.Take(key) > 0 {
+		l.suppressed++
 		return 0, false
 	}
-	missing, l.missing = l.missing, 0
-	return missing, true
+	suppressed, l.suppressed = l.suppressed, 0
+	return suppressed, true
 }

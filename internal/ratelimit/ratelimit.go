@@ -1,4 +1,5 @@
-// Package ratelimit holds whoever asks to a pace: a burst, and then one thing each interval.
+// Package ratelimit provides token buckets by key, which allow a burst and then one event per interval. [RateLimiter]
+// is the general limiter, and [LogLimiter] limits log lines. The package starts no goroutines.
 package ratelimit
 
 import (
@@ -6,78 +7,81 @@ import (
 	"time"
 )
 
-// maxKnown bounds how many are remembered, twice.
-const maxKnown = 4096
+// maxKeys limits the keys in each of a RateLimiter's two generations, so a limiter holds at most twice as many.
+const maxKeys = 4096
 
-// RateLimiter is a token bucket for everyone, of which only the instant is kept at which it would be full again. Who is idle for long is
-// forgotten when there are many.
+// RateLimiter keeps a token bucket for each key. A bucket is stored as the time at which it will be full again. When
+// there are many keys, the limiter forgets those that have been idle for a long time.
 type RateLimiter[K comparable] struct {
-	every time.Duration
-	burst int
+	interval time.Duration
+	burst    int
 
-	mu         sync.Mutex // guards the maps
-	young, old map[K]time.Time
+	mu                sync.Mutex // guards the maps
+	current, previous map[K]time.Time
 }
 
-// New gives one that allows everyone so many things at once, and then one each interval.
-func New[K comparable](every time.Duration, burst int) *RateLimiter[K] {
-	return &RateLimiter[K]{every: every, burst: burst, young: map[K]time.Time{}}
+// New returns a RateLimiter that allows burst events for each key at once, and then one event per interval.
+func New[K comparable](interval time.Duration, burst int) *RateLimiter[K] {
+	return &RateLimiter[K]{interval: interval, burst: burst, current: map[K]time.Time{}}
 }
 
-// Take lets one thing pass, or says how long to wait for it.
-func (p *RateLimiter[K]) Take(who K) (wait time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	full := p.full(who)
-	wait = p.wait(full)
+// Take consumes one of key's tokens and returns 0. If no token is available, it returns how long to wait for one.
+func (r *RateLimiter[K]) Take(key K) (wait time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	fullAt := r.fullTime(key)
+	wait = r.tokenDelay(fullAt)
 	if wait == 0 {
-		full = full.Add(p.every)
+		fullAt = fullAt.Add(r.interval)
 	}
-	p.note(who, full) // who goes on asking is not forgotten for it
+	r.setFullTime(key, fullAt) // also for a rejected request, so that a busy key is not forgotten
 	return wait
 }
 
-// Wait says how long the next thing would have to wait.
-func (p *RateLimiter[K]) Wait(who K) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.wait(p.full(who))
+// Wait returns the time until key has a token. It neither blocks nor consumes a token.
+func (r *RateLimiter[K]) Wait(key K) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.tokenDelay(r.fullTime(key))
 }
 
-// Room says how many things may pass now.
-func (p *RateLimiter[K]) Room(who K) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.burst - int((time.Until(p.full(who))+p.every-1)/p.every)
+// Room returns the number of tokens that key has now. The result is negative if Spend has overdrawn the bucket.
+func (r *RateLimiter[K]) Room(key K) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.burst - int((time.Until(r.fullTime(key))+r.interval-1)/r.interval)
 }
 
-// Spend notes that so many things have passed.
-func (p *RateLimiter[K]) Spend(who K, things int) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.note(who, p.full(who).Add(time.Duration(things)*p.every))
+// Spend consumes the given number of key's tokens, even if fewer are available.
+func (r *RateLimiter[K]) Spend(key K, tokens int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.setFullTime(key, r.fullTime(key).Add(time.Duration(tokens)*r.interval))
 }
 
-// full gives the instant at which the bucket is full, now at the earliest. p.mu must be held, as for what follows.
-func (p *RateLimiter[K]) full(who K) time.Time {
-	at, known := p.young[who]
-	if !known {
-		at = p.old[who]
+// fullTime returns the time at which key's bucket will be full, or the current time if it is full already. r.mu must be
+// held.
+func (r *RateLimiter[K]) fullTime(key K) time.Time {
+	fullAt, found := r.current[key]
+	if !found {
+		fullAt = r.previous[key]
 	}
-	if now := time.Now(); at.Before(now) {
+	if now := time.Now(); fullAt.Before(now) {
 		return now
 	}
-	return at
+	return fullAt
 }
 
-func (p *RateLimiter[K]) wait(full time.Time) time.Duration {
-	return max(0, time.Until(full)-time.Duration(p.burst-1)*p.every)
+// tokenDelay returns the time until a bucket that will be full at fullAt has a token. r.mu must be held.
+func (r *RateLimiter[K]) tokenDelay(fullAt time.Time) time.Duration {
+	return max(0, time.Until(fullAt)-time.Duration(r.burst-1)*r.interval)
 }
 
-// note remembers; when there are too many, those that were not seen since the last time are forgotten.
-func (p *RateLimiter[K]) note(who K, full time.Time) {
-	if _, known := p.young[who]; !known && len(p.young) >= maxKnown {
-		p.young, p.old = make(map[K]time.Time, maxKnown), p.young
+// setFullTime stores key's bucket. If the current generation has no room, it starts a new one, and forgets the keys
+// that were not seen since the previous rotation. r.mu must be held.
+func (r *RateLimiter[K]) setFullTime(key K, fullAt time.Time) {
+	if _, found := r.current[key]; !found && len(r.current) >= maxKeys {
+		r.current, r.previous = make(map[K]time.Time, maxKeys), r.current
 	}
-	p.young[who] = full
+	r.current[key] = fullAt
 }

@@ -1,5 +1,7 @@
-// Package since finds what a value sets that older programs don't know. A field that came after the first release says so in a tag:
-// `since:"29,unreachable"` is the code of the command that began its rules (fsm/rules.go), and its name for people.
+// Package since finds the fields of a value that are set but unknown to older versions. It starts no goroutines.
+//
+// A field that was added after the first release has a tag such as `since:"29,unreachable"`. The tag holds the code of
+// the command that introduced the field's rules (see fsm/rules.go), and the name to show to users.
 package since
 
 import (
@@ -9,55 +11,57 @@ import (
 	"sync"
 )
 
-// Newest gives the highest code among the fields that are set, and that field's name; 0 where older programs know all of them.
+// Newest returns the highest code among the tagged fields that are set in v, and that field's name. The code is 0 if
+// all versions know every field that is set.
 func Newest(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
 		return 0, ""
 	}
-	var f found
-	if look := lookInto(value.Type()); look != nil {
-		look(value, &f)
+	var newest taggedField
+	if scan := scanFuncFor(value.Type()); scan != nil {
+		scan(value, &newest)
 	}
-	return f.code, f.name
+	return newest.code, newest.name
 }
 
-type found struct {
+type taggedField struct {
 	code int
 	name string
 }
 
-// look notes what a value of one type sets. It is nil for types without a tagged field, which cost nothing more.
-type look func(v reflect.Value, f *found)
+// scanFunc updates newest with the tagged fields that are set in v. Each scanFunc handles one type. It is nil for types
+// without tagged fields, so that they cost nothing to scan.
+type scanFunc func(v reflect.Value, newest *taggedField)
 
-var known sync.Map // reflect.Type → look
+var scanFuncs sync.Map // caches the scanFunc of each reflect.Type
 
-func lookInto(t reflect.Type) look {
-	if l, ok := known.Load(t); ok {
-		return l.(look)
+func scanFuncFor(t reflect.Type) scanFunc {
+	if scan, ok := scanFuncs.Load(t); ok {
+		return scan.(scanFunc)
 	}
-	l := newLook(t)
-	known.Store(t, l)
-	return l
+	scan := newScanFunc(t)
+	scanFuncs.Store(t, scan)
+	return scan
 }
 
-func newLook(t reflect.Type) look {
+func newScanFunc(t reflect.Type) scanFunc {
 	switch t.Kind() {
 	case reflect.Struct:
-		return lookIntoFields(t)
+		return newStructScanFunc(t)
 	case reflect.Pointer:
-		if in := lookInto(t.Elem()); in != nil {
-			return func(v reflect.Value, f *found) {
+		if scanInner := scanFuncFor(t.Elem()); scanInner != nil {
+			return func(v reflect.Value, newest *taggedField) {
 				if !v.IsNil() {
-					in(v.Elem(), f)
+					scanInner(v.Elem(), newest)
 				}
 			}
 		}
 	case reflect.Slice, reflect.Array:
-		if in := lookInto(t.Elem()); in != nil {
-			return func(v reflect.Value, f *found) {
+		if scanInner := scanFuncFor(t.Elem()); scanInner != nil {
+			return func(v reflect.Value, newest *taggedField) {
 				for i := range v.Len() {
-					in(v.Index(i), f)
+					scanInner(v.Index(i), newest)
 				}
 			}
 		}
@@ -65,32 +69,32 @@ func newLook(t reflect.Type) look {
 	return nil
 }
 
-func lookIntoFields(t reflect.Type) look {
-	var all []look
+func newStructScanFunc(t reflect.Type) scanFunc {
+	var scans []scanFunc
 	for i := range t.NumField() {
 		field := t.Field(i)
 		if code, name := Tag(field); code > 0 {
-			all = append(all, func(v reflect.Value, f *found) {
-				if code > f.code && !v.Field(i).IsZero() {
-					*f = found{code, name}
+			scans = append(scans, func(v reflect.Value, newest *taggedField) {
+				if code > newest.code && !v.Field(i).IsZero() {
+					*newest = taggedField{code, name}
 				}
 			})
 		}
-		if in := lookInto(field.Type); in != nil {
-			all = append(all, func(v reflect.Value, f *found) { in(v.Field(i), f) })
+		if scanInner := scanFuncFor(field.Type); scanInner != nil {
+			scans = append(scans, func(v reflect.Value, newest *taggedField) { scanInner(v.Field(i), newest) })
 		}
 	}
-	if all == nil {
+	if scans == nil {
 		return nil
 	}
-	return func(v reflect.Value, f *found) {
-		for _, l := range all {
-			l(v, f)
+	return func(v reflect.Value, newest *taggedField) {
+		for _, scan := range scans {
+			scan(v, newest)
 		}
 	}
 }
 
-// Tag reads a field's tag, 0 for a field without one.
+// Tag returns the code and name in a field's since tag. The code is 0 if the field has no such tag.
 func Tag(field reflect.StructField) (code int, name string) {
 	number, name, _ := strings.Cut(field.Tag.Get("since"), ",")
 	code, _ = strconv.Atoi(number)

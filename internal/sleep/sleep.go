@@ -1,4 +1,5 @@
-// Package sleep waits for time to pass, or for a context to end before, and wakes who waits for work.
+// Package sleep provides a sleep that a context can cancel, and a non-blocking wakeup for goroutines that wait for
+// work. It starts no goroutines.
 package sleep
 
 import (
@@ -6,7 +7,7 @@ import (
 	"time"
 )
 
-// For waits for d. It returns false, at once, when ctx ends.
+// For sleeps for d and returns true. If ctx is done first, it returns false immediately.
 func For(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -18,7 +19,8 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Wake wakes who receives from c, now or when it next does. C has room for one.
+// Wake signals the goroutine that receives from c, without blocking. c must have a buffer of one, so that the signal is
+// kept until the next receive.
 func Wake(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:

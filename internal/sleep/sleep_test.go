@@ -11,12 +11,12 @@ func TestFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		began := time.Now()
-		if !For(ctx, time.Second) || time.Since(began) != time.Second {
-			t.Errorf("a pause that was not disturbed took %s", time.Since(began))
+		start := time.Now()
+		if !For(ctx, time.Second) || time.Since(start) != time.Second {
+			t.Errorf("a pause that was not disturbed took %s", time.Since(start))
 		}
-		if For(ctx, time.Hour) || time.Since(began) != time.Minute {
-			t.Errorf("the context ended after a minute, the pause after %s", time.Since(began))
+		if For(ctx, time.Hour) || time.Since(start) != time.Minute {
+			t.Errorf("the context ended after a minute, the pause after %s", time.Since(start))
 		}
 	})
 }

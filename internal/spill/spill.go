@@ -1,8 +1,11 @@
-// Package spill keeps immutable bytes in a file instead of the heap, for as long as the process refers to them.
+// Package spill stores immutable bytes in a file instead of on the heap, for as long as the process refers to them.
+// [File.Put] stores bytes and returns an [Item] from which to read them.
 //
-// The file has no name and is gone with the process: nothing in it needs to survive. Recently used parts stay in the kernel's page cache, which
-// gives them up when the host needs memory. An item's disk space is returned once the garbage collector has found
-// the item unreachable.
+// The file is unlinked and disappears with the process, because nothing in it needs to survive. Recently used parts
+// stay in the kernel's page cache, which evicts them when the host needs memory. An item's disk space is released once
+// the garbage collector finds the item unreachable.
+//
+// The package starts a goroutine only to call File.OnReadError.
 package spill
 
 import (
@@ -17,7 +20,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// File is the file. A nil Shelf keeps everything in the heap. It has no Close, since items may be read until the process ends.
+// File is a spill file. A nil *File keeps everything on the heap. There is no Close method, because items may be read
+// until the process exits.
 type File struct {
 	// Room, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
 	Room func() uint64
@@ -26,15 +30,15 @@ type File struct {
 	OnReadError func(error)
 
 	file      *os.File
-	blockSize int64 // of the file system
+	blockSize int64 // block size of the file system
 
-	mu         sync.Mutex // guards what follows
+	mu         sync.Mutex // guards the fields below
 	end        int64
-	free       map[int][]int64 // offsets, by size
+	free       map[int][]int64 // offsets of free slots, by size
 	blockUsers []int32         // for each block of the file, how many allocated slots overlap it
 }
 
-// Open makes a shelf on the disk of path, which it creates and deletes at once.
+// Open creates a spill file at path and unlinks it immediately, so path only selects the disk.
 func Open(path string) (*File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -48,62 +52,62 @@ func Open(path string) (*File, error) {
 	return &File{file: f, blockSize: blockSize, free: map[int][]int64{}}, nil
 }
 
-// Item is some bytes on a shelf.
+// Item is an immutable byte string that was stored in a File.
 type Item struct {
-	shelf  *File
-	offset int64
-	size   int
-	sum    uint32
-	heap   []byte // where there is no shelf, or no room on it
+	spill    *File
+	offset   int64
+	size     int
+	checksum uint32
+	heap     []byte // the data, if there is no File or writing to it was not possible
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Sum gives the checksum that Part needs.
+// Sum returns the checksum that Item.Part needs to verify a part of an item.
 func Sum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
-// Put stores a copy of data. If the disk has no room or the write fails, the copy stays in the heap.
-func (s *File) Put(data []byte) *Item {
-	if s != nil && (s.Room == nil || s.Room() >= uint64(len(data))) {
-		room := s.allocate(roomFor(len(data)))
-		if _, err := s.file.WriteAt(data, room.offset); err == nil {
-			item := &Item{shelf: s, offset: room.offset, size: len(data), sum: crc32.Checksum(data, castagnoli)}
-			runtime.AddCleanup(item, s.release, room)
+// Put stores a copy of data. If the disk is full or the write fails, the copy stays on the heap.
+func (f *File) Put(data []byte) *Item {
+	if f != nil && (f.Room == nil || f.Room() >= uint64(len(data))) {
+		region := f.allocate(slotSizeFor(len(data)))
+		if _, err := f.file.WriteAt(data, region.offset); err == nil {
+			item := &Item{spill: f, offset: region.offset, size: len(data), checksum: crc32.Checksum(data, castagnoli)}
+			runtime.AddCleanup(item, f.release, region)
 			return item
 		}
-		s.release(room)
+		f.release(region)
 	}
 	return &Item{heap: slices.Clone(data), size: len(data)}
 }
 
-// All gives the item's bytes, which must not be changed. Like Part, it panics if the disk fails or returns other bytes than it was given:
-// that is lost memory, and the process can't go on without it.
+// All returns the item's bytes, which the caller must not modify. Like Part, it panics if the disk fails or returns
+// corrupted data. That is equivalent to losing memory, and the process can't continue.
 func (it *Item) All() []byte {
-	if it.shelf == nil {
+	if it.spill == nil {
 		return it.heap
 	}
-	return it.read(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.sum })
+	return it.read(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
 }
 
-// Part gives some of the item's bytes, whose Sum the caller has kept.
+// Part returns the item's bytes in the range [from, to). sum must be the result of Sum for those bytes.
 func (it *Item) Part(from, to int, sum uint16) []byte {
-	if it.shelf == nil {
+	if it.spill == nil {
 		return it.heap[from:to]
 	}
 	return it.read(from, to, func(b []byte) bool { return Sum(b) == sum })
 }
 
-func (it *Item) read(from, to int, intact func([]byte) bool) []byte {
+func (it *Item) read(from, to int, isIntact func([]byte) bool) []byte {
 	b := make([]byte, to-from)
-	_, err := it.shelf.file.ReadAt(b, it.offset+int64(from))
-	runtime.KeepAlive(it) // or its room may be given away during the read
-	if err == nil && !intact(b) {
+	_, err := it.spill.file.ReadAt(b, it.offset+int64(from))
+	runtime.KeepAlive(it) // otherwise the item's slot could be reused during the read
+	if err == nil && !isIntact(b) {
 		err = errors.New("wrong checksum")
 	}
 	if err != nil {
 		err = fmt.Errorf("read history from the data disk, which may be failing: %w", err)
-		if it.shelf.OnReadError != nil {
-			go it.shelf.OnReadError(err)
+		if it.spill.OnReadError != nil {
+			go it.spill.OnReadError(err)
 		}
 		panic(err)
 	}

@@ -11,25 +11,25 @@ import (
 	"time"
 )
 
-func open(t *testing.T) *File {
+func mustOpen(t *testing.T) *File {
 	t.Helper()
 	dir := t.TempDir()
-	s, err := Open(filepath.Join(dir, "shelf"))
+	spill, err := Open(filepath.Join(dir, "shelf"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if left, _ := os.ReadDir(dir); len(left) > 0 {
-		t.Fatalf("the file has a name: %v", left)
+	if remaining, _ := os.ReadDir(dir); len(remaining) > 0 {
+		t.Fatalf("the file has a name: %v", remaining)
 	}
-	return s
+	return spill
 }
 
-func TestItemsAreReadWhereverTheyAre(t *testing.T) {
-	full := open(t)
+func TestReadItemsFromFileAndHeap(t *testing.T) {
+	full := mustOpen(t)
 	full.file.Close() // every write fails
-	for name, s := range map[string]*File{"file": open(t), "none": nil, "full": full} {
+	for name, spill := range map[string]*File{"file": mustOpen(t), "none": nil, "full": full} {
 		data := []byte("0123456789")
-		first, second := s.Put(data), s.Put(bytes.Repeat(data, 1000))
+		first, second := spill.Put(data), spill.Put(bytes.Repeat(data, 1000))
 		data[0] = 'x'
 		if got := string(first.All()) + string(second.Part(9995, 9998, Sum([]byte("567")))); got != "0123456789567" {
 			t.Errorf("%s: %q", name, got)
@@ -37,21 +37,21 @@ func TestItemsAreReadWhereverTheyAre(t *testing.T) {
 	}
 }
 
-func TestTheRoomOfUnreachableItemsIsUsedAgain(t *testing.T) {
-	s := open(t)
-	kept := s.Put(bytes.Repeat([]byte("k"), 5000))
-	s.Put(make([]byte, 5000))
-	end := s.end
-	waitForFreeSlots(t, s, 1)
-	if s.Put(make([]byte, 4990)); s.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
-		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, s.end)
+func TestPutReusesSlotOfUnreachableItem(t *testing.T) {
+	spill := mustOpen(t)
+	kept := spill.Put(bytes.Repeat([]byte("k"), 5000))
+	spill.Put(make([]byte, 5000))
+	end := spill.end
+	waitForFreeSlots(t, spill, 1)
+	if spill.Put(make([]byte, 4990)); spill.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
+		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, spill.end)
 	}
 }
 
-func TestChangedBytesAreNeverGivenOut(t *testing.T) {
-	s := open(t)
-	item := s.Put([]byte("0123456789"))
-	s.file.WriteAt([]byte("x"), 3)
+func TestReadPanicsOnCorruptedData(t *testing.T) {
+	spill := mustOpen(t)
+	item := spill.Put([]byte("0123456789"))
+	spill.file.WriteAt([]byte("x"), 3)
 	for name, read := range map[string]func(){"all": func() { item.All() }, "part": func() { item.Part(2, 5, Sum([]byte("234"))) }} {
 		func() {
 			defer func() {
@@ -64,15 +64,15 @@ func TestChangedBytesAreNeverGivenOut(t *testing.T) {
 	}
 }
 
-func TestPutUsesTheHeapWhileTheDiskHasNoRoom(t *testing.T) {
-	s, room := open(t), uint64(9999)
-	s.Room = func() uint64 { return room }
+func TestPutUsesHeapWhileDiskIsFull(t *testing.T) {
+	spill, freeSpace := mustOpen(t), uint64(9999)
+	spill.Room = func() uint64 { return freeSpace }
 	data := bytes.Repeat([]byte("x"), 10_000)
-	if item := s.Put(data); s.end != 0 || !bytes.Equal(item.All(), data) {
-		t.Errorf("without room: the file has %d bytes, the item %d", s.end, len(item.All()))
+	if item := spill.Put(data); spill.end != 0 || !bytes.Equal(item.All(), data) {
+		t.Errorf("without room: the file has %d bytes, the item %d", spill.end, len(item.All()))
 	}
-	room++
-	if item := s.Put(data); item.heap != nil || !bytes.Equal(item.All(), data) {
+	freeSpace++
+	if item := spill.Put(data); item.heap != nil || !bytes.Equal(item.All(), data) {
 		t.Errorf("with room: %d of %d bytes are in the heap", len(item.heap), len(item.All()))
 	}
 }
@@ -85,24 +85,24 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			const count, keepEvery = 2000, 500
-			s := open(t)
+			spill := mustOpen(t)
 			content := func(i int) []byte { return bytes.Repeat([]byte{byte(i%255 + 1)}, size(i)) }
 			items := make([]*Item, count)
 			for i := range items {
-				items[i] = s.Put(content(i))
+				items[i] = spill.Put(content(i))
 			}
-			full := s.DiskUsage()
+			full := spill.DiskUsage()
 			for i := range items {
 				if i%keepEvery != 1 {
 					items[i] = nil
 				}
 			}
-			waitForFreeSlots(t, s, count-count/keepEvery)
-			if left := s.DiskUsage(); left >= full/10 {
-				t.Errorf("%d of %d bytes are still allocated", left, full)
+			waitForFreeSlots(t, spill, count-count/keepEvery)
+			if remaining := spill.DiskUsage(); remaining >= full/10 {
+				t.Errorf("%d of %d bytes are still allocated", remaining, full)
 			}
 			for i := 1; i < count; i += keepEvery {
-				if reused := s.Put(content(i + 1)); !bytes.Equal(reused.All(), content(i+1)) {
+				if reused := spill.Put(content(i + 1)); !bytes.Equal(reused.All(), content(i+1)) {
 					t.Errorf("item %d differs in a reused slot", i+1)
 				}
 				if !bytes.Equal(items[i].All(), content(i)) {
@@ -114,18 +114,18 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 }
 
 // waitForFreeSlots runs the garbage collector until at least want slots are free.
-func waitForFreeSlots(t *testing.T, s *File, want int) {
+func waitForFreeSlots(t *testing.T, spill *File, want int) {
 	t.Helper()
 	for deadline, free := time.Now().Add(time.Minute), 0; free < want; {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d slots were freed, want %d", free, want)
 		}
 		runtime.GC()
-		s.mu.Lock()
+		spill.mu.Lock()
 		free = 0
-		for _, offsets := range s.free {
+		for _, offsets := range spill.free {
 			free += len(offsets)
 		}
-		s.mu.Unlock()
+		spill.mu.Unlock()
 	}
 }

@@ -1,4 +1,4 @@
-// Package suggest finds the names that somebody may have meant, for "did you mean".
+// Package suggest finds the names that a user may have meant, for "did you mean" hints. It starts no goroutines.
 package suggest
 
 import (
@@ -7,55 +7,56 @@ import (
 )
 
 const (
-	maxNames = 3  // that are suggested
-	maxWord  = 64 // bytes of a word for which names are looked up
+	maxSuggestions = 3
+	maxWordBytes   = 64 // longer words get no suggestions
 )
 
-// Nearest gives the names that are most like a word, in whatever case; none if no name is near enough to be meant. Those that begin with
-// the word are, and one that lacks only the word's domain.
+// Nearest returns the names that are most similar to word, ignoring case, or none if no name is close enough. A name is
+// always close enough if it starts with word, or if word is that name followed by a domain.
 func Nearest(word string, names []string) (best []string) {
-	if word == "" || len(word) > maxWord {
+	if word == "" || len(word) > maxWordBytes {
 		return nil
 	}
 	word = strings.ToLower(word)
-	most := max(1, len([]rune(word))/3)
-	least := most
+	maxDistance := max(1, len([]rune(word))/3)
+	bestDistance := maxDistance
 	for _, name := range names {
-		low := strings.ToLower(name)
-		far := distance(word, low, least)
-		if strings.HasPrefix(low, word) || strings.HasPrefix(word, low+".") {
-			far = min(far, most)
+		lowerName := strings.ToLower(name)
+		dist := editDistance(word, lowerName, bestDistance)
+		if strings.HasPrefix(lowerName, word) || strings.HasPrefix(word, lowerName+".") {
+			dist = min(dist, maxDistance)
 		}
-		if far < least {
-			best, least = nil, far
+		if dist < bestDistance {
+			best, bestDistance = nil, dist
 		}
-		if far == least {
+		if dist == bestDistance {
 			best = append(best, name)
 		}
 	}
 	slices.Sort(best)
-	return best[:min(len(best), maxNames)]
+	return best[:min(len(best), maxSuggestions)]
 }
 
-// Question asks "did you mean …?" with the nearest names. It is empty if there are none.
+// Question returns "did you mean …?" with the names nearest to word, or "" if there are none.
 func Question(word string, names []string) string {
-	near := Nearest(word, names)
-	if len(near) == 0 {
+	suggestions := Nearest(word, names)
+	if len(suggestions) == 0 {
 		return ""
 	}
-	return "did you mean " + strings.Join(near, ", ") + "?"
+	return "did you mean " + strings.Join(suggestions, ", ") + "?"
 }
 
-// distance counts the insertions, deletions, replacements and swaps of neighbours that make b out of a (the optimal string
-// alignment distance). Once it is sure that they are more than most, it gives up: then it gives any number above that.
-func distance(a, b string, most int) int {
+// editDistance returns the number of insertions, deletions, substitutions and swaps of adjacent characters that turn a
+// into b (the optimal string alignment distance). If the distance exceeds maxDistance, it may stop early and return any
+// number above maxDistance.
+func editDistance(a, b string, maxDistance int) int {
 	from, to := []rune(a), []rune(b)
-	if apart := max(len(from)-len(to), len(to)-len(from)); apart > most {
-		return apart
+	if lengthDiff := max(len(from)-len(to), len(to)-len(from)); lengthDiff > maxDistance {
+		return lengthDiff
 	}
-	before, last, row := make([]int, len(to)+1), make([]int, len(to)+1), make([]int, len(to)+1)
-	for j := range last {
-		last[j] = j
+	twoRowsAgo, previousRow, row := make([]int, len(to)+1), make([]int, len(to)+1), make([]int, len(to)+1)
+	for j := range previousRow {
+		previousRow[j] = j
 	}
 	for i := 1; i <= len(from); i++ {
 		row[0] = i
@@ -64,15 +65,15 @@ func distance(a, b string, most int) int {
 			if from[i-1] == to[j-1] {
 				cost = 0
 			}
-			row[j] = min(last[j]+1, row[j-1]+1, last[j-1]+cost)
+			row[j] = min(previousRow[j]+1, row[j-1]+1, previousRow[j-1]+cost)
 			if i > 1 && j > 1 && from[i-1] == to[j-2] && from[i-2] == to[j-1] {
-				row[j] = min(row[j], before[j-2]+1)
+				row[j] = min(row[j], twoRowsAgo[j-2]+1)
 			}
 		}
-		if least := min(slices.Min(last), slices.Min(row)); least > most {
-			return least
+		if lowerBound := min(slices.Min(previousRow), slices.Min(row)); lowerBound > maxDistance {
+			return lowerBound
 		}
-		before, last, row = last, row, before
+		twoRowsAgo, previousRow, row = previousRow, row, twoRowsAgo
 	}
-	return last[len(to)]
+	return previousRow[len(to)]
 }

@@ -23,7 +23,7 @@ func TestNearest(t *testing.T) {
 	}
 }
 
-// BenchmarkNearest looks a word up among 50,000 names.
+// BenchmarkNearest looks up one word among 50,000 names.
 func BenchmarkNearest(b *testing.B) {
 	names := make([]string, 50_000)
 	for i := range names {
@@ -34,15 +34,15 @@ func BenchmarkNearest(b *testing.B) {
 	}
 }
 
-func TestDistance(t *testing.T) {
+func TestEditDistance(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		want int
 	}{{"", "", 0}, {"", "abc", 3}, {"abc", "abc", 0}, {"commnad", "command", 1}, {"strat", "start", 1}, {"jobs", "job", 1}, {"kitten", "sitting", 3}, {"größe", "grösse", 2}} {
-		if got := distance(c.a, c.b, 9); got != c.want {
+		if got := editDistance(c.a, c.b, 9); got != c.want {
 			t.Errorf("%q to %q: got %d, want %d", c.a, c.b, got, c.want)
 		}
-		if got := distance(c.b, c.a, 9); got != c.want {
+		if got := editDistance(c.b, c.a, 9); got != c.want {
 			t.Errorf("%q to %q: got %d, want %d", c.b, c.a, got, c.want)
 		}
 	}

@@ -8,77 +8,80 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// MomentHint says how to write a time.
+// MomentHint explains to users how to write a time.
 const MomentHint = `write it like 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00 or 2026-12-24T22:00:00Z; a zone may follow, as in 22:00 Europe/Zurich`
 
-// Moment is a time as people name it: an instant, or a time of day, perhaps of a weekday, which comes again and again.
+// Moment is a time as a user specifies it. It is either a fixed time, or a time of day that recurs daily or on one
+// weekday.
 type Moment struct {
-	at    time.Time // of an instant
-	clock time.Duration
-	day   time.Weekday
-	every int // days from one to the next: 0 for an instant, 1, or 7 with a weekday
-	zone  *time.Location
+	fixedTime  time.Time // set only if periodDays is 0
+	timeOfDay  time.Duration
+	weekday    time.Weekday
+	periodDays int // 0 for a fixed time, 1 for daily, 7 for weekly
+	zone       *time.Location
 }
 
-// ParseMoment reads a time in a zone, unless the text names another one.
+// ParseMoment parses a time in one of the forms that MomentHint lists. The time is in zone, unless text names another
+// zone.
 func ParseMoment(text string, now time.Time, zone *time.Location) (Moment, error) {
 	text = strings.Join(strings.Fields(text), " ")
-	wrong := fmt.Errorf("%q is not a time", text)
+	invalidErr := fmt.Errorf("%q is not a time", text)
 	if text == "" {
-		return Moment{}, wrong
+		return Moment{}, invalidErr
 	}
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return Moment{at: at}, nil
+		return Moment{fixedTime: at}, nil
 	}
 	if i := strings.LastIndexByte(text, ' '); i > 0 {
-		if named, err := zones.Load(text[i+1:]); err == nil {
-			text, zone = text[:i], named
+		if namedZone, err := zones.Load(text[i+1:]); err == nil {
+			text, zone = text[:i], namedZone
 		}
 	}
 	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02"} {
 		if wall, err := time.Parse(layout, text); err == nil {
-			at, err := onClock(wall, zone)
-			return Moment{at: at, zone: zone}, err
+			at, err := wallTimeIn(wall, zone)
+			return Moment{fixedTime: at, zone: zone}, err
 		}
 	}
-	m := Moment{every: 1, zone: zone}
-	word, clock, two := strings.Cut(strings.ToLower(text), " ")
-	if !two && !strings.Contains(word, ":") {
-		clock = "00:00"
-	} else if !two {
-		word, clock = "", word
+	m := Moment{periodDays: 1, zone: zone}
+	dayName, clockText, hasBoth := strings.Cut(strings.ToLower(text), " ")
+	if !hasBoth && !strings.Contains(dayName, ":") {
+		clockText = "00:00"
+	} else if !hasBoth {
+		dayName, clockText = "", dayName
 	}
-	wall, err := time.Parse("15:04", clock)
+	wall, err := time.Parse("15:04", clockText)
 	if err != nil {
-		if wall, err = time.Parse("15:04:05", clock); err != nil {
-			return m, wrong
+		if wall, err = time.Parse("15:04:05", clockText); err != nil {
+			return m, invalidErr
 		}
 	}
-	m.clock = wall.Sub(wall.Truncate(24 * time.Hour))
-	days, near := map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}[word]
+	m.timeOfDay = wall.Sub(wall.Truncate(24 * time.Hour))
+	dayOffset, isRelativeDay := map[string]int{"yesterday": -1, "today": 0, "tomorrow": 1}[dayName]
 	switch {
-	case word == "":
+	case dayName == "":
 		return m, nil
-	case near:
-		at, err := onClock(dayOf(now.In(zone)).AddDate(0, 0, days).Add(m.clock), zone)
-		return Moment{at: at, zone: zone}, err
+	case isRelativeDay:
+		at, err := wallTimeIn(calendarDate(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
+		return Moment{fixedTime: at, zone: zone}, err
 	}
 	for day := time.Sunday; day <= time.Saturday; day++ {
-		if name := strings.ToLower(day.String()); word == name || word == name[:3] {
-			m.day, m.every = day, 7
+		if name := strings.ToLower(day.String()); dayName == name || dayName == name[:3] {
+			m.weekday, m.periodDays = day, 7
 			return m, nil
 		}
 	}
-	return m, wrong
+	return m, invalidErr
 }
 
-// dayOf gives the beginning of a day as a wall clock shows it, in UTC, where days can be counted.
-func dayOf(t time.Time) time.Time {
+// calendarDate returns t's local date as midnight UTC, where date arithmetic is not affected by daylight saving time.
+func calendarDate(t time.Time) time.Time {
 	return time.Date(t.Year(), t.Month(), t.Day(), 0, 0, 0, 0, time.UTC)
 }
 
-// onClock gives the instant at which a zone's clocks show a time. They skip some when summer time begins.
-func onClock(wall time.Time, zone *time.Location) (time.Time, error) {
+// wallTimeIn returns the time at which clocks in zone show the date and time of wall. It also returns an error if
+// clocks skip that time when daylight saving time begins.
+func wallTimeIn(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 	if at.Hour() != wall.Hour() || at.Minute() != wall.Minute() {
 		return at, fmt.Errorf("clocks in %s never show %s: they are put forward then", zone, wall.Format("2006-01-02 15:04"))
@@ -86,42 +89,42 @@ func onClock(wall time.Time, zone *time.Location) (time.Time, error) {
 	return at, nil
 }
 
-// Zone gives the zone whose clocks the moment was read by, nil for a time with an offset of its own.
+// Zone returns the time zone in which m was parsed, or nil if the text had its own UTC offset.
 func (m Moment) Zone() *time.Location { return m.zone }
 
-// Fixed reports whether the moment is one instant alone.
-func (m Moment) Fixed() bool { return m.every == 0 }
+// Fixed reports whether m is a single point in time, as opposed to a recurring time.
+func (m Moment) Fixed() bool { return m.periodDays == 0 }
 
-// After gives the first such instant after t; of a fixed one that instant.
-func (m Moment) After(t time.Time) time.Time { return m.find(t, +1) }
+// After returns the first occurrence of m after t. For a fixed time, it returns that time.
+func (m Moment) After(t time.Time) time.Time { return m.findOccurrence(t, +1) }
 
-// Before gives the last such instant that is not after t; of a fixed one that instant.
-func (m Moment) Before(t time.Time) time.Time { return m.find(t, -1) }
+// Before returns the last occurrence of m at or before t. For a fixed time, it returns that time.
+func (m Moment) Before(t time.Time) time.Time { return m.findOccurrence(t, -1) }
 
-func (m Moment) find(t time.Time, way int) time.Time {
+func (m Moment) findOccurrence(t time.Time, direction int) time.Time {
 	if m.Fixed() {
-		return m.at
+		return m.fixedTime
 	}
-	for day := dayOf(t.In(m.zone)).AddDate(0, 0, -way); ; day = day.AddDate(0, 0, way) {
-		if m.every == 7 && day.Weekday() != m.day {
+	for day := calendarDate(t.In(m.zone)).AddDate(0, 0, -direction); ; day = day.AddDate(0, 0, direction) {
+		if m.periodDays == 7 && day.Weekday() != m.weekday {
 			continue
 		}
-		at, _ := onClock(day.Add(m.clock), m.zone) // where clocks skip it, an hour beside
-		if at.After(t) == (way > 0) {
+		at, _ := wallTimeIn(day.Add(m.timeOfDay), m.zone) // if clocks skip this time, the result is off by an hour
+		if at.After(t) == (direction > 0) {
 			return at
 		}
 	}
 }
 
-// Span gives the time from one moment to another: of times of day the first such stretch that is not over, so that 22:00 to 06:00
-// is the night, also after midnight.
-func Span(from, until Moment, now time.Time) (begin, end time.Time) {
+// Span resolves from and until to a time range. For recurring times, it returns the first range that has not ended yet.
+// For example, 22:00 to 06:00 is the current night, even after midnight.
+func Span(from, until Moment, now time.Time) (start, end time.Time) {
 	if from.Fixed() {
-		begin = from.After(now)
-		if now.After(begin) {
-			return begin, until.After(now)
+		start = from.After(now)
+		if now.After(start) {
+			return start, until.After(now)
 		}
-		return begin, until.After(begin)
+		return start, until.After(start)
 	}
 	end = until.After(now)
 	return from.Before(end.Add(-1)), end

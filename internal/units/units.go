@@ -1,4 +1,5 @@
-// Package units reads and writes durations, sizes and counts as operators write them, in the files, on the command line and over the API.
+// Package units parses and formats durations, sizes, counts and times in the form that operators use in configuration
+// files, on the command line and in the API. It starts no goroutines.
 package units
 
 import (
@@ -9,13 +10,13 @@ import (
 	"time"
 )
 
-// MaxDuration is the longest duration that a setting takes.
+// MaxDuration is the longest duration that a setting accepts.
 const MaxDuration = 10 * 366 * 24 * time.Hour
 
-// DurationHint says how to write a duration.
+// DurationHint explains to users how to write a duration.
 const DurationHint = `write seconds as a number, or such as 90s, 5m, 2h, 1d`
 
-// ParseDuration reads seconds ("90", "0.5") or numbers with units ("1h30m", "2d", "1 hour", "500ms").
+// ParseDuration parses seconds ("90", "0.5") or numbers with units ("1h30m", "2d", "1 hour", "500ms").
 func ParseDuration(text string) (time.Duration, error) {
 	rest := strings.TrimSpace(text)
 	if rest == "" {
@@ -27,7 +28,7 @@ func ParseDuration(text string) (time.Duration, error) {
 	total := 0.0
 	for rest != "" {
 		n, unit, after := cutNumber(rest)
-		scale, ok := unitOf(unit)
+		scale, ok := unitSeconds(unit)
 		value, err := strconv.ParseFloat(n, 64)
 		if !ok || err != nil {
 			return 0, fmt.Errorf("%q is not a duration", text)
@@ -38,13 +39,13 @@ func ParseDuration(text string) (time.Duration, error) {
 	return secondsToDuration(total)
 }
 
-// durationUnits have the short forms and the words, whose plural s is cut off.
+// durationUnits maps each unit's abbreviations and singular name to its length in seconds.
 var durationUnits = map[string]float64{
 	"ms": 1e-3, "s": 1, "sec": 1, "second": 1, "m": 60, "min": 60, "minute": 60, "h": 3600, "hr": 3600, "hour": 3600, "d": 86400, "day": 86400,
 	"w": 7 * 86400, "week": 7 * 86400,
 }
 
-func unitOf(word string) (scale float64, ok bool) {
+func unitSeconds(word string) (scale float64, ok bool) {
 	word = strings.ToLower(word)
 	if scale, ok = durationUnits[word]; ok {
 		return scale, true
@@ -63,7 +64,7 @@ func secondsToDuration(s float64) (time.Duration, error) {
 	return time.Duration(math.Round(s*1e3)) * time.Millisecond, nil
 }
 
-// cutNumber cuts "5m30s" into "5", "m" and "30s".
+// cutNumber splits off the leading number and unit of s. For example, it splits "5m30s" into "5", "m" and "30s".
 func cutNumber(s string) (number, unit, rest string) {
 	i := strings.IndexFunc(s, func(r rune) bool { return (r < '0' || r > '9') && r != '.' })
 	if i < 0 {
@@ -76,7 +77,7 @@ func cutNumber(s string) (number, unit, rest string) {
 	return number, s, ""
 }
 
-// SizeHint says how to write a size.
+// SizeHint explains to users how to write a size.
 const SizeHint = `write bytes as a number, or such as 64KiB, 1MiB, 2GiB`
 
 var sizeUnits = map[string]float64{
@@ -84,7 +85,7 @@ var sizeUnits = map[string]float64{
 	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
 }
 
-// ParseSize reads bytes ("1048576") or a number with a unit ("1MiB", "500 kB").
+// ParseSize parses a number of bytes ("1048576") or a number with a unit ("1MiB", "500 kB").
 func ParseSize(text string) (int64, error) {
 	n, unit, rest := cutNumber(strings.TrimSpace(text))
 	scale, ok := sizeUnits[strings.ToLower(unit)]
@@ -98,13 +99,14 @@ func ParseSize(text string) (int64, error) {
 	return int64(math.Round(value)), nil
 }
 
-// shownUnits are the units in which durations are shown, the longest first.
-var shownUnits = []struct {
+// displayUnits lists the units in which durations are formatted, longest first.
+var displayUnits = []struct {
 	unit time.Duration
 	name string
 }{{24 * time.Hour, "d"}, {time.Hour, "h"}, {time.Minute, "m"}, {time.Second, "s"}}
 
-// ShowDuration gives a duration as people would write it: 90s is 1m30s, and 36h is 1d12h.
+// ShowDuration formats a duration exactly, in the form that users write. For example, 90s is "1m30s" and 36h is
+// "1d12h".
 func ShowDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"
@@ -113,7 +115,7 @@ func ShowDuration(d time.Duration) string {
 		return d.String()
 	}
 	var b strings.Builder
-	for _, u := range shownUnits {
+	for _, u := range displayUnits {
 		if n := d / u.unit; n > 0 {
 			fmt.Fprintf(&b, "%d%s", n, u.name)
 			d -= n * u.unit
@@ -122,20 +124,21 @@ func ShowDuration(d time.Duration) string {
 	return b.String()
 }
 
-// ShowSpan gives a time that is still to pass, by its two longest units: 1h30m for one hour, 29 minutes and 59 seconds.
+// ShowSpan formats a duration rounded to its two largest units. For example, 1h29m59s is "1h30m". A negative duration
+// is "0".
 func ShowSpan(d time.Duration) string {
 	if d < 0 {
 		return "0"
 	}
-	for i, u := range shownUnits[:len(shownUnits)-1] {
-		if next := shownUnits[i+1].unit; d.Round(next) >= u.unit {
+	for i, u := range displayUnits[:len(displayUnits)-1] {
+		if next := displayUnits[i+1].unit; d.Round(next) >= u.unit {
 			return ShowDuration(d.Round(next))
 		}
 	}
 	return ShowDuration(d.Round(time.Second))
 }
 
-// RoundSize returns a measured size with one decimal, such as "8.6 MiB".
+// RoundSize formats a measured size with one decimal, such as "8.6 MiB".
 func RoundSize[T int64 | uint64](n T) string {
 	switch {
 	case n < 1<<10:
@@ -149,7 +152,7 @@ func RoundSize[T int64 | uint64](n T) string {
 	}
 }
 
-// ShowSize gives a size as people would write it.
+// ShowSize formats a size exactly, in the largest unit that divides it, such as "64KiB".
 func ShowSize(n int64) string {
 	for _, u := range []struct {
 		unit int64
@@ -162,10 +165,10 @@ func ShowSize(n int64) string {
 	return fmt.Sprintf("%d bytes", n)
 }
 
-// Count gives a number of things: 1 run, 2 runs. The word takes an s for its plural.
-func Count(n int, word string) string {
+// Count formats a number with a noun, such as "1 run" or "2 runs". It forms the plural by appending "s".
+func Count(n int, noun string) string {
 	if n != 1 {
-		word += "s"
+		noun += "s"
 	}
-	return fmt.Sprintf("%d %s", n, word)
+	return fmt.Sprintf("%d %s", n, noun)
 }

@@ -6,12 +6,12 @@ import (
 )
 
 func TestParseDuration(t *testing.T) {
-	good := map[string]time.Duration{
+	valid := map[string]time.Duration{
 		"0": 0, "90": 90 * time.Second, "1.5": 1500 * time.Millisecond, "5m": 5 * time.Minute, "1h30m": 90 * time.Minute, "7d": 168 * time.Hour, "0.5d": 12 * time.Hour, "250ms": 250 * time.Millisecond,
 		"2w": 14 * 24 * time.Hour, "1d12h": 36 * time.Hour, "90min": 90 * time.Minute, "1h 30m": 90 * time.Minute,
 		"5 minutes": 5 * time.Minute, "1 Hour": time.Hour, "2H": 2 * time.Hour, "1 day 12 hours": 36 * time.Hour, "90 secs": 90 * time.Second, "2 weeks": 14 * 24 * time.Hour, "30M": 30 * time.Minute,
 	}
-	for text, want := range good {
+	for text, want := range valid {
 		if got, err := ParseDuration(text); err != nil || got != want {
 			t.Errorf("ParseDuration(%q) = %v, %v, want %v", text, got, err, want)
 		}
@@ -23,15 +23,15 @@ func TestParseDuration(t *testing.T) {
 	}
 }
 
-// A duration is shown as it was given.
-func TestShowDuration(t *testing.T) {
+// A formatted duration must parse back to the same value.
+func TestFormatDuration(t *testing.T) {
 	for text, want := range map[string]string{"90m": "1h30m", "1h30m": "1h30m", "90s": "1m30s", "5m": "5m", "36h": "1d12h", "1w": "7d", "0": "0", "1d1s": "1d1s", "1.5": "1.5s", "250ms": "250ms"} {
 		d, err := ParseDuration(text)
 		if got := ShowDuration(d); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", text, got, err, want)
 		}
-		if back, err := ParseDuration(ShowDuration(d)); err != nil || back != d {
-			t.Errorf("%s is shown as %s, which is %v, %v", text, ShowDuration(d), back, err)
+		if parsed, err := ParseDuration(ShowDuration(d)); err != nil || parsed != d {
+			t.Errorf("%s is shown as %s, which is %v, %v", text, ShowDuration(d), parsed, err)
 		}
 	}
 	for d, want := range map[time.Duration]string{

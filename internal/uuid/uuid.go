@@ -1,4 +1,4 @@
-// Package uuid makes ids that nobody else has.
+// Package uuid generates random UUIDs. It starts no goroutines.
 package uuid
 
 import (
@@ -6,7 +6,7 @@ import (
 	"fmt"
 )
 
-// New gives a random UUID (version 4).
+// New returns a random UUID (version 4).
 func New() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails

@@ -1,7 +1,8 @@
-// Package zones has the time zones by which the program reckons. They come with it: those of hosts differ, and then two nodes would take
-// different seconds for the one at which a job is due.
+// Package zones provides the time zone database that is embedded in the binary. Hosts may have different databases, and
+// using those could make two nodes disagree about when a job is due. The package starts no goroutines.
 //
-// The data are Go's own copy of the IANA database (lib/time/zoneinfo.zip); `make zones` takes those of the Go in use.
+// The data is Go's own copy of the IANA database (lib/time/zoneinfo.zip). `make zones` updates it from the Go toolchain
+// in use.
 package zones
 
 import (
@@ -15,38 +16,41 @@ import (
 )
 
 //go:embed zoneinfo.zip
-var data string
+var zoneinfoZip string
 
 //go:embed version
 var version string
 
-// Version is that of the IANA database, such as 2025c.
+// Version returns the version of the IANA database, such as 2025c.
 func Version() string { return strings.TrimSpace(version) }
 
-var files = sync.OnceValues(func() (*zip.Reader, error) { return zip.NewReader(strings.NewReader(data), int64(len(data))) })
+var openArchive = sync.OnceValues(func() (*zip.Reader, error) {
+	return zip.NewReader(strings.NewReader(zoneinfoZip), int64(len(zoneinfoZip)))
+})
 
-// loaded keeps the zones that somebody asked for, by their names.
-var loaded sync.Map
+// locationCache holds the time zones that have been loaded, by name.
+var locationCache sync.Map
 
-// Load gives a zone by its IANA name; "" and "UTC" are time.UTC. A host's own zone has no name here.
+// Load returns the time zone with the given IANA name. "" and "UTC" return time.UTC. Unlike time.LoadLocation, it does
+// not accept "Local".
 func Load(name string) (*time.Location, error) {
 	if name == "" || name == "UTC" {
 		return time.UTC, nil
 	}
-	if loc, known := loaded.Load(name); known {
+	if loc, found := locationCache.Load(name); found {
 		return loc.(*time.Location), nil
 	}
-	all, err := files()
+	archive, err := openArchive()
 	if err != nil {
 		return nil, fmt.Errorf("read time zones: %w", err)
 	}
-	rules, err := fs.ReadFile(all, name)
+	rules, err := fs.ReadFile(archive, name)
 	if err != nil {
 		return nil, fmt.Errorf("unknown time zone %s", name)
 	}
 	loc, err := time.LoadLocationFromTZData(name, rules)
 	if err == nil {
-		loaded.Store(name, loc)
+		locationCache.Store(name, loc)
 	}
 	return loc, err
 }

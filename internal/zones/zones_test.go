@@ -8,17 +8,17 @@ import (
 	"time"
 )
 
-// What a host takes for Zurich is its own affair.
-func TestTheHostsZonesDoNotCount(t *testing.T) {
+// Load must return the embedded Europe/Zurich, even if the host's database has different rules under that name.
+func TestLoadIgnoresHostDatabase(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "Europe"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	tokyo, err := files()
+	archive, err := openArchive()
 	if err != nil {
 		t.Fatal(err)
 	}
-	f, err := tokyo.Open("Asia/Tokyo")
+	f, err := archive.Open("Asia/Tokyo")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,17 +29,17 @@ func TestTheHostsZonesDoNotCount(t *testing.T) {
 	}
 	t.Setenv("ZONEINFO", dir)
 	at := time.Date(2026, 7, 1, 12, 0, 0, 0, time.UTC)
-	for load, want := range map[string]string{"the program's": "14:00 CEST", "the host's": "21:00 JST"} {
-		from := Load
-		if load == "the host's" { // else this test shows nothing
-			from = time.LoadLocation
+	for source, want := range map[string]string{"the program's": "14:00 CEST", "the host's": "21:00 JST"} {
+		loadZone := Load
+		if source == "the host's" { // control case: proves that ZONEINFO has an effect
+			loadZone = time.LoadLocation
 		}
-		loc, err := from("Europe/Zurich")
+		loc, err := loadZone("Europe/Zurich")
 		if err != nil {
 			t.Fatal(err)
 		}
 		if got := at.In(loc).Format("15:04 MST"); got != want {
-			t.Errorf("by %s zones noon UTC is %s in Zurich, want %s", load, got, want)
+			t.Errorf("by %s zones noon UTC is %s in Zurich, want %s", source, got, want)
 		}
 	}
 }

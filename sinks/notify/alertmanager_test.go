@@ -16,21 +16,21 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-func TestAlertmanagerGetsOneAlertForAJob(t *testing.T) {
+func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	var got []alert
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := json.NewDecoder(r.Body).Decode(&got); err != nil || r.URL.Path != "/api/v2/alerts" {
 			t.Errorf("%s: %v", r.URL.Path, err)
 		}
 	}))
-	defer s.Close()
-	gone := httptest.NewServer(nil)
-	gone.Close()
-	a := &Alertmanager{Addresses: []string{gone.URL, s.URL + "/"}, Client: http.DefaultClient, Authorize: func(*http.Request) error { return nil }}
-	c := composer("x")
-	quorum := event(4, saltpeter.AlertQuorum, false)
+	defer server.Close()
+	closedServer := httptest.NewServer(nil)
+	closedServer.Close()
+	alertmanager := &Alertmanager{Addresses: []string{closedServer.URL, server.URL + "/"}, Client: http.DefaultClient, Authorize: func(*http.Request) error { return nil }}
+	composer := newTestComposer("x")
+	quorum := alertEvent(4, saltpeter.AlertQuorum, false)
 	quorum.Job, quorum.Group, quorum.Text = "", "", "The cluster can't lose another of its 3 nodes"
-	if err := a.Send(t.Context(), c.message([]sinks.Record{event(1, saltpeter.AlertFailed, false), event(2, saltpeter.AlertMissed, false), event(3, saltpeter.AlertMissed, true), quorum})); err != nil {
+	if err := alertmanager.Send(t.Context(), composer.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false), alertEvent(2, saltpeter.AlertMissed, false), alertEvent(3, saltpeter.AlertMissed, true), quorum})); err != nil {
 		t.Fatal(err)
 	}
 	if len(got) != 4 || got[0].Labels["alertname"] != "SaltpeterJobFailed" || got[0].Labels["job_name"] != "back up" || got[3].Labels["alertname"] != "SaltpeterCannotLoseANode" {
@@ -45,73 +45,74 @@ func TestAlertmanagerGetsOneAlertForAJob(t *testing.T) {
 	if err != nil || time.Until(ends) > 0 || got[2].StartsAt > got[2].EndsAt || got[0].EndsAt <= got[2].EndsAt || got[0].Annotations["command"] == "" {
 		t.Errorf("%+v", got)
 	}
-	if err := a.Send(t.Context(), c.Test("n", "am")); err == nil || !strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
+	if err := alertmanager.Send(t.Context(), composer.Test("n", "am")); err == nil || !strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
 		t.Errorf("a test that nobody is told of: %v, %+v", err, got)
 	}
-	a.Addresses = a.Addresses[:1]
-	if a.Send(t.Context(), c.message([]sinks.Record{quorum})) == nil {
+	alertmanager.Addresses = alertmanager.Addresses[:1]
+	if alertmanager.Send(t.Context(), composer.compose([]sinks.Record{quorum})) == nil {
 		t.Error("nobody took it, and that is no error")
 	}
 }
 
-func TestWhatIsNotOverIsRepeated(t *testing.T) {
+func TestChannelRepeatsActiveAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &answers{}
-		c := &Channel{Name: "ops", Sender: a, Composer: composer("x"), Ended: func() []sinks.Record { return nil }, Active: func() []sinks.Record { return []sinks.Record{event(1, saltpeter.AlertFailed, false)} }}
+		sender := &scriptedSender{}
+		c := &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x"), Ended: func() []sinks.Record { return nil }, Active: func() []sinks.Record { return []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)} }}
 		for range 10 {
 			c.Keep(t.Context(), sinks.StatusReporter{})
-			time.Sleep(repeatEvery / 2)
+			time.Sleep(repeatInterval / 2)
 		}
-		if len(a.got) != 5 {
-			t.Errorf("%d times", len(a.got))
+		if len(sender.messages) != 5 {
+			t.Errorf("%d times", len(sender.messages))
 		}
 	})
 }
 
-// A member of a cluster of Alertmanagers that was away hears of each alert that has ended meanwhile, also from the next leader.
-func TestAlertmanagersThatWereAwayHearWhatIsOver(t *testing.T) {
+// An Alertmanager instance that was down must still learn of each alert that was resolved in the meantime, even after a
+// change of leader.
+func TestChannelRepeatsResolvedAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := &answers{}
-		job := func(name string, over bool) sinks.Record {
-			r := event(1, saltpeter.AlertFailed, over)
+		sender := &scriptedSender{}
+		jobAlert := func(name string, resolved bool) sinks.Record {
+			r := alertEvent(1, saltpeter.AlertFailed, resolved)
 			r.Job = name
 			return r
 		}
 		c := &Channel{
-			Name: "ops", Sender: a, Composer: composer("x"), Ended: func() []sinks.Record { return []sinks.Record{job("before", true), job("again", true)} },
-			Active: func() []sinks.Record { return []sinks.Record{job("again", false)} },
+			Name: "ops", Sender: sender, Composer: newTestComposer("x"), Ended: func() []sinks.Record { return []sinks.Record{jobAlert("before", true), jobAlert("again", true)} },
+			Active: func() []sinks.Record { return []sinks.Record{jobAlert("again", false)} },
 		}
-		told := func() string {
-			a.got = nil
+		repeatedChanges := func() string {
+			sender.messages = nil
 			time.Sleep(c.Keep(t.Context(), sinks.StatusReporter{}).Again)
-			var all []string
-			for _, m := range a.got {
+			var changes []string
+			for _, m := range sender.messages {
 				for _, change := range m.Changes {
-					all = append(all, fmt.Sprint(change.Job, " ", change.Over))
+					changes = append(changes, fmt.Sprint(change.Job, " ", change.Over))
 				}
 			}
-			return strings.Join(all, ", ")
+			return strings.Join(changes, ", ")
 		}
-		if got := told(); got != "before true, again false" {
+		if got := repeatedChanges(); got != "before true, again false" {
 			t.Error(got)
 		}
-		if err := c.Bring(t.Context(), []sinks.Record{job("now", true)}, sinks.StatusReporter{}); err != nil {
+		if err := c.Bring(t.Context(), []sinks.Record{jobAlert("now", true)}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		for range 5 {
-			if got := told(); got != "before true, now true, again false" {
+			if got := repeatedChanges(); got != "before true, now true, again false" {
 				t.Error(got)
 			}
 		}
-		time.Sleep(alertLife)
-		if got := told(); got != "again false" {
+		time.Sleep(alertTTL)
+		if got := repeatedChanges(); got != "again false" {
 			t.Error(got)
 		}
 	})
 }
 
-// After each success a job's address is called; one that does not answer is called again, and the mark waits for it.
-func TestHeartbeats(t *testing.T) {
+// A job's URL is requested after each success. A failed request is retried, and holds back the cursor until then.
+func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 	var calls []string
 	fail := true
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -124,42 +125,42 @@ func TestHeartbeats(t *testing.T) {
 	h := &Heartbeats{Client: http.DefaultClient, Failing: saltpeter.JobProblems{}, OK: func(run string) bool { return run == "late" }, Address: func(job string) string {
 		return map[string]string{"a": s.URL + "/a", "b": s.URL + "/b"}[job]
 	}}
-	ended := func(seq uint64, job, state string) sinks.Record {
+	finishedEvent := func(seq uint64, job, state string) sinks.Record {
 		return sinks.Record{Event: saltpeter.Event{Seq: seq, Type: saltpeter.EventRunFinished, Job: job, State: state}}
 	}
 	late := sinks.Record{Event: saltpeter.Event{Seq: 9, Type: saltpeter.EventMachineResult, Job: "b", Run: "late", Again: true}}
-	for _, r := range []sinks.Record{ended(1, "a", "failed"), ended(1, "c", "ok")} {
+	for _, r := range []sinks.Record{finishedEvent(1, "a", "failed"), finishedEvent(1, "c", "ok")} {
 		if h.Wants(&r.Event) {
 			t.Errorf("wants %+v", r.Event)
 		}
 	}
-	ok := ended(5, "a", "ok")
+	ok := finishedEvent(5, "a", "ok")
 	if !h.Wants(&ok.Event) || !h.Wants(&late.Event) {
 		t.Error("does not want a success")
 	}
-	tell := sinks.StatusReporter{Refused: func(_ uint64, text string) { t.Error(text) }}
-	if err := h.Bring(t.Context(), []sinks.Record{ok}, tell); err != nil {
+	reporter := sinks.StatusReporter{Refused: func(_ uint64, text string) { t.Error(text) }}
+	if err := h.Bring(t.Context(), []sinks.Record{ok}, reporter); err != nil {
 		t.Fatal(err)
 	}
-	kept := h.Keep(t.Context(), tell)
-	if kept.Oldest != 5 || kept.Again == 0 || len(calls) != 1 || !strings.HasPrefix(kept.Problem, "a\t") || !strings.Contains(kept.Problem, " answers 502") {
-		t.Errorf("after a failure: %+v, %v", kept, calls)
+	status := h.Keep(t.Context(), reporter)
+	if status.Oldest != 5 || status.Again == 0 || len(calls) != 1 || !strings.HasPrefix(status.Problem, "a\t") || !strings.Contains(status.Problem, " answers 502") {
+		t.Errorf("after a failure: %+v, %v", status, calls)
 	}
 	fail = false
-	h.waiting["a"].next = time.Time{} // its time has come
-	if err := h.Bring(t.Context(), []sinks.Record{late}, tell); err != nil {
+	h.pending["a"].nextAttempt = time.Time{} // make the retry due now
+	if err := h.Bring(t.Context(), []sinks.Record{late}, reporter); err != nil {
 		t.Fatal(err)
 	}
 	slices.Sort(calls)
-	if kept := h.Keep(t.Context(), tell); kept != (sinks.Kept{}) || !slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
-		t.Errorf("%+v, %v", kept, calls)
+	if status := h.Keep(t.Context(), reporter); status != (sinks.Kept{}) || !slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
+		t.Errorf("%+v, %v", status, calls)
 	}
 }
 
-// Services answer with status 200 to calls that they don't take.
-func TestHeartbeatsThatNobodyTakes(t *testing.T) {
-	answer := ""
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) }))
+// Some services respond with status 200 even to requests that they reject.
+func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
+	response := ""
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, response) }))
 	defer s.Close()
 	host, address := strings.TrimPrefix(s.URL, "http://"), s.URL
 	h := &Heartbeats{Client: http.DefaultClient, Failing: saltpeter.ParseJobProblems("backup\twhat the last leader knew\ngone\tx"), Address: func(job string) string {
@@ -168,30 +169,30 @@ func TestHeartbeatsThatNobodyTakes(t *testing.T) {
 		}
 		return address
 	}}
-	if kept := h.Keep(t.Context(), sinks.StatusReporter{}); kept.Problem != "backup\twhat the last leader knew" {
-		t.Errorf("a new leader: %+v", kept)
+	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "backup\twhat the last leader knew" {
+		t.Errorf("a new leader: %+v", status)
 	}
 	for text, want := range map[string]string{
 		"OK (not found)": "not found", "OK (rate limited)\n": "rate limited", `{"ok":false,"msg":"Monitor not found"}`: `{"ok":false,"msg":"Monitor not found"}`,
 		"OK": "", "": "", `{"ok":true}`: "", "Got it, thanks.": "", "<html>ok</html>": "",
 	} {
-		answer = text
+		response = text
 		if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		if want != "" {
 			want = "backup\t" + host + " answers: " + want
 		}
-		if kept := h.Keep(t.Context(), sinks.StatusReporter{}); kept.Problem != want {
-			t.Errorf("%q: %q, want %q", text, kept.Problem, want)
+		if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != want {
+			t.Errorf("%q: %q, want %q", text, status.Problem, want)
 		}
 	}
-	answer = "OK (not found)"
+	response = "OK (not found)"
 	if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
 	address += "/right"
-	if kept := h.Keep(t.Context(), sinks.StatusReporter{}); kept.Problem != "" {
-		t.Errorf("the address was changed: %+v", kept)
+	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "" {
+		t.Errorf("the address was changed: %+v", status)
 	}
 }

@@ -9,100 +9,108 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Times of a Channel.
+// Intervals and limits of a Channel.
 const (
-	// Every is the least time between two messages of a channel.
+	// Every is the minimum time between two messages on one channel.
 	Every = 10 * time.Second
 
-	repeatEvery = time.Minute
+	repeatInterval = time.Minute
 
-	retryFirst = time.Second
-	retryMost  = time.Minute
-	waitMost   = 15 * time.Minute // that a receiver may ask for
-	giveUp     = 24 * time.Hour
+	minRetryDelay     = time.Second
+	maxRetryDelay     = time.Minute
+	maxRequestedDelay = 15 * time.Minute // longest retry delay that a receiver may request
+	maxEventAge       = 24 * time.Hour
 
-	maxOver = 10_000 // alerts that have ended and are repeated
+	maxResolvedAlerts = 10_000 // limit on the resolved alerts that are repeated
 
-	doubtAfter = 5 // failures after which it may be the message that the receiver can't take
+	// probeAfterFailures is the number of failed attempts after which the message itself may be the cause. A notice is
+	// then sent to find out.
+	probeAfterFailures = 5
 )
 
-// Sender brings a message to where people read it.
+// Sender sends a message to a receiver, such as a mail server or a webhook.
 type Sender interface {
 	Send(ctx context.Context, m *Message) error
 }
 
-// Refusal is the error of a receiver that understood, and took the message not.
+// Refusal is the error that a Sender returns when the receiver understood the request but rejected the message.
 type Refusal struct {
-	Err     error
-	Content bool          // it may take another one
-	Wait    time.Duration // for which it asks
+	Err error
+	// Content is true if the receiver rejected this message's content, and may accept a different message.
+	Content bool
+	// Wait is the delay before the next attempt that the receiver requested, or 0.
+	Wait time.Duration
 }
 
 func (r *Refusal) Error() string { return r.Err.Error() }
 
-// Unwrap gives the error itself.
+// Unwrap returns the underlying error.
 func (r *Refusal) Unwrap() error { return r.Err }
 
-// Channel is a sinks.Destination that tells people. All fields are required.
+// Channel is a sinks.Destination that sends notifications about alerts. Name, Sender and Composer are required.
 type Channel struct {
 	Name     string
 	Sender   Sender
 	Composer *Composer
-	// Active gives what is not over, for a Sender that wants to hear of it again and again; nil for others. Ended gives what was over last when
-	// this node began to lead.
+	// Active and Ended are set only for a Sender whose alerts must be repeated, such as Alertmanager. Active returns
+	// the alerts that are still open. Ended returns the most recently resolved alerts, and is called once after this
+	// node becomes the leader.
 	Active, Ended func() []sinks.Record
 
-	repeated time.Time
-	over     []sinks.Record // the last alerts that have ended
+	lastRepeat time.Time
+	resolved   []sinks.Record // recently resolved alerts, which are still repeated
 }
 
-// Keep implements sinks.BackgroundWorker.
+// Keep implements sinks.BackgroundWorker. If Active is set, it repeats the open and recently resolved alerts once per
+// repeatInterval.
 func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.Kept {
 	if c.Active == nil {
 		return sinks.Kept{}
 	}
-	if wait := repeatEvery - time.Since(c.repeated); wait > 0 {
+	if wait := repeatInterval - time.Since(c.lastRepeat); wait > 0 {
 		return sinks.Kept{Again: wait}
 	}
-	if c.repeated.IsZero() {
-		c.over = append(c.Ended(), c.over...)
+	if c.lastRepeat.IsZero() {
+		c.resolved = append(c.Ended(), c.resolved...)
 	}
-	c.over = slices.DeleteFunc(c.over, func(r sinks.Record) bool { return time.Since(time.UnixMilli(r.Millis)) >= alertLife })
-	c.over = c.over[max(len(c.over)-maxOver, 0):]
-	if events := slices.Concat(c.over, c.Active()); len(events) > 0 {
-		c.repeat(ctx, latest(c.Composer.message(events).Changes)) // what is wrong again is not over
+	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool { return time.Since(time.UnixMilli(r.Millis)) >= alertTTL })
+	c.resolved = c.resolved[max(len(c.resolved)-maxResolvedAlerts, 0):]
+	if events := slices.Concat(c.resolved, c.Active()); len(events) > 0 {
+		// An alert that has reopened must not be sent as resolved.
+		c.repeat(ctx, latestPerSubject(c.Composer.compose(events).Changes))
 	}
-	c.repeated = time.Now()
-	return sinks.Kept{Again: repeatEvery}
+	c.lastRepeat = time.Now()
+	return sinks.Kept{Again: repeatInterval}
 }
 
-// repeat sends changes again, and splits them if the receiver refuses their content, so that one refused alert doesn't
-// let the others expire. It ignores other errors: Bring reports them, and the next repetition follows in a minute.
+// repeat sends changes again. If the receiver rejects their content, it splits them, so that one rejected alert does
+// not cause the others to expire. It ignores other errors, because Bring reports them and the next repetition follows
+// in a minute.
 func (c *Channel) repeat(ctx context.Context, changes []Change) {
 	parts := [][]Change{changes}
 	for splits := 0; len(parts) > 0; {
 		part := parts[0]
 		parts = parts[1:]
-		err := c.Sender.Send(ctx, c.Composer.of(part))
-		if isContentRefusal(err) && len(part) > 1 && splits < maxSplits {
+		err := c.Sender.Send(ctx, c.Composer.newMessage(part))
+		if isContentRejection(err) && len(part) > 1 && splits < maxSplits {
 			parts = slices.Insert(parts, 0, part[:len(part)/2], part[len(part)/2:])
 			splits++
 		}
 	}
 }
 
-// Wants implements sinks.Destination.
+// Wants implements sinks.Destination. It reports whether the event is addressed to this channel.
 func (c *Channel) Wants(e *saltpeter.Event) bool { return slices.Contains(e.Channels, c.Name) }
 
-// Bring implements sinks.Destination. It sends one message for all events, and retries with growing pauses until the message
-// has arrived or its events are a day old. See delivery for messages that the receiver refuses.
-func (c *Channel) Bring(ctx context.Context, events []sinks.Record, tell sinks.StatusReporter) error {
+// Bring implements sinks.Destination. It sends one message for all events, and retries with backoff until the message
+// is delivered or its events are a day old. See the delivery type for how rejected messages are handled.
+func (c *Channel) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	for i := range events {
 		if c.Active != nil && events[i].Type == saltpeter.EventAlertEnded {
-			c.over = append(c.over, events[i])
+			c.resolved = append(c.resolved, events[i])
 		}
 	}
-	d := &delivery{channel: c, report: tell, tries: 1, pause: retryFirst}
+	d := &delivery{channel: c, reporter: reporter, attempts: 1, retryDelay: minRetryDelay}
 	d.restart(events)
 	return d.run(ctx)
 }

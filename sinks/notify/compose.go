@@ -16,51 +16,52 @@ import (
 )
 
 const (
-	maxDetailed = 20  // changes of a message that tell what a machine said
-	maxNamed    = 5   // machines that are named
-	maxLine     = 300 // bytes of a line
-	readOutput  = 4 << 10
-	firstLines  = 4
-	lastLines   = 5
+	maxDetailedChanges = 20 // changes per message that include command output
+	maxNamedMachines   = 5  // failed machines that a change lists by name
+	maxLineBytes       = 300
+	outputReadBytes    = 4 << 10
+	excerptHeadLines   = 4
+	excerptTailLines   = 5
 )
 
-// Kinds of changes that are none of a job or the cluster.
+// These kinds of changes are created by this package, and describe neither a job nor the cluster.
 const (
-	kindTest    saltpeter.AlertKind = "test"
-	kindRefused saltpeter.AlertKind = "refused"
+	kindTest     saltpeter.AlertKind = "test"
+	kindRejected saltpeter.AlertKind = "refused"
 )
 
-// Runs is what a message says of a run beside its event, as long as the run is kept.
+// Runs provides the details of a run that its event lacks. They are available while the run is in the history.
 type Runs interface {
-	// Wrong gives the first machines on which a run went wrong.
-	Wrong(run uint64, most int) []saltpeter.Target
-	// Retries tells how many attempts of the same start came before the run.
+	// Wrong returns the first targets of a run that failed, up to limit.
+	Wrong(run uint64, limit int) []saltpeter.Target
+	// Retries returns the number of attempts that preceded this run for the same start of the job.
 	Retries(run uint64) int
 }
 
-// Composer makes messages of events. All fields are required.
+// Composer builds messages from events. All fields are required.
 type Composer struct {
-	Cluster string        // id
-	Name    func() string // what people call the cluster
-	// Page gives the address of a run's page, of its job's where that is not named, or of the first one; empty if nobody could reach it.
+	Cluster string        // cluster ID
+	Name    func() string // returns the cluster's display name
+	// Page returns the URL of a run's web page. It returns the job's page if run is empty, and the home page if both
+	// are empty. The result is "" if the web UI has no address that users could reach.
 	Page    func(job, run string) string
 	Runs    Runs
 	Outputs sinks.Outputs
 }
 
-// message tells of some events, the first ones in detail.
-func (c *Composer) message(events []sinks.Record) *Message {
+// compose builds one message for events. Only the first maxDetailedChanges changes include command output.
+func (c *Composer) compose(events []sinks.Record) *Message {
 	changes := make([]Change, len(events))
 	for i := range events {
-		changes[i] = c.change(&events[i], i < maxDetailed)
+		changes[i] = c.toChange(&events[i], i < maxDetailedChanges)
 	}
-	return c.of(changes)
+	return c.newMessage(changes)
 }
 
-// of makes a message of changes.
-func (c *Composer) of(changes []Change) *Message {
-	m := &Message{Cluster: c.Name(), State: "ok", Title: titleOf(changes), Text: textOf(changes, chatText), Link: c.Page("", ""), Changes: changes}
-	for _, change := range latest(changes) {
+// newMessage builds a message from changes, which must not be empty.
+func (c *Composer) newMessage(changes []Change) *Message {
+	m := &Message{Cluster: c.Name(), State: "ok", Title: summaryTitle(changes), Text: formatChanges(changes, maxChatTextBytes), Link: c.Page("", ""), Changes: changes}
+	for _, change := range latestPerSubject(changes) {
 		if !change.Over {
 			m.State = "problem"
 		}
@@ -77,49 +78,49 @@ func (c *Composer) of(changes []Change) *Message {
 	return m
 }
 
-// Test makes a message that tells of nothing.
+// Test returns a message for testing a channel. It reports no real alert.
 func (c *Composer) Test(node, channel string) *Message {
 	now := time.Now()
-	return c.of([]Change{{
-		ID: rand.Text(), Time: stamp(now.UnixMilli()), Since: stamp(now.UnixMilli()), Kind: kindTest, Over: true, Title: fmt.Sprintf("Test of %s from node %s", channel, node),
+	return c.newMessage([]Change{{
+		ID: rand.Text(), Time: formatTimestamp(now.UnixMilli()), Since: formatTimestamp(now.UnixMilli()), Kind: kindTest, Over: true, Title: fmt.Sprintf("Test of %s from node %s", channel, node),
 		Reason: "Nothing is wrong.", Link: c.Page("", ""), Command: "spctl notify",
 	}})
 }
 
-// test reports whether a person only tries a channel.
-func (m *Message) test() bool { return len(m.Changes) == 1 && m.Changes[0].Kind == kindTest }
+// isTest reports whether m is a test message that an operator requested.
+func (m *Message) isTest() bool { return len(m.Changes) == 1 && m.Changes[0].Kind == kindTest }
 
-// in gives a message in one of its forms.
-func (c *Composer) in(m *Message, form int) *Message {
-	if form == whole {
+// inForm returns m in the given form, from formFull to formNotice. It does not modify m.
+func (c *Composer) inForm(m *Message, form int) *Message {
+	if form == formFull {
 		return m
 	}
-	if form == notice {
+	if form == formNotice {
 		now := time.Now().UnixMilli()
-		return c.of([]Change{{
-			ID: m.ID + "-refused", Time: stamp(now), Since: stamp(now), Kind: kindRefused, Title: "Saltpeter could not deliver a message here",
+		return c.newMessage([]Change{{
+			ID: m.ID + "-refused", Time: formatTimestamp(now), Since: formatTimestamp(now), Kind: kindRejected, Title: "Saltpeter could not deliver a message here",
 			Reason: "The receiver refuses it. See what happened:", Link: c.Page("", ""), Command: "spctl notify",
 		}})
 	}
-	all := slices.Clone(m.Changes)
-	for i := range all {
-		if form == titles {
-			all[i].Output, all[i].Reason = "", ""
+	changes := slices.Clone(m.Changes)
+	for i := range changes {
+		if form == formNoOutput {
+			changes[i].Output, changes[i].Reason = "", ""
 		}
 	}
 	short := *m
-	short.short, short.Text, short.Changes = true, textOf(all, formText[form]), all[:min(len(all), maxDetailed)]
-	if form == titles && len(all) > fewChanges { // to name as many as possible
-		short.Text = textOf(titlesOnly(all), formText[form])
+	short.shortened, short.Text, short.Changes = true, formatChanges(changes, maxTextBytesByForm[form]), changes[:min(len(changes), maxDetailedChanges)]
+	if form == formNoOutput && len(changes) > maxSmallMessageChanges { // leave room to name as many changes as possible
+		short.Text = formatChanges(titlesOnly(changes), maxTextBytesByForm[form])
 	}
-	if form == title {
+	if form == formTitleOnly {
 		short.Text, short.Changes = m.Title, []Change{}
 	}
-	short.LeftOut = len(all) - len(short.Changes)
+	short.LeftOut = len(changes) - len(short.Changes)
 	return &short
 }
 
-// titlesOnly returns changes with nothing but their titles.
+// titlesOnly returns a copy of changes in which only the titles are set.
 func titlesOnly(changes []Change) []Change {
 	bare := make([]Change, len(changes))
 	for i := range changes {
@@ -128,106 +129,108 @@ func titlesOnly(changes []Change) []Change {
 	return bare
 }
 
-func (c *Composer) change(r *sinks.Record, detailed bool) Change {
+func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 	e := &r.Event
-	out := Change{
-		ID: r.ID(c.Cluster), Time: stamp(e.Millis), Kind: saltpeter.AlertKind(e.State), Over: e.Type == saltpeter.EventAlertEnded,
-		Since: stamp(e.Since), Job: e.Job, Group: e.Group, Run: e.Run, Name: e.Name, Reason: plain.Line(e.Text, maxLine), Link: c.Page(e.Job, e.Run),
+	change := Change{
+		ID: r.ID(c.Cluster), Time: formatTimestamp(e.Millis), Kind: saltpeter.AlertKind(e.State), Over: e.Type == saltpeter.EventAlertEnded,
+		Since: formatTimestamp(e.Since), Job: e.Job, Group: e.Group, Run: e.Run, Name: e.Name, Reason: plain.Line(e.Text, maxLineBytes), Link: c.Page(e.Job, e.Run),
 	}
 	switch {
 	case e.Job == "":
-		out.ofCluster(e)
-	case out.Over:
-		out.over(e)
-	case out.Kind == saltpeter.AlertLate:
-		out.late(e)
-	case out.Kind == saltpeter.AlertFailed:
-		c.failed(&out, e, detailed)
-	case out.Kind == saltpeter.AlertMissed:
-		out.missed(e)
+		change.describeClusterAlert(e)
+	case change.Over:
+		change.describeResolved(e)
+	case change.Kind == saltpeter.AlertLate:
+		change.describeLate(e)
+	case change.Kind == saltpeter.AlertFailed:
+		c.describeFailure(&change, e, detailed)
+	case change.Kind == saltpeter.AlertMissed:
+		change.describeMissed(e)
 	}
-	return out
+	return change
 }
 
-func stamp(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
+func formatTimestamp(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
 
-// clock is a time of day as titles have it.
-func clock(seconds int64) string { return time.Unix(seconds, 0).UTC().Format("15:04 UTC") }
+// formatTimeOfDay formats Unix seconds as a time of day for use in titles.
+func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().Format("15:04 UTC") }
 
-func (out *Change) over(e *saltpeter.Event) {
-	out.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.ShowSpan(time.Duration(e.Millis-e.Since)*time.Millisecond))
+func (c *Change) describeResolved(e *saltpeter.Event) {
+	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.ShowSpan(time.Duration(e.Millis-e.Since)*time.Millisecond))
 	if e.Run == "" {
-		out.Title = e.Job + ": " + e.Text
-		out.Reason = ""
+		c.Title = e.Job + ": " + e.Text
+		c.Reason = ""
 	}
 }
 
-// failed tells on how many machines a run failed, and what the first of them said.
-func (c *Composer) failed(out *Change, e *saltpeter.Event, detailed bool) {
-	out.Machines, out.Failed, out.Command = e.Counted, e.Counted-e.OK, "spctl why "+plain.Word(e.Job)
-	out.Retries = c.Runs.Retries(e.Ref.Run)
-	wrong := c.Runs.Wrong(e.Ref.Run, maxNamed)
-	for i := range wrong {
-		out.FailedOn = append(out.FailedOn, wrong[i].Machine)
+// describeFailure fills in change for a failed run. It records on how many machines the run failed, and the reason on
+// the first of them. If detailed is true, it adds an excerpt of that machine's output.
+func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
+	change.Machines, change.Failed, change.Command = e.Counted, e.Counted-e.OK, "spctl why "+plain.Word(e.Job)
+	change.Retries = c.Runs.Retries(e.Ref.Run)
+	failures := c.Runs.Wrong(e.Ref.Run, maxNamedMachines)
+	for i := range failures {
+		change.FailedOn = append(change.FailedOn, failures[i].Machine)
 	}
-	names := strings.Join(out.FailedOn, ", ")
-	if more := out.Failed - len(out.FailedOn); names != "" && more > 0 {
+	names := strings.Join(change.FailedOn, ", ")
+	if more := change.Failed - len(change.FailedOn); names != "" && more > 0 {
 		names += fmt.Sprintf(" and %d more", more)
 	}
 	switch {
-	case out.Failed == 0:
-		out.Title = e.Job + " failed"
-	case out.Machines == 1 && names != "":
-		out.Title = e.Job + " failed on " + names
+	case change.Failed == 0:
+		change.Title = e.Job + " failed"
+	case change.Machines == 1 && names != "":
+		change.Title = e.Job + " failed on " + names
 	case names != "":
-		out.Title = fmt.Sprintf("%s failed on %d of %s: %s", e.Job, out.Failed, units.Count(out.Machines, "machine"), names)
+		change.Title = fmt.Sprintf("%s failed on %d of %s: %s", e.Job, change.Failed, units.Count(change.Machines, "machine"), names)
 	default:
-		out.Title = fmt.Sprintf("%s failed on %d of %s", e.Job, out.Failed, units.Count(out.Machines, "machine"))
+		change.Title = fmt.Sprintf("%s failed on %d of %s", e.Job, change.Failed, units.Count(change.Machines, "machine"))
 	}
 	if e.Code > 1 {
-		out.Title += fmt.Sprintf(" (%d times in a row)", e.Code)
+		change.Title += fmt.Sprintf(" (%d times in a row)", e.Code)
 	}
-	if len(wrong) > 0 {
-		out.Reason = reasonOf(&wrong[0])
+	if len(failures) > 0 {
+		change.Reason = failureReason(&failures[0])
 		if detailed {
-			out.Output = c.said(&wrong[0])
+			change.Output = c.outputExcerpt(&failures[0])
 		}
 	}
 }
 
-// reasonOf says what became of a machine.
-func reasonOf(t *saltpeter.Target) string {
+// failureReason returns a one-line description of how a target failed.
+func failureReason(t *saltpeter.Target) string {
 	text := t.Machine + ": " + t.State.String()
 	if t.State == saltpeter.Failed {
 		text = fmt.Sprintf("%s: ended with code %d", t.Machine, t.Code)
 	}
 	if t.Text != "" {
-		text += ", " + plain.Line(t.Text, maxLine)
+		text += ", " + plain.Line(t.Text, maxLineBytes)
 	}
 	return text
 }
 
-func (out *Change) missed(e *saltpeter.Event) {
-	out.Title, out.Command = fmt.Sprintf("%s was not started at %s", e.Job, clock(int64(e.Code))), "spctl why "+plain.Word(e.Job)
+func (c *Change) describeMissed(e *saltpeter.Event) {
+	c.Title, c.Command = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(int64(e.Code))), "spctl why "+plain.Word(e.Job)
 	if e.Counted > 1 {
-		out.Title += fmt.Sprintf(", and %s after that", units.Count(e.Counted-1, "time"))
+		c.Title += fmt.Sprintf(", and %s after that", units.Count(e.Counted-1, "time"))
 	}
-	if out.Reason = "no node could start it in time"; e.Text == saltpeter.SkipNoLauncher.String() {
-		out.Reason = "no Salt master was known"
+	if c.Reason = "no node could start it in time"; e.Text == saltpeter.SkipNoLauncher.String() {
+		c.Reason = "no Salt master was known"
 	}
 }
 
-func (out *Change) late(e *saltpeter.Event) {
+func (c *Change) describeLate(e *saltpeter.Event) {
 	due := time.Unix(int64(e.Code), 0)
-	if e.Text != "" { // it is done by now
-		out.Title, out.Reason, out.Command = e.Job+" "+out.Reason, "it was due at "+clock(due.Unix()), "spctl why "+plain.Word(e.Job)
+	if e.Text != "" { // the run has finished by now
+		c.Title, c.Reason, c.Command = e.Job+" "+c.Reason, "it was due at "+formatTimeOfDay(due.Unix()), "spctl why "+plain.Word(e.Job)
 		return
 	}
-	out.Title, out.Command = fmt.Sprintf("%s is not done %s after its time, %s", e.Job, units.ShowSpan(time.UnixMilli(e.Millis).Sub(due)), clock(due.Unix())), "spctl why "+plain.Word(e.Job)
+	c.Title, c.Command = fmt.Sprintf("%s is not done %s after its time, %s", e.Job, units.ShowSpan(time.UnixMilli(e.Millis).Sub(due)), formatTimeOfDay(due.Unix())), "spctl why "+plain.Word(e.Job)
 }
 
-// cluster has the command that tells more of what is wrong with a cluster, and how it sounds when it is over.
-var cluster = map[saltpeter.AlertKind]struct{ command, over string }{
+// clusterAlertTexts holds, for each kind of cluster alert, the command that shows more details and the title to use
+// when the alert is resolved.
+var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle string }{
 	saltpeter.AlertQuorum:      {"spctl cluster health", "The cluster can survive a node failure again"},
 	saltpeter.AlertSalt:        {"spctl doctor", "A Salt master works again"},
 	saltpeter.AlertConfig:      {"spctl config check", "The configuration files no longer have errors"},
@@ -236,80 +239,84 @@ var cluster = map[saltpeter.AlertKind]struct{ command, over string }{
 	saltpeter.AlertMaintenance: {"spctl maintenance", "Ended or given an end time: the maintenance of "},
 }
 
-func (out *Change) ofCluster(e *saltpeter.Event) {
-	known := cluster[out.Kind]
-	out.Title, out.Reason, out.Command = out.Reason, "", known.command
-	if out.Over {
-		out.Title, out.Command = known.over+e.Name, ""
+func (c *Change) describeClusterAlert(e *saltpeter.Event) {
+	texts := clusterAlertTexts[c.Kind]
+	c.Title, c.Reason, c.Command = c.Reason, "", texts.command
+	if c.Over {
+		c.Title, c.Command = texts.resolvedTitle+e.Name, ""
 	}
 }
 
-// said gives the beginning and the end of what a machine printed. What can't be read at once is left out: the message is more urgent.
-func (c *Composer) said(t *saltpeter.Target) string {
-	if t.Stored <= 2*readOutput {
-		lines := linesOf(c.read(t, 0, t.Stored))
-		if len(lines) <= firstLines+lastLines+1 {
+// outputExcerpt returns the first and last lines of a target's output. It omits output that can't be read immediately,
+// because sending the message is more urgent.
+func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
+	if t.Stored <= 2*outputReadBytes {
+		lines := visibleLines(c.readOutput(t, 0, t.Stored))
+		if len(lines) <= excerptHeadLines+excerptTailLines+1 {
 			return strings.Join(lines, "\n")
 		}
-		return excerpt(lines, lines)
+		return joinHeadAndTail(lines, lines)
 	}
-	text := c.read(t, 0, readOutput)
-	if begin, cut := text[:strings.LastIndexByte(text, '\n')+1], text[strings.LastIndexByte(text, '\n')+1:]; strings.Contains(cut, "\r") {
-		text = begin // how the line looks in the end is not known
+	text := c.readOutput(t, 0, outputReadBytes)
+	if completeLines, partialLine := text[:strings.LastIndexByte(text, '\n')+1], text[strings.LastIndexByte(text, '\n')+1:]; strings.Contains(partialLine, "\r") {
+		text = completeLines // a later carriage return may overwrite the partial line
 	}
-	return excerpt(linesOf(text), linesOf(withoutTorn(c.read(t, int64(t.Stored)-readOutput, readOutput)))) //nolint:gosec // a size of output
+	return joinHeadAndTail(visibleLines(text), visibleLines(trimPartialLine(c.readOutput(t, int64(t.Stored)-outputReadBytes, outputReadBytes)))) //nolint:gosec // a size of output
 }
 
-// read gives a part of an output. A line of its own says where bytes were left out.
-func (c *Composer) read(t *saltpeter.Target, from int64, size uint64) string {
+// readOutput returns up to size bytes of a target's output from offset from. A note on its own line marks each gap in
+// the output.
+func (c *Composer) readOutput(t *saltpeter.Target, from int64, size uint64) string {
 	b := make([]byte, size)
 	n, _ := c.Outputs.Output(t.Ref, from, b)
 	text := string(b[:n])
 	gaps, _ := c.Outputs.Gaps(t.Ref)
 	for _, g := range slices.Backward(gaps) {
-		if at := g.Offset - from; at >= 0 && at <= int64(n) {
-			text = fmt.Sprintf("%s\n%s\n%s", text[:at], g.Remark(), text[at:])
+		if offset := g.Offset - from; offset >= 0 && offset <= int64(n) {
+			text = fmt.Sprintf("%s\n%s\n%s", text[:offset], g.Remark(), text[offset:])
 		}
 	}
 	return text
 }
 
-func excerpt(first, last []string) string {
-	return strings.Join(slices.Concat(first[:min(len(first), firstLines)], []string{"[…]"}, last[max(len(last)-lastLines, 0):]), "\n")
+func joinHeadAndTail(head, tail []string) string {
+	return strings.Join(slices.Concat(head[:min(len(head), excerptHeadLines)], []string{"[…]"}, tail[max(len(tail)-excerptTailLines, 0):]), "\n")
 }
 
-// withoutTorn takes the beginning off a text that begins within a line: up to the next carriage return or line, or all but the last words where
-// there is none.
-func withoutTorn(text string) string {
+// trimPartialLine removes the incomplete first line from text that starts in the middle of a line. It cuts through the
+// first carriage return or newline. If there is none, or only white space follows it, it returns the end of the text
+// after an ellipsis.
+func trimPartialLine(text string) string {
 	if i := strings.IndexAny(text, "\r\n"); i >= 0 && strings.TrimSpace(text[i:]) != "" {
 		return text[i+1:]
 	}
 	text = strings.TrimSpace(text)
-	return "…" + strings.ToValidUTF8(text[max(len(text)-maxLine+len("…"), 0):], "")
+	return "…" + strings.ToValidUTF8(text[max(len(text)-maxLineBytes+len("…"), 0):], "")
 }
 
-// linesOf gives the lines of an output that have something in them, as a terminal shows them in the end.
-func linesOf(text string) (lines []string) {
+// visibleLines returns the non-blank lines of command output, as a terminal would finally show them.
+func visibleLines(text string) (lines []string) {
 	for line := range strings.SplitSeq(sinks.LastSegments(plain.WithoutEscapes(text)), "\n") {
-		if line = plain.Line(withoutErased(line), maxLine); line != "" {
+		if line = plain.Line(applyBackspaces(line), maxLineBytes); line != "" {
 			lines = append(lines, line)
 		}
 	}
 	return lines
 }
 
-// withoutErased leaves out what backspaces go back over, except at the end of the line, where nothing replaces it.
-func withoutErased(line string) string {
+// applyBackspaces removes the characters that backspaces erase. It ignores backspaces at the end of the line, because
+// nothing overwrites those characters.
+func applyBackspaces(line string) string {
 	if !strings.Contains(line, "\b") {
 		return line
 	}
-	var left []rune
+	var kept []rune
 	for _, r := range strings.TrimRight(line, "\b") {
 		if r != '\b' {
-			left = append(left, r)
-		} else if len(left) > 0 {
-			left = left[:len(left)-1]
+			kept = append(kept, r)
+		} else if len(kept) > 0 {
+			kept = kept[:len(kept)-1]
 		}
 	}
-	return string(left)
+	return string(kept)
 }

@@ -16,93 +16,95 @@ const (
 	// maxSplits limits how often one message is halved, so that a receiver that only accepts short messages is not
 	// flooded when thousands of jobs fail.
 	maxSplits = 63
-	// fewChanges is the size up to which a refused message is split before the machines' output is removed from it.
-	fewChanges = 5
+	// maxSmallMessageChanges is the size up to which a rejected message is split before command output is removed from
+	// it.
+	maxSmallMessageChanges = 5
 )
 
 // delivery sends the events of one call of Channel.Bring, in order.
 //
-// A receiver may refuse a message for its length or for a word in it. The message is then shortened as long as it
-// still names every change, and otherwise split in halves. If a single change is refused in every form, a notice is
-// sent in its place. A notice that arrives proves that the receiver works, so the change is dropped. If the notice is
-// refused too, nothing is dropped, and the remaining events are retried as one message.
+// A receiver may reject a message because of its length or a word in it. The message is then shortened as long as it
+// still names every change, and otherwise split in half. If a single change is rejected in every form, a notice is sent
+// instead. A delivered notice proves that the receiver works, so the change is dropped. If the notice is rejected too,
+// nothing is dropped, and the remaining events are retried as one message.
 type delivery struct {
-	channel *Channel
-	report  sinks.StatusReporter
+	channel  *Channel
+	reporter sinks.StatusReporter
 
 	parts         [][]sinks.Record // the events still to send; each part is one message
 	splits        int
-	receiverWorks bool // a notice has arrived
-	tries         int
-	pause         time.Duration // before the next retry
+	receiverWorks bool // a notice has been delivered
+	attempts      int
+	retryDelay    time.Duration
 
-	// The state of parts[0].
+	// The remaining fields describe the message for parts[0].
 	message         *Message
 	form            int
 	formAfterNotice int
-	noticeArrived   bool
-	refusalErr      error
+	noticeDelivered bool
+	rejectionErr    error
 }
 
-// run returns when every event is delivered or dropped. Its only error is that of ctx.
+// run returns when every event has been delivered or dropped. It returns an error only if ctx is done.
 func (d *delivery) run(ctx context.Context) error {
 	for len(d.parts) > 0 {
-		if d.form == notice && d.isRefusalConfirmed() {
+		if d.form == formNotice && d.isRejectionConfirmed() {
 			d.dropPart()
 			continue
 		}
-		err := d.channel.Sender.Send(ctx, d.channel.Composer.in(d.message, d.form))
+		err := d.channel.Sender.Send(ctx, d.channel.Composer.inForm(d.message, d.form))
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
 		if d.advance(err) {
 			continue
 		}
-		d.report.Problem(err.Error())
+		d.reporter.Problem(err.Error())
 		d.dropExpired(err)
-		if len(d.parts) > 0 && !sleep.For(ctx, max(d.pause, requestedWait(err))) {
+		if len(d.parts) > 0 && !sleep.For(ctx, max(d.retryDelay, requestedDelay(err))) {
 			return ctx.Err()
 		}
-		d.tries++
-		d.pause = min(2*d.pause, retryMost)
+		d.attempts++
+		d.retryDelay = min(2*d.retryDelay, maxRetryDelay)
 	}
 	return nil
 }
 
-// advance chooses what to send after an attempt that returned err. It reports whether that can be sent at once.
+// advance chooses what to send after an attempt that returned err. It reports whether the next attempt can be made
+// immediately.
 func (d *delivery) advance(err error) bool {
 	switch {
-	case err == nil && d.form == notice:
-		d.receiverWorks, d.noticeArrived = true, true
+	case err == nil && d.form == formNotice:
+		d.receiverWorks, d.noticeDelivered = true, true
 		d.form = d.formAfterNotice
-	case err == nil && d.form == title && len(d.parts[0]) > 1: // it only counted the changes
+	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1: // the title only counted the changes, without naming them
 		d.dropPart()
 	case err == nil:
 		d.setParts(d.parts[1:])
-	case requestedWait(err) > 0: // the receiver is busy, whatever it is sent
+	case requestedDelay(err) > 0: // the receiver is busy, regardless of the message
 		return false
-	case d.form == notice:
-		d.rejoin()
+	case d.form == formNotice:
+		d.mergeParts()
 		return false
-	case d.receiverWorks || isContentRefusal(err):
-		d.refusalErr = err
-		d.reduce()
-	case d.tries%doubtAfter == 0:
-		d.refusalErr = err
-		d.form, d.formAfterNotice = notice, whole
-		d.tries++
+	case d.receiverWorks || isContentRejection(err):
+		d.rejectionErr = err
+		d.shrinkMessage()
+	case d.attempts%probeAfterFailures == 0:
+		d.rejectionErr = err
+		d.form, d.formAfterNotice = formNotice, formFull
+		d.attempts++
 	default:
 		return false
 	}
 	return true
 }
 
-// reduce replaces the refused message with a shorter form, its two halves, or the notice.
-func (d *delivery) reduce() {
+// shrinkMessage replaces the rejected message with a shorter form, its two halves, or the notice.
+func (d *delivery) shrinkMessage() {
 	d.form++
-	d.formAfterNotice = notice
+	d.formAfterNotice = formNotice
 	if d.channel.Active != nil { // a shorter message would lack alerts
-		d.form = notice
+		d.form = formNotice
 	}
 	part := d.parts[0]
 	if len(part) == 1 || d.splits == maxSplits || d.isFormSufficient() {
@@ -113,39 +115,40 @@ func (d *delivery) reduce() {
 	d.setParts(slices.Replace(d.parts, 0, 1, part[:half], part[half:]))
 }
 
-// isFormSufficient reports whether the current form of a message with several changes is better than splitting it.
+// isFormSufficient reports whether a message with several changes should be sent in its current form instead of being
+// split. That requires the form to name every change.
 func (d *delivery) isFormSufficient() bool {
 	changes := d.message.Changes
-	if d.form > titles || (d.form == titles && len(changes) <= fewChanges) {
+	if d.form > formNoOutput || (d.form == formNoOutput && len(changes) <= maxSmallMessageChanges) {
 		return false
 	}
-	short := d.channel.Composer.in(d.message, d.form)
+	short := d.channel.Composer.inForm(d.message, d.form)
 	isOmitted := func(c Change) bool { return !strings.Contains(short.Text, c.Title) }
 	return short.LeftOut == 0 && !slices.ContainsFunc(changes, isOmitted)
 }
 
-// isRefusalConfirmed reports whether the current part can be dropped without a further notice. An earlier part's notice
-// is not enough after an error that may also mean that the receiver went down.
-func (d *delivery) isRefusalConfirmed() bool {
-	return d.noticeArrived || (d.receiverWorks && isContentRefusal(d.refusalErr))
+// isRejectionConfirmed reports whether the current part can be dropped without sending another notice. The notice for
+// an earlier part is not enough if the last error could also mean that the receiver went down.
+func (d *delivery) isRejectionConfirmed() bool {
+	return d.noticeDelivered || (d.receiverWorks && isContentRejection(d.rejectionErr))
 }
 
-// dropPart reports the events of the current part as refused, and continues with the next part.
+// dropPart reports the events of the current part as rejected, and continues with the next part.
 func (d *delivery) dropPart() {
 	for i := range d.parts[0] {
-		d.report.Refused(d.parts[0][i].Seq, fmt.Sprintf("%q was refused: %v", d.message.Title, d.refusalErr))
+		d.reporter.Refused(d.parts[0][i].Seq, fmt.Sprintf("%q was refused: %v", d.message.Title, d.rejectionErr))
 	}
 	d.setParts(d.parts[1:])
 }
 
-// dropExpired drops the events that are a day old. err is the last attempt's error.
+// dropExpired drops the events that are older than maxEventAge, and reports them with err, the last attempt's error.
 func (d *delivery) dropExpired(err error) {
 	events := slices.Concat(d.parts...)
 	count := len(events)
 	events = slices.DeleteFunc(events, func(r sinks.Record) bool {
-		expired := time.Since(time.UnixMilli(r.Millis)) >= giveUp
+		expired := time.Since(time.UnixMilli(r.Millis)) >= maxEventAge
 		if expired {
-			d.report.Refused(r.Seq, "not delivered within a day: "+err.Error())
+			d.reporter.Refused(r.Seq, "not delivered within a day: "+err.Error())
 		}
 		return expired
 	})
@@ -154,16 +157,17 @@ func (d *delivery) dropExpired(err error) {
 	}
 }
 
-// rejoin starts over with one message for all remaining events.
-func (d *delivery) rejoin() {
+// mergeParts starts over with one message for all remaining events.
+func (d *delivery) mergeParts() {
 	if d.splits > 0 {
 		d.restart(slices.Concat(d.parts...))
 		return
 	}
-	d.form, d.receiverWorks, d.noticeArrived = whole, false, false // composing the same message again is costly
+	// Reuse the message, because composing it again is expensive.
+	d.form, d.receiverWorks, d.noticeDelivered = formFull, false, false
 }
 
-// restart makes one message of events, and forgets what was learned about the receiver.
+// restart starts over with one message for events, and forgets what was learned about the receiver.
 func (d *delivery) restart(events []sinks.Record) {
 	d.splits, d.receiverWorks = 0, false
 	if len(events) == 0 {
@@ -173,25 +177,26 @@ func (d *delivery) restart(events []sinks.Record) {
 	d.setParts([][]sinks.Record{events})
 }
 
-// setParts replaces the parts still to send, and composes the first one's message.
+// setParts replaces the parts still to send, and composes the message for the first part.
 func (d *delivery) setParts(parts [][]sinks.Record) {
 	d.parts = parts
-	d.form, d.noticeArrived = whole, false
+	d.form, d.noticeDelivered = formFull, false
 	if len(parts) > 0 {
-		d.message = d.channel.Composer.message(parts[0])
+		d.message = d.channel.Composer.compose(parts[0])
 	}
 }
 
-// isContentRefusal reports whether the receiver refused this message, but may accept another.
-func isContentRefusal(err error) bool {
-	refusal, ok := errors.AsType[*Refusal](err)
-	return ok && refusal.Content
+// isContentRejection reports whether the receiver rejected this message, but may accept another.
+func isContentRejection(err error) bool {
+	rejection, ok := errors.AsType[*Refusal](err)
+	return ok && rejection.Content
 }
 
-// requestedWait returns the pause that the receiver asked for, at most waitMost, or 0.
-func requestedWait(err error) time.Duration {
-	if refusal, ok := errors.AsType[*Refusal](err); ok {
-		return min(refusal.Wait, waitMost)
+// requestedDelay returns the retry delay that the receiver requested, capped at maxRequestedDelay, or 0 if there is
+// none.
+func requestedDelay(err error) time.Duration {
+	if rejection, ok := errors.AsType[*Refusal](err); ok {
+		return min(rejection.Wait, maxRequestedDelay)
 	}
 	return 0
 }

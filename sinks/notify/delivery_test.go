@@ -15,11 +15,11 @@ import (
 
 var errFiltered = &Refusal{Err: errors.New("554 message content rejected"), Content: true}
 
-// failures returns count failures of different jobs. The names of those at the given indexes contain "EICAR".
-func failures(count int, filtered ...uint64) []sinks.Record {
+// failureEvents returns count failures of different jobs. The job names at the given indexes contain "EICAR".
+func failureEvents(count int, filtered ...uint64) []sinks.Record {
 	events := make([]sinks.Record, count)
 	for i := range events {
-		events[i] = event(uint64(i), saltpeter.AlertFailed, false)
+		events[i] = alertEvent(uint64(i), saltpeter.AlertFailed, false)
 		events[i].Job = fmt.Sprint("job-", i)
 	}
 	for _, i := range filtered {
@@ -28,11 +28,11 @@ func failures(count int, filtered ...uint64) []sinks.Record {
 	return events
 }
 
-// filteringReceiver returns a receiver that answers err to messages that contain "EICAR". It appends the job of every
-// change that it accepts to jobs.
-func filteringReceiver(err error, jobs *[]string) *picky {
-	return &picky{takes: func(m *Message) error {
-		if body, _ := encode(m); strings.Contains(string(body), "EICAR") {
+// filteringReceiver returns a receiver that rejects messages containing "EICAR" with err. It appends the job of every
+// accepted change to jobs.
+func filteringReceiver(err error, jobs *[]string) *selectiveSender {
+	return &selectiveSender{check: func(m *Message) error {
+		if body, _ := encodeJSON(m); strings.Contains(string(body), "EICAR") {
 			return err
 		}
 		for _, c := range m.Changes {
@@ -44,14 +44,14 @@ func filteringReceiver(err error, jobs *[]string) *picky {
 	}}
 }
 
-// deliver returns the numbers of the events that the channel dropped.
-func deliver(t *testing.T, c *Channel, events []sinks.Record) (dropped []uint64) {
+// mustDeliver delivers events through c, and returns the sequence numbers of those that c dropped.
+func mustDeliver(t *testing.T, c *Channel, events []sinks.Record) (dropped []uint64) {
 	t.Helper()
-	report := sinks.StatusReporter{
+	reporter := sinks.StatusReporter{
 		Problem: func(string) {},
 		Refused: func(event uint64, _ string) { dropped = append(dropped, event) },
 	}
-	if err := c.Bring(t.Context(), events, report); err != nil {
+	if err := c.Bring(t.Context(), events, reporter); err != nil {
 		t.Fatal(err)
 	}
 	return dropped
@@ -66,7 +66,7 @@ func unfilteredJobs(events []sinks.Record) (jobs []string) {
 	return jobs
 }
 
-func TestDeliveryDropsOnlyRefusedChanges(t *testing.T) {
+func TestDeliveryDropsOnlyRejectedChanges(t *testing.T) {
 	for name, test := range map[string]struct {
 		count    int
 		filtered []uint64
@@ -83,12 +83,12 @@ func TestDeliveryDropsOnlyRefusedChanges(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var jobs []string
-				events, to := failures(test.count, test.filtered...), filteringReceiver(test.err, &jobs)
-				dropped := deliver(t, &Channel{Sender: to, Composer: composer("x")}, events)
+				events, receiver := failureEvents(test.count, test.filtered...), filteringReceiver(test.err, &jobs)
+				dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, events)
 				if !slices.Equal(dropped, test.filtered) || !slices.Equal(jobs, unfilteredJobs(events)) {
 					t.Errorf("dropped %v, delivered %v", dropped, jobs)
 				}
-				if n := strings.Count(strings.Join(to.got, "\n"), "could not deliver"); n != test.notices {
+				if n := strings.Count(strings.Join(receiver.titles, "\n"), "could not deliver"); n != test.notices {
 					t.Errorf("%d notices, want %d", n, test.notices)
 				}
 			})
@@ -97,15 +97,15 @@ func TestDeliveryDropsOnlyRefusedChanges(t *testing.T) {
 }
 
 func TestDeliveryKeepsOutputOfOtherChanges(t *testing.T) {
-	events := failures(3)
-	to := &picky{takes: func(m *Message) error {
+	events := failureEvents(3)
+	receiver := &selectiveSender{check: func(m *Message) error {
 		if slices.ContainsFunc(m.Changes, func(c Change) bool { return c.Job == "job-1" && c.Output != "" }) {
 			return errFiltered
 		}
 		return nil
 	}}
-	dropped := deliver(t, &Channel{Sender: to, Composer: composer("disk full")}, events)
-	text := strings.Join(to.texts, "\n")
+	dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("disk full")}, events)
+	text := strings.Join(receiver.texts, "\n")
 	if len(dropped) > 0 || !strings.Contains(text, "job-1 failed") || strings.Count(text, "disk full") != 2 {
 		t.Errorf("dropped %v, delivered:\n%s", dropped, text)
 	}
@@ -114,15 +114,15 @@ func TestDeliveryKeepsOutputOfOtherChanges(t *testing.T) {
 func TestDeliveryWaitsForOutageDuringSplit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var jobs []string
-		events, filter := failures(8, 0), filteringReceiver(errFiltered, &jobs)
-		began := time.Now()
-		to := &picky{takes: func(m *Message) error {
-			if len(filter.got) > 0 && time.Since(began) < time.Hour { // after the notice
+		events, filter := failureEvents(8, 0), filteringReceiver(errFiltered, &jobs)
+		start := time.Now()
+		receiver := &selectiveSender{check: func(m *Message) error {
+			if len(filter.titles) > 0 && time.Since(start) < time.Hour { // the outage starts after the notice
 				return errors.New("connection refused")
 			}
 			return filter.Send(t.Context(), m)
 		}}
-		dropped := deliver(t, &Channel{Sender: to, Composer: composer("x")}, events)
+		dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, events)
 		if !slices.Equal(dropped, []uint64{0}) || !slices.Equal(jobs, unfilteredJobs(events)) {
 			t.Errorf("dropped %v, delivered %v", dropped, jobs)
 		}
@@ -130,27 +130,27 @@ func TestDeliveryWaitsForOutageDuringSplit(t *testing.T) {
 }
 
 func TestDeliveryLimitsSplits(t *testing.T) {
-	to := &picky{takes: func(m *Message) error {
+	receiver := &selectiveSender{check: func(m *Message) error {
 		if len(m.Text) > 100 {
 			return errFiltered
 		}
 		return nil
 	}}
-	dropped := deliver(t, &Channel{Sender: to, Composer: composer("x")}, failures(1000))
-	named := strings.Count(strings.Join(to.got, "\n"), "job-")
-	if len(to.got) != maxSplits+1 || named+len(dropped) != 1000 {
-		t.Errorf("%d messages name %d jobs, and %d are reported as refused", len(to.got), named, len(dropped))
+	dropped := mustDeliver(t, &Channel{Sender: receiver, Composer: newTestComposer("x")}, failureEvents(1000))
+	named := strings.Count(strings.Join(receiver.titles, "\n"), "job-")
+	if len(receiver.titles) != maxSplits+1 || named+len(dropped) != 1000 {
+		t.Errorf("%d messages name %d jobs, and %d are reported as refused", len(receiver.titles), named, len(dropped))
 	}
 }
 
-func TestRefusedAlertDoesNotBlockOtherAlerts(t *testing.T) {
+func TestRejectedAlertDoesNotBlockOtherAlerts(t *testing.T) {
 	var jobs []string
-	events := failures(30, 4)
+	events := failureEvents(30, 4)
 	c := &Channel{
-		Sender: filteringReceiver(errFiltered, &jobs), Composer: composer("x"),
+		Sender: filteringReceiver(errFiltered, &jobs), Composer: newTestComposer("x"),
 		Active: func() []sinks.Record { return events }, Ended: func() []sinks.Record { return nil },
 	}
-	dropped := deliver(t, c, events)
+	dropped := mustDeliver(t, c, events)
 	c.Keep(t.Context(), sinks.StatusReporter{})
 	if !slices.Equal(dropped, []uint64{4}) || !slices.Equal(jobs, slices.Repeat(unfilteredJobs(events), 2)) {
 		t.Errorf("dropped %v, delivered and repeated %v", dropped, jobs)

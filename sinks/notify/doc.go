@@ -1,8 +1,11 @@
-// Package notify tells people of alerts: what the replicated state decided that they should hear of (fsm/alert.go).
+// Package notify sends notifications about alerts. The replicated state decides which alerts to raise (see
+// fsm/alert.go).
 //
-// Duty: a Channel is a sinks.Destination. What happened since its last message goes into one message, which is repeated until it has arrived, for a
-// day at most. Whoever leads next goes on from the replicated mark; so a message may come twice, and every change in it has an id that stays
-// the same.
+// A [Channel] is a sinks.Destination. It uses a [Composer] to combine all changes since its last message into one
+// [Message], and passes that to a [Sender]: [Email], [Webhook] or [Alertmanager]. It retries for up to a day. A new
+// leader resumes from the replicated cursor, so a message may be sent twice, but every [Change] keeps the same ID.
+// [Heartbeats] is a separate destination that calls a job's heartbeat URL after each success.
 //
-// It starts no goroutine: each channel has a sinks.Reader, so that one that hangs holds up nobody else.
+// The package starts no long-lived goroutines. Each channel has its own sinks.Reader, so a channel that hangs does not
+// delay the others.
 package notify

@@ -15,29 +15,31 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// heldMost bounds what a channel that is down holds in memory, in bytes. docs/performance.md names it.
-const heldMost = 40 << 20
+// maxOutageHeapBytes is the most memory that a channel may use while its receiver is down. docs/performance.md quotes
+// this number.
+const maxOutageHeapBytes = 40 << 20
 
-// storm is a change feed in which 84 runs fail in each second, and many have failed before. It is made as it is read, and holds nothing.
-type storm struct {
-	began time.Time
-	mark  saltpeter.Reader
+// failureFeed is a change feed with a backlog of failed runs, and 84 new failures per second for an hour. It generates
+// events on demand, so it uses no memory.
+type failureFeed struct {
+	start  time.Time
+	cursor saltpeter.Reader
 }
 
-// Events that there were before, and that come within the hour.
+// The number of events that exist at the start, and the number added during the hour.
 const (
-	backlog = 60_000
-	anHour  = 3600 * 84
+	backlogEvents = 60_000
+	eventsPerHour = 3600 * 84
 )
 
-func (s *storm) next() uint64 {
-	return 1 + backlog + 84*min(uint64(time.Since(s.began)/time.Second), 3600)
+func (f *failureFeed) nextSeq() uint64 {
+	return 1 + backlogEvents + 84*min(uint64(time.Since(f.start)/time.Second), 3600)
 }
 
-func (s *storm) Records(from uint64, yield func(sinks.Record) bool) error {
+func (f *failureFeed) Records(from uint64, yield func(sinks.Record) bool) error {
 	stored := []byte(strings.Repeat("as long as one is", 15))
-	for seq, next := from, s.next(); seq < next; seq++ {
-		e := event(seq, saltpeter.AlertFailed, false)
+	for seq, next := from, f.nextSeq(); seq < next; seq++ {
+		e := alertEvent(seq, saltpeter.AlertFailed, false)
 		e.Job, e.Run, e.Ref.Run, e.Stored = fmt.Sprint("job-", seq), fmt.Sprint("job-", seq, "_1795399500"), seq, stored
 		if !yield(e) {
 			break
@@ -46,65 +48,65 @@ func (s *storm) Records(from uint64, yield func(sinks.Record) bool) error {
 	return nil
 }
 
-func (s *storm) Moved() <-chan struct{} {
+func (f *failureFeed) Moved() <-chan struct{} {
 	moved := make(chan struct{})
 	time.AfterFunc(time.Second, func() { close(moved) })
 	return moved
 }
 
-func (s *storm) Mark(string) saltpeter.Reader                     { return s.mark }
-func (s *storm) Begin() uint64                                    { return 1 }
-func (s *storm) Move(_ context.Context, r saltpeter.Reader) error { s.mark = r; return nil }
+func (f *failureFeed) Mark(string) saltpeter.Reader                     { return f.cursor }
+func (f *failureFeed) Begin() uint64                                    { return 1 }
+func (f *failureFeed) Move(_ context.Context, r saltpeter.Reader) error { f.cursor = r; return nil }
 
-// down is a receiver that takes nothing for an hour. It measures what is held while it has a message.
-type down struct {
-	until       time.Time
-	tries, told int
-	held        uint64
+// outageSender is a Sender that fails until a given time. It measures the heap while it holds a message.
+type outageSender struct {
+	until                      time.Time
+	attempts, deliveredChanges int
+	peakHeap                   uint64
 }
 
-func (d *down) Send(_ context.Context, m *Message) error {
-	if !time.Now().Before(d.until) {
-		d.told += len(m.Changes)
+func (s *outageSender) Send(_ context.Context, m *Message) error {
+	if !time.Now().Before(s.until) {
+		s.deliveredChanges += len(m.Changes)
 		return nil
 	}
-	if d.tries++; d.tries%10 == 1 || time.Until(d.until) < retryMost {
-		body, err := encode(m)
+	if s.attempts++; s.attempts%10 == 1 || time.Until(s.until) < maxRetryDelay {
+		body, err := encodeJSON(m)
 		if err != nil {
 			return err
 		}
-		d.held = max(d.held, inUse())
+		s.peakHeap = max(s.peakHeap, heapInUse())
 		runtime.KeepAlive(body)
 	}
 	return errors.New("it is down")
 }
 
-func inUse() uint64 {
+func heapInUse() uint64 {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return m.HeapAlloc
 }
 
-// A channel that is down for an hour, while 5,000 runs a minute fail, holds one message in memory: what happens
-// meanwhile waits in the change feed, and is told once the channel is up.
-func TestAChannelThatIsDownHoldsOneMessage(t *testing.T) {
+// If a receiver is down for an hour while 5,000 runs fail per minute, the channel holds only one message in memory.
+// Later events wait in the change feed, and are delivered when the receiver is back.
+func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		before := inUse()
-		feed, to := &storm{began: time.Now(), mark: saltpeter.Reader{Name: "notify:ops", Next: 1}}, &down{until: time.Now().Add(time.Hour)}
+		before := heapInUse()
+		feed, sender := &failureFeed{start: time.Now(), cursor: saltpeter.Reader{Name: "notify:ops", Next: 1}}, &outageSender{until: time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
-		r := sinks.Reader{Name: "notify:ops", Feed: feed, Marks: feed, Place: &Channel{Name: "ops", Sender: to, Composer: composer("x")}, Every: Every, Log: slog.New(slog.DiscardHandler)}
+		r := sinks.Reader{Name: "notify:ops", Feed: feed, Marks: feed, Place: &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")}, Every: Every, Log: slog.New(slog.DiscardHandler)}
 		if err := r.Run(ctx); err != nil {
 			t.Fatal(err)
 		}
-		held := to.held - min(before, to.held)
-		t.Logf("%d tries, %.1f MiB held, %d changes told", to.tries, float64(held)/(1<<20), to.told)
-		if held > heldMost || to.tries < 60 {
-			t.Errorf("%d tries, %d bytes are held, at most %d may be", to.tries, held, heldMost)
+		heapGrowth := sender.peakHeap - min(before, sender.peakHeap)
+		t.Logf("%d tries, %.1f MiB held, %d changes told", sender.attempts, float64(heapGrowth)/(1<<20), sender.deliveredChanges)
+		if heapGrowth > maxOutageHeapBytes || sender.attempts < 60 {
+			t.Errorf("%d tries, %d bytes are held, at most %d may be", sender.attempts, heapGrowth, maxOutageHeapBytes)
 		}
-		if to.told != backlog+anHour || feed.mark.Next != feed.next() || feed.mark.Refused != 0 {
-			t.Errorf("%d of %d changes were told; mark %+v", to.told, backlog+anHour, feed.mark)
+		if sender.deliveredChanges != backlogEvents+eventsPerHour || feed.cursor.Next != feed.nextSeq() || feed.cursor.Refused != 0 {
+			t.Errorf("%d of %d changes were told; mark %+v", sender.deliveredChanges, backlogEvents+eventsPerHour, feed.cursor)
 		}
 	})
 }

@@ -20,61 +20,66 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// Email sends messages by SMTP, one to each address. Server, From and To are required.
+// Email is a Sender that uses SMTP. It sends a separate email to each recipient. Server, From and To are required.
 type Email struct {
 	Server string // host:port
 	From   string
 	To     []string
 	User   string
-	// Password is asked for each message, so that a changed file counts at once.
+	// Password is called for each message, so that a changed password file takes effect immediately.
 	Password func() (string, error)
-	TLS      *tls.Config // nil = without
+	TLS      *tls.Config // nil disables TLS
 	Cluster  string
-	Log      *slog.Logger // gets the addresses that were rejected while others had the message; may be nil
+	// Log receives a warning if some recipients were rejected while others got the message. It may be nil.
+	Log *slog.Logger
 
-	done map[string]bool // by id and address: who has a message, or never takes it
-	id   string
-	slow map[string]time.Time // by address: since when it was told to come later
+	// done has a key, the message ID followed by the address, for each recipient that has accepted or permanently
+	// rejected a message.
+	done          map[string]bool
+	currentID     string
+	deferredSince map[string]time.Time // by address: time of the first temporary failure
 }
 
-// waitForOne is how long a message waits for an address that is told to come later, such as a full mailbox, while others have it.
-const waitForOne = 15 * time.Minute
+// deferredRecipientTimeout is how long a message is retried for a recipient with a temporary failure, such as a full
+// mailbox, when other recipients already have it.
+const deferredRecipientTimeout = 15 * time.Minute
 
-// maxReplies limits what is read from the server on one connection, in bytes.
-const maxReplies = 1 << 20
+// maxReplyBytes limits how much is read from the server on one connection.
+const maxReplyBytes = 1 << 20
 
-// smtps is the port on which TLS begins at once; elsewhere the server is asked for it.
-const smtps = 465
+// implicitTLSPort is the port on which connections start with TLS. Other ports use STARTTLS.
+const implicitTLSPort = 465
 
-// Send implements Sender. An address that is refused for good keeps the others from nothing, and one that has a message gets it once.
+// Send implements Sender. A permanently rejected recipient does not block the others, and a retry skips recipients that
+// already have the message.
 func (e *Email) Send(ctx context.Context, m *Message) error {
-	if e.id == "" || !strings.HasPrefix(m.ID, e.id) { // a notice about the message has its id, and more
-		e.id, e.done = m.ID, map[string]bool{}
+	if e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID) { // the ID of a notice starts with its message's ID
+		e.currentID, e.done = m.ID, map[string]bool{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
 	defer cancel()
-	client, err := e.client(ctx)
+	client, err := e.newClient(ctx)
 	if err != nil {
 		return err
 	}
-	var list []*mail.Msg
-	var to []string
+	var mails []*mail.Msg
+	var recipients []string
 	for _, address := range e.To {
 		if e.done[m.ID+address] {
 			continue
 		}
-		msg, err := e.message(m, address)
+		msg, err := e.newMail(m, address)
 		if err != nil {
 			return err
 		}
-		list, to = append(list, msg), append(to, address)
+		mails, recipients = append(mails, msg), append(recipients, address)
 	}
-	err = client.DialAndSendWithContext(ctx, list...)
-	if err := e.judge(m.ID, list, to, err); err != nil {
+	err = client.DialAndSendWithContext(ctx, mails...)
+	if err := e.recordResults(m.ID, mails, recipients, err); err != nil {
 		return err
 	}
-	err = refused(list, to)
-	if m.test() {
+	err = undeliveredError(mails, recipients)
+	if m.isTest() {
 		return err
 	}
 	if err != nil && e.Log != nil {
@@ -83,13 +88,13 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 	return nil
 }
 
-// refused names the addresses that were refused for good.
-func refused(list []*mail.Msg, to []string) error {
+// undeliveredError returns an error that lists the recipients that did not get the message, or nil if there are none.
+func undeliveredError(mails []*mail.Msg, recipients []string) error {
 	var errs []error
-	for i, msg := range list {
+	for i, msg := range mails {
 		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
-			why, _, _ := strings.Cut(err.Error(), ", affected ") // the address again, and an id
-			errs = append(errs, fmt.Errorf("not delivered to %s: %s", to[i], plain.Line(why, maxLine)))
+			reason, _, _ := strings.Cut(err.Error(), ", affected ") // the rest repeats the address and message ID
+			errs = append(errs, fmt.Errorf("not delivered to %s: %s", recipients[i], plain.Line(reason, maxLineBytes)))
 		}
 	}
 	if errs == nil {
@@ -98,56 +103,59 @@ func refused(list []*mail.Msg, to []string) error {
 	return errors.New(strings.ReplaceAll(errors.Join(errs...).Error(), "\n", "; "))
 }
 
-var messageID = regexp.MustCompile(`, affected message ID: \S+`)
+var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
 
-// judge says what became of the messages: an error if one has to be sent again, or nobody got any.
-func (e *Email) judge(id string, list []*mail.Msg, to []string, err error) error {
-	arrived, later, content, read := len(list) < len(e.To), false, false, false
-	for i, msg := range list {
-		refusal, _ := errors.AsType[*mail.SendError](msg.SendError())
-		ofContent := refusal != nil && slices.Contains([]mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}, refusal.Reason)
-		read = read || ofContent
+// recordResults records the outcome for each recipient. It returns an error if an email must be retried, or if no
+// recipient has the message.
+func (e *Email) recordResults(id string, mails []*mail.Msg, recipients []string, err error) error {
+	delivered, mustRetry, contentRejected, sentContent := len(mails) < len(e.To), false, false, false
+	for i, msg := range mails {
+		sendErr, _ := errors.AsType[*mail.SendError](msg.SendError())
+		isContentErr := sendErr != nil && slices.Contains([]mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}, sendErr.Reason)
+		sentContent = sentContent || isContentErr
 		switch {
-		case msg.IsDelivered(): // whatever was wrong after that
-			e.done[id+to[i]], arrived = true, true
-			delete(e.slow, to[i])
-		case refusal != nil && refusal.ErrorCode() >= 500:
-			e.done[id+to[i]], content = true, content || ofContent
+		case msg.IsDelivered(): // ignore errors that occurred after delivery
+			e.done[id+recipients[i]], delivered = true, true
+			delete(e.deferredSince, recipients[i])
+		case sendErr != nil && sendErr.ErrorCode() >= 500:
+			e.done[id+recipients[i]], contentRejected = true, contentRejected || isContentErr
 		default:
-			later = e.waitFor(to[i]) || later
+			mustRetry = e.recordDeferral(recipients[i]) || mustRetry
 		}
 	}
-	if arrived && !later {
+	if delivered && !mustRetry {
 		return nil
 	}
-	if !arrived && !later { // somebody may mend that, or a shorter message is taken
+	// Try all recipients again, because an operator may fix the problem, or a shorter message may be accepted.
+	if !delivered && !mustRetry {
 		clear(e.done)
 	}
 	err = cmp.Or(err, errors.New("the mail server did not accept it"))
-	reason := strings.ReplaceAll(messageID.ReplaceAllString(err.Error(), ""), "\n", "; ")
-	out := &Refusal{
-		Err:     fmt.Errorf("%s: %s%s", e.Server, plain.Line(reason, 2*maxLine), e.hint(err)),
-		Content: content && !arrived && !later,
+	reason := strings.ReplaceAll(messageIDPattern.ReplaceAllString(err.Error(), ""), "\n", "; ")
+	rejection := &Refusal{
+		Err:     fmt.Errorf("%s: %s%s", e.Server, plain.Line(reason, 2*maxLineBytes), e.errorHint(err)),
+		Content: contentRejected && !delivered && !mustRetry,
 	}
-	if arrived || !read { // it has nothing to do with the message
-		out.Wait = retryFirst
+	if delivered || !sentContent { // the failure is unrelated to the message's content
+		rejection.Wait = minRetryDelay
 	}
-	return out
+	return rejection
 }
 
-// waitFor reports whether a message is to wait for an address that takes it later.
-func (e *Email) waitFor(address string) bool {
-	if e.slow == nil {
-		e.slow = map[string]time.Time{}
+// recordDeferral records a temporary failure for address. It reports whether the message should still be retried for
+// that recipient.
+func (e *Email) recordDeferral(address string) bool {
+	if e.deferredSince == nil {
+		e.deferredSince = map[string]time.Time{}
 	}
-	if e.slow[address].IsZero() {
-		e.slow[address] = time.Now()
+	if e.deferredSince[address].IsZero() {
+		e.deferredSince[address] = time.Now()
 	}
-	return time.Since(e.slow[address]) < waitForOne
+	return time.Since(e.deferredSince[address]) < deferredRecipientTimeout
 }
 
-// hint says what to do about an error; empty where that is not known.
-func (e *Email) hint(err error) string {
+// errorHint returns advice on how to fix err, or "" if there is none.
+func (e *Email) errorHint(err error) string {
 	text := err.Error()
 	switch noTLS := strings.Contains(text, "does not support STARTTLS"); {
 	case noTLS && e.User == "":
@@ -158,26 +166,26 @@ func (e *Email) hint(err error) string {
 	return certificateHint(err)
 }
 
-func (e *Email) client(ctx context.Context) (*mail.Client, error) {
-	host, text, err := net.SplitHostPort(e.Server)
+func (e *Email) newClient(ctx context.Context) (*mail.Client, error) {
+	host, portText, err := net.SplitHostPort(e.Server)
 	if err != nil {
 		return nil, err
 	}
-	port, err := strconv.Atoi(text)
+	port, err := strconv.Atoi(portText)
 	if err != nil {
 		return nil, err
 	}
 	policy := mail.NoTLS
 	switch {
-	case e.TLS != nil && port == smtps:
-		policy = mail.TLSOpportunistic // it has begun
+	case e.TLS != nil && port == implicitTLSPort:
+		policy = mail.TLSOpportunistic // the connection already uses TLS
 	case e.TLS != nil:
 		policy = mail.TLSMandatory
 	}
 	options := []mail.Option{
 		mail.WithPort(port), mail.WithTimeout(sendTimeout), mail.WithTLSPolicy(policy),
 		mail.WithDialContextFunc(func(_ context.Context, network, address string) (net.Conn, error) {
-			return e.dial(ctx, network, address, port == smtps)
+			return e.dial(ctx, network, address, port == implicitTLSPort)
 		}),
 	}
 	if e.TLS != nil {
@@ -190,38 +198,41 @@ func (e *Email) client(ctx context.Context) (*mail.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		login := mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover) // without TLS: what keeps the password secret
+		// Without TLS, only use mechanisms that keep the password secret.
+		login := mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover)
 		if e.TLS != nil {
-			login = mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin) // before others, such as an NTLM that is only offered
+			// Prefer these mechanisms to others, such as NTLM, that a server may offer although they don't work.
+			login = mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin)
 		}
 		options = append(options, login, mail.WithUsername(e.User), mail.WithPassword(password))
 	}
 	return mail.NewClient(host, options...)
 }
 
-// dial connects for as long as ctx lives: the library's own deadlines are for single steps.
-func (e *Email) dial(ctx context.Context, network, address string, encrypted bool) (net.Conn, error) {
+// dial opens a connection that is closed when ctx is done. The mail library's own deadlines only cover single steps.
+func (e *Email) dial(ctx context.Context, network, address string, implicitTLS bool) (net.Conn, error) {
 	raw, err := (&net.Dialer{}).DialContext(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
-	conn := bounded.Conn(raw, maxReplies) // below TLS, because the library recognizes encryption by the type *tls.Conn
-	if !encrypted || e.TLS == nil {
+	// Apply the limit below TLS, because the library detects encryption by the type *tls.Conn.
+	conn := bounded.Conn(raw, maxReplyBytes)
+	if !implicitTLS || e.TLS == nil {
 		return conn, nil
 	}
 	config := e.TLS.Clone()
 	if config.ServerName, _, err = net.SplitHostPort(address); err != nil {
 		return nil, err
 	}
-	secure := tls.Client(conn, config)
-	if err := secure.HandshakeContext(ctx); err != nil {
+	tlsConn := tls.Client(conn, config)
+	if err := tlsConn.HandshakeContext(ctx); err != nil {
 		return nil, err
 	}
-	return secure, nil
+	return tlsConn, nil
 }
 
-func (e *Email) message(m *Message, to string) (*mail.Msg, error) {
+func (e *Email) newMail(m *Message, to string) (*mail.Msg, error) {
 	msg := mail.NewMsg()
 	if err := errors.Join(msg.From(e.From), msg.To(to)); err != nil {
 		return nil, err
@@ -234,8 +245,8 @@ func (e *Email) message(m *Message, to string) (*mail.Msg, error) {
 	msg.SetMessageIDWithValue(m.ID + "@" + e.Cluster + ".saltpeter")
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
 	text := m.Text
-	if !m.short {
-		text = textOf(m.Changes, mailText)
+	if !m.shortened {
+		text = formatChanges(m.Changes, maxMailTextBytes)
 	}
 	msg.SetBodyString(mail.TypeTextPlain, text+"\n")
 	return msg, nil

@@ -21,30 +21,32 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// mailbox is a real SMTP server with STARTTLS and login.
-type mailbox struct {
-	mu     sync.Mutex
-	got    map[string][]string // texts by address
-	refuse map[string]error
-	user   string
-	logins []string // mechanisms that are offered; only PLAIN and LOGIN work
+// smtpBackend is the backend of a real SMTP server that supports STARTTLS and authentication.
+type smtpBackend struct {
+	mu             sync.Mutex
+	received       map[string][]string // message texts, by recipient
+	recipientErrs  map[string]error
+	user           string
+	authMechanisms []string // offered to clients; only PLAIN and LOGIN work
 }
 
-func (m *mailbox) NewSession(*smtp.Conn) (smtp.Session, error) { return &session{box: m}, nil }
-
-type session struct {
-	box *mailbox
-	to  string
+func (b *smtpBackend) NewSession(*smtp.Conn) (smtp.Session, error) {
+	return &smtpSession{backend: b}, nil
 }
 
-func (*session) Reset()                               {}
-func (*session) Logout() error                        { return nil }
-func (s *session) AuthMechanisms() []string           { return s.box.logins }
-func (*session) Mail(string, *smtp.MailOptions) error { return nil }
-func (s *session) Auth(mechanism string) (sasl.Server, error) {
+type smtpSession struct {
+	backend *smtpBackend
+	to      string
+}
+
+func (*smtpSession) Reset()                               {}
+func (*smtpSession) Logout() error                        { return nil }
+func (s *smtpSession) AuthMechanisms() []string           { return s.backend.authMechanisms }
+func (*smtpSession) Mail(string, *smtp.MailOptions) error { return nil }
+func (s *smtpSession) Auth(mechanism string) (sasl.Server, error) {
 	switch mechanism {
 	case sasl.Login:
-		return &loginServer{box: s.box}, nil
+		return &loginServer{backend: s.backend}, nil
 	case sasl.Plain:
 	default:
 		return nil, smtp.ErrAuthFailed
@@ -53,54 +55,54 @@ func (s *session) Auth(mechanism string) (sasl.Server, error) {
 		if password != "hunter2" {
 			return errors.New("who?")
 		}
-		s.box.user = user
+		s.backend.user = user
 		return nil
 	}), nil
 }
 
-// loginServer speaks LOGIN, which the library only knows as a client.
+// loginServer implements the server side of the LOGIN mechanism, for which the SASL library only has a client.
 type loginServer struct {
-	box  *mailbox
-	said []string
+	backend   *smtpBackend
+	responses []string
 }
 
 func (l *loginServer) Next(response []byte) (challenge []byte, done bool, err error) {
 	if response != nil {
-		l.said = append(l.said, string(response))
+		l.responses = append(l.responses, string(response))
 	}
 	switch {
-	case len(l.said) == 0:
+	case len(l.responses) == 0:
 		return []byte("Username:"), false, nil
-	case len(l.said) == 1:
+	case len(l.responses) == 1:
 		return []byte("Password:"), false, nil
-	case l.said[1] != "hunter2":
+	case l.responses[1] != "hunter2":
 		return nil, true, smtp.ErrAuthFailed
 	}
-	l.box.user = l.said[0]
+	l.backend.user = l.responses[0]
 	return nil, true, nil
 }
 
-func (s *session) Rcpt(to string, _ *smtp.RcptOptions) error {
+func (s *smtpSession) Rcpt(to string, _ *smtp.RcptOptions) error {
 	s.to = to
-	s.box.mu.Lock()
-	defer s.box.mu.Unlock()
-	return s.box.refuse[to]
+	s.backend.mu.Lock()
+	defer s.backend.mu.Unlock()
+	return s.backend.recipientErrs[to]
 }
 
-func (s *session) Data(r io.Reader) error {
+func (s *smtpSession) Data(r io.Reader) error {
 	text, err := io.ReadAll(r)
-	s.box.mu.Lock()
-	defer s.box.mu.Unlock()
+	s.backend.mu.Lock()
+	defer s.backend.mu.Unlock()
 	if strings.Contains(string(text), "EICAR") {
 		return &smtp.SMTPError{Code: 554, EnhancedCode: smtp.EnhancedCode{5, 7, 1}, Message: "message content rejected"}
 	}
-	s.box.got[s.to] = append(s.box.got[s.to], string(text))
+	s.backend.received[s.to] = append(s.backend.received[s.to], string(text))
 	return err
 }
 
-func serveMail(t *testing.T, box *mailbox) (address string, roots *x509.CertPool) {
+func startSMTPServer(t *testing.T, backend *smtpBackend) (address string, roots *x509.CertPool) {
 	t.Helper()
-	certs := httptest.NewTLSServer(nil) // has one for 127.0.0.1
+	certs := httptest.NewTLSServer(nil) // provides a certificate for 127.0.0.1
 	certs.Close()
 	roots = x509.NewCertPool()
 	roots.AddCert(certs.Certificate())
@@ -108,7 +110,7 @@ func serveMail(t *testing.T, box *mailbox) (address string, roots *x509.CertPool
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := smtp.NewServer(box)
+	s := smtp.NewServer(backend)
 	s.TLSConfig = &tls.Config{Certificates: certs.TLS.Certificates, MinVersion: tls.VersionTLS12}
 	go func() { _ = s.Serve(ln) }()
 	t.Cleanup(func() { _ = s.Close() })
@@ -117,67 +119,68 @@ func serveMail(t *testing.T, box *mailbox) (address string, roots *x509.CertPool
 
 func TestEmailLogsRejectedRecipient(t *testing.T) {
 	rejected := &smtp.SMTPError{Code: 550, Message: "no such user"}
-	box := &mailbox{got: map[string][]string{}, refuse: map[string]error{"gone@example.org": rejected}}
-	address, _ := serveMail(t, box)
+	backend := &smtpBackend{received: map[string][]string{}, recipientErrs: map[string]error{"gone@example.org": rejected}}
+	address, _ := startSMTPServer(t, backend)
 	var log strings.Builder
 	e := &Email{
 		Server: address, From: "saltpeter@sp-1", To: []string{"gone@example.org", "ops@example.org"},
 		Log: slog.New(slog.NewTextHandler(&log, nil)),
 	}
-	err := e.Send(t.Context(), composer("").message([]sinks.Record{event(1, saltpeter.AlertFailed, false)}))
+	err := e.Send(t.Context(), newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}))
 	if err != nil || !strings.Contains(log.String(), "not delivered to gone@example.org") {
 		t.Errorf("error %v, log %q", err, &log)
 	}
 }
 
-func TestEmailGoesByTLSWithALogin(t *testing.T) {
-	box := &mailbox{logins: []string{sasl.Plain}, got: map[string][]string{}, refuse: map[string]error{"gone@example.org": &smtp.SMTPError{Code: 550, Message: "no such user"}}}
-	address, roots := serveMail(t, box)
+func TestEmailSendsWithTLSAndAuth(t *testing.T) {
+	backend := &smtpBackend{authMechanisms: []string{sasl.Plain}, received: map[string][]string{}, recipientErrs: map[string]error{"gone@example.org": &smtp.SMTPError{Code: 550, Message: "no such user"}}}
+	address, roots := startSMTPServer(t, backend)
 	e := &Email{
 		Server: address, From: "saltpeter@sp-1", To: []string{"gone@example.org", "ops@example.org", "slow@example.org"}, User: "sp", Cluster: "c",
 		Password: func() (string, error) { return "hunter2", nil }, TLS: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
 	}
-	m := composer("disk full\n.\nQUIT\n").message([]sinks.Record{event(1, saltpeter.AlertFailed, false)})
-	box.refuse["slow@example.org"] = &smtp.SMTPError{Code: 451, Message: "later"}
+	m := newTestComposer("disk full\n.\nQUIT\n").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	backend.recipientErrs["slow@example.org"] = &smtp.SMTPError{Code: 451, Message: "later"}
 	if err := e.Send(t.Context(), m); err == nil {
 		t.Error("one address has nothing, and that is no error")
 	}
-	delete(box.refuse, "slow@example.org")
-	if err := e.Send(t.Context(), m); err != nil { // only what is missing
+	delete(backend.recipientErrs, "slow@example.org")
+	if err := e.Send(t.Context(), m); err != nil { // sends only to the remaining recipient
 		t.Fatal(err)
 	}
-	if len(box.got) != 2 || len(box.got["ops@example.org"]) != 1 || len(box.got["slow@example.org"]) != 1 || box.user != "sp" {
-		t.Fatalf("%+v", box.got)
+	if len(backend.received) != 2 || len(backend.received["ops@example.org"]) != 1 || len(backend.received["slow@example.org"]) != 1 || backend.user != "sp" {
+		t.Fatalf("%+v", backend.received)
 	}
-	text := box.got["ops@example.org"][0]
+	text := backend.received["ops@example.org"][0]
 	for _, want := range []string{"Subject: [Saltpeter prod] back up failed on 2 of 12 machines", "Message-ID: <" + m.ID + "@c.saltpeter>", "Auto-Submitted: auto-generated", "\r\n  disk full\r\n  .\r\n  QUIT\r\n", "spctl why 'back up'"} {
 		if !strings.Contains(strings.ReplaceAll(text, "\r\n ", " "), strings.ReplaceAll(want, "\r\n ", " ")) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if err := e.Send(t.Context(), composer("").Test("sp-1", "ops")); err == nil || !strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") || len(box.got["ops@example.org"]) != 2 {
+	if err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops")); err == nil || !strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") || len(backend.received["ops@example.org"]) != 2 {
 		t.Errorf("a test tells of a refused address: %v", err)
 	}
-	for what, spoil := range map[string]func(*Email){
+	for name, misconfigure := range map[string]func(*Email){
 		"a wrong password":       func(e *Email) { e.Password = func() (string, error) { return "x", nil } },
 		"an unknown certificate": func(e *Email) { e.TLS = &tls.Config{MinVersion: tls.VersionTLS12} },
 		"no TLS for a login":     func(e *Email) { e.TLS = nil },
 	} {
 		bad := *e
-		bad.id = ""
-		spoil(&bad)
-		if err := bad.Send(t.Context(), m); err == nil || strings.Contains(err.Error(), "ca_file") != (what == "an unknown certificate") {
-			t.Errorf("with %s: %v", what, err)
+		bad.currentID = ""
+		misconfigure(&bad)
+		if err := bad.Send(t.Context(), m); err == nil || strings.Contains(err.Error(), "ca_file") != (name == "an unknown certificate") {
+			t.Errorf("with %s: %v", name, err)
 		}
 	}
 }
 
-// Over TLS a login is by PLAIN or LOGIN, whatever else a server offers. Without it, the error says what is missing.
-func TestLogins(t *testing.T) {
+// With TLS, the client authenticates with PLAIN or LOGIN even if the server offers other mechanisms. Without TLS, the
+// error explains that TLS is required.
+func TestEmailAuthMechanisms(t *testing.T) {
 	for _, test := range []struct {
 		offered []string
 		tls     bool
-		want    string // of the error
+		wantErr string // substring of the error, or "" for success
 	}{
 		{[]string{"NTLM", sasl.Login}, true, ""},
 		{[]string{"CRAM-MD5", "SCRAM-SHA-256", "XOAUTH2", sasl.Plain}, true, ""},
@@ -186,56 +189,56 @@ func TestLogins(t *testing.T) {
 		{nil, false, "a login needs TLS"},
 		{[]string{"XOAUTH2"}, true, "supported authentication mechanism"},
 	} {
-		box := &mailbox{logins: test.offered, got: map[string][]string{}}
-		address, roots := serveMail(t, box)
+		backend := &smtpBackend{authMechanisms: test.offered, received: map[string][]string{}}
+		address, roots := startSMTPServer(t, backend)
 		e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org"}, User: `CORP\sp`, Password: func() (string, error) { return "hunter2", nil }}
 		if test.tls {
 			e.TLS = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 		}
-		err := e.Send(t.Context(), composer("").Test("sp-1", "ops"))
-		if (err == nil) != (test.want == "") || err != nil && !strings.Contains(err.Error(), test.want) || err == nil && box.user != `CORP\sp` {
-			t.Errorf("%v offered, TLS %t: %v, user %q", test.offered, test.tls, err, box.user)
+		err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops"))
+		if (err == nil) != (test.wantErr == "") || err != nil && !strings.Contains(err.Error(), test.wantErr) || err == nil && backend.user != `CORP\sp` {
+			t.Errorf("%v offered, TLS %t: %v, user %q", test.offered, test.tls, err, backend.user)
 		}
 	}
 }
 
-// A mail server that refuses what a machine said gets the message without it. An address that takes nothing for now keeps the others waiting
-// for a while, not for a day.
-func TestMailServersRefuseAMessage(t *testing.T) {
-	box := &mailbox{got: map[string][]string{}, refuse: map[string]error{"full@example.org": &smtp.SMTPError{Code: 452, Message: "mailbox full"}}}
-	address, _ := serveMail(t, box)
+// If a mail server rejects a command's output, the message is resent without it. A recipient with a temporary failure
+// delays later messages only briefly, not for a day.
+func TestEmailHandlesRejectedContentAndFullMailbox(t *testing.T) {
+	backend := &smtpBackend{received: map[string][]string{}, recipientErrs: map[string]error{"full@example.org": &smtp.SMTPError{Code: 452, Message: "mailbox full"}}}
+	address, _ := startSMTPServer(t, backend)
 	e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org"}}
-	var refused []string
-	tell := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
-	c := &Channel{Name: "ops", Sender: e, Composer: composer("EICAR")}
-	bring := func(job string) {
-		r := event(uint64(len(job)), saltpeter.AlertFailed, false)
+	var rejected []string
+	reporter := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(_ uint64, text string) { rejected = append(rejected, text) }}
+	c := &Channel{Name: "ops", Sender: e, Composer: newTestComposer("EICAR")}
+	mustDeliver := func(job string) {
+		r := alertEvent(uint64(len(job)), saltpeter.AlertFailed, false)
 		r.Job = job
-		if err := c.Bring(t.Context(), []sinks.Record{r}, tell); err != nil {
+		if err := c.Bring(t.Context(), []sinks.Record{r}, reporter); err != nil {
 			t.Fatal(err)
 		}
 	}
-	bring("backup")
-	if got := box.got["ops@example.org"]; len(got) != 1 || !strings.Contains(got[0], "backup failed") || len(refused) > 0 {
-		t.Errorf("%q, refused %q", got, refused)
+	mustDeliver("backup")
+	if got := backend.received["ops@example.org"]; len(got) != 1 || !strings.Contains(got[0], "backup failed") || len(rejected) > 0 {
+		t.Errorf("%q, refused %q", got, rejected)
 	}
-	bring("EICAR")
-	if got := box.got["ops@example.org"]; len(got) != 2 || !strings.Contains(got[1], "Saltpeter could not deliver a message here") || len(refused) != 1 || !strings.Contains(refused[0], "message content rejected") || strings.Contains(refused[0], "message ID") {
-		t.Errorf("%q, refused %q", got, refused)
+	mustDeliver("EICAR")
+	if got := backend.received["ops@example.org"]; len(got) != 2 || !strings.Contains(got[1], "Saltpeter could not deliver a message here") || len(rejected) != 1 || !strings.Contains(rejected[0], "message content rejected") || strings.Contains(rejected[0], "message ID") {
+		t.Errorf("%q, refused %q", got, rejected)
 	}
 	e.To = append(e.To, "full@example.org")
-	if err := e.Send(t.Context(), composer("x").message([]sinks.Record{event(3, saltpeter.AlertFailed, false)})); err == nil {
+	if err := e.Send(t.Context(), newTestComposer("x").compose([]sinks.Record{alertEvent(3, saltpeter.AlertFailed, false)})); err == nil {
 		t.Error("nobody waits for a full mailbox")
 	}
-	e.slow["full@example.org"] = time.Now().Add(-waitForOne)
-	bring("next")
-	if got := box.got["ops@example.org"]; len(got) != 4 {
+	e.deferredSince["full@example.org"] = time.Now().Add(-deferredRecipientTimeout)
+	mustDeliver("next")
+	if got := backend.received["ops@example.org"]; len(got) != 4 {
 		t.Errorf("%q", got)
 	}
 }
 
-// A server that says nothing holds up a leader that ends for no time.
-func TestEmailEndsWithItsContext(t *testing.T) {
+// An unresponsive server must not delay a leader that is stepping down.
+func TestEmailStopsWhenContextIsDone(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -243,9 +246,9 @@ func TestEmailEndsWithItsContext(t *testing.T) {
 	defer ln.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	began := time.Now()
-	m := composer("").message([]sinks.Record{event(1, saltpeter.AlertFailed, false)})
-	if err := (&Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}).Send(ctx, m); err == nil || time.Since(began) > 10*time.Second {
-		t.Errorf("%v after %s", err, time.Since(began))
+	start := time.Now()
+	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	if err := (&Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}).Send(ctx, m); err == nil || time.Since(start) > 10*time.Second {
+		t.Errorf("%v after %s", err, time.Since(start))
 	}
 }

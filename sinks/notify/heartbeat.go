@@ -13,114 +13,120 @@ import (
 )
 
 const (
-	beatTimeout = 10 * time.Second
-	beatFirst   = 5 * time.Second // pause after a failure, which doubles
-	beatMost    = 5 * time.Minute
-	beatGiveUp  = time.Hour
-	beatsAtOnce = 64
+	heartbeatTimeout        = 10 * time.Second
+	minHeartbeatRetryDelay  = 5 * time.Second // doubles after each failure
+	maxHeartbeatRetryDelay  = 5 * time.Minute
+	maxHeartbeatAge         = time.Hour
+	maxConcurrentHeartbeats = 64
 )
 
-// Heartbeats is a sinks.Destination that calls a job's address after each success. One that hangs keeps the others for beatTimeout at most.
+// Heartbeats is a sinks.Destination that requests a job's heartbeat URL after each successful run. A request that hangs
+// delays the others by at most heartbeatTimeout.
 type Heartbeats struct {
 	Client *http.Client
-	// Address gives that of a job; empty if it has none.
+	// Address returns a job's heartbeat URL, or "" if it has none.
 	Address func(job string) string
-	// OK reports whether a job is ok by a run, after a late result.
+	// OK reports whether a run counts as a success for its job. It is called after a late result.
 	OK func(run string) bool
 
-	// Failing tells why the address of a job takes no calls: to begin with, what the last leader knew.
+	// Failing holds the error of each job whose heartbeat URL is failing. The caller initializes it with the errors
+	// that the previous leader reported.
 	Failing saltpeter.JobProblems
 
-	waiting map[string]*beat  // by job
-	called  map[string]string // addresses, by job
+	pending map[string]*heartbeat // by job name
+	lastURL map[string]string     // the URL last requested, by job name
 }
 
-// beat is a call that is to be made.
-type beat struct {
-	seq   uint64 // of its event
-	since time.Time
-	next  time.Time
-	pause time.Duration
-	err   error // of the last try
+// heartbeat is a pending request to a job's heartbeat URL.
+type heartbeat struct {
+	seq          uint64 // sequence number of the event that caused it
+	pendingSince time.Time
+	nextAttempt  time.Time
+	retryDelay   time.Duration
+	lastErr      error // result of the last attempt
 }
 
-// Wants implements sinks.Destination: the end of a run by which its job is ok, or a late result that may have made it so.
+// Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects the end of a successful run, and any
+// late result, which may have made a run successful.
 func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
 	ok := e.Success == "yes" || e.Success == "" && e.State == saltpeter.RunOK.String()
 	ended := e.Type == saltpeter.EventRunFinished && ok || e.Type == saltpeter.EventMachineResult && e.Again
 	return ended && h.Address(e.Job) != ""
 }
 
-// Bring implements sinks.Destination. Of a job's successes the newest counts.
-func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, tell sinks.StatusReporter) error {
-	if h.waiting == nil {
-		h.waiting, h.called = map[string]*beat{}, map[string]string{}
+// Bring implements sinks.Destination. It queues one heartbeat for each job's newest success, and sends the heartbeats
+// that are due.
+func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+	if h.pending == nil {
+		h.pending, h.lastURL = map[string]*heartbeat{}, map[string]string{}
 	}
 	for i := range events {
 		e := &events[i].Event
 		if e.Type == saltpeter.EventRunFinished || h.OK(e.Run) {
-			b := &beat{seq: e.Seq, since: time.Now(), pause: beatFirst}
-			if was := h.waiting[e.Job]; was != nil { // it has failed since then
-				b.since = was.since
+			beat := &heartbeat{seq: e.Seq, pendingSince: time.Now(), retryDelay: minHeartbeatRetryDelay}
+			if previous := h.pending[e.Job]; previous != nil { // the URL has been failing since the earlier heartbeat
+				beat.pendingSince = previous.pendingSince
 			}
-			h.waiting[e.Job] = b
+			h.pending[e.Job] = beat
 		}
 	}
-	h.Keep(ctx, tell)
+	h.Keep(ctx, reporter)
 	return ctx.Err()
 }
 
-// Keep implements sinks.BackgroundWorker: it makes the calls whose time has come.
-func (h *Heartbeats) Keep(ctx context.Context, tell sinks.StatusReporter) (kept sinks.Kept) {
+// Keep implements sinks.BackgroundWorker. It sends the heartbeats that are due, and schedules retries for those that
+// fail.
+func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.Kept) {
 	var group errgroup.Group
-	group.SetLimit(beatsAtOnce)
+	group.SetLimit(maxConcurrentHeartbeats)
 	now := time.Now()
-	for job, b := range h.waiting {
-		if address := h.Address(job); address != "" && !b.next.After(now) {
-			h.called[job] = address
+	for job, beat := range h.pending {
+		if address := h.Address(job); address != "" && !beat.nextAttempt.After(now) {
+			h.lastURL[job] = address
 			group.Go(func() error {
-				b.err = h.call(ctx, address)
+				beat.lastErr = h.send(ctx, address)
 				return nil
 			})
 		}
 	}
-	_ = group.Wait() // each call keeps its own error
-	for job, b := range h.waiting {
+	_ = group.Wait() // each heartbeat stores its own error
+	for job, beat := range h.pending {
 		switch {
-		case b.next.After(now):
-		case b.err == nil:
-			delete(h.waiting, job)
+		case beat.nextAttempt.After(now):
+		case beat.lastErr == nil:
+			delete(h.pending, job)
 			delete(h.Failing, job)
 			continue
-		case time.Since(b.since) >= beatGiveUp:
-			tell.Refused(b.seq, fmt.Sprintf("%s: %v", job, b.err))
-			delete(h.waiting, job)
+		case time.Since(beat.pendingSince) >= maxHeartbeatAge:
+			reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr))
+			delete(h.pending, job)
 			continue
 		default:
-			b.next, b.pause = time.Now().Add(b.pause), min(2*b.pause, beatMost)
-			h.Failing[job] = b.err.Error()
+			beat.nextAttempt, beat.retryDelay = time.Now().Add(beat.retryDelay), min(2*beat.retryDelay, maxHeartbeatRetryDelay)
+			h.Failing[job] = beat.lastErr.Error()
 		}
-		if kept.Oldest == 0 || b.seq < kept.Oldest {
-			kept.Oldest = b.seq
+		if status.Oldest == 0 || beat.seq < status.Oldest {
+			status.Oldest = beat.seq
 		}
 	}
 	for job := range h.Failing {
-		if address, called := h.Address(job), h.called[job]; address == "" || called != "" && address != called { // somebody has changed it
+		// Forget the error if the job's URL was removed or changed.
+		if address, lastURL := h.Address(job), h.lastURL[job]; address == "" || lastURL != "" && address != lastURL {
 			delete(h.Failing, job)
 		}
 	}
-	if kept.Problem = h.Failing.String(); len(h.waiting) > 0 {
-		kept.Again = beatFirst
+	if status.Problem = h.Failing.String(); len(h.pending) > 0 {
+		status.Again = minHeartbeatRetryDelay
 	}
-	return kept
+	return status
 }
 
-func (h *Heartbeats) call(ctx context.Context, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
+func (h *Heartbeats) send(ctx context.Context, address string) error {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
-		return errAddress
+		return errInvalidAddress
 	}
-	return exchange(h.Client, req)
+	return doRequest(h.Client, req)
 }

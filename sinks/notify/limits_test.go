@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// serveText returns the address of a server that sends text to its first client, and waits for it to hang up.
+// serveText starts a server that sends text to its first client and waits for the client to hang up. It returns the
+// server's address.
 func serveText(t *testing.T, text string) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -35,14 +36,14 @@ func TestEmailLimitsReplies(t *testing.T) {
 		"554":                     strings.Repeat("554-"+line, 500) + "554 no\r\n",
 	} {
 		e := &Email{Server: serveText(t, greeting), From: "a@b", To: []string{"c@d"}}
-		err := e.Send(t.Context(), composer("").Test("sp-1", "ops"))
+		err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops"))
 		if err == nil || len(err.Error()) > 700 || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q in a short error, got %.800v", want, err)
 		}
 	}
 }
 
-// Port 465 begins with TLS. The library sends a password only over a *tls.Conn.
+// Connections to port 465 start with TLS. The mail library sends a password only over a *tls.Conn.
 func TestEmailDialsImplicitTLS(t *testing.T) {
 	server := httptest.NewTLSServer(nil)
 	defer server.Close()
@@ -52,12 +53,12 @@ func TestEmailDialsImplicitTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if secure, ok := conn.(*tls.Conn); !ok || len(secure.ConnectionState().VerifiedChains) == 0 {
+	if tlsConn, ok := conn.(*tls.Conn); !ok || len(tlsConn.ConnectionState().VerifiedChains) == 0 {
 		t.Errorf("got an unverified %T", conn)
 	}
 }
 
-func TestWebhookShortensMalformedAnswer(t *testing.T) {
+func TestWebhookShortensMalformedResponse(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
 			defer conn.Close()
@@ -66,7 +67,7 @@ func TestWebhookShortensMalformedAnswer(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	err := webhookTo(server.URL).Send(t.Context(), composer("").Test("sp-1", "ops"))
+	err := newTestWebhook(server.URL).Send(t.Context(), newTestComposer("").Test("sp-1", "ops"))
 	if err == nil || len(err.Error()) > 400 || !strings.Contains(err.Error(), "malformed") {
 		t.Errorf("%.500v", err)
 	}

@@ -10,69 +10,72 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// Message is what a channel tells at a time. As JSON it is what webhooks get (docs/notifications.md).
+// Message is one notification on a channel. Its JSON form is the default body of a webhook (see docs/notifications.md).
 type Message struct {
 	ID      string   `json:"id"`
 	Cluster string   `json:"cluster"`
-	State   string   `json:"state"` // "problem", or "ok" if all of it is over
+	State   string   `json:"state"` // "problem", or "ok" if all alerts are resolved
 	Title   string   `json:"title"`
 	Text    string   `json:"text"`
 	Link    string   `json:"link,omitempty"`
 	Changes []Change `json:"changes"`
-	LeftOut int      `json:"left_out,omitempty"` // changes that did not fit
+	LeftOut int      `json:"left_out,omitempty"` // number of changes omitted to shorten the message
 
-	short bool // Text is all that mails say
+	shortened bool // emails use Text instead of rendering Changes
 }
 
-// Change is something that people are told of, or that is over.
+// Change describes an alert that was raised or resolved.
 type Change struct {
-	ID       string              `json:"id"` // the same whenever it comes again
-	Time     string              `json:"time"`
-	Since    string              `json:"since,omitempty"` // when it began
-	Kind     saltpeter.AlertKind `json:"kind"`
-	Over     bool                `json:"over"`
-	Title    string              `json:"title"`
-	Job      string              `json:"job,omitempty"`
-	Group    string              `json:"group,omitempty"`
-	Run      string              `json:"run,omitempty"`
-	Name     string              `json:"name,omitempty"`     // of what it is about, where that is no job
-	Retries  int                 `json:"retries,omitempty"`  // after which the run failed
-	Machines int                 `json:"machines,omitempty"` // that count
-	Failed   int                 `json:"failed,omitempty"`   // of them
-	FailedOn []string            `json:"failed_on,omitempty"`
-	Reason   string              `json:"reason,omitempty"`
-	Output   string              `json:"output,omitempty"` // the first lines, and the last ones
-	Link     string              `json:"link,omitempty"`
-	Command  string              `json:"command,omitempty"` // that tells more
+	ID    string              `json:"id"` // stays the same if the change is sent again
+	Time  string              `json:"time"`
+	Since string              `json:"since,omitempty"` // when the alert began
+	Kind  saltpeter.AlertKind `json:"kind"`
+	// Over is true if the alert was resolved, and false if it was raised.
+	Over     bool     `json:"over"`
+	Title    string   `json:"title"`
+	Job      string   `json:"job,omitempty"`
+	Group    string   `json:"group,omitempty"`
+	Run      string   `json:"run,omitempty"`
+	Name     string   `json:"name,omitempty"`     // the alert's subject, if that is not a job
+	Retries  int      `json:"retries,omitempty"`  // retries before the run finally failed
+	Machines int      `json:"machines,omitempty"` // machines that count toward the run's result
+	Failed   int      `json:"failed,omitempty"`   // how many of those machines failed
+	FailedOn []string `json:"failed_on,omitempty"`
+	Reason   string   `json:"reason,omitempty"`
+	Output   string   `json:"output,omitempty"` // first and last lines of the output
+	Link     string   `json:"link,omitempty"`
+	Command  string   `json:"command,omitempty"` // spctl command that shows more details
 }
 
-// Bounds of texts, in bytes.
+// Size limits for the text of a message.
 const (
-	chatText = 2900 // chats take 3,000 characters or more
-	mailText = 100 << 10
+	maxChatTextBytes = 2900 // chat services accept at least 3,000 characters
+	maxMailTextBytes = 100 << 10
 )
 
-// Forms of a message for receivers that refuse the one before.
+// The forms of a message, from longest to shortest. When a receiver rejects one form, the next is tried.
 const (
-	whole  = iota
-	brief  // with less text, and the first changes alone
-	titles // without what machines said: there may be a word in it that a filter refuses
-	title
-	notice // that there is a message which the receiver refuses
+	formFull     = iota
+	formBrief    // shorter text, and only the first changes
+	formNoOutput // no output or reasons, which may contain a word that a filter rejects
+	formTitleOnly
+	formNotice // only a notice that the receiver rejects a message
 )
 
-// formText bounds the text of a form, in bytes: Discord takes 2,000 characters, others 1,024.
-var formText = map[int]int{brief: 1400, titles: 900}
+// maxTextBytesByForm limits the text of the shortened forms. Discord accepts 2,000 characters, and some other services
+// 1,024.
+var maxTextBytesByForm = map[int]int{formBrief: 1400, formNoOutput: 900}
 
-// textOf tells the changes in at most so many bytes: the first ones in full, then titles, then how many more there are.
-func textOf(changes []Change, most int) string {
+// formatChanges renders changes in at most maxBytes. The first changes appear in full, later ones only as titles, and
+// the rest as a count.
+func formatChanges(changes []Change, maxBytes int) string {
 	var b strings.Builder
 	for i := range changes {
-		part := changes[i].text()
-		if b.Len()+len(part) > most*2/3 {
+		part := changes[i].format()
+		if b.Len()+len(part) > maxBytes*2/3 {
 			part = changes[i].Title + "\n"
 		}
-		if b.Len()+len(part) > most-len("and 10000 more\n") {
+		if b.Len()+len(part) > maxBytes-len("and 10000 more\n") {
 			fmt.Fprintf(&b, "and %d more\n", len(changes)-i)
 			break
 		}
@@ -81,14 +84,14 @@ func textOf(changes []Change, most int) string {
 	return strings.TrimSpace(b.String())
 }
 
-// text tells a change in full. What does not stand in the title follows it, and ends with an empty line.
-func (c *Change) text() string {
+// format renders a change in full: its title, followed by any details and a blank line.
+func (c *Change) format() string {
 	lines := []string{c.Title}
 	output := ""
 	if c.Output != "" {
 		output = "  " + strings.ReplaceAll(c.Output, "\n", "\n  ")
 	}
-	for _, line := range []string{c.when(), c.Reason, output, c.Link, c.Command} {
+	for _, line := range []string{c.formatTime(), c.Reason, output, c.Link, c.Command} {
 		if line != "" {
 			lines = append(lines, line)
 		}
@@ -100,10 +103,11 @@ func (c *Change) text() string {
 	return text
 }
 
-// when says when it happened: a message may come hours later.
-func (c *Change) when() string {
+// formatTime returns the line that states when the change happened and after how many retries. The time is included
+// because a message may arrive hours later.
+func (c *Change) formatTime() string {
 	at, err := time.Parse(time.RFC3339, c.Time)
-	if err != nil || c.Kind == kindTest || c.Kind == kindRefused {
+	if err != nil || c.Kind == kindTest || c.Kind == kindRejected {
 		return ""
 	}
 	text := at.Format("2006-01-02 15:04 UTC")
@@ -116,10 +120,10 @@ func (c *Change) when() string {
 	return text
 }
 
-// latest gives what is so by now: of each job, and of each thing of the cluster, the last change.
-func latest(changes []Change) []Change {
+// latestPerSubject returns only the last change for each job and for each cluster alert.
+func latestPerSubject(changes []Change) []Change {
 	type subject struct{ job, name, kind string }
-	of := func(c *Change) subject {
+	subjectOf := func(c *Change) subject {
 		if c.Job != "" {
 			return subject{job: c.Job}
 		}
@@ -127,43 +131,43 @@ func latest(changes []Change) []Change {
 	}
 	last := make(map[subject]int, len(changes))
 	for i := range changes {
-		last[of(&changes[i])] = i
+		last[subjectOf(&changes[i])] = i
 	}
 	if len(last) == len(changes) {
 		return changes
 	}
-	left := make([]Change, 0, len(last))
+	result := make([]Change, 0, len(last))
 	for i := range changes {
-		if last[of(&changes[i])] == i {
-			left = append(left, changes[i])
+		if last[subjectOf(&changes[i])] == i {
+			result = append(result, changes[i])
 		}
 	}
-	return left
+	return result
 }
 
-// sums are how titles count changes, in this order.
-var sums = []struct {
-	kind     saltpeter.AlertKind
-	one, all string
+// countFormats holds the phrases that count each kind of change in a title, in the order in which they appear.
+var countFormats = []struct {
+	kind             saltpeter.AlertKind
+	singular, plural string
 }{
 	{saltpeter.AlertFailed, "1 job failed", "%d jobs failed"},
 	{saltpeter.AlertMissed, "1 job was not started", "%d jobs were not started"},
 	{saltpeter.AlertLate, "1 job is not done in time", "%d jobs are not done in time"},
 }
 
-// titleOf sums up what is so by now.
-func titleOf(changes []Change) string {
-	changes = latest(changes)
+// summaryTitle returns a title that summarizes the latest change for each job and cluster alert.
+func summaryTitle(changes []Change) string {
+	changes = latestPerSubject(changes)
 	if len(changes) == 1 {
 		return changes[0].Title
 	}
 	var parts []string
-	over := 0
+	resolved := 0
 	count := make(map[saltpeter.AlertKind]int)
 	for i := range changes {
 		switch c := &changes[i]; {
 		case c.Over:
-			over++
+			resolved++
 		case c.Job == "":
 			parts = append(parts, c.Title)
 		default:
@@ -173,15 +177,15 @@ func titleOf(changes []Change) string {
 	if len(parts) > 2 {
 		parts = append(parts[:2], fmt.Sprintf("%d more cluster alerts", len(parts)-2))
 	}
-	for _, s := range sums {
+	for _, s := range countFormats {
 		if n := count[s.kind]; n == 1 {
-			parts = append(parts, s.one)
+			parts = append(parts, s.singular)
 		} else if n > 0 {
-			parts = append(parts, fmt.Sprintf(s.all, n))
+			parts = append(parts, fmt.Sprintf(s.plural, n))
 		}
 	}
-	if over > 0 {
-		parts = append(parts, fmt.Sprintf("%d ok again", over))
+	if resolved > 0 {
+		parts = append(parts, fmt.Sprintf("%d ok again", resolved))
 	}
 	return cmp.Or(strings.Join(parts, ", "), units.Count(len(changes), "change"))
 }

@@ -10,22 +10,24 @@ import (
 	"strings"
 )
 
-// longToken matches the parts of a URL or credential that are recognizable however a receiver escapes the rest.
+// longToken matches long alphanumeric parts of a URL or credential. They stay recognizable no matter how a receiver
+// escapes the rest.
 var longToken = regexp.MustCompile(`[A-Za-z0-9]{8,}`)
 
-// redactEcho hides the request's path, query and credentials in a response. Many error pages quote them, and viewers
-// can read a channel's last error.
+// redactEcho hides the request's path, query and credentials in a response. Many error pages quote them, and users with
+// the viewer role can read a channel's last error.
 func redactEcho(req *http.Request, response string) string {
-	query, _ := url.QueryUnescape(req.URL.RawQuery) // if it is malformed, the raw form is still hidden
+	// If the query is malformed, its raw form is still hidden.
+	query, _ := url.QueryUnescape(req.URL.RawQuery)
 	_, credential, _ := strings.Cut(req.Header.Get("Authorization"), " ")
 	_, password, _ := req.BasicAuth()
 	secrets := []string{req.URL.Path, req.URL.EscapedPath(), req.URL.RawQuery, query, credential, password}
-	if login := req.URL.User; login != nil { // the client sends it as basic authentication
+	if login := req.URL.User; login != nil { // the HTTP client sends it as basic authentication
 		password, _ := login.Password()
 		secrets = append(secrets, password, base64.StdEncoding.EncodeToString([]byte(login.Username()+":"+password)))
 	}
 	for _, secret := range slices.Clone(secrets) {
-		secrets = append(secrets, strings.ReplaceAll(secret, "/", `\/`)) // as in JSON
+		secrets = append(secrets, strings.ReplaceAll(secret, "/", `\/`)) // JSON may escape slashes
 	}
 	secrets = append(secrets, longToken.FindAllString(strings.Join(secrets, " "), -1)...)
 	slices.SortFunc(secrets, func(a, b string) int { return cmp.Compare(len(b), len(a)) })

@@ -17,7 +17,7 @@ func TestWebhookErrorHidesEchoedSecrets(t *testing.T) {
 			fmt.Fprintf(w, `{"ok": false, "error": "Cannot POST %s %s %s"}`,
 				r.RequestURI, escaped, r.Header.Get("Authorization"))
 		}))
-		err := webhookTo(s.URL+"/hooks/hunter2hunter2?key=hunter3").Send(t.Context(), &Message{})
+		err := newTestWebhook(s.URL+"/hooks/hunter2hunter2?key=hunter3").Send(t.Context(), &Message{})
 		s.Close()
 		if err == nil || strings.Contains(err.Error(), "hunter") || !strings.Contains(err.Error(), "Cannot POST ***") {
 			t.Errorf("status %d: %v", status, err)
@@ -35,7 +35,7 @@ func TestRedactEchoHidesEncodedCredentials(t *testing.T) {
 
 func TestMalformedResponseHidesEchoedPath(t *testing.T) {
 	req := httptest.NewRequest(http.MethodPost, "http://host/hunter", nil)
-	err := unanswered(req, errors.New(`malformed HTTP status code "/hunter"`))
+	err := noResponseError(req, errors.New(`malformed HTTP status code "/hunter"`))
 	if strings.Contains(err.Error(), "hunter") {
 		t.Errorf("got %v", err)
 	}

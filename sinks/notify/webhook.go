@@ -22,22 +22,22 @@ import (
 )
 
 const (
-	sendTimeout = 30 * time.Second
-	maxAnswer   = 4 << 10
+	sendTimeout      = 30 * time.Second
+	maxResponseBytes = 4 << 10
 )
 
-// Webhook sends messages as JSON. All fields but Body are required.
+// Webhook is a Sender that posts messages as JSON. All fields except Body are required.
 type Webhook struct {
-	// Address and Authorize are asked for each message, so that a changed file with a secret counts at once.
+	// Address and Authorize are called for each message, so that a changed secret file takes effect immediately.
 	Address   func() (string, error)
 	Authorize func(*http.Request) error
-	Client    *http.Client    // that follows no redirects
-	Body      json.RawMessage // template; nil = the message itself
+	Client    *http.Client    // must not follow redirects
+	Body      json.RawMessage // template for the body; nil sends the Message itself
 }
 
 // Send implements Sender.
 func (w *Webhook) Send(ctx context.Context, m *Message) error {
-	body, err := w.body(m)
+	body, err := w.encodeBody(m)
 	if err != nil {
 		return fmt.Errorf("make the body: %w", err)
 	}
@@ -45,26 +45,26 @@ func (w *Webhook) Send(ctx context.Context, m *Message) error {
 	if err != nil {
 		return err
 	}
-	return post(ctx, w.Client, address, body, func(r *http.Request) error {
+	return postJSON(ctx, w.Client, address, body, func(r *http.Request) error {
 		r.Header.Set("Idempotency-Key", m.ID)
 		return w.Authorize(r)
 	})
 }
 
-func (w *Webhook) body(m *Message) ([]byte, error) {
+func (w *Webhook) encodeBody(m *Message) ([]byte, error) {
 	if w.Body == nil {
-		return encode(m)
+		return encodeJSON(m)
 	}
 	var template any
 	if err := json.Unmarshal(w.Body, &template); err != nil {
 		return nil, err
 	}
-	words := map[string]string{"title": m.Title, "text": m.Text, "link": m.Link, "state": m.State, "cluster": m.Cluster, "id": m.ID, "$": "$"}
-	return encode(fill(template, func(word string) string { return words[word] }))
+	variables := map[string]string{"title": m.Title, "text": m.Text, "link": m.Link, "state": m.State, "cluster": m.Cluster, "id": m.ID, "$": "$"}
+	return encodeJSON(expandTemplate(template, func(name string) string { return variables[name] }))
 }
 
-// encode writes JSON as people would: without the escapes for web pages.
-func encode(v any) ([]byte, error) {
+// encodeJSON encodes v as JSON without escaping HTML characters.
+func encodeJSON(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
@@ -72,69 +72,73 @@ func encode(v any) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// fill puts words into the texts of a template. They are encoded with it: whatever somebody wrote stays within its text.
-func fill(template any, word func(string) string) any {
+// expandTemplate replaces the $variables in all strings of a decoded JSON template. The result is encoded afterwards,
+// so a value can never break out of its string.
+func expandTemplate(template any, lookup func(string) string) any {
 	switch t := template.(type) {
 	case string:
-		return os.Expand(t, word)
+		return os.Expand(t, lookup)
 	case []any:
 		for i := range t {
-			t[i] = fill(t[i], word)
+			t[i] = expandTemplate(t[i], lookup)
 		}
 	case map[string]any:
 		for key := range t {
-			t[key] = fill(t[key], word)
+			t[key] = expandTemplate(t[key], lookup)
 		}
 	}
 	return template
 }
 
-// post sends JSON to an address. Errors name its host alone: the rest may be a secret.
-func post(ctx context.Context, client *http.Client, address string, body []byte, prepare func(*http.Request) error) error {
+// postJSON posts body to address. Its errors mention only the host, because the rest of the URL may be a secret.
+func postJSON(ctx context.Context, client *http.Client, address string, body []byte, prepareRequest func(*http.Request) error) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil || req.URL.Host == "" {
-		return errAddress
+		return errInvalidAddress
 	}
 	req.Header.Set("Content-Type", "application/json")
-	if err := prepare(req); err != nil {
+	if err := prepareRequest(req); err != nil {
 		return err
 	}
-	return exchange(client, req)
+	return doRequest(client, req)
 }
 
-// exchange sends a request and judges the answer.
-func exchange(client *http.Client, req *http.Request) error {
+// doRequest sends req, and returns an error unless the receiver accepted it.
+func doRequest(client *http.Client, req *http.Request) error {
 	req.Header.Set("User-Agent", "saltpeter")
 	resp, err := client.Do(req)
 	if err != nil {
-		return unanswered(req, err)
+		return noResponseError(req, err)
 	}
 	defer resp.Body.Close()
-	text, _ := io.ReadAll(io.LimitReader(resp.Body, maxAnswer)) // what it says is only shown
-	return judge(req, resp, text)
+	// A read error is harmless, because the body only adds details.
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
+	return checkResponse(req, resp, body)
 }
 
-var errAddress = errors.New("the address can't be used") // without it: it may be a secret
+// errInvalidAddress omits the URL, because it may be a secret.
+var errInvalidAddress = errors.New("the address can't be used")
 
-// unanswered says why a request has no answer.
-func unanswered(r *http.Request, err error) error {
-	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		err = wrapped.Err
+// noResponseError converts the error of an HTTP client into a short error that contains no secrets.
+func noResponseError(r *http.Request, err error) error {
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		err = urlErr.Err
 	}
-	if dialled, ok := errors.AsType[*net.OpError](err); ok {
-		if err = dialled.Err; dialled.Op == "proxyconnect" {
+	if opErr, ok := errors.AsType[*net.OpError](err); ok {
+		if err = opErr.Err; opErr.Op == "proxyconnect" {
 			err = fmt.Errorf("the proxy can't be reached: %w", err)
 		}
 	}
-	if redacted := redactEcho(r, err.Error()); redacted != err.Error() { // it quotes a malformed response
+	// The error may quote a malformed response.
+	if redacted := redactEcho(r, err.Error()); redacted != err.Error() {
 		err = errors.New(redacted)
 	}
 	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.Error(err), certificateHint(err))
 }
 
-// certificateHint says what to do about a receiver whose certificate is not trusted; empty for other errors.
+// certificateHint returns advice for an error about an untrusted certificate, and "" for other errors.
 func certificateHint(err error) string {
 	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
 		return " (set ca_file to the CA to trust)"
@@ -142,45 +146,47 @@ func certificateHint(err error) string {
 	return ""
 }
 
-// judge says what an answer means.
-func judge(req *http.Request, resp *http.Response, text []byte) error {
+// checkResponse returns nil if the response means that the receiver accepted the request, and a descriptive error
+// otherwise.
+func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	host := req.URL.Host
-	shown := plain.Line(redactEcho(req, string(text)), maxLine)
+	excerpt := plain.Line(redactEcho(req, string(body)), maxLineBytes)
 	switch resp.StatusCode / 100 {
 	case 2:
-		if why := refusedIn(text, shown); why != "" {
-			return &Refusal{Err: fmt.Errorf("%s answers: %s", host, why), Content: true}
+		if reason := rejectionInBody(body, excerpt); reason != "" {
+			return &Refusal{Err: fmt.Errorf("%s answers: %s", host, reason), Content: true}
 		}
 		return nil
 	case 3:
 		to := "elsewhere"
-		if at, err := resp.Location(); err == nil {
-			to = "to " + plain.Line(at.Host, maxLine)
+		if location, err := resp.Location(); err == nil {
+			to = "to " + plain.Line(location.Host, maxLineBytes)
 		}
 		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address", host, resp.StatusCode, to)
 	}
-	r := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, shown)}
-	r.Content = slices.Contains([]int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}, resp.StatusCode)
+	rejection := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, excerpt)}
+	rejection.Content = slices.Contains([]int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {
-		r.Wait = time.Duration(min(seconds, int(waitMost/time.Second))) * time.Second
+		rejection.Wait = time.Duration(min(seconds, int(maxRequestedDelay/time.Second))) * time.Second
 	} else if resp.StatusCode == http.StatusTooManyRequests {
-		r.Wait = retryFirst
+		rejection.Wait = minRetryDelay
 	}
-	return r
+	return rejection
 }
 
-// refusedIn finds the refusal in an answer whose status says that all is well; empty if there is none. Healthchecks answers "OK (not found)", Slack's
-// and Uptime Kuma's API {"ok": false, …}, DingTalk and WeCom {"errcode": 310000, …}.
-func refusedIn(text []byte, line string) string {
-	if why, found := strings.CutPrefix(line, "OK ("); found {
-		return strings.TrimSuffix(why, ")")
+// rejectionInBody returns the rejection that the body of a 2xx response reports, or "" if there is none. Healthchecks
+// responds with "OK (not found)", Slack and Uptime Kuma with {"ok": false, …}, and DingTalk and WeCom with {"errcode":
+// 310000, …}.
+func rejectionInBody(body []byte, excerpt string) string {
+	if reason, found := strings.CutPrefix(excerpt, "OK ("); found {
+		return strings.TrimSuffix(reason, ")")
 	}
-	var said struct {
+	var status struct {
 		OK   *bool `json:"ok"`
 		Code int   `json:"errcode"`
 	}
-	if json.Unmarshal(text, &said) == nil && (said.OK != nil && !*said.OK || said.Code != 0) {
-		return line
+	if json.Unmarshal(body, &status) == nil && (status.OK != nil && !*status.OK || status.Code != 0) {
+		return excerpt
 	}
 	return ""
 }

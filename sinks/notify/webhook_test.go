@@ -16,25 +16,25 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-func webhookTo(address string) *Webhook {
+func newTestWebhook(address string) *Webhook {
 	return &Webhook{
 		Address: func() (string, error) { return address, nil }, Authorize: func(r *http.Request) error { r.Header.Set("Authorization", "Bearer hunter2"); return nil },
 		Client: &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
 	}
 }
 
-// What a command printed stays within its text, whatever it is, in the message as in a template.
-func TestWebhooksGetJSON(t *testing.T) {
+// Command output must stay inside its JSON string, both in the default body and in a template.
+func TestWebhookEscapesOutputInJSON(t *testing.T) {
 	var body []byte
 	var header http.Header
-	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ = io.ReadAll(r.Body)
 		header = r.Header
 	}))
-	defer s.Close()
-	odd := `"}, {"text": "$link \` + "\u2028'"
-	m := composer(odd).message([]sinks.Record{event(1, saltpeter.AlertFailed, false)})
-	w := webhookTo(s.URL)
+	defer server.Close()
+	injection := `"}, {"text": "$link \` + "\u2028'"
+	m := newTestComposer(injection).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
+	w := newTestWebhook(server.URL)
 	if err := w.Send(t.Context(), m); err != nil {
 		t.Fatal(err)
 	}
@@ -58,14 +58,14 @@ func TestWebhooksGetJSON(t *testing.T) {
 	}
 }
 
-// Secrets go nowhere but to the address, and stand in no error.
-func TestAnswersOfWebhooks(t *testing.T) {
-	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
-	defer other.Close()
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+// Secrets are sent only to the configured URL, and never appear in an error.
+func TestWebhookErrorResponses(t *testing.T) {
+	redirectTarget := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
+	defer redirectTarget.Close()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/moved":
-			http.Redirect(w, r, other.URL, http.StatusTemporaryRedirect)
+			http.Redirect(w, r, redirectTarget.URL, http.StatusTemporaryRedirect)
 		case "/busy":
 			w.Header().Set("Retry-After", "120")
 			http.Error(w, "slow\ndown", http.StatusTooManyRequests)
@@ -78,51 +78,51 @@ func TestAnswersOfWebhooks(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	}))
-	defer s.Close()
-	m := composer("x").message([]sinks.Record{event(1, saltpeter.AlertFailed, false)})
+	defer server.Close()
+	m := newTestComposer("x").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	for path, want := range map[string]string{
 		"/moved": "redirects are not followed", "/busy": "answers 429: slow down", "/large": "answers 413: xxx", "/broken": "answers 500: sorry", "/drop": "does not answer: EOF", "/secret": "",
 	} {
-		err := webhookTo(s.URL+path+"?key=hunter2").Send(t.Context(), m)
+		err := newTestWebhook(server.URL+path+"?key=hunter2").Send(t.Context(), m)
 		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 400) {
 			t.Errorf("%s: %v", path, err)
 		}
-		refusal, _ := errors.AsType[*Refusal](err)
-		if refusal != nil && (refusal.Content != (path == "/large") || refusal.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
-			t.Errorf("%s: %+v", path, refusal)
+		rejection, _ := errors.AsType[*Refusal](err)
+		if rejection != nil && (rejection.Content != (path == "/large") || rejection.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
+			t.Errorf("%s: %+v", path, rejection)
 		}
 	}
-	strange := httptest.NewTLSServer(nil)
-	defer strange.Close()
-	if err := webhookTo(strange.URL).Send(t.Context(), m); err == nil || !strings.Contains(err.Error(), "ca_file") {
+	untrustedServer := httptest.NewTLSServer(nil)
+	defer untrustedServer.Close()
+	if err := newTestWebhook(untrustedServer.URL).Send(t.Context(), m); err == nil || !strings.Contains(err.Error(), "ca_file") {
 		t.Errorf("an unknown certificate: %v", err)
 	}
-	gone := httptest.NewServer(nil)
-	gone.Close()
-	for _, address := range []string{gone.URL + "/hunter2", "hunter2", "http://\x00hunter2"} {
-		if err := webhookTo(address).Send(t.Context(), m); err == nil || strings.Contains(err.Error(), "hunter2") {
+	closedServer := httptest.NewServer(nil)
+	closedServer.Close()
+	for _, address := range []string{closedServer.URL + "/hunter2", "hunter2", "http://\x00hunter2"} {
+		if err := newTestWebhook(address).Send(t.Context(), m); err == nil || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%v", err)
 		}
 	}
 }
 
-// silent is a receiver that takes a request and never answers.
-type silent struct{}
+// hangingTransport accepts a request and never responds.
+type hangingTransport struct{}
 
-func (silent) RoundTrip(r *http.Request) (*http.Response, error) {
+func (hangingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	<-r.Context().Done()
 	return nil, r.Context().Err()
 }
 
-// One that hangs is given up after half a minute, and told again.
-func TestAWebhookThatHangsIsTriedAgain(t *testing.T) {
+// A request that hangs is canceled after 30 seconds and retried.
+func TestWebhookRetriesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := webhookTo("https://hook.example/hunter2")
-		w.Client.Transport = silent{}
+		w := newTestWebhook("https://hook.example/hunter2")
+		w.Client.Transport = hangingTransport{}
 		var problems []string
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		err := (&Channel{Name: "ops", Sender: w, Composer: composer("x")}).Bring(ctx, []sinks.Record{event(1, saltpeter.AlertFailed, false)}, sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }})
+		err := (&Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}).Bring(ctx, []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }})
 		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 || problems[0] != "hook.example does not answer: context deadline exceeded" {
 			t.Errorf("%v, %d problems: %.3q", err, len(problems), problems)
 		}

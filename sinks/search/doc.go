@@ -1,7 +1,8 @@
-// Package search writes documents of runs to Elasticsearch and OpenSearch, in the form that the Python program gave them.
+// Package search indexes the events of runs in Elasticsearch and OpenSearch, in the document format of the Python
+// Saltpeter.
 //
-// Duty: Writer is the place to which a sinks.Reader brings the events: it makes a document of each and has the server create it. A
-// document's id is made of its event, so that one which is brought again is there already: each is there exactly once.
+// [Writer] is a sinks.Destination. It converts each event to a document and creates that on a [Server]. A document's ID
+// is derived from its event, so a redelivered event creates no duplicate, and each document is stored exactly once.
 //
-// Goroutines: none of its own.
+// The package starts no goroutines.
 package search

@@ -12,10 +12,11 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// maxOutput is how much of a machine's output a document holds. Servers take 100 MB in a request by default.
-const maxOutput = 16 << 20
+// maxOutputBytes limits the command output in one document. By default, servers accept requests of up to 100 MB.
+const maxOutputBytes = 16 << 20
 
-// document has the Python program's fields in its order; dashboards are made of them. What is ours follows.
+// document is the JSON document for one event. It starts with the fields of the Python Saltpeter in their original
+// order, because users' dashboards depend on them. The last three fields are additions.
 type document struct {
 	Job     string `json:"job_name"`
 	Group   string `json:"group"`
@@ -26,128 +27,130 @@ type document struct {
 	Output  string `json:"output"`
 	Type    string `json:"msg_type"`
 
-	State    string   `json:"state,omitempty"`    // of the machine or the run
-	Cause    string   `json:"cause,omitempty"`    // of the run, as saltpeter.Run has it
-	Duration *float64 `json:"duration,omitempty"` // seconds, of the command or the run
+	State    string   `json:"state,omitempty"`    // state of the target or run
+	Cause    string   `json:"cause,omitempty"`    // what started the run, as in saltpeter.Run
+	Duration *float64 `json:"duration,omitempty"` // seconds that the command or run took
 }
 
-// types are the Python program's names of events. Others make no document.
-var types = map[saltpeter.EventType]string{
+// documentTypes maps event types to their msg_type in the Python Saltpeter. Other event types produce no document.
+var documentTypes = map[saltpeter.EventType]string{
 	saltpeter.EventRunClaimed: "start", saltpeter.EventLauncherError: "test_ping_failed", saltpeter.EventMachineMaintenance: "maintenance",
 	saltpeter.EventNoTargets: "no_machines", saltpeter.EventMachineStarted: "machine_start", saltpeter.EventMachineResult: "machine_result",
 	saltpeter.EventRunFinished: "end", saltpeter.EventOverlap: "overlap",
 }
 
-// History is what the writer asks about a run, if it is still there.
+// History provides the details of a run that its events lack, while the run is in the history.
 type History interface {
-	// Took tells what began a run, and how long the event's machine ran the command, or the whole run took; negative if that isn't known.
-	Took(e *saltpeter.Event) (cause string, took time.Duration)
+	// Took returns what started the event's run, and how long the command ran on the event's machine or how long the
+	// whole run took. The duration is negative if it is unknown.
+	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
 }
 
-// documentOf makes the document of an event. The error is sinks.ErrNotYet or ctx's.
-func (w *Writer) documentOf(ctx context.Context, e *saltpeter.Event) (*document, error) {
-	d := &document{
+// newDocument builds the document for an event. It returns sinks.ErrNotYet or ctx's error.
+func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document, error) {
+	doc := &document{
 		Job: e.Job, Group: e.Group, Run: e.Run, At: time.UnixMilli(e.Millis).UTC().Format("2006-01-02T15:04:05.000000+00:00"),
-		Machine: e.Machine, Type: types[e.Type], State: e.State,
+		Machine: e.Machine, Type: documentTypes[e.Type], State: e.State,
 	}
-	cause, took := w.History.Took(e)
-	d.Cause = cause
-	if took >= 0 {
-		seconds := took.Seconds()
-		d.Duration = &seconds
+	cause, elapsed := w.History.Took(e)
+	doc.Cause = cause
+	if elapsed >= 0 {
+		seconds := elapsed.Seconds()
+		doc.Duration = &seconds
 	}
 	switch e.Type {
 	case saltpeter.EventLauncherError:
-		d.Output = e.Text
+		doc.Output = e.Text
 	case saltpeter.EventRunFinished:
-		d.Output = fmt.Sprintf("Completed: %d/%d targets successful", e.OK, e.Counted)
+		doc.Output = fmt.Sprintf("Completed: %d/%d targets successful", e.OK, e.Counted)
 		if e.State != saltpeter.RunOK.String() {
-			d.Code = 1
+			doc.Code = 1
 		}
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
-		d.Code = e.Code
+		doc.Code = e.Code
 		var out outputBuffer
-		if err := w.texts.Body(ctx, &out, e); err != nil && !errors.Is(err, errFull) {
+		if err := w.renderer.Body(ctx, &out, e); err != nil && !errors.Is(err, errDocumentFull) {
 			return nil, err
 		}
-		d.Output = out.text()
+		doc.Output = out.text()
 	}
-	return d, nil
+	return doc, nil
 }
 
-var errFull = errors.New("the document is full")
+var errDocumentFull = errors.New("the document is full")
 
-// outputBuffer takes so much of an output as a document holds.
+// outputBuffer collects up to maxOutputBytes of output, and then fails with errDocumentFull.
 type outputBuffer struct {
 	bytes.Buffer
-	cut bool
+	truncated bool
 }
 
 func (b *outputBuffer) Write(p []byte) (int, error) {
-	if left := maxOutput - b.Len(); len(p) > left {
-		b.cut = true
-		b.Buffer.Write(p[:left])
-		return left, errFull
+	if remaining := maxOutputBytes - b.Len(); len(p) > remaining {
+		b.truncated = true
+		b.Buffer.Write(p[:remaining])
+		return remaining, errDocumentFull
 	}
 	return b.Buffer.Write(p)
 }
 
 func (b *outputBuffer) text() string {
-	if b.cut {
+	if b.truncated {
 		return b.String() + "\n[cut: a document holds 16 MiB]\n"
 	}
 	return b.String()
 }
 
-// item is a document on its way.
-type item struct {
-	index string
-	id    string
-	event *saltpeter.Event
-	doc   *document
-	lines []byte // as _bulk takes them
-	bare  bool   // it has the Python program's fields alone
+// bulkItem is a document that is ready to be sent in a bulk request.
+type bulkItem struct {
+	index            string
+	id               string
+	event            *saltpeter.Event
+	doc              *document
+	encoded          []byte // action line and document line for the _bulk API
+	legacyFieldsOnly bool   // the document has only the Python Saltpeter's fields
 }
 
-func (w *Writer) itemOf(ctx context.Context, index string, r *sinks.Record) (*item, error) {
-	d, err := w.documentOf(ctx, &r.Event)
+func (w *Writer) newBulkItem(ctx context.Context, indexPrefix string, r *sinks.Record) (*bulkItem, error) {
+	doc, err := w.newDocument(ctx, &r.Event)
 	if err != nil {
 		return nil, err
 	}
-	it := &item{index: indexOf(index, r.Millis), id: r.ID(w.Cluster), event: &r.Event, doc: d}
-	return it, it.encode()
+	item := &bulkItem{index: indexName(indexPrefix, r.Millis), id: r.ID(w.Cluster), event: &r.Event, doc: doc}
+	return item, item.encode()
 }
 
-// indexOf names the index of a day.
-func indexOf(prefix string, millis int64) string {
+// indexName returns the name of the daily index for a time in Unix milliseconds.
+func indexName(prefix string, millis int64) string {
 	return prefix + time.UnixMilli(millis).UTC().Format("-2006.01.02")
 }
 
-func (it *item) encode() error {
+func (item *bulkItem) encode() error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
-	if err := enc.Encode(map[string]any{"create": map[string]string{"_index": it.index, "_id": it.id}}); err != nil {
+	if err := enc.Encode(map[string]any{"create": map[string]string{"_index": item.index, "_id": item.id}}); err != nil {
 		return err
 	}
-	if err := enc.Encode(it.doc); err != nil {
+	if err := enc.Encode(item.doc); err != nil {
 		return err
 	}
-	it.lines = b.Bytes()
+	item.encoded = b.Bytes()
 	return nil
 }
 
-// strip takes out the fields that the Python program did not have.
-func (it *item) strip() error {
-	it.bare, it.doc.State, it.doc.Cause, it.doc.Duration = true, "", "", nil
-	return it.encode()
+// stripNewFields removes the fields that the Python Saltpeter did not have.
+func (item *bulkItem) stripNewFields() error {
+	item.legacyFieldsOnly, item.doc.State, item.doc.Cause, item.doc.Duration = true, "", "", nil
+	return item.encode()
 }
 
-// halve takes the second half of a document's output away: the server finds it too large.
-func (it *item) halve() (bool, error) {
-	if len(it.doc.Output) < 1<<10 {
+// halveOutput drops the second half of the output from a document that the server rejected as too large. It returns
+// false if the output is already shorter than 1 KiB.
+func (item *bulkItem) halveOutput() (bool, error) {
+	if len(item.doc.Output) < 1<<10 {
 		return false, nil
 	}
-	it.doc.Output = it.doc.Output[:len(it.doc.Output)/2] + "\n[cut: the search server takes no larger document]\n"
-	return true, it.encode()
+	item.doc.Output = item.doc.Output[:len(item.doc.Output)/2] + "\n[cut: the search server takes no larger document]\n"
+	return true, item.encode()
 }

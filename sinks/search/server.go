@@ -17,85 +17,87 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// requestTimeout bounds one request; a server under load may take long for a large one.
+// requestTimeout limits one request. A busy server may need a long time for a large request.
 const requestTimeout = time.Minute
 
-// Limits of what is read of an answer, in bytes.
+// Limits on how much of a response is read.
 const (
-	maxAnswer      = 4 * bulkBytes // an error may quote a document's value more than once
-	maxErrorAnswer = 64 << 10
+	maxResponseBytes      = 4 * maxBulkBytes // an error may quote a document's value more than once
+	maxErrorResponseBytes = 64 << 10
 )
 
-// maxReason limits how much of an answer is quoted, in bytes.
-const maxReason = 300
+// maxReasonBytes limits how much of a response is quoted in an error.
+const maxReasonBytes = 300
 
 var errTooLarge = errors.New("the server rejects requests of this size")
 
-// Server is a search server: Elasticsearch from 7 on, or OpenSearch. The two are alike in what is used here, and Elastic's own client
-// refuses the other.
+// Server is a client for Elasticsearch 7 or later, or OpenSearch. The two have the same API for the requests used here.
+// Elastic's own client library is not used because it rejects OpenSearch.
 type Server struct {
-	Addresses []string // of one cluster: the next is taken when one does not answer
-	Index     string   // the beginning of the indices' names
+	Addresses []string // nodes of one cluster; the next is tried when one fails
+	Index     string   // prefix of the index names
 	Client    *http.Client
-	// Authorize adds what the server asks for. It is called for each request, so that a changed file with a password counts at once.
+	// Authorize adds credentials to a request. It is called for each request, so that a changed password file takes
+	// effect immediately.
 	Authorize func(*http.Request) error
 
-	next int // counts the addresses that failed
+	failovers int // number of failed requests; selects the current address
 }
 
-// mappings keep what the first document of a day happens to look like from deciding for all others: an output 2026-12-22 would make
-// the field a date. Users' templates still count.
-const mappings = `{"mappings":{"date_detection":false,"properties":{"@timestamp":{"type":"date"}}}}`
+// indexMappings disables date detection, so that the first document of a day can't determine a field's type for all
+// others. For example, the output "2026-12-22" would make the output field a date. Users' index templates still apply.
+const indexMappings = `{"mappings":{"date_detection":false,"properties":{"@timestamp":{"type":"date"}}}}`
 
-// createIndex makes a day's index, and reports whether there is no more to do about it: who may not do that, or finds it there, goes on all
-// the same.
+// createIndex tries to create a daily index. It returns false if the request should be repeated later. An existing
+// index or a missing permission counts as done, because documents can be sent anyway.
 func (s *Server) createIndex(ctx context.Context, index string) bool {
-	status, _, err := s.ask(ctx, http.MethodPut, "/"+index, "application/json", []byte(mappings))
+	status, _, err := s.request(ctx, http.MethodPut, "/"+index, "application/json", []byte(indexMappings))
 	return err == nil && status < http.StatusInternalServerError && status != http.StatusTooManyRequests
 }
 
-// answer is the server's to one document.
-type answer struct {
+// itemResult is the server's response to one document of a bulk request.
+type itemResult struct {
 	Status int
 	Error  *struct{ Type, Reason string }
 }
 
-func (s *Server) bulk(ctx context.Context, batch []*item) ([]answer, error) {
+func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]itemResult, error) {
 	var body bytes.Buffer
-	for _, it := range batch {
-		body.Write(it.lines)
+	for _, item := range batch {
+		body.Write(item.encoded)
 	}
-	status, text, err := s.ask(ctx, http.MethodPost, "/_bulk", "application/x-ndjson", body.Bytes())
+	status, response, err := s.request(ctx, http.MethodPost, "/_bulk", "application/x-ndjson", body.Bytes())
 	switch {
 	case err != nil:
 		return nil, err
 	case status == http.StatusRequestEntityTooLarge:
 		return nil, errTooLarge
 	case status != http.StatusOK:
-		return nil, fmt.Errorf("the server answers %d: %s", status, plain.Line(explain(text), maxReason))
+		return nil, fmt.Errorf("the server answers %d: %s", status, plain.Line(errorReason(response), maxReasonBytes))
 	}
-	var got struct{ Items []map[string]answer }
-	if err := json.Unmarshal(text, &got); err != nil || len(got.Items) != len(batch) {
-		begin := plain.Line(string(text[:min(len(text), maxErrorAnswer)]), maxReason)
-		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %s", len(batch), begin)
+	var decoded struct{ Items []map[string]itemResult }
+	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
+		excerpt := plain.Line(string(response[:min(len(response), maxErrorResponseBytes)]), maxReasonBytes)
+		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %s", len(batch), excerpt)
 	}
-	answers := make([]answer, len(batch))
-	for i := range got.Items {
-		answers[i] = got.Items[i]["create"]
+	results := make([]itemResult, len(batch))
+	for i := range decoded.Items {
+		results[i] = decoded.Items[i]["create"]
 	}
-	return answers, nil
+	return results, nil
 }
 
-// ask asks one of the addresses, and the others where that does not answer.
-func (s *Server) ask(ctx context.Context, method, path, kind string, body []byte) (status int, text []byte, err error) {
+// request sends a request to the current address. After a connection error or a 5xx status, it tries each other address
+// in turn.
+func (s *Server) request(ctx context.Context, method, path, contentType string, body []byte) (status int, response []byte, err error) {
 	var errs []error
 	for range s.Addresses {
-		at := s.Addresses[s.next%len(s.Addresses)]
-		status, text, err = s.askOne(ctx, at, method, path, kind, body)
+		address := s.Addresses[s.failovers%len(s.Addresses)]
+		status, response, err = s.requestAt(ctx, address, method, path, contentType, body)
 		if err == nil && status < http.StatusInternalServerError {
-			return status, text, nil
+			return status, response, nil
 		}
-		s.next++
+		s.failovers++
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -104,89 +106,93 @@ func (s *Server) ask(ctx context.Context, method, path, kind string, body []byte
 		}
 	}
 	if status != 0 {
-		return status, text, nil
+		return status, response, nil
 	}
 	return 0, nil, errors.Join(errs...)
 }
 
-func (s *Server) askOne(ctx context.Context, at, method, path, kind string, body []byte) (int, []byte, error) {
+func (s *Server) requestAt(ctx context.Context, address, method, path, contentType string, body []byte) (int, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(at, "/")+path, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(address, "/")+path, bytes.NewReader(body))
 	if err != nil {
-		return 0, nil, errors.New("the address can't be used") // without it: it may hold a password
+		// Omit the URL, because it may contain a password.
+		return 0, nil, errors.New("the address can't be used")
 	}
-	req.Header.Set("Content-Type", kind)
+	req.Header.Set("Content-Type", contentType)
 	if err := s.Authorize(req); err != nil {
 		return 0, nil, err
 	}
 	resp, err := s.Client.Do(req)
 	if err != nil {
-		err = cmp.Or(errors.Unwrap(err), err) // without the address that net/http adds
+		err = cmp.Or(errors.Unwrap(err), err) // remove the URL that net/http adds
 		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.Error(err))
 	}
 	defer resp.Body.Close()
-	var text []byte
+	var response []byte
 	if resp.StatusCode == http.StatusOK {
-		text, err = bounded.ReadAll(resp.Body, maxAnswer)
+		response, err = bounded.ReadAll(resp.Body, maxResponseBytes)
 	} else {
-		text, err = io.ReadAll(io.LimitReader(resp.Body, maxErrorAnswer)) // it is only quoted
+		// An error response is only quoted, so it may be truncated.
+		response, err = io.ReadAll(io.LimitReader(resp.Body, maxErrorResponseBytes))
 	}
 	if err != nil {
 		return 0, nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
 	}
-	return resp.StatusCode, text, nil
+	return resp.StatusCode, response, nil
 }
 
-// explain gives the reason of an error that a server sends.
-func explain(text []byte) string {
+// errorReason extracts the type and reason from a server's error response. It returns the whole response if that fails.
+func errorReason(response []byte) string {
 	var e struct{ Error struct{ Type, Reason string } }
-	if json.Unmarshal(text, &e) == nil && e.Error.Type != "" {
+	if json.Unmarshal(response, &e) == nil && e.Error.Type != "" {
 		return e.Error.Type + ": " + e.Error.Reason
 	}
-	return string(text)
+	return string(response)
 }
 
-// ofTheDocument are errors that a document will always have. Any other is the server's: a closed index, or no shard left.
-var ofTheDocument = []string{"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception"}
+// documentErrorTypes lists the errors that are caused by the document itself, so that a retry can't help. Other errors
+// are problems of the server, such as a closed index or the shard limit.
+var documentErrorTypes = []string{"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception"}
 
-// ofItsFields begin the reasons of an illegal_argument_exception that are the document's. It also stands for an alias without an index to write to,
-// and for a pipeline that is gone: those the administrator can mend.
-var ofItsFields = []string{"Document contains at least one immense term", "Limit of total fields"}
+// documentErrorPrefixes lists how the reason of an illegal_argument_exception begins when the document is at fault.
+// Servers also use that exception for problems that an administrator can fix, such as an alias without a write index or
+// a missing pipeline.
+var documentErrorPrefixes = []string{"Document contains at least one immense term", "Limit of total fields"}
 
-func (a *answer) ofTheDocument() bool {
-	if a.Status != http.StatusBadRequest || a.Error == nil {
+func (r *itemResult) isDocumentError() bool {
+	if r.Status != http.StatusBadRequest || r.Error == nil {
 		return false
 	}
-	return slices.Contains(ofTheDocument, a.Error.Type) ||
-		slices.ContainsFunc(ofItsFields, func(begin string) bool { return strings.HasPrefix(a.Error.Reason, begin) })
+	return slices.Contains(documentErrorTypes, r.Error.Type) ||
+		slices.ContainsFunc(documentErrorPrefixes, func(prefix string) bool { return strings.HasPrefix(r.Error.Reason, prefix) })
 }
 
-// verdict is what becomes of a document.
-type verdict int
+// outcome classifies the server's response to one document.
+type outcome int
 
 const (
-	stored   verdict = iota
-	hopeless         // the server will never take it
-	blocked          // its index takes nothing until the administrator does something: it is read-only or closed, or can't be made
-	later            // the server is busy
+	outcomeStored       outcome = iota
+	outcomeRejected             // the server will never accept the document
+	outcomeIndexBlocked         // the index is read-only, closed or can't be created; needs an administrator
+	outcomeRetry                // the server is busy
 )
 
-func (a *answer) verdict() verdict {
+func (r *itemResult) outcome() outcome {
 	switch {
-	case a.Status == http.StatusConflict || a.Status/100 == 2:
-		return stored
-	case a.ofTheDocument():
-		return hopeless
-	case a.Error != nil && (a.Error.Type == "cluster_block_exception" || a.Status/100 == 4 && a.Status != http.StatusTooManyRequests):
-		return blocked
+	case r.Status == http.StatusConflict || r.Status/100 == 2:
+		return outcomeStored
+	case r.isDocumentError():
+		return outcomeRejected
+	case r.Error != nil && (r.Error.Type == "cluster_block_exception" || r.Status/100 == 4 && r.Status != http.StatusTooManyRequests):
+		return outcomeIndexBlocked
 	}
-	return later
+	return outcomeRetry
 }
 
-func (a *answer) reason() string {
-	if a.Error == nil {
-		return fmt.Sprintf("the server answers %d", a.Status)
+func (r *itemResult) reason() string {
+	if r.Error == nil {
+		return fmt.Sprintf("the server answers %d", r.Status)
 	}
-	return plain.Line(a.Error.Type+": "+a.Error.Reason, maxReason)
+	return plain.Line(r.Error.Type+": "+r.Error.Reason, maxReasonBytes)
 }

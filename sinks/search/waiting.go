@@ -12,95 +12,99 @@ import (
 )
 
 const (
-	waitMost  = 7 * 24 * time.Hour // for an index that takes nothing
-	waitRetry = 30 * time.Second
-	waitBatch = 100              // documents that are tried at a time
-	dayMargin = 10 * time.Minute // by which leaders' clocks may differ
+	maxBlockedAge        = 7 * 24 * time.Hour // how long a document waits for a blocked index
+	blockedRetryInterval = 30 * time.Second
+	retryBatchSize       = 100              // documents that are retried at a time
+	maxClockSkew         = 10 * time.Minute // between the clocks of successive leaders
 )
 
-// wait is for an index. Its documents stay in the change feed, and others go on.
-type wait struct {
-	from uint64 // number of the first event
-	why  string
+// blockedIndex is the state of an index that accepts no documents. Its events stay in the change feed, while documents
+// for other indices continue to be sent.
+type blockedIndex struct {
+	firstSeq uint64 // sequence number of the first waiting event
+	reason   string
 }
 
-// leave has a document wait for its index, for a week at most.
-func (w *Writer) leave(it *item, why string, tell sinks.StatusReporter) {
-	if time.Since(time.UnixMilli(it.event.Millis)) > waitMost {
-		w.refuse(it, why, tell)
+// postpone marks the item's index as blocked, so that the document is retried later. It drops the document instead if
+// the event is older than maxBlockedAge.
+func (w *Writer) postpone(item *bulkItem, reason string, reporter sinks.StatusReporter) {
+	if time.Since(time.UnixMilli(item.event.Millis)) > maxBlockedAge {
+		w.reportRejected(item, reason, reporter)
 		return
 	}
-	if len(w.waiting) == 0 {
-		w.tried = time.Now()
+	if len(w.blockedIndices) == 0 {
+		w.lastBlockedRetry = time.Now()
 	}
-	if w.waiting[it.index] == nil {
-		w.waiting[it.index] = &wait{from: it.event.Seq}
+	if w.blockedIndices[item.index] == nil {
+		w.blockedIndices[item.index] = &blockedIndex{firstSeq: item.event.Seq}
 	}
-	at := w.waiting[it.index]
-	at.from, at.why = min(at.from, it.event.Seq), why
+	blocked := w.blockedIndices[item.index]
+	blocked.firstSeq, blocked.reason = min(blocked.firstSeq, item.event.Seq), reason
 }
 
-// Keep implements sinks.BackgroundWorker: it tries again what waits for its index.
-func (w *Writer) Keep(ctx context.Context, tell sinks.StatusReporter) (kept sinks.Kept) {
-	if len(w.waiting) > 0 && time.Since(w.tried) >= waitRetry {
-		for _, index := range slices.Sorted(maps.Keys(w.waiting)) {
-			if err := w.again(ctx, index, tell); err != nil && ctx.Err() == nil {
+// Keep implements sinks.BackgroundWorker. It retries the documents of blocked indices once per blockedRetryInterval.
+func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.Kept) {
+	if len(w.blockedIndices) > 0 && time.Since(w.lastBlockedRetry) >= blockedRetryInterval {
+		for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
+			if err := w.retryIndex(ctx, index, reporter); err != nil && ctx.Err() == nil {
 				w.Log.Warn("read events again", "index", index, "err", err)
 			}
 		}
-		w.tried = time.Now()
+		w.lastBlockedRetry = time.Now()
 	}
-	for _, index := range slices.Sorted(maps.Keys(w.waiting)) {
-		at := w.waiting[index]
-		if kept.Oldest == 0 || at.from < kept.Oldest {
-			kept.Oldest = at.from
+	for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
+		blocked := w.blockedIndices[index]
+		if status.Oldest == 0 || blocked.firstSeq < status.Oldest {
+			status.Oldest = blocked.firstSeq
 		}
-		kept.Problem, kept.Again = fmt.Sprintf("%s: %s", index, at.why), max(waitRetry-time.Since(w.tried), time.Second)
+		status.Problem, status.Again = fmt.Sprintf("%s: %s", index, blocked.reason), max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
 	}
-	return kept
+	return status
 }
 
-// again sends the documents that wait for an index, as long as it takes any.
-func (w *Writer) again(ctx context.Context, index string, tell sinks.StatusReporter) error {
-	was := w.waiting[index]
-	for from := was.from; ; {
-		events, first, next, err := w.read(index, from)
+// retryIndex resends the documents that are waiting for a blocked index, in batches. It stops early if the index
+// accepts nothing from a batch.
+func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.StatusReporter) error {
+	previous := w.blockedIndices[index]
+	for from := previous.firstSeq; ; {
+		events, first, next, err := w.readIndexEvents(index, from)
 		if err != nil {
-			if w.waiting[index] == nil {
-				w.waiting[index] = &wait{from, was.why}
+			if w.blockedIndices[index] == nil {
+				w.blockedIndices[index] = &blockedIndex{from, previous.reason}
 			}
 			return err
 		}
-		if from == was.from {
-			delete(w.waiting, index) // what is refused waits again
+		if from == previous.firstSeq {
+			delete(w.blockedIndices, index) // postpone blocks the index again if it still rejects documents
 			if first != from {
 				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small", "index", index)
-				tell.Refused(from, index+": its documents waited until feed_total dropped them")
+				reporter.Refused(from, index+": its documents waited until feed_total dropped them")
 			}
 		}
-		taken := w.taken
-		if err := w.Bring(ctx, events, tell); err != nil {
+		storedBefore := w.storedCount
+		if err := w.Bring(ctx, events, reporter); err != nil {
 			return err
 		}
-		if len(events) < waitBatch || w.taken == taken && w.waiting[index] != nil {
+		if len(events) < retryBatchSize || w.storedCount == storedBefore && w.blockedIndices[index] != nil {
 			return nil
 		}
 		from = next
 	}
 }
 
-// read gives some of an index's events from a number on, the number of the first event that is still there, and the number after them.
-func (w *Writer) read(index string, from uint64) (events []sinks.Record, first, next uint64, err error) {
+// readIndexEvents returns up to retryBatchSize events for index, starting at sequence number from. first is the first
+// sequence number at or after from that is still in the feed, and next is the number after the last event scanned.
+func (w *Writer) readIndexEvents(index string, from uint64) (events []sinks.Record, first, next uint64, err error) {
 	next = from
 	err = w.Feed.Records(from, func(r sinks.Record) bool {
 		if next = max(next, r.Seq+1); first == 0 && r.Seq >= from {
 			first = r.Seq
 		}
-		if r.Seq >= from && w.Wants(&r.Event) && indexOf(w.Server.Index, r.Millis) == index {
+		if r.Seq >= from && w.Wants(&r.Event) && indexName(w.Server.Index, r.Millis) == index {
 			r.Stored = bytes.Clone(r.Stored)
 			events = append(events, r)
 		}
-		return len(events) < waitBatch && indexOf(w.Server.Index, r.Millis-dayMargin.Milliseconds()) <= index
+		return len(events) < retryBatchSize && indexName(w.Server.Index, r.Millis-maxClockSkew.Milliseconds()) <= index
 	})
 	return events, first, next, err
 }

@@ -12,163 +12,166 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// Times and sizes of a Writer.
+// Limits of one bulk request, and the range of the retry backoff.
 const (
-	bulkBytes  = 8 << 20
-	bulkItems  = 1000
-	retryFirst = time.Second
-	retryMost  = 15 * time.Second
+	maxBulkBytes  = 8 << 20
+	maxBulkItems  = 1000
+	minRetryDelay = time.Second
+	maxRetryDelay = 15 * time.Second
 )
 
-// Writer brings events to a search server as documents. Cluster, Server, Outputs and History are required.
+// Writer is a sinks.Destination that stores events as documents on a search server. Cluster, Server, Outputs and
+// History are required.
 type Writer struct {
-	Cluster string // id
+	Cluster string // cluster ID
 	Server  Server
 	Outputs sinks.Outputs
 	History History
-	// Feed is read again for documents that had to wait for their index.
+	// Feed is used to reread the events of documents that had to wait for a blocked index.
 	Feed interface {
 		Records(from uint64, yield func(sinks.Record) bool) error
 	}
 	Log *slog.Logger
 
-	texts  *sinks.Renderer
-	made   map[string]bool // indices
-	strict map[string]bool // indices that take the Python program's fields alone
-	pause  time.Duration
+	renderer       *sinks.Renderer
+	createdIndices map[string]bool // indices that need no further create request
+	strictIndices  map[string]bool // indices that accept only the Python Saltpeter's fields
+	retryDelay     time.Duration
 
-	waiting map[string]*wait // for indices that take nothing
-	tried   time.Time        // when those were tried again
-	taken   int              // documents that are there
+	blockedIndices   map[string]*blockedIndex // by index name
+	lastBlockedRetry time.Time
+	storedCount      int // documents that the server has confirmed
 }
 
-// Wants reports whether an event makes a document.
-func (w *Writer) Wants(e *saltpeter.Event) bool { return types[e.Type] != "" && e.Job != "" }
+// Wants implements sinks.Destination. It reports whether an event produces a document.
+func (w *Writer) Wants(e *saltpeter.Event) bool { return documentTypes[e.Type] != "" && e.Job != "" }
 
-// Bring implements sinks.Destination.
-func (w *Writer) Bring(ctx context.Context, events []sinks.Record, tell sinks.StatusReporter) error {
-	if w.texts == nil {
-		w.texts, w.made, w.strict, w.waiting = sinks.NewRenderer(w.Outputs), map[string]bool{}, map[string]bool{}, map[string]*wait{}
+// Bring implements sinks.Destination. It sends the events' documents in bulk requests.
+func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
+	if w.renderer == nil {
+		w.renderer, w.createdIndices, w.strictIndices, w.blockedIndices = sinks.NewRenderer(w.Outputs), map[string]bool{}, map[string]bool{}, map[string]*blockedIndex{}
 	}
 	for len(events) > 0 {
-		var batch []*item
+		var batch []*bulkItem
 		size := 0
-		for len(events) > 0 && len(batch) < bulkItems && size < bulkBytes {
-			it, err := w.itemOf(ctx, w.Server.Index, &events[0])
+		for len(events) > 0 && len(batch) < maxBulkItems && size < maxBulkBytes {
+			item, err := w.newBulkItem(ctx, w.Server.Index, &events[0])
 			if errors.Is(err, sinks.ErrNotYet) {
-				tell.Problem("output is not on this node yet")
-				if err = w.rest(ctx); err == nil {
+				reporter.Problem("output is not on this node yet")
+				if err = w.backOff(ctx); err == nil {
 					continue
 				}
 			}
-			if err == nil && w.strict[it.index] {
-				err = it.strip()
+			if err == nil && w.strictIndices[item.index] {
+				err = item.stripNewFields()
 			}
 			if err != nil {
 				return err
 			}
-			batch, size, events = append(batch, it), size+len(it.lines), events[1:]
+			batch, size, events = append(batch, item), size+len(item.encoded), events[1:]
 		}
-		if err := w.send(ctx, batch, tell); err != nil {
+		if err := w.send(ctx, batch, reporter); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// send returns when each document is there, refused for good, or waits for its index.
-func (w *Writer) send(ctx context.Context, batch []*item, tell sinks.StatusReporter) error {
+// send retries batch until each document is stored, permanently rejected, or postponed because its index is blocked.
+func (w *Writer) send(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
 	for len(batch) > 0 {
-		w.makeIndices(ctx, batch)
-		answers, err := w.Server.bulk(ctx, batch)
+		w.createIndices(ctx, batch)
+		results, err := w.Server.sendBulk(ctx, batch)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case errors.Is(err, errTooLarge):
-			return w.sendLess(ctx, batch, tell)
+			return w.sendSmaller(ctx, batch, reporter)
 		case err != nil:
-			tell.Problem(err.Error())
+			reporter.Problem(err.Error())
 		default:
-			left, busy := w.toRetry(batch, answers, tell)
-			if len(left) < len(batch) {
-				w.pause = 0
+			remaining, busy := w.handleResults(batch, results, reporter)
+			if len(remaining) < len(batch) {
+				w.retryDelay = 0
 			}
-			if batch = left; !busy {
+			if batch = remaining; !busy {
 				continue
 			}
 		}
-		if err := w.rest(ctx); err != nil {
+		if err := w.backOff(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// makeIndices asks once for each index that is not made.
-func (w *Writer) makeIndices(ctx context.Context, batch []*item) {
-	tried := ""
-	for _, it := range batch {
-		if !w.made[it.index] && it.index != tried {
-			tried = it.index
-			w.made[it.index] = w.Server.createIndex(ctx, it.index)
+// createIndices makes one attempt to create each index that batch needs and that has not been created yet.
+func (w *Writer) createIndices(ctx context.Context, batch []*bulkItem) {
+	lastIndex := ""
+	for _, item := range batch {
+		if !w.createdIndices[item.index] && item.index != lastIndex {
+			lastIndex = item.index
+			w.createdIndices[item.index] = w.Server.createIndex(ctx, item.index)
 		}
 	}
 }
 
-// sendLess sends what was too large in two parts, or a single document with less output.
-func (w *Writer) sendLess(ctx context.Context, batch []*item, tell sinks.StatusReporter) error {
+// sendSmaller resends a batch that was too large in two halves. If the batch is a single document, it shortens the
+// document's output instead.
+func (w *Writer) sendSmaller(ctx context.Context, batch []*bulkItem, reporter sinks.StatusReporter) error {
 	if half := len(batch) / 2; half > 0 {
-		if err := w.send(ctx, batch[:half], tell); err != nil {
+		if err := w.send(ctx, batch[:half], reporter); err != nil {
 			return err
 		}
-		return w.send(ctx, batch[half:], tell)
+		return w.send(ctx, batch[half:], reporter)
 	}
-	smaller, err := batch[0].halve()
+	halved, err := batch[0].halveOutput()
 	if err != nil {
 		return err
 	}
-	if !smaller {
-		w.refuse(batch[0], "it is too large", tell)
+	if !halved {
+		w.reportRejected(batch[0], "it is too large", reporter)
 		return nil
 	}
-	return w.send(ctx, batch, tell)
+	return w.send(ctx, batch, reporter)
 }
 
-// toRetry gives the documents that have to be sent again, and says whether something is to be waited for. A document that the server will not take
-// is sent once more without the fields that are ours alone: a strict mapping may know those of the Python program only.
-func (w *Writer) toRetry(batch []*item, answers []answer, tell sinks.StatusReporter) (left []*item, busy bool) {
-	why := ""
-	for i, it := range batch {
-		switch a := &answers[i]; a.verdict() {
-		case stored:
-			w.strict[it.index] = w.strict[it.index] || it.bare
-			w.taken++
-		case hopeless:
-			if !it.bare && it.strip() == nil {
-				left = append(left, it)
+// handleResults processes the results of a bulk request and returns the documents to send again. busy reports whether
+// the caller should back off first. A rejected document is retried once without the newer fields, because a strict
+// mapping may allow only the fields of the Python Saltpeter.
+func (w *Writer) handleResults(batch []*bulkItem, results []itemResult, reporter sinks.StatusReporter) (remaining []*bulkItem, busy bool) {
+	reason := ""
+	for i, item := range batch {
+		switch result := &results[i]; result.outcome() {
+		case outcomeStored:
+			w.strictIndices[item.index] = w.strictIndices[item.index] || item.legacyFieldsOnly
+			w.storedCount++
+		case outcomeRejected:
+			if !item.legacyFieldsOnly && item.stripNewFields() == nil {
+				remaining = append(remaining, item)
 				continue
 			}
-			w.refuse(it, a.reason(), tell)
-		case blocked:
-			w.leave(it, a.reason(), tell)
-		case later:
-			left, why, busy = append(left, it), fmt.Sprintf("%s: %s", it.index, a.reason()), true
+			w.reportRejected(item, result.reason(), reporter)
+		case outcomeIndexBlocked:
+			w.postpone(item, result.reason(), reporter)
+		case outcomeRetry:
+			remaining, reason, busy = append(remaining, item), fmt.Sprintf("%s: %s", item.index, result.reason()), true
 		}
 	}
 	if busy {
-		tell.Problem(why)
+		reporter.Problem(reason)
 	}
-	return left, busy
+	return remaining, busy
 }
 
-func (w *Writer) refuse(it *item, why string, tell sinks.StatusReporter) {
-	w.Log.Warn("the search server rejected a document permanently", "index", it.index, "job", it.doc.Job, "run", it.doc.Run, "type", it.doc.Type, "why", why)
-	tell.Refused(it.event.Seq, fmt.Sprintf("%s of %s: %s", it.doc.Type, it.doc.Run, why))
+func (w *Writer) reportRejected(item *bulkItem, reason string, reporter sinks.StatusReporter) {
+	w.Log.Warn("the search server rejected a document permanently", "index", item.index, "job", item.doc.Job, "run", item.doc.Run, "type", item.doc.Type, "why", reason)
+	reporter.Refused(item.event.Seq, fmt.Sprintf("%s of %s: %s", item.doc.Type, item.doc.Run, reason))
 }
 
-// rest waits before the next try, longer each time.
-func (w *Writer) rest(ctx context.Context) error {
-	w.pause = min(max(2*w.pause, retryFirst), retryMost)
-	sleep.For(ctx, w.pause)
+// backOff sleeps before the next attempt, with exponential backoff. It returns ctx's error.
+func (w *Writer) backOff(ctx context.Context) error {
+	w.retryDelay = min(max(2*w.retryDelay, minRetryDelay), maxRetryDelay)
+	sleep.For(ctx, w.retryDelay)
 	return ctx.Err()
 }

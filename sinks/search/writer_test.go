@@ -19,14 +19,16 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// fakeServer answers as Elasticsearch and OpenSearch do. It is asked without a network, so that time can pass in a bubble.
+// fakeServer responds like Elasticsearch and OpenSearch. It is an http.RoundTripper and needs no network, so it works
+// with the fake clock of synctest.
 type fakeServer struct {
-	mu    sync.Mutex
-	docs  map[string]string // by index and id
-	twice int               // created again
-	// trouble is asked first: it may answer in place of the server, or give one document's error.
-	trouble func(path string, size int) (status int, body string)
-	item    func(doc string) (status int, errorType string)
+	mu         sync.Mutex
+	docs       map[string]string // by index and ID
+	duplicates int               // attempts to create an existing document
+	// If intercept is set and returns a non-zero status, that is the response to the whole request. If itemStatus is
+	// set, it decides the result for each document.
+	intercept  func(path string, size int) (status int, body string)
+	itemStatus func(doc string) (status int, errorType string)
 }
 
 func (f *fakeServer) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -36,18 +38,18 @@ func (f *fakeServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.trouble != nil {
-		if status, text := f.trouble(r.URL.Path, len(body)); status != 0 {
-			return answerWith(status, text), nil
+	if f.intercept != nil {
+		if status, text := f.intercept(r.URL.Path, len(body)); status != 0 {
+			return newResponse(status, text), nil
 		}
 	}
 	if r.Method == http.MethodPut {
-		return answerWith(http.StatusOK, "{}"), nil
+		return newResponse(http.StatusOK, "{}"), nil
 	}
-	return answerWith(http.StatusOK, f.create(string(body))), nil
+	return newResponse(http.StatusOK, f.create(string(body))), nil
 }
 
-func answerWith(status int, text string) *http.Response {
+func newResponse(status int, text string) *http.Response {
 	rec := httptest.NewRecorder()
 	rec.WriteHeader(status)
 	rec.Body.WriteString(text)
@@ -69,38 +71,38 @@ func (f *fakeServer) create(body string) string {
 			return "{}"
 		}
 		doc, key := lines.Text(), action.Create.Index+"/"+action.Create.ID
-		status, kind := 201, ""
-		if f.item != nil {
-			status, kind = f.item(doc)
+		status, errorType := 201, ""
+		if f.itemStatus != nil {
+			status, errorType = f.itemStatus(doc)
 		}
-		if _, there := f.docs[key]; there && status == 201 {
-			status, kind = 409, "version_conflict_engine_exception"
-			f.twice++
+		if _, exists := f.docs[key]; exists && status == 201 {
+			status, errorType = 409, "version_conflict_engine_exception"
+			f.duplicates++
 		}
 		if status == 201 {
 			f.docs[key] = doc
 		}
-		items = append(items, fmt.Sprintf(`{"create":{"status":%d,"error":{"type":%q,"reason":"r"}}}`, status, kind))
+		items = append(items, fmt.Sprintf(`{"create":{"status":%d,"error":{"type":%q,"reason":"r"}}}`, status, errorType))
 	}
 	return `{"items":[` + strings.Join(items, ",") + `]}`
 }
 
-type outputs map[uint64]string
+type fakeOutputs map[uint64]string
 
-func (o outputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
+func (o fakeOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
 	return strings.NewReader(o[ref.Run]).ReadAt(p, off)
 }
 
-func (o outputs) Gaps(saltpeter.TargetRef) ([]saltpeter.Gap, error) { return nil, nil }
+func (o fakeOutputs) Gaps(saltpeter.TargetRef) ([]saltpeter.Gap, error) { return nil, nil }
 
 type noHistory struct{}
 
 func (noHistory) Took(*saltpeter.Event) (string, time.Duration) { return "tick", -1 }
 
-// records is a change feed.
-type records []sinks.Record
+// fakeFeed is a change feed with fixed events.
+type fakeFeed []sinks.Record
 
-func (f records) Records(from uint64, yield func(sinks.Record) bool) error {
+func (f fakeFeed) Records(from uint64, yield func(sinks.Record) bool) error {
 	for _, r := range f {
 		if r.Seq >= from && !yield(r) {
 			break
@@ -109,45 +111,46 @@ func (f records) Records(from uint64, yield func(sinks.Record) bool) error {
 	return nil
 }
 
-func (records) Moved() <-chan struct{} { return nil }
+func (fakeFeed) Moved() <-chan struct{} { return nil }
 
-// bring has a writer bring events to a server, and tells what it said.
-func bring(t *testing.T, f *fakeServer, o outputs, events ...saltpeter.Event) (problems, refused []string) {
+// mustDeliver delivers events to f through a new Writer, and waits until no documents are pending. It returns the
+// problems and rejections that the Writer reported.
+func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter.Event) (problems, rejected []string) {
 	t.Helper()
 	f.docs = map[string]string{}
 	server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
 	w := &Writer{Cluster: "c", Server: server, Outputs: o, History: noHistory{}, Log: slog.New(slog.DiscardHandler)}
-	var all records
+	var feed fakeFeed
 	for i, e := range events {
 		e.Seq, e.Millis = uint64(i+1), 1795407968457
 		if !w.Wants(&e) {
 			t.Fatalf("%v is not wanted", e)
 		}
-		all = append(all, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
+		feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 	}
-	w.Feed = all
+	w.Feed = feed
 	ctx, cancel := context.WithTimeout(t.Context(), 30*24*time.Hour)
 	defer cancel()
-	tell := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(_ uint64, text string) { refused = append(refused, text) }}
-	if err := w.Bring(ctx, all, tell); err != nil {
+	reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(_ uint64, text string) { rejected = append(rejected, text) }}
+	if err := w.Bring(ctx, feed, reporter); err != nil {
 		t.Fatal(err)
 	}
-	for kept := w.Keep(ctx, tell); kept != (sinks.Kept{}); kept = w.Keep(ctx, tell) {
-		problems = append(problems, kept.Problem)
-		time.Sleep(kept.Again)
+	for work := w.Keep(ctx, reporter); work != (sinks.Kept{}); work = w.Keep(ctx, reporter) {
+		problems = append(problems, work.Problem)
+		time.Sleep(work.Again)
 	}
-	return problems, refused
+	return problems, rejected
 }
 
-func result(run uint64, stored int) saltpeter.Event {
+func resultEvent(run uint64, stored int) saltpeter.Event {
 	return saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "backup", Group: "db", Run: "backup_1", Machine: "db1", State: "ok",
 		Ref: saltpeter.TargetRef{Run: run}, Stored: uint64(stored)}
 }
 
-// Documents have the Python program's keys in its order: dashboards and alerts are made of them.
-func TestDocumentsHaveTheOldForm(t *testing.T) {
+// Documents must have the keys of the Python Saltpeter in the same order, because dashboards and alerts depend on them.
+func TestDocumentsMatchPythonFormat(t *testing.T) {
 	f := &fakeServer{}
-	bring(t, f, outputs{1: "10%\rdone\n"}, result(1, 9),
+	mustDeliver(t, f, fakeOutputs{1: "10%\rdone\n"}, resultEvent(1, 9),
 		saltpeter.Event{Type: saltpeter.EventRunFinished, Job: "backup", Group: "db", Run: "backup_1", State: "failed", OK: 2, Counted: 3})
 	want := map[string]bool{
 		`{"job_name":"backup","group":"db","job_instance":"backup_1","@timestamp":"2026-11-23T04:26:08.457000+00:00","return_code":0,"machine":"db1","output":"done\n","msg_type":"machine_result","state":"ok","cause":"tick"}`:                  true,
@@ -163,104 +166,104 @@ func TestDocumentsHaveTheOldForm(t *testing.T) {
 	}
 }
 
-// A server that is away is asked once at a time, however many documents wait.
-func TestAServerThatIsAwayIsNotPressed(t *testing.T) {
+// The number of requests to an unavailable server does not depend on how many documents are waiting.
+func TestWriterBacksOffWhileServerIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		asked, began := 0, time.Now()
-		f := &fakeServer{trouble: func(string, int) (int, string) {
-			if asked++; time.Since(began) < time.Minute {
+		requests, start := 0, time.Now()
+		f := &fakeServer{intercept: func(string, int) (int, string) {
+			if requests++; time.Since(start) < time.Minute {
 				return 503, ""
 			}
 			return 0, ""
 		}}
 		var events []saltpeter.Event
 		for i := range 500 {
-			events = append(events, result(uint64(i), 0))
+			events = append(events, resultEvent(uint64(i), 0))
 		}
-		bring(t, f, outputs{}, events...)
-		if len(f.docs) != 500 || asked > 20 {
-			t.Errorf("%d documents after %d requests", len(f.docs), asked)
+		mustDeliver(t, f, fakeOutputs{}, events...)
+		if len(f.docs) != 500 || requests > 20 {
+			t.Errorf("%d documents after %d requests", len(f.docs), requests)
 		}
 	})
 }
 
-// An index that is read-only or closed keeps nothing from others. Its documents wait for a week.
-func TestOneIndexHoldsUpNoOthers(t *testing.T) {
+// A read-only or closed index does not delay other indices. Its documents wait for up to a week.
+func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 	for _, days := range []int{1, 9} {
 		synctest.Test(t, func(t *testing.T) {
-			began := time.Now()
+			start := time.Now()
 			f := &fakeServer{docs: map[string]string{}}
-			f.item = func(doc string) (int, string) {
-				if strings.Contains(doc, `"old"`) && time.Since(began) < time.Duration(days)*24*time.Hour {
+			f.itemStatus = func(doc string) (int, string) {
+				if strings.Contains(doc, `"old"`) && time.Since(start) < time.Duration(days)*24*time.Hour {
 					return 403, "cluster_block_exception"
 				}
 				return 201, ""
 			}
-			var all records
+			var feed fakeFeed
 			for i := range 1000 {
-				e := result(uint64(i), 0)
-				if e.Seq, e.Millis, e.Job = uint64(i+1), began.UnixMilli(), "new"; i < 500 {
-					e.Job, e.Millis = "old", began.Add(-time.Hour).UnixMilli()
+				e := resultEvent(uint64(i), 0)
+				if e.Seq, e.Millis, e.Job = uint64(i+1), start.UnixMilli(), "new"; i < 500 {
+					e.Job, e.Millis = "old", start.Add(-time.Hour).UnixMilli()
 				}
-				all = append(all, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
+				feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 			}
 			server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
-			w := &Writer{Cluster: "c", Server: server, Outputs: outputs{}, History: noHistory{}, Feed: all, Log: slog.New(slog.DiscardHandler)}
-			refused := 0
-			tell := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { refused++ }}
-			if err := w.Bring(t.Context(), all, tell); err != nil {
+			w := &Writer{Cluster: "c", Server: server, Outputs: fakeOutputs{}, History: noHistory{}, Feed: feed, Log: slog.New(slog.DiscardHandler)}
+			rejected := 0
+			reporter := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { rejected++ }}
+			if err := w.Bring(t.Context(), feed, reporter); err != nil {
 				t.Fatal(err)
 			}
-			kept := w.Keep(t.Context(), tell)
-			if len(f.docs) != 500 || kept.Oldest != 1 || !strings.HasPrefix(kept.Problem, "saltpeter-1999.12.31: cluster_block_exception") || time.Since(began) != 0 {
-				t.Errorf("%d documents after %s, %+v", len(f.docs), time.Since(began), kept)
+			work := w.Keep(t.Context(), reporter)
+			if len(f.docs) != 500 || work.Oldest != 1 || !strings.HasPrefix(work.Problem, "saltpeter-1999.12.31: cluster_block_exception") || time.Since(start) != 0 {
+				t.Errorf("%d documents after %s, %+v", len(f.docs), time.Since(start), work)
 			}
-			for ; kept != (sinks.Kept{}); kept = w.Keep(t.Context(), tell) {
+			for ; work != (sinks.Kept{}); work = w.Keep(t.Context(), reporter) {
 				time.Sleep(time.Hour)
 			}
-			if len(f.docs)+refused != 1000 || (refused > 0) != (days > 7) {
-				t.Errorf("after %d days: %d documents, %d refused", days, len(f.docs), refused)
+			if len(f.docs)+rejected != 1000 || (rejected > 0) != (days > 7) {
+				t.Errorf("after %d days: %d documents, %d refused", days, len(f.docs), rejected)
 			}
 		})
 	}
 }
 
-// Documents that wait for so long that the change feed drops their events are told of.
-func TestDocumentsThatWaitTooLong(t *testing.T) {
+// If the change feed drops events while their index is blocked, the Writer reports the loss.
+func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		status := 403
-		f := &fakeServer{docs: map[string]string{}, item: func(string) (int, string) { return status, "cluster_block_exception" }}
-		var all records
+		f := &fakeServer{docs: map[string]string{}, itemStatus: func(string) (int, string) { return status, "cluster_block_exception" }}
+		var feed fakeFeed
 		for i := range 3 {
-			e := result(uint64(i), 0)
+			e := resultEvent(uint64(i), 0)
 			e.Seq, e.Millis = uint64(i+1), time.Now().UnixMilli()
-			all = append(all, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
+			feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 		}
 		server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
-		w := &Writer{Cluster: "c", Server: server, Outputs: outputs{}, History: noHistory{}, Feed: all, Log: slog.New(slog.DiscardHandler)}
-		refused := ""
-		tell := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(event uint64, text string) { refused += fmt.Sprint(event, text) }}
-		if err := w.Bring(t.Context(), all, tell); err != nil {
+		w := &Writer{Cluster: "c", Server: server, Outputs: fakeOutputs{}, History: noHistory{}, Feed: feed, Log: slog.New(slog.DiscardHandler)}
+		rejected := ""
+		reporter := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(event uint64, text string) { rejected += fmt.Sprint(event, text) }}
+		if err := w.Bring(t.Context(), feed, reporter); err != nil {
 			t.Fatal(err)
 		}
-		status, w.Feed = 201, all[2:]
-		time.Sleep(waitRetry)
-		if kept := w.Keep(t.Context(), tell); kept != (sinks.Kept{}) || len(f.docs) != 1 || !strings.HasPrefix(refused, "1saltpeter-") || !strings.Contains(refused, "feed_total") {
-			t.Errorf("%+v, %d documents, told %q", kept, len(f.docs), refused)
+		status, w.Feed = 201, feed[2:]
+		time.Sleep(blockedRetryInterval)
+		if work := w.Keep(t.Context(), reporter); work != (sinks.Kept{}) || len(f.docs) != 1 || !strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
+			t.Errorf("%+v, %d documents, told %q", work, len(f.docs), rejected)
 		}
 	})
 }
 
-// Whatever a server answers, each document is there once in the end, or was refused by name.
-func TestTroubleWithServers(t *testing.T) {
-	for name, c := range map[string]struct {
-		fake             func() *fakeServer
-		stored           int
-		problem, refusal string
+// For any server response, each document ends up either stored once or reported as rejected.
+func TestWriterHandlesServerErrors(t *testing.T) {
+	for name, test := range map[string]struct {
+		newServer                  func() *fakeServer
+		wantStored                 int
+		wantProblem, wantRejection string
 	}{
 		"away": {func() *fakeServer {
 			n := 0
-			return &fakeServer{trouble: func(path string, _ int) (int, string) {
+			return &fakeServer{intercept: func(path string, _ int) (int, string) {
 				if n++; path == "/_bulk" && n < 8 {
 					return 503, `{"error":{"type":"cluster_block_exception","reason":"no master"}}`
 				}
@@ -268,7 +271,7 @@ func TestTroubleWithServers(t *testing.T) {
 			}}
 		}, 3, "no master", ""},
 		"no right to make indices": {func() *fakeServer {
-			return &fakeServer{trouble: func(path string, _ int) (int, string) {
+			return &fakeServer{intercept: func(path string, _ int) (int, string) {
 				if path != "/_bulk" {
 					return 403, "{}"
 				}
@@ -277,7 +280,7 @@ func TestTroubleWithServers(t *testing.T) {
 		}, 3, "", ""},
 		"queue full": {func() *fakeServer {
 			n := 0
-			return &fakeServer{item: func(string) (int, string) {
+			return &fakeServer{itemStatus: func(string) (int, string) {
 				if n++; n%2 == 1 {
 					return 429, "es_rejected_execution_exception"
 				}
@@ -286,7 +289,7 @@ func TestTroubleWithServers(t *testing.T) {
 		}, 3, "es_rejected_execution_exception", ""},
 		"closed index": {func() *fakeServer {
 			n := 0
-			return &fakeServer{item: func(string) (int, string) {
+			return &fakeServer{itemStatus: func(string) (int, string) {
 				if n++; n < 7 {
 					return 400, "index_closed_exception"
 				}
@@ -294,7 +297,7 @@ func TestTroubleWithServers(t *testing.T) {
 			}}
 		}, 3, "index_closed_exception", ""},
 		"a document that is none": {func() *fakeServer {
-			return &fakeServer{item: func(doc string) (int, string) {
+			return &fakeServer{itemStatus: func(doc string) (int, string) {
 				if strings.Contains(doc, "two") {
 					return 400, "document_parsing_exception"
 				}
@@ -303,7 +306,7 @@ func TestTroubleWithServers(t *testing.T) {
 		}, 2, "", "document_parsing_exception"},
 		"a pipeline that is gone": {func() *fakeServer {
 			n := 0
-			return &fakeServer{item: func(string) (int, string) {
+			return &fakeServer{itemStatus: func(string) (int, string) {
 				if n++; n < 4 {
 					return 400, "illegal_argument_exception"
 				}
@@ -311,7 +314,7 @@ func TestTroubleWithServers(t *testing.T) {
 			}}
 		}, 3, "illegal_argument_exception", ""},
 		"a mapping that knows the old fields alone": {func() *fakeServer {
-			return &fakeServer{item: func(doc string) (int, string) {
+			return &fakeServer{itemStatus: func(doc string) (int, string) {
 				if strings.Contains(doc, `"state"`) {
 					return 400, "strict_dynamic_mapping_exception"
 				}
@@ -319,7 +322,7 @@ func TestTroubleWithServers(t *testing.T) {
 			}}
 		}, 3, "", ""},
 		"small requests only": {func() *fakeServer {
-			return &fakeServer{trouble: func(_ string, size int) (int, string) {
+			return &fakeServer{intercept: func(_ string, size int) (int, string) {
 				if size > 1500 {
 					return 413, ""
 				}
@@ -329,16 +332,16 @@ func TestTroubleWithServers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				f := c.fake()
+				f := test.newServer()
 				long := strings.Repeat("x", 3000)
-				problems, refused := bring(t, f, outputs{1: "one", 2: "two", 3: long}, result(1, 3), result(2, 3), result(3, 3000))
-				if len(f.docs) != c.stored || f.twice > 0 {
-					t.Errorf("%d documents are there, %d came twice", len(f.docs), f.twice)
+				problems, rejected := mustDeliver(t, f, fakeOutputs{1: "one", 2: "two", 3: long}, resultEvent(1, 3), resultEvent(2, 3), resultEvent(3, 3000))
+				if len(f.docs) != test.wantStored || f.duplicates > 0 {
+					t.Errorf("%d documents are there, %d came twice", len(f.docs), f.duplicates)
 				}
-				if got := strings.Join(problems, "\n"); !strings.Contains(got, c.problem) || c.problem == "" && got != "" {
+				if got := strings.Join(problems, "\n"); !strings.Contains(got, test.wantProblem) || test.wantProblem == "" && got != "" {
 					t.Errorf("problems: %s", got)
 				}
-				if got := strings.Join(refused, "\n"); !strings.Contains(got, c.refusal) || c.refusal == "" && got != "" {
+				if got := strings.Join(rejected, "\n"); !strings.Contains(got, test.wantRejection) || test.wantRejection == "" && got != "" {
 					t.Errorf("refused: %s", got)
 				}
 			})
