@@ -53,7 +53,11 @@ type crFilter struct {
 }
 
 // reset prepares the filter for a new stream.
-func (f *crFilter) reset() { f.offset, f.previous.size, f.current.size = 0, 0, 0 }
+func (f *crFilter) reset() {
+	f.offset = 0
+	f.previous.size = 0
+	f.current.size = 0
+}
 
 // write filters the next bytes of the stream.
 func (f *crFilter) write(p []byte) error {

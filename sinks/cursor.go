@@ -87,7 +87,9 @@ func isNotExist(err error) bool {
 // rollBack truncates the file to its size at the checkpoint. It does nothing if the file is missing, was replaced, or
 // is now shorter, because that means the file was rotated.
 func (c *checkpoint) rollBack(d disk) error {
-	if id, size, err := d.stat(c.Path); isNotExist(err) || err == nil && (id != c.fileID || size < c.Size) {
+	id, size, err := d.stat(c.Path)
+	wasRotated := err == nil && (id != c.fileID || size < c.Size)
+	if isNotExist(err) || wasRotated {
 		return nil
 	}
 	file, err := d.open(c.Path, false)

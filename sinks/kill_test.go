@@ -75,7 +75,8 @@ func startAndKillChild(t *testing.T, dir string, steps int, delay time.Duration)
 	for lines := bufio.NewScanner(out); lines.Scan(); {
 		switch text := lines.Text(); text {
 		case "step":
-			if steps--; steps == 0 {
+			steps--
+			if steps == 0 {
 				kill := time.AfterFunc(delay, func() { _ = cmd.Process.Kill() }) // the child may have exited
 				defer kill.Stop()
 			}
@@ -99,7 +100,8 @@ func TestLogFilesSurviveSIGKILL(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	kills := 0
 	for !startAndKillChild(t, killedDir, 2+rng.IntN(6), time.Duration(rng.Int64N(int64(10*time.Millisecond)))) {
-		if kills++; kills > 200 || t.Failed() {
+		kills++
+		if kills > 200 || t.Failed() {
 			t.Fatalf("did not come through after %d kills", kills)
 		}
 	}

@@ -87,8 +87,10 @@ func (l *LogFiles) Run(ctx context.Context) error {
 		moved := l.opts.Feed.Moved()
 		start := time.Now()
 		more, err := l.step(ctx)
+		if ctx.Err() != nil {
+			break
+		}
 		switch {
-		case ctx.Err() != nil:
 		case err != nil:
 			l.warnThrottled("job logs are behind: trying again", "err", err)
 			waitFor(ctx, nil, l.opts.Retry)
@@ -238,7 +240,8 @@ func (l *LogFiles) load() error {
 		return nil
 	}
 	c, err := loadCursor(l.disk, l.opts.Cursor)
-	switch _, unreadable := errors.AsType[*fs.PathError](err); {
+	_, unreadable := errors.AsType[*fs.PathError](err)
+	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return nil
 	case unreadable:

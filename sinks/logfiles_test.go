@@ -285,7 +285,8 @@ type cancelingOutputs struct {
 }
 
 func (e *cancelingOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) (int, error) {
-	if e.readsLeft--; e.readsLeft == 0 {
+	e.readsLeft--
+	if e.readsLeft == 0 {
 		e.cancel()
 	}
 	return e.fakeNode.Output(ref, off, p)

@@ -98,7 +98,8 @@ func mapKeys(dirs ...map[string]*memInode) func(func(string) bool) {
 
 // loseUnsynced discards a random part of the unsynced data, and may corrupt the remainder.
 func (n *memInode) loseUnsynced(randIntN func(int) int) {
-	switch tail := len(n.data) - len(n.synced); {
+	tail := len(n.data) - len(n.synced)
+	switch {
 	case tail > 0 && bytes.HasPrefix(n.data, n.synced):
 		n.data = n.data[:len(n.synced)+randIntN(tail+1)]
 		if randIntN(2) == 0 {

@@ -37,7 +37,10 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	if e.Stored == 0 && e.LeftOut == 0 {
 		return false, nil
 	}
-	r.w, r.ref, r.ctxErr, r.writeErr = w, e.Ref, ctx.Err, nil
+	r.w = w
+	r.ref = e.Ref
+	r.ctxErr = ctx.Err
+	r.writeErr = nil
 	r.filter.reset()
 	gaps, err := r.outputs.Gaps(e.Ref)
 	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // the output was dropped after the event

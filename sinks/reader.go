@@ -152,7 +152,8 @@ func (r *Reader) Run(ctx context.Context) error {
 		delay, resolved := r.doBackgroundWork(ctx, len(events) > 0)
 		r.cursor.Next = next
 		if r.Every > 0 {
-			if len(events) > 0 || resolved || r.resumeCursor() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval {
+			isSaveDue := r.resumeCursor() != r.saved && time.Since(r.savedAt) >= coalesceSaveInterval
+			if len(events) > 0 || resolved || isSaveDue {
 				r.save(ctx)
 			}
 			r.waitToCoalesce(ctx, moved, delay, len(events) > 0, more)
@@ -166,7 +167,8 @@ func (r *Reader) Run(ctx context.Context) error {
 				waitFor(ctx, moved, delay)
 				continue
 			}
-			if waitFor(ctx, moved, idleSaveDelay); time.Since(r.savedAt) < idleSaveDelay {
+			waitFor(ctx, moved, idleSaveDelay)
+			if time.Since(r.savedAt) < idleSaveDelay {
 				continue
 			}
 		}
@@ -186,12 +188,15 @@ func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay ti
 	if ctx.Err() != nil {
 		return 0, false
 	}
-	resolved = r.oldestPending != 0 && status.Oldest == 0 || r.hasWorkerProblem && status.Problem == ""
+	pendingFinished := r.oldestPending != 0 && status.Oldest == 0
+	problemCleared := r.hasWorkerProblem && status.Problem == ""
+	resolved = pendingFinished || problemCleared
 	r.oldestPending = status.Oldest
+	mayHaveRecovered := delivered || r.hasWorkerProblem
 	switch {
 	case status.Problem != "" && status.Problem != r.cursor.Problem:
 		r.reportProblem(ctx, status.Problem)
-	case status.Problem == "" && r.cursor.Problem != "" && (delivered || r.hasWorkerProblem):
+	case status.Problem == "" && r.cursor.Problem != "" && mayHaveRecovered:
 		r.cursor.Problem, r.cursor.Since = "", 0
 		r.Log.Info("event delivery resumed", "reader", r.Name)
 	}
@@ -217,7 +222,9 @@ func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 	return StatusReporter{
 		Problem: func(text string) { r.reportProblem(ctx, text) },
 		Refused: func(event uint64, text string) {
-			r.cursor.Refused, r.cursor.Refusal, r.cursor.RefusedMillis = r.cursor.Refused+1, text, time.Now().UnixMilli()
+			r.cursor.Refused++
+			r.cursor.Refusal = text
+			r.cursor.RefusedMillis = time.Now().UnixMilli()
 			r.cursor.NotTold = r.cursor.NotTold.With(event)
 		},
 	}
@@ -226,7 +233,8 @@ func (r *Reader) newReporter(ctx context.Context) StatusReporter {
 // initCursor loads the reader's replicated cursor, or creates one at the end of the feed. It retries until ctx is done.
 func (r *Reader) initCursor(ctx context.Context) error {
 	for warned := false; ; {
-		if r.cursor = r.Marks.Mark(r.Name); r.cursor.Next != 0 {
+		r.cursor = r.Marks.Mark(r.Name)
+		if r.cursor.Next != 0 {
 			r.saved, r.savedAt = r.cursor, time.Now()
 			return nil
 		}
@@ -248,7 +256,9 @@ func (r *Reader) initCursor(ctx context.Context) error {
 // that it scanned, and the number of events that the feed dropped before they were read.
 func (r *Reader) readBatch() (events []Record, next, dropped uint64, err error) {
 	next = r.cursor.Next
-	scanned, size, maxEvents := 0, 0, maxReadEvents
+	scanned := 0
+	size := 0
+	maxEvents := maxReadEvents
 	if r.Every > 0 {
 		maxEvents = maxCoalescedEvents
 	}
@@ -260,7 +270,8 @@ func (r *Reader) readBatch() (events []Record, next, dropped uint64, err error) 
 		dropped += e.Seq - next
 		next = e.Seq + 1
 		scanned++
-		if candidate = e.Event; r.Place.Wants(&candidate) {
+		candidate = e.Event
+		if r.Place.Wants(&candidate) {
 			e.Stored = bytes.Clone(e.Stored)
 			events = append(events, e)
 			size += len(e.Stored)
@@ -284,7 +295,8 @@ func (r *Reader) resumeCursor() saltpeter.Reader {
 // twice.
 func (r *Reader) save(ctx context.Context) {
 	r.cursor.Millis = time.Now().UnixMilli()
-	r.saved, r.savedAt = r.resumeCursor(), time.Now()
+	r.saved = r.resumeCursor()
+	r.savedAt = time.Now()
 	if err := r.Marks.Move(ctx, r.saved); err != nil && ctx.Err() == nil {
 		r.Log.Debug("save how far events were brought", "reader", r.Name, "err", err)
 	}
@@ -293,7 +305,7 @@ func (r *Reader) save(ctx context.Context) {
 // reportProblem logs a delivery problem and saves it in the replicated cursor, so that every node can show it. An
 // unchanged problem is reported at most once per problemInterval.
 func (r *Reader) reportProblem(ctx context.Context, text string) {
-	if errors.Is(ctx.Err(), context.Canceled) || r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval {
+	if errors.Is(ctx.Err(), context.Canceled) || (r.cursor.Problem == text && time.Since(r.savedAt) < problemInterval) {
 		return
 	}
 	if r.cursor.Problem == "" {

@@ -64,7 +64,8 @@ func (env *fakeReaderEnv) Begin() uint64 { return 1 }
 func (env *fakeReaderEnv) Move(_ context.Context, r saltpeter.Reader) error {
 	env.mu.Lock()
 	defer env.mu.Unlock()
-	if env.movesToReject--; env.movesToReject >= 0 {
+	env.movesToReject--
+	if env.movesToReject >= 0 {
 		return errors.New("node n3 doesn't know MoveReader yet")
 	}
 	env.cursor = r

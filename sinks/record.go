@@ -60,7 +60,8 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventRunFinished:
 		// Text is set for jobs that tolerate failures on some machines.
-		if (e.State == saltpeter.RunOK.String() || e.State == saltpeter.RunFailed.String()) && e.Text != "" {
+		isOKOrFailed := e.State == saltpeter.RunOK.String() || e.State == saltpeter.RunFailed.String()
+		if isOKOrFailed && e.Text != "" {
 			_, err = fmt.Fprintf(w, "!!!!!! %s: %s !!!!!!\n", e.Run, e.Text)
 		}
 		if err == nil {
@@ -75,13 +76,14 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 }
 
 func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Event, timestamp string) error {
-	if _, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n", e.Machine, e.Run, e.Code); err != nil {
+	_, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n", e.Machine, e.Run, e.Code)
+	if err != nil {
 		return err
 	}
 	if err := r.Body(ctx, w, e); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(w, "\n####### END %s from %s at %s #########\n", e.Machine, e.Run, timestamp)
+	_, err = fmt.Fprintf(w, "\n####### END %s from %s at %s #########\n", e.Machine, e.Run, timestamp)
 	return err
 }
 

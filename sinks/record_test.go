@@ -88,7 +88,9 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 			for target, text := range outputs {
 				n.outputs[ref(target)] = text
 			}
-			tt.event.Job, tt.event.Run, tt.event.Millis = "backup", runID, baseMillis+338
+			tt.event.Job = "backup"
+			tt.event.Run = runID
+			tt.event.Millis = baseMillis + 338
 			n.add(tt.event)
 			drain(t, l)
 			if tt.want == "" {
@@ -130,7 +132,9 @@ func TestResultRecordOutput(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			n, l := setUpLogFiles(t)
 			ref := saltpeter.TargetRef{Run: 1}
-			n.outputs[ref], n.gaps[ref], n.readErrs[ref] = tt.output, tt.gaps, tt.err
+			n.outputs[ref] = tt.output
+			n.gaps[ref] = tt.gaps
+			n.readErrs[ref] = tt.err
 			e := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "j", Run: "j_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis}
 			n.add(e, finishedEvent("j"))
 			drain(t, l)

@@ -106,7 +106,8 @@ func TestRotateDuringBatch(t *testing.T) {
 				path := filepath.Join(n.dir, "a.log")
 				statCalls := 0
 				l.disk = &hookDisk{beforeStat: func() error {
-					switch statCalls++; {
+					statCalls++
+					switch {
 					case statCalls == 2:
 						return tt.apply(path)
 					case statCalls == 3 && killed:
@@ -148,7 +149,8 @@ func TestRotateDoesNotSplitRecord(t *testing.T) {
 	n.outputs[ref] = strings.Repeat("line\n", 100_000)
 	statCalls := 0
 	l.disk = &hookDisk{beforeStat: func() error {
-		if statCalls++; statCalls == 2 {
+		statCalls++
+		if statCalls == 2 {
 			return os.Rename(path, path+".1")
 		}
 		return nil

@@ -21,7 +21,8 @@ func newSampleBackup(t testing.TB) []byte {
 	var b bytes.Buffer
 	w := NewWriter(&b, exampleMetadata)
 	for seq := range uint64(5) {
-		if err := w.Frame(Frame{Run: 1, Target: 2, Seq: seq + 1, Data: bytes.Repeat([]byte{byte(seq)}, 40_000)}); err != nil {
+		frame := Frame{Run: 1, Target: 2, Seq: seq + 1, Data: bytes.Repeat([]byte{byte(seq)}, 40_000)}
+		if err := w.Frame(frame); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -100,10 +101,12 @@ func flipBit(b []byte, n int) []byte {
 
 func TestCallbackAndIOErrorsArePropagated(t *testing.T) {
 	injectedErr := errors.New("mine")
-	if _, _, err := Read(bytes.NewReader(newSampleBackup(t)), func(Kind, []byte) error { return injectedErr }); !errors.Is(err, injectedErr) {
+	failingVisit := func(Kind, []byte) error { return injectedErr }
+	if _, _, err := Read(bytes.NewReader(newSampleBackup(t)), failingVisit); !errors.Is(err, injectedErr) {
 		t.Fatal(err)
 	}
-	if _, _, err := Read(io.MultiReader(bytes.NewReader(newSampleBackup(t)[:1000]), failingReadWriter{injectedErr}), nil); !errors.Is(err, injectedErr) {
+	failingReader := io.MultiReader(bytes.NewReader(newSampleBackup(t)[:1000]), failingReadWriter{injectedErr})
+	if _, _, err := Read(failingReader, nil); !errors.Is(err, injectedErr) {
 		t.Fatal(err)
 	}
 	failingWriter := NewWriter(failingReadWriter{injectedErr}, exampleMetadata)

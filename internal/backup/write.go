@@ -85,7 +85,9 @@ func (w *Writer) flushSnapshot() {
 // Frame appends a chunk of output, and copies f.Data. The frames of one target must be written in sequence order.
 func (w *Writer) Frame(f Frame) error {
 	if len(f.Data) > MaxPart-1<<10 { // too large for a Raft log entry
-		f.Skip, f.Skipped, f.Data = true, uint64(len(f.Data)), nil
+		f.Skip = true
+		f.Skipped = uint64(len(f.Data))
+		f.Data = nil
 	}
 	if w.frameBytes+len(f.Data) > PartSize {
 		w.flushFrames()

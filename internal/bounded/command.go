@@ -17,7 +17,8 @@ const (
 // Output runs cmd and returns its standard output. If that exceeds limit bytes, it kills cmd and returns ErrTooLarge.
 func Output(cmd *exec.Cmd, limit int) ([]byte, error) {
 	stdout := &limitedBuffer{cmd: cmd, limit: limit}
-	cmd.Stdout, cmd.WaitDelay = stdout, pipeCloseTimeout
+	cmd.Stdout = stdout
+	cmd.WaitDelay = pipeCloseTimeout
 	err := cmd.Run()
 	if stdout.exceeded {
 		return nil, tooLargeError(int64(limit))
@@ -28,7 +29,9 @@ func Output(cmd *exec.Cmd, limit int) ([]byte, error) {
 // CombinedOutput runs cmd and returns the last 4 KiB of its standard output and error, for use in messages.
 func CombinedOutput(cmd *exec.Cmd) ([]byte, error) {
 	var out Tail
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &out, &out, pipeCloseTimeout
+	cmd.Stdout = &out
+	cmd.Stderr = &out
+	cmd.WaitDelay = pipeCloseTimeout
 	err := cmd.Run()
 	if errors.Is(err, exec.ErrWaitDelay) { // cmd itself succeeded
 		err = nil

@@ -107,9 +107,11 @@ func (c *Cache) Addresses(ctx context.Context, name string) ([]string, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if entry := c.hosts[name]; entry != nil && len(entry.addrs) > 0 {
+	entry := c.hosts[name]
+	if entry != nil && len(entry.addrs) > 0 {
 		return entry.addrs, nil
-	} else if entry != nil && entry.lookupErr != nil {
+	}
+	if entry != nil && entry.lookupErr != nil {
 		return nil, entry.lookupErr
 	}
 	return nil, fmt.Errorf("look up %s: no address", name)
@@ -161,7 +163,8 @@ func (c *Cache) recordResult(entry *hostEntry, addrs []string, err error) (chang
 		changed = !slices.Equal(entry.addrs, addrs)
 		entry.addrs = addrs
 	}
-	entry.updatedAt, entry.lookupErr = time.Now(), err
+	entry.updatedAt = time.Now()
+	entry.lookupErr = err
 	close(entry.lookupDone)
 	entry.lookupDone = nil
 	return changed

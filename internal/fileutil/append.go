@@ -22,7 +22,8 @@ var ErrUntrustedLink = errors.New("a second name of another file, or a link that
 func OpenAppend(path string, extraFlags int) (f *os.File, isSymlink bool, err error) {
 	flags := os.O_WRONLY | os.O_APPEND | extraFlags
 	f, err = os.OpenFile(path, flags|unix.O_NOFOLLOW, 0o666)
-	if isSymlink = errors.Is(err, unix.ELOOP); isSymlink {
+	isSymlink = errors.Is(err, unix.ELOOP)
+	if isSymlink {
 		if !isTrustedSymlink(path) {
 			return nil, true, fmt.Errorf("open %s: %w", path, ErrUntrustedLink)
 		}
@@ -48,7 +49,8 @@ func isTrustedSymlink(path string) bool {
 	if unix.Lstat(path, &link) != nil || unix.Stat(filepath.Dir(path), &dir) != nil {
 		return false
 	}
-	return isTrustedUser(link.Uid) && isTrustedUser(dir.Uid) && (dir.Mode&0o022 == 0 || dir.Mode&unix.S_ISVTX != 0)
+	othersCanReplace := dir.Mode&0o022 != 0 && dir.Mode&unix.S_ISVTX == 0
+	return isTrustedUser(link.Uid) && isTrustedUser(dir.Uid) && !othersCanReplace
 }
 
 func isTrustedUser(uid uint32) bool { return uid == 0 || int(uid) == os.Geteuid() }

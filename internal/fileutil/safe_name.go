@@ -26,7 +26,9 @@ func SafeName(name string) string {
 	var b strings.Builder
 	for i := 0; i < len(name); {
 		r, n := utf8.DecodeRuneInString(name[i:])
-		if r == utf8.RuneError && n == 1 || r == '/' || r == '%' || r < ' ' || r == 0x7f || r == '.' && i == 0 {
+		isInvalidUTF8 := r == utf8.RuneError && n == 1
+		isLeadingDot := r == '.' && i == 0
+		if isInvalidUTF8 || isLeadingDot || r == '/' || r == '%' || r < ' ' || r == 0x7f {
 			fmt.Fprintf(&b, "%%%02X", name[i])
 			i++
 			continue
@@ -34,7 +36,8 @@ func SafeName(name string) string {
 		b.WriteString(name[i : i+n])
 		i += n
 	}
-	switch escaped := b.String(); {
+	escaped := b.String()
+	switch {
 	case escaped == "":
 		return "%"
 	case len(escaped) <= MaxNameLen:

@@ -41,7 +41,7 @@ func TestMatchAgreesWithRegexp(t *testing.T) {
 		}
 		for range 10 {
 			line := []byte(pick(append(letters, "\xff"), 60))
-			if got := p.Match(line); got != want.Match(line) || got && !p.May([]byte("x\n"+string(line)+"\n")) {
+			if got := p.Match(line); got != want.Match(line) || (got && !p.May([]byte("x\n"+string(line)+"\n"))) {
 				t.Fatalf("%q (regexp %t, ignore case %t) on %q: %t", text, isRegexp, ignoreCase, line, got)
 			}
 		}

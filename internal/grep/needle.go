@@ -41,7 +41,8 @@ func requiredNeedles(re *syntax.Regexp) (best []needle) {
 	case syntax.OpAlternate:
 		for _, sub := range re.Sub {
 			needles := requiredNeedles(sub)
-			if best = append(best, needles...); needles == nil || len(best) > maxNeedles {
+			best = append(best, needles...)
+			if needles == nil || len(best) > maxNeedles {
 				return nil
 			}
 		}
@@ -67,7 +68,8 @@ func newNeedle(literal []rune, fold bool) needle {
 			part, best.exact = needle{}, false
 			continue
 		}
-		part.text, part.mask = append(part.text, text...), append(part.mask, mask...)
+		part.text = append(part.text, text...)
+		part.mask = append(part.mask, mask...)
 		part.exact = part.exact && (!fold || r < utf8.RuneSelf)
 		if len(part.text) > len(best.text) {
 			best = part
@@ -110,7 +112,8 @@ func (n *needle) index(s []byte) int {
 	i := 0
 	for ; i+last+16 <= len(s); i++ {
 		skipped, found := findCandidate(s[i:len(s)-last], s[i+last:], n.text[0], n.mask[0], n.text[last], n.mask[last])
-		if i += skipped; !found {
+		i += skipped
+		if !found {
 			break
 		}
 		if n.matchesPrefix(s[i:]) {
@@ -129,11 +132,15 @@ func (n *needle) index(s []byte) int {
 // byte. It compares 16 offsets at a time. If it finds no candidate, it returns the offset of the remaining bytes, which
 // the caller must check.
 func findCandidate(firsts, lasts []byte, first, firstMask, last, lastMask byte) (offset int, found bool) {
-	firstWord, firstMaskWord, lastWord, lastMaskWord := lowBits*uint64(first), lowBits*uint64(firstMask), lowBits*uint64(last), lowBits*uint64(lastMask)
+	firstWord := lowBits * uint64(first)
+	firstMaskWord := lowBits * uint64(firstMask)
+	lastWord := lowBits * uint64(last)
+	lastMaskWord := lowBits * uint64(lastMask)
 	lasts = lasts[:len(firsts)]
 	i := 0
 	for ; i <= len(firsts)-16; i += 16 {
-		a, b := (*[16]byte)(firsts[i:i+16]), (*[16]byte)(lasts[i:i+16])
+		a := (*[16]byte)(firsts[i : i+16])
+		b := (*[16]byte)(lasts[i : i+16])
 		x := (binary.LittleEndian.Uint64(a[:8]) | firstMaskWord ^ firstWord) | (binary.LittleEndian.Uint64(b[:8]) | lastMaskWord ^ lastWord)
 		y := (binary.LittleEndian.Uint64(a[8:]) | firstMaskWord ^ firstWord) | (binary.LittleEndian.Uint64(b[8:]) | lastMaskWord ^ lastWord)
 		x, y = (x-lowBits)&^x, (y-lowBits)&^y // the lowest high bit that is set marks the first zero byte

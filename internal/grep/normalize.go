@@ -16,24 +16,29 @@ func Message(dst []byte, line, machine string) []byte {
 	}
 	for i := 0; i < len(line); {
 		rest, n := line[i:], 1
-		switch c := rest[0]; {
+		c := rest[0]
+		switch {
 		case c <= ' ':
 			if len(dst) > start && dst[len(dst)-1] != ' ' {
 				dst = append(dst, ' ')
 			}
 		case hasWordPrefix(rest, machine):
-			dst, n = append(dst, "<machine>"...), len(machine)
+			dst = append(dst, "<machine>"...)
+			n = len(machine)
 		case hasWordPrefix(rest, host):
-			dst, n = append(dst, "<machine>"...), len(host)
+			dst = append(dst, "<machine>"...)
+			n = len(host)
 		case !isAlnum(c):
 			dst = append(dst, c)
 		default:
-			if n = addressLength(rest); n > 0 {
+			n = addressLength(rest)
+			if n > 0 {
 				dst = appendNumber(dst, start)
 				break
 			}
 			n = wordLength(rest)
-			if isID(rest[:n]) || isDate(rest) || strings.HasSuffix(line[:i], "/tmp.") { // mktemp creates names with this prefix
+			isTempSuffix := strings.HasSuffix(line[:i], "/tmp.") // mktemp appends random characters to this prefix
+			if isID(rest[:n]) || isDate(rest) || isTempSuffix {
 				dst = appendNumber(dst, start)
 			} else {
 				dst = appendWord(dst, rest[:n])
@@ -50,7 +55,10 @@ func isAlnum(c byte) bool { return isDigit(c) || c|0x20-'a' < 26 }
 
 // hasWordPrefix reports whether s starts with name, and name is not just the start of a longer word.
 func hasWordPrefix(s, name string) bool {
-	return name != "" && s[0] == name[0] && strings.HasPrefix(s, name) && (len(s) == len(name) || !isAlnum(s[len(name)]))
+	if name == "" || s[0] != name[0] || !strings.HasPrefix(s, name) {
+		return false
+	}
+	return len(s) == len(name) || !isAlnum(s[len(name)])
 }
 
 func wordLength(s string) (n int) {
@@ -65,13 +73,16 @@ func addressLength(s string) (length int) {
 	const maxLength = 64
 	separators, hasDigit := 0, false
 	for i := 0; i < min(len(s), maxLength); i++ {
-		switch c := s[i]; {
+		c := s[i]
+		switch {
 		case c == ':' || c == '-':
 			separators++
 		case !isHex(c):
 			return length
 		default:
-			if hasDigit = hasDigit || isDigit(c); hasDigit && separators >= 2 && (i+1 == len(s) || !isAlnum(s[i+1])) {
+			hasDigit = hasDigit || isDigit(c)
+			endsWord := i+1 == len(s) || !isAlnum(s[i+1])
+			if hasDigit && separators >= 2 && endsWord {
 				length = i + 1
 			}
 		}
@@ -91,18 +102,21 @@ func isID(word string) bool {
 			transitions++
 		}
 	}
-	return allHex && (transitions > 0 || len(word) >= 7) || transitions >= 3 && len(word) >= 8
+	isHash := allHex && (transitions > 0 || len(word) >= 7)
+	isRandom := transitions >= 3 && len(word) >= 8
+	return isHash || isRandom
 }
 
-// isDate reports whether s starts with an abbreviated day or month name that is followed by a number, as in "Mon Jan
-// 2".
+// isDate reports whether s starts with an abbreviated day or month name that is followed by a number, as in
+// "Mon Jan 2".
 func isDate(s string) bool {
 	const names = "Mon Tue Wed Thu Fri Sat Sun Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec "
 	for range 2 {
 		if s == "" || s[0]-'A' >= 26 || wordLength(s) != 3 || !strings.Contains(names, s[:3]) {
 			return false
 		}
-		if s = strings.TrimLeft(s[3:], " ,/-"); s != "" && isDigit(s[0]) {
+		s = strings.TrimLeft(s[3:], " ,/-")
+		if s != "" && isDigit(s[0]) {
 			return true
 		}
 	}

@@ -38,12 +38,15 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 	case strings.Contains(text, "\n"):
 		return nil, errors.New("the search text contains a line break, but output is searched line by line")
 	}
-	expr, flags, prefix := text, syntax.Perl, ""
+	expr := text
+	flags := syntax.Perl
+	prefix := ""
 	if !isRegexp {
 		expr = regexp.QuoteMeta(text)
 	}
 	if ignoreCase {
-		flags, prefix = flags|syntax.FoldCase, "(?i)"
+		flags |= syntax.FoldCase
+		prefix = "(?i)"
 	}
 	tree, err := syntax.Parse(expr, flags)
 	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {

@@ -60,12 +60,14 @@ func skipEscape(s string) string {
 		}
 		return ""
 	case strings.ContainsRune("]P_^X", rune(s[0])): // a control string, terminated by BEL or ESC \
-		if i := strings.IndexAny(s, "\a\x1b"); i >= 0 && s[i] == '\a' {
-			return s[i+1:]
-		} else if i >= 0 {
-			return strings.TrimPrefix(s[i+1:], `\`)
+		end := strings.IndexAny(s, "\a\x1b")
+		if end < 0 {
+			return ""
 		}
-		return ""
+		if s[end] == '\a' {
+			return s[end+1:]
+		}
+		return strings.TrimPrefix(s[end+1:], `\`)
 	}
 	return s[1:]
 }

@@ -32,7 +32,8 @@ func (f *File) allocate(size int) slot {
 	defer f.mu.Unlock()
 	region := slot{offset: f.end, size: size}
 	if free := f.free[size]; len(free) > 0 {
-		region.offset, f.free[size] = free[len(free)-1], free[:len(free)-1]
+		region.offset = free[len(free)-1]
+		f.free[size] = free[:len(free)-1]
 	} else {
 		f.end += int64(size)
 	}

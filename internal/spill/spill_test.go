@@ -43,7 +43,8 @@ func TestPutReusesSlotOfUnreachableItem(t *testing.T) {
 	spill.Put(make([]byte, 5000))
 	end := spill.end
 	waitForFreeSlots(t, spill, 1)
-	if spill.Put(make([]byte, 4990)); spill.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
+	spill.Put(make([]byte, 4990))
+	if spill.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
 		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, spill.end)
 	}
 }

@@ -54,7 +54,9 @@ func editDistance(a, b string, maxDistance int) int {
 	if lengthDiff := max(len(from)-len(to), len(to)-len(from)); lengthDiff > maxDistance {
 		return lengthDiff
 	}
-	twoRowsAgo, previousRow, row := make([]int, len(to)+1), make([]int, len(to)+1), make([]int, len(to)+1)
+	twoRowsAgo := make([]int, len(to)+1)
+	previousRow := make([]int, len(to)+1)
+	row := make([]int, len(to)+1)
 	for j := range previousRow {
 		previousRow[j] = j
 	}

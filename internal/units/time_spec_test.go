@@ -37,8 +37,11 @@ func TestParseAndResolveTimeRange(t *testing.T) {
 			t.Fatal(err)
 		}
 		begin, end := Span(from, until, now)
-		if b, e := begin.In(zurich).Format("2006-01-02 15:04"), end.In(zurich).Format("2006-01-02 15:04"); b != test.begin || e != test.end && test.begin != test.end {
-			t.Errorf("%+v: %s to %s", test, b, e)
+		gotBegin := begin.In(zurich).Format("2006-01-02 15:04")
+		gotEnd := end.In(zurich).Format("2006-01-02 15:04")
+		isEndWrong := gotEnd != test.end && test.begin != test.end
+		if gotBegin != test.begin || isEndWrong {
+			t.Errorf("%+v: %s to %s", test, gotBegin, gotEnd)
 		}
 	}
 	for _, text := range []string{"", "soon", "25:00", "22", "2026-13-01", "22:00 Mars/Olympus", "someday 22:00", "2027-03-28 02:30"} {

@@ -47,7 +47,8 @@ var durationUnits = map[string]float64{
 
 func unitSeconds(word string) (scale float64, ok bool) {
 	word = strings.ToLower(word)
-	if scale, ok = durationUnits[word]; ok {
+	scale, ok = durationUnits[word]
+	if ok {
 		return scale, true
 	}
 	scale, ok = durationUnits[strings.TrimSuffix(word, "s")]
@@ -71,7 +72,8 @@ func cutNumber(s string) (number, unit, rest string) {
 		return s, "", ""
 	}
 	number, s = s[:i], strings.TrimLeft(s[i:], " ")
-	if j := strings.IndexFunc(s, func(r rune) bool { return r < 'A' || (r > 'Z' && r < 'a') || r > 'z' }); j >= 0 {
+	isNotLetter := func(r rune) bool { return r < 'A' || (r > 'Z' && r < 'a') || r > 'z' }
+	if j := strings.IndexFunc(s, isNotLetter); j >= 0 {
 		return number, s[:j], s[j:]
 	}
 	return number, s, ""
@@ -93,7 +95,8 @@ func ParseSize(text string) (int64, error) {
 	if !ok || err != nil || rest != "" {
 		return 0, fmt.Errorf("%q is not a size", text)
 	}
-	if value *= scale; value > 1<<50 {
+	value *= scale
+	if value > 1<<50 {
 		return 0, fmt.Errorf("a size of more than 1 PiB")
 	}
 	return int64(math.Round(value)), nil

@@ -63,8 +63,10 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 	var group sync.WaitGroup
 	for i, address := range a.Addresses {
 		group.Go(func() {
+			endpoint := strings.TrimSuffix(address, "/") + "/api/v2/alerts"
 			for _, body := range bodies {
-				if errs[i] = postJSON(ctx, a.Client, strings.TrimSuffix(address, "/")+"/api/v2/alerts", body, a.Authorize); errs[i] != nil {
+				errs[i] = postJSON(ctx, a.Client, endpoint, body, a.Authorize)
+				if errs[i] != nil {
 					return
 				}
 			}

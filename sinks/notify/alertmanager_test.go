@@ -29,8 +29,16 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	alertmanager := &Alertmanager{Addresses: []string{closedServer.URL, server.URL + "/"}, Client: http.DefaultClient, Authorize: func(*http.Request) error { return nil }}
 	composer := newTestComposer("x")
 	quorum := alertEvent(4, saltpeter.AlertQuorum, false)
-	quorum.Job, quorum.Group, quorum.Text = "", "", "The cluster can't lose another of its 3 nodes"
-	if err := alertmanager.Send(t.Context(), composer.compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false), alertEvent(2, saltpeter.AlertMissed, false), alertEvent(3, saltpeter.AlertMissed, true), quorum})); err != nil {
+	quorum.Job = ""
+	quorum.Group = ""
+	quorum.Text = "The cluster can't lose another of its 3 nodes"
+	events := []sinks.Record{
+		alertEvent(1, saltpeter.AlertFailed, false),
+		alertEvent(2, saltpeter.AlertMissed, false),
+		alertEvent(3, saltpeter.AlertMissed, true),
+		quorum,
+	}
+	if err := alertmanager.Send(t.Context(), composer.compose(events)); err != nil {
 		t.Fatal(err)
 	}
 	if len(got) != 4 || got[0].Labels["alertname"] != "SaltpeterJobFailed" || got[0].Labels["job_name"] != "back up" || got[3].Labels["alertname"] != "SaltpeterCannotLoseANode" {
@@ -177,7 +185,8 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		"OK": "", "": "", `{"ok":true}`: "", "Got it, thanks.": "", "<html>ok</html>": "",
 	} {
 		response = text
-		if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.StatusReporter{}); err != nil {
+		finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}
+		if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 			t.Fatal(err)
 		}
 		if want != "" {
@@ -188,7 +197,8 @@ func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 		}
 	}
 	response = "OK (not found)"
-	if err := h.Bring(t.Context(), []sinks.Record{{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}}, sinks.StatusReporter{}); err != nil {
+	finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}
+	if err := h.Bring(t.Context(), []sinks.Record{finished}, sinks.StatusReporter{}); err != nil {
 		t.Fatal(err)
 	}
 	address += "/right"

@@ -51,11 +51,19 @@ func alertEvent(seq uint64, kind saltpeter.AlertKind, resolved bool) sinks.Recor
 	}
 	switch {
 	case resolved:
-		e.Type, e.Run, e.Ref.Run = saltpeter.EventAlertEnded, "backup_2", 8
+		e.Type = saltpeter.EventAlertEnded
+		e.Run = "backup_2"
+		e.Ref.Run = 8
 	case kind == saltpeter.AlertFailed:
-		e.Run, e.Ref.Run, e.OK, e.Counted, e.Code = "backup_1", 7, 10, 12, 3
+		e.Run = "backup_1"
+		e.Ref.Run = 7
+		e.OK = 10
+		e.Counted = 12
+		e.Code = 3
 	case kind == saltpeter.AlertMissed:
-		e.Text, e.Code, e.Counted = "missed", 1795392000, 4
+		e.Text = "missed"
+		e.Code = 1795392000
+		e.Counted = 4
 	case kind == saltpeter.AlertLate:
 		e.Code, e.Millis = 1795392000, 1795392000_000+90*60_000
 	}
@@ -109,7 +117,8 @@ func TestComposeLimitsSize(t *testing.T) {
 		fmt.Fprintf(&long, "line %d\n", i)
 	}
 	m := newTestComposer(long.String()).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
-	if want := "line 0\nline 1\nline 2\nline 3\n[…]\nline 1995\nline 1996\nline 1997\nline 1998\nline 1999"; m.Changes[0].Output != want {
+	want := "line 0\nline 1\nline 2\nline 3\n[…]\nline 1995\nline 1996\nline 1997\nline 1998\nline 1999"
+	if m.Changes[0].Output != want {
 		t.Errorf("%s", m.Changes[0].Output)
 	}
 	var many []sinks.Record
@@ -192,7 +201,8 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 		var problems, rejected []string
 		reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(event uint64, text string) { rejected = append(rejected, fmt.Sprint(event, text)) }}
 		mustDeliver := func(sender *scriptedSender, events ...sinks.Record) {
-			if err := (&Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")}).Bring(t.Context(), events, reporter); err != nil {
+			channel := &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")}
+			if err := channel.Bring(t.Context(), events, reporter); err != nil {
 				t.Error(err)
 			}
 		}
@@ -283,7 +293,8 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 		"busy between": {func() func(*Message) error {
 			n := 0
 			return func(m *Message) error {
-				if n++; n%2 == 0 {
+				n++
+				if n%2 == 0 {
 					return &Refusal{Err: errors.New("answers 429"), Wait: time.Second}
 				}
 				return rejectLongerThan(1500, contentErr)(m)
@@ -309,7 +320,8 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 			var rejected []string
 			reporter := sinks.StatusReporter{Problem: func(string) {}, Refused: func(_ uint64, text string) { rejected = append(rejected, text) }}
 			receiver, start := &selectiveSender{check: test.newCheck()}, time.Now()
-			if err := (&Channel{Name: "ops", Sender: receiver, Composer: newTestComposer("EICAR")}).Bring(t.Context(), events, reporter); err != nil {
+			channel := &Channel{Name: "ops", Sender: receiver, Composer: newTestComposer("EICAR")}
+			if err := channel.Bring(t.Context(), events, reporter); err != nil {
 				t.Fatal(err)
 			}
 			elapsed := time.Since(start)

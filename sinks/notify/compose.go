@@ -66,7 +66,8 @@ func (c *Composer) newMessage(changes []Change) *Message {
 			m.State = "problem"
 		}
 	}
-	if m.ID = changes[0].ID; len(changes) == 1 {
+	if len(changes) == 1 {
+		m.ID = changes[0].ID
 		m.Link = changes[0].Link
 		return m
 	}
@@ -105,16 +106,20 @@ func (c *Composer) inForm(m *Message, form int) *Message {
 	changes := slices.Clone(m.Changes)
 	for i := range changes {
 		if form == formNoOutput {
-			changes[i].Output, changes[i].Reason = "", ""
+			changes[i].Output = ""
+			changes[i].Reason = ""
 		}
 	}
 	short := *m
-	short.shortened, short.Text, short.Changes = true, formatChanges(changes, maxTextBytesByForm[form]), changes[:min(len(changes), maxDetailedChanges)]
+	short.shortened = true
+	short.Text = formatChanges(changes, maxTextBytesByForm[form])
+	short.Changes = changes[:min(len(changes), maxDetailedChanges)]
 	if form == formNoOutput && len(changes) > maxSmallMessageChanges { // leave room to name as many changes as possible
 		short.Text = formatChanges(titlesOnly(changes), maxTextBytesByForm[form])
 	}
 	if form == formTitleOnly {
-		short.Text, short.Changes = m.Title, []Change{}
+		short.Text = m.Title
+		short.Changes = []Change{}
 	}
 	short.LeftOut = len(changes) - len(short.Changes)
 	return &short
@@ -166,7 +171,9 @@ func (c *Change) describeResolved(e *saltpeter.Event) {
 // describeFailure fills in change for a failed run. It records on how many machines the run failed, and the reason on
 // the first of them. If detailed is true, it adds an excerpt of that machine's output.
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
-	change.Machines, change.Failed, change.Command = e.Counted, e.Counted-e.OK, "spctl why "+plain.Word(e.Job)
+	change.Machines = e.Counted
+	change.Failed = e.Counted - e.OK
+	change.Command = "spctl why " + plain.Word(e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
 	failures := c.Runs.Wrong(e.Ref.Run, maxNamedMachines)
 	for i := range failures {
@@ -210,22 +217,27 @@ func failureReason(t *saltpeter.Target) string {
 }
 
 func (c *Change) describeMissed(e *saltpeter.Event) {
-	c.Title, c.Command = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(int64(e.Code))), "spctl why "+plain.Word(e.Job)
+	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(int64(e.Code)))
+	c.Command = "spctl why " + plain.Word(e.Job)
 	if e.Counted > 1 {
 		c.Title += fmt.Sprintf(", and %s after that", units.Count(e.Counted-1, "time"))
 	}
-	if c.Reason = "no node could start it in time"; e.Text == saltpeter.SkipNoLauncher.String() {
+	c.Reason = "no node could start it in time"
+	if e.Text == saltpeter.SkipNoLauncher.String() {
 		c.Reason = "no Salt master was known"
 	}
 }
 
 func (c *Change) describeLate(e *saltpeter.Event) {
 	due := time.Unix(int64(e.Code), 0)
+	c.Command = "spctl why " + plain.Word(e.Job)
 	if e.Text != "" { // the run has finished by now
-		c.Title, c.Reason, c.Command = e.Job+" "+c.Reason, "it was due at "+formatTimeOfDay(due.Unix()), "spctl why "+plain.Word(e.Job)
+		c.Title = e.Job + " " + c.Reason
+		c.Reason = "it was due at " + formatTimeOfDay(due.Unix())
 		return
 	}
-	c.Title, c.Command = fmt.Sprintf("%s is not done %s after its time, %s", e.Job, units.ShowSpan(time.UnixMilli(e.Millis).Sub(due)), formatTimeOfDay(due.Unix())), "spctl why "+plain.Word(e.Job)
+	overdue := units.ShowSpan(time.UnixMilli(e.Millis).Sub(due))
+	c.Title = fmt.Sprintf("%s is not done %s after its time, %s", e.Job, overdue, formatTimeOfDay(due.Unix()))
 }
 
 // clusterAlertTexts holds, for each kind of cluster alert, the command that shows more details and the title to use
@@ -241,9 +253,12 @@ var clusterAlertTexts = map[saltpeter.AlertKind]struct{ command, resolvedTitle s
 
 func (c *Change) describeClusterAlert(e *saltpeter.Event) {
 	texts := clusterAlertTexts[c.Kind]
-	c.Title, c.Reason, c.Command = c.Reason, "", texts.command
+	c.Title = c.Reason
+	c.Reason = ""
+	c.Command = texts.command
 	if c.Over {
-		c.Title, c.Command = texts.resolvedTitle+e.Name, ""
+		c.Title = texts.resolvedTitle + e.Name
+		c.Command = ""
 	}
 }
 
@@ -257,11 +272,13 @@ func (c *Composer) outputExcerpt(t *saltpeter.Target) string {
 		}
 		return joinHeadAndTail(lines, lines)
 	}
-	text := c.readOutput(t, 0, outputReadBytes)
-	if completeLines, partialLine := text[:strings.LastIndexByte(text, '\n')+1], text[strings.LastIndexByte(text, '\n')+1:]; strings.Contains(partialLine, "\r") {
-		text = completeLines // a later carriage return may overwrite the partial line
+	head := c.readOutput(t, 0, outputReadBytes)
+	lastLineStart := strings.LastIndexByte(head, '\n') + 1
+	if strings.Contains(head[lastLineStart:], "\r") {
+		head = head[:lastLineStart] // a later carriage return may overwrite the partial line
 	}
-	return joinHeadAndTail(visibleLines(text), visibleLines(trimPartialLine(c.readOutput(t, int64(t.Stored)-outputReadBytes, outputReadBytes)))) //nolint:gosec // a size of output
+	tail := c.readOutput(t, int64(t.Stored)-outputReadBytes, outputReadBytes) //nolint:gosec // a size of output
+	return joinHeadAndTail(visibleLines(head), visibleLines(trimPartialLine(tail)))
 }
 
 // readOutput returns up to size bytes of a target's output from offset from. A note on its own line marks each gap in
@@ -280,7 +297,9 @@ func (c *Composer) readOutput(t *saltpeter.Target, from int64, size uint64) stri
 }
 
 func joinHeadAndTail(head, tail []string) string {
-	return strings.Join(slices.Concat(head[:min(len(head), excerptHeadLines)], []string{"[…]"}, tail[max(len(tail)-excerptTailLines, 0):]), "\n")
+	head = head[:min(len(head), excerptHeadLines)]
+	tail = tail[max(len(tail)-excerptTailLines, 0):]
+	return strings.Join(slices.Concat(head, []string{"[…]"}, tail), "\n")
 }
 
 // trimPartialLine removes the incomplete first line from text that starts in the middle of a line. It cuts through the
@@ -297,7 +316,8 @@ func trimPartialLine(text string) string {
 // visibleLines returns the non-blank lines of command output, as a terminal would finally show them.
 func visibleLines(text string) (lines []string) {
 	for line := range strings.SplitSeq(sinks.LastSegments(plain.WithoutEscapes(text)), "\n") {
-		if line = plain.Line(applyBackspaces(line), maxLineBytes); line != "" {
+		line = plain.Line(applyBackspaces(line), maxLineBytes)
+		if line != "" {
 			lines = append(lines, line)
 		}
 	}

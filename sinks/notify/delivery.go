@@ -75,7 +75,8 @@ func (d *delivery) run(ctx context.Context) error {
 func (d *delivery) advance(err error) bool {
 	switch {
 	case err == nil && d.form == formNotice:
-		d.receiverWorks, d.noticeDelivered = true, true
+		d.receiverWorks = true
+		d.noticeDelivered = true
 		d.form = d.formAfterNotice
 	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1: // the title only counted the changes, without naming them
 		d.dropPart()
@@ -91,7 +92,8 @@ func (d *delivery) advance(err error) bool {
 		d.shrinkMessage()
 	case d.attempts%probeAfterFailures == 0:
 		d.rejectionErr = err
-		d.form, d.formAfterNotice = formNotice, formFull
+		d.form = formNotice
+		d.formAfterNotice = formFull
 		d.attempts++
 	default:
 		return false
@@ -164,7 +166,9 @@ func (d *delivery) mergeParts() {
 		return
 	}
 	// Reuse the message, because composing it again is expensive.
-	d.form, d.receiverWorks, d.noticeDelivered = formFull, false, false
+	d.form = formFull
+	d.receiverWorks = false
+	d.noticeDelivered = false
 }
 
 // restart starts over with one message for events, and forgets what was learned about the receiver.

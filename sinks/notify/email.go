@@ -54,7 +54,8 @@ const implicitTLSPort = 465
 // already have the message.
 func (e *Email) Send(ctx context.Context, m *Message) error {
 	if e.currentID == "" || !strings.HasPrefix(m.ID, e.currentID) { // the ID of a notice starts with its message's ID
-		e.currentID, e.done = m.ID, map[string]bool{}
+		e.currentID = m.ID
+		e.done = map[string]bool{}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*sendTimeout)
 	defer cancel()
@@ -72,7 +73,8 @@ func (e *Email) Send(ctx context.Context, m *Message) error {
 		if err != nil {
 			return err
 		}
-		mails, recipients = append(mails, msg), append(recipients, address)
+		mails = append(mails, msg)
+		recipients = append(recipients, address)
 	}
 	err = client.DialAndSendWithContext(ctx, mails...)
 	if err := e.recordResults(m.ID, mails, recipients, err); err != nil {
@@ -108,19 +110,27 @@ var messageIDPattern = regexp.MustCompile(`, affected message ID: \S+`)
 // recordResults records the outcome for each recipient. It returns an error if an email must be retried, or if no
 // recipient has the message.
 func (e *Email) recordResults(id string, mails []*mail.Msg, recipients []string, err error) error {
-	delivered, mustRetry, contentRejected, sentContent := len(mails) < len(e.To), false, false, false
+	delivered := len(mails) < len(e.To)
+	mustRetry := false
+	contentRejected := false
+	sentContent := false
 	for i, msg := range mails {
 		sendErr, _ := errors.AsType[*mail.SendError](msg.SendError())
-		isContentErr := sendErr != nil && slices.Contains([]mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}, sendErr.Reason)
+		contentStages := []mail.SendErrReason{mail.ErrSMTPData, mail.ErrWriteContent, mail.ErrSMTPDataClose}
+		isContentErr := sendErr != nil && slices.Contains(contentStages, sendErr.Reason)
 		sentContent = sentContent || isContentErr
 		switch {
 		case msg.IsDelivered(): // ignore errors that occurred after delivery
-			e.done[id+recipients[i]], delivered = true, true
+			e.done[id+recipients[i]] = true
+			delivered = true
 			delete(e.deferredSince, recipients[i])
 		case sendErr != nil && sendErr.ErrorCode() >= 500:
-			e.done[id+recipients[i]], contentRejected = true, contentRejected || isContentErr
+			e.done[id+recipients[i]] = true
+			contentRejected = contentRejected || isContentErr
 		default:
-			mustRetry = e.recordDeferral(recipients[i]) || mustRetry
+			if e.recordDeferral(recipients[i]) {
+				mustRetry = true
+			}
 		}
 	}
 	if delivered && !mustRetry {
@@ -157,7 +167,8 @@ func (e *Email) recordDeferral(address string) bool {
 // errorHint returns advice on how to fix err, or "" if there is none.
 func (e *Email) errorHint(err error) string {
 	text := err.Error()
-	switch noTLS := strings.Contains(text, "does not support STARTTLS"); {
+	noTLS := strings.Contains(text, "does not support STARTTLS")
+	switch {
 	case noTLS && e.User == "":
 		return " (tls: false sends without it)"
 	case noTLS, e.TLS == nil && strings.Contains(strings.ToUpper(text), "SMTP AUTH"):

@@ -196,7 +196,7 @@ func TestEmailAuthMechanisms(t *testing.T) {
 			e.TLS = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 		}
 		err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops"))
-		if (err == nil) != (test.wantErr == "") || err != nil && !strings.Contains(err.Error(), test.wantErr) || err == nil && backend.user != `CORP\sp` {
+		if (err == nil) != (test.wantErr == "") || (err != nil && !strings.Contains(err.Error(), test.wantErr)) || (err == nil && backend.user != `CORP\sp`) {
 			t.Errorf("%v offered, TLS %t: %v, user %q", test.offered, test.tls, err, backend.user)
 		}
 	}
@@ -227,7 +227,8 @@ func TestEmailHandlesRejectedContentAndFullMailbox(t *testing.T) {
 		t.Errorf("%q, refused %q", got, rejected)
 	}
 	e.To = append(e.To, "full@example.org")
-	if err := e.Send(t.Context(), newTestComposer("x").compose([]sinks.Record{alertEvent(3, saltpeter.AlertFailed, false)})); err == nil {
+	m := newTestComposer("x").compose([]sinks.Record{alertEvent(3, saltpeter.AlertFailed, false)})
+	if err := e.Send(t.Context(), m); err == nil {
 		t.Error("nobody waits for a full mailbox")
 	}
 	e.deferredSince["full@example.org"] = time.Now().Add(-deferredRecipientTimeout)
@@ -248,7 +249,8 @@ func TestEmailStopsWhenContextIsDone(t *testing.T) {
 	defer cancel()
 	start := time.Now()
 	m := newTestComposer("").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
-	if err := (&Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}).Send(ctx, m); err == nil || time.Since(start) > 10*time.Second {
+	e := &Email{Server: ln.Addr().String(), From: "a@b", To: []string{"c@d"}}
+	if err := e.Send(ctx, m); err == nil || time.Since(start) > 10*time.Second {
 		t.Errorf("%v after %s", err, time.Since(start))
 	}
 }

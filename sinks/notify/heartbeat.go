@@ -49,16 +49,18 @@ type heartbeat struct {
 // Wants implements sinks.Destination. For jobs with a heartbeat URL, it selects the end of a successful run, and any
 // late result, which may have made a run successful.
 func (h *Heartbeats) Wants(e *saltpeter.Event) bool {
-	ok := e.Success == "yes" || e.Success == "" && e.State == saltpeter.RunOK.String()
-	ended := e.Type == saltpeter.EventRunFinished && ok || e.Type == saltpeter.EventMachineResult && e.Again
-	return ended && h.Address(e.Job) != ""
+	ok := e.Success == "yes" || (e.Success == "" && e.State == saltpeter.RunOK.String())
+	succeeded := e.Type == saltpeter.EventRunFinished && ok
+	isLateResult := e.Type == saltpeter.EventMachineResult && e.Again
+	return (succeeded || isLateResult) && h.Address(e.Job) != ""
 }
 
 // Bring implements sinks.Destination. It queues one heartbeat for each job's newest success, and sends the heartbeats
 // that are due.
 func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if h.pending == nil {
-		h.pending, h.lastURL = map[string]*heartbeat{}, map[string]string{}
+		h.pending = map[string]*heartbeat{}
+		h.lastURL = map[string]string{}
 	}
 	for i := range events {
 		e := &events[i].Event
@@ -91,18 +93,19 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 	}
 	_ = group.Wait() // each heartbeat stores its own error
 	for job, beat := range h.pending {
-		switch {
-		case beat.nextAttempt.After(now):
-		case beat.lastErr == nil:
-			delete(h.pending, job)
-			delete(h.Failing, job)
-			continue
-		case time.Since(beat.pendingSince) >= maxHeartbeatAge:
-			reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr))
-			delete(h.pending, job)
-			continue
-		default:
-			beat.nextAttempt, beat.retryDelay = time.Now().Add(beat.retryDelay), min(2*beat.retryDelay, maxHeartbeatRetryDelay)
+		if !beat.nextAttempt.After(now) {
+			if beat.lastErr == nil {
+				delete(h.pending, job)
+				delete(h.Failing, job)
+				continue
+			}
+			if time.Since(beat.pendingSince) >= maxHeartbeatAge {
+				reporter.Refused(beat.seq, fmt.Sprintf("%s: %v", job, beat.lastErr))
+				delete(h.pending, job)
+				continue
+			}
+			beat.nextAttempt = time.Now().Add(beat.retryDelay)
+			beat.retryDelay = min(2*beat.retryDelay, maxHeartbeatRetryDelay)
 			h.Failing[job] = beat.lastErr.Error()
 		}
 		if status.Oldest == 0 || beat.seq < status.Oldest {
@@ -111,11 +114,14 @@ func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (s
 	}
 	for job := range h.Failing {
 		// Forget the error if the job's URL was removed or changed.
-		if address, lastURL := h.Address(job), h.lastURL[job]; address == "" || lastURL != "" && address != lastURL {
+		address := h.Address(job)
+		hasChanged := h.lastURL[job] != "" && address != h.lastURL[job]
+		if address == "" || hasChanged {
 			delete(h.Failing, job)
 		}
 	}
-	if status.Problem = h.Failing.String(); len(h.pending) > 0 {
+	status.Problem = h.Failing.String()
+	if len(h.pending) > 0 {
 		status.Again = minHeartbeatRetryDelay
 	}
 	return status

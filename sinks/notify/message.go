@@ -165,7 +165,8 @@ func summaryTitle(changes []Change) string {
 	resolved := 0
 	count := make(map[saltpeter.AlertKind]int)
 	for i := range changes {
-		switch c := &changes[i]; {
+		c := &changes[i]
+		switch {
 		case c.Over:
 			resolved++
 		case c.Job == "":

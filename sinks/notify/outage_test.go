@@ -40,7 +40,10 @@ func (f *failureFeed) Records(from uint64, yield func(sinks.Record) bool) error 
 	stored := []byte(strings.Repeat("as long as one is", 15))
 	for seq, next := from, f.nextSeq(); seq < next; seq++ {
 		e := alertEvent(seq, saltpeter.AlertFailed, false)
-		e.Job, e.Run, e.Ref.Run, e.Stored = fmt.Sprint("job-", seq), fmt.Sprint("job-", seq, "_1795399500"), seq, stored
+		e.Job = fmt.Sprint("job-", seq)
+		e.Run = fmt.Sprint("job-", seq, "_1795399500")
+		e.Ref.Run = seq
+		e.Stored = stored
 		if !yield(e) {
 			break
 		}
@@ -70,7 +73,8 @@ func (s *outageSender) Send(_ context.Context, m *Message) error {
 		s.deliveredChanges += len(m.Changes)
 		return nil
 	}
-	if s.attempts++; s.attempts%10 == 1 || time.Until(s.until) < maxRetryDelay {
+	s.attempts++
+	if s.attempts%10 == 1 || time.Until(s.until) < maxRetryDelay {
 		body, err := encodeJSON(m)
 		if err != nil {
 			return err

@@ -127,7 +127,8 @@ func noResponseError(r *http.Request, err error) error {
 		err = urlErr.Err
 	}
 	if opErr, ok := errors.AsType[*net.OpError](err); ok {
-		if err = opErr.Err; opErr.Op == "proxyconnect" {
+		err = opErr.Err
+		if opErr.Op == "proxyconnect" {
 			err = fmt.Errorf("the proxy can't be reached: %w", err)
 		}
 	}
@@ -174,9 +175,9 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	return rejection
 }
 
-// rejectionInBody returns the rejection that the body of a 2xx response reports, or "" if there is none. Healthchecks
-// responds with "OK (not found)", Slack and Uptime Kuma with {"ok": false, …}, and DingTalk and WeCom with {"errcode":
-// 310000, …}.
+// rejectionInBody returns the rejection that the body of a 2xx response reports, or "" if there is none.
+// Healthchecks responds with "OK (not found)", Slack and Uptime Kuma with {"ok": false, …}, and DingTalk and WeCom
+// with {"errcode": 310000, …}.
 func rejectionInBody(body []byte, excerpt string) string {
 	if reason, found := strings.CutPrefix(excerpt, "OK ("); found {
 		return strings.TrimSuffix(reason, ")")
@@ -185,7 +186,11 @@ func rejectionInBody(body []byte, excerpt string) string {
 		OK   *bool `json:"ok"`
 		Code int   `json:"errcode"`
 	}
-	if json.Unmarshal(body, &status) == nil && (status.OK != nil && !*status.OK || status.Code != 0) {
+	if json.Unmarshal(body, &status) != nil {
+		return ""
+	}
+	isNotOK := status.OK != nil && !*status.OK
+	if isNotOK || status.Code != 0 {
 		return excerpt
 	}
 	return ""

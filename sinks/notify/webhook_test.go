@@ -84,7 +84,7 @@ func TestWebhookErrorResponses(t *testing.T) {
 		"/moved": "redirects are not followed", "/busy": "answers 429: slow down", "/large": "answers 413: xxx", "/broken": "answers 500: sorry", "/drop": "does not answer: EOF", "/secret": "",
 	} {
 		err := newTestWebhook(server.URL+path+"?key=hunter2").Send(t.Context(), m)
-		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 400) {
+		if (err == nil) != (want == "") || (err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 400)) {
 			t.Errorf("%s: %v", path, err)
 		}
 		rejection, _ := errors.AsType[*Refusal](err)

@@ -39,7 +39,8 @@ func (w *Writer) postpone(item *bulkItem, reason string, reporter sinks.StatusRe
 		w.blockedIndices[item.index] = &blockedIndex{firstSeq: item.event.Seq}
 	}
 	blocked := w.blockedIndices[item.index]
-	blocked.firstSeq, blocked.reason = min(blocked.firstSeq, item.event.Seq), reason
+	blocked.firstSeq = min(blocked.firstSeq, item.event.Seq)
+	blocked.reason = reason
 }
 
 // Keep implements sinks.BackgroundWorker. It retries the documents of blocked indices once per blockedRetryInterval.
@@ -85,7 +86,8 @@ func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.St
 		if err := w.Bring(ctx, events, reporter); err != nil {
 			return err
 		}
-		if len(events) < retryBatchSize || w.storedCount == storedBefore && w.blockedIndices[index] != nil {
+		stillBlocked := w.storedCount == storedBefore && w.blockedIndices[index] != nil
+		if len(events) < retryBatchSize || stillBlocked {
 			return nil
 		}
 		from = next
@@ -97,7 +99,8 @@ func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.St
 func (w *Writer) readIndexEvents(index string, from uint64) (events []sinks.Record, first, next uint64, err error) {
 	next = from
 	err = w.Feed.Records(from, func(r sinks.Record) bool {
-		if next = max(next, r.Seq+1); first == 0 && r.Seq >= from {
+		next = max(next, r.Seq+1)
+		if first == 0 && r.Seq >= from {
 			first = r.Seq
 		}
 		if r.Seq >= from && w.Wants(&r.Event) && indexName(w.Server.Index, r.Millis) == index {

@@ -129,7 +129,8 @@ func (item *bulkItem) encode() error {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
-	if err := enc.Encode(map[string]any{"create": map[string]string{"_index": item.index, "_id": item.id}}); err != nil {
+	action := map[string]any{"create": map[string]string{"_index": item.index, "_id": item.id}}
+	if err := enc.Encode(action); err != nil {
 		return err
 	}
 	if err := enc.Encode(item.doc); err != nil {
@@ -141,7 +142,10 @@ func (item *bulkItem) encode() error {
 
 // stripNewFields removes the fields that the Python Saltpeter did not have.
 func (item *bulkItem) stripNewFields() error {
-	item.legacyFieldsOnly, item.doc.State, item.doc.Cause, item.doc.Duration = true, "", "", nil
+	item.legacyFieldsOnly = true
+	item.doc.State = ""
+	item.doc.Cause = ""
+	item.doc.Duration = nil
 	return item.encode()
 }
 

@@ -179,12 +179,13 @@ const (
 )
 
 func (r *itemResult) outcome() outcome {
+	isClientError := r.Status/100 == 4 && r.Status != http.StatusTooManyRequests
 	switch {
 	case r.Status == http.StatusConflict || r.Status/100 == 2:
 		return outcomeStored
 	case r.isDocumentError():
 		return outcomeRejected
-	case r.Error != nil && (r.Error.Type == "cluster_block_exception" || r.Status/100 == 4 && r.Status != http.StatusTooManyRequests):
+	case r.Error != nil && (r.Error.Type == "cluster_block_exception" || isClientError):
 		return outcomeIndexBlocked
 	}
 	return outcomeRetry

@@ -49,7 +49,10 @@ func (w *Writer) Wants(e *saltpeter.Event) bool { return documentTypes[e.Type] !
 // Bring implements sinks.Destination. It sends the events' documents in bulk requests.
 func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sinks.StatusReporter) error {
 	if w.renderer == nil {
-		w.renderer, w.createdIndices, w.strictIndices, w.blockedIndices = sinks.NewRenderer(w.Outputs), map[string]bool{}, map[string]bool{}, map[string]*blockedIndex{}
+		w.renderer = sinks.NewRenderer(w.Outputs)
+		w.createdIndices = map[string]bool{}
+		w.strictIndices = map[string]bool{}
+		w.blockedIndices = map[string]*blockedIndex{}
 	}
 	for len(events) > 0 {
 		var batch []*bulkItem
@@ -68,7 +71,9 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sink
 			if err != nil {
 				return err
 			}
-			batch, size, events = append(batch, item), size+len(item.encoded), events[1:]
+			batch = append(batch, item)
+			size += len(item.encoded)
+			events = events[1:]
 		}
 		if err := w.send(ctx, batch, reporter); err != nil {
 			return err
@@ -94,7 +99,8 @@ func (w *Writer) send(ctx context.Context, batch []*bulkItem, reporter sinks.Sta
 			if len(remaining) < len(batch) {
 				w.retryDelay = 0
 			}
-			if batch = remaining; !busy {
+			batch = remaining
+			if !busy {
 				continue
 			}
 		}
@@ -155,7 +161,9 @@ func (w *Writer) handleResults(batch []*bulkItem, results []itemResult, reporter
 		case outcomeIndexBlocked:
 			w.postpone(item, result.reason(), reporter)
 		case outcomeRetry:
-			remaining, reason, busy = append(remaining, item), fmt.Sprintf("%s: %s", item.index, result.reason()), true
+			remaining = append(remaining, item)
+			reason = fmt.Sprintf("%s: %s", item.index, result.reason())
+			busy = true
 		}
 	}
 	if busy {

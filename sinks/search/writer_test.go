@@ -171,7 +171,8 @@ func TestWriterBacksOffWhileServerIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		requests, start := 0, time.Now()
 		f := &fakeServer{intercept: func(string, int) (int, string) {
-			if requests++; time.Since(start) < time.Minute {
+			requests++
+			if time.Since(start) < time.Minute {
 				return 503, ""
 			}
 			return 0, ""
@@ -202,8 +203,12 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 			var feed fakeFeed
 			for i := range 1000 {
 				e := resultEvent(uint64(i), 0)
-				if e.Seq, e.Millis, e.Job = uint64(i+1), start.UnixMilli(), "new"; i < 500 {
-					e.Job, e.Millis = "old", start.Add(-time.Hour).UnixMilli()
+				e.Seq = uint64(i + 1)
+				e.Job = "new"
+				e.Millis = start.UnixMilli()
+				if i < 500 {
+					e.Job = "old"
+					e.Millis = start.Add(-time.Hour).UnixMilli()
 				}
 				feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 			}
@@ -264,7 +269,8 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 		"away": {func() *fakeServer {
 			n := 0
 			return &fakeServer{intercept: func(path string, _ int) (int, string) {
-				if n++; path == "/_bulk" && n < 8 {
+				n++
+				if path == "/_bulk" && n < 8 {
 					return 503, `{"error":{"type":"cluster_block_exception","reason":"no master"}}`
 				}
 				return 0, ""
@@ -281,7 +287,8 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 		"queue full": {func() *fakeServer {
 			n := 0
 			return &fakeServer{itemStatus: func(string) (int, string) {
-				if n++; n%2 == 1 {
+				n++
+				if n%2 == 1 {
 					return 429, "es_rejected_execution_exception"
 				}
 				return 201, ""
@@ -290,7 +297,8 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 		"closed index": {func() *fakeServer {
 			n := 0
 			return &fakeServer{itemStatus: func(string) (int, string) {
-				if n++; n < 7 {
+				n++
+				if n < 7 {
 					return 400, "index_closed_exception"
 				}
 				return 201, ""
@@ -307,7 +315,8 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 		"a pipeline that is gone": {func() *fakeServer {
 			n := 0
 			return &fakeServer{itemStatus: func(string) (int, string) {
-				if n++; n < 4 {
+				n++
+				if n < 4 {
 					return 400, "illegal_argument_exception"
 				}
 				return 201, ""
@@ -338,10 +347,10 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 				if len(f.docs) != test.wantStored || f.duplicates > 0 {
 					t.Errorf("%d documents are there, %d came twice", len(f.docs), f.duplicates)
 				}
-				if got := strings.Join(problems, "\n"); !strings.Contains(got, test.wantProblem) || test.wantProblem == "" && got != "" {
+				if got := strings.Join(problems, "\n"); !strings.Contains(got, test.wantProblem) || (test.wantProblem == "" && got != "") {
 					t.Errorf("problems: %s", got)
 				}
-				if got := strings.Join(rejected, "\n"); !strings.Contains(got, test.wantRejection) || test.wantRejection == "" && got != "" {
+				if got := strings.Join(rejected, "\n"); !strings.Contains(got, test.wantRejection) || (test.wantRejection == "" && got != "") {
 					t.Errorf("refused: %s", got)
 				}
 			})
