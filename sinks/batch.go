@@ -25,7 +25,9 @@ type batch struct {
 //
 // If a file can't be opened, writeBatch calls onOpenError with the file's first event, and skips the file unless
 // onOpenError returns an error. If err is not nil, the files' contents are undefined and must be repaired.
-func (l *LogFiles) writeBatch(ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error) (next uint64, waitErr, err error) {
+func (l *LogFiles) writeBatch(
+	ctx context.Context, dir string, events eventRange, onOpenError func(string, uint64, error) error,
+) (next uint64, waitErr, err error) {
 	b := &batch{logs: l, dir: dir, onOpenError: onOpenError, files: make(map[string]*appendFile)}
 	defer func() { err = errors.Join(err, b.close()) }()
 	if err := b.openFiles(events.items); err != nil {

@@ -41,13 +41,16 @@ func (n *indexedFeed) Events(from uint64, yield func(saltpeter.Event) bool) erro
 // BenchmarkOutput measures writing results that have 1 MiB of output each.
 func BenchmarkOutput(b *testing.B) {
 	for name, line := range map[string]string{
-		"lines": strings.Repeat("x", 79) + "\n", "progress": strings.Repeat("x", 19) + "\r" + strings.Repeat("y", 59) + "\n",
+		"lines":    strings.Repeat("x", 79) + "\n",
+		"progress": strings.Repeat("x", 19) + "\r" + strings.Repeat("y", 59) + "\n",
 	} {
 		b.Run(name, func(b *testing.B) {
 			n, l := setUpLogFiles(b)
 			ref := saltpeter.TargetRef{Run: 1}
 			n.outputs[ref] = strings.Repeat(line, 1<<20/len(line))
-			result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok"}
+			result := saltpeter.Event{
+				Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok",
+			}
 			b.SetBytes(int64(len(n.outputs[ref])))
 			b.ReportAllocs()
 			for b.Loop() {

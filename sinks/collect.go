@@ -67,7 +67,8 @@ func (l *LogFiles) readRange(from, to uint64, gapLogName string, wantsFile func(
 				textBytes += len(e.Text)
 			}
 		}
-		return len(events.items) < maxItems && len(names) < maxFiles && textBytes < maxTextBytes && scanned < maxScannedEvents
+		return len(events.items) < maxItems && len(names) < maxFiles && textBytes < maxTextBytes &&
+			scanned < maxScannedEvents
 	})
 	return events, err
 }

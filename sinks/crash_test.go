@@ -19,10 +19,17 @@ func drawEvents(t *rapid.T, n *fakeNode, count int) []saltpeter.Event {
 	for range count {
 		job := rapid.SampledFrom([]string{"a", "b", "c/d"}).Draw(t, "job")
 		num := len(n.outputs)
-		e := saltpeter.Event{Job: job, Run: fmt.Sprintf("%s_%d", job, num), Machine: "m", Millis: baseMillis + int64(num),
-			Ref: saltpeter.TargetRef{Run: uint64(num) + 1}, State: "ok"}
+		e := saltpeter.Event{
+			Job:     job,
+			Run:     fmt.Sprintf("%s_%d", job, num),
+			Machine: "m",
+			Millis:  baseMillis + int64(num),
+			Ref:     saltpeter.TargetRef{Run: uint64(num) + 1},
+			State:   "ok",
+		}
 		e.Type = rapid.SampledFrom([]saltpeter.EventType{saltpeter.EventRunClaimed, saltpeter.EventMachineStarted,
-			saltpeter.EventMachineResult, saltpeter.EventMachineResult, saltpeter.EventRunFinished, saltpeter.EventWindowSet}).Draw(t, "type")
+			saltpeter.EventMachineResult, saltpeter.EventMachineResult, saltpeter.EventRunFinished,
+			saltpeter.EventWindowSet}).Draw(t, "type")
 		lines := rapid.SampledFrom([]int{0, 1, 3, 200, 300}).Draw(t, "lines")
 		n.outputs[e.Ref] = strings.Repeat(fmt.Sprintf("%d: 10%%\r100%%\n", num), lines)
 		out = append(out, e)
@@ -103,7 +110,9 @@ func TestLogFilesRecoverFromCrashAtEachOperation(t *testing.T) {
 			faultyDisk, healthyDisk := newMemDisk(rng.IntN), newMemDisk(rng.IntN)
 			ref := saltpeter.TargetRef{Run: 1}
 			n.outputs[ref] = strings.Repeat("line\n", 500)
-			result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "b", Run: "b_1", Machine: "m", Ref: ref, State: "ok"}
+			result := saltpeter.Event{
+				Type: saltpeter.EventMachineResult, Job: "b", Run: "b_1", Machine: "m", Ref: ref, State: "ok",
+			}
 			for range 3 {
 				n.add(claimedEvent("a"), claimedEvent("b"), result, finishedEvent("a"))
 			}

@@ -36,7 +36,9 @@ type checkpoint struct {
 func (c *checkpoint) name() string { return strings.TrimSuffix(filepath.Base(c.Path), logSuffix) }
 
 func (c *cursor) clone() cursor {
-	return cursor{Next: c.Next, Files: slices.Clone(c.Files), Blocked: maps.Clone(c.Blocked), Torn: slices.Clone(c.Torn)}
+	return cursor{
+		Next: c.Next, Files: slices.Clone(c.Files), Blocked: maps.Clone(c.Blocked), Torn: slices.Clone(c.Torn),
+	}
 }
 
 // markBlocked records seq as the first event that the named file lacks, unless the file is already blocked.

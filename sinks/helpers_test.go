@@ -124,7 +124,9 @@ func (n *fakeNode) logDir() string {
 
 // newLogFiles returns a LogFiles for n that uses the real disk. Its cursor file is next to the log directory.
 func (n *fakeNode) newLogFiles() *LogFiles {
-	return NewLogFiles(Options{Feed: n, Outputs: n, Dir: n.logDir, Cursor: filepath.Join(filepath.Dir(n.dir), "cursor")})
+	return NewLogFiles(Options{
+		Feed: n, Outputs: n, Dir: n.logDir, Cursor: filepath.Join(filepath.Dir(n.dir), "cursor"),
+	})
 }
 
 // setUpLogFiles returns a fake node and a LogFiles that writes to a new temporary directory.

@@ -47,8 +47,15 @@ func setUpKillTest(dir string) (*fakeNode, *LogFiles) {
 	for i := range 2000 {
 		ref := saltpeter.TargetRef{Run: uint64(i)}
 		n.outputs[ref] = strings.Repeat(fmt.Sprintf("%d: line\n", i), i%40*30)
-		n.add(saltpeter.Event{Type: saltpeter.EventMachineResult, Job: fmt.Sprintf("job%d", i%7), Run: fmt.Sprintf("r_%d", i),
-			Machine: "m", Ref: ref, State: "ok", Millis: baseMillis + int64(i)})
+		n.add(saltpeter.Event{
+			Type:    saltpeter.EventMachineResult,
+			Job:     fmt.Sprintf("job%d", i%7),
+			Run:     fmt.Sprintf("r_%d", i),
+			Machine: "m",
+			Ref:     ref,
+			State:   "ok",
+			Millis:  baseMillis + int64(i),
+		})
 	}
 	l := n.newLogFiles()
 	l.limits.maxBytes = 256 << 10

@@ -75,7 +75,11 @@ func NewLogFiles(o Options) *LogFiles {
 	o.Retry = cmp.Or(o.Retry, time.Second)
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	return &LogFiles{
-		opts: o, log: o.Logger, disk: osDisk{}, renderer: NewRenderer(o.Outputs), limits: batchLimits{flushBytes: 16 << 10, maxBytes: 8 << 20, maxSyncs: 16},
+		opts:       o,
+		log:        o.Logger,
+		disk:       osDisk{},
+		renderer:   NewRenderer(o.Outputs),
+		limits:     batchLimits{flushBytes: 16 << 10, maxBytes: 8 << 20, maxSyncs: 16},
 		lastWarned: make(map[string]time.Time),
 	}
 }
@@ -183,7 +187,8 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, to uint64) (m
 // saveIfNeeded saves the cursor without file checkpoints. It does so only if the saved cursor still has checkpoints, if
 // the blocked or torn files have changed, or if the cursor has advanced by at least minAdvance events.
 func (l *LogFiles) saveIfNeeded(minAdvance uint64) error {
-	if len(l.saved.Files) == 0 && maps.Equal(l.saved.Blocked, l.current.Blocked) && len(l.saved.Torn) == len(l.current.Torn) &&
+	if len(l.saved.Files) == 0 && maps.Equal(l.saved.Blocked, l.current.Blocked) &&
+		len(l.saved.Torn) == len(l.current.Torn) &&
 		l.current.Next-l.saved.Next < minAdvance {
 		return nil
 	}

@@ -48,7 +48,9 @@ func TestLogFilesResumeAfterRestart(t *testing.T) {
 		}
 		n.add(finishedEvent("a"))
 		drain(t, n.newLogFiles())
-		assertSameFiles(t, mustReadFiles(t, n.dir), map[string]string{"a.log": startLine("a") + endLine("a"), "b%2Fc.log": startLine("b/c")})
+		assertSameFiles(t, mustReadFiles(t, n.dir), map[string]string{
+			"a.log": startLine("a") + endLine("a"), "b%2Fc.log": startLine("b/c"),
+		})
 	}
 }
 
@@ -82,7 +84,8 @@ func TestLogFilesRecordDroppedEvents(t *testing.T) {
 	drain(t, l)
 	assertSameFiles(t, mustReadFiles(t, n.dir), map[string]string{
 		"x.log": startLine("x") + startLine("x"), "a.log": endLine("a"),
-		"%saltpeter.log": "!!!!!! 3 events were dropped before they could be written, found at 2026-11-23 04:26:08.000000+00:00 !!!!!!\n",
+		"%saltpeter.log": "!!!!!! 3 events were dropped before they could be written, " +
+			"found at 2026-11-23 04:26:08.000000+00:00 !!!!!!\n",
 	})
 	drain(t, n.newLogFiles())
 	if got := mustReadFiles(t, n.dir)["%saltpeter.log"]; strings.Count(got, "\n") != 1 {
@@ -111,8 +114,16 @@ func TestLogFilesWaitForPendingOutput(t *testing.T) {
 		ref := saltpeter.TargetRef{Run: 1}
 		text := strings.Repeat("0123456789\n", size/10)
 		n.outputs[ref], n.readErrs[ref] = text[:size/2], ErrNotYet
-		result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis,
-			Stored: uint64(len(text))}
+		result := saltpeter.Event{
+			Type:    saltpeter.EventMachineResult,
+			Job:     "a",
+			Run:     "a_1",
+			Machine: "m",
+			Ref:     ref,
+			State:   "ok",
+			Millis:  baseMillis,
+			Stored:  uint64(len(text)),
+		}
 		n.add(claimedEvent("a"), result, finishedEvent("a"))
 		for range 3 {
 			if more, err := l.step(t.Context()); !errors.Is(err, ErrNotYet) || more {
@@ -263,7 +274,15 @@ func TestRunCanceledInsideRecord(t *testing.T) {
 	n, l := setUpLogFiles(t)
 	ref := saltpeter.TargetRef{Run: 1}
 	n.outputs[ref] = strings.Repeat("0123456789\n", 200_000)
-	n.add(saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis})
+	n.add(saltpeter.Event{
+		Type:    saltpeter.EventMachineResult,
+		Job:     "a",
+		Run:     "a_1",
+		Machine: "m",
+		Ref:     ref,
+		State:   "ok",
+		Millis:  baseMillis,
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	l.renderer.outputs = &cancelingOutputs{n, 5, cancel}
 	if err := l.Run(ctx); err != nil {
@@ -295,7 +314,10 @@ func (e *cancelingOutputs) Output(ref saltpeter.TargetRef, off int64, p []byte) 
 func TestIdleDelayGrowsWithBatchDuration(t *testing.T) {
 	l := NewLogFiles(Options{Interval: time.Second})
 	for _, c := range []struct{ elapsed, want time.Duration }{
-		{0, time.Second}, {100 * time.Millisecond, time.Second}, {300 * time.Millisecond, 2700 * time.Millisecond}, {time.Minute, 5 * time.Second},
+		{0, time.Second},
+		{100 * time.Millisecond, time.Second},
+		{300 * time.Millisecond, 2700 * time.Millisecond},
+		{time.Minute, 5 * time.Second},
 	} {
 		if got := l.idleDelay(c.elapsed); got != c.want {
 			t.Errorf("after a batch of %v it rests %v, want %v", c.elapsed, got, c.want)

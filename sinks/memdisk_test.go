@@ -39,8 +39,14 @@ type memFile struct {
 }
 
 func newMemDisk(randIntN func(n int) int) *memDisk {
-	return &memDisk{randIntN: randIntN, files: make(map[string]*memInode), durable: make(map[string]*memInode), opsLeft: -1, freeBytes: -1,
-		denied: make(map[string]bool)}
+	return &memDisk{
+		randIntN:  randIntN,
+		files:     make(map[string]*memInode),
+		durable:   make(map[string]*memInode),
+		opsLeft:   -1,
+		freeBytes: -1,
+		denied:    make(map[string]bool),
+	}
 }
 
 // countOp counts one operation. It reports whether the process crashes in the middle of this operation, and returns

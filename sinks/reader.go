@@ -139,7 +139,8 @@ func (r *Reader) Run(ctx context.Context) error {
 		}
 		if dropped > 0 {
 			r.cursor.Dropped += dropped
-			r.Log.Warn("events were dropped before delivery: feed_total was too small for the outage", "reader", r.Name, "events", dropped)
+			r.Log.Warn("events were dropped before delivery: feed_total was too small for the outage",
+				"reader", r.Name, "events", dropped)
 		}
 		if len(events) > 0 {
 			err := r.Place.Bring(ctx, events, r.newReporter(ctx))
@@ -312,6 +313,7 @@ func (r *Reader) reportProblem(ctx context.Context, text string) {
 		r.cursor.Since = time.Now().UnixMilli()
 	}
 	r.cursor.Problem = text
-	r.Log.Warn("event delivery failed", "reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
+	r.Log.Warn("event delivery failed",
+		"reader", r.Name, "problem", strings.NewReplacer("\t", ": ", "\n", "; ").Replace(text))
 	r.save(ctx)
 }

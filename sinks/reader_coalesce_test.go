@@ -22,7 +22,8 @@ func (recorder *deliveryRecorder) Bring(ctx context.Context, events []Record, re
 	if err := recorder.fakeReaderEnv.Bring(ctx, events, reporter); err != nil {
 		return err
 	}
-	recorder.times, recorder.sizes = append(recorder.times, time.Since(recorder.start).Truncate(time.Second)), append(recorder.sizes, len(events))
+	recorder.times, recorder.sizes = append(recorder.times,
+		time.Since(recorder.start).Truncate(time.Second)), append(recorder.sizes, len(events))
 	return nil
 }
 
@@ -35,7 +36,14 @@ func TestReaderCoalescesEvents(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() {
-			done <- (&Reader{Name: "r", Feed: env, Marks: env, Place: recorder, Every: 10 * time.Second, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+			done <- (&Reader{
+				Name:  "r",
+				Feed:  env,
+				Marks: env,
+				Place: recorder,
+				Every: 10 * time.Second,
+				Log:   slog.New(slog.DiscardHandler),
+			}).Run(ctx)
 		}()
 		seq := uint64(1)
 		for range 3000 { // one minute in total

@@ -160,12 +160,20 @@ func TestReaderHoldsCursorAtPendingEvent(t *testing.T) {
 			done := make(chan error, 1)
 			go func() {
 				destination := &postponingDestination{env, time.Now().Add(time.Hour)}
-				done <- (&Reader{Name: "r", Feed: env, Marks: env, Place: destination, Every: every, Log: slog.New(slog.DiscardHandler)}).Run(ctx)
+				done <- (&Reader{
+					Name:  "r",
+					Feed:  env,
+					Marks: env,
+					Place: destination,
+					Every: every,
+					Log:   slog.New(slog.DiscardHandler),
+				}).Run(ctx)
 			}()
 			time.Sleep(10 * time.Minute)
 			env.add(4)
 			time.Sleep(10 * time.Minute)
-			if cursor := env.Mark("r"); cursor.Next != 2 || cursor.Problem != "2 waits" || !slices.Equal(env.delivered, []uint64{1, 2, 3, 4}) {
+			if cursor := env.Mark("r"); cursor.Next != 2 || cursor.Problem != "2 waits" ||
+				!slices.Equal(env.delivered, []uint64{1, 2, 3, 4}) {
 				t.Errorf("brought %v, mark %+v", env.delivered, cursor)
 			}
 			time.Sleep(time.Hour)

@@ -26,8 +26,10 @@ const (
 // isLogged reports whether events of type t produce a record in a log file.
 func isLogged(t saltpeter.EventType) bool {
 	switch t {
-	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventRunFinished,
-		saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError, saltpeter.EventMachineMaintenance,
+	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult,
+		saltpeter.EventRunFinished,
+		saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError,
+		saltpeter.EventMachineMaintenance,
 		saltpeter.EventSoftTimeout, gapEvent:
 		return true
 	default:
@@ -55,7 +57,8 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	case saltpeter.EventNoTargets:
 		_, err = fmt.Fprintf(w, "!!!!!! No targets matched for %s !!!!!!\n", e.Run)
 	case saltpeter.EventLauncherError:
-		_, err = fmt.Fprintf(w, "!!!!!! SALT-MASTER ERROR during test.ping for %s at %s !!!!!!\n%s\n", e.Run, timestamp, LastSegments(e.Text))
+		_, err = fmt.Fprintf(w, "!!!!!! SALT-MASTER ERROR during test.ping for %s at %s !!!!!!\n%s\n",
+			e.Run, timestamp, LastSegments(e.Text))
 	case saltpeter.EventSoftTimeout:
 		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventRunFinished:
@@ -68,7 +71,8 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 			_, err = fmt.Fprintf(w, "###### Finished %s at %s ################\n", e.Run, timestamp)
 		}
 	case gapEvent:
-		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n", e.Code, timestamp)
+		_, err = fmt.Fprintf(w, "!!!!!! %d events were dropped before they could be written, found at %s !!!!!!\n",
+			e.Code, timestamp)
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		err = r.writeResult(ctx, w, e, timestamp)
 	}
@@ -76,7 +80,8 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 }
 
 func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Event, timestamp string) error {
-	_, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n", e.Machine, e.Run, e.Code)
+	_, err := fmt.Fprintf(w, "########## %s from %s ################\n**** Exit Code %d ******\n",
+		e.Machine, e.Run, e.Code)
 	if err != nil {
 		return err
 	}

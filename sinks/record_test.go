@@ -38,9 +38,18 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 	}
 	const tail = "\n####### END web1 from " + runID + " at " + timestamp + " #########\n"
 	result := func(target uint32, state saltpeter.TargetState, code int, text string) saltpeter.Event {
-		return saltpeter.Event{Type: saltpeter.EventMachineResult, Machine: "web1", Ref: ref(target), Code: code, State: state.String(), Text: text}
+		return saltpeter.Event{
+			Type:    saltpeter.EventMachineResult,
+			Machine: "web1",
+			Ref:     ref(target),
+			Code:    code,
+			State:   state.String(),
+			Text:    text,
+		}
 	}
-	outputs := map[uint32]string{1: "hello\nworld\n", 2: "no newline", 3: "10%\r50%\r100%\r\ndone\r\n", 4: "part", 5: "\xff\x00\xfe\n"}
+	outputs := map[uint32]string{
+		1: "hello\nworld\n", 2: "no newline", 3: "10%\r50%\r100%\r\ndone\r\n", 4: "part", 5: "\xff\x00\xfe\n",
+	}
 	secondResult := result(1, saltpeter.OK, 0, "")
 	secondResult.Again = true
 	tests := []struct {
@@ -48,18 +57,33 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 		event saltpeter.Event
 		want  string
 	}{
-		{"start", saltpeter.Event{Type: saltpeter.EventRunClaimed}, "###### Starting " + runID + " at " + timestamp + " ################\n"},
-		{"machine_start", saltpeter.Event{Type: saltpeter.EventMachineStarted, Machine: "web1"}, "###### Starting " + runID + " on web1 at " + timestamp + " ################\n"},
-		{"overlap names the running instance", saltpeter.Event{Type: saltpeter.EventOverlap, Text: runID}, "###### Overlap detected on " + runID + " at " + timestamp + " ################\n"},
-		{"no_machines", saltpeter.Event{Type: saltpeter.EventNoTargets, Text: "nothing matched"}, "!!!!!! No targets matched for " + runID + " !!!!!!\n"},
-		{"test_ping_failed", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "no master\nat all"}, "!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp + " !!!!!!\nno master\nat all\n"},
-		{"test_ping_failed, text is CR-processed too", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "a\rb\r"}, "!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp + " !!!!!!\nb\n"},
-		{"end", saltpeter.Event{Type: saltpeter.EventRunFinished, Code: 1, State: "failed"}, "###### Finished " + runID + " at " + timestamp + " ################\n"},
-		{"ours: not all machines had to be ok", saltpeter.Event{Type: saltpeter.EventRunFinished, State: "ok", Text: "1 of 2 machines ok"},
-			"!!!!!! " + runID + ": 1 of 2 machines ok !!!!!!\n###### Finished " + runID + " at " + timestamp + " ################\n"},
-		{"what a run without machines says has a record of its own", saltpeter.Event{Type: saltpeter.EventRunFinished, State: "no-targets", Text: "no machine matched"},
+		{"start", saltpeter.Event{Type: saltpeter.EventRunClaimed},
+			"###### Starting " + runID + " at " + timestamp + " ################\n"},
+		{"machine_start", saltpeter.Event{Type: saltpeter.EventMachineStarted, Machine: "web1"},
+			"###### Starting " + runID + " on web1 at " + timestamp + " ################\n"},
+		{"overlap names the running instance", saltpeter.Event{Type: saltpeter.EventOverlap, Text: runID},
+			"###### Overlap detected on " + runID + " at " + timestamp + " ################\n"},
+		{"no_machines", saltpeter.Event{Type: saltpeter.EventNoTargets, Text: "nothing matched"},
+			"!!!!!! No targets matched for " + runID + " !!!!!!\n"},
+		{"test_ping_failed", saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "no master\nat all"},
+			"!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp +
+				" !!!!!!\nno master\nat all\n"},
+		{"test_ping_failed, text is CR-processed too",
+			saltpeter.Event{Type: saltpeter.EventLauncherError, Text: "a\rb\r"},
+			"!!!!!! SALT-MASTER ERROR during test.ping for " + runID + " at " + timestamp + " !!!!!!\nb\n"},
+		{"end", saltpeter.Event{Type: saltpeter.EventRunFinished, Code: 1, State: "failed"},
 			"###### Finished " + runID + " at " + timestamp + " ################\n"},
-		{"maintenance", saltpeter.Event{Type: saltpeter.EventMachineMaintenance, Machine: "web1", Ref: ref(1), Text: "maintenance of all"}, head("0") + "Target under maintenance" + tail},
+		{"ours: not all machines had to be ok", saltpeter.Event{
+			Type: saltpeter.EventRunFinished, State: "ok", Text: "1 of 2 machines ok",
+		},
+			"!!!!!! " + runID + ": 1 of 2 machines ok !!!!!!\n###### Finished " + runID + " at " + timestamp +
+				" ################\n"},
+		{"what a run without machines says has a record of its own",
+			saltpeter.Event{Type: saltpeter.EventRunFinished, State: "no-targets", Text: "no machine matched"},
+			"###### Finished " + runID + " at " + timestamp + " ################\n"},
+		{"maintenance", saltpeter.Event{
+			Type: saltpeter.EventMachineMaintenance, Machine: "web1", Ref: ref(1), Text: "maintenance of all",
+		}, head("0") + "Target under maintenance" + tail},
 		{"machine_result", result(1, saltpeter.OK, 0, ""), head("0") + "hello\nworld\n" + tail},
 		{"machine_result, a second one", secondResult, head("0") + "hello\nworld\n" + tail},
 		{"machine_result without newline", result(2, saltpeter.Failed, 3, ""), head("3") + "no newline" + tail},
@@ -67,15 +91,24 @@ func TestRecordsMatchPythonFormat(t *testing.T) {
 		{"machine_result, any bytes", result(5, saltpeter.OK, 0, ""), head("0") + "\xff\x00\xfe\n" + tail},
 		{"machine_result without output", result(0, saltpeter.OK, 0, ""), head("0") + tail},
 		{"machine_result, negative code of an old wrapper", result(0, saltpeter.Failed, -15, ""), head("-15") + tail},
-		{"machine_result of a machine that is down", result(0, saltpeter.Unreachable, 255, "web1 did not respond: no answer"), head("255") + "Target did not respond" + tail},
-		{"machine_result, 254 with its reason", result(0, saltpeter.NotStarted, 254, "launch failed: x"), head("254") + "launch failed: x" + tail},
-		{"machine_result, killed by the user", result(4, saltpeter.Killed, 143, ""), head("143") + "part\n[Job terminated by user request]\n" + tail},
-		{"machine_result, killed before execution", result(0, saltpeter.Killed, 143, "killed before it was started, by ann"), head("143") + "\n[killed before it was started, by ann]\n" + tail},
-		{"machine_result, timeout", result(4, saltpeter.TimedOut, 124, "Job exceeded timeout of 90 seconds"), head("124") + "part\n[Job exceeded timeout of 90 seconds]\n" + tail},
-		{"machine_result, timeout of an older wrapper", result(4, saltpeter.TimedOut, 124, ""), head("124") + "part\n[Job exceeded timeout]\n" + tail},
-		{"machine_result, lost", result(4, saltpeter.Lost, 253, "no heartbeat for 1m0s"), head("253") + "part\n[SALTPETER ERROR: Job lost connection - no heartbeat for 1m0s]\n" + tail},
-		{"ours: a remark on a result with output", result(4, saltpeter.Failed, 1, "no such\ruser"), head("1") + "part\n[user]\n" + tail},
-		{"ours: soft timeout", saltpeter.Event{Type: saltpeter.EventSoftTimeout, Machine: "web1"}, "!!!!!! Soft timeout of " + runID + " on web1 at " + timestamp + " !!!!!!\n"},
+		{"machine_result of a machine that is down", result(0, saltpeter.Unreachable, 255,
+			"web1 did not respond: no answer"), head("255") + "Target did not respond" + tail},
+		{"machine_result, 254 with its reason", result(0, saltpeter.NotStarted, 254, "launch failed: x"),
+			head("254") + "launch failed: x" + tail},
+		{"machine_result, killed by the user", result(4, saltpeter.Killed, 143, ""),
+			head("143") + "part\n[Job terminated by user request]\n" + tail},
+		{"machine_result, killed before execution", result(0, saltpeter.Killed, 143,
+			"killed before it was started, by ann"), head("143") + "\n[killed before it was started, by ann]\n" + tail},
+		{"machine_result, timeout", result(4, saltpeter.TimedOut, 124, "Job exceeded timeout of 90 seconds"),
+			head("124") + "part\n[Job exceeded timeout of 90 seconds]\n" + tail},
+		{"machine_result, timeout of an older wrapper", result(4, saltpeter.TimedOut, 124, ""),
+			head("124") + "part\n[Job exceeded timeout]\n" + tail},
+		{"machine_result, lost", result(4, saltpeter.Lost, 253, "no heartbeat for 1m0s"),
+			head("253") + "part\n[SALTPETER ERROR: Job lost connection - no heartbeat for 1m0s]\n" + tail},
+		{"ours: a remark on a result with output", result(4, saltpeter.Failed, 1, "no such\ruser"),
+			head("1") + "part\n[user]\n" + tail},
+		{"ours: soft timeout", saltpeter.Event{Type: saltpeter.EventSoftTimeout, Machine: "web1"},
+			"!!!!!! Soft timeout of " + runID + " on web1 at " + timestamp + " !!!!!!\n"},
 		{"nothing", saltpeter.Event{Type: saltpeter.EventSkipped, State: "maintenance"}, ""},
 		{"nothing", saltpeter.Event{Type: saltpeter.EventRunKilled, Actor: "ann"}, ""},
 		{"nothing", saltpeter.Event{Type: saltpeter.EventConfigApplied}, ""},
@@ -120,12 +153,17 @@ func TestResultRecordOutput(t *testing.T) {
 		{"a wide line overwrites", "short\r" + wide + "\r\nnext", nil, nil, wide + "\nnext"},
 		{"wide lines", wide + "\r" + wide + "y\r\n\r\n" + wide, nil, nil, wide + "y\n\n" + wide},
 		{"gap", "headtail", []saltpeter.Gap{{Offset: 4, Bytes: 1000}}, nil, "head\n[1000 bytes left out]\ntail"},
-		{"gap ends a line", "a\rhead\rtail", []saltpeter.Gap{{Offset: 6, Bytes: 5}}, nil, "head\n[5 bytes left out]\ntail"},
-		{"gaps at both ends", "mid", []saltpeter.Gap{{Offset: 0, Bytes: 1}, {Offset: 3, Bytes: 2}}, nil, "\n[1 bytes left out]\nmid\n[2 bytes left out]\n"},
-		{"gaps in one place", "mid", []saltpeter.Gap{{Offset: 1, Bytes: 1}, {Offset: 1, Bytes: 2}}, nil, "m\n[1 bytes left out]\n\n[2 bytes left out]\nid"},
-		{"gap after a long beginning", long + "tail", []saltpeter.Gap{{Offset: int64(len(long)), Bytes: 9}}, nil, long + "\n[9 bytes left out]\ntail"},
+		{"gap ends a line", "a\rhead\rtail", []saltpeter.Gap{{Offset: 6, Bytes: 5}}, nil,
+			"head\n[5 bytes left out]\ntail"},
+		{"gaps at both ends", "mid", []saltpeter.Gap{{Offset: 0, Bytes: 1}, {Offset: 3, Bytes: 2}}, nil,
+			"\n[1 bytes left out]\nmid\n[2 bytes left out]\n"},
+		{"gaps in one place", "mid", []saltpeter.Gap{{Offset: 1, Bytes: 1}, {Offset: 1, Bytes: 2}}, nil,
+			"m\n[1 bytes left out]\n\n[2 bytes left out]\nid"},
+		{"gap after a long beginning", long + "tail", []saltpeter.Gap{{Offset: int64(len(long)), Bytes: 9}}, nil,
+			long + "\n[9 bytes left out]\ntail"},
 		{"gone", "", nil, ErrGone, "[output is gone: the limits of the history have dropped this run]"},
-		{"gone meanwhile", "ab\rcd", nil, ErrGone, "cd\n[output is gone: the limits of the history have dropped this run]\n"},
+		{"gone meanwhile", "ab\rcd", nil, ErrGone,
+			"cd\n[output is gone: the limits of the history have dropped this run]\n"},
 		{"unreadable", "ab\n", nil, errors.New("bad disk"), "ab\n\n[output can't be read: bad disk]\n"},
 	}
 	for _, tt := range tests {
@@ -135,7 +173,15 @@ func TestResultRecordOutput(t *testing.T) {
 			n.outputs[ref] = tt.output
 			n.gaps[ref] = tt.gaps
 			n.readErrs[ref] = tt.err
-			e := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "j", Run: "j_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis}
+			e := saltpeter.Event{
+				Type:    saltpeter.EventMachineResult,
+				Job:     "j",
+				Run:     "j_1",
+				Machine: "m",
+				Ref:     ref,
+				State:   "ok",
+				Millis:  baseMillis,
+			}
 			n.add(e, finishedEvent("j"))
 			drain(t, l)
 			assertLog(t, n, "j", "########## m from j_1 ################\n**** Exit Code 0 ******\n"+tt.want+

@@ -155,7 +155,15 @@ func TestRotateDoesNotSplitRecord(t *testing.T) {
 		}
 		return nil
 	}}
-	result := saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "a", Run: "a_1", Machine: "m", Ref: ref, State: "ok", Millis: baseMillis}
+	result := saltpeter.Event{
+		Type:    saltpeter.EventMachineResult,
+		Job:     "a",
+		Run:     "a_1",
+		Machine: "m",
+		Ref:     ref,
+		State:   "ok",
+		Millis:  baseMillis,
+	}
 	n.add(claimedEvent("a"), result, result, finishedEvent("a"))
 	drain(t, l)
 	record := "########## m from a_1 ################\n**** Exit Code 0 ******\n" + n.outputs[ref] +

@@ -97,8 +97,13 @@ func DecodeFrames(body []byte) ([]Frame, error) {
 }
 
 // decMode limits what malicious input can make the decoder allocate. A valid part has at most MaxPart bytes anyway.
-var decMode = mustDecMode(cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, MaxArrayElements: MaxPart, MaxMapPairs: 1 << 10, MaxNestedLevels: 8,
-	UTF8: cbor.UTF8DecodeInvalid})
+var decMode = mustDecMode(cbor.DecOptions{
+	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
+	MaxArrayElements: MaxPart,
+	MaxMapPairs:      1 << 10,
+	MaxNestedLevels:  8,
+	UTF8:             cbor.UTF8DecodeInvalid,
+})
 
 // mustDecMode returns the decoding mode for constant options. It panics on an error, which would be a bug that every
 // test detects.

@@ -14,7 +14,19 @@ import (
 
 var update = flag.Bool("update", false, "write testdata")
 
-var exampleMetadata = About{Cluster: "c1", Epoch: 2, Index: 7, Term: 3, Created: 1_790_000_000_000, Node: "sp-1", Program: "1.0", Jobs: 2, Runs: 3, Targets: 4, Output: true}
+var exampleMetadata = About{
+	Cluster: "c1",
+	Epoch:   2,
+	Index:   7,
+	Term:    3,
+	Created: 1_790_000_000_000,
+	Node:    "sp-1",
+	Program: "1.0",
+	Jobs:    2,
+	Runs:    3,
+	Targets: 4,
+	Output:  true,
+}
 
 func newSampleBackup(t testing.TB) []byte {
 	t.Helper()
@@ -56,7 +68,8 @@ func TestRoundTrip(t *testing.T) {
 	if err != nil || about != exampleMetadata {
 		t.Fatal(about, err)
 	}
-	if !bytes.Equal(snapshot, bytes.Repeat([]byte("record"), 50_000)) || len(frames) != 6 || frames[5].Skipped != 77 || len(frames[4].Data) != 40_000 {
+	if !bytes.Equal(snapshot, bytes.Repeat([]byte("record"), 50_000)) || len(frames) != 6 || frames[5].Skipped != 77 ||
+		len(frames[4].Data) != 40_000 {
 		t.Fatalf("%d bytes of record, %d frames", len(snapshot), len(frames))
 	}
 	if totals.Frames != 6 || totals.Output != 200_000 || totals.Record != 300_000 || len(totals.SHA256) != 64 {

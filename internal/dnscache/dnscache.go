@@ -216,7 +216,9 @@ func (c *Cache) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 // dialAny dials addrs in order, dialDelay apart or immediately after a failure. It returns the first connection that
 // succeeds, and closes any others.
-func dialAny(ctx context.Context, addrs []string, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (net.Conn, error) {
+func dialAny(
+	ctx context.Context, addrs []string, dial func(ctx context.Context, network, addr string) (net.Conn, error),
+) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {

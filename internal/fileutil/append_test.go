@@ -39,7 +39,8 @@ func TestOpenAppendRejectsUntrustedLinks(t *testing.T) {
 			if test.hardLink {
 				link = os.Link
 			}
-			err = errors.Join(os.Chmod(logs, test.mode), os.WriteFile(victim, []byte("precious\n"), 0o600), link(victim, path), os.Lchown(path, test.owner, test.owner))
+			err = errors.Join(os.Chmod(logs, test.mode), os.WriteFile(victim, []byte("precious\n"), 0o600),
+				link(victim, path), os.Lchown(path, test.owner, test.owner))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -42,19 +42,25 @@ func TestSafeName(t *testing.T) {
 
 func assertValidSafeName(t interface{ Fatalf(string, ...any) }, in string) {
 	name := SafeName(in)
-	if name == "" || len(name) > MaxNameLen || strings.ContainsAny(name, "/\x00\n") || name[0] == '.' || !utf8.ValidString(name) {
+	if name == "" || len(name) > MaxNameLen || strings.ContainsAny(name, "/\x00\n") || name[0] == '.' ||
+		!utf8.ValidString(name) {
 		t.Fatalf("SafeName(%q) = %q", in, name)
 	}
 }
 
 // No other name may produce the same result as a long name.
 func TestSafeNameHashCannotBeForged(t *testing.T) {
-	for _, long := range []string{strings.Repeat("a", 128) + strings.Repeat("/", 40), strings.Repeat("%", 100), strings.Repeat("é", 120)} {
+	for _, long := range []string{
+		strings.Repeat("a", 128) + strings.Repeat("/", 40), strings.Repeat("%", 100), strings.Repeat("é", 120),
+	} {
 		got := SafeName(long)
 		if len(got) > MaxNameLen {
 			t.Errorf("%q has %d bytes", got, len(got))
 		}
-		for _, forged := range []string{got, strings.ReplaceAll(got, "%2F", "/"), strings.ReplaceAll(got, "%-", "-"), long + "x", long[:len(long)-1]} {
+		for _, forged := range []string{
+			got, strings.ReplaceAll(got, "%2F", "/"), strings.ReplaceAll(got, "%-", "-"), long + "x",
+			long[:len(long)-1],
+		} {
 			if SafeName(forged) == got {
 				t.Errorf("%q and %q are both %q", long, forged, got)
 			}
@@ -65,11 +71,15 @@ func TestSafeNameHashCannotBeForged(t *testing.T) {
 // The test generates pairs of similar names, such as a name and its escaped form, or long names that differ only at the
 // end.
 func TestSafeNameHasNoCollisions(t *testing.T) {
-	fragment := rapid.SampledFrom([]string{"/", "%", ".", "2F", "%2F", "-", "%-", "a", "é", "\xc3", strings.Repeat("/", 40), strings.Repeat("b", 60)})
+	fragment := rapid.SampledFrom([]string{
+		"/", "%", ".", "2F", "%2F", "-", "%-", "a", "é", "\xc3", strings.Repeat("/", 40), strings.Repeat("b", 60),
+	})
 	rapid.Check(t, func(t *rapid.T) {
 		a := strings.Join(rapid.SliceOfN(fragment, 0, 8).Draw(t, "a"), "")
 		b := rapid.OneOf(
-			rapid.Custom(func(t *rapid.T) string { return strings.Join(rapid.SliceOfN(fragment, 0, 8).Draw(t, "pieces"), "") }),
+			rapid.Custom(func(t *rapid.T) string {
+				return strings.Join(rapid.SliceOfN(fragment, 0, 8).Draw(t, "pieces"), "")
+			}),
 			rapid.Just(SafeName(a)),
 			rapid.Custom(func(t *rapid.T) string { return a + fragment.Draw(t, "more") }),
 		).Draw(t, "b")

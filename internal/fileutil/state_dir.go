@@ -22,7 +22,8 @@ func StateDir(program string) string {
 }
 
 func userStateDir(program string) string {
-	if base := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(base) { // the XDG specification says to ignore relative paths
+	// the XDG specification says to ignore relative paths
+	if base := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(base) {
 		return filepath.Join(base, program)
 	}
 	if home := os.Getenv("HOME"); filepath.IsAbs(home) {

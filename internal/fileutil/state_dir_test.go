@@ -44,7 +44,8 @@ func TestMakeStateDir(t *testing.T) {
 			t.Errorf("%s was made", dir)
 		}
 	}
-	if err := makePrivateDir(base, base+"-2", foreignUID); err != nil { // an explicitly configured directory outside base
+	// an explicitly configured directory outside base
+	if err := makePrivateDir(base, base+"-2", foreignUID); err != nil {
 		t.Errorf("elsewhere: %v", err)
 	}
 }

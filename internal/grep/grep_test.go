@@ -27,7 +27,9 @@ func TestMatchAgreesWithRegexp(t *testing.T) {
 		}
 		return s
 	}
-	operators := append([]string{"|", "+", "*", "?", ".", "(ab|ä)", "{2}", "{0,2}", "^", "$", `\d`, "[aA]", "(?-i:a)"}, letters...)
+	operators := append([]string{
+		"|", "+", "*", "?", ".", "(ab|ä)", "{2}", "{0,2}", "^", "$", `\d`, "[aA]", "(?-i:a)",
+	}, letters...)
 	for range 2000 {
 		isRegexp, ignoreCase := rnd.IntN(2) == 0, rnd.IntN(2) == 0
 		text := pick(letters, 3)
@@ -58,7 +60,12 @@ func TestPrefilterRejectsUnrelatedLines(t *testing.T) {
 
 func TestCompileRejectsInvalidPatterns(t *testing.T) {
 	for text, want := range map[string]string{
-		"": "empty", "a(": `missing closing ): "a("`, "*": "missing argument", "a\nb": "line by line", "\xff": "UTF-8", strings.Repeat("a", 1001): "limit is 1000",
+		"":                        "empty",
+		"a(":                      `missing closing ): "a("`,
+		"*":                       "missing argument",
+		"a\nb":                    "line by line",
+		"\xff":                    "UTF-8",
+		strings.Repeat("a", 1001): "limit is 1000",
 	} {
 		if _, err := Compile(text, true, true); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v", text, err)
@@ -71,7 +78,8 @@ func TestExcerpt(t *testing.T) {
 		"disk full\r":                        "disk full",
 		"10%\r20% disk full\r30%":            "20% disk full",
 		"\x1b[31mdisk full\x1b[0m\x07 \xff!": "disk full \uFFFD!",
-		strings.Repeat("ä", 99) + " disk full " + strings.Repeat("b", 99): "…ääää disk full " + strings.Repeat("b", 21) + "…",
+		strings.Repeat("ä", 99) + " disk full " + strings.Repeat("b", 99): "…ääää disk full " +
+			strings.Repeat("b", 21) + "…",
 	} {
 		if got := mustCompile(t, "DISK full", false, true).Excerpt([]byte(line), 40); got != want {
 			t.Errorf("%q: got %q, want %q", line, got, want)
@@ -84,10 +92,13 @@ func TestExcerpt(t *testing.T) {
 
 func TestLineNormalization(t *testing.T) {
 	for want, lines := range map[string][]string{
-		"worker[#]: took #":           {"worker[4711]: took 5.21s", " worker[9]:  took 1m3s\r"},
-		"request # failed":            {"request 550e8400-e29b-41d4-a716-446655440000 failed", "request abcdefab-cafe-4fff-beef-aaaaaaaaaaaa failed", "request 0x7f failed", "request f3a9c01 failed", "request Xk3jS9aQ failed"},
-		"read tcp #: i/o timeout":     {"read tcp 10.8.0.2:443: i/o timeout", "read tcp fe80::ab:cd: i/o timeout"},
-		"# <machine> is full":         {"Mon Jan  2 15:04:05 db-7.zrh is full", "2026-11-23T07:05:11Z db-7 is full", "23/Nov/2026:07:05:11 +0100 db-7 is full"},
+		"worker[#]: took #": {"worker[4711]: took 5.21s", " worker[9]:  took 1m3s\r"},
+		"request # failed": {"request 550e8400-e29b-41d4-a716-446655440000 failed",
+			"request abcdefab-cafe-4fff-beef-aaaaaaaaaaaa failed", "request 0x7f failed", "request f3a9c01 failed",
+			"request Xk3jS9aQ failed"},
+		"read tcp #: i/o timeout": {"read tcp 10.8.0.2:443: i/o timeout", "read tcp fe80::ab:cd: i/o timeout"},
+		"# <machine> is full": {"Mon Jan  2 15:04:05 db-7.zrh is full", "2026-11-23T07:05:11Z db-7 is full",
+			"23/Nov/2026:07:05:11 +0100 db-7 is full"},
 		"db-#: can't open /tmp/tmp.#": {"db-70: can't open /tmp/tmp.XkajSaaQbc"},
 		"May fail: bad sda#, größe #": {"May fail: bad sda1, größe 3"},
 	} {
@@ -100,7 +111,10 @@ func TestLineNormalization(t *testing.T) {
 }
 
 func BenchmarkPrefilter(b *testing.B) {
-	text := bytes.Repeat([]byte("2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, took 5.21s\n"), 500)
+	text := bytes.Repeat(
+		[]byte(
+			"2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, "+
+				"took 5.21s\n"), 500)
 	for _, expr := range []string{"timeout", "error", "refused|denied"} {
 		b.Run(expr, func(b *testing.B) {
 			p := mustCompile(b, expr, true, true)

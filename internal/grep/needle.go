@@ -141,8 +141,10 @@ func findCandidate(firsts, lasts []byte, first, firstMask, last, lastMask byte) 
 	for ; i <= len(firsts)-16; i += 16 {
 		a := (*[16]byte)(firsts[i : i+16])
 		b := (*[16]byte)(lasts[i : i+16])
-		x := (binary.LittleEndian.Uint64(a[:8]) | firstMaskWord ^ firstWord) | (binary.LittleEndian.Uint64(b[:8]) | lastMaskWord ^ lastWord)
-		y := (binary.LittleEndian.Uint64(a[8:]) | firstMaskWord ^ firstWord) | (binary.LittleEndian.Uint64(b[8:]) | lastMaskWord ^ lastWord)
+		x := (binary.LittleEndian.Uint64(a[:8]) | firstMaskWord ^ firstWord) |
+			(binary.LittleEndian.Uint64(b[:8]) | lastMaskWord ^ lastWord)
+		y := (binary.LittleEndian.Uint64(a[8:]) | firstMaskWord ^ firstWord) |
+			(binary.LittleEndian.Uint64(b[8:]) | lastMaskWord ^ lastWord)
 		x, y = (x-lowBits)&^x, (y-lowBits)&^y // the lowest high bit that is set marks the first zero byte
 		if (x|y)&highBits == 0 {
 			continue

@@ -53,7 +53,9 @@ func TestReadPanicsOnCorruptedData(t *testing.T) {
 	spill := mustOpen(t)
 	item := spill.Put([]byte("0123456789"))
 	spill.file.WriteAt([]byte("x"), 3)
-	for name, read := range map[string]func(){"all": func() { item.All() }, "part": func() { item.Part(2, 5, Sum([]byte("234"))) }} {
+	for name, read := range map[string]func(){
+		"all": func() { item.All() }, "part": func() { item.Part(2, 5, Sum([]byte("234"))) },
+	} {
 		func() {
 			defer func() {
 				if got := fmt.Sprint(recover()); !strings.Contains(got, "wrong checksum") {

@@ -7,11 +7,29 @@ import (
 )
 
 func TestNearest(t *testing.T) {
-	names := []string{"web-2", "command", "target_type", "hour", "min", "timeout", "backup_databases", "rotate_certs", "restore", "status", "start", "db07", "db33", "db19"}
+	names := []string{
+		"web-2", "command", "target_type", "hour", "min", "timeout", "backup_databases", "rotate_certs", "restore",
+		"status", "start", "db07", "db33", "db19",
+	}
 	for word, want := range map[string]string{
-		"comand": "command", "taget_type": "target_type", "hours": "hour", "mni": "min", "timout": "timeout", "nothing": "", "x": "", "zzzzzz": "", "": "",
-		"backup_databses": "backup_databases", "strat": "start", "STATUS": "status",
-		"rotate": "rotate_certs", "db07.example.com": "db07", "db": "db07 db19 db33", "db3": "db33", "bd07": "db07", "web_2": "web-2",
+		"comand":                      "command",
+		"taget_type":                  "target_type",
+		"hours":                       "hour",
+		"mni":                         "min",
+		"timout":                      "timeout",
+		"nothing":                     "",
+		"x":                           "",
+		"zzzzzz":                      "",
+		"":                            "",
+		"backup_databses":             "backup_databases",
+		"strat":                       "start",
+		"STATUS":                      "status",
+		"rotate":                      "rotate_certs",
+		"db07.example.com":            "db07",
+		"db":                          "db07 db19 db33",
+		"db3":                         "db33",
+		"bd07":                        "db07",
+		"web_2":                       "web-2",
 		strings.Repeat("command", 10): "",
 	} {
 		if got := strings.Join(Nearest(word, names), " "); got != want {
@@ -38,7 +56,16 @@ func TestEditDistance(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		want int
-	}{{"", "", 0}, {"", "abc", 3}, {"abc", "abc", 0}, {"commnad", "command", 1}, {"strat", "start", 1}, {"jobs", "job", 1}, {"kitten", "sitting", 3}, {"größe", "grösse", 2}} {
+	}{
+		{"", "", 0},
+		{"", "abc", 3},
+		{"abc", "abc", 0},
+		{"commnad", "command", 1},
+		{"strat", "start", 1},
+		{"jobs", "job", 1},
+		{"kitten", "sitting", 3},
+		{"größe", "grösse", 2},
+	} {
 		if got := editDistance(c.a, c.b, 9); got != c.want {
 			t.Errorf("%q to %q: got %d, want %d", c.a, c.b, got, c.want)
 		}

@@ -9,7 +9,8 @@ import (
 )
 
 // MomentHint explains to users how to write a time.
-const MomentHint = `write it like 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00 or 2026-12-24T22:00:00Z; a zone may follow, as in 22:00 Europe/Zurich`
+const MomentHint = `write it like 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00 or 2026-12-24T22:00:00Z; ` +
+	`a zone may follow, as in 22:00 Europe/Zurich`
 
 // Moment is a time as a user specifies it. It is either a fixed time, or a time of day that recurs daily or on one
 // weekday.
@@ -37,7 +38,9 @@ func ParseMoment(text string, now time.Time, zone *time.Location) (Moment, error
 			text, zone = text[:i], namedZone
 		}
 	}
-	for _, layout := range []string{"2006-01-02 15:04", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02"} {
+	for _, layout := range []string{
+		"2006-01-02 15:04", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02T15:04:05", "2006-01-02",
+	} {
 		if wall, err := time.Parse(layout, text); err == nil {
 			at, err := wallTimeIn(wall, zone)
 			return Moment{fixedTime: at, zone: zone}, err
@@ -84,7 +87,8 @@ func calendarDate(t time.Time) time.Time {
 func wallTimeIn(wall time.Time, zone *time.Location) (time.Time, error) {
 	at := time.Date(wall.Year(), wall.Month(), wall.Day(), wall.Hour(), wall.Minute(), wall.Second(), 0, zone)
 	if at.Hour() != wall.Hour() || at.Minute() != wall.Minute() {
-		return at, fmt.Errorf("clocks in %s never show %s: they are put forward then", zone, wall.Format("2006-01-02 15:04"))
+		return at, fmt.Errorf("clocks in %s never show %s: they are put forward then",
+			zone, wall.Format("2006-01-02 15:04"))
 	}
 	return at, nil
 }

@@ -44,7 +44,9 @@ func TestParseAndResolveTimeRange(t *testing.T) {
 			t.Errorf("%+v: %s to %s", test, gotBegin, gotEnd)
 		}
 	}
-	for _, text := range []string{"", "soon", "25:00", "22", "2026-13-01", "22:00 Mars/Olympus", "someday 22:00", "2027-03-28 02:30"} {
+	for _, text := range []string{
+		"", "soon", "25:00", "22", "2026-13-01", "22:00 Mars/Olympus", "someday 22:00", "2027-03-28 02:30",
+	} {
 		if m, err := ParseMoment(text, time.Now(), zurich); err == nil {
 			t.Errorf("%q: %+v", text, m)
 		}

@@ -41,8 +41,20 @@ func ParseDuration(text string) (time.Duration, error) {
 
 // durationUnits maps each unit's abbreviations and singular name to its length in seconds.
 var durationUnits = map[string]float64{
-	"ms": 1e-3, "s": 1, "sec": 1, "second": 1, "m": 60, "min": 60, "minute": 60, "h": 3600, "hr": 3600, "hour": 3600, "d": 86400, "day": 86400,
-	"w": 7 * 86400, "week": 7 * 86400,
+	"ms":     1e-3,
+	"s":      1,
+	"sec":    1,
+	"second": 1,
+	"m":      60,
+	"min":    60,
+	"minute": 60,
+	"h":      3600,
+	"hr":     3600,
+	"hour":   3600,
+	"d":      86400,
+	"day":    86400,
+	"w":      7 * 86400,
+	"week":   7 * 86400,
 }
 
 func unitSeconds(word string) (scale float64, ok bool) {
@@ -83,8 +95,20 @@ func cutNumber(s string) (number, unit, rest string) {
 const SizeHint = `write bytes as a number, or such as 64KiB, 1MiB, 2GiB`
 
 var sizeUnits = map[string]float64{
-	"": 1, "b": 1, "k": 1 << 10, "kib": 1 << 10, "m": 1 << 20, "mib": 1 << 20, "g": 1 << 30, "gib": 1 << 30, "t": 1 << 40, "tib": 1 << 40,
-	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
+	"":    1,
+	"b":   1,
+	"k":   1 << 10,
+	"kib": 1 << 10,
+	"m":   1 << 20,
+	"mib": 1 << 20,
+	"g":   1 << 30,
+	"gib": 1 << 30,
+	"t":   1 << 40,
+	"tib": 1 << 40,
+	"kb":  1e3,
+	"mb":  1e6,
+	"gb":  1e9,
+	"tb":  1e12,
 }
 
 // ParseSize parses a number of bytes ("1048576") or a number with a unit ("1MiB", "500 kB").

@@ -7,16 +7,36 @@ import (
 
 func TestParseDuration(t *testing.T) {
 	valid := map[string]time.Duration{
-		"0": 0, "90": 90 * time.Second, "1.5": 1500 * time.Millisecond, "5m": 5 * time.Minute, "1h30m": 90 * time.Minute, "7d": 168 * time.Hour, "0.5d": 12 * time.Hour, "250ms": 250 * time.Millisecond,
-		"2w": 14 * 24 * time.Hour, "1d12h": 36 * time.Hour, "90min": 90 * time.Minute, "1h 30m": 90 * time.Minute,
-		"5 minutes": 5 * time.Minute, "1 Hour": time.Hour, "2H": 2 * time.Hour, "1 day 12 hours": 36 * time.Hour, "90 secs": 90 * time.Second, "2 weeks": 14 * 24 * time.Hour, "30M": 30 * time.Minute,
+		"0":         0,
+		"90":        90 * time.Second,
+		"1.5":       1500 * time.Millisecond,
+		"5m":        5 * time.Minute,
+		"1h30m":     90 * time.Minute,
+		"7d":        168 * time.Hour,
+		"0.5d":      12 * time.Hour,
+		"250ms":     250 * time.Millisecond,
+		"2w":        14 * 24 * time.Hour,
+		"1d12h":     36 * time.Hour,
+		"90min":     90 * time.Minute,
+		"1h 30m":    90 * time.Minute,
+		"5 minutes": 5 * time.Minute,
+		"1 Hour":    time.Hour,
+		"2H":        2 * time.Hour,
+		"1 day 12 hours": 36 *
+			time.Hour,
+		"90 secs": 90 * time.Second,
+		"2 weeks": 14 * 24 * time.Hour,
+		"30M":     30 * time.Minute,
 	}
 	for text, want := range valid {
 		if got, err := ParseDuration(text); err != nil || got != want {
 			t.Errorf("ParseDuration(%q) = %v, %v, want %v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "d", "-1", "-5m", "NaN", "Inf", "1e300", "999999999999d", "5 x", "five", "5ss", "1h30", "1,5h", "5 months", "1:30"} {
+	for _, text := range []string{
+		"", "d", "-1", "-5m", "NaN", "Inf", "1e300", "999999999999d", "5 x", "five", "5ss", "1h30", "1,5h",
+		"5 months", "1:30",
+	} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("ParseDuration(%q) = %v, want an error", text, got)
 		}
@@ -25,7 +45,18 @@ func TestParseDuration(t *testing.T) {
 
 // A formatted duration must parse back to the same value.
 func TestFormatDuration(t *testing.T) {
-	for text, want := range map[string]string{"90m": "1h30m", "1h30m": "1h30m", "90s": "1m30s", "5m": "5m", "36h": "1d12h", "1w": "7d", "0": "0", "1d1s": "1d1s", "1.5": "1.5s", "250ms": "250ms"} {
+	for text, want := range map[string]string{
+		"90m":   "1h30m",
+		"1h30m": "1h30m",
+		"90s":   "1m30s",
+		"5m":    "5m",
+		"36h":   "1d12h",
+		"1w":    "7d",
+		"0":     "0",
+		"1d1s":  "1d1s",
+		"1.5":   "1.5s",
+		"250ms": "250ms",
+	} {
 		d, err := ParseDuration(text)
 		if got := ShowDuration(d); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", text, got, err, want)
@@ -35,8 +66,16 @@ func TestFormatDuration(t *testing.T) {
 		}
 	}
 	for d, want := range map[time.Duration]string{
-		90*time.Minute - time.Second: "1h30m", 90*time.Second - time.Millisecond: "1m30s", time.Hour - time.Millisecond: "1h", 24*time.Hour - time.Second: "1d",
-		50*time.Hour + 20*time.Minute: "2d2h", 400 * time.Millisecond: "0", 59 * time.Minute: "59m", 12*time.Minute + 5*time.Second: "12m5s", -time.Second: "0",
+		90*time.Minute - time.Second:      "1h30m",
+		90*time.Second - time.Millisecond: "1m30s",
+		time.Hour - time.Millisecond:      "1h",
+		24*time.Hour - time.Second:        "1d",
+		50*time.Hour + 20*time.Minute:     "2d2h",
+		400 * time.Millisecond:            "0",
+		59 * time.Minute:                  "59m",
+		12*time.Minute +
+			5*time.Second: "12m5s",
+		-time.Second: "0",
 	} {
 		if got := ShowSpan(d); got != want {
 			t.Errorf("%v is shown as %s, want %s", d, got, want)

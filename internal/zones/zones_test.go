@@ -50,7 +50,9 @@ func TestLoad(t *testing.T) {
 			t.Errorf("%q: %v, %v", name, loc, err)
 		}
 	}
-	for _, name := range []string{"Local", "Europe", "europe/zurich", "Europe/Zurich/", "../Europe/Zurich", "/etc/localtime", "Mars/Olympus"} {
+	for _, name := range []string{
+		"Local", "Europe", "europe/zurich", "Europe/Zurich/", "../Europe/Zurich", "/etc/localtime", "Mars/Olympus",
+	} {
 		if loc, err := Load(name); err == nil {
 			t.Errorf("%q: %v", name, loc)
 		}

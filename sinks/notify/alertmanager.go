@@ -38,10 +38,17 @@ type alert struct {
 // alertNames maps each kind of alert to its alertname label. All problems of one job share a single alert, which is
 // updated as they change and ends with the job's next success.
 var alertNames = map[saltpeter.AlertKind]string{
-	saltpeter.AlertFailed: "SaltpeterJobFailed", saltpeter.AlertMissed: "SaltpeterJobFailed", saltpeter.AlertLate: "SaltpeterJobFailed",
-	saltpeter.AlertQuorum: "SaltpeterCannotLoseANode", saltpeter.AlertSalt: "SaltpeterNoSaltMaster", saltpeter.AlertConfig: "SaltpeterConfigInvalid",
-	saltpeter.AlertMaintenance: "SaltpeterMaintenanceForgotten", saltpeter.AlertCertificate: "SaltpeterCertificate", kindTest: "SaltpeterTest",
-	kindRejected: "SaltpeterAlertRefused", saltpeter.AlertHistory: "SaltpeterHistoryDeleted",
+	saltpeter.AlertFailed:      "SaltpeterJobFailed",
+	saltpeter.AlertMissed:      "SaltpeterJobFailed",
+	saltpeter.AlertLate:        "SaltpeterJobFailed",
+	saltpeter.AlertQuorum:      "SaltpeterCannotLoseANode",
+	saltpeter.AlertSalt:        "SaltpeterNoSaltMaster",
+	saltpeter.AlertConfig:      "SaltpeterConfigInvalid",
+	saltpeter.AlertMaintenance: "SaltpeterMaintenanceForgotten",
+	saltpeter.AlertCertificate: "SaltpeterCertificate",
+	kindTest:                   "SaltpeterTest",
+	kindRejected:               "SaltpeterAlertRefused",
+	saltpeter.AlertHistory:     "SaltpeterHistoryDeleted",
 }
 
 // Send implements Sender. It posts the alerts to all instances concurrently. Because alerts are repeated, it succeeds
@@ -81,9 +88,13 @@ func (a *Alertmanager) Send(ctx context.Context, m *Message) error {
 
 func toAlert(cluster string, c *Change, now time.Time) alert {
 	out := alert{
-		Labels:      map[string]string{"alertname": alertNames[c.Kind], "cluster": cluster, "job_name": c.Job, "group": c.Group, "name": c.Name},
-		Annotations: map[string]string{"summary": c.Title, "description": strings.TrimSpace(c.Reason + "\n" + c.Output), "command": c.Command},
-		StartsAt:    c.Since, EndsAt: now.Add(alertTTL).UTC().Format(time.RFC3339), Link: c.Link,
+		Labels: map[string]string{
+			"alertname": alertNames[c.Kind], "cluster": cluster, "job_name": c.Job, "group": c.Group, "name": c.Name,
+		},
+		Annotations: map[string]string{
+			"summary": c.Title, "description": strings.TrimSpace(c.Reason + "\n" + c.Output), "command": c.Command,
+		},
+		StartsAt: c.Since, EndsAt: now.Add(alertTTL).UTC().Format(time.RFC3339), Link: c.Link,
 	}
 	// Alertmanager would not notify anyone of a test alert that is already resolved.
 	if c.Over && c.Kind != kindTest {

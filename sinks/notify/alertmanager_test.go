@@ -26,7 +26,11 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	defer server.Close()
 	closedServer := httptest.NewServer(nil)
 	closedServer.Close()
-	alertmanager := &Alertmanager{Addresses: []string{closedServer.URL, server.URL + "/"}, Client: http.DefaultClient, Authorize: func(*http.Request) error { return nil }}
+	alertmanager := &Alertmanager{
+		Addresses: []string{closedServer.URL, server.URL + "/"},
+		Client:    http.DefaultClient,
+		Authorize: func(*http.Request) error { return nil },
+	}
 	composer := newTestComposer("x")
 	quorum := alertEvent(4, saltpeter.AlertQuorum, false)
 	quorum.Job = ""
@@ -41,7 +45,8 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 	if err := alertmanager.Send(t.Context(), composer.compose(events)); err != nil {
 		t.Fatal(err)
 	}
-	if len(got) != 4 || got[0].Labels["alertname"] != "SaltpeterJobFailed" || got[0].Labels["job_name"] != "back up" || got[3].Labels["alertname"] != "SaltpeterCannotLoseANode" {
+	if len(got) != 4 || got[0].Labels["alertname"] != "SaltpeterJobFailed" || got[0].Labels["job_name"] != "back up" ||
+		got[3].Labels["alertname"] != "SaltpeterCannotLoseANode" {
 		t.Fatalf("%+v", got)
 	}
 	for i := range 2 {
@@ -50,10 +55,12 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 		}
 	}
 	ends, err := time.Parse(time.RFC3339, got[2].EndsAt)
-	if err != nil || time.Until(ends) > 0 || got[2].StartsAt > got[2].EndsAt || got[0].EndsAt <= got[2].EndsAt || got[0].Annotations["command"] == "" {
+	if err != nil || time.Until(ends) > 0 || got[2].StartsAt > got[2].EndsAt || got[0].EndsAt <= got[2].EndsAt ||
+		got[0].Annotations["command"] == "" {
 		t.Errorf("%+v", got)
 	}
-	if err := alertmanager.Send(t.Context(), composer.Test("n", "am")); err == nil || !strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
+	if err := alertmanager.Send(t.Context(), composer.Test("n", "am")); err == nil ||
+		!strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
 		t.Errorf("a test that nobody is told of: %v, %+v", err, got)
 	}
 	alertmanager.Addresses = alertmanager.Addresses[:1]
@@ -65,7 +72,13 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 func TestChannelRepeatsActiveAlerts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sender := &scriptedSender{}
-		c := &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x"), Ended: func() []sinks.Record { return nil }, Active: func() []sinks.Record { return []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)} }}
+		c := &Channel{
+			Name:     "ops",
+			Sender:   sender,
+			Composer: newTestComposer("x"),
+			Ended:    func() []sinks.Record { return nil },
+			Active:   func() []sinks.Record { return []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)} },
+		}
 		for range 10 {
 			c.Keep(t.Context(), sinks.StatusReporter{})
 			time.Sleep(repeatInterval / 2)
@@ -87,7 +100,12 @@ func TestChannelRepeatsResolvedAlerts(t *testing.T) {
 			return r
 		}
 		c := &Channel{
-			Name: "ops", Sender: sender, Composer: newTestComposer("x"), Ended: func() []sinks.Record { return []sinks.Record{jobAlert("before", true), jobAlert("again", true)} },
+			Name:     "ops",
+			Sender:   sender,
+			Composer: newTestComposer("x"),
+			Ended: func() []sinks.Record {
+				return []sinks.Record{jobAlert("before", true), jobAlert("again", true)}
+			},
 			Active: func() []sinks.Record { return []sinks.Record{jobAlert("again", false)} },
 		}
 		repeatedChanges := func() string {
@@ -130,13 +148,20 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 		}
 	}))
 	defer s.Close()
-	h := &Heartbeats{Client: http.DefaultClient, Failing: saltpeter.JobProblems{}, OK: func(run string) bool { return run == "late" }, Address: func(job string) string {
-		return map[string]string{"a": s.URL + "/a", "b": s.URL + "/b"}[job]
-	}}
+	h := &Heartbeats{
+		Client:  http.DefaultClient,
+		Failing: saltpeter.JobProblems{},
+		OK:      func(run string) bool { return run == "late" },
+		Address: func(job string) string {
+			return map[string]string{"a": s.URL + "/a", "b": s.URL + "/b"}[job]
+		},
+	}
 	finishedEvent := func(seq uint64, job, state string) sinks.Record {
 		return sinks.Record{Event: saltpeter.Event{Seq: seq, Type: saltpeter.EventRunFinished, Job: job, State: state}}
 	}
-	late := sinks.Record{Event: saltpeter.Event{Seq: 9, Type: saltpeter.EventMachineResult, Job: "b", Run: "late", Again: true}}
+	late := sinks.Record{
+		Event: saltpeter.Event{Seq: 9, Type: saltpeter.EventMachineResult, Job: "b", Run: "late", Again: true},
+	}
 	for _, r := range []sinks.Record{finishedEvent(1, "a", "failed"), finishedEvent(1, "c", "ok")} {
 		if h.Wants(&r.Event) {
 			t.Errorf("wants %+v", r.Event)
@@ -151,7 +176,8 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	status := h.Keep(t.Context(), reporter)
-	if status.Oldest != 5 || status.Again == 0 || len(calls) != 1 || !strings.HasPrefix(status.Problem, "a\t") || !strings.Contains(status.Problem, " answers 502") {
+	if status.Oldest != 5 || status.Again == 0 || len(calls) != 1 || !strings.HasPrefix(status.Problem, "a\t") ||
+		!strings.Contains(status.Problem, " answers 502") {
 		t.Errorf("after a failure: %+v, %v", status, calls)
 	}
 	fail = false
@@ -160,7 +186,8 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.Sort(calls)
-	if status := h.Keep(t.Context(), reporter); status != (sinks.Kept{}) || !slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
+	if status := h.Keep(t.Context(), reporter); status != (sinks.Kept{}) ||
+		!slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
 		t.Errorf("%+v, %v", status, calls)
 	}
 }
@@ -168,21 +195,32 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 // Some services respond with status 200 even to requests that they reject.
 func TestHeartbeatsDetectRejectionInBody(t *testing.T) {
 	response := ""
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, response) }))
+	s := httptest.NewServer(
+		http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, response) }))
 	defer s.Close()
 	host, address := strings.TrimPrefix(s.URL, "http://"), s.URL
-	h := &Heartbeats{Client: http.DefaultClient, Failing: saltpeter.ParseJobProblems("backup\twhat the last leader knew\ngone\tx"), Address: func(job string) string {
-		if job == "gone" {
-			return ""
-		}
-		return address
-	}}
+	h := &Heartbeats{
+		Client:  http.DefaultClient,
+		Failing: saltpeter.ParseJobProblems("backup\twhat the last leader knew\ngone\tx"),
+		Address: func(job string) string {
+			if job == "gone" {
+				return ""
+			}
+			return address
+		},
+	}
 	if status := h.Keep(t.Context(), sinks.StatusReporter{}); status.Problem != "backup\twhat the last leader knew" {
 		t.Errorf("a new leader: %+v", status)
 	}
 	for text, want := range map[string]string{
-		"OK (not found)": "not found", "OK (rate limited)\n": "rate limited", `{"ok":false,"msg":"Monitor not found"}`: `{"ok":false,"msg":"Monitor not found"}`,
-		"OK": "", "": "", `{"ok":true}`: "", "Got it, thanks.": "", "<html>ok</html>": "",
+		"OK (not found)":                         "not found",
+		"OK (rate limited)\n":                    "rate limited",
+		`{"ok":false,"msg":"Monitor not found"}`: `{"ok":false,"msg":"Monitor not found"}`,
+		"OK":                                     "",
+		"":                                       "",
+		`{"ok":true}`:                            "",
+		"Got it, thanks.":                        "",
+		"<html>ok</html>":                        "",
 	} {
 		response = text
 		finished := sinks.Record{Event: saltpeter.Event{Seq: 1, Type: saltpeter.EventRunFinished, Job: "backup"}}

@@ -73,7 +73,9 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.Kept {
 	if c.lastRepeat.IsZero() {
 		c.resolved = append(c.Ended(), c.resolved...)
 	}
-	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool { return time.Since(time.UnixMilli(r.Millis)) >= alertTTL })
+	c.resolved = slices.DeleteFunc(c.resolved, func(r sinks.Record) bool {
+		return time.Since(time.UnixMilli(r.Millis)) >= alertTTL
+	})
 	c.resolved = c.resolved[max(len(c.resolved)-maxResolvedAlerts, 0):]
 	if events := slices.Concat(c.resolved, c.Active()); len(events) > 0 {
 		// An alert that has reopened must not be sent as resolved.

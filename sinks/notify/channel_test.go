@@ -24,7 +24,8 @@ func (h fakeHistory) Wrong(run uint64, limit int) []saltpeter.Target {
 		return nil
 	}
 	return []saltpeter.Target{
-		{Machine: "db07", State: saltpeter.Failed, Code: 3, Stored: uint64(len(h.output))}, {Machine: "db09", State: saltpeter.Unreachable, Text: "no sign"},
+		{Machine: "db07", State: saltpeter.Failed, Code: 3, Stored: uint64(len(h.output))},
+		{Machine: "db09", State: saltpeter.Unreachable, Text: "no sign"},
 	}[:min(limit, 2)]
 }
 
@@ -38,16 +39,28 @@ func (h fakeHistory) Gaps(saltpeter.TargetRef) ([]saltpeter.Gap, error) { return
 
 func newTestComposer(output string) *Composer {
 	h := fakeHistory{output: output}
-	return &Composer{Cluster: "c", Name: func() string { return "prod" }, Runs: h, Outputs: h, Page: func(job, run string) string {
-		return "https://sp/" + job + "/" + run
-	}}
+	return &Composer{
+		Cluster: "c",
+		Name:    func() string { return "prod" },
+		Runs:    h,
+		Outputs: h,
+		Page: func(job, run string) string {
+			return "https://sp/" + job + "/" + run
+		},
+	}
 }
 
 // alertEvent returns an alert event of the given kind. Events with different seq values have different IDs.
 func alertEvent(seq uint64, kind saltpeter.AlertKind, resolved bool) sinks.Record {
 	e := saltpeter.Event{
-		Seq: seq, Millis: time.Now().UnixMilli(), Type: saltpeter.EventAlertRaised, Job: "back up", Group: "db", State: string(kind), Channels: []string{"ops"},
-		Since: time.Now().Add(-90 * time.Minute).UnixMilli(),
+		Seq:      seq,
+		Millis:   time.Now().UnixMilli(),
+		Type:     saltpeter.EventAlertRaised,
+		Job:      "back up",
+		Group:    "db",
+		State:    string(kind),
+		Channels: []string{"ops"},
+		Since:    time.Now().Add(-90 * time.Minute).UnixMilli(),
 	}
 	switch {
 	case resolved:
@@ -82,7 +95,8 @@ db07: ended with code 3
   last: "quoted" & <b>
 https://sp/back up/backup_1
 spctl why 'back up'`
-	if m.Text != want || m.State != "problem" || m.Title != strings.SplitN(want, "\n", 2)[0] || m.ID != m.Changes[0].ID || m.Link != m.Changes[0].Link {
+	if m.Text != want || m.State != "problem" || m.Title != strings.SplitN(want, "\n", 2)[0] ||
+		m.ID != m.Changes[0].ID || m.Link != m.Changes[0].Link {
 		t.Errorf("got\n%s\nwant\n%s\n%+v", m.Text, want, m)
 	}
 	for _, test := range []struct {
@@ -97,15 +111,20 @@ spctl why 'back up'`
 			t.Errorf("%q, want %q", m.Title, test.title)
 		}
 	}
-	records := []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false), alertEvent(2, saltpeter.AlertMissed, false), alertEvent(3, saltpeter.AlertMissed, false), alertEvent(4, saltpeter.AlertFailed, true)}
-	if recovered := c.compose(records); recovered.Title != "back up is ok again, after 1h30m" || recovered.State != "ok" || len(recovered.Changes) != 4 {
+	records := []sinks.Record{
+		alertEvent(1, saltpeter.AlertFailed, false), alertEvent(2, saltpeter.AlertMissed, false),
+		alertEvent(3, saltpeter.AlertMissed, false), alertEvent(4, saltpeter.AlertFailed, true),
+	}
+	if recovered := c.compose(records); recovered.Title != "back up is ok again, after 1h30m" ||
+		recovered.State != "ok" || len(recovered.Changes) != 4 {
 		t.Errorf("one job that is ok again: %+v", recovered)
 	}
 	for i := range records {
 		records[i].Event.Job += fmt.Sprint(i)
 	}
 	several := c.compose(records)
-	if several.Title != "1 job failed, 2 jobs were not started, 1 ok again" || several.ID == m.ID || several.Changes[0].ID != m.ID {
+	if several.Title != "1 job failed, 2 jobs were not started, 1 ok again" || several.ID == m.ID ||
+		several.Changes[0].ID != m.ID {
 		t.Errorf("%+v", several)
 	}
 }
@@ -130,7 +149,8 @@ func TestComposeLimitsSize(t *testing.T) {
 	if len(m.Text) > maxChatTextBytes || len(m.Changes) != 5000 || !strings.HasSuffix(last, " more") {
 		t.Errorf("%d bytes, %d changes:\n%s", len(m.Text), len(m.Changes), m.Text)
 	}
-	if short := newTestComposer("x").inForm(m, formNoOutput); len(short.Changes) != maxDetailedChanges || short.LeftOut != 5000-maxDetailedChanges || short.ID != m.ID || short.Title != m.Title {
+	if short := newTestComposer("x").inForm(m, formNoOutput); len(short.Changes) != maxDetailedChanges ||
+		short.LeftOut != 5000-maxDetailedChanges || short.ID != m.ID || short.Title != m.Title {
 		t.Errorf("%+v", short)
 	}
 }
@@ -146,13 +166,16 @@ func TestOutputExcerptAppliesTerminalControls(t *testing.T) {
 		return b.String()
 	}
 	for name, test := range map[string]struct{ output, want string }{
-		"carriage returns":   {"copying\n" + progress(100, "copied %d%%\r") + "ERROR: disk full\n", "copying\nERROR: disk full"},
-		"more than is read":  {"copying\n" + progress(1000, "copied %d%%\r") + "ERROR: disk full\n", "copying\n[…]\nERROR: disk full"},
+		"carriage returns": {"copying\n" + progress(100, "copied %d%%\r") + "ERROR: disk full\n",
+			"copying\nERROR: disk full"},
+		"more than is read": {"copying\n" + progress(1000, "copied %d%%\r") + "ERROR: disk full\n",
+			"copying\n[…]\nERROR: disk full"},
 		"an unfinished line": {progress(1000, "\rcopied %d files"), "[…]\ncopied 999 files"},
 		"lines of Windows":   {"one\r\ntwo\r\n", "one\ntwo"},
 		"colours at the end": {"\x1b[32m50%\r100%\r\x1b[0m\n", "100%"},
 		"backspaces":         {"reading " + progress(100, "%3d%%\b\b\b\b") + "\nE: no\n", "reading  99%\nE: no"},
-		"one long line":      {strings.Repeat("x", 2*outputReadBytes) + "ERROR\n", strings.Repeat("x", maxLineBytes) + "…\n[…]\n…" + strings.Repeat("x", maxLineBytes-len("…ERROR")) + "ERROR"},
+		"one long line": {strings.Repeat("x", 2*outputReadBytes) + "ERROR\n", strings.Repeat("x", maxLineBytes) +
+			"…\n[…]\n…" + strings.Repeat("x", maxLineBytes-len("…ERROR")) + "ERROR"},
 	} {
 		m := newTestComposer(test.output).compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 		if got := m.Changes[0].Output; got != test.want {
@@ -199,7 +222,10 @@ func (s *scriptedSender) Send(_ context.Context, m *Message) error {
 func TestChannelRetriesForOneDay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var problems, rejected []string
-		reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(event uint64, text string) { rejected = append(rejected, fmt.Sprint(event, text)) }}
+		reporter := sinks.StatusReporter{
+			Problem: func(text string) { problems = append(problems, text) },
+			Refused: func(event uint64, text string) { rejected = append(rejected, fmt.Sprint(event, text)) },
+		}
 		mustDeliver := func(sender *scriptedSender, events ...sinks.Record) {
 			channel := &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")}
 			if err := channel.Bring(t.Context(), events, reporter); err != nil {
@@ -209,7 +235,8 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 		downErr := errors.New("it is down")
 		flaky := &scriptedSender{errs: []error{downErr, &Refusal{Err: downErr, Wait: 5 * time.Minute}, downErr, nil}}
 		mustDeliver(flaky, alertEvent(1, saltpeter.AlertFailed, false))
-		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second || flaky.times[2].Sub(flaky.times[1]) != 5*time.Minute || len(problems) != 3 || len(rejected) != 0 {
+		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second ||
+			flaky.times[2].Sub(flaky.times[1]) != 5*time.Minute || len(problems) != 3 || len(rejected) != 0 {
 			t.Errorf("tries at %v, problems %v", flaky.times, problems)
 		}
 		longWait := &scriptedSender{errs: []error{&Refusal{Err: downErr, Wait: 23 * time.Hour}, nil}}
@@ -222,7 +249,9 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 		alwaysDown := &scriptedSender{errs: []error{downErr}}
 		mustDeliver(alwaysDown, old, alertEvent(2, saltpeter.AlertFailed, false))
 		last := alwaysDown.messages[len(alwaysDown.messages)-1]
-		if elapsed := time.Since(start); elapsed < 47*time.Hour || elapsed > 48*time.Hour || len(rejected) != 2 || rejected[0][0] != '1' || rejected[1][0] != '2' || len(last.Changes) != 1 || len(alwaysDown.messages) > 32*60 {
+		if elapsed := time.Since(start); elapsed < 47*time.Hour || elapsed > 48*time.Hour || len(rejected) != 2 ||
+			rejected[0][0] != '1' || rejected[1][0] != '2' || len(last.Changes) != 1 ||
+			len(alwaysDown.messages) > 32*60 {
 			t.Errorf("given up after %s and %d tries: %v", elapsed, len(alwaysDown.messages), rejected)
 		}
 		mustDeliver(&scriptedSender{}, old)
@@ -318,15 +347,19 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 				events = append(events, e)
 			}
 			var rejected []string
-			reporter := sinks.StatusReporter{Problem: func(string) {}, Refused: func(_ uint64, text string) { rejected = append(rejected, text) }}
+			reporter := sinks.StatusReporter{
+				Problem: func(string) {}, Refused: func(_ uint64, text string) { rejected = append(rejected, text) },
+			}
 			receiver, start := &selectiveSender{check: test.newCheck()}, time.Now()
 			channel := &Channel{Name: "ops", Sender: receiver, Composer: newTestComposer("EICAR")}
 			if err := channel.Bring(t.Context(), events, reporter); err != nil {
 				t.Fatal(err)
 			}
 			elapsed := time.Since(start)
-			if len(receiver.titles) == 0 || len(receiver.titles) > test.maxMessages || len(rejected) != test.wantRejected || elapsed > test.within {
-				t.Errorf("%s: %q arrived after %s and %d tries; refused: %.1q", name, receiver.titles, elapsed, receiver.attempts, rejected)
+			if len(receiver.titles) == 0 || len(receiver.titles) > test.maxMessages ||
+				len(rejected) != test.wantRejected || elapsed > test.within {
+				t.Errorf("%s: %q arrived after %s and %d tries; refused: %.1q",
+					name, receiver.titles, elapsed, receiver.attempts, rejected)
 			}
 			if test.wantRejected > 0 && !strings.Contains(rejected[0], `" was refused: answers 40`) {
 				t.Errorf("%s: %s", name, rejected[0])
@@ -343,7 +376,8 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 
 func TestChannelWantsOnlyItsOwnEvents(t *testing.T) {
 	c := &Channel{Name: "ops"}
-	if !c.Wants(&saltpeter.Event{Channels: []string{"chat", "ops"}}) || c.Wants(&saltpeter.Event{Channels: []string{"chat"}}) {
+	if !c.Wants(&saltpeter.Event{Channels: []string{"chat", "ops"}}) ||
+		c.Wants(&saltpeter.Event{Channels: []string{"chat"}}) {
 		t.Error("wants another")
 	}
 }

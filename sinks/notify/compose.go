@@ -60,7 +60,14 @@ func (c *Composer) compose(events []sinks.Record) *Message {
 
 // newMessage builds a message from changes, which must not be empty.
 func (c *Composer) newMessage(changes []Change) *Message {
-	m := &Message{Cluster: c.Name(), State: "ok", Title: summaryTitle(changes), Text: formatChanges(changes, maxChatTextBytes), Link: c.Page("", ""), Changes: changes}
+	m := &Message{
+		Cluster: c.Name(),
+		State:   "ok",
+		Title:   summaryTitle(changes),
+		Text:    formatChanges(changes, maxChatTextBytes),
+		Link:    c.Page("", ""),
+		Changes: changes,
+	}
 	for _, change := range latestPerSubject(changes) {
 		if !change.Over {
 			m.State = "problem"
@@ -83,8 +90,15 @@ func (c *Composer) newMessage(changes []Change) *Message {
 func (c *Composer) Test(node, channel string) *Message {
 	now := time.Now()
 	return c.newMessage([]Change{{
-		ID: rand.Text(), Time: formatTimestamp(now.UnixMilli()), Since: formatTimestamp(now.UnixMilli()), Kind: kindTest, Over: true, Title: fmt.Sprintf("Test of %s from node %s", channel, node),
-		Reason: "Nothing is wrong.", Link: c.Page("", ""), Command: "spctl notify",
+		ID:      rand.Text(),
+		Time:    formatTimestamp(now.UnixMilli()),
+		Since:   formatTimestamp(now.UnixMilli()),
+		Kind:    kindTest,
+		Over:    true,
+		Title:   fmt.Sprintf("Test of %s from node %s", channel, node),
+		Reason:  "Nothing is wrong.",
+		Link:    c.Page("", ""),
+		Command: "spctl notify",
 	}})
 }
 
@@ -99,8 +113,14 @@ func (c *Composer) inForm(m *Message, form int) *Message {
 	if form == formNotice {
 		now := time.Now().UnixMilli()
 		return c.newMessage([]Change{{
-			ID: m.ID + "-refused", Time: formatTimestamp(now), Since: formatTimestamp(now), Kind: kindRejected, Title: "Saltpeter could not deliver a message here",
-			Reason: "The receiver refuses it. See what happened:", Link: c.Page("", ""), Command: "spctl notify",
+			ID:      m.ID + "-refused",
+			Time:    formatTimestamp(now),
+			Since:   formatTimestamp(now),
+			Kind:    kindRejected,
+			Title:   "Saltpeter could not deliver a message here",
+			Reason:  "The receiver refuses it. See what happened:",
+			Link:    c.Page("", ""),
+			Command: "spctl notify",
 		}})
 	}
 	changes := slices.Clone(m.Changes)
@@ -137,8 +157,18 @@ func titlesOnly(changes []Change) []Change {
 func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 	e := &r.Event
 	change := Change{
-		ID: r.ID(c.Cluster), Time: formatTimestamp(e.Millis), Kind: saltpeter.AlertKind(e.State), Over: e.Type == saltpeter.EventAlertEnded,
-		Since: formatTimestamp(e.Since), Job: e.Job, Group: e.Group, Run: e.Run, Name: e.Name, Reason: plain.Line(e.Text, maxLineBytes), Link: c.Page(e.Job, e.Run),
+		ID:    r.ID(c.Cluster),
+		Time:  formatTimestamp(e.Millis),
+		Kind:  saltpeter.AlertKind(e.State),
+		Over:  e.Type == saltpeter.EventAlertEnded,
+		Since: formatTimestamp(e.Since),
+		Job:   e.Job,
+		Group: e.Group,
+		Run:   e.Run,
+		Name:  e.Name,
+		Reason: plain.Line(
+			e.Text, maxLineBytes),
+		Link: c.Page(e.Job, e.Run),
 	}
 	switch {
 	case e.Job == "":
@@ -161,7 +191,8 @@ func formatTimestamp(millis int64) string { return time.UnixMilli(millis).UTC().
 func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().Format("15:04 UTC") }
 
 func (c *Change) describeResolved(e *saltpeter.Event) {
-	c.Title = fmt.Sprintf("%s is ok again, after %s", e.Job, units.ShowSpan(time.Duration(e.Millis-e.Since)*time.Millisecond))
+	c.Title = fmt.Sprintf("%s is ok again, after %s",
+		e.Job, units.ShowSpan(time.Duration(e.Millis-e.Since)*time.Millisecond))
 	if e.Run == "" {
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
@@ -189,9 +220,11 @@ func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed 
 	case change.Machines == 1 && names != "":
 		change.Title = e.Job + " failed on " + names
 	case names != "":
-		change.Title = fmt.Sprintf("%s failed on %d of %s: %s", e.Job, change.Failed, units.Count(change.Machines, "machine"), names)
+		change.Title = fmt.Sprintf("%s failed on %d of %s: %s",
+			e.Job, change.Failed, units.Count(change.Machines, "machine"), names)
 	default:
-		change.Title = fmt.Sprintf("%s failed on %d of %s", e.Job, change.Failed, units.Count(change.Machines, "machine"))
+		change.Title = fmt.Sprintf("%s failed on %d of %s",
+			e.Job, change.Failed, units.Count(change.Machines, "machine"))
 	}
 	if e.Code > 1 {
 		change.Title += fmt.Sprintf(" (%d times in a row)", e.Code)

@@ -78,7 +78,8 @@ func (d *delivery) advance(err error) bool {
 		d.receiverWorks = true
 		d.noticeDelivered = true
 		d.form = d.formAfterNotice
-	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1: // the title only counted the changes, without naming them
+	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1:
+		// the title only counted the changes, without naming them
 		d.dropPart()
 	case err == nil:
 		d.setParts(d.parts[1:])

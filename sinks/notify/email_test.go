@@ -119,7 +119,9 @@ func startSMTPServer(t *testing.T, backend *smtpBackend) (address string, roots 
 
 func TestEmailLogsRejectedRecipient(t *testing.T) {
 	rejected := &smtp.SMTPError{Code: 550, Message: "no such user"}
-	backend := &smtpBackend{received: map[string][]string{}, recipientErrs: map[string]error{"gone@example.org": rejected}}
+	backend := &smtpBackend{
+		received: map[string][]string{}, recipientErrs: map[string]error{"gone@example.org": rejected},
+	}
 	address, _ := startSMTPServer(t, backend)
 	var log strings.Builder
 	e := &Email{
@@ -133,11 +135,22 @@ func TestEmailLogsRejectedRecipient(t *testing.T) {
 }
 
 func TestEmailSendsWithTLSAndAuth(t *testing.T) {
-	backend := &smtpBackend{authMechanisms: []string{sasl.Plain}, received: map[string][]string{}, recipientErrs: map[string]error{"gone@example.org": &smtp.SMTPError{Code: 550, Message: "no such user"}}}
+	backend := &smtpBackend{
+		authMechanisms: []string{sasl.Plain},
+		received:       map[string][]string{},
+		recipientErrs:  map[string]error{"gone@example.org": &smtp.SMTPError{Code: 550, Message: "no such user"}},
+	}
 	address, roots := startSMTPServer(t, backend)
 	e := &Email{
-		Server: address, From: "saltpeter@sp-1", To: []string{"gone@example.org", "ops@example.org", "slow@example.org"}, User: "sp", Cluster: "c",
-		Password: func() (string, error) { return "hunter2", nil }, TLS: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12},
+		Server:   address,
+		From:     "saltpeter@sp-1",
+		To:       []string{"gone@example.org", "ops@example.org", "slow@example.org"},
+		User:     "sp",
+		Cluster:  "c",
+		Password: func() (string, error) { return "hunter2", nil },
+		TLS: &tls.Config{
+			RootCAs: roots, MinVersion: tls.VersionTLS12,
+		},
 	}
 	m := newTestComposer("disk full\n.\nQUIT\n").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	backend.recipientErrs["slow@example.org"] = &smtp.SMTPError{Code: 451, Message: "later"}
@@ -148,16 +161,22 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 	if err := e.Send(t.Context(), m); err != nil { // sends only to the remaining recipient
 		t.Fatal(err)
 	}
-	if len(backend.received) != 2 || len(backend.received["ops@example.org"]) != 1 || len(backend.received["slow@example.org"]) != 1 || backend.user != "sp" {
+	if len(backend.received) != 2 || len(backend.received["ops@example.org"]) != 1 ||
+		len(backend.received["slow@example.org"]) != 1 || backend.user != "sp" {
 		t.Fatalf("%+v", backend.received)
 	}
 	text := backend.received["ops@example.org"][0]
-	for _, want := range []string{"Subject: [Saltpeter prod] back up failed on 2 of 12 machines", "Message-ID: <" + m.ID + "@c.saltpeter>", "Auto-Submitted: auto-generated", "\r\n  disk full\r\n  .\r\n  QUIT\r\n", "spctl why 'back up'"} {
+	for _, want := range []string{
+		"Subject: [Saltpeter prod] back up failed on 2 of 12 machines", "Message-ID: <" + m.ID + "@c.saltpeter>",
+		"Auto-Submitted: auto-generated", "\r\n  disk full\r\n  .\r\n  QUIT\r\n", "spctl why 'back up'",
+	} {
 		if !strings.Contains(strings.ReplaceAll(text, "\r\n ", " "), strings.ReplaceAll(want, "\r\n ", " ")) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops")); err == nil || !strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") || len(backend.received["ops@example.org"]) != 2 {
+	if err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops")); err == nil ||
+		!strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") ||
+		len(backend.received["ops@example.org"]) != 2 {
 		t.Errorf("a test tells of a refused address: %v", err)
 	}
 	for name, misconfigure := range map[string]func(*Email){
@@ -168,7 +187,8 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 		bad := *e
 		bad.currentID = ""
 		misconfigure(&bad)
-		if err := bad.Send(t.Context(), m); err == nil || strings.Contains(err.Error(), "ca_file") != (name == "an unknown certificate") {
+		if err := bad.Send(t.Context(), m); err == nil ||
+			strings.Contains(err.Error(), "ca_file") != (name == "an unknown certificate") {
 			t.Errorf("with %s: %v", name, err)
 		}
 	}
@@ -191,12 +211,19 @@ func TestEmailAuthMechanisms(t *testing.T) {
 	} {
 		backend := &smtpBackend{authMechanisms: test.offered, received: map[string][]string{}}
 		address, roots := startSMTPServer(t, backend)
-		e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org"}, User: `CORP\sp`, Password: func() (string, error) { return "hunter2", nil }}
+		e := &Email{
+			Server:   address,
+			From:     "a@b",
+			To:       []string{"ops@example.org"},
+			User:     `CORP\sp`,
+			Password: func() (string, error) { return "hunter2", nil },
+		}
 		if test.tls {
 			e.TLS = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 		}
 		err := e.Send(t.Context(), newTestComposer("").Test("sp-1", "ops"))
-		if (err == nil) != (test.wantErr == "") || (err != nil && !strings.Contains(err.Error(), test.wantErr)) || (err == nil && backend.user != `CORP\sp`) {
+		if (err == nil) != (test.wantErr == "") || (err != nil && !strings.Contains(err.Error(), test.wantErr)) ||
+			(err == nil && backend.user != `CORP\sp`) {
 			t.Errorf("%v offered, TLS %t: %v, user %q", test.offered, test.tls, err, backend.user)
 		}
 	}
@@ -205,11 +232,17 @@ func TestEmailAuthMechanisms(t *testing.T) {
 // If a mail server rejects a command's output, the message is resent without it. A recipient with a temporary failure
 // delays later messages only briefly, not for a day.
 func TestEmailHandlesRejectedContentAndFullMailbox(t *testing.T) {
-	backend := &smtpBackend{received: map[string][]string{}, recipientErrs: map[string]error{"full@example.org": &smtp.SMTPError{Code: 452, Message: "mailbox full"}}}
+	backend := &smtpBackend{
+		received:      map[string][]string{},
+		recipientErrs: map[string]error{"full@example.org": &smtp.SMTPError{Code: 452, Message: "mailbox full"}},
+	}
 	address, _ := startSMTPServer(t, backend)
 	e := &Email{Server: address, From: "a@b", To: []string{"ops@example.org"}}
 	var rejected []string
-	reporter := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(_ uint64, text string) { rejected = append(rejected, text) }}
+	reporter := sinks.StatusReporter{
+		Problem: func(text string) { t.Error(text) },
+		Refused: func(_ uint64, text string) { rejected = append(rejected, text) },
+	}
 	c := &Channel{Name: "ops", Sender: e, Composer: newTestComposer("EICAR")}
 	mustDeliver := func(job string) {
 		r := alertEvent(uint64(len(job)), saltpeter.AlertFailed, false)
@@ -219,11 +252,14 @@ func TestEmailHandlesRejectedContentAndFullMailbox(t *testing.T) {
 		}
 	}
 	mustDeliver("backup")
-	if got := backend.received["ops@example.org"]; len(got) != 1 || !strings.Contains(got[0], "backup failed") || len(rejected) > 0 {
+	if got := backend.received["ops@example.org"]; len(got) != 1 || !strings.Contains(got[0], "backup failed") ||
+		len(rejected) > 0 {
 		t.Errorf("%q, refused %q", got, rejected)
 	}
 	mustDeliver("EICAR")
-	if got := backend.received["ops@example.org"]; len(got) != 2 || !strings.Contains(got[1], "Saltpeter could not deliver a message here") || len(rejected) != 1 || !strings.Contains(rejected[0], "message content rejected") || strings.Contains(rejected[0], "message ID") {
+	if got := backend.received["ops@example.org"]; len(got) != 2 ||
+		!strings.Contains(got[1], "Saltpeter could not deliver a message here") || len(rejected) != 1 ||
+		!strings.Contains(rejected[0], "message content rejected") || strings.Contains(rejected[0], "message ID") {
 		t.Errorf("%q, refused %q", got, rejected)
 	}
 	e.To = append(e.To, "full@example.org")

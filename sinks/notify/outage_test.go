@@ -97,20 +97,32 @@ func heapInUse() uint64 {
 func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := heapInUse()
-		feed, sender := &failureFeed{start: time.Now(), cursor: saltpeter.Reader{Name: "notify:ops", Next: 1}}, &outageSender{until: time.Now().Add(time.Hour)}
+		feed, sender := &failureFeed{
+			start: time.Now(), cursor: saltpeter.Reader{Name: "notify:ops", Next: 1},
+		}, &outageSender{until: time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
-		r := sinks.Reader{Name: "notify:ops", Feed: feed, Marks: feed, Place: &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")}, Every: Every, Log: slog.New(slog.DiscardHandler)}
+		r := sinks.Reader{
+			Name:  "notify:ops",
+			Feed:  feed,
+			Marks: feed,
+			Place: &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")},
+			Every: Every,
+			Log:   slog.New(slog.DiscardHandler),
+		}
 		if err := r.Run(ctx); err != nil {
 			t.Fatal(err)
 		}
 		heapGrowth := sender.peakHeap - min(before, sender.peakHeap)
-		t.Logf("%d tries, %.1f MiB held, %d changes told", sender.attempts, float64(heapGrowth)/(1<<20), sender.deliveredChanges)
+		t.Logf("%d tries, %.1f MiB held, %d changes told",
+			sender.attempts, float64(heapGrowth)/(1<<20), sender.deliveredChanges)
 		if heapGrowth > maxOutageHeapBytes || sender.attempts < 60 {
 			t.Errorf("%d tries, %d bytes are held, at most %d may be", sender.attempts, heapGrowth, maxOutageHeapBytes)
 		}
-		if sender.deliveredChanges != backlogEvents+eventsPerHour || feed.cursor.Next != feed.nextSeq() || feed.cursor.Refused != 0 {
-			t.Errorf("%d of %d changes were told; mark %+v", sender.deliveredChanges, backlogEvents+eventsPerHour, feed.cursor)
+		if sender.deliveredChanges != backlogEvents+eventsPerHour || feed.cursor.Next != feed.nextSeq() ||
+			feed.cursor.Refused != 0 {
+			t.Errorf("%d of %d changes were told; mark %+v",
+				sender.deliveredChanges, backlogEvents+eventsPerHour, feed.cursor)
 		}
 	})
 }

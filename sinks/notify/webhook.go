@@ -59,7 +59,9 @@ func (w *Webhook) encodeBody(m *Message) ([]byte, error) {
 	if err := json.Unmarshal(w.Body, &template); err != nil {
 		return nil, err
 	}
-	variables := map[string]string{"title": m.Title, "text": m.Text, "link": m.Link, "state": m.State, "cluster": m.Cluster, "id": m.ID, "$": "$"}
+	variables := map[string]string{
+		"title": m.Title, "text": m.Text, "link": m.Link, "state": m.State, "cluster": m.Cluster, "id": m.ID, "$": "$",
+	}
 	return encodeJSON(expandTemplate(template, func(name string) string { return variables[name] }))
 }
 
@@ -91,7 +93,9 @@ func expandTemplate(template any, lookup func(string) string) any {
 }
 
 // postJSON posts body to address. Its errors mention only the host, because the rest of the URL may be a secret.
-func postJSON(ctx context.Context, client *http.Client, address string, body []byte, prepareRequest func(*http.Request) error) error {
+func postJSON(
+	ctx context.Context, client *http.Client, address string, body []byte, prepareRequest func(*http.Request) error,
+) error {
 	ctx, cancel := context.WithTimeout(ctx, sendTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
@@ -163,10 +167,13 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 		if location, err := resp.Location(); err == nil {
 			to = "to " + plain.Line(location.Host, maxLineBytes)
 		}
-		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address", host, resp.StatusCode, to)
+		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address",
+			host, resp.StatusCode, to)
 	}
 	rejection := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, excerpt)}
-	rejection.Content = slices.Contains([]int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}, resp.StatusCode)
+	rejection.Content = slices.Contains([]int{
+		http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity,
+	}, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {
 		rejection.Wait = time.Duration(min(seconds, int(maxRequestedDelay/time.Second))) * time.Second
 	} else if resp.StatusCode == http.StatusTooManyRequests {

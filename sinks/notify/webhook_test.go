@@ -18,8 +18,11 @@ import (
 
 func newTestWebhook(address string) *Webhook {
 	return &Webhook{
-		Address: func() (string, error) { return address, nil }, Authorize: func(r *http.Request) error { r.Header.Set("Authorization", "Bearer hunter2"); return nil },
-		Client: &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
+		Address:   func() (string, error) { return address, nil },
+		Authorize: func(r *http.Request) error { r.Header.Set("Authorization", "Bearer hunter2"); return nil },
+		Client: &http.Client{
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+		},
 	}
 }
 
@@ -39,10 +42,12 @@ func TestWebhookEscapesOutputInJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got Message
-	if err := json.Unmarshal(body, &got); err != nil || got.Text != m.Text || !strings.Contains(got.Changes[0].Output, `"}, {"text": "$link`) {
+	if err := json.Unmarshal(body, &got); err != nil || got.Text != m.Text ||
+		!strings.Contains(got.Changes[0].Output, `"}, {"text": "$link`) {
 		t.Errorf("%v: %s", err, body)
 	}
-	if header.Get("Idempotency-Key") != m.ID || header.Get("Authorization") != "Bearer hunter2" || header.Get("Content-Type") != "application/json" {
+	if header.Get("Idempotency-Key") != m.ID || header.Get("Authorization") != "Bearer hunter2" ||
+		header.Get("Content-Type") != "application/json" {
 		t.Errorf("%v", header)
 	}
 	w.Body = json.RawMessage(`{"text": "$$ ${title}: $text", "of": ["$cluster", {"n": 1, "state": "$state"}]}`)
@@ -53,14 +58,16 @@ func TestWebhookEscapesOutputInJSON(t *testing.T) {
 		Text string
 		Of   []any
 	}
-	if err := json.Unmarshal(body, &filled); err != nil || filled.Text != "$ "+m.Title+": "+m.Text || filled.Of[0] != "prod" || filled.Of[1].(map[string]any)["state"] != "problem" {
+	if err := json.Unmarshal(body, &filled); err != nil || filled.Text != "$ "+m.Title+": "+m.Text ||
+		filled.Of[0] != "prod" || filled.Of[1].(map[string]any)["state"] != "problem" {
 		t.Errorf("%v: %s", err, body)
 	}
 }
 
 // Secrets are sent only to the configured URL, and never appear in an error.
 func TestWebhookErrorResponses(t *testing.T) {
-	redirectTarget := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
+	redirectTarget := httptest.NewServer(
+		http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("a redirect was followed") }))
 	defer redirectTarget.Close()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -81,20 +88,29 @@ func TestWebhookErrorResponses(t *testing.T) {
 	defer server.Close()
 	m := newTestComposer("x").compose([]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)})
 	for path, want := range map[string]string{
-		"/moved": "redirects are not followed", "/busy": "answers 429: slow down", "/large": "answers 413: xxx", "/broken": "answers 500: sorry", "/drop": "does not answer: EOF", "/secret": "",
+		"/moved":  "redirects are not followed",
+		"/busy":   "answers 429: slow down",
+		"/large":  "answers 413: xxx",
+		"/broken": "answers 500: sorry",
+		"/drop":   "does not answer: EOF",
+		"/secret": "",
 	} {
 		err := newTestWebhook(server.URL+path+"?key=hunter2").Send(t.Context(), m)
-		if (err == nil) != (want == "") || (err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") || len(err.Error()) > 400)) {
+		if (err == nil) != (want == "") ||
+			(err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hunter2") ||
+				len(err.Error()) > 400)) {
 			t.Errorf("%s: %v", path, err)
 		}
 		rejection, _ := errors.AsType[*Refusal](err)
-		if rejection != nil && (rejection.Content != (path == "/large") || rejection.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
+		if rejection != nil && (rejection.Content != (path == "/large") ||
+			rejection.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
 			t.Errorf("%s: %+v", path, rejection)
 		}
 	}
 	untrustedServer := httptest.NewTLSServer(nil)
 	defer untrustedServer.Close()
-	if err := newTestWebhook(untrustedServer.URL).Send(t.Context(), m); err == nil || !strings.Contains(err.Error(), "ca_file") {
+	if err := newTestWebhook(untrustedServer.URL).Send(t.Context(), m); err == nil ||
+		!strings.Contains(err.Error(), "ca_file") {
 		t.Errorf("an unknown certificate: %v", err)
 	}
 	closedServer := httptest.NewServer(nil)
@@ -122,8 +138,12 @@ func TestWebhookRetriesAfterTimeout(t *testing.T) {
 		var problems []string
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		err := (&Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}).Bring(ctx, []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }})
-		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 || problems[0] != "hook.example does not answer: context deadline exceeded" {
+		err := (&Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}).Bring(ctx,
+			[]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, sinks.StatusReporter{
+				Problem: func(text string) { problems = append(problems, text) },
+			})
+		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 ||
+			problems[0] != "hook.example does not answer: context deadline exceeded" {
 			t.Errorf("%v, %d problems: %.3q", err, len(problems), problems)
 		}
 	})

@@ -58,7 +58,8 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 		if status.Oldest == 0 || blocked.firstSeq < status.Oldest {
 			status.Oldest = blocked.firstSeq
 		}
-		status.Problem, status.Again = fmt.Sprintf("%s: %s", index, blocked.reason), max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
+		status.Problem, status.Again = fmt.Sprintf("%s: %s",
+			index, blocked.reason), max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
 	}
 	return status
 }
@@ -78,7 +79,8 @@ func (w *Writer) retryIndex(ctx context.Context, index string, reporter sinks.St
 		if from == previous.firstSeq {
 			delete(w.blockedIndices, index) // postpone blocks the index again if it still rejects documents
 			if first != from {
-				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small", "index", index)
+				w.Log.Warn("documents were dropped before their index accepted them: feed_total was too small",
+					"index", index)
 				reporter.Refused(from, index+": its documents waited until feed_total dropped them")
 			}
 		}

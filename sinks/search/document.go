@@ -34,9 +34,14 @@ type document struct {
 
 // documentTypes maps event types to their msg_type in the Python Saltpeter. Other event types produce no document.
 var documentTypes = map[saltpeter.EventType]string{
-	saltpeter.EventRunClaimed: "start", saltpeter.EventLauncherError: "test_ping_failed", saltpeter.EventMachineMaintenance: "maintenance",
-	saltpeter.EventNoTargets: "no_machines", saltpeter.EventMachineStarted: "machine_start", saltpeter.EventMachineResult: "machine_result",
-	saltpeter.EventRunFinished: "end", saltpeter.EventOverlap: "overlap",
+	saltpeter.EventRunClaimed:         "start",
+	saltpeter.EventLauncherError:      "test_ping_failed",
+	saltpeter.EventMachineMaintenance: "maintenance",
+	saltpeter.EventNoTargets:          "no_machines",
+	saltpeter.EventMachineStarted:     "machine_start",
+	saltpeter.EventMachineResult:      "machine_result",
+	saltpeter.EventRunFinished:        "end",
+	saltpeter.EventOverlap:            "overlap",
 }
 
 // History provides the details of a run that its events lack, while the run is in the history.
@@ -49,8 +54,13 @@ type History interface {
 // newDocument builds the document for an event. It returns sinks.ErrNotYet or ctx's error.
 func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document, error) {
 	doc := &document{
-		Job: e.Job, Group: e.Group, Run: e.Run, At: time.UnixMilli(e.Millis).UTC().Format("2006-01-02T15:04:05.000000+00:00"),
-		Machine: e.Machine, Type: documentTypes[e.Type], State: e.State,
+		Job:     e.Job,
+		Group:   e.Group,
+		Run:     e.Run,
+		At:      time.UnixMilli(e.Millis).UTC().Format("2006-01-02T15:04:05.000000+00:00"),
+		Machine: e.Machine,
+		Type:    documentTypes[e.Type],
+		State:   e.State,
 	}
 	cause, elapsed := w.History.Took(e)
 	doc.Cause = cause

@@ -89,7 +89,9 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]itemResult,
 
 // request sends a request to the current address. After a connection error or a 5xx status, it tries each other address
 // in turn.
-func (s *Server) request(ctx context.Context, method, path, contentType string, body []byte) (status int, response []byte, err error) {
+func (s *Server) request(
+	ctx context.Context, method, path, contentType string, body []byte,
+) (status int, response []byte, err error) {
 	var errs []error
 	for range s.Addresses {
 		address := s.Addresses[s.failovers%len(s.Addresses)]
@@ -111,7 +113,9 @@ func (s *Server) request(ctx context.Context, method, path, contentType string, 
 	return 0, nil, errors.Join(errs...)
 }
 
-func (s *Server) requestAt(ctx context.Context, address, method, path, contentType string, body []byte) (int, []byte, error) {
+func (s *Server) requestAt(
+	ctx context.Context, address, method, path, contentType string, body []byte,
+) (int, []byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(address, "/")+path, bytes.NewReader(body))
@@ -153,7 +157,9 @@ func errorReason(response []byte) string {
 
 // documentErrorTypes lists the errors that are caused by the document itself, so that a retry can't help. Other errors
 // are problems of the server, such as a closed index or the shard limit.
-var documentErrorTypes = []string{"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception"}
+var documentErrorTypes = []string{
+	"mapper_parsing_exception", "document_parsing_exception", "strict_dynamic_mapping_exception",
+}
 
 // documentErrorPrefixes lists how the reason of an illegal_argument_exception begins when the document is at fault.
 // Servers also use that exception for problems that an administrator can fix, such as an alias without a write index or
@@ -165,7 +171,9 @@ func (r *itemResult) isDocumentError() bool {
 		return false
 	}
 	return slices.Contains(documentErrorTypes, r.Error.Type) ||
-		slices.ContainsFunc(documentErrorPrefixes, func(prefix string) bool { return strings.HasPrefix(r.Error.Reason, prefix) })
+		slices.ContainsFunc(documentErrorPrefixes, func(prefix string) bool {
+			return strings.HasPrefix(r.Error.Reason, prefix)
+		})
 }
 
 // outcome classifies the server's response to one document.

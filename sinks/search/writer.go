@@ -145,7 +145,9 @@ func (w *Writer) sendSmaller(ctx context.Context, batch []*bulkItem, reporter si
 // handleResults processes the results of a bulk request and returns the documents to send again. busy reports whether
 // the caller should back off first. A rejected document is retried once without the newer fields, because a strict
 // mapping may allow only the fields of the Python Saltpeter.
-func (w *Writer) handleResults(batch []*bulkItem, results []itemResult, reporter sinks.StatusReporter) (remaining []*bulkItem, busy bool) {
+func (w *Writer) handleResults(
+	batch []*bulkItem, results []itemResult, reporter sinks.StatusReporter,
+) (remaining []*bulkItem, busy bool) {
 	reason := ""
 	for i, item := range batch {
 		switch result := &results[i]; result.outcome() {
@@ -173,7 +175,8 @@ func (w *Writer) handleResults(batch []*bulkItem, results []itemResult, reporter
 }
 
 func (w *Writer) reportRejected(item *bulkItem, reason string, reporter sinks.StatusReporter) {
-	w.Log.Warn("the search server rejected a document permanently", "index", item.index, "job", item.doc.Job, "run", item.doc.Run, "type", item.doc.Type, "why", reason)
+	w.Log.Warn("the search server rejected a document permanently",
+		"index", item.index, "job", item.doc.Job, "run", item.doc.Run, "type", item.doc.Type, "why", reason)
 	reporter.Refused(item.event.Seq, fmt.Sprintf("%s of %s: %s", item.doc.Type, item.doc.Run, reason))
 }
 

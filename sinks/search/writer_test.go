@@ -82,7 +82,8 @@ func (f *fakeServer) create(body string) string {
 		if status == 201 {
 			f.docs[key] = doc
 		}
-		items = append(items, fmt.Sprintf(`{"create":{"status":%d,"error":{"type":%q,"reason":"r"}}}`, status, errorType))
+		items = append(items,
+			fmt.Sprintf(`{"create":{"status":%d,"error":{"type":%q,"reason":"r"}}}`, status, errorType))
 	}
 	return `{"items":[` + strings.Join(items, ",") + `]}`
 }
@@ -118,7 +119,12 @@ func (fakeFeed) Moved() <-chan struct{} { return nil }
 func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter.Event) (problems, rejected []string) {
 	t.Helper()
 	f.docs = map[string]string{}
-	server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
+	server := Server{
+		Addresses: []string{"http://es"},
+		Index:     "saltpeter",
+		Client:    &http.Client{Transport: f},
+		Authorize: func(*http.Request) error { return nil },
+	}
 	w := &Writer{Cluster: "c", Server: server, Outputs: o, History: noHistory{}, Log: slog.New(slog.DiscardHandler)}
 	var feed fakeFeed
 	for i, e := range events {
@@ -131,7 +137,10 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter
 	w.Feed = feed
 	ctx, cancel := context.WithTimeout(t.Context(), 30*24*time.Hour)
 	defer cancel()
-	reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }, Refused: func(_ uint64, text string) { rejected = append(rejected, text) }}
+	reporter := sinks.StatusReporter{
+		Problem: func(text string) { problems = append(problems, text) },
+		Refused: func(_ uint64, text string) { rejected = append(rejected, text) },
+	}
 	if err := w.Bring(ctx, feed, reporter); err != nil {
 		t.Fatal(err)
 	}
@@ -143,18 +152,38 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter
 }
 
 func resultEvent(run uint64, stored int) saltpeter.Event {
-	return saltpeter.Event{Type: saltpeter.EventMachineResult, Job: "backup", Group: "db", Run: "backup_1", Machine: "db1", State: "ok",
-		Ref: saltpeter.TargetRef{Run: run}, Stored: uint64(stored)}
+	return saltpeter.Event{
+		Type:    saltpeter.EventMachineResult,
+		Job:     "backup",
+		Group:   "db",
+		Run:     "backup_1",
+		Machine: "db1",
+		State:   "ok",
+		Ref:     saltpeter.TargetRef{Run: run},
+		Stored:  uint64(stored),
+	}
 }
 
 // Documents must have the keys of the Python Saltpeter in the same order, because dashboards and alerts depend on them.
 func TestDocumentsMatchPythonFormat(t *testing.T) {
 	f := &fakeServer{}
 	mustDeliver(t, f, fakeOutputs{1: "10%\rdone\n"}, resultEvent(1, 9),
-		saltpeter.Event{Type: saltpeter.EventRunFinished, Job: "backup", Group: "db", Run: "backup_1", State: "failed", OK: 2, Counted: 3})
+		saltpeter.Event{
+			Type:    saltpeter.EventRunFinished,
+			Job:     "backup",
+			Group:   "db",
+			Run:     "backup_1",
+			State:   "failed",
+			OK:      2,
+			Counted: 3,
+		})
 	want := map[string]bool{
-		`{"job_name":"backup","group":"db","job_instance":"backup_1","@timestamp":"2026-11-23T04:26:08.457000+00:00","return_code":0,"machine":"db1","output":"done\n","msg_type":"machine_result","state":"ok","cause":"tick"}`:                  true,
-		`{"job_name":"backup","group":"db","job_instance":"backup_1","@timestamp":"2026-11-23T04:26:08.457000+00:00","return_code":1,"machine":"","output":"Completed: 2/3 targets successful","msg_type":"end","state":"failed","cause":"tick"}`: true,
+		`{"job_name":"backup","group":"db","job_instance":"backup_1","@timestamp":"2026-11-23T04:26:08.457000+00:00",` +
+			`"return_code":0,"machine":"db1","output":"done\n","msg_type":"machine_result","state":"ok",` +
+			`"cause":"tick"}`: true,
+		`{"job_name":"backup","group":"db","job_instance":"backup_1","@timestamp":"2026-11-23T04:26:08.457000+00:00",` +
+			`"return_code":1,"machine":"","output":"Completed: 2/3 targets successful","msg_type":"end",` +
+			`"state":"failed","cause":"tick"}`: true,
 	}
 	for key, doc := range f.docs {
 		if !want[doc] || !strings.HasPrefix(key, "saltpeter-2026.11.23/") {
@@ -212,15 +241,30 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 				}
 				feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 			}
-			server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
-			w := &Writer{Cluster: "c", Server: server, Outputs: fakeOutputs{}, History: noHistory{}, Feed: feed, Log: slog.New(slog.DiscardHandler)}
+			server := Server{
+				Addresses: []string{"http://es"},
+				Index:     "saltpeter",
+				Client:    &http.Client{Transport: f},
+				Authorize: func(*http.Request) error { return nil },
+			}
+			w := &Writer{
+				Cluster: "c",
+				Server:  server,
+				Outputs: fakeOutputs{},
+				History: noHistory{},
+				Feed:    feed,
+				Log:     slog.New(slog.DiscardHandler),
+			}
 			rejected := 0
-			reporter := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { rejected++ }}
+			reporter := sinks.StatusReporter{
+				Problem: func(text string) { t.Error(text) }, Refused: func(uint64, string) { rejected++ },
+			}
 			if err := w.Bring(t.Context(), feed, reporter); err != nil {
 				t.Fatal(err)
 			}
 			work := w.Keep(t.Context(), reporter)
-			if len(f.docs) != 500 || work.Oldest != 1 || !strings.HasPrefix(work.Problem, "saltpeter-1999.12.31: cluster_block_exception") || time.Since(start) != 0 {
+			if len(f.docs) != 500 || work.Oldest != 1 || !strings.HasPrefix(work.Problem,
+				"saltpeter-1999.12.31: cluster_block_exception") || time.Since(start) != 0 {
 				t.Errorf("%d documents after %s, %+v", len(f.docs), time.Since(start), work)
 			}
 			for ; work != (sinks.Kept{}); work = w.Keep(t.Context(), reporter) {
@@ -237,23 +281,42 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		status := 403
-		f := &fakeServer{docs: map[string]string{}, itemStatus: func(string) (int, string) { return status, "cluster_block_exception" }}
+		f := &fakeServer{
+			docs:       map[string]string{},
+			itemStatus: func(string) (int, string) { return status, "cluster_block_exception" },
+		}
 		var feed fakeFeed
 		for i := range 3 {
 			e := resultEvent(uint64(i), 0)
 			e.Seq, e.Millis = uint64(i+1), time.Now().UnixMilli()
 			feed = append(feed, sinks.Record{Event: e, Stored: fmt.Append(nil, i)})
 		}
-		server := Server{Addresses: []string{"http://es"}, Index: "saltpeter", Client: &http.Client{Transport: f}, Authorize: func(*http.Request) error { return nil }}
-		w := &Writer{Cluster: "c", Server: server, Outputs: fakeOutputs{}, History: noHistory{}, Feed: feed, Log: slog.New(slog.DiscardHandler)}
+		server := Server{
+			Addresses: []string{"http://es"},
+			Index:     "saltpeter",
+			Client:    &http.Client{Transport: f},
+			Authorize: func(*http.Request) error { return nil },
+		}
+		w := &Writer{
+			Cluster: "c",
+			Server:  server,
+			Outputs: fakeOutputs{},
+			History: noHistory{},
+			Feed:    feed,
+			Log:     slog.New(slog.DiscardHandler),
+		}
 		rejected := ""
-		reporter := sinks.StatusReporter{Problem: func(text string) { t.Error(text) }, Refused: func(event uint64, text string) { rejected += fmt.Sprint(event, text) }}
+		reporter := sinks.StatusReporter{
+			Problem: func(text string) { t.Error(text) },
+			Refused: func(event uint64, text string) { rejected += fmt.Sprint(event, text) },
+		}
 		if err := w.Bring(t.Context(), feed, reporter); err != nil {
 			t.Fatal(err)
 		}
 		status, w.Feed = 201, feed[2:]
 		time.Sleep(blockedRetryInterval)
-		if work := w.Keep(t.Context(), reporter); work != (sinks.Kept{}) || len(f.docs) != 1 || !strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
+		if work := w.Keep(t.Context(), reporter); work != (sinks.Kept{}) || len(f.docs) != 1 ||
+			!strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
 			t.Errorf("%+v, %d documents, told %q", work, len(f.docs), rejected)
 		}
 	})
@@ -343,14 +406,17 @@ func TestWriterHandlesServerErrors(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := test.newServer()
 				long := strings.Repeat("x", 3000)
-				problems, rejected := mustDeliver(t, f, fakeOutputs{1: "one", 2: "two", 3: long}, resultEvent(1, 3), resultEvent(2, 3), resultEvent(3, 3000))
+				problems, rejected := mustDeliver(t, f, fakeOutputs{1: "one", 2: "two", 3: long}, resultEvent(1, 3),
+					resultEvent(2, 3), resultEvent(3, 3000))
 				if len(f.docs) != test.wantStored || f.duplicates > 0 {
 					t.Errorf("%d documents are there, %d came twice", len(f.docs), f.duplicates)
 				}
-				if got := strings.Join(problems, "\n"); !strings.Contains(got, test.wantProblem) || (test.wantProblem == "" && got != "") {
+				if got := strings.Join(problems, "\n"); !strings.Contains(got, test.wantProblem) ||
+					(test.wantProblem == "" && got != "") {
 					t.Errorf("problems: %s", got)
 				}
-				if got := strings.Join(rejected, "\n"); !strings.Contains(got, test.wantRejection) || (test.wantRejection == "" && got != "") {
+				if got := strings.Join(rejected, "\n"); !strings.Contains(got, test.wantRejection) ||
+					(test.wantRejection == "" && got != "") {
 					t.Errorf("refused: %s", got)
 				}
 			})
