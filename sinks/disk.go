@@ -79,9 +79,8 @@ func fileIDAndSize(info fs.FileInfo, err error) (fileID, int64, error) {
 	if !ok {
 		return fileID{}, 0, fmt.Errorf("identify %s: no inode", info.Name())
 	}
-	return fileID{
-		Dev: uint64(st.Dev), Inode: st.Ino,
-	}, info.Size(), nil //nolint:unconvert // Dev's type differs between systems
+	id := fileID{Dev: uint64(st.Dev), Inode: st.Ino} //nolint:unconvert // Dev's type differs between systems
+	return id, info.Size(), nil
 }
 
 func (osDisk) mkdir(dir string) error { return os.MkdirAll(dir, 0o755) }

@@ -187,9 +187,8 @@ func (l *LogFiles) writeNextBatch(ctx context.Context, dir string, to uint64) (m
 // saveIfNeeded saves the cursor without file checkpoints. It does so only if the saved cursor still has checkpoints, if
 // the blocked or torn files have changed, or if the cursor has advanced by at least minAdvance events.
 func (l *LogFiles) saveIfNeeded(minAdvance uint64) error {
-	if len(l.saved.Files) == 0 && maps.Equal(l.saved.Blocked, l.current.Blocked) &&
-		len(l.saved.Torn) == len(l.current.Torn) &&
-		l.current.Next-l.saved.Next < minAdvance {
+	sameBlockedFiles := maps.Equal(l.saved.Blocked, l.current.Blocked) && len(l.saved.Torn) == len(l.current.Torn)
+	if len(l.saved.Files) == 0 && sameBlockedFiles && l.current.Next-l.saved.Next < minAdvance {
 		return nil
 	}
 	c := l.current.clone()

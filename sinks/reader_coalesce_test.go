@@ -22,8 +22,8 @@ func (recorder *deliveryRecorder) Bring(ctx context.Context, events []Record, re
 	if err := recorder.fakeReaderEnv.Bring(ctx, events, reporter); err != nil {
 		return err
 	}
-	recorder.times, recorder.sizes = append(recorder.times,
-		time.Since(recorder.start).Truncate(time.Second)), append(recorder.sizes, len(events))
+	recorder.times = append(recorder.times, time.Since(recorder.start).Truncate(time.Second))
+	recorder.sizes = append(recorder.sizes, len(events))
 	return nil
 }
 

@@ -27,10 +27,8 @@ const (
 func isLogged(t saltpeter.EventType) bool {
 	switch t {
 	case saltpeter.EventRunClaimed, saltpeter.EventMachineStarted, saltpeter.EventMachineResult,
-		saltpeter.EventRunFinished,
-		saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError,
-		saltpeter.EventMachineMaintenance,
-		saltpeter.EventSoftTimeout, gapEvent:
+		saltpeter.EventRunFinished, saltpeter.EventOverlap, saltpeter.EventNoTargets, saltpeter.EventLauncherError,
+		saltpeter.EventMachineMaintenance, saltpeter.EventSoftTimeout, gapEvent:
 		return true
 	default:
 		return false

@@ -22,7 +22,7 @@ func StateDir(program string) string {
 }
 
 func userStateDir(program string) string {
-	// the XDG specification says to ignore relative paths
+	// The XDG specification says to ignore relative paths.
 	if base := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(base) {
 		return filepath.Join(base, program)
 	}

@@ -44,7 +44,7 @@ func TestMakeStateDir(t *testing.T) {
 			t.Errorf("%s was made", dir)
 		}
 	}
-	// an explicitly configured directory outside base
+	// The owner is not checked for an explicitly configured directory outside base.
 	if err := makePrivateDir(base, base+"-2", foreignUID); err != nil {
 		t.Errorf("elsewhere: %v", err)
 	}

@@ -111,10 +111,9 @@ func TestLineNormalization(t *testing.T) {
 }
 
 func BenchmarkPrefilter(b *testing.B) {
-	text := bytes.Repeat(
-		[]byte(
-			"2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, 3 retries, "+
-				"took 5.21s\n"), 500)
+	const line = "2026-11-23T07:05:11Z INFO worker[4711]: copied 18231 files of /srv/data/projects to backup, " +
+		"3 retries, took 5.21s\n"
+	text := bytes.Repeat([]byte(line), 500)
 	for _, expr := range []string{"timeout", "error", "refused|denied"} {
 		b.Run(expr, func(b *testing.B) {
 			p := mustCompile(b, expr, true, true)

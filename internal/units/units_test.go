@@ -7,26 +7,25 @@ import (
 
 func TestParseDuration(t *testing.T) {
 	valid := map[string]time.Duration{
-		"0":         0,
-		"90":        90 * time.Second,
-		"1.5":       1500 * time.Millisecond,
-		"5m":        5 * time.Minute,
-		"1h30m":     90 * time.Minute,
-		"7d":        168 * time.Hour,
-		"0.5d":      12 * time.Hour,
-		"250ms":     250 * time.Millisecond,
-		"2w":        14 * 24 * time.Hour,
-		"1d12h":     36 * time.Hour,
-		"90min":     90 * time.Minute,
-		"1h 30m":    90 * time.Minute,
-		"5 minutes": 5 * time.Minute,
-		"1 Hour":    time.Hour,
-		"2H":        2 * time.Hour,
-		"1 day 12 hours": 36 *
-			time.Hour,
-		"90 secs": 90 * time.Second,
-		"2 weeks": 14 * 24 * time.Hour,
-		"30M":     30 * time.Minute,
+		"0":              0,
+		"90":             90 * time.Second,
+		"1.5":            1500 * time.Millisecond,
+		"5m":             5 * time.Minute,
+		"1h30m":          90 * time.Minute,
+		"7d":             168 * time.Hour,
+		"0.5d":           12 * time.Hour,
+		"250ms":          250 * time.Millisecond,
+		"2w":             14 * 24 * time.Hour,
+		"1d12h":          36 * time.Hour,
+		"90min":          90 * time.Minute,
+		"1h 30m":         90 * time.Minute,
+		"5 minutes":      5 * time.Minute,
+		"1 Hour":         time.Hour,
+		"2H":             2 * time.Hour,
+		"1 day 12 hours": 36 * time.Hour,
+		"90 secs":        90 * time.Second,
+		"2 weeks":        14 * 24 * time.Hour,
+		"30M":            30 * time.Minute,
 	}
 	for text, want := range valid {
 		if got, err := ParseDuration(text); err != nil || got != want {
@@ -73,9 +72,8 @@ func TestFormatDuration(t *testing.T) {
 		50*time.Hour + 20*time.Minute:     "2d2h",
 		400 * time.Millisecond:            "0",
 		59 * time.Minute:                  "59m",
-		12*time.Minute +
-			5*time.Second: "12m5s",
-		-time.Second: "0",
+		12*time.Minute + 5*time.Second:    "12m5s",
+		-time.Second:                      "0",
 	} {
 		if got := ShowSpan(d); got != want {
 			t.Errorf("%v is shown as %s, want %s", d, got, want)

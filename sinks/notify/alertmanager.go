@@ -94,7 +94,9 @@ func toAlert(cluster string, c *Change, now time.Time) alert {
 		Annotations: map[string]string{
 			"summary": c.Title, "description": strings.TrimSpace(c.Reason + "\n" + c.Output), "command": c.Command,
 		},
-		StartsAt: c.Since, EndsAt: now.Add(alertTTL).UTC().Format(time.RFC3339), Link: c.Link,
+		StartsAt: c.Since,
+		EndsAt:   now.Add(alertTTL).UTC().Format(time.RFC3339),
+		Link:     c.Link,
 	}
 	// Alertmanager would not notify anyone of a test alert that is already resolved.
 	if c.Over && c.Kind != kindTest {

@@ -157,18 +157,17 @@ func titlesOnly(changes []Change) []Change {
 func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 	e := &r.Event
 	change := Change{
-		ID:    r.ID(c.Cluster),
-		Time:  formatTimestamp(e.Millis),
-		Kind:  saltpeter.AlertKind(e.State),
-		Over:  e.Type == saltpeter.EventAlertEnded,
-		Since: formatTimestamp(e.Since),
-		Job:   e.Job,
-		Group: e.Group,
-		Run:   e.Run,
-		Name:  e.Name,
-		Reason: plain.Line(
-			e.Text, maxLineBytes),
-		Link: c.Page(e.Job, e.Run),
+		ID:     r.ID(c.Cluster),
+		Time:   formatTimestamp(e.Millis),
+		Kind:   saltpeter.AlertKind(e.State),
+		Over:   e.Type == saltpeter.EventAlertEnded,
+		Since:  formatTimestamp(e.Since),
+		Job:    e.Job,
+		Group:  e.Group,
+		Run:    e.Run,
+		Name:   e.Name,
+		Reason: plain.Line(e.Text, maxLineBytes),
+		Link:   c.Page(e.Job, e.Run),
 	}
 	switch {
 	case e.Job == "":

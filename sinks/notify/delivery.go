@@ -79,7 +79,7 @@ func (d *delivery) advance(err error) bool {
 		d.noticeDelivered = true
 		d.form = d.formAfterNotice
 	case err == nil && d.form == formTitleOnly && len(d.parts[0]) > 1:
-		// the title only counted the changes, without naming them
+		// The title only counted the changes, without naming them.
 		d.dropPart()
 	case err == nil:
 		d.setParts(d.parts[1:])

@@ -97,9 +97,8 @@ func heapInUse() uint64 {
 func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := heapInUse()
-		feed, sender := &failureFeed{
-			start: time.Now(), cursor: saltpeter.Reader{Name: "notify:ops", Next: 1},
-		}, &outageSender{until: time.Now().Add(time.Hour)}
+		feed := &failureFeed{start: time.Now(), cursor: saltpeter.Reader{Name: "notify:ops", Next: 1}}
+		sender := &outageSender{until: time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
 		r := sinks.Reader{

@@ -171,9 +171,8 @@ func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 			host, resp.StatusCode, to)
 	}
 	rejection := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, excerpt)}
-	rejection.Content = slices.Contains([]int{
-		http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity,
-	}, resp.StatusCode)
+	contentStatuses := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
+	rejection.Content = slices.Contains(contentStatuses, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {
 		rejection.Wait = time.Duration(min(seconds, int(maxRequestedDelay/time.Second))) * time.Second
 	} else if resp.StatusCode == http.StatusTooManyRequests {

@@ -138,10 +138,9 @@ func TestWebhookRetriesAfterTimeout(t *testing.T) {
 		var problems []string
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		err := (&Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}).Bring(ctx,
-			[]sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, sinks.StatusReporter{
-				Problem: func(text string) { problems = append(problems, text) },
-			})
+		channel := &Channel{Name: "ops", Sender: w, Composer: newTestComposer("x")}
+		reporter := sinks.StatusReporter{Problem: func(text string) { problems = append(problems, text) }}
+		err := channel.Bring(ctx, []sinks.Record{alertEvent(1, saltpeter.AlertFailed, false)}, reporter)
 		if !errors.Is(err, context.DeadlineExceeded) || len(problems) < 8 || len(problems) > 20 ||
 			problems[0] != "hook.example does not answer: context deadline exceeded" {
 			t.Errorf("%v, %d problems: %.3q", err, len(problems), problems)

@@ -58,8 +58,8 @@ func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (statu
 		if status.Oldest == 0 || blocked.firstSeq < status.Oldest {
 			status.Oldest = blocked.firstSeq
 		}
-		status.Problem, status.Again = fmt.Sprintf("%s: %s",
-			index, blocked.reason), max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
+		status.Problem = fmt.Sprintf("%s: %s", index, blocked.reason)
+		status.Again = max(blockedRetryInterval-time.Since(w.lastBlockedRetry), time.Second)
 	}
 	return status
 }

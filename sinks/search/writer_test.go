@@ -263,8 +263,8 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 				t.Fatal(err)
 			}
 			work := w.Keep(t.Context(), reporter)
-			if len(f.docs) != 500 || work.Oldest != 1 || !strings.HasPrefix(work.Problem,
-				"saltpeter-1999.12.31: cluster_block_exception") || time.Since(start) != 0 {
+			reportsBlock := strings.HasPrefix(work.Problem, "saltpeter-1999.12.31: cluster_block_exception")
+			if len(f.docs) != 500 || work.Oldest != 1 || !reportsBlock || time.Since(start) != 0 {
 				t.Errorf("%d documents after %s, %+v", len(f.docs), time.Since(start), work)
 			}
 			for ; work != (sinks.Kept{}); work = w.Keep(t.Context(), reporter) {
