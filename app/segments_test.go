@@ -542,6 +542,9 @@ func TestRemoveKeepsLastCopyOfOutput(t *testing.T) {
 		}
 		blockFetches.Store(false)
 		time.Sleep(time.Minute)
+		// The leader must first transfer leadership, which can exceed the election timeout over the slow link.
+		f.net.SetDelay(leader, f.lateNode, 0)
+		f.net.SetDelay(f.lateNode, leader, 0)
 		if err := remove(leader); err != nil {
 			t.Fatal(err)
 		}
