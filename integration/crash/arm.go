@@ -14,50 +14,53 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// pointedCluster lays out a cluster whose programs have crash points; several nodes know each other from the start.
-func pointedCluster(dir string, bin rig.Binaries, nodes int, jobs []*rig.Job, extra string) (*rig.Cluster, error) {
-	c, err := rig.NewCluster(dir, bin, nodes, jobs, extra)
+// newCrashCluster creates a cluster whose nodes and wrappers can be armed with crash points. If there are several
+// nodes, they are configured as static peers of each other.
+func newCrashCluster(dir string, bin rig.Binaries, nodeCount int, jobs []*rig.Job, extraConfig string) (*rig.Cluster, error) {
+	c, err := rig.NewCluster(dir, bin, nodeCount, jobs, extraConfig)
 	if err != nil {
 		return nil, err
 	}
 	for i, n := range c.Nodes {
-		n.Env = plainEnv(n)
-		if nodes > 1 {
-			n.Env = append(n.Env, "SP_CLUSTER_ID=00000000-0000-4000-9000-000000000000", "SP_NODE_ID="+nodeID(i), "SP_PEERS="+peers(c))
+		n.Env = crashEnv(n)
+		if nodeCount > 1 {
+			n.Env = append(n.Env, "SP_CLUSTER_ID=00000000-0000-4000-9000-000000000000", "SP_NODE_ID="+nodeID(i), "SP_PEERS="+peerList(c))
 		}
 	}
 	c.Wrapper = filepath.Join(c.Dir, "wrapper.sh")
-	if err := os.WriteFile(c.Wrapper, []byte(shimText(c)), 0o755); err != nil {
+	if err := os.WriteFile(c.Wrapper, []byte(wrapperShimScript(c)), 0o755); err != nil {
 		return nil, err
 	}
 	return c, c.WriteConfig()
 }
 
-// plainEnv is what a node of no static cluster needs.
-func plainEnv(n *rig.Node) []string {
-	return []string{"SP_CRASHLOG=" + crashLog(n), "SP_CRASHARM=" + armFile(n)}
+// crashEnv returns the environment variables that let the harness arm the node and see its hits. It does not include
+// the settings for static peers.
+func crashEnv(n *rig.Node) []string {
+	return []string{"SP_CRASHLOG=" + nodeCrashLogPath(n), "SP_CRASHARM=" + nodeArmPath(n)}
 }
 
 func nodeID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i+1) }
 
-func crashLog(n *rig.Node) string      { return filepath.Join(n.C.Dir, n.Name+".crash") }
-func armFile(n *rig.Node) string       { return filepath.Join(n.C.Dir, n.Name+".arm") }
-func wrapperArm(c *rig.Cluster) string { return filepath.Join(c.Dir, "wrapper.arm") }
-func clockFile(c *rig.Cluster) string  { return filepath.Join(c.Dir, "clock") }
-func armedLog(c *rig.Cluster) string   { return filepath.Join(c.Dir, "wrapper.armed") }
-func wrapperLog(c *rig.Cluster) string { return filepath.Join(c.Dir, "wrapper.crash") }
+func nodeCrashLogPath(n *rig.Node) string       { return filepath.Join(n.C.Dir, n.Name+".crash") }
+func nodeArmPath(n *rig.Node) string            { return filepath.Join(n.C.Dir, n.Name+".arm") }
+func wrapperArmPath(c *rig.Cluster) string      { return filepath.Join(c.Dir, "wrapper.arm") }
+func clockPath(c *rig.Cluster) string           { return filepath.Join(c.Dir, "clock") }
+func armedWrappersPath(c *rig.Cluster) string   { return filepath.Join(c.Dir, "wrapper.armed") }
+func wrapperCrashLogPath(c *rig.Cluster) string { return filepath.Join(c.Dir, "wrapper.crash") }
 
-// collect reads replicated state and execution logs, and which wrappers were to be killed.
-func collect(ctx context.Context, c *rig.Cluster, h *rig.History, end *rig.Span) (rig.Evidence, error) {
-	e, err := c.Collect(ctx, h, end)
+// collectEvidence reads the replicated state, the execution logs and the list of wrappers that were armed to be killed.
+func collectEvidence(ctx context.Context, c *rig.Cluster, history *rig.History, finalWindow *rig.Span) (rig.Evidence, error) {
+	e, err := c.Collect(ctx, history, finalWindow)
 	if err == nil {
-		err = readArmed(&e, armedLog(c))
+		err = readKilledWrappers(&e, armedWrappersPath(c))
 	}
 	return e, err
 }
 
-// shimText is what stands for the wrapper: it sets the point that lies there in the first wrapper that finds it. One that waits looks itself.
-func shimText(c *rig.Cluster) string {
+// wrapperShimScript returns a shell script that is run instead of the wrapper. The first script that finds the arm file
+// claims it, and passes the crash point to its wrapper. A standby wrapper checks the file itself.
+func wrapperShimScript(c *rig.Cluster) string {
 	return fmt.Sprintf(`#!/bin/sh
 unset SP_CRASHARM
 if [ "$1" = wait ]; then
@@ -69,10 +72,10 @@ elif [ -e %[1]s ] && mv %[1]s %[1]s.$$ 2>/dev/null; then
   echo "$SP_CRASHPOINT $*" >> %[3]s
 fi
 exec %[4]s "$@"
-`, wrapperArm(c), wrapperLog(c), armedLog(c), c.Bin.Wrapper)
+`, wrapperArmPath(c), wrapperCrashLogPath(c), armedWrappersPath(c), c.Bin.Wrapper)
 }
 
-func peers(c *rig.Cluster) string {
+func peerList(c *rig.Cluster) string {
 	var list []string
 	for i, n := range c.Nodes {
 		list = append(list, nodeID(i)+"="+n.Addr+":8890")
@@ -80,66 +83,67 @@ func peers(c *rig.Cluster) string {
 	return strings.Join(list, ",")
 }
 
-// armPoint sets a point in the running process.
-func armPoint(n *rig.Node, point string) error {
-	if err := os.WriteFile(armFile(n), []byte(point+"\n"), 0o644); err != nil {
+// armNode sets the crash point of a running node. An empty setting disarms the node.
+func armNode(n *rig.Node, setting string) error {
+	if err := os.WriteFile(nodeArmPath(n), []byte(setting+"\n"), 0o644); err != nil {
 		return err
 	}
 	return n.Signal(syscall.SIGUSR1)
 }
 
-// hit is one line of a crash log.
-type hit struct {
+// crashHit is one line of a crash log. It records that a process reached its armed crash point.
+type crashHit struct {
 	point, action string
 	pid           int
 }
 
-// hits reads a crash log; there is none before the first hit.
-func hits(path string) []hit {
-	b, err := os.ReadFile(path)
+// readHits returns the lines of a crash log, or nil if the log does not exist yet.
+func readHits(path string) []crashHit {
+	data, err := os.ReadFile(path)
 	if err != nil {
 		return nil
 	}
-	var out []hit
-	for text := range bytes.Lines(b) {
-		var h hit
+	var hits []crashHit
+	for text := range bytes.Lines(data) {
+		var hit crashHit
 		var n int
-		if k, _ := fmt.Sscanf(string(text), "%s %d %s %d\n", &h.point, &n, &h.action, &h.pid); k == 4 {
-			out = append(out, h)
+		if parsed, _ := fmt.Sscanf(string(text), "%s %d %s %d\n", &hit.point, &n, &hit.action, &hit.pid); parsed == 4 {
+			hits = append(hits, hit)
 		}
 	}
-	return out
+	return hits
 }
 
-// readArmed takes down which wrappers were to be killed: launches and machines, or when one was that waited.
-func readArmed(e *rig.Evidence, path string) error {
+// readKilledWrappers adds to e the wrappers that were armed to be killed. Ordinary wrappers are identified by launch
+// and machine, and standby wrappers by machine and time.
+func readKilledWrappers(e *rig.Evidence, path string) error {
 	e.Crashed = make(map[rig.Key]bool)
-	b, err := os.ReadFile(path)
+	data, err := os.ReadFile(path)
 	if err != nil && !os.IsNotExist(err) {
 		return err
 	}
-	for text := range strings.Lines(string(b)) {
-		f := strings.Fields(text)
-		if len(f) == 0 || !strings.HasSuffix(f[0], ":kill") {
+	for text := range strings.Lines(string(data)) {
+		fields := strings.Fields(text)
+		if len(fields) == 0 || !strings.HasSuffix(fields[0], ":kill") {
 			continue
 		}
-		var k rig.Key
-		for i := 1; i+1 < len(f); i++ {
-			switch f[i] {
+		var key rig.Key
+		for i := 1; i+1 < len(fields); i++ {
+			switch fields[i] {
 			case "--id":
-				k.Instance = f[i+1]
+				key.Instance = fields[i+1]
 			case "--machine":
-				k.Machine = f[i+1]
+				key.Machine = fields[i+1]
 			case "--at":
-				at, err := strconv.ParseInt(f[i+1], 10, 64)
+				at, err := strconv.ParseInt(fields[i+1], 10, 64)
 				if err != nil {
 					return err
 				}
-				e.WaitingCrashed = append(e.WaitingCrashed, rig.Crash{Machine: k.Machine, At: time.Unix(0, at)})
+				e.WaitingCrashed = append(e.WaitingCrashed, rig.Crash{Machine: key.Machine, At: time.Unix(0, at)})
 			}
 		}
-		if k.Instance != "" {
-			e.Crashed[k] = true
+		if key.Instance != "" {
+			e.Crashed[key] = true
 		}
 	}
 	return nil

@@ -15,12 +15,12 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Case is one point and what is done to the process there.
+// Case is one test case. It names a crash point, the action to take there and the kind of cluster.
 type Case struct {
 	Point  string
-	Action string // kill or stop
+	Action string // "kill" or "stop"
 	Nodes  int
-	Waits  bool // wrappers wait for launches
+	Waits  bool // whether the cluster uses standby wrappers
 }
 
 func (c Case) String() string {
@@ -31,91 +31,93 @@ func (c Case) String() string {
 	return text
 }
 
-// Result is what came of a case.
+// Result is the outcome of a Case.
 type Result struct {
 	Case
 	Hits       int
 	Violations []string
-	Dir        string // what was kept; empty if nothing was
+	Dir        string // directory with the chain's data, or "" if it was deleted
 	Took       time.Duration
 }
 
 const (
-	pause    = 4 * time.Second  // how long a stopped process stays so
-	hitLimit = 90 * time.Second // in which a point must be passed
+	stopDuration = 4 * time.Second  // how long a stopped process stays stopped
+	hitTimeout   = 90 * time.Second // how long a case waits for its point to be hit
 )
 
-// timings shorten what would make a case long. On a busy host, too, a wrapper that was stopped must be able to start its command: the start
-// window and a third of lost_after, in which a grant has to be followed, are well above a stop.
-const timings = `  start_window: 20
+// timingConfig shortens the timeouts that would make a case slow. A stopped wrapper must still be able to start its
+// command afterward, even on a busy host. A grant must be used within a third of lost_after, so both that time and
+// start_window are well above stopDuration.
+const timingConfig = `  start_window: 20
   silence_to_ping: 2
   ping_timeout: 3
   lost_after: 45
 `
 
-// chain runs cases one after the other in one cluster, and checks at the end.
+// chain runs several cases in sequence on one cluster, and checks the cluster at the end.
 type chain struct {
-	c     *rig.Cluster
-	h     *rig.History
-	op    *rig.Operator
-	fill  *rig.Operator // who has output written
-	rand  *rand.Rand
-	log   func(format string, args ...any)
-	began []time.Time  // of each case
-	early rig.Evidence // of runs that retention may have dropped since
+	cluster       *rig.Cluster
+	history       *rig.History
+	operator      *rig.Operator
+	bulkOperator  *rig.Operator // starts the runs that write bulk output
+	rand          *rand.Rand
+	logf          func(format string, args ...any)
+	caseStarts    []time.Time  // start time of each case
+	earlyEvidence rig.Evidence // runs collected before retention or a restore could drop them
 
-	epoch    *rig.Epoch     // that is on its way, or whose maintenance is on
-	entering errgroup.Group // who asks for it, or for a removal
-	removed  *rig.Node      // that is out, and has to come back
-	lacking  int            // bytes of output that are said to be lacking, at the end
+	pendingEpoch *rig.Epoch     // the epoch that is being activated, or whose maintenance is active
+	background   errgroup.Group // runs the requests for pendingEpoch and for member removals
+	removedNode  *rig.Node      // a removed member that has yet to rejoin
+	missingBytes int            // output bytes that the API reported as missing at the end
 }
 
-// runChain runs cases of one size of cluster in a new directory, which is kept if something is found.
-func (s *Sweep) runChain(ctx context.Context, dir string, seed uint64, cases []Case, log func(format string, args ...any)) []Result {
+// runChain runs the cases on a new cluster in dir. All cases must need the same kind of cluster. The directory is kept
+// if any case fails.
+func (s *Sweep) runChain(ctx context.Context, dir string, seed uint64, cases []Case, logf func(format string, args ...any)) []Result {
 	results := make([]Result, len(cases))
 	for i := range cases {
 		results[i].Case = cases[i]
 	}
-	r := rand.New(rand.NewPCG(seed, 7))
-	kind := cases[0].provocation()
-	jobs := workload(r)
-	switch kind {
-	case byClock:
+	rng := rand.New(rand.NewPCG(seed, 7))
+	firstTrigger := cases[0].trigger()
+	jobs := defaultWorkload(rng)
+	switch firstTrigger {
+	case byClockSkew:
 		jobs = clockWorkload()
 	case byRestore, byRecovery:
 		jobs = epochWorkload()
-	case byLoss:
-		jobs = lossWorkload()
+	case byOutputLoss:
+		jobs = outputLossWorkload()
 	}
-	for _, j := range jobs {
-		j.Every *= max(s.Pace, 1)
+	for _, job := range jobs {
+		job.Every *= max(s.Pace, 1)
 	}
-	c, err := pointedCluster(dir, s.Bin, cases[0].Nodes, jobs, timings+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Waits))
+	cluster, err := newCrashCluster(dir, s.Bin, cases[0].Nodes, jobs, timingConfig+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Waits))
 	if err == nil {
-		err = secondKey(c)
+		err = appendSecondKey(cluster)
 	}
 	if err == nil && s.Prepare != nil {
-		err = s.Prepare(c)
+		err = s.Prepare(cluster)
 	}
 	if err != nil {
-		return failAll(results, dir, err, results)
+		return markChainBroken(results, dir, err, results)
 	}
-	if !kind.alone() {
-		c.Single = rig.SingleCommand()
+	if !firstTrigger.needsOwnChain() {
+		cluster.Single = rig.SingleCommand()
 	}
-	c.Env = append(c.Env, "SP_SNAPSHOT_LOGS=120", "SP_SEGMENT_BYTES=131072", "SP_CLOCK="+clockFile(c))
-	if kind == byLoss {
-		c.Env = append(c.Env, "SP_FED=1")
+	cluster.Env = append(cluster.Env, "SP_SNAPSHOT_LOGS=120", "SP_SEGMENT_BYTES=131072", "SP_CLOCK="+clockPath(cluster))
+	if firstTrigger == byOutputLoss {
+		cluster.Env = append(cluster.Env, "SP_FED=1")
 	}
-	ch := &chain{c: c, h: rig.NewHistory(), rand: r, log: log}
-	ch.op = &rig.Operator{C: c, H: ch.h, P: "k", NoMaintenance: kind.alone()}
-	ch.fill = &rig.Operator{C: c, H: ch.h, P: "f"}
-	found, err := ch.run(ctx, results)
-	c.Kill()
+	ch := &chain{cluster: cluster, history: rig.NewHistory(), rand: rng, logf: logf}
+	ch.operator = &rig.Operator{C: cluster, H: ch.history, P: "k", NoMaintenance: firstTrigger.needsOwnChain()}
+	ch.bulkOperator = &rig.Operator{C: cluster, H: ch.history, P: "f"}
+	violations, err := ch.run(ctx, results)
+	cluster.Kill()
 	if err != nil {
-		return failAll(results[max(0, len(ch.began)-1):], dir, fmt.Errorf("%w%s", err, c.LastWords()), results)
+		return markChainBroken(results[max(0, len(ch.caseStarts)-1):], dir, fmt.Errorf("%w%s", err, cluster.LastWords()), results)
 	}
-	ch.charge(results, found)
+	ch.attributeViolations(results, violations)
 	for i := range results {
 		if len(results[i].Violations) > 0 || results[i].Hits == 0 {
 			for k := range results {
@@ -125,18 +127,18 @@ func (s *Sweep) runChain(ctx context.Context, dir string, seed uint64, cases []C
 		}
 	}
 	if err := os.RemoveAll(dir); err != nil {
-		log("remove %s: %v", dir, err)
+		logf("remove %s: %v", dir, err)
 	}
 	return results
 }
 
-// failAll marks a chain that could not be brought to its end: the case at which it broke has the reason, and the others
-// were not checked.
-func failAll(broken []Result, dir string, err error, all []Result) []Result {
-	broken[0].Violations = append(broken[0].Violations, "the chain broke here: "+err.Error())
+// markChainBroken records that a chain could not be completed, and returns all. The case remaining[0] gets err as a
+// violation, and the other cases are marked as not checked.
+func markChainBroken(remaining []Result, dir string, err error, all []Result) []Result {
+	remaining[0].Violations = append(remaining[0].Violations, "the chain broke here: "+err.Error())
 	for i := range all {
 		if len(all[i].Violations) == 0 {
-			all[i].Violations = []string{"not checked: the chain broke at " + broken[0].Case.String()}
+			all[i].Violations = []string{"not checked: the chain broke at " + remaining[0].Case.String()}
 		}
 		all[i].Dir = dir
 	}
@@ -144,108 +146,112 @@ func failAll(broken []Result, dir string, err error, all []Result) []Result {
 }
 
 func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, error) {
-	start := ch.c.StartAll
-	if results[0].provocation().several() {
-		start = ch.form
+	start := ch.cluster.StartAll
+	if results[0].trigger().needsSeveralNodes() {
+		start = ch.formByJoining
 	}
 	if err := start(ctx); err != nil {
 		return nil, err
 	}
-	ch.h.Seen = time.Now()
-	side, stop := context.WithCancel(ctx)
-	defer stop()
-	var g errgroup.Group
-	g.Go(func() error { return ch.op.Use(side) })
-	awake, sleep := context.WithCancel(ctx)
-	defer sleep()
-	var waker errgroup.Group
-	waker.Go(func() error { wakeWrappers(awake, ch.c); return nil })
-	var failed error
+	ch.history.Seen = time.Now()
+	operatorCtx, stopOperator := context.WithCancel(ctx)
+	defer stopOperator()
+	var operatorGroup errgroup.Group
+	operatorGroup.Go(func() error { return ch.operator.Use(operatorCtx) })
+	resumeCtx, stopResuming := context.WithCancel(ctx)
+	defer stopResuming()
+	var resumeGroup errgroup.Group
+	resumeGroup.Go(func() error { resumeStoppedWrappers(resumeCtx, ch.cluster); return nil })
+	var caseErr error
 	for i := range results {
-		ch.began = append(ch.began, time.Now())
-		hits, err := ch.hurt(ctx, results[i].Case)
-		results[i].Hits, results[i].Took = hits, time.Since(ch.began[i])
+		ch.caseStarts = append(ch.caseStarts, time.Now())
+		hits, err := ch.runCase(ctx, results[i].Case)
+		results[i].Hits, results[i].Took = hits, time.Since(ch.caseStarts[i])
 		if err != nil {
-			failed = fmt.Errorf("%s: %w", results[i].Case, err)
+			caseErr = fmt.Errorf("%s: %w", results[i].Case, err)
 			break
 		}
-		ch.log("%-36s hits %d, %.1f s", results[i].Case, hits, results[i].Took.Seconds())
+		ch.logf("%-36s hits %d, %.1f s", results[i].Case, hits, results[i].Took.Seconds())
 	}
-	stop()
-	err := errors.Join(failed, g.Wait(), ch.entering.Wait())
+	stopOperator()
+	err := errors.Join(caseErr, operatorGroup.Wait(), ch.background.Wait())
 	if err == nil {
-		var found []rig.Violation
-		found, err = ch.finish(ctx)
+		var violations []rig.Violation
+		violations, err = ch.drainAndCheck(ctx)
 		if err == nil {
-			sleep()
-			return found, waker.Wait()
+			stopResuming()
+			return violations, resumeGroup.Wait()
 		}
 	}
-	sleep()
-	return nil, errors.Join(err, waker.Wait())
+	stopResuming()
+	return nil, errors.Join(err, resumeGroup.Wait())
 }
 
-// finish lets nothing start any more, waits for rest, and checks.
-func (ch *chain) finish(ctx context.Context) ([]rig.Violation, error) {
-	time.Sleep(time.Until(ch.h.AfterClocks())) // the replicated state has times of a wrong clock until then
-	if ch.h.Removed() {
-		time.Sleep(housekeeping) // a state that came back is seen by now
+// drainAndCheck prevents new runs, waits for the active runs to finish, stops the nodes and returns all violations.
+func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
+	// Until then, the replicated state contains future timestamps from the skewed clock.
+	time.Sleep(time.Until(ch.history.AfterClocks()))
+	if ch.history.Removed() {
+		// If a removed node's entry has reappeared, the leader notices it within this time.
+		time.Sleep(housekeepingDelay)
 	}
-	end, err := ch.op.Finish(ctx, 90*time.Second)
+	finalWindow, err := ch.operator.Finish(ctx, 90*time.Second)
 	if err != nil {
 		return nil, err
 	}
-	e, err := collect(ctx, ch.c, ch.h, end)
+	evidence, err := collectEvidence(ctx, ch.cluster, ch.history, finalWindow)
 	if err != nil {
 		return nil, err
 	}
-	e.Add(&ch.early)
-	ch.lacking = e.Lacking()
-	found := rig.Check(e)
-	ch.log("checked: %s; %d violations", e.Size(), len(found))
-	for _, v := range found {
-		ch.log("violation: %s", v.Say())
+	evidence.Add(&ch.earlyEvidence)
+	ch.missingBytes = evidence.Lacking()
+	violations := rig.Check(evidence)
+	ch.logf("checked: %s; %d violations", evidence.Size(), len(violations))
+	for _, v := range violations {
+		ch.logf("violation: %s", v.Say())
 	}
-	if err := ch.c.StopAll(); err != nil {
-		found = append(found, rig.Violation{Promise: "end", At: time.Now(), Text: err.Error()})
+	if err := ch.cluster.StopAll(); err != nil {
+		violations = append(violations, rig.Violation{Promise: "end", At: time.Now(), Text: err.Error()})
 	}
-	return append(found, slices.DeleteFunc(ch.c.Complaints(), ch.expected)...), nil
+	return append(violations, slices.DeleteFunc(ch.cluster.Complaints(), ch.isExpectedLogError)...), nil
 }
 
-// expected reports whether a node's complaint is of what was done to it: clocks that were turned, output that was taken.
-func (ch *chain) expected(v rig.Violation) bool {
-	turned, lost := !ch.h.AfterClocks().IsZero(), ch.h.HasLostOutput()
-	return turned && (strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future")) ||
-		lost && strings.Contains(v.Text, "segments that no member has are given up")
+// isExpectedLogError reports whether a logged error is explained by the test itself, which skewed the clocks or deleted
+// output.
+func (ch *chain) isExpectedLogError(v rig.Violation) bool {
+	clocksSkewed, outputLost := !ch.history.AfterClocks().IsZero(), ch.history.HasLostOutput()
+	return clocksSkewed && (strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future")) ||
+		outputLost && strings.Contains(v.Text, "segments that no member has are given up")
 }
 
-func (c Case) provocation() provocation {
-	p, _ := findPoint(c.Point) // ParseCase and AllCases know it
-	return p.provoke
+func (c Case) trigger() trigger {
+	p, _ := findPoint(c.Point) // ParseCase and AllCases return only known points
+	return p.trigger
 }
 
-// charge gives each violation to the case in whose time it falls.
-func (ch *chain) charge(results []Result, found []rig.Violation) {
-	for _, v := range found {
+// attributeViolations adds each violation to the result of the case that was running at the time.
+func (ch *chain) attributeViolations(results []Result, violations []rig.Violation) {
+	for _, v := range violations {
 		i := len(results) - 1
-		for i > 0 && v.At.Before(ch.began[i]) {
+		for i > 0 && v.At.Before(ch.caseStarts[i]) {
 			i--
 		}
 		results[i].Violations = append(results[i].Violations, v.Say())
 	}
 }
 
-// wakeWrappers wakes wrappers that stopped themselves, until ctx ends; then all at once. One that waits for launches may stop more than once.
-func wakeWrappers(ctx context.Context, c *rig.Cluster) {
-	var seen []time.Time // each hit; zero once its wrapper was woken
+// resumeStoppedWrappers sends SIGCONT to each wrapper that has stopped itself, after stopDuration. When ctx is done, it
+// resumes the remaining wrappers immediately and returns. A standby wrapper may stop more than once.
+func resumeStoppedWrappers(ctx context.Context, c *rig.Cluster) {
+	var seenAt []time.Time // when each hit was first seen; zero once its wrapper is resumed
 	for {
-		for i, h := range hits(wrapperLog(c)) {
-			if i == len(seen) {
-				seen = append(seen, time.Now())
+		for i, hit := range readHits(wrapperCrashLogPath(c)) {
+			if i == len(seenAt) {
+				seenAt = append(seenAt, time.Now())
 			}
-			if h.action == "stop" && !seen[i].IsZero() && (ctx.Err() != nil || time.Since(seen[i]) >= pause) {
-				_ = syscall.Kill(h.pid, syscall.SIGCONT)
-				seen[i] = time.Time{}
+			if hit.action == "stop" && !seenAt[i].IsZero() && (ctx.Err() != nil || time.Since(seenAt[i]) >= stopDuration) {
+				_ = syscall.Kill(hit.pid, syscall.SIGCONT)
+				seenAt[i] = time.Time{}
 			}
 		}
 		if ctx.Err() != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// TestMain lets all clusters run side by side, whatever the number of cores: most of their time they wait.
+// TestMain raises the parallelism regardless of the number of cores, because the clusters spend most of their time
+// waiting.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "8"); err != nil {
 		panic(err)
@@ -33,12 +34,12 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-var binDir string // set once, before any test
+var binDir string // set by TestMain before any test runs
 
 var buildOnce = sync.OnceValues(func() (rig.Binaries, error) { return rig.Build(binDir, "crashpoints") })
 
-// built gives the programs with crash points, built once for all tests.
-func built(t *testing.T) rig.Binaries {
+// mustBuild returns the binaries with crash points. They are built once for all tests.
+func mustBuild(t *testing.T) rig.Binaries {
 	t.Helper()
 	b, err := buildOnce()
 	if err != nil {
@@ -47,8 +48,9 @@ func built(t *testing.T) rig.Binaries {
 	return b
 }
 
-// testDir is a directory that stays if the test fails. Paths of unix sockets are short, so it is not t.TempDir's.
-func testDir(t *testing.T) string {
+// newTestDir creates a temporary directory that is kept if the test fails. The paths from t.TempDir are too long for
+// Unix sockets.
+func newTestDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "sp-crash.")
 	if err != nil {
@@ -66,11 +68,11 @@ func testDir(t *testing.T) string {
 	return dir
 }
 
-func envNumber(t *testing.T, name string, otherwise int) int {
+func envSeconds(t *testing.T, name string, fallback int) int {
 	t.Helper()
 	text := os.Getenv(name)
 	if text == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n <= 0 {
@@ -79,31 +81,31 @@ func envNumber(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
-type testLog struct{ t *testing.T }
+type testLogWriter struct{ t *testing.T }
 
-func (l testLog) Write(b []byte) (int, error) {
+func (l testLogWriter) Write(b []byte) (int, error) {
 	l.t.Log(strings.TrimRight(string(b), "\n"))
 	return len(b), nil
 }
 
-// TestSample is a minute of crash points; make crashpoints does them all.
-func TestSample(t *testing.T) {
+// TestSweepSample runs about a minute's worth of cases. "make crashpoints" runs all of them.
+func TestSweepSample(t *testing.T) {
 	t.Parallel()
 	cases := Sample(60)
-	s := Sweep{Dir: testDir(t), Cases: cases, Seed: 1, Length: (len(cases) + 1) / 2, Side: 2, Log: testLog{t}, Bin: built(t)}
-	results, err := s.Run(t.Context())
+	sweep := Sweep{Dir: newTestDir(t), Cases: cases, Seed: 1, Length: (len(cases) + 1) / 2, Side: 2, Log: testLogWriter{t}, Bin: mustBuild(t)}
+	results, err := sweep.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var table bytes.Buffer
-	failed := Report(&table, results, s.Seed)
+	failed := Report(&table, results, sweep.Seed)
 	t.Log("\n" + table.String())
 	if failed > 0 {
 		t.Errorf("%d cases failed", failed)
 	}
 }
 
-// What the product is built from must not know of crash points.
+// The released binaries must neither import nor contain any crash point code.
 func TestProductHasNoCrashPoints(t *testing.T) {
 	t.Parallel()
 	root, err := rig.ModuleRoot()
@@ -111,26 +113,26 @@ func TestProductHasNoCrashPoints(t *testing.T) {
 		t.Fatal(err)
 	}
 	products := []string{"./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl"}
-	for _, pkg := range deps(t, root, products...) {
+	for _, pkg := range listDeps(t, root, products...) {
 		if strings.Contains(pkg, "/integration/") {
 			t.Errorf("the product imports %s", pkg)
 		}
 	}
-	dir := testDir(t)
-	built(t)
-	command(t, root, append([]string{"go", "build", "-o", dir + "/"}, products...)...)
+	dir := newTestDir(t)
+	mustBuild(t)
+	mustRun(t, root, append([]string{"go", "build", "-o", dir + "/"}, products...)...)
 	for name, function := range map[string]string{"saltpeter": "crash/seams.", "sp_wrapper": "crash/wrapperseams."} {
-		if holds(t, filepath.Join(dir, name), function) {
+		if binaryContains(t, filepath.Join(dir, name), function) {
 			t.Errorf("%s as it is shipped has crash points", name)
 		}
-		if !holds(t, filepath.Join(binDir, name), function) {
+		if !binaryContains(t, filepath.Join(binDir, name), function) {
 			t.Errorf("%s with the tag has no crash points: this test looks for the wrong thing", name)
 		}
 	}
 }
 
-// holds looks for a function's name in a binary.
-func holds(t *testing.T, path, function string) bool {
+// binaryContains reports whether the binary at path contains the given part of a function name.
+func binaryContains(t *testing.T, path, function string) bool {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -139,12 +141,12 @@ func holds(t *testing.T, path, function string) bool {
 	return bytes.Contains(b, []byte(function))
 }
 
-func deps(t *testing.T, root string, packages ...string) []string {
+func listDeps(t *testing.T, root string, packages ...string) []string {
 	t.Helper()
-	return strings.Fields(command(t, root, append([]string{"go", "list", "-deps"}, packages...)...))
+	return strings.Fields(mustRun(t, root, append([]string{"go", "list", "-deps"}, packages...)...))
 }
 
-func command(t *testing.T, dir string, args ...string) string {
+func mustRun(t *testing.T, dir string, args ...string) string {
 	t.Helper()
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = dir

@@ -1,11 +1,12 @@
-// Package crash kills and stops real nodes and wrappers at every named point while they run real jobs, and checks what is
-// left, with what package rig has: clusters, execution logs, the checker.
+// Package crash kills and stops real nodes and wrappers at named crash points while they run real jobs. It uses package
+// rig for the clusters, the execution logs and the checker.
 //
-// A case arms one point (package seams, and the wrapper's own), provokes it, restarts what was killed or wakes what was
-// stopped, and lets the jobs go on for some seconds. A chain is some cases in one cluster, one after the other; at its end
-// nothing is started any more, everything comes to rest, and the checker checks it all. A violation is charged to the case in
-// whose time it falls.
+// A [Case] arms one crash point (see packages seams and wrapperseams) and makes a process reach it. It then restarts or
+// resumes that process and lets the jobs run for a few seconds. A chain is a sequence of cases on one cluster. At the
+// end of a chain, no new runs start, the active runs finish, and the checker verifies the whole history. Each violation
+// is attributed to the case that was running at the time. A [Sweep] splits a list of cases into chains and runs them.
 //
-// Goroutines belong to the function that starts them and are waited for there. Whatever a chain leaves behind when it fails
-// (data, logs, executions) is kept, and the way to run it again is printed.
+// Goroutines belong to the function or chain that starts them, which also waits for them. The exceptions are the short
+// operator requests that trigger the maintenance and token points. A failed chain keeps its data, logs and execution
+// logs, and [Report] prints the command that repeats it.
 package crash

@@ -17,11 +17,11 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-func keyFile(c *rig.Cluster) string { return filepath.Join(c.Dir, "key") }
+func keyPath(c *rig.Cluster) string { return filepath.Join(c.Dir, "key") }
 
-// secondKey lists another key of the cluster behind the first, so that they can change places.
-func secondKey(c *rig.Cluster) error {
-	f, err := os.OpenFile(keyFile(c), os.O_WRONLY|os.O_APPEND, 0o600)
+// appendSecondKey adds a second key to the cluster's key file, so that swapKeys can rotate the key later.
+func appendSecondKey(c *rig.Cluster) error {
+	f, err := os.OpenFile(keyPath(c), os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -31,51 +31,52 @@ func secondKey(c *rig.Cluster) error {
 	return errors.Join(err, f.Close())
 }
 
-// changeKeys puts the other key first and restarts one node after the other, the leader last: whoever leads then names the key.
-// Followers are armed once they are up, or they would pass the point with what they read again.
-func (ch *chain) changeKeys(ctx context.Context, setting string, struck func() []*rig.Node) error {
-	if err := swapKeys(ch.c); err != nil {
+// rotateKeys swaps the two keys and restarts the nodes one by one, the leader last. The next leader then proposes the
+// new key. Followers are armed only after they have started, because they would otherwise hit the point while replaying
+// their log.
+func (ch *chain) rotateKeys(ctx context.Context, setting string, hitNodes func() []*rig.Node) error {
+	if err := swapKeys(ch.cluster); err != nil {
 		return err
 	}
-	chosen, err := ch.choose(ctx, point{})
+	leader, err := ch.chooseNodesToArm(ctx, crashPoint{})
 	if err != nil {
 		return err
 	}
 	from := time.Now()
-	defer func() { ch.h.Down(from, time.Now()) }()
-	for _, n := range others(ch.c, chosen[0]) {
-		if err := ch.restartArmed(ctx, n, setting); err != nil || len(struck()) > 0 { // the leader may have changed
+	defer func() { ch.history.Down(from, time.Now()) }()
+	for _, n := range otherNodes(ch.cluster, leader[0]) {
+		if err := ch.restartThenArm(ctx, n, setting); err != nil || len(hitNodes()) > 0 { // the leader may have changed
 			return err
 		}
 	}
-	if err := chosen[0].End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader[0].End(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
-	if len(ch.c.Nodes) == 1 {
-		return chosen[0].Start("SP_CRASHPOINT=" + setting)
+	if len(ch.cluster.Nodes) == 1 {
+		return leader[0].Start("SP_CRASHPOINT=" + setting)
 	}
-	return chosen[0].Start()
+	return leader[0].Start()
 }
 
-// swapKeys puts the second key first.
+// swapKeys swaps the two keys in the cluster's key file.
 func swapKeys(c *rig.Cluster) error {
-	text, err := os.ReadFile(keyFile(c))
+	text, err := os.ReadFile(keyPath(c))
 	if err != nil {
 		return err
 	}
 	lines := strings.Fields(string(text))
 	if len(lines) != 2 {
-		return fmt.Errorf("%s has %d keys", keyFile(c), len(lines))
+		return fmt.Errorf("%s has %d keys", keyPath(c), len(lines))
 	}
-	tmp := keyFile(c) + ".new"
+	tmp := keyPath(c) + ".new"
 	if err := os.WriteFile(tmp, []byte(lines[1]+"\n"+lines[0]+"\n"), 0o600); err != nil {
 		return err
 	}
-	return os.Rename(tmp, keyFile(c))
+	return os.Rename(tmp, keyPath(c))
 }
 
-// restartArmed kills a node, starts it, and arms it once it knows a leader.
-func (ch *chain) restartArmed(ctx context.Context, n *rig.Node, setting string) error {
+// restartThenArm kills and restarts a node, and arms it once it knows a leader.
+func (ch *chain) restartThenArm(ctx context.Context, n *rig.Node, setting string) error {
 	if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
@@ -85,108 +86,110 @@ func (ch *chain) restartArmed(ctx context.Context, n *rig.Node, setting string) 
 	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader", func() error { return n.Knows(ctx) }); err != nil {
 		return err
 	}
-	return armPoint(n, setting)
+	return armNode(n, setting)
 }
 
-// others gives the nodes but one.
-func others(c *rig.Cluster, but *rig.Node) []*rig.Node {
+// otherNodes returns all of the cluster's nodes except one.
+func otherNodes(c *rig.Cluster, except *rig.Node) []*rig.Node {
 	var out []*rig.Node
 	for _, n := range c.Nodes {
-		if n != but {
+		if n != except {
 			out = append(out, n)
 		}
 	}
 	return out
 }
 
-// restore takes a backup, lets the jobs go on for a moment that will be forgotten, and has the backup restored, with nodes
-// armed. What is over by then is taken into evidence.
-func (ch *chain) restore(ctx context.Context, p point, setting string) error {
-	if err := ch.leaveEpoch(ctx); err != nil { // of a try that did not pass the point
+// restoreBackup takes a backup, lets the jobs run briefly so that there are changes to discard, arms nodes and starts
+// the restore in the background. It collects the finished runs first, because the restore may discard them.
+func (ch *chain) restoreBackup(ctx context.Context, p crashPoint, setting string) error {
+	if err := ch.finishPendingEpoch(ctx); err != nil { // left over from an attempt that missed the point
 		return err
 	}
-	armed, err := ch.choose(ctx, p)
+	nodesToArm, err := ch.chooseNodesToArm(ctx, p)
 	if err != nil {
 		return err
 	}
-	epoch, err := ch.op.Save(ctx, ch.rand.IntN(2) == 0)
+	epoch, err := ch.operator.Save(ctx, ch.rand.IntN(2) == 0)
 	if err != nil {
 		return err
 	}
 	time.Sleep(1500 * time.Millisecond)
-	release := ch.op.Hold()
-	err = ch.c.Finished(ctx, &ch.early)
-	for _, n := range armed {
-		err = errors.Join(err, armPoint(n, setting))
+	release := ch.operator.Hold()
+	err = ch.cluster.Finished(ctx, &ch.earlyEvidence)
+	for _, n := range nodesToArm {
+		err = errors.Join(err, armNode(n, setting))
 	}
 	if err != nil {
 		release()
 		return err
 	}
-	ch.epoch = epoch
-	ch.entering.Go(func() error {
+	ch.pendingEpoch = epoch
+	ch.background.Go(func() error {
 		defer release()
-		return ch.op.Restore(ctx, epoch)
+		return ch.operator.Restore(ctx, epoch)
 	})
 	return nil
 }
 
-// form begins a cluster as people do, whose nodes are known to no setting: only such a cluster can be recovered.
-func (ch *chain) form(ctx context.Context) error {
-	for _, n := range ch.c.Nodes {
-		n.Args, n.Env = ch.c.Joins(), plainEnv(n)
+// formByJoining starts the nodes and forms the cluster as an operator would, without static peers. Only such a cluster
+// can be recovered.
+func (ch *chain) formByJoining(ctx context.Context) error {
+	for _, n := range ch.cluster.Nodes {
+		n.Args, n.Env = ch.cluster.Joins(), crashEnv(n)
 		if err := n.Start(); err != nil {
 			return err
 		}
 	}
-	return ch.c.Begun(ctx)
+	return ch.cluster.Begun(ctx)
 }
 
-// recover kills the followers, then the leader, and makes the leader's directory that of a cluster of one: nothing that was
-// acknowledged is missing there, but for what spoil takes. The node begins its epoch with the point armed.
-func (ch *chain) recover(ctx context.Context, setting string, spoil func(*rig.Node) error) error {
-	if len(ch.c.Nodes) == 1 {
+// recoverFromLostMajority kills the followers and then the leader, and recovers the leader's data directory as a
+// single-node cluster. That directory contains every acknowledged change, except for what the damage function deletes.
+// The node is restarted with the point armed, and begins a new epoch.
+func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, damage func(*rig.Node) error) error {
+	if len(ch.cluster.Nodes) == 1 {
 		return errors.New("the point was not passed, and a cluster can be recovered once")
 	}
-	chosen, err := ch.choose(ctx, point{})
+	selected, err := ch.chooseNodesToArm(ctx, crashPoint{})
 	if err != nil {
 		return err
 	}
-	leader := chosen[0]
-	time.Sleep(5 * time.Second) // for something to be unfinished then
-	release := ch.op.Hold()
-	epoch, err := ch.op.Lose(func() (err error) {
-		for _, n := range append(others(ch.c, leader), leader) {
+	leader := selected[0]
+	time.Sleep(5 * time.Second) // so that some runs are unfinished at the kill
+	release := ch.operator.Hold()
+	epoch, err := ch.operator.Lose(func() (err error) {
+		for _, n := range append(otherNodes(ch.cluster, leader), leader) {
 			err = errors.Join(err, n.End(syscall.SIGKILL, 10*time.Second))
 		}
 		return err
 	})
 	from := time.Now()
 	if err == nil {
-		err = spoil(leader)
+		err = damage(leader)
 	}
 	if err == nil {
-		err = recoverNode(ctx, leader)
+		err = runRecoverCommand(ctx, leader)
 	}
 	if err == nil {
-		ch.c.Nodes = []*rig.Node{leader}
+		ch.cluster.Nodes = []*rig.Node{leader}
 		err = leader.Start("SP_CRASHPOINT=" + setting)
 	}
-	ch.h.Down(from, time.Now())
+	ch.history.Down(from, time.Now())
 	if err != nil {
 		release()
 		return err
 	}
-	ch.epoch = epoch
-	ch.entering.Go(func() error {
+	ch.pendingEpoch = epoch
+	ch.background.Go(func() error {
 		defer release()
-		return ch.op.Recovered(ctx, epoch)
+		return ch.operator.Recovered(ctx, epoch)
 	})
 	return nil
 }
 
-// recoverNode runs the command for it on a stopped node.
-func recoverNode(ctx context.Context, n *rig.Node) error {
+// runRecoverCommand runs "saltpeter recover" on the data directory of a stopped node.
+func runRecoverCommand(ctx context.Context, n *rig.Node) error {
 	cmd := exec.CommandContext(ctx, n.C.Bin.Node, "recover", "-y", "--data-dir", filepath.Join(n.Dir, "data"))
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("Recovered.")) {
 		return fmt.Errorf("recover %s: %w\n%s", n.Name, err, out)
@@ -194,15 +197,16 @@ func recoverNode(ctx context.Context, n *rig.Node) error {
 	return nil
 }
 
-// leaveEpoch waits for an epoch that is on its way, and lifts its maintenance.
-func (ch *chain) leaveEpoch(ctx context.Context) error {
-	if ch.epoch == nil {
+// finishPendingEpoch waits until the pending epoch is active, and ends its maintenance window. It does nothing if no
+// epoch is pending.
+func (ch *chain) finishPendingEpoch(ctx context.Context) error {
+	if ch.pendingEpoch == nil {
 		return nil
 	}
-	epoch := ch.epoch
-	ch.epoch = nil
-	if err := ch.entering.Wait(); err != nil {
+	epoch := ch.pendingEpoch
+	ch.pendingEpoch = nil
+	if err := ch.background.Wait(); err != nil {
 		return err
 	}
-	return ch.op.Leave(ctx, epoch)
+	return ch.operator.Leave(ctx, epoch)
 }

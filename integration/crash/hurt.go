@@ -11,124 +11,130 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// hurt does one case: it arms the point, has it passed, revives what was hurt and lets the jobs go on.
-func (ch *chain) hurt(ctx context.Context, cs Case) (hit int, err error) {
-	p, ok := findPoint(cs.Point)
+// runCase arms the case's point, makes a process hit it, restarts or resumes that process, and lets the jobs run for a
+// moment. It returns the number of hits.
+func (ch *chain) runCase(ctx context.Context, testCase Case) (hits int, err error) {
+	p, ok := findPoint(testCase.Point)
 	if !ok {
-		return 0, fmt.Errorf("there is no point %q", cs.Point)
+		return 0, fmt.Errorf("there is no point %q", testCase.Point)
 	}
-	if p.ofWrapper() {
-		return ch.hurtWrapper(ctx, cs)
+	if p.isInWrapper() {
+		return ch.crashWrapper(ctx, testCase)
 	}
-	if hit, err = ch.hurtNode(ctx, p, cs); err != nil {
-		return hit, err
+	if hits, err = ch.crashNode(ctx, p, testCase); err != nil {
+		return hits, err
 	}
-	if err = errors.Join(ch.leaveEpoch(ctx), ch.rejoin(ctx)); err != nil {
-		return hit, err
+	if err = errors.Join(ch.finishPendingEpoch(ctx), ch.rejoinRemovedNode(ctx)); err != nil {
+		return hits, err
 	}
-	err = ch.settle(ctx)
-	switch p.provoke {
-	case byDeath:
-		err = errors.Join(err, ch.keepAll(ctx))
-	case byLoss:
-		err = errors.Join(err, ch.readable(ctx))
+	err = ch.waitForRecovery(ctx)
+	switch p.trigger {
+	case byRetention:
+		err = errors.Join(err, ch.resetOutputTotal(ctx))
+	case byOutputLoss:
+		err = errors.Join(err, ch.waitForReadableOutput(ctx))
 	}
-	return hit, err
+	return hits, err
 }
 
-func findPoint(name string) (point, bool) {
+func findPoint(name string) (crashPoint, bool) {
 	for _, p := range append(nodePoints(), wrapperPoints()...) {
 		if p.name == name {
 			return p, true
 		}
 	}
-	return point{}, false
+	return crashPoint{}, false
 }
 
-// settle waits until the cluster works again, and some seconds more.
-func (ch *chain) settle(ctx context.Context) error {
+// waitForRecovery waits for a leader, and then for one to two more seconds. It returns an error if any node has exited.
+func (ch *chain) waitForRecovery(ctx context.Context) error {
 	err := rig.WaitFor(ctx, 40*time.Second, "a leader", func() error {
-		_, err := ch.c.Leader(ctx)
+		_, err := ch.cluster.Leader(ctx)
 		return err
 	})
 	time.Sleep(time.Second + time.Duration(ch.rand.IntN(1000))*time.Millisecond)
-	return errors.Join(err, ch.c.AllUp())
+	return errors.Join(err, ch.cluster.AllUp())
 }
 
-func (ch *chain) hurtWrapper(ctx context.Context, cs Case) (int, error) {
-	count := func() (n int) {
-		for _, h := range hits(wrapperLog(ch.c)) {
-			if h.point == cs.Point && h.action == cs.Action {
+// crashWrapper writes the wrappers' arm file repeatedly, until a wrapper hits the case's point or hitTimeout expires.
+// It returns the number of hits.
+func (ch *chain) crashWrapper(ctx context.Context, testCase Case) (int, error) {
+	countHits := func() (n int) {
+		for _, hit := range readHits(wrapperCrashLogPath(ch.cluster)) {
+			if hit.point == testCase.Point && hit.action == testCase.Action {
 				n++
 			}
 		}
 		return n
 	}
-	before := count()
-	for deadline := time.Now().Add(hitLimit); count() == before; {
+	hitsBefore := countHits()
+	for deadline := time.Now().Add(hitTimeout); countHits() == hitsBefore; {
 		if ctx.Err() != nil || time.Now().After(deadline) {
 			return 0, ctx.Err()
 		}
-		tmp := wrapperArm(ch.c) + ".new"
-		if err := os.WriteFile(tmp, []byte(cs.Point+":"+cs.Action), 0o644); err != nil {
+		tmp := wrapperArmPath(ch.cluster) + ".new"
+		if err := os.WriteFile(tmp, []byte(testCase.Point+":"+testCase.Action), 0o644); err != nil {
 			return 0, err
 		}
-		if err := os.Rename(tmp, wrapperArm(ch.c)); err != nil {
+		if err := os.Rename(tmp, wrapperArmPath(ch.cluster)); err != nil {
 			return 0, err
 		}
-		for again := time.Now().Add(5 * time.Second); count() == before && time.Now().Before(again); {
+		for retryAt := time.Now().Add(5 * time.Second); countHits() == hitsBefore && time.Now().Before(retryAt); {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}
-	_ = os.Remove(wrapperArm(ch.c)) // a wrapper may have taken it meanwhile
+	_ = os.Remove(wrapperArmPath(ch.cluster)) // a wrapper may have claimed the file already
 	time.Sleep(time.Second)
-	return count() - before, nil
+	return countHits() - hitsBefore, nil
 }
 
-// hurtNode arms nodes until one is hit, and revives those that were.
-func (ch *chain) hurtNode(ctx context.Context, p point, cs Case) (int, error) {
-	setting := cs.Point + ":" + cs.Action
-	before := make(map[*rig.Node]int)
-	for _, n := range ch.c.Nodes {
-		before[n] = len(hits(crashLog(n)))
+// crashNode arms nodes repeatedly, until a node hits the point or hitTimeout expires. It then restarts or resumes the
+// nodes that hit the point, and returns their number.
+func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (int, error) {
+	setting := testCase.Point + ":" + testCase.Action
+	hitsBefore := make(map[*rig.Node]int)
+	for _, n := range ch.cluster.Nodes {
+		hitsBefore[n] = len(readHits(nodeCrashLogPath(n)))
 	}
-	struck := func() (list []*rig.Node) {
-		for _, n := range ch.c.Nodes {
-			if len(hits(crashLog(n))) > before[n] {
-				list = append(list, n)
+	hitNodes := func() (nodes []*rig.Node) {
+		for _, n := range ch.cluster.Nodes {
+			if len(readHits(nodeCrashLogPath(n))) > hitsBefore[n] {
+				nodes = append(nodes, n)
 			}
 		}
-		return list
+		return nodes
 	}
-	for deadline := time.Now().Add(hitLimit); len(struck()) == 0 && time.Now().Before(deadline); {
-		if err := ch.provoke(ctx, p, setting, struck); err != nil {
+	for deadline := time.Now().Add(hitTimeout); len(hitNodes()) == 0 && time.Now().Before(deadline); {
+		if err := ch.armAndTrigger(ctx, p, setting, hitNodes); err != nil {
 			return 0, err
 		}
-		for again := time.Now().Add(p.provoke.patience()); len(struck()) == 0 && time.Now().Before(again); {
+		for retryAt := time.Now().Add(p.trigger.retryInterval()); len(hitNodes()) == 0 && time.Now().Before(retryAt); {
 			time.Sleep(20 * time.Millisecond)
 		}
-		// Nobody may pass the point any more while the next try is prepared, or what was struck is revived.
-		for _, n := range ch.c.Nodes {
-			if n.Alive() && len(hits(crashLog(n))) == before[n] {
-				if err := armPoint(n, ""); err != nil && !errors.Is(err, syscall.ESRCH) { // it was killed at the point just now
+		// Disarm the other nodes, so that none hits the point while the next attempt is prepared or the crashed nodes
+		// are restarted.
+		for _, n := range ch.cluster.Nodes {
+			if n.Alive() && len(readHits(nodeCrashLogPath(n))) == hitsBefore[n] {
+				if err := armNode(n, ""); err != nil && !errors.Is(err, syscall.ESRCH) { // ESRCH: the node has just hit the point
 					return 0, err
 				}
 			}
 		}
-		time.Sleep(200 * time.Millisecond) // others may be at it too
+		time.Sleep(200 * time.Millisecond) // other nodes may be about to hit the point too
 	}
-	return len(struck()), ch.revive(ctx, struck(), cs.Action, time.Now())
+	return len(hitNodes()), ch.restartOrResume(ctx, hitNodes(), testCase.Action, time.Now())
 }
 
-// revive restarts what was killed, after a moment, and wakes what was stopped, after four seconds.
-func (ch *chain) revive(ctx context.Context, struck []*rig.Node, action string, from time.Time) error {
-	if len(struck) == 0 {
+// restartOrResume restarts killed nodes after a short random delay, or resumes stopped nodes after stopDuration. It
+// then waits for a leader and records the outage.
+func (ch *chain) restartOrResume(ctx context.Context, nodes []*rig.Node, action string, from time.Time) error {
+	if len(nodes) == 0 {
 		return nil
 	}
 	if action == "stop" {
-		time.Sleep(pause - time.Since(from))
-		for _, n := range struck {
-			if err := armPoint(n, ""); err != nil {
+		time.Sleep(stopDuration - time.Since(from))
+		for _, n := range nodes {
+			if err := armNode(n, ""); err != nil {
 				return err
 			}
 			if err := n.Signal(syscall.SIGCONT); err != nil {
@@ -137,7 +143,7 @@ func (ch *chain) revive(ctx context.Context, struck []*rig.Node, action string, 
 		}
 	} else {
 		time.Sleep(time.Duration(ch.rand.IntN(1000)) * time.Millisecond)
-		for _, n := range struck {
+		for _, n := range nodes {
 			select {
 			case <-n.Gone:
 			case <-time.After(10 * time.Second):
@@ -149,83 +155,85 @@ func (ch *chain) revive(ctx context.Context, struck []*rig.Node, action string, 
 		}
 	}
 	err := rig.WaitFor(ctx, 40*time.Second, "a leader after "+action, func() error {
-		_, err := ch.c.Leader(ctx)
+		_, err := ch.cluster.Leader(ctx)
 		return err
 	})
-	ch.h.Down(from, time.Now())
+	ch.history.Down(from, time.Now())
 	return err
 }
 
-// provoke arms nodes, and does what makes the point be passed.
-func (ch *chain) provoke(ctx context.Context, p point, setting string, struck func() []*rig.Node) error {
+// armAndTrigger arms nodes with setting, and performs the action that makes them reach p.
+func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string, hitNodes func() []*rig.Node) error {
 	switch {
-	case p.provoke == byStart, p.provoke == byReturn && len(ch.c.Nodes) == 1:
-		return ch.restart(ctx, setting, struck)
-	case p.provoke == byClock:
-		return ch.turnClocks(ctx, p, setting)
-	case p.provoke == byKeys:
-		return ch.changeKeys(ctx, setting, struck)
-	case p.provoke == byRestore:
-		return ch.restore(ctx, p, setting)
-	case p.provoke == byRecovery:
-		return ch.recover(ctx, setting, func(*rig.Node) error { return nil })
-	case p.provoke == byRemoval:
-		return ch.remove(ctx, p, setting)
-	case p.provoke == byLoss:
+	case p.trigger == byNodeStart, p.trigger == byReconnect && len(ch.cluster.Nodes) == 1:
+		return ch.restartLeaderArmed(ctx, setting, hitNodes)
+	case p.trigger == byClockSkew:
+		return ch.skewClocks(ctx, p, setting)
+	case p.trigger == byKeyRotation:
+		return ch.rotateKeys(ctx, setting, hitNodes)
+	case p.trigger == byRestore:
+		return ch.restoreBackup(ctx, p, setting)
+	case p.trigger == byRecovery:
+		return ch.recoverFromLostMajority(ctx, setting, func(*rig.Node) error { return nil })
+	case p.trigger == byRemoval:
+		return ch.removeFollower(ctx, p, setting)
+	case p.trigger == byOutputLoss:
 		return ch.loseOutput(ctx, p, setting)
-	case p.provoke == byDeath:
-		if err := ch.fillUp(ctx); err != nil {
+	case p.trigger == byRetention:
+		if err := ch.writeBulkOutput(ctx); err != nil {
 			return err
 		}
 	}
-	armed, err := ch.choose(ctx, p)
+	nodesToArm, err := ch.chooseNodesToArm(ctx, p)
 	if err != nil {
 		return err
 	}
-	for _, n := range armed {
-		if err := armPoint(n, setting); err != nil {
+	for _, n := range nodesToArm {
+		if err := armNode(n, setting); err != nil {
 			return err
 		}
 	}
-	switch p.provoke {
-	case byEdit:
-		ch.c.Edition++
-		return ch.c.WriteConfig()
-	case byDeath:
-		return ch.keep(keptBytes)
-	case bySilence:
-		return os.WriteFile(wrapperArm(ch.c), []byte("claim.before:kill"), 0o644)
-	case byWindow:
+	switch p.trigger {
+	case byConfigEdit:
+		ch.cluster.Edition++
+		return ch.cluster.WriteConfig()
+	case byRetention:
+		return ch.setOutputTotal(reducedOutputTotal)
+	case bySilentWrapper:
+		return os.WriteFile(wrapperArmPath(ch.cluster), []byte("claim.before:kill"), 0o644)
+	case byMaintenance:
 		go func() {
-			defer ch.op.Hold()() // two people at one window would lift each other's
-			_ = ch.op.MaintainFor(ctx, 7)
+			// Pause the operator's own actions, which could otherwise end this window or have theirs ended.
+			defer ch.operator.Hold()()
+			_ = ch.operator.MaintainFor(ctx, 7)
 		}()
 	case byToken:
-		go func() { _ = ch.op.PassToken(ctx) }()
-	case byReturn:
-		return ch.bounce(armed[0])
+		go func() { _ = ch.operator.PassToken(ctx) }()
+	case byReconnect:
+		return ch.restartOtherNode(nodesToArm[0])
 	}
 	return nil
 }
 
-// choose gives the nodes to arm: the leader, and for points that all nodes pass sometimes a follower, or all.
-func (ch *chain) choose(ctx context.Context, p point) ([]*rig.Node, error) {
-	if len(ch.c.Nodes) == 1 {
-		return ch.c.Nodes, nil
+// chooseNodesToArm returns the leader. For a point that followers reach too, it sometimes returns one follower or all
+// nodes instead.
+func (ch *chain) chooseNodesToArm(ctx context.Context, p crashPoint) ([]*rig.Node, error) {
+	if len(ch.cluster.Nodes) == 1 {
+		return ch.cluster.Nodes, nil
 	}
 	var leader *rig.Node
 	err := rig.WaitFor(ctx, 40*time.Second, "a leader", func() (err error) {
-		leader, err = ch.c.Leader(ctx)
+		leader, err = ch.cluster.Leader(ctx)
 		return err
 	})
-	if err != nil || !p.onFollowers() {
+	if err != nil || !p.isReachedByFollowers() {
 		return []*rig.Node{leader}, err
 	}
 	switch ch.rand.IntN(4) {
 	case 0:
-		return ch.c.Nodes, nil
+		return ch.cluster.Nodes, nil
 	case 1:
-		for _, n := range ch.c.Nodes {
+		for _, n := range ch.cluster.Nodes {
 			if n != leader {
 				return []*rig.Node{n}, nil
 			}
@@ -234,25 +242,26 @@ func (ch *chain) choose(ctx context.Context, p point) ([]*rig.Node, error) {
 	return []*rig.Node{leader}, nil
 }
 
-// restart ends a node and starts it with the point armed: the only one, or the leader, with the others armed too.
-func (ch *chain) restart(ctx context.Context, setting string, struck func() []*rig.Node) error {
+// restartLeaderArmed arms the followers, if there are any. It then kills the leader and restarts it with the point
+// armed.
+func (ch *chain) restartLeaderArmed(ctx context.Context, setting string, hitNodes func() []*rig.Node) error {
 	from := time.Now()
-	victim := ch.c.Nodes[0]
-	if len(ch.c.Nodes) > 1 {
-		leader, err := ch.choose(ctx, point{})
+	victim := ch.cluster.Nodes[0]
+	if len(ch.cluster.Nodes) > 1 {
+		leader, err := ch.chooseNodesToArm(ctx, crashPoint{})
 		if err != nil {
 			return err
 		}
 		victim = leader[0]
-		for _, n := range ch.c.Nodes {
+		for _, n := range ch.cluster.Nodes {
 			if n != victim {
-				if err := armPoint(n, setting); err != nil {
+				if err := armNode(n, setting); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	if len(struck()) > 0 {
+	if len(hitNodes()) > 0 {
 		return nil
 	}
 	if err := victim.End(syscall.SIGKILL, 10*time.Second); err != nil {
@@ -261,14 +270,14 @@ func (ch *chain) restart(ctx context.Context, setting string, struck func() []*r
 	if err := victim.Start("SP_CRASHPOINT=" + setting); err != nil {
 		return err
 	}
-	ch.h.Down(from, time.Now())
+	ch.history.Down(from, time.Now())
 	return nil
 }
 
-// bounce kills and restarts a node that was not armed, so that its wrappers go to another.
-func (ch *chain) bounce(armed *rig.Node) error {
+// restartOtherNode kills and restarts one node other than armed, so that its wrappers reconnect to another node.
+func (ch *chain) restartOtherNode(armed *rig.Node) error {
 	from := time.Now()
-	for _, n := range ch.c.Nodes {
+	for _, n := range ch.cluster.Nodes {
 		if n == armed {
 			continue
 		}
@@ -280,6 +289,6 @@ func (ch *chain) bounce(armed *rig.Node) error {
 		}
 		break
 	}
-	ch.h.Down(from, time.Now())
+	ch.history.Down(from, time.Now())
 	return nil
 }

@@ -16,50 +16,53 @@ import (
 )
 
 const (
-	// settled is how old the index of a segment must be: a snapshot has covered it since on every node.
-	settled = 12 * time.Second
-	// twoLooks is what a leader needs to find twice what nobody has.
-	twoLooks = 11 * time.Second
+	// minSegmentAge is the age of a segment's index after which every node has taken a snapshot that includes the
+	// segment.
+	minSegmentAge = 12 * time.Second
+	// lossDetectionDelay is the time that the leader needs to check twice for segments that no node has.
+	lossDetectionDelay = 11 * time.Second
 )
 
-// loseOutput takes a segment of output from all nodes while they are down, and of three nodes another one from two. The third starts
-// late: until then it may have what the others lack, and nothing may be given up.
-func (ch *chain) loseOutput(ctx context.Context, p point, setting string) error {
-	if err := ch.readable(ctx); err != nil { // after a try that did not pass the point
+// loseOutput kills all nodes, deletes one output segment from all of them, and restarts them. In a three-node cluster
+// it also deletes a second segment from two nodes, and starts the third node late. The leader must not give up any
+// segment before that, because the third node may still have it.
+func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) error {
+	if err := ch.waitForReadableOutput(ctx); err != nil { // an earlier attempt may have missed the point
 		return err
 	}
-	var names []string
+	var segments []string
 	err := rig.WaitFor(ctx, 60*time.Second, "two segments of output that a snapshot names", func() (err error) {
-		names, err = ch.oldSegments()
+		segments, err = ch.pickOldSegments()
 		return err
 	})
 	if err != nil {
 		return err
 	}
 	from := time.Now()
-	for _, n := range ch.c.Nodes {
+	for _, n := range ch.cluster.Nodes {
 		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
 			return err
 		}
 	}
-	if err := ch.take(names); err != nil {
+	if err := ch.deleteChosenSegments(segments); err != nil {
 		return err
 	}
-	first, late := ch.c.Nodes, []*rig.Node(nil)
-	if len(first) > 2 {
-		first, late = first[:2], first[2:]
+	earlyNodes, lateNodes := ch.cluster.Nodes, []*rig.Node(nil)
+	if len(earlyNodes) > 2 {
+		earlyNodes, lateNodes = earlyNodes[:2], earlyNodes[2:]
 	}
-	err = ch.startArmed(ctx, first, p, setting)
-	for _, n := range late {
-		time.Sleep(twoLooks)
+	err = ch.startThenArm(ctx, earlyNodes, p, setting)
+	for _, n := range lateNodes {
+		time.Sleep(lossDetectionDelay)
 		err = errors.Join(err, n.Start())
 	}
-	ch.h.Down(from, time.Now())
+	ch.history.Down(from, time.Now())
 	return err
 }
 
-// startArmed starts nodes, and arms some of them once they are up: what a restart reads again would pass the point.
-func (ch *chain) startArmed(ctx context.Context, nodes []*rig.Node, p point, setting string) error {
+// startThenArm starts the nodes and arms some of them once they know a leader. A node that was armed earlier would hit
+// the point while replaying its log.
+func (ch *chain) startThenArm(ctx context.Context, nodes []*rig.Node, p crashPoint, setting string) error {
 	for _, n := range nodes {
 		if err := n.Start(); err != nil {
 			return err
@@ -70,10 +73,10 @@ func (ch *chain) startArmed(ctx context.Context, nodes []*rig.Node, p point, set
 			return err
 		}
 	}
-	armed, err := ch.choose(ctx, p)
-	for _, n := range armed {
+	nodesToArm, err := ch.chooseNodesToArm(ctx, p)
+	for _, n := range nodesToArm {
 		if n.Alive() {
-			err = errors.Join(err, armPoint(n, setting))
+			err = errors.Join(err, armNode(n, setting))
 		}
 	}
 	return err
@@ -81,52 +84,53 @@ func (ch *chain) startArmed(ctx context.Context, nodes []*rig.Node, p point, set
 
 func segmentDir(n *rig.Node) string { return filepath.Join(n.Dir, "data", "segments", "output") }
 
-// oldSegments gives two segments that all nodes have and that their newest snapshots name.
-func (ch *chain) oldSegments() ([]string, error) {
-	var names []string
-	for i, n := range ch.c.Nodes {
+// pickOldSegments returns two random segments that all nodes have and that their latest snapshots include.
+func (ch *chain) pickOldSegments() ([]string, error) {
+	var segments []string
+	for i, n := range ch.cluster.Nodes {
 		files, err := os.ReadDir(segmentDir(n))
 		if err != nil {
 			return nil, err
 		}
-		var here []string
-		for _, f := range files {
-			name, sealed := strings.CutSuffix(f.Name(), ".idx")
-			info, err := f.Info()
-			if sealed && err == nil && time.Since(info.ModTime()) > settled {
-				here = append(here, name)
+		var onThisNode []string
+		for _, file := range files {
+			name, sealed := strings.CutSuffix(file.Name(), ".idx")
+			info, err := file.Info()
+			if sealed && err == nil && time.Since(info.ModTime()) > minSegmentAge {
+				onThisNode = append(onThisNode, name)
 			}
 		}
 		if i == 0 {
-			names = here
+			segments = onThisNode
 		}
-		names = slices.DeleteFunc(names, func(name string) bool { return !slices.Contains(here, name) })
+		segments = slices.DeleteFunc(segments, func(name string) bool { return !slices.Contains(onThisNode, name) })
 	}
-	if len(names) < 2 {
-		return nil, fmt.Errorf("there are %d", len(names))
+	if len(segments) < 2 {
+		return nil, fmt.Errorf("there are %d", len(segments))
 	}
-	ch.rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-	return names[:2], nil
+	ch.rand.Shuffle(len(segments), func(i, j int) { segments[i], segments[j] = segments[j], segments[i] })
+	return segments[:2], nil
 }
 
-// take removes the first segment everywhere, and the second one everywhere but on the third node.
-func (ch *chain) take(names []string) error {
-	err := ch.noteTaken(ch.c.Nodes[0], names[0])
-	for i, n := range ch.c.Nodes {
-		taken := names[:1]
-		if i < 2 && len(ch.c.Nodes) > 1 {
-			taken = names
+// deleteChosenSegments deletes segments[0] from all nodes. If there are several nodes, it also deletes segments[1] from
+// the first two.
+func (ch *chain) deleteChosenSegments(segments []string) error {
+	err := ch.recordLostSegment(ch.cluster.Nodes[0], segments[0])
+	for i, n := range ch.cluster.Nodes {
+		toDelete := segments[:1]
+		if i < 2 && len(ch.cluster.Nodes) > 1 {
+			toDelete = segments
 		}
-		err = errors.Join(err, removeSegments(n, taken...))
+		err = errors.Join(err, removeSegments(n, toDelete...))
 	}
 	return err
 }
 
-// noteTaken takes down what a segment holds before nobody has it any more.
-func (ch *chain) noteTaken(n *rig.Node, name string) error {
-	whole, err := os.ReadFile(filepath.Join(segmentDir(n), name+".seg"))
+// recordLostSegment copies a segment's contents into the history. Call it before deleting the segment.
+func (ch *chain) recordLostSegment(n *rig.Node, name string) error {
+	data, err := os.ReadFile(filepath.Join(segmentDir(n), name+".seg"))
 	if err == nil {
-		ch.h.NoteLostOutput(whole)
+		ch.history.NoteLostOutput(data)
 	}
 	return err
 }
@@ -140,16 +144,16 @@ func removeSegments(n *rig.Node, names ...string) (err error) {
 	return err
 }
 
-// readable waits until every node gives output: as long as it lacks some, it has none to give.
-func (ch *chain) readable(ctx context.Context) error {
+// waitForReadableOutput waits until every node serves output. A node serves no output while it is missing a segment.
+func (ch *chain) waitForReadableOutput(ctx context.Context) error {
 	return rig.WaitFor(ctx, 40*time.Second, "output to be readable on every node", func() error {
-		runs, err := rig.List[rig.Run](ctx, ch.c, "/jobs/"+jobTick+"/runs")
+		runs, err := rig.List[rig.Run](ctx, ch.cluster, "/jobs/"+jobTick+"/runs")
 		if err != nil {
 			return err
 		}
-		for _, r := range runs {
-			if r.Ended != nil {
-				return ch.c.Everywhere(ctx, "/runs/"+url.PathEscape(r.ID)+"/machines/m1/output?format=raw")
+		for _, run := range runs {
+			if run.Ended != nil {
+				return ch.cluster.Everywhere(ctx, "/runs/"+url.PathEscape(run.ID)+"/machines/m1/output?format=raw")
 			}
 		}
 		return errors.New("no run has ended")

@@ -12,52 +12,52 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// TestOutage ends the only node with kill -9 while forty commands run and write, and starts it again after half a minute
-// (SP_OUTAGE gives other seconds): half of the commands end while nobody is there to be told. Every result and every byte
-// must arrive, and nothing may be started twice.
+// TestOutage kills the only node with SIGKILL while forty commands are running and writing output, and restarts it
+// after 30 seconds (or SP_OUTAGE seconds). Half of the commands end during the outage. Every result and every byte of
+// output must arrive, and nothing may start twice.
 func TestOutage(t *testing.T) {
 	t.Parallel()
-	outage(t, 1, envNumber(t, "SP_OUTAGE", 30))
+	runOutageTest(t, 1, envSeconds(t, "SP_OUTAGE", 30))
 }
 
-// TestOutageOfAllThree does so with three nodes, all of them.
-func TestOutageOfAllThree(t *testing.T) {
+// TestOutageOfAllThreeNodes is like TestOutage, but kills all nodes of a three-node cluster.
+func TestOutageOfAllThreeNodes(t *testing.T) {
 	t.Parallel()
-	outage(t, 3, envNumber(t, "SP_OUTAGE", 20))
+	runOutageTest(t, 3, envSeconds(t, "SP_OUTAGE", 20))
 }
 
-func outage(t *testing.T, nodes, seconds int) {
+func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	t.Helper()
 	jobs := []*rig.Job{
 		{Name: "ends-within", Targets: rig.MachineNames(1, 20), Machines: 20, Bytes: 300_000, Seconds: float64(seconds) * 0.6, Overlap: true},
 		{Name: "goes-on", Targets: rig.MachineNames(21, 40), Machines: 20, Bytes: 300_000, Seconds: float64(seconds) * 1.2, Overlap: true},
 		{Name: "scheduled", Every: 10, Targets: "m1", Machines: 1, Bytes: 10, Overlap: true, Grace: 20},
 	}
-	c, h := startCluster(t, nodes, jobs, "")
-	c.Played = 40
-	if err := c.WriteConfig(); err != nil {
+	cluster, history := newTestCluster(t, nodeCount, jobs, "")
+	cluster.Played = 40
+	if err := cluster.WriteConfig(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.StartAll(t.Context()); err != nil {
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.Seen = time.Now()
-	op := &rig.Operator{C: c, H: h, P: "k"}
-	for _, j := range jobs[:2] {
-		if id, err := op.StartManualRun(t.Context(), j.Name); err != nil || id == "" {
-			t.Fatalf("start %s: %q, %v", j.Name, id, err)
+	history.Seen = time.Now()
+	operator := &rig.Operator{C: cluster, H: history, P: "k"}
+	for _, job := range jobs[:2] {
+		if id, err := operator.StartManualRun(t.Context(), job.Name); err != nil || id == "" {
+			t.Fatalf("start %s: %q, %v", job.Name, id, err)
 		}
 	}
 	err := rig.WaitFor(t.Context(), time.Minute, "forty starts in the execution logs", func() error {
-		all, err := rig.ReadExecutions(c.ExecutionLogDir())
-		n := 0
-		for k := range all {
-			if all[k][0].Start.Job != "scheduled" {
-				n++
+		executions, err := rig.ReadExecutions(cluster.ExecutionLogDir())
+		started := 0
+		for key := range executions {
+			if executions[key][0].Start.Job != "scheduled" {
+				started++
 			}
 		}
-		if err == nil && n < 40 {
-			err = fmt.Errorf("%d", n)
+		if err == nil && started < 40 {
+			err = fmt.Errorf("%d", started)
 		}
 		return err
 	})
@@ -65,59 +65,60 @@ func outage(t *testing.T, nodes, seconds int) {
 		t.Fatal(err)
 	}
 	from := time.Now()
-	for _, n := range c.Nodes {
+	for _, n := range cluster.Nodes {
 		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
 			t.Fatal(err)
 		}
 	}
 	time.Sleep(time.Duration(seconds) * time.Second)
-	if err := c.StartAll(t.Context()); err != nil {
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.Down(from, time.Now())
-	e := checkAtRest(t, c, h, op)
-	ok := 0
-	for _, list := range e.Targets {
-		if len(list) < 20 {
+	history.Down(from, time.Now())
+	evidence := drainAndCheck(t, cluster, history, operator)
+	succeeded := 0
+	for _, targets := range evidence.Targets {
+		if len(targets) < 20 {
 			continue
 		}
-		for _, target := range list {
+		for _, target := range targets {
 			if target.State == "ok" && !target.Presumed {
-				ok++
+				succeeded++
 			}
 		}
 	}
-	if ok != 40 {
-		t.Errorf("%d of 40 commands have their result", ok)
+	if succeeded != 40 {
+		t.Errorf("%d of 40 commands have their result", succeeded)
 	}
 }
 
-// TestStoppedWrapperDoesNotExecute stops wrappers between their grant and the execution, until the replicated state counts them as lost
-// (SP_WRAPPER_STOP gives other seconds, at least 22). When they are woken the time in which they might have started is over.
+// TestStoppedWrapperDoesNotExecute stops wrappers between the grant and the start of the command, until the cluster
+// records them as lost. When they resume, their grants have expired, so they must not start the command.
+// SP_WRAPPER_STOP overrides the length of the stop in seconds, and must be at least 22.
 func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	t.Parallel()
-	seconds := envNumber(t, "SP_WRAPPER_STOP", 23)
-	// grant.after is none of these: there the execution may be ahead of the reader that stops the process.
+	seconds := envSeconds(t, "SP_WRAPPER_STOP", 23)
+	// grant.after is omitted, because there the command may start before the reading goroutine stops the process.
 	points := []string{"grant.before", "journal.before", "journal.after", "exec.before"}
 	jobs := []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true}}
-	c, h := startCluster(t, 1, jobs, "  lost_after: 21\n")
-	if err := c.StartAll(t.Context()); err != nil {
+	cluster, history := newTestCluster(t, 1, jobs, "  lost_after: 21\n")
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.Seen = time.Now()
-	op := &rig.Operator{C: c, H: h, P: "k"}
+	history.Seen = time.Now()
+	operator := &rig.Operator{C: cluster, H: history, P: "k"}
 	var ids []string
-	for i, p := range points {
-		if err := os.WriteFile(wrapperArm(c), []byte(p+":stop"), 0o644); err != nil {
+	for i, point := range points {
+		if err := os.WriteFile(wrapperArmPath(cluster), []byte(point+":stop"), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		id, err := op.StartManualRun(t.Context(), rig.JobManual)
+		id, err := operator.StartManualRun(t.Context(), rig.JobManual)
 		if err != nil || id == "" {
 			t.Fatalf("start: %q, %v", id, err)
 		}
 		ids = append(ids, id)
 		err = rig.WaitFor(t.Context(), 30*time.Second, "the wrapper to stop itself", func() error {
-			if n := len(hits(wrapperLog(c))); n <= i {
+			if n := len(readHits(wrapperCrashLogPath(cluster))); n <= i {
 				return fmt.Errorf("%d hits", n)
 			}
 			return nil
@@ -126,30 +127,30 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	since := time.Now()
+	stoppedAt := time.Now()
 	for _, id := range ids {
-		waitState(t, c, id, "lost")
+		waitForTargetState(t, cluster, id, "lost")
 	}
-	time.Sleep(time.Until(since.Add(time.Duration(seconds) * time.Second)))
-	for _, stopped := range hits(wrapperLog(c)) {
+	time.Sleep(time.Until(stoppedAt.Add(time.Duration(seconds) * time.Second)))
+	for _, stopped := range readHits(wrapperCrashLogPath(cluster)) {
 		if err := syscall.Kill(stopped.pid, syscall.SIGCONT); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// Their report that they did not and will not start replaces what rested on silence.
+	// Each wrapper reports that it never started the command, and this replaces the assumed result.
 	for _, id := range ids {
-		waitState(t, c, id, "not-started")
+		waitForTargetState(t, cluster, id, "not-started")
 	}
-	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end", c.OnlyNodes); err != nil {
+	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end", cluster.OnlyNodes); err != nil {
 		t.Error(err)
 	}
-	if all, err := rig.ReadExecutions(c.ExecutionLogDir()); err != nil || len(all) > 0 {
-		t.Errorf("commands were executed: %v, %v", all, err)
+	if executions, err := rig.ReadExecutions(cluster.ExecutionLogDir()); err != nil || len(executions) > 0 {
+		t.Errorf("commands were executed: %v, %v", executions, err)
 	}
 }
 
-// waitState waits until the only machine of a run has a state.
-func waitState(t *testing.T, c *rig.Cluster, id, want string) {
+// waitForTargetState waits until the run's only target has the wanted state.
+func waitForTargetState(t *testing.T, c *rig.Cluster, id, want string) {
 	t.Helper()
 	err := rig.WaitFor(t.Context(), 40*time.Second, id+" to be "+want, func() error {
 		machines, err := rig.List[rig.Target](t.Context(), c, "/runs/"+id+"/machines")

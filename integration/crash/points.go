@@ -5,40 +5,41 @@ import (
 	"time"
 )
 
-// point is one place at which a process can be hurt.
-type point struct {
+// crashPoint is a named place in the code at which a process can be killed or stopped.
+type crashPoint struct {
 	name    string
-	provoke provocation
+	trigger trigger
 }
 
-// provocation says what makes a point be passed, where the workload and the operator don't within seconds.
-type provocation int
+// trigger is the action that makes a process reach a crash point. Only points that the workload and the operator don't
+// reach within seconds need one.
+type trigger int
 
 const (
-	byItself   provocation = iota
-	byEdit                 // the files change
-	byStart                // a node starts, and leads
-	byReturn               // wrappers come back to a node
-	bySilence              // a wrapper dies before its start claim
-	byWindow               // a maintenance is set and lifted
-	byDeath                // old output is dropped
-	byClock                // a clock was ahead
-	byToken                // a token is made and revoked
-	byKeys                 // the cluster's key changes
-	byRestore              // a backup is restored
-	byRecovery             // a majority is lost
-	byRemoval              // a member is removed
-	byLoss                 // segments of output are lost on all nodes
+	byWorkload      trigger = iota
+	byConfigEdit            // the configuration files change
+	byNodeStart             // a node starts and becomes the leader
+	byReconnect             // wrappers reconnect to a node
+	bySilentWrapper         // a wrapper dies before it requests its grant
+	byMaintenance           // a maintenance window starts and ends
+	byRetention             // old output is dropped
+	byClockSkew             // the clocks are set ahead and then back
+	byToken                 // an API token is created and revoked
+	byKeyRotation           // the cluster key changes
+	byRestore               // a backup is restored
+	byRecovery              // a node is recovered after a lost majority
+	byRemoval               // a member is removed
+	byOutputLoss            // output segments are lost on all nodes
 )
 
-// patience is how long a point is waited for before it is provoked again.
-func (p provocation) patience() time.Duration {
-	switch p {
-	case byDeath: // a configuration, then the leader's housekeeping every 5 s
+// retryInterval returns how long to wait for a hit before the trigger is repeated.
+func (t trigger) retryInterval() time.Duration {
+	switch t {
+	case byRetention: // a configuration change, then the leader's housekeeping, which runs every 5 s
 		return 13 * time.Second
-	case byClock: // a node alone looks at its clock for 10 s before it believes it
+	case byClockSkew: // a single node watches its clock for 10 s before it trusts it
 		return 20 * time.Second
-	case byRestore, byRecovery, byLoss: // the leader looks twice for what is lost
+	case byRestore, byRecovery, byOutputLoss: // the leader checks twice for lost segments
 		return 20 * time.Second
 	case byRemoval:
 		return 12 * time.Second
@@ -47,83 +48,84 @@ func (p provocation) patience() time.Duration {
 	}
 }
 
-// alone says what chains of their own are made for: their clocks are wrong, their state is of another time or lacks output, or
-// their members change.
-func (p provocation) alone() bool {
-	switch p {
-	case byClock, byRestore, byRecovery, byRemoval, byLoss:
+// needsOwnChain reports whether cases with this trigger must not share a cluster with other kinds of cases. These
+// triggers skew the clocks, roll back the state, delete output or change the members.
+func (t trigger) needsOwnChain() bool {
+	switch t {
+	case byClockSkew, byRestore, byRecovery, byRemoval, byOutputLoss:
 		return true
 	default:
 		return false
 	}
 }
 
-// several says what takes more than one node: there must be somebody to lose, or to remove.
-func (p provocation) several() bool { return p == byRecovery || p == byRemoval }
+// needsSeveralNodes reports whether the trigger loses or removes a node, and so can't be used on a single node.
+func (t trigger) needsSeveralNodes() bool { return t == byRecovery || t == byRemoval }
 
-// commands lists every command that a cluster proposes.
-var commands = map[string]provocation{
-	"ClaimRuns": byItself, "SetTargets": byItself, "LaunchBatch": byItself, "StartTarget": byItself, "Report": byItself,
-	"EndRun": byItself, "StartRun": byItself, "Kill": byItself, "Retain": byDeath, "RefuseLock": byItself, "RetryRuns": byItself, "RunCommand": byItself,
-	"SetWindow": byWindow, "LiftWindow": byWindow,
-	"PutDefinitions": byEdit, "ApplyConfig": byEdit, "SetNode": byEdit,
-	"InitCluster": byStart, "EndTargets": bySilence, "CompactOutput": byDeath, "PackOutput": byItself, "PullMarks": byClock,
-	"PutToken": byToken, "RevokeToken": byToken, "SetLaunchKey": byKeys,
+// commandTriggers lists every command that a cluster proposes, with the trigger that causes it.
+var commandTriggers = map[string]trigger{
+	"ClaimRuns": byWorkload, "SetTargets": byWorkload, "LaunchBatch": byWorkload, "StartTarget": byWorkload, "Report": byWorkload,
+	"EndRun": byWorkload, "StartRun": byWorkload, "Kill": byWorkload, "Retain": byRetention, "RefuseLock": byWorkload, "RetryRuns": byWorkload, "RunCommand": byWorkload,
+	"SetWindow": byMaintenance, "LiftWindow": byMaintenance,
+	"PutDefinitions": byConfigEdit, "ApplyConfig": byConfigEdit, "SetNode": byConfigEdit,
+	"InitCluster": byNodeStart, "EndTargets": bySilentWrapper, "CompactOutput": byRetention, "PackOutput": byWorkload, "PullMarks": byClockSkew,
+	"PutToken": byToken, "RevokeToken": byToken, "SetLaunchKey": byKeyRotation,
 	"RestorePart": byRestore, "Restore": byRestore, "BeginEpoch": byRecovery,
-	"ForgetNode": byRemoval, "LoseSegments": byLoss,
+	"ForgetNode": byRemoval, "LoseSegments": byOutputLoss,
 }
 
-// requests lists the requests to the leader.
-var requests = map[string]provocation{
-	"hello": byItself, "start": byItself, "report": byItself, "heard": byItself, "change": byItself, "lock": byItself, "resume": byReturn,
+// requestTriggers lists every kind of request to the leader, with the trigger that causes it.
+var requestTriggers = map[string]trigger{
+	"hello": byWorkload, "start": byWorkload, "report": byWorkload, "heard": byWorkload, "change": byWorkload, "lock": byWorkload, "resume": byReconnect,
 }
 
-// nodePoints gives every point in a node, in a fixed order.
-func nodePoints() []point {
-	var out []point
-	for _, name := range sortedKeys(commands) {
-		for _, where := range []string{"propose", "commit", "apply"} {
-			out = append(out, point{where + ".before." + name, commands[name]}, point{where + ".after." + name, commands[name]})
+// nodePoints returns all crash points in a node, in a fixed order.
+func nodePoints() []crashPoint {
+	var points []crashPoint
+	for _, name := range sortedKeys(commandTriggers) {
+		for _, stage := range []string{"propose", "commit", "apply"} {
+			points = append(points, crashPoint{stage + ".before." + name, commandTriggers[name]}, crashPoint{stage + ".after." + name, commandTriggers[name]})
 		}
 	}
-	for _, name := range sortedKeys(requests) {
-		out = append(out, point{"reply.before." + name, requests[name]}, point{"reply.after." + name, requests[name]})
+	for _, name := range sortedKeys(requestTriggers) {
+		points = append(points, crashPoint{"reply.before." + name, requestTriggers[name]}, crashPoint{"reply.after." + name, requestTriggers[name]})
 	}
 	for _, name := range []string{"publish", "hand", "resolve", "snapshot", "persist", "cut"} {
-		out = append(out, point{name + ".before", byItself}, point{name + ".after", byItself})
+		points = append(points, crashPoint{name + ".before", byWorkload}, crashPoint{name + ".after", byWorkload})
 	}
-	return append(out, point{"vote.before", byStart}, point{"vote.after", byStart})
+	return append(points, crashPoint{"vote.before", byNodeStart}, crashPoint{"vote.after", byNodeStart})
 }
 
-// wrapperPoints gives every point in a wrapper.
-func wrapperPoints() []point {
-	var out []point
+// wrapperPoints returns all crash points in a wrapper.
+func wrapperPoints() []crashPoint {
+	var points []crashPoint
 	for _, name := range []string{"claim", "grant", "journal", "exec", "result"} {
-		out = append(out, point{name + ".before", byItself}, point{name + ".after", byItself})
+		points = append(points, crashPoint{name + ".before", byWorkload}, crashPoint{name + ".after", byWorkload})
 	}
-	return out
+	return points
 }
 
-// mayWait says whether the point is passed where wrappers wait for launches, and where none does.
-func (p point) mayWait() (waits, alone bool) {
-	where, _, _ := strings.Cut(p.name, ".")
-	return where != "publish", where != "hand"
+// reachableModes reports whether the point is reached in a cluster with standby wrappers, and in a cluster without
+// them.
+func (p crashPoint) reachableModes() (withStandby, withoutStandby bool) {
+	stage, _, _ := strings.Cut(p.name, ".")
+	return stage != "publish", stage != "hand"
 }
 
-// ofWrapper tells the wrapper's points from the node's.
-func (p point) ofWrapper() bool {
-	where, _, _ := strings.Cut(p.name, ".")
-	switch where {
+// isInWrapper reports whether the point is in the wrapper rather than in the node.
+func (p crashPoint) isInWrapper() bool {
+	stage, _, _ := strings.Cut(p.name, ".")
+	switch stage {
 	case "claim", "grant", "journal", "exec", "result":
 		return true
 	}
 	return false
 }
 
-// onFollowers reports whether nodes that don't lead pass the point too.
-func (p point) onFollowers() bool {
-	where, _, _ := strings.Cut(p.name, ".")
-	switch where {
+// isReachedByFollowers reports whether followers reach the point too, and not only the leader.
+func (p crashPoint) isReachedByFollowers() bool {
+	stage, _, _ := strings.Cut(p.name, ".")
+	switch stage {
 	case "commit", "apply", "snapshot", "persist", "cut", "vote":
 		return true
 	}

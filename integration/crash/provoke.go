@@ -11,50 +11,54 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// keptBytes is what is kept of output for a while: less than bulkRuns write, and so much more than is written meanwhile that
-// nothing is dropped that was not over when it began.
+// reducedOutputTotal is the output_total that makes retention drop output. It is less than bulkRuns runs of jobBulk
+// write. It is also far more than the other jobs write while it applies, so retention drops only runs that had already
+// finished when the limit was set.
 const (
-	keptBytes = 3 << 19
-	bulkRuns  = 8
+	reducedOutputTotal = 3 << 19
+	bulkRuns           = 8
 )
 
-// keep limits what is kept of output. Files as they have been before would not get into force if the leader changed meanwhile.
-func (ch *chain) keep(bytes int) error {
-	ch.c.OutputTotal = bytes
-	ch.c.Edition++
-	return ch.c.WriteConfig()
+// setOutputTotal sets output_total in the configuration files. Zero selects the default. It also changes a job's
+// definition, because files that match an earlier revision would not be activated if the leader changed in the
+// meantime.
+func (ch *chain) setOutputTotal(bytes int) error {
+	ch.cluster.OutputTotal = bytes
+	ch.cluster.Edition++
+	return ch.cluster.WriteConfig()
 }
 
-// keepAll has no output dropped.
-func (ch *chain) keepAll(ctx context.Context) error {
-	if err := ch.keep(0); err != nil {
+// resetOutputTotal restores the default output_total, which drops no output, and waits until it is active.
+func (ch *chain) resetOutputTotal(ctx context.Context) error {
+	if err := ch.setOutputTotal(0); err != nil {
 		return err
 	}
 	return rig.WaitFor(ctx, 40*time.Second, "all output to be kept", func() error {
-		var j struct {
+		var job struct {
 			OutputLimit int `json:"output_limit"`
 		}
-		err := ch.c.Get(ctx, "/jobs/"+jobBulk, &j)
-		if err == nil && j.OutputLimit != 1<<20 {
-			err = fmt.Errorf("the limit of a machine is %d", j.OutputLimit)
+		err := ch.cluster.Get(ctx, "/jobs/"+jobBulk, &job)
+		if err == nil && job.OutputLimit != 1<<20 {
+			err = fmt.Errorf("the limit of a machine is %d", job.OutputLimit)
 		}
 		return err
 	})
 }
 
-// fillUp has more output written than is going to be kept, and takes all that is over into evidence before it is dropped.
-func (ch *chain) fillUp(ctx context.Context) error {
-	if err := ch.keepAll(ctx); err != nil {
+// writeBulkOutput produces more output than reducedOutputTotal allows. It then collects all finished runs as evidence,
+// before retention can drop them.
+func (ch *chain) writeBulkOutput(ctx context.Context) error {
+	if err := ch.resetOutputTotal(ctx); err != nil {
 		return err
 	}
-	for _, n := range ch.c.Nodes {
-		if err := armPoint(n, ""); err != nil { // segments of an earlier case may still be compacted
+	for _, n := range ch.cluster.Nodes {
+		if err := armNode(n, ""); err != nil { // an earlier case's segments may still be being compacted
 			return err
 		}
 	}
 	var ids []string
 	for range bulkRuns {
-		id, err := ch.fill.StartManualRun(ctx, jobBulk)
+		id, err := ch.bulkOperator.StartManualRun(ctx, jobBulk)
 		if err != nil {
 			return err
 		}
@@ -62,12 +66,12 @@ func (ch *chain) fillUp(ctx context.Context) error {
 	}
 	for _, id := range ids {
 		err := rig.WaitFor(ctx, 30*time.Second, "the end of "+id, func() error {
-			var r rig.Run
-			if err := ch.c.Get(ctx, "/runs/"+id, &r); err != nil {
+			var run rig.Run
+			if err := ch.cluster.Get(ctx, "/runs/"+id, &run); err != nil {
 				return err
 			}
-			if r.Ended == nil {
-				return fmt.Errorf("it is %s", r.State)
+			if run.Ended == nil {
+				return fmt.Errorf("it is %s", run.State)
 			}
 			return nil
 		})
@@ -75,65 +79,65 @@ func (ch *chain) fillUp(ctx context.Context) error {
 			return err
 		}
 	}
-	return ch.c.Finished(ctx, &ch.early)
+	return ch.cluster.Finished(ctx, &ch.earlyEvidence)
 }
 
-// turnClocks sets all clocks ahead until ticks of the future are claimed, and back with the point armed: the marks that are
-// left lie far in the future.
-func (ch *chain) turnClocks(ctx context.Context, p point, setting string) error {
-	alone := len(ch.c.Nodes) == 1
+// skewClocks sets all clocks ahead until future ticks are claimed, and then sets them back with the point armed. This
+// leaves high-water marks far in the future.
+func (ch *chain) skewClocks(ctx context.Context, p crashPoint, setting string) error {
+	isSingleNode := len(ch.cluster.Nodes) == 1
 	ahead := 15 * time.Second
-	if alone { // and 10 s pass before it believes its clock
+	if isSingleNode { // a single node needs 10 s before it trusts its clock
 		ahead = 30 * time.Second
 	}
 	from := time.Now()
-	err := ch.setClocks(ahead, "")
+	err := ch.setClockOffset(ahead, "")
 	if err == nil {
-		err = rig.WaitFor(ctx, 40*time.Second, "a tick of the future to be claimed", func() error { return ch.claimedAfter(ctx, time.Now().Add(ahead-5*time.Second)) })
+		err = rig.WaitFor(ctx, 40*time.Second, "a tick of the future to be claimed", func() error { return ch.checkClaimedAfter(ctx, time.Now().Add(ahead-5*time.Second)) })
 	}
-	if err == nil && !alone {
-		var armed []*rig.Node
-		armed, err = ch.choose(ctx, p)
-		for _, n := range armed {
-			err = errors.Join(err, armPoint(n, setting))
+	if err == nil && !isSingleNode {
+		var nodesToArm []*rig.Node
+		nodesToArm, err = ch.chooseNodesToArm(ctx, p)
+		for _, n := range nodesToArm {
+			err = errors.Join(err, armNode(n, setting))
 		}
 	}
-	err = errors.Join(err, ch.setClocks(0, setting))
-	ch.h.ClocksAhead(from, time.Now(), ahead)
+	err = errors.Join(err, ch.setClockOffset(0, setting))
+	ch.history.ClocksAhead(from, time.Now(), ahead)
 	return err
 }
 
-// claimedAfter says that no tick after a time is claimed yet.
-func (ch *chain) claimedAfter(ctx context.Context, at time.Time) error {
-	runs, err := rig.List[rig.Run](ctx, ch.c, "/jobs/"+jobTick+"/runs")
+// checkClaimedAfter returns an error unless a tick after the given time has been claimed.
+func (ch *chain) checkClaimedAfter(ctx context.Context, at time.Time) error {
+	runs, err := rig.List[rig.Run](ctx, ch.cluster, "/jobs/"+jobTick+"/runs")
 	if err != nil {
 		return err
 	}
-	for _, r := range runs {
-		if r.Scheduled != nil && r.Scheduled.After(at) {
+	for _, run := range runs {
+		if run.Scheduled != nil && run.Scheduled.After(at) {
 			return nil
 		}
 	}
 	return errors.New("none")
 }
 
-// setClocks sets the wall clocks of all nodes by how far they are ahead. A node alone does not believe a jump for a while, so
-// it is started anew, with a point that is set.
-func (ch *chain) setClocks(ahead time.Duration, point string) error {
-	n, alone, from := ch.c.Nodes[0], len(ch.c.Nodes) == 1, time.Now()
-	if alone {
+// setClockOffset sets how far the wall clocks of all nodes are ahead. A single node distrusts a clock jump for a while,
+// so it is restarted, with setting as its crash point.
+func (ch *chain) setClockOffset(ahead time.Duration, setting string) error {
+	n, isSingleNode, from := ch.cluster.Nodes[0], len(ch.cluster.Nodes) == 1, time.Now()
+	if isSingleNode {
 		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
 			return err
 		}
 	}
-	tmp := clockFile(ch.c) + ".new"
+	tmp := clockPath(ch.cluster) + ".new"
 	err := os.WriteFile(tmp, []byte(ahead.String()), 0o644)
 	if err == nil {
-		err = os.Rename(tmp, clockFile(ch.c))
+		err = os.Rename(tmp, clockPath(ch.cluster))
 	}
-	if err == nil && alone {
-		err = n.Start("SP_CRASHPOINT=" + point)
-		ch.h.Down(from, time.Now())
+	if err == nil && isSingleNode {
+		err = n.Start("SP_CRASHPOINT=" + setting)
+		ch.history.Down(from, time.Now())
 	}
 	return err
 }

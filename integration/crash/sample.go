@@ -1,7 +1,8 @@
 package crash
 
-// Sample gives cases for a run that may take so many seconds, two chains side by side: a fixed selection of what matters most,
-// on one node. What hurts a wrapper for good stands first, so that its silence runs out while the others go on.
+// Sample returns a fixed selection of the most important single-node cases, sized so that two parallel chains take
+// about the given number of seconds. The cases that kill a wrapper come first, so that their silence timeouts expire
+// while the other cases run.
 func Sample(seconds int) []Case {
 	all := []Case{
 		{"journal.after", "kill", 1, false},
@@ -27,7 +28,7 @@ func Sample(seconds int) []Case {
 		{"reply.before.resume", "kill", 1, false},
 		{"commit.before.ApplyConfig", "kill", 1, true},
 	}
-	const start, each = 24, 6 // seconds that a chain needs beside its cases, and for one of them
-	n := 2 * max(1, (seconds-start)/each)
+	const chainOverhead, perCase = 24, 6 // in seconds
+	n := 2 * max(1, (seconds-chainOverhead)/perCase)
 	return all[:min(n, len(all))]
 }

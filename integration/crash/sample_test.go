@@ -2,7 +2,7 @@ package crash
 
 import "testing"
 
-func TestSampleNamesPointsOnce(t *testing.T) {
+func TestSampleHasValidUniqueCases(t *testing.T) {
 	seen := map[Case]bool{}
 	for _, c := range Sample(600) {
 		if _, err := ParseCase(c.String()); err != nil {

@@ -12,63 +12,63 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// TestRecoverASurvivorThatLacksOutput loses two of three nodes with their data, and of the third a segment of output, as if the
-// others had died before it had fetched what its snapshot names. Recovered, it comes up, says of every output how many bytes are
-// lacking, gives all others whole, and runs jobs.
-func TestRecoverASurvivorThatLacksOutput(t *testing.T) {
+// TestRecoverSurvivorWithMissingOutput destroys two of three nodes with their data, and deletes an output segment from
+// the third. This simulates the other nodes dying before the survivor has fetched all segments in its snapshot. After
+// recovery, the survivor must start, report the size of each gap, serve all other output intact and run jobs.
+func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	c, err := pointedCluster(testDir(t), built(t), 3, lossWorkload(), timings)
+	cluster, err := newCrashCluster(newTestDir(t), mustBuild(t), 3, outputLossWorkload(), timingConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(c.Kill)
-	c.Env = append(c.Env, "SP_SNAPSHOT_LOGS=120", "SP_SEGMENT_BYTES=65536", "SP_FED=1")
-	ch := &chain{c: c, h: rig.NewHistory(), rand: rand.New(rand.NewPCG(1, 7)), log: t.Logf}
-	ch.op = &rig.Operator{C: c, H: ch.h, P: "k", NoMaintenance: true}
-	if err := ch.form(ctx); err != nil {
+	t.Cleanup(cluster.Kill)
+	cluster.Env = append(cluster.Env, "SP_SNAPSHOT_LOGS=120", "SP_SEGMENT_BYTES=65536", "SP_FED=1")
+	ch := &chain{cluster: cluster, history: rig.NewHistory(), rand: rand.New(rand.NewPCG(1, 7)), logf: t.Logf}
+	ch.operator = &rig.Operator{C: cluster, H: ch.history, P: "k", NoMaintenance: true}
+	if err := ch.formByJoining(ctx); err != nil {
 		t.Fatal(err)
 	}
-	ch.h.Seen = time.Now()
-	var names []string
+	ch.history.Seen = time.Now()
+	var segments []string
 	err = rig.WaitFor(ctx, time.Minute, "two segments that snapshots name", func() (err error) {
-		names, err = ch.oldSegments()
+		segments, err = ch.pickOldSegments()
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	all := c.Nodes
-	err = ch.recover(ctx, "", func(survivor *rig.Node) error {
-		for _, n := range others(c, survivor) {
+	originalNodes := cluster.Nodes
+	err = ch.recoverFromLostMajority(ctx, "", func(survivor *rig.Node) error {
+		for _, n := range otherNodes(cluster, survivor) {
 			if err := os.RemoveAll(filepath.Join(n.Dir, "data")); err != nil {
 				return err
 			}
 		}
-		if err := ch.noteTaken(survivor, names[0]); err != nil {
+		if err := ch.recordLostSegment(survivor, segments[0]); err != nil {
 			return err
 		}
-		return removeSegments(survivor, names[0])
+		return removeSegments(survivor, segments[0])
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := ch.leaveEpoch(ctx); err != nil {
+	if err := ch.finishPendingEpoch(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if err := ch.readable(ctx); err != nil {
+	if err := ch.waitForReadableOutput(ctx); err != nil {
 		t.Error(err)
 	}
-	time.Sleep(2 * time.Second) // jobs run again
-	found, err := ch.finish(ctx)
+	time.Sleep(2 * time.Second) // let the jobs run again
+	violations, err := ch.drainAndCheck(ctx)
 	if err != nil {
-		t.Fatalf("%v%s", err, c.LastWords())
+		t.Fatalf("%v%s", err, cluster.LastWords())
 	}
-	for _, v := range found {
+	for _, v := range violations {
 		t.Error(v.Say())
 	}
-	if len(all) != 3 || len(c.Nodes) != 1 || ch.lacking == 0 {
-		t.Errorf("%d of %d nodes are left, %d bytes of output are said to be lacking", len(c.Nodes), len(all), ch.lacking)
+	if len(originalNodes) != 3 || len(cluster.Nodes) != 1 || ch.missingBytes == 0 {
+		t.Errorf("%d of %d nodes are left, %d bytes of output are said to be lacking", len(cluster.Nodes), len(originalNodes), ch.missingBytes)
 	}
-	t.Logf("%d bytes of output are said to be lacking", ch.lacking)
+	t.Logf("%d bytes of output are said to be lacking", ch.missingBytes)
 }

@@ -18,159 +18,163 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Sweep is a set of cases and how they are run.
+// Sweep is a list of cases, with the options for running them.
 type Sweep struct {
 	Dir    string // holds one directory for each chain
 	Cases  []Case
 	Seed   uint64
-	Length int // cases in a chain
-	Side   int // chains side by side
+	Length int // maximum number of cases in a chain
+	Side   int // number of chains that run at the same time
 	Log    io.Writer
-	Bin    rig.Binaries // built by Run if it is empty
-	Pace   int          // jobs are due so many times more rarely; 0 = as they are
-	// Prepare changes each cluster before it starts, if it is set: it may have other machines than those that nodes play.
+	Bin    rig.Binaries // built by Run if empty
+	Pace   int          // multiplies each job's interval; 0 means 1
+	// Prepare, if set, is called for each cluster before it starts. It can replace the simulated machines with real
+	// ones, for example.
 	Prepare func(*rig.Cluster) error
 }
 
-// AllCases gives every point with both actions, for each size of cluster; wrappers wait for launches in one and not in the other. The
-// wrapper's points don't depend on the number of nodes and come once, with either action and both ways.
+// AllCases returns cases for every crash point, with both actions, for each of the given cluster sizes. For a node's
+// points, the cases alternate between using standby wrappers and not using them. The wrapper's points don't depend on
+// the cluster size, so they appear only for the first size, with both actions and in both modes.
 func AllCases(sizes []int) []Case {
-	var out []Case
+	var cases []Case
 	for i, size := range sizes {
 		points := nodePoints()
 		if i == 0 {
 			points = append(points, wrapperPoints()...)
 		}
 		for _, p := range points {
-			if p.provoke.several() && size == 1 {
+			if p.trigger.needsSeveralNodes() && size == 1 {
 				continue
 			}
-			waits, alone := p.mayWait()
+			withStandby, withoutStandby := p.reachableModes()
 			for k, action := range []string{"kill", "stop"} {
-				if p.ofWrapper() {
-					out = append(out, Case{p.name, action, size, false}, Case{p.name, action, size, true})
+				if p.isInWrapper() {
+					cases = append(cases, Case{p.name, action, size, false}, Case{p.name, action, size, true})
 				} else {
-					out = append(out, Case{p.name, action, size, waits && ((i+k)%2 == 0 || !alone)})
+					cases = append(cases, Case{p.name, action, size, withStandby && ((i+k)%2 == 0 || !withoutStandby)})
 				}
 			}
 		}
 	}
-	return out
+	return cases
 }
 
-// ParseCase reads a case as Case.String gives it.
+// ParseCase parses a case in the format of Case.String.
 func ParseCase(text string) (Case, error) {
-	rest, waits := strings.CutSuffix(text, ":waits")
-	f := strings.Split(rest, ":")
+	rest, standby := strings.CutSuffix(text, ":waits")
+	fields := strings.Split(rest, ":")
 	var c Case
-	if len(f) != 3 || f[1] != "kill" && f[1] != "stop" || f[2] != "1" && f[2] != "3" {
+	if len(fields) != 3 || fields[1] != "kill" && fields[1] != "stop" || fields[2] != "1" && fields[2] != "3" {
 		return c, fmt.Errorf("case %q: want POINT:kill|stop:1|3[:waits]", text)
 	}
-	p, ok := findPoint(f[0])
+	p, ok := findPoint(fields[0])
 	if !ok {
 		return c, fmt.Errorf("case %q: there is no such point", text)
 	}
-	if may, alone := p.mayWait(); waits && !may || !waits && !alone {
+	if withStandby, withoutStandby := p.reachableModes(); standby && !withStandby || !standby && !withoutStandby {
 		return c, fmt.Errorf("case %q: the point is not passed so", text)
 	}
-	c = Case{f[0], f[1], int(f[2][0] - '0'), waits}
-	if c.provocation().several() && c.Nodes == 1 {
+	c = Case{fields[0], fields[1], int(fields[2][0] - '0'), standby}
+	if c.trigger().needsSeveralNodes() && c.Nodes == 1 {
 		return c, fmt.Errorf("case %q: it takes three nodes", text)
 	}
 	return c, nil
 }
 
-// Run runs the sweep and gives the results in the order of the cases.
+// Run runs all cases and returns their results, grouped by chain.
 func (s *Sweep) Run(ctx context.Context) ([]Result, error) {
 	if s.Bin == (rig.Binaries{}) {
-		bins := filepath.Join(s.Dir, "bin")
-		err := os.MkdirAll(bins, 0o755)
+		binDir := filepath.Join(s.Dir, "bin")
+		err := os.MkdirAll(binDir, 0o755)
 		if err == nil {
-			s.Bin, err = rig.Build(bins, "crashpoints")
+			s.Bin, err = rig.Build(binDir, "crashpoints")
 		}
 		if err != nil {
 			return nil, err
 		}
 	}
-	chains := s.chains()
+	chains := s.splitIntoChains()
 	results := make([][]Result, len(chains))
 	var logMu sync.Mutex
-	g := new(errgroup.Group)
-	g.SetLimit(s.Side)
+	group := new(errgroup.Group)
+	group.SetLimit(s.Side)
 	for i, cases := range chains {
-		g.Go(func() error {
-			log := func(format string, args ...any) {
+		group.Go(func() error {
+			logf := func(format string, args ...any) {
 				logMu.Lock()
 				defer logMu.Unlock()
 				fmt.Fprintf(s.Log, "%s chain %d/%d: %s\n", time.Now().Format("15:04:05"), i+1, len(chains), fmt.Sprintf(format, args...))
 			}
-			results[i] = s.runChain(ctx, filepath.Join(s.Dir, fmt.Sprintf("chain%d", i+1)), s.Seed+uint64(i), cases, log)
+			results[i] = s.runChain(ctx, filepath.Join(s.Dir, fmt.Sprintf("chain%d", i+1)), s.Seed+uint64(i), cases, logf)
 			return nil
 		})
 	}
-	err := g.Wait()
+	err := group.Wait()
 	return slices.Concat(results...), err
 }
 
-// chains cuts the cases into chains of one size of cluster; some provocations have chains of their own, and
-// a cluster can be recovered once. Neighbours in the list go to different chains, so that what hurts one thing again and again
-// is spread.
-func (s *Sweep) chains() [][]Case {
-	type kind struct {
-		nodes int
-		alone provocation
-		waits int
+// splitIntoChains groups the cases by the kind of cluster that they need, and splits each group into chains. Some
+// triggers need chains of their own, and a cluster can be recovered only once. Adjacent cases go to different chains,
+// so that similar faults are spread out.
+func (s *Sweep) splitIntoChains() [][]Case {
+	type clusterKind struct {
+		nodes   int
+		trigger trigger
+		standby int
 	}
-	byKind := make(map[kind][]Case)
+	byKind := make(map[clusterKind][]Case)
 	for _, c := range s.Cases {
-		k := kind{nodes: c.Nodes}
+		kind := clusterKind{nodes: c.Nodes}
 		if c.Waits {
-			k.waits = 1
+			kind.standby = 1
 		}
-		if p := c.provocation(); p.alone() {
-			k.alone = p
+		if t := c.trigger(); t.needsOwnChain() {
+			kind.trigger = t
 		}
-		byKind[k] = append(byKind[k], c)
+		byKind[kind] = append(byKind[kind], c)
 	}
-	var out [][]Case
-	for _, k := range slices.SortedFunc(maps.Keys(byKind), func(a, b kind) int { return cmp.Or(a.nodes-b.nodes, int(a.alone-b.alone), a.waits-b.waits) }) {
-		list, length := byKind[k], s.Length
-		if k.alone == byRecovery {
-			length = 1
+	var chains [][]Case
+	for _, kind := range slices.SortedFunc(maps.Keys(byKind), func(a, b clusterKind) int {
+		return cmp.Or(a.nodes-b.nodes, int(a.trigger-b.trigger), a.standby-b.standby)
+	}) {
+		cases, maxLength := byKind[kind], s.Length
+		if kind.trigger == byRecovery {
+			maxLength = 1
 		}
-		n := (len(list) + length - 1) / length
-		cut := make([][]Case, n)
-		for i, c := range list {
-			cut[i%n] = append(cut[i%n], c)
+		chainCount := (len(cases) + maxLength - 1) / maxLength
+		parts := make([][]Case, chainCount)
+		for i, c := range cases {
+			parts[i%chainCount] = append(parts[i%chainCount], c)
 		}
-		out = append(out, cut...)
+		chains = append(chains, parts...)
 	}
-	return out
+	return chains
 }
 
-// Report prints the table and gives the number of cases that failed.
+// Report prints a table of the results, followed by the details of each failure. It returns the number of failed cases.
 func Report(w io.Writer, results []Result, seed uint64) (failed int) {
-	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(tw, "POINT\tACTION\tNODES\tWAITING\tHITS\tVIOLATIONS")
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(table, "POINT\tACTION\tNODES\tWAITING\tHITS\tVIOLATIONS")
 	sorted := slices.SortedFunc(slices.Values(results), func(a, b Result) int {
 		return cmp.Or(cmp.Compare(a.Nodes, b.Nodes), cmp.Compare(a.Point, b.Point), cmp.Compare(a.Action, b.Action))
 	})
 	hits, violations := 0, 0
-	for _, r := range sorted {
-		fmt.Fprintf(tw, "%s\t%s\t%d\t%t\t%d\t%d\n", r.Point, r.Action, r.Nodes, r.Waits, r.Hits, len(r.Violations))
-		hits, violations = hits+r.Hits, violations+len(r.Violations)
+	for _, result := range sorted {
+		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Waits, result.Hits, len(result.Violations))
+		hits, violations = hits+result.Hits, violations+len(result.Violations)
 	}
-	_ = tw.Flush() // its errors are those of w, whoever gave it
-	for _, r := range sorted {
-		if r.Hits > 0 && len(r.Violations) == 0 {
+	_ = table.Flush() // only w can fail, which is the caller's concern
+	for _, result := range sorted {
+		if result.Hits > 0 && len(result.Violations) == 0 {
 			continue
 		}
 		failed++
-		fmt.Fprintf(w, "\n%s: %d hits; data in %s\n", r.Case, r.Hits, r.Dir)
-		for _, v := range r.Violations {
-			fmt.Fprintln(w, "  "+v)
+		fmt.Fprintf(w, "\n%s: %d hits; data in %s\n", result.Case, result.Hits, result.Dir)
+		for _, violation := range result.Violations {
+			fmt.Fprintln(w, "  "+violation)
 		}
-		fmt.Fprintf(w, "  again: go run ./integration/crash/crashpoints -seed %d -cases %s\n", seed, r.Case)
+		fmt.Fprintf(w, "  again: go run ./integration/crash/crashpoints -seed %d -cases %s\n", seed, result.Case)
 	}
 	fmt.Fprintf(w, "\n%d cases, %d hits, %d violations, %d cases failed\n", len(results), hits, violations, failed)
 	return failed

@@ -21,57 +21,58 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// These tests need strace: what is synced before what is only seen from outside.
+// These tests need strace, because the order of syncs and other events is visible only from outside the process.
 
-// traced is what a line of a trace of marks and syncs says.
-type traced struct {
-	kind    string // "mark", "sync" (it begins), "synced" (it returned 0), "failed"
-	text    string
-	process string
+// traceEvent is a marker or a sync call in the output of strace.
+type traceEvent struct {
+	kind     string // "mark", "sync" (call began), "synced" (call returned 0) or "failed"
+	text     string
+	threadID string
 }
 
 var (
-	markLine   = regexp.MustCompile(`write\(1048576, "SPMARK ([^"]*)"`)
-	syncBegins = regexp.MustCompile(`(?:fdatasync|fsync)\(\d+(?:</[^>]*>)?(?:\)| <unfinished)`)
-	syncOK     = regexp.MustCompile(`(?:(?:fdatasync|fsync)\(\d+\)|<\.\.\. (?:fdatasync|fsync) resumed>\)?)\s*= 0`)
-	syncFails  = regexp.MustCompile(`(?:fdatasync|fsync).*= -1 EIO`)
+	markPattern       = regexp.MustCompile(`write\(1048576, "SPMARK ([^"]*)"`)
+	syncStartPattern  = regexp.MustCompile(`(?:fdatasync|fsync)\(\d+(?:</[^>]*>)?(?:\)| <unfinished)`)
+	syncOKPattern     = regexp.MustCompile(`(?:(?:fdatasync|fsync)\(\d+\)|<\.\.\. (?:fdatasync|fsync) resumed>\)?)\s*= 0`)
+	syncFailedPattern = regexp.MustCompile(`(?:fdatasync|fsync).*= -1 EIO`)
 )
 
-// readTrace gives marks and syncs in the order of the trace. A sync that took no time is two entries.
-func readTrace(t *testing.T, path string) []traced {
+// readTrace returns the markers and syncs in a trace file, in order. A sync that starts and returns on the same line
+// yields two events.
+func readTrace(t *testing.T, path string) []traceEvent {
 	t.Helper()
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	var out []traced
-	lines := bufio.NewScanner(f)
-	lines.Buffer(make([]byte, 1<<20), 1<<20)
-	for lines.Scan() {
-		text := lines.Text()
-		process, _, _ := strings.Cut(text, " ")
-		if m := markLine.FindStringSubmatch(text); m != nil {
-			out = append(out, traced{"mark", m[1], process})
+	var events []traceEvent
+	scanner := bufio.NewScanner(f)
+	scanner.Buffer(make([]byte, 1<<20), 1<<20)
+	for scanner.Scan() {
+		text := scanner.Text()
+		threadID, _, _ := strings.Cut(text, " ")
+		if m := markPattern.FindStringSubmatch(text); m != nil {
+			events = append(events, traceEvent{"mark", m[1], threadID})
 			continue
 		}
-		if syncBegins.MatchString(text) {
-			out = append(out, traced{"sync", "", process})
+		if syncStartPattern.MatchString(text) {
+			events = append(events, traceEvent{"sync", "", threadID})
 		}
 		switch {
-		case syncOK.MatchString(text):
-			out = append(out, traced{"synced", "", process})
-		case syncFails.MatchString(text):
-			out = append(out, traced{"failed", "", process})
+		case syncOKPattern.MatchString(text):
+			events = append(events, traceEvent{"synced", "", threadID})
+		case syncFailedPattern.MatchString(text):
+			events = append(events, traceEvent{"failed", "", threadID})
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := scanner.Err(); err != nil {
 		t.Fatal(err)
 	}
-	return out
+	return events
 }
 
-// traceJobs start often and do little.
+// traceJobs returns jobs that start often and do little work.
 func traceJobs() []*rig.Job {
 	return []*rig.Job{
 		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
@@ -79,59 +80,59 @@ func traceJobs() []*rig.Job {
 	}
 }
 
-func startCluster(t *testing.T, nodes int, jobs []*rig.Job, extra string) (*rig.Cluster, *rig.History) {
+func newTestCluster(t *testing.T, nodeCount int, jobs []*rig.Job, extraConfig string) (*rig.Cluster, *rig.History) {
 	t.Helper()
-	dir := testDir(t)
-	c, err := pointedCluster(dir, built(t), nodes, jobs, extra)
+	dir := newTestDir(t)
+	cluster, err := newCrashCluster(dir, mustBuild(t), nodeCount, jobs, extraConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(c.Kill)
-	return c, rig.NewHistory()
+	t.Cleanup(cluster.Kill)
+	return cluster, rig.NewHistory()
 }
 
-// checkAtRest ends what is started, waits for rest and checks.
-func checkAtRest(t *testing.T, c *rig.Cluster, h *rig.History, op *rig.Operator) rig.Evidence {
+// drainAndCheck prevents new runs, waits for the active runs to finish, and fails the test for each violation.
+func drainAndCheck(t *testing.T, cluster *rig.Cluster, history *rig.History, operator *rig.Operator) rig.Evidence {
 	t.Helper()
-	end, err := op.Maintain(t.Context(), "all", "")
+	finalWindow, err := operator.Maintain(t.Context(), "all", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Rest(t.Context(), 2*time.Minute); err != nil {
+	if err := cluster.Rest(t.Context(), 2*time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end", c.OnlyNodes); err != nil {
+	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end", cluster.OnlyNodes); err != nil {
 		t.Error(err)
 	}
-	e, err := collect(t.Context(), c, h, end)
+	evidence, err := collectEvidence(t.Context(), cluster, history, finalWindow)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("checked: %s", e.Size())
-	for _, v := range rig.Check(e) {
+	t.Logf("checked: %s", evidence.Size())
+	for _, v := range rig.Check(evidence) {
 		t.Error(v.Say())
 	}
-	return e
+	return evidence
 }
 
-// TestSyncBetweenClaimAndGrant holds the node to a sync of the disk that begins after a start claim is proposed and is over
-// before its outcome is known, so before any grant can be written.
+// TestSyncBetweenClaimAndGrant checks that the node syncs its disk after proposing a start claim, and that the sync
+// returns before the claim's outcome is known, and thus before any grant is sent.
 func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	t.Parallel()
 	testenv.RequireProgram(t, "strace")
-	c, h := startCluster(t, 1, traceJobs(), "")
-	trace := filepath.Join(c.Dir, "trace")
-	c.Env = []string{"SP_CRASHMARKS=1"}
-	n := c.Nodes[0]
-	n.Wrap = []string{"strace", "-f", "-qq", "-s", "100", "-e", "trace=fdatasync,fsync,write", "-e", "signal=none", "-b", "execve", "-o", trace}
-	if err := c.StartAll(t.Context()); err != nil {
+	cluster, history := newTestCluster(t, 1, traceJobs(), "")
+	trace := filepath.Join(cluster.Dir, "trace")
+	cluster.Env = []string{"SP_CRASHMARKS=1"}
+	node := cluster.Nodes[0]
+	node.Wrap = []string{"strace", "-f", "-qq", "-s", "100", "-e", "trace=fdatasync,fsync,write", "-e", "signal=none", "-b", "execve", "-o", trace}
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.Seen = time.Now()
+	history.Seen = time.Now()
 	err := rig.WaitFor(t.Context(), 5*time.Minute, "five grants", func() error {
 		granted := make(map[string]bool)
-		for _, l := range readTrace(t, trace) {
-			if claim, ok := strings.CutPrefix(l.text, "grant "); ok {
+		for _, event := range readTrace(t, trace) {
+			if claim, ok := strings.CutPrefix(event.text, "grant "); ok {
 				granted[claim] = true
 			}
 		}
@@ -143,42 +144,43 @@ func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	checkAtRest(t, c, h, &rig.Operator{C: c, H: h, P: "k"})
-	checkSyncs(t, readTrace(t, trace))
+	drainAndCheck(t, cluster, history, &rig.Operator{C: cluster, H: history, P: "k"})
+	assertGrantsFollowSyncs(t, readTrace(t, trace))
 }
 
-// checkSyncs holds outcomes and grants to a sync that began after the start claim was proposed, and was over. A wrapper that asks again may be
-// granted the start by a claim that it made before, and whose outcome nobody waited for any more.
-func checkSyncs(t *testing.T, trace []traced) {
+// assertGrantsFollowSyncs checks that each outcome and each grant of a start claim follows a completed sync that began
+// after the claim was proposed. For a grant, any proposal of the same claim counts, because a wrapper that asks again
+// may be granted the start by an earlier proposal whose caller had stopped waiting.
+func assertGrantsFollowSyncs(t *testing.T, trace []traceEvent) {
 	t.Helper()
 	type proposal struct {
 		claim  string
 		synced bool
 	}
-	proposals := make(map[string]*proposal) // by number
-	begun := make(map[string][]*proposal)   // by thread: those that were made when its sync began
+	proposals := make(map[string]*proposal)            // by proposal number
+	proposedBeforeSync := make(map[string][]*proposal) // by thread ID
 	committed, granted := make(map[string]bool), make(map[string]bool)
-	for _, l := range trace {
-		f := strings.Fields(l.text)
+	for _, event := range trace {
+		fields := strings.Fields(event.text)
 		switch {
-		case l.kind == "sync":
-			begun[l.process] = slices.Collect(maps.Values(proposals))
-		case l.kind == "synced":
-			for _, p := range begun[l.process] {
+		case event.kind == "sync":
+			proposedBeforeSync[event.threadID] = slices.Collect(maps.Values(proposals))
+		case event.kind == "synced":
+			for _, p := range proposedBeforeSync[event.threadID] {
 				p.synced, committed[p.claim] = true, true
 			}
-		case l.kind != "mark":
-		case f[0] == "proposal" && f[2] == "StartTarget":
-			proposals[f[1]] = &proposal{claim: f[3]}
-		case f[0] == "outcome" && f[2] == "StartTarget" && f[3] == "ok":
-			if p := proposals[f[1]]; p == nil || !p.synced {
-				t.Errorf("start claim %s had its outcome without a sync after its proposal", f[4])
+		case event.kind != "mark":
+		case fields[0] == "proposal" && fields[2] == "StartTarget":
+			proposals[fields[1]] = &proposal{claim: fields[3]}
+		case fields[0] == "outcome" && fields[2] == "StartTarget" && fields[3] == "ok":
+			if p := proposals[fields[1]]; p == nil || !p.synced {
+				t.Errorf("start claim %s had its outcome without a sync after its proposal", fields[4])
 			}
-		case f[0] == "grant":
-			if !committed[f[1]] {
-				t.Errorf("the start was granted to claim %s without a sync after its proposal", f[1])
+		case fields[0] == "grant":
+			if !committed[fields[1]] {
+				t.Errorf("the start was granted to claim %s without a sync after its proposal", fields[1])
 			}
-			granted[f[1]] = true
+			granted[fields[1]] = true
 		}
 	}
 	if len(granted) < 5 {
@@ -187,83 +189,84 @@ func checkSyncs(t *testing.T, trace []traced) {
 	t.Logf("%d grants, each after a sync that followed the proposal of its claim", len(granted))
 }
 
-// TestFailedSyncEndsTheNode makes every sync fail from some moment on: the node ends, nothing that it was asked after that is
-// acknowledged, and what it acknowledged before is in the replicated state when it is started again.
-func TestFailedSyncEndsTheNode(t *testing.T) {
+// TestFailedSyncStopsNode makes every sync fail from a certain moment on. The node must exit without acknowledging any
+// later request. After a restart, the replicated state must contain everything that it acknowledged earlier.
+func TestFailedSyncStopsNode(t *testing.T) {
 	t.Parallel()
 	testenv.RequireProgram(t, "strace")
-	c, h := startCluster(t, 1, traceJobs(), "")
-	c.Env = []string{"SP_CRASHMARKS=1"}
-	if err := c.StartAll(t.Context()); err != nil {
+	cluster, history := newTestCluster(t, 1, traceJobs(), "")
+	cluster.Env = []string{"SP_CRASHMARKS=1"}
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.Seen = time.Now()
-	op := &rig.Operator{C: c, H: h, P: "k"}
+	history.Seen = time.Now()
+	operator := &rig.Operator{C: cluster, H: history, P: "k"}
 	ctx, stop := context.WithCancel(t.Context())
-	asked := make(chan struct{})
+	requestsDone := make(chan struct{})
 	go func() {
-		defer close(asked)
+		defer close(requestsDone)
 		for ctx.Err() == nil {
-			_, _ = op.StartManualRun(ctx, rig.JobManual) // until the node is gone; what was acknowledged is in the history
+			// Requests fail once the node has exited. The history records those that were acknowledged.
+			_, _ = operator.StartManualRun(ctx, rig.JobManual)
 		}
 	}()
-	time.Sleep(3 * time.Second) // something is acknowledged, something is under way
-	n := c.Nodes[0]
-	trace := filepath.Join(c.Dir, "trace")
+	time.Sleep(3 * time.Second) // so that some requests are acknowledged and others in flight
+	node := cluster.Nodes[0]
+	trace := filepath.Join(cluster.Dir, "trace")
 	from := time.Now()
-	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(n.Pid()), "-e", "trace=fdatasync,fsync,write",
+	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(node.Pid()), "-e", "trace=fdatasync,fsync,write",
 		"-e", "signal=none", "-e", "inject=fdatasync:error=EIO:when=3+", "-o", trace)
 	if err := strace.Start(); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case <-n.Gone:
+	case <-node.Gone:
 	case <-time.After(30 * time.Second):
 		t.Error("the node goes on though every sync fails")
-		_ = n.End(syscall.SIGKILL, 10*time.Second)
+		_ = node.End(syscall.SIGKILL, 10*time.Second)
 	}
-	// Wrappers that the node had started are traced too, and live on.
+	// strace also traces the wrappers that the node started. They outlive the node, so strace does not exit by itself.
 	_ = strace.Process.Signal(syscall.SIGTERM)
 	_ = strace.Wait()
 	stop()
-	<-asked
-	if code := n.Proc.ProcessState.ExitCode(); code == 0 {
+	<-requestsDone
+	if code := node.Proc.ProcessState.ExitCode(); code == 0 {
 		t.Error("the node ended with success")
 	}
-	checkNothingAcked(t, readTrace(t, trace))
-	if err := c.StartAll(t.Context()); err != nil {
+	assertNothingAckedAfterFailure(t, readTrace(t, trace))
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h.Down(from, time.Now())
-	checkAtRest(t, c, h, op)
-	if len(h.Started) == 0 {
+	history.Down(from, time.Now())
+	drainAndCheck(t, cluster, history, operator)
+	if len(history.Started) == 0 {
 		t.Error("nothing was acknowledged before")
 	}
 }
 
-// checkNothingAcked holds that nothing proposed after the first failed sync had an outcome, and that no entry counted as
-// stored.
-func checkNothingAcked(t *testing.T, trace []traced) {
+// assertNothingAckedAfterFailure checks that after the first failed sync, no new proposal succeeded and no log entry
+// was reported as stored.
+func assertNothingAckedAfterFailure(t *testing.T, trace []traceEvent) {
 	t.Helper()
-	failed, late, before := false, make(map[string]bool), 0
-	for _, l := range trace {
-		f := strings.Fields(l.text)
+	syncFailed, lateProposals, storedBefore := false, make(map[string]bool), 0
+	for _, event := range trace {
+		fields := strings.Fields(event.text)
 		switch {
-		case l.kind == "failed":
-			failed = true
-		case l.kind != "mark":
-		case f[0] == "proposal" && failed:
-			late[f[1]] = true
-		case f[0] == "outcome" && f[3] == "ok" && late[f[1]]:
-			t.Errorf("proposal %s was made after a sync had failed, and succeeded", f[1])
-		case f[0] == "stored" && f[1] == "ok" && failed:
+		case event.kind == "failed":
+			syncFailed = true
+		case event.kind != "mark":
+		case fields[0] == "proposal" && syncFailed:
+			lateProposals[fields[1]] = true
+		case fields[0] == "outcome" && fields[3] == "ok" && lateProposals[fields[1]]:
+			t.Errorf("proposal %s was made after a sync had failed, and succeeded", fields[1])
+		case fields[0] == "stored" && fields[1] == "ok" && syncFailed:
 			t.Error("an entry counts as stored after a sync had failed")
-		case f[0] == "stored" && f[1] == "ok":
-			before++
+		case fields[0] == "stored" && fields[1] == "ok":
+			storedBefore++
 		}
 	}
-	if !failed || before == 0 {
-		t.Errorf("the trace shows no failure after success: failed %v, stored before %d", failed, before)
+	if !syncFailed || storedBefore == 0 {
+		t.Errorf("the trace shows no failure after success: failed %v, stored before %d", syncFailed, storedBefore)
 	}
-	t.Logf("%d entries stored before the failure; %d proposals after it, none with an outcome", before, len(late))
+	t.Logf("%d entries stored before the failure; %d proposals after it, none with an outcome", storedBefore, len(lateProposals))
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// Names that provocations need.
+// Names of the jobs that the triggers use.
 const (
-	jobBulk = "bulk" // started manually for its output
+	jobBulk = "bulk" // started manually to produce a lot of output
 	jobTick = "tick" // due every second
 )
 
-// clockWorkload is what runs while clocks are wrong: a clock that is set ahead makes all that is due until then due at once.
+// clockWorkload returns the jobs for chains that skew the clocks. There are few of them, because setting a clock ahead
+// makes all ticks in between due at once.
 func clockWorkload() []*rig.Job {
 	return []*rig.Job{
 		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
@@ -23,7 +24,8 @@ func clockWorkload() []*rig.Job {
 	}
 }
 
-// epochWorkload is what runs while records are brought back: commands that are forgotten with it end by themselves.
+// epochWorkload returns the jobs for chains that restore or recover the state. All commands end by themselves, because
+// a run that a restore discards can't be killed.
 func epochWorkload() []*rig.Job {
 	return []*rig.Job{
 		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
@@ -36,21 +38,23 @@ func epochWorkload() []*rig.Job {
 	}
 }
 
-// lossWorkload is what runs while output is lost: no piece that is written at once is so short that it could not be told.
-func lossWorkload() []*rig.Job {
+// outputLossWorkload returns the jobs for chains that delete output. Each chunk that they write is long enough for the
+// checker to identify.
+func outputLossWorkload() []*rig.Job {
 	jobs := epochWorkload()
-	for _, j := range jobs {
-		j.Bytes = max(j.Bytes, 400)
+	for _, job := range jobs {
+		job.Bytes = max(job.Bytes, 400)
 	}
 	return jobs
 }
 
-// workload gives jobs that together use every command: short and long ones, some with output, failing ones, some that meet a
-// held lock, match nothing, run into their timeout, or are started manually alone. The load stays below a core.
-func workload(r *rand.Rand) []*rig.Job {
+// defaultWorkload returns jobs that together exercise every command of the state machine. There are short and long
+// jobs, and jobs that write output, fail, find a lock held, match no machine, time out or only start manually. Together
+// they need less than one core.
+func defaultWorkload(rng *rand.Rand) []*rig.Job {
 	return []*rig.Job{
 		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, Bytes: 3000 + r.IntN(3000), Seconds: 2.5},
+		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, Bytes: 3000 + rng.IntN(3000), Seconds: 2.5},
 		{Name: "chatty", Every: 5, Targets: "m2", Machines: 1, Bytes: 150_000, Seconds: 1.5, Code: 3, Overlap: true},
 		{Name: "nograce", Every: 3, Targets: "m3", Machines: 1, Bytes: 10, Overlap: true, NoGrace: true},
 		{Name: "edited", Every: 3, Targets: "m2", Machines: 1, Bytes: 500, Overlap: true, Edited: true},

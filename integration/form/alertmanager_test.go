@@ -17,45 +17,46 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// notification is what an Alertmanager posts to a webhook.
-type notification struct {
+// alertmanagerWebhook is the body that Alertmanager posts to a webhook.
+type alertmanagerWebhook struct {
 	Status string
 	Alerts []struct{ Labels, Annotations map[string]string }
 }
 
-// A real Alertmanager tells of a job that fails, once, and that it is over. `make integration` names its program.
-func TestARealAlertmanagerTellsOfAFailure(t *testing.T) {
-	program := os.Getenv("ALERTMANAGER")
-	if program == "" {
+// A real Alertmanager must send one notification when a job fails, and one when the job recovers. "make integration"
+// sets ALERTMANAGER to the path of the binary.
+func TestAlertmanagerFiresAndResolves(t *testing.T) {
+	binary := os.Getenv("ALERTMANAGER")
+	if binary == "" {
 		t.Skip("make integration has this one")
 	}
-	came := make(chan notification, 10)
-	people := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		var n notification
+	notifications := make(chan alertmanagerWebhook, 10)
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var n alertmanagerWebhook
 		if err := json.NewDecoder(r.Body).Decode(&n); err != nil {
 			t.Error(err)
 		}
-		came <- n
+		notifications <- n
 	}))
-	t.Cleanup(people.Close)
-	address := alertmanager(t, program, people.URL)
-	bin, err := built()
+	t.Cleanup(receiver.Close)
+	address := startAlertmanager(t, binary, receiver.URL)
+	bin, err := buildBinaries()
 	if err != nil {
 		t.Fatal(err)
 	}
 	job := &rig.Job{Name: "fail", Every: 2, Targets: "m1", Machines: 1, Code: 1}
-	c, err := rig.NewCluster(t.TempDir(), bin, 1, []*rig.Job{job}, fmt.Sprintf("  notify: [am]\nsaltpeter_notify:\n  am: {alertmanager: 'http://%s'}\n", address))
+	cluster, err := rig.NewCluster(t.TempDir(), bin, 1, []*rig.Job{job}, fmt.Sprintf("  notify: [am]\nsaltpeter_notify:\n  am: {alertmanager: 'http://%s'}\n", address))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(c.Kill)
-	if err := c.StartAll(t.Context()); err != nil {
+	t.Cleanup(cluster.Kill)
+	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	expect := func(status string) {
+	expectNotification := func(status string) {
 		t.Helper()
 		select {
-		case n := <-came:
+		case n := <-notifications:
 			if n.Status != status || len(n.Alerts) != 1 || n.Alerts[0].Labels["alertname"] != "SaltpeterJobFailed" || n.Alerts[0].Labels["job_name"] != "fail" || n.Alerts[0].Annotations["summary"] == "" {
 				t.Fatalf("want %s, got %+v", status, n)
 			}
@@ -63,19 +64,19 @@ func TestARealAlertmanagerTellsOfAFailure(t *testing.T) {
 			t.Fatalf("no word that it is %s", status)
 		}
 	}
-	expect("firing")
+	expectNotification("firing")
 	job.Code = 0
-	if err := c.WriteConfig(); err != nil {
+	if err := cluster.WriteConfig(); err != nil {
 		t.Fatal(err)
 	}
-	expect("resolved")
+	expectNotification("resolved")
 }
 
-// alertmanager starts one that tells people by a webhook, and gives its address.
-func alertmanager(t *testing.T, program, people string) string {
+// startAlertmanager starts an Alertmanager that forwards alerts to webhookURL, and returns its address.
+func startAlertmanager(t *testing.T, binary, webhookURL string) string {
 	t.Helper()
 	dir := t.TempDir()
-	config := fmt.Sprintf("route: {receiver: people, group_wait: 1s, group_interval: 1s, repeat_interval: 1h}\nreceivers: [{name: people, webhook_configs: [{url: '%s'}]}]\n", people)
+	config := fmt.Sprintf("route: {receiver: people, group_wait: 1s, group_interval: 1s, repeat_interval: 1h}\nreceivers: [{name: people, webhook_configs: [{url: '%s'}]}]\n", webhookURL)
 	if err := os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -87,13 +88,13 @@ func alertmanager(t *testing.T, program, people string) string {
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), program, "--config.file="+filepath.Join(dir, "config.yml"), "--storage.path="+filepath.Join(dir, "data"), "--web.listen-address="+address, "--cluster.listen-address=")
+	cmd := exec.CommandContext(t.Context(), binary, "--config.file="+filepath.Join(dir, "config.yml"), "--storage.path="+filepath.Join(dir, "data"), "--web.listen-address="+address, "--cluster.listen-address=")
 	cmd.Stderr = t.Output()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // it may have exited already
 		_ = cmd.Wait()
 	})
 	return address

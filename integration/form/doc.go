@@ -1,4 +1,6 @@
-// Package form holds the tests of forming a cluster with real processes: three nodes on addresses of the loopback that begin
-// with nothing, a cluster begun on one of them, its leader killed, a node removed and one added in its place, while a job
-// is due every second.
+// Package form tests cluster formation and operation with real processes. A typical test starts three empty nodes on
+// loopback addresses and initializes the cluster on one of them. It then kills the leader, replaces a node, rotates
+// keys, restores a backup or upgrades the nodes, while a job is due every second.
+//
+// The package contains only tests, which need the build tag system.
 package form

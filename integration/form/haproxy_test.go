@@ -23,58 +23,59 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// TestBehindHAProxy uses three nodes through the load balancer of deploy/haproxy alone: writes, reads of what was written, events,
-// followed output, and wrappers that know no other address, while the node that leads is killed.
-func TestBehindHAProxy(t *testing.T) {
-	r := newRig(t)
-	balancer := r.Subnet + ".9"
-	r.addJob(fmt.Sprintf("behind:\n  schedule: '0 0 1 1 *'\n  targets: m2\n  saltpeter_server_host: %s\n"+
+// TestHAProxyFailover kills the leader while all traffic goes through the load balancer from deploy/haproxy. It covers
+// writes, reads of those writes, the event stream, followed output, and wrappers that know only the balancer's address.
+func TestHAProxyFailover(t *testing.T) {
+	tc := newTestCluster(t)
+	balancer := tc.Subnet + ".9"
+	tc.writeExtraConfig(fmt.Sprintf("behind:\n  schedule: '0 0 1 1 *'\n  targets: m2\n  saltpeter_server_host: %s\n"+
 		"  command: 'for i in $(seq 1 80); do echo \"line $i of $SP_MACHINE_ID\"; sleep 0.1; done'\n", balancer))
-	all := []string{r.addr(1), r.addr(2), r.addr(3)}
+	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	for i := 1; i <= 3; i++ {
-		r.start(i, all...)
+		tc.startNode(i, allAddrs...)
 	}
-	r.begin()
-	leader := r.healthy(1)
-	r.haproxy(balancer)
+	tc.initCluster()
+	leader := tc.waitHealthy(1)
+	tc.startHAProxy(balancer)
 	addrs, err := client.ParseAddrs("http://" + balancer + ":8888")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := client.New(client.Config{Addrs: addrs})
+	apiClient, err := client.New(client.Config{Addrs: addrs})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	defer apiClient.Close()
 
-	events := r.watch(c)
+	events := tc.recordEvents(apiClient)
 	var run string
-	r.until("a start through the balancer", func(ctx context.Context) (bool, error) {
-		started, err := c.Start(ctx, client.Start{Job: "behind", Key: "behind"})
+	tc.waitFor("a start through the balancer", func(ctx context.Context) (bool, error) {
+		started, err := apiClient.Start(ctx, client.Start{Job: "behind", Key: "behind"})
 		run = started.Value.ID
 		return err == nil, err
 	})
 	var output bytes.Buffer
-	followed := make(chan error, 1)
-	go func() { followed <- c.Output(t.Context(), run, "m2", 0, true, &output) }()
-	r.until("the first output", func(ctx context.Context) (bool, error) {
-		m, err := c.Machine(ctx, run, "m2")
+	followErr := make(chan error, 1)
+	go func() { followErr <- apiClient.Output(t.Context(), run, "m2", 0, true, &output) }()
+	tc.waitFor("the first output", func(ctx context.Context) (bool, error) {
+		m, err := apiClient.Machine(ctx, run, "m2")
 		return m.Value.Stored > 0, err
 	})
-	r.stop(leader, syscall.SIGKILL)
-	// Round robin: what one node wrote is read on another, with nothing said about an index.
+	tc.stopNode(leader, syscall.SIGKILL)
+	// The balancer uses round robin, so each run is written on one node and read on another. The client passes no log
+	// index.
 	for i := range 30 {
 		var started client.Answer[api.Run]
-		r.until("a start after the leader's death", func(ctx context.Context) (bool, error) {
+		tc.waitFor("a start after the leader's death", func(ctx context.Context) (bool, error) {
 			var err error
-			started, err = c.Start(ctx, client.Start{Job: "tick", Key: fmt.Sprint("behind-", i)})
+			started, err = apiClient.Start(ctx, client.Start{Job: "tick", Key: fmt.Sprint("behind-", i)})
 			return err == nil, err
 		})
-		if _, err := c.Run(t.Context(), started.Value.ID); err != nil {
+		if _, err := apiClient.Run(t.Context(), started.Value.ID); err != nil {
 			t.Errorf("start %d is not there: %v", i, err)
 		}
 	}
-	if err := <-followed; err != nil {
+	if err := <-followErr; err != nil {
 		t.Errorf("followed output: %v", err)
 	}
 	var want bytes.Buffer
@@ -84,103 +85,106 @@ func TestBehindHAProxy(t *testing.T) {
 	if !bytes.Equal(output.Bytes(), want.Bytes()) {
 		t.Errorf("followed output: %d bytes of %d", output.Len(), want.Len())
 	}
-	events.check(t, c, run)
+	events.assertComplete(t, apiClient, run)
 }
 
-// TestHAProxyLosesNothing reads and writes through the load balancer while two leaders are killed and a node hangs: no read fails, and changes fail
-// only with an answer that says to come again. Nodes that are well stay in.
-func TestHAProxyLosesNothing(t *testing.T) {
-	r := newRig(t)
-	balancer := r.Subnet + ".9"
-	r.addJob("often:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: 'true'\n  allow_overlap: 'i know what i am doing!'\n")
-	all := []string{r.addr(1), r.addr(2), r.addr(3)}
+// TestHAProxyDropsNoRequests reads and writes through the load balancer while two leaders are killed and one node
+// hangs. No read may fail, and a write may fail only with a retryable response. HAProxy must not mark a healthy node as
+// down.
+func TestHAProxyDropsNoRequests(t *testing.T) {
+	tc := newTestCluster(t)
+	balancer := tc.Subnet + ".9"
+	tc.writeExtraConfig("often:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: 'true'\n  allow_overlap: 'i know what i am doing!'\n")
+	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	for i := 1; i <= 3; i++ {
-		r.start(i, all...)
+		tc.startNode(i, allAddrs...)
 	}
-	r.begin()
-	leader := r.healthy(1)
-	log := r.haproxy(balancer)
+	tc.initCluster()
+	leader := tc.waitHealthy(1)
+	log := tc.startHAProxy(balancer)
 	url := "http://" + balancer + ":8888/api/v1"
-	r.until("an answer through the balancer", func(context.Context) (bool, error) { return askHTTP(t, http.MethodGet, url+"/jobs", "") == "", nil })
+	tc.waitFor("an answer through the balancer", func(context.Context) (bool, error) { return probeHTTP(t, http.MethodGet, url+"/jobs", "") == "", nil })
 
 	ctx, stop := context.WithCancel(t.Context())
-	var reads, changes, later, readsLater atomic.Int64
+	var reads, writes, retryableWrites, retryableReads atomic.Int64
 	var users sync.WaitGroup
 	for i := range 4 {
 		users.Go(func() {
 			for k := 0; ctx.Err() == nil; k++ {
-				if why := askHTTP(t, http.MethodGet, url+"/runs?limit=5", ""); why == again {
-					readsLater.Add(1)
-				} else if why != "" {
-					t.Errorf("read %d: %s", reads.Load(), why)
+				if problem := probeHTTP(t, http.MethodGet, url+"/runs?limit=5", ""); problem == retryLater {
+					retryableReads.Add(1)
+				} else if problem != "" {
+					t.Errorf("read %d: %s", reads.Load(), problem)
 				}
 				reads.Add(1)
 				if k%10 != 0 {
 					continue
 				}
-				changes.Add(1)
-				if why := askHTTP(t, http.MethodPost, url+"/jobs/often/runs", fmt.Sprintf("lossless-%d-%d", i, k)); why == again {
-					later.Add(1)
-				} else if why != "" {
-					t.Errorf("change: %s", why)
+				writes.Add(1)
+				if problem := probeHTTP(t, http.MethodPost, url+"/jobs/often/runs", fmt.Sprintf("lossless-%d-%d", i, k)); problem == retryLater {
+					retryableWrites.Add(1)
+				} else if problem != "" {
+					t.Errorf("change: %s", problem)
 				}
 			}
 		})
 	}
-	hurt := map[int]bool{}
+	killed := map[int]bool{}
 	for range 2 {
-		hurt[leader] = true
-		r.stop(leader, syscall.SIGKILL)
-		r.start(leader, all...)
-		leader = r.healthy(leader)
+		killed[leader] = true
+		tc.stopNode(leader, syscall.SIGKILL)
+		tc.startNode(leader, allAddrs...)
+		leader = tc.waitHealthy(leader)
 	}
-	r.until("a thousand reads", func(context.Context) (bool, error) { return reads.Load() >= 1000, nil })
+	tc.waitFor("a thousand reads", func(context.Context) (bool, error) { return reads.Load() >= 1000, nil })
 	stop()
 	users.Wait()
-	t.Logf("%d reads, %d changes, of which %d were told to come again", reads.Load(), changes.Load(), later.Load())
-	crowded := false
+	t.Logf("%d reads, %d changes, of which %d were told to come again", reads.Load(), writes.Load(), retryableWrites.Load())
+	hostOverloaded := false
 	for line := range strings.Lines(log.String()) {
 		for i := 1; i <= 3; i++ {
 			switch {
-			case hurt[i] || !strings.Contains(line, fmt.Sprintf("nodes/n%d is DOWN", i)):
-			case strings.Contains(line, "timeout"): // it answers the checks later than in 250 ms: this host has too much to do
-				crowded = true
+			case killed[i] || !strings.Contains(line, fmt.Sprintf("nodes/n%d is DOWN", i)):
+			case strings.Contains(line, "timeout"):
+				// The node needed more than 250 ms to respond to a health check, so this host is overloaded.
+				hostOverloaded = true
 			default:
 				t.Errorf("n%d was taken out, and nothing was wrong with it: %s", i, line)
 			}
 		}
 	}
-	if n := readsLater.Load(); n > 0 && !crowded {
+	if n := retryableReads.Load(); n > 0 && !hostOverloaded {
 		t.Errorf("%d reads were told to come again", n)
 	}
 
 	hung := leader%3 + 1
-	down := fmt.Sprintf("nodes/n%d is DOWN", hung)
-	before := strings.Count(log.String(), down)
-	if err := r.nodes[hung].proc.Signal(syscall.SIGSTOP); err != nil {
+	downMessage := fmt.Sprintf("nodes/n%d is DOWN", hung)
+	downCount := strings.Count(log.String(), downMessage)
+	if err := tc.nodes[hung].proc.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	begun := time.Now()
-	r.until("the node that hangs to be taken out", func(context.Context) (bool, error) { return strings.Count(log.String(), down) > before, nil })
-	t.Logf("a node that hangs is out after %s", time.Since(begun).Round(time.Millisecond))
-	for range 30 { // one that got to that node would wait for 75 s
-		if why := askHTTP(t, http.MethodGet, url+"/jobs", ""); why != "" && (why != again || !crowded) {
-			t.Errorf("beside a node that hangs: %s", why)
+	hungAt := time.Now()
+	tc.waitFor("the node that hangs to be taken out", func(context.Context) (bool, error) { return strings.Count(log.String(), downMessage) > downCount, nil })
+	t.Logf("a node that hangs is out after %s", time.Since(hungAt).Round(time.Millisecond))
+	for range 30 { // a request that reached the hung node would wait for 75 s
+		if problem := probeHTTP(t, http.MethodGet, url+"/jobs", ""); problem != "" && (problem != retryLater || !hostOverloaded) {
+			t.Errorf("beside a node that hangs: %s", problem)
 		}
 	}
-	if took := time.Since(begun); took > time.Minute {
-		t.Errorf("beside a node that hangs 30 reads took %s", took)
+	if elapsed := time.Since(hungAt); elapsed > time.Minute {
+		t.Errorf("beside a node that hangs 30 reads took %s", elapsed)
 	}
-	if err := r.nodes[hung].proc.Signal(syscall.SIGCONT); err != nil {
+	if err := tc.nodes[hung].proc.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// again says that an answer asks to come again.
-const again = "come again"
+// retryLater is the result of probeHTTP for a retryable error response.
+const retryLater = "come again"
 
-// askHTTP makes one request and says what is wrong with the answer. It does not try again by itself.
-func askHTTP(t *testing.T, method, url, key string) (wrong string) {
+// probeHTTP sends one request, without retries. It returns "" on success, retryLater for a retryable error, and
+// otherwise a description of the failure.
+func probeHTTP(t *testing.T, method, url, idempotencyKey string) (problem string) {
 	t.Helper()
 	body := ""
 	if method == http.MethodPost {
@@ -191,28 +195,29 @@ func askHTTP(t *testing.T, method, url, key string) (wrong string) {
 		t.Fatal(err)
 	}
 	req.Header.Set("Content-Type", "application/json")
-	if key != "" {
-		req.Header.Set("Idempotency-Key", key)
+	if idempotencyKey != "" {
+		req.Header.Set("Idempotency-Key", idempotencyKey)
 	}
-	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // a client would repeat what a closed connection did not answer
+	// Use a bare transport, because a client would retry a request whose connection was closed without a response.
+	resp, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
 		return err.Error()
 	}
 	defer resp.Body.Close()
 	text, err := io.ReadAll(resp.Body)
-	var p api.Problem
+	var apiProblem api.Problem
 	switch {
 	case err != nil:
 		return err.Error()
 	case resp.StatusCode < 300:
 		return ""
-	case json.Unmarshal(text, &p) == nil && p.Retryable && resp.Header.Get("Retry-After") != "":
-		return again
+	case json.Unmarshal(text, &apiProblem) == nil && apiProblem.Retryable && resp.Header.Get("Retry-After") != "":
+		return retryLater
 	}
 	return fmt.Sprintf("%d %s", resp.StatusCode, text)
 }
 
-// syncBuffer is a log that is read while it is written.
+// syncBuffer is a buffer that can be read and written concurrently.
 type syncBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -230,72 +235,75 @@ func (b *syncBuffer) String() string {
 	return b.text.String()
 }
 
-// haproxy runs the real one with the file that people are given.
-func (r *formed) haproxy(bind string) *syncBuffer {
-	r.t.Helper()
-	program := testenv.RequireProgram(r.t, "haproxy")
+// startHAProxy runs HAProxy with the configuration file that is shipped to users, and returns its log.
+func (tc *testCluster) startHAProxy(bind string) *syncBuffer {
+	tc.t.Helper()
+	program := testenv.RequireProgram(tc.t, "haproxy")
 	cmd := exec.Command(program, "-db", "-f", "../../deploy/haproxy/haproxy.cfg")
 	cmd.Env = append(os.Environ(), "SP_BIND="+bind)
 	for i := 1; i <= 3; i++ {
-		cmd.Env = append(cmd.Env, fmt.Sprintf("SP_NODE_%d=%s.%d", i, r.Subnet, i))
+		cmd.Env = append(cmd.Env, fmt.Sprintf("SP_NODE_%d=%s.%d", i, tc.Subnet, i))
 	}
 	log := new(syncBuffer)
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := cmd.Start(); err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	r.t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it may have ended
-		_ = cmd.Wait()         // killed
-		if r.t.Failed() {
-			r.t.Logf("haproxy:\n%s", log)
+	tc.t.Cleanup(func() {
+		_ = cmd.Process.Kill() // it may have exited already
+		_ = cmd.Wait()         // it was killed
+		if tc.t.Failed() {
+			tc.t.Logf("haproxy:\n%s", log)
 		}
 	})
 	return log
 }
 
-// watched are the events that came through one stream.
-type watched struct {
+// eventRecorder collects the IDs of the events that arrive on one event stream.
+type eventRecorder struct {
 	mu   sync.Mutex
 	ids  []string
 	gaps int
 }
 
-// watch follows the events of the cluster until the test ends.
-func (r *formed) watch(c *client.Client) *watched {
-	w := new(watched)
-	ctx, cancel := context.WithCancel(r.t.Context())
-	ended := make(chan struct{})
+// recordEvents follows the cluster's change feed until the test ends.
+func (tc *testCluster) recordEvents(c *client.Client) *eventRecorder {
+	rec := new(eventRecorder)
+	ctx, cancel := context.WithCancel(tc.t.Context())
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
-		_ = c.Events(ctx, client.EventsAfter{Since: "0", Follow: true}, func(e client.StreamEvent) error { // canceled in the end
-			w.mu.Lock()
-			defer w.mu.Unlock()
+		defer close(done)
+		// The stream always ends with the cancellation error.
+		_ = c.Events(ctx, client.EventsAfter{Since: "0", Follow: true}, func(e client.StreamEvent) error {
+			rec.mu.Lock()
+			defer rec.mu.Unlock()
 			if e.Gap != nil {
-				w.gaps++
+				rec.gaps++
 				return nil
 			}
-			if strings.HasPrefix(e.Event.Type, "leader-") { // a node tells them by itself; they have no place in the feed
+			// Each node generates leader events locally, so they are not part of the change feed.
+			if strings.HasPrefix(e.Event.Type, "leader-") {
 				return nil
 			}
-			w.ids = append(w.ids, e.Event.ID)
+			rec.ids = append(rec.ids, e.Event.ID)
 			return nil
 		})
 	}()
-	r.t.Cleanup(func() {
+	tc.t.Cleanup(func() {
 		cancel()
-		<-ended
+		<-done
 	})
-	return w
+	return rec
 }
 
-// check holds the stream to be whole: the same events, each once, as somebody sees who reads them afterwards.
-func (w *watched) check(t *testing.T, c *client.Client, run string) {
+// assertComplete checks that the stream delivered the same events as a later read of the change feed, each exactly
+// once.
+func (rec *eventRecorder) assertComplete(t *testing.T, c *client.Client, run string) {
 	t.Helper()
-	var all []string
+	var want []string
 	finished := false
 	err := c.Events(t.Context(), client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
-		all = append(all, e.Event.ID)
+		want = append(want, e.Event.ID)
 		finished = finished || e.Event.Type == "run-finished" && e.Event.Run == run
 		return nil
 	})
@@ -303,20 +311,20 @@ func (w *watched) check(t *testing.T, c *client.Client, run string) {
 		t.Fatalf("read events: %v, the run's end among them: %v", err, finished)
 	}
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(50 * time.Millisecond) {
-		w.mu.Lock()
-		got, gaps := w.ids, w.gaps
-		w.mu.Unlock()
-		if len(got) >= len(all) {
-			for i := range all {
-				if got[i] != all[i] || gaps > 0 {
-					t.Fatalf("event %d was %s in the stream and is %s; %d gaps", i, got[i], all[i], gaps)
+		rec.mu.Lock()
+		got, gaps := rec.ids, rec.gaps
+		rec.mu.Unlock()
+		if len(got) >= len(want) {
+			for i := range want {
+				if got[i] != want[i] || gaps > 0 {
+					t.Fatalf("event %d was %s in the stream and is %s; %d gaps", i, got[i], want[i], gaps)
 				}
 			}
-			t.Logf("%d events through the balancer, over the death of the leader", len(all))
+			t.Logf("%d events through the balancer, over the death of the leader", len(want))
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("the stream brought %d events of %d", len(got), len(all))
+			t.Fatalf("the stream brought %d events of %d", len(got), len(want))
 		}
 	}
 }

@@ -19,157 +19,160 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// gate gives a job whose command runs until open is called, and adds one, quick, that is over at once.
-func (r *formed) gate() (job string, open func()) {
-	r.t.Helper()
-	file := r.dir + "/gate"
+// addGateJobs adds the job "gate", whose command runs until openGate is called, and the job "quick", which ends
+// immediately. It returns the name of the first.
+func (tc *testCluster) addGateJobs() (job string, openGate func()) {
+	tc.t.Helper()
+	file := tc.dir + "/gate"
 	text := fmt.Sprintf("gate:\n  schedule: '0 0 1 1 *'\n  targets: m2\n  command: 'while [ ! -e %s ]; do echo waiting; sleep 0.2; done; echo through'\n"+
 		"quick:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: echo quick\n", file)
-	if err := os.WriteFile(r.dir+"/config/gate.yaml", []byte(text), 0o600); err != nil {
-		r.t.Fatal(err)
+	if err := os.WriteFile(tc.dir+"/config/gate.yaml", []byte(text), 0o600); err != nil {
+		tc.t.Fatal(err)
 	}
 	return "gate", func() {
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
-			r.t.Fatal(err)
+			tc.t.Fatal(err)
 		}
 	}
 }
 
-// setKeys writes the key files of all nodes, newest first.
-func (r *formed) setKeys(i int, list ...keys.Key) {
-	r.t.Helper()
+// writeKeyFile gives node i its own key file with the given keys. The first key is the current one.
+func (tc *testCluster) writeKeyFile(i int, keyList ...keys.Key) {
+	tc.t.Helper()
 	var text strings.Builder
-	for _, k := range list {
+	for _, k := range keyList {
 		text.WriteString(k.Hex() + "\n")
 	}
-	r.keys[i] = fmt.Sprintf("%s/key%d", r.dir, i)
-	if err := os.WriteFile(r.keys[i], []byte(text.String()), 0o600); err != nil {
-		r.t.Fatal(err)
+	tc.keyFiles[i] = fmt.Sprintf("%s/key%d", tc.dir, i)
+	if err := os.WriteFile(tc.keyFiles[i], []byte(text.String()), 0o600); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-// restartAll gives each node in turn another list of keys.
-func (r *formed) restartAll(list ...keys.Key) {
-	r.t.Helper()
+// restartAllWithKeys restarts the nodes one by one with a new list of keys.
+func (tc *testCluster) restartAllWithKeys(keyList ...keys.Key) {
+	tc.t.Helper()
 	for i := 1; i <= 3; i++ {
-		r.setKeys(i, list...)
-		r.stop(i, syscall.SIGTERM)
-		r.start(i, r.addr(1), r.addr(2), r.addr(3))
-		r.healthy(i)
+		tc.writeKeyFile(i, keyList...)
+		tc.stopNode(i, syscall.SIGTERM)
+		tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
+		tc.waitHealthy(i)
 	}
 }
 
-// succeeds waits for the end of a run that has to end well.
-func (r *formed) succeeds(run string) {
-	r.t.Helper()
-	r.until("the end of "+run, func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[2].Run(ctx, run)
+// waitForSuccess waits for a run to end, and fails the test unless it succeeded.
+func (tc *testCluster) waitForSuccess(run string) {
+	tc.t.Helper()
+	tc.waitFor("the end of "+run, func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[2].Run(ctx, run)
 		if err == nil && got.Value.Final() && got.Value.State != "ok" {
-			r.t.Fatalf("%s ended %s", run, got.Value.State)
+			tc.t.Fatalf("%s ended %s", run, got.Value.State)
 		}
 		return err == nil && got.Value.Final(), err
 	})
 }
 
-// TestKeysRotate: the key of a cluster is exchanged while a run goes on that was launched under the old one. A node that drops
-// the old key too early ends itself and names the run.
-func TestKeysRotate(t *testing.T) {
-	r := newRig(t)
-	job, open := r.gate()
-	old, next := keys.Generate(), keys.Generate()
+// TestKeyRotationDuringRun rotates the cluster key while a run that was launched with the old key is still running. A
+// node that drops the old key too early must exit with an error that names the run.
+func TestKeyRotationDuringRun(t *testing.T) {
+	tc := newTestCluster(t)
+	job, openGate := tc.addGateJobs()
+	oldKey, newKey := keys.Generate(), keys.Generate()
 	for i := 1; i <= 3; i++ {
-		r.setKeys(i, old)
-		r.start(i, r.addr(1), r.addr(2), r.addr(3))
+		tc.writeKeyFile(i, oldKey)
+		tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
 	}
-	r.begin()
-	r.healthy(2)
+	tc.initCluster()
+	tc.waitHealthy(2)
 	var run string
-	r.until("the configuration is active", func(ctx context.Context) (bool, error) {
-		started, err := r.nodes[3].Start(ctx, client.Start{Job: job, Key: "gate"})
+	tc.waitFor("the configuration is active", func(ctx context.Context) (bool, error) {
+		started, err := tc.nodes[3].Start(ctx, client.Start{Job: job, Key: "gate"})
 		run = started.Value.ID
 		return err == nil, err
 	})
-	r.until("the command runs", func(ctx context.Context) (bool, error) {
+	tc.waitFor("the command runs", func(ctx context.Context) (bool, error) {
 		var out bytes.Buffer
-		err := r.nodes[2].Output(ctx, run, "m2", 0, false, &out)
+		err := tc.nodes[2].Output(ctx, run, "m2", 0, false, &out)
 		return strings.HasPrefix(out.String(), "waiting\n"), err
 	})
-	r.restartAll(old, next)
-	r.restartAll(next, old)
+	tc.restartAllWithKeys(oldKey, newKey)
+	tc.restartAllWithKeys(newKey, oldKey)
 
-	again, err := r.nodes[1].Start(t.Context(), client.Start{Job: "quick", Key: "under-new"})
+	quickRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "quick", Key: "under-new"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.dropTooEarly(1, run, next)
-	r.setKeys(1, next, old)
-	r.start(1, r.addr(2))
-	r.healthy(1)
-	r.succeeds(again.Value.ID)
-	open()
-	r.succeeds(run)
+	tc.assertExitsWithoutOldKey(1, run, newKey)
+	tc.writeKeyFile(1, newKey, oldKey)
+	tc.startNode(1, tc.addr(2))
+	tc.waitHealthy(1)
+	tc.waitForSuccess(quickRun.Value.ID)
+	openGate()
+	tc.waitForSuccess(run)
 	var out bytes.Buffer
-	if err := r.nodes[1].Output(t.Context(), run, "m2", 0, false, &out); err != nil || !strings.HasSuffix(out.String(), "waiting\nthrough\n") {
+	if err := tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out); err != nil || !strings.HasSuffix(out.String(), "waiting\nthrough\n") {
 		t.Errorf("output %q, %v", out.String(), err)
 	}
-	r.restartAll(next)
-	last, err := r.nodes[1].Start(t.Context(), client.Start{Job: job, Key: "after"})
+	tc.restartAllWithKeys(newKey)
+	lastRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: job, Key: "after"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.succeeds(last.Value.ID)
+	tc.waitForSuccess(lastRun.Value.ID)
 }
 
-// dropTooEarly restarts node i without the old key.
-func (r *formed) dropTooEarly(i int, run string, left keys.Key) {
-	r.t.Helper()
-	r.setKeys(i, left)
-	r.stop(i, syscall.SIGTERM)
-	r.start(i, r.addr(1), r.addr(2), r.addr(3))
-	n := r.nodes[i]
+// assertExitsWithoutOldKey restarts node i with only remainingKey, and checks that it exits with an error that names
+// the run.
+func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey keys.Key) {
+	tc.t.Helper()
+	tc.writeKeyFile(i, remainingKey)
+	tc.stopNode(i, syscall.SIGTERM)
+	tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
+	n := tc.nodes[i]
 	select {
 	case <-n.proc.Gone:
 	case <-time.After(15 * time.Second):
-		r.t.Fatalf("n%d works without a key that it needs", i)
+		tc.t.Fatalf("n%d works without a key that it needs", i)
 	}
-	delete(r.nodes, i)
+	delete(tc.nodes, i)
 	n.Close()
-	text, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", r.dir, i))
+	text, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	if code := n.proc.Proc.ProcessState.ExitCode(); code != 1 || !strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
-		r.t.Errorf("n%d ended with %d:\n%s", i, code, text[max(0, len(text)-2000):])
+		tc.t.Errorf("n%d ended with %d:\n%s", i, code, text[max(0, len(text)-2000):])
 	}
 }
 
-// TestAMemberThatMissedAKeyExchange: it is away while the cluster's key is exchanged. The others say that of it, not that it is dead; it says what it
-// lacks, and when it has that it works again.
-func TestAMemberThatMissedAKeyExchange(t *testing.T) {
-	r := newRig(t)
-	all := []string{r.addr(1), r.addr(2), r.addr(3)}
-	old, next := keys.Generate(), keys.Generate()
+// TestMemberMissesKeyRotation rotates the cluster key while one member is down. The other nodes must report the key
+// mismatch instead of a dead node. The member must report that it needs the new key, and must work again once it has
+// that key.
+func TestMemberMissesKeyRotation(t *testing.T) {
+	tc := newTestCluster(t)
+	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
+	oldKey, newKey := keys.Generate(), keys.Generate()
 	for i := 1; i <= 3; i++ {
-		r.setKeys(i, old)
-		r.start(i, all...)
+		tc.writeKeyFile(i, oldKey)
+		tc.startNode(i, allAddrs...)
 	}
-	r.begin()
-	r.healthy(2)
-	r.stop(3, syscall.SIGTERM)
-	for _, list := range [][]keys.Key{{next, old}, {next}} {
-		r.idle(1)
+	tc.initCluster()
+	tc.waitHealthy(2)
+	tc.stopNode(3, syscall.SIGTERM)
+	for _, keyList := range [][]keys.Key{{newKey, oldKey}, {newKey}} {
+		tc.drainRuns(1)
 		for i := 1; i <= 2; i++ {
-			r.stop(i, syscall.SIGTERM)
-			r.setKeys(i, list...)
+			tc.stopNode(i, syscall.SIGTERM)
+			tc.writeKeyFile(i, keyList...)
 		}
 		for i := 1; i <= 2; i++ {
-			r.start(i, all...)
+			tc.startNode(i, allAddrs...)
 		}
 	}
-	r.start(3, all...)
+	tc.startNode(3, allAddrs...)
 	for i := 1; i <= 2; i++ {
-		r.until(fmt.Sprintf("n%d to say why n3 is not there", i), func(ctx context.Context) (bool, error) {
-			got, err := r.nodes[i].Health(ctx)
+		tc.waitFor(fmt.Sprintf("n%d to say why n3 is not there", i), func(ctx context.Context) (bool, error) {
+			got, err := tc.nodes[i].Health(ctx)
 			for _, c := range got.Value.Checks {
 				if c.Node == "n3" && strings.Contains(c.Text, "answers, but it has none of this node's keys: it was down while the cluster's key was rotated") {
 					return true, nil
@@ -178,25 +181,26 @@ func TestAMemberThatMissedAKeyExchange(t *testing.T) {
 			return false, cmp.Or(err, fmt.Errorf("%+v", got.Value.Checks))
 		})
 	}
-	r.until("n3 to say what it lacks", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[3].Status(ctx)
+	tc.waitFor("n3 to say what it lacks", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[3].Status(ctx)
 		return strings.Contains(got.Value.Forming, "copy the key file from one of them, and restart this node"), cmp.Or(err, errors.New(got.Value.Forming))
 	})
-	r.stop(3, syscall.SIGTERM)
-	r.keys[3] = r.keys[1]
-	r.start(3, all...)
-	r.healthy(3)
+	tc.stopNode(3, syscall.SIGTERM)
+	tc.keyFiles[3] = tc.keyFiles[1]
+	tc.startNode(3, allAddrs...)
+	tc.waitHealthy(3)
 }
 
-// idle waits until no command runs, and lets none begin: a node that lacks the key of one doesn't start.
-func (r *formed) idle(i int) {
-	r.t.Helper()
-	r.until("a maintenance", func(ctx context.Context) (bool, error) {
-		_, err := r.nodes[i].MaintenanceOn(ctx, "all", "", client.Span{})
+// drainRuns starts a cluster-wide maintenance window and waits until all runs have finished. A node refuses to start if
+// it lacks the key of an unfinished run.
+func (tc *testCluster) drainRuns(i int) {
+	tc.t.Helper()
+	tc.waitFor("a maintenance", func(ctx context.Context) (bool, error) {
+		_, err := tc.nodes[i].MaintenanceOn(ctx, "all", "", client.Span{})
 		return err == nil, err
 	})
-	r.until("the end of all runs", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[i].Runs(ctx, url.Values{"state": {"unfinished"}}, 1)
+	tc.waitFor("the end of all runs", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[i].Runs(ctx, url.Values{"state": {"unfinished"}}, 1)
 		return err == nil && len(got.Items) == 0, err
 	})
 }

@@ -15,59 +15,62 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// says waits until node i names a fault of its cluster.
-func (r *formed) says(i int, want string) {
-	r.t.Helper()
-	r.until(fmt.Sprintf("n%d to say %q", i, want), func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[i].Status(ctx)
+// waitForFault waits until the status of node i lists a fault that contains want.
+func (tc *testCluster) waitForFault(i int, want string) {
+	tc.t.Helper()
+	tc.waitFor(fmt.Sprintf("n%d to say %q", i, want), func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[i].Status(ctx)
 		return slices.ContainsFunc(got.Value.Faults, func(f string) bool { return strings.Contains(f, want) }), err
 	})
 }
 
-// After a move to another network all nodes come back with new addresses. They find each other by join, and wrappers find them.
+// After a move to another network, all nodes restart with new addresses. They must find each other through --join, and
+// the wrappers must find them.
 func TestAllNodesGetNewAddresses(t *testing.T) {
-	r := newRig(t)
-	r.form()
+	tc := newTestCluster(t)
+	tc.formCluster()
 	for i := 1; i <= 3; i++ {
-		r.stop(i, syscall.SIGTERM)
-		r.Nodes[i-1].Addr = fmt.Sprintf("%s.%d", r.Subnet, 10+i)
+		tc.stopNode(i, syscall.SIGTERM)
+		tc.Nodes[i-1].Addr = fmt.Sprintf("%s.%d", tc.Subnet, 10+i)
 	}
 	from := time.Now()
 	for i := 1; i <= 3; i++ {
-		r.start(i, r.addr(1), r.addr(2), r.addr(3))
+		tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
 	}
-	leader := r.healthy(2)
+	leader := tc.waitHealthy(2)
 	t.Logf("all well %s after the move", time.Since(from).Round(time.Millisecond))
-	run := r.writeAndRead(leader)
-	got, err := r.nodes[1].Cluster(t.Context())
+	run := tc.startLongRunViaFollower(leader)
+	got, err := tc.nodes[1].Cluster(t.Context())
 	if err != nil || slices.ContainsFunc(got.Value.Members, func(m api.ClusterMember) bool {
-		return !strings.HasPrefix(m.Address, r.Subnet+".1") || len(m.Address) < len(r.addr(1))
+		return !strings.HasPrefix(m.Address, tc.Subnet+".1") || len(m.Address) < len(tc.addr(1))
 	}) {
 		t.Errorf("%+v, %v", got.Value.Members, err)
 	}
-	r.output(run)
+	tc.assertLongRunOutput(run)
 }
 
-// A copy of a follower's data directory is started beside it. Then two of the originals die: the third makes no majority with the copy.
-func TestACopiedDirectoryMakesNoMajority(t *testing.T) {
-	r := newRig(t)
-	leader := r.form()
+// A fourth node is started from a copy of a follower's data directory. When two of the original nodes die, the third
+// must not form a majority with the copy.
+func TestCopiedDataDirCannotFormMajority(t *testing.T) {
+	tc := newTestCluster(t)
+	leader := tc.formCluster()
 	copied, other := leader%3+1, (leader+1)%3+1
-	if err := os.CopyFS(r.data(4), os.DirFS(r.data(copied))); err != nil {
+	if err := os.CopyFS(tc.dataDir(4), os.DirFS(tc.dataDir(copied))); err != nil {
 		t.Fatal(err)
 	}
-	r.start(4, r.addr(1), r.addr(2), r.addr(3))
-	r.says(4, "runs with the same data directory")
-	r.stop(copied, syscall.SIGKILL)
-	r.stop(leader, syscall.SIGKILL)
-	for until := time.Now().Add(5 * time.Second); time.Now().Before(until); { // who knows of no leader takes two seconds to say so
+	tc.startNode(4, tc.addr(1), tc.addr(2), tc.addr(3))
+	tc.waitForFault(4, "runs with the same data directory")
+	tc.stopNode(copied, syscall.SIGKILL)
+	tc.stopNode(leader, syscall.SIGKILL)
+	// A node that knows no leader takes two seconds to respond.
+	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline); {
 		for _, i := range []int{other, 4} {
-			if got, err := r.nodes[i].Status(t.Context()); err == nil && got.Value.Node.Role == "leader" {
+			if got, err := tc.nodes[i].Status(t.Context()); err == nil && got.Value.Node.Role == "leader" {
 				t.Fatalf("n%d leads", i)
 			}
 		}
 	}
-	r.start(copied)
-	r.start(leader)
-	r.healthy(other)
+	tc.startNode(copied)
+	tc.startNode(leader)
+	tc.waitHealthy(other)
 }

@@ -17,13 +17,15 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// TestNewFeaturesBesideAnOlderNode: while one node still has an older program, what it does not know is refused with its name or says what it waits
-// for, and all nodes tell the same events. Once it is upgraded, the same files have their effect. SP_OLDER may name a released program.
-func TestNewFeaturesBesideAnOlderNode(t *testing.T) {
-	r := newRig(t)
+// TestNewFeaturesWaitForOlderNode runs a cluster in which one node has an older version. Each feature that this version
+// lacks must either be rejected with the node's name, or report that it needs the upgrade. All nodes must report the
+// same events. After the upgrade, the same configuration files must take effect. SP_OLDER can name a released binary to
+// use as the older version.
+func TestNewFeaturesWaitForOlderNode(t *testing.T) {
+	tc := newTestCluster(t)
 	documents := make(chan struct{}, 1)
-	search := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
-		if q.URL.Path == "/_bulk" {
+	searchServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path == "/_bulk" {
 			select {
 			case documents <- struct{}{}:
 			default:
@@ -31,89 +33,91 @@ func TestNewFeaturesBesideAnOlderNode(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	defer search.Close()
-	older := os.Getenv("SP_OLDER")
-	if older == "" {
-		older = r.buildOlder()
+	defer searchServer.Close()
+	olderBinary := os.Getenv("SP_OLDER")
+	if olderBinary == "" {
+		olderBinary = tc.mustBuildOlder()
 	}
-	all := []string{r.addr(1), r.addr(2), r.addr(3)}
+	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	for i := 1; i <= 3; i++ {
-		r.Nodes[i-1].Bin = older
-		r.start(i, all...)
+		tc.Nodes[i-1].Bin = olderBinary
+		tc.startNode(i, allAddrs...)
 	}
-	r.begin()
-	r.healthy(2)
-	r.firstTick()
-	r.become(1, "")
-	r.become(2, "")
-	if r.healthy(1) == 3 { // whose program would take the files as it knows them
-		if _, err := r.nodes[1].TransferLeader(t.Context(), "n1"); err != nil {
+	tc.initCluster()
+	tc.waitHealthy(2)
+	tc.waitForFirstTick()
+	tc.restartWithBinary(1, "")
+	tc.restartWithBinary(2, "")
+	if tc.waitHealthy(1) == 3 { // as leader, node 3 would read the files by its older rules
+		if _, err := tc.nodes[1].TransferLeader(t.Context(), "n1"); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	r.addJob("saltpeter_config: {elasticsearch: '" + search.URL + "'}\n") // the first release knew the setting
-	r.until("the search server says what it waits for", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[1].Status(ctx)
+	// The first release already had this setting.
+	tc.writeExtraConfig("saltpeter_config: {elasticsearch: '" + searchServer.URL + "'}\n")
+	tc.waitFor("the search server says what it waits for", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[1].Status(ctx)
 		if err == nil && (len(got.Value.Readers) != 1 || !strings.Contains(got.Value.Readers[0].Problem, "has to be upgraded")) {
 			err = fmt.Errorf("%+v", got.Value.Readers)
 		}
 		return err == nil, err
 	})
-	r.addJob("saltpeter_config: {elasticsearch: '" + search.URL + "', shadow: true}\n")
-	r.until("a shadow is refused, as n3 does not know it", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[1].Reload(ctx, true)
+	tc.writeExtraConfig("saltpeter_config: {elasticsearch: '" + searchServer.URL + "', shadow: true}\n")
+	tc.waitFor("a shadow is refused, as n3 does not know it", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[1].Reload(ctx, true)
 		if err == nil && got.Value.InForce {
 			t.Fatal("files were taken that a member does not know")
 		}
 		text := fmt.Sprint(got.Value.Problems)
 		return strings.Contains(text, "node n3 ") && strings.Contains(text, "doesn't know shadow yet"), cmp.Or(err, errors.New(text))
 	})
-	r.pushIsRefused(2, "n3")
-	r.alike()
+	tc.assertPushRejected(2, "n3")
+	tc.assertSameEvents()
 
-	r.become(3, "")
-	r.until("the shadow notes what is due", func(ctx context.Context) (bool, error) {
-		skips, err := r.nodes[3].Skips(ctx, "tick", 0)
+	tc.restartWithBinary(3, "")
+	tc.waitFor("the shadow notes what is due", func(ctx context.Context) (bool, error) {
+		skips, err := tc.nodes[3].Skips(ctx, "tick", 0)
 		if n := len(skips.Items); err == nil && (n == 0 || skips.Items[n-1].Reason != "shadow") {
 			err = fmt.Errorf("%+v", skips.Items)
 		}
 		return err == nil, err
 	})
-	r.addJob("saltpeter_config: {elasticsearch: '" + search.URL + "'}\n") // no shadow any more: the job runs
+	// End shadow mode, so that the job runs again.
+	tc.writeExtraConfig("saltpeter_config: {elasticsearch: '" + searchServer.URL + "'}\n")
 	select {
 	case <-documents:
 	case <-time.After(time.Minute):
 		t.Error("no document comes after the upgrade")
 	}
-	r.alike()
+	tc.assertSameEvents()
 }
 
-var errEnough = errors.New("enough")
+var errStopReading = errors.New("enough")
 
-// alike holds the events of all nodes against each other, up to the last one that the first knows.
-func (r *formed) alike() {
-	r.t.Helper()
-	texts := map[int]string{}
-	last := ""
+// assertSameEvents checks that all nodes report the same events, up to the last event on node 1.
+func (tc *testCluster) assertSameEvents() {
+	tc.t.Helper()
+	eventsByNode := map[int]string{}
+	lastID := ""
 	for i := 1; i <= 3; i++ {
-		r.until(fmt.Sprintf("all events of n%d", i), func(ctx context.Context) (bool, error) {
-			var all strings.Builder
-			err := r.nodes[i].Events(ctx, client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
-				fmt.Fprintf(&all, "%s %s %s %s\n", e.Event.ID, e.Event.Type, e.Event.Run, e.Event.State)
-				if i > 1 && e.Event.ID == last {
-					return errEnough
+		tc.waitFor(fmt.Sprintf("all events of n%d", i), func(ctx context.Context) (bool, error) {
+			var events strings.Builder
+			err := tc.nodes[i].Events(ctx, client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
+				fmt.Fprintf(&events, "%s %s %s %s\n", e.Event.ID, e.Event.Type, e.Event.Run, e.Event.State)
+				if i > 1 && e.Event.ID == lastID {
+					return errStopReading
 				}
 				if i == 1 {
-					last = e.Event.ID
+					lastID = e.Event.ID
 				}
 				return nil
 			})
-			texts[i] = all.String()
-			return err == nil && i == 1 || errors.Is(err, errEnough), err
+			eventsByNode[i] = events.String()
+			return err == nil && i == 1 || errors.Is(err, errStopReading), err
 		})
 	}
-	if texts[1] == "" || texts[1] != texts[2] || texts[1] != texts[3] {
-		r.t.Errorf("the nodes tell different events:\n%s\n%s\n%s", texts[1], texts[2], texts[3])
+	if eventsByNode[1] == "" || eventsByNode[1] != eventsByNode[2] || eventsByNode[1] != eventsByNode[3] {
+		tc.t.Errorf("the nodes tell different events:\n%s\n%s\n%s", eventsByNode[1], eventsByNode[2], eventsByNode[3])
 	}
 }

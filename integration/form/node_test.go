@@ -16,12 +16,12 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
+	_ "github.com/syscollective/saltpeter/app" // invalidates cached test results when the programs change
 	"github.com/syscollective/saltpeter/integration/rig"
-	_ "github.com/syscollective/saltpeter/wrapper" // as above
+	_ "github.com/syscollective/saltpeter/wrapper" // likewise
 )
 
-const jobs = `
+const baseJobsYAML = `
 tick:
   schedule: '* * * * * *'
   targets: m1
@@ -34,22 +34,23 @@ long:
   command: 'for i in $(seq 1 80); do echo "line $i of $SP_MACHINE_ID"; sleep 0.1; done'
 `
 
-// formed is a cluster with the nodes that were started, by number from 1 on.
-type formed struct {
+// testCluster is a rig.Cluster with an API client for each running node. Its methods number the nodes from 1.
+type testCluster struct {
 	*rig.Cluster
-	t     *testing.T
-	dir   string
-	nodes map[int]*node
-	keys  map[int]string // files of nodes that have one of their own
+	t        *testing.T
+	dir      string
+	nodes    map[int]*testNode
+	keyFiles map[int]string // paths, for the nodes that have their own key file
 }
 
-// node is a process and what asks it.
-type node struct {
+// testNode is a node's process together with an API client for it.
+type testNode struct {
 	*client.Client
 	proc *rig.Node
 }
 
-// TestMain lets several clusters run side by side, whatever the number of cores: most of their time they wait.
+// TestMain raises the parallelism regardless of the number of cores, because the clusters spend most of their time
+// waiting.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
@@ -58,8 +59,8 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	built = sync.OnceValues(func() (rig.Binaries, error) { return rig.Build(dir, "") })
-	older = sync.OnceValues(func() (string, error) { return buildOlder(dir) })
+	buildBinaries = sync.OnceValues(func() (rig.Binaries, error) { return rig.Build(dir, "") })
+	buildOlderOnce = sync.OnceValues(func() (string, error) { return buildOlder(dir) })
 	code := m.Run()
 	if err := os.RemoveAll(dir); err != nil {
 		panic(err)
@@ -67,135 +68,137 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// built gives the programs, which are built once for all tests.
-var built func() (rig.Binaries, error)
+// buildBinaries returns the programs under test. They are built once for all tests.
+var buildBinaries func() (rig.Binaries, error)
 
-// newRig lays out key and configuration. The test runs beside others, each on addresses of its own. Paths of unix sockets are short, so the
-// directory is not t.TempDir's; it stays if the test fails.
-func newRig(t *testing.T) *formed {
+// newTestCluster creates the key and configuration for up to four nodes, but starts none. It marks the test as
+// parallel, which is safe because each cluster has its own addresses. The directory is kept if the test fails. It does
+// not come from t.TempDir, whose paths are too long for Unix sockets.
+func newTestCluster(t *testing.T) *testCluster {
 	t.Helper()
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "sp-form.")
 	if err != nil {
 		t.Fatal(err)
 	}
-	bin, err := built()
+	bin, err := buildBinaries()
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := rig.NewCluster(dir, bin, 4, nil, jobs)
+	c, err := rig.NewCluster(dir, bin, 4, nil, baseJobsYAML)
 	if err == nil {
 		err = os.WriteFile(dir+"/node.yaml", []byte("{}\n"), 0o600)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &formed{Cluster: c, t: t, dir: dir, nodes: map[int]*node{}, keys: map[int]string{}}
-	t.Cleanup(r.end)
-	return r
+	tc := &testCluster{Cluster: c, t: t, dir: dir, nodes: map[int]*testNode{}, keyFiles: map[int]string{}}
+	t.Cleanup(tc.cleanup)
+	return tc
 }
 
-// addJob adds to the configuration before nodes are started.
-func (r *formed) addJob(text string) {
-	r.t.Helper()
-	if err := os.WriteFile(r.dir+"/config/more.yaml", []byte(text), 0o600); err != nil {
-		r.t.Fatal(err)
+// writeExtraConfig writes text to an additional configuration file, replacing the text of any earlier call.
+func (tc *testCluster) writeExtraConfig(text string) {
+	tc.t.Helper()
+	if err := os.WriteFile(tc.dir+"/config/more.yaml", []byte(text), 0o600); err != nil {
+		tc.t.Fatal(err)
 	}
 }
 
-func (r *formed) addr(i int) string   { return r.Nodes[i-1].Addr + ":8890" }
-func (r *formed) data(i int) string   { return r.Nodes[i-1].Dir + "/data" }
-func (r *formed) logDir(i int) string { return r.Nodes[i-1].Dir + "/log" }
+func (tc *testCluster) addr(i int) string    { return tc.Nodes[i-1].Addr + ":8890" }
+func (tc *testCluster) dataDir(i int) string { return tc.Nodes[i-1].Dir + "/data" }
+func (tc *testCluster) logDir(i int) string  { return tc.Nodes[i-1].Dir + "/log" }
 
-// start starts node i with the join addresses given, if any.
-func (r *formed) start(i int, join ...string) {
-	r.t.Helper()
-	n := &node{proc: r.Nodes[i-1]}
-	n.proc.Args = []string{"--node-file", r.dir + "/node.yaml", "--key-file", cmp.Or(r.keys[i], r.dir+"/key")}
+// startNode starts node i with the given join addresses, if any.
+func (tc *testCluster) startNode(i int, join ...string) {
+	tc.t.Helper()
+	n := &testNode{proc: tc.Nodes[i-1]}
+	n.proc.Args = []string{"--node-file", tc.dir + "/node.yaml", "--key-file", cmp.Or(tc.keyFiles[i], tc.dir+"/key")}
 	if len(join) > 0 {
 		n.proc.Args = append(n.proc.Args, "--join", strings.Join(join, ","))
 	}
 	var err error
-	if n.Client, err = client.New(client.Config{Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/n%d.sock", r.dir, i)}}}); err != nil {
-		r.t.Fatal(err)
+	if n.Client, err = client.New(client.Config{Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/n%d.sock", tc.dir, i)}}}); err != nil {
+		tc.t.Fatal(err)
 	}
 	if err := n.proc.Start(); err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	r.nodes[i] = n
+	tc.nodes[i] = n
 }
 
-// begin makes the first node the first of a cluster, as soon as it answers.
-func (r *formed) begin() {
-	r.t.Helper()
-	r.until("init", func(ctx context.Context) (bool, error) {
-		_, err := r.nodes[1].InitCluster(ctx)
+// initCluster initializes the cluster on node 1, retrying until the node responds.
+func (tc *testCluster) initCluster() {
+	tc.t.Helper()
+	tc.waitFor("init", func(ctx context.Context) (bool, error) {
+		_, err := tc.nodes[1].InitCluster(ctx)
 		return err == nil, err
 	})
 }
 
-// stop ends node i with a signal and waits for its end.
-func (r *formed) stop(i int, s syscall.Signal) {
-	r.t.Helper()
-	n := r.nodes[i]
-	delete(r.nodes, i)
+// stopNode sends sig to node i and waits for it to exit.
+func (tc *testCluster) stopNode(i int, sig syscall.Signal) {
+	tc.t.Helper()
+	n := tc.nodes[i]
+	delete(tc.nodes, i)
 	n.Close()
-	if err := n.proc.End(s, patience); err != nil {
-		r.t.Error(err, n.proc.End(syscall.SIGKILL, 10*time.Second))
+	if err := n.proc.End(sig, waitTimeout); err != nil {
+		tc.t.Error(err, n.proc.End(syscall.SIGKILL, 10*time.Second))
 	}
-	if code := n.proc.Proc.ProcessState.ExitCode(); s == syscall.SIGTERM && code != 0 {
-		r.t.Errorf("n%d ended with %d", i, code)
+	if code := n.proc.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
+		tc.t.Errorf("n%d ended with %d", i, code)
 	}
 }
 
-func (r *formed) end() {
-	for i := range r.nodes {
-		r.stop(i, syscall.SIGTERM)
+func (tc *testCluster) cleanup() {
+	for i := range tc.nodes {
+		tc.stopNode(i, syscall.SIGTERM)
 	}
-	r.Kill() // wrappers that still have something to tell to nodes that are gone
-	if r.t.Failed() {
+	tc.Kill() // kills wrappers that are still trying to report to the stopped nodes
+	if tc.t.Failed() {
 		for i := 1; i <= 3; i++ {
-			text, _ := os.ReadFile(fmt.Sprintf("%s/n%d.log", r.dir, i))
-			r.t.Logf("log of n%d:\n%s", i, text[max(0, len(text)-6000):])
+			text, _ := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
+			tc.t.Logf("log of n%d:\n%s", i, text[max(0, len(text)-6000):])
 		}
-		r.t.Logf("data is kept in %s", r.dir)
+		tc.t.Logf("data is kept in %s", tc.dir)
 		return
 	}
-	if err := os.RemoveAll(r.dir); err != nil {
-		r.t.Error(err)
+	if err := os.RemoveAll(tc.dir); err != nil {
+		tc.t.Error(err)
 	}
 }
 
-// patience is how long is waited for anything: other clusters use the machine, too.
-const patience = 2 * time.Minute
+// waitTimeout limits every wait. It is generous, because other clusters share the host.
+const waitTimeout = 2 * time.Minute
 
-// until asks until it is true.
-func (r *formed) until(what string, ask func(ctx context.Context) (bool, error)) {
-	r.t.Helper()
+// waitFor calls check until it returns true. After waitTimeout, it fails the test with the last error.
+func (tc *testCluster) waitFor(description string, check func(ctx context.Context) (bool, error)) {
+	tc.t.Helper()
 	var err error
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second)
+	for deadline := time.Now().Add(waitTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(tc.t.Context(), 5*time.Second)
 		var ok bool
-		ok, err = ask(ctx)
+		ok, err = check(ctx)
 		cancel()
 		if ok {
 			return
 		}
 	}
-	r.t.Fatalf("%s: not in %s, last: %v", what, patience, err)
+	tc.t.Fatalf("%s: not in %s, last: %v", description, waitTimeout, err)
 }
 
-// healthy waits until node i sees three voters and a leader, and gives the leader.
-func (r *formed) healthy(i int) (leader int) {
-	r.t.Helper()
+// waitHealthy waits until node i reports three healthy voters and a leader, and returns the leader's number.
+func (tc *testCluster) waitHealthy(i int) (leader int) {
+	tc.t.Helper()
 	var last api.Cluster
-	r.until("three voters and a leader", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[i].Cluster(ctx)
+	tc.waitFor("three voters and a leader", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[i].Cluster(ctx)
 		last = got.Value
-		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 && strings.HasPrefix(last.Leader, "n"), err // a node that has just started knows no names
+		// A node that has just started does not know the leader's name yet.
+		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 && strings.HasPrefix(last.Leader, "n"), err
 	})
 	if _, err := fmt.Sscanf(last.Leader, "n%d", &leader); err != nil {
-		r.t.Fatalf("leader %q", last.Leader)
+		tc.t.Fatalf("leader %q", last.Leader)
 	}
 	return leader
 }

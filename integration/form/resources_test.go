@@ -15,124 +15,126 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// TestLimitsOutliveTheirNodes: a leader is killed, then all nodes are stopped, while commands wait for places. There are never more at once than places,
-// and each scheduled time has one run or a record of why it has none. No start that waits is lost, and none comes twice.
-func TestLimitsOutliveTheirNodes(t *testing.T) {
-	r := newRig(t)
-	r.checkResourceLimit(func(leader int, awaitCommands func(int)) {
-		r.stop(leader, syscall.SIGKILL)
+// TestResourceLimitSurvivesNodeFailures kills the leader and then restarts all nodes, while commands are queued for
+// resource slots. There must never be more commands running than slots. Each tick must have one run or a recorded skip,
+// and no queued start may be lost or duplicated.
+func TestResourceLimitSurvivesNodeFailures(t *testing.T) {
+	tc := newTestCluster(t)
+	tc.checkResourceLimit(func(leader int, awaitCommands func(int)) {
+		tc.stopNode(leader, syscall.SIGKILL)
 		awaitCommands(20)
-		all := []string{r.addr(1), r.addr(2), r.addr(3)}
-		r.start(leader, all...)
-		r.healthy(leader)
+		allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
+		tc.startNode(leader, allAddrs...)
+		tc.waitHealthy(leader)
 		for i := 1; i <= 3; i++ {
-			r.stop(i, syscall.SIGTERM)
+			tc.stopNode(i, syscall.SIGTERM)
 		}
 		for i := 1; i <= 3; i++ {
-			r.start(i, all...)
+			tc.startNode(i, allAddrs...)
 		}
-		r.healthy(1)
+		tc.waitHealthy(1)
 		awaitCommands(35)
 	})
 }
 
-// checkResourceLimit forms a cluster whose jobs queue for a resource, calls disturb while they do, and checks the limit
-// and every start. awaitCommands waits until so many commands have begun in all.
-func (r *formed) checkResourceLimit(disturb func(leader int, awaitCommands func(int))) {
-	t := r.t
-	marks := r.dir + "/marks"
+// checkResourceLimit forms a cluster whose jobs queue for a resource, and calls disturb while they do. It then checks
+// the limit and every start. awaitCommands(n) waits until a total of n commands have started.
+func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands func(int))) {
+	t := tc.t
+	commandLog := tc.dir + "/marks"
 	names := []string{"slow", "wide", "queue", "last"}
 	jobs := "saltpeter_config: {resources: {db: 2}}\n"
 	for i, targets := range []string{"m1", "m1,m2,m3,m4,m5,m6", "m2", "m3,m4"} {
 		jobs += fmt.Sprintf("%s:\n  schedule: '*/%d * * * * *'\n  targets: '%s'\n  target_type: list\n  uses: db\n  overlap: wait\n"+
-			"  command: 'echo begin $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s; sleep 0.%d; echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n", names[i], 3+i, targets, marks, 4+i, marks)
+			"  command: 'echo begin $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s; sleep 0.%d; echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n", names[i], 3+i, targets, commandLog, 4+i, commandLog)
 	}
-	r.addJob(jobs)
-	r.Played = 6
-	if err := r.WriteConfig(); err != nil {
+	tc.writeExtraConfig(jobs)
+	tc.Played = 6
+	if err := tc.WriteConfig(); err != nil {
 		t.Fatal(err)
 	}
-	leader := r.form()
-	began := func(n int) {
-		r.until(fmt.Sprint(n, " commands"), func(context.Context) (bool, error) {
-			text, err := os.ReadFile(marks)
+	leader := tc.formCluster()
+	awaitCommands := func(n int) {
+		tc.waitFor(fmt.Sprint(n, " commands"), func(context.Context) (bool, error) {
+			text, err := os.ReadFile(commandLog)
 			return strings.Count(string(text), "begin") >= n, err
 		})
 	}
-	began(10)
-	disturb(leader, began)
-	if _, err := r.nodes[1].MaintenanceOn(t.Context(), "all", "", client.Span{Reason: "the end"}); err != nil {
+	awaitCommands(10)
+	disturb(leader, awaitCommands)
+	if _, err := tc.nodes[1].MaintenanceOn(t.Context(), "all", "", client.Span{Reason: "the end"}); err != nil {
 		t.Fatal(err)
 	}
-	r.until("the end of all runs", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[1].Status(ctx)
+	tc.waitFor("the end of all runs", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[1].Status(ctx)
 		return err == nil && got.Value.Runs.Unfinished == 0, err
 	})
 
-	text, err := os.ReadFile(marks)
+	text, err := os.ReadFile(commandLog)
 	if err != nil {
 		t.Fatal(err)
 	}
-	seen, now, most := map[string]int{}, 0, 0
+	lineCounts, running, maxRunning := map[string]int{}, 0, 0
 	for line := range strings.Lines(string(text)) {
-		seen[strings.TrimSpace(line)]++
+		lineCounts[strings.TrimSpace(line)]++
 		if strings.HasPrefix(line, "begin") {
-			now++
+			running++
 		} else {
-			now--
+			running--
 		}
-		most = max(most, now)
+		maxRunning = max(maxRunning, running)
 	}
-	if most != 2 {
-		t.Errorf("up to %d commands ran at once, of two that may:\n%s", most, text)
+	if maxRunning != 2 {
+		t.Errorf("up to %d commands ran at once, of two that may:\n%s", maxRunning, text)
 	}
 	ended := 0
 	for i, job := range names {
-		ended += r.eachOnce(job, int64(3+i), seen)
+		ended += tc.assertEachTickRanOnce(job, int64(3+i), lineCounts)
 	}
-	if t.Logf("%d commands, %d at once", ended, most); ended != len(seen)/2 {
-		t.Errorf("%d commands ended in %d lines:\n%s", ended, len(seen), text)
+	if t.Logf("%d commands, %d at once", ended, maxRunning); ended != len(lineCounts)/2 {
+		t.Errorf("%d commands ended in %d lines:\n%s", ended, len(lineCounts), text)
 	}
 }
 
-// eachOnce holds each scheduled time of a job to one run or a reason for none, and each machine that is ok to one command. It gives how many there were.
-func (r *formed) eachOnce(job string, step int64, seen map[string]int) (ended int) {
-	r.t.Helper()
-	runs, err := r.nodes[2].Runs(r.t.Context(), url.Values{"job": {job}}, 1000)
+// assertEachTickRanOnce checks that each tick of the job has one run or one skip, and that each successful target ran
+// its command exactly once. It returns the number of successful targets.
+func (tc *testCluster) assertEachTickRanOnce(job string, interval int64, lineCounts map[string]int) (ended int) {
+	tc.t.Helper()
+	runs, err := tc.nodes[2].Runs(tc.t.Context(), url.Values{"job": {job}}, 1000)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	skips, err := r.nodes[2].Skips(r.t.Context(), job, 1000)
+	skips, err := tc.nodes[2].Skips(tc.t.Context(), job, 1000)
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
-	times := map[int64]int{}
+	decisionsByTick := map[int64]int{}
 	first := runs.Items[len(runs.Items)-1].Scheduled.Time().Unix()
 	last := runs.Items[0].Scheduled.Time().Unix()
 	for _, run := range runs.Items {
-		times[run.Scheduled.Time().Unix()]++
-		got, err := r.nodes[2].Machines(r.t.Context(), run.ID, nil, 100)
+		decisionsByTick[run.Scheduled.Time().Unix()]++
+		got, err := tc.nodes[2].Machines(tc.t.Context(), run.ID, nil, 100)
 		if err != nil {
-			r.t.Fatal(err)
+			tc.t.Fatal(err)
 		}
-		for _, m := range got.Items {
-			id := run.ID + " " + m.Machine
+		for _, machine := range got.Items {
+			id := run.ID + " " + machine.Machine
 			switch {
-			case m.State == "ok" && seen["begin "+id] == 1 && seen["end "+id] == 1:
+			case machine.State == "ok" && lineCounts["begin "+id] == 1 && lineCounts["end "+id] == 1:
 				ended++
-			case m.State != "maintenance" || seen["begin "+id] != 0:
-				r.t.Errorf("%s is %s, and its command began %d times", id, m.State, seen["begin "+id])
+			case machine.State != "maintenance" || lineCounts["begin "+id] != 0:
+				tc.t.Errorf("%s is %s, and its command began %d times", id, machine.State, lineCounts["begin "+id])
 			}
 		}
 	}
-	for at := first; at <= last; at += step {
-		for _, s := range skips.Items {
-			if s.First.Time().Unix() <= at && at <= s.Last.Time().Unix() {
-				times[at]++
+	for at := first; at <= last; at += interval {
+		for _, skip := range skips.Items {
+			if skip.First.Time().Unix() <= at && at <= skip.Last.Time().Unix() {
+				decisionsByTick[at]++
 			}
 		}
-		if times[at] != 1 {
-			r.t.Errorf("%s has %d runs and skips for %s", job, times[at], time.Unix(at, 0).UTC())
+		if decisionsByTick[at] != 1 {
+			tc.t.Errorf("%s has %d runs and skips for %s", job, decisionsByTick[at], time.Unix(at, 0).UTC())
 		}
 	}
 	return ended

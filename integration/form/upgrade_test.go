@@ -17,54 +17,55 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// TestUpgradeOneByOne takes three nodes from a program that lacks the newest commands to the present one and one of them back
-// and forth, while a job is due every second and a long run goes on. What is new is refused until the last node knows it;
-// once it was used, the older program is let in nowhere.
+// TestUpgradeOneByOne upgrades three nodes from a version that lacks the newest commands, and downgrades one of them on
+// the way. Meanwhile, a job is due every second and a long run is active. A new command must be rejected until all
+// nodes support it. Once it has been used, the older version must be unable to run as a member or to join.
 func TestUpgradeOneByOne(t *testing.T) {
-	r := newRig(t)
-	older := r.buildOlder()
-	all := []string{r.addr(1), r.addr(2), r.addr(3)}
+	tc := newTestCluster(t)
+	olderBinary := tc.mustBuildOlder()
+	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	for i := 1; i <= 3; i++ {
-		r.Nodes[i-1].Bin = older
-		r.start(i, all...)
+		tc.Nodes[i-1].Bin = olderBinary
+		tc.startNode(i, allAddrs...)
 	}
-	r.begin()
-	r.healthy(2)
-	r.firstTick()
+	tc.initCluster()
+	tc.waitHealthy(2)
+	tc.waitForFirstTick()
 	from := time.Now()
-	long, err := r.nodes[1].Start(t.Context(), client.Start{Job: "long", Key: "long"})
+	longRun, err := tc.nodes[1].Start(t.Context(), client.Start{Job: "long", Key: "long"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.refused(1, "n1", "n2", "n3")
+	tc.assertNewCommandRejected(1, "n1", "n2", "n3")
 
-	r.become(1, "")
-	r.refused(1, "n2", "n3")
-	r.become(2, "")
-	r.refused(1, "n3")
-	r.refused(3, "n3")
-	r.become(2, older) // nothing new was used: it may go back
-	r.refused(2, "n2", "n3")
-	r.become(2, "")
-	r.refused(2, "n3")
-	r.become(3, "")
-	r.until("the new command is taken", func(ctx context.Context) (bool, error) {
-		_, err := r.nodes[2].CreateToken(ctx, "ci", "viewer", 0)
+	tc.restartWithBinary(1, "")
+	tc.assertNewCommandRejected(1, "n2", "n3")
+	tc.restartWithBinary(2, "")
+	tc.assertNewCommandRejected(1, "n3")
+	tc.assertNewCommandRejected(3, "n3")
+	tc.restartWithBinary(2, olderBinary) // a downgrade is allowed until a new command is used
+	tc.assertNewCommandRejected(2, "n2", "n3")
+	tc.restartWithBinary(2, "")
+	tc.assertNewCommandRejected(2, "n3")
+	tc.restartWithBinary(3, "")
+	tc.waitFor("the new command is taken", func(ctx context.Context) (bool, error) {
+		_, err := tc.nodes[2].CreateToken(ctx, "ci", "viewer", 0)
 		return err == nil, err
 	})
 	for i := 1; i <= 3; i++ {
-		got, err := r.nodes[i].Tokens(t.Context(), false)
+		got, err := tc.nodes[i].Tokens(t.Context(), false)
 		if err != nil || len(got.Items) != 1 {
 			t.Errorf("n%d: %+v, %v", i, got.Items, err)
 		}
 	}
-	r.olderIsRefused(older)
-	r.output(long.Value.ID)
-	r.ticks(from)
+	tc.assertOlderBinaryRejected(olderBinary)
+	tc.assertLongRunOutput(longRun.Value.ID)
+	tc.assertOneRunPerTick(from)
 }
 
-// older gives a program that lacks the commands which came after the first. It is built once for all tests.
-var older func() (string, error)
+// buildOlderOnce returns the path of a binary that lacks the commands added after the first version. It is built once
+// for all tests.
+var buildOlderOnce func() (string, error)
 
 func buildOlder(dir string) (string, error) {
 	cmd := exec.Command("go", "build", "-tags", "baseprogram",
@@ -77,69 +78,70 @@ func buildOlder(dir string) (string, error) {
 	return dir + "/older/saltpeter", nil
 }
 
-func (r *formed) buildOlder() string {
-	r.t.Helper()
-	path, err := older()
+func (tc *testCluster) mustBuildOlder() string {
+	tc.t.Helper()
+	path, err := buildOlderOnce()
 	if err != nil {
-		r.t.Fatal(err)
+		tc.t.Fatal(err)
 	}
 	return path
 }
 
-// become restarts a node with another program, in good order, and waits until the cluster is whole.
-func (r *formed) become(i int, program string) {
-	r.t.Helper()
-	r.stop(i, syscall.SIGTERM)
-	r.Nodes[i-1].Bin = program
-	r.start(i, r.addr(i%3+1))
-	r.healthy(i)
+// restartWithBinary stops node i gracefully, restarts it with the given binary, and waits until the cluster is healthy.
+// An empty binary means the current version.
+func (tc *testCluster) restartWithBinary(i int, binary string) {
+	tc.t.Helper()
+	tc.stopNode(i, syscall.SIGTERM)
+	tc.Nodes[i-1].Bin = binary
+	tc.startNode(i, tc.addr(i%3+1))
+	tc.waitHealthy(i)
 }
 
-// refused holds a new command, asked for on a node, to be refused with the name of one that is too old.
-func (r *formed) refused(i int, tooOld ...string) {
-	r.t.Helper()
-	r.until("the refusal names one of "+strings.Join(tooOld, ", "), func(ctx context.Context) (bool, error) {
-		_, err := r.nodes[i].CreateToken(ctx, "ci", "viewer", 0)
+// assertNewCommandRejected checks that node i rejects a new command with an error that names one of oldNodes.
+func (tc *testCluster) assertNewCommandRejected(i int, oldNodes ...string) {
+	tc.t.Helper()
+	tc.waitFor("the refusal names one of "+strings.Join(oldNodes, ", "), func(ctx context.Context) (bool, error) {
+		_, err := tc.nodes[i].CreateToken(ctx, "ci", "viewer", 0)
 		if err == nil {
-			r.t.Fatal("a command that a member does not know was taken")
+			tc.t.Fatal("a command that a member does not know was taken")
 		}
-		named := slices.ContainsFunc(tooOld, func(n string) bool {
+		namesOldNode := slices.ContainsFunc(oldNodes, func(n string) bool {
 			return strings.HasPrefix(err.Error(), "node "+n+" (0.9) doesn't know ") && strings.HasSuffix(err.Error(), " yet: upgrade it first")
 		})
-		return named && saltpeter.CodeOf(err) == saltpeter.CodeConflict, err
+		return namesOldNode && saltpeter.CodeOf(err) == saltpeter.CodeConflict, err
 	})
 }
 
-// olderIsRefused starts the older program in the place of a member, and as a new node.
-func (r *formed) olderIsRefused(older string) {
-	r.t.Helper()
-	r.stop(3, syscall.SIGTERM)
-	r.Nodes[3-1].Bin = older
-	r.start(3, r.addr(1))
-	n := r.nodes[3]
+// assertOlderBinaryRejected checks that the older binary can neither run as an existing member nor join as a new node.
+func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
+	tc.t.Helper()
+	tc.stopNode(3, syscall.SIGTERM)
+	tc.Nodes[3-1].Bin = olderBinary
+	tc.startNode(3, tc.addr(1))
+	n := tc.nodes[3]
 	select {
 	case <-n.proc.Gone:
 	case <-time.After(30 * time.Second):
-		r.t.Fatal("the older program goes on with a log that it does not know")
+		tc.t.Fatal("the older program goes on with a log that it does not know")
 	}
-	delete(r.nodes, 3)
+	delete(tc.nodes, 3)
 	n.Close()
-	text, err := os.ReadFile(r.dir + "/n3.log")
+	text, err := os.ReadFile(tc.dir + "/n3.log")
 	if err != nil || n.proc.Proc.ProcessState.Success() || !strings.Contains(string(text), "it is older than what the cluster has used") {
-		r.t.Errorf("the older program ended with %v, %v", n.proc.Proc.ProcessState, err)
+		tc.t.Errorf("the older program ended with %v, %v", n.proc.Proc.ProcessState, err)
 	}
-	r.Nodes[3-1].Bin = ""
-	r.start(3, r.addr(1))
-	r.healthy(3)
+	tc.Nodes[3-1].Bin = ""
+	tc.startNode(3, tc.addr(1))
+	tc.waitHealthy(3)
 
-	r.Nodes[4-1].Bin = older
-	r.start(4, r.addr(1))
-	r.until("the older program is not admitted", func(ctx context.Context) (bool, error) {
-		got, err := r.nodes[4].Status(ctx)
+	tc.Nodes[4-1].Bin = olderBinary
+	tc.startNode(4, tc.addr(1))
+	tc.waitFor("the older program is not admitted", func(ctx context.Context) (bool, error) {
+		got, err := tc.nodes[4].Status(ctx)
 		if err == nil && !strings.Contains(got.Value.Forming, "its program (version 0.9) is older than what this cluster uses") {
 			err = fmt.Errorf("forming: %q", got.Value.Forming)
 		}
 		return err == nil, err
 	})
-	r.stop(4, syscall.SIGTERM)
+	tc.stopNode(4, syscall.SIGTERM)
 }

@@ -7,282 +7,298 @@ import (
 	"time"
 )
 
-// Evidence is all that the checker knows.
+// Evidence is everything that the checker knows about a test: the jobs, the harness's own history, the execution logs
+// and the API's responses.
 type Evidence struct {
-	jobs       []*Job
-	history    *History
-	end        *Span // the maintenance that ended the chain
-	runs       []Run
-	Targets    map[string][]Target // by run id
-	skips      map[string][]skip   // by job
-	output     map[Key][]byte
-	executions map[Key][]Execution
-	Crashed    map[Key]bool // by launch and machine: this wrapper was to be killed
-	// WaitingCrashed are wrappers that waited for launches and were killed, with all that they had taken.
+	jobs        []*Job
+	history     *History
+	finalWindow *Span // the maintenance window that ended the test
+	runs        []Run
+	Targets     map[string][]Target     // by run ID
+	skips       map[string][]skipSeries // by job name
+	output      map[Key][]byte
+	executions  map[Key][]Execution
+	// Crashed holds the wrappers that were armed to be killed. Key.Instance is the launch ID here, not the run ID.
+	Crashed map[Key]bool
+	// WaitingCrashed lists the standby wrappers that were killed. Such a kill affects every launch that the wrapper had
+	// accepted.
 	WaitingCrashed []Crash
 
-	nodeEvents map[string][]nodeEvent // by node: what its feed says of nodes; read if one was removed
-	takenOf    map[Key]int            // bytes of output that were taken from all nodes
-	gaps       map[Key]int            // bytes that are said to be lacking, of those outputs
+	// nodeEvents holds the node events in each node's change feed, by node name. It is only collected if a member was
+	// removed.
+	nodeEvents map[string][]nodeEvent
+	// deletedBytes is the number of bytes of each output that the test deleted from all nodes.
+	deletedBytes map[Key]int
+	// gapBytes is the number of bytes that the API reports as missing, for each output in deletedBytes.
+	gapBytes map[Key]int
 }
 
-// Size says how much was checked.
+// Size returns a one-line summary of the number of ticks, runs, executions and output bytes in the evidence.
 func (e *Evidence) Size() string {
-	executions, outputs, ticks, states := 0, 0, 0, map[string]int{}
-	for _, all := range e.executions {
-		executions += len(all)
+	executions, outputBytes, ticks, states := 0, 0, 0, map[string]int{}
+	for _, list := range e.executions {
+		executions += len(list)
 	}
-	for _, b := range e.output {
-		outputs += len(b)
+	for _, output := range e.output {
+		outputBytes += len(output)
 	}
 	for _, list := range e.Targets {
-		for _, t := range list {
-			states[t.State]++
+		for _, target := range list {
+			states[target.State]++
 		}
 	}
-	for _, j := range e.jobs {
-		for s := e.history.Seen.Unix() + 1; s < e.end.onSent.Unix(); s++ {
-			if j.due(s) {
+	for _, job := range e.jobs {
+		for second := e.history.Seen.Unix() + 1; second < e.finalWindow.startSent.Unix(); second++ {
+			if job.isDue(second) {
 				ticks++
 			}
 		}
 	}
-	size := fmt.Sprintf("%d ticks, %d runs, %d executions, %d KiB of output, machines %v", ticks, len(e.runs), executions, outputs>>10, states)
-	if len(e.gaps) > 0 {
-		size += fmt.Sprintf(", %d KiB lacking in %d outputs", e.Lacking()>>10, len(e.gaps))
+	summary := fmt.Sprintf("%d ticks, %d runs, %d executions, %d KiB of output, machines %v", ticks, len(e.runs), executions, outputBytes>>10, states)
+	if len(e.gapBytes) > 0 {
+		summary += fmt.Sprintf(", %d KiB lacking in %d outputs", e.Lacking()>>10, len(e.gapBytes))
 	}
-	return size
+	return summary
 }
 
-// Lacking counts the bytes that are said to be lacking, of outputs that were taken from all nodes.
+// Lacking returns the total number of bytes that the API reports as missing from the outputs that the test damaged on
+// all nodes.
 func (e *Evidence) Lacking() (n int) {
-	for _, k := range e.gaps {
-		n += k
+	for _, gap := range e.gapBytes {
+		n += gap
 	}
 	return n
 }
 
-// Violation is one broken promise; at says when, so that it can be charged to a case.
+// Violation describes a broken promise. Its time is used to attribute it to a crash case or a fault.
 type Violation struct {
 	Promise string
 	At      time.Time
 	Text    string
 }
 
-// Say tells of a violation in one line.
+// Say formats the violation as one line.
 func (v Violation) Say() string {
 	return fmt.Sprintf("%s %s %s", v.Promise, v.At.UTC().Format("15:04:05.000"), v.Text)
 }
 
-// checker checks evidence.
+// checker holds the state of one call to Check.
 type checker struct {
 	Evidence
-	byName  map[string]*Job
-	spanned map[string]bool // runs that may have been unfinished when an epoch began
-	found   []Violation
+	jobsByName map[string]*Job
+	// restoredRuns is true for the ID of each run that may have been unfinished when an epoch began.
+	restoredRuns map[string]bool
+	violations   []Violation
 }
 
-// restoredText is what a state says that was unfinished in another time.
+// restoredText is the text that the product sets on runs and targets that were unfinished in a restored state.
 const restoredText = "restored"
 
-// Check gives every broken promise.
+// Check returns all violations in the evidence, sorted by time.
 func Check(e Evidence) []Violation {
-	c := &checker{Evidence: e, byName: make(map[string]*Job), spanned: make(map[string]bool)}
-	for _, j := range e.jobs {
-		c.byName[j.Name] = j
+	c := &checker{Evidence: e, jobsByName: make(map[string]*Job), restoredRuns: make(map[string]bool)}
+	for _, job := range e.jobs {
+		c.jobsByName[job.Name] = job
 	}
 	recorded := make(map[Key]bool)
 	for i := range e.runs {
-		r := &e.runs[i]
-		c.spanned[r.ID] = c.restored(r)
-		c.checkRun(r)
-		for _, t := range e.Targets[r.ID] {
-			recorded[Key{r.ID, t.Machine}] = true
+		run := &e.runs[i]
+		c.restoredRuns[run.ID] = c.mayBeRestoredUnfinished(run)
+		c.checkRun(run)
+		for _, target := range e.Targets[run.ID] {
+			recorded[Key{run.ID, target.Machine}] = true
 		}
 	}
-	for k, starts := range e.executions {
-		at := time.Unix(0, starts[0].Start.nanos)
-		if len(starts) > 1 {
-			c.report("G1", at, "%s on %s was started %d times: %v", k.Instance, k.Machine, len(starts), starts)
+	for key, executions := range e.executions {
+		at := time.Unix(0, executions[0].Start.unixNano)
+		if len(executions) > 1 {
+			c.report("G1", at, "%s on %s was started %d times: %v", key.Instance, key.Machine, len(executions), executions)
 		}
-		if !recorded[k] && !c.forgotten(at, slackOfEpoch) {
-			c.report("G4", at, "%s on %s was executed and is not in the replicated state", k.Instance, k.Machine)
+		if !recorded[key] && !c.mayBeDiscarded(at, epochSlack) {
+			c.report("G4", at, "%s on %s was executed and is not in the replicated state", key.Instance, key.Machine)
 		}
 	}
-	for _, j := range e.jobs {
-		c.checkTicks(j)
-		c.checkRetries(j)
-		c.checkAfter(j)
-		c.checkStops(j)
-		if !j.Overlap {
-			c.checkOverlaps(j)
+	for _, job := range e.jobs {
+		c.checkTicks(job)
+		c.checkRetries(job)
+		c.checkDependentRuns(job)
+		c.checkStopAfterFailures(job)
+		if !job.Overlap {
+			c.checkOverlaps(job)
 		}
 	}
 	c.checkManualRuns()
 	c.checkEpochs()
-	c.checkMembers()
-	for _, s := range e.history.stale {
-		c.report("G6", s.at, "start of %s was acknowledged, and %s did not know it afterwards", s.run, s.node)
+	c.checkRemovals()
+	for _, read := range e.history.staleReads {
+		c.report("G6", read.at, "start of %s was acknowledged, and %s did not know it afterwards", read.run, read.node)
 	}
-	slices.SortFunc(c.found, func(a, b Violation) int { return a.At.Compare(b.At) })
-	return c.found
+	slices.SortFunc(c.violations, func(a, b Violation) int { return a.At.Compare(b.At) })
+	return c.violations
 }
 
 func (c *checker) report(promise string, at time.Time, format string, args ...any) {
-	c.found = append(c.found, Violation{promise, at, fmt.Sprintf(format, args...)})
+	c.violations = append(c.violations, Violation{promise, at, fmt.Sprintf(format, args...)})
 }
 
-// checkRun checks one run: it is finished, and its machines are what the job matches.
-func (c *checker) checkRun(r *Run) {
-	j := c.byName[r.Job]
-	at := *r.Claimed
-	targets := c.Targets[r.ID]
+// checkRun checks that a run has finished and has as many targets as its job matches. It then checks each target.
+func (c *checker) checkRun(run *Run) {
+	job := c.jobsByName[run.Job]
+	at := *run.Claimed
+	targets := c.Targets[run.ID]
 	switch {
-	case j == nil:
-		c.report("G4", at, "run %s of a job that does not exist", r.ID)
+	case job == nil:
+		c.report("G4", at, "run %s of a job that does not exist", run.ID)
 		return
-	case r.State == "claimed" || r.State == "running":
-		c.report("end", at, "run %s is %s after everything came to rest", r.ID, r.State)
-	case r.State == "launch-failed" && r.Text == restoredText && c.restored(r): // before its machines were known, or some
-	case r.State == "launch-failed":
-		c.report("G4", at, "run %s: launch-failed: %s", r.ID, r.Text)
-	case r.State == "no-targets" && j.Machines > 0 && len(targets) == 0:
-		c.report("G4", at, "run %s found no machine: %s", r.ID, r.Text)
-	case r.State == "killed" && !c.history.killed[r.ID]:
-		c.report("G8", at, "run %s was killed by nobody", r.ID)
-	case r.Cause == "retry" && 0 < len(targets) && len(targets) <= j.Machines: // checkRetries looks at them
-	case len(targets) != j.Machines && !c.history.killed[r.ID]:
-		c.report("G4", at, "run %s has %d machines, the job has %d", r.ID, len(targets), j.Machines)
+	case run.State == "claimed" || run.State == "running":
+		c.report("end", at, "run %s is %s after everything came to rest", run.ID, run.State)
+	case run.State == "launch-failed" && run.Text == restoredText && c.mayBeRestoredUnfinished(run):
+		// The restore interrupted the run before some or all of its machines were known.
+	case run.State == "launch-failed":
+		c.report("G4", at, "run %s: launch-failed: %s", run.ID, run.Text)
+	case run.State == "no-targets" && job.Machines > 0 && len(targets) == 0:
+		c.report("G4", at, "run %s found no machine: %s", run.ID, run.Text)
+	case run.State == "killed" && !c.history.killedRuns[run.ID]:
+		c.report("G8", at, "run %s was killed by nobody", run.ID)
+	case run.Cause == "retry" && 0 < len(targets) && len(targets) <= job.Machines:
+		// checkRetries checks the machines of a retry.
+	case len(targets) != job.Machines && !c.history.killedRuns[run.ID]:
+		c.report("G4", at, "run %s has %d machines, the job has %d", run.ID, len(targets), job.Machines)
 	}
-	if r.Scheduled != nil && at.Before(*r.Scheduled) {
-		c.report("G2", at, "run %s was claimed %s before its tick", r.ID, r.Scheduled.Sub(at))
+	if run.Scheduled != nil && at.Before(*run.Scheduled) {
+		c.report("G2", at, "run %s was claimed %s before its tick", run.ID, run.Scheduled.Sub(at))
 	}
-	if c.after(r) {
-		c.report("G5", at, "run %s was claimed under maintenance", r.ID)
+	if c.claimedDuringMaintenance(run) {
+		c.report("G5", at, "run %s was claimed under maintenance", run.ID)
 	}
 	for i := range targets {
-		c.checkTarget(j, r, &targets[i])
+		c.checkTarget(job, run, &targets[i])
 	}
 }
 
-// after reports whether a run was claimed in a maintenance that was committed before and not yet lifted.
-func (c *checker) after(r *Run) bool {
-	for _, s := range c.history.spans {
-		if s.covers(r.Job) && s.mustCover(*r.Claimed) {
+// claimedDuringMaintenance reports whether run was claimed while a maintenance window for its job was certainly active.
+func (c *checker) claimedDuringMaintenance(run *Run) bool {
+	for _, window := range c.history.windows {
+		if window.coversJob(run.Job) && window.mustBeActiveAt(*run.Claimed) {
 			return true
 		}
 	}
 	return false
 }
 
-// covers reports whether a maintenance is about all of a job.
-func (s *Span) covers(job string) bool {
-	return s.scope == "all" || s.scope == "job" && s.name == job
+// coversJob reports whether the maintenance window applies to the job on all of its machines.
+func (w *Span) coversJob(job string) bool {
+	return w.scope == "all" || w.scope == "job" && w.name == job
 }
 
-// checkTarget checks the state of one machine by its execution log.
-func (c *checker) checkTarget(j *Job, r *Run, t *Target) {
-	k := Key{r.ID, t.Machine}
-	at := *r.Claimed
-	starts := c.executions[k]
-	bad := func(promise, format string, args ...any) {
-		c.report(promise, at, "%s on %s is %s: %s (%s)", r.ID, t.Machine, t.State, fmt.Sprintf(format, args...), t.Text)
+// checkTarget compares the recorded state of a target with its machine's execution log.
+func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
+	key := Key{run.ID, target.Machine}
+	at := *run.Claimed
+	executions := c.executions[key]
+	reportTarget := func(promise, format string, args ...any) {
+		c.report(promise, at, "%s on %s is %s: %s (%s)", run.ID, target.Machine, target.State, fmt.Sprintf(format, args...), target.Text)
 	}
-	if t.TwoHosts {
-		bad("G4", "two hosts are said to use the id")
+	if target.TwoHosts {
+		reportTarget("G4", "two hosts are said to use the id")
 	}
-	if r.Scheduled != nil && len(starts) > 0 && starts[0].Start.nanos < r.Scheduled.Add(-c.history.wrongBy(*r.Scheduled)).UnixNano() {
-		bad("G2", "it was started before its tick")
+	if run.Scheduled != nil && len(executions) > 0 && executions[0].Start.unixNano < run.Scheduled.Add(-c.history.skewAt(*run.Scheduled)).UnixNano() {
+		reportTarget("G2", "it was started before its tick")
 	}
-	if len(starts) > 0 && c.closed(t.Machine, *r.Claimed, time.Unix(0, starts[0].Start.nanos)) {
-		bad("G5", "it was started under the machine's maintenance")
+	if len(executions) > 0 && c.hadMaintenanceThroughout(target.Machine, *run.Claimed, time.Unix(0, executions[0].Start.unixNano)) {
+		reportTarget("G5", "it was started under the machine's maintenance")
 	}
-	ended := len(starts) > 0 && starts[0].end != nil
-	switch t.State {
+	ended := len(executions) > 0 && executions[0].end != nil
+	switch target.State {
 	case "ok", "failed":
 		switch {
 		case !ended:
-			bad("G4", "the execution log has no end (%d starts)", len(starts))
-		case t.Code == nil || *t.Code != starts[0].end.code || (t.State == "ok") != (*t.Code == 0):
-			bad("G4", "the execution log ended with %d", starts[0].end.code)
+			reportTarget("G4", "the execution log has no end (%d starts)", len(executions))
+		case target.Code == nil || *target.Code != executions[0].end.code || (target.State == "ok") != (*target.Code == 0):
+			reportTarget("G4", "the execution log ended with %d", executions[0].end.code)
 		}
-		c.checkOutput(bad, k, j, t, true)
+		c.checkOutput(reportTarget, key, job, target, true)
 	case "timeout":
-		if j.Timeout == 0 || len(starts) == 0 || ended {
-			bad("G4", "its time was not over")
+		if job.Timeout == 0 || len(executions) == 0 || ended {
+			reportTarget("G4", "its time was not over")
 		}
-		c.checkOutput(bad, k, j, t, false)
+		c.checkOutput(reportTarget, key, job, target, false)
 	case "killed":
-		if !c.history.killed[r.ID] {
-			bad("G8", "nobody killed it")
+		if !c.history.killedRuns[run.ID] {
+			reportTarget("G8", "nobody killed it")
 		}
-		c.checkOutput(bad, k, j, t, false)
+		c.checkOutput(reportTarget, key, job, target, false)
 	case "lost":
-		if !c.crashed(r, t) && !(t.Text == restoredText && t.Presumed && c.restored(r)) {
-			bad("G4", "its wrapper was not hurt")
+		if !c.wrapperWasKilled(run, target) && !(target.Text == restoredText && target.Presumed && c.mayBeRestoredUnfinished(run)) {
+			reportTarget("G4", "its wrapper was not hurt")
 		}
-		c.checkOutput(bad, k, j, t, false)
+		c.checkOutput(reportTarget, key, job, target, false)
 	case "overlap":
-		c.checkLeftOut(bad, j, r, t, len(starts))
+		c.checkOverlapSkip(reportTarget, job, run, target, len(executions))
 	case "not-started", "unreachable", "maintenance", "unmatched":
-		c.checkNotStarted(bad, j, r, t, len(starts))
+		c.checkNotStarted(reportTarget, job, run, target, len(executions))
 	default:
-		bad("end", "it has no outcome after everything came to rest")
+		reportTarget("end", "it has no outcome after everything came to rest")
 	}
-	mayDie := t.State == "killed" || t.State == "timeout" || c.history.killed[r.ID]
-	if len(starts) > 0 && !ended && !mayDie {
-		bad("G8", "its command was started and never ended")
+	mayDie := target.State == "killed" || target.State == "timeout" || c.history.killedRuns[run.ID]
+	if len(executions) > 0 && !ended && !mayDie {
+		reportTarget("G8", "its command was started and never ended")
 	}
 }
 
-// away reports whether a machine's minion may not have been there at some time of a run.
-func (c *checker) away(machine string, r *Run) bool {
-	return slices.ContainsFunc(c.history.aways[machine], func(a outage) bool {
-		return r.Claimed != nil && r.Ended != nil && a.from.Before(*r.Ended) && a.to.Add(slack).After(*r.Claimed)
+// minionMayHaveBeenDown reports whether the machine's minion may have been down at any time during run.
+func (c *checker) minionMayHaveBeenDown(machine string, run *Run) bool {
+	return slices.ContainsFunc(c.history.minionOutages[machine], func(away outage) bool {
+		return run.Claimed != nil && run.Ended != nil && away.from.Before(*run.Ended) && away.to.Add(outageSlack).After(*run.Claimed)
 	})
 }
 
-// checkNotStarted checks an outcome that says that the command did not start.
-func (c *checker) checkNotStarted(bad func(promise, format string, args ...any), j *Job, r *Run, t *Target, starts int) {
-	if starts > 0 {
-		bad("G4", "it was started")
+// checkNotStarted checks a target whose state means that the command never started. The execution log must agree, and
+// there must be a valid reason.
+func (c *checker) checkNotStarted(reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int) {
+	if startCount > 0 {
+		reportTarget("G4", "it was started")
 	}
 	switch {
-	case c.crashed(r, t):
-	case t.State == "maintenance" && c.machineCovered(t.Machine, r):
-	case t.State == "unreachable" && c.away(t.Machine, r):
-	case c.restored(r): // its token was of another epoch
-	case t.State == "not-started" && !j.Overlap && c.locked(j.Name, t.Machine, r):
-	case t.State == "not-started" && c.stopped(j, r, t):
-	case t.State == "not-started" && c.retryHadToSkip(r, t):
-	case t.State == "not-started" && j.Lockfile != "":
-	case t.State == "not-started" && !j.Overlap && c.hurt(j.Name, t.Machine): // its lock is held by a command without a wrapper
+	case c.wrapperWasKilled(run, target):
+	case target.State == "maintenance" && c.mayHaveHadMaintenance(target.Machine, run):
+	case target.State == "unreachable" && c.minionMayHaveBeenDown(target.Machine, run):
+	case c.mayBeRestoredUnfinished(run):
+		// The launch token belonged to an earlier epoch.
+	case target.State == "not-started" && !job.Overlap && c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run):
+	case target.State == "not-started" && c.stoppedAfterFailures(job, run, target):
+	case target.State == "not-started" && c.retryHadToSkip(run, target):
+	case target.State == "not-started" && job.Lockfile != "":
+	case target.State == "not-started" && !job.Overlap && c.anyWrapperWasKilled(job.Name, target.Machine):
+		// A command whose wrapper was killed still holds the job's lock.
 	default:
-		bad("start", "nothing kept it from starting")
+		reportTarget("start", "nothing kept it from starting")
 	}
 }
 
-func (c *checker) machineCovered(machine string, r *Run) bool {
-	for _, s := range c.history.spans {
-		if s.scope == "machine" && s.name == machine && s.onSent.Before(r.endOr(time.Now())) && s.mayCover(maxTime(*r.Claimed, s.onSent)) {
+// mayHaveHadMaintenance reports whether the machine may have been under maintenance at any time during run.
+func (c *checker) mayHaveHadMaintenance(machine string, run *Run) bool {
+	for _, window := range c.history.windows {
+		if window.scope == "machine" && window.name == machine && window.startSent.Before(run.endedOr(time.Now())) && window.mayBeActiveAt(maxTime(*run.Claimed, window.startSent)) {
 			return true
 		}
 	}
 	return false
 }
 
-// closed reports whether a machine was under maintenance, for sure, all the time between two instants.
-func (c *checker) closed(machine string, from, to time.Time) bool {
-	return slices.ContainsFunc(c.history.spans, func(s *Span) bool {
-		return s.scope == "machine" && s.name == machine && s.mustCover(from) && s.mustCover(to)
+// hadMaintenanceThroughout reports whether the machine was certainly under maintenance during the whole interval.
+func (c *checker) hadMaintenanceThroughout(machine string, from, to time.Time) bool {
+	return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
+		return w.scope == "machine" && w.name == machine && w.mustBeActiveAt(from) && w.mustBeActiveAt(to)
 	})
 }
 
-func (r *Run) endOr(t time.Time) time.Time {
+// endedOr returns the time at which the run ended, or fallback if it is unfinished.
+func (r *Run) endedOr(fallback time.Time) time.Time {
 	if r.Ended != nil {
 		return *r.Ended
 	}
-	return t
+	return fallback
 }
 
 func maxTime(a, b time.Time) time.Time {
@@ -292,27 +308,28 @@ func maxTime(a, b time.Time) time.Time {
 	return b
 }
 
-// Crash is the end of a wrapper that waited.
+// Crash records where and when a standby wrapper was killed.
 type Crash struct {
 	Machine string
 	At      time.Time
 }
 
-// crashed reports whether the wrapper of a run on a machine was to be killed.
-func (c *checker) crashed(r *Run, t *Target) bool {
-	return c.Crashed[Key{t.Launch, t.Machine}] || slices.ContainsFunc(c.WaitingCrashed, func(w Crash) bool {
-		return w.Machine == t.Machine && r.Claimed != nil && w.At.After(*r.Claimed) && w.At.Before(r.endOr(time.Now()))
+// wrapperWasKilled reports whether the target's wrapper was armed to be killed, or a standby wrapper on its machine was
+// killed during run.
+func (c *checker) wrapperWasKilled(run *Run, target *Target) bool {
+	return c.Crashed[Key{target.Launch, target.Machine}] || slices.ContainsFunc(c.WaitingCrashed, func(crash Crash) bool {
+		return crash.Machine == target.Machine && run.Claimed != nil && crash.At.After(*run.Claimed) && crash.At.Before(run.endedOr(time.Now()))
 	})
 }
 
-// hurt reports whether a wrapper of this job was to be killed on this machine.
-func (c *checker) hurt(job, machine string) bool {
+// anyWrapperWasKilled reports whether wrapperWasKilled is true for any run of the job on this machine.
+func (c *checker) anyWrapperWasKilled(job, machine string) bool {
 	for i := range c.runs {
 		if c.runs[i].Job != job {
 			continue
 		}
-		for _, t := range c.Targets[c.runs[i].ID] {
-			if t.Machine == machine && c.crashed(&c.runs[i], &t) {
+		for _, target := range c.Targets[c.runs[i].ID] {
+			if target.Machine == machine && c.wrapperWasKilled(&c.runs[i], &target) {
 				return true
 			}
 		}
@@ -320,26 +337,29 @@ func (c *checker) hurt(job, machine string) bool {
 	return false
 }
 
-// checkOutput checks the stored output: all that the command writes, or the beginning of it where it was cut off.
-func (c *checker) checkOutput(bad func(promise, format string, args ...any), k Key, j *Job, t *Target, whole bool) {
-	want, got := Output(k.Instance, k.Machine, j.Bytes), c.output[k]
+// checkOutput compares the stored output with the bytes that the command writes. If wantComplete is false, the command
+// may have been cut off, so a prefix is enough.
+func (c *checker) checkOutput(reportTarget func(promise, format string, args ...any), key Key, job *Job, target *Target, wantComplete bool) {
+	want, got := Output(key.Instance, key.Machine, job.Bytes), c.output[key]
 	switch {
-	case c.gaps[k] > 0 && (t.LeftOut == 0 || c.spanned[k.Instance]): // no node has all of it any more
-		if n := len(got) + c.gaps[k]; c.gaps[k] > c.takenOf[k]+t.LeftOut || n > len(want) || whole && n != len(want) || !inPieces(want, got) {
-			bad("G3", "%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out", len(got), c.gaps[k], len(want), c.takenOf[k], t.LeftOut)
+	case c.gapBytes[key] > 0 && (target.LeftOut == 0 || c.restoredRuns[key.Instance]):
+		// The test deleted part of this output from all nodes.
+		if total := len(got) + c.gapBytes[key]; c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut || total > len(want) || wantComplete && total != len(want) || !matchesWithGaps(want, got) {
+			reportTarget("G3", "%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out", len(got), c.gapBytes[key], len(want), c.deletedBytes[key], target.LeftOut)
 		}
-	case t.LeftOut != 0 && c.spanned[k.Instance]: // what the activated state lacked
-		if n := len(got) + t.LeftOut; n > len(want) || whole && n != len(want) || !inPieces(want, got) {
-			bad("G3", "%d bytes of output and %d left out, the command wrote %d", len(got), t.LeftOut, len(want))
+	case target.LeftOut != 0 && c.restoredRuns[key.Instance]:
+		// The restored state did not contain part of this output.
+		if total := len(got) + target.LeftOut; total > len(want) || wantComplete && total != len(want) || !matchesWithGaps(want, got) {
+			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d", len(got), target.LeftOut, len(want))
 		}
-	case t.LeftOut != 0:
-		bad("G3", "%d bytes were left out", t.LeftOut)
-	case whole && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):
-		bad("G3", "%d bytes of output, the command wrote %d; the first %d are right", len(got), len(want), commonPrefix(got, want))
+	case target.LeftOut != 0:
+		reportTarget("G3", "%d bytes were left out", target.LeftOut)
+	case wantComplete && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):
+		reportTarget("G3", "%d bytes of output, the command wrote %d; the first %d are right", len(got), len(want), commonPrefixLen(got, want))
 	}
 }
 
-func commonPrefix(a, b []byte) int {
+func commonPrefixLen(a, b []byte) int {
 	n := 0
 	for n < len(a) && n < len(b) && a[n] == b[n] {
 		n++

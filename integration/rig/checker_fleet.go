@@ -6,57 +6,59 @@ import (
 	"time"
 )
 
-// saysStopped stands in the reason of machines that had no turn any more after failures.
-const saysStopped = "stop_after_failures"
+// stopAfterFailuresText appears in the text of targets that were not started because too many others had failed.
+const stopAfterFailuresText = "stop_after_failures"
 
-// checkStops checks that no machine had its turn after as many failures as the job allows. Its batches are single machines.
-func (c *checker) checkStops(j *Job) {
-	if j.StopAfter == 0 {
+// checkStopAfterFailures checks that no run of the job failed on more machines than stop_after_failures allows. It
+// assumes that the job's batch size is 1.
+func (c *checker) checkStopAfterFailures(job *Job) {
+	if job.StopAfter == 0 {
 		return
 	}
 	failed := make(map[string]int)
-	for k, starts := range c.executions {
-		if x := starts[0]; x.Start.Job == j.Name && x.end != nil && x.end.code != 0 {
-			failed[k.Instance]++
+	for key, executions := range c.executions {
+		if execution := executions[0]; execution.Start.Job == job.Name && execution.end != nil && execution.end.code != 0 {
+			failed[key.Instance]++
 		}
 	}
 	for i := range c.runs {
-		if r := &c.runs[i]; failed[r.ID] > j.StopAfter {
-			c.report("stop", *r.Claimed, "run %s failed on %d machines, and was to stop after %d", r.ID, failed[r.ID], j.StopAfter)
+		if run := &c.runs[i]; failed[run.ID] > job.StopAfter {
+			c.report("stop", *run.Claimed, "run %s failed on %d machines, and was to stop after %d", run.ID, failed[run.ID], job.StopAfter)
 		}
 	}
 }
 
-// stopped reports whether a machine had no turn because enough others of its run had failed.
-func (c *checker) stopped(j *Job, r *Run, t *Target) bool {
-	n := 0
-	for _, other := range c.Targets[r.ID] {
-		if other.State != "ok" && other.State != "maintenance" && !strings.Contains(other.Text, saysStopped) || other.Replaced {
-			n++
+// stoppedAfterFailures reports whether target was not started because enough other targets of its run had failed.
+func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool {
+	failures := 0
+	for _, other := range c.Targets[run.ID] {
+		if other.State != "ok" && other.State != "maintenance" && !strings.Contains(other.Text, stopAfterFailuresText) || other.Replaced {
+			failures++
 		}
 	}
-	return strings.Contains(t.Text, saysStopped) && j.StopAfter > 0 && n >= j.StopAfter
+	return strings.Contains(target.Text, stopAfterFailuresText) && job.StopAfter > 0 && failures >= job.StopAfter
 }
 
-// checkLeftOut checks a machine that was left out because another run of the job went on there.
-func (c *checker) checkLeftOut(bad func(promise, format string, args ...any), j *Job, r *Run, t *Target, starts int) {
-	if starts > 0 {
-		bad("G4", "it was started")
+// checkOverlapSkip checks a target that was skipped because another run of the job was still running on its machine.
+// The target's text must name that run.
+func (c *checker) checkOverlapSkip(reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int) {
+	if startCount > 0 {
+		reportTarget("G4", "it was started")
 	}
-	id, _, _ := strings.Cut(t.Text, " ")
-	i := slices.IndexFunc(c.runs, func(o Run) bool { return o.ID == id && o.Job == r.Job && id != r.ID })
-	if j.Overlap || i < 0 {
-		bad("overlap", "no other run is named that goes on there")
+	blockerID, _, _ := strings.Cut(target.Text, " ")
+	blockerIndex := slices.IndexFunc(c.runs, func(o Run) bool { return o.ID == blockerID && o.Job == run.Job && blockerID != run.ID })
+	if job.Overlap || blockerIndex < 0 {
+		reportTarget("overlap", "no other run is named that goes on there")
 		return
 	}
-	for _, other := range c.Targets[id] {
-		if other.Machine != t.Machine {
+	for _, other := range c.Targets[blockerID] {
+		if other.Machine != target.Machine {
 			continue
 		}
-		all := c.executions[Key{id, t.Machine}]
-		if len(all) == 0 || all[0].end == nil || c.crashed(&c.runs[i], &other) || time.Unix(0, all[0].end.nanos).Add(slack).After(*r.Claimed) {
+		executions := c.executions[Key{blockerID, target.Machine}]
+		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) || time.Unix(0, executions[0].end.unixNano).Add(outageSlack).After(*run.Claimed) {
 			return
 		}
 	}
-	bad("overlap", "%s was over there", id)
+	reportTarget("overlap", "%s was over there", blockerID)
 }

@@ -5,82 +5,85 @@ import (
 	"strings"
 )
 
-// checkRetries checks that a run that failed was tried again, once and where it failed, or that it says why not.
-func (c *checker) checkRetries(j *Job) {
-	again := make(map[string][]*Run)
+// checkRetries checks that each failed run of the job was retried exactly once, and only on machines where it failed,
+// unless the run records a reason for not retrying.
+func (c *checker) checkRetries(job *Job) {
+	retriesByParent := make(map[string][]*Run)
 	for i := range c.runs {
-		if r := &c.runs[i]; r.Job == j.Name && r.Cause == "retry" {
-			again[r.Parent] = append(again[r.Parent], r)
+		if run := &c.runs[i]; run.Job == job.Name && run.Cause == "retry" {
+			retriesByParent[run.Parent] = append(retriesByParent[run.Parent], run)
 		}
 	}
 	for i := range c.runs {
-		r := &c.runs[i]
-		if r.Job != j.Name || c.spanned[r.ID] {
+		run := &c.runs[i]
+		if run.Job != job.Name || c.restoredRuns[run.ID] {
 			continue
 		}
-		if len(again[r.ID]) > 1 {
-			c.report("retry", *r.Claimed, "run %s was tried again %d times", r.ID, len(again[r.ID]))
+		if len(retriesByParent[run.ID]) > 1 {
+			c.report("retry", *run.Claimed, "run %s was tried again %d times", run.ID, len(retriesByParent[run.ID]))
 		}
 		var failed []string
-		for _, t := range c.Targets[r.ID] {
-			if !t.Presumed && slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, t.State) {
-				failed = append(failed, t.Machine)
+		for _, target := range c.Targets[run.ID] {
+			if !target.Presumed && slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, target.State) {
+				failed = append(failed, target.Machine)
 			}
 		}
-		if r.State == "failed" && r.KilledBy == "" && r.Retry.Number < j.Retries && len(failed) > 0 &&
-			len(again[r.ID]) == 0 && r.Retry.Next == "" && r.Retry.Dropped == "" && r.Retry.At == nil { // a run that was taken down early may not name the next one yet
-			c.report("retry", *r.Claimed, "run %s failed on %v, is not tried again and does not say why", r.ID, failed)
+		if run.State == "failed" && run.KilledBy == "" && run.Retry.Number < job.Retries && len(failed) > 0 &&
+			len(retriesByParent[run.ID]) == 0 && run.Retry.Next == "" && run.Retry.Dropped == "" && run.Retry.At == nil { // a run that was collected early may not name its retry yet
+			c.report("retry", *run.Claimed, "run %s failed on %v, is not tried again and does not say why", run.ID, failed)
 		}
-		for _, next := range again[r.ID] {
-			for _, t := range c.Targets[next.ID] {
-				if !slices.Contains(failed, t.Machine) {
-					c.report("retry", *next.Claimed, "run %s tries %s again, where run %s did not fail for sure", next.ID, t.Machine, r.ID)
+		for _, retry := range retriesByParent[run.ID] {
+			for _, target := range c.Targets[retry.ID] {
+				if !slices.Contains(failed, target.Machine) {
+					c.report("retry", *retry.Claimed, "run %s tries %s again, where run %s did not fail for sure", retry.ID, target.Machine, run.ID)
 				}
 			}
 		}
 	}
 }
 
-// retryHadToSkip reports whether r is a retry whose machine was under maintenance, or taken by another run of the job.
-// Such a machine keeps its failure, so it ends as not-started.
-func (c *checker) retryHadToSkip(r *Run, t *Target) bool {
-	if r.Cause != "retry" {
+// retryHadToSkip reports whether run is a retry whose machine was under maintenance, or busy with another run of the
+// job. Such a machine keeps its failure, so it ends as not-started.
+func (c *checker) retryHadToSkip(run *Run, target *Target) bool {
+	if run.Cause != "retry" {
 		return false
 	}
-	isNamed := func(other Run) bool {
-		return other.Job == r.Job && other.ID != r.ID && slices.Contains(strings.Fields(t.Text), other.ID)
+	isNamedInText := func(other Run) bool {
+		return other.Job == run.Job && other.ID != run.ID && slices.Contains(strings.Fields(target.Text), other.ID)
 	}
-	return c.machineCovered(t.Machine, r) || slices.ContainsFunc(c.runs, isNamed)
+	return c.mayHaveHadMaintenance(target.Machine, run) || slices.ContainsFunc(c.runs, isNamedInText)
 }
 
-// checkAfter checks that each success of the job that another comes after started that one, once, or that there is a record that says why not.
-func (c *checker) checkAfter(j *Job) {
-	if j.After == "" {
+// checkDependentRuns checks a job that starts after another job. Each successful run of the other job must have caused
+// exactly one run or one recorded skip.
+func (c *checker) checkDependentRuns(job *Job) {
+	if job.After == "" {
 		return
 	}
 	started := make(map[string]int)
 	for i := range c.runs {
-		if r := &c.runs[i]; r.Job == j.Name && r.Cause == "after" {
-			started[r.Parent]++
+		if run := &c.runs[i]; run.Job == job.Name && run.Cause == "after" {
+			started[run.Parent]++
 		}
 	}
-	for _, sk := range c.skips[j.Name] {
-		if _, run, ok := strings.Cut(sk.Detail, "; due after "); ok {
-			started[run]++
+	for _, series := range c.skips[job.Name] {
+		if _, parentID, ok := strings.Cut(series.Detail, "; due after "); ok {
+			started[parentID]++
 		}
 	}
 	for i := range c.runs {
-		r := &c.runs[i]
-		if r.Job != j.After || c.spanned[r.ID] || len(r.Subset) > 0 {
+		run := &c.runs[i]
+		if run.Job != job.After || c.restoredRuns[run.ID] || len(run.Subset) > 0 {
 			continue
 		}
-		if n := started[r.ID]; n > 1 || n == 0 && r.State == "ok" && !c.late(r) {
-			c.report("after", *r.Claimed, "run %s is %s, and %s was started or skipped %d times for it", r.ID, r.State, j.Name, n)
+		if count := started[run.ID]; count > 1 || count == 0 && run.State == "ok" && !c.hasLateResult(run) {
+			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it", run.ID, run.State, job.Name, count)
 		}
 	}
 }
 
-// late reports whether a run may be ok only since a lost machine spoke again: the next run may have decided by then.
-func (c *checker) late(r *Run) bool {
-	return slices.ContainsFunc(c.Targets[r.ID], func(t Target) bool { return t.Replaced })
+// hasLateResult reports whether a late result from a lost machine replaced an assumed result in run. The run may be ok
+// only because of that result, and a later run may have decided about dependent jobs by then.
+func (c *checker) hasLateResult(run *Run) bool {
+	return slices.ContainsFunc(c.Targets[run.ID], func(target Target) bool { return target.Replaced })
 }

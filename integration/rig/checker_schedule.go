@@ -5,146 +5,155 @@ import (
 	"time"
 )
 
-// slack is what a node may take to come back after an outage, on a busy host, beyond the outage itself.
-const slack = 20 * time.Second
+// outageSlack is the extra time that a node may need to resume work after an outage, on a busy host.
+const outageSlack = 20 * time.Second
 
-// lateClaim is how late a claim may come before it counts as caught up.
-const lateClaim = 2 * time.Second
+// maxClaimDelay is how long after its tick a claim still counts as on time. A later claim counts as catching up.
+const maxClaimDelay = 2 * time.Second
 
-// checkTicks checks a job's ticks: each has exactly one run, or one recorded skip with a reason that holds.
-func (c *checker) checkTicks(j *Job) {
-	runs := make(map[int64]int)
-	for _, r := range c.runs {
-		if r.Job == j.Name && r.Scheduled != nil {
-			runs[r.Scheduled.Unix()]++
-			if !j.due(r.Scheduled.Unix()) {
-				c.report("G2", *r.Scheduled, "run %s for a second at which %s is not due", r.ID, j.Name)
+// checkTicks checks that each tick of the job has either exactly one run, or one recorded skip with a valid reason.
+func (c *checker) checkTicks(job *Job) {
+	runsByTick := make(map[int64]int)
+	for _, run := range c.runs {
+		if run.Job == job.Name && run.Scheduled != nil {
+			runsByTick[run.Scheduled.Unix()]++
+			if !job.isDue(run.Scheduled.Unix()) {
+				c.report("G2", *run.Scheduled, "run %s for a second at which %s is not due", run.ID, job.Name)
 			}
 		}
 	}
-	c.forgottenTicks(j.Name, runs)
-	if j.After != "" { // checkAfter looks at them
+	c.countDiscardedRuns(job.Name, runsByTick)
+	if job.After != "" { // checkDependentRuns checks such jobs
 		return
 	}
-	skips := c.skipsOf(j)
-	for s := c.history.Seen.Unix() + 1; s < c.end.onSent.Unix(); s++ {
-		if !j.due(s) {
+	skips := c.skipReasonsByTick(job)
+	for tick := c.history.Seen.Unix() + 1; tick < c.finalWindow.startSent.Unix(); tick++ {
+		if !job.isDue(tick) {
 			continue
 		}
-		at := time.Unix(s, 0)
-		n := runs[s] + len(skips[s])
-		if c.history.wrongBy(at) > 0 && runs[s] <= 1 {
-			n = min(n, 1) // a tick that was skipped comes again when its mark is pulled back
+		at := time.Unix(tick, 0)
+		decisions := runsByTick[tick] + len(skips[tick])
+		if c.history.skewAt(at) > 0 && runsByTick[tick] <= 1 {
+			// A skipped tick becomes due again when the high-water mark is pulled back.
+			decisions = min(decisions, 1)
 		}
-		if n != 1 && (n > 1 || !c.decided(at)) {
-			c.report("G2", at, "tick %d of %s has %d runs and the skips %v", s, j.Name, runs[s], skips[s])
+		if decisions != 1 && (decisions > 1 || !c.decisionMayBeDiscarded(at)) {
+			c.report("G2", at, "tick %d of %s has %d runs and the skips %v", tick, job.Name, runsByTick[tick], skips[tick])
 		}
-		if runs[s] > 0 && c.covered(j.Name, at) {
-			c.report("G5", at, "tick %d of %s has a run, within a maintenance", s, j.Name)
+		if runsByTick[tick] > 0 && c.jobHadMaintenance(job.Name, at) {
+			c.report("G5", at, "tick %d of %s has a run, within a maintenance", tick, job.Name)
 		}
-		for _, reason := range skips[s] {
-			if !c.holds(j, at, reason) {
-				c.report("G2", at, "tick %d of %s is skipped (%s) without cause", s, j.Name, reason)
+		for _, reason := range skips[tick] {
+			if !c.isValidSkipReason(job, at, reason) {
+				c.report("G2", at, "tick %d of %s is skipped (%s) without cause", tick, job.Name, reason)
 			}
 		}
 	}
 }
 
-// skipsOf gives the reasons of skips by second, and holds the counts of the series to the schedule.
-func (c *checker) skipsOf(j *Job) map[int64][]string {
-	out := make(map[int64][]string)
-	for _, sk := range c.skips[j.Name] {
-		n, unsure := 0, 0
-		for s := sk.First.Unix(); s <= sk.Last.Unix(); s++ {
+// skipReasonsByTick returns the job's skip reasons by Unix time. It also checks that the count of each series of skips
+// matches the schedule.
+func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
+	reasons := make(map[int64][]string)
+	for _, series := range c.skips[job.Name] {
+		ticks, uncertain := 0, 0
+		for tick := series.First.Unix(); tick <= series.Last.Unix(); tick++ {
 			switch {
-			case !j.due(s):
-			case c.spansEpoch(sk.First, sk.Last) && c.decided(time.Unix(s, 0)):
-				unsure++ // what was decided between two skips of the series may be forgotten
+			case !job.isDue(tick):
+			case c.spansEpoch(series.First, series.Last) && c.decisionMayBeDiscarded(time.Unix(tick, 0)):
+				// A restore may have discarded a decision made between two skips of the series.
+				uncertain++
 			default:
-				out[s] = append(out[s], sk.Reason)
-				n++
+				reasons[tick] = append(reasons[tick], series.Reason)
+				ticks++
 			}
 		}
-		n += min(unsure, max(sk.Count-n, 0))
-		if c.history.wrongBy(sk.First) > 0 || c.history.wrongBy(sk.Last) > 0 {
-			n = min(n, sk.Count) // runs that the wrong clock had claimed may lie within
+		ticks += min(uncertain, max(series.Count-ticks, 0))
+		if c.history.skewAt(series.First) > 0 || c.history.skewAt(series.Last) > 0 {
+			// The series may span runs that were claimed while the clock was wrong.
+			ticks = min(ticks, series.Count)
 		}
-		if n != sk.Count {
-			c.report("G2", sk.First, "a series of %d skips (%s) of %s spans %d ticks", sk.Count, sk.Reason, j.Name, n)
+		if ticks != series.Count {
+			c.report("G2", series.First, "a series of %d skips (%s) of %s spans %d ticks", series.Count, series.Reason, job.Name, ticks)
 		}
 	}
-	return out
+	return reasons
 }
 
-func (c *checker) covered(job string, at time.Time) bool {
-	return slices.ContainsFunc(c.history.spans, func(s *Span) bool { return s.covers(job) && s.mustCover(at) })
+// jobHadMaintenance reports whether the job was certainly under maintenance at the given time.
+func (c *checker) jobHadMaintenance(job string, at time.Time) bool {
+	return slices.ContainsFunc(c.history.windows, func(w *Span) bool { return w.coversJob(job) && w.mustBeActiveAt(at) })
 }
 
-// holds reports whether a skip's reason can be true.
-func (c *checker) holds(j *Job, at time.Time, reason string) bool {
+// isValidSkipReason reports whether reason can explain why the job's tick at the given time was skipped.
+func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool {
 	switch reason {
 	case "overlap":
-		return !j.Overlap && !j.ByMachine
-	case "maintenance": // one that covers the tick, or the time of its decision
-		return slices.ContainsFunc(c.history.spans, func(s *Span) bool {
-			return s.covers(j.Name) && s.onSent.Before(at.Add(time.Minute)) && (s.offAcked.IsZero() || s.offAcked.After(at))
+		return !job.Overlap && !job.ByMachine
+	case "maintenance":
+		// A window must cover the tick, or the time at which the tick was decided.
+		return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
+			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) && (w.endAcked.IsZero() || w.endAcked.After(at))
 		})
-	case "missed": // its age passed the grace while nothing could be decided, or the run of another scheduled time of the gap was in its way
-		if c.history.wrongBy(at) > 0 {
+	case "missed":
+		// Either the tick's grace period expired while no node could decide it, or it was blocked by the run of another
+		// tick from the same outage.
+		if c.history.skewAt(at) > 0 {
 			return true
 		}
-		if !j.Overlap && slices.ContainsFunc(c.history.downs, func(d outage) bool { return d.from.Before(at.Add(lateClaim)) && d.to.Add(slack).After(at) }) {
+		if !job.Overlap && slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool { return d.from.Before(at.Add(maxClaimDelay)) && d.to.Add(outageSlack).After(at) }) {
 			return true
 		}
-		grace := max(time.Duration(j.misfireGrace())*time.Second, 2*time.Second)
+		grace := max(time.Duration(job.misfireGrace())*time.Second, 2*time.Second)
 		if slices.ContainsFunc(c.runs, func(r Run) bool { return r.Scheduled != nil && r.Scheduled.Equal(at) && r.Claimed.Sub(at) > grace }) {
-			return true // the host was so busy that all that was due then was decided late
+			// The host was so busy that everything due at that time was decided late.
+			return true
 		}
-		return slices.ContainsFunc(c.history.downs, func(d outage) bool {
-			return d.from.Before(at.Add(grace)) && d.to.Add(slack).After(at.Add(grace)) && d.to.Sub(d.from)+slack >= grace
+		return slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
+			return d.from.Before(at.Add(grace)) && d.to.Add(outageSlack).After(at.Add(grace)) && d.to.Sub(d.from)+outageSlack >= grace
 		})
 	default:
 		return false
 	}
 }
 
-// checkOverlaps holds a job without overlap to one command at a time on each machine.
-func (c *checker) checkOverlaps(j *Job) {
+// checkOverlaps checks that a job that forbids overlap never ran two commands at once on one machine.
+func (c *checker) checkOverlaps(job *Job) {
 	byMachine := make(map[string][]Execution)
-	for k, all := range c.executions {
-		for _, e := range all {
-			if e.Start.Job == j.Name {
-				byMachine[k.Machine] = append(byMachine[k.Machine], e)
+	for key, executions := range c.executions {
+		for _, execution := range executions {
+			if execution.Start.Job == job.Name {
+				byMachine[key.Machine] = append(byMachine[key.Machine], execution)
 			}
 		}
 	}
-	for m, list := range byMachine {
-		slices.SortFunc(list, func(a, b Execution) int { return int(a.Start.nanos - b.Start.nanos) })
-		for i := 1; i < len(list); i++ {
-			if before := list[i-1]; before.end != nil && before.end.nanos > list[i].Start.nanos {
-				c.report("overlap", time.Unix(0, list[i].Start.nanos), "%s on %s began while %s ran", list[i].Start.instance, m, before.Start.instance)
+	for machine, executions := range byMachine {
+		slices.SortFunc(executions, func(a, b Execution) int { return int(a.Start.unixNano - b.Start.unixNano) })
+		for i := 1; i < len(executions); i++ {
+			if previous := executions[i-1]; previous.end != nil && previous.end.unixNano > executions[i].Start.unixNano {
+				c.report("overlap", time.Unix(0, executions[i].Start.unixNano), "%s on %s began while %s ran", executions[i].Start.instance, machine, previous.Start.instance)
 			}
 		}
 	}
 }
 
-// checkManualRuns checks the manual runs: one run for every key that was acknowledged, none for one that was refused.
+// checkManualRuns checks that each acknowledged idempotency key has exactly one run, and that no rejected key has any.
 func (c *checker) checkManualRuns() {
 	byKey := make(map[string][]string)
-	for _, r := range c.runs {
-		if r.Key != "" {
-			byKey[r.Key] = append(byKey[r.Key], r.ID)
-			if c.history.refused[r.Key] {
-				c.report("G4", *r.Claimed, "run %s was refused when it was asked for", r.ID)
+	for _, run := range c.runs {
+		if run.Key != "" {
+			byKey[run.Key] = append(byKey[run.Key], run.ID)
+			if c.history.rejectedKeys[run.Key] {
+				c.report("G4", *run.Claimed, "run %s was refused when it was asked for", run.ID)
 			}
 		}
 	}
-	for k, id := range c.history.Started {
-		if len(byKey[k]) == 0 && c.forgotten(c.history.startedAt[k], 0) {
+	for key, id := range c.history.Started {
+		if len(byKey[key]) == 0 && c.mayBeDiscarded(c.history.startedAt[key], 0) {
 			continue
 		}
-		if len(byKey[k]) != 1 || byKey[k][0] != id {
-			c.report("G4", c.end.onSent, "start %s was acknowledged as %s, the replicated state has %v", k, id, byKey[k])
+		if len(byKey[key]) != 1 || byKey[key][0] != id {
+			c.report("G4", c.finalWindow.startSent, "start %s was acknowledged as %s, the replicated state has %v", key, id, byKey[key])
 		}
 	}
 }

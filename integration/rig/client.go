@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// page is a list's answer.
+// page is one page of a list response.
 type page[T any] struct {
 	Items []T    `json:"items"`
 	Next  string `json:"next_cursor"`
 }
 
-// Run is what the API tells of a run.
+// Run is the API's description of a run, reduced to the fields that the tests need.
 type Run struct {
 	ID        string     `json:"id"`
 	Job       string     `json:"job"`
@@ -40,7 +40,7 @@ type Run struct {
 	} `json:"retry"`
 }
 
-// Target is what it tells of one of its machines.
+// Target is the API's description of one machine in a run, reduced to the fields that the tests need.
 type Target struct {
 	Machine  string `json:"machine"`
 	State    string `json:"state"`
@@ -55,8 +55,8 @@ type Target struct {
 	TwoHosts bool   `json:"two_hosts"`
 }
 
-// skip is what it tells of a series of ticks without a run.
-type skip struct {
+// skipSeries is the API's description of consecutive ticks that were skipped for the same reason.
+type skipSeries struct {
 	Reason string    `json:"reason"`
 	First  time.Time `json:"first"`
 	Last   time.Time `json:"last"`
@@ -64,7 +64,7 @@ type skip struct {
 	Detail string    `json:"detail"`
 }
 
-type status struct {
+type nodeStatus struct {
 	Node struct {
 		Name string `json:"name"`
 		Role string `json:"role"`
@@ -74,7 +74,7 @@ type status struct {
 	} `json:"cluster"`
 }
 
-// statusError is an answer that is no success.
+// statusError is an HTTP response with a status code of 300 or above.
 type statusError struct {
 	code int
 	body string
@@ -82,101 +82,103 @@ type statusError struct {
 
 func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.code, e.body) }
 
-// final tells a refusal, which another try will not change, from trouble.
-func final(err error) bool {
-	var s *statusError
-	return errors.As(err, &s) && s.code >= 400 && s.code < 500 && s.code != http.StatusTooManyRequests && s.code != http.StatusRequestTimeout
+// isRejection reports whether err is a client error that a retry would not change.
+func isRejection(err error) bool {
+	var statusErr *statusError
+	return errors.As(err, &statusErr) && statusErr.code >= 400 && statusErr.code < 500 && statusErr.code != http.StatusTooManyRequests && statusErr.code != http.StatusRequestTimeout
 }
 
-// call makes one request of one node. A body of bytes goes as it is, any other as JSON.
-func (n *Node) call(ctx context.Context, method, path string, body any, header http.Header) ([]byte, error) {
-	var in io.Reader
-	raw, binary := body.([]byte)
+// request sends one request to the node and returns the response body. A []byte body is sent unchanged, and any other
+// body as JSON.
+func (n *Node) request(ctx context.Context, method, path string, body any, header http.Header) ([]byte, error) {
+	var bodyReader io.Reader
+	raw, isRaw := body.([]byte)
 	switch {
-	case binary:
-		in = bytes.NewReader(raw)
+	case isRaw:
+		bodyReader = bytes.NewReader(raw)
 	case body != nil:
-		b, err := json.Marshal(body)
+		encoded, err := json.Marshal(body)
 		if err != nil {
 			return nil, err
 		}
-		in = bytes.NewReader(b)
+		bodyReader = bytes.NewReader(encoded)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://node/api/v1"+path, in)
+	req, err := http.NewRequestWithContext(ctx, method, "http://node/api/v1"+path, bodyReader)
 	if err != nil {
 		return nil, err
 	}
-	for k, v := range header {
-		req.Header[k] = v
+	for name, values := range header {
+		req.Header[name] = values
 	}
 	switch {
-	case binary:
+	case isRaw:
 		req.Header.Set("Content-Type", "application/octet-stream")
 	case body != nil:
 		req.Header.Set("Content-Type", "application/json")
 	}
-	resp, err := n.http.Do(req)
+	resp, err := n.client.Do(req)
 	if err != nil {
 		return nil, err
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
+	respBody, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return nil, err
 	}
 	if resp.StatusCode >= 300 {
-		return nil, &statusError{resp.StatusCode, string(b)}
+		return nil, &statusError{resp.StatusCode, string(respBody)}
 	}
-	return b, nil
+	return respBody, nil
 }
 
-// do makes a request of any node that answers: each is asked once, with little patience, and every request begins with another.
-func (c *Cluster) do(ctx context.Context, method, path string, body any, header http.Header) ([]byte, error) {
+// requestAnyNode tries each live node once, with a short timeout, until a node accepts or rejects the request.
+// Successive calls start with different nodes.
+func (c *Cluster) requestAnyNode(ctx context.Context, method, path string, body any, header http.Header) ([]byte, error) {
 	var errs []error
-	from := int(c.turn.Add(1))
+	first := int(c.nextNode.Add(1))
 	for i := range c.Nodes {
-		n := c.Nodes[(from+i)%len(c.Nodes)]
+		n := c.Nodes[(first+i)%len(c.Nodes)]
 		if !n.Alive() {
 			continue
 		}
-		one, cancel := context.WithTimeout(ctx, 6*time.Second)
-		b, err := n.call(one, method, path, body, header)
+		callCtx, cancel := context.WithTimeout(ctx, 6*time.Second)
+		respBody, err := n.request(callCtx, method, path, body, header)
 		cancel()
-		if err == nil || final(err) {
-			return b, err
+		if err == nil || isRejection(err) {
+			return respBody, err
 		}
 		errs = append(errs, fmt.Errorf("%s: %w", n.Name, err))
 	}
-	return nil, errors.Join(append(errs, ctx.Err(), errNobody)...)
+	return nil, errors.Join(append(errs, ctx.Err(), errNoResponse)...)
 }
 
-var errNobody = errors.New("no node answered")
+var errNoResponse = errors.New("no node answered")
 
-// insist repeats a request until it succeeds, is refused, or a time is over.
-func (c *Cluster) insist(ctx context.Context, method, path string, body any, header http.Header) (b []byte, err error) {
+// requestWithRetry repeats a request until it succeeds or is rejected, for up to 40 seconds.
+func (c *Cluster) requestWithRetry(ctx context.Context, method, path string, body any, header http.Header) (respBody []byte, err error) {
 	for deadline := time.Now().Add(40 * time.Second); ; {
-		b, err = c.do(ctx, method, path, body, header)
-		if err == nil || final(err) || ctx.Err() != nil || time.Now().After(deadline) {
-			return b, err
+		respBody, err = c.requestAnyNode(ctx, method, path, body, header)
+		if err == nil || isRejection(err) || ctx.Err() != nil || time.Now().After(deadline) {
+			return respBody, err
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// Get reads an answer of whichever node serves.
+// Get requests path from any node that responds, and decodes the JSON response into out.
 func (c *Cluster) Get(ctx context.Context, path string, out any) error {
-	b, err := c.do(ctx, http.MethodGet, path, nil, nil)
+	b, err := c.requestAnyNode(ctx, http.MethodGet, path, nil, nil)
 	if err != nil {
 		return err
 	}
 	return json.Unmarshal(b, out)
 }
 
-// List reads a whole list.
+// List returns the items of all pages of the list at path.
 func List[T any](ctx context.Context, c *Cluster, path string) ([]T, error) {
 	var all []T
 	for cursor := ""; ; {
-		b, err := c.insist(ctx, http.MethodGet, path+"?limit=1000&cursor="+url.QueryEscape(cursor), nil, nil)
+		b, err := c.requestWithRetry(ctx, http.MethodGet, path+"?limit=1000&cursor="+url.QueryEscape(cursor), nil, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -191,7 +193,7 @@ func List[T any](ctx context.Context, c *Cluster, path string) ([]T, error) {
 	}
 }
 
-// Leader gives the node that leads, by its own account.
+// Leader returns the first node that reports itself as the leader.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	for _, n := range c.Nodes {
 		if n.Leads(ctx) {
@@ -201,59 +203,60 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	return nil, errors.New("no leader")
 }
 
-// Leads asks a node whether it leads; one that doesn't answer in two seconds doesn't.
+// Leads reports whether the node considers itself the leader. It returns false if the node does not respond within two
+// seconds.
 func (n *Node) Leads(ctx context.Context) bool {
 	if !n.Alive() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	var st status
-	b, err := n.call(ctx, http.MethodGet, "/status", nil, nil)
-	return err == nil && json.Unmarshal(b, &st) == nil && st.Node.Role == "leader" && st.Cluster.Leader == n.Name
+	var status nodeStatus
+	b, err := n.request(ctx, http.MethodGet, "/status", nil, nil)
+	return err == nil && json.Unmarshal(b, &status) == nil && status.Node.Role == "leader" && status.Cluster.Leader == n.Name
 }
 
-// Knows says why a node does not know who leads.
+// Knows returns an error unless the node responds and knows a leader.
 func (n *Node) Knows(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	var st status
-	b, err := n.call(ctx, http.MethodGet, "/status", nil, nil)
+	var status nodeStatus
+	b, err := n.request(ctx, http.MethodGet, "/status", nil, nil)
 	if err == nil {
-		err = json.Unmarshal(b, &st)
+		err = json.Unmarshal(b, &status)
 	}
-	if err == nil && st.Cluster.Leader == "" {
+	if err == nil && status.Cluster.Leader == "" {
 		err = errors.New("it knows none")
 	}
 	return err
 }
 
-// Init begins the cluster on this node.
+// Init initializes a new cluster on this node, retrying for up to 20 seconds.
 func (n *Node) Init(ctx context.Context) error {
 	return WaitFor(ctx, 20*time.Second, "the cluster to begin", func() error {
-		_, err := n.call(ctx, http.MethodPost, "/cluster/init", nil, nil)
+		_, err := n.request(ctx, http.MethodPost, "/cluster/init", nil, nil)
 		return err
 	})
 }
 
-// Healthy says which node does not yet see all nodes working.
+// Healthy returns an error unless every node reports a healthy cluster that has a leader and in which all nodes vote.
 func (c *Cluster) Healthy(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-		b, err := n.call(ctx, http.MethodGet, "/cluster", nil, nil)
+		b, err := n.request(ctx, http.MethodGet, "/cluster", nil, nil)
 		cancel()
 		if err != nil {
 			return fmt.Errorf("ask %s: %w", n.Name, err)
 		}
-		var st struct {
+		var status struct {
 			Leader  string `json:"leader"`
 			Voters  int    `json:"voters"`
 			Healthy bool   `json:"healthy"`
 		}
-		if err := json.Unmarshal(b, &st); err != nil {
+		if err := json.Unmarshal(b, &status); err != nil {
 			return err
 		}
-		if !st.Healthy || st.Leader == "" || st.Voters != len(c.Nodes) {
+		if !status.Healthy || status.Leader == "" || status.Voters != len(c.Nodes) {
 			return fmt.Errorf("%s sees %s", n.Name, b)
 		}
 	}

@@ -2,39 +2,40 @@ package rig
 
 import "time"
 
-// wrongClock is a time in which the nodes' clocks were ahead.
-type wrongClock struct {
+// clockSkew is a period during which the nodes' clocks were ahead.
+type clockSkew struct {
 	from, to time.Time
 	ahead    time.Duration
 }
 
-// end is after the last tick that was decided by the wrong clock.
-func (w *wrongClock) end() time.Time { return w.to.Add(w.ahead + 2*time.Second) }
+// end returns a time after the last tick that the skewed clock can have decided.
+func (s *clockSkew) end() time.Time { return s.to.Add(s.ahead + 2*time.Second) }
 
-// ClocksAhead notes a time in which the nodes' wall clocks were ahead.
+// ClocksAhead records a period during which the nodes' wall clocks were ahead.
 func (h *History) ClocksAhead(from, to time.Time, ahead time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.clocks = append(h.clocks, wrongClock{from, to, ahead})
+	h.clockSkews = append(h.clockSkews, clockSkew{from, to, ahead})
 }
 
-// AfterClocks is when no tick and no time that a wrong clock gave lies in the future any more.
-func (h *History) AfterClocks() (after time.Time) {
+// AfterClocks returns the time by which all ticks and timestamps that came from a skewed clock are in the past. It
+// returns the zero time if the clocks were never skewed.
+func (h *History) AfterClocks() (end time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, w := range h.clocks {
-		after = maxTime(after, w.end())
+	for _, skew := range h.clockSkews {
+		end = maxTime(end, skew.end())
 	}
-	return after
+	return end
 }
 
-// wrongBy gives how far the clock may have been ahead when a tick was decided.
-func (h *History) wrongBy(tick time.Time) (ahead time.Duration) {
+// skewAt returns how far the clock may have been ahead when tick was decided.
+func (h *History) skewAt(tick time.Time) (ahead time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, w := range h.clocks {
-		if !tick.Before(w.from) && tick.Before(w.end()) {
-			ahead = max(ahead, w.ahead)
+	for _, skew := range h.clockSkews {
+		if !tick.Before(skew.from) && tick.Before(skew.end()) {
+			ahead = max(ahead, skew.ahead)
 		}
 	}
 	return ahead

@@ -16,36 +16,37 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 )
 
-// Cluster is one node or three, with the machines that they play.
+// Cluster is a set of node processes, usually one or three, together with their files and simulated machines.
 type Cluster struct {
-	Dir     string
-	Bin     Binaries
-	Subnet  string // "127.x.y"
-	Env     []string
-	Nodes   []*Node
-	jobs    []*Job
-	Single  *Job   // what people also run without a job; nil = nothing
-	Wrapper string // the program that machines run
-	extra   string // more lines of saltpeter_config
-	Played  int    // machines: m1, m2, …
-	Salt    bool   // real minions with these names are the machines
+	Dir    string
+	Bin    Binaries
+	Subnet string // the first three octets of the nodes' addresses: "127.x.y"
+	Env    []string
+	Nodes  []*Node
+	jobs   []*Job
+	// Single describes the command that the operator runs without a job, as spctl exec does. Nil means none.
+	Single      *Job
+	Wrapper     string // path of the wrapper that machines run
+	extraConfig string // lines appended to the saltpeter_config section
+	Played      int    // number of simulated machines, named m1, m2, …
+	Salt        bool   // use real Salt minions named m1, m2, … instead
 
-	turn        atomic.Uint32 // of requests
-	Edition     int           // of the job whose definition changes
-	OutputTotal int           // in bytes; 0 = the default
+	nextNode    atomic.Uint32 // round-robin counter that picks the node for a request
+	Edition     int           // version number in the command of jobs that set Edited
+	OutputTotal int           // output_total in bytes, or 0 for the default
 }
 
-// NewCluster lays out files; nothing runs yet.
-func NewCluster(dir string, bin Binaries, nodes int, jobs []*Job, extra string) (*Cluster, error) {
-	c := &Cluster{Subnet: vnet.Loopback(), Dir: dir, Bin: bin, jobs: jobs, extra: extra, Played: 3, Wrapper: bin.Wrapper}
-	for _, j := range jobs {
-		c.Played = max(c.Played, j.Machines)
+// NewCluster creates the cluster's directories, key and configuration in dir. It does not start any process.
+func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfig string) (*Cluster, error) {
+	c := &Cluster{Subnet: vnet.Loopback(), Dir: dir, Bin: bin, jobs: jobs, extraConfig: extraConfig, Played: 3, Wrapper: bin.Wrapper}
+	for _, job := range jobs {
+		c.Played = max(c.Played, job.Machines)
 	}
-	for i := range nodes {
+	for i := range nodeCount {
 		c.Nodes = append(c.Nodes, newNode(c, i))
 	}
-	for _, d := range []string{c.configDir(), c.ExecutionLogDir(), filepath.Join(dir, "machines"), filepath.Join(dir, "wrapper-log")} {
-		if err := os.MkdirAll(d, 0o755); err != nil {
+	for _, subdir := range []string{c.configDir(), c.ExecutionLogDir(), filepath.Join(dir, "machines"), filepath.Join(dir, "wrapper-log")} {
+		if err := os.MkdirAll(subdir, 0o755); err != nil {
 			return nil, err
 		}
 	}
@@ -57,24 +58,24 @@ func NewCluster(dir string, bin Binaries, nodes int, jobs []*Job, extra string) 
 	return c, c.WriteConfig()
 }
 
-// Another gives the place of one more node, which is not counted among the cluster's.
+// Another returns an additional node that has not been started. It does not add the node to c.Nodes.
 func (c *Cluster) Another() *Node { return newNode(c, len(c.Nodes)) }
 
 func (c *Cluster) configDir() string { return filepath.Join(c.Dir, "config") }
 
-// ExecutionLogDir holds an execution log for each machine.
+// ExecutionLogDir returns the directory that holds one execution log per machine.
 func (c *Cluster) ExecutionLogDir() string { return filepath.Join(c.Dir, "executions") }
 
-// WriteConfig writes the files, whole at once, also those that nodes have of their own.
+// WriteConfig atomically replaces the shared configuration file, and the file of each node that has its own.
 func (c *Cluster) WriteConfig() error {
-	errs := []error{c.writeConfig(c.configDir())}
+	errs := []error{c.writeConfigTo(c.configDir())}
 	for _, n := range c.Nodes {
 		errs = append(errs, n.WriteConfig())
 	}
 	return errors.Join(errs...)
 }
 
-// WriteConfig writes the files that this node has of its own, if it does.
+// WriteConfig writes the node's own configuration file. It does nothing if the node uses the shared one.
 func (n *Node) WriteConfig() error {
 	if !n.Own {
 		return nil
@@ -82,10 +83,10 @@ func (n *Node) WriteConfig() error {
 	if err := os.MkdirAll(n.configDir(), 0o755); err != nil {
 		return err
 	}
-	return n.C.writeConfig(n.configDir())
+	return n.C.writeConfigTo(n.configDir())
 }
 
-func (c *Cluster) writeConfig(dir string) error {
+func (c *Cluster) writeConfigTo(dir string) error {
 	var b strings.Builder
 	launcher := "local\n  local_minions: [" + MachineNames(1, c.Played) + "]"
 	if c.Salt {
@@ -98,13 +99,13 @@ func (c *Cluster) writeConfig(dir string) error {
   default_wrapper_logdir: %s
   heartbeat: 1
   kill_grace: 2
-%s`, launcher, c.Wrapper, filepath.Join(c.Dir, "wrapper-log"), c.extra)
+%s`, launcher, c.Wrapper, filepath.Join(c.Dir, "wrapper-log"), c.extraConfig)
 	if c.OutputTotal > 0 {
 		fmt.Fprintf(&b, "  output_limit: %d\n  output_total: %d\n", c.OutputTotal/2, c.OutputTotal)
 		b.WriteString("  history_delay: 1s\n")
 	}
-	for _, j := range c.jobs {
-		b.WriteString(j.yaml(c))
+	for _, job := range c.jobs {
+		b.WriteString(job.toYAML(c))
 	}
 	tmp := filepath.Join(c.Dir, "config.new")
 	if err := os.WriteFile(tmp, []byte(b.String()), 0o644); err != nil {
@@ -113,7 +114,7 @@ func (c *Cluster) writeConfig(dir string) error {
 	return os.Rename(tmp, filepath.Join(dir, "jobs.yaml"))
 }
 
-// MachineNames lists machines as the files do.
+// MachineNames returns a comma-separated list of machine names, such as "m1,m2,m3". The range includes both ends.
 func MachineNames(from, to int) string {
 	var list []string
 	for i := from; i <= to; i++ {
@@ -122,7 +123,7 @@ func MachineNames(from, to int) string {
 	return strings.Join(list, ",")
 }
 
-// StartAll starts every node and waits for a leader with the active configuration.
+// StartAll starts every node and waits until the configuration is active.
 func (c *Cluster) StartAll(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		if err := n.Start(); err != nil {
@@ -132,16 +133,17 @@ func (c *Cluster) StartAll(ctx context.Context) error {
 	return c.WaitForJobs(ctx)
 }
 
-// Joins gives the arguments by which each node joins the others.
+// Joins returns the command-line arguments that make a node join the other nodes.
 func (c *Cluster) Joins() []string {
-	var all []string
+	var addrs []string
 	for _, n := range c.Nodes {
-		all = append(all, n.Addr+":8890")
+		addrs = append(addrs, n.Addr+":8890")
 	}
-	return []string{"--join", strings.Join(all, ",")}
+	return []string{"--join", strings.Join(addrs, ",")}
 }
 
-// Begun begins a cluster of nodes that were started to join each other, and waits until all work and the jobs are active.
+// Begun initializes the cluster on the first node, and waits until the cluster is healthy and the jobs are active. The
+// nodes must already be running with the arguments from Joins.
 func (c *Cluster) Begun(ctx context.Context) error {
 	if err := c.Nodes[0].Init(ctx); err != nil {
 		return err
@@ -152,7 +154,7 @@ func (c *Cluster) Begun(ctx context.Context) error {
 	return c.WaitForJobs(ctx)
 }
 
-// AllWork waits until every node works, and there is a leader.
+// AllWork waits until every node is healthy and there is a leader.
 func (c *Cluster) AllWork(ctx context.Context) error {
 	return WaitFor(ctx, time.Minute, "all nodes to work", func() error { return c.Healthy(ctx) })
 }
@@ -171,7 +173,7 @@ func (c *Cluster) WaitForJobs(ctx context.Context) error {
 	})
 }
 
-// StopAll ends every node in good order and says which did not end so.
+// StopAll stops every node with SIGTERM. It returns an error for each node that did not exit cleanly.
 func (c *Cluster) StopAll() error {
 	var errs []error
 	for _, n := range c.Nodes {
@@ -189,7 +191,7 @@ func (c *Cluster) StopAll() error {
 	return errors.Join(errs...)
 }
 
-// Kill ends everything of the cluster at once, whatever state it is in: wrappers and commands too.
+// Kill sends SIGKILL to all of the cluster's processes, including wrappers and commands, whatever their state.
 func (c *Cluster) Kill() {
 	for _, n := range c.Nodes {
 		_ = n.End(syscall.SIGKILL, 10*time.Second)
@@ -197,53 +199,53 @@ func (c *Cluster) Kill() {
 	KillLeft(c.Dir)
 }
 
-// KillLeft ends all processes that belong to a cluster's directory.
+// KillLeft kills all processes that belong to the cluster in dir.
 func KillLeft(dir string) {
-	// One that is just starting another is seen again in the next round.
+	// A process may start a child just before it is killed. The next round finds that child.
 	for range 50 {
-		left := leftovers(dir)
-		if len(left) == 0 {
+		pids := findProcesses(dir)
+		if len(pids) == 0 {
 			return
 		}
-		for _, pid := range left {
+		for _, pid := range pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
 }
 
-// leftovers gives the processes that belong to a cluster, by its directory in their command line.
-func leftovers(dir string) []int {
+// findProcesses returns the IDs of all other processes whose command line contains a path inside dir.
+func findProcesses(dir string) []int {
 	procs, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
 	}
-	var out []int
-	for _, p := range procs {
+	var pids []int
+	for _, entry := range procs {
 		var pid int
-		if _, err := fmt.Sscanf(p.Name(), "%d", &pid); err != nil || pid == os.Getpid() {
+		if _, err := fmt.Sscanf(entry.Name(), "%d", &pid); err != nil || pid == os.Getpid() {
 			continue
 		}
-		b, err := os.ReadFile(filepath.Join("/proc", p.Name(), "cmdline"))
-		if err == nil && strings.Contains(string(b), dir+"/") {
-			out = append(out, pid)
+		cmdline, err := os.ReadFile(filepath.Join("/proc", entry.Name(), "cmdline"))
+		if err == nil && strings.Contains(string(cmdline), dir+"/") {
+			pids = append(pids, pid)
 		}
 	}
-	return out
+	return pids
 }
 
-// WaitFor asks until there is no error.
-func WaitFor(ctx context.Context, limit time.Duration, what string, ask func() error) error {
-	deadline := time.Now().Add(limit)
+// WaitFor calls check repeatedly until it returns nil, the timeout expires or ctx is done.
+func WaitFor(ctx context.Context, timeout time.Duration, description string, check func() error) error {
+	deadline := time.Now().Add(timeout)
 	for {
-		err := ask()
+		err := check()
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case time.Now().After(deadline):
-			return fmt.Errorf("wait %s for %s: %w", limit, what, err)
+			return fmt.Errorf("wait %s for %s: %w", timeout, description, err)
 		}
 		time.Sleep(50 * time.Millisecond)
 	}

@@ -14,10 +14,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Rest waits until nothing is unfinished.
-func (c *Cluster) Rest(ctx context.Context, limit time.Duration) error {
-	return WaitFor(ctx, limit, "everything to come to rest", func() error {
-		b, err := c.do(ctx, http.MethodGet, "/runs?state=unfinished&limit=5", nil, nil)
+// Rest waits until all runs have finished.
+func (c *Cluster) Rest(ctx context.Context, timeout time.Duration) error {
+	return WaitFor(ctx, timeout, "everything to come to rest", func() error {
+		b, err := c.requestAnyNode(ctx, http.MethodGet, "/runs?state=unfinished&limit=5", nil, nil)
 		if err != nil {
 			return err
 		}
@@ -32,9 +32,9 @@ func (c *Cluster) Rest(ctx context.Context, limit time.Duration) error {
 	})
 }
 
-// Collect reads replicated state and execution logs.
-func (c *Cluster) Collect(ctx context.Context, h *History, end *Span) (Evidence, error) {
-	e := Evidence{jobs: c.jobs, history: h, end: end, Targets: map[string][]Target{}, skips: map[string][]skip{}, output: map[Key][]byte{}}
+// Collect reads the replicated state and the execution logs. finalWindow is the maintenance window that ended the test.
+func (c *Cluster) Collect(ctx context.Context, history *History, finalWindow *Span) (Evidence, error) {
+	e := Evidence{jobs: c.jobs, history: history, finalWindow: finalWindow, Targets: map[string][]Target{}, skips: map[string][]skipSeries{}, output: map[Key][]byte{}}
 	if c.Single != nil {
 		e.jobs = append(slices.Clip(e.jobs), c.Single)
 	}
@@ -45,90 +45,90 @@ func (c *Cluster) Collect(ctx context.Context, h *History, end *Span) (Evidence,
 	if e.runs, err = List[Run](ctx, c, "/runs"); err != nil {
 		return e, err
 	}
-	for _, j := range c.jobs {
-		if e.skips[j.Name], err = List[skip](ctx, c, "/jobs/"+j.Name+"/skips"); err != nil {
+	for _, job := range c.jobs {
+		if e.skips[job.Name], err = List[skipSeries](ctx, c, "/jobs/"+job.Name+"/skips"); err != nil {
 			return e, err
 		}
 	}
-	return e, errors.Join(c.collectTargets(ctx, &e), c.collectGaps(ctx, &e), c.collectMembers(ctx, &e))
+	return e, errors.Join(c.collectTargets(ctx, &e), c.collectGaps(ctx, &e), c.collectNodeEvents(ctx, &e))
 }
 
-// Finished reads the runs that are over and adds them to what was read before.
+// Finished reads the finished runs, with their targets and output, and merges them into the given evidence.
 func (c *Cluster) Finished(ctx context.Context, into *Evidence) error {
-	now := Evidence{Targets: map[string][]Target{}, output: map[Key][]byte{}}
+	current := Evidence{Targets: map[string][]Target{}, output: map[Key][]byte{}}
 	runs, err := List[Run](ctx, c, "/runs")
 	if err != nil {
 		return err
 	}
-	for _, r := range runs {
-		if r.Ended != nil {
-			now.runs = append(now.runs, r)
+	for _, run := range runs {
+		if run.Ended != nil {
+			current.runs = append(current.runs, run)
 		}
 	}
-	if err := c.collectTargets(ctx, &now); err != nil {
+	if err := c.collectTargets(ctx, &current); err != nil {
 		return err
 	}
-	now.Add(into)
-	*into = now
+	current.Add(into)
+	*into = current
 	return nil
 }
 
-// Add adds the runs of another evidence that this one has not.
+// Add copies the runs that e does not have from other, with their targets and output.
 func (e *Evidence) Add(other *Evidence) {
 	known := make(map[string]bool)
-	for _, r := range e.runs {
-		known[r.ID] = true
+	for _, run := range e.runs {
+		known[run.ID] = true
 	}
-	for _, r := range other.runs {
-		if known[r.ID] {
+	for _, run := range other.runs {
+		if known[run.ID] {
 			continue
 		}
-		e.runs = append(e.runs, r)
-		e.Targets[r.ID] = other.Targets[r.ID]
-		for _, t := range e.Targets[r.ID] {
-			k := Key{r.ID, t.Machine}
+		e.runs = append(e.runs, run)
+		e.Targets[run.ID] = other.Targets[run.ID]
+		for _, t := range e.Targets[run.ID] {
+			k := Key{run.ID, t.Machine}
 			e.output[k] = other.output[k]
 		}
 	}
 }
 
-// collectTargets reads machines and outputs, from all nodes in turns.
+// collectTargets reads the targets and output of all runs in e. It spreads the requests over all nodes.
 func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 	targets, outputs := make([][]Target, len(e.runs)), make([]map[Key][]byte, len(e.runs))
-	var turn atomic.Uint32
+	var nextNode atomic.Uint32
 	read := func(path string) ([]byte, error) {
-		n := c.Nodes[int(turn.Add(1))%len(c.Nodes)]
-		return n.call(ctx, http.MethodGet, path, nil, nil)
+		n := c.Nodes[int(nextNode.Add(1))%len(c.Nodes)]
+		return n.request(ctx, http.MethodGet, path, nil, nil)
 	}
-	g := new(errgroup.Group)
-	g.SetLimit(8)
+	group := new(errgroup.Group)
+	group.SetLimit(8)
 	for i := range e.runs {
-		g.Go(func() error {
+		group.Go(func() error {
 			path := "/runs/" + url.PathEscape(e.runs[i].ID) + "/machines"
-			b, err := read(path)
+			body, err := read(path)
 			if err != nil {
 				return err
 			}
-			var p page[Target]
-			if err := json.Unmarshal(b, &p); err != nil {
+			var targetPage page[Target]
+			if err := json.Unmarshal(body, &targetPage); err != nil {
 				return err
 			}
-			targets[i], outputs[i] = p.Items, map[Key][]byte{}
-			for _, t := range p.Items {
-				if outputs[i][Key{e.runs[i].ID, t.Machine}], err = read(path + "/" + t.Machine + "/output?format=raw"); err != nil {
+			targets[i], outputs[i] = targetPage.Items, map[Key][]byte{}
+			for _, target := range targetPage.Items {
+				if outputs[i][Key{e.runs[i].ID, target.Machine}], err = read(path + "/" + target.Machine + "/output?format=raw"); err != nil {
 					return err
 				}
 			}
 			return nil
 		})
 	}
-	if err := g.Wait(); err != nil {
+	if err := group.Wait(); err != nil {
 		return fmt.Errorf("read machines and outputs: %w", err)
 	}
 	for i := range e.runs {
 		e.Targets[e.runs[i].ID] = targets[i]
-		for k, b := range outputs[i] {
-			e.output[k] = b
+		for key, output := range outputs[i] {
+			e.output[key] = output
 		}
 	}
 	return nil

@@ -1,11 +1,13 @@
-// Package rig runs clusters of real processes for the tests that hurt them, and checks what is left: by execution logs which the jobs
-// themselves write and sync, by schedules that it generated itself, and by what the replicated state says over the API. It imports
-// nothing of the product, so that a misunderstanding there can't hide itself here; a test keeps it so.
+// Package rig runs clusters of real processes for fault-injection tests, and checks the results. The checker compares
+// the replicated state, read through the API, with the schedules that the rig generated and with execution logs that
+// the jobs write and sync themselves. The package imports no product code, so that a mistake in the product can't be
+// repeated in the checker. A test enforces this.
 //
-// A Cluster is one node or three as processes, each on an address of its own, with machines that are played by this host. Its
-// Jobs are a workload whose ticks, outputs and outcomes anybody can compute. The History holds what the harness asked for and
-// was told, and when something was hurt. Collect reads replicated state and execution logs into Evidence once everything has come to rest, and
-// Check gives every broken promise (docs/promises.md lists them).
+// A [Cluster] consists of one or three node processes, each with its own address, and of machines that are simulated on
+// this host. Each [Job] has predictable ticks, output and exit codes. An [Operator] uses the cluster during the test.
+// The [History] records the requests that the harness sent, their responses, and the injected faults. When all runs
+// have finished, [Cluster.Collect] reads the replicated state and the execution logs into [Evidence], and [Check]
+// returns the broken promises, which docs/promises.md lists.
 //
-// The only goroutine of the package waits for the end of a node's process; it ends with it.
+// [Node.Start] starts the only long-lived goroutine, which waits for the node's process and ends with it.
 package rig

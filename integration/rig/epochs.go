@@ -10,53 +10,58 @@ import (
 	"time"
 )
 
-// slackOfEpoch is what may pass, on a busy host, between a grant and the command's first line, or a tick and its claim.
-const slackOfEpoch = 3 * time.Second
+// epochSlack is the time that a busy host may need between a grant and the command's first log line, or between a tick
+// and its claim.
+const epochSlack = 3 * time.Second
 
-// Epoch is a change of the replicated state for one of another time, as the one who asked for it saw it: a restored backup, or what the
-// survivor of a lost majority has.
+// Epoch records, from the operator's point of view, that the replicated state was replaced with an earlier one. That
+// state is either a restored backup or the state of the node that survived a lost majority.
 type Epoch struct {
-	from, by  time.Time // between them the backup was taken
-	sent, got time.Time // between them it was activated, with a maintenance
-	forgets   bool      // what happened between taking it and sending it
-	before    []Run     // that the state had when it was sent
-	backup    []byte
-	window    *Span
+	// The state was captured between these two times.
+	captureStart, captureEnd time.Time
+	// The state was activated, together with a maintenance window, between these two times.
+	activateSent, activateAcked time.Time
+	// discardsChanges is true if the changes between the capture and the activation are lost.
+	discardsChanges bool
+	// runsBefore lists the runs that existed just before the restore was requested.
+	runsBefore []Run
+	backup     []byte
+	window     *Span
 }
 
-// Save takes a backup.
-func (o *Operator) Save(ctx context.Context, output bool) (*Epoch, error) {
-	e := &Epoch{from: time.Now(), forgets: true}
+// Save takes a backup, and returns the Epoch that Restore needs to restore it.
+func (o *Operator) Save(ctx context.Context, withOutput bool) (*Epoch, error) {
+	e := &Epoch{captureStart: time.Now(), discardsChanges: true}
 	var err error
-	e.backup, err = o.C.insist(ctx, http.MethodGet, fmt.Sprintf("/snapshot?output=%t", output), nil, nil)
-	e.by = time.Now()
+	e.backup, err = o.C.requestWithRetry(ctx, http.MethodGet, fmt.Sprintf("/snapshot?output=%t", withOutput), nil, nil)
+	e.captureEnd = time.Now()
 	return e, err
 }
 
-// Lose begins an epoch in which nothing is forgotten: kill ends all nodes.
+// Lose calls kill, which must stop all nodes. It returns an Epoch that discards no changes, to be passed to Recovered.
 func (o *Operator) Lose(kill func() error) (*Epoch, error) {
-	e := &Epoch{from: time.Now()}
+	e := &Epoch{captureStart: time.Now()}
 	err := kill()
-	e.by = time.Now()
+	e.captureEnd = time.Now()
 	return e, err
 }
 
-// Restore activates a backup: it is repeated until it is acknowledged, by whichever node. One that is stopped meanwhile
-// has the time to go on, so that no restore is left half done that would go on after another was acknowledged.
+// Restore restores the epoch's backup, retrying until any node acknowledges it. Each request waits long enough for a
+// paused node to resume. Otherwise a half-finished restore could continue after another was acknowledged.
 func (o *Operator) Restore(ctx context.Context, e *Epoch) error {
 	var err error
-	if e.before, err = List[Run](ctx, o.C, "/runs"); err != nil {
+	if e.runsBefore, err = List[Run](ctx, o.C, "/runs"); err != nil {
 		return err
 	}
-	return o.enter(ctx, e, func(n *Node) error {
-		_, err := n.call(ctx, http.MethodPut, "/snapshot", e.backup, nil)
+	return o.enterEpoch(ctx, e, func(n *Node) error {
+		_, err := n.request(ctx, http.MethodPut, "/snapshot", e.backup, nil)
 		return err
 	})
 }
 
-// Recovered waits until a node says that it is in the new epoch.
+// Recovered waits until a node reports the cluster-wide maintenance window that begins a new epoch.
 func (o *Operator) Recovered(ctx context.Context, e *Epoch) error {
-	return o.enter(ctx, e, func(*Node) error {
+	return o.enterEpoch(ctx, e, func(*Node) error {
 		var page page[struct {
 			Scope  string `json:"scope"`
 			Active bool   `json:"active"`
@@ -73,99 +78,104 @@ func (o *Operator) Recovered(ctx context.Context, e *Epoch) error {
 	})
 }
 
-// enter asks living nodes in turns until one says that the epoch is active.
-func (o *Operator) enter(ctx context.Context, e *Epoch, ask func(n *Node) error) error {
-	e.sent = time.Now()
-	e.window = &Span{scope: "all", onSent: e.sent, onUnknown: true}
+// enterEpoch records the epoch and its maintenance window in the history. It then calls activate for each live node in
+// turn, until a call succeeds.
+func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *Node) error) error {
+	e.activateSent = time.Now()
+	e.window = &Span{scope: "all", startSent: e.activateSent, startUnconfirmed: true}
 	o.H.mu.Lock()
-	o.H.epochs, o.H.spans = append(o.H.epochs, e), append(o.H.spans, e.window)
+	o.H.epochs, o.H.windows = append(o.H.epochs, e), append(o.H.windows, e.window)
 	o.H.mu.Unlock()
 	err := WaitFor(ctx, time.Minute, "the new epoch", func() error {
-		n := o.C.Nodes[int(o.C.turn.Add(1))%len(o.C.Nodes)]
+		n := o.C.Nodes[int(o.C.nextNode.Add(1))%len(o.C.Nodes)]
 		if !n.Alive() {
 			return fmt.Errorf("%s is down", n.Name)
 		}
-		return ask(n)
+		return activate(n)
 	})
-	e.got = time.Now()
-	e.window.onAcked, e.window.onUnknown = e.got, err != nil
+	e.activateAcked = time.Now()
+	e.window.startAcked, e.window.startUnconfirmed = e.activateAcked, err != nil
 	return err
 }
 
-// Leave ends the maintenance of an epoch, after some seconds in which nothing may begin.
+// Leave ends the epoch's maintenance window. It first waits a few seconds, so that the checker can verify that nothing
+// starts during the window.
 func (o *Operator) Leave(ctx context.Context, e *Epoch) error {
-	time.Sleep(time.Until(e.got.Add(slackOfEpoch + time.Second)))
-	return o.lift(ctx, e.window)
+	time.Sleep(time.Until(e.activateAcked.Add(epochSlack + time.Second)))
+	return o.endMaintenance(ctx, e.window)
 }
 
-// decided reports whether a tick may have been decided in a state that is gone: it has a run or skip there, or none.
-func (c *checker) decided(tick time.Time) bool {
+// decisionMayBeDiscarded reports whether tick may have been decided in a state that a new epoch discarded. Such a tick
+// may have neither a run nor a skip.
+func (c *checker) decisionMayBeDiscarded(tick time.Time) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
-		return tick.After(e.from.Add(-slackOfEpoch)) && !tick.After(e.got)
+		return tick.After(e.captureStart.Add(-epochSlack)) && !tick.After(e.activateAcked)
 	})
 }
 
-// spansEpoch reports whether an epoch began between two instants.
+// spansEpoch reports whether an epoch may have begun between from and to.
 func (c *checker) spansEpoch(from, to time.Time) bool {
-	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool { return !from.After(e.got) && !to.Before(e.from) })
+	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool { return !from.After(e.activateAcked) && !to.Before(e.captureStart) })
 }
 
-// forgotten reports whether what was seen at an instant may be missing in the replicated state. Commands that were granted then may
-// begin some moments later.
-func (c *checker) forgotten(at time.Time, moments time.Duration) bool {
+// mayBeDiscarded reports whether a restore may have removed an event at the given time from the replicated state.
+// margin extends that period, because a command starts slightly after its grant.
+func (c *checker) mayBeDiscarded(at time.Time, margin time.Duration) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
-		return e.forgets && !at.Before(e.from) && at.Before(e.got.Add(moments))
+		return e.discardsChanges && !at.Before(e.captureStart) && at.Before(e.activateAcked.Add(margin))
 	})
 }
 
-// restored reports whether a run may have been unfinished in a state that was activated again.
-func (c *checker) restored(r *Run) bool {
+// mayBeRestoredUnfinished reports whether run may have been unfinished in the state from which a new epoch began.
+func (c *checker) mayBeRestoredUnfinished(run *Run) bool {
 	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
-		return !r.Claimed.After(e.by) && (r.Ended == nil || !r.Ended.Before(e.from))
+		return !run.Claimed.After(e.captureEnd) && (run.Ended == nil || !run.Ended.Before(e.captureStart))
 	})
 }
 
-// forgottenTicks adds the runs of ticks that are not in the replicated state any more: none may have been claimed again.
-func (c *checker) forgottenTicks(job string, runs map[int64]int) {
+// countDiscardedRuns adds the job's runs that a restore discarded to runsByTick, so that a second claim of their ticks
+// is detected.
+func (c *checker) countDiscardedRuns(job string, runsByTick map[int64]int) {
 	known := make(map[string]bool)
 	for i := range c.runs {
 		known[c.runs[i].ID] = true
 	}
-	for _, e := range c.history.epochs {
-		for _, r := range e.before {
-			if r.Job == job && r.Scheduled != nil && !known[r.ID] {
-				known[r.ID] = true
-				runs[r.Scheduled.Unix()]++
+	for _, epoch := range c.history.epochs {
+		for _, run := range epoch.runsBefore {
+			if run.Job == job && run.Scheduled != nil && !known[run.ID] {
+				known[run.ID] = true
+				runsByTick[run.Scheduled.Unix()]++
 			}
 		}
 	}
 }
 
-// checkEpochs holds every command to the maintenance with which an epoch begins: no token of before is good any more, and
-// nothing is launched until it is lifted.
+// checkEpochs checks that no command started during the maintenance window that begins an epoch. Earlier launch tokens
+// are invalid by then, and nothing is launched until the window ends.
 func (c *checker) checkEpochs() {
-	for k, all := range c.executions {
-		for _, x := range all {
-			at := time.Unix(0, x.Start.nanos)
-			for _, e := range c.history.epochs {
-				if at.After(e.got.Add(slackOfEpoch)) && e.window.mustCover(at) {
-					c.report("G5", at, "%s on %s began in the maintenance of a new epoch", k.Instance, k.Machine)
+	for key, executions := range c.executions {
+		for _, execution := range executions {
+			at := time.Unix(0, execution.Start.unixNano)
+			for _, epoch := range c.history.epochs {
+				if at.After(epoch.activateAcked.Add(epochSlack)) && epoch.window.mustBeActiveAt(at) {
+					c.report("G5", at, "%s on %s began in the maintenance of a new epoch", key.Instance, key.Machine)
 				}
 			}
 		}
 	}
 }
 
-// locked reports whether a command of the job from before an epoch, which the replicated state may not know or took for lost, ran on the
-// machine in a run's time: it held the job's lock.
-func (c *checker) locked(job, machine string, r *Run) bool {
-	for k, all := range c.executions {
-		for _, x := range all {
-			at := time.Unix(0, x.Start.nanos)
-			if k.Machine != machine || x.Start.Job != job || k.Instance == r.ID || x.end == nil || !c.spansEpoch(at, *r.Claimed) {
+// lockHeldFromEarlierEpoch reports whether a command of the job that started in an earlier epoch was still running on
+// the machine during run, and so held the job's lock. The replicated state may not know that command, or may consider
+// it lost.
+func (c *checker) lockHeldFromEarlierEpoch(job, machine string, run *Run) bool {
+	for key, executions := range c.executions {
+		for _, execution := range executions {
+			at := time.Unix(0, execution.Start.unixNano)
+			if key.Machine != machine || execution.Start.Job != job || key.Instance == run.ID || execution.end == nil || !c.spansEpoch(at, *run.Claimed) {
 				continue
 			}
-			if at.Before(r.endOr(time.Now())) && x.end.nanos > r.Claimed.UnixNano() {
+			if at.Before(run.endedOr(time.Now())) && execution.end.unixNano > run.Claimed.UnixNano() {
 				return true
 			}
 		}
@@ -173,14 +183,14 @@ func (c *checker) locked(job, machine string, r *Run) bool {
 	return false
 }
 
-// inPieces reports whether got is what is left of want without some pieces.
-func inPieces(want, got []byte) bool {
+// matchesWithGaps reports whether got equals want with some ranges removed.
+func matchesWithGaps(want, got []byte) bool {
 	for len(got) > 0 {
-		i := bytes.Index(want, got[:min(probe, len(got))])
+		i := bytes.Index(want, got[:min(fingerprintLen, len(got))])
 		if i < 0 {
 			return false
 		}
-		n := commonPrefix(want[i:], got)
+		n := commonPrefixLen(want[i:], got)
 		want, got = want[i+n:], got[n:]
 	}
 	return true

@@ -6,91 +6,92 @@ import (
 	"time"
 )
 
-// restoredOnce gives flawless evidence of a backup that was saved at 14.5 and activated at 17: b_2 was unfinished in it, an
-// execution and a manual run of 15 are forgotten. Its maintenance ended at 22.
-func restoredOnce() Evidence {
-	e := flawless()
+// evidenceWithRestore returns valid evidence for a backup that was saved at second 14.5 and restored at second 17. Run
+// b_2 was unfinished in the backup. The restore discarded an execution and a manual run from second 15, and its
+// maintenance window ended at second 22.
+func evidenceWithRestore() Evidence {
+	e := validEvidence()
 	e.history.epochs = []*Epoch{{
-		from: *second(14.5), by: *second(14.6), sent: *second(16), got: *second(17), forgets: true,
-		window: &Span{scope: "all", onSent: *second(16), onAcked: *second(17), offSent: *second(22), offAcked: *second(22)},
+		captureStart: *atSecond(14.5), captureEnd: *atSecond(14.6), activateSent: *atSecond(16), activateAcked: *atSecond(17), discardsChanges: true,
+		window: &Span{scope: "all", startSent: *atSecond(16), startAcked: *atSecond(17), endSent: *atSecond(22), endAcked: *atSecond(22)},
 	}}
-	e.history.spans = append(e.history.spans, e.history.epochs[0].window)
-	e.Targets["b_2"][1] = Target{Machine: "m2", State: "ok", Code: number(0), Launch: "L4", LeftOut: 2, Back: true}
+	e.history.windows = append(e.history.windows, e.history.epochs[0].window)
+	e.Targets["b_2"][1] = Target{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4", LeftOut: 2, Back: true}
 	e.output[Key{"b_2", "m2"}] = e.output[Key{"b_2", "m2"}][2:]
-	e.Targets["b_2"][0] = Target{Machine: "m1", State: "lost", Code: number(253), Presumed: true, Text: restoredText, Launch: "L4"}
+	e.Targets["b_2"][0] = Target{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Text: restoredText, Launch: "L4"}
 	e.Crashed = nil
-	e.executions[Key{"b_2", "m1"}][0].end = &line{Job: "b", nanos: second(18).UnixNano()}
-	forget(&e, 15)
-	e.history.Started["forgotten"], e.history.startedAt["forgotten"] = "b_9", *second(15)
+	e.executions[Key{"b_2", "m1"}][0].end = &logLine{Job: "b", unixNano: atSecond(18).UnixNano()}
+	addUnrecordedExecution(&e, 15)
+	e.history.Started["forgotten"], e.history.startedAt["forgotten"] = "b_9", *atSecond(15)
 	return e
 }
 
-// forget adds an execution that the replicated state lacks.
-func forget(e *Evidence, at float64) {
-	end := &line{Job: "b", nanos: second(at + 0.1).UnixNano()}
-	e.executions[Key{"b_9", "m1"}] = []Execution{{Start: line{Job: "b", instance: "b_9", machine: "m1", nanos: second(at).UnixNano()}, end: end}}
+// addUnrecordedExecution adds an execution that is missing from the replicated state.
+func addUnrecordedExecution(e *Evidence, at float64) {
+	end := &logLine{Job: "b", unixNano: atSecond(at + 0.1).UnixNano()}
+	e.executions[Key{"b_9", "m1"}] = []Execution{{Start: logLine{Job: "b", instance: "b_9", machine: "m1", unixNano: atSecond(at).UnixNano()}, end: end}}
 }
 
-func TestCheckerFindsNothingInAFlawlessRestore(t *testing.T) {
-	if found := Check(restoredOnce()); len(found) > 0 {
-		t.Fatalf("found %v", found)
+func TestCheckAcceptsValidRestore(t *testing.T) {
+	if violations := Check(evidenceWithRestore()); len(violations) > 0 {
+		t.Fatalf("found %v", violations)
 	}
-	e := restoredOnce()
+	e := evidenceWithRestore()
 	e.skips = nil
-	e.history.epochs[0].got, e.history.epochs[0].window.onAcked = *second(21), *second(21)
-	if found := Check(e); len(found) > 0 {
-		t.Fatalf("tick 20 may be forgotten: found %v", found)
+	e.history.epochs[0].activateAcked, e.history.epochs[0].window.startAcked = *atSecond(21), *atSecond(21)
+	if violations := Check(e); len(violations) > 0 {
+		t.Fatalf("tick 20 may be forgotten: found %v", violations)
 	}
 }
 
-// A restore must not excuse more than it explains.
-func TestCheckerFindsAfterARestore(t *testing.T) {
+// The checker must excuse only those differences that the restore explains.
+func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 	tests := []struct {
 		name, promise string
-		spoil         func(e *Evidence)
+		corrupt       func(e *Evidence)
 	}{
-		{"an unknown execution before", "G4", func(e *Evidence) { forget(e, 14) }},
-		{"an unknown execution after", "G4", func(e *Evidence) { forget(e, 25) }},
-		{"an unknown execution where nothing is forgotten", "G4", func(e *Evidence) { e.history.epochs[0].forgets = false }},
+		{"an unknown execution before", "G4", func(e *Evidence) { addUnrecordedExecution(e, 14) }},
+		{"an unknown execution after", "G4", func(e *Evidence) { addUnrecordedExecution(e, 25) }},
+		{"an unknown execution where nothing is forgotten", "G4", func(e *Evidence) { e.history.epochs[0].discardsChanges = false }},
 		{"a second start of a forgotten run", "G1", func(e *Evidence) {
 			k := Key{"b_9", "m1"}
 			e.executions[k] = append(e.executions[k], e.executions[k][0])
 		}},
-		{"a start in its maintenance", "G5", func(e *Evidence) { forget(e, 21) }},
-		{"a claim in its maintenance", "G5", func(e *Evidence) { e.runs[3].Claimed = second(18) }},
+		{"a start in its maintenance", "G5", func(e *Evidence) { addUnrecordedExecution(e, 21) }},
+		{"a claim in its maintenance", "G5", func(e *Evidence) { e.runs[3].Claimed = atSecond(18) }},
 		{"a tick without run or skip", "G2", func(e *Evidence) { e.skips = nil }},
 		{"a forgotten tick that has a run again", "G2", func(e *Evidence) {
-			e.history.epochs[0].before = []Run{{ID: "a_again", Job: "a", Scheduled: second(10), Claimed: second(15)}}
+			e.history.epochs[0].runsBefore = []Run{{ID: "a_again", Job: "a", Scheduled: atSecond(10), Claimed: atSecond(15)}}
 		}},
-		{"an acknowledged start before", "G4", func(e *Evidence) { e.history.startedAt["forgotten"] = *second(14) }},
-		{"an acknowledged start after", "G4", func(e *Evidence) { e.history.startedAt["forgotten"] = *second(23) }},
-		{"lost by no restore", "G4", func(e *Evidence) { e.runs[3].Ended = second(14.2) }},
-		{"lost by a restore before", "G4", func(e *Evidence) { e.runs[3].Claimed = second(15) }},
+		{"an acknowledged start before", "G4", func(e *Evidence) { e.history.startedAt["forgotten"] = *atSecond(14) }},
+		{"an acknowledged start after", "G4", func(e *Evidence) { e.history.startedAt["forgotten"] = *atSecond(23) }},
+		{"lost by no restore", "G4", func(e *Evidence) { e.runs[3].Ended = atSecond(14.2) }},
+		{"lost by a restore before", "G4", func(e *Evidence) { e.runs[3].Claimed = atSecond(15) }},
 		{"too much left out", "G3", func(e *Evidence) { e.Targets["b_2"][1].LeftOut = 3 }},
 		{"too little left out", "G3", func(e *Evidence) { e.Targets["b_2"][1].LeftOut = 1 }},
 		{"a wrong byte beside what is left out", "G3", func(e *Evidence) { e.output[Key{"b_2", "m2"}][0] ^= 1 }},
-		{"left out though it was over", "G3", func(e *Evidence) { e.runs[3].Ended = second(14.2) }},
+		{"left out though it was over", "G3", func(e *Evidence) { e.runs[3].Ended = atSecond(14.2) }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			e := restoredOnce()
-			tt.spoil(&e)
-			if found := Check(e); !slices.ContainsFunc(found, func(v Violation) bool { return v.Promise == tt.promise }) {
-				t.Errorf("no broken %s among %v", tt.promise, found)
+			e := evidenceWithRestore()
+			tt.corrupt(&e)
+			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
+				t.Errorf("no broken %s among %v", tt.promise, violations)
 			}
 		})
 	}
 }
 
-func TestLockOfAForgottenRun(t *testing.T) {
-	e := restoredOnce()
+func TestLockHeldFromEarlierEpoch(t *testing.T) {
+	e := evidenceWithRestore()
 	c := &checker{Evidence: e}
-	late := &Run{ID: "b_3", Claimed: second(18), Ended: second(19)}
-	if c.locked("b", "m1", late) {
+	laterRun := &Run{ID: "b_3", Claimed: atSecond(18), Ended: atSecond(19)}
+	if c.lockHeldFromEarlierEpoch("b", "m1", laterRun) {
 		t.Error("the forgotten run was over")
 	}
-	e.executions[Key{"b_9", "m1"}][0].end = &line{nanos: second(18).Add(time.Millisecond).UnixNano()}
-	if !c.locked("b", "m1", late) || c.locked("b", "m2", late) || c.locked("a", "m2", late) {
+	e.executions[Key{"b_9", "m1"}][0].end = &logLine{unixNano: atSecond(18).Add(time.Millisecond).UnixNano()}
+	if !c.lockHeldFromEarlierEpoch("b", "m1", laterRun) || c.lockHeldFromEarlierEpoch("b", "m2", laterRun) || c.lockHeldFromEarlierEpoch("a", "m2", laterRun) {
 		t.Error("the forgotten run held the lock of b on m1")
 	}
 }

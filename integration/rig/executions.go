@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Output gives the bytes that a command writes: arbitrary, but the same for one instance and machine.
+// Output returns the bytes that the test command writes. They are pseudorandom, and depend only on the arguments.
 func Output(instance, machine string, size int) []byte {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %s", instance, machine)
@@ -24,93 +24,95 @@ func Output(instance, machine string, size int) []byte {
 	return out
 }
 
-// line is one of an execution log.
-type line struct {
+// logLine is one line of an execution log. It records the start or the end of a command.
+type logLine struct {
 	Job, instance, machine string
 	pid, ppid              int
-	nanos                  int64
+	unixNano               int64
 	code                   int
-	end                    bool
+	isEnd                  bool
 }
 
-// Execution is a command's life as the execution log has it.
+// Execution is one execution of a command, according to the execution log.
 type Execution struct {
-	Start line
-	end   *line
+	Start logLine
+	end   *logLine
 }
 
-// Times gives when the command began and ended, as it noted itself; end is zero while it has not.
-func (x Execution) Times() (start, end time.Time) {
-	if x.end != nil {
-		end = time.Unix(0, x.end.nanos)
+// Times returns the start and end times that the command logged. The end is zero if the command has not ended.
+func (e Execution) Times() (start, end time.Time) {
+	if e.end != nil {
+		end = time.Unix(0, e.end.unixNano)
 	}
-	return time.Unix(0, x.Start.nanos), end
+	return time.Unix(0, e.Start.unixNano), end
 }
 
-// Key is what may be executed once.
+// Key identifies one machine in one run. Each key may be executed at most once. Instance is the run's ID.
 type Key struct{ Instance, Machine string }
 
-// ReadExecutions gives all executions. A line that can't be read is an error: they are written with one call and synced.
+// ReadExecutions returns all executions in the logs in dir. A malformed line is an error, because each line is written
+// with a single call and then synced.
 func ReadExecutions(dir string) (map[Key][]Execution, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	out := make(map[Key][]Execution)
-	for _, f := range files {
-		b, err := os.ReadFile(filepath.Join(dir, f.Name()))
+	executions := make(map[Key][]Execution)
+	for _, file := range files {
+		data, err := os.ReadFile(filepath.Join(dir, file.Name()))
 		if err != nil {
 			return nil, err
 		}
-		for text := range bytes.Lines(b) {
-			l, err := parseLine(string(text))
+		for text := range bytes.Lines(data) {
+			line, err := parseLogLine(string(text))
 			if err != nil {
-				return nil, fmt.Errorf("execution log %s: %w", f.Name(), err)
+				return nil, fmt.Errorf("execution log %s: %w", file.Name(), err)
 			}
-			if err := enter(out, l); err != nil {
-				return nil, fmt.Errorf("execution log %s: %w", f.Name(), err)
+			if err := addLogLine(executions, line); err != nil {
+				return nil, fmt.Errorf("execution log %s: %w", file.Name(), err)
 			}
 		}
 	}
-	return out, nil
+	return executions, nil
 }
 
-func parseLine(text string) (l line, err error) {
-	var what string
+func parseLogLine(text string) (line logLine, err error) {
+	var event string
 	text = strings.TrimSuffix(text, "\n")
-	n, err := fmt.Sscanf(text, "%s %s %s %s %d %d %d %d", &what, &l.Job, &l.instance, &l.machine, &l.pid, &l.ppid, &l.nanos, &l.code)
-	if err != nil || n != 8 || what != "start" && what != "end" {
-		return l, fmt.Errorf("line %q: %w", text, err)
+	n, err := fmt.Sscanf(text, "%s %s %s %s %d %d %d %d", &event, &line.Job, &line.instance, &line.machine, &line.pid, &line.ppid, &line.unixNano, &line.code)
+	if err != nil || n != 8 || event != "start" && event != "end" {
+		return line, fmt.Errorf("line %q: %w", text, err)
 	}
-	l.end = what == "end"
-	return l, nil
+	line.isEnd = event == "end"
+	return line, nil
 }
 
-func enter(all map[Key][]Execution, l line) error {
-	k := Key{l.instance, l.machine}
-	if !l.end {
-		all[k] = append(all[k], Execution{Start: l})
+// addLogLine adds a start line as a new execution, or attaches an end line to the execution with the same PID.
+func addLogLine(executions map[Key][]Execution, line logLine) error {
+	key := Key{line.instance, line.machine}
+	if !line.isEnd {
+		executions[key] = append(executions[key], Execution{Start: line})
 		return nil
 	}
-	for i := range all[k] {
-		if e := &all[k][i]; e.Start.pid == l.pid && e.end == nil {
-			e.end = &l
+	for i := range executions[key] {
+		if e := &executions[key][i]; e.Start.pid == line.pid && e.end == nil {
+			e.end = &line
 			return nil
 		}
 	}
-	return fmt.Errorf("an end without a start: %+v", l)
+	return fmt.Errorf("an end without a start: %+v", line)
 }
 
-// Running counts the commands of a job that have begun and not ended, by their own execution logs. It is asked again and again while the
-// cluster works on the same cores, so it only looks at how lines begin.
+// Running returns the number of the job's commands that have started but not ended, according to the execution logs. It
+// only looks at line prefixes, because tests poll it while the cluster needs the same cores.
 func (c *Cluster) Running(job string) (n int, err error) {
 	files, err := os.ReadDir(c.ExecutionLogDir())
-	for _, f := range files {
-		b, err := os.ReadFile(filepath.Join(c.ExecutionLogDir(), f.Name()))
+	for _, file := range files {
+		data, err := os.ReadFile(filepath.Join(c.ExecutionLogDir(), file.Name()))
 		if err != nil {
 			return 0, err
 		}
-		for text := range bytes.Lines(b) {
+		for text := range bytes.Lines(data) {
 			switch {
 			case bytes.HasPrefix(text, []byte("start "+job+" ")):
 				n++
@@ -122,11 +124,11 @@ func (c *Cluster) Running(job string) (n int, err error) {
 	return n, err
 }
 
-// Ended counts the commands of a job that ended between two instants, by their own execution log.
+// Ended returns the number of the job's commands that ended between from and to, according to the execution logs.
 func (e *Evidence) Ended(job string, from, to time.Time) (n int) {
-	for _, all := range e.executions {
-		for _, x := range all {
-			if x.Start.Job == job && x.end != nil && x.end.nanos >= from.UnixNano() && x.end.nanos < to.UnixNano() {
+	for _, executions := range e.executions {
+		for _, x := range executions {
+			if x.Start.Job == job && x.end != nil && x.end.unixNano >= from.UnixNano() && x.end.unixNano < to.UnixNano() {
 				n++
 			}
 		}
@@ -134,12 +136,12 @@ func (e *Evidence) Ended(job string, from, to time.Time) (n int) {
 	return n
 }
 
-// Pause gives the longest time between two instants in which nothing was started, by the execution logs.
-func (e *Evidence) Pause(from, to time.Time) (begin, end time.Time) {
+// Pause returns the longest interval between from and to in which no command started, according to the execution logs.
+func (e *Evidence) Pause(from, to time.Time) (start, end time.Time) {
 	starts := []int64{from.UnixNano(), to.UnixNano()}
-	for _, all := range e.executions {
-		for _, x := range all {
-			if n := x.Start.nanos; n > from.UnixNano() && n < to.UnixNano() {
+	for _, executions := range e.executions {
+		for _, x := range executions {
+			if n := x.Start.unixNano; n > from.UnixNano() && n < to.UnixNano() {
 				starts = append(starts, n)
 			}
 		}

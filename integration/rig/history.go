@@ -12,157 +12,168 @@ import (
 	"time"
 )
 
-// Span is a maintenance as the one who set it saw it. A request's effect lies between its sending and its answer.
+// Span is a maintenance window from the operator's point of view. Each request took effect at some time between being
+// sent and being acknowledged.
 type Span struct {
-	scope, name       string
-	onSent, onAcked   time.Time
-	offSent, offAcked time.Time // zero = not lifted
-	onUnknown         bool
+	scope, name           string
+	startSent, startAcked time.Time
+	endSent, endAcked     time.Time // zero if the window was not ended
+	startUnconfirmed      bool
 }
 
-// mayCover and mustCover say whether a maintenance may have been, or was for sure, on at an instant.
-func (s *Span) mayCover(at time.Time) bool {
-	return !at.Before(s.onSent) && (s.offAcked.IsZero() || at.Before(s.offAcked))
+// mayBeActiveAt reports whether the window may have been active at the given time.
+func (w *Span) mayBeActiveAt(at time.Time) bool {
+	return !at.Before(w.startSent) && (w.endAcked.IsZero() || at.Before(w.endAcked))
 }
 
-func (s *Span) mustCover(at time.Time) bool {
-	return !s.onUnknown && !at.Before(s.onAcked) && (s.offSent.IsZero() || at.Before(s.offSent))
+// mustBeActiveAt reports whether the window was certainly active at the given time.
+func (w *Span) mustBeActiveAt(at time.Time) bool {
+	return !w.startUnconfirmed && !at.Before(w.startAcked) && (w.endSent.IsZero() || at.Before(w.endSent))
 }
 
-// History is what the harness did and was told: what the replicated state must agree with.
+// History records the harness's requests, their responses and the injected faults. The checker verifies that the
+// replicated state agrees with it.
 type History struct {
-	mu      sync.Mutex
-	Seen    time.Time         // all jobs were active
-	spans   []*Span           // maintenances
-	Started map[string]string // run id by idempotency key: acked manual runs
-	refused map[string]bool   // keys of starts that were refused
-	killed  map[string]bool   // runs for which a kill was sent
-	downs   []outage
-	aways   map[string][]outage // by machine: its minion was not there
-	stale   []stale
-	reads   int // of runs whose start had been acknowledged, on any node
-	clocks  []wrongClock
-	epochs  []*Epoch
+	mu            sync.Mutex
+	Seen          time.Time // time by which all jobs were active
+	windows       []*Span
+	Started       map[string]string // IDs of acknowledged manual runs, by idempotency key
+	rejectedKeys  map[string]bool   // idempotency keys of rejected manual runs
+	killedRuns    map[string]bool   // IDs of runs for which a kill request was sent
+	nodeOutages   []outage
+	minionOutages map[string][]outage // by machine
+	staleReads    []staleRead
+	freshReads    int // number of successful reads of an acknowledged run
+	clockSkews    []clockSkew
+	epochs        []*Epoch
 
 	removals  []*removal
 	lostFiles []*lostFile
 
-	startedAt map[string]time.Time // by key: when the start was acknowledged
+	startedAt map[string]time.Time // time of the acknowledgment, by idempotency key
 }
 
-// outage is a time in which a node was not working, or a machine's minion.
+// outage is a period during which a node or a minion was down.
 type outage struct{ from, to time.Time }
 
-// stale is a write that was acknowledged and that a node did not show when it was asked for it after that.
-type stale struct {
+// staleRead records that a node did not know a run, although the run's start had already been acknowledged.
+type staleRead struct {
 	at        time.Time
 	run, node string
 }
 
-// NewHistory makes an empty one.
+// NewHistory returns an empty History.
 func NewHistory() *History {
-	return &History{Started: map[string]string{}, refused: map[string]bool{}, killed: map[string]bool{}, aways: map[string][]outage{}, startedAt: map[string]time.Time{}}
+	return &History{Started: map[string]string{}, rejectedKeys: map[string]bool{}, killedRuns: map[string]bool{}, minionOutages: map[string][]outage{}, startedAt: map[string]time.Time{}}
 }
 
-// Down notes a time in which a node was not working.
+// Down records a period during which a node was not working.
 func (h *History) Down(from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.downs = append(h.downs, outage{from, to})
+	h.nodeOutages = append(h.nodeOutages, outage{from, to})
 }
 
-// Away notes a time in which a machine's minion was not there: from before it was ended until it was started again.
+// Away records a period during which a machine's minion was down. The period must begin before the minion was stopped,
+// and last until it was restarted.
 func (h *History) Away(machine string, from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.aways[machine] = append(h.aways[machine], outage{from, to})
+	h.minionOutages[machine] = append(h.minionOutages[machine], outage{from, to})
 }
 
-// Operator is the person who uses the cluster while it is being hurt.
+// Operator simulates a user who works with the cluster while faults are injected. It records its requests in the
+// History.
 type Operator struct {
-	C *Cluster
-	H *History
-	n int // of keys
+	C        *Cluster
+	H        *History
+	keyCount int // number of idempotency keys generated so far
+	// P is the prefix of the operator's idempotency keys and token names.
 	P string
 
+	// NoMaintenance prevents Use from starting maintenance windows.
 	NoMaintenance bool
 
-	acting sync.Mutex // held for each turn of Use
+	actionMu sync.Mutex // held during each action of Use
 }
 
-// StartManualRun starts a job, gives the run's id, which is empty if the start was refused, and reads it on another node.
+// StartManualRun starts a run of the job and reads it back from one of the nodes. It returns the run's ID, or "" if the
+// request was rejected.
 func (o *Operator) StartManualRun(ctx context.Context, job string) (string, error) {
-	return o.start(ctx, "/jobs/"+job+"/runs", map[string]any{"note": "by hand"})
+	return o.startRun(ctx, "/jobs/"+job+"/runs", map[string]any{"note": "by hand"})
 }
 
-// RunSingle runs the cluster's single command.
+// RunSingle runs the command in Cluster.Single without a job, as spctl exec does.
 func (o *Operator) RunSingle(ctx context.Context) error {
-	j := o.C.Single
-	_, err := o.start(ctx, "/exec", map[string]any{
-		"command": j.command(o.C, fmt.Sprintf("%g", j.Seconds)), "targets": strings.Split(j.Targets, ","), "target_type": "list",
+	job := o.C.Single
+	_, err := o.startRun(ctx, "/exec", map[string]any{
+		"command": job.command(o.C, fmt.Sprintf("%g", job.Seconds)), "targets": strings.Split(job.Targets, ","), "target_type": "list",
 	})
 	return err
 }
 
-// readBack asks one of the nodes for a run whose start was acknowledged. It may not answer; if it does it must know it.
+// readBack requests an acknowledged run from one of the nodes. The node may fail to respond, but a "not found" response
+// is recorded as a stale read.
 func (o *Operator) readBack(ctx context.Context, id string) {
-	n := o.C.Nodes[int(o.C.turn.Add(1))%len(o.C.Nodes)]
+	n := o.C.Nodes[int(o.C.nextNode.Add(1))%len(o.C.Nodes)]
 	if !n.Alive() {
 		return
 	}
-	asked := time.Now()
+	requestedAt := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	_, err := n.call(ctx, http.MethodGet, "/runs/"+url.PathEscape(id), nil, nil)
+	_, err := n.request(ctx, http.MethodGet, "/runs/"+url.PathEscape(id), nil, nil)
 	o.H.mu.Lock()
 	defer o.H.mu.Unlock()
-	var s *statusError
+	var statusErr *statusError
 	switch {
 	case err == nil:
-		o.H.reads++
-	case errors.As(err, &s) && s.code == http.StatusNotFound:
-		o.H.stale = append(o.H.stale, stale{asked, id, n.Name})
+		o.H.freshReads++
+	case errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound:
+		o.H.staleReads = append(o.H.staleReads, staleRead{requestedAt, id, n.Name})
 	}
 }
 
-// start has a run begin, and reads it on another node.
-func (o *Operator) start(ctx context.Context, path string, body map[string]any) (string, error) {
-	id, err := o.request(ctx, path, body)
+// startRun requests a manual run and reads it back from one of the nodes.
+func (o *Operator) startRun(ctx context.Context, path string, body map[string]any) (string, error) {
+	id, err := o.requestRun(ctx, path, body)
 	if id != "" {
 		o.readBack(ctx, id)
 	}
 	return id, err
 }
 
-func (o *Operator) request(ctx context.Context, path string, body map[string]any) (string, error) {
-	o.n++
-	key := fmt.Sprintf("%s-%d", o.P, o.n)
-	b, err := o.C.insist(ctx, http.MethodPost, path, body, http.Header{"Idempotency-Key": {key}})
+// requestRun requests a manual run with a new idempotency key, and records the response in the history. It returns ""
+// and no error if the request was rejected.
+func (o *Operator) requestRun(ctx context.Context, path string, body map[string]any) (string, error) {
+	o.keyCount++
+	key := fmt.Sprintf("%s-%d", o.P, o.keyCount)
+	respBody, err := o.C.requestWithRetry(ctx, http.MethodPost, path, body, http.Header{"Idempotency-Key": {key}})
 	o.H.mu.Lock()
 	defer o.H.mu.Unlock()
-	if final(err) {
-		o.H.refused[key] = true
+	if isRejection(err) {
+		o.H.rejectedKeys[key] = true
 		return "", nil
 	}
 	if err != nil {
 		return "", err
 	}
-	var r Run
-	if err := json.Unmarshal(b, &r); err != nil {
+	var run Run
+	if err := json.Unmarshal(respBody, &run); err != nil {
 		return "", err
 	}
-	o.H.Started[key], o.H.startedAt[key] = r.ID, time.Now()
-	return r.ID, nil
+	o.H.Started[key], o.H.startedAt[key] = run.ID, time.Now()
+	return run.ID, nil
 }
 
-// Kill kills a run, which may have ended.
+// Kill kills a run. It is not an error if the run has already ended.
 func (o *Operator) Kill(ctx context.Context, id string) error {
 	o.H.mu.Lock()
-	o.H.killed[id] = true
+	o.H.killedRuns[id] = true
 	o.H.mu.Unlock()
-	_, err := o.C.insist(ctx, http.MethodPost, "/runs/"+url.PathEscape(id)+"/kill", nil, nil)
-	if final(err) {
-		return nil // it had ended
+	_, err := o.C.requestWithRetry(ctx, http.MethodPost, "/runs/"+url.PathEscape(id)+"/kill", nil, nil)
+	if isRejection(err) {
+		return nil // the run has already ended
 	}
 	return err
 }
@@ -174,53 +185,53 @@ func windowPath(scope, name string) string {
 	return "/maintenance/" + scope + "/" + name
 }
 
-// Maintain sets a maintenance without end; scope is all, job, or machine.
+// Maintain starts a maintenance window that has no end time. The scope is "all", "job" or "machine".
 func (o *Operator) Maintain(ctx context.Context, scope, name string) (*Span, error) {
-	s := &Span{scope: scope, name: name, onSent: time.Now()}
+	window := &Span{scope: scope, name: name, startSent: time.Now()}
 	o.H.mu.Lock()
-	o.H.spans = append(o.H.spans, s)
+	o.H.windows = append(o.H.windows, window)
 	o.H.mu.Unlock()
-	_, err := o.C.insist(ctx, http.MethodPut, windowPath(scope, name), map[string]any{"forever": true, "reason": "test"}, nil)
-	s.onAcked, s.onUnknown = time.Now(), err != nil
-	return s, err
+	_, err := o.C.requestWithRetry(ctx, http.MethodPut, windowPath(scope, name), map[string]any{"forever": true, "reason": "test"}, nil)
+	window.startAcked, window.startUnconfirmed = time.Now(), err != nil
+	return window, err
 }
 
-func (o *Operator) lift(ctx context.Context, s *Span) error {
-	s.offSent = time.Now()
-	_, err := o.C.insist(ctx, http.MethodDelete, windowPath(s.scope, s.name), nil, nil)
+func (o *Operator) endMaintenance(ctx context.Context, window *Span) error {
+	window.endSent = time.Now()
+	_, err := o.C.requestWithRetry(ctx, http.MethodDelete, windowPath(window.scope, window.name), nil, nil)
 	if err == nil {
-		s.offAcked = time.Now()
+		window.endAcked = time.Now()
 	}
 	return err
 }
 
-// Finish lets nothing start any more, kills what would take minutes, and waits until all has come to rest. It gives the
-// maintenance that ended it all.
-func (o *Operator) Finish(ctx context.Context, limit time.Duration) (*Span, error) {
-	end, err := o.Maintain(ctx, "all", "")
+// Finish starts a cluster-wide maintenance window, kills the runs of JobLong, which could take minutes, and waits until
+// all runs, commands and wrappers have ended. It returns the window.
+func (o *Operator) Finish(ctx context.Context, timeout time.Duration) (*Span, error) {
+	finalWindow, err := o.Maintain(ctx, "all", "")
 	if err != nil {
 		return nil, err
 	}
 	runs, err := List[Run](ctx, o.C, "/jobs/"+JobLong+"/runs")
-	for _, r := range runs {
-		if r.State == "claimed" || r.State == "running" {
-			err = errors.Join(err, o.Kill(ctx, r.ID))
+	for _, run := range runs {
+		if run.State == "claimed" || run.State == "running" {
+			err = errors.Join(err, o.Kill(ctx, run.ID))
 		}
 	}
 	if err == nil {
-		err = errors.Join(o.C.Rest(ctx, limit), o.C.AllUp())
+		err = errors.Join(o.C.Rest(ctx, timeout), o.C.AllUp())
 	}
 	if err != nil {
 		return nil, err
 	}
-	// A command whose wrapper was killed is at most fifteen seconds long.
-	return end, WaitFor(ctx, 20*time.Second, "commands and wrappers to end", o.C.OnlyNodes)
+	// A command whose wrapper was killed runs for at most fifteen seconds.
+	return finalWindow, WaitFor(ctx, 20*time.Second, "commands and wrappers to end", o.C.OnlyNodes)
 }
 
-// Use does in turns what people do, until ctx ends; what it could not do is its error.
+// Use performs a user action every 1.5 seconds until ctx is done. It returns the errors of all actions that failed.
 func (o *Operator) Use(ctx context.Context) error {
 	var errs []error
-	note := func(err error) {
+	recordErr := func(err error) {
 		if err != nil && ctx.Err() == nil {
 			errs = append(errs, err)
 		}
@@ -231,14 +242,15 @@ func (o *Operator) Use(ctx context.Context) error {
 			return errors.Join(errs...)
 		case <-time.After(1500 * time.Millisecond):
 		}
-		note(o.act(ctx, turn))
+		recordErr(o.runAction(ctx, turn))
 	}
 }
 
-// act does what people do in one turn.
-func (o *Operator) act(ctx context.Context, turn int) error {
-	o.acting.Lock()
-	defer o.acting.Unlock()
+// runAction performs one user action, chosen by turn. It starts a manual run, starts and kills a long run, runs a
+// command without a job, or sets a short maintenance window.
+func (o *Operator) runAction(ctx context.Context, turn int) error {
+	o.actionMu.Lock()
+	defer o.actionMu.Unlock()
 	switch turn % 4 {
 	case 1:
 		id, err := o.StartManualRun(ctx, JobLong)
@@ -261,32 +273,33 @@ func (o *Operator) act(ctx context.Context, turn int) error {
 	}
 }
 
-// Hold lets people do nothing until it is released; what they are at is over when it returns.
+// Hold waits for the current action of Use to finish, and blocks further actions until release is called.
 func (o *Operator) Hold() (release func()) {
-	o.acting.Lock()
-	return o.acting.Unlock
+	o.actionMu.Lock()
+	return o.actionMu.Unlock
 }
 
-// MaintainFor sets a short maintenance. It is lifted even when ctx ends meanwhile.
+// MaintainFor sets a short maintenance window on a job or a machine, chosen by turn. It ends the window even if ctx is
+// canceled in the meantime.
 func (o *Operator) MaintainFor(ctx context.Context, turn int) error {
 	scope, name := "job", "tick"
 	if turn%8 == 7 {
 		scope, name = "machine", "m3"
 	}
-	s, err := o.Maintain(ctx, scope, name)
+	window, err := o.Maintain(ctx, scope, name)
 	if err != nil {
 		return err
 	}
 	time.Sleep(1200 * time.Millisecond)
-	return o.lift(context.WithoutCancel(ctx), s)
+	return o.endMaintenance(context.WithoutCancel(ctx), window)
 }
 
-// PassToken makes a token and revokes it.
+// PassToken creates an API token and revokes it.
 func (o *Operator) PassToken(ctx context.Context) error {
 	name := fmt.Sprintf("%s-%d", o.P, time.Now().UnixNano())
-	_, err := o.C.insist(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"}, nil)
-	if err == nil || final(err) { // another try may have made it
-		_, err = o.C.insist(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)
+	_, err := o.C.requestWithRetry(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"}, nil)
+	if err == nil || isRejection(err) { // an earlier attempt may have created the token
+		_, err = o.C.requestWithRetry(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)
 	}
 	return err
 }

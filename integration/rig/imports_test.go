@@ -6,23 +6,25 @@ import (
 	"testing"
 )
 
-// The checker has to come to its own results: nothing of the product may be in it, the schedules least of all.
-func TestCheckerKnowsNothingOfTheProduct(t *testing.T) {
+// The checker must compute its results independently, so it must not import product code, least of all the code that
+// evaluates schedules.
+func TestRigImportsNoProductCode(t *testing.T) {
 	out, err := exec.Command("go", "list", "-deps", ".").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
-	own := 0
+	selfCount := 0
 	for _, pkg := range strings.Fields(string(out)) {
 		switch {
 		case strings.HasSuffix(pkg, "/integration/rig"):
-			own++
-		case strings.HasSuffix(pkg, "/internal/test/vnet"): // a part of tests as well
+			selfCount++
+		case strings.HasSuffix(pkg, "/internal/test/vnet"):
+			// This package is test code too.
 		case strings.Contains(pkg, "syscollective/saltpeter"), strings.Contains(pkg, "gronx"):
 			t.Errorf("the checker's package imports %s", pkg)
 		}
 	}
-	if own != 1 {
+	if selfCount != 1 {
 		t.Fatal("the package was not listed")
 	}
 }

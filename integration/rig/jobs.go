@@ -7,36 +7,45 @@ import (
 	"strings"
 )
 
-// Job is one of the workload, as the checker understands it: due at every second of a minute that every divides.
+// Job describes one job of the workload. The rig generates the job's YAML from it, and the checker computes the
+// expected ticks and output from it.
 type Job struct {
-	Name     string
-	Every    int // 0 = never
+	Name string
+	// Every makes the job due at each second of the minute that is a multiple of it. Zero means never.
+	Every    int
 	Targets  string
-	Type     string // of the targets; empty = list
-	Machines int    // how many of m1…m3 match
+	Type     string // target_type, or "" for list
+	Machines int    // number of machines that Targets matches
 	Bytes    int
 	Seconds  float64
-	Until    string // a file of the cluster's directory; with it, in place of Seconds, commands end in the second after it is made
+	// Until names a file in the cluster's directory. If it is set, commands ignore Seconds and end within a second
+	// after that file is created.
+	Until    string
 	Code     int
 	Overlap  bool
 	Lockfile string
-	Grace    int // misfire_grace in seconds; 0 = 60
+	Grace    int // misfire_grace in seconds, or 0 for 60
 	NoGrace  bool
 	Timeout  int
 	Batch    int
-	Retries  int // it is tried again so often, a second after it failed
-	// StopAfter is how many machines may fail until no other has its turn; Batch is 1 then.
+	Retries  int // maximum number of retries, each one second after the failure
+	// StopAfter is the number of failed machines after which a run starts no further machines. It requires a Batch of
+	// 1.
 	StopAfter int
-	ByMachine bool   // it leaves out the machines on which its last run goes on, and starts on the others
-	Slow      string // the machine on which commands last for Seconds; on the others they are over soon
-	Splay     int    // seconds over which its machines' starts are spread
-	After     string // it is never due, but starts when this job has succeeded
-	Edited    bool   // its definition changes with the cluster's edition
+	// ByMachine skips the machines on which the previous run is still running, and starts on the others.
+	ByMachine bool
+	// Slow, if set, is the only machine on which commands last for Seconds. On the others they take 0.1 seconds.
+	Slow  string
+	Splay int // seconds over which the starts on the machines are spread
+	// After, if set, replaces the schedule. The job then starts whenever the named job succeeds.
+	After string
+	// Edited adds Cluster.Edition to the command, so that a test can change the job's definition.
+	Edited bool
 }
 
-// due says whether a second is a tick. It is all that is known here of schedules.
-func (j *Job) due(second int64) bool {
-	return j.Every > 0 && second%60%int64(j.Every) == 0
+// isDue reports whether unixTime is a tick of the job. This is the only schedule logic in the checker.
+func (j *Job) isDue(unixTime int64) bool {
+	return j.Every > 0 && unixTime%60%int64(j.Every) == 0
 }
 
 func (j *Job) misfireGrace() int64 {
@@ -50,7 +59,7 @@ func (j *Job) misfireGrace() int64 {
 	}
 }
 
-func (j *Job) yaml(c *Cluster) string {
+func (j *Job) toYAML(c *Cluster) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%s:\n  targets: %q\n  target_type: %s\n", j.Name, j.Targets, cmp.Or(j.Type, "list"))
 	switch {
@@ -60,23 +69,23 @@ func (j *Job) yaml(c *Cluster) string {
 		b.WriteString("  sec: '0'\n  min: '0'\n  hour: '0'\n  dom: '1'\n  mon: '1'\n  dow: '*'\n  year: '2099'\n")
 	case j.Every == 1:
 		b.WriteString("  schedule: '* * * * * *'\n")
-	case j.Every >= 60: // a step of 60 is refused
+	case j.Every >= 60: // the schedule parser rejects a step of 60
 		b.WriteString("  schedule: '0 * * * * *'\n")
 	default:
 		fmt.Fprintf(&b, "  schedule: '*/%d * * * * *'\n", j.Every)
 	}
-	extra := ""
+	versionArg := ""
 	if j.Edited {
-		extra = fmt.Sprintf(" edition-%d", c.Edition)
+		versionArg = fmt.Sprintf(" edition-%d", c.Edition)
 	}
-	length := fmt.Sprintf("%g", j.Seconds)
+	duration := fmt.Sprintf("%g", j.Seconds)
 	if j.Until != "" {
-		length = "@" + filepath.Join(c.Dir, j.Until)
+		duration = "@" + filepath.Join(c.Dir, j.Until)
 	}
 	if j.Slow != "" {
-		length = fmt.Sprintf(`$([ "$SP_MACHINE_ID" = %s ] && echo %s || echo 0.1)`, j.Slow, length)
+		duration = fmt.Sprintf(`$([ "$SP_MACHINE_ID" = %s ] && echo %s || echo 0.1)`, j.Slow, duration)
 	}
-	fmt.Fprintf(&b, "  command: %s%s\n", j.command(c, length), extra)
+	fmt.Fprintf(&b, "  command: %s%s\n", j.command(c, duration), versionArg)
 	if j.Overlap {
 		b.WriteString("  allow_overlap: 'i know what i am doing!'\n")
 	}
@@ -107,18 +116,19 @@ func (j *Job) yaml(c *Cluster) string {
 	return b.String()
 }
 
-// command gives what the job runs, for a length.
-func (j *Job) command(c *Cluster, length string) string {
-	return fmt.Sprintf("exec %s %s %d %s %d", c.Bin.TestCommand, c.ExecutionLogDir(), j.Bytes, length, j.Code)
+// command returns the job's command line. duration is the SECONDS or @FILE argument of testcommand.
+func (j *Job) command(c *Cluster, duration string) string {
+	return fmt.Sprintf("exec %s %s %d %s %d", c.Bin.TestCommand, c.ExecutionLogDir(), j.Bytes, duration, j.Code)
 }
 
-// SingleCommand is what people run without a job, on two machines. Its runs are kept like those of a job with this name.
+// SingleCommand describes a command that the operator runs on two machines without a job. The product stores such runs
+// under the job name "exec".
 func SingleCommand() *Job {
 	return &Job{Name: "exec", Targets: "m1,m2", Machines: 2, Bytes: 900, Seconds: 0.5, Overlap: true}
 }
 
-// Names that provocations need.
+// Names of the jobs that the Operator starts.
 const (
 	JobManual = "hand" // started manually
-	JobLong   = "long" // started manually, and killed
+	JobLong   = "long" // started manually, then killed
 )

@@ -10,77 +10,79 @@ import (
 	"time"
 )
 
-// lostFile is a file with output that was taken from all nodes. What it held is told by the bytes alone: commands write output
-// that nobody else writes, and it lies there as it was written, in pieces of at least probe bytes.
+// lostFile is a copy of an output file that the test deleted from all nodes. The checker identifies its contents from
+// the bytes alone. That works because each command writes unique output, which is stored unchanged in chunks of at
+// least fingerprintLen bytes.
 type lostFile struct {
-	at    time.Time
-	file  []byte
-	where map[uint64]int // of each run of probe bytes
+	deletedAt time.Time
+	data      []byte
+	offsets   map[uint64]int // position in data of each sequence of fingerprintLen bytes
 }
 
-// probe is how many bytes of output are enough to know them by.
-const probe = 8
+// fingerprintLen is the number of consecutive bytes that are enough to identify a position in an output.
+const fingerprintLen = 8
 
-// NoteLostOutput notes that a file with output is taken from all nodes.
-func (h *History) NoteLostOutput(file []byte) {
-	r := &lostFile{at: time.Now(), file: file, where: make(map[uint64]int, len(file))}
-	for i := range max(0, len(file)-probe+1) {
-		r.where[binary.LittleEndian.Uint64(file[i:])] = i
+// NoteLostOutput records the contents of an output file that the test deletes from all nodes.
+func (h *History) NoteLostOutput(data []byte) {
+	file := &lostFile{deletedAt: time.Now(), data: data, offsets: make(map[uint64]int, len(data))}
+	for i := range max(0, len(data)-fingerprintLen+1) {
+		file.offsets[binary.LittleEndian.Uint64(data[i:])] = i
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.lostFiles = append(h.lostFiles, r)
+	h.lostFiles = append(h.lostFiles, file)
 }
 
-// HasLostOutput reports whether output was taken from all nodes.
+// HasLostOutput reports whether the test deleted any output from all nodes.
 func (h *History) HasLostOutput() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.lostFiles) > 0
 }
 
-// had counts how many bytes of an output the file held.
-func (r *lostFile) had(out []byte) (n int) {
-	for i := 0; i+probe <= len(out); {
-		at, ok := r.where[binary.LittleEndian.Uint64(out[i:])]
+// countContained returns the number of bytes of output that the file contained.
+func (f *lostFile) countContained(output []byte) (n int) {
+	for i := 0; i+fingerprintLen <= len(output); {
+		offset, ok := f.offsets[binary.LittleEndian.Uint64(output[i:])]
 		if !ok {
 			i++
 			continue
 		}
-		k := commonPrefix(r.file[at:], out[i:])
-		n, i = n+k, i+k
+		matched := commonPrefixLen(f.data[offset:], output[i:])
+		n, i = n+matched, i+matched
 	}
 	return n
 }
 
-// taken counts how many bytes of a machine's output were taken from all nodes.
-func (e *Evidence) taken(r *Run, k Key, size int) (n int) {
-	for _, x := range e.history.lostFiles {
-		if !r.Claimed.After(x.at) {
-			n += x.had(Output(k.Instance, k.Machine, size))
+// countDeletedBytes returns the number of bytes of a target's output that the test deleted from all nodes. size is the
+// length of the complete output.
+func (e *Evidence) countDeletedBytes(run *Run, key Key, size int) (n int) {
+	for _, file := range e.history.lostFiles {
+		if !run.Claimed.After(file.deletedAt) {
+			n += file.countContained(Output(key.Instance, key.Machine, size))
 		}
 	}
 	return n
 }
 
-// collectGaps reads what is told of the output that was taken.
+// collectGaps fills e.deletedBytes and e.gapBytes for each output that was part of a deleted file.
 func (c *Cluster) collectGaps(ctx context.Context, e *Evidence) error {
 	if len(e.history.lostFiles) == 0 {
 		return nil
 	}
 	sizes := make(map[string]int)
-	for _, j := range e.jobs {
-		sizes[j.Name] = j.Bytes
+	for _, job := range e.jobs {
+		sizes[job.Name] = job.Bytes
 	}
-	e.takenOf, e.gaps = make(map[Key]int), make(map[Key]int)
+	e.deletedBytes, e.gapBytes = make(map[Key]int), make(map[Key]int)
 	for i := range e.runs {
-		r := &e.runs[i]
-		for _, t := range e.Targets[r.ID] {
-			k := Key{r.ID, t.Machine}
-			if n := e.taken(r, k, sizes[r.Job]); n > 0 {
-				e.takenOf[k] = n
+		run := &e.runs[i]
+		for _, target := range e.Targets[run.ID] {
+			key := Key{run.ID, target.Machine}
+			if deleted := e.countDeletedBytes(run, key, sizes[run.Job]); deleted > 0 {
+				e.deletedBytes[key] = deleted
 				var err error
-				if e.gaps[k], err = c.gapsOf(ctx, k); err != nil {
+				if e.gapBytes[key], err = c.fetchGapBytes(ctx, key); err != nil {
 					return err
 				}
 			}
@@ -89,22 +91,22 @@ func (c *Cluster) collectGaps(ctx context.Context, e *Evidence) error {
 	return nil
 }
 
-// gapsOf adds up how many bytes of an output are said to be lacking.
-func (c *Cluster) gapsOf(ctx context.Context, k Key) (n int, err error) {
-	var piece struct {
+// fetchGapBytes returns the number of bytes that the API reports as missing from a target's output.
+func (c *Cluster) fetchGapBytes(ctx context.Context, key Key) (n int, err error) {
+	var chunk struct {
 		Gaps []struct {
 			Bytes int `json:"bytes"`
 		} `json:"gaps"`
 	}
-	b, err := c.do(ctx, http.MethodGet, "/runs/"+url.PathEscape(k.Instance)+"/machines/"+k.Machine+"/output?limit=1", nil, nil)
+	b, err := c.requestAnyNode(ctx, http.MethodGet, "/runs/"+url.PathEscape(key.Instance)+"/machines/"+key.Machine+"/output?limit=1", nil, nil)
 	if err == nil {
-		err = json.Unmarshal(b, &piece)
+		err = json.Unmarshal(b, &chunk)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read the gaps of %s on %s: %w", k.Instance, k.Machine, err)
+		return 0, fmt.Errorf("read the gaps of %s on %s: %w", key.Instance, key.Machine, err)
 	}
-	for _, g := range piece.Gaps {
-		n += g.Bytes
+	for _, gap := range chunk.Gaps {
+		n += gap.Bytes
 	}
 	return n, nil
 }

@@ -6,104 +6,106 @@ import (
 	"time"
 )
 
-// robbed gives flawless evidence of a cluster from which ten bytes of a_10's output were taken.
-func robbed() Evidence {
-	e := flawless()
-	once := Key{"a_10", "m1"}
-	whole := Output("a_10", "m1", 20)
-	e.history.NoteLostOutput(slices.Concat([]byte("head"), whole[5:15], []byte("head of another")))
-	e.history.lostFiles[0].at = *second(26)
-	e.takenOf = map[Key]int{once: e.taken(&e.runs[0], once, 20)}
-	e.gaps = map[Key]int{once: 10}
-	e.output[once] = slices.Concat(whole[:5], whole[15:])
+// evidenceWithLostOutput returns valid evidence for a cluster in which ten bytes of the output of run a_10 were deleted
+// from all nodes.
+func evidenceWithLostOutput() Evidence {
+	e := validEvidence()
+	key := Key{"a_10", "m1"}
+	complete := Output("a_10", "m1", 20)
+	e.history.NoteLostOutput(slices.Concat([]byte("head"), complete[5:15], []byte("head of another")))
+	e.history.lostFiles[0].deletedAt = *atSecond(26)
+	e.deletedBytes = map[Key]int{key: e.countDeletedBytes(&e.runs[0], key, 20)}
+	e.gapBytes = map[Key]int{key: 10}
+	e.output[key] = slices.Concat(complete[:5], complete[15:])
 	return e
 }
 
-func TestCheckerFindsNothingWhereAllThatLacksWasTaken(t *testing.T) {
-	e := robbed()
+func TestCheckAcceptsGapsFromDeletedOutput(t *testing.T) {
+	e := evidenceWithLostOutput()
 	e.jobs[0].Bytes = 20
-	if n := e.takenOf[Key{"a_10", "m1"}]; n != 10 {
+	if n := e.deletedBytes[Key{"a_10", "m1"}]; n != 10 {
 		t.Fatalf("%d bytes were taken", n)
 	}
 	e.output[Key{"a_10", "m1"}] = Output("a_10", "m1", 20)[:10]
 	e.history.lostFiles = nil
 	e.history.NoteLostOutput(Output("a_10", "m1", 20)[10:])
-	if found := Check(e); len(found) > 0 {
-		t.Errorf("found %v", found)
+	if violations := Check(e); len(violations) > 0 {
+		t.Errorf("found %v", violations)
 	}
-	late := Run{Claimed: second(27)}
-	e.history.lostFiles[0].at = *second(26)
-	if n := e.taken(&late, Key{"a_10", "m1"}, 20); n != 0 {
+	laterRun := Run{Claimed: atSecond(27)}
+	e.history.lostFiles[0].deletedAt = *atSecond(26)
+	if n := e.countDeletedBytes(&laterRun, Key{"a_10", "m1"}, 20); n != 0 {
 		t.Errorf("%d bytes of a run that was claimed later", n)
 	}
 }
 
-// What is lacking must have been taken, and be told.
-func TestCheckerFindsWhatNobodyTook(t *testing.T) {
-	once := Key{"a_10", "m1"}
+// Output may be missing only if the test deleted it and the API reports the gap.
+func TestCheckReportsUnexplainedGaps(t *testing.T) {
+	key := Key{"a_10", "m1"}
 	tests := []struct {
-		name  string
-		spoil func(e *Evidence)
+		name    string
+		corrupt func(e *Evidence)
 	}{
-		{"lacking and nothing said", func(e *Evidence) { e.gaps = nil }},
-		{"more than was taken", func(e *Evidence) { e.output[once], e.gaps[once] = e.output[once][:9], 11 }},
-		{"too little said", func(e *Evidence) { e.gaps[once] = 9 }},
-		{"too much said", func(e *Evidence) { e.gaps[once] = 11 }},
-		{"lacking in one that nobody touched", func(e *Evidence) { e.takenOf = nil }},
-		{"a wrong byte", func(e *Evidence) { e.output[once][9] ^= 1 }},
+		{"lacking and nothing said", func(e *Evidence) { e.gapBytes = nil }},
+		{"more than was taken", func(e *Evidence) { e.output[key], e.gapBytes[key] = e.output[key][:9], 11 }},
+		{"too little said", func(e *Evidence) { e.gapBytes[key] = 9 }},
+		{"too much said", func(e *Evidence) { e.gapBytes[key] = 11 }},
+		{"lacking in one that nobody touched", func(e *Evidence) { e.deletedBytes = nil }},
+		{"a wrong byte", func(e *Evidence) { e.output[key][9] ^= 1 }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			e := robbed()
-			tt.spoil(&e)
-			if found := Check(e); !slices.ContainsFunc(found, func(v Violation) bool { return v.Promise == "G3" }) {
-				t.Errorf("found %v", found)
+			e := evidenceWithLostOutput()
+			tt.corrupt(&e)
+			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "G3" }) {
+				t.Errorf("found %v", violations)
 			}
 		})
 	}
 }
 
-// removedOnce gives flawless evidence of a member that was removed at 12, forgotten at 13, and had a successor at 16.
-func removedOnce() Evidence {
-	e := flawless()
-	e.history.removals = []*removal{{name: "n2", sent: *second(12), forgotten: *second(13), back: *second(16)}}
-	told := func() []nodeEvent {
+// evidenceWithRemoval returns valid evidence for a member that was removed at second 12, forgotten at 13 and replaced
+// at 16.
+func evidenceWithRemoval() Evidence {
+	e := validEvidence()
+	e.history.removals = []*removal{{name: "n2", sentAt: *atSecond(12), forgottenAt: *atSecond(13), replacedAt: *atSecond(16)}}
+	newEvents := func() []nodeEvent {
 		return []nodeEvent{
-			{Time: *second(1), Actor: "n1", Text: "v1"}, {Time: *second(1), Actor: "n2", Text: "v1"},
-			{Time: *second(13), Actor: "n2", Text: forgets}, {Time: *second(17), Actor: "n2", Text: "v1"},
+			{Time: *atSecond(1), Actor: "n1", Text: "v1"}, {Time: *atSecond(1), Actor: "n2", Text: "v1"},
+			{Time: *atSecond(13), Actor: "n2", Text: nodeForgottenText}, {Time: *atSecond(17), Actor: "n2", Text: "v1"},
 		}
 	}
-	e.nodeEvents = map[string][]nodeEvent{"n1": told(), "n2": told()}
+	e.nodeEvents = map[string][]nodeEvent{"n1": newEvents(), "n2": newEvents()}
 	return e
 }
 
-func TestCheckerFindsNothingInAFlawlessRemoval(t *testing.T) {
-	if found := Check(removedOnce()); len(found) > 0 {
-		t.Errorf("found %v", found)
+func TestCheckAcceptsValidRemoval(t *testing.T) {
+	if violations := Check(evidenceWithRemoval()); len(violations) > 0 {
+		t.Errorf("found %v", violations)
 	}
 }
 
-func TestCheckerFindsWhatARemovalDoesWrong(t *testing.T) {
+func TestCheckReportsRemovalViolations(t *testing.T) {
 	tests := []struct {
-		name  string
-		spoil func(e *Evidence)
+		name    string
+		corrupt func(e *Evidence)
 	}{
 		{"never forgotten", func(e *Evidence) { e.nodeEvents["n2"] = slices.Delete(e.nodeEvents["n2"], 2, 3) }},
 		{"forgotten twice", func(e *Evidence) {
-			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{Time: *second(14), Actor: "n2", Text: forgets})
+			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{Time: *atSecond(14), Actor: "n2", Text: nodeForgottenText})
 		}},
 		{"a member is forgotten", func(e *Evidence) {
-			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{Time: *second(14), Actor: "n3", Text: forgets})
+			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{Time: *atSecond(14), Actor: "n3", Text: nodeForgottenText})
 		}},
-		{"it comes back", func(e *Evidence) { e.nodeEvents["n1"][3].Time = second(14).Add(time.Millisecond) }},
-		{"it comes back for good", func(e *Evidence) { e.history.removals[0].back = time.Time{} }},
+		{"it comes back", func(e *Evidence) { e.nodeEvents["n1"][3].Time = atSecond(14).Add(time.Millisecond) }},
+		{"it comes back for good", func(e *Evidence) { e.history.removals[0].replacedAt = time.Time{} }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			e := removedOnce()
-			tt.spoil(&e)
-			if found := Check(e); !slices.ContainsFunc(found, func(v Violation) bool { return v.Promise == "members" }) {
-				t.Errorf("found %v", found)
+			e := evidenceWithRemoval()
+			tt.corrupt(&e)
+			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "members" }) {
+				t.Errorf("found %v", violations)
 			}
 		})
 	}

@@ -10,15 +10,15 @@ import (
 	"time"
 )
 
-// removal is a member that was taken out, as the one who asked for it saw it.
+// removal records the removal of a cluster member, from the operator's point of view.
 type removal struct {
-	name      string
-	sent      time.Time
-	forgotten time.Time // the feed said so
-	back      time.Time // another node of that name was started; zero = never
+	name        string
+	sentAt      time.Time
+	forgottenAt time.Time // time of the change feed event that reported the removal
+	replacedAt  time.Time // time at which a new node with this name was started, or zero
 }
 
-// nodeEvent is what the change feed says of a node.
+// nodeEvent is a change feed event about a node.
 type nodeEvent struct {
 	Type  string    `json:"type"`
 	Time  time.Time `json:"time"`
@@ -27,146 +27,149 @@ type nodeEvent struct {
 }
 
 const (
-	// forgets is what the feed says when a node's entry goes.
-	forgets = "no member any more"
-	// slackOfEvents is by how much an event's time, in whole milliseconds, may be beside that of the request that made it.
-	slackOfEvents = 100 * time.Millisecond
+	// nodeForgottenText is the text of the event that reports that a node's entry was deleted.
+	nodeForgottenText = "no member any more"
+	// eventTimeSlack is the allowed difference between the time of an event, which is in whole milliseconds, and the
+	// time of the request that caused it.
+	eventTimeSlack = 100 * time.Millisecond
 
 	eventsPath = "/events?since=0&follow=false&topics=cluster"
 )
 
-// Remove takes a dead node out of its cluster, again until it is out.
+// Remove removes a dead node from the cluster by force, retrying until it succeeds.
 func (o *Operator) Remove(ctx context.Context, n *Node) error {
 	o.H.mu.Lock()
-	o.H.removals = append(o.H.removals, &removal{name: n.Name, sent: time.Now()})
+	o.H.removals = append(o.H.removals, &removal{name: n.Name, sentAt: time.Now()})
 	o.H.mu.Unlock()
-	_, err := o.C.insist(ctx, http.MethodDelete, "/cluster/members/"+n.Name+"?force=true", nil, nil)
-	var s *statusError
-	if errors.As(err, &s) && s.code == http.StatusNotFound {
-		return nil // an earlier try did it
+	_, err := o.C.requestWithRetry(ctx, http.MethodDelete, "/cluster/members/"+n.Name+"?force=true", nil, nil)
+	var statusErr *statusError
+	if errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
+		return nil // an earlier attempt removed the node
 	}
 	return err
 }
 
-// Forgotten gives an error until the feed tells that the node which was removed last is forgotten.
+// Forgotten returns an error unless the change feed reports that n's entry was deleted, in which case it records the
+// time. n must be the most recently removed node.
 func (o *Operator) Forgotten(ctx context.Context, n *Node) error {
 	var events []nodeEvent
-	body, err := o.C.do(ctx, http.MethodGet, eventsPath, nil, nil)
+	body, err := o.C.requestAnyNode(ctx, http.MethodGet, eventsPath, nil, nil)
 	if err == nil {
-		events, err = readNodeEvents(body)
+		events, err = parseNodeEvents(body)
 	}
 	if err != nil {
 		return err
 	}
 	o.H.mu.Lock()
 	defer o.H.mu.Unlock()
-	r := o.H.removals[len(o.H.removals)-1]
-	for _, e := range events {
-		if e.Text == forgets && e.Actor == n.Name && !e.Time.Before(r.sent.Add(-slackOfEvents)) {
-			r.forgotten = e.Time
+	last := o.H.removals[len(o.H.removals)-1]
+	for _, event := range events {
+		if event.Text == nodeForgottenText && event.Actor == n.Name && !event.Time.Before(last.sentAt.Add(-eventTimeSlack)) {
+			last.forgottenAt = event.Time
 			return nil
 		}
 	}
 	return errors.New("the feed does not say so")
 }
 
-// Removed reports whether a member was removed.
+// Removed reports whether the operator removed any member.
 func (h *History) Removed() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.removals) > 0
 }
 
-// Rejoins notes that a node is started in the place of the one that was removed last.
+// Rejoins records that a new node is being started to replace the most recently removed one.
 func (o *Operator) Rejoins() {
 	o.H.mu.Lock()
 	defer o.H.mu.Unlock()
-	o.H.removals[len(o.H.removals)-1].back = time.Now()
+	o.H.removals[len(o.H.removals)-1].replacedAt = time.Now()
 }
 
-// readNodeEvents takes what is about nodes out of a stream of events.
-func readNodeEvents(body []byte) ([]nodeEvent, error) {
-	var out []nodeEvent
+// parseNodeEvents returns the node-changed events in a stream of server-sent events.
+func parseNodeEvents(body []byte) ([]nodeEvent, error) {
+	var events []nodeEvent
 	for text := range strings.Lines(string(body)) {
 		data, ok := strings.CutPrefix(text, "data: ")
 		if !ok {
 			continue
 		}
-		var e nodeEvent
-		if err := json.Unmarshal([]byte(data), &e); err != nil {
+		var event nodeEvent
+		if err := json.Unmarshal([]byte(data), &event); err != nil {
 			return nil, fmt.Errorf("read event %q: %w", data, err)
 		}
-		if e.Type == "node-changed" {
-			out = append(out, e)
+		if event.Type == "node-changed" {
+			events = append(events, event)
 		}
 	}
-	return out, nil
+	return events, nil
 }
 
-// collectMembers reads from each node what its feed says of nodes.
-func (c *Cluster) collectMembers(ctx context.Context, e *Evidence) error {
+// collectNodeEvents reads the node events from each node's change feed, if any member was removed.
+func (c *Cluster) collectNodeEvents(ctx context.Context, e *Evidence) error {
 	if len(e.history.removals) == 0 {
 		return nil
 	}
 	e.nodeEvents = make(map[string][]nodeEvent)
 	for _, n := range c.Nodes {
-		body, err := n.call(ctx, http.MethodGet, eventsPath, nil, nil)
+		body, err := n.request(ctx, http.MethodGet, eventsPath, nil, nil)
 		if err != nil {
 			return fmt.Errorf("read events of %s: %w", n.Name, err)
 		}
-		if e.nodeEvents[n.Name], err = readNodeEvents(body); err != nil {
+		if e.nodeEvents[n.Name], err = parseNodeEvents(body); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkMembers holds every node's feed to the removals: each removed node is forgotten once, nobody else is, and its entry does not
-// come back before another node of that name does.
-func (c *checker) checkMembers() {
+// checkRemovals compares each node's change feed with the recorded removals. Each removed node must be forgotten
+// exactly once, and no other node at all. A removed node's entry must not return before a new node with the same name
+// starts.
+func (c *checker) checkRemovals() {
 	for node, events := range c.nodeEvents {
-		times := make(map[*removal]int)
-		for _, e := range events {
-			r := c.removalBefore(e)
+		forgottenCount := make(map[*removal]int)
+		for _, event := range events {
+			r := c.removalBefore(event)
 			switch {
-			case e.Text != forgets:
-				if r != nil && r.away(e.Time) {
-					c.report("members", e.Time, "%s: the entry of %s came back (%s)", node, e.Actor, e.Text)
+			case event.Text != nodeForgottenText:
+				if r != nil && r.nameUnusedAt(event.Time) {
+					c.report("members", event.Time, "%s: the entry of %s came back (%s)", node, event.Actor, event.Text)
 				}
 			case r == nil:
-				c.report("members", e.Time, "%s: %s was forgotten, and nobody had removed it", node, e.Actor)
+				c.report("members", event.Time, "%s: %s was forgotten, and nobody had removed it", node, event.Actor)
 			default:
-				times[r]++
+				forgottenCount[r]++
 			}
 		}
 		for _, r := range c.history.removals {
-			if times[r] != 1 {
-				c.report("members", r.sent, "%s: %s was removed once, and forgotten %d times", node, r.name, times[r])
+			if forgottenCount[r] != 1 {
+				c.report("members", r.sentAt, "%s: %s was removed once, and forgotten %d times", node, r.name, forgottenCount[r])
 			}
 		}
 	}
 }
 
-// removalBefore gives the newest removal of the node that an event is about; nil if there was none before it.
-func (c *checker) removalBefore(e nodeEvent) (last *removal) {
+// removalBefore returns the latest removal of the event's node that precedes the event, or nil if there is none.
+func (c *checker) removalBefore(event nodeEvent) (last *removal) {
 	for _, r := range c.history.removals {
-		if r.name == e.Actor && !e.Time.Before(r.sent.Add(-slackOfEvents)) {
+		if r.name == event.Actor && !event.Time.Before(r.sentAt.Add(-eventTimeSlack)) {
 			last = r
 		}
 	}
 	return last
 }
 
-// away reports whether nobody had the name of the removed node at an instant.
-func (r *removal) away(at time.Time) bool {
-	return at.After(r.forgotten.Add(slackOfEvents)) && (r.back.IsZero() || at.Before(r.back.Add(-slackOfEvents)))
+// nameUnusedAt reports whether, at the given time, the removed node was already forgotten and not yet replaced.
+func (r *removal) nameUnusedAt(at time.Time) bool {
+	return at.After(r.forgottenAt.Add(eventTimeSlack)) && (r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack)))
 }
 
-// Everywhere asks all nodes; each must answer with success.
+// Everywhere requests path from every node, and returns an error unless all requests succeed.
 func (c *Cluster) Everywhere(ctx context.Context, path string) error {
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
-		_, err := n.call(ctx, http.MethodGet, path, nil, nil)
+		_, err := n.request(ctx, http.MethodGet, path, nil, nil)
 		cancel()
 		if err != nil {
 			return fmt.Errorf("%s: %w", n.Name, err)

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// AllUp says which node ended without being asked to.
+// AllUp returns an error if any node's process has exited.
 func (c *Cluster) AllUp() error {
 	for _, n := range c.Nodes {
 		if !n.Alive() {
@@ -20,34 +20,34 @@ func (c *Cluster) AllUp() error {
 	return nil
 }
 
-// OnlyNodes says what else runs. A wrapper that waits for launches may, if it has no command.
+// OnlyNodes returns an error if the cluster has any process other than its nodes and idle standby wrappers.
 func (c *Cluster) OnlyNodes() error {
-	nodes := make(map[int]bool)
+	nodePIDs := make(map[int]bool)
 	for _, n := range c.Nodes {
 		if n.Alive() {
-			nodes[n.Pid()] = true
-			nodes[n.Proc.Process.Pid] = true
+			nodePIDs[n.Pid()] = true
+			nodePIDs[n.Proc.Process.Pid] = true
 		}
 	}
-	for _, pid := range leftovers(c.Dir) {
-		if !nodes[pid] && !waitsIdly(pid) {
+	for _, pid := range findProcesses(c.Dir) {
+		if !nodePIDs[pid] && !isIdleStandbyWrapper(pid) {
 			return fmt.Errorf("process %d still runs", pid)
 		}
 	}
 	return nil
 }
 
-// waitsIdly reports whether a process is a wrapper that waits, with nothing to do.
-func waitsIdly(pid int) bool {
-	proc := filepath.Join("/proc", strconv.Itoa(pid))
-	line, err := os.ReadFile(filepath.Join(proc, "cmdline"))
-	args := strings.Split(string(line), "\x00")
+// isIdleStandbyWrapper reports whether the process is a standby wrapper that has no child processes.
+func isIdleStandbyWrapper(pid int) bool {
+	procDir := filepath.Join("/proc", strconv.Itoa(pid))
+	cmdline, err := os.ReadFile(filepath.Join(procDir, "cmdline"))
+	args := strings.Split(string(cmdline), "\x00")
 	if err != nil || len(args) < 2 || args[1] != "waiting" {
 		return false
 	}
-	threads, err := filepath.Glob(filepath.Join(proc, "task", "*", "children"))
-	for _, list := range threads {
-		children, readErr := os.ReadFile(list) // a thread that has ended has none
+	childLists, err := filepath.Glob(filepath.Join(procDir, "task", "*", "children"))
+	for _, list := range childLists {
+		children, readErr := os.ReadFile(list) // a thread that has exited has no such file
 		if readErr == nil && len(children) > 0 {
 			return false
 		}
@@ -55,16 +55,17 @@ func waitsIdly(pid int) bool {
 	return err == nil
 }
 
-// Complaints finds what a node's log must not have. Each is of the time of the last line before it that bears one.
+// Complaints returns a violation for each panic, data race or error in the nodes' logs. The time of a violation is the
+// most recent timestamp in the log up to that line.
 func (c *Cluster) Complaints() []Violation {
-	var out []Violation
+	var violations []Violation
 	for _, n := range c.Nodes {
-		b, err := os.ReadFile(n.logFile())
+		log, err := os.ReadFile(n.logPath())
 		if err != nil {
 			continue
 		}
 		at := time.Now()
-		for text := range strings.Lines(string(b)) {
+		for text := range strings.Lines(string(log)) {
 			if stamp, ok := strings.CutPrefix(text, "time="); ok {
 				stamp, _, _ = strings.Cut(stamp, " ")
 				if t, err := time.Parse(time.RFC3339, stamp); err == nil {
@@ -72,18 +73,18 @@ func (c *Cluster) Complaints() []Violation {
 				}
 			}
 			if strings.HasPrefix(text, "panic:") || strings.HasPrefix(text, "error:") || strings.Contains(text, "DATA RACE") || strings.Contains(text, "level=ERROR") {
-				out = append(out, Violation{"log", at, n.Name + ": " + strings.TrimSpace(text)})
+				violations = append(violations, Violation{"log", at, n.Name + ": " + strings.TrimSpace(text)})
 			}
 		}
 	}
-	return out
+	return violations
 }
 
-// LastWords gives the end of the nodes' logs.
+// LastWords returns the end of each node's log. If a node panicked, it returns the start of the last panic instead.
 func (c *Cluster) LastWords() string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
-		text, err := os.ReadFile(n.logFile())
+		text, err := os.ReadFile(n.logPath())
 		if err != nil {
 			continue
 		}

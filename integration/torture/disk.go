@@ -17,11 +17,11 @@ type disk struct {
 	dir     string
 	mounted bool
 	freezer *os.Process
-	thawed  chan struct{} // closed when the last freeze is over
+	thawed  chan struct{} // closed when the latest freeze has ended
 }
 
-// makeDisk makes one of so many bytes and mounts it. The loop device goes with the mount.
-func makeDisk(image, dir string, size int64) (*disk, error) {
+// newDisk creates an ext4 image of size bytes and mounts it at dir. Unmounting it also releases the loop device.
+func newDisk(image, dir string, size int64) (*disk, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, err
 	}
@@ -39,38 +39,40 @@ func makeDisk(image, dir string, size int64) (*disk, error) {
 	return &disk{dir: dir, mounted: true}, nil
 }
 
-// freeze stops all writes for a time. Another process ends it, so that the disk thaws even if this program is killed.
-func (d *disk) freeze(length time.Duration) error {
+// freeze blocks all writes to the disk for the given duration. A separate process ends the freeze, so that the disk
+// thaws even if this program is killed.
+func (d *disk) freeze(duration time.Duration) error {
 	script := `fsfreeze -f . && echo frozen && sleep "$1"; fsfreeze -u .`
-	cmd := exec.Command("sh", "-c", script, "sh", fmt.Sprintf("%.1f", length.Seconds()))
-	cmd.Dir = d.dir // its arguments don't tell whose it is: who ends what is left must not end it
+	cmd := exec.Command("sh", "-c", script, "sh", fmt.Sprintf("%.1f", duration.Seconds()))
+	// The path must not appear in the arguments, or rig.KillLeft would kill the process before it thaws the disk.
+	cmd.Dir = d.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	said, err := cmd.StdoutPipe()
+	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
 	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	word := make([]byte, 7)
-	n, _ := said.Read(word)
+	buf := make([]byte, 7)
+	n, _ := stdout.Read(buf)
 	d.freezer, d.thawed = cmd.Process, make(chan struct{})
 	go func(thawed chan struct{}) {
-		_ = cmd.Wait() // it may have been thawed by clean already
+		_ = cmd.Wait() // thaw may have ended the freeze already
 		close(thawed)
 	}(d.thawed)
-	if string(word[:n]) != "frozen\n" {
+	if string(buf[:n]) != "frozen\n" {
 		<-d.thawed
 		return fmt.Errorf("freeze %s: %s", d.dir, cmd.ProcessState)
 	}
 	return nil
 }
 
-func (d *disk) ballast() string { return filepath.Join(d.dir, "ballast") }
+func (d *disk) ballastPath() string { return filepath.Join(d.dir, "ballast") }
 
-// fill takes all of the disk that is free.
+// fill allocates all free space on the disk.
 func (d *disk) fill() error {
-	f, err := os.Create(d.ballast())
+	f, err := os.Create(d.ballastPath())
 	if err != nil {
 		return err
 	}
@@ -89,11 +91,12 @@ func (d *disk) fill() error {
 	return nil
 }
 
-// free gives back what fill took.
-func (d *disk) free() error { return os.Remove(d.ballast()) }
+// free releases the space that fill allocated.
+func (d *disk) free() error { return os.Remove(d.ballastPath()) }
 
-// remove thaws and unmounts; nothing may run on it any more. What was killed a moment ago may take another one to let go.
-func (d *disk) remove() {
+// unmount thaws and unmounts the disk, which no process may be using anymore. It retries for a few seconds, because
+// processes that were just killed may still have files open.
+func (d *disk) unmount() {
 	d.thaw()
 	for deadline := time.Now().Add(5 * time.Second); d.mounted && time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		d.mounted = hosts.Run("umount "+d.dir) != nil
@@ -105,7 +108,7 @@ func (d *disk) thaw() {
 	if d.thawed == nil {
 		return
 	}
-	_ = hosts.Run("fsfreeze -u " + d.dir) // it may be over already, as may be the process
+	_ = hosts.Run("fsfreeze -u " + d.dir) // the freeze and its process may have ended already
 	_ = syscall.Kill(-d.freezer.Pid, syscall.SIGKILL)
 	<-d.thawed
 	d.thawed = nil

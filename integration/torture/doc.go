@@ -1,12 +1,21 @@
-// Command torture runs three nodes as they are built, each on a disk and in a network of its own, hurts one of them after the
-// other while jobs run, and checks what is left with package rig: kill -9, a stop of four seconds, an end in good order, a
-// network that is cut both ways or one way, a disk that is frozen, for longer than the watchdog waits too, or full, and syncs
-// that fail; nodes that get new addresses, one alone and all at once, and files that differ between nodes. What is done to whom, in which order and for how long is drawn from a seed.
+// Command torture is a stress test. It runs three unmodified nodes, each with its own disk and network, injects one
+// fault after another while jobs run, and checks the results with package rig. The faults are:
 //
-// Each node has a network namespace that a bridge in this program's own connects, and an ext4 file system on a loop device,
-// mounted in this program's own mount namespace. Namespaces have no names and belong to processes, so that nothing collides
-// with another run and nothing of them is left when these processes have ended. The program runs itself twice: the outer one
-// waits for the inner one, which has the namespaces, and ends whatever is left of it even if it was killed.
+//   - SIGKILL, SIGTERM, and a SIGSTOP of four seconds
+//   - a network partition in one or both directions
+//   - a disk that is full, or frozen for less or more than the watchdog's timeout
+//   - failing syncs
+//   - a new address for one node, or for all nodes at once
+//   - configuration files that differ between nodes
 //
-// Goroutines belong to the function that starts them and are waited for there.
+// A seed determines the order of the faults, their victims and their durations.
+//
+// Each node has its own network namespace, connected to a bridge in this program's namespace. It also has an ext4 file
+// system on a loop device, mounted in this program's mount namespace. The namespaces are unnamed and belong to
+// processes, so they can't collide with another run, and they disappear when those processes exit.
+//
+// The program runs as two processes. The inner process owns the namespaces. The outer process waits for it and cleans
+// up, even if the inner process was killed.
+//
+// Goroutines belong to the function that starts them, which also waits for them.
 package main

@@ -12,102 +12,104 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// result is what came of a fault.
-type result struct {
+// faultResult is the outcome of one fault.
+type faultResult struct {
 	fault
-	node     string
-	hit      bool
-	from, to time.Time     // until all three nodes worked again
-	pause    time.Duration // the longest in which nothing was started
-	ended    int           // long runs that ended in the pause
-	died     bool          // the node ended, by itself or at a signal
-	broken   []string
+	node         string
+	injected     bool
+	from, to     time.Time     // from the injection until all three nodes were healthy again
+	longestPause time.Duration // longest interval in which no command started
+	endedInPause int           // number of long runs that ended during longestPause
+	nodeExited   bool          // whether the node exited, by itself or because of a signal
+	violations   []string
 }
 
-// host is a node with what it stands on.
+// host is a node together with its network and disk.
 type host struct {
 	*rig.Node
 	net  *network
 	disk *disk
 }
 
-const endLimit = 20 * time.Second // in which a node has to end by itself, or at a signal
+// exitTimeout is how long a node may take to exit, by itself or after a signal.
+const exitTimeout = 20 * time.Second
 
-// hurt does a fault and undoes it. It fails only where the fault could not be done or undone; a node that doesn't do what it
-// should is a violation.
-func (t *torture) hurt(ctx context.Context, r *result, h *host) error {
-	switch r.kind {
-	case killed:
-		return t.endAndStart(ctx, r, h, syscall.SIGKILL)
-	case ended:
-		return t.endAndStart(ctx, r, h, syscall.SIGTERM)
-	case stopped:
+// injectFault injects a fault and then reverts it. It returns an error only if either step fails. Wrong behavior of a
+// node is recorded as a violation instead.
+func (t *stressTest) injectFault(ctx context.Context, result *faultResult, h *host) error {
+	switch result.kind {
+	case faultKill:
+		return t.restartNode(ctx, result, h, syscall.SIGKILL)
+	case faultTerminate:
+		return t.restartNode(ctx, result, h, syscall.SIGTERM)
+	case faultStop:
 		if err := h.Signal(syscall.SIGSTOP); err != nil {
 			return err
 		}
-		t.rest(ctx, r)
+		t.waitOutFault(ctx, result)
 		return h.Signal(syscall.SIGCONT)
-	case cutOff, deaf, dumb:
-		if err := h.net.cut(r.kind != dumb, r.kind != deaf); err != nil {
+	case faultPartition, faultDropIncoming, faultDropOutgoing:
+		if err := h.net.partition(result.kind != faultDropOutgoing, result.kind != faultDropIncoming); err != nil {
 			return err
 		}
-		t.rest(ctx, r)
+		t.waitOutFault(ctx, result)
 		return h.net.heal()
-	case frozen, frozenLong:
-		return t.freeze(ctx, r, h)
-	case full:
-		return t.fill(ctx, r, h)
-	case failing:
-		return t.failSyncs(ctx, r, h)
-	case moved:
-		return t.move(ctx, r, h)
-	case movedAll:
-		return t.move(ctx, r, t.hosts...)
-	case differing:
-		return t.differ(ctx, r, h)
+	case faultShortFreeze, faultLongFreeze:
+		return t.freezeDisk(ctx, result, h)
+	case faultDiskFull:
+		return t.fillDisk(ctx, result, h)
+	case faultSyncError:
+		return t.failSyncs(ctx, result, h)
+	case faultNewAddress:
+		return t.changeAddresses(ctx, result, h)
+	case faultAllNewAddresses:
+		return t.changeAddresses(ctx, result, t.hosts...)
+	case faultDivergedConfig:
+		return t.divergeConfig(ctx, result, h)
 	}
-	return fmt.Errorf("no fault %q", r.kind)
+	return fmt.Errorf("no fault %q", result.kind)
 }
 
-// rest lets a fault last.
-func (t *torture) rest(ctx context.Context, r *result) {
+// waitOutFault blocks until the fault's duration has passed or ctx is done.
+func (t *stressTest) waitOutFault(ctx context.Context, result *faultResult) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(time.Until(r.from.Add(r.length))):
+	case <-time.After(time.Until(result.from.Add(result.duration))):
 	}
 }
 
-func (r *result) say(format string, args ...any) {
-	r.broken = append(r.broken, fmt.Sprintf(format, args...))
+func (r *faultResult) addViolation(format string, args ...any) {
+	r.violations = append(r.violations, fmt.Sprintf(format, args...))
 }
 
-func (t *torture) endAndStart(ctx context.Context, r *result, h *host, s syscall.Signal) error {
-	if err := t.stop(r, h, s); err != nil {
+func (t *stressTest) restartNode(ctx context.Context, result *faultResult, h *host, sig syscall.Signal) error {
+	if err := t.stopNode(result, h, sig); err != nil {
 		return err
 	}
-	t.rest(ctx, r)
+	t.waitOutFault(ctx, result)
 	return h.Start()
 }
 
-// stop ends a node with a signal.
-func (t *torture) stop(r *result, h *host, s syscall.Signal) error {
-	if err := h.End(s, endLimit); err != nil {
-		r.say("%v", err)
-		if err := h.End(syscall.SIGKILL, endLimit); err != nil {
+// stopNode sends sig to a node and waits for it to exit. It records a violation if the node does not exit in time, or
+// exits with an error after SIGTERM.
+func (t *stressTest) stopNode(result *faultResult, h *host, sig syscall.Signal) error {
+	if err := h.End(sig, exitTimeout); err != nil {
+		result.addViolation("%v", err)
+		if err := h.End(syscall.SIGKILL, exitTimeout); err != nil {
 			return err
 		}
 	}
-	r.died = true
-	if code := h.Proc.ProcessState.ExitCode(); s == syscall.SIGTERM && code != 0 {
-		r.say("%s ended with %s after SIGTERM", h.Name, h.Proc.ProcessState)
+	result.nodeExited = true
+	if code := h.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
+		result.addViolation("%s ended with %s after SIGTERM", h.Name, h.Proc.ProcessState)
 	}
 	return nil
 }
 
-// freeze freezes the node's disk. If that lasts longer than the watchdog waits, the node has to end; the kernel lets it end
-// only once the disk has thawed, if it is at a write.
-func (t *torture) freeze(ctx context.Context, r *result, h *host) error {
-	if err := h.disk.freeze(r.length); err != nil {
+// freezeDisk freezes the node's disk. If the freeze outlasts the watchdog's timeout, the node must exit. A node that is
+// blocked in a write can exit only after the disk has thawed.
+func (t *stressTest) freezeDisk(ctx context.Context, result *faultResult, h *host) error {
+	if err := h.disk.freeze(result.duration); err != nil {
 		return err
 	}
 	select {
@@ -116,51 +118,53 @@ func (t *torture) freeze(ctx context.Context, r *result, h *host) error {
 		h.disk.thaw()
 		return ctx.Err()
 	}
-	if r.kind == frozenLong {
-		return startAgain(r, h, endLimit, true)
+	if result.kind == faultLongFreeze {
+		return restartIfExited(result, h, exitTimeout, true)
 	}
 	return nil
 }
 
-// fill fills the node's disk and frees it again. The node may live on that, or end.
-func (t *torture) fill(ctx context.Context, r *result, h *host) error {
+// fillDisk fills the node's disk and frees it again. The node may either survive or exit.
+func (t *stressTest) fillDisk(ctx context.Context, result *faultResult, h *host) error {
 	if err := h.disk.fill(); err != nil {
 		return err
 	}
-	t.rest(ctx, r)
+	t.waitOutFault(ctx, result)
 	if err := h.disk.free(); err != nil {
 		return err
 	}
-	return startAgain(r, h, time.Second, false)
+	return restartIfExited(result, h, time.Second, false)
 }
 
-// failSyncs makes every sync of the node fail from now on, until it has ended. Its children are let go as they begin.
-func (t *torture) failSyncs(ctx context.Context, r *result, h *host) error {
-	t.traces++
+// failSyncs uses strace to make all of the node's syncs fail until the node exits. strace detaches from child processes
+// when they call exec.
+func (t *stressTest) failSyncs(ctx context.Context, result *faultResult, h *host) error {
+	t.traceCount++
 	strace := exec.Command("strace", "-f", "-b", "execve", "-qq", "-p", fmt.Sprint(h.Pid()), "-e", "trace=fdatasync,fsync",
-		"-e", "signal=none", "-e", "inject=fdatasync,fsync:error=EIO", "-o", filepath.Join(t.c.Dir, fmt.Sprintf("trace.%d", t.traces)))
+		"-e", "signal=none", "-e", "inject=fdatasync,fsync:error=EIO", "-o", filepath.Join(t.cluster.Dir, fmt.Sprintf("trace.%d", t.traceCount)))
 	if err := strace.Start(); err != nil {
 		return err
 	}
-	err := startAgain(r, h, endLimit, true)
+	err := restartIfExited(result, h, exitTimeout, true)
 	_ = strace.Process.Signal(syscall.SIGTERM)
-	_ = strace.Wait() // it has ended with what it traced
+	_ = strace.Wait() // strace exits when the traced process does
 	return errors.Join(err, ctx.Err())
 }
 
-// startAgain waits for a node that may end by itself, or has to, and starts it again if it did.
-func startAgain(r *result, h *host, limit time.Duration, must bool) error {
+// restartIfExited waits up to timeout for the node to exit by itself, and restarts it if it does. It records a
+// violation if the node exits with code 0, or if mustExit is set and the node keeps running.
+func restartIfExited(result *faultResult, h *host, timeout time.Duration, mustExit bool) error {
 	select {
 	case <-h.Gone:
-	case <-time.After(limit):
-		if must {
-			r.say("%s lives on", h.Name)
+	case <-time.After(timeout):
+		if mustExit {
+			result.addViolation("%s lives on", h.Name)
 		}
 		return nil
 	}
-	r.died = true
+	result.nodeExited = true
 	if code := h.Proc.ProcessState.ExitCode(); code == 0 {
-		r.say("%s ended with success", h.Name)
+		result.addViolation("%s ended with success", h.Name)
 	}
 	return h.Start()
 }

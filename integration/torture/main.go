@@ -18,8 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// settings are what the command line says.
-type settings struct {
+// options holds the command-line flags.
+type options struct {
 	seconds int
 	seed    uint64
 	jobs    int
@@ -27,97 +27,100 @@ type settings struct {
 	inner   bool
 }
 
-// again is the call that repeats a run.
-func (s settings) again() string {
-	return fmt.Sprintf("make torture SECONDS=%d SEED=%d JOBS=%d", s.seconds, s.seed, s.jobs)
+// repeatCommand returns the make command that repeats this stress test.
+func (o options) repeatCommand() string {
+	return fmt.Sprintf("make torture SECONDS=%d SEED=%d JOBS=%d", o.seconds, o.seed, o.jobs)
 }
 
 func main() { os.Exit(run()) }
 
 func run() int {
-	var s settings
-	fs := flag.NewFlagSet("torture", flag.ContinueOnError)
-	fs.IntVar(&s.seconds, "seconds", 600, "how long nodes are hurt; every kind of fault comes once, whatever the time")
-	fs.Uint64Var(&s.seed, "seed", 0, "seed of the plan (0: one is drawn)")
-	fs.IntVar(&s.jobs, "jobs", 0, "jobs that are due every second (0: sixty, or what this host can carry now)")
-	fs.StringVar(&s.dir, "dir", "", "where data goes (default: a temporary directory; short, since it holds unix sockets)")
-	fs.BoolVar(&s.inner, "inner", false, "for this program's own use")
-	if err := fs.Parse(os.Args[1:]); err != nil {
+	var opts options
+	flags := flag.NewFlagSet("torture", flag.ContinueOnError)
+	flags.IntVar(&opts.seconds, "seconds", 600, "how long nodes are hurt; every kind of fault comes once, whatever the time")
+	flags.Uint64Var(&opts.seed, "seed", 0, "seed of the plan (0: one is drawn)")
+	flags.IntVar(&opts.jobs, "jobs", 0, "jobs that are due every second (0: sixty, or what this host can carry now)")
+	flags.StringVar(&opts.dir, "dir", "", "where data goes (default: a temporary directory; short, since it holds unix sockets)")
+	flags.BoolVar(&opts.inner, "inner", false, "for this program's own use")
+	if err := flags.Parse(os.Args[1:]); err != nil {
 		return 2
 	}
-	if s.seed == 0 {
-		s.seed = uint64(time.Now().UnixNano()) % 1_000_000
+	if opts.seed == 0 {
+		opts.seed = uint64(time.Now().UnixNano()) % 1_000_000
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if s.inner {
-		return fail(inside(ctx, s))
+	if opts.inner {
+		return exitCode(runInner(ctx, opts))
 	}
-	if err := checkNeeds(); err != nil {
-		return fail(err)
+	if err := checkRequirements(); err != nil {
+		return exitCode(err)
 	}
-	return fail(outside(ctx, s))
+	return exitCode(runOuter(ctx, opts))
 }
 
-// carried is how many jobs may be due every second on this host, sixty at most: wrappers and commands then take less than half of
-// its cores, and the nodes keep the rest. Hosts differ in that by a factor of two from one day to the next, and where more is due than can
-// be started, no promise holds. A run costs about twelve times what sp_wrapper takes to tell its version.
-func carried(wrapper string) (int, error) {
-	took := make([]time.Duration, 40)
-	for i := range took {
-		began := time.Now()
+// estimateJobCapacity returns how many jobs can be due every second on this host, from 5 to 60. At that rate, wrappers
+// and commands use less than half of the cores, which leaves the rest for the nodes.
+//
+// The capacity is measured because a host's speed can vary by a factor of two from day to day, and no promise holds if
+// more jobs are due than can be started. A run costs about twelve times as much as "sp_wrapper version".
+func estimateJobCapacity(wrapper string) (int, error) {
+	durations := make([]time.Duration, 40)
+	for i := range durations {
+		start := time.Now()
 		if err := exec.Command(wrapper, "version").Run(); err != nil {
 			return 0, fmt.Errorf("run sp_wrapper: %w", err)
 		}
-		took[i] = time.Since(began)
+		durations[i] = time.Since(start)
 	}
-	slices.Sort(took)
-	run := 12 * took[len(took)/2]
-	return min(60, max(5, int(time.Duration(runtime.NumCPU())*450*time.Millisecond/run))), nil
+	slices.Sort(durations)
+	costPerRun := 12 * durations[len(durations)/2]
+	return min(60, max(5, int(time.Duration(runtime.NumCPU())*450*time.Millisecond/costPerRun))), nil
 }
 
-var errFound = errors.New("promises were broken")
+var errViolations = errors.New("promises were broken")
 
-func fail(err error) int {
+// exitCode returns the exit code for err, and prints err unless the inner process has done so.
+func exitCode(err error) int {
 	switch {
 	case err == nil:
 		return 0
-	case !errors.Is(err, errEnded): // the inner program has said it
+	case !errors.Is(err, errInnerFailed):
 		fmt.Fprintln(os.Stderr, "error:", err)
 	}
 	return 1
 }
 
-// inside does the work, in the namespaces.
-func inside(ctx context.Context, s settings) error {
-	bin, err := rig.Build(s.dir+"/bin", "")
+// runInner runs the stress test. It is called in the inner process, which has its own namespaces.
+func runInner(ctx context.Context, opts options) error {
+	bin, err := rig.Build(opts.dir+"/bin", "")
 	if err != nil {
 		return err
 	}
-	if s.jobs == 0 {
-		if s.jobs, err = carried(bin.Wrapper); err != nil {
+	if opts.jobs == 0 {
+		if opts.jobs, err = estimateJobCapacity(bin.Wrapper); err != nil {
 			return err
 		}
 	}
-	t, err := newTorture(s, bin)
+	t, err := newStressTest(opts, bin)
 	if err != nil {
 		return err
 	}
-	if !goAhead(filepath.Base(s.dir)) {
-		t.log("no control group can be made here: a busy host may cost the nodes their leader")
+	if !raisePriority(filepath.Base(opts.dir)) {
+		t.logf("no control group can be made here: a busy host may cost the nodes their leader")
 	}
-	t.log("seed %d, %d jobs every second, data in %s", s.seed, s.jobs, s.dir)
+	t.logf("seed %d, %d jobs every second, data in %s", opts.seed, opts.jobs, opts.dir)
 	results, err := t.run(ctx)
-	t.clean()
+	t.cleanup()
 	if ctx.Err() != nil {
 		return errors.New("interrupted")
 	}
 	if err != nil {
 		load, _ := os.ReadFile("/proc/loadavg")
-		return fmt.Errorf("%w; load of the host %s; again: %s; data in %s", err, strings.TrimSpace(string(load)), s.again(), s.dir)
+		return fmt.Errorf("%w; load of the host %s; again: %s; data in %s", err, strings.TrimSpace(string(load)), opts.repeatCommand(), opts.dir)
 	}
-	if broken := report(os.Stdout, s, results); broken > 0 {
-		return fmt.Errorf("%w: %d times; again: %s; data in %s", errFound, broken, s.again(), s.dir)
+	if failures := printReport(os.Stdout, opts, results); failures > 0 {
+		return fmt.Errorf("%w: %d times; again: %s; data in %s", errViolations, failures, opts.repeatCommand(), opts.dir)
 	}
 	return nil
 }

@@ -11,30 +11,31 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// places is how many addresses nodes have among them: now and then one gets an address that another had.
-const places = 8
+// addressPoolSize is the number of addresses that the nodes choose from. It is small, so that a node sometimes gets
+// another node's former address.
+const addressPoolSize = 8
 
-// move ends nodes in good order and starts them at other addresses. What they join is right only if all have moved: of one alone the others
-// are told nothing.
-func (t *torture) move(ctx context.Context, r *result, hosts ...*host) error {
+// changeAddresses stops the nodes gracefully and restarts them with new addresses. The join arguments are updated only
+// if all nodes move. If a single node moves, the others are not given its new address.
+func (t *stressTest) changeAddresses(ctx context.Context, result *faultResult, hosts ...*host) error {
 	for _, h := range hosts {
-		if err := t.stop(r, h, syscall.SIGTERM); err != nil {
+		if err := t.stopNode(result, h, syscall.SIGTERM); err != nil {
 			return err
 		}
 	}
-	next := t.elsewhere(hosts)
+	newAddrs := t.pickNewAddresses(hosts)
 	for i, h := range hosts {
-		h.Addr = next[i]
-		if err := h.net.settle(h.Addr); err != nil {
+		h.Addr = newAddrs[i]
+		if err := h.net.setAddress(h.Addr); err != nil {
 			return err
 		}
 	}
 	if len(hosts) == len(t.hosts) {
 		for _, h := range hosts {
-			h.Args = t.c.Joins()
+			h.Args = t.cluster.Joins()
 		}
 	}
-	t.rest(ctx, r)
+	t.waitOutFault(ctx, result)
 	for _, h := range hosts {
 		if err := h.Start(); err != nil {
 			return err
@@ -43,86 +44,93 @@ func (t *torture) move(ctx context.Context, r *result, hosts ...*host) error {
 	return nil
 }
 
-// elsewhere draws addresses, for each of these nodes another than it has and than those that stay have.
-func (t *torture) elsewhere(hosts []*host) []string {
-	taken := map[string]bool{}
+// pickNewAddresses returns a random address for each of the hosts. Each address differs from that host's current one,
+// and from those of the hosts that don't move.
+func (t *stressTest) pickNewAddresses(hosts []*host) []string {
+	inUse := map[string]bool{}
 	for _, h := range t.hosts {
-		taken[h.Addr] = !slices.Contains(hosts, h)
+		inUse[h.Addr] = !slices.Contains(hosts, h)
 	}
 	for {
-		out, good := make([]string, len(hosts)), true
-		for i, place := range t.rand.Perm(places)[:len(hosts)] {
-			out[i] = address(place)
-			good = good && !taken[out[i]] && out[i] != hosts[i].Addr
+		addrs, valid := make([]string, len(hosts)), true
+		for i, index := range t.rand.Perm(addressPoolSize)[:len(hosts)] {
+			addrs[i] = nodeAddress(index)
+			valid = valid && !inUse[addrs[i]] && addrs[i] != hosts[i].Addr
 		}
-		if good {
-			return out
+		if valid {
+			return addrs
 		}
 	}
 }
 
-// othersLead is how long nodes with other files lead, at least.
-const othersLead = 3 * time.Second
+// minDivergedLeadTime is the minimum time for which a node stays leader while its files differ from the active
+// configuration.
+const minDivergedLeadTime = 3 * time.Second
 
-// differ edits the files of one node alone. If it leads they become active, and then it is killed: the next leader has older files. If it follows
-// they don't, and then it is to lead. What is active must stay so, and who leads must say that its files are others. In the end all nodes get
-// the newest files.
-func (t *torture) differ(ctx context.Context, r *result, h *host) error {
-	active := t.c.Edition
-	t.c.Edition++
+// divergeConfig edits the configuration files of only one node, and then makes sure that the leader's files differ from
+// the active configuration.
+//
+// If the node is the leader, its edit becomes active and the node is killed, so the next leader has older files. If the
+// node is a follower, its edit stays inactive and leadership is transferred to it. In both cases the active
+// configuration must not change, and the new leader must report that its files differ. Finally, all nodes get the
+// newest files.
+func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *host) error {
+	activeVersion := t.cluster.Edition
+	t.cluster.Edition++
 	if err := h.WriteConfig(); err != nil {
 		return err
 	}
-	if r.leader {
-		active = t.c.Edition
-		if err := t.becomes(ctx, active); err != nil {
+	if result.onLeader {
+		activeVersion = t.cluster.Edition
+		if err := t.waitForActiveVersion(ctx, activeVersion); err != nil {
 			return err
 		}
-		if err := t.stop(r, h, syscall.SIGKILL); err != nil {
+		if err := t.stopNode(result, h, syscall.SIGKILL); err != nil {
 			return err
 		}
 	} else {
 		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ", func() error { return h.Says(ctx, "this node's files differ from the active configuration") })
 		if err == nil {
-			err = t.c.TransferTo(ctx, h.Node)
+			err = t.cluster.TransferTo(ctx, h.Node)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	if err := t.stays(ctx, r, active, max(r.length, othersLead)); err != nil {
+	if err := t.checkVersionStaysActive(ctx, result, activeVersion, max(result.duration, minDivergedLeadTime)); err != nil {
 		return err
 	}
-	if r.leader {
+	if result.onLeader {
 		if err := h.Start(); err != nil {
 			return err
 		}
 	}
-	if err := t.c.WriteConfig(); err != nil {
+	if err := t.cluster.WriteConfig(); err != nil {
 		return err
 	}
-	return t.becomes(ctx, t.c.Edition)
+	return t.waitForActiveVersion(ctx, t.cluster.Edition)
 }
 
-func (t *torture) becomes(ctx context.Context, edition int) error {
-	return rig.WaitFor(ctx, time.Minute, fmt.Sprintf("edition %d to be active", edition), func() error { return t.c.Active(ctx, jobEdited, edition) })
+func (t *stressTest) waitForActiveVersion(ctx context.Context, version int) error {
+	return rig.WaitFor(ctx, time.Minute, fmt.Sprintf("edition %d to be active", version), func() error { return t.cluster.Active(ctx, jobEdited, version) })
 }
 
-// stays holds an edition to stay active for a time in which a node leads whose files are others.
-func (t *torture) stays(ctx context.Context, r *result, edition int, length time.Duration) error {
+// checkVersionStaysActive waits for the leader to report that its files differ, and then checks that version stays
+// active for the given duration.
+func (t *stressTest) checkVersionStaysActive(ctx context.Context, result *faultResult, version int, duration time.Duration) error {
 	err := rig.WaitFor(ctx, 40*time.Second, "a leader that says how its files differ", func() error {
-		leader, err := t.c.Leader(ctx)
+		leader, err := t.cluster.Leader(ctx)
 		if err != nil {
 			return err
 		}
 		return leader.Says(ctx, "this node is now the leader, and its files differ")
 	})
 	if err != nil {
-		r.say("%v", err)
+		result.addViolation("%v", err)
 	}
-	for until := time.Now().Add(length); time.Now().Before(until) && ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
-		if err := t.c.Active(ctx, jobEdited, edition); errors.Is(err, rig.ErrNotActive) {
-			r.say("%v", err)
+	for deadline := time.Now().Add(duration); time.Now().Before(deadline) && ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+		if err := t.cluster.Active(ctx, jobEdited, version); errors.Is(err, rig.ErrNotActive) {
+			result.addViolation("%v", err)
 			break
 		}
 	}

@@ -14,21 +14,21 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// tools are the programs that make and hurt networks and disks, with the packages that have them.
-var tools = []struct{ program, pack string }{
+// requiredTools lists the programs that create and break networks and disks, and the packages that provide them.
+var requiredTools = []struct{ program, debianPackage string }{
 	{"ip", "iproute2"}, {"nft", "nftables"}, {"mkfs.ext4", "e2fsprogs"}, {"fsfreeze", "util-linux"}, {"mount", "mount"},
 	{"nsenter", "util-linux"}, {"strace", "strace"},
 }
 
-// checkNeeds says what is missing to hurt nodes.
-func checkNeeds() error {
+// checkRequirements returns an error that lists any missing privileges, programs and devices.
+func checkRequirements() error {
 	var missing []string
 	if os.Geteuid() != 0 {
 		missing = append(missing, "root (networks and disks of its own are made and hurt)")
 	}
-	for _, t := range tools {
-		if _, err := exec.LookPath(t.program); err != nil {
-			missing = append(missing, fmt.Sprintf("%s (package %s)", t.program, t.pack))
+	for _, tool := range requiredTools {
+		if _, err := exec.LookPath(tool.program); err != nil {
+			missing = append(missing, fmt.Sprintf("%s (package %s)", tool.program, tool.debianPackage))
 		}
 	}
 	if _, err := os.Stat("/dev/loop-control"); err != nil {
@@ -40,15 +40,15 @@ func checkNeeds() error {
 	return nil
 }
 
-var errEnded = errors.New("the inner program ended with an error")
+var errInnerFailed = errors.New("the inner program ended with an error")
 
-// outside runs the program again in namespaces of its own, waits for it, and ends what it left.
-func outside(ctx context.Context, s settings) error {
+// runOuter runs this program again in new namespaces, waits for it, and cleans up after it.
+func runOuter(ctx context.Context, opts options) error {
 	var err error
-	if s.dir == "" {
-		s.dir, err = os.MkdirTemp("", "sp-torture.")
-	} else if err = os.MkdirAll(s.dir, 0o755); err == nil {
-		s.dir, err = filepath.Abs(s.dir)
+	if opts.dir == "" {
+		opts.dir, err = os.MkdirTemp("", "sp-torture.")
+	} else if err = os.MkdirAll(opts.dir, 0o755); err == nil {
+		opts.dir, err = filepath.Abs(opts.dir)
 	}
 	if err != nil {
 		return err
@@ -57,39 +57,39 @@ func outside(ctx context.Context, s settings) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "-inner", "-dir", s.dir, "-seconds", fmt.Sprint(s.seconds), "-seed", fmt.Sprint(s.seed), "-jobs", fmt.Sprint(s.jobs))
+	cmd := exec.Command(self, "-inner", "-dir", opts.dir, "-seconds", fmt.Sprint(opts.seconds), "-seed", fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobs))
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	// Go makes all mounts private to the new namespace when it unshares it.
+	// Go makes all mounts private when it unshares the mount namespace.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Setsid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("begin in namespaces of our own: %w (unprivileged containers forbid it)", err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
 	select {
-	case err = <-ended:
+	case err = <-exited:
 	case <-ctx.Done():
-		err = end(cmd.Process, ended)
+		err = stopInner(cmd.Process, exited)
 	}
-	rig.KillLeft(s.dir)
-	leaveNothing(filepath.Base(s.dir))
-	if err != nil && ctx.Err() == nil { // the data of what failed is kept
-		return fmt.Errorf("%w: %w", errEnded, err)
+	rig.KillLeft(opts.dir)
+	removeCgroup(filepath.Base(opts.dir))
+	if err != nil && ctx.Err() == nil { // keep the data of a failed test
+		return fmt.Errorf("%w: %w", errInnerFailed, err)
 	}
-	if removed := os.RemoveAll(s.dir); err == nil {
-		return removed
+	if removeErr := os.RemoveAll(opts.dir); err == nil {
+		return removeErr
 	}
-	return fmt.Errorf("%w: %w", errEnded, err)
+	return fmt.Errorf("%w: %w", errInnerFailed, err)
 }
 
-// end asks the inner program to clean up, and gives it a minute.
-func end(p *os.Process, ended <-chan error) error {
+// stopInner sends SIGTERM to the inner process so that it cleans up, and kills it if it has not exited after a minute.
+func stopInner(p *os.Process, exited <-chan error) error {
 	_ = p.Signal(syscall.SIGTERM)
 	select {
-	case err := <-ended:
+	case err := <-exited:
 		return err
 	case <-time.After(time.Minute):
 		_ = p.Kill()
-		return <-ended
+		return <-exited
 	}
 }

@@ -5,63 +5,64 @@ import (
 	"time"
 )
 
-// kind is what can be done to a node.
-type kind string
+// faultKind is a kind of fault. Its value is the name shown in the report.
+type faultKind string
 
 const (
-	killed     kind = "kill -9"
-	stopped    kind = "SIGSTOP"
-	ended      kind = "SIGTERM"
-	cutOff     kind = "cut off"
-	deaf       kind = "cut, nothing in"
-	dumb       kind = "cut, nothing out"
-	frozen     kind = "disk frozen"
-	frozenLong kind = "disk frozen for long"
-	full       kind = "disk full"
-	failing    kind = "sync fails"
-	moved      kind = "new address"
-	movedAll   kind = "all addresses new"
-	differing  kind = "files differ"
+	faultKill            faultKind = "kill -9"
+	faultStop            faultKind = "SIGSTOP"
+	faultTerminate       faultKind = "SIGTERM"
+	faultPartition       faultKind = "cut off"
+	faultDropIncoming    faultKind = "cut, nothing in"
+	faultDropOutgoing    faultKind = "cut, nothing out"
+	faultShortFreeze     faultKind = "disk frozen"
+	faultLongFreeze      faultKind = "disk frozen for long"
+	faultDiskFull        faultKind = "disk full"
+	faultSyncError       faultKind = "sync fails"
+	faultNewAddress      faultKind = "new address"
+	faultAllNewAddresses faultKind = "all addresses new"
+	faultDivergedConfig  faultKind = "files differ"
 )
 
-var kinds = []kind{killed, stopped, ended, cutOff, deaf, dumb, frozen, frozenLong, full, failing, moved, movedAll, differing}
+var faultKinds = []faultKind{faultKill, faultStop, faultTerminate, faultPartition, faultDropIncoming, faultDropOutgoing, faultShortFreeze, faultLongFreeze, faultDiskFull, faultSyncError, faultNewAddress, faultAllNewAddresses, faultDivergedConfig}
 
-// fault is one thing to do.
+// fault is one planned fault.
 type fault struct {
-	kind   kind
-	leader bool // or else a follower
-	which  int  // of the two followers
-	length time.Duration
+	kind          faultKind
+	onLeader      bool // whether the victim is the leader or a follower
+	followerIndex int  // 0 or 1; used if the victim is a follower
+	duration      time.Duration
 }
 
-func (f fault) victim() string {
-	if f.leader {
+func (f fault) victimRole() string {
+	if f.onLeader {
 		return "leader"
 	}
 	return "follower"
 }
 
-// plan draws faults without end: every kind once in each round, and in the next round to the other role.
+// plan generates an endless sequence of faults. Each round contains every kind once, and each kind alternates between
+// the leader and a follower from round to round.
 type plan struct {
-	rand   *rand.Rand
-	round  int
-	leader map[kind]bool // who is hurt in the odd rounds
-	queue  []fault
+	rand        *rand.Rand
+	round       int
+	leaderFirst map[faultKind]bool // whether a kind hits the leader in the first round
+	queue       []fault
 }
 
 func newPlan(seed uint64) *plan {
-	p := &plan{rand: rand.New(rand.NewPCG(seed, 3)), leader: make(map[kind]bool)}
-	for _, k := range kinds {
-		p.leader[k] = p.rand.IntN(3) > 0
+	p := &plan{rand: rand.New(rand.NewPCG(seed, 3)), leaderFirst: make(map[faultKind]bool)}
+	for _, kind := range faultKinds {
+		p.leaderFirst[kind] = p.rand.IntN(3) > 0
 	}
 	return p
 }
 
 func (p *plan) next() fault {
 	if len(p.queue) == 0 {
-		for _, k := range kinds {
-			f := fault{kind: k, leader: p.leader[k] == (p.round%2 == 0), which: p.rand.IntN(2)}
-			f.length = p.length(k)
+		for _, kind := range faultKinds {
+			f := fault{kind: kind, onLeader: p.leaderFirst[kind] == (p.round%2 == 0), followerIndex: p.rand.IntN(2)}
+			f.duration = p.randomDuration(kind)
 			p.queue = append(p.queue, f)
 		}
 		p.rand.Shuffle(len(p.queue), func(i, j int) { p.queue[i], p.queue[j] = p.queue[j], p.queue[i] })
@@ -72,28 +73,28 @@ func (p *plan) next() fault {
 	return f
 }
 
-// length draws for how long it lasts; the first round is short.
-func (p *plan) length(k kind) time.Duration {
-	span := func(from, to float64) time.Duration {
+// randomDuration returns how long a fault of the given kind lasts. Faults in the first round are shorter.
+func (p *plan) randomDuration(kind faultKind) time.Duration {
+	between := func(from, to float64) time.Duration {
 		if p.round == 0 {
 			to = from + (to-from)/4
 		}
 		return time.Duration((from + p.rand.Float64()*(to-from)) * float64(time.Second)).Round(100 * time.Millisecond)
 	}
-	switch k {
-	case killed, ended, moved, movedAll: // before it is started again
-		return span(0.1, 3)
-	case stopped:
+	switch kind {
+	case faultKill, faultTerminate, faultNewAddress, faultAllNewAddresses: // the delay before the restart
+		return between(0.1, 3)
+	case faultStop:
 		return 4 * time.Second
-	case cutOff, deaf, dumb:
-		return span(4, 14)
-	case frozen: // shorter than the watchdog waits
-		return span(3, 8)
-	case frozenLong:
-		return span(13, 16)
-	case full, differing:
-		return span(3, 8)
-	default: // until the node has ended
+	case faultPartition, faultDropIncoming, faultDropOutgoing:
+		return between(4, 14)
+	case faultShortFreeze: // shorter than the watchdog's timeout
+		return between(3, 8)
+	case faultLongFreeze:
+		return between(13, 16)
+	case faultDiskFull, faultDivergedConfig:
+		return between(3, 8)
+	default: // lasts until the node exits
 		return 0
 	}
 }

@@ -11,78 +11,80 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// excused reports whether an error in a log is that of a node whose disk was being hurt.
-func excused(results []*result, v rig.Violation) bool {
-	return slices.ContainsFunc(results, func(r *result) bool {
+// isExpectedLogError reports whether a logged error came from a node that had a disk fault at the time.
+func isExpectedLogError(results []*faultResult, v rig.Violation) bool {
+	return slices.ContainsFunc(results, func(r *faultResult) bool {
 		switch r.kind {
-		case frozen, frozenLong, full, failing:
+		case faultShortFreeze, faultLongFreeze, faultDiskFull, faultSyncError:
 			return strings.HasPrefix(v.Text, r.node+":") && v.At.After(r.from.Add(-time.Second)) && v.At.Before(r.to.Add(time.Second))
 		}
 		return false
 	})
 }
 
-// charge gives each violation to the fault in whose time it falls, or after which it comes.
-func charge(results []*result, found []rig.Violation) {
-	for _, v := range found {
+// attributeViolations adds each violation to the last fault that began before it, or to the first fault if there is
+// none.
+func attributeViolations(results []*faultResult, violations []rig.Violation) {
+	for _, v := range violations {
 		i := len(results) - 1
 		for i > 0 && v.At.Before(results[i].from) {
 			i--
 		}
-		results[i].broken = append(results[i].broken, v.Say())
+		results[i].violations = append(results[i].violations, v.Say())
 	}
 }
 
-// row sums up the faults of one kind and role.
-type row struct {
-	faults, hits, died, ended, broken int
-	pause                             time.Duration
+// reportRow holds the totals for one kind of fault and one victim role.
+type reportRow struct {
+	faults, injected, nodeExits, endedInPause, violations int
+	longestPause                                          time.Duration
 }
 
-// report prints what was done and found by kind, and gives the number of broken promises and of faults that were not done.
-func report(w io.Writer, s settings, results []*result) int {
-	tw := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
-	fmt.Fprintln(tw, "FAULT\tVICTIM\tHITS\tNODE ENDED\tLONGEST PAUSE\tLONG RUNS ENDED IN IT\tVIOLATIONS")
-	bad, hits := 0, 0
-	for _, k := range kinds {
+// printReport prints a table of the results by kind of fault, followed by each violation. It returns the number of
+// violations plus the number of faults that could not be injected.
+func printReport(w io.Writer, opts options, results []*faultResult) int {
+	table := tabwriter.NewWriter(w, 0, 8, 2, ' ', 0)
+	fmt.Fprintln(table, "FAULT\tVICTIM\tHITS\tNODE ENDED\tLONGEST PAUSE\tLONG RUNS ENDED IN IT\tVIOLATIONS")
+	failures, injected := 0, 0
+	for _, kind := range faultKinds {
 		for _, victim := range []string{"leader", "follower"} {
-			sum := sumUp(results, k, victim)
-			if sum.faults == 0 {
+			row := summarize(results, kind, victim)
+			if row.faults == 0 {
 				continue
 			}
 			pause, ended := "-", "-"
 			if victim == "leader" {
-				pause, ended = fmt.Sprintf("%.1f s", sum.pause.Seconds()), fmt.Sprint(sum.ended)
+				pause, ended = fmt.Sprintf("%.1f s", row.longestPause.Seconds()), fmt.Sprint(row.endedInPause)
 			}
-			fmt.Fprintf(tw, "%s\t%s\t%d of %d\t%d\t%s\t%s\t%d\n", k, victim, sum.hits, sum.faults, sum.died, pause, ended, sum.broken)
-			hits, bad = hits+sum.hits, bad+sum.broken+sum.faults-sum.hits
+			fmt.Fprintf(table, "%s\t%s\t%d of %d\t%d\t%s\t%s\t%d\n", kind, victim, row.injected, row.faults, row.nodeExits, pause, ended, row.violations)
+			injected, failures = injected+row.injected, failures+row.violations+row.faults-row.injected
 		}
 	}
-	_ = tw.Flush() // its errors are those of w, whoever gave it
-	for _, r := range results {
-		for _, text := range r.broken {
-			fmt.Fprintf(w, "%s of the %s %s at %s: %s\n", r.kind, r.victim(), r.node, r.from.UTC().Format("15:04:05"), text)
+	_ = table.Flush() // only w can fail, which is the caller's concern
+	for _, result := range results {
+		for _, text := range result.violations {
+			fmt.Fprintf(w, "%s of the %s %s at %s: %s\n", result.kind, result.victimRole(), result.node, result.from.UTC().Format("15:04:05"), text)
 		}
 	}
-	fmt.Fprintf(w, "%d faults of %d kinds, %d hits, %d violations; seed %d\n", len(results), len(kinds), hits, bad, s.seed)
-	return bad
+	fmt.Fprintf(w, "%d faults of %d kinds, %d hits, %d violations; seed %d\n", len(results), len(faultKinds), injected, failures, opts.seed)
+	return failures
 }
 
-func sumUp(results []*result, k kind, victim string) (out row) {
-	for _, r := range results {
-		if r.kind != k || r.victim() != victim {
+func summarize(results []*faultResult, kind faultKind, victim string) (row reportRow) {
+	for _, result := range results {
+		if result.kind != kind || result.victimRole() != victim {
 			continue
 		}
-		out.faults++
-		if r.hit {
-			out.hits++
+		row.faults++
+		if result.injected {
+			row.injected++
 		}
-		if r.died {
-			out.died++
+		if result.nodeExited {
+			row.nodeExits++
 		}
-		out.ended += r.ended
-		out.broken += len(r.broken)
-		out.pause = max(out.pause, r.pause)
+		row.endedInPause += result.endedInPause
+		row.violations += len(result.violations)
+		row.longestPause = max(row.longestPause, result.longestPause)
 	}
-	return out
+	return row
 }

@@ -17,73 +17,73 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// torture is one run.
-type torture struct {
-	s      settings
-	began  time.Time
-	c      *rig.Cluster
-	h      *rig.History
-	op     *rig.Operator // uses the cluster all the time
-	long   *rig.Operator // starts what is to end during elections
-	hosts  []*host
-	rand   *rand.Rand // of what lies between the faults
-	traces int
+// stressTest holds the state of one stress test.
+type stressTest struct {
+	opts            options
+	startedAt       time.Time
+	cluster         *rig.Cluster
+	history         *rig.History
+	operator        *rig.Operator // uses the cluster throughout the test
+	longRunOperator *rig.Operator // starts the runs that should end during elections
+	hosts           []*host
+	rand            *rand.Rand // for choices that are not in the plan, such as delays
+	traceCount      int
 }
 
-// newTorture lays out files; nothing runs yet.
-func newTorture(s settings, bin rig.Binaries) (*torture, error) {
-	c, err := rig.NewCluster(s.dir, bin, 3, workload(s.jobs), "")
+// newStressTest creates the cluster's files. It does not start any process.
+func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
+	cluster, err := rig.NewCluster(opts.dir, bin, 3, workload(opts.jobs), "")
 	if err != nil {
 		return nil, err
 	}
-	c.Played = played(s.jobs)
-	t := &torture{s: s, began: time.Now(), c: c, h: rig.NewHistory(), rand: rand.New(rand.NewPCG(s.seed, 4))}
-	t.op, t.long = &rig.Operator{C: c, H: t.h, P: "k"}, &rig.Operator{C: c, H: t.h, P: "l"}
-	c.Wrapper = filepath.Join(s.dir, "wrapper.sh")
-	if err := os.WriteFile(c.Wrapper, []byte(shim(bin.Wrapper)), 0o755); err != nil {
+	cluster.Played = machineCount(opts.jobs)
+	t := &stressTest{opts: opts, startedAt: time.Now(), cluster: cluster, history: rig.NewHistory(), rand: rand.New(rand.NewPCG(opts.seed, 4))}
+	t.operator, t.longRunOperator = &rig.Operator{C: cluster, H: t.history, P: "k"}, &rig.Operator{C: cluster, H: t.history, P: "l"}
+	cluster.Wrapper = filepath.Join(opts.dir, "wrapper.sh")
+	if err := os.WriteFile(cluster.Wrapper, []byte(wrapperShimScript(bin.Wrapper)), 0o755); err != nil {
 		return nil, err
 	}
-	return t, c.WriteConfig()
+	return t, cluster.WriteConfig()
 }
 
-func (t *torture) log(format string, args ...any) {
+func (t *stressTest) logf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%s %s\n", time.Now().Format("15:04:05"), fmt.Sprintf(format, args...))
 }
 
-// run makes networks and disks, hurts nodes until the time is over and every kind of fault has come once, and checks.
-func (t *torture) run(ctx context.Context) ([]*result, error) {
-	if err := t.start(ctx); err != nil {
-		return nil, fmt.Errorf("%w%s", err, t.c.LastWords())
+// run starts the cluster, injects faults and checks the results.
+func (t *stressTest) run(ctx context.Context) ([]*faultResult, error) {
+	if err := t.startCluster(ctx); err != nil {
+		return nil, fmt.Errorf("%w%s", err, t.cluster.LastWords())
 	}
-	t.h.Seen = time.Now()
-	side, stop := context.WithCancel(ctx)
-	defer stop()
-	var g errgroup.Group
-	g.Go(func() error { return t.op.Use(side) })
-	results, failed := t.hurtAll(ctx)
-	stop()
-	err := errors.Join(failed, g.Wait(), ctx.Err())
+	t.history.Seen = time.Now()
+	operatorCtx, stopOperator := context.WithCancel(ctx)
+	defer stopOperator()
+	var group errgroup.Group
+	group.Go(func() error { return t.operator.Use(operatorCtx) })
+	results, faultErr := t.runFaults(ctx)
+	stopOperator()
+	err := errors.Join(faultErr, group.Wait(), ctx.Err())
 	if err == nil {
-		err = t.finish(ctx, results)
+		err = t.drainAndCheck(ctx, results)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w%s", err, t.c.LastWords())
+		return nil, fmt.Errorf("%w%s", err, t.cluster.LastWords())
 	}
 	return results, nil
 }
 
-// start makes what the nodes stand on, starts them and begins the cluster on the first.
-func (t *torture) start(ctx context.Context) error {
-	if err := makeBridge(); err != nil {
+// startCluster creates the networks and disks, starts the nodes and initializes the cluster on the first node.
+func (t *stressTest) startCluster(ctx context.Context) error {
+	if err := createBridge(); err != nil {
 		return err
 	}
-	for i, n := range t.c.Nodes {
-		n.Addr, n.Own = address(i), true
+	for i, n := range t.cluster.Nodes {
+		n.Addr, n.Own = nodeAddress(i), true
 	}
-	if err := t.c.WriteConfig(); err != nil {
+	if err := t.cluster.WriteConfig(); err != nil {
 		return err
 	}
-	for i, n := range t.c.Nodes {
+	for i, n := range t.cluster.Nodes {
 		h := &host{Node: n}
 		t.hosts = append(t.hosts, h)
 		ns, err := hosts.NewNamespace()
@@ -94,160 +94,162 @@ func (t *torture) start(ctx context.Context) error {
 		if err = h.net.connect(i, n.Addr); err != nil {
 			return err
 		}
-		size := int64(1<<30) + int64(t.s.seconds)<<20
-		if h.disk, err = makeDisk(filepath.Join(t.s.dir, n.Name+".ext4"), n.Dir, size); err != nil {
+		size := int64(1<<30) + int64(t.opts.seconds)<<20
+		if h.disk, err = newDisk(filepath.Join(t.opts.dir, n.Name+".ext4"), n.Dir, size); err != nil {
 			return err
 		}
-		n.Enter, n.Args = h.net.Enter(), t.c.Joins()
+		n.Enter, n.Args = h.net.Enter(), t.cluster.Joins()
 		if err = n.Start(); err != nil {
 			return err
 		}
 	}
-	return t.c.Begun(ctx)
+	return t.cluster.Begun(ctx)
 }
 
-// hurtAll does one fault after the other.
-func (t *torture) hurtAll(ctx context.Context) (results []*result, err error) {
-	p := newPlan(t.s.seed)
-	for began := time.Now(); len(results) < len(kinds) || time.Since(began) < time.Duration(t.s.seconds)*time.Second; {
-		r := &result{fault: p.next()}
-		results = append(results, r)
-		if err := t.one(ctx, r); err != nil {
-			return results, fmt.Errorf("%s of a %s: %w", r.kind, r.victim(), err)
+// runFaults injects faults one after another, until the time is up and every kind has occurred at least once.
+func (t *stressTest) runFaults(ctx context.Context) (results []*faultResult, err error) {
+	faultPlan := newPlan(t.opts.seed)
+	for start := time.Now(); len(results) < len(faultKinds) || time.Since(start) < time.Duration(t.opts.seconds)*time.Second; {
+		result := &faultResult{fault: faultPlan.next()}
+		results = append(results, result)
+		if err := t.runFault(ctx, result); err != nil {
+			return results, fmt.Errorf("%s of a %s: %w", result.kind, result.victimRole(), err)
 		}
-		r.hit = true
-		t.log("%-20s %-8s %s for %4.1f s, all well after %4.1f s", r.kind, r.victim(), r.node, r.length.Seconds(), r.to.Sub(r.from).Seconds())
+		result.injected = true
+		t.logf("%-20s %-8s %s for %4.1f s, all well after %4.1f s", result.kind, result.victimRole(), result.node, result.duration.Seconds(), result.to.Sub(result.from).Seconds())
 	}
 	return results, nil
 }
 
-// one does a fault and waits until all three nodes work again.
-func (t *torture) one(ctx context.Context, r *result) error {
+// runFault injects one fault and waits until all three nodes are healthy again.
+func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 	time.Sleep(time.Duration(200+t.rand.IntN(800)) * time.Millisecond)
-	if r.leader {
-		if err := t.startLong(ctx); err != nil {
+	if result.onLeader {
+		if err := t.startLongRuns(ctx); err != nil {
 			return err
 		}
 	}
-	h, err := t.choose(ctx, r.fault)
+	h, err := t.chooseVictim(ctx, result.fault)
 	if err != nil {
 		return err
 	}
-	if err := os.WriteFile(t.release(), nil, 0o644); err != nil {
+	if err := os.WriteFile(t.releasePath(), nil, 0o644); err != nil {
 		return err
 	}
-	r.node, r.from = h.Name, time.Now()
-	if err := t.hurt(ctx, r, h); err != nil {
+	result.node, result.from = h.Name, time.Now()
+	if err := t.injectFault(ctx, result, h); err != nil {
 		return err
 	}
-	err = rig.WaitFor(ctx, time.Minute, "three working nodes", func() error { return t.recovered(ctx, r) })
-	r.to = time.Now()
-	t.h.Down(r.from, r.to)
+	err = rig.WaitFor(ctx, time.Minute, "three working nodes", func() error { return t.checkRecovered(ctx, result) })
+	result.to = time.Now()
+	t.history.Down(result.from, result.to)
 	return err
 }
 
-// recovered says what does not work yet. A node whose disk was full may end some time after, and is started again.
-func (t *torture) recovered(ctx context.Context, r *result) error {
+// checkRecovered restarts any node that has exited, and returns an error unless the cluster is healthy. An exit is a
+// violation unless the node's disk was full, because such a node may exit some time later.
+func (t *stressTest) checkRecovered(ctx context.Context, result *faultResult) error {
 	for _, h := range t.hosts {
 		if h.Alive() {
 			continue
 		}
-		r.died = true
-		if h.Name != r.node || r.kind != full {
-			r.say("%s ended by itself: %s", h.Name, h.Proc.ProcessState)
+		result.nodeExited = true
+		if h.Name != result.node || result.kind != faultDiskFull {
+			result.addViolation("%s ended by itself: %s", h.Name, h.Proc.ProcessState)
 		}
 		if err := h.Start(); err != nil {
 			return err
 		}
 	}
-	return t.c.Healthy(ctx)
+	return t.cluster.Healthy(ctx)
 }
 
-// startLong starts forty runs and waits until their commands run.
-func (t *torture) startLong(ctx context.Context) error {
-	if err := os.Remove(t.release()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// startLongRuns starts longRunCount runs of jobWait, and waits until their commands are running.
+func (t *stressTest) startLongRuns(ctx context.Context) error {
+	if err := os.Remove(t.releasePath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	for range longRuns {
-		if _, err := t.long.StartManualRun(ctx, jobWait); err != nil {
+	for range longRunCount {
+		if _, err := t.longRunOperator.StartManualRun(ctx, jobWait); err != nil {
 			return fmt.Errorf("start a long run: %w", err)
 		}
 	}
 	return rig.WaitFor(ctx, time.Minute, "long runs", func() error {
-		n, err := t.c.Running(jobWait)
-		if err == nil && n < longRuns {
-			err = fmt.Errorf("%d of %d", n, longRuns)
+		n, err := t.cluster.Running(jobWait)
+		if err == nil && n < longRunCount {
+			err = fmt.Errorf("%d of %d", n, longRunCount)
 		}
 		return err
 	})
 }
 
-func (t *torture) release() string { return filepath.Join(t.c.Dir, release) }
+func (t *stressTest) releasePath() string { return filepath.Join(t.cluster.Dir, releaseFile) }
 
-// choose gives the node that a fault is for.
-func (t *torture) choose(ctx context.Context, f fault) (*host, error) {
+// chooseVictim returns the leader or the follower into which f is to be injected.
+func (t *stressTest) chooseVictim(ctx context.Context, f fault) (*host, error) {
 	var leader *rig.Node
 	err := rig.WaitFor(ctx, 40*time.Second, "a leader", func() (err error) {
-		leader, err = t.c.Leader(ctx)
+		leader, err = t.cluster.Leader(ctx)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	i := slices.Index(t.c.Nodes, leader)
-	if !f.leader {
-		i = (i + 1 + f.which) % len(t.hosts)
+	i := slices.Index(t.cluster.Nodes, leader)
+	if !f.onLeader {
+		i = (i + 1 + f.followerIndex) % len(t.hosts)
 	}
 	return t.hosts[i], nil
 }
 
-// finish waits for rest, checks, and charges what it finds to the faults.
-func (t *torture) finish(ctx context.Context, results []*result) error {
-	end, err := t.op.Finish(ctx, 150*time.Second)
+// drainAndCheck waits for all runs to finish, runs the checker, stops the nodes, and attributes the violations to the
+// faults.
+func (t *stressTest) drainAndCheck(ctx context.Context, results []*faultResult) error {
+	finalWindow, err := t.operator.Finish(ctx, 150*time.Second)
 	if err != nil {
 		return err
 	}
-	e, err := t.c.Collect(ctx, t.h, end)
+	evidence, err := t.cluster.Collect(ctx, t.history, finalWindow)
 	if err != nil {
 		return err
 	}
-	found := rig.Check(e)
-	back, revisions, err := t.c.TurnedBack(ctx)
+	violations := rig.Check(evidence)
+	reverts, revisions, err := t.cluster.TurnedBack(ctx)
 	if err != nil {
 		return err
 	}
-	found = append(found, back...)
-	t.log("checked: %s, %d revisions of the files; %d broken promises", e.Size(), revisions, len(found))
-	for _, r := range results {
-		if r.leader {
-			from, to := e.Pause(r.from.Add(-time.Second), r.to)
-			r.pause = to.Sub(from)
-			r.ended = e.Ended(jobWait, from, to)
+	violations = append(violations, reverts...)
+	t.logf("checked: %s, %d revisions of the files; %d broken promises", evidence.Size(), revisions, len(violations))
+	for _, result := range results {
+		if result.onLeader {
+			from, to := evidence.Pause(result.from.Add(-time.Second), result.to)
+			result.longestPause = to.Sub(from)
+			result.endedInPause = evidence.Ended(jobWait, from, to)
 		}
 	}
-	if err := t.c.StopAll(); err != nil {
-		found = append(found, rig.Violation{Promise: "end", At: time.Now(), Text: err.Error()})
+	if err := t.cluster.StopAll(); err != nil {
+		violations = append(violations, rig.Violation{Promise: "end", At: time.Now(), Text: err.Error()})
 	}
-	for _, v := range t.c.Complaints() {
-		if !excused(results, v) {
-			found = append(found, v)
+	for _, v := range t.cluster.Complaints() {
+		if !isExpectedLogError(results, v) {
+			violations = append(violations, v)
 		}
 	}
-	charge(results, found)
+	attributeViolations(results, violations)
 	return nil
 }
 
-// clean undoes all that was made, in whatever state it is.
-func (t *torture) clean() {
+// cleanup kills all processes and removes the disks and networks, even if the setup was incomplete.
+func (t *stressTest) cleanup() {
 	for _, h := range t.hosts {
 		if h.disk != nil {
 			h.disk.thaw()
 		}
 	}
-	t.c.Kill()
+	t.cluster.Kill()
 	for _, h := range t.hosts {
 		if h.disk != nil {
-			h.disk.remove()
+			h.disk.unmount()
 		}
 		if h.net != nil {
 			h.net.Close()

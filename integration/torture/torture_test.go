@@ -12,18 +12,19 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/syscollective/saltpeter/app"     // so that results are not cached over a change of the programs
-	_ "github.com/syscollective/saltpeter/wrapper" // as above
+	_ "github.com/syscollective/saltpeter/app"     // invalidates cached test results when the programs change
+	_ "github.com/syscollective/saltpeter/wrapper" // likewise
 )
 
-// TestTorture is make torture with every kind of fault once and few jobs: what a slow host that runs other tests beside it can carry.
+// TestTorture is a small version of "make torture". It injects each kind of fault once, with few enough jobs for a slow
+// host that is also running other tests.
 func TestTorture(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "torture")
 	build := exec.Command("go", "build", "-o", program, ".")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	runtime.LockOSThread() // whose end would be taken for this program's
+	runtime.LockOSThread() // Pdeathsig fires when the parent thread exits, not the parent process
 	defer runtime.UnlockOSThread()
 	cmd := exec.CommandContext(t.Context(), program, "-seconds", "1", "-jobs", "8", "-seed", "1")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
@@ -38,18 +39,18 @@ func TestTorture(t *testing.T) {
 	}
 }
 
-// A disk that is full gives room again, and one that is frozen thaws when its time is over or at once. Both go without
-// a trace.
-func TestDisk(t *testing.T) {
-	if err := checkNeeds(); err != nil {
+// A full disk must accept writes again once it is freed. A frozen disk must thaw when its time is up, or earlier on
+// request.
+func TestDiskFillAndFreeze(t *testing.T) {
+	if err := checkRequirements(); err != nil {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	d, err := makeDisk(filepath.Join(dir, "image"), filepath.Join(dir, "mnt"), 64<<20)
+	d, err := newDisk(filepath.Join(dir, "image"), filepath.Join(dir, "mnt"), 64<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.remove()
+	defer d.unmount()
 	file := filepath.Join(d.dir, "file")
 	if err := d.fill(); err != nil {
 		t.Fatal(err)
@@ -60,19 +61,19 @@ func TestDisk(t *testing.T) {
 	if err := d.free(); err != nil {
 		t.Fatal(err)
 	}
-	for _, early := range []bool{false, true} {
-		began := time.Now()
+	for _, thawEarly := range []bool{false, true} {
+		start := time.Now()
 		if err := d.freeze(300 * time.Millisecond); err != nil {
 			t.Fatal(err)
 		}
-		if early {
+		if thawEarly {
 			d.thaw()
 		}
 		if err := os.WriteFile(file, make([]byte, 8192), 0o644); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(began); !early && took < 250*time.Millisecond {
-			t.Errorf("a write to a frozen disk took %s", took)
+		if elapsed := time.Since(start); !thawEarly && elapsed < 250*time.Millisecond {
+			t.Errorf("a write to a frozen disk took %s", elapsed)
 		}
 	}
 }

@@ -7,36 +7,43 @@ import (
 )
 
 const (
-	longRuns = 40 // that end in the second after a leader is hurt
-	pushers  = 4
-	everyday = "tick"    // the job that the operator sets under maintenance
-	jobWait  = "wait"    // whose runs are the long ones
-	release  = "release" // the file for which they wait
+	// longRunCount is the number of runs that end within a second after a fault hits the leader.
+	longRunCount = 40
+	// outputJobCount is the number of jobs that write output continuously.
+	outputJobCount = 4
+	// jobTick is the job that the operator puts under maintenance.
+	jobTick = "tick"
+	// jobWait is the job of the long runs.
+	jobWait = "wait"
+	// releaseFile is the file that the long runs wait for.
+	releaseFile = "release"
 
-	jobEdited = "edited" // whose definition changes
+	// jobEdited is the job whose definition changes.
+	jobEdited = "edited"
 )
 
-// workload gives jobs that are due every second on one machine each, wrappers that push output all the time, runs that end
-// during elections, and what the operator needs: 60 to 70 commands are started in a second.
-func workload(everySecond int) []*rig.Job {
+// workload returns the jobs of the stress test. There are jobs that are due every second on one machine each, jobs that
+// write output continuously, a job whose runs end during elections, and the jobs that the operator needs. At full size,
+// they start 60 to 70 commands per second.
+func workload(jobsPerSecond int) []*rig.Job {
 	machine := func(i int) string { return fmt.Sprintf("m%d", i) }
 	jobs := []*rig.Job{
-		{Name: everyday, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
+		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
 		{Name: "no-grace", Every: 3, Targets: "m3", Machines: 1, Bytes: 10, Overlap: true, NoGrace: true},
 		{Name: "alone", Every: 5, Targets: "m2", Machines: 1, Bytes: 2000, Seconds: 3},
-		{Name: jobWait, Targets: "m4", Machines: 1, Bytes: 5000, Until: release, Overlap: true},
+		{Name: jobWait, Targets: "m4", Machines: 1, Bytes: 5000, Until: releaseFile, Overlap: true},
 		{Name: jobEdited, Every: 3, Targets: "m2", Machines: 1, Bytes: 100, Overlap: true, Edited: true},
 		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
 		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
 	}
-	for i := 2; i <= everySecond; i++ {
+	for i := 2; i <= jobsPerSecond; i++ {
 		jobs = append(jobs, &rig.Job{Name: fmt.Sprintf("every-%d", i), Every: 1, Targets: machine(i), Machines: 1, Bytes: 100, Overlap: true})
 	}
-	for i := range pushers {
+	for i := range outputJobCount {
 		jobs = append(jobs, &rig.Job{Name: fmt.Sprintf("push-%d", i+1), Every: 5, Targets: machine(i + 5), Machines: 1, Bytes: 400_000, Seconds: 5, Overlap: true})
 	}
 	return jobs
 }
 
-// played is how many machines these jobs need.
-func played(everySecond int) int { return max(everySecond, pushers+4) }
+// machineCount returns the number of simulated machines that the workload needs.
+func machineCount(jobsPerSecond int) int { return max(jobsPerSecond, outputJobCount+4) }

@@ -1,4 +1,5 @@
-// Command crashpoints kills and stops nodes and wrappers at every named point and checks what is left (package crash).
+// Command crashpoints kills and stops nodes and wrappers at every crash point, and checks the results. See package
+// crash.
 package main
 
 import (
@@ -17,21 +18,21 @@ import (
 func main() { os.Exit(run()) }
 
 func run() int {
-	s := crash.Sweep{Log: os.Stderr}
-	fs := flag.NewFlagSet("crashpoints", flag.ContinueOnError)
-	fs.Uint64Var(&s.Seed, "seed", uint64(time.Now().Unix()), "seed of the workload and of what is chosen")
-	fs.IntVar(&s.Length, "length", 10, "cases in one cluster, one after the other")
-	fs.IntVar(&s.Side, "side", 3, "clusters side by side")
-	fs.StringVar(&s.Dir, "dir", "", "where data goes (default: a temporary directory)")
-	cases := fs.String("cases", "", "POINT:kill|stop:1|3[:waits],… (default: all)")
-	seconds := fs.Int("seconds", 0, "only a fixed selection of cases that takes about so long (0: all)")
-	match := fs.String("match", "", "only cases whose text has this in it")
-	if err := fs.Parse(os.Args[1:]); err != nil {
+	sweep := crash.Sweep{Log: os.Stderr}
+	flags := flag.NewFlagSet("crashpoints", flag.ContinueOnError)
+	flags.Uint64Var(&sweep.Seed, "seed", uint64(time.Now().Unix()), "seed of the workload and of what is chosen")
+	flags.IntVar(&sweep.Length, "length", 10, "cases in one cluster, one after the other")
+	flags.IntVar(&sweep.Side, "side", 3, "clusters side by side")
+	flags.StringVar(&sweep.Dir, "dir", "", "where data goes (default: a temporary directory)")
+	cases := flags.String("cases", "", "POINT:kill|stop:1|3[:waits],… (default: all)")
+	seconds := flags.Int("seconds", 0, "only a fixed selection of cases that takes about so long (0: all)")
+	match := flags.String("match", "", "only cases whose text has this in it")
+	if err := flags.Parse(os.Args[1:]); err != nil {
 		return 2
 	}
 	var err error
-	if s.Cases, err = choose(*cases, *match); err == nil && s.Dir == "" {
-		s.Dir, err = os.MkdirTemp("", "sp-crash.")
+	if sweep.Cases, err = selectCases(*cases, *match); err == nil && sweep.Dir == "" {
+		sweep.Dir, err = os.MkdirTemp("", "sp-crash.")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
@@ -40,27 +41,29 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if *seconds > 0 {
-		s.Cases, s.Side = crash.Sample(*seconds), 2
-		s.Length = (len(s.Cases) + 1) / 2
+		sweep.Cases, sweep.Side = crash.Sample(*seconds), 2
+		sweep.Length = (len(sweep.Cases) + 1) / 2
 	}
-	began := time.Now()
-	results, err := s.Run(ctx)
+	start := time.Now()
+	results, err := sweep.Run(ctx)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 		return 1
 	}
-	failed := crash.Report(os.Stdout, results, s.Seed)
-	fmt.Printf("seed %d, %s\n", s.Seed, time.Since(began).Round(time.Second))
+	failed := crash.Report(os.Stdout, results, sweep.Seed)
+	fmt.Printf("seed %d, %s\n", sweep.Seed, time.Since(start).Round(time.Second))
 	if failed > 0 {
 		return 1
 	}
-	if err := os.RemoveAll(s.Dir); err != nil {
+	if err := os.RemoveAll(sweep.Dir); err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
 	}
 	return 0
 }
 
-func choose(list, match string) ([]crash.Case, error) {
+// selectCases returns the cases whose text contains match. It chooses from the comma-separated list, or from all cases
+// if list is empty.
+func selectCases(list, match string) ([]crash.Case, error) {
 	all := crash.AllCases([]int{1, 3})
 	if list != "" {
 		all = nil
@@ -72,14 +75,14 @@ func choose(list, match string) ([]crash.Case, error) {
 			all = append(all, c)
 		}
 	}
-	var out []crash.Case
+	var matching []crash.Case
 	for _, c := range all {
 		if strings.Contains(c.String(), match) {
-			out = append(out, c)
+			matching = append(matching, c)
 		}
 	}
-	if len(out) == 0 {
+	if len(matching) == 0 {
 		return nil, fmt.Errorf("no case matches %q", match)
 	}
-	return out, nil
+	return matching, nil
 }

@@ -1,5 +1,8 @@
-// Package point reads what a test build is told of the one point at which its process ends or stops itself: "name[:n]:action", with the
-// action kill (SIGKILL) or stop (SIGSTOP) at the n-th time that the point is passed, 1 by default.
+// Package point parses and tracks the crash point at which a test build kills or stops itself. A setting has the form
+// "name[:n]:action". The action is "kill" (SIGKILL) or "stop" (SIGSTOP), and is taken when the process reaches the
+// point for the nth time. The default for n is 1.
+//
+// The package starts no goroutines.
 package point
 
 import (
@@ -10,21 +13,21 @@ import (
 	"syscall"
 )
 
-// Point is the one that is set; the zero one is never passed.
+// Point is an armed crash point. The zero value never fires.
 type Point struct {
 	Signal syscall.Signal
 
-	name     string
-	at, hits int
+	name         string
+	fireAt, hits int
 }
 
-// Parse reads a setting; an empty one sets no point.
+// Parse parses a setting of the form "name[:n]:action". An empty setting returns the zero Point.
 func Parse(setting string) (Point, error) {
 	if setting == "" {
 		return Point{}, nil
 	}
 	parts := strings.Split(setting, ":")
-	p := Point{name: parts[0], at: 1}
+	p := Point{name: parts[0], fireAt: 1}
 	switch parts[len(parts)-1] {
 	case "kill":
 		p.Signal = syscall.SIGKILL
@@ -38,29 +41,30 @@ func Parse(setting string) (Point, error) {
 		if err != nil {
 			return Point{}, fmt.Errorf("set crash point %q: %w", setting, err)
 		}
-		p.at = n
+		p.fireAt = n
 	}
 	return p, nil
 }
 
-// Hit notes that a point is passed, and reports whether it is the turn of the one that is set.
+// Hit records that the process has reached the named point, and reports whether p fires now.
 func (p *Point) Hit(name string) bool {
 	if p.name == "" || name != p.name {
 		return false
 	}
 	p.hits++
-	return p.hits == p.at
+	return p.hits == p.fireAt
 }
 
-// Record adds a line "name n action pid" to a log, if there is one. With sync it is on disk before the process acts.
-func (p *Point) Record(log string, sync bool) {
-	f, err := os.OpenFile(log, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+// Record appends the line "name n action pid" to the file at logPath, and ignores errors. If sync is true, the line is
+// on disk when Record returns.
+func (p *Point) Record(logPath string, sync bool) {
+	f, err := os.OpenFile(logPath, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return
 	}
 	defer f.Close()
 	action := map[syscall.Signal]string{syscall.SIGKILL: "kill", syscall.SIGSTOP: "stop"}[p.Signal]
-	fmt.Fprintf(f, "%s %d %s %d\n", p.name, p.at, action, os.Getpid())
+	fmt.Fprintf(f, "%s %d %s %d\n", p.name, p.fireAt, action, os.Getpid())
 	if sync {
 		_ = f.Sync()
 	}

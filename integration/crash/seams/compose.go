@@ -21,55 +21,57 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// Compose puts the crash points around a node's parts, as the environment says.
-func Compose(o *app.Options) error {
-	c, err := newCrash(os.Getenv)
+// Compose installs crash points around the parts of a node, and applies the test settings from the environment.
+func Compose(opts *app.Options) error {
+	inj, err := newInjector(os.Getenv)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(static(o, os.Getenv), segments(o, os.Getenv)); err != nil {
+	if err := errors.Join(configureStaticCluster(opts, os.Getenv), configureSegments(opts, os.Getenv)); err != nil {
 		return err
 	}
 	if path := os.Getenv("SP_CLOCK"); path != "" {
-		o.Seams.Wall = func() time.Time { return time.Now().Add(wrongBy(path)) }
+		opts.Seams.Wall = func() time.Time { return time.Now().Add(readClockOffset(path)) }
 	}
-	o.Seams.FSM = func(m *fsm.Store) raft.FSM { return machine{m, c} }
-	o.Seams.Proposer = func(p app.Proposer) app.Proposer { return proposer{p, c} }
-	o.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return c.launcher(l) }
-	o.Seams.Waiters = func(w scheduler.Waiters) scheduler.Waiters { return waiters{w, c} }
-	o.Seams.Cluster = func(cfg *cluster.Config) {
-		cfg.WrapLogStore = func(s raft.LogStore) raft.LogStore { return logStore{s, c} }
-		cfg.WrapStableStore = func(s raft.StableStore) raft.StableStore { return stableStore{s, c} }
-		cfg.Handler = handler(cfg.Handler, c)
+	opts.Seams.FSM = func(m *fsm.Store) raft.FSM { return crashFSM{m, inj} }
+	opts.Seams.Proposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
+	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return inj.wrapLauncher(l) }
+	opts.Seams.Waiters = func(w scheduler.Waiters) scheduler.Waiters { return crashWaiters{w, inj} }
+	opts.Seams.Cluster = func(cfg *cluster.Config) {
+		cfg.WrapLogStore = func(s raft.LogStore) raft.LogStore { return crashLogStore{s, inj} }
+		cfg.WrapStableStore = func(s raft.StableStore) raft.StableStore { return crashStableStore{s, inj} }
+		cfg.Handler = wrapHandler(cfg.Handler, inj)
 	}
-	o.Seams.Gateway = func(cfg *wsgateway.Config) { cfg.Leader = granter{cfg.Leader, c} }
+	opts.Seams.Gateway = func(cfg *wsgateway.Config) { cfg.Leader = grantMarker{cfg.Leader, inj} }
 	return nil
 }
 
-// static reads a cluster whose voters are known from the start.
-func static(o *app.Options, getenv func(string) string) error {
-	o.NodeID, o.ClusterID = getenv("SP_NODE_ID"), getenv("SP_CLUSTER_ID")
+// configureStaticCluster reads the node's ID, the cluster's ID, the static peers and the snapshot threshold from the
+// environment.
+func configureStaticCluster(opts *app.Options, getenv func(string) string) error {
+	opts.NodeID, opts.ClusterID = getenv("SP_NODE_ID"), getenv("SP_CLUSTER_ID")
 	for _, peer := range strings.FieldsFunc(getenv("SP_PEERS"), func(r rune) bool { return r == ',' }) {
 		id, addr, ok := strings.Cut(peer, "=")
 		if !ok {
 			return fmt.Errorf("read SP_PEERS: %q is not id=host:port", peer)
 		}
-		o.Peers = append(o.Peers, cluster.Peer{ID: id, Addr: addr})
+		opts.Peers = append(opts.Peers, cluster.Peer{ID: id, Addr: addr})
 	}
 	if text := getenv("SP_SNAPSHOT_LOGS"); text != "" {
 		n, err := strconv.ParseUint(text, 10, 32)
 		if err != nil {
 			return fmt.Errorf("read SP_SNAPSHOT_LOGS: %w", err)
 		}
-		o.Timings.SnapshotLogs, o.Timings.SnapshotEvery, o.Timings.TrailingLogs = n, time.Second, n/2
+		opts.Timings.SnapshotLogs, opts.Timings.SnapshotEvery, opts.Timings.TrailingLogs = n, time.Second, n/2
 	}
 	return nil
 }
 
-// segments makes the segments of output so small that some of them are dead before long, and has them taken for those of another
-// node, which may be lacking, if the environment says so. Runs are always packed at once.
-func segments(o *app.Options, getenv func(string) string) error {
-	o.Seams.Machine = func(m *fsm.Options) { m.PackAtOnce = true }
+// configureSegments makes the node pack finished runs immediately. If SP_SEGMENT_BYTES is set, it also shrinks the
+// output segments, so that some soon hold only dropped output. If SP_FED is set too, the node treats its snapshots as
+// received from another node, so their segments may be missing.
+func configureSegments(opts *app.Options, getenv func(string) string) error {
+	opts.Seams.Machine = func(m *fsm.Options) { m.PackAtOnce = true }
 	text := getenv("SP_SEGMENT_BYTES")
 	if text == "" {
 		return nil
@@ -78,19 +80,20 @@ func segments(o *app.Options, getenv func(string) string) error {
 	if err != nil {
 		return fmt.Errorf("read SP_SEGMENT_BYTES: %w", err)
 	}
-	fed := getenv("SP_FED") != ""
-	o.Seams.Machine = func(m *fsm.Options) {
+	treatAsReceived := getenv("SP_FED") != ""
+	opts.Seams.Machine = func(m *fsm.Options) {
 		m.PackAtOnce = true
 		m.Output.SegmentBytes = n
-		if fed {
+		if treatAsReceived {
 			m.Output.Origin = ""
 		}
 	}
 	return nil
 }
 
-// wrongBy reads how far the wall clock is ahead. Without the file, or while it is being written, the clock is right.
-func wrongBy(path string) time.Duration {
+// readClockOffset returns how far the wall clock is ahead, according to the file at path. It returns 0 if the file is
+// missing or only partly written.
+func readClockOffset(path string) time.Duration {
 	b, err := os.ReadFile(path)
 	if err != nil {
 		return 0
@@ -102,118 +105,121 @@ func wrongBy(path string) time.Duration {
 	return d
 }
 
-type proposer struct {
+type crashProposer struct {
 	app.Proposer
-	c *crash
+	injector *injector
 }
 
-func (p proposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
+func (p crashProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
 	name := commandName(cmd)
-	n, claim := p.c.number(), ""
-	if _, start, err := fsm.Decode(cmd); err == nil {
-		if s, ok := start.(*fsm.StartTarget); ok {
-			claim = " " + claimOf(&s.Ask)
+	id, claim := p.injector.nextMarkerID(), ""
+	if _, decoded, err := fsm.Decode(cmd); err == nil {
+		if start, ok := decoded.(*fsm.StartTarget); ok {
+			claim = " " + claimID(&start.Ask)
 		}
 	}
-	p.c.mark(fmt.Sprintf("proposal %d %s%s", n, name, claim))
-	p.c.hit("propose.before." + name)
+	p.injector.writeMarker(fmt.Sprintf("proposal %d %s%s", id, name, claim))
+	p.injector.hit("propose.before." + name)
 	res, err := p.Proposer.Propose(ctx, prio, cmd)
-	p.c.mark(fmt.Sprintf("outcome %d %s %s%s", n, name, okOr(err), claim))
-	p.c.hit("propose.after." + name)
+	p.injector.writeMarker(fmt.Sprintf("outcome %d %s %s%s", id, name, outcomeText(err), claim))
+	p.injector.hit("propose.after." + name)
 	return res, err
 }
 
-func okOr(err error) string {
+func outcomeText(err error) string {
 	if err != nil {
 		return "error"
 	}
 	return "ok"
 }
 
-// requests are the names of the kinds of requests to the leader, as package app numbers them.
-var requests = [...]string{1: "hello", 2: "start", 3: "resume", 4: "report", 5: "lock", 6: "heard", 7: "change"}
+// requestNames maps each kind of request to the leader to its name. The numbers must match those in package app.
+var requestNames = [...]string{1: "hello", 2: "start", 3: "resume", 4: "report", 5: "lock", 6: "heard", 7: "change"}
 
-func handler(h cluster.Handler, c *crash) cluster.Handler {
+// wrapHandler adds the reply.before and reply.after points to the leader's request handler.
+func wrapHandler(h cluster.Handler, inj *injector) cluster.Handler {
 	return func(ctx context.Context, kind byte, req any) (any, error) {
 		name := fmt.Sprintf("request%d", kind)
-		if int(kind) < len(requests) {
-			name = requests[kind]
+		if int(kind) < len(requestNames) {
+			name = requestNames[kind]
 		}
-		ans, err := h(ctx, kind, req)
-		c.hit("reply.before." + name)
-		time.AfterFunc(replyDelay, func() { c.hit("reply.after." + name) })
-		return ans, err
+		resp, err := h(ctx, kind, req)
+		inj.hit("reply.before." + name)
+		time.AfterFunc(replyDelay, func() { inj.hit("reply.after." + name) })
+		return resp, err
 	}
 }
 
-// granter marks every grant on its way to a wrapper.
-type granter struct {
+// grantMarker writes a trace marker for each grant, before the grant is sent to the wrapper.
+type grantMarker struct {
 	wsgateway.Leader
-	c *crash
+	injector *injector
 }
 
-func (g granter) Start(ctx context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
-	ans, err := g.Leader.Start(ctx, ask)
-	if err == nil && ans.Granted {
-		g.c.mark("grant " + claimOf(&ask))
+func (g grantMarker) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+	resp, err := g.Leader.Start(ctx, req)
+	if err == nil && resp.Granted {
+		g.injector.writeMarker("grant " + claimID(&req))
 	}
-	return ans, err
+	return resp, err
 }
 
-// claimOf names who wants to start what: a wrapper that asks again makes the same claim.
-func claimOf(ask *saltpeter.GrantRequest) string {
-	return fmt.Sprintf("%d/%d/%x", ask.Ref.Run, ask.Ref.Target, ask.Nonce[:4])
+// claimID identifies a start claim by run, target and wrapper nonce. A wrapper that repeats its request gets the same
+// ID.
+func claimID(req *saltpeter.GrantRequest) string {
+	return fmt.Sprintf("%d/%d/%x", req.Ref.Run, req.Ref.Target, req.Nonce[:4])
 }
 
-type launcher struct {
+type crashLauncher struct {
 	scheduler.Launcher
-	c *crash
+	injector *injector
 }
 
-// launcher puts points around a launcher, which stays what else it is.
-func (c *crash) launcher(l scheduler.Launcher) scheduler.Launcher {
-	own := launcher{l, c}
-	summoner, summons := l.(scheduler.Prestarter)
-	gatherer, gathers := l.(scheduler.BatchLauncher)
+// wrapLauncher adds crash points to l. The result still implements Prestarter if l does, and BatchLauncher if l
+// implements both.
+func (inj *injector) wrapLauncher(l scheduler.Launcher) scheduler.Launcher {
+	wrapped := crashLauncher{l, inj}
+	prestarter, canPrestart := l.(scheduler.Prestarter)
+	batcher, canBatch := l.(scheduler.BatchLauncher)
 	switch {
-	case summons && gathers:
+	case canPrestart && canBatch:
 		return struct {
-			launcher
+			crashLauncher
 			scheduler.Prestarter
 			scheduler.BatchLauncher
-		}{own, summoner, gatherer}
-	case summons:
+		}{wrapped, prestarter, batcher}
+	case canPrestart:
 		return struct {
-			launcher
+			crashLauncher
 			scheduler.Prestarter
-		}{own, summoner}
+		}{wrapped, prestarter}
 	}
-	return own
+	return wrapped
 }
 
-// waiters has the points of what is handed to wrappers that wait.
-type waiters struct {
+// crashWaiters adds crash points around the dispatch of launches to standby wrappers.
+type crashWaiters struct {
 	scheduler.Waiters
-	c *crash
+	injector *injector
 }
 
-func (w waiters) Hand(ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) []uint32 {
-	w.c.hit("hand.before")
-	left := w.Waiters.Hand(ctx, place, launch, run)
-	w.c.hit("hand.after")
-	return left
+func (w crashWaiters) Hand(ctx context.Context, wrapperPath string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) []uint32 {
+	w.injector.hit("hand.before")
+	undelivered := w.Waiters.Hand(ctx, wrapperPath, launch, run)
+	w.injector.hit("hand.after")
+	return undelivered
 }
 
-func (l launcher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
-	l.c.hit("publish.before")
+func (l crashLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
+	l.injector.hit("publish.before")
 	err := l.Launcher.Publish(ctx, launch, job, window)
-	l.c.hit("publish.after")
+	l.injector.hit("publish.after")
 	return err
 }
 
-func (l launcher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, up bool) ([]saltpeter.Resolved, error) {
-	l.c.hit("resolve.before")
-	found, err := l.Launcher.Resolve(ctx, job, subset, up)
-	l.c.hit("resolve.after")
-	return found, err
+func (l crashLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, up bool) ([]saltpeter.Resolved, error) {
+	l.injector.hit("resolve.before")
+	machines, err := l.Launcher.Resolve(ctx, job, subset, up)
+	l.injector.hit("resolve.after")
+	return machines, err
 }

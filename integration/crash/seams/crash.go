@@ -14,79 +14,80 @@ import (
 	"github.com/syscollective/saltpeter/integration/crash/point"
 )
 
-// markDescriptor is one that no process has.
-const markDescriptor = 1 << 20
+// markerFD is a file descriptor that is never open. Writes to it have no effect, but appear in the output of strace.
+const markerFD = 1 << 20
 
-// replyDelay is how long after a handler returned its answer counts as written.
+// replyDelay is the time after a handler returns at which its response is assumed to have been written.
 const replyDelay = 2 * time.Millisecond
 
-// crash holds the one point that is set.
-type crash struct {
-	log, arm string
-	marks    bool
-	rearm    chan os.Signal
+// injector holds the armed crash point, and kills or stops the process when it is reached.
+type injector struct {
+	logPath, armPath string
+	writeMarkers     bool
+	rearm            chan os.Signal
 
-	mu     sync.Mutex // guards what follows
-	point  point.Point
-	marked uint64
+	mu           sync.Mutex // guards the fields below
+	point        point.Point
+	lastMarkerID uint64
 }
 
-func newCrash(getenv func(string) string) (*crash, error) {
-	c := &crash{log: getenv("SP_CRASHLOG"), arm: getenv("SP_CRASHARM"), marks: getenv("SP_CRASHMARKS") != "", rearm: make(chan os.Signal, 1)}
-	if c.arm != "" {
-		signal.Notify(c.rearm, syscall.SIGUSR1)
+func newInjector(getenv func(string) string) (*injector, error) {
+	inj := &injector{logPath: getenv("SP_CRASHLOG"), armPath: getenv("SP_CRASHARM"), writeMarkers: getenv("SP_CRASHMARKS") != "", rearm: make(chan os.Signal, 1)}
+	if inj.armPath != "" {
+		signal.Notify(inj.rearm, syscall.SIGUSR1)
 	}
 	var err error
-	c.point, err = point.Parse(getenv("SP_CRASHPOINT"))
-	return c, err
+	inj.point, err = point.Parse(getenv("SP_CRASHPOINT"))
+	return inj, err
 }
 
-// hit acts if this is the set point's turn.
-func (c *crash) hit(name string) {
-	if c.marks {
-		c.mark(name)
+// hit records that the process has reached the named point. If the armed point fires, hit kills or stops the process.
+func (inj *injector) hit(name string) {
+	if inj.writeMarkers {
+		inj.writeMarker(name)
 	}
-	c.mu.Lock()
+	inj.mu.Lock()
 	select {
-	case <-c.rearm:
-		c.reload()
+	case <-inj.rearm:
+		inj.reloadPoint()
 	default:
 	}
-	if !c.point.Hit(name) {
-		c.mu.Unlock()
+	if !inj.point.Hit(name) {
+		inj.mu.Unlock()
 		return
 	}
-	c.point.Record(c.log, true) // the process may be gone in the next instant
-	sig := c.point.Signal
-	c.mu.Unlock()
+	inj.point.Record(inj.logPath, true) // sync, because the process may be about to die
+	sig := inj.point.Signal
+	inj.mu.Unlock()
 	_ = syscall.Kill(os.Getpid(), sig)
 	if sig == syscall.SIGKILL {
-		select {} // the signal is on its way: go no further
+		select {} // block until the signal arrives
 	}
 }
 
-// reload reads the setting that the harness has written. One that can't be read is a point with no hit, which it sees.
-func (c *crash) reload() {
-	b, err := os.ReadFile(c.arm)
+// reloadPoint reads a new setting from the arm file. It only prints errors, because the harness notices that the point
+// is never hit. The caller must hold inj.mu.
+func (inj *injector) reloadPoint() {
+	b, err := os.ReadFile(inj.armPath)
 	if err == nil {
-		c.point, err = point.Parse(strings.TrimSpace(string(b)))
+		inj.point, err = point.Parse(strings.TrimSpace(string(b)))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "crash point:", err)
 	}
 }
 
-// mark writes into the trace.
-func (c *crash) mark(text string) {
-	if c.marks {
-		_, _ = syscall.Write(markDescriptor, []byte("SPMARK "+text))
+// writeMarker makes text appear in the output of strace, if markers are enabled.
+func (inj *injector) writeMarker(text string) {
+	if inj.writeMarkers {
+		_, _ = syscall.Write(markerFD, []byte("SPMARK "+text))
 	}
 }
 
-// number gives a new number for marks that belong together.
-func (c *crash) number() uint64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.marked++
-	return c.marked
+// nextMarkerID returns a new ID that links the markers of one proposal.
+func (inj *injector) nextMarkerID() uint64 {
+	inj.mu.Lock()
+	defer inj.mu.Unlock()
+	inj.lastMarkerID++
+	return inj.lastMarkerID
 }

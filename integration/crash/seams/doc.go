@@ -1,27 +1,36 @@
-// Package seams puts crash points around the parts of a node: decorators of what package app lets tests replace, which only
-// a build with the tag crashpoints composes. Without the tag the package is empty, and the product has nothing of it.
+// Package seams adds crash points to a node, by decorating the parts that package app lets tests replace. Its code is
+// compiled only with the build tag crashpoints, so released binaries contain none of it.
 //
-// A point has a name and lies before or after what one part asks of another:
+// Each point has a name, and comes just before or just after a call from one part to another:
 //
-//	propose.{before,after}.COMMAND   a command is handed to the cluster; its outcome came back
-//	commit.{before,after}.COMMAND    an entry with such a command goes to the log store; it is synced
-//	apply.{before,after}.COMMAND     an entry with such a command goes to the state machine
-//	reply.{before,after}.REQUEST     the leader answers a gateway, or an API; shortly after it answered
-//	publish.{before,after}           a launch is handed to the launcher
-//	hand.{before,after}              a launch is handed to wrappers that wait
-//	resolve.{before,after}           the launcher is asked for a run's machines
+//	propose.{before,after}.COMMAND   a command is proposed to the cluster, and its outcome returns
+//	commit.{before,after}.COMMAND    an entry with the command is written to the log store and synced
+//	apply.{before,after}.COMMAND     an entry with the command is applied to the state machine
+//	reply.{before,after}.REQUEST     the leader responds to a gateway or an API ("after" follows a short delay)
+//	publish.{before,after}           a launch is passed to the launcher
+//	hand.{before,after}              a launch is dispatched to standby wrappers
+//	resolve.{before,after}           the launcher resolves a run's machines
 //	vote.{before,after}              the stable store is written
-//	snapshot, persist, cut           each with .before and .after: the state is frozen, written, the log behind it dropped
+//	snapshot.{before,after}          the state is captured for a snapshot
+//	persist.{before,after}           the snapshot is written
+//	cut.{before,after}               the log before the snapshot is deleted
 //
-// One point at a time is set, as package point reads it: by the variable SP_CRASHPOINT at the start, and later by the file that
-// SP_CRASHARM names, which is read again at the next point after a SIGUSR1. SP_CRASHLOG names a file that gets a line
-// "name n action pid" just before. With SP_CRASHMARKS set, every point is a write to a descriptor that does not exist:
-// nothing but a mark in the trace of strace.
+// One point is armed at a time, in the format of package point. These environment variables control it:
 //
-// The same build takes a static cluster: SP_CLUSTER_ID, SP_NODE_ID and SP_PEERS ("id=host:port,…"). SP_SNAPSHOT_LOGS shortens
-// what lies between two snapshots, SP_SEGMENT_BYTES the segments of output. With SP_FED a
-// node takes every snapshot for one that it was fed: segments that it names and that are not there are lacking, not damage.
-// SP_CLOCK names a file with a duration by which the node's wall clock is ahead; without the file it is right.
+//   - SP_CRASHPOINT is the point that is armed at startup.
+//   - SP_CRASHARM names a file with a new setting. After a SIGUSR1, the node reads it at the next point.
+//   - SP_CRASHLOG names a file to which the node appends "name n action pid" just before it acts.
+//   - SP_CRASHMARKS makes every point write a marker to an invalid file descriptor, which only strace shows.
 //
-// The package owns no goroutine; the points run on those of the parts.
+// The same build accepts further test settings:
+//
+//   - SP_CLUSTER_ID, SP_NODE_ID and SP_PEERS ("id=host:port,…") define a static cluster.
+//   - SP_SNAPSHOT_LOGS is the number of log entries between snapshots.
+//   - SP_SEGMENT_BYTES is the size of output segments.
+//   - SP_FED makes the node treat every snapshot as received from another node. A segment that the snapshot names but
+//     the node lacks then counts as missing rather than as damage.
+//   - SP_CLOCK names a file with the duration by which the node's wall clock is ahead. Without the file, the clock is
+//     correct.
+//
+// The points run on the goroutines of the decorated parts, except reply.after, which runs from a timer.
 package seams

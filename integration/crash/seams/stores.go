@@ -11,20 +11,21 @@ import (
 	"github.com/syscollective/saltpeter/internal/entry"
 )
 
-// commandName gives the name of a command's type, also of those that come later.
+// commandName returns the name of the encoded command's type. It uses reflection, so it also works for commands that
+// are added later.
 func commandName(cmd []byte) string {
 	if len(cmd) == 0 {
 		return "none"
 	}
-	c, err := fsm.DecodeBody(fsm.Code(cmd[0]), []byte{0xa0}) // without any field
+	decoded, err := fsm.DecodeBody(fsm.Code(cmd[0]), []byte{0xa0}) // an empty CBOR map
 	if err != nil {
 		return "unknown"
 	}
-	return reflect.TypeOf(c).Elem().Name()
+	return reflect.TypeOf(decoded).Elem().Name()
 }
 
-// namesIn gives the names of the commands in some entries, each once, in order.
-func namesIn(logs ...*raft.Log) []string {
+// commandNames returns the distinct names of the commands in the log entries, in order of first appearance.
+func commandNames(logs ...*raft.Log) []string {
 	var names []string
 	seen := make(map[string]bool)
 	for _, l := range logs {
@@ -33,7 +34,7 @@ func namesIn(logs ...*raft.Log) []string {
 		}
 		cmds, err := entry.Split(l.Data)
 		if err != nil {
-			continue // the state machine says so
+			continue // the state machine reports the error
 		}
 		for _, cmd := range cmds {
 			if name := commandName(cmd); !seen[name] {
@@ -45,76 +46,76 @@ func namesIn(logs ...*raft.Log) []string {
 	return names
 }
 
-func (c *crash) hitAll(point string, names []string) {
+func (inj *injector) hitEach(prefix string, names []string) {
 	for _, n := range names {
-		c.hit(point + n)
+		inj.hit(prefix + n)
 	}
 }
 
-// around runs one call between its two points.
-func (c *crash) around(point string, call func() error) error {
-	c.hit(point + ".before")
+// hitAround runs call between the point's ".before" and ".after" variants.
+func (inj *injector) hitAround(point string, call func() error) error {
+	inj.hit(point + ".before")
 	err := call()
-	c.hit(point + ".after")
+	inj.hit(point + ".after")
 	return err
 }
 
-type logStore struct {
+type crashLogStore struct {
 	raft.LogStore
-	c *crash
+	injector *injector
 }
 
-func (s logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (s crashLogStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-func (s logStore) StoreLogs(logs []*raft.Log) error {
-	names := namesIn(logs...)
-	s.c.hitAll("commit.before.", names)
+func (s crashLogStore) StoreLogs(logs []*raft.Log) error {
+	names := commandNames(logs...)
+	s.injector.hitEach("commit.before.", names)
 	err := s.LogStore.StoreLogs(logs)
-	s.c.mark("stored " + okOr(err))
-	s.c.hitAll("commit.after.", names)
+	s.injector.writeMarker("stored " + outcomeText(err))
+	s.injector.hitEach("commit.after.", names)
 	return err
 }
 
-func (s logStore) DeleteRange(first, last uint64) error {
-	return s.c.around("cut", func() error { return s.LogStore.DeleteRange(first, last) })
+func (s crashLogStore) DeleteRange(first, last uint64) error {
+	return s.injector.hitAround("cut", func() error { return s.LogStore.DeleteRange(first, last) })
 }
 
-type stableStore struct {
+type crashStableStore struct {
 	raft.StableStore
-	c *crash
+	injector *injector
 }
 
-func (s stableStore) Set(key, val []byte) error {
-	return s.c.around("vote", func() error { return s.StableStore.Set(key, val) })
+func (s crashStableStore) Set(key, val []byte) error {
+	return s.injector.hitAround("vote", func() error { return s.StableStore.Set(key, val) })
 }
 
-func (s stableStore) SetUint64(key []byte, val uint64) error {
-	return s.c.around("vote", func() error { return s.StableStore.SetUint64(key, val) })
+func (s crashStableStore) SetUint64(key []byte, val uint64) error {
+	return s.injector.hitAround("vote", func() error { return s.StableStore.SetUint64(key, val) })
 }
 
-type machine struct {
+type crashFSM struct {
 	*fsm.Store
-	c *crash
+	injector *injector
 }
 
-func (m machine) Apply(l *raft.Log) any {
-	names := namesIn(l)
-	m.c.hitAll("apply.before.", names)
+func (m crashFSM) Apply(l *raft.Log) any {
+	names := commandNames(l)
+	m.injector.hitEach("apply.before.", names)
 	out := m.Store.Apply(l)
-	m.c.hitAll("apply.after.", names)
+	m.injector.hitEach("apply.after.", names)
 	return out
 }
 
-func (m machine) Snapshot() (snap raft.FSMSnapshot, err error) {
-	err = m.c.around("snapshot", func() error { snap, err = m.Store.Snapshot(); return err })
-	return snapshot{snap, m.c}, err
+func (m crashFSM) Snapshot() (snap raft.FSMSnapshot, err error) {
+	err = m.injector.hitAround("snapshot", func() error { snap, err = m.Store.Snapshot(); return err })
+	return crashSnapshot{snap, m.injector}, err
 }
 
-type snapshot struct {
+type crashSnapshot struct {
 	raft.FSMSnapshot
-	c *crash
+	injector *injector
 }
 
-func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	return s.c.around("persist", func() error { return s.FSMSnapshot.Persist(sink) })
+func (s crashSnapshot) Persist(sink raft.SnapshotSink) error {
+	return s.injector.hitAround("persist", func() error { return s.FSMSnapshot.Persist(sink) })
 }

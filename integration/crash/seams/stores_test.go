@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Points are named after commands: each must have the name that the golden table gives its number.
-func TestEveryCommandHasItsName(t *testing.T) {
+// Crash points are named after commands, so commandName must agree with codes.golden for every command code.
+func TestCommandNameMatchesGoldenCodes(t *testing.T) {
 	table, err := os.ReadFile("../../../fsm/testdata/codes.golden")
 	if err != nil {
 		t.Fatal(err)

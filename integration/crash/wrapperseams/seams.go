@@ -1,14 +1,20 @@
-// Package wrapperseams puts crash points around the parts of a wrapper, in a build with the tag crashpoints. Each has .before and .after:
+// Package wrapperseams adds crash points to the wrapper, in builds with the tag crashpoints. Each point has a ".before"
+// and an ".after" variant:
 //
-//	claim    the message start is written
-//	grant    a grant is handed to the session
+//	claim    the start message is sent
+//	grant    a grant is delivered to the session
 //	journal  the journal entry is written
-//	exec     the waiting child is let go
-//	result   the message result is written
+//	exec     the suspended child process is released
+//	result   the result message is sent
 //
-// SP_CRASHPOINT sets one, as package point reads it. SP_CRASHLOG is a file that gets a line "name n action pid" just before. SP_CRASHARM is a
-// file with such a point, for a wrapper that waits and can't be given one at its start: the first that comes to the point takes the file, and
-// says so in one whose name has "ed" more.
+// These environment variables control the points:
+//
+//   - SP_CRASHPOINT arms one point, in the format of package point.
+//   - SP_CRASHLOG names a file to which the wrapper appends "name n action pid" just before it acts.
+//   - SP_CRASHARM names a file with a setting for standby wrappers, which can't be armed at startup. The first wrapper
+//     that reaches the point claims the file, and logs that in a file with the same name plus "ed".
+//
+// The package starts no goroutines.
 package wrapperseams
 
 import (
@@ -27,73 +33,76 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// Compose puts crash points around the parts.
-func Compose(p wrapper.Parts) wrapper.Parts {
-	c := newCrash(os.Getenv("SP_CRASHPOINT"), os.Getenv("SP_CRASHLOG"))
-	c.arm = os.Getenv("SP_CRASHARM")
-	p.Dialer = crashDialer{p.Dialer, c}
-	p.Journal = crashJournal{p.Journal, c}
-	p.Executor = crashExecutor{p.Executor, c}
-	return p
+// Compose returns parts with crash points added to the dialer, the journal and the executor.
+func Compose(parts wrapper.Parts) wrapper.Parts {
+	inj := newInjector(os.Getenv("SP_CRASHPOINT"), os.Getenv("SP_CRASHLOG"))
+	inj.armPath = os.Getenv("SP_CRASHARM")
+	parts.Dialer = crashDialer{parts.Dialer, inj}
+	parts.Journal = crashJournal{parts.Journal, inj}
+	parts.Executor = crashExecutor{parts.Executor, inj}
+	return parts
 }
 
-// crash is the one point that is set.
-type crash struct {
-	log string
-	arm string
+// injector holds the armed crash point, and kills or stops the process when it is reached.
+type injector struct {
+	logPath string
+	armPath string
 
 	mu    sync.Mutex
 	point point.Point
 }
 
-// newCrash reads a setting; one that can't be read sets nothing, which a harness sees as a point with no hit.
-func newCrash(setting, log string) *crash {
+// newInjector returns an injector that is armed with setting. An invalid setting arms nothing, and the harness notices
+// that the point is never hit.
+func newInjector(setting, logPath string) *injector {
 	p, _ := point.Parse(setting)
-	return &crash{log: log, point: p}
+	return &injector{logPath: logPath, point: p}
 }
 
-// hit acts if this is the set point's turn.
-func (c *crash) hit(name string) {
-	if c.arm != "" {
-		c = c.taken(name)
+// hit records that the process has reached the named point. If the armed point fires, hit kills or stops the process.
+func (inj *injector) hit(name string) {
+	if inj.armPath != "" {
+		inj = inj.claimArmFile(name)
 	}
-	c.mu.Lock()
-	turn := c.point.Hit(name)
-	c.mu.Unlock()
-	if !turn {
+	inj.mu.Lock()
+	fires := inj.point.Hit(name)
+	inj.mu.Unlock()
+	if !fires {
 		return
 	}
-	c.point.Record(c.log, false) // other threads would go on for as long as a sync takes
-	// A signal reaches a process of many threads some time after it was sent: go no further before it did.
-	awake := make(chan os.Signal, 1)
-	signal.Notify(awake, syscall.SIGCONT)
-	defer signal.Stop(awake)
-	_ = syscall.Kill(os.Getpid(), c.point.Signal)
-	<-awake // never, after SIGKILL
+	inj.point.Record(inj.logPath, false) // no sync, because other threads would keep running during it
+	// In a multithreaded process, a signal arrives some time after it is sent. Block until the process has been stopped
+	// and resumed.
+	resumed := make(chan os.Signal, 1)
+	signal.Notify(resumed, syscall.SIGCONT)
+	defer signal.Stop(resumed)
+	_ = syscall.Kill(os.Getpid(), inj.point.Signal)
+	<-resumed // never returns after SIGKILL
 }
 
-// taken gives the point that lies there, if it is the one that is passed and nobody else was faster.
-func (c *crash) taken(name string) *crash {
-	none := new(crash)
-	setting, err := os.ReadFile(c.arm)
+// claimArmFile returns an injector for the setting in the arm file, if that setting is for the named point and no other
+// wrapper claims the file first. Otherwise it returns an unarmed injector.
+func (inj *injector) claimArmFile(name string) *injector {
+	unarmed := new(injector)
+	setting, err := os.ReadFile(inj.armPath)
 	if err != nil || !strings.HasPrefix(string(setting), name+":") {
-		return none
+		return unarmed
 	}
-	if err := os.Rename(c.arm, fmt.Sprintf("%s.%d", c.arm, os.Getpid())); err != nil {
-		return none
+	if err := os.Rename(inj.armPath, fmt.Sprintf("%s.%d", inj.armPath, os.Getpid())); err != nil {
+		return unarmed
 	}
-	f, err := os.OpenFile(c.arm+"ed", os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	f, err := os.OpenFile(inj.armPath+"ed", os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
-		return none
+		return unarmed
 	}
 	defer f.Close()
 	fmt.Fprintf(f, "%s %s --at %d\n", setting, strings.Join(os.Args, " "), time.Now().UnixNano())
-	return newCrash(string(setting), c.log)
+	return newInjector(string(setting), inj.logPath)
 }
 
 type crashDialer struct {
 	wrapper.Dialer
-	c *crash
+	injector *injector
 }
 
 func (d crashDialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
@@ -101,14 +110,14 @@ func (d crashDialer) Dial(ctx context.Context, url string) (wrapper.Link, error)
 	if err != nil {
 		return nil, err
 	}
-	return &crashLink{Link: l, c: d.c}, nil
+	return &crashLink{Link: l, injector: d.injector}, nil
 }
 
-// crashLink has the points of what is sent and received.
+// crashLink adds the claim, grant and result points to a connection.
 type crashLink struct {
 	wrapper.Link
-	c       *crash
-	granted bool // the last message received was a grant
+	injector     *injector
+	lastWasGrant bool // whether the last message received was a grant
 }
 
 func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
@@ -116,40 +125,41 @@ func (l *crashLink) Send(ctx context.Context, m *wire.Message) error {
 	if point == "" {
 		return l.Link.Send(ctx, m)
 	}
-	l.c.hit(point + ".before")
+	l.injector.hit(point + ".before")
 	err := l.Link.Send(ctx, m)
-	l.c.hit(point + ".after")
+	l.injector.hit(point + ".after")
 	return err
 }
 
-// Recv hits grant.after when the session has taken the grant and its reader comes back for more.
+// Recv hits grant.before when a grant arrives. It hits grant.after on the next call, when the session has accepted the
+// grant.
 func (l *crashLink) Recv(ctx context.Context) (*wire.Message, error) {
-	if l.granted {
-		l.c.hit("grant.after")
+	if l.lastWasGrant {
+		l.injector.hit("grant.after")
 	}
 	m, err := l.Link.Recv(ctx)
-	l.granted = err == nil && m.Type == wire.TypeGrant
-	if l.granted {
-		l.c.hit("grant.before")
+	l.lastWasGrant = err == nil && m.Type == wire.TypeGrant
+	if l.lastWasGrant {
+		l.injector.hit("grant.before")
 	}
 	return m, err
 }
 
 type crashJournal struct {
 	wrapper.Journal
-	c *crash
+	injector *injector
 }
 
 func (j crashJournal) Write(e wrapper.Entry) error {
-	j.c.hit("journal.before")
+	j.injector.hit("journal.before")
 	err := j.Journal.Write(e)
-	j.c.hit("journal.after")
+	j.injector.hit("journal.after")
 	return err
 }
 
 type crashExecutor struct {
 	wrapper.Executor
-	c *crash
+	injector *injector
 }
 
 func (e crashExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (wrapper.Process, error) {
@@ -157,17 +167,17 @@ func (e crashExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (wrapp
 	if err != nil {
 		return nil, err
 	}
-	return crashProcess{p, e.c}, nil
+	return crashProcess{p, e.injector}, nil
 }
 
 type crashProcess struct {
 	wrapper.Process
-	c *crash
+	injector *injector
 }
 
 func (p crashProcess) Exec(deadline time.Duration) error {
-	p.c.hit("exec.before")
+	p.injector.hit("exec.before")
 	err := p.Process.Exec(deadline)
-	p.c.hit("exec.after")
+	p.injector.hit("exec.after")
 	return err
 }

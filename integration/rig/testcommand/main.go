@@ -1,11 +1,14 @@
-// Command testcommand is what the jobs of these tests run: it notes its start in a log, works, writes output that anybody
-// can compute again, notes its end, and exits. Each line is synced before it goes on, so that what the execution log says happened.
+// Command testcommand is the command that the rig's jobs run. It logs its start, writes reproducible output, logs its
+// end and exits. It syncs each log line before it continues, so the execution log is a reliable record of what ran.
 //
 //	testcommand DIR BYTES SECONDS|@FILE CODE [ANYTHING…]
 //
-// A line is "start|end JOB INSTANCE MACHINE PID PPID NANOSECONDS CODE"; the log of a machine is DIR/MACHINE. Output is
-// BYTES bytes in ten pieces over SECONDS, or one piece every 100 ms if that is more, from a generator seeded by instance and machine (rig.Output).
-// With @FILE it waits until the file is there, and up to a second more, which its output draws.
+// Each machine has its own log, DIR/MACHINE, with lines of the form "start|end JOB INSTANCE MACHINE PID PPID
+// NANOSECONDS CODE".
+//
+// The output is BYTES bytes from a generator that is seeded with the instance and the machine (see rig.Output). It is
+// written over SECONDS, in one chunk every 100 ms, and in at least ten chunks. With @FILE, the command instead waits
+// until that file exists, and then for up to one more second, depending on the first byte of its output.
 package main
 
 import (
@@ -37,9 +40,9 @@ func run(args []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	file, waits := strings.CutPrefix(args[2], "@")
+	file, waitsForFile := strings.CutPrefix(args[2], "@")
 	seconds := 0.0
-	if !waits {
+	if !waitsForFile {
 		if seconds, err = strconv.ParseFloat(args[2], 64); err != nil {
 			return 0, err
 		}
@@ -48,46 +51,47 @@ func run(args []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	signal.Ignore(syscall.SIGPIPE) // the wrapper may be dead: the command goes on, as a real one's work would
+	// Like a real job, the command must keep running if its wrapper dies.
+	signal.Ignore(syscall.SIGPIPE)
 	machine, instance := os.Getenv("SP_MACHINE_ID"), os.Getenv("SP_JOB_INSTANCE")
-	book, err := os.OpenFile(args[0]+"/"+machine, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	logFile, err := os.OpenFile(args[0]+"/"+machine, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return 0, err
 	}
-	note := func(what string) error {
-		line := fmt.Sprintf("%s %s %s %s %d %d %d %d\n", what, os.Getenv("SP_JOB_NAME"), instance, machine, os.Getpid(), os.Getppid(), time.Now().UnixNano(), code)
-		if _, err := book.WriteString(line); err != nil {
+	logEvent := func(event string) error {
+		line := fmt.Sprintf("%s %s %s %s %d %d %d %d\n", event, os.Getenv("SP_JOB_NAME"), instance, machine, os.Getpid(), os.Getppid(), time.Now().UnixNano(), code)
+		if _, err := logFile.WriteString(line); err != nil {
 			return err
 		}
-		return book.Sync()
+		return logFile.Sync()
 	}
-	if err := note("start"); err != nil {
+	if err := logEvent("start"); err != nil {
 		return 0, err
 	}
-	out := rig.Output(instance, machine, size)
-	if waits {
-		wait(file, time.Duration(out[0])*time.Second/256)
+	output := rig.Output(instance, machine, size)
+	if waitsForFile {
+		waitForFile(file, time.Duration(output[0])*time.Second/256)
 	}
-	work(out, time.Duration(seconds*float64(time.Second)))
-	return code, note("end")
+	writeOutput(output, time.Duration(seconds*float64(time.Second)))
+	return code, logEvent("end")
 }
 
-// wait waits for a file, and then some time more.
-func wait(file string, more time.Duration) {
+// waitForFile waits until file exists, and then for extraDelay.
+func waitForFile(file string, extraDelay time.Duration) {
 	for {
 		if _, err := os.Stat(file); err == nil {
-			time.Sleep(more)
+			time.Sleep(extraDelay)
 			return
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// work writes the output in pieces over a time. Nobody may be left to read it.
-func work(out []byte, length time.Duration) {
-	pieces := max(10, int(length/(100*time.Millisecond)))
-	for i := range pieces {
-		time.Sleep(length / time.Duration(pieces))
-		_, _ = os.Stdout.Write(out[len(out)*i/pieces : len(out)*(i+1)/pieces])
+// writeOutput writes output in chunks, spread over duration. It ignores write errors, because the reader may have died.
+func writeOutput(output []byte, duration time.Duration) {
+	chunks := max(10, int(duration/(100*time.Millisecond)))
+	for i := range chunks {
+		time.Sleep(duration / time.Duration(chunks))
+		_, _ = os.Stdout.Write(output[len(output)*i/chunks : len(output)*(i+1)/chunks])
 	}
 }
