@@ -219,9 +219,10 @@ func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 // isExpectedLogError reports whether a logged error is explained by the test itself, which skewed the clocks or deleted
 // output.
 func (ch *chain) isExpectedLogError(v rig.Violation) bool {
-	clocksSkewed, outputLost := !ch.history.AfterClocks().IsZero(), ch.history.HasLostOutput()
-	return clocksSkewed && (strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future")) ||
-		outputLost && strings.Contains(v.Text, "segments that no member has are given up")
+	clocksSkewed := !ch.history.AfterClocks().IsZero()
+	outputLost := ch.history.HasLostOutput()
+	return (clocksSkewed && (strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future"))) ||
+		(outputLost && strings.Contains(v.Text, "segments that no member has are given up"))
 }
 
 func (c Case) trigger() trigger {

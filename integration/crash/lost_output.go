@@ -47,7 +47,8 @@ func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) e
 	if err := ch.deleteChosenSegments(segments); err != nil {
 		return err
 	}
-	earlyNodes, lateNodes := ch.cluster.Nodes, []*rig.Node(nil)
+	earlyNodes := ch.cluster.Nodes
+	lateNodes := []*rig.Node(nil)
 	if len(earlyNodes) > 2 {
 		earlyNodes, lateNodes = earlyNodes[:2], earlyNodes[2:]
 	}

@@ -25,7 +25,8 @@ func (ch *chain) removeFollower(ctx context.Context, p crashPoint, setting strin
 	}
 	followers := otherNodes(ch.cluster, leader[0])
 	ch.rand.Shuffle(len(followers), func(i, j int) { followers[i], followers[j] = followers[j], followers[i] })
-	victim, survivor := followers[0], followers[1]
+	victim := followers[0]
+	survivor := followers[1]
 	nodesToArm := leader
 	if p.isReachedByFollowers() {
 		nodesToArm = [][]*rig.Node{leader, {survivor}, {leader[0], survivor}}[ch.rand.IntN(3)]

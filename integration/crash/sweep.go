@@ -65,14 +65,14 @@ func ParseCase(text string) (Case, error) {
 	rest, standby := strings.CutSuffix(text, ":waits")
 	fields := strings.Split(rest, ":")
 	var c Case
-	if len(fields) != 3 || fields[1] != "kill" && fields[1] != "stop" || fields[2] != "1" && fields[2] != "3" {
+	if len(fields) != 3 || (fields[1] != "kill" && fields[1] != "stop") || (fields[2] != "1" && fields[2] != "3") {
 		return c, fmt.Errorf("case %q: want POINT:kill|stop:1|3[:waits]", text)
 	}
 	p, ok := findPoint(fields[0])
 	if !ok {
 		return c, fmt.Errorf("case %q: there is no such point", text)
 	}
-	if withStandby, withoutStandby := p.reachableModes(); standby && !withStandby || !standby && !withoutStandby {
+	if withStandby, withoutStandby := p.reachableModes(); (standby && !withStandby) || (!standby && !withoutStandby) {
 		return c, fmt.Errorf("case %q: the point is not passed so", text)
 	}
 	c = Case{fields[0], fields[1], int(fields[2][0] - '0'), standby}
@@ -162,7 +162,8 @@ func Report(w io.Writer, results []Result, seed uint64) (failed int) {
 	hits, violations := 0, 0
 	for _, result := range sorted {
 		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Waits, result.Hits, len(result.Violations))
-		hits, violations = hits+result.Hits, violations+len(result.Violations)
+		hits = hits + result.Hits
+		violations = violations + len(result.Violations)
 	}
 	_ = table.Flush() // only w can fail, which is the caller's concern
 	for _, result := range sorted {

@@ -248,7 +248,9 @@ func TestFailedSyncStopsNode(t *testing.T) {
 // was reported as stored.
 func assertNothingAckedAfterFailure(t *testing.T, trace []traceEvent) {
 	t.Helper()
-	syncFailed, lateProposals, storedBefore := false, make(map[string]bool), 0
+	syncFailed := false
+	lateProposals := make(map[string]bool)
+	storedBefore := 0
 	for _, event := range trace {
 		fields := strings.Fields(event.text)
 		switch {

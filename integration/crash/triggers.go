@@ -124,7 +124,9 @@ func (ch *chain) checkClaimedAfter(ctx context.Context, at time.Time) error {
 // setClockOffset sets how far the wall clocks of all nodes are ahead. A single node distrusts a clock jump for a while,
 // so it is restarted, with setting as its crash point.
 func (ch *chain) setClockOffset(ahead time.Duration, setting string) error {
-	n, isSingleNode, from := ch.cluster.Nodes[0], len(ch.cluster.Nodes) == 1, time.Now()
+	n := ch.cluster.Nodes[0]
+	isSingleNode := len(ch.cluster.Nodes) == 1
+	from := time.Now()
 	if isSingleNode {
 		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
 			return err

@@ -304,7 +304,7 @@ func (rec *eventRecorder) assertComplete(t *testing.T, c *client.Client, run str
 	finished := false
 	err := c.Events(t.Context(), client.EventsAfter{Since: "0"}, func(e client.StreamEvent) error {
 		want = append(want, e.Event.ID)
-		finished = finished || e.Event.Type == "run-finished" && e.Event.Run == run
+		finished = finished || (e.Event.Type == "run-finished" && e.Event.Run == run)
 		return nil
 	})
 	if err != nil || !finished {

@@ -114,7 +114,7 @@ func (tc *testCluster) assertSameEvents() {
 				return nil
 			})
 			eventsByNode[i] = events.String()
-			return err == nil && i == 1 || errors.Is(err, errStopReading), err
+			return (err == nil && i == 1) || errors.Is(err, errStopReading), err
 		})
 	}
 	if eventsByNode[1] == "" || eventsByNode[1] != eventsByNode[2] || eventsByNode[1] != eventsByNode[3] {

@@ -68,7 +68,7 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatalf("nothing came after %d leaders died", killedLeaders)
 		}
-		if elapsed := time.Since(start); killedLeaders > 0 && elapsed > 30*time.Second || firstID != "" && id != firstID {
+		if elapsed := time.Since(start); (killedLeaders > 0 && elapsed > 30*time.Second) || (firstID != "" && id != firstID) {
 			t.Errorf("after %d leaders died it came after %s, as %s, first %s", killedLeaders, elapsed, id, firstID)
 		} else {
 			t.Logf("after %d leaders died it came after %s", killedLeaders, elapsed.Round(time.Millisecond))

@@ -74,7 +74,9 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 	if err != nil {
 		t.Fatal(err)
 	}
-	lineCounts, running, maxRunning := map[string]int{}, 0, 0
+	lineCounts := map[string]int{}
+	running := 0
+	maxRunning := 0
 	for line := range strings.Lines(string(text)) {
 		lineCounts[strings.TrimSpace(line)]++
 		if strings.HasPrefix(line, "begin") {

@@ -35,7 +35,10 @@ type Evidence struct {
 
 // Size returns a one-line summary of the number of ticks, runs, executions and output bytes in the evidence.
 func (e *Evidence) Size() string {
-	executions, outputBytes, ticks, states := 0, 0, 0, map[string]int{}
+	executions := 0
+	outputBytes := 0
+	ticks := 0
+	states := map[string]int{}
 	for _, list := range e.executions {
 		executions += len(list)
 	}
@@ -188,7 +191,7 @@ func (c *checker) claimedDuringMaintenance(run *Run) bool {
 
 // coversJob reports whether the maintenance window applies to the job on all of its machines.
 func (w *Span) coversJob(job string) bool {
-	return w.scope == "all" || w.scope == "job" && w.name == job
+	return w.scope == "all" || (w.scope == "job" && w.name == job)
 }
 
 // checkTarget compares the recorded state of a target with its machine's execution log.
@@ -340,16 +343,17 @@ func (c *checker) anyWrapperWasKilled(job, machine string) bool {
 // checkOutput compares the stored output with the bytes that the command writes. If wantComplete is false, the command
 // may have been cut off, so a prefix is enough.
 func (c *checker) checkOutput(reportTarget func(promise, format string, args ...any), key Key, job *Job, target *Target, wantComplete bool) {
-	want, got := Output(key.Instance, key.Machine, job.Bytes), c.output[key]
+	want := Output(key.Instance, key.Machine, job.Bytes)
+	got := c.output[key]
 	switch {
 	case c.gapBytes[key] > 0 && (target.LeftOut == 0 || c.restoredRuns[key.Instance]):
 		// The test deleted part of this output from all nodes.
-		if total := len(got) + c.gapBytes[key]; c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut || total > len(want) || wantComplete && total != len(want) || !matchesWithGaps(want, got) {
+		if total := len(got) + c.gapBytes[key]; c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut || total > len(want) || (wantComplete && total != len(want)) || !matchesWithGaps(want, got) {
 			reportTarget("G3", "%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out", len(got), c.gapBytes[key], len(want), c.deletedBytes[key], target.LeftOut)
 		}
 	case target.LeftOut != 0 && c.restoredRuns[key.Instance]:
 		// The restored state did not contain part of this output.
-		if total := len(got) + target.LeftOut; total > len(want) || wantComplete && total != len(want) || !matchesWithGaps(want, got) {
+		if total := len(got) + target.LeftOut; total > len(want) || (wantComplete && total != len(want)) || !matchesWithGaps(want, got) {
 			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d", len(got), target.LeftOut, len(want))
 		}
 	case target.LeftOut != 0:

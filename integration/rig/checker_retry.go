@@ -76,7 +76,7 @@ func (c *checker) checkDependentRuns(job *Job) {
 		if run.Job != job.After || c.restoredRuns[run.ID] || len(run.Subset) > 0 {
 			continue
 		}
-		if count := started[run.ID]; count > 1 || count == 0 && run.State == "ok" && !c.hasLateResult(run) {
+		if count := started[run.ID]; count > 1 || (count == 0 && run.State == "ok" && !c.hasLateResult(run)) {
 			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it", run.ID, run.State, job.Name, count)
 		}
 	}

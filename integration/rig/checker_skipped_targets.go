@@ -32,7 +32,7 @@ func (c *checker) checkStopAfterFailures(job *Job) {
 func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool {
 	failures := 0
 	for _, other := range c.Targets[run.ID] {
-		if other.State != "ok" && other.State != "maintenance" && !strings.Contains(other.Text, stopAfterFailuresText) || other.Replaced {
+		if (other.State != "ok" && other.State != "maintenance" && !strings.Contains(other.Text, stopAfterFailuresText)) || other.Replaced {
 			failures++
 		}
 	}

@@ -136,7 +136,9 @@ func TestCheckReportsViolations(t *testing.T) {
 		}},
 		{"no turn without a failure", "start", func(e *Evidence) {
 			delete(e.executions, key)
-			e.jobs[0].StopAfter, e.Targets["a_10"][0].State, e.Targets["a_10"][0].Text = 2, "not-started", "(stop_after_failures: 2)"
+			e.jobs[0].StopAfter = 2
+			e.Targets["a_10"][0].State = "not-started"
+			e.Targets["a_10"][0].Text = "(stop_after_failures: 2)"
 		}},
 		{"a machine that is left out for a run that is over", "overlap", func(e *Evidence) {
 			delete(e.executions, Key{"a_30", "m1"})

@@ -94,7 +94,8 @@ func (e *Evidence) Add(other *Evidence) {
 
 // collectTargets reads the targets and output of all runs in e. It spreads the requests over all nodes.
 func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
-	targets, outputs := make([][]Target, len(e.runs)), make([]map[Key][]byte, len(e.runs))
+	targets := make([][]Target, len(e.runs))
+	outputs := make([]map[Key][]byte, len(e.runs))
 	var nextNode atomic.Uint32
 	read := func(path string) ([]byte, error) {
 		n := c.Nodes[int(nextNode.Add(1))%len(c.Nodes)]
@@ -113,7 +114,8 @@ func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 			if err := json.Unmarshal(body, &targetPage); err != nil {
 				return err
 			}
-			targets[i], outputs[i] = targetPage.Items, map[Key][]byte{}
+			targets[i] = targetPage.Items
+			outputs[i] = map[Key][]byte{}
 			for _, target := range targetPage.Items {
 				if outputs[i][Key{e.runs[i].ID, target.Machine}], err = read(path + "/" + target.Machine + "/output?format=raw"); err != nil {
 					return err

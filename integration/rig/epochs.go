@@ -84,7 +84,8 @@ func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *No
 	e.activateSent = time.Now()
 	e.window = &Span{scope: "all", startSent: e.activateSent, startUnconfirmed: true}
 	o.H.mu.Lock()
-	o.H.epochs, o.H.windows = append(o.H.epochs, e), append(o.H.windows, e.window)
+	o.H.epochs = append(o.H.epochs, e)
+	o.H.windows = append(o.H.windows, e.window)
 	o.H.mu.Unlock()
 	err := WaitFor(ctx, time.Minute, "the new epoch", func() error {
 		n := o.C.Nodes[int(o.C.nextNode.Add(1))%len(o.C.Nodes)]
@@ -94,7 +95,8 @@ func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *No
 		return activate(n)
 	})
 	e.activateAcked = time.Now()
-	e.window.startAcked, e.window.startUnconfirmed = e.activateAcked, err != nil
+	e.window.startAcked = e.activateAcked
+	e.window.startUnconfirmed = err != nil
 	return err
 }
 

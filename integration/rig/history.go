@@ -162,7 +162,8 @@ func (o *Operator) requestRun(ctx context.Context, path string, body map[string]
 	if err := json.Unmarshal(respBody, &run); err != nil {
 		return "", err
 	}
-	o.H.Started[key], o.H.startedAt[key] = run.ID, time.Now()
+	o.H.Started[key] = run.ID
+	o.H.startedAt[key] = time.Now()
 	return run.ID, nil
 }
 
@@ -192,7 +193,8 @@ func (o *Operator) Maintain(ctx context.Context, scope, name string) (*Span, err
 	o.H.windows = append(o.H.windows, window)
 	o.H.mu.Unlock()
 	_, err := o.C.requestWithRetry(ctx, http.MethodPut, windowPath(scope, name), map[string]any{"forever": true, "reason": "test"}, nil)
-	window.startAcked, window.startUnconfirmed = time.Now(), err != nil
+	window.startAcked = time.Now()
+	window.startUnconfirmed = err != nil
 	return window, err
 }
 

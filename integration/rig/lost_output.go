@@ -74,7 +74,8 @@ func (c *Cluster) collectGaps(ctx context.Context, e *Evidence) error {
 	for _, job := range e.jobs {
 		sizes[job.Name] = job.Bytes
 	}
-	e.deletedBytes, e.gapBytes = make(map[Key]int), make(map[Key]int)
+	e.deletedBytes = make(map[Key]int)
+	e.gapBytes = make(map[Key]int)
 	for i := range e.runs {
 		run := &e.runs[i]
 		for _, target := range e.Targets[run.ID] {

@@ -52,7 +52,8 @@ func (t *stressTest) pickNewAddresses(hosts []*host) []string {
 		inUse[h.Addr] = !slices.Contains(hosts, h)
 	}
 	for {
-		addrs, valid := make([]string, len(hosts)), true
+		addrs := make([]string, len(hosts))
+		valid := true
 		for i, index := range t.rand.Perm(addressPoolSize)[:len(hosts)] {
 			addrs[i] = nodeAddress(index)
 			valid = valid && !inUse[addrs[i]] && addrs[i] != hosts[i].Addr

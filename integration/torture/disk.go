@@ -56,7 +56,8 @@ func (d *disk) freeze(duration time.Duration) error {
 	}
 	buf := make([]byte, 7)
 	n, _ := stdout.Read(buf)
-	d.freezer, d.thawed = cmd.Process, make(chan struct{})
+	d.freezer = cmd.Process
+	d.thawed = make(chan struct{})
 	go func(thawed chan struct{}) {
 		_ = cmd.Wait() // thaw may have ended the freeze already
 		close(thawed)

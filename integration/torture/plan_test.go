@@ -12,7 +12,9 @@ import (
 // The same seed must produce the same plan. In any two rounds, each kind of fault must hit the leader once and a
 // follower once.
 func TestPlanIsRepeatableAndCoversBothRoles(t *testing.T) {
-	first, sameSeed, otherSeed := newPlan(5), newPlan(5), newPlan(6)
+	first := newPlan(5)
+	sameSeed := newPlan(5)
+	otherSeed := newPlan(6)
 	differs := false
 	for range 10 {
 		roles := map[faultKind]int{}
@@ -27,7 +29,7 @@ func TestPlanIsRepeatableAndCoversBothRoles(t *testing.T) {
 			} else {
 				roles[f.kind] += 100
 			}
-			if f.kind == faultShortFreeze && f.duration > 9*time.Second || f.kind == faultLongFreeze && f.duration < 12*time.Second {
+			if (f.kind == faultShortFreeze && f.duration > 9*time.Second) || (f.kind == faultLongFreeze && f.duration < 12*time.Second) {
 				t.Errorf("%s for %s, the watchdog waits 10 s", f.kind, f.duration)
 			}
 		}

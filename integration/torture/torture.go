@@ -38,7 +38,8 @@ func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
 	}
 	cluster.Played = machineCount(opts.jobs)
 	t := &stressTest{opts: opts, startedAt: time.Now(), cluster: cluster, history: rig.NewHistory(), rand: rand.New(rand.NewPCG(opts.seed, 4))}
-	t.operator, t.longRunOperator = &rig.Operator{C: cluster, H: t.history, P: "k"}, &rig.Operator{C: cluster, H: t.history, P: "l"}
+	t.operator = &rig.Operator{C: cluster, H: t.history, P: "k"}
+	t.longRunOperator = &rig.Operator{C: cluster, H: t.history, P: "l"}
 	cluster.Wrapper = filepath.Join(opts.dir, "wrapper.sh")
 	if err := os.WriteFile(cluster.Wrapper, []byte(wrapperShimScript(bin.Wrapper)), 0o755); err != nil {
 		return nil, err
@@ -136,7 +137,8 @@ func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 	if err := os.WriteFile(t.releasePath(), nil, 0o644); err != nil {
 		return err
 	}
-	result.node, result.from = h.Name, time.Now()
+	result.node = h.Name
+	result.from = time.Now()
 	if err := t.injectFault(ctx, result, h); err != nil {
 		return err
 	}

@@ -41,7 +41,8 @@ func run() int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if *seconds > 0 {
-		sweep.Cases, sweep.Side = crash.Sample(*seconds), 2
+		sweep.Cases = crash.Sample(*seconds)
+		sweep.Side = 2
 		sweep.Length = (len(sweep.Cases) + 1) / 2
 	}
 	start := time.Now()

@@ -62,7 +62,9 @@ func configureStaticCluster(opts *app.Options, getenv func(string) string) error
 		if err != nil {
 			return fmt.Errorf("read SP_SNAPSHOT_LOGS: %w", err)
 		}
-		opts.Timings.SnapshotLogs, opts.Timings.SnapshotEvery, opts.Timings.TrailingLogs = n, time.Second, n/2
+		opts.Timings.SnapshotLogs = n
+		opts.Timings.SnapshotEvery = time.Second
+		opts.Timings.TrailingLogs = n / 2
 	}
 	return nil
 }

@@ -53,7 +53,8 @@ func run(args []string) (int, error) {
 	}
 	// Like a real job, the command must keep running if its wrapper dies.
 	signal.Ignore(syscall.SIGPIPE)
-	machine, instance := os.Getenv("SP_MACHINE_ID"), os.Getenv("SP_JOB_INSTANCE")
+	machine := os.Getenv("SP_MACHINE_ID")
+	instance := os.Getenv("SP_JOB_INSTANCE")
 	logFile, err := os.OpenFile(args[0]+"/"+machine, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
 	if err != nil {
 		return 0, err
