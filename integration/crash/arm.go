@@ -16,7 +16,9 @@ import (
 
 // newCrashCluster creates a cluster whose nodes and wrappers can be armed with crash points. If there are several
 // nodes, they are configured as static peers of each other.
-func newCrashCluster(dir string, bin rig.Binaries, nodeCount int, jobs []*rig.Job, extraConfig string) (*rig.Cluster, error) {
+func newCrashCluster(
+	dir string, bin rig.Binaries, nodeCount int, jobs []*rig.Job, extraConfig string,
+) (*rig.Cluster, error) {
 	c, err := rig.NewCluster(dir, bin, nodeCount, jobs, extraConfig)
 	if err != nil {
 		return nil, err
@@ -24,7 +26,8 @@ func newCrashCluster(dir string, bin rig.Binaries, nodeCount int, jobs []*rig.Jo
 	for i, n := range c.Nodes {
 		n.Env = crashEnv(n)
 		if nodeCount > 1 {
-			n.Env = append(n.Env, "SP_CLUSTER_ID=00000000-0000-4000-9000-000000000000", "SP_NODE_ID="+nodeID(i), "SP_PEERS="+peerList(c))
+			n.Env = append(n.Env, "SP_CLUSTER_ID=00000000-0000-4000-9000-000000000000", "SP_NODE_ID="+nodeID(i),
+				"SP_PEERS="+peerList(c))
 		}
 	}
 	c.Wrapper = filepath.Join(c.Dir, "wrapper.sh")
@@ -50,7 +53,9 @@ func armedWrappersPath(c *rig.Cluster) string   { return filepath.Join(c.Dir, "w
 func wrapperCrashLogPath(c *rig.Cluster) string { return filepath.Join(c.Dir, "wrapper.crash") }
 
 // collectEvidence reads the replicated state, the execution logs and the list of wrappers that were armed to be killed.
-func collectEvidence(ctx context.Context, c *rig.Cluster, history *rig.History, finalWindow *rig.Span) (rig.Evidence, error) {
+func collectEvidence(
+	ctx context.Context, c *rig.Cluster, history *rig.History, finalWindow *rig.Span,
+) (rig.Evidence, error) {
 	e, err := c.Collect(ctx, history, finalWindow)
 	if err == nil {
 		err = readKilledWrappers(&e, armedWrappersPath(c))

@@ -73,7 +73,9 @@ type chain struct {
 
 // runChain runs the cases on a new cluster in dir. All cases must need the same kind of cluster. The directory is kept
 // if any case fails.
-func (s *Sweep) runChain(ctx context.Context, dir string, seed uint64, cases []Case, logf func(format string, args ...any)) []Result {
+func (s *Sweep) runChain(
+	ctx context.Context, dir string, seed uint64, cases []Case, logf func(format string, args ...any),
+) []Result {
 	results := make([]Result, len(cases))
 	for i := range cases {
 		results[i].Case = cases[i]
@@ -92,7 +94,8 @@ func (s *Sweep) runChain(ctx context.Context, dir string, seed uint64, cases []C
 	for _, job := range jobs {
 		job.Every *= max(s.Pace, 1)
 	}
-	cluster, err := newCrashCluster(dir, s.Bin, cases[0].Nodes, jobs, timingConfig+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Waits))
+	cluster, err := newCrashCluster(dir, s.Bin, cases[0].Nodes, jobs,
+		timingConfig+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Waits))
 	if err == nil {
 		err = appendSecondKey(cluster)
 	}
@@ -115,7 +118,8 @@ func (s *Sweep) runChain(ctx context.Context, dir string, seed uint64, cases []C
 	violations, err := ch.run(ctx, results)
 	cluster.Kill()
 	if err != nil {
-		return markChainBroken(results[max(0, len(ch.caseStarts)-1):], dir, fmt.Errorf("%w%s", err, cluster.LastWords()), results)
+		return markChainBroken(results[max(0, len(ch.caseStarts)-1):], dir,
+			fmt.Errorf("%w%s", err, cluster.LastWords()), results)
 	}
 	ch.attributeViolations(results, violations)
 	for i := range results {
@@ -221,7 +225,8 @@ func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 func (ch *chain) isExpectedLogError(v rig.Violation) bool {
 	clocksSkewed := !ch.history.AfterClocks().IsZero()
 	outputLost := ch.history.HasLostOutput()
-	return (clocksSkewed && (strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future"))) ||
+	return (clocksSkewed &&
+		(strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future"))) ||
 		(outputLost && strings.Contains(v.Text, "segments that no member has are given up"))
 }
 
@@ -250,7 +255,8 @@ func resumeStoppedWrappers(ctx context.Context, c *rig.Cluster) {
 			if i == len(seenAt) {
 				seenAt = append(seenAt, time.Now())
 			}
-			if hit.action == "stop" && !seenAt[i].IsZero() && (ctx.Err() != nil || time.Since(seenAt[i]) >= stopDuration) {
+			if hit.action == "stop" && !seenAt[i].IsZero() &&
+				(ctx.Err() != nil || time.Since(seenAt[i]) >= stopDuration) {
 				_ = syscall.Kill(hit.pid, syscall.SIGCONT)
 				seenAt[i] = time.Time{}
 			}

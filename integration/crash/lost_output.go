@@ -70,7 +70,8 @@ func (ch *chain) startThenArm(ctx context.Context, nodes []*rig.Node, p crashPoi
 		}
 	}
 	for _, n := range nodes {
-		if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader", func() error { return n.Knows(ctx) }); err != nil {
+		if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
+			func() error { return n.Knows(ctx) }); err != nil {
 			return err
 		}
 	}

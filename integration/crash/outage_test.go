@@ -29,8 +29,22 @@ func TestOutageOfAllThreeNodes(t *testing.T) {
 func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	t.Helper()
 	jobs := []*rig.Job{
-		{Name: "ends-within", Targets: rig.MachineNames(1, 20), Machines: 20, Bytes: 300_000, Seconds: float64(seconds) * 0.6, Overlap: true},
-		{Name: "goes-on", Targets: rig.MachineNames(21, 40), Machines: 20, Bytes: 300_000, Seconds: float64(seconds) * 1.2, Overlap: true},
+		{
+			Name:     "ends-within",
+			Targets:  rig.MachineNames(1, 20),
+			Machines: 20,
+			Bytes:    300_000,
+			Seconds:  float64(seconds) * 0.6,
+			Overlap:  true,
+		},
+		{
+			Name:     "goes-on",
+			Targets:  rig.MachineNames(21, 40),
+			Machines: 20,
+			Bytes:    300_000,
+			Seconds:  float64(seconds) * 1.2,
+			Overlap:  true,
+		},
 		{Name: "scheduled", Every: 10, Targets: "m1", Machines: 1, Bytes: 10, Overlap: true, Grace: 20},
 	}
 	cluster, history := newTestCluster(t, nodeCount, jobs, "")

@@ -64,19 +64,28 @@ func (t trigger) needsSeveralNodes() bool { return t == byRecovery || t == byRem
 
 // commandTriggers lists every command that a cluster proposes, with the trigger that causes it.
 var commandTriggers = map[string]trigger{
-	"ClaimRuns": byWorkload, "SetTargets": byWorkload, "LaunchBatch": byWorkload, "StartTarget": byWorkload, "Report": byWorkload,
-	"EndRun": byWorkload, "StartRun": byWorkload, "Kill": byWorkload, "Retain": byRetention, "RefuseLock": byWorkload, "RetryRuns": byWorkload, "RunCommand": byWorkload,
+	"ClaimRuns": byWorkload, "SetTargets": byWorkload, "LaunchBatch": byWorkload, "StartTarget": byWorkload,
+	"Report": byWorkload,
+	"EndRun": byWorkload, "StartRun": byWorkload, "Kill": byWorkload, "Retain": byRetention, "RefuseLock": byWorkload,
+	"RetryRuns": byWorkload, "RunCommand": byWorkload,
 	"SetWindow": byMaintenance, "LiftWindow": byMaintenance,
 	"PutDefinitions": byConfigEdit, "ApplyConfig": byConfigEdit, "SetNode": byConfigEdit,
-	"InitCluster": byNodeStart, "EndTargets": bySilentWrapper, "CompactOutput": byRetention, "PackOutput": byWorkload, "PullMarks": byClockSkew,
-	"PutToken": byToken, "RevokeToken": byToken, "SetLaunchKey": byKeyRotation,
+	"InitCluster": byNodeStart, "EndTargets": bySilentWrapper, "CompactOutput": byRetention, "PackOutput": byWorkload,
+	"PullMarks": byClockSkew,
+	"PutToken":  byToken, "RevokeToken": byToken, "SetLaunchKey": byKeyRotation,
 	"RestorePart": byRestore, "Restore": byRestore, "BeginEpoch": byRecovery,
 	"ForgetNode": byRemoval, "LoseSegments": byOutputLoss,
 }
 
 // requestTriggers lists every kind of request to the leader, with the trigger that causes it.
 var requestTriggers = map[string]trigger{
-	"hello": byWorkload, "start": byWorkload, "report": byWorkload, "heard": byWorkload, "change": byWorkload, "lock": byWorkload, "resume": byReconnect,
+	"hello":  byWorkload,
+	"start":  byWorkload,
+	"report": byWorkload,
+	"heard":  byWorkload,
+	"change": byWorkload,
+	"lock":   byWorkload,
+	"resume": byReconnect,
 }
 
 // nodePoints returns all crash points in a node, in a fixed order.
@@ -84,11 +93,13 @@ func nodePoints() []crashPoint {
 	var points []crashPoint
 	for _, name := range sortedKeys(commandTriggers) {
 		for _, stage := range []string{"propose", "commit", "apply"} {
-			points = append(points, crashPoint{stage + ".before." + name, commandTriggers[name]}, crashPoint{stage + ".after." + name, commandTriggers[name]})
+			points = append(points, crashPoint{stage + ".before." + name, commandTriggers[name]},
+				crashPoint{stage + ".after." + name, commandTriggers[name]})
 		}
 	}
 	for _, name := range sortedKeys(requestTriggers) {
-		points = append(points, crashPoint{"reply.before." + name, requestTriggers[name]}, crashPoint{"reply.after." + name, requestTriggers[name]})
+		points = append(points, crashPoint{"reply.before." + name, requestTriggers[name]},
+			crashPoint{"reply.after." + name, requestTriggers[name]})
 	}
 	for _, name := range []string{"publish", "hand", "resolve", "snapshot", "persist", "cut"} {
 		points = append(points, crashPoint{name + ".before", byWorkload}, crashPoint{name + ".after", byWorkload})

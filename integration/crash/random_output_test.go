@@ -19,13 +19,16 @@ import (
 // output and a file. The output that spctl returns must have the same checksum as the file.
 func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 	t.Parallel()
-	cluster, history := newTestCluster(t, 1, []*rig.Job{{Name: "tick", Every: 10, Targets: "m1", Machines: 1, Bytes: 10, Overlap: true}}, "")
+	cluster, history := newTestCluster(t, 1, []*rig.Job{
+		{Name: "tick", Every: 10, Targets: "m1", Machines: 1, Bytes: 10, Overlap: true},
+	}, "")
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	source := filepath.Join(cluster.Dir, "source")
 	jobYAML := fmt.Sprintf("random:\n  schedule: '0 0 1 1 *'\n  targets: m2\n"+
-		"  command: 'for i in 1 2 3 4 5 6 7 8 9; do head -c 100000 /dev/urandom | tee -a %s; sleep 0.8; done'\n", source)
+		"  command: 'for i in 1 2 3 4 5 6 7 8 9; do head -c 100000 /dev/urandom | tee -a %s; sleep 0.8; done'\n",
+		source)
 	if err := os.WriteFile(filepath.Join(cluster.Dir, "config", "random.yaml"), []byte(jobYAML), 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -60,7 +63,8 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 		}
 	}
 	waitForTargetState(t, cluster, id, "ok")
-	shell := exec.Command("bash", "-o", "pipefail", "-c", fmt.Sprintf("%s logs %s --raw | sha256sum; sha256sum < %s", cluster.Bin.CLI, id, source))
+	shell := exec.Command("bash", "-o", "pipefail", "-c",
+		fmt.Sprintf("%s logs %s --raw | sha256sum; sha256sum < %s", cluster.Bin.CLI, id, source))
 	shell.Env = append(os.Environ(), "SPCTL_ADDR=unix://"+filepath.Join(cluster.Dir, "n1.sock"))
 	out, err := shell.Output() // spctl prints its warnings to stderr
 	sums := strings.Split(strings.TrimSpace(string(out)), "\n")

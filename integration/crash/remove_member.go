@@ -55,7 +55,8 @@ func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 	if err := ch.background.Wait(); err != nil {
 		return err
 	}
-	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to be forgotten", func() error { return ch.operator.Forgotten(ctx, n) }); err != nil {
+	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to be forgotten",
+		func() error { return ch.operator.Forgotten(ctx, n) }); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join(n.Dir, "data")); err != nil {
@@ -65,5 +66,6 @@ func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 	if err := n.Start(); err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, time.Minute, n.Name+" to be a member again", func() error { return ch.cluster.Healthy(ctx) })
+	return rig.WaitFor(ctx, time.Minute, n.Name+" to be a member again",
+		func() error { return ch.cluster.Healthy(ctx) })
 }

@@ -115,7 +115,8 @@ func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (in
 		// are restarted.
 		for _, n := range ch.cluster.Nodes {
 			if n.Alive() && len(readHits(nodeCrashLogPath(n))) == hitsBefore[n] {
-				if err := armNode(n, ""); err != nil && !errors.Is(err, syscall.ESRCH) { // ESRCH: the node has just hit the point
+				// ESRCH: the node has just hit the point
+				if err := armNode(n, ""); err != nil && !errors.Is(err, syscall.ESRCH) {
 					return 0, err
 				}
 			}

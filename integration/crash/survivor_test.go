@@ -68,7 +68,8 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 		t.Error(v.Say())
 	}
 	if len(originalNodes) != 3 || len(cluster.Nodes) != 1 || ch.missingBytes == 0 {
-		t.Errorf("%d of %d nodes are left, %d bytes of output are said to be lacking", len(cluster.Nodes), len(originalNodes), ch.missingBytes)
+		t.Errorf("%d of %d nodes are left, %d bytes of output are said to be lacking",
+			len(cluster.Nodes), len(originalNodes), ch.missingBytes)
 	}
 	t.Logf("%d bytes of output are said to be lacking", ch.missingBytes)
 }

@@ -104,9 +104,11 @@ func (s *Sweep) Run(ctx context.Context) ([]Result, error) {
 			logf := func(format string, args ...any) {
 				logMu.Lock()
 				defer logMu.Unlock()
-				fmt.Fprintf(s.Log, "%s chain %d/%d: %s\n", time.Now().Format("15:04:05"), i+1, len(chains), fmt.Sprintf(format, args...))
+				fmt.Fprintf(s.Log, "%s chain %d/%d: %s\n",
+					time.Now().Format("15:04:05"), i+1, len(chains), fmt.Sprintf(format, args...))
 			}
-			results[i] = s.runChain(ctx, filepath.Join(s.Dir, fmt.Sprintf("chain%d", i+1)), s.Seed+uint64(i), cases, logf)
+			results[i] = s.runChain(ctx, filepath.Join(s.Dir, fmt.Sprintf("chain%d", i+1)), s.Seed+uint64(i),
+				cases, logf)
 			return nil
 		})
 	}
@@ -161,7 +163,8 @@ func Report(w io.Writer, results []Result, seed uint64) (failed int) {
 	})
 	hits, violations := 0, 0
 	for _, result := range sorted {
-		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Waits, result.Hits, len(result.Violations))
+		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Waits,
+			result.Hits, len(result.Violations))
 		hits = hits + result.Hits
 		violations = violations + len(result.Violations)
 	}

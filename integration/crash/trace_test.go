@@ -31,9 +31,10 @@ type traceEvent struct {
 }
 
 var (
-	markPattern       = regexp.MustCompile(`write\(1048576, "SPMARK ([^"]*)"`)
-	syncStartPattern  = regexp.MustCompile(`(?:fdatasync|fsync)\(\d+(?:</[^>]*>)?(?:\)| <unfinished)`)
-	syncOKPattern     = regexp.MustCompile(`(?:(?:fdatasync|fsync)\(\d+\)|<\.\.\. (?:fdatasync|fsync) resumed>\)?)\s*= 0`)
+	markPattern      = regexp.MustCompile(`write\(1048576, "SPMARK ([^"]*)"`)
+	syncStartPattern = regexp.MustCompile(`(?:fdatasync|fsync)\(\d+(?:</[^>]*>)?(?:\)| <unfinished)`)
+	syncOKPattern    = regexp.MustCompile(
+		`(?:(?:fdatasync|fsync)\(\d+\)|<\.\.\. (?:fdatasync|fsync) resumed>\)?)\s*= 0`)
 	syncFailedPattern = regexp.MustCompile(`(?:fdatasync|fsync).*= -1 EIO`)
 )
 
@@ -124,7 +125,10 @@ func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	trace := filepath.Join(cluster.Dir, "trace")
 	cluster.Env = []string{"SP_CRASHMARKS=1"}
 	node := cluster.Nodes[0]
-	node.Wrap = []string{"strace", "-f", "-qq", "-s", "100", "-e", "trace=fdatasync,fsync,write", "-e", "signal=none", "-b", "execve", "-o", trace}
+	node.Wrap = []string{
+		"strace", "-f", "-qq", "-s", "100", "-e", "trace=fdatasync,fsync,write", "-e", "signal=none", "-b", "execve",
+		"-o", trace,
+	}
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -214,7 +218,8 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	node := cluster.Nodes[0]
 	trace := filepath.Join(cluster.Dir, "trace")
 	from := time.Now()
-	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(node.Pid()), "-e", "trace=fdatasync,fsync,write",
+	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(node.Pid()), "-e",
+		"trace=fdatasync,fsync,write",
 		"-e", "signal=none", "-e", "inject=fdatasync:error=EIO:when=3+", "-o", trace)
 	if err := strace.Start(); err != nil {
 		t.Fatal(err)
@@ -270,5 +275,6 @@ func assertNothingAckedAfterFailure(t *testing.T, trace []traceEvent) {
 	if !syncFailed || storedBefore == 0 {
 		t.Errorf("the trace shows no failure after success: failed %v, stored before %d", syncFailed, storedBefore)
 	}
-	t.Logf("%d entries stored before the failure; %d proposals after it, none with an outcome", storedBefore, len(lateProposals))
+	t.Logf("%d entries stored before the failure; %d proposals after it, none with an outcome",
+		storedBefore, len(lateProposals))
 }

@@ -93,7 +93,8 @@ func (ch *chain) skewClocks(ctx context.Context, p crashPoint, setting string) e
 	from := time.Now()
 	err := ch.setClockOffset(ahead, "")
 	if err == nil {
-		err = rig.WaitFor(ctx, 40*time.Second, "a tick of the future to be claimed", func() error { return ch.checkClaimedAfter(ctx, time.Now().Add(ahead-5*time.Second)) })
+		err = rig.WaitFor(ctx, 40*time.Second, "a tick of the future to be claimed",
+			func() error { return ch.checkClaimedAfter(ctx, time.Now().Add(ahead-5*time.Second)) })
 	}
 	if err == nil && !isSingleNode {
 		var nodesToArm []*rig.Node

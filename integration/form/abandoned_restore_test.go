@@ -47,7 +47,8 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 	pipeReader, pipeWriter := io.Pipe()
 	slowErr := make(chan error, 1)
 	go func() {
-		_, err := tc.nodes[other].RestoreSnapshot(t.Context(), io.MultiReader(bytes.NewReader(firstHalf), pipeReader), false, false)
+		_, err := tc.nodes[other].RestoreSnapshot(t.Context(), io.MultiReader(bytes.NewReader(firstHalf), pipeReader),
+			false, false)
 		slowErr <- err
 	}()
 	tc.waitForSpooledBytes(other, 1)
@@ -70,12 +71,14 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 		}
 		for _, machine := range []string{"m1", "m2", "m3"} {
 			var output bytes.Buffer
-			if err := tc.nodes[i].Output(t.Context(), bulkRun, machine, 0, false, &output); err != nil || !bytes.Equal(output.Bytes(), expectedBulkOutput(machine)) {
+			if err := tc.nodes[i].Output(t.Context(), bulkRun, machine, 0, false, &output); err != nil ||
+				!bytes.Equal(output.Bytes(), expectedBulkOutput(machine)) {
 				t.Errorf("output of %s on n%d: %d bytes, %v", machine, i, output.Len(), err)
 			}
 		}
 	}
-	if got, err := tc.nodes[follower].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), true, false); err != nil || got.Value.Epoch != 2 {
+	if got, err := tc.nodes[follower].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), true,
+		false); err != nil || got.Value.Epoch != 2 {
 		t.Errorf("in the end: %+v, %v", got.Value, err)
 	}
 }

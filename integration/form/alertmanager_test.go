@@ -45,7 +45,8 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 		t.Fatal(err)
 	}
 	job := &rig.Job{Name: "fail", Every: 2, Targets: "m1", Machines: 1, Code: 1}
-	cluster, err := rig.NewCluster(t.TempDir(), bin, 1, []*rig.Job{job}, fmt.Sprintf("  notify: [am]\nsaltpeter_notify:\n  am: {alertmanager: 'http://%s'}\n", address))
+	cluster, err := rig.NewCluster(t.TempDir(), bin, 1, []*rig.Job{job},
+		fmt.Sprintf("  notify: [am]\nsaltpeter_notify:\n  am: {alertmanager: 'http://%s'}\n", address))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -57,7 +58,8 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 		t.Helper()
 		select {
 		case n := <-notifications:
-			if n.Status != status || len(n.Alerts) != 1 || n.Alerts[0].Labels["alertname"] != "SaltpeterJobFailed" || n.Alerts[0].Labels["job_name"] != "fail" || n.Alerts[0].Annotations["summary"] == "" {
+			if n.Status != status || len(n.Alerts) != 1 || n.Alerts[0].Labels["alertname"] != "SaltpeterJobFailed" ||
+				n.Alerts[0].Labels["job_name"] != "fail" || n.Alerts[0].Annotations["summary"] == "" {
 				t.Fatalf("want %s, got %+v", status, n)
 			}
 		case <-time.After(2 * time.Minute):
@@ -76,7 +78,9 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 func startAlertmanager(t *testing.T, binary, webhookURL string) string {
 	t.Helper()
 	dir := t.TempDir()
-	config := fmt.Sprintf("route: {receiver: people, group_wait: 1s, group_interval: 1s, repeat_interval: 1h}\nreceivers: [{name: people, webhook_configs: [{url: '%s'}]}]\n", webhookURL)
+	config := fmt.Sprintf(
+		"route: {receiver: people, group_wait: 1s, group_interval: 1s, repeat_interval: 1h}\n"+
+			"receivers: [{name: people, webhook_configs: [{url: '%s'}]}]\n", webhookURL)
 	if err := os.WriteFile(filepath.Join(dir, "config.yml"), []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -88,7 +92,8 @@ func startAlertmanager(t *testing.T, binary, webhookURL string) string {
 	if err := ln.Close(); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), binary, "--config.file="+filepath.Join(dir, "config.yml"), "--storage.path="+filepath.Join(dir, "data"), "--web.listen-address="+address, "--cluster.listen-address=")
+	cmd := exec.CommandContext(t.Context(), binary, "--config.file="+filepath.Join(dir, "config.yml"),
+		"--storage.path="+filepath.Join(dir, "data"), "--web.listen-address="+address, "--cluster.listen-address=")
 	cmd.Stderr = t.Output()
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

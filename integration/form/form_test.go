@@ -27,7 +27,8 @@ func TestThreeNodeClusterLifecycle(t *testing.T) {
 	for i := 1; i <= 3; i++ {
 		tc.waitFor("the node waits", func(ctx context.Context) (bool, error) {
 			got, err := tc.nodes[i].Status(ctx)
-			return err == nil && strings.Contains(got.Value.Forming, "not part of a cluster itself") && got.Value.Cluster.Leader == "", err
+			return err == nil && strings.Contains(got.Value.Forming, "not part of a cluster itself") &&
+				got.Value.Cluster.Leader == "", err
 		})
 	}
 	initialized, err := tc.nodes[1].InitCluster(t.Context())
@@ -139,7 +140,8 @@ func (tc *testCluster) assertLongRunOutput(run string) {
 			for k := 1; k <= 80; k++ {
 				fmt.Fprintf(&want, "line %d of %s\n", k, machine)
 			}
-			if err := n.Output(tc.t.Context(), run, machine, 0, false, &got); err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
+			if err := n.Output(tc.t.Context(), run, machine, 0, false, &got); err != nil ||
+				!bytes.Equal(got.Bytes(), want.Bytes()) {
 				tc.t.Errorf("output of %s on n%d: %d bytes of %d, %v", machine, i, got.Len(), want.Len(), err)
 			}
 		}
@@ -195,7 +197,9 @@ func (tc *testCluster) assertJobLogs(replacedNode int) {
 			}
 			for k := range runs.Items {
 				id := runs.Items[k].ID
-				for _, record := range []string{"###### Starting " + id + " at ", "###### Finished " + id + " at ", "\ntick " + id + "\n"} {
+				for _, record := range []string{
+					"###### Starting " + id + " at ", "###### Finished " + id + " at ", "\ntick " + id + "\n",
+				} {
 					if n := strings.Count("\n"+string(text), record); n != 1 {
 						return false, fmt.Errorf("%d times %q", n, record)
 					}
@@ -323,7 +327,8 @@ func TestNodeWithRolledBackDiskExits(t *testing.T) {
 	delete(tc.nodes, i)
 	n.Close()
 	log, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
-	if err != nil || n.proc.Proc.ProcessState.ExitCode() == 0 || !bytes.Contains(log, []byte("an older copy of this node's data directory")) {
+	if err != nil || n.proc.Proc.ProcessState.ExitCode() == 0 ||
+		!bytes.Contains(log, []byte("an older copy of this node's data directory")) {
 		t.Errorf("it ended with %d, %v", n.proc.Proc.ProcessState.ExitCode(), err)
 	}
 }

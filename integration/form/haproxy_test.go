@@ -94,7 +94,9 @@ func TestHAProxyFailover(t *testing.T) {
 func TestHAProxyDropsNoRequests(t *testing.T) {
 	tc := newTestCluster(t)
 	balancer := tc.Subnet + ".9"
-	tc.writeExtraConfig("often:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: 'true'\n  allow_overlap: 'i know what i am doing!'\n")
+	tc.writeExtraConfig(
+		"often:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: 'true'\n" +
+			"  allow_overlap: 'i know what i am doing!'\n")
 	allAddrs := []string{tc.addr(1), tc.addr(2), tc.addr(3)}
 	for i := 1; i <= 3; i++ {
 		tc.startNode(i, allAddrs...)
@@ -103,7 +105,8 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	leader := tc.waitHealthy(1)
 	log := tc.startHAProxy(balancer)
 	url := "http://" + balancer + ":8888/api/v1"
-	tc.waitFor("an answer through the balancer", func(context.Context) (bool, error) { return probeHTTP(t, http.MethodGet, url+"/jobs", "") == "", nil })
+	tc.waitFor("an answer through the balancer",
+		func(context.Context) (bool, error) { return probeHTTP(t, http.MethodGet, url+"/jobs", "") == "", nil })
 
 	ctx, stop := context.WithCancel(t.Context())
 	var reads, writes, retryableWrites, retryableReads atomic.Int64
@@ -121,7 +124,8 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 					continue
 				}
 				writes.Add(1)
-				if problem := probeHTTP(t, http.MethodPost, url+"/jobs/often/runs", fmt.Sprintf("lossless-%d-%d", i, k)); problem == retryLater {
+				if problem := probeHTTP(t, http.MethodPost, url+"/jobs/often/runs",
+					fmt.Sprintf("lossless-%d-%d", i, k)); problem == retryLater {
 					retryableWrites.Add(1)
 				} else if problem != "" {
 					t.Errorf("change: %s", problem)
@@ -139,7 +143,8 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	tc.waitFor("a thousand reads", func(context.Context) (bool, error) { return reads.Load() >= 1000, nil })
 	stop()
 	users.Wait()
-	t.Logf("%d reads, %d changes, of which %d were told to come again", reads.Load(), writes.Load(), retryableWrites.Load())
+	t.Logf("%d reads, %d changes, of which %d were told to come again",
+		reads.Load(), writes.Load(), retryableWrites.Load())
 	hostOverloaded := false
 	for line := range strings.Lines(log.String()) {
 		for i := 1; i <= 3; i++ {
@@ -164,10 +169,12 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	hungAt := time.Now()
-	tc.waitFor("the node that hangs to be taken out", func(context.Context) (bool, error) { return strings.Count(log.String(), downMessage) > downCount, nil })
+	tc.waitFor("the node that hangs to be taken out",
+		func(context.Context) (bool, error) { return strings.Count(log.String(), downMessage) > downCount, nil })
 	t.Logf("a node that hangs is out after %s", time.Since(hungAt).Round(time.Millisecond))
 	for range 30 { // a request that reached the hung node would wait for 75 s
-		if problem := probeHTTP(t, http.MethodGet, url+"/jobs", ""); problem != "" && (problem != retryLater || !hostOverloaded) {
+		if problem := probeHTTP(t, http.MethodGet, url+"/jobs", ""); problem != "" &&
+			(problem != retryLater || !hostOverloaded) {
 			t.Errorf("beside a node that hangs: %s", problem)
 		}
 	}

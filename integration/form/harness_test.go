@@ -118,7 +118,9 @@ func (tc *testCluster) startNode(i int, join ...string) {
 		n.proc.Args = append(n.proc.Args, "--join", strings.Join(join, ","))
 	}
 	var err error
-	if n.Client, err = client.New(client.Config{Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/n%d.sock", tc.dir, i)}}}); err != nil {
+	if n.Client, err = client.New(client.Config{
+		Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/n%d.sock", tc.dir, i)}},
+	}); err != nil {
 		tc.t.Fatal(err)
 	}
 	if err := n.proc.Start(); err != nil {
@@ -195,7 +197,8 @@ func (tc *testCluster) waitHealthy(i int) (leader int) {
 		got, err := tc.nodes[i].Cluster(ctx)
 		last = got.Value
 		// A node that has just started does not know the leader's name yet.
-		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 && strings.HasPrefix(last.Leader, "n"), err
+		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 &&
+			strings.HasPrefix(last.Leader, "n"), err
 	})
 	if _, err := fmt.Sscanf(last.Leader, "n%d", &leader); err != nil {
 		tc.t.Fatalf("leader %q", last.Leader)

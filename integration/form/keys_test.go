@@ -24,8 +24,10 @@ import (
 func (tc *testCluster) addGateJobs() (job string, openGate func()) {
 	tc.t.Helper()
 	file := tc.dir + "/gate"
-	text := fmt.Sprintf("gate:\n  schedule: '0 0 1 1 *'\n  targets: m2\n  command: 'while [ ! -e %s ]; do echo waiting; sleep 0.2; done; echo through'\n"+
-		"quick:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: echo quick\n", file)
+	text := fmt.Sprintf(
+		"gate:\n  schedule: '0 0 1 1 *'\n  targets: m2\n"+
+			"  command: 'while [ ! -e %s ]; do echo waiting; sleep 0.2; done; echo through'\n"+
+			"quick:\n  schedule: '0 0 1 1 *'\n  targets: m3\n  command: echo quick\n", file)
 	if err := os.WriteFile(tc.dir+"/config/gate.yaml", []byte(text), 0o600); err != nil {
 		tc.t.Fatal(err)
 	}
@@ -110,7 +112,8 @@ func TestKeyRotationDuringRun(t *testing.T) {
 	openGate()
 	tc.waitForSuccess(run)
 	var out bytes.Buffer
-	if err := tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out); err != nil || !strings.HasSuffix(out.String(), "waiting\nthrough\n") {
+	if err := tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out); err != nil ||
+		!strings.HasSuffix(out.String(), "waiting\nthrough\n") {
 		t.Errorf("output %q, %v", out.String(), err)
 	}
 	tc.restartAllWithKeys(newKey)
@@ -140,7 +143,8 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	if err != nil {
 		tc.t.Fatal(err)
 	}
-	if code := n.proc.Proc.ProcessState.ExitCode(); code != 1 || !strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
+	if code := n.proc.Proc.ProcessState.ExitCode(); code != 1 ||
+		!strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
 		tc.t.Errorf("n%d ended with %d:\n%s", i, code, text[max(0, len(text)-2000):])
 	}
 }
@@ -174,7 +178,8 @@ func TestMemberMissesKeyRotation(t *testing.T) {
 		tc.waitFor(fmt.Sprintf("n%d to say why n3 is not there", i), func(ctx context.Context) (bool, error) {
 			got, err := tc.nodes[i].Health(ctx)
 			for _, c := range got.Value.Checks {
-				if c.Node == "n3" && strings.Contains(c.Text, "answers, but it has none of this node's keys: it was down while the cluster's key was rotated") {
+				if c.Node == "n3" && strings.Contains(c.Text,
+					"answers, but it has none of this node's keys: it was down while the cluster's key was rotated") {
 					return true, nil
 				}
 			}
@@ -183,7 +188,8 @@ func TestMemberMissesKeyRotation(t *testing.T) {
 	}
 	tc.waitFor("n3 to say what it lacks", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[3].Status(ctx)
-		return strings.Contains(got.Value.Forming, "copy the key file from one of them, and restart this node"), cmp.Or(err, errors.New(got.Value.Forming))
+		return strings.Contains(got.Value.Forming,
+			"copy the key file from one of them, and restart this node"), cmp.Or(err, errors.New(got.Value.Forming))
 	})
 	tc.stopNode(3, syscall.SIGTERM)
 	tc.keyFiles[3] = tc.keyFiles[1]

@@ -58,7 +58,8 @@ func TestNewFeaturesWaitForOlderNode(t *testing.T) {
 	tc.writeExtraConfig("saltpeter_config: {elasticsearch: '" + searchServer.URL + "'}\n")
 	tc.waitFor("the search server says what it waits for", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[1].Status(ctx)
-		if err == nil && (len(got.Value.Readers) != 1 || !strings.Contains(got.Value.Readers[0].Problem, "has to be upgraded")) {
+		if err == nil &&
+			(len(got.Value.Readers) != 1 || !strings.Contains(got.Value.Readers[0].Problem, "has to be upgraded")) {
 			err = fmt.Errorf("%+v", got.Value.Readers)
 		}
 		return err == nil, err
@@ -70,7 +71,8 @@ func TestNewFeaturesWaitForOlderNode(t *testing.T) {
 			t.Fatal("files were taken that a member does not know")
 		}
 		text := fmt.Sprint(got.Value.Problems)
-		return strings.Contains(text, "node n3 ") && strings.Contains(text, "doesn't know shadow yet"), cmp.Or(err, errors.New(text))
+		return strings.Contains(text, "node n3 ") && strings.Contains(text, "doesn't know shadow yet"), cmp.Or(err,
+			errors.New(text))
 	})
 	tc.assertPushRejected(2, "n3")
 	tc.assertSameEvents()

@@ -26,7 +26,8 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		var message struct {
 			Changes []struct{ ID, Job, Kind string }
 		}
-		if err := json.NewDecoder(r.Body).Decode(&message); err != nil || len(message.Changes) != 1 || message.Changes[0].Job != "fail" || message.Changes[0].Kind != "failed" {
+		if err := json.NewDecoder(r.Body).Decode(&message); err != nil || len(message.Changes) != 1 ||
+			message.Changes[0].Job != "fail" || message.Changes[0].Kind != "failed" {
 			t.Errorf("%v: %+v", err, message)
 			return
 		}
@@ -44,7 +45,9 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		}
 	}))
 	t.Cleanup(receiver.Close)
-	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, []*rig.Job{{Name: "fail", Every: 1, Targets: "m1", Machines: 1, Code: 1}},
+	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, []*rig.Job{
+		{Name: "fail", Every: 1, Targets: "m1", Machines: 1, Code: 1},
+	},
 		fmt.Sprintf("  notify: [ops]\nsaltpeter_notify:\n  ops: {webhook: '%s'}\n", receiver.URL))
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +71,8 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatalf("nothing came after %d leaders died", killedLeaders)
 		}
-		if elapsed := time.Since(start); (killedLeaders > 0 && elapsed > 30*time.Second) || (firstID != "" && id != firstID) {
+		if elapsed := time.Since(start); (killedLeaders > 0 && elapsed > 30*time.Second) ||
+			(firstID != "" && id != firstID) {
 			t.Errorf("after %d leaders died it came after %s, as %s, first %s", killedLeaders, elapsed, id, firstID)
 		} else {
 			t.Logf("after %d leaders died it came after %s", killedLeaders, elapsed.Round(time.Millisecond))

@@ -19,7 +19,8 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tc := newTestCluster(t)
 			const jobSuffix = ", targets: m1, command: 'true', allow_overlap: 'i know what i am doing!'}\n"
-			tc.writeExtraConfig("gone: {schedule: '* * * * * *'" + jobSuffix + "moved: {schedule: '* * * * * *'" + jobSuffix)
+			tc.writeExtraConfig(
+				"gone: {schedule: '* * * * * *'" + jobSuffix + "moved: {schedule: '* * * * * *'" + jobSuffix)
 			var join []string
 			if nodeCount == 1 {
 				tc.startNode(1)
@@ -45,7 +46,8 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 				tc.stopNode(i, syscall.SIGTERM)
 			}
 			stoppedAt := time.Now()
-			if err := os.WriteFile(tc.dir+"/config/more.yaml", []byte("moved: {schedule: '0 0 1 1 *'"+jobSuffix), 0o644); err != nil {
+			if err := os.WriteFile(tc.dir+"/config/more.yaml", []byte("moved: {schedule: '0 0 1 1 *'"+jobSuffix),
+				0o644); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Until(stoppedAt.Truncate(time.Second).Add(3 * time.Second))) // miss two ticks
@@ -65,7 +67,9 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if s := skips.Items; len(s) != 1 || s[0].Reason != "changed" || !s[0].First.Time().Equal(last.Add(time.Second)) || s[0].Last.Time().Before(stoppedAt.Add(time.Second)) {
+				if s := skips.Items; len(s) != 1 || s[0].Reason != "changed" ||
+					!s[0].First.Time().Equal(last.Add(time.Second)) ||
+					s[0].Last.Time().Before(stoppedAt.Add(time.Second)) {
 					t.Errorf("%s ran last at %s, and then there is: %+v", job, last, s)
 				}
 			}

@@ -26,7 +26,8 @@ func (tc *testCluster) writePushDir(name, job string) (dir string) {
 	}
 	text = append(text, job+": {schedule: never, targets: m1, command: hostname}\n"...)
 	if err == nil {
-		err = os.WriteFile(dir+"/jobs.yaml", append([]byte("\uFEFF"), bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n"))...), 0o600)
+		err = os.WriteFile(dir+"/jobs.yaml",
+			append([]byte("\uFEFF"), bytes.ReplaceAll(text, []byte("\n"), []byte("\r\n"))...), 0o600)
 	}
 	if err != nil {
 		tc.t.Fatal(err)
@@ -56,7 +57,8 @@ func TestConfigPushThroughFollower(t *testing.T) {
 	follower, other := leader%3+1, (leader+1)%3+1
 	dir, lateDir := tc.writePushDir("mine", "fresh"), tc.writePushDir("late", "other")
 
-	dryRunOutput := tc.assertSpctlPrints(follower, 0, []string{"config", "push", dir, "--dry-run"}, "+ fresh\n", "nothing was changed")
+	dryRunOutput := tc.assertSpctlPrints(follower, 0, []string{"config", "push", dir, "--dry-run"}, "+ fresh\n",
+		"nothing was changed")
 	base := regexp.MustCompile(`--from (\d+)`).FindStringSubmatch(dryRunOutput)
 	if base == nil {
 		t.Fatal(dryRunOutput)
@@ -67,16 +69,20 @@ func TestConfigPushThroughFollower(t *testing.T) {
 		got, err := tc.nodes[other].Job(ctx, "fresh")
 		return err == nil && got.Value.Command == "hostname", err
 	})
-	tc.assertSpctlPrints(other, 5, []string{"config", "push", lateDir, "--from", base[1]}, "they would add other; remove fresh", "the changes since revision "+base[1]+": remove fresh")
+	tc.assertSpctlPrints(other, 5, []string{"config", "push", lateDir, "--from", base[1]},
+		"they would add other; remove fresh", "the changes since revision "+base[1]+": remove fresh")
 
 	tc.writeExtraConfig("waits: {schedule: never, targets: m1, command: date}\n")
 	tc.startNode(leader, tc.addr(1), tc.addr(2), tc.addr(3))
 	tc.waitHealthy(leader)
-	tc.assertSpctlPrints(leader, 8, []string{"config", "reload"}, "the files are ignored until you run: spctl config source files", "add waits")
-	tc.assertSpctlPrints(leader, 0, []string{"config", "source"}, "pushed by ", "files differ from the active configuration")
+	tc.assertSpctlPrints(leader, 8, []string{"config", "reload"},
+		"the files are ignored until you run: spctl config source files", "add waits")
+	tc.assertSpctlPrints(leader, 0, []string{"config", "source"}, "pushed by ",
+		"files differ from the active configuration")
 	tc.assertSpctlPrints(leader, 3, []string{"jobs", "show", "waits"})
 
-	tc.assertSpctlPrints(other, 0, []string{"config", "source", "files", "--dry-run"}, "+ waits\n", "- fresh\n", "nothing was changed")
+	tc.assertSpctlPrints(other, 0, []string{"config", "source", "files", "--dry-run"}, "+ waits\n", "- fresh\n",
+		"nothing was changed")
 	tc.assertSpctlPrints(other, 0, []string{"config", "source", "files"}, " are active")
 	tc.assertSpctlPrints(follower, 0, []string{"jobs", "show", "waits"}, "date")
 	tc.assertSpctlPrints(follower, 3, []string{"jobs", "show", "fresh"})
@@ -95,6 +101,7 @@ func (tc *testCluster) assertPushRejected(i int, oldNode string) {
 	dir := tc.writePushDir(fmt.Sprintf("refused-%d", i), "fresh")
 	tc.waitFor("the refusal names "+oldNode, func(context.Context) (bool, error) {
 		got := tc.spctl(i, 5, "config", "push", dir)
-		return strings.Contains(got, "spctl config push: node "+oldNode+" (") && strings.Contains(got, "upgrade it first"), fmt.Errorf("%s", got)
+		return strings.Contains(got, "spctl config push: node "+oldNode+" (") &&
+			strings.Contains(got, "upgrade it first"), fmt.Errorf("%s", got)
 	})
 }

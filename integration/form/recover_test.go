@@ -52,7 +52,8 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	}
 	tc.stopNode(3, syscall.SIGKILL)
 	tc.runRecover(3, 1) // fails because there is no terminal for the confirmation
-	if got := tc.runRecover(3, 0, "--dry-run"); !strings.Contains(got, "3 members") || !strings.Contains(got, "Nothing was changed") {
+	if got := tc.runRecover(3, 0, "--dry-run"); !strings.Contains(got, "3 members") ||
+		!strings.Contains(got, "Nothing was changed") {
 		t.Errorf("dry run: %s", got)
 	}
 	if got := tc.runRecover(3, 0, "-y"); !strings.Contains(got, "Recovered.") {

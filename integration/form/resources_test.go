@@ -45,8 +45,11 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 	names := []string{"slow", "wide", "queue", "last"}
 	jobs := "saltpeter_config: {resources: {db: 2}}\n"
 	for i, targets := range []string{"m1", "m1,m2,m3,m4,m5,m6", "m2", "m3,m4"} {
-		jobs += fmt.Sprintf("%s:\n  schedule: '*/%d * * * * *'\n  targets: '%s'\n  target_type: list\n  uses: db\n  overlap: wait\n"+
-			"  command: 'echo begin $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s; sleep 0.%d; echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n", names[i], 3+i, targets, commandLog, 4+i, commandLog)
+		jobs += fmt.Sprintf(
+			"%s:\n  schedule: '*/%d * * * * *'\n  targets: '%s'\n  target_type: list\n  uses: db\n  overlap: wait\n"+
+				"  command: 'echo begin $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s; sleep 0.%d; "+
+				"echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n", names[i], 3+i, targets, commandLog,
+			4+i, commandLog)
 	}
 	tc.writeExtraConfig(jobs)
 	tc.Played = 6

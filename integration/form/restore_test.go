@@ -22,7 +22,8 @@ import (
 // spctl runs spctl against node i and checks the exit code. It returns stdout followed by stderr.
 func (tc *testCluster) spctl(i, wantCode int, args ...string) string {
 	tc.t.Helper()
-	cmd := exec.Command(tc.Bin.CLI, append([]string{"--addr", fmt.Sprintf("unix://%s/n%d.sock", tc.dir, i)}, args...)...)
+	cmd := exec.Command(tc.Bin.CLI,
+		append([]string{"--addr", fmt.Sprintf("unix://%s/n%d.sock", tc.dir, i)}, args...)...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, _ := cmd.Output() // the exit code is checked below
@@ -67,7 +68,8 @@ func TestSaveAndRestore(t *testing.T) {
 		t.Errorf("save: %s", got)
 	}
 	tc.spctl(follower, 5, "snapshot", "save", file) // fails because the file exists
-	if got := tc.spctl(follower, 0, "snapshot", "inspect", file); !strings.Contains(got, "epoch 1") || !strings.Contains(got, "2 jobs") {
+	if got := tc.spctl(follower, 0, "snapshot", "inspect", file); !strings.Contains(got, "epoch 1") ||
+		!strings.Contains(got, "2 jobs") {
 		t.Errorf("inspect: %s", got)
 	}
 	var laterRun client.Answer[api.Run]
@@ -78,14 +80,16 @@ func TestSaveAndRestore(t *testing.T) {
 	})
 	tc.stopNode(down, syscall.SIGKILL)
 
-	if got := tc.spctl(follower, 0, "snapshot", "restore", file, "--dry-run"); !strings.Contains(got, "Nothing was changed") {
+	if got := tc.spctl(follower, 0, "snapshot", "restore", file, "--dry-run"); !strings.Contains(got,
+		"Nothing was changed") {
 		t.Errorf("dry run: %s", got)
 	}
 	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); err != nil {
 		t.Fatalf("a dry run changed something: %v", err)
 	}
 	tc.spctl(follower, 5, "snapshot", "restore", file) // fails because there is no terminal for the confirmation
-	if got := tc.spctl(follower, 0, "snapshot", "restore", file, "-y"); !strings.Contains(got, "restored on 2/3 nodes (epoch 2") {
+	if got := tc.spctl(follower, 0, "snapshot", "restore", file, "-y"); !strings.Contains(got,
+		"restored on 2/3 nodes (epoch 2") {
 		t.Errorf("restore: %s", got)
 	}
 	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
@@ -143,7 +147,8 @@ func (tc *testCluster) waitForLateResults(run string) {
 			if want.Len() == 0 {
 				want = output
 			}
-			if !bytes.Equal(output.Bytes(), want.Bytes()) || !strings.HasPrefix(output.String(), "line 1 of "+machine) || !strings.HasSuffix(output.String(), "line 80 of "+machine+"\n") {
+			if !bytes.Equal(output.Bytes(), want.Bytes()) || !strings.HasPrefix(output.String(),
+				"line 1 of "+machine) || !strings.HasSuffix(output.String(), "line 80 of "+machine+"\n") {
 				tc.t.Errorf("output of %s on n%d: %q", machine, i, output.String())
 			}
 		}

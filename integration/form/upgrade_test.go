@@ -106,7 +106,8 @@ func (tc *testCluster) assertNewCommandRejected(i int, oldNodes ...string) {
 			tc.t.Fatal("a command that a member does not know was taken")
 		}
 		namesOldNode := slices.ContainsFunc(oldNodes, func(n string) bool {
-			return strings.HasPrefix(err.Error(), "node "+n+" (0.9) doesn't know ") && strings.HasSuffix(err.Error(), " yet: upgrade it first")
+			return strings.HasPrefix(err.Error(), "node "+n+" (0.9) doesn't know ") &&
+				strings.HasSuffix(err.Error(), " yet: upgrade it first")
 		})
 		return namesOldNode && saltpeter.CodeOf(err) == saltpeter.CodeConflict, err
 	})
@@ -127,7 +128,8 @@ func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
 	delete(tc.nodes, 3)
 	n.Close()
 	text, err := os.ReadFile(tc.dir + "/n3.log")
-	if err != nil || n.proc.Proc.ProcessState.Success() || !strings.Contains(string(text), "it is older than what the cluster has used") {
+	if err != nil || n.proc.Proc.ProcessState.Success() ||
+		!strings.Contains(string(text), "it is older than what the cluster has used") {
 		tc.t.Errorf("the older program ended with %v, %v", n.proc.Proc.ProcessState, err)
 	}
 	tc.Nodes[3-1].Bin = ""
@@ -138,7 +140,8 @@ func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
 	tc.startNode(4, tc.addr(1))
 	tc.waitFor("the older program is not admitted", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[4].Status(ctx)
-		if err == nil && !strings.Contains(got.Value.Forming, "its program (version 0.9) is older than what this cluster uses") {
+		if err == nil &&
+			!strings.Contains(got.Value.Forming, "its program (version 0.9) is older than what this cluster uses") {
 			err = fmt.Errorf("forming: %q", got.Value.Forming)
 		}
 		return err == nil, err

@@ -17,7 +17,10 @@ func Build(dir, tags string) (Binaries, error) {
 	if err != nil {
 		return Binaries{}, err
 	}
-	bin := Binaries{filepath.Join(dir, "saltpeter"), filepath.Join(dir, "sp_wrapper"), filepath.Join(dir, "spctl"), filepath.Join(dir, "testcommand")}
+	bin := Binaries{
+		filepath.Join(dir, "saltpeter"), filepath.Join(dir, "sp_wrapper"), filepath.Join(dir, "spctl"),
+		filepath.Join(dir, "testcommand"),
+	}
 	cmd := exec.Command("go", "build", "-tags", tags, "-o", dir+"/",
 		"./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl", "./integration/rig/testcommand")
 	cmd.Dir = root

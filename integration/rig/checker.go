@@ -57,7 +57,8 @@ func (e *Evidence) Size() string {
 			}
 		}
 	}
-	summary := fmt.Sprintf("%d ticks, %d runs, %d executions, %d KiB of output, machines %v", ticks, len(e.runs), executions, outputBytes>>10, states)
+	summary := fmt.Sprintf("%d ticks, %d runs, %d executions, %d KiB of output, machines %v",
+		ticks, len(e.runs), executions, outputBytes>>10, states)
 	if len(e.gapBytes) > 0 {
 		summary += fmt.Sprintf(", %d KiB lacking in %d outputs", e.Lacking()>>10, len(e.gapBytes))
 	}
@@ -115,7 +116,8 @@ func Check(e Evidence) []Violation {
 	for key, executions := range e.executions {
 		at := time.Unix(0, executions[0].Start.unixNano)
 		if len(executions) > 1 {
-			c.report("G1", at, "%s on %s was started %d times: %v", key.Instance, key.Machine, len(executions), executions)
+			c.report("G1", at, "%s on %s was started %d times: %v",
+				key.Instance, key.Machine, len(executions), executions)
 		}
 		if !recorded[key] && !c.mayBeDiscarded(at, epochSlack) {
 			c.report("G4", at, "%s on %s was executed and is not in the replicated state", key.Instance, key.Machine)
@@ -200,15 +202,18 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 	at := *run.Claimed
 	executions := c.executions[key]
 	reportTarget := func(promise, format string, args ...any) {
-		c.report(promise, at, "%s on %s is %s: %s (%s)", run.ID, target.Machine, target.State, fmt.Sprintf(format, args...), target.Text)
+		c.report(promise, at, "%s on %s is %s: %s (%s)",
+			run.ID, target.Machine, target.State, fmt.Sprintf(format, args...), target.Text)
 	}
 	if target.TwoHosts {
 		reportTarget("G4", "two hosts are said to use the id")
 	}
-	if run.Scheduled != nil && len(executions) > 0 && executions[0].Start.unixNano < run.Scheduled.Add(-c.history.skewAt(*run.Scheduled)).UnixNano() {
+	if run.Scheduled != nil && len(executions) > 0 &&
+		executions[0].Start.unixNano < run.Scheduled.Add(-c.history.skewAt(*run.Scheduled)).UnixNano() {
 		reportTarget("G2", "it was started before its tick")
 	}
-	if len(executions) > 0 && c.hadMaintenanceThroughout(target.Machine, *run.Claimed, time.Unix(0, executions[0].Start.unixNano)) {
+	if len(executions) > 0 &&
+		c.hadMaintenanceThroughout(target.Machine, *run.Claimed, time.Unix(0, executions[0].Start.unixNano)) {
 		reportTarget("G5", "it was started under the machine's maintenance")
 	}
 	ended := len(executions) > 0 && executions[0].end != nil
@@ -217,7 +222,8 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		switch {
 		case !ended:
 			reportTarget("G4", "the execution log has no end (%d starts)", len(executions))
-		case target.Code == nil || *target.Code != executions[0].end.code || (target.State == "ok") != (*target.Code == 0):
+		case target.Code == nil || *target.Code != executions[0].end.code ||
+			(target.State == "ok") != (*target.Code == 0):
 			reportTarget("G4", "the execution log ended with %d", executions[0].end.code)
 		}
 		c.checkOutput(reportTarget, key, job, target, true)
@@ -232,7 +238,8 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
 	case "lost":
-		if !c.wrapperWasKilled(run, target) && !(target.Text == restoredText && target.Presumed && c.mayBeRestoredUnfinished(run)) {
+		if !c.wrapperWasKilled(run, target) &&
+			!(target.Text == restoredText && target.Presumed && c.mayBeRestoredUnfinished(run)) {
 			reportTarget("G4", "its wrapper was not hurt")
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
@@ -252,13 +259,16 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 // minionMayHaveBeenDown reports whether the machine's minion may have been down at any time during run.
 func (c *checker) minionMayHaveBeenDown(machine string, run *Run) bool {
 	return slices.ContainsFunc(c.history.minionOutages[machine], func(away outage) bool {
-		return run.Claimed != nil && run.Ended != nil && away.from.Before(*run.Ended) && away.to.Add(outageSlack).After(*run.Claimed)
+		return run.Claimed != nil && run.Ended != nil && away.from.Before(*run.Ended) &&
+			away.to.Add(outageSlack).After(*run.Claimed)
 	})
 }
 
 // checkNotStarted checks a target whose state means that the command never started. The execution log must agree, and
 // there must be a valid reason.
-func (c *checker) checkNotStarted(reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int) {
+func (c *checker) checkNotStarted(
+	reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int,
+) {
 	if startCount > 0 {
 		reportTarget("G4", "it was started")
 	}
@@ -282,7 +292,8 @@ func (c *checker) checkNotStarted(reportTarget func(promise, format string, args
 // mayHaveHadMaintenance reports whether the machine may have been under maintenance at any time during run.
 func (c *checker) mayHaveHadMaintenance(machine string, run *Run) bool {
 	for _, window := range c.history.windows {
-		if window.scope == "machine" && window.name == machine && window.startSent.Before(run.endedOr(time.Now())) && window.mayBeActiveAt(maxTime(*run.Claimed, window.startSent)) {
+		if window.scope == "machine" && window.name == machine && window.startSent.Before(run.endedOr(time.Now())) &&
+			window.mayBeActiveAt(maxTime(*run.Claimed, window.startSent)) {
 			return true
 		}
 	}
@@ -320,9 +331,11 @@ type Crash struct {
 // wrapperWasKilled reports whether the target's wrapper was armed to be killed, or a standby wrapper on its machine was
 // killed during run.
 func (c *checker) wrapperWasKilled(run *Run, target *Target) bool {
-	return c.Crashed[Key{target.Launch, target.Machine}] || slices.ContainsFunc(c.WaitingCrashed, func(crash Crash) bool {
-		return crash.Machine == target.Machine && run.Claimed != nil && crash.At.After(*run.Claimed) && crash.At.Before(run.endedOr(time.Now()))
-	})
+	return c.Crashed[Key{target.Launch, target.Machine}] ||
+		slices.ContainsFunc(c.WaitingCrashed, func(crash Crash) bool {
+			return crash.Machine == target.Machine && run.Claimed != nil && crash.At.After(*run.Claimed) &&
+				crash.At.Before(run.endedOr(time.Now()))
+		})
 }
 
 // anyWrapperWasKilled reports whether wrapperWasKilled is true for any run of the job on this machine.
@@ -342,24 +355,32 @@ func (c *checker) anyWrapperWasKilled(job, machine string) bool {
 
 // checkOutput compares the stored output with the bytes that the command writes. If wantComplete is false, the command
 // may have been cut off, so a prefix is enough.
-func (c *checker) checkOutput(reportTarget func(promise, format string, args ...any), key Key, job *Job, target *Target, wantComplete bool) {
+func (c *checker) checkOutput(
+	reportTarget func(promise, format string, args ...any), key Key, job *Job, target *Target, wantComplete bool,
+) {
 	want := Output(key.Instance, key.Machine, job.Bytes)
 	got := c.output[key]
 	switch {
 	case c.gapBytes[key] > 0 && (target.LeftOut == 0 || c.restoredRuns[key.Instance]):
 		// The test deleted part of this output from all nodes.
-		if total := len(got) + c.gapBytes[key]; c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut || total > len(want) || (wantComplete && total != len(want)) || !matchesWithGaps(want, got) {
-			reportTarget("G3", "%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out", len(got), c.gapBytes[key], len(want), c.deletedBytes[key], target.LeftOut)
+		if total := len(got) + c.gapBytes[key]; c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut ||
+			total > len(want) || (wantComplete && total != len(want)) || !matchesWithGaps(want, got) {
+			reportTarget("G3",
+				"%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out",
+				len(got), c.gapBytes[key], len(want), c.deletedBytes[key], target.LeftOut)
 		}
 	case target.LeftOut != 0 && c.restoredRuns[key.Instance]:
 		// The restored state did not contain part of this output.
-		if total := len(got) + target.LeftOut; total > len(want) || (wantComplete && total != len(want)) || !matchesWithGaps(want, got) {
-			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d", len(got), target.LeftOut, len(want))
+		if total := len(got) + target.LeftOut; total > len(want) || (wantComplete && total != len(want)) ||
+			!matchesWithGaps(want, got) {
+			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d",
+				len(got), target.LeftOut, len(want))
 		}
 	case target.LeftOut != 0:
 		reportTarget("G3", "%d bytes were left out", target.LeftOut)
 	case wantComplete && !bytes.Equal(got, want), !bytes.HasPrefix(want, got):
-		reportTarget("G3", "%d bytes of output, the command wrote %d; the first %d are right", len(got), len(want), commonPrefixLen(got, want))
+		reportTarget("G3", "%d bytes of output, the command wrote %d; the first %d are right",
+			len(got), len(want), commonPrefixLen(got, want))
 	}
 }
 

@@ -24,18 +24,23 @@ func (c *checker) checkRetries(job *Job) {
 		}
 		var failed []string
 		for _, target := range c.Targets[run.ID] {
-			if !target.Presumed && slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, target.State) {
+			if !target.Presumed &&
+				slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, target.State) {
 				failed = append(failed, target.Machine)
 			}
 		}
 		if run.State == "failed" && run.KilledBy == "" && run.Retry.Number < job.Retries && len(failed) > 0 &&
-			len(retriesByParent[run.ID]) == 0 && run.Retry.Next == "" && run.Retry.Dropped == "" && run.Retry.At == nil { // a run that was collected early may not name its retry yet
-			c.report("retry", *run.Claimed, "run %s failed on %v, is not tried again and does not say why", run.ID, failed)
+			// a run that was collected early may not name its retry yet
+			len(retriesByParent[run.ID]) == 0 && run.Retry.Next == "" && run.Retry.Dropped == "" &&
+			run.Retry.At == nil {
+			c.report("retry", *run.Claimed, "run %s failed on %v, is not tried again and does not say why",
+				run.ID, failed)
 		}
 		for _, retry := range retriesByParent[run.ID] {
 			for _, target := range c.Targets[retry.ID] {
 				if !slices.Contains(failed, target.Machine) {
-					c.report("retry", *retry.Claimed, "run %s tries %s again, where run %s did not fail for sure", retry.ID, target.Machine, run.ID)
+					c.report("retry", *retry.Claimed, "run %s tries %s again, where run %s did not fail for sure",
+						retry.ID, target.Machine, run.ID)
 				}
 			}
 		}
@@ -77,7 +82,8 @@ func (c *checker) checkDependentRuns(job *Job) {
 			continue
 		}
 		if count := started[run.ID]; count > 1 || (count == 0 && run.State == "ok" && !c.hasLateResult(run)) {
-			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it", run.ID, run.State, job.Name, count)
+			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it",
+				run.ID, run.State, job.Name, count)
 		}
 	}
 }

@@ -38,7 +38,8 @@ func (c *checker) checkTicks(job *Job) {
 			decisions = min(decisions, 1)
 		}
 		if decisions != 1 && (decisions > 1 || !c.decisionMayBeDiscarded(at)) {
-			c.report("G2", at, "tick %d of %s has %d runs and the skips %v", tick, job.Name, runsByTick[tick], skips[tick])
+			c.report("G2", at, "tick %d of %s has %d runs and the skips %v",
+				tick, job.Name, runsByTick[tick], skips[tick])
 		}
 		if runsByTick[tick] > 0 && c.jobHadMaintenance(job.Name, at) {
 			c.report("G5", at, "tick %d of %s has a run, within a maintenance", tick, job.Name)
@@ -74,7 +75,8 @@ func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 			ticks = min(ticks, series.Count)
 		}
 		if ticks != series.Count {
-			c.report("G2", series.First, "a series of %d skips (%s) of %s spans %d ticks", series.Count, series.Reason, job.Name, ticks)
+			c.report("G2", series.First, "a series of %d skips (%s) of %s spans %d ticks",
+				series.Count, series.Reason, job.Name, ticks)
 		}
 	}
 	return reasons
@@ -82,7 +84,9 @@ func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 
 // jobHadMaintenance reports whether the job was certainly under maintenance at the given time.
 func (c *checker) jobHadMaintenance(job string, at time.Time) bool {
-	return slices.ContainsFunc(c.history.windows, func(w *Span) bool { return w.coversJob(job) && w.mustBeActiveAt(at) })
+	return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
+		return w.coversJob(job) && w.mustBeActiveAt(at)
+	})
 }
 
 // isValidSkipReason reports whether reason can explain why the job's tick at the given time was skipped.
@@ -93,7 +97,8 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 	case "maintenance":
 		// A window must cover the tick, or the time at which the tick was decided.
 		return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
-			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) && (w.endAcked.IsZero() || w.endAcked.After(at))
+			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) &&
+				(w.endAcked.IsZero() || w.endAcked.After(at))
 		})
 	case "missed":
 		// Either the tick's grace period expired while no node could decide it, or it was blocked by the run of another
@@ -101,16 +106,21 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 		if c.history.skewAt(at) > 0 {
 			return true
 		}
-		if !job.Overlap && slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool { return d.from.Before(at.Add(maxClaimDelay)) && d.to.Add(outageSlack).After(at) }) {
+		if !job.Overlap && slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
+			return d.from.Before(at.Add(maxClaimDelay)) && d.to.Add(outageSlack).After(at)
+		}) {
 			return true
 		}
 		grace := max(time.Duration(job.misfireGrace())*time.Second, 2*time.Second)
-		if slices.ContainsFunc(c.runs, func(r Run) bool { return r.Scheduled != nil && r.Scheduled.Equal(at) && r.Claimed.Sub(at) > grace }) {
+		if slices.ContainsFunc(c.runs, func(r Run) bool {
+			return r.Scheduled != nil && r.Scheduled.Equal(at) && r.Claimed.Sub(at) > grace
+		}) {
 			// The host was so busy that everything due at that time was decided late.
 			return true
 		}
 		return slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
-			return d.from.Before(at.Add(grace)) && d.to.Add(outageSlack).After(at.Add(grace)) && d.to.Sub(d.from)+outageSlack >= grace
+			return d.from.Before(at.Add(grace)) && d.to.Add(outageSlack).After(at.Add(grace)) &&
+				d.to.Sub(d.from)+outageSlack >= grace
 		})
 	default:
 		return false
@@ -130,8 +140,10 @@ func (c *checker) checkOverlaps(job *Job) {
 	for machine, executions := range byMachine {
 		slices.SortFunc(executions, func(a, b Execution) int { return int(a.Start.unixNano - b.Start.unixNano) })
 		for i := 1; i < len(executions); i++ {
-			if previous := executions[i-1]; previous.end != nil && previous.end.unixNano > executions[i].Start.unixNano {
-				c.report("overlap", time.Unix(0, executions[i].Start.unixNano), "%s on %s began while %s ran", executions[i].Start.instance, machine, previous.Start.instance)
+			if previous := executions[i-1]; previous.end != nil &&
+				previous.end.unixNano > executions[i].Start.unixNano {
+				c.report("overlap", time.Unix(0, executions[i].Start.unixNano), "%s on %s began while %s ran",
+					executions[i].Start.instance, machine, previous.Start.instance)
 			}
 		}
 	}
@@ -153,7 +165,8 @@ func (c *checker) checkManualRuns() {
 			continue
 		}
 		if len(byKey[key]) != 1 || byKey[key][0] != id {
-			c.report("G4", c.finalWindow.startSent, "start %s was acknowledged as %s, the replicated state has %v", key, id, byKey[key])
+			c.report("G4", c.finalWindow.startSent, "start %s was acknowledged as %s, the replicated state has %v",
+				key, id, byKey[key])
 		}
 	}
 }

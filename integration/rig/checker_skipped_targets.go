@@ -17,13 +17,15 @@ func (c *checker) checkStopAfterFailures(job *Job) {
 	}
 	failed := make(map[string]int)
 	for key, executions := range c.executions {
-		if execution := executions[0]; execution.Start.Job == job.Name && execution.end != nil && execution.end.code != 0 {
+		if execution := executions[0]; execution.Start.Job == job.Name && execution.end != nil &&
+			execution.end.code != 0 {
 			failed[key.Instance]++
 		}
 	}
 	for i := range c.runs {
 		if run := &c.runs[i]; failed[run.ID] > job.StopAfter {
-			c.report("stop", *run.Claimed, "run %s failed on %d machines, and was to stop after %d", run.ID, failed[run.ID], job.StopAfter)
+			c.report("stop", *run.Claimed, "run %s failed on %d machines, and was to stop after %d",
+				run.ID, failed[run.ID], job.StopAfter)
 		}
 	}
 }
@@ -32,7 +34,8 @@ func (c *checker) checkStopAfterFailures(job *Job) {
 func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool {
 	failures := 0
 	for _, other := range c.Targets[run.ID] {
-		if (other.State != "ok" && other.State != "maintenance" && !strings.Contains(other.Text, stopAfterFailuresText)) || other.Replaced {
+		if (other.State != "ok" && other.State != "maintenance" &&
+			!strings.Contains(other.Text, stopAfterFailuresText)) || other.Replaced {
 			failures++
 		}
 	}
@@ -41,12 +44,16 @@ func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool 
 
 // checkOverlapSkip checks a target that was skipped because another run of the job was still running on its machine.
 // The target's text must name that run.
-func (c *checker) checkOverlapSkip(reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int) {
+func (c *checker) checkOverlapSkip(
+	reportTarget func(promise, format string, args ...any), job *Job, run *Run, target *Target, startCount int,
+) {
 	if startCount > 0 {
 		reportTarget("G4", "it was started")
 	}
 	blockerID, _, _ := strings.Cut(target.Text, " ")
-	blockerIndex := slices.IndexFunc(c.runs, func(o Run) bool { return o.ID == blockerID && o.Job == run.Job && blockerID != run.ID })
+	blockerIndex := slices.IndexFunc(c.runs, func(o Run) bool {
+		return o.ID == blockerID && o.Job == run.Job && blockerID != run.ID
+	})
 	if job.Overlap || blockerIndex < 0 {
 		reportTarget("overlap", "no other run is named that goes on there")
 		return
@@ -56,7 +63,8 @@ func (c *checker) checkOverlapSkip(reportTarget func(promise, format string, arg
 			continue
 		}
 		executions := c.executions[Key{blockerID, target.Machine}]
-		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) || time.Unix(0, executions[0].end.unixNano).Add(outageSlack).After(*run.Claimed) {
+		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) ||
+			time.Unix(0, executions[0].end.unixNano).Add(outageSlack).After(*run.Claimed) {
 			return
 		}
 	}

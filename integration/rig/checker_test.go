@@ -38,17 +38,23 @@ func validEvidence() Evidence {
 		Targets: map[string][]Target{
 			"a_10": {{Machine: "m1", State: "ok", Code: intPtr(0), Launch: "L1"}},
 			"a_30": {{Machine: "m1", State: "failed", Code: intPtr(3), Launch: "L2"}},
-			"b_1":  {{Machine: "m1", State: "killed", Code: intPtr(143), Launch: "L3"}, {Machine: "m2", State: "killed", Code: intPtr(143), Launch: "L3"}},
-			"b_2":  {{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Launch: "L4"}, {Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4"}},
+			"b_1": {{Machine: "m1", State: "killed", Code: intPtr(143), Launch: "L3"},
+				{Machine: "m2", State: "killed", Code: intPtr(143), Launch: "L3"}},
+			"b_2": {{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Launch: "L4"},
+				{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4"}},
 		},
-		skips:      map[string][]skipSeries{"a": {{Reason: "overlap", First: *atSecond(20), Last: *atSecond(20), Count: 1}}},
+		skips: map[string][]skipSeries{
+			"a": {{Reason: "overlap", First: *atSecond(20), Last: *atSecond(20), Count: 1}},
+		},
 		output:     map[Key][]byte{},
 		executions: map[Key][]Execution{},
 		Crashed:    map[Key]bool{{"L4", "m1"}: true},
 	}
 	addExecution := func(id, machine string, job *Job, from, to float64, code int) {
 		key := Key{id, machine}
-		execution := Execution{Start: logLine{Job: job.Name, instance: id, machine: machine, unixNano: atSecond(from).UnixNano()}}
+		execution := Execution{
+			Start: logLine{Job: job.Name, instance: id, machine: machine, unixNano: atSecond(from).UnixNano()},
+		}
 		e.output[key] = Output(id, machine, job.Bytes)
 		if to > 0 {
 			execution.end = &logLine{Job: job.Name, unixNano: atSecond(to).UnixNano(), code: code}
@@ -78,17 +84,23 @@ func TestCheckReportsViolations(t *testing.T) {
 		name, promise string
 		corrupt       func(e *Evidence)
 	}{
-		{"a second start", "G1", func(e *Evidence) { e.executions[key] = append(e.executions[key], e.executions[key][0]) }},
-		{"an execution that the replicated state lacks", "G4", func(e *Evidence) { e.executions[Key{"x", "m1"}] = e.executions[key] }},
+		{"a second start", "G1", func(e *Evidence) {
+			e.executions[key] = append(e.executions[key], e.executions[key][0])
+		}},
+		{"an execution that the replicated state lacks", "G4",
+			func(e *Evidence) { e.executions[Key{"x", "m1"}] = e.executions[key] }},
 		{"a tick without run or skip", "G2", func(e *Evidence) { e.skips = nil }},
-		{"a tick with run and skip", "G2", func(e *Evidence) { e.skips["a"][0].First, e.skips["a"][0].Count = *atSecond(10), 2 }},
+		{"a tick with run and skip", "G2",
+			func(e *Evidence) { e.skips["a"][0].First, e.skips["a"][0].Count = *atSecond(10), 2 }},
 		{"a tick with two runs", "G2", func(e *Evidence) { e.runs[1].Scheduled = atSecond(10) }},
 		{"a wrong count of skips", "G2", func(e *Evidence) { e.skips["a"][0].Count = 2 }},
 		{"a missed tick without an outage", "G2", func(e *Evidence) { e.skips["a"][0].Reason = "missed" }},
-		{"a skip for maintenance without one", "G2", func(e *Evidence) { e.history.windows, e.skips["a"][0].Reason = nil, "maintenance" }},
+		{"a skip for maintenance without one", "G2",
+			func(e *Evidence) { e.history.windows, e.skips["a"][0].Reason = nil, "maintenance" }},
 		{"an overlap skip of a job that may overlap", "G2", func(e *Evidence) { e.jobs[0].Overlap = true }},
 		{"a run at a second that is not due", "G2", func(e *Evidence) { e.runs[0].Scheduled = atSecond(11) }},
-		{"a start before the tick", "G2", func(e *Evidence) { e.executions[key][0].Start.unixNano = atSecond(9.9).UnixNano() }},
+		{"a start before the tick", "G2",
+			func(e *Evidence) { e.executions[key][0].Start.unixNano = atSecond(9.9).UnixNano() }},
 		{"a lost byte", "G3", func(e *Evidence) { e.output[key] = e.output[key][:19] }},
 		{"a doubled byte", "G3", func(e *Evidence) { e.output[key] = append(e.output[key], 0) }},
 		{"a wrong byte of a lost command", "G3", func(e *Evidence) { e.output[Key{"b_2", "m1"}][0] ^= 1 }},
@@ -97,7 +109,8 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"another code", "G4", func(e *Evidence) { e.Targets["a_30"][0].Code = intPtr(4) }},
 		{"not started, and was", "G4", func(e *Evidence) { e.Targets["a_10"][0].State = "not-started" }},
 		{"maintenance, and was started", "G4", func(e *Evidence) { e.Targets["a_10"][0].State = "maintenance" }},
-		{"not started for no reason", "start", func(e *Evidence) { delete(e.executions, key); e.Targets["a_10"][0].State = "not-started" }},
+		{"not started for no reason", "start",
+			func(e *Evidence) { delete(e.executions, key); e.Targets["a_10"][0].State = "not-started" }},
 		{"unreachable while another machine's minion was away", "start", func(e *Evidence) {
 			delete(e.executions, key)
 			e.Targets["a_10"][0].State = "unreachable"
@@ -120,15 +133,26 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"a machine that is missing", "G4", func(e *Evidence) { e.Targets["b_2"] = e.Targets["b_2"][:1] }},
 		{"a claim under maintenance", "G5", func(e *Evidence) { e.runs[3].Claimed = atSecond(37) }},
 		{"a tick's run within a maintenance", "G5", func(e *Evidence) {
-			e.history.windows = append(e.history.windows, &Span{scope: "job", name: "a", startSent: *atSecond(8), startAcked: *atSecond(9)})
+			e.history.windows = append(e.history.windows, &Span{
+				scope: "job", name: "a", startSent: *atSecond(8), startAcked: *atSecond(9),
+			})
 		}},
 		{"a start on a machine under maintenance", "G5", func(e *Evidence) {
-			e.history.windows = append(e.history.windows, &Span{scope: "machine", name: "m1", startSent: *atSecond(8), startAcked: *atSecond(9), endSent: *atSecond(11), endAcked: *atSecond(11)})
+			e.history.windows = append(e.history.windows, &Span{
+				scope:      "machine",
+				name:       "m1",
+				startSent:  *atSecond(8),
+				startAcked: *atSecond(9),
+				endSent:    *atSecond(11),
+				endAcked:   *atSecond(11),
+			})
 		}},
 		{"a claim before its tick", "G2", func(e *Evidence) { e.runs[0].Claimed = atSecond(9.9) }},
-		{"an acknowledged start that a node did not know", "G6", func(e *Evidence) { e.history.staleReads = []staleRead{{*atSecond(12), "b_1", "n2"}} }},
+		{"an acknowledged start that a node did not know", "G6",
+			func(e *Evidence) { e.history.staleReads = []staleRead{{*atSecond(12), "b_1", "n2"}} }},
 		{"a failure that is not tried again", "retry", func(e *Evidence) { e.jobs[0].Retries = 1 }},
-		{"a retry where nothing failed", "retry", func(e *Evidence) { e.runs[3].Cause, e.runs[3].Parent = "retry", "b_1" }},
+		{"a retry where nothing failed", "retry",
+			func(e *Evidence) { e.runs[3].Cause, e.runs[3].Parent = "retry", "b_1" }},
 		{"a success that starts nothing", "after", func(e *Evidence) { e.jobs[1].After = "a" }},
 		{"a machine that has its turn after too many failures", "stop", func(e *Evidence) {
 			e.jobs[1].StopAfter = 1
@@ -142,20 +166,24 @@ func TestCheckReportsViolations(t *testing.T) {
 		}},
 		{"a machine that is left out for a run that is over", "overlap", func(e *Evidence) {
 			delete(e.executions, Key{"a_30", "m1"})
-			e.jobs[0].ByMachine, e.Targets["a_30"][0] = true, Target{Machine: "m1", State: "overlap", Text: "a_10 still goes on here"}
+			e.jobs[0].ByMachine, e.Targets["a_30"][0] = true, Target{
+				Machine: "m1", State: "overlap", Text: "a_10 still goes on here",
+			}
 			e.executions[key][0].end.unixNano = atSecond(30).Add(-outageSlack - time.Second).UnixNano()
 		}},
 		{"a machine that is left out for no run", "overlap", func(e *Evidence) {
 			delete(e.executions, Key{"a_30", "m1"})
 			e.jobs[0].ByMachine, e.Targets["a_30"][0] = true, Target{Machine: "m1", State: "overlap"}
 		}},
-		{"one command of a job during another", "overlap", func(e *Evidence) { e.executions[key][0].end.unixNano = atSecond(30.5).UnixNano() }},
+		{"one command of a job during another", "overlap",
+			func(e *Evidence) { e.executions[key][0].end.unixNano = atSecond(30.5).UnixNano() }},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			e := validEvidence()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
+			if violations := Check(e); !slices.ContainsFunc(violations,
+				func(v Violation) bool { return v.Promise == tt.promise }) {
 				t.Errorf("no broken %s among %v", tt.promise, violations)
 			}
 		})

@@ -85,7 +85,8 @@ func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.cod
 // isRejection reports whether err is a client error that a retry would not change.
 func isRejection(err error) bool {
 	var statusErr *statusError
-	return errors.As(err, &statusErr) && statusErr.code >= 400 && statusErr.code < 500 && statusErr.code != http.StatusTooManyRequests && statusErr.code != http.StatusRequestTimeout
+	return errors.As(err, &statusErr) && statusErr.code >= 400 && statusErr.code < 500 &&
+		statusErr.code != http.StatusTooManyRequests && statusErr.code != http.StatusRequestTimeout
 }
 
 // request sends one request to the node and returns the response body. A []byte body is sent unchanged, and any other
@@ -133,7 +134,9 @@ func (n *Node) request(ctx context.Context, method, path string, body any, heade
 
 // requestAnyNode tries each live node once, with a short timeout, until a node accepts or rejects the request.
 // Successive calls start with different nodes.
-func (c *Cluster) requestAnyNode(ctx context.Context, method, path string, body any, header http.Header) ([]byte, error) {
+func (c *Cluster) requestAnyNode(
+	ctx context.Context, method, path string, body any, header http.Header,
+) ([]byte, error) {
 	var errs []error
 	first := int(c.nextNode.Add(1))
 	for i := range c.Nodes {
@@ -155,7 +158,9 @@ func (c *Cluster) requestAnyNode(ctx context.Context, method, path string, body 
 var errNoResponse = errors.New("no node answered")
 
 // requestWithRetry repeats a request until it succeeds or is rejected, for up to 40 seconds.
-func (c *Cluster) requestWithRetry(ctx context.Context, method, path string, body any, header http.Header) (respBody []byte, err error) {
+func (c *Cluster) requestWithRetry(
+	ctx context.Context, method, path string, body any, header http.Header,
+) (respBody []byte, err error) {
 	for deadline := time.Now().Add(40 * time.Second); ; {
 		respBody, err = c.requestAnyNode(ctx, method, path, body, header)
 		if err == nil || isRejection(err) || ctx.Err() != nil || time.Now().After(deadline) {
@@ -213,7 +218,8 @@ func (n *Node) Leads(ctx context.Context) bool {
 	defer cancel()
 	var status nodeStatus
 	b, err := n.request(ctx, http.MethodGet, "/status", nil, nil)
-	return err == nil && json.Unmarshal(b, &status) == nil && status.Node.Role == "leader" && status.Cluster.Leader == n.Name
+	return err == nil && json.Unmarshal(b, &status) == nil && status.Node.Role == "leader" &&
+		status.Cluster.Leader == n.Name
 }
 
 // Knows returns an error unless the node responds and knows a leader.

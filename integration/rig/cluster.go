@@ -38,14 +38,24 @@ type Cluster struct {
 
 // NewCluster creates the cluster's directories, key and configuration in dir. It does not start any process.
 func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfig string) (*Cluster, error) {
-	c := &Cluster{Subnet: vnet.Loopback(), Dir: dir, Bin: bin, jobs: jobs, extraConfig: extraConfig, Played: 3, Wrapper: bin.Wrapper}
+	c := &Cluster{
+		Subnet:      vnet.Loopback(),
+		Dir:         dir,
+		Bin:         bin,
+		jobs:        jobs,
+		extraConfig: extraConfig,
+		Played:      3,
+		Wrapper:     bin.Wrapper,
+	}
 	for _, job := range jobs {
 		c.Played = max(c.Played, job.Machines)
 	}
 	for i := range nodeCount {
 		c.Nodes = append(c.Nodes, newNode(c, i))
 	}
-	for _, subdir := range []string{c.configDir(), c.ExecutionLogDir(), filepath.Join(dir, "machines"), filepath.Join(dir, "wrapper-log")} {
+	for _, subdir := range []string{
+		c.configDir(), c.ExecutionLogDir(), filepath.Join(dir, "machines"), filepath.Join(dir, "wrapper-log"),
+	} {
 		if err := os.MkdirAll(subdir, 0o755); err != nil {
 			return nil, err
 		}

@@ -34,7 +34,14 @@ func (c *Cluster) Rest(ctx context.Context, timeout time.Duration) error {
 
 // Collect reads the replicated state and the execution logs. finalWindow is the maintenance window that ended the test.
 func (c *Cluster) Collect(ctx context.Context, history *History, finalWindow *Span) (Evidence, error) {
-	e := Evidence{jobs: c.jobs, history: history, finalWindow: finalWindow, Targets: map[string][]Target{}, skips: map[string][]skipSeries{}, output: map[Key][]byte{}}
+	e := Evidence{
+		jobs:        c.jobs,
+		history:     history,
+		finalWindow: finalWindow,
+		Targets:     map[string][]Target{},
+		skips:       map[string][]skipSeries{},
+		output:      map[Key][]byte{},
+	}
 	if c.Single != nil {
 		e.jobs = append(slices.Clip(e.jobs), c.Single)
 	}
@@ -117,7 +124,8 @@ func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 			targets[i] = targetPage.Items
 			outputs[i] = map[Key][]byte{}
 			for _, target := range targetPage.Items {
-				if outputs[i][Key{e.runs[i].ID, target.Machine}], err = read(path + "/" + target.Machine + "/output?format=raw"); err != nil {
+				if outputs[i][Key{e.runs[i].ID, target.Machine}], err = read(
+					path + "/" + target.Machine + "/output?format=raw"); err != nil {
 					return err
 				}
 			}

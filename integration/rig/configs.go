@@ -29,7 +29,10 @@ func (c *Cluster) TurnedBack(ctx context.Context) (violations []Violation, revis
 	firstByDigest := map[string]uint64{}
 	for _, rev := range list {
 		if earlier, known := firstByDigest[rev.Digest]; known {
-			violations = append(violations, Violation{"config", rev.Since, fmt.Sprintf("revision %d has the files of revision %d again, by %s", rev.Number, earlier, rev.Node)})
+			violations = append(violations, Violation{
+				"config", rev.Since,
+				fmt.Sprintf("revision %d has the files of revision %d again, by %s", rev.Number, earlier, rev.Node),
+			})
 			continue
 		}
 		firstByDigest[rev.Digest] = rev.Number
@@ -60,7 +63,8 @@ func (c *Cluster) TransferTo(ctx context.Context, n *Node) error {
 		if n.Leads(ctx) {
 			return nil
 		}
-		_, err := c.requestAnyNode(ctx, http.MethodPost, "/cluster/transfer-leader", map[string]string{"to": n.Name}, nil)
+		_, err := c.requestAnyNode(ctx, http.MethodPost, "/cluster/transfer-leader",
+			map[string]string{"to": n.Name}, nil)
 		return err
 	})
 }

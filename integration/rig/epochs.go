@@ -117,7 +117,9 @@ func (c *checker) decisionMayBeDiscarded(tick time.Time) bool {
 
 // spansEpoch reports whether an epoch may have begun between from and to.
 func (c *checker) spansEpoch(from, to time.Time) bool {
-	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool { return !from.After(e.activateAcked) && !to.Before(e.captureStart) })
+	return slices.ContainsFunc(c.history.epochs, func(e *Epoch) bool {
+		return !from.After(e.activateAcked) && !to.Before(e.captureStart)
+	})
 }
 
 // mayBeDiscarded reports whether a restore may have removed an event at the given time from the replicated state.
@@ -174,7 +176,8 @@ func (c *checker) lockHeldFromEarlierEpoch(job, machine string, run *Run) bool {
 	for key, executions := range c.executions {
 		for _, execution := range executions {
 			at := time.Unix(0, execution.Start.unixNano)
-			if key.Machine != machine || execution.Start.Job != job || key.Instance == run.ID || execution.end == nil || !c.spansEpoch(at, *run.Claimed) {
+			if key.Machine != machine || execution.Start.Job != job || key.Instance == run.ID || execution.end == nil ||
+				!c.spansEpoch(at, *run.Claimed) {
 				continue
 			}
 			if at.Before(run.endedOr(time.Now())) && execution.end.unixNano > run.Claimed.UnixNano() {

@@ -12,13 +12,25 @@ import (
 func evidenceWithRestore() Evidence {
 	e := validEvidence()
 	e.history.epochs = []*Epoch{{
-		captureStart: *atSecond(14.5), captureEnd: *atSecond(14.6), activateSent: *atSecond(16), activateAcked: *atSecond(17), discardsChanges: true,
-		window: &Span{scope: "all", startSent: *atSecond(16), startAcked: *atSecond(17), endSent: *atSecond(22), endAcked: *atSecond(22)},
+		captureStart:    *atSecond(14.5),
+		captureEnd:      *atSecond(14.6),
+		activateSent:    *atSecond(16),
+		activateAcked:   *atSecond(17),
+		discardsChanges: true,
+		window: &Span{
+			scope:      "all",
+			startSent:  *atSecond(16),
+			startAcked: *atSecond(17),
+			endSent:    *atSecond(22),
+			endAcked:   *atSecond(22),
+		},
 	}}
 	e.history.windows = append(e.history.windows, e.history.epochs[0].window)
 	e.Targets["b_2"][1] = Target{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4", LeftOut: 2, Back: true}
 	e.output[Key{"b_2", "m2"}] = e.output[Key{"b_2", "m2"}][2:]
-	e.Targets["b_2"][0] = Target{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Text: restoredText, Launch: "L4"}
+	e.Targets["b_2"][0] = Target{
+		Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Text: restoredText, Launch: "L4",
+	}
 	e.Crashed = nil
 	e.executions[Key{"b_2", "m1"}][0].end = &logLine{Job: "b", unixNano: atSecond(18).UnixNano()}
 	addUnrecordedExecution(&e, 15)
@@ -29,7 +41,9 @@ func evidenceWithRestore() Evidence {
 // addUnrecordedExecution adds an execution that is missing from the replicated state.
 func addUnrecordedExecution(e *Evidence, at float64) {
 	end := &logLine{Job: "b", unixNano: atSecond(at + 0.1).UnixNano()}
-	e.executions[Key{"b_9", "m1"}] = []Execution{{Start: logLine{Job: "b", instance: "b_9", machine: "m1", unixNano: atSecond(at).UnixNano()}, end: end}}
+	e.executions[Key{"b_9", "m1"}] = []Execution{
+		{Start: logLine{Job: "b", instance: "b_9", machine: "m1", unixNano: atSecond(at).UnixNano()}, end: end},
+	}
 }
 
 func TestCheckAcceptsValidRestore(t *testing.T) {
@@ -52,7 +66,8 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 	}{
 		{"an unknown execution before", "G4", func(e *Evidence) { addUnrecordedExecution(e, 14) }},
 		{"an unknown execution after", "G4", func(e *Evidence) { addUnrecordedExecution(e, 25) }},
-		{"an unknown execution where nothing is forgotten", "G4", func(e *Evidence) { e.history.epochs[0].discardsChanges = false }},
+		{"an unknown execution where nothing is forgotten", "G4",
+			func(e *Evidence) { e.history.epochs[0].discardsChanges = false }},
 		{"a second start of a forgotten run", "G1", func(e *Evidence) {
 			k := Key{"b_9", "m1"}
 			e.executions[k] = append(e.executions[k], e.executions[k][0])
@@ -61,7 +76,9 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 		{"a claim in its maintenance", "G5", func(e *Evidence) { e.runs[3].Claimed = atSecond(18) }},
 		{"a tick without run or skip", "G2", func(e *Evidence) { e.skips = nil }},
 		{"a forgotten tick that has a run again", "G2", func(e *Evidence) {
-			e.history.epochs[0].runsBefore = []Run{{ID: "a_again", Job: "a", Scheduled: atSecond(10), Claimed: atSecond(15)}}
+			e.history.epochs[0].runsBefore = []Run{
+				{ID: "a_again", Job: "a", Scheduled: atSecond(10), Claimed: atSecond(15)},
+			}
 		}},
 		{"an acknowledged start before", "G4", func(e *Evidence) { e.history.startedAt["forgotten"] = *atSecond(14) }},
 		{"an acknowledged start after", "G4", func(e *Evidence) { e.history.startedAt["forgotten"] = *atSecond(23) }},
@@ -76,7 +93,8 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := evidenceWithRestore()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
+			if violations := Check(e); !slices.ContainsFunc(violations,
+				func(v Violation) bool { return v.Promise == tt.promise }) {
 				t.Errorf("no broken %s among %v", tt.promise, violations)
 			}
 		})
@@ -91,7 +109,8 @@ func TestLockHeldFromEarlierEpoch(t *testing.T) {
 		t.Error("the forgotten run was over")
 	}
 	e.executions[Key{"b_9", "m1"}][0].end = &logLine{unixNano: atSecond(18).Add(time.Millisecond).UnixNano()}
-	if !c.lockHeldFromEarlierEpoch("b", "m1", laterRun) || c.lockHeldFromEarlierEpoch("b", "m2", laterRun) || c.lockHeldFromEarlierEpoch("a", "m2", laterRun) {
+	if !c.lockHeldFromEarlierEpoch("b", "m1", laterRun) || c.lockHeldFromEarlierEpoch("b", "m2", laterRun) ||
+		c.lockHeldFromEarlierEpoch("a", "m2", laterRun) {
 		t.Error("the forgotten run held the lock of b on m1")
 	}
 }

@@ -79,7 +79,8 @@ func ReadExecutions(dir string) (map[Key][]Execution, error) {
 func parseLogLine(text string) (line logLine, err error) {
 	var event string
 	text = strings.TrimSuffix(text, "\n")
-	n, err := fmt.Sscanf(text, "%s %s %s %s %d %d %d %d", &event, &line.Job, &line.instance, &line.machine, &line.pid, &line.ppid, &line.unixNano, &line.code)
+	n, err := fmt.Sscanf(text, "%s %s %s %s %d %d %d %d",
+		&event, &line.Job, &line.instance, &line.machine, &line.pid, &line.ppid, &line.unixNano, &line.code)
 	if err != nil || n != 8 || (event != "start" && event != "end") {
 		return line, fmt.Errorf("line %q: %w", text, err)
 	}
@@ -128,7 +129,8 @@ func (c *Cluster) Running(job string) (n int, err error) {
 func (e *Evidence) Ended(job string, from, to time.Time) (n int) {
 	for _, executions := range e.executions {
 		for _, x := range executions {
-			if x.Start.Job == job && x.end != nil && x.end.unixNano >= from.UnixNano() && x.end.unixNano < to.UnixNano() {
+			if x.Start.Job == job && x.end != nil && x.end.unixNano >= from.UnixNano() &&
+				x.end.unixNano < to.UnixNano() {
 				n++
 			}
 		}

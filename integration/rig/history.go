@@ -64,7 +64,13 @@ type staleRead struct {
 
 // NewHistory returns an empty History.
 func NewHistory() *History {
-	return &History{Started: map[string]string{}, rejectedKeys: map[string]bool{}, killedRuns: map[string]bool{}, minionOutages: map[string][]outage{}, startedAt: map[string]time.Time{}}
+	return &History{
+		Started:       map[string]string{},
+		rejectedKeys:  map[string]bool{},
+		killedRuns:    map[string]bool{},
+		minionOutages: map[string][]outage{},
+		startedAt:     map[string]time.Time{},
+	}
 }
 
 // Down records a period during which a node was not working.
@@ -107,7 +113,9 @@ func (o *Operator) StartManualRun(ctx context.Context, job string) (string, erro
 func (o *Operator) RunSingle(ctx context.Context) error {
 	job := o.C.Single
 	_, err := o.startRun(ctx, "/exec", map[string]any{
-		"command": job.command(o.C, fmt.Sprintf("%g", job.Seconds)), "targets": strings.Split(job.Targets, ","), "target_type": "list",
+		"command":     job.command(o.C, fmt.Sprintf("%g", job.Seconds)),
+		"targets":     strings.Split(job.Targets, ","),
+		"target_type": "list",
 	})
 	return err
 }
@@ -192,7 +200,8 @@ func (o *Operator) Maintain(ctx context.Context, scope, name string) (*Span, err
 	o.H.mu.Lock()
 	o.H.windows = append(o.H.windows, window)
 	o.H.mu.Unlock()
-	_, err := o.C.requestWithRetry(ctx, http.MethodPut, windowPath(scope, name), map[string]any{"forever": true, "reason": "test"}, nil)
+	_, err := o.C.requestWithRetry(ctx, http.MethodPut, windowPath(scope, name),
+		map[string]any{"forever": true, "reason": "test"}, nil)
 	window.startAcked = time.Now()
 	window.startUnconfirmed = err != nil
 	return window, err
@@ -299,7 +308,8 @@ func (o *Operator) MaintainFor(ctx context.Context, turn int) error {
 // PassToken creates an API token and revokes it.
 func (o *Operator) PassToken(ctx context.Context) error {
 	name := fmt.Sprintf("%s-%d", o.P, time.Now().UnixNano())
-	_, err := o.C.requestWithRetry(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"}, nil)
+	_, err := o.C.requestWithRetry(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"},
+		nil)
 	if err == nil || isRejection(err) { // an earlier attempt may have created the token
 		_, err = o.C.requestWithRetry(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)
 	}

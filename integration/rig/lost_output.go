@@ -99,7 +99,8 @@ func (c *Cluster) fetchGapBytes(ctx context.Context, key Key) (n int, err error)
 			Bytes int `json:"bytes"`
 		} `json:"gaps"`
 	}
-	b, err := c.requestAnyNode(ctx, http.MethodGet, "/runs/"+url.PathEscape(key.Instance)+"/machines/"+key.Machine+"/output?limit=1", nil, nil)
+	b, err := c.requestAnyNode(ctx, http.MethodGet,
+		"/runs/"+url.PathEscape(key.Instance)+"/machines/"+key.Machine+"/output?limit=1", nil, nil)
 	if err == nil {
 		err = json.Unmarshal(b, &chunk)
 	}

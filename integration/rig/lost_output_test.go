@@ -57,7 +57,8 @@ func TestCheckReportsUnexplainedGaps(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := evidenceWithLostOutput()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "G3" }) {
+			if violations := Check(e); !slices.ContainsFunc(violations,
+				func(v Violation) bool { return v.Promise == "G3" }) {
 				t.Errorf("found %v", violations)
 			}
 		})
@@ -68,7 +69,9 @@ func TestCheckReportsUnexplainedGaps(t *testing.T) {
 // at 16.
 func evidenceWithRemoval() Evidence {
 	e := validEvidence()
-	e.history.removals = []*removal{{name: "n2", sentAt: *atSecond(12), forgottenAt: *atSecond(13), replacedAt: *atSecond(16)}}
+	e.history.removals = []*removal{
+		{name: "n2", sentAt: *atSecond(12), forgottenAt: *atSecond(13), replacedAt: *atSecond(16)},
+	}
 	newEvents := func() []nodeEvent {
 		return []nodeEvent{
 			{Time: *atSecond(1), Actor: "n1", Text: "v1"}, {Time: *atSecond(1), Actor: "n2", Text: "v1"},
@@ -92,10 +95,14 @@ func TestCheckReportsRemovalViolations(t *testing.T) {
 	}{
 		{"never forgotten", func(e *Evidence) { e.nodeEvents["n2"] = slices.Delete(e.nodeEvents["n2"], 2, 3) }},
 		{"forgotten twice", func(e *Evidence) {
-			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{Time: *atSecond(14), Actor: "n2", Text: nodeForgottenText})
+			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{
+				Time: *atSecond(14), Actor: "n2", Text: nodeForgottenText,
+			})
 		}},
 		{"a member is forgotten", func(e *Evidence) {
-			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{Time: *atSecond(14), Actor: "n3", Text: nodeForgottenText})
+			e.nodeEvents["n1"] = append(e.nodeEvents["n1"], nodeEvent{
+				Time: *atSecond(14), Actor: "n3", Text: nodeForgottenText,
+			})
 		}},
 		{"it comes back", func(e *Evidence) { e.nodeEvents["n1"][3].Time = atSecond(14).Add(time.Millisecond) }},
 		{"it comes back for good", func(e *Evidence) { e.history.removals[0].replacedAt = time.Time{} }},
@@ -104,7 +111,8 @@ func TestCheckReportsRemovalViolations(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := evidenceWithRemoval()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "members" }) {
+			if violations := Check(e); !slices.ContainsFunc(violations,
+				func(v Violation) bool { return v.Promise == "members" }) {
 				t.Errorf("found %v", violations)
 			}
 		})

@@ -64,7 +64,8 @@ func (o *Operator) Forgotten(ctx context.Context, n *Node) error {
 	defer o.H.mu.Unlock()
 	last := o.H.removals[len(o.H.removals)-1]
 	for _, event := range events {
-		if event.Text == nodeForgottenText && event.Actor == n.Name && !event.Time.Before(last.sentAt.Add(-eventTimeSlack)) {
+		if event.Text == nodeForgottenText && event.Actor == n.Name &&
+			!event.Time.Before(last.sentAt.Add(-eventTimeSlack)) {
 			last.forgottenAt = event.Time
 			return nil
 		}
@@ -144,7 +145,8 @@ func (c *checker) checkRemovals() {
 		}
 		for _, r := range c.history.removals {
 			if forgottenCount[r] != 1 {
-				c.report("members", r.sentAt, "%s: %s was removed once, and forgotten %d times", node, r.name, forgottenCount[r])
+				c.report("members", r.sentAt, "%s: %s was removed once, and forgotten %d times",
+					node, r.name, forgottenCount[r])
 			}
 		}
 	}
@@ -162,7 +164,8 @@ func (c *checker) removalBefore(event nodeEvent) (last *removal) {
 
 // nameUnusedAt reports whether, at the given time, the removed node was already forgotten and not yet replaced.
 func (r *removal) nameUnusedAt(at time.Time) bool {
-	return at.After(r.forgottenAt.Add(eventTimeSlack)) && (r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack)))
+	return at.After(r.forgottenAt.Add(eventTimeSlack)) &&
+		(r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack)))
 }
 
 // Everywhere requests path from every node, and returns an error unless all requests succeed.

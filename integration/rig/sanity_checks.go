@@ -72,7 +72,8 @@ func (c *Cluster) Complaints() []Violation {
 					at = t
 				}
 			}
-			if strings.HasPrefix(text, "panic:") || strings.HasPrefix(text, "error:") || strings.Contains(text, "DATA RACE") || strings.Contains(text, "level=ERROR") {
+			if strings.HasPrefix(text, "panic:") || strings.HasPrefix(text, "error:") ||
+				strings.Contains(text, "DATA RACE") || strings.Contains(text, "level=ERROR") {
 				violations = append(violations, Violation{"log", at, n.Name + ": " + strings.TrimSpace(text)})
 			}
 		}

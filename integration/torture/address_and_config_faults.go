@@ -90,7 +90,8 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 			return err
 		}
 	} else {
-		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ", func() error { return h.Says(ctx, "this node's files differ from the active configuration") })
+		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ",
+			func() error { return h.Says(ctx, "this node's files differ from the active configuration") })
 		if err == nil {
 			err = t.cluster.TransferTo(ctx, h.Node)
 		}
@@ -98,7 +99,8 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 			return err
 		}
 	}
-	if err := t.checkVersionStaysActive(ctx, result, activeVersion, max(result.duration, minDivergedLeadTime)); err != nil {
+	if err := t.checkVersionStaysActive(ctx, result, activeVersion,
+		max(result.duration, minDivergedLeadTime)); err != nil {
 		return err
 	}
 	if result.onLeader {
@@ -113,12 +115,15 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 }
 
 func (t *stressTest) waitForActiveVersion(ctx context.Context, version int) error {
-	return rig.WaitFor(ctx, time.Minute, fmt.Sprintf("edition %d to be active", version), func() error { return t.cluster.Active(ctx, jobEdited, version) })
+	return rig.WaitFor(ctx, time.Minute, fmt.Sprintf("edition %d to be active", version),
+		func() error { return t.cluster.Active(ctx, jobEdited, version) })
 }
 
 // checkVersionStaysActive waits for the leader to report that its files differ, and then checks that version stays
 // active for the given duration.
-func (t *stressTest) checkVersionStaysActive(ctx context.Context, result *faultResult, version int, duration time.Duration) error {
+func (t *stressTest) checkVersionStaysActive(
+	ctx context.Context, result *faultResult, version int, duration time.Duration,
+) error {
 	err := rig.WaitFor(ctx, 40*time.Second, "a leader that says how its files differ", func() error {
 		leader, err := t.cluster.Leader(ctx)
 		if err != nil {
@@ -129,7 +134,8 @@ func (t *stressTest) checkVersionStaysActive(ctx context.Context, result *faultR
 	if err != nil {
 		result.addViolation("%v", err)
 	}
-	for deadline := time.Now().Add(duration); time.Now().Before(deadline) && ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+	for deadline := time.Now().Add(duration); time.Now().Before(deadline) &&
+		ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 		if err := t.cluster.Active(ctx, jobEdited, version); errors.Is(err, rig.ErrNotActive) {
 			result.addViolation("%v", err)
 			break

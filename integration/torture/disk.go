@@ -99,7 +99,8 @@ func (d *disk) free() error { return os.Remove(d.ballastPath()) }
 // processes that were just killed may still have files open.
 func (d *disk) unmount() {
 	d.thaw()
-	for deadline := time.Now().Add(5 * time.Second); d.mounted && time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(5 * time.Second); d.mounted &&
+		time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		d.mounted = hosts.Run("umount "+d.dir) != nil
 	}
 }

@@ -37,10 +37,12 @@ func main() { os.Exit(run()) }
 func run() int {
 	var opts options
 	flags := flag.NewFlagSet("torture", flag.ContinueOnError)
-	flags.IntVar(&opts.seconds, "seconds", 600, "how long nodes are hurt; every kind of fault comes once, whatever the time")
+	flags.IntVar(&opts.seconds, "seconds", 600,
+		"how long nodes are hurt; every kind of fault comes once, whatever the time")
 	flags.Uint64Var(&opts.seed, "seed", 0, "seed of the plan (0: one is drawn)")
 	flags.IntVar(&opts.jobs, "jobs", 0, "jobs that are due every second (0: sixty, or what this host can carry now)")
-	flags.StringVar(&opts.dir, "dir", "", "where data goes (default: a temporary directory; short, since it holds unix sockets)")
+	flags.StringVar(&opts.dir, "dir", "",
+		"where data goes (default: a temporary directory; short, since it holds unix sockets)")
 	flags.BoolVar(&opts.inner, "inner", false, "for this program's own use")
 	if err := flags.Parse(os.Args[1:]); err != nil {
 		return 2
@@ -117,10 +119,12 @@ func runInner(ctx context.Context, opts options) error {
 	}
 	if err != nil {
 		load, _ := os.ReadFile("/proc/loadavg")
-		return fmt.Errorf("%w; load of the host %s; again: %s; data in %s", err, strings.TrimSpace(string(load)), opts.repeatCommand(), opts.dir)
+		return fmt.Errorf("%w; load of the host %s; again: %s; data in %s",
+			err, strings.TrimSpace(string(load)), opts.repeatCommand(), opts.dir)
 	}
 	if failures := printReport(os.Stdout, opts, results); failures > 0 {
-		return fmt.Errorf("%w: %d times; again: %s; data in %s", errViolations, failures, opts.repeatCommand(), opts.dir)
+		return fmt.Errorf("%w: %d times; again: %s; data in %s",
+			errViolations, failures, opts.repeatCommand(), opts.dir)
 	}
 	return nil
 }

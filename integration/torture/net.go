@@ -45,7 +45,8 @@ func (n *network) setAddress(addr string) error {
 	if _, err := fmt.Sscanf(addr, "10.99.0.%d", &lastOctet); err != nil {
 		return fmt.Errorf("address %s: %w", addr, err)
 	}
-	return n.Run("ip link set eth0 down", "ip addr flush dev eth0", fmt.Sprintf("ip link set eth0 address 02:00:0a:63:00:%02x", lastOctet),
+	return n.Run("ip link set eth0 down", "ip addr flush dev eth0",
+		fmt.Sprintf("ip link set eth0 address 02:00:0a:63:00:%02x", lastOctet),
 		"ip addr add "+addr+"/24 dev eth0", "ip link set eth0 up")
 }
 

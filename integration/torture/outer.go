@@ -57,7 +57,8 @@ func runOuter(ctx context.Context, opts options) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "-inner", "-dir", opts.dir, "-seconds", fmt.Sprint(opts.seconds), "-seed", fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobs))
+	cmd := exec.Command(self, "-inner", "-dir", opts.dir, "-seconds", fmt.Sprint(opts.seconds), "-seed",
+		fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobs))
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	// Go makes all mounts private when it unshares the mount namespace.

@@ -24,7 +24,10 @@ const (
 	faultDivergedConfig  faultKind = "files differ"
 )
 
-var faultKinds = []faultKind{faultKill, faultStop, faultTerminate, faultPartition, faultDropIncoming, faultDropOutgoing, faultShortFreeze, faultLongFreeze, faultDiskFull, faultSyncError, faultNewAddress, faultAllNewAddresses, faultDivergedConfig}
+var faultKinds = []faultKind{
+	faultKill, faultStop, faultTerminate, faultPartition, faultDropIncoming, faultDropOutgoing, faultShortFreeze,
+	faultLongFreeze, faultDiskFull, faultSyncError, faultNewAddress, faultAllNewAddresses, faultDivergedConfig,
+}
 
 // fault is one planned fault.
 type fault struct {

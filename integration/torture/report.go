@@ -16,7 +16,8 @@ func isExpectedLogError(results []*faultResult, v rig.Violation) bool {
 	return slices.ContainsFunc(results, func(r *faultResult) bool {
 		switch r.kind {
 		case faultShortFreeze, faultLongFreeze, faultDiskFull, faultSyncError:
-			return strings.HasPrefix(v.Text, r.node+":") && v.At.After(r.from.Add(-time.Second)) && v.At.Before(r.to.Add(time.Second))
+			return strings.HasPrefix(v.Text, r.node+":") && v.At.After(r.from.Add(-time.Second)) &&
+				v.At.Before(r.to.Add(time.Second))
 		}
 		return false
 	})
@@ -56,17 +57,20 @@ func printReport(w io.Writer, opts options, results []*faultResult) int {
 			if victim == "leader" {
 				pause, ended = fmt.Sprintf("%.1f s", row.longestPause.Seconds()), fmt.Sprint(row.endedInPause)
 			}
-			fmt.Fprintf(table, "%s\t%s\t%d of %d\t%d\t%s\t%s\t%d\n", kind, victim, row.injected, row.faults, row.nodeExits, pause, ended, row.violations)
+			fmt.Fprintf(table, "%s\t%s\t%d of %d\t%d\t%s\t%s\t%d\n",
+				kind, victim, row.injected, row.faults, row.nodeExits, pause, ended, row.violations)
 			injected, failures = injected+row.injected, failures+row.violations+row.faults-row.injected
 		}
 	}
 	_ = table.Flush() // only w can fail, which is the caller's concern
 	for _, result := range results {
 		for _, text := range result.violations {
-			fmt.Fprintf(w, "%s of the %s %s at %s: %s\n", result.kind, result.victimRole(), result.node, result.from.UTC().Format("15:04:05"), text)
+			fmt.Fprintf(w, "%s of the %s %s at %s: %s\n",
+				result.kind, result.victimRole(), result.node, result.from.UTC().Format("15:04:05"), text)
 		}
 	}
-	fmt.Fprintf(w, "%d faults of %d kinds, %d hits, %d violations; seed %d\n", len(results), len(faultKinds), injected, failures, opts.seed)
+	fmt.Fprintf(w, "%d faults of %d kinds, %d hits, %d violations; seed %d\n",
+		len(results), len(faultKinds), injected, failures, opts.seed)
 	return failures
 }
 

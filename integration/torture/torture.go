@@ -37,7 +37,13 @@ func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
 		return nil, err
 	}
 	cluster.Played = machineCount(opts.jobs)
-	t := &stressTest{opts: opts, startedAt: time.Now(), cluster: cluster, history: rig.NewHistory(), rand: rand.New(rand.NewPCG(opts.seed, 4))}
+	t := &stressTest{
+		opts:      opts,
+		startedAt: time.Now(),
+		cluster:   cluster,
+		history:   rig.NewHistory(),
+		rand:      rand.New(rand.NewPCG(opts.seed, 4)),
+	}
 	t.operator = &rig.Operator{C: cluster, H: t.history, P: "k"}
 	t.longRunOperator = &rig.Operator{C: cluster, H: t.history, P: "l"}
 	cluster.Wrapper = filepath.Join(opts.dir, "wrapper.sh")
@@ -110,14 +116,16 @@ func (t *stressTest) startCluster(ctx context.Context) error {
 // runFaults injects faults one after another, until the time is up and every kind has occurred at least once.
 func (t *stressTest) runFaults(ctx context.Context) (results []*faultResult, err error) {
 	faultPlan := newPlan(t.opts.seed)
-	for start := time.Now(); len(results) < len(faultKinds) || time.Since(start) < time.Duration(t.opts.seconds)*time.Second; {
+	for start := time.Now(); len(results) < len(faultKinds) ||
+		time.Since(start) < time.Duration(t.opts.seconds)*time.Second; {
 		result := &faultResult{fault: faultPlan.next()}
 		results = append(results, result)
 		if err := t.runFault(ctx, result); err != nil {
 			return results, fmt.Errorf("%s of a %s: %w", result.kind, result.victimRole(), err)
 		}
 		result.injected = true
-		t.logf("%-20s %-8s %s for %4.1f s, all well after %4.1f s", result.kind, result.victimRole(), result.node, result.duration.Seconds(), result.to.Sub(result.from).Seconds())
+		t.logf("%-20s %-8s %s for %4.1f s, all well after %4.1f s", result.kind, result.victimRole(), result.node,
+			result.duration.Seconds(), result.to.Sub(result.from).Seconds())
 	}
 	return results, nil
 }

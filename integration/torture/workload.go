@@ -37,10 +37,20 @@ func workload(jobsPerSecond int) []*rig.Job {
 		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
 	}
 	for i := 2; i <= jobsPerSecond; i++ {
-		jobs = append(jobs, &rig.Job{Name: fmt.Sprintf("every-%d", i), Every: 1, Targets: machine(i), Machines: 1, Bytes: 100, Overlap: true})
+		jobs = append(jobs, &rig.Job{
+			Name: fmt.Sprintf("every-%d", i), Every: 1, Targets: machine(i), Machines: 1, Bytes: 100, Overlap: true,
+		})
 	}
 	for i := range outputJobCount {
-		jobs = append(jobs, &rig.Job{Name: fmt.Sprintf("push-%d", i+1), Every: 5, Targets: machine(i + 5), Machines: 1, Bytes: 400_000, Seconds: 5, Overlap: true})
+		jobs = append(jobs, &rig.Job{
+			Name:     fmt.Sprintf("push-%d", i+1),
+			Every:    5,
+			Targets:  machine(i + 5),
+			Machines: 1,
+			Bytes:    400_000,
+			Seconds:  5,
+			Overlap:  true,
+		})
 	}
 	return jobs
 }

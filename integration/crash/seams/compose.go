@@ -205,21 +205,27 @@ type crashWaiters struct {
 	injector *injector
 }
 
-func (w crashWaiters) Hand(ctx context.Context, wrapperPath string, launch *saltpeter.Launch, run saltpeter.LaunchedRun) []uint32 {
+func (w crashWaiters) Hand(
+	ctx context.Context, wrapperPath string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
+) []uint32 {
 	w.injector.hit("hand.before")
 	undelivered := w.Waiters.Hand(ctx, wrapperPath, launch, run)
 	w.injector.hit("hand.after")
 	return undelivered
 }
 
-func (l crashLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
+func (l crashLauncher) Publish(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) error {
 	l.injector.hit("publish.before")
 	err := l.Launcher.Publish(ctx, launch, job, window)
 	l.injector.hit("publish.after")
 	return err
 }
 
-func (l crashLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, up bool) ([]saltpeter.Resolved, error) {
+func (l crashLauncher) Resolve(
+	ctx context.Context, job saltpeter.Job, subset []string, up bool,
+) ([]saltpeter.Resolved, error) {
 	l.injector.hit("resolve.before")
 	machines, err := l.Launcher.Resolve(ctx, job, subset, up)
 	l.injector.hit("resolve.after")

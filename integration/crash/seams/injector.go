@@ -32,7 +32,12 @@ type injector struct {
 }
 
 func newInjector(getenv func(string) string) (*injector, error) {
-	inj := &injector{logPath: getenv("SP_CRASHLOG"), armPath: getenv("SP_CRASHARM"), writeMarkers: getenv("SP_CRASHMARKS") != "", rearm: make(chan os.Signal, 1)}
+	inj := &injector{
+		logPath:      getenv("SP_CRASHLOG"),
+		armPath:      getenv("SP_CRASHARM"),
+		writeMarkers: getenv("SP_CRASHMARKS") != "",
+		rearm:        make(chan os.Signal, 1),
+	}
 	if inj.armPath != "" {
 		signal.Notify(inj.rearm, syscall.SIGUSR1)
 	}

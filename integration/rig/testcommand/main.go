@@ -60,7 +60,8 @@ func run(args []string) (int, error) {
 		return 0, err
 	}
 	logEvent := func(event string) error {
-		line := fmt.Sprintf("%s %s %s %s %d %d %d %d\n", event, os.Getenv("SP_JOB_NAME"), instance, machine, os.Getpid(), os.Getppid(), time.Now().UnixNano(), code)
+		line := fmt.Sprintf("%s %s %s %s %d %d %d %d\n",
+			event, os.Getenv("SP_JOB_NAME"), instance, machine, os.Getpid(), os.Getppid(), time.Now().UnixNano(), code)
 		if _, err := logFile.WriteString(line); err != nil {
 			return err
 		}
