@@ -1,9 +1,9 @@
-// Package docs holds the manual's pages, which spctl shows where there are no files of them.
+// Package docs embeds the pages of the manual, so that spctl can show them on hosts that don't have the files.
 package docs
 
 import "embed"
 
-// Pages has the pages by file name, as "quickstart.md".
+// Pages holds the manual's pages by file name, such as "quickstart.md".
 //
 //go:embed *.md
 var Pages embed.FS

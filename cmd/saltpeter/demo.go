@@ -8,21 +8,22 @@ import (
 	"github.com/syscollective/saltpeter/cmd/saltpeter/internal/demo"
 )
 
-// showDemo runs three nodes with sample jobs on this host until Ctrl-C.
-func showDemo(args []string) int {
+// runDemo implements "saltpeter demo", which runs three nodes with sample jobs on this host until Ctrl-C. It returns
+// the exit code.
+func runDemo(args []string) int {
 	fs := pflag.NewFlagSet("saltpeter demo", pflag.ContinueOnError)
-	var o demo.Options
-	o.AddFlags(fs)
+	var opts demo.Options
+	opts.AddFlags(fs)
 	fs.Usage = func() {
-		show("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n"+
+		printStdout("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n"+
 			"It needs no Salt: the host simulates three machines.\n\n%s", fs.FlagUsages())
 	}
-	if code, ok := parse(fs, args); !ok {
+	if code, ok := parseFlags(fs, args); !ok {
 		return code
 	}
-	code, err := demo.Run(o, os.Stdout)
+	code, err := demo.Run(opts, os.Stdout)
 	if err != nil {
-		explain(err)
+		printError(err)
 	}
 	return code
 }

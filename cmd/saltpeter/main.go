@@ -1,4 +1,8 @@
-// Command saltpeter is one node: scheduler, record, gateway and API.
+// Command saltpeter runs one node: the scheduler, the replicated state, the gateway and the API. Package app builds the
+// node and owns its goroutines. This package parses the flags and runs two more goroutines for the life of the process,
+// one for signals and one that writes to standard error.
+//
+// The subcommand "recover" recovers a cluster that has lost its majority, and "demo" runs a sample cluster.
 package main
 
 import (
@@ -28,24 +32,24 @@ const (
 
 func main() {
 	code := run()
-	if code == 0 && lost != nil {
-		explain(fmt.Errorf("write to standard output: %w", lost))
+	if code == 0 && stdoutErr != nil {
+		printError(fmt.Errorf("write to standard output: %w", stdoutErr))
 		code = exitFailed
 	}
 	stderr.flush()
 	os.Exit(code)
 }
 
-// stderr is for the log and errors.
-var stderr = steadily(os.Stderr)
+// stderr receives the log and error messages. A stalled reader of standard error does not block the node.
+var stderr = newAsyncWriter(os.Stderr)
 
-// lost is why something that was to be shown could not be written.
-var lost error
+// stdoutErr is the most recent error from writing to standard output, or nil.
+var stdoutErr error
 
-// show writes to standard output.
-func show(format string, args ...any) {
+// printStdout writes to standard output. It saves any error in stdoutErr, which main reports before it exits.
+func printStdout(format string, args ...any) {
 	if _, err := fmt.Printf(format, args...); err != nil {
-		lost = err
+		stdoutErr = err
 	}
 }
 
@@ -53,40 +57,41 @@ func run() int {
 	if len(os.Args) > 1 {
 		switch os.Args[1] {
 		case "recover":
-			return recoverNode(os.Args[2:])
+			return runRecover(os.Args[2:])
 		case "demo":
-			return showDemo(os.Args[2:])
+			return runDemo(os.Args[2:])
 		}
 	}
 	fs := pflag.NewFlagSet("saltpeter", pflag.ContinueOnError)
 	config.AddFlags(fs)
 	fs.Usage = func() {
-		show("Usage of saltpeter:\n"+
+		printStdout("Usage of saltpeter:\n"+
 			"%s\n"+
 			"Other uses, each with --help:\n"+
 			"  saltpeter demo      try it: three nodes with sample jobs on this host\n"+
 			"  saltpeter recover   make this stopped node the only member of its cluster, after most are permanently lost\n", fs.FlagUsages())
 	}
-	if code, ok := parse(fs, os.Args[1:]); !ok {
+	if code, ok := parseFlags(fs, os.Args[1:]); !ok {
 		return code
 	}
 	node, problems := config.ReadNode(fs, os.Environ())
 	if node.Version {
-		show("[MAIN] Saltpeter version  %s\n", buildinfo.Version())
+		printStdout("[MAIN] Saltpeter version  %s\n", buildinfo.Version())
 		return 0
 	}
-	if bad := report(problems); bad {
+	if fatal := printProblems(problems); fatal {
 		return exitUsage
 	}
 	if err := serve(node); err != nil {
-		explain(err)
+		printError(err)
 		return exitFailed
 	}
 	return 0
 }
 
-// parse reads a command line that may have flags alone. Where it ends the program, ok is false and code is the exit code.
-func parse(fs *pflag.FlagSet, args []string) (code int, ok bool) {
+// parseFlags parses a command line that may contain only flags. If ok is false, the caller must exit with code, because
+// help was shown or the arguments are invalid.
+func parseFlags(fs *pflag.FlagSet, args []string) (code int, ok bool) {
 	err := fs.Parse(args)
 	switch {
 	case errors.Is(err, pflag.ErrHelp):
@@ -101,46 +106,48 @@ func parse(fs *pflag.FlagSet, args []string) (code int, ok bool) {
 	return 0, true
 }
 
-// explain prints an error and the next step.
-func explain(err error) {
+// printError prints err to standard error, followed by its hint if it has one.
+func printError(err error) {
 	fmt.Fprintf(stderr, "error: %v\n", err)
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok && e.Hint != "" {
 		fmt.Fprintf(stderr, "  %s\n", e.Hint)
 	}
 }
 
-// report prints problems of the node's own settings and says whether one forbids the start.
-func report(problems []saltpeter.Problem) bool {
-	bad := false
+// printProblems prints the problems found in the node's settings. It reports whether any of them is an error, which
+// prevents the node from starting.
+func printProblems(problems []saltpeter.Problem) bool {
+	fatal := false
 	for _, p := range problems {
 		fmt.Fprintln(stderr, p.String())
-		bad = bad || p.Level == config.LevelError
+		fatal = fatal || p.Level == config.LevelError
 	}
-	return bad
+	return fatal
 }
 
 func serve(node config.Node) error {
-	level := new(slog.LevelVar) // Info, until the settings say otherwise
+	level := new(slog.LevelVar) // Info until the settings are loaded
 	log := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
-	ctx, reload := obey(log)
-	locate(&node)
+	ctx, reload := handleSignals(log)
+	resolveAdvertiseAddr(&node)
 	opts := app.Options{Node: node, Log: log, Level: level, OwnsProcess: true, Reload: reload}
-	if err := compose(&opts); err != nil {
+	if err := installTestHooks(&opts); err != nil {
 		return err
 	}
 	return app.Serve(ctx, opts)
 }
 
-// locate finds out under which address others reach this node. A name server that is away does not change where it was found before.
-func locate(node *config.Node) {
-	known := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil)
-	defer known.Close()
-	node.Locate(ownAddresses(), func(host string) ([]string, error) { return known.Addresses(context.Background(), host) })
+// resolveAdvertiseAddr determines the address at which other nodes reach this node. It caches DNS results on disk, so
+// that a DNS outage does not change the address.
+func resolveAdvertiseAddr(node *config.Node) {
+	cache := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil)
+	defer cache.Close()
+	node.Locate(interfaceAddrs(), func(host string) ([]string, error) { return cache.Addresses(context.Background(), host) })
 }
 
-// ownAddresses lists those of this host's interfaces.
-func ownAddresses() (list []netip.Addr) {
-	addrs, _ := net.InterfaceAddrs() // without them nothing is found, and the node says what it lacks
+// interfaceAddrs returns the IP addresses of this host's network interfaces.
+func interfaceAddrs() (list []netip.Addr) {
+	addrs, _ := net.InterfaceAddrs() // on error the list is empty, and the node reports the missing address
 	for _, a := range addrs {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
 			list = append(list, prefix.Addr())

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Who asks for help gets it where a pager or grep reads.
+// Help must go to standard output, so that it can be piped to a pager or grep.
 func TestHelpGoesToStandardOutput(t *testing.T) {
 	stdout, args := os.Stdout, os.Args
 	defer func() { os.Stdout, os.Args = stdout, args }()

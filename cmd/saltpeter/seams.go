@@ -4,5 +4,6 @@ package main
 
 import "github.com/syscollective/saltpeter/app"
 
-// compose is where a test build puts its decorators around a node's parts; the product has none.
+// installTestHooks does nothing in a release build. A build with the crashpoints tag uses it to wrap the node's
+// components.
 func compose(*app.Options) error { return nil }

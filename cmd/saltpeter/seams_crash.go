@@ -7,5 +7,5 @@ import (
 	"github.com/syscollective/saltpeter/integration/crash/seams"
 )
 
-// compose puts crash points around a node's parts.
-func compose(o *app.Options) error { return seams.Compose(o) }
+// installTestHooks wraps the node's components with crash points.
+func installTestHooks(o *app.Options) error { return seams.Compose(o) }

@@ -10,27 +10,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// obey handles this process's signals: SIGTERM and SIGINT end the context, SIGHUP has the configuration files read again.
-func obey(log *slog.Logger) (ctx context.Context, reload <-chan struct{}) {
-	// Without this a log that nobody reads any more would end the node. Commands would inherit it if the signal was ignored.
+// handleSignals starts a goroutine that handles the process's signals. SIGTERM and SIGINT cancel ctx. SIGHUP sends on
+// reload, to request that the configuration files be read again.
+func handleSignals(log *slog.Logger) (ctx context.Context, reload <-chan struct{}) {
+	// Catch SIGPIPE, which would otherwise kill the node when the reader of its log exits. Ignoring the signal is not
+	// an option, because child processes would inherit that.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	ctx, stop := context.WithCancel(context.Background())
-	got, again := make(chan os.Signal, 8), make(chan struct{}, 1)
-	signal.Notify(got, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
+	signals, reloads := make(chan os.Signal, 8), make(chan struct{}, 1)
+	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	go func() {
-		for s := range got {
-			name := unix.SignalName(s.(syscall.Signal))
-			if s != syscall.SIGHUP {
+		for sig := range signals {
+			name := unix.SignalName(sig.(syscall.Signal))
+			if sig != syscall.SIGHUP {
 				log.Info("stopping: " + name)
 				stop()
 				continue
 			}
 			log.Info("reading the configuration files again: " + name)
 			select {
-			case again <- struct{}{}:
-			default: // it is about to
+			case reloads <- struct{}{}:
+			default: // a reload is already pending
 			}
 		}
 	}()
-	return ctx, again
+	return ctx, reloads
 }

@@ -13,30 +13,30 @@ import (
 	"testing"
 )
 
-// lines hands on what is logged, line by line.
-type lines chan string
+// lineChan is an io.Writer that sends each log line to the channel.
+type lineChan chan string
 
-func (l lines) Write(p []byte) (int, error) {
+func (l lineChan) Write(p []byte) (int, error) {
 	l <- string(p)
 	return len(p), nil
 }
 
-func TestSignals(t *testing.T) {
-	said := make(lines, 10)
-	ctx, reload := obey(slog.New(slog.NewTextHandler(said, nil)))
+func TestHandleSignals(t *testing.T) {
+	logged := make(lineChan, 10)
+	ctx, reload := handleSignals(slog.New(slog.NewTextHandler(logged, nil)))
 	send := func(s syscall.Signal, want string) {
 		t.Helper()
 		if err := syscall.Kill(os.Getpid(), s); err != nil {
 			t.Fatal(err)
 		}
-		if line := <-said; !strings.Contains(line, want) {
+		if line := <-logged; !strings.Contains(line, want) {
 			t.Errorf("%v: logged %s", s, line)
 		}
 	}
 	send(syscall.SIGHUP, "SIGHUP")
 	<-reload
 	send(syscall.SIGHUP, "SIGHUP")
-	send(syscall.SIGHUP, "SIGHUP") // nobody has to take them
+	send(syscall.SIGHUP, "SIGHUP") // must not block although the previous reload was never received
 	if ctx.Err() != nil {
 		t.Error("SIGHUP ends the node")
 	}
@@ -45,12 +45,13 @@ func TestSignals(t *testing.T) {
 	send(syscall.SIGINT, "stopping: SIGINT")
 }
 
-// TestLogWithoutReader runs itself with a log whose reader has ended. What it starts must not inherit that it goes on.
+// TestLogWithoutReader runs itself in a subprocess whose standard error has no reader. The subprocess must survive, and
+// its own children must not inherit an ignored SIGPIPE.
 func TestLogWithoutReader(t *testing.T) {
-	const child = "SP_TEST_LOG"
-	if os.Getenv(child) != "" {
+	const childEnv = "SP_TEST_LOG"
+	if os.Getenv(childEnv) != "" {
 		log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-		obey(log)
+		handleSignals(log)
 		for range 3 {
 			log.Info("nobody reads this")
 		}
@@ -66,12 +67,12 @@ func TestLogWithoutReader(t *testing.T) {
 	defer w.Close()
 	var out bytes.Buffer
 	cmd := exec.Command("/proc/self/exe", "-test.run=TestLogWithoutReader")
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), child+"=1"), io.Writer(&out), w
+	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), childEnv+"=1"), io.Writer(&out), w
 	err = cmd.Run()
 	_, rest, _ := strings.Cut(out.String(), "SigIgn:\t")
 	ignored, _, _ := strings.Cut(rest, "\n")
-	// Whoever started the tests may have had other signals ignored.
-	if set, wrong := strconv.ParseUint(ignored, 16, 64); err != nil || wrong != nil || set>>(syscall.SIGPIPE-1)&1 != 0 {
-		t.Errorf("%v; %s", errors.Join(err, wrong), out.String())
+	// Check only SIGPIPE, because the process that started the tests may ignore other signals.
+	if mask, parseErr := strconv.ParseUint(ignored, 16, 64); err != nil || parseErr != nil || mask>>(syscall.SIGPIPE-1)&1 != 0 {
+		t.Errorf("%v; %s", errors.Join(err, parseErr), out.String())
 	}
 }

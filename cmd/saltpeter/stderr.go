@@ -10,86 +10,88 @@ import (
 )
 
 const (
-	waitForReader = 100 * time.Millisecond // for a line to be written, before the node goes on without it
-	waitingLines  = 4096                   // that a reader may be behind
+	writeTimeout   = 100 * time.Millisecond // how long Write waits for a line to be written
+	maxQueuedLines = 4096                   // how far the reader may fall behind before lines are dropped
 )
 
-// steady writes lines to a program that may hang, such as a log collector. Each is written when Write returns, unless the reader is behind: then lines
-// wait, and the node goes on. What is too much is dropped and counted.
-type steady struct {
-	lines   chan *line
-	waiting atomic.Int64
+// asyncWriter writes lines to a reader that may hang, such as a log collector. Normally a line has been written when
+// Write returns. If the reader falls behind, lines are queued and Write returns immediately. Lines that don't fit in
+// the queue are dropped and counted.
+type asyncWriter struct {
+	queue   chan *queuedLine
+	pending atomic.Int64
 
-	mu     sync.Mutex // guards the rest
-	behind bool
-	lost   int // lines, since the last one that was taken
+	mu      sync.Mutex // guards the fields below
+	stalled bool
+	dropped int // lines dropped since the last one that was queued
 }
 
-type line struct {
-	text    []byte
-	lost    int // lines before it
-	written chan struct{}
+type queuedLine struct {
+	text          []byte
+	droppedBefore int // number of lines dropped just before this one
+	written       chan struct{}
 }
 
-// steadily gives one that writes to out until the program ends.
-func steadily(out io.Writer) *steady {
-	s := &steady{lines: make(chan *line, waitingLines)}
-	go s.run(out)
-	return s
+// newAsyncWriter returns an asyncWriter for out. Its goroutine runs until the process exits.
+func newAsyncWriter(out io.Writer) *asyncWriter {
+	w := &asyncWriter{queue: make(chan *queuedLine, maxQueuedLines)}
+	go w.run(out)
+	return w
 }
 
-func (s *steady) run(out io.Writer) {
+func (w *asyncWriter) run(out io.Writer) {
 	log := slog.New(slog.NewTextHandler(out, nil))
-	for l := range s.lines {
-		if l.lost > 0 {
-			log.Warn("log lines were dropped here: the reader did not keep up", "lines", l.lost)
+	for line := range w.queue {
+		if line.droppedBefore > 0 {
+			log.Warn("log lines were dropped here: the reader did not keep up", "lines", line.droppedBefore)
 		}
-		_, _ = out.Write(l.text) // without a reader the node goes on
-		s.waiting.Add(-1)
-		close(l.written)
+		_, _ = out.Write(line.text) // the node keeps running even if the reader has exited
+		w.pending.Add(-1)
+		close(line.written)
 	}
 }
 
-func (s *steady) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch l, first := s.put(p); {
-	case l == nil:
-		s.lost++
-	case first || !s.behind:
-		s.behind = !l.wait(waitForReader)
+func (w *asyncWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch line, first := w.enqueue(p); {
+	case line == nil:
+		w.dropped++
+	case first || !w.stalled:
+		w.stalled = !line.waitWritten(writeTimeout)
 	}
 	return len(p), nil
 }
 
-// flush waits a second at most for what is not written yet.
-func (s *steady) flush() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if l, _ := s.put(nil); l != nil {
-		l.wait(time.Second)
+// flush waits up to one second for the queued lines to be written.
+func (w *asyncWriter) flush() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if line, _ := w.enqueue(nil); line != nil {
+		line.waitWritten(time.Second)
 	}
 }
 
-// put has a line written, and says whether no other waits before it. It gives nil where there are too many.
-func (s *steady) put(text []byte) (l *line, first bool) {
-	l = &line{bytes.Clone(text), s.lost, make(chan struct{})}
-	first = s.waiting.Add(1) == 1
+// enqueue queues text for writing and reports whether no other line is pending ahead of it. It returns nil if the queue
+// is full. The caller must hold w.mu.
+func (w *asyncWriter) enqueue(text []byte) (line *queuedLine, first bool) {
+	line = &queuedLine{bytes.Clone(text), w.dropped, make(chan struct{})}
+	first = w.pending.Add(1) == 1
 	select {
-	case s.lines <- l:
-		s.lost = 0
-		return l, first
+	case w.queue <- line:
+		w.dropped = 0
+		return line, first
 	default:
-		s.waiting.Add(-1)
+		w.pending.Add(-1)
 		return nil, false
 	}
 }
 
-func (l *line) wait(most time.Duration) bool {
+func (l *queuedLine) waitWritten(timeout time.Duration) bool {
 	select {
 	case <-l.written:
 		return true
-	case <-time.After(most):
+	case <-time.After(timeout):
 		return false
 	}
 }

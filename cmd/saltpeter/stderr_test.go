@@ -10,40 +10,41 @@ import (
 	"time"
 )
 
-// A log collector that hangs holds up the node for a moment, once. When it goes on, it gets what waited, and is told how much is missing.
-func TestLogWhoseReaderHangs(t *testing.T) {
+// A stalled log collector delays the node only once, and briefly. When it resumes, it receives the queued lines and a
+// warning with the number of dropped lines.
+func TestAsyncWriterWithStalledReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, w := io.Pipe()
-		s := steadily(w)
-		defer close(s.lines)
-		began := time.Now()
-		const most = waitingLines + 1 // one is being written
-		for i := range most + 10 {
-			fmt.Fprintf(s, "line %d\n", i)
+		writer := newAsyncWriter(w)
+		defer close(writer.queue)
+		start := time.Now()
+		const capacity = maxQueuedLines + 1 // one more line is being written
+		for i := range capacity + 10 {
+			fmt.Fprintf(writer, "line %d\n", i)
 			synctest.Wait()
 		}
-		if took := time.Since(began); took != waitForReader {
-			t.Errorf("the node waited for %v", took)
+		if elapsed := time.Since(start); elapsed != writeTimeout {
+			t.Errorf("the node waited for %v", elapsed)
 		}
-		s.flush()
-		if took := time.Since(began); took > 2*time.Second {
-			t.Errorf("the node ends after %v", took)
+		writer.flush()
+		if elapsed := time.Since(start); elapsed > 2*time.Second {
+			t.Errorf("the node ends after %v", elapsed)
 		}
-		read := bufio.NewScanner(r)
-		next := func(want string) {
+		scanner := bufio.NewScanner(r)
+		expectLine := func(want string) {
 			t.Helper()
-			if !read.Scan() || !strings.Contains(read.Text(), want) {
-				t.Fatalf("read %q, want %q", read.Text(), want)
+			if !scanner.Scan() || !strings.Contains(scanner.Text(), want) {
+				t.Fatalf("read %q, want %q", scanner.Text(), want)
 			}
 		}
-		for i := range most {
-			next(fmt.Sprint("line ", i))
+		for i := range capacity {
+			expectLine(fmt.Sprint("line ", i))
 		}
 		synctest.Wait()
-		fmt.Fprintln(s, "again")
-		next("lines=10")
-		next("again")
-		go fmt.Fprintln(s, "and again")
-		next("and again")
+		fmt.Fprintln(writer, "again")
+		expectLine("lines=10")
+		expectLine("again")
+		go fmt.Fprintln(writer, "and again")
+		expectLine("and again")
 	})
 }

@@ -1,3 +1,3 @@
-// Package demo holds the test of saltpeter demo with real processes: that it starts, that every command which it prints does
-// what it says, and that it leaves nothing behind, however it is ended.
+// Package demo tests "saltpeter demo" with real processes. It checks that the demo starts, that every command it prints
+// works as described, and that it leaves no files or processes behind however it is stopped.
 package demo

@@ -16,18 +16,18 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
+	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when the binaries change
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/internal/test/vnet"
 	_ "github.com/syscollective/saltpeter/wrapper"
 )
 
-// root has bin and deploy, as a checkout has after make build; made once, before any test.
-var root string
+// checkoutDir has the directories bin and deploy, like a checkout after "make build". TestMain creates it.
+var checkoutDir string
 
-func TestMain(m *testing.M) { os.Exit(run(m)) }
+func TestMain(m *testing.M) { os.Exit(buildAndRunTests(m)) }
 
-func run(m *testing.M) int {
+func buildAndRunTests(m *testing.M) int {
 	dir, err := os.MkdirTemp("", "sp-demo.")
 	if err != nil {
 		panic(err)
@@ -39,96 +39,96 @@ func run(m *testing.M) int {
 	if err := os.CopyFS(dir+"/deploy/demo", os.DirFS("../../deploy/demo")); err != nil {
 		panic(err)
 	}
-	root = dir
+	checkoutDir = dir
 	return m.Run()
 }
 
-// process is a program with what it writes.
+// process is a child process with its captured output.
 type process struct {
-	t    *testing.T
-	cmd  *exec.Cmd
-	gone chan struct{}
+	t      *testing.T
+	cmd    *exec.Cmd
+	exited chan struct{}
 
 	mu  sync.Mutex // guards out
 	out bytes.Buffer
 }
 
-// Write takes what the program writes.
+// Write captures the process's standard output and standard error.
 func (p *process) Write(b []byte) (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.out.Write(b)
 }
 
-func (p *process) text() string {
+func (p *process) output() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.out.String()
 }
 
-// launch starts a program in a process group of its own, as a shell does.
-func launch(t *testing.T, cmd *exec.Cmd) *process {
+// startProcess starts cmd in its own process group, as a shell does.
+func startProcess(t *testing.T, cmd *exec.Cmd) *process {
 	t.Helper()
-	p := &process{t: t, cmd: cmd, gone: make(chan struct{})}
+	p := &process{t: t, cmd: cmd, exited: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = p, p
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	cmd.WaitDelay = time.Second // what it leaves behind may hold its output open
+	cmd.WaitDelay = time.Second // leftover child processes may hold the output pipe open
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		defer close(p.gone)
-		_ = cmd.Wait() // how it ended is in cmd.ProcessState
+		defer close(p.exited)
+		_ = cmd.Wait() // the exit status is in cmd.ProcessState
 	}()
 	t.Cleanup(func() {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		<-p.gone
+		<-p.exited
 	})
 	return p
 }
 
-func (p *process) until(text string) {
+func (p *process) waitForOutput(text string) {
 	p.t.Helper()
-	p.waitFor(fmt.Sprintf("%q", text), func() bool { return strings.Contains(p.text(), text) })
+	p.waitFor(fmt.Sprintf("%q", text), func() bool { return strings.Contains(p.output(), text) })
 }
 
-func (p *process) waitFor(what string, ok func() bool) {
+func (p *process) waitFor(description string, condition func() bool) {
 	p.t.Helper()
-	for deadline := time.Now().Add(40 * time.Second); !ok(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(40 * time.Second); !condition(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			p.t.Fatalf("no %s within 40 s; it wrote:\n%s", what, p.text())
+			p.t.Fatalf("no %s within 40 s; it wrote:\n%s", description, p.output())
 		}
 	}
 }
 
-func (p *process) ends() {
+func (p *process) waitForExit() {
 	p.t.Helper()
 	select {
-	case <-p.gone:
+	case <-p.exited:
 	case <-time.After(40 * time.Second):
-		p.t.Fatalf("%s does not end; it wrote:\n%s", p.cmd, p.text())
+		p.t.Fatalf("%s does not end; it wrote:\n%s", p.cmd, p.output())
 	}
 }
 
-// demo is the script that runs, with a directory for its temporary one.
+// demo is a running demo script. Its dir is the script's TMPDIR, in which it creates its own temporary directory.
 type demo struct {
 	*process
 	dir string
 }
 
-func start(t *testing.T) *demo { return startOn(t, vnet.Loopback()) }
+func startDemo(t *testing.T) *demo { return startDemoOn(t, vnet.Loopback()) }
 
-func startOn(t *testing.T, net string) *demo {
+func startDemoOn(t *testing.T, subnet string) *demo {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "sp-d.") // short, for the sockets' sake
+	dir, err := os.MkdirTemp("", "sp-d.") // short, because Unix socket paths have a length limit
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command(root + "/deploy/demo/run")
-	cmd.Env = append(os.Environ(), "NET="+net, "TMPDIR="+dir)
-	d := &demo{launch(t, cmd), dir}
+	cmd := exec.Command(checkoutDir + "/deploy/demo/run")
+	cmd.Env = append(os.Environ(), "NET="+subnet, "TMPDIR="+dir)
+	d := &demo{startProcess(t, cmd), dir}
 	t.Cleanup(func() {
-		for _, pid := range d.left() {
+		for _, pid := range d.livePIDs() {
 			t.Errorf("process %d is left: %s", pid, commandLine(pid))
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
@@ -137,43 +137,45 @@ func startOn(t *testing.T, net string) *demo {
 	return d
 }
 
-func (d *demo) wait(text string) { d.t.Helper(); d.until(text) }
+func (d *demo) waitForMessage(text string) { d.t.Helper(); d.waitForOutput(text) }
 
-// formed waits until the demo has said what to try.
-func (d *demo) formed() {
+// waitUntilReady waits until the demo has printed its instructions.
+func (d *demo) waitUntilReady() {
 	d.t.Helper()
-	d.until("Ctrl-C here kills the runs")
+	d.waitForOutput("Ctrl-C here kills the runs")
 }
 
-// printed gives the command that the demo prints with some text in it.
-func (d *demo) printed(part string) string {
+// printedCommand returns the first command in the demo's instructions that contains substring.
+func (d *demo) printedCommand(substring string) string {
 	d.t.Helper()
-	_, list, _ := strings.Cut(d.text(), "In another terminal:\n")
+	_, list, _ := strings.Cut(d.output(), "In another terminal:\n")
 	for line := range strings.Lines(list) {
-		if strings.Contains(line, part) {
+		if strings.Contains(line, substring) {
 			command, _, _ := strings.Cut(line, " # ")
 			return strings.TrimSpace(command)
 		}
 	}
-	d.t.Fatalf("the demo prints no command with %q:\n%s", part, d.text())
+	d.t.Fatalf("the demo prints no command with %q:\n%s", substring, d.output())
 	return ""
 }
 
-// shell makes a shell in another terminal run a command, after the first printed line.
-func (d *demo) shell(command string) *exec.Cmd {
-	return exec.Command("bash", "-c", d.printed("export SPCTL_ADDR")+"\n"+command)
+// shellCommand returns a shell that runs command as a user in another terminal would, after the "export" line from the
+// demo's instructions.
+func (d *demo) shellCommand(command string) *exec.Cmd {
+	return exec.Command("bash", "-c", d.printedCommand("export SPCTL_ADDR")+"\n"+command)
 }
 
-// background runs a command beside others.
-func (d *demo) background(command string) *process {
+// startInBackground starts command in a shell and does not wait for it.
+func (d *demo) startInBackground(command string) *process {
 	d.t.Helper()
-	return launch(d.t, d.shell(command))
+	return startProcess(d.t, d.shellCommand(command))
 }
 
-// typed runs a command to its end and gives what it writes and its exit code. What it starts in the background goes on.
-func (d *demo) typed(command string) (string, int) {
+// runInShell runs command in a shell and returns its output and exit code. Processes that it starts in the background
+// keep running.
+func (d *demo) runInShell(command string) (string, int) {
 	d.t.Helper()
-	cmd := d.shell(command)
+	cmd := d.shellCommand(command)
 	out, err := os.CreateTemp(d.dir, "out.")
 	if err != nil {
 		d.t.Fatal(err)
@@ -181,7 +183,7 @@ func (d *demo) typed(command string) (string, int) {
 	defer os.Remove(out.Name())
 	defer out.Close()
 	cmd.Stdout, cmd.Stderr = out, out
-	_ = cmd.Run() // the exit code says it
+	_ = cmd.Run() // the caller checks the exit code
 	text, err := os.ReadFile(out.Name())
 	if err != nil {
 		d.t.Fatal(err)
@@ -189,33 +191,33 @@ func (d *demo) typed(command string) (string, int) {
 	return string(text), cmd.ProcessState.ExitCode()
 }
 
-func (d *demo) mustType(command string) string {
+func (d *demo) mustRunInShell(command string) string {
 	d.t.Helper()
-	out, code := d.typed(command)
+	out, code := d.runInShell(command)
 	if code != 0 {
-		d.t.Fatalf("%s: exit code %d, %s\nthe demo wrote:\n%s", command, code, out, d.text())
+		d.t.Fatalf("%s: exit code %d, %s\nthe demo wrote:\n%s", command, code, out, d.output())
 	}
 	return out
 }
 
-// mustRun runs a command that the demo prints.
-func (d *demo) mustRun(part string) string {
+// mustRunPrinted runs the command in the demo's instructions that contains substring, and returns its output.
+func (d *demo) mustRunPrinted(substring string) string {
 	d.t.Helper()
-	return d.mustType(d.printed(part))
+	return d.mustRunInShell(d.printedCommand(substring))
 }
 
-// healthy waits until every node serves and sees three voters.
-func (d *demo) healthy() {
+// waitUntilHealthy waits until every node serves requests and the cluster is healthy with three voters.
+func (d *demo) waitUntilHealthy() {
 	d.t.Helper()
-	each := "for a in ${SPCTL_ADDR//,/ }; do spctl --addr $a jobs > /dev/null || exit 1; done"
-	d.waitFor("three nodes that serve", func() bool { _, code := d.typed(each); return code == 0 })
+	queryEachNode := "for a in ${SPCTL_ADDR//,/ }; do spctl --addr $a jobs > /dev/null || exit 1; done"
+	d.waitFor("three nodes that serve", func() bool { _, code := d.runInShell(queryEachNode); return code == 0 })
 	d.waitFor("healthy cluster", func() bool {
-		out, _ := d.typed("spctl cluster status")
+		out, _ := d.runInShell("spctl cluster status")
 		return strings.Contains(out, "(3 voters) · HEALTHY")
 	})
 }
 
-// interrupt is Ctrl-C: every process in the foreground gets it.
+// interrupt simulates Ctrl-C by sending SIGINT to the demo's process group.
 func (d *demo) interrupt() {
 	d.t.Helper()
 	if err := syscall.Kill(-d.cmd.Process.Pid, syscall.SIGINT); err != nil {
@@ -223,45 +225,46 @@ func (d *demo) interrupt() {
 	}
 }
 
-func (d *demo) ends(code int) {
+func (d *demo) assertExitCode(code int) {
 	d.t.Helper()
-	d.process.ends()
+	d.process.waitForExit()
 	if got := d.cmd.ProcessState.ExitCode(); got != code {
-		d.t.Errorf("it ended with %s, want exit code %d; it wrote:\n%s", d.cmd.ProcessState, code, d.text())
+		d.t.Errorf("it ended with %s, want exit code %d; it wrote:\n%s", d.cmd.ProcessState, code, d.output())
 	}
 }
 
-// nothingLeft holds that neither files nor processes are left.
-func (d *demo) nothingLeft() {
+// assertCleanedUp fails the test if the demo left any files or processes behind.
+func (d *demo) assertCleanedUp() {
 	d.t.Helper()
 	if files, err := os.ReadDir(d.dir); err != nil || len(files) > 0 {
 		d.t.Errorf("files are left: %v, %v", files, err)
 	}
-	if left := d.left(); len(left) > 0 {
-		for _, pid := range left {
+	if remaining := d.livePIDs(); len(remaining) > 0 {
+		for _, pid := range remaining {
 			d.t.Errorf("process %d is left: %s", pid, commandLine(pid))
 		}
 	}
 }
 
-// left gives the processes of this demo: those with its directory in command line or environment, and those of its group.
-func (d *demo) left() (pids []int) {
-	for _, pid := range all() {
+// livePIDs returns the demo's running processes. They have the demo's directory in their command line or environment,
+// or belong to its process group.
+func (d *demo) livePIDs() (pids []int) {
+	for _, pid := range allPIDs() {
 		environment, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		group, err := syscall.Getpgid(pid)
 		if strings.Contains(commandLine(pid), d.dir+"/") || bytes.Contains(environment, []byte("TMPDIR="+d.dir)) || err == nil && group == d.cmd.Process.Pid {
 			pids = append(pids, pid)
 		}
 	}
-	return slices.DeleteFunc(pids, zombie)
+	return slices.DeleteFunc(pids, hasExited)
 }
 
-// processes gives the demo's processes with some text in their command line.
-func (d *demo) processes(part string) []int {
-	return slices.DeleteFunc(d.left(), func(pid int) bool { return !strings.Contains(commandLine(pid), part) })
+// pidsMatching returns the demo's running processes whose command line contains substring.
+func (d *demo) pidsMatching(substring string) []int {
+	return slices.DeleteFunc(d.livePIDs(), func(pid int) bool { return !strings.Contains(commandLine(pid), substring) })
 }
 
-func all() (pids []int) {
+func allPIDs() (pids []int) {
 	procs, _ := os.ReadDir("/proc")
 	for _, p := range procs {
 		if pid, err := strconv.Atoi(p.Name()); err == nil && pid != os.Getpid() {
@@ -276,8 +279,8 @@ func commandLine(pid int) string {
 	return string(bytes.ReplaceAll(b, []byte{0}, []byte{' '}))
 }
 
-// zombie reports whether a process has ended and is only not waited for yet, or is gone.
-func zombie(pid int) bool {
+// hasExited reports whether a process is a zombie or no longer exists.
+func hasExited(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return true

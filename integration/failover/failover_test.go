@@ -9,7 +9,7 @@ import (
 
 	_ "github.com/syscollective/saltpeter/app" // invalidates the cached test result when the node changes
 	"github.com/syscollective/saltpeter/integration/rig"
-	_ "github.com/syscollective/saltpeter/wrapper" // the same for the wrapper
+	_ "github.com/syscollective/saltpeter/wrapper" // invalidates the cached test result when the wrapper changes
 )
 
 func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
@@ -47,7 +47,7 @@ func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
 	}
 }
 
-// startCluster builds the programs, starts three nodes and waits until job is active.
+// startCluster builds the binaries, starts three nodes and waits until job is active.
 func startCluster(t *testing.T, job *rig.Job) *rig.Cluster {
 	t.Helper()
 	binaries, err := rig.Build(t.TempDir(), "")

@@ -22,83 +22,84 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// day is a host on which one program takes the other's place.
-type day struct {
+// testHost is a host on which this implementation replaces the Python Saltpeter.
+type testHost struct {
 	t      *testing.T
 	dir    string
-	ui     string // address of the old web UI's port
+	uiAddr string // address of the Python Saltpeter's web UI
 	search *httptest.Server
 
 	mu     sync.Mutex // guards starts
-	starts []string   // runs of the job tick by their documents, each with who wrote it
+	starts []string   // starts of the job "tick" seen by the search server, as "old RUN" or "new RUN"
 }
 
-// TestTheDayOfTheSwitch follows docs/migration.md to the new program and back, on the old one's ports, while a command of the old one runs, its web UI is
-// open and its documents are read.
-func TestTheDayOfTheSwitch(t *testing.T) {
+// TestMigrateFromPythonAndBack follows docs/migration.md to switch from the Python Saltpeter to a node on the same
+// ports, and back again. A command started by the Python Saltpeter keeps running during the switch. The old web UI's
+// protocol and the search documents must work before and after it.
+func TestMigrateFromPythonAndBack(t *testing.T) {
 	if os.Getenv("SWITCH_DAY") == "" {
 		t.Skip("needs the Python Saltpeter: make integration")
 	}
-	d := &day{t: t, dir: t.TempDir()}
-	d.search = httptest.NewServer(http.HandlerFunc(d.take))
-	defer d.search.Close()
+	h := &testHost{t: t, dir: t.TempDir()}
+	h.search = httptest.NewServer(http.HandlerFunc(h.handleDocuments))
+	defer h.search.Close()
 	bin, err := rig.Build(t.TempDir(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	py, program := python(t)
-	d.files(py)
-	here, err := filepath.Abs("testdata")
+	python, sourceDir := installPythonSaltpeter(t)
+	h.writePythonConfig(python)
+	testdataDir, err := filepath.Abs("testdata")
 	if err != nil {
 		t.Fatal(err)
 	}
-	old := func() *process {
-		return d.run("old.log", []string{"PYTHONPATH=" + here + ":" + program}, py, "-c", "from saltpeter.main import main; main()", "-c", filepath.Join(d.dir, "etc"))
+	startPython := func() *process {
+		return h.startDaemon("old.log", []string{"PYTHONPATH=" + testdataDir + ":" + sourceDir}, python, "-c", "from saltpeter.main import main; main()", "-c", filepath.Join(h.dir, "etc"))
 	}
 
-	before := old()
-	d.until("the old program's jobs in its web UI", func() error { return d.open(`{"run":"busy"}`) })
-	d.until("a command of the old program", d.has("began"))
-	d.until("documents of the old program", d.startedBy("old"))
-	if err := before.end(); err != nil {
+	pythonDaemon := startPython()
+	h.waitFor("the old program's jobs in its web UI", func() error { return h.sendViaOldUI(`{"run":"busy"}`) })
+	h.waitFor("a command of the old program", h.fileExists("began"))
+	h.waitFor("documents of the old program", h.hasStartsBy("old"))
+	if err := pythonDaemon.stop(); err != nil {
 		t.Fatal(err)
 	}
 
-	d.write("etc/wrapper.yaml", "saltpeter_config: {launcher: local, local_minions: [m1], auth: none, default_wrapper_path: "+bin.Wrapper+"}\n")
-	after := d.run("new.log", nil, bin.Node, "-c", filepath.Join(d.dir, "etc"), "--data-dir", filepath.Join(d.dir, "data"), "--local-state", filepath.Join(d.dir, "machines"),
-		"--socket", filepath.Join(d.dir, "socket"), "--node-port", d.port(), "--gossip-port", d.port())
-	d.until("the same jobs in the same web UI", func() error { return d.open(`{"subscribe":["tick"]}`) })
-	d.until("documents of the new program", d.startedBy("new"))
-	d.until("the old program's command to end by itself", d.has("ended"))
-	d.until("its lock to be free", func() error {
-		if _, err := os.Stat(filepath.Join(d.dir, "busy.lock")); err == nil {
+	h.writeFile("etc/wrapper.yaml", "saltpeter_config: {launcher: local, local_minions: [m1], auth: none, default_wrapper_path: "+bin.Wrapper+"}\n")
+	node := h.startDaemon("new.log", nil, bin.Node, "-c", filepath.Join(h.dir, "etc"), "--data-dir", filepath.Join(h.dir, "data"), "--local-state", filepath.Join(h.dir, "machines"),
+		"--socket", filepath.Join(h.dir, "socket"), "--node-port", h.freePort(), "--gossip-port", h.freePort())
+	h.waitFor("the same jobs in the same web UI", func() error { return h.sendViaOldUI(`{"subscribe":["tick"]}`) })
+	h.waitFor("documents of the new program", h.hasStartsBy("new"))
+	h.waitFor("the old program's command to end by itself", h.fileExists("ended"))
+	h.waitFor("its lock to be free", func() error {
+		if _, err := os.Stat(filepath.Join(h.dir, "busy.lock")); err == nil {
 			return fmt.Errorf("it is there")
 		}
 		return nil
 	})
-	if err := after.end(); err != nil {
+	if err := node.stop(); err != nil {
 		t.Fatal(err)
 	}
 
-	d.write("etc/wrapper.yaml", "saltpeter_config: {default_wrapper_path: "+d.dir+"/wrapper}\n")
-	d.mu.Lock()
-	d.starts = nil
-	d.mu.Unlock()
-	old()
-	d.until("documents of the old program again", d.startedBy("old"))
+	h.writeFile("etc/wrapper.yaml", "saltpeter_config: {default_wrapper_path: "+h.dir+"/wrapper}\n")
+	h.mu.Lock()
+	h.starts = nil
+	h.mu.Unlock()
+	startPython()
+	h.waitFor("documents of the old program again", h.hasStartsBy("old"))
 }
 
-// files writes the old program's, as somebody has them.
-func (d *day) files(py string) {
-	ui, wrappers := d.port(), d.port()
-	d.ui = "127.0.0.1:" + ui
-	d.write("wrapper", "#!/bin/sh\nexec "+py+" -m saltpeter.wrapper\n")
-	d.write("etc/jobs.yaml", fmt.Sprintf(`
+// writePythonConfig writes the files of a typical installation of the Python Saltpeter.
+func (h *testHost) writePythonConfig(python string) {
+	uiPort, wrapperPort := h.freePort(), h.freePort()
+	h.uiAddr = "127.0.0.1:" + uiPort
+	h.writeFile("wrapper", "#!/bin/sh\nexec "+python+" -m saltpeter.wrapper\n")
+	h.writeFile("etc/jobs.yaml", fmt.Sprintf(`
 tick: {sec: '*/2', min: '*', hour: '*', dom: '*', mon: '*', dow: '*', targets: m1, target_type: glob, command: echo hello}
 busy: {min: 0, hour: 0, dom: 1, mon: 1, dow: '*', targets: m1, target_type: glob, lockfile: %[1]s/busy.lock,
        command: 'touch %[1]s/began; for i in $(seq 1 25); do echo line $i; sleep 1; done; touch %[1]s/ended'}
-`, d.dir))
-	d.write("etc/settings.yaml", fmt.Sprintf(`saltpeter_config:
+`, h.dir))
+	h.writeFile("etc/settings.yaml", fmt.Sprintf(`saltpeter_config:
   logdir: %[1]s/log
   api_ws: true
   api_ws_bind_addr: 127.0.0.1
@@ -108,92 +109,94 @@ busy: {min: 0, hour: 0, dom: 1, mon: 1, dow: '*', targets: m1, target_type: glob
   default_saltpeter_server_host: 127.0.0.1
   default_wrapper_logdir: %[1]s/log
   opensearch: %[4]s
-`, d.dir, ui, wrappers, d.search.URL))
-	d.write("etc/wrapper.yaml", "saltpeter_config: {default_wrapper_path: "+d.dir+"/wrapper}\n")
-	d.write("log/.keep", "")
+`, h.dir, uiPort, wrapperPort, h.search.URL))
+	h.writeFile("etc/wrapper.yaml", "saltpeter_config: {default_wrapper_path: "+h.dir+"/wrapper}\n")
+	h.writeFile("log/.keep", "")
 }
 
-func (d *day) write(name, text string) {
-	d.t.Helper()
-	path := filepath.Join(d.dir, name)
+func (h *testHost) writeFile(name, text string) {
+	h.t.Helper()
+	path := filepath.Join(h.dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		d.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	if err := os.WriteFile(path, []byte(text), 0o755); err != nil {
-		d.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 }
 
-func (d *day) port() string {
+func (h *testHost) freePort() string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		d.t.Fatal(err)
+		h.t.Fatal(err)
 	}
 	defer l.Close()
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	return port
 }
 
-func (d *day) until(what string, ask func() error) {
-	d.t.Helper()
-	if err := rig.WaitFor(d.t.Context(), 2*time.Minute, what, ask); err != nil {
-		old, _ := os.ReadFile(filepath.Join(d.dir, "old.log"))
-		now, _ := os.ReadFile(filepath.Join(d.dir, "new.log"))
-		d.t.Fatalf("%v\n%s\n%s", err, old[max(0, len(old)-3000):], now[max(0, len(now)-3000):])
+func (h *testHost) waitFor(description string, check func() error) {
+	h.t.Helper()
+	if err := rig.WaitFor(h.t.Context(), 2*time.Minute, description, check); err != nil {
+		oldLog, _ := os.ReadFile(filepath.Join(h.dir, "old.log"))
+		newLog, _ := os.ReadFile(filepath.Join(h.dir, "new.log"))
+		h.t.Fatalf("%v\n%s\n%s", err, oldLog[max(0, len(oldLog)-3000):], newLog[max(0, len(newLog)-3000):])
 	}
 }
 
-func (d *day) has(name string) func() error {
+func (h *testHost) fileExists(name string) func() error {
 	return func() error {
-		_, err := os.Stat(filepath.Join(d.dir, name))
+		_, err := os.Stat(filepath.Join(h.dir, name))
 		return err
 	}
 }
 
-// open opens the old web UI's connection, and says something once the jobs are there: the configuration first, then their state.
-func (d *day) open(say string) error {
-	ctx, cancel := context.WithTimeout(d.t.Context(), 10*time.Second)
+// sendViaOldUI connects to the WebSocket of the old web UI and sends request. Like the UI, it first waits for the
+// configuration and then for the status of the jobs.
+func (h *testHost) sendViaOldUI(request string) error {
+	ctx, cancel := context.WithTimeout(h.t.Context(), 10*time.Second)
 	defer cancel()
-	c, _, err := websocket.Dial(ctx, "ws://"+d.ui+"/ws", nil)
+	conn, _, err := websocket.Dial(ctx, "ws://"+h.uiAddr+"/ws", nil)
 	if err != nil {
 		return err
 	}
-	defer c.CloseNow()
-	c.SetReadLimit(1 << 20)
+	defer conn.CloseNow()
+	conn.SetReadLimit(1 << 20)
 	for jobs := 0; ; {
-		_, text, err := c.Read(ctx)
+		_, text, err := conn.Read(ctx)
 		if err != nil {
 			return err
 		}
-		var m struct {
+		var msg struct {
 			Type   string
 			Config struct {
 				Crons map[string]struct{ Command, Group string }
 			}
 		}
-		if err := json.Unmarshal(text, &m); err != nil {
+		if err := json.Unmarshal(text, &msg); err != nil {
 			return err
 		}
 		switch {
-		case m.Type == "config":
-			jobs = len(m.Config.Crons)
-		case m.Type == "status" && jobs != 2:
+		case msg.Type == "config":
+			jobs = len(msg.Config.Crons)
+		case msg.Type == "status" && jobs != 2:
 			return fmt.Errorf("a state of %d jobs: the page reloads", jobs)
-		case m.Type == "status":
-			return c.Write(ctx, websocket.MessageText, []byte(say))
+		case msg.Type == "status":
+			return conn.Write(ctx, websocket.MessageText, []byte(request))
 		}
 	}
 }
 
-// take takes documents as OpenSearch does, of both programs.
-func (d *day) take(w http.ResponseWriter, r *http.Request) {
+// handleDocuments is a fake OpenSearch server that accepts documents from both implementations. It records the starts
+// of the job "tick".
+func (h *testHost) handleDocuments(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return
 	}
-	by, lines, items := "old", strings.Split(strings.TrimSpace(string(body)), "\n"), []string{}
+	writer, lines, items := "old", strings.Split(strings.TrimSpace(string(body)), "\n"), []string{}
 	if r.URL.Path == "/_bulk" {
-		by = "new"
+		writer = "new"
 	}
 	for _, line := range lines {
 		var doc struct {
@@ -206,33 +209,34 @@ func (d *day) take(w http.ResponseWriter, r *http.Request) {
 		}
 		items = append(items, `{"create":{"status":201}}`)
 		if doc.Job == "tick" && doc.Type == "start" {
-			d.mu.Lock()
-			d.starts = append(d.starts, by+" "+doc.Run)
-			d.mu.Unlock()
+			h.mu.Lock()
+			h.starts = append(h.starts, writer+" "+doc.Run)
+			h.mu.Unlock()
 		}
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = io.WriteString(w, `{"items":[`+strings.Join(items, ",")+`]}`)
 }
 
-// startedBy waits for two starts by a program, and holds that no run was started by both.
-func (d *day) startedBy(who string) func() error {
+// hasStartsBy returns a check that succeeds once wantProgram, "old" or "new", has started two runs. The check fails the
+// test if both implementations started the same run.
+func (h *testHost) hasStartsBy(wantProgram string) func() error {
 	return func() error {
-		d.mu.Lock()
-		defer d.mu.Unlock()
-		n, by := 0, map[string]string{}
-		for _, s := range d.starts {
-			program, run, _ := strings.Cut(s, " ")
-			if other := by[run]; other != "" && other != program {
-				d.t.Fatalf("both programs have started %s", run)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		count, programByRun := 0, map[string]string{}
+		for _, start := range h.starts {
+			program, run, _ := strings.Cut(start, " ")
+			if other := programByRun[run]; other != "" && other != program {
+				h.t.Fatalf("both programs have started %s", run)
 			}
-			by[run] = program
-			if program == who {
-				n++
+			programByRun[run] = program
+			if program == wantProgram {
+				count++
 			}
 		}
-		if n < 2 {
-			return fmt.Errorf("%d starts by the %s program", n, who)
+		if count < 2 {
+			return fmt.Errorf("%d starts by the %s program", count, wantProgram)
 		}
 		return nil
 	}

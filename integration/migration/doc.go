@@ -1,2 +1,3 @@
-// Package migration holds the test of the day on which the Python Saltpeter is replaced, with that program itself.
+// Package migration tests the switch from the Python Saltpeter to this implementation and back, using the real Python
+// Saltpeter.
 package migration

@@ -1,9 +1,10 @@
-// Package mutation holds mutations of the product: one patch file each, which breaks a promise as a tired author might, and names
-// the tests that must notice. Nothing of them is in the product.
+// Package mutation holds mutation tests. Each patch file introduces a plausible bug that breaks one of Saltpeter's
+// guarantees, and names the tests that must catch it. The patches are never part of the product.
 //
-// A patch begins with lines "# what: …" and "# caught by: ./package TestName"; then come the changes as a unified diff. The
-// numbers of its hunks don't count: what a hunk takes away, with the lines around it, must stand in its file exactly once.
+// A patch begins with the lines "# what: …" and "# caught by: ./package TestName", followed by a unified diff. The line
+// numbers in hunk headers are ignored. Instead, the removed lines of a hunk and their context must occur exactly once
+// in the file.
 //
-// `make test-system` checks that every patch still fits. `make mutations` applies each to a copy of the tree, runs the
-// tests that it names, and fails if one of them is still green.
+// `make test-system` checks that every patch still applies. `make mutations` applies each patch to a copy of the
+// repository, runs the tests that it names, and fails if any of them still passes.
 package mutation

@@ -16,11 +16,11 @@ import (
 	"testing"
 )
 
-// root is the top of the tree.
-const root = "../.."
+// repoRoot is the path of the repository's root directory.
+const repoRoot = "../.."
 
-// wanted are the bugs that must be here, by the names of their patches.
-var wanted = []string{
+// requiredMutations lists the patches that must exist, by file name without the extension.
+var requiredMutations = []string{
 	"second-nonce", "ack-before-commit", "mark-not-in-snapshot", "no-barrier", "new-id", "silence-not-reset", "gap-accepted",
 	"local-maintenance", "winner-not-in-snapshot", "retention-takes-live-run", "resume-without-secret", "early-claim", "gateway-grants",
 	"late-exec",
@@ -28,76 +28,77 @@ var wanted = []string{
 	"stops-late", "busy-machine-taken", "retry-doubled",
 }
 
-// mutation is one patch.
+// mutation is a parsed patch file.
 type mutation struct {
-	name, what string
-	tests      []namedTest
-	hunks      []hunk
+	name, description string
+	tests             []namedTest
+	hunks             []hunk
 }
 
 type namedTest struct{ pkg, name string }
 
-// hunk replaces one text of a file by another.
-type hunk struct{ file, from, to string }
+// hunk replaces oldText with newText in one file.
+type hunk struct{ file, oldText, newText string }
 
 func readMutation(path string) (*mutation, error) {
 	text, err := os.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}
-	b := &mutation{name: strings.TrimSuffix(filepath.Base(path), ".patch")}
+	m := &mutation{name: strings.TrimSuffix(filepath.Base(path), ".patch")}
 	file := ""
 	for line := range strings.Lines(string(text)) {
 		switch {
 		case strings.HasPrefix(line, "# what: "):
-			b.what = strings.TrimSpace(line[len("# what: "):])
+			m.description = strings.TrimSpace(line[len("# what: "):])
 		case strings.HasPrefix(line, "# caught by: "):
 			pkg, name, ok := strings.Cut(strings.TrimSpace(line[len("# caught by: "):]), " ")
 			if !ok {
 				return nil, fmt.Errorf("%s: %q names no package and test", path, line)
 			}
-			b.tests = append(b.tests, namedTest{pkg, name})
+			m.tests = append(m.tests, namedTest{pkg, name})
 		case strings.HasPrefix(line, "--- a/"):
 		case strings.HasPrefix(line, "+++ b/"):
 			file = strings.TrimSpace(line[len("+++ b/"):])
 		case strings.HasPrefix(line, "@@"):
-			b.hunks = append(b.hunks, hunk{file: file})
-		case len(b.hunks) == 0:
+			m.hunks = append(m.hunks, hunk{file: file})
+		case len(m.hunks) == 0:
 			return nil, fmt.Errorf("%s: %q before the first hunk", path, line)
 		default:
-			if err := b.hunks[len(b.hunks)-1].addLine(line); err != nil {
+			if err := m.hunks[len(m.hunks)-1].addLine(line); err != nil {
 				return nil, fmt.Errorf("%s: %w", path, err)
 			}
 		}
 	}
-	if b.what == "" || len(b.tests) == 0 || len(b.hunks) == 0 {
+	if m.description == "" || len(m.tests) == 0 || len(m.hunks) == 0 {
 		return nil, fmt.Errorf("%s: a line about what, who catches it, or the change is missing", path)
 	}
-	return b, nil
+	return m, nil
 }
 
 func (h *hunk) addLine(line string) error {
 	switch line[0] {
 	case '-':
-		h.from += line[1:]
+		h.oldText += line[1:]
 	case '+':
-		h.to += line[1:]
+		h.newText += line[1:]
 	case ' ':
-		h.from += line[1:]
-		h.to += line[1:]
-	case '\n': // an empty line whose blank an editor has eaten
-		h.from += line
-		h.to += line
+		h.oldText += line[1:]
+		h.newText += line[1:]
+	case '\n': // an empty context line whose leading space an editor removed
+		h.oldText += line
+		h.newText += line
 	default:
 		return fmt.Errorf("line %q of a hunk", line)
 	}
 	return nil
 }
 
-// apply gives the changed files of a tree by their paths. Those that were changed before are taken as they are in changed.
-func (b *mutation) apply(tree string, changed map[string][]byte) (map[string][]byte, error) {
+// apply applies the patch in memory and returns the new contents by path. Files in changed are patched on top of that
+// content, and other files are read from tree. The result also includes the other entries of changed.
+func (m *mutation) apply(tree string, changed map[string][]byte) (map[string][]byte, error) {
 	out := maps.Clone(changed)
-	for _, h := range b.hunks {
+	for _, h := range m.hunks {
 		text, ok := out[h.file]
 		if !ok {
 			var err error
@@ -105,75 +106,75 @@ func (b *mutation) apply(tree string, changed map[string][]byte) (map[string][]b
 				return nil, err
 			}
 		}
-		if n := bytes.Count(text, []byte(h.from)); n != 1 {
-			return nil, fmt.Errorf("%s: %s has %d times:\n%s", b.name, h.file, n, h.from)
+		if n := bytes.Count(text, []byte(h.oldText)); n != 1 {
+			return nil, fmt.Errorf("%s: %s has %d times:\n%s", m.name, h.file, n, h.oldText)
 		}
-		out[h.file] = bytes.Replace(text, []byte(h.from), []byte(h.to), 1)
+		out[h.file] = bytes.Replace(text, []byte(h.oldText), []byte(h.newText), 1)
 	}
 	return out, nil
 }
 
-// mutations reads all patches; each that is wanted must be there.
-func mutations(t *testing.T) []*mutation {
+// loadMutations reads all patch files. It fails the test if a required one is missing.
+func loadMutations(t *testing.T) []*mutation {
 	t.Helper()
 	paths, err := filepath.Glob("*.patch")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var all []*mutation
-	have := map[string]bool{}
+	found := map[string]bool{}
 	for _, path := range paths {
-		b, err := readMutation(path)
+		m, err := readMutation(path)
 		if err != nil {
 			t.Error(err)
 			continue
 		}
-		have[b.name] = true
-		all = append(all, b)
+		found[m.name] = true
+		all = append(all, m)
 	}
-	for _, name := range wanted {
-		if !have[name] {
+	for _, name := range requiredMutations {
+		if !found[name] {
 			t.Errorf("%s.patch is missing", name)
 		}
 	}
 	return all
 }
 
-// Every patch still fits the tree and compiles there, and the tests that it names exist.
-func TestPatchesFit(t *testing.T) {
-	var fit []*mutation
-	for _, b := range mutations(t) {
-		if _, err := b.apply(root, map[string][]byte{}); err != nil {
+// Every patch must still apply and compile, and the tests that it names must exist.
+func TestPatchesApply(t *testing.T) {
+	var pending []*mutation
+	for _, m := range loadMutations(t) {
+		if _, err := m.apply(repoRoot, map[string][]byte{}); err != nil {
 			t.Errorf("repair the patch: %v", err)
 		} else {
-			fit = append(fit, b)
+			pending = append(pending, m)
 		}
-		for _, n := range b.tests {
-			if !exists(t, n) {
-				t.Errorf("%s names %s of %s, which is not there", b.name, n.name, n.pkg)
+		for _, test := range m.tests {
+			if !testExists(t, test) {
+				t.Errorf("%s names %s of %s, which is not there", m.name, test.name, test.pkg)
 			}
 		}
 	}
-	for len(fit) > 0 { // one build takes all that fit beside each other: nearly all of them
-		changed, later := map[string][]byte{}, []*mutation(nil)
-		for _, b := range fit {
-			if more, err := b.apply(root, changed); err != nil {
-				later = append(later, b)
+	for len(pending) > 0 { // build all patches that don't conflict at once, which is nearly all of them
+		changed, conflicting := map[string][]byte{}, []*mutation(nil)
+		for _, m := range pending {
+			if combined, err := m.apply(repoRoot, changed); err != nil {
+				conflicting = append(conflicting, m)
 			} else {
-				changed = more
+				changed = combined
 			}
 		}
-		if out, err := build(t, changed); err != nil {
+		if out, err := buildWithOverlay(t, changed); err != nil {
 			t.Errorf("repair the patches: %v\n%s", err, out)
 		}
-		fit = later
+		pending = conflicting
 	}
 }
 
-// build compiles the packages of changed files as if they were in the tree.
-func build(t *testing.T, changed map[string][]byte) ([]byte, error) {
+// buildWithOverlay compiles the packages of the changed files, using the changed contents instead of those on disk.
+func buildWithOverlay(t *testing.T, changed map[string][]byte) ([]byte, error) {
 	t.Helper()
-	top, err := filepath.Abs(root)
+	absRoot, err := filepath.Abs(repoRoot)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +186,7 @@ func build(t *testing.T, changed map[string][]byte) ([]byte, error) {
 		if err := os.WriteFile(copied, text, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		replace[filepath.Join(top, file)] = copied
+		replace[filepath.Join(absRoot, file)] = copied
 		args = append(args, "./"+filepath.Dir(file))
 	}
 	overlay, err := json.Marshal(map[string]any{"Replace": replace})
@@ -196,13 +197,13 @@ func build(t *testing.T, changed map[string][]byte) ([]byte, error) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), "go", args...)
-	cmd.Dir = top
+	cmd.Dir = absRoot
 	return cmd.CombinedOutput()
 }
 
-func exists(t *testing.T, n namedTest) bool {
+func testExists(t *testing.T, test namedTest) bool {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(root, n.pkg, "*_test.go"))
+	files, err := filepath.Glob(filepath.Join(repoRoot, test.pkg, "*_test.go"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,46 +212,46 @@ func exists(t *testing.T, n namedTest) bool {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if bytes.Contains(text, []byte("func "+n.name+"(t *testing.T)")) {
+		if bytes.Contains(text, []byte("func "+test.name+"(t *testing.T)")) {
 			return true
 		}
 	}
 	return false
 }
 
-// TestMutations applies each patch to a copy of the tree and runs the tests that must notice. MUTATION=all asks for it, or
-// MUTATION=name for one; it takes some minutes.
+// TestMutations applies each patch to a copy of the repository and checks that the tests it names fail. It takes
+// several minutes, so it runs only with MUTATION=all, or MUTATION=name for a single patch.
 func TestMutations(t *testing.T) {
-	which := os.Getenv("MUTATION")
-	if which == "" {
+	selected := os.Getenv("MUTATION")
+	if selected == "" {
 		t.Skip("make mutations runs this")
 	}
-	if _, err := os.Stat(which + ".patch"); which != "all" && err != nil {
-		t.Fatalf("no bug is called %q; use one of %s", which, strings.Join(wanted, ", "))
+	if _, err := os.Stat(selected + ".patch"); selected != "all" && err != nil {
+		t.Fatalf("no bug is called %q; use one of %s", selected, strings.Join(requiredMutations, ", "))
 	}
 	tree := t.TempDir()
 	copyTree(t, tree)
-	for _, b := range mutations(t) {
-		if which != "all" && which != b.name {
+	for _, m := range loadMutations(t) {
+		if selected != "all" && selected != m.name {
 			continue
 		}
-		t.Run(b.name, func(t *testing.T) { testMutation(t, tree, b) })
+		t.Run(m.name, func(t *testing.T) { checkMutation(t, tree, m) })
 	}
 }
 
-func testMutation(t *testing.T, tree string, b *mutation) {
-	for _, n := range b.tests {
-		if out, failed := runTest(t, tree, n); failed {
-			t.Fatalf("%s fails without the bug:\n%s", n.name, out)
+func checkMutation(t *testing.T, tree string, m *mutation) {
+	for _, test := range m.tests {
+		if out, failed := runTest(t, tree, test); failed {
+			t.Fatalf("%s fails without the bug:\n%s", test.name, out)
 		}
 	}
-	changed, err := b.apply(tree, map[string][]byte{})
+	changed, err := m.apply(tree, map[string][]byte{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for file, text := range changed {
 		path := filepath.Join(tree, file)
-		was, err := os.ReadFile(path)
+		original, err := os.ReadFile(path)
 		if err == nil {
 			err = os.WriteFile(path, text, 0o600)
 		}
@@ -258,48 +259,49 @@ func testMutation(t *testing.T, tree string, b *mutation) {
 			t.Fatal(err)
 		}
 		defer func() {
-			if err := os.WriteFile(path, was, 0o600); err != nil {
+			if err := os.WriteFile(path, original, 0o600); err != nil {
 				t.Error(err)
 			}
 		}()
 	}
-	for _, n := range b.tests {
-		out, failed := runTest(t, tree, n)
+	for _, test := range m.tests {
+		out, failed := runTest(t, tree, test)
 		if !failed {
-			t.Errorf("%s: %s does not notice it:\n%s", b.what, n.name, out)
+			t.Errorf("%s: %s does not notice it:\n%s", m.description, test.name, out)
 			continue
 		}
-		t.Logf("%s: noticed by %s of %s", b.what, n.name, n.pkg)
+		t.Logf("%s: noticed by %s of %s", m.description, test.name, test.pkg)
 	}
 }
 
-// runTest runs one test; a failure is one that the test itself reports, not a build that fails.
-func runTest(t *testing.T, tree string, n namedTest) (out string, failed bool) {
+// runTest runs one test in tree and reports whether it failed. A build failure or a timeout does not count as a test
+// failure, and aborts the calling test.
+func runTest(t *testing.T, tree string, test namedTest) (out string, failed bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-timeout=120s", "-run", "^"+n.name+"$", n.pkg)
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-timeout=120s", "-run", "^"+test.name+"$", test.pkg)
 	cmd.Dir = tree
 	text, err := cmd.CombinedOutput()
 	if err == nil {
 		return string(text), false
 	}
-	noticed := strings.Contains(string(text), "--- FAIL: "+n.name) || strings.Contains(string(text), "panic: ")
-	if !noticed || strings.Contains(string(text), "panic: test timed out") {
-		t.Fatalf("%s of %s did not run: %v\n%s", n.name, n.pkg, err, text)
+	testFailed := strings.Contains(string(text), "--- FAIL: "+test.name) || strings.Contains(string(text), "panic: ")
+	if !testFailed || strings.Contains(string(text), "panic: test timed out") {
+		t.Fatalf("%s of %s did not run: %v\n%s", test.name, test.pkg, err, text)
 	}
 	return string(text), true
 }
 
-// copyTree copies what is built and tested.
-func copyTree(t *testing.T, to string) {
+// copyTree copies the repository to dest, without .git and the build output.
+func copyTree(t *testing.T, dest string) {
 	t.Helper()
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(repoRoot, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
-			if errors.Is(err, fs.ErrNotExist) { // a temporary file of somebody else
+			if errors.Is(err, fs.ErrNotExist) { // another process removed a temporary file
 				return nil
 			}
 			return err
 		}
-		rel, err := filepath.Rel(root, path)
+		rel, err := filepath.Rel(repoRoot, path)
 		if err != nil {
 			return err
 		}
@@ -307,7 +309,7 @@ func copyTree(t *testing.T, to string) {
 			if rel == ".git" || rel == "bin" || rel == "dist" {
 				return filepath.SkipDir
 			}
-			return os.MkdirAll(filepath.Join(to, rel), 0o700)
+			return os.MkdirAll(filepath.Join(dest, rel), 0o700)
 		}
 		if !d.Type().IsRegular() {
 			return nil
@@ -320,7 +322,7 @@ func copyTree(t *testing.T, to string) {
 		if err != nil {
 			return err
 		}
-		return os.WriteFile(filepath.Join(to, rel), text, info.Mode().Perm()|0o200)
+		return os.WriteFile(filepath.Join(dest, rel), text, info.Mode().Perm()|0o200)
 	})
 	if err != nil {
 		t.Fatalf("copy the tree: %v", err)

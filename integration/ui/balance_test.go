@@ -12,24 +12,24 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// balancer gives each connection to the next node that lives, as a load balancer without stickiness does.
+// balancer is a round-robin TCP load balancer without sticky sessions. It skips nodes that are down.
 type balancer struct {
 	address string
 
-	mu    sync.Mutex // guards what follows
-	nodes []*rig.Node
-	next  int
-	open  map[*rig.Node]int
+	mu        sync.Mutex // guards the fields below
+	nodes     []*rig.Node
+	next      int
+	openConns map[*rig.Node]int
 }
 
-func balance(t *testing.T, c *rig.Cluster) *balancer {
+func startBalancer(t *testing.T, c *rig.Cluster) *balancer {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ln.Close() })
-	b := &balancer{address: "http://" + ln.Addr().String(), nodes: c.Nodes, open: map[*rig.Node]int{}}
+	b := &balancer{address: "http://" + ln.Addr().String(), nodes: c.Nodes, openConns: map[*rig.Node]int{}}
 	go func() {
 		for {
 			conn, err := ln.Accept()
@@ -42,44 +42,44 @@ func balance(t *testing.T, c *rig.Cluster) *balancer {
 	return b
 }
 
-func (b *balancer) serve(from net.Conn) {
-	defer from.Close()
+func (b *balancer) serve(client net.Conn) {
+	defer client.Close()
 	for range len(b.nodes) {
 		b.mu.Lock()
 		b.next++
 		n := b.nodes[b.next%len(b.nodes)]
 		b.mu.Unlock()
-		to, err := net.DialTimeout("tcp", n.Addr+":8888", time.Second)
+		backend, err := net.DialTimeout("tcp", n.Addr+":8888", time.Second)
 		if err != nil {
 			continue
 		}
-		defer to.Close()
-		b.count(n, 1)
-		defer b.count(n, -1)
+		defer backend.Close()
+		b.addOpenConns(n, 1)
+		defer b.addOpenConns(n, -1)
 		go func() {
-			_, _ = io.Copy(to, from)
-			_ = to.Close()
+			_, _ = io.Copy(backend, client)
+			_ = backend.Close()
 		}()
-		_, _ = io.Copy(from, to)
+		_, _ = io.Copy(client, backend)
 		return
 	}
 }
 
-func (b *balancer) count(n *rig.Node, by int) {
+func (b *balancer) addOpenConns(n *rig.Node, delta int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.open[n] += by
+	b.openConns[n] += delta
 }
 
-// busiest gives the node with the most connections.
-func (b *balancer) busiest() *rig.Node {
+// busiestNode returns the node with the most open connections.
+func (b *balancer) busiestNode() *rig.Node {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	most := b.nodes[0]
-	for n, open := range b.open {
-		if open > b.open[most] {
-			most = n
+	busiest := b.nodes[0]
+	for n, open := range b.openConns {
+		if open > b.openConns[busiest] {
+			busiest = n
 		}
 	}
-	return most
+	return busiest
 }

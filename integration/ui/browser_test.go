@@ -22,17 +22,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/test/testenv"
 )
 
-// patience is how long a page may take on a machine that does much else.
-const patience = 2 * time.Minute
+// pageTimeout is how long to wait for a page. It is generous because the host may be heavily loaded.
+const pageTimeout = 2 * time.Minute
 
-// browser is Chromium with a profile of its own.
+// browser is a Chromium process with its own profile.
 type browser struct{ ctx context.Context }
 
-// openBrowser gives the one that all tests share.
-func openBrowser(t *testing.T) *browser {
+// sharedBrowser returns the browser that all tests share, and starts it on first use.
+func sharedBrowser(t *testing.T) *browser {
 	t.Helper()
-	if chrome != nil {
-		return chrome
+	if cachedBrowser != nil {
+		return cachedBrowser
 	}
 	path := testenv.RequireProgram(t, "chromium")
 	profile, err := os.MkdirTemp("", "sp-ui-browser.")
@@ -41,81 +41,82 @@ func openBrowser(t *testing.T) *browser {
 	}
 	options := []chromedp.ExecAllocatorOption{
 		chromedp.ExecPath(path), chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck, chromedp.Headless, chromedp.DisableGPU,
-		chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(patience), chromedp.StartTimeout(patience),
+		chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(pageTimeout), chromedp.StartTimeout(pageTimeout),
 	}
 	for _, flag := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-extensions"} {
 		options = append(options, chromedp.Flag(flag, true))
 	}
-	if os.Geteuid() == 0 { // Chromium does not start as root otherwise
+	if os.Geteuid() == 0 { // Chromium won't start as root with its sandbox enabled
 		options = append(options, chromedp.NoSandbox)
 	}
-	alloc, stop := chromedp.NewExecAllocator(context.Background(), options...)
-	ctx, closed := chromedp.NewContext(alloc)
-	cleanUp = append(cleanUp, func() { closed(); stop(); _ = os.RemoveAll(profile) })
+	allocCtx, cancelAlloc := chromedp.NewExecAllocator(context.Background(), options...)
+	ctx, cancel := chromedp.NewContext(allocCtx)
+	cleanups = append(cleanups, func() { cancel(); cancelAlloc(); _ = os.RemoveAll(profile) })
 	if err := chromedp.Do(ctx, chromedp.Navigate("about:blank")); err != nil {
 		t.Fatalf("start Chromium: %v", err)
 	}
-	chrome = &browser{ctx}
-	return chrome
+	cachedBrowser = &browser{ctx}
+	return cachedBrowser
 }
 
-// look is how a page is looked at.
-type look struct {
+// displayMode is the viewport width, color scheme and JavaScript setting of a tab.
+type displayMode struct {
 	width    int64
 	dark     bool
 	noScript bool
 }
 
-func (l look) String() string {
-	words := []string{fmt.Sprint(l.width), "light", "script"}
-	if l.dark {
-		words[1] = "dark"
+func (m displayMode) String() string {
+	parts := []string{fmt.Sprint(m.width), "light", "script"}
+	if m.dark {
+		parts[1] = "dark"
 	}
-	if l.noScript {
-		words[2] = "noscript"
+	if m.noScript {
+		parts[2] = "noscript"
 	}
-	return strings.Join(words, "-")
+	return strings.Join(parts, "-")
 }
 
-// tab is a page that is open.
+// tab is an open browser tab.
 type tab struct {
 	t   *testing.T
 	ctx context.Context
 
-	mu    sync.Mutex // guards wrong
-	wrong []string   // what the browser complained of
+	mu            sync.Mutex // guards consoleErrors
+	consoleErrors []string   // script exceptions and errors that the browser logged
 }
 
-func (b *browser) tab(t *testing.T, l look) *tab {
+func (b *browser) newTab(t *testing.T, mode displayMode) *tab {
 	t.Helper()
-	ctx, closed := chromedp.NewContext(b.ctx)
-	t.Cleanup(closed)
+	ctx, cancel := chromedp.NewContext(b.ctx)
+	t.Cleanup(cancel)
 	p := &tab{t: t, ctx: ctx}
-	if err := chromedp.Listen(ctx, p.listen); err != nil {
+	if err := chromedp.Listen(ctx, p.recordError); err != nil {
 		t.Fatal(err)
 	}
 	scheme := "light"
-	if l.dark {
+	if mode.dark {
 		scheme = "dark"
 	}
-	call(p, log.Enable, cdp.Empty{})
-	call(p, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: l.width, Height: 900, DeviceScaleFactor: 1, Mobile: l.width < 800})
-	call(p, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Europe/Zurich"})
-	call(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
-	call(p, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: l.noScript})
+	sendCommand(p, log.Enable, cdp.Empty{})
+	sendCommand(p, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: mode.width, Height: 900, DeviceScaleFactor: 1, Mobile: mode.width < 800})
+	sendCommand(p, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Europe/Zurich"})
+	sendCommand(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
+	sendCommand(p, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: mode.noScript})
 	return p
 }
 
-// call sends a command to the browser.
-func call[P, R any](p *tab, command cdp.Command[P, R], params P) {
+// sendCommand sends a DevTools protocol command to the tab.
+func sendCommand[P, R any](p *tab, command cdp.Command[P, R], params P) {
 	p.t.Helper()
 	if _, err := chromedp.Call(p.ctx, command, params); err != nil {
 		p.t.Fatalf("%s: %v", command.Method, err)
 	}
 }
 
-// listen gathers errors of scripts, and what the browser refused because of the page's policy.
-func (p *tab) listen(event any) {
+// recordError handles a browser event. It records script exceptions and logged errors, such as violations of the page's
+// content security policy. It ignores connection errors.
+func (p *tab) recordError(event any) {
 	text := ""
 	switch e := event.(type) {
 	case *runtime.EventExceptionThrown:
@@ -131,50 +132,50 @@ func (p *tab) listen(event any) {
 	if text != "" {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.wrong = append(p.wrong, text)
+		p.consoleErrors = append(p.consoleErrors, text)
 	}
 }
 
-// clean fails the test if the browser complained of anything.
-func (p *tab) clean() {
+// assertNoErrors fails the test if the browser has reported errors since the last call.
+func (p *tab) assertNoErrors() {
 	p.t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.wrong) > 0 {
-		p.t.Errorf("the browser complains: %s", strings.Join(p.wrong, "\n"))
-		p.wrong = nil
+	if len(p.consoleErrors) > 0 {
+		p.t.Errorf("the browser complains: %s", strings.Join(p.consoleErrors, "\n"))
+		p.consoleErrors = nil
 	}
 }
 
-func (p *tab) do(actions ...chromedp.Action[chromedp.Void]) {
+func (p *tab) runActions(actions ...chromedp.Action[chromedp.Void]) {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
 	defer cancel()
 	if err := chromedp.Do(ctx, actions...); err != nil {
 		p.t.Fatalf("%v", err)
 	}
 }
 
-// open goes to a page, also while the one before is about to go somewhere.
-func (p *tab) open(address string) {
+// navigate loads url. It retries if a navigation by the previous page aborts the load.
+func (p *tab) navigate(url string) {
 	p.t.Helper()
 	for {
-		ctx, cancel := context.WithTimeout(p.ctx, patience)
-		err := chromedp.Do(ctx, chromedp.Navigate(address))
+		ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
+		err := chromedp.Do(ctx, chromedp.Navigate(url))
 		cancel()
 		if err == nil {
 			return
 		}
 		if !strings.Contains(err.Error(), "ERR_ABORTED") {
-			p.t.Fatalf("open %s: %v", address, err)
+			p.t.Fatalf("open %s: %v", url, err)
 		}
 	}
 }
 
-// eval gives what an expression is in the page.
+// eval evaluates a JavaScript expression in the page and returns its value.
 func eval[T any](p *tab, expression string) T {
 	p.t.Helper()
-	ctx, cancel := context.WithTimeout(p.ctx, patience)
+	ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
 	defer cancel()
 	value, err := chromedp.Run(ctx, chromedp.Evaluate[T](expression, chromedp.EvalAwaitPromise))
 	if err != nil {
@@ -183,39 +184,39 @@ func eval[T any](p *tab, expression string) T {
 	return value
 }
 
-// until waits for an expression to be true in the page, through whatever it loads meanwhile.
-func (p *tab) until(what, expression string) {
+// waitFor waits until a JavaScript expression is true in the page, even if other pages load in the meantime.
+func (p *tab) waitFor(description, expression string) {
 	p.t.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(p.ctx, patience)
+	for deadline := time.Now().Add(pageTimeout); ; time.Sleep(50 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(p.ctx, pageTimeout)
 		ok, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("!!("+expression+")"))
 		cancel()
 		if ok && err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			p.t.Fatalf("not within %s: %s (%v); the page says:\n%s", patience, what, err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
+			p.t.Fatalf("not within %s: %s (%v); the page says:\n%s", pageTimeout, description, err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
 		}
 	}
 }
 
-// says waits for a text in the part of the page that a selector means.
-func (p *tab) says(selector, text string) {
+// waitForText waits until an element that matches selector contains text.
+func (p *tab) waitForText(selector, text string) {
 	p.t.Helper()
-	wanted, _ := json.Marshal(text)
-	p.until(selector+" says "+text, fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%s))", selector, wanted))
+	quoted, _ := json.Marshal(text)
+	p.waitFor(selector+" says "+text, fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%s))", selector, quoted))
 }
 
-// click presses the mouse on what a selector means.
+// click waits until the element that matches selector is visible and enabled, and clicks it with the mouse.
 func (p *tab) click(selector string) {
 	p.t.Helper()
-	p.until("one can click "+selector, fmt.Sprintf("document.querySelector(%q)?.checkVisibility() && !document.querySelector(%[1]q).disabled", selector))
-	at := p.place(selector)
-	p.do(chromedp.MouseClickXY(at[0], at[1]))
+	p.waitFor("one can click "+selector, fmt.Sprintf("document.querySelector(%q)?.checkVisibility() && !document.querySelector(%[1]q).disabled", selector))
+	center := p.centerOf(selector)
+	p.runActions(chromedp.MouseClickXY(center[0], center[1]))
 }
 
-// place gives the middle of an element, which it brings into view.
-func (p *tab) place(selector string) []float64 {
+// centerOf scrolls an element into view and returns the x and y coordinates of its center.
+func (p *tab) centerOf(selector string) []float64 {
 	p.t.Helper()
 	return eval[[]float64](p, fmt.Sprintf(`(() => {
 		const e = document.querySelector(%q);
@@ -225,50 +226,50 @@ func (p *tab) place(selector string) []float64 {
 	})()`, selector))
 }
 
-// write types a text into a field.
-func (p *tab) write(selector, text string) {
+// typeInto clicks a field and types text into it.
+func (p *tab) typeInto(selector, text string) {
 	p.t.Helper()
 	p.click(selector)
-	p.keys(text)
+	p.pressKeys(text)
 }
 
-// keys types on the keyboard, where the focus is.
-func (p *tab) keys(text string) {
+// pressKeys sends a key press to the focused element for each character of text.
+func (p *tab) pressKeys(text string) {
 	p.t.Helper()
 	for _, r := range text {
 		key, code := string(r), int64(0)
 		down := input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: key, Text: key}
-		if special, ok := named[r]; ok {
+		if special, ok := specialKeys[r]; ok {
 			down.Key, down.Code, code, down.Text = special.name, special.name, special.code, special.text
 			down.WindowsVirtualKeyCode = code
 		}
-		call(p, input.DispatchKeyEvent, down)
-		call(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyUp, Key: down.Key, Code: down.Code, WindowsVirtualKeyCode: code})
+		sendCommand(p, input.DispatchKeyEvent, down)
+		sendCommand(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyUp, Key: down.Key, Code: down.Code, WindowsVirtualKeyCode: code})
 	}
 }
 
-// named are keys that write nothing.
-var named = map[rune]struct {
+// specialKeys maps control characters to the keys that pressKeys sends for them.
+var specialKeys = map[rune]struct {
 	name string
 	code int64
 	text string
 }{'\t': {"Tab", 9, ""}, '\r': {"Enter", 13, "\r"}, '\x1b': {"Escape", 27, ""}}
 
-// reach goes to an element as a person without a mouse does: with the tabulator.
-func (p *tab) reach(selector string) {
+// tabTo presses Tab until the element that matches selector has the focus, as a keyboard user would.
+func (p *tab) tabTo(selector string) {
 	p.t.Helper()
 	for range 300 {
 		if eval[bool](p, fmt.Sprintf("!!document.activeElement?.matches(%q)", selector)) {
 			return
 		}
-		p.keys("\t")
+		p.pressKeys("\t")
 	}
 	p.t.Fatalf("the tabulator does not come to %s", selector)
 }
 
-// point moves the pointer onto an element.
-func (p *tab) point(selector string) {
+// hover moves the mouse pointer onto an element.
+func (p *tab) hover(selector string) {
 	p.t.Helper()
-	at := p.place(selector)
-	p.do(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, at[0], at[1]))
+	center := p.centerOf(selector)
+	p.runActions(chromedp.MouseEvent(input.DispatchMouseEventTypeMouseMoved, center[0], center[1]))
 }

@@ -1,2 +1,2 @@
-// Package ui tests the web pages in Chromium, with real nodes behind them. "make test-ui" runs only these tests.
+// Package ui tests the web pages in Chromium against real nodes. "make test-ui" runs only these tests.
 package ui

@@ -4,35 +4,35 @@ package ui
 
 import "testing"
 
-// TestFindingByTyping filters the jobs by a command that no row shows, and goes to a dialog with Ctrl-K.
-func TestFindingByTyping(t *testing.T) {
-	c := nodes(t)
-	p := openBrowser(t).tab(t, look{width: 1440})
+// The test filters the jobs by a command that no row displays, and then opens a job's start dialog with Ctrl-K.
+func TestJobFilterAndCommandPalette(t *testing.T) {
+	cluster := sharedCluster(t)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
 	const ready = "!document.getElementById('keys').hidden"
-	p.open(address(c.Nodes[0], "/ui/"))
-	p.until("keys work", ready)
-	p.keys("/")
-	p.until("the field has the focus", "location.pathname === '/ui/jobs' && document.activeElement.id === 'q'")
-	p.keys("rmdir")
-	p.until("one row is left", "location.search.includes('q=rmdir') && document.querySelectorAll('#jobs tbody tr:not(.gr)').length === 1")
-	p.says("#jobs", "tried")
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/"))
+	page.waitFor("keys work", ready)
+	page.pressKeys("/")
+	page.waitFor("the field has the focus", "location.pathname === '/ui/jobs' && document.activeElement.id === 'q'")
+	page.pressKeys("rmdir")
+	page.waitFor("one row is left", "location.search.includes('q=rmdir') && document.querySelectorAll('#jobs tbody tr:not(.gr)').length === 1")
+	page.waitForText("#jobs", "tried")
 
-	eval[bool](p, "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'k', ctrlKey: true }))")
-	p.keys("start pati\r")
-	p.says("h1", "patient")
-	p.until("the dialog has the focus", "document.activeElement.closest('#start:popover-open')")
-	p.clean()
+	eval[bool](page, "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'k', ctrlKey: true }))")
+	page.pressKeys("start pati\r")
+	page.waitForText("h1", "patient")
+	page.waitFor("the dialog has the focus", "document.activeElement.closest('#start:popover-open')")
+	page.assertNoErrors()
 }
 
-// TestChoosingAMachineOnAPhone shows its output, which is below the list.
-func TestChoosingAMachineOnAPhone(t *testing.T) {
-	c := nodes(t)
-	run := start(t, c.Nodes[0], "patient")
-	defer kill(t, c.Nodes[0], run)
-	p := openBrowser(t).tab(t, look{width: 390})
-	p.open(address(c.Nodes[0], "/ui/runs/"+run))
-	p.click("#machines a[href*='machine=m2']")
-	p.says("#m", "m2")
-	p.until("the output is in view", "scrollY > 0 && document.getElementById('out').getBoundingClientRect().top < innerHeight")
-	p.clean()
+// On a phone the output is below the list of machines, so selecting a machine must scroll to it.
+func TestSelectMachineOnPhoneScrollsToOutput(t *testing.T) {
+	cluster := sharedCluster(t)
+	run := startRun(t, cluster.Nodes[0], "patient")
+	defer killRun(t, cluster.Nodes[0], run)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 390})
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/runs/"+run))
+	page.click("#machines a[href*='machine=m2']")
+	page.waitForText("#m", "m2")
+	page.waitFor("the output is in view", "scrollY > 0 && document.getElementById('out').getBoundingClientRect().top < innerHeight")
+	page.assertNoErrors()
 }

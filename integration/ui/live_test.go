@@ -13,11 +13,11 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// numbered reads the lines that a page shows of a command that counts.
-const numbered = `document.getElementById('out').textContent.split('\n').filter(Boolean)`
+// outputLinesJS is a JavaScript expression for the non-empty lines of output that the page shows.
+const outputLinesJS = `document.getElementById('out').textContent.split('\n').filter(Boolean)`
 
-// everyLineOnce fails unless the lines count from 1 without a gap.
-func everyLineOnce(t *testing.T, lines []string) {
+// assertConsecutiveLines fails the test unless the lines are "line 1", "line 2" and so on, without gaps or duplicates.
+func assertConsecutiveLines(t *testing.T, lines []string) {
 	t.Helper()
 	for i, line := range lines {
 		if line != fmt.Sprint("line ", i+1) {
@@ -26,96 +26,97 @@ func everyLineOnce(t *testing.T, lines []string) {
 	}
 }
 
-// TestOutputThroughChangeOfLeader follows output on a page while the leader is killed: it costs a notice at most, never a line.
-func TestOutputThroughChangeOfLeader(t *testing.T) {
-	c := nodes(t)
-	lead, follower := leader(t, c)
-	run := start(t, follower, "counting")
-	defer kill(t, follower, run)
-	p := openBrowser(t).tab(t, look{width: 1440})
-	p.open(address(follower, "/ui/runs/"+run))
-	p.says("#out", "line 50\n")
-	eval[bool](p, "window.marked = true")
-	if err := lead.End(syscall.SIGKILL, 10*time.Second); err != nil {
+// The leader is killed while a page follows a run's output. The page may show a notice, but must not lose a line.
+func TestLiveOutputSurvivesLeaderChange(t *testing.T) {
+	cluster := sharedCluster(t)
+	leader, follower := leaderAndFollower(t, cluster)
+	run := startRun(t, follower, "counting")
+	defer killRun(t, follower, run)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
+	page.navigate(nodeURL(follower, "/ui/runs/"+run))
+	page.waitForText("#out", "line 50\n")
+	eval[bool](page, "window.marked = true")
+	if err := leader.End(syscall.SIGKILL, 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	p.says("h1", "Ok on its only machine")
-	lines := eval[[]string](p, numbered)
-	everyLineOnce(t, lines)
-	if len(lines) != 500 || !eval[bool](p, "!!window.marked") {
-		t.Errorf("%d lines; the page was loaded anew: %t", len(lines), !eval[bool](p, "!!window.marked"))
+	page.waitForText("h1", "Ok on its only machine")
+	lines := eval[[]string](page, outputLinesJS)
+	assertConsecutiveLines(t, lines)
+	if len(lines) != 500 || !eval[bool](page, "!!window.marked") {
+		t.Errorf("%d lines; the page was loaded anew: %t", len(lines), !eval[bool](page, "!!window.marked"))
 	}
 }
 
-// TestOutputThroughLoadBalancer follows output through something that gives each connection to any node that lives, and kills the one that the
-// browser is on.
-func TestOutputThroughLoadBalancer(t *testing.T) {
-	c := nodes(t)
-	front := balance(t, c)
-	run := start(t, c.Nodes[0], "counting")
-	p := openBrowser(t).tab(t, look{width: 1440})
-	p.open(front.address + "/ui/runs/" + run)
-	p.says("#out", "line 50\n")
-	eval[bool](p, "window.marked = true")
-	on := front.busiest()
-	if err := on.End(syscall.SIGKILL, 10*time.Second); err != nil {
+// A page follows a run's output through a load balancer, and the node that serves the page is killed. The page must not
+// lose a line.
+func TestLiveOutputThroughLoadBalancer(t *testing.T) {
+	cluster := sharedCluster(t)
+	proxy := startBalancer(t, cluster)
+	run := startRun(t, cluster.Nodes[0], "counting")
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1440})
+	page.navigate(proxy.address + "/ui/runs/" + run)
+	page.waitForText("#out", "line 50\n")
+	eval[bool](page, "window.marked = true")
+	servingNode := proxy.busiestNode()
+	if err := servingNode.End(syscall.SIGKILL, 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
-	p.says("h1", "Ok on its only machine")
-	lines := eval[[]string](p, numbered)
-	everyLineOnce(t, lines)
-	if len(lines) != 500 || !eval[bool](p, "!!window.marked") {
-		t.Errorf("%d lines; the page was loaded anew: %t", len(lines), !eval[bool](p, "!!window.marked"))
+	page.waitForText("h1", "Ok on its only machine")
+	lines := eval[[]string](page, outputLinesJS)
+	assertConsecutiveLines(t, lines)
+	if len(lines) != 500 || !eval[bool](page, "!!window.marked") {
+		t.Errorf("%d lines; the page was loaded anew: %t", len(lines), !eval[bool](page, "!!window.marked"))
 	}
 }
 
-// TestTenTabs opens ten tabs on a node without TLS, where a browser has six connections: all of them stay new.
-func TestTenTabs(t *testing.T) {
-	c := nodes(t)
-	b := openBrowser(t)
+// Without TLS a browser opens at most six connections to a node. Ten tabs must still all receive live updates.
+func TestTenTabsStayLive(t *testing.T) {
+	cluster := sharedCluster(t)
+	b := sharedBrowser(t)
 	var tabs []*tab
 	for range 10 {
-		p := b.tab(t, look{width: 1440})
-		p.open(address(c.Nodes[0], "/ui/jobs/patient"))
-		tabs = append(tabs, p)
+		page := b.newTab(t, displayMode{width: 1440})
+		page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/patient"))
+		tabs = append(tabs, page)
 	}
-	defer kill(t, c.Nodes[1], start(t, c.Nodes[1], "patient"))
-	for i, p := range tabs {
-		p.says("main", "running")
+	defer killRun(t, cluster.Nodes[1], startRun(t, cluster.Nodes[1], "patient"))
+	for i, page := range tabs {
+		page.waitForText("main", "running")
 		if i == 0 {
-			p.clean()
+			page.assertNoErrors()
 		}
 	}
 }
 
-// TestNothingMovesUnderThePointer changes a page while the pointer is on a button of it: that stays where it is until the pointer has left.
-func TestNothingMovesUnderThePointer(t *testing.T) {
-	c := nodes(t)
-	p := openBrowser(t).tab(t, look{width: 390}) // where everything stands in one column
-	p.open(address(c.Nodes[0], "/ui/maintenance"))
-	p.until("the script runs", "!document.getElementById('keys').hidden")
-	p.point("#begin button")
+// While the pointer is on a button, a live update must not move that button. The update appears after the pointer
+// leaves.
+func TestLiveUpdateWaitsWhileHovering(t *testing.T) {
+	cluster := sharedCluster(t)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 390}) // narrow enough for a single column
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/maintenance"))
+	page.waitFor("the script runs", "!document.getElementById('keys').hidden")
+	page.hover("#begin button")
 	const top = "document.querySelector('#begin button').getBoundingClientRect().top"
-	before, asked := eval[float64](p, top), eval[float64](p, "performance.now()")
-	pause(t, c.Nodes[1], "fine", "pause")
-	defer pause(t, c.Nodes[1], "fine", "resume")
-	p.until("the page has heard of it", fmt.Sprintf("performance.getEntriesByType('resource').some((e) => e.initiatorType === 'fetch' && e.startTime > %f)", asked+500))
-	if after := eval[float64](p, top); after != before {
+	before, pausedAt := eval[float64](page, top), eval[float64](page, "performance.now()")
+	postJobAction(t, cluster.Nodes[1], "fine", "pause")
+	defer postJobAction(t, cluster.Nodes[1], "fine", "resume")
+	page.waitFor("the page has heard of it", fmt.Sprintf("performance.getEntriesByType('resource').some((e) => e.initiatorType === 'fetch' && e.startTime > %f)", pausedAt+500))
+	if after := eval[float64](page, top); after != before {
 		t.Errorf("the button moved from %v to %v", before, after)
 	}
-	p.point("h1")
-	p.says("main", "Job fine")
+	page.hover("h1")
+	page.waitForText("main", "Job fine")
 }
 
-// pause pauses or resumes a job.
-func pause(t *testing.T, n *rig.Node, job, what string) {
+// postJobAction pauses or resumes a job through the API. The action is "pause" or "resume".
+func postJobAction(t *testing.T, n *rig.Node, job, action string) {
 	t.Helper()
-	answer, err := http.Post(address(n, "/api/v1/jobs/"+job+"/"+what), "application/json", strings.NewReader("{}"))
+	resp, err := http.Post(nodeURL(n, "/api/v1/jobs/"+job+"/"+action), "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s: %s", what, job, answer.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		t.Fatalf("%s %s: %s", action, job, resp.Status)
 	}
 }

@@ -18,8 +18,9 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// jobs have something of everything that pages show.
-const jobs = `
+// jobsYAML defines jobs that together cover the features that the pages show. Its format arguments are a directory and,
+// twice, the URL of the webhook server.
+const jobsYAML = `
 fine:
   schedule: '*/5 * * * * *'
   group: web
@@ -68,8 +69,8 @@ saltpeter_notify:
   chat: {webhook: '%s/broken'}
 `
 
-// receiver takes what people are told, but for what comes to /broken.
-func receiver() *httptest.Server {
+// startWebhookServer starts a server that accepts notifications on every path except /broken.
+func startWebhookServer() *httptest.Server {
 	return httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/broken" {
 			http.Error(w, "the chat <b>is away", http.StatusBadGateway)
@@ -78,28 +79,29 @@ func receiver() *httptest.Server {
 }
 
 var (
-	shared  *rig.Cluster // that all tests look at
-	chrome  *browser
-	cleanUp []func()
+	cachedCluster *rig.Cluster // shared by all tests
+	cachedBrowser *browser
+	cleanups      []func()
 )
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	for _, f := range cleanUp {
+	for _, f := range cleanups {
 		f()
 	}
 	os.Exit(code)
 }
 
-// nodes gives three nodes that work, with jobs. They are started once: to begin anew would take longer than to look at pages.
-func nodes(t *testing.T) *rig.Cluster {
+// sharedCluster returns a healthy three-node cluster with the jobs in jobsYAML. The cluster is started only once,
+// because starting it takes longer than the tests do.
+func sharedCluster(t *testing.T) *rig.Cluster {
 	t.Helper()
-	if shared == nil {
+	if cachedCluster == nil {
 		dir, err := os.MkdirTemp("", "sp-ui.")
 		if err != nil {
 			t.Fatal(err)
 		}
-		cleanUp = append(cleanUp, func() { _ = os.RemoveAll(dir) })
+		cleanups = append(cleanups, func() { _ = os.RemoveAll(dir) })
 		bin, err := rig.Build(filepath.Join(dir, "bin"), "")
 		if err != nil {
 			t.Fatal(err)
@@ -108,16 +110,16 @@ func nodes(t *testing.T) *rig.Cluster {
 		if err != nil {
 			t.Fatal(err)
 		}
-		told := receiver()
-		cleanUp = append(cleanUp, told.Close)
-		if err := os.WriteFile(filepath.Join(c.Dir, "config", "more.yaml"), fmt.Appendf(nil, jobs, dir, told.URL, told.URL), 0o644); err != nil {
+		webhooks := startWebhookServer()
+		cleanups = append(cleanups, webhooks.Close)
+		if err := os.WriteFile(filepath.Join(c.Dir, "config", "more.yaml"), fmt.Appendf(nil, jobsYAML, dir, webhooks.URL, webhooks.URL), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		cleanUp = append([]func(){c.Kill}, cleanUp...)
-		begin(t, c)
-		shared = c
+		cleanups = append([]func(){c.Kill}, cleanups...)
+		initCluster(t, c)
+		cachedCluster = c
 	}
-	for _, n := range shared.Nodes { // a test may have killed one
+	for _, n := range cachedCluster.Nodes { // an earlier test may have killed a node
 		if !n.Alive() {
 			if err := n.Start(); err != nil {
 				t.Fatal(err)
@@ -126,27 +128,27 @@ func nodes(t *testing.T) *rig.Cluster {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if err := shared.AllWork(ctx); err != nil {
+	if err := cachedCluster.AllWork(ctx); err != nil {
 		t.Fatal(err)
 	}
-	// What the test before has killed may take a moment to end, and a job that runs can't be started.
+	// Runs that the previous test killed may take a moment to end, and a job can't be started while it is running.
 	for _, job := range []string{"patient", "counting", "tried"} {
 		err := rig.WaitFor(ctx, time.Minute, "the last run of "+job+" to end", func() error {
-			var left struct{ Items []rig.Run }
-			if err := shared.Get(ctx, "/runs?state=unfinished&job="+job, &left); err != nil || len(left.Items) == 0 {
+			var unfinished struct{ Items []rig.Run }
+			if err := cachedCluster.Get(ctx, "/runs?state=unfinished&job="+job, &unfinished); err != nil || len(unfinished.Items) == 0 {
 				return err
 			}
-			return fmt.Errorf("%s is %s", left.Items[0].ID, left.Items[0].State)
+			return fmt.Errorf("%s is %s", unfinished.Items[0].ID, unfinished.Items[0].State)
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	return shared
+	return cachedCluster
 }
 
-// begin makes the nodes a cluster whose jobs have run.
-func begin(t *testing.T, c *rig.Cluster) {
+// initCluster starts the nodes, initializes the cluster and waits until a job has failed.
+func initCluster(t *testing.T, c *rig.Cluster) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -160,10 +162,10 @@ func begin(t *testing.T, c *rig.Cluster) {
 		t.Fatal(err)
 	}
 	err := rig.WaitFor(ctx, 2*time.Minute, "a job to have failed", func() error {
-		var out struct {
+		var overview struct {
 			Failures int `json:"failures"`
 		}
-		if err := c.Get(ctx, "/overview", &out); err != nil || out.Failures > 0 {
+		if err := c.Get(ctx, "/overview", &overview); err != nil || overview.Failures > 0 {
 			return err
 		}
 		return errors.New("nothing fails yet")
@@ -173,43 +175,43 @@ func begin(t *testing.T, c *rig.Cluster) {
 	}
 }
 
-func address(n *rig.Node, path string) string { return "http://" + n.Addr + ":8888" + path }
+func nodeURL(n *rig.Node, path string) string { return "http://" + n.Addr + ":8888" + path }
 
-// start starts a manual run of a job and gives its run.
-func start(t *testing.T, n *rig.Node, job string) string {
+// startRun starts a manual run of job and returns the run's ID.
+func startRun(t *testing.T, n *rig.Node, job string) string {
 	t.Helper()
-	answer, err := http.Post(address(n, "/api/v1/jobs/"+job+"/runs"), "application/json", strings.NewReader("{}"))
+	resp, err := http.Post(nodeURL(n, "/api/v1/jobs/"+job+"/runs"), "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
+	defer resp.Body.Close()
 	var run rig.Run
-	if err := json.NewDecoder(answer.Body).Decode(&run); err != nil || run.ID == "" {
-		t.Fatalf("start %s: %s, %v", job, answer.Status, err)
+	if err := json.NewDecoder(resp.Body).Decode(&run); err != nil || run.ID == "" {
+		t.Fatalf("start %s: %s, %v", job, resp.Status, err)
 	}
 	return run.ID
 }
 
-func kill(t *testing.T, n *rig.Node, run string) {
+func killRun(t *testing.T, n *rig.Node, run string) {
 	t.Helper()
-	answer, err := http.Post(address(n, "/api/v1/runs/"+run+"/kill"), "application/json", strings.NewReader("{}"))
+	resp, err := http.Post(nodeURL(n, "/api/v1/runs/"+run+"/kill"), "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = answer.Body.Close()
+	_ = resp.Body.Close()
 }
 
-// leader gives the node that leads, and one that doesn't.
-func leader(t *testing.T, c *rig.Cluster) (leads, follows *rig.Node) {
+// leaderAndFollower returns the leader and one of the other nodes.
+func leaderAndFollower(t *testing.T, c *rig.Cluster) (leader, follower *rig.Node) {
 	t.Helper()
-	leads, err := c.Leader(t.Context())
+	leader, err := c.Leader(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
-		if n != leads {
-			follows = n
+		if n != leader {
+			follower = n
 		}
 	}
-	return leads, follows
+	return leader, follower
 }

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// pages are all pages of a cluster, with what their headline begins with.
-func pages(run string) map[string]string {
+// pageHeadlines maps the path of every page to the expected start of its headline.
+func pageHeadlines(run string) map[string]string {
 	return map[string]string{
 		"/ui/":            "",
 		"/ui/jobs":        "7 jobs",
@@ -38,59 +38,61 @@ func pages(run string) map[string]string {
 	}
 }
 
-// TestEachPage looks at every page once: it is there, live, and the browser has nothing to complain of.
-func TestEachPage(t *testing.T) {
-	c := nodes(t)
-	b := openBrowser(t)
-	run := start(t, c.Nodes[1], "patient")
-	defer kill(t, c.Nodes[1], run)
-	p := b.tab(t, look{width: 1440})
-	for path, headline := range pages(run) {
+// Every page must load with the expected headline and without browser errors.
+func TestEveryPageLoads(t *testing.T) {
+	cluster := sharedCluster(t)
+	b := sharedBrowser(t)
+	run := startRun(t, cluster.Nodes[1], "patient")
+	defer killRun(t, cluster.Nodes[1], run)
+	page := b.newTab(t, displayMode{width: 1440})
+	for path, headline := range pageHeadlines(run) {
 		t.Run(path, func(t *testing.T) {
-			p.t = t
-			p.open(address(c.Nodes[0], path))
-			// A page may be a second old: what another test has undone just before goes by itself.
-			p.until("the headline "+headline, fmt.Sprintf("document.querySelector('h1')?.textContent && document.querySelector('h1').textContent.startsWith(%q)", headline))
-			p.clean()
+			page.t = t
+			page.navigate(nodeURL(cluster.Nodes[0], path))
+			// A page may be a second out of date and still show state from the previous test, so wait for it to update.
+			page.waitFor("the headline "+headline, fmt.Sprintf("document.querySelector('h1')?.textContent && document.querySelector('h1').textContent.startsWith(%q)", headline))
+			page.assertNoErrors()
 		})
 	}
 }
 
-// TestLooks looks at every page wide and narrow, light and dark, with and without script: everybody can read it, and it fits.
-func TestLooks(t *testing.T) {
+// Every page must fit the viewport and pass the accessibility checks. The test covers wide and narrow screens, light
+// and dark mode, and JavaScript on and off.
+func TestPagesFitAndAreAccessible(t *testing.T) {
 	axe, err := os.ReadFile("node_modules/axe-core/axe.min.js")
 	if err != nil {
 		t.Fatalf("%v: make test-ui installs it", err)
 	}
-	c := nodes(t)
-	b := openBrowser(t)
-	run := start(t, c.Nodes[0], "patient")
-	defer kill(t, c.Nodes[0], run)
-	for _, l := range []look{{width: 1440}, {width: 1440, dark: true}, {width: 390}, {width: 390, dark: true}, {width: 1440, noScript: true}, {width: 390, noScript: true}} {
-		t.Run(l.String(), func(t *testing.T) {
-			p := b.tab(t, l)
-			for path := range pages(run) {
-				p.open(address(c.Nodes[0], path))
-				p.until("its headline", "document.querySelector('h1')")
-				if over := eval[int](p, "document.documentElement.scrollWidth - document.documentElement.clientWidth"); over > 0 {
-					t.Errorf("%s is %d pixels too wide", path, over)
+	cluster := sharedCluster(t)
+	b := sharedBrowser(t)
+	run := startRun(t, cluster.Nodes[0], "patient")
+	defer killRun(t, cluster.Nodes[0], run)
+	for _, mode := range []displayMode{{width: 1440}, {width: 1440, dark: true}, {width: 390}, {width: 390, dark: true}, {width: 1440, noScript: true}, {width: 390, noScript: true}} {
+		t.Run(mode.String(), func(t *testing.T) {
+			page := b.newTab(t, mode)
+			for path := range pageHeadlines(run) {
+				page.navigate(nodeURL(cluster.Nodes[0], path))
+				page.waitFor("its headline", "document.querySelector('h1')")
+				if overflow := eval[int](page, "document.documentElement.scrollWidth - document.documentElement.clientWidth"); overflow > 0 {
+					t.Errorf("%s is %d pixels too wide", path, overflow)
 				}
-				if l.noScript { // then axe-core does not run either
+				if mode.noScript { // axe-core needs JavaScript
 					continue
 				}
-				if found := violations(p, string(axe)); found != "" {
+				if found := axeViolations(page, string(axe)); found != "" {
 					t.Errorf("%s: %s", path, found)
 				}
-				p.clean()
+				page.assertNoErrors()
 			}
 		})
 	}
 }
 
-// violations has axe-core look at the page, with everything that can be opened open.
-func violations(p *tab, axe string) string {
-	p.t.Helper()
-	return eval[string](p, `(async () => {
+// axeViolations opens all collapsed sections and popovers, runs the axe-core accessibility checker, and returns its
+// findings as text.
+func axeViolations(page *tab, axe string) string {
+	page.t.Helper()
+	return eval[string](page, `(async () => {
 		for (const d of document.querySelectorAll('details')) d.open = true;
 		for (const b of document.querySelectorAll('[popover]')) { b.popover = null; b.style.display = 'block'; }
 		`+axe+`;

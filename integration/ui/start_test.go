@@ -8,31 +8,31 @@ import (
 )
 
 func TestStartDialogUsesTypedMachines(t *testing.T) {
-	c := nodes(t)
-	p := openBrowser(t).tab(t, look{width: 1280})
-	buttonSays := func(text string) {
+	cluster := sharedCluster(t)
+	page := sharedBrowser(t).newTab(t, displayMode{width: 1280})
+	waitForButtonLabel := func(text string) {
 		t.Helper()
 		const label = "document.querySelector('#start .primary').innerText.trim()"
-		p.until("the button says "+text, fmt.Sprintf("%s === %q", label, text))
+		page.waitFor("the button says "+text, fmt.Sprintf("%s === %q", label, text))
 	}
-	p.open(address(c.Nodes[0], "/ui/runs/"+start(t, c.Nodes[0], "uneven")))
-	p.says("h1", "1 of 3 machines failed")
-	p.open(address(c.Nodes[0], "/ui/jobs/uneven"))
-	p.says("#start", "the machine that failed last time: m2")
-	p.click("[popovertarget=start]")
-	buttonSays("Start on 1 machine")
-	p.click("#start [value=all]")
-	buttonSays("Start on 3 machines")
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/runs/"+startRun(t, cluster.Nodes[0], "uneven")))
+	page.waitForText("h1", "1 of 3 machines failed")
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/uneven"))
+	page.waitForText("#start", "the machine that failed last time: m2")
+	page.click("[popovertarget=start]")
+	waitForButtonLabel("Start on 1 machine")
+	page.click("#start [value=all]")
+	waitForButtonLabel("Start on 3 machines")
 
-	p.write("#machines", "m1, m3 m1")
-	buttonSays("Start on 2 machines")
-	p.click("#start [value=all]")
-	p.click("#start .primary")
-	p.says("#start [role=alert]", "“only these” is not chosen")
+	page.typeInto("#machines", "m1, m3 m1")
+	waitForButtonLabel("Start on 2 machines")
+	page.click("#start [value=all]")
+	page.click("#start .primary")
+	page.waitForText("#start [role=alert]", "“only these” is not chosen")
 
-	p.click("#start [value=some]")
-	p.click("#start .primary")
-	p.says("h1", "Ok on both machines")
-	p.open(address(c.Nodes[0], "/ui/jobs/uneven"))
-	p.says("#start", "all its machines (3 last time)")
+	page.click("#start [value=some]")
+	page.click("#start .primary")
+	page.waitForText("h1", "Ok on both machines")
+	page.navigate(nodeURL(cluster.Nodes[0], "/ui/jobs/uneven"))
+	page.waitForText("#start", "all its machines (3 last time)")
 }

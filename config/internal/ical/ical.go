@@ -1,7 +1,9 @@
-// Package ical finds the days off in an iCalendar file (RFC 5545): the days that its events cover completely.
+// Package ical finds the days off in an iCalendar file (RFC 5545), that is, the days that its events cover completely.
+// A [Reader] parses a file into a [Calendar].
 //
-// Files are often downloaded unread. The package therefore accepts the usual deviations from the standard, rejects
-// incomplete files, reports the events that it leaves out, and bounds its work. It reads no clock.
+// Users often download these files without reading them. The package therefore accepts common deviations from the
+// standard, rejects incomplete files, reports the events that it ignores, and limits the work that a file can cause. It
+// reads no clock and starts no goroutines.
 package ical
 
 import (
@@ -11,22 +13,23 @@ import (
 	"time"
 )
 
-// Days are counted from 1970-01-01. Schedules end with 2099, so only days from 0 to lastDay are returned.
+// Days are counted from 1970-01-01. Schedules end with the year 2099, so only days from 0 to maxDay are returned.
 const (
-	lastDay    = 47481 // 2099-12-31
-	daySeconds = 24 * 60 * 60
+	maxDay        = 47481 // 2099-12-31
+	secondsPerDay = 24 * 60 * 60
 )
 
 // Calendar holds the days off in one file.
 type Calendar struct {
-	// Spans are pairs of a first and a last day, counted from 1970-01-01. They are sorted and don't touch.
+	// Spans holds pairs of a first and a last day, counted from 1970-01-01. The spans are sorted, and neither overlap
+	// nor touch.
 	Spans    [][2]int64
 	Warnings []Warning
 }
 
-// Warning names the events that share a reason for doubt.
+// Warning reports the events that were ignored or may have been misread for one particular reason.
 type Warning struct {
-	Line    int // of the first such event
+	Line    int // line of the first such event
 	Message string
 	Hint    string
 }
@@ -40,18 +43,18 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Message }
 
-// maxSteps is a Reader's budget. A step examines one day or skips one month. From 2026 to 2099, a yearly event
-// needs about 3,000 steps and a weekly one 30,000.
+// maxSteps is the work budget of a Reader. A step examines one day or skips one month. From 2026 to 2099, a yearly
+// event needs about 3,000 steps and a weekly one 30,000.
 const maxSteps = 20_000_000
 
 var errTooMuchWork = errors.New("the calendar files have too many repeating events")
 
-// Reader reads files under one shared limit on the work. The zero value is ready for use.
+// Reader reads calendar files. All files read by one Reader share a work budget. The zero value is ready for use.
 type Reader struct {
 	steps int64
 }
 
-// spend charges n steps to the budget.
+// spend charges n steps to the budget. It returns errTooMuchWork if the budget is exceeded.
 func (r *Reader) spend(n int64) error {
 	r.steps += n
 	if r.steps > maxSteps {
@@ -62,19 +65,19 @@ func (r *Reader) spend(n int64) error {
 
 // Read returns the days off in text, which holds one or more calendars. Its errors are of type *Error.
 func (r *Reader) Read(text string) (*Calendar, error) {
-	c := &collector{reader: r, changes: make([]int32, lastDay+2)}
+	c := &collector{reader: r, deltas: make([]int32, maxDay+2)}
 	if err := parse(text, c.addCalendar); err != nil {
 		return nil, err
 	}
-	return &Calendar{Spans: c.spans(), Warnings: c.doubts.warnings()}, nil
+	return &Calendar{Spans: c.buildSpans(), Warnings: c.warnings.toWarnings()}, nil
 }
 
-// collector gathers the days and warnings of one file.
+// collector accumulates the days off and the warnings of one file.
 type collector struct {
 	reader *Reader
-	// changes holds, for each day, the number of occurrences that begin on it minus those that ended the day before.
-	changes []int32
-	doubts  doubts
+	// deltas holds, for each day, the number of occurrences that begin on it minus those that ended the day before.
+	deltas   []int32
+	warnings warningGroups
 }
 
 // addCalendar adds the events of one VCALENDAR.
@@ -82,12 +85,12 @@ func (c *collector) addCalendar(cal *component) error {
 	cal.events = c.removeMoved(removeSuperseded(cal.events))
 	allCanceled := strings.EqualFold(cal.value("METHOD"), "CANCEL")
 	zone := loadZone(cal.value("X-WR-TIMEZONE"))
-	replaced := make(map[string][]stamp)    // RECURRENCE-IDs, by UID
+	replaced := make(map[string][]dateTime) // RECURRENCE-IDs, by UID
 	canceledSeries := make(map[string]bool) // by UID
 	marksDaysOff := false
 	for _, e := range cal.events {
 		if id, ok := e.property("RECURRENCE-ID"); ok && e.value("UID") != "" {
-			at, err := parseStamp(id)
+			at, err := parseDateTime(id)
 			if err != nil {
 				return eventError(e, fmt.Errorf("RECURRENCE-ID: %w", err))
 			}
@@ -105,16 +108,16 @@ func (c *collector) addCalendar(cal *component) error {
 			ids = nil
 		}
 		if strings.EqualFold(id.param("RANGE"), "THISANDFUTURE") {
-			c.doubts.add(changesSeries, e)
+			c.warnings.add(warnChangesSeries, e)
 		}
 		if allCanceled || isCanceled(e) || (isReplacement && canceledSeries[e.value("UID")]) {
 			if !isReplacement {
-				c.doubts.add(canceled, e)
+				c.warnings.add(warnCanceled, e)
 			}
 			continue
 		}
 		if isMarkedWorkingDay(e) {
-			c.doubts.add(markedWorkingDay, e)
+			c.warnings.add(warnMarkedWorkingDay, e)
 			continue
 		}
 		if err := c.addEvent(e, zone, ids, marksDaysOff); err != nil {
@@ -131,20 +134,20 @@ func eventError(e *component, err error) error {
 	if errors.Is(err, errTooMuchWork) {
 		hint = "remove those that aren't days off, or give them an end date"
 	}
-	return &Error{e.line, fmt.Sprintf("event %s: %v", e.name(), err), hint}
+	return &Error{e.line, fmt.Sprintf("event %s: %v", e.displayName(), err), hint}
 }
 
 // addEvent adds all occurrences of e, except those that other events replace.
-func (c *collector) addEvent(e *component, zone *time.Location, replaced []stamp, marksDaysOff bool) error {
+func (c *collector) addEvent(e *component, zone *time.Location, replaced []dateTime, calendarMarksDaysOff bool) error {
 	t, err := readTiming(e, zone)
 	if err != nil {
 		return err
 	}
-	if t.doubt != nil {
-		c.doubts.add(t.doubt, e)
+	if t.warning != nil {
+		c.warnings.add(t.warning, e)
 	}
-	if t.days > 0 && (looksLikeWorkingDay(e) || (marksDaysOff && !isMarkedDayOff(e))) {
-		c.doubts.add(likelyWorkingDay, e)
+	if t.days > 0 && (looksLikeWorkingDay(e) || (calendarMarksDaysOff && !isMarkedDayOff(e))) {
+		c.warnings.add(warnLikelyWorkingDay, e)
 	}
 	removed, err := c.removedDays(e, t, replaced)
 	if err != nil {
@@ -160,8 +163,8 @@ func (c *collector) addEvent(e *component, zone *time.Location, replaced []stamp
 		if err != nil {
 			return fmt.Errorf("RDATE: %w", err)
 		}
-		if extra.doubt != nil {
-			c.doubts.add(extra.doubt, e)
+		if extra.warning != nil {
+			c.warnings.add(extra.warning, e)
 		}
 		if !removed[extra.day] {
 			c.addSpan(extra.day+extra.offset, extra.days)
@@ -169,23 +172,23 @@ func (c *collector) addEvent(e *component, zone *time.Location, replaced []stamp
 	}
 	if _, isReplacement := e.property("RECURRENCE-ID"); isReplacement {
 		add(t.day)
-		return nil // some programs copy the series' rule into it
+		return nil // some applications copy the series' rule into a replacement, so ignore it
 	}
 	ended, err := c.expandRules(e, "RRULE", t, add)
 	if !ended {
-		add(t.day) // also if it doesn't match the rule
+		add(t.day) // the start day counts even if it doesn't match the rule
 	}
 	return err
 }
 
-// removedDays returns the days on which no occurrence of e starts, whatever its rules say.
-func (c *collector) removedDays(e *component, t timing, replaced []stamp) (map[int64]bool, error) {
+// removedDays returns the start days that are excluded from e's occurrences by EXDATE, EXRULE or a replacement.
+func (c *collector) removedDays(e *component, t timing, replaced []dateTime) (map[int64]bool, error) {
 	removed := make(map[int64]bool)
 	for _, at := range replaced {
 		removed[t.dayOf(at)] = true
 	}
 	for item := range listItems(e.properties["EXDATE"]) {
-		at, err := parseStamp(item)
+		at, err := parseDateTime(item)
 		if err != nil {
 			return nil, fmt.Errorf("EXDATE: %w", err)
 		}
@@ -194,12 +197,12 @@ func (c *collector) removedDays(e *component, t timing, replaced []stamp) (map[i
 	if _, err := c.expandRules(e, "EXRULE", t, func(day int64) { removed[day] = true }); err != nil {
 		return nil, err
 	}
-	// Many events may share a UID, and with it a long list of replacements.
+	// Charge for this work, because many events may share a UID and thus one long list of replacements.
 	return removed, c.reader.spend(int64(len(replaced) + 3*len(removed)))
 }
 
-// expandRules calls visit with each day that matches one of e's properties of the given name. It reports whether a
-// rule ends before the event starts, which is how some programs delete a series.
+// expandRules calls visit with each day that matches one of e's rules of the given name, RRULE or EXRULE. It reports
+// whether a rule ends before the event starts, which is how some applications delete a series.
 func (c *collector) expandRules(e *component, name string, t timing, visit func(day int64)) (ended bool, _ error) {
 	if t.days == 0 {
 		return false, nil
@@ -218,33 +221,33 @@ func (c *collector) expandRules(e *component, name string, t timing, visit func(
 		}
 		ended = ended || r.last < r.first
 		if r.hasBadLimit {
-			c.doubts.add(ignoredLimit, e)
+			c.warnings.add(warnIgnoredLimit, e)
 		}
-		if matches == 0 && t.day <= lastDay {
-			c.doubts.add(neverRepeats, e)
+		if matches == 0 && t.day <= maxDay {
+			c.warnings.add(warnNeverRepeats, e)
 		} else if r.monthAssumed {
-			c.doubts.add(monthAssumed, e)
+			c.warnings.add(warnMonthAssumed, e)
 		}
 	}
 	return ended, nil
 }
 
 func (c *collector) addSpan(first, days int64) {
-	from, end := max(first, 0), min(first+days, lastDay+1)
+	from, end := max(first, 0), min(first+days, maxDay+1)
 	if from < end {
-		c.changes[from]++
-		c.changes[end]--
+		c.deltas[from]++
+		c.deltas[end]--
 	}
 }
 
-func (c *collector) spans() (spans [][2]int64) {
-	var open int32
-	for day, change := range c.changes {
-		if open == 0 && change > 0 {
+func (c *collector) buildSpans() (spans [][2]int64) {
+	var active int32
+	for day, delta := range c.deltas {
+		if active == 0 && delta > 0 {
 			spans = append(spans, [2]int64{int64(day), 0})
 		}
-		open += change
-		if open > 0 {
+		active += delta
+		if active > 0 {
 			spans[len(spans)-1][1] = int64(day)
 		}
 	}

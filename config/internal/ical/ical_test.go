@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// calendar returns a file with events that share a UID. Spaces separate their lines, and _ stands for a space.
-func calendar(events ...string) string {
+// makeCalendar returns an iCalendar file with the given events, which all share a UID. In each event, a space separates
+// lines and an underscore represents a space.
+func makeCalendar(events ...string) string {
 	text := "BEGIN:VCALENDAR VERSION:2.0 "
 	for i, e := range events {
 		text += fmt.Sprintf("BEGIN:VEVENT %s UID:1@google.com SUMMARY:Day_%d END:VEVENT ", e, i)
@@ -17,8 +18,9 @@ func calendar(events ...string) string {
 	return strings.NewReplacer(" ", "\r\n", "_", " ").Replace(text + "END:VCALENDAR ")
 }
 
-// read returns the first spans of text and its warnings. Dates in 2031 have no year.
-func read(t *testing.T, text string) (spans, warnings string) {
+// readSummary parses text and returns its first three spans and its warnings as strings. It omits the year from dates
+// in 2031.
+func readSummary(t *testing.T, text string) (spans, warnings string) {
 	t.Helper()
 	cal, err := new(Reader).Read(text)
 	if err != nil {
@@ -40,7 +42,7 @@ func read(t *testing.T, text string) (spans, warnings string) {
 
 const outlookAllDay = " X-MICROSOFT-CDO-ALLDAYEVENT:TRUE"
 
-// eventCases separates the events of a file with |.
+// eventCases lists calendar files with their expected spans and warning. A | separates the events of a file.
 var eventCases = []struct{ events, spans, warning string }{
 	// Whole days.
 	{"DTSTART;VALUE=DATE:20310501", "05-01", ""},
@@ -131,31 +133,31 @@ var eventCases = []struct{ events, spans, warning string }{
 }
 
 func TestReadEvents(t *testing.T) {
-	for _, c := range eventCases {
-		spans, warnings := read(t, calendar(strings.Split(c.events, "|")...))
-		if spans != c.spans || !strings.Contains(warnings, c.warning) || (warnings == "") != (c.warning == "") {
-			t.Errorf("%s\ngot  %q, %q\nwant %q, %q", c.events, spans, warnings, c.spans, c.warning)
+	for _, tc := range eventCases {
+		spans, warnings := readSummary(t, makeCalendar(strings.Split(tc.events, "|")...))
+		if spans != tc.spans || !strings.Contains(warnings, tc.warning) || (warnings == "") != (tc.warning == "") {
+			t.Errorf("%s\ngot  %q, %q\nwant %q, %q", tc.events, spans, warnings, tc.spans, tc.warning)
 		}
 	}
 }
 
 func TestReadUsesCalendarZone(t *testing.T) {
-	text := calendar("DTSTART:20310430T220000Z DTEND:20310501T220000Z", "DTSTART:20310601T000000Z DURATION:P1D")
+	text := makeCalendar("DTSTART:20310430T220000Z DTEND:20310501T220000Z", "DTSTART:20310601T000000Z DURATION:P1D")
 	text = strings.Replace(text, "VERSION:2.0", "X-WR-TIMEZONE:Europe/Zurich", 1)
-	if spans, warnings := read(t, text); spans != "05-01 06-01" || warnings != "" {
+	if spans, warnings := readSummary(t, text); spans != "05-01 06-01" || warnings != "" {
 		t.Errorf("got %q, %q", spans, warnings)
 	}
 }
 
 func TestReadIgnoresCancellationMessage(t *testing.T) {
-	text := strings.Replace(calendar("DTSTART:20310501"), "VERSION:2.0", "METHOD:CANCEL", 1)
-	if spans, warnings := read(t, text); spans != "" || !strings.Contains(warnings, "canceled") {
+	text := strings.Replace(makeCalendar("DTSTART:20310501"), "VERSION:2.0", "METHOD:CANCEL", 1)
+	if spans, warnings := readSummary(t, text); spans != "" || !strings.Contains(warnings, "canceled") {
 		t.Errorf("got %q, %q", spans, warnings)
 	}
 }
 
-func TestReadAcceptsUntidyFiles(t *testing.T) {
-	first, second := calendar("DTSTART:20310501"), calendar("DTSTART:20310601")
+func TestReadAcceptsNonstandardFiles(t *testing.T) {
+	first, second := makeCalendar("DTSTART:20310501"), makeCalendar("DTSTART:20310601")
 	both := first + second
 	for _, text := range []string{
 		both,
@@ -171,28 +173,28 @@ func TestReadAcceptsUntidyFiles(t *testing.T) {
 		strings.ReplaceAll(both, "Day 0", "Day\nnot folded \xe4"),
 		strings.ToLower(both),
 	} {
-		if spans, warnings := read(t, text); spans != "05-01 06-01" || warnings != "" {
+		if spans, warnings := readSummary(t, text); spans != "05-01 06-01" || warnings != "" {
 			t.Errorf("%q: got %q, %q", text, spans, warnings)
 		}
 	}
 }
 
-func TestReadRejects(t *testing.T) {
-	good := calendar("DTSTART:20310501")
-	withRule := func(rule string) string { return calendar("DTSTART:20311220 RRULE:" + rule) }
+func TestReadRejectsInvalidFiles(t *testing.T) {
+	good := makeCalendar("DTSTART:20310501")
+	withRule := func(rule string) string { return makeCalendar("DTSTART:20311220 RRULE:" + rule) }
 	for text, want := range map[string]string{
-		" \n":                          "0: is empty",
-		"<html>Not found</html>":       "1: is not an iCalendar file",
-		good[:30] + "\x00" + good[31:]: "3: is damaged",
-		good + "<html>":                `9: has "<html>" after END:VCALENDAR`,
-		good[:30] + good:               "3: is incomplete: expected END:VCALENDAR",
-		calendar("CLASS:PUBLIC"):       `3: event "Day 0": has no DTSTART`,
-		calendar("DTSTART:20310230"):   `3: event "Day 0": DTSTART: "20310230" is not a valid date`,
-		calendar("DTSTART_20310230"):   "4: DTSTART has no value",
-		withRule("FREQ=SOMETIMES"):     `3: event "Day 0": RRULE`,
-		withRule("FREQ=DAILY;UNTIL=x"): `3: event "Day 0": RRULE: UNTIL`,
+		" \n":                            "0: is empty",
+		"<html>Not found</html>":         "1: is not an iCalendar file",
+		good[:30] + "\x00" + good[31:]:   "3: is damaged",
+		good + "<html>":                  `9: has "<html>" after END:VCALENDAR`,
+		good[:30] + good:                 "3: is incomplete: expected END:VCALENDAR",
+		makeCalendar("CLASS:PUBLIC"):     `3: event "Day 0": has no DTSTART`,
+		makeCalendar("DTSTART:20310230"): `3: event "Day 0": DTSTART: "20310230" is not a valid date`,
+		makeCalendar("DTSTART_20310230"): "4: DTSTART has no value",
+		withRule("FREQ=SOMETIMES"):       `3: event "Day 0": RRULE`,
+		withRule("FREQ=DAILY;UNTIL=x"):   `3: event "Day 0": RRULE: UNTIL`,
 
-		calendar("DTSTART:20310501 DURATION:PXD"):     `3: event "Day 0": DURATION`,
+		makeCalendar("DTSTART:20310501 DURATION:PXD"): `3: event "Day 0": DURATION`,
 		withRule("FREQ=YEARLY;RSCALE=CHINESE"):        `3: event "Day 0": RRULE`,
 		withRule("FREQ=YEARLY;BYMONTH=12;BYDAY=51MO"): "at most five",
 		withRule("FREQ=MONTHLY;BYDAY=-6FR"):           "at most five",
@@ -207,7 +209,7 @@ func TestReadRejects(t *testing.T) {
 }
 
 func TestReadRejectsEveryTruncation(t *testing.T) {
-	text := strings.TrimSpace(calendar("DTSTART:20310501", "DTSTART:20310502"))
+	text := strings.TrimSpace(makeCalendar("DTSTART:20310501", "DTSTART:20310502"))
 	for n := range len(text) {
 		if _, err := new(Reader).Read(text[:n]); err == nil {
 			t.Errorf("%q is accepted", text[:n])
@@ -217,7 +219,7 @@ func TestReadRejectsEveryTruncation(t *testing.T) {
 
 func TestReaderSharesBudgetBetweenFiles(t *testing.T) {
 	r := Reader{steps: maxSteps - 40_000}
-	text := calendar("DTSTART:20310501 RRULE:FREQ=WEEKLY")
+	text := makeCalendar("DTSTART:20310501 RRULE:FREQ=WEEKLY")
 	if _, err := r.Read(text); err != nil {
 		t.Fatal(err)
 	}
@@ -233,19 +235,19 @@ func TestReadLimitsEntries(t *testing.T) {
 	}
 }
 
-func TestWarningNamesFirstEvents(t *testing.T) {
-	_, got := read(t, calendar(strings.Split(strings.Repeat("|DTSTART:20310501T120000", 30)[1:], "|")...))
+func TestWarningListsOnlyFirstEvents(t *testing.T) {
+	_, got := readSummary(t, makeCalendar(strings.Split(strings.Repeat("|DTSTART:20310501T120000", 30)[1:], "|")...))
 	if !strings.HasPrefix(got, "30 events ignored") || !strings.HasSuffix(got, `"Day 19" and others`+"\n") {
 		t.Error(got)
 	}
 }
 
-// FuzzRead checks that no text causes a panic, and that the spans are sorted and within the supported years.
+// FuzzRead checks that no input causes a panic, and that the spans are sorted and within the supported years.
 func FuzzRead(f *testing.F) {
-	for _, c := range eventCases {
-		f.Add(calendar(strings.Split(c.events, "|")...))
+	for _, tc := range eventCases {
+		f.Add(makeCalendar(strings.Split(tc.events, "|")...))
 	}
-	f.Add(calendar("DTSTART:00000101 RRULE:FREQ=YEARLY;BYWEEKNO=-53;BYYEARDAY=366;BYEASTER=-1;BYSETPOS=-1;WKST=SU"))
+	f.Add(makeCalendar("DTSTART:00000101 RRULE:FREQ=YEARLY;BYWEEKNO=-53;BYYEARDAY=366;BYEASTER=-1;BYSETPOS=-1;WKST=SU"))
 	f.Fuzz(func(t *testing.T, text string) {
 		r := Reader{steps: maxSteps - 200_000} // a small budget keeps each input fast
 		cal, err := r.Read(text)
@@ -257,7 +259,7 @@ func FuzzRead(f *testing.F) {
 		}
 		earliest := int64(0)
 		for _, span := range cal.Spans {
-			if span[0] < earliest || span[1] < span[0] || span[1] > lastDay {
+			if span[0] < earliest || span[1] < span[0] || span[1] > maxDay {
 				t.Fatalf("span %v, but the earliest day is %d", span, earliest)
 			}
 			earliest = span[1] + 2

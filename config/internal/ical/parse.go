@@ -10,7 +10,7 @@ import (
 
 const downloadHint = "download or export the calendar again"
 
-// dateProperties decide an event's days, so a malformed one is an error.
+// dateProperties are the properties that determine an event's days. A malformed one is an error.
 var dateProperties = []string{"DTSTART", "DTEND", "DURATION", "RRULE", "RDATE", "EXRULE", "EXDATE", "RECURRENCE-ID"}
 
 // otherProperties are the remaining properties that the package reads. Only the first of each name is kept.
@@ -18,7 +18,7 @@ var otherProperties = append([]string{
 	"UID", "SEQUENCE", "SUMMARY", "DESCRIPTION", "CATEGORIES", "STATUS", "METHOD", "X-WR-TIMEZONE", appleSpecialDay,
 }, allDayFlags...)
 
-// maxEntries limits the components and date properties of a file, and with them the memory that it needs.
+// maxEntries limits the number of components and date properties in a file, which bounds the memory use.
 const maxEntries = 500_000
 
 // component is a VCALENDAR or a VEVENT.
@@ -28,14 +28,14 @@ type component struct {
 	events     []*component
 }
 
-// property is one content line.
+// property is one content line of an iCalendar file, such as "DTSTART;VALUE=DATE:20261224".
 type property struct {
 	name   string // in upper case
-	params string // each begins with a semicolon
+	params string // the raw parameters, each preceded by a semicolon
 	value  string
 }
 
-// property returns the first property of a name.
+// property returns the first property with the given name.
 func (c *component) property(name string) (property, bool) {
 	if all := c.properties[name]; len(all) > 0 {
 		return all[0], true
@@ -43,7 +43,7 @@ func (c *component) property(name string) (property, bool) {
 	return property{}, false
 }
 
-// value returns the value of the first property of a name, or "".
+// value returns the value of the first property with the given name, or "" if there is none.
 func (c *component) value(name string) string {
 	p, _ := c.property(name)
 	return p.value
@@ -51,18 +51,18 @@ func (c *component) value(name string) string {
 
 var unescaper = strings.NewReplacer(`\\`, `\`, `\n`, "\n", `\N`, "\n", `\,`, ",", `\;`, ";")
 
-// text is like value, and resolves escape sequences.
+// text is like value, but also resolves escape sequences.
 func (c *component) text(name string) string { return unescaper.Replace(c.value(name)) }
 
-// name identifies an event in a message.
-func (c *component) name() string {
+// displayName returns the text that identifies an event in messages: its quoted summary, or else its line number.
+func (c *component) displayName() string {
 	if summary := c.text("SUMMARY"); summary != "" {
 		return fmt.Sprintf("%.60q", summary)
 	}
 	return fmt.Sprintf("in line %d", c.line)
 }
 
-// param returns the value of a parameter, or "".
+// param returns the value of the named parameter, or "" if there is none.
 func (p property) param(name string) string {
 	for param := range strings.SplitSeq(p.params, ";") {
 		if key, value, _ := strings.Cut(param, "="); strings.EqualFold(strings.TrimSpace(key), name) {
@@ -72,7 +72,8 @@ func (p property) param(name string) string {
 	return ""
 }
 
-// listItems splits comma-separated values into one property for each. Of the parameters, only TZID is kept.
+// listItems yields one property for each item in the comma-separated values of properties. It drops all parameters
+// except TZID.
 func listItems(properties []property) iter.Seq[property] {
 	return func(yield func(property) bool) {
 		for _, p := range properties {
@@ -88,7 +89,7 @@ func listItems(properties []property) iter.Seq[property] {
 
 func removeSpaces(text string) string { return strings.Join(strings.Fields(text), "") }
 
-// normalizer unifies line breaks, and repairs the seam between files that were joined with cat.
+// normalizer converts all line breaks to \n, and restores the line break between files that were joined with cat.
 var normalizer = strings.NewReplacer("\r\r\n", "\n", "\r\n", "\n", "\r", "\n",
 	"END:VCALENDARBEGIN:", "END:VCALENDAR\nBEGIN:", "\uFEFFBEGIN:", "\nBEGIN:")
 
@@ -97,30 +98,30 @@ func unfoldedLines(text string) iter.Seq2[int, string] {
 	isBlank := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
 	return func(yield func(int, string) bool) {
 		var unfolded []byte
-		number, first := 0, 0
+		lineNumber, firstLine := 0, 0
 		for line := range strings.SplitSeq(normalizer.Replace(text), "\n") {
-			number++
+			lineNumber++
 			if strings.TrimFunc(line, isBlank) == "" {
 				continue
 			}
-			if first > 0 && (line[0] == ' ' || line[0] == '\t') {
+			if firstLine > 0 && (line[0] == ' ' || line[0] == '\t') {
 				unfolded = append(unfolded, line[1:]...)
 				continue
 			}
-			if first > 0 && !yield(first, strings.TrimFunc(string(unfolded), isBlank)) {
+			if firstLine > 0 && !yield(firstLine, strings.TrimFunc(string(unfolded), isBlank)) {
 				return
 			}
 			unfolded = append(unfolded[:0], line...)
-			first = number
+			firstLine = lineNumber
 		}
-		if first > 0 {
-			yield(first, strings.TrimFunc(string(unfolded), isBlank))
+		if firstLine > 0 {
+			yield(firstLine, strings.TrimFunc(string(unfolded), isBlank))
 		}
 	}
 }
 
-// parseProperty splits a content line at the first colon outside quotes. Without such a colon it returns false, and
-// only the first word as the name.
+// parseProperty splits a content line at the first colon outside quotes. If there is no such colon, it returns false
+// and a property whose name is the line's first word.
 func parseProperty(line string) (property, bool) {
 	nameEnd := strings.IndexAny(line+":", ";: \t")
 	p := property{name: strings.ToUpper(line[:nameEnd])}
@@ -143,13 +144,13 @@ func parse(text string, visit func(*component) error) error {
 		return &Error{1 + strings.Count(before, "\n"), "is damaged: it has NUL bytes", downloadHint}
 	}
 	p := parser{visit: visit}
-	for number, line := range unfoldedLines(text) {
-		if err := p.readLine(number, line); err != nil {
+	for lineNumber, line := range unfoldedLines(text) {
+		if err := p.readLine(lineNumber, line); err != nil {
 			return err
 		}
 		if p.entries > maxEntries {
 			message := fmt.Sprintf("has more than %d events and dates", maxEntries)
-			return &Error{number, message, "export only the days off"}
+			return &Error{lineNumber, message, "export only the days off"}
 		}
 	}
 	if p.calendar == nil {
@@ -164,38 +165,38 @@ func parse(text string, visit func(*component) error) error {
 // parser tracks the nesting of components. It keeps calendars and their events, and skips all other components.
 type parser struct {
 	visit    func(*component) error
-	open     []string   // names of the open components, the outermost first
-	calendar *component // the latest
+	open     []string   // names of the open components, outermost first
+	calendar *component // the current or most recent calendar
 	event    *component // nil outside an event
-	entries  int        // see maxEntries
+	entries  int        // components and date properties so far, limited by maxEntries
 }
 
-func (p *parser) readLine(number int, line string) error {
+func (p *parser) readLine(lineNumber int, line string) error {
 	prop, ok := parseProperty(line)
 	switch {
-	case len(p.open) == 0 && p.calendar != nil && strings.HasPrefix(prop.name, "X-"): // a cache's remark
+	case len(p.open) == 0 && p.calendar != nil && strings.HasPrefix(prop.name, "X-"): // a comment appended by a cache
 	case len(p.open) == 0 && (prop.name != "BEGIN" || !strings.EqualFold(prop.value, "VCALENDAR")):
 		if p.calendar != nil {
-			return &Error{number, fmt.Sprintf("has %.40q after END:VCALENDAR", line), downloadHint}
+			return &Error{lineNumber, fmt.Sprintf("has %.40q after END:VCALENDAR", line), downloadHint}
 		}
-		return &Error{number, "is not an iCalendar file: it doesn't begin with BEGIN:VCALENDAR", downloadHint}
+		return &Error{lineNumber, "is not an iCalendar file: it doesn't begin with BEGIN:VCALENDAR", downloadHint}
 	case !ok && slices.Contains(dateProperties, prop.name):
-		return &Error{number, prop.name + " has no value", downloadHint}
+		return &Error{lineNumber, prop.name + " has no value", downloadHint}
 	case !ok: // usually the rest of a description that wasn't folded
 	case prop.name == "BEGIN":
-		return p.begin(number, strings.ToUpper(prop.value))
+		return p.begin(lineNumber, strings.ToUpper(prop.value))
 	case prop.name == "END":
-		return p.end(number, strings.ToUpper(prop.value))
+		return p.end(lineNumber, strings.ToUpper(prop.value))
 	case len(p.open) == 1:
-		p.keep(p.calendar, prop)
+		p.storeProperty(p.calendar, prop)
 	case len(p.open) == 2 && p.event != nil:
-		p.keep(p.event, prop)
+		p.storeProperty(p.event, prop)
 	}
 	return nil
 }
 
-// keep adds prop to c if the package reads it.
-func (p *parser) keep(c *component, prop property) {
+// storeProperty adds prop to c, unless the package has no use for it.
+func (p *parser) storeProperty(c *component, prop property) {
 	if slices.Contains(dateProperties, prop.name) {
 		p.entries++
 	} else if !slices.Contains(otherProperties, prop.name) || c.properties[prop.name] != nil {
@@ -204,25 +205,25 @@ func (p *parser) keep(c *component, prop property) {
 	c.properties[prop.name] = append(c.properties[prop.name], prop)
 }
 
-func (p *parser) begin(number int, name string) error {
+func (p *parser) begin(lineNumber int, name string) error {
 	if (name == "VCALENDAR" && len(p.open) > 0) || (name == "VEVENT" && len(p.open) > 1) {
-		return p.missingEnd(number)
+		return p.missingEndError(lineNumber)
 	}
 	p.entries++
 	p.open = append(p.open, name)
 	switch name {
 	case "VCALENDAR":
-		p.calendar = &component{line: number, properties: make(map[string][]property)}
+		p.calendar = &component{line: lineNumber, properties: make(map[string][]property)}
 	case "VEVENT":
-		p.event = &component{line: number, properties: make(map[string][]property)}
+		p.event = &component{line: lineNumber, properties: make(map[string][]property)}
 		p.calendar.events = append(p.calendar.events, p.event)
 	}
 	return nil
 }
 
-func (p *parser) end(number int, name string) error {
+func (p *parser) end(lineNumber int, name string) error {
 	if name != p.open[len(p.open)-1] {
-		return p.missingEnd(number)
+		return p.missingEndError(lineNumber)
 	}
 	p.open = p.open[:len(p.open)-1]
 	switch name {
@@ -234,6 +235,6 @@ func (p *parser) end(number int, name string) error {
 	return nil
 }
 
-func (p *parser) missingEnd(number int) error {
-	return &Error{number, fmt.Sprintf("is incomplete: expected END:%.40s", p.open[len(p.open)-1]), downloadHint}
+func (p *parser) missingEndError(lineNumber int) error {
+	return &Error{lineNumber, fmt.Sprintf("is incomplete: expected END:%.40s", p.open[len(p.open)-1]), downloadHint}
 }

@@ -5,8 +5,8 @@ import (
 	"strconv"
 )
 
-// revisionKey identifies what a later revision may replace. It includes the date, because some publishers give
-// different holidays the same UID.
+// revisionKey identifies an event across its revisions. It includes the date, because some publishers use the same UID
+// for different holidays.
 type revisionKey struct {
 	uid, date     string
 	isReplacement bool // date is a RECURRENCE-ID, not a DTSTART
@@ -20,7 +20,7 @@ func revisionKeyOf(e *component) revisionKey {
 }
 
 func sequenceOf(e *component) int {
-	n, _ := strconv.Atoi(e.value("SEQUENCE")) // the default is 0
+	n, _ := strconv.Atoi(e.value("SEQUENCE")) // a missing or invalid SEQUENCE is 0
 	return n
 }
 
@@ -29,7 +29,7 @@ func removeSuperseded(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
 		key, sequence := revisionKeyOf(e), sequenceOf(e)
-		if key.uid == "" || len(key.uid) > maxUID || sequence == 0 {
+		if key.uid == "" || len(key.uid) > maxUIDLength || sequence == 0 {
 			continue
 		}
 		newest[key] = max(newest[key], sequence)
@@ -44,8 +44,8 @@ func removeSuperseded(events []*component) []*component {
 	})
 }
 
-// removeMoved removes the events that a revision with a higher SEQUENCE moved to another date. Since a shared UID
-// proves little, the summaries must be equal too, and a warning names the event.
+// removeMoved removes the events that a revision with a higher SEQUENCE moved to another date, and warns about each. A
+// shared UID alone is weak evidence, so the summaries must be equal too.
 func (c *collector) removeMoved(events []*component) []*component {
 	keyOf := func(e *component) (key [2]string, ok bool) {
 		_, isReplacement := e.property("RECURRENCE-ID")
@@ -62,10 +62,10 @@ func (c *collector) removeMoved(events []*component) []*component {
 		if !ok || max(sequenceOf(e), 0) == newest[key] {
 			return false
 		}
-		c.doubts.add(moved, e)
+		c.warnings.add(warnMoved, e)
 		return true
 	})
 }
 
-// maxUID bounds the cost of hashing a UID once for each EXDATE.
-const maxUID = 1000
+// maxUIDLength bounds the cost of hashing a UID once for each EXDATE.
+const maxUIDLength = 1000

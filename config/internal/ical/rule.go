@@ -10,146 +10,147 @@ import (
 	"github.com/teambition/rrule-go"
 )
 
-// rule is a recurrence rule, reduced to days. Its sets are nil if they don't restrict the days. Negative members count
-// from the end.
+// rule is a recurrence rule, reduced to whole days. A nil set does not restrict the days. Negative values in a set
+// count from the end of the period.
 type rule struct {
 	freq         rrule.Frequency
 	interval     int64
 	count        int // 0 means no limit
 	first, last  int64
 	weekStart    int64 // 0 is Monday
-	months       set
-	monthDays    set
-	yearDays     set
-	weeks        set
-	easterDays   set    // days from Easter Sunday; an extension of the standard
-	weekdays     [7]set // by weekday, its positions in the month or year; 0 means all
+	months       intSet
+	monthDays    intSet
+	yearDays     intSet
+	weeks        intSet
+	easterDays   intSet    // days from Easter Sunday; an extension of the standard
+	weekdays     [7]intSet // for each weekday, its allowed positions in the month or year; 0 means all
 	hasWeekdays  bool
-	positions    set   // BYSETPOS
-	shift        int64 // days to add to each match
-	monthAssumed bool  // a yearly rule has BYMONTHDAY but no BYMONTH
-	hasBadLimit  bool  // COUNT, INTERVAL or UNTIL is empty or not positive, and is ignored
+	positions    intSet // BYSETPOS
+	shift        int64  // days to add to each match
+	monthAssumed bool   // a yearly rule has BYMONTHDAY but no BYMONTH
+	hasBadLimit  bool   // COUNT, INTERVAL or UNTIL is empty or not positive, and is ignored
 }
 
-// set holds numbers from -maxMember to maxMember.
-type set []bool
+// intSet is a set of integers from -maxSetValue to maxSetValue.
+type intSet []bool
 
-const maxMember = 366
+const maxSetValue = 366
 
-// newSet returns nil if there are no members.
-func newSet(members ...int) set {
+// newIntSet returns a set of the members that are within range. It returns nil if members is empty.
+func newIntSet(members ...int) intSet {
 	if len(members) == 0 {
 		return nil
 	}
-	s := make(set, 2*maxMember+1)
+	s := make(intSet, 2*maxSetValue+1)
 	for _, n := range members {
-		if -maxMember <= n && n <= maxMember {
-			s[n+maxMember] = true
+		if -maxSetValue <= n && n <= maxSetValue {
+			s[n+maxSetValue] = true
 		}
 	}
 	return s
 }
 
 // allows reports whether s is nil or contains n.
-func (s set) allows(n int) bool { return s == nil || s[n+maxMember] }
+func (s intSet) allows(n int) bool { return s == nil || s[n+maxSetValue] }
 
 // allowsPosition reports whether s allows the nth of total items, counted from either end.
-func (s set) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
+func (s intSet) allowsPosition(n, total int) bool { return s.allows(n) || s.allows(n-total-1) }
 
-var badLimit = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
+var badLimitPattern = regexp.MustCompile(`^(COUNT=(0*|-\d+)|INTERVAL=0*|UNTIL=)$`)
 
-// parseRule reads a rule of an event with the given timing.
+// parseRule parses an RRULE or EXRULE value of an event with the given timing.
 func parseRule(text string, t timing) (*rule, error) {
-	r := &rule{first: t.day, last: lastDay}
+	r := &rule{first: t.day, last: maxDay}
 	var parts []string
 	for part := range strings.SplitSeq(strings.ToUpper(removeSpaces(unescaper.Replace(text))), ";") {
 		key, value, _ := strings.Cut(part, "=")
-		r.hasBadLimit = r.hasBadLimit || badLimit.MatchString(part)
+		r.hasBadLimit = r.hasBadLimit || badLimitPattern.MatchString(part)
 		switch {
 		case key == "UNTIL" && value != "":
-			until, err := parseStamp(property{value: value})
+			until, err := parseDateTime(property{value: value})
 			if err != nil {
 				return nil, fmt.Errorf("UNTIL: %w", err)
 			}
-			r.last = min(t.lastDayOf(until), lastDay)
+			r.last = min(t.lastDayOf(until), maxDay)
 		case key == "BYHOUR", key == "BYMINUTE", key == "BYSECOND": // these don't select days
 		case value == "", strings.HasPrefix(key, "X-"), part == "RSCALE=GREGORIAN", part == "SKIP=OMIT":
 		default:
 			parts = append(parts, part)
 		}
 	}
-	o, err := rrule.StrToROption(strings.Join(parts, ";"))
+	opts, err := rrule.StrToROption(strings.Join(parts, ";"))
 	if err == nil {
-		o.Dtstart = dateOf(t.day)
-		_, err = rrule.NewRRule(*o) // checks the ranges of the numbers
+		opts.Dtstart = dateOf(t.day)
+		_, err = rrule.NewRRule(*opts) // validates the ranges of the numbers
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%.100s", err.Error()) // it may quote a long value
+		return nil, fmt.Errorf("%.100s", err.Error()) // truncated, because the error may quote a long value
 	}
-	if o.Freq > rrule.DAILY {
+	if opts.Freq > rrule.DAILY {
 		return nil, errors.New("repeats by hours, minutes or seconds, which whole days can't")
 	}
-	if err := r.setFilters(o); err != nil {
+	if err := r.setFilters(opts); err != nil {
 		return nil, err
 	}
-	// The rule of an event in UTC may describe the days in UTC or the local days. It must match the event's start.
-	if written := dayAt(t.start.wall); written != t.day && !r.matches(t.day) && r.matches(written) {
-		r.shift = t.day - written
-		r.first, r.last = written, r.last-r.shift
+	// The rule of an event in UTC may refer either to UTC days or to local days. Use the interpretation that matches
+	// the event's start.
+	if writtenDay := dayAt(t.start.wall); writtenDay != t.day && !r.matches(t.day) && r.matches(writtenDay) {
+		r.shift = t.day - writtenDay
+		r.first, r.last = writtenDay, r.last-r.shift
 	}
 	return r, nil
 }
 
-// setFilters copies o into r. It takes what o leaves open from the first day.
-func (r *rule) setFilters(o *rrule.ROption) error {
-	r.freq, r.interval, r.count, r.weekStart = o.Freq, int64(max(o.Interval, 1)), o.Count, int64(o.Wkst.Day())
-	r.months, r.monthDays, r.yearDays = newSet(o.Bymonth...), newSet(o.Bymonthday...), newSet(o.Byyearday...)
-	r.weeks, r.easterDays, r.positions = newSet(o.Byweekno...), newSet(o.Byeaster...), newSet(o.Bysetpos...)
+// setFilters copies the filters from opts into r. Filters that opts omits are derived from the rule's first day.
+func (r *rule) setFilters(opts *rrule.ROption) error {
+	r.freq, r.interval, r.count, r.weekStart = opts.Freq, int64(max(opts.Interval, 1)), opts.Count, int64(opts.Wkst.Day())
+	r.months, r.monthDays, r.yearDays = newIntSet(opts.Bymonth...), newIntSet(opts.Bymonthday...), newIntSet(opts.Byyearday...)
+	r.weeks, r.easterDays, r.positions = newIntSet(opts.Byweekno...), newIntSet(opts.Byeaster...), newIntSet(opts.Bysetpos...)
 	var positions [7][]int
-	for _, day := range o.Byweekday {
+	for _, day := range opts.Byweekday {
 		n := day.N()
 		if r.freq > rrule.MONTHLY {
 			n = 0
 		}
-		if r.countsInMonth() && (n > 5 || n < -5) {
+		if r.weekdayPositionIsInMonth() && (n > 5 || n < -5) {
 			return fmt.Errorf("BYDAY=%s: a month has at most five of each weekday", day)
 		}
 		positions[day.Day()] = append(positions[day.Day()], n)
 	}
 	start := dateOf(r.first)
-	if len(o.Byyearday)+len(o.Byweekno)+len(o.Byeaster)+len(o.Byweekday) == 0 {
+	if len(opts.Byyearday)+len(opts.Byweekno)+len(opts.Byeaster)+len(opts.Byweekday) == 0 {
 		if r.freq == rrule.YEARLY && r.months == nil {
-			r.months, r.monthAssumed = newSet(int(start.Month())), r.monthDays != nil
+			r.months, r.monthAssumed = newIntSet(int(start.Month())), r.monthDays != nil
 		}
 		if r.freq <= rrule.MONTHLY && r.monthDays == nil {
-			r.monthDays = newSet(start.Day())
+			r.monthDays = newIntSet(start.Day())
 		}
 		if r.freq == rrule.WEEKLY && r.monthDays == nil {
 			positions[weekdayOf(r.first)] = []int{0}
 		}
 	}
 	for day, list := range positions {
-		r.weekdays[day] = newSet(list...)
+		r.weekdays[day] = newIntSet(list...)
 		r.hasWeekdays = r.hasWeekdays || len(list) > 0
 	}
 	return nil
 }
 
-// countsInMonth reports whether a weekday's position, as in 2MO, refers to the month instead of the year.
-func (r *rule) countsInMonth() bool { return r.freq == rrule.MONTHLY || r.months != nil }
+// weekdayPositionIsInMonth reports whether a weekday's position, as in 2MO, refers to the month instead of the year.
+func (r *rule) weekdayPositionIsInMonth() bool { return r.freq == rrule.MONTHLY || r.months != nil }
 
-// ruleSteps is charged for parsing a rule.
-const ruleSteps = 200
+// stepsPerRule is the number of steps charged to the budget for parsing a rule.
+const stepsPerRule = 200
 
-// expand calls visit with each matching day in order, and returns their number. The library's iterator isn't used,
-// because it can't be interrupted while it searches for a match, and it panics on some rules.
+// expand calls visit with each matching day in order, and returns the number of matches. It avoids the rrule library's
+// iterator, which can't be interrupted while it searches for a match and which panics on some rules.
 func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
-	if err := budget.spend(ruleSteps); err != nil {
+	if err := budget.spend(stepsPerRule); err != nil {
 		return 0, err
 	}
 	found := 0
 	var days []int64
-	interval := min(r.interval, 10_000_000) // a longer one ends the rule just the same, but may overflow
+	interval := min(r.interval, 10_000_000) // avoids overflow; a longer interval would give the same days
 	for n := int64(0); ; n += interval {
 		from, to := r.period(n)
 		if from > r.last {
@@ -208,7 +209,7 @@ func (r *rule) appendMatches(days []int64, from, to int64) (_ []int64, steps int
 	return days, steps
 }
 
-// matches reports whether a day passes all filters but BYSETPOS.
+// matches reports whether day passes all filters except BYSETPOS.
 func (r *rule) matches(day int64) bool {
 	positions := r.weekdays[weekdayOf(day)]
 	if r.hasWeekdays && positions == nil {
@@ -222,15 +223,15 @@ func (r *rule) matches(day int64) bool {
 	yearDay, yearLength := positionInYear(day)
 	if !positions.allows(0) {
 		n, length := yearDay, yearLength
-		if r.countsInMonth() {
+		if r.weekdayPositionIsInMonth() {
 			n, length = monthDay, monthLength
 		}
-		if !positions.allowsPosition(countWeeks(n, length)) {
+		if !positions.allowsPosition(weekdayPosition(n, length)) {
 			return false
 		}
 	}
 	// A week belongs to the year that contains its fourth day.
-	if r.weeks != nil && !r.weeks.allowsPosition(countWeeks(positionInYear(r.startOfWeek(day)+3))) {
+	if r.weeks != nil && !r.weeks.allowsPosition(weekdayPosition(positionInYear(r.startOfWeek(day)+3))) {
 		return false
 	}
 	if r.easterDays != nil && !r.easterDays.allows(int(day-easterSunday(year))) {
@@ -241,9 +242,9 @@ func (r *rule) matches(day int64) bool {
 
 func (r *rule) startOfWeek(day int64) int64 { return day - (weekdayOf(day)-r.weekStart+7)%7 }
 
-// countWeeks takes the nth day of a period with length days. It returns which occurrence of its weekday that day is,
-// and how often the weekday occurs in the period.
-func countWeeks(n, length int) (position, total int) {
+// weekdayPosition takes the nth day of a period that is length days long. It returns the day's position among the days
+// with the same weekday, such as 2 for the second Monday, and the total number of those days.
+func weekdayPosition(n, length int) (position, total int) {
 	position = (n + 6) / 7
 	return position, position + (length-n)/7
 }
@@ -257,7 +258,7 @@ func positionInYear(day int64) (yearDay, yearLength int) {
 // easterSunday returns the first Sunday after the Gregorian calendar's paschal full moon.
 func easterSunday(year int) int64 {
 	golden, century := year%19, year/100
-	moon := (19*golden + 15 + century - century/4 - (8*century+13)/25) % 30 // days after 21 March
+	moon := (19*golden + 15 + century - century/4 - (8*century+13)/25) % 30 // days after March 21
 	if moon == 29 || (moon == 28 && golden > 10) {
 		moon--
 	}
@@ -265,10 +266,10 @@ func easterSunday(year int) int64 {
 	return next + 6 - weekdayOf(next)
 }
 
-func dateOf(day int64) time.Time { return time.Unix(day*daySeconds, 0).UTC() }
+func dateOf(day int64) time.Time { return time.Unix(day*secondsPerDay, 0).UTC() }
 
 func firstOfMonth(year int, month time.Month) int64 {
-	return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).Unix() / daySeconds
+	return time.Date(year, month, 1, 0, 0, 0, 0, time.UTC).Unix() / secondsPerDay
 }
 
 // weekdayOf returns 0 for a Monday and 6 for a Sunday.

@@ -26,7 +26,7 @@ func TestExpandAgreesWithLibrary(t *testing.T) {
 			text := fmt.Sprintf("FREQ=%s;INTERVAL=%d;WKST=%s;COUNT=%d",
 				base, 1+random.IntN(3), []string{"MO", "SU"}[random.IntN(2)], 1+random.IntN(200))
 			first := random.Int64N(30_000)
-			r, err := parseRule(text, timing{day: first, start: stamp{wall: first * daySeconds}})
+			r, err := parseRule(text, timing{day: first, start: dateTime{wall: first * secondsPerDay}})
 			if err != nil {
 				t.Fatalf("%s: %v", text, err)
 			}
@@ -35,10 +35,10 @@ func TestExpandAgreesWithLibrary(t *testing.T) {
 				t.Fatal(err)
 			}
 			options, _ := rrule.StrToROption(text)
-			options.Dtstart, options.Until = dateOf(first), dateOf(lastDay)
+			options.Dtstart, options.Until = dateOf(first), dateOf(maxDay)
 			reference, _ := rrule.NewRRule(*options)
 			for _, at := range reference.All() {
-				want = append(want, at.Unix()/daySeconds)
+				want = append(want, at.Unix()/secondsPerDay)
 			}
 			if !slices.Equal(got, want) {
 				t.Fatalf("%s from %s:\ngot  %v\nwant %v", text, dateOf(first), got, want)

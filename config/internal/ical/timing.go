@@ -12,28 +12,28 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// allDayFlags mark an event as all-day although it has times.
+// allDayFlags are vendor properties that mark an event as all-day even though it has times.
 var allDayFlags = []string{"X-MICROSOFT-CDO-ALLDAYEVENT", "X-MICROSOFT-MSNCALENDAR-ALLDAYEVENT", "X-FUNAMBOL-ALLDAY"}
 
-const hourSeconds = 60 * 60
+const secondsPerHour = 60 * 60
 
-// stamp is a date, or a date with a time.
-type stamp struct {
-	wall   int64          // seconds since 1970-01-01 00:00 on the clock of its zone
-	zone   *time.Location // nil if it has none or an unknown one
+// dateTime is an iCalendar date, with or without a time of day.
+type dateTime struct {
+	wall   int64          // seconds since 1970-01-01 00:00, in the local time of zone
+	zone   *time.Location // nil if the zone is missing or unknown
 	isDate bool
 }
 
 // timing describes which days an occurrence of an event covers.
 type timing struct {
-	day    int64  // the day on which it starts; rules and exceptions refer to this day
-	offset int64  // 1 if that day is covered only partly, else 0
-	days   int64  // the number of whole days
-	doubt  *doubt // nil if those days are all that it covers
+	day     int64          // the start day; rules and exceptions refer to this day
+	offset  int64          // 1 if the start day is only partly covered, else 0
+	days    int64          // the number of whole days
+	warning *warningReason // nil if the occurrence covers exactly those whole days
 
-	start  stamp
-	zone   *time.Location // in which times are read; nil means as they are written
-	allDay bool           // it has dates instead of times, or one of allDayFlags
+	start  dateTime
+	zone   *time.Location // the zone to convert times to; nil means no conversion
+	allDay bool           // the event has dates instead of times, or one of allDayFlags
 }
 
 // readTiming reads the start and end of e. calendarZone is the zone of the whole calendar, and may be nil.
@@ -42,7 +42,7 @@ func readTiming(e *component, calendarZone *time.Location) (timing, error) {
 	if !ok {
 		return timing{}, errors.New("has no DTSTART")
 	}
-	start, err := parseStamp(p)
+	start, err := parseDateTime(p)
 	if err != nil {
 		return timing{}, fmt.Errorf("DTSTART: %w", err)
 	}
@@ -50,12 +50,12 @@ func readTiming(e *component, calendarZone *time.Location) (timing, error) {
 	t.allDay = start.isDate || slices.ContainsFunc(allDayFlags, func(flag string) bool {
 		return strings.EqualFold(e.value(flag), "TRUE") || e.value(flag) == "1"
 	})
-	if start.zone == time.UTC && start.wall%daySeconds != 0 && calendarZone != nil && !t.allDay {
+	if start.zone == time.UTC && start.wall%secondsPerDay != 0 && calendarZone != nil && !t.allDay {
 		t.zone = calendarZone
 	}
 	end := start
 	if p, ok := e.property("DTEND"); ok && p.value != "" {
-		if end, err = parseStamp(p); err != nil {
+		if end, err = parseDateTime(p); err != nil {
 			return t, fmt.Errorf("DTEND: %w", err)
 		}
 	} else if text := e.value("DURATION"); text != "" {
@@ -63,45 +63,47 @@ func readTiming(e *component, calendarZone *time.Location) (timing, error) {
 			return t, err
 		}
 	}
-	t.cover(start, end)
+	t.setDays(start, end)
 	return t, nil
 }
 
-// cover sets the days of an occurrence from start to end.
-func (t *timing) cover(start, end stamp) {
+// setDays computes the days that an occurrence from start to end covers.
+func (t *timing) setDays(start, end dateTime) {
 	from, to := t.wallTime(start), t.wallTime(end)
-	t.day, t.offset, t.doubt = dayAt(from), 0, nil
+	t.day, t.offset, t.warning = dayAt(from), 0, nil
 	if t.allDay {
-		// All-day times in another zone are the author's midnights. They differ by an hour across a clock change.
+		// The times of an all-day event are midnights in the author's zone, which may not be the zone that they are
+		// written in. The length can be off by an hour across a daylight saving change.
 		length := to - from
-		t.days = dayAt(length + daySeconds/2)
-		deviation := max(length-t.days*daySeconds, t.days*daySeconds-length)
-		if length == 0 || (t.days > 0 && deviation <= hourSeconds+60) {
+		t.days = dayAt(length + secondsPerDay/2)
+		deviation := max(length-t.days*secondsPerDay, t.days*secondsPerDay-length)
+		if length == 0 || (t.days > 0 && deviation <= secondsPerHour+60) {
 			t.day = nearestDay(from)
 		} else {
 			t.days = dayAt(to-1) - t.day + 1
 		}
 		t.days = max(t.days, 1)
 		if length < 0 {
-			t.doubt = endsBeforeStart
+			t.warning = warnEndsBeforeStart
 		}
 		return
 	}
-	// Many programs write a whole day as 00:00 to 23:59, some from 00:01, and some as midnight without a length.
-	if from == to && from%daySeconds == 0 {
-		to += daySeconds
+	// Many applications write a whole day as 00:00 to 23:59. Some start it at 00:01, and some write midnight with no
+	// duration.
+	if from == to && from%secondsPerDay == 0 {
+		to += secondsPerDay
 	}
 	first, next := dayAt(from-61)+1, dayAt(to+60)
 	t.offset, t.days = first-t.day, max(next-first, 0)
 	if t.days == 0 {
-		t.doubt = noWholeDay
-	} else if t.offset > 0 || to > next*daySeconds+60 {
-		t.doubt = partlyCovered
+		t.warning = warnNoWholeDay
+	} else if t.offset > 0 || to > next*secondsPerDay+60 {
+		t.warning = warnPartlyCovered
 	}
 }
 
-// wallTime returns the time of s on the event's clock.
-func (t *timing) wallTime(s stamp) int64 {
+// wallTime returns s as a wall time in the event's zone.
+func (t *timing) wallTime(s dateTime) int64 {
 	if s.zone == nil || t.zone == nil || s.zone == t.zone {
 		return s.wall
 	}
@@ -112,83 +114,84 @@ func (t *timing) wallTime(s stamp) int64 {
 }
 
 // dayOf returns the start day of the occurrence that s refers to.
-func (t *timing) dayOf(s stamp) int64 {
+func (t *timing) dayOf(s dateTime) int64 {
 	wall := t.wallTime(s)
 	if s.isDate {
 		return dayAt(wall)
 	}
 	if t.allDay && !t.start.isDate {
 		// Occurrences start at about the same time of day as the first one, which may be the evening before.
-		return t.day + dayAt(wall-t.start.wall+3*hourSeconds)
+		return t.day + dayAt(wall-t.start.wall+3*secondsPerHour)
 	}
-	// Outlook refers to a day by its local midnight in UTC, and uses names for zones that only Windows knows.
-	clock := wall - dayAt(wall)*daySeconds
-	mayBeMidnight := s.zone == time.UTC && clock%(hourSeconds/4) == 0 && clock != daySeconds/2
-	if t.zone == nil && t.start.wall%daySeconds == 0 && mayBeMidnight {
+	// Outlook refers to a day by its local midnight converted to UTC, and uses zone names that only Windows knows.
+	clock := wall - dayAt(wall)*secondsPerDay
+	mayBeMidnight := s.zone == time.UTC && clock%(secondsPerHour/4) == 0 && clock != secondsPerDay/2
+	if t.zone == nil && t.start.wall%secondsPerDay == 0 && mayBeMidnight {
 		return nearestDay(wall)
 	}
 	return dayAt(wall)
 }
 
 // lastDayOf returns the start day of the last occurrence that a rule's UNTIL allows.
-func (t *timing) lastDayOf(until stamp) int64 {
-	// Apple ends a series of dates one second before the author's midnight, written in UTC.
-	if t.start.isDate && until.zone == time.UTC && (until.wall+1)%(hourSeconds/4) == 0 {
+func (t *timing) lastDayOf(until dateTime) int64 {
+	// Apple ends an all-day series one second before the author's midnight, written in UTC.
+	if t.start.isDate && until.zone == time.UTC && (until.wall+1)%(secondsPerHour/4) == 0 {
 		return nearestDay(until.wall+1) - 1
 	}
 	return t.dayOf(until)
 }
 
-// occurrence returns the timing of an item of RDATE, which is a start or a period.
+// occurrence returns the timing of one RDATE item, which is either a start time or a period.
 func (t timing) occurrence(item property) (timing, error) {
 	var rest string
 	item.value, rest, _ = strings.Cut(item.value, "/")
-	start, err := parseStamp(item)
+	start, err := parseDateTime(item)
 	if err != nil {
 		return t, err
 	}
 	if rest == "" {
-		t.day, t.doubt = t.dayOf(start), nil
+		t.day, t.warning = t.dayOf(start), nil
 		return t, nil
 	}
 	item.value = rest
-	end, err := parseStamp(item)
+	end, err := parseDateTime(item)
 	if strings.Contains(rest, "P") {
 		end, err = addDuration(start, rest)
 	}
-	t.cover(start, end)
+	t.setDays(start, end)
 	return t, err
 }
 
 // dayAt returns the day that contains a wall time.
 func dayAt(wall int64) int64 {
 	if wall < 0 {
-		wall -= daySeconds - 1
+		wall -= secondsPerDay - 1
 	}
-	return wall / daySeconds
+	return wall / secondsPerDay
 }
 
-// nearestDay returns the day that begins at a UTC time in a zone between Hawaii (-10) and New Zealand (+13).
-func nearestDay(wall int64) int64 { return dayAt(wall + 13*hourSeconds) }
+// nearestDay returns the day whose local midnight is at the given UTC time. It assumes a zone between Hawaii (UTC-10)
+// and New Zealand (UTC+13).
+func nearestDay(wall int64) int64 { return dayAt(wall + 13*secondsPerHour) }
 
 var separatorRemover = strings.NewReplacer("-", "", ":", "", " ", "", "\t", "")
 
-// parseStamp reads a value such as 20261224 or 20261224T120000Z.
-func parseStamp(p property) (stamp, error) {
+// parseDateTime parses a value such as 20261224 or 20261224T120000Z.
+func parseDateTime(p property) (dateTime, error) {
 	text, isUTC := strings.CutSuffix(strings.ToUpper(separatorRemover.Replace(p.value)), "Z")
 	text, endsDay := strings.CutSuffix(text, "T240000")
 	const layout = "20060102T150405"
 	isDate := len(text) == len("20060102")
 	if !isDate && len(text) != len(layout) && len(text) != len("20060102T1504") {
-		return stamp{}, fmt.Errorf("%.40q is not a date such as 20261224 or 20261224T120000", p.value)
+		return dateTime{}, fmt.Errorf("%.40q is not a date such as 20261224 or 20261224T120000", p.value)
 	}
 	at, err := time.Parse(layout[:len(text)], text)
 	if err != nil {
-		return stamp{}, fmt.Errorf("%.40q is not a valid date", p.value)
+		return dateTime{}, fmt.Errorf("%.40q is not a valid date", p.value)
 	}
-	s := stamp{wall: at.Unix(), isDate: isDate && !endsDay}
+	s := dateTime{wall: at.Unix(), isDate: isDate && !endsDay}
 	if endsDay {
-		s.wall += daySeconds
+		s.wall += secondsPerDay
 	}
 	switch {
 	case s.isDate:
@@ -200,25 +203,25 @@ func parseStamp(p property) (stamp, error) {
 	return s, nil
 }
 
-// loadZone returns the zone with an IANA name, or nil.
+// loadZone returns the time zone with the given IANA name, or nil if it is unknown.
 func loadZone(name string) *time.Location {
 	if name == "" {
 		return nil
 	}
-	zone, _ := zones.Load(name) // times in an unknown zone are taken as they are written
+	zone, _ := zones.Load(name) // times in an unknown zone are not converted
 	return zone
 }
 
-var durationForm = regexp.MustCompile(
+var durationPattern = regexp.MustCompile(
 	`^([+-]?)P(?:(\d{1,9})W)?(?:(\d{1,9})D)?(?:T(?:(\d{1,9})H)?(?:(\d{1,9})M)?(?:(\d{1,9})S)?)?$`)
 
 // addDuration returns start plus a duration such as P1D, P2W or PT8H.
-func addDuration(start stamp, text string) (stamp, error) {
-	match := durationForm.FindStringSubmatch(strings.ToUpper(text))
+func addDuration(start dateTime, text string) (dateTime, error) {
+	match := durationPattern.FindStringSubmatch(strings.ToUpper(text))
 	if match == nil {
 		return start, fmt.Errorf("DURATION %.40q is not a duration such as P1D", text)
 	}
-	for i, unit := range []int64{7 * daySeconds, daySeconds, hourSeconds, 60, 1} {
+	for i, unit := range []int64{7 * secondsPerDay, secondsPerDay, secondsPerHour, 60, 1} {
 		n, _ := strconv.ParseInt(match[1]+match[i+2], 10, 64) // an absent unit is 0
 		start.wall += n * unit
 	}

@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// doubt is a reason to warn about an event. Its text follows a count, such as "3 events".
-type doubt struct{ text, hint string }
+// warningReason is a reason to warn about an event. In the message, its text follows a count such as "3 events".
+type warningReason struct{ text, hint string }
 
 const (
 	allDayHint = "make days off all-day events, or add their dates to the calendar's list"
@@ -17,61 +17,61 @@ const (
 )
 
 var (
-	noWholeDay       = &doubt{"ignored for not covering a whole day", allDayHint}
-	partlyCovered    = &doubt{"cut to whole days, without a partly covered first or last day", allDayHint}
-	endsBeforeStart  = &doubt{"with the end before the start, read as one day", "correct DTEND"}
-	canceled         = &doubt{"ignored for being canceled", ""}
-	moved            = &doubt{"ignored for having a later revision on another date", checkHint}
-	markedWorkingDay = &doubt{"ignored for being marked as an observance or working day",
+	warnNoWholeDay       = &warningReason{"ignored for not covering a whole day", allDayHint}
+	warnPartlyCovered    = &warningReason{"cut to whole days, without a partly covered first or last day", allDayHint}
+	warnEndsBeforeStart  = &warningReason{"with the end before the start, read as one day", "correct DTEND"}
+	warnCanceled         = &warningReason{"ignored for being canceled", ""}
+	warnMoved            = &warningReason{"ignored for having a later revision on another date", checkHint}
+	warnMarkedWorkingDay = &warningReason{"ignored for being marked as an observance or working day",
 		"if one is a day off, add its date to the calendar's list"}
-	likelyWorkingDay = &doubt{"counted as time off, but probably on working days",
+	warnLikelyWorkingDay = &warningReason{"counted as time off, but probably on working days",
 		"remove such events, or use a calendar that has only public holidays"}
-	neverRepeats  = &doubt{"with a rule that matches no day", "correct the rule"}
-	ignoredLimit  = &doubt{"repeated as if its invalid COUNT, INTERVAL or UNTIL were absent", "correct the rule"}
-	monthAssumed  = &doubt{"with a yearly rule without BYMONTH, repeated only in the month of DTSTART", checkHint}
-	changesSeries = &doubt{"with RANGE=THISANDFUTURE, applied to one occurrence only", checkHint}
+	warnNeverRepeats  = &warningReason{"with a rule that matches no day", "correct the rule"}
+	warnIgnoredLimit  = &warningReason{"repeated as if its invalid COUNT, INTERVAL or UNTIL were absent", "correct the rule"}
+	warnMonthAssumed  = &warningReason{"with a yearly rule without BYMONTH, repeated only in the month of DTSTART", checkHint}
+	warnChangesSeries = &warningReason{"with RANGE=THISANDFUTURE, applied to one occurrence only", checkHint}
 )
 
-// maxNamed is the most event names in one warning.
-const maxNamed = 20
+// maxNamesPerWarning is the maximum number of event names listed in one warning.
+const maxNamesPerWarning = 20
 
-// doubts groups a file's events by the reason to warn about them.
-type doubts []*doubtGroup
+// warningGroups groups a file's events by the reason to warn about them.
+type warningGroups []*warningGroup
 
-type doubtGroup struct {
-	*doubt
-	line    int // of the first event
+type warningGroup struct {
+	*warningReason
+	line    int // line of the first event
 	count   int
 	names   []string
-	hasMore bool       // some names didn't fit
+	hasMore bool       // some names were omitted because of maxNamesPerWarning
 	latest  *component // the event that was added last
 }
 
-func (d *doubts) add(reason *doubt, e *component) {
-	i := slices.IndexFunc(*d, func(g *doubtGroup) bool { return g.doubt == reason })
+func (w *warningGroups) add(reason *warningReason, e *component) {
+	i := slices.IndexFunc(*w, func(g *warningGroup) bool { return g.warningReason == reason })
 	if i < 0 {
-		i = len(*d)
-		*d = append(*d, &doubtGroup{doubt: reason, line: e.line})
+		i = len(*w)
+		*w = append(*w, &warningGroup{warningReason: reason, line: e.line})
 	}
-	g := (*d)[i]
+	g := (*w)[i]
 	if g.latest == e {
 		return
 	}
 	g.latest = e
 	g.count++
-	name := e.name()
+	name := e.displayName()
 	if slices.Contains(g.names, name) {
 		return
 	}
-	if len(g.names) == maxNamed {
+	if len(g.names) == maxNamesPerWarning {
 		g.hasMore = true
 		return
 	}
 	g.names = append(g.names, name)
 }
 
-func (d *doubts) warnings() (all []Warning) {
-	for _, g := range *d {
+func (w *warningGroups) toWarnings() (all []Warning) {
+	for _, g := range *w {
 		message := fmt.Sprintf("%s %s: %s", units.Count(g.count, "event"), g.text, strings.Join(g.names, ", "))
 		if g.hasMore {
 			message += " and others"

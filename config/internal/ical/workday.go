@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Public holiday calendars also list days on which people work. The standard has no property for that, so each
-// publisher marks them differently.
+// Public holiday calendars also list observances, which are ordinary working days. The standard has no property for
+// that, so each publisher marks them differently.
 
 const appleSpecialDay = "X-APPLE-SPECIAL-DAY"
 
@@ -14,14 +14,14 @@ var (
 	// observanceLabel matches the labels with which Google and Thunderbird begin a description.
 	observanceLabel = regexp.MustCompile(
 		`(?i)^((local|state|worldwide|united nations|annual monthly) )?observances?( in .*| - .*)?(\n|$)`)
-	// googleHidingHint matches the second line of Google's observances in any language. It names the place in the
-	// settings that hides them.
+	// googleHidingHint matches the second line in the description of Google's observances, in any language. That line
+	// names the setting that hides them.
 	googleHidingHint = regexp.MustCompile(`^.+\n.*Google.*>`)
-	// commonObservance matches names that are hardly anywhere a day off.
+	// commonObservance matches the names of observances that are a day off almost nowhere.
 	commonObservance = regexp.MustCompile(`(?i)valentin(e|stag)|halloween|groundhog|april fool|daylight saving`)
 )
 
-// isMarkedWorkingDay reports whether the publisher says that e is not a day off.
+// isMarkedWorkingDay reports whether the publisher marked e as not being a day off.
 func isMarkedWorkingDay(e *component) bool {
 	description := e.text("DESCRIPTION")
 	isGoogleObservance := strings.HasSuffix(e.value("UID"), "@google.com") && googleHidingHint.MatchString(description)
@@ -31,7 +31,7 @@ func isMarkedWorkingDay(e *component) bool {
 		strings.EqualFold(e.value(appleSpecialDay), "ALTERNATE-WORKDAY")
 }
 
-// isMarkedDayOff reports whether e has Apple's mark for a day off.
+// isMarkedDayOff reports whether e has Apple's property for a day off.
 func isMarkedDayOff(e *component) bool {
 	return strings.EqualFold(e.value(appleSpecialDay), "WORK-HOLIDAY")
 }

@@ -1,6 +1,9 @@
-// Command mutate asks whether the tests of packages notice when the code is wrong. It breaks a seeded sample of places (see places.go), one at
-// a time, and runs the package's own tests on each. It prints how many were noticed, and lists those that were not. The tree stays as it is:
-// what is broken is laid over it, for programs that the tests build, too.
+// Command mutate measures how well the tests of some packages detect bugs. It draws a seeded random sample of small
+// code changes (see mutants.go), and runs the package's own tests on one change at a time. It prints how many changes
+// the tests caught, and lists the others.
+//
+// The source files are never modified. Changes are applied with go's -overlay flag, which also affects binaries that
+// the tests build. The function run owns the two worker goroutines.
 package main
 
 import (
@@ -23,22 +26,23 @@ import (
 	"time"
 )
 
-// packages are those whose faults cost runs, or go unnoticed by people.
-var packages = []string{"fsm", "scheduler", "wrapper", "cluster", "app/member", "app/alerts", "sinks/notify", "api/server"}
+// targetPackages are the packages to mutate, unless arguments name others. The defaults are those in which a bug could
+// lose runs or go unnoticed by users.
+var targetPackages = []string{"fsm", "scheduler", "wrapper", "cluster", "app/member", "app/alerts", "sinks/notify", "api/server"}
 
 func main() {
 	seed := flag.Uint64("seed", 1, "seed of the sample")
-	sample := flag.Int("n", 100, "number of places")
+	sampleSize := flag.Int("n", 100, "number of places")
 	flag.Parse()
-	if *sample < 1 {
+	if *sampleSize < 1 {
 		fmt.Fprintln(os.Stderr, "error: -n must be at least 1")
 		os.Exit(2)
 	}
 	if flag.NArg() > 0 {
-		packages = flag.Args()
+		targetPackages = flag.Args()
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	err := run(ctx, *seed, *sample)
+	err := run(ctx, *seed, *sampleSize)
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "error:", err)
@@ -46,129 +50,130 @@ func main() {
 	}
 }
 
-func run(ctx context.Context, seed uint64, sample int) error {
+func run(ctx context.Context, seed uint64, sampleSize int) error {
 	dir, err := os.MkdirTemp("", "saltpeter-mutate-")
 	if err != nil {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	var all []place
+	var all []mutant
 	suites := map[string]*suite{}
-	for _, pkg := range packages {
+	for _, pkg := range targetPackages {
 		pkg = filepath.Clean(pkg)
-		s, err := measure(ctx, dir, pkg)
+		s, err := measureBaseline(ctx, dir, pkg)
 		if err != nil {
 			return err
 		}
-		found, err := find(pkg)
+		found, err := findMutants(pkg)
 		if err != nil {
 			return err
 		}
 		suites[pkg] = s
 		all = append(all, found...)
 	}
-	r := rand.New(rand.NewPCG(seed, 0))
-	r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	drawn := all[:min(sample, len(all))]
-	slices.SortStableFunc(drawn, func(a, b place) int { return cmp.Compare(a.pkg, b.pkg) })
-	fmt.Printf("%d of %d places, seed %d\n", len(drawn), len(all), seed)
-	next := make(chan place)
+	rng := rand.New(rand.NewPCG(seed, 0))
+	rng.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	sampled := all[:min(sampleSize, len(all))]
+	slices.SortStableFunc(sampled, func(x, y mutant) int { return cmp.Compare(x.pkg, y.pkg) })
+	fmt.Printf("%d of %d places, seed %d\n", len(sampled), len(all), seed)
+	queue := make(chan mutant)
 	var workers sync.WaitGroup
 	for i := range 2 {
 		workers.Go(func() {
-			for p := range next {
-				suites[p.pkg].try(ctx, filepath.Join(dir, strconv.Itoa(i)), p)
+			for m := range queue {
+				suites[m.pkg].testMutant(ctx, filepath.Join(dir, strconv.Itoa(i)), m)
 			}
 		})
 	}
-	for _, p := range drawn {
+	for _, m := range sampled {
 		if ctx.Err() == nil {
-			next <- p
+			queue <- m
 		}
 	}
-	close(next)
+	close(queue)
 	workers.Wait()
-	for _, pkg := range packages {
-		if s := suites[filepath.Clean(pkg)]; s.noticed+s.lived+s.unrun > 0 {
-			fmt.Printf("%s: %d noticed, %d not, %d where no test of the package comes by\n", pkg, s.noticed, s.lived, s.unrun)
+	for _, pkg := range targetPackages {
+		if s := suites[filepath.Clean(pkg)]; s.caught+s.survived+s.uncovered > 0 {
+			fmt.Printf("%s: %d noticed, %d not, %d where no test of the package comes by\n", pkg, s.caught, s.survived, s.uncovered)
 		}
 	}
 	return ctx.Err()
 }
 
-// suite is the tests of a package.
+// suite holds the baseline and the mutation results of one package's tests.
 type suite struct {
-	pkg     string
-	took    time.Duration
-	covered map[string][][2]int // file → from which line to which the tests come by
+	pkg      string
+	duration time.Duration
+	covered  map[string][][2]int // line ranges that the tests cover, by file name
 
-	mu                    sync.Mutex // guards what follows
-	noticed, lived, unrun int
+	mu                          sync.Mutex // guards the fields below
+	caught, survived, uncovered int
 }
 
-// measure runs the tests as the code is.
-func measure(ctx context.Context, dir, pkg string) (*suite, error) {
+// measureBaseline runs the package's tests on the unmodified code, and records their duration and coverage.
+func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 	s := &suite{pkg: pkg, covered: map[string][][2]int{}}
 	profile := filepath.Join(dir, "cover")
-	began := time.Now()
+	start := time.Now()
 	if out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-coverprofile", profile, "./"+pkg).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("test %s as it is: %w\n%s", pkg, err, out)
 	}
-	s.took = time.Since(began)
+	s.duration = time.Since(start)
 	text, err := os.ReadFile(profile)
-	for line := range strings.Lines(string(text)) { // module/pkg/file.go:12.3,15.20 2 1
+	for line := range strings.Lines(string(text)) { // for example: module/pkg/file.go:12.3,15.20 2 1
 		name, rest, _ := strings.Cut(filepath.Base(line), ":")
-		var from, to, column, statements, times int
-		if n, _ := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d", &from, &column, &to, &column, &statements, &times); n == 6 && times > 0 {
+		var from, to, column, statements, hits int
+		if n, _ := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d", &from, &column, &to, &column, &statements, &hits); n == 6 && hits > 0 {
 			s.covered[name] = append(s.covered[name], [2]int{from, to})
 		}
 	}
 	return s, err
 }
 
-// try breaks a place and runs the tests.
-func (s *suite) try(ctx context.Context, dir string, p place) {
-	if !slices.ContainsFunc(s.covered[filepath.Base(p.file)], func(b [2]int) bool { return b[0] <= p.line && p.line <= b[1] }) {
-		s.count(&s.unrun, "not run: ", p)
+// testMutant runs the package's tests with m applied, and records the result. It does not run them if no test covers
+// m's line.
+func (s *suite) testMutant(ctx context.Context, dir string, m mutant) {
+	if !slices.ContainsFunc(s.covered[filepath.Base(m.file)], func(span [2]int) bool { return span[0] <= m.line && m.line <= span[1] }) {
+		s.recordResult(&s.uncovered, "not run: ", m)
 		return
 	}
-	red, err := s.red(ctx, dir, p)
+	failed, err := s.testsFail(ctx, dir, m)
 	switch {
 	case ctx.Err() != nil:
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "error:", err)
-	case red:
-		s.count(&s.noticed, "", p)
+	case failed:
+		s.recordResult(&s.caught, "", m)
 	default:
-		s.count(&s.lived, "not noticed: ", p)
+		s.recordResult(&s.survived, "not noticed: ", m)
 	}
 }
 
-func (s *suite) count(n *int, say string, p place) {
+func (s *suite) recordResult(counter *int, prefix string, m mutant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	*n++
-	if say != "" {
-		fmt.Printf("%s%s:%d: %s\n", say, p.file, p.line, p.what)
+	*counter++
+	if prefix != "" {
+		fmt.Printf("%s%s:%d: %s\n", prefix, m.file, m.line, m.description)
 	}
 }
 
-// red reports whether the tests fail, or don't end, where a place is broken.
-func (s *suite) red(ctx context.Context, dir string, p place) (bool, error) {
-	broken, overlay := filepath.Join(dir, "broken.go"), filepath.Join(dir, "overlay.json")
-	path, err := filepath.Abs(p.file)
+// testsFail reports whether the package's tests fail or time out with m applied.
+func (s *suite) testsFail(ctx context.Context, dir string, m mutant) (bool, error) {
+	mutatedFile, overlay := filepath.Join(dir, "broken.go"), filepath.Join(dir, "overlay.json")
+	path, err := filepath.Abs(m.file)
 	if err != nil {
 		return false, err
 	}
-	list, err := json.Marshal(map[string]any{"Replace": map[string]string{path: broken}})
-	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(broken, p.broken, 0o600), os.WriteFile(overlay, list, 0o600)); err != nil {
+	overlayJSON, err := json.Marshal(map[string]any{"Replace": map[string]string{path: mutatedFile}})
+	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(mutatedFile, m.source, 0o600), os.WriteFile(overlay, overlayJSON, 0o600)); err != nil {
 		return false, err
 	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-failfast", "-timeout", (3*s.took + 20*time.Second).String(), "./"+p.pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-failfast", "-timeout", (3*s.duration + 20*time.Second).String(), "./"+m.pkg)
 	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 	out, err := cmd.CombinedOutput()
 	if bytes.Contains(out, []byte("[build failed]")) {
-		return false, fmt.Errorf("%s:%d: %s: %s", p.file, p.line, p.what, out)
+		return false, fmt.Errorf("%s:%d: %s: %s", m.file, m.line, m.description, out)
 	}
 	return err != nil, nil
 }

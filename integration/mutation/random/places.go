@@ -10,19 +10,20 @@ import (
 	"strings"
 )
 
-// place is one where the code can be broken, and the file as it is then.
-type place struct {
-	pkg, file string
-	line      int
-	what      string
-	broken    []byte
+// mutant is one small change to a source file, with the file's content after the change.
+type mutant struct {
+	pkg, file   string
+	line        int
+	description string
+	source      []byte
 }
 
-// swaps are operators and functions that people take for each other.
-var swaps = map[string]string{"<": "<=", "<=": "<", ">": ">=", ">=": ">", "==": "!=", "!=": "==", "-": "+", "min": "max", "max": "min"}
+// replacements maps operators and built-in functions to those that are easily confused with them.
+var replacements = map[string]string{"<": "<=", "<=": "<", ">": ">=", ">=": ">", "==": "!=", "!=": "==", "-": "+", "min": "max", "max": "min"}
 
-// find gives all places of a package: conditions that hold always or never, operators that are others, and statements that are left out.
-func find(pkg string) (all []place, err error) {
+// findMutants returns all mutants of a package's non-test files. A mutant forces a condition to true or false, replaces
+// an operator, or skips a statement.
+func findMutants(pkg string) (mutants []mutant, err error) {
 	files, err := filepath.Glob(filepath.Join(pkg, "*.go"))
 	if err != nil {
 		return nil, err
@@ -35,47 +36,47 @@ func find(pkg string) (all []place, err error) {
 		if err != nil {
 			return nil, err
 		}
-		set := token.NewFileSet()
-		tree, err := parser.ParseFile(set, file, text, parser.SkipObjectResolution)
+		fset := token.NewFileSet()
+		tree, err := parser.ParseFile(fset, file, text, parser.SkipObjectResolution)
 		if err != nil {
 			return nil, err
 		}
 		ast.Inspect(tree, func(n ast.Node) bool {
-			inspect(n, func(from, to token.Pos, what, before, after string) {
-				a, b := set.Position(from), set.Position(to)
-				first, _, _ := strings.Cut(string(text[a.Offset:b.Offset]), "\n")
-				all = append(all, place{pkg, file, a.Line, first + " " + what, slices.Concat(text[:a.Offset], []byte(before), text[a.Offset:b.Offset], []byte(after), text[b.Offset:])})
+			mutateNode(n, func(from, to token.Pos, description, before, after string) {
+				start, end := fset.Position(from), fset.Position(to)
+				firstLine, _, _ := strings.Cut(string(text[start.Offset:end.Offset]), "\n")
+				mutants = append(mutants, mutant{pkg, file, start.Line, firstLine + " " + description, slices.Concat(text[:start.Offset], []byte(before), text[start.Offset:end.Offset], []byte(after), text[end.Offset:])})
 			})
 			return true
 		})
 	}
-	return all, nil
+	return mutants, nil
 }
 
-// changer notes that what stands between two positions can be broken by words around it.
-type changer func(from, to token.Pos, what, before, after string)
+// mutateFunc records a mutant that inserts before and after around the source text between two positions.
+type mutateFunc func(from, to token.Pos, description, before, after string)
 
-// inspect has everything changed that can be in one node itself.
-func inspect(n ast.Node, change changer) {
-	always := func(e ast.Expr) { change(e.Pos(), e.End(), "always holds", "(", " || true)") }
-	never := func(e ast.Expr) { change(e.Pos(), e.End(), "never holds", "(", " && false)") }
+// mutateNode calls mutate for each possible change to n itself. It does not descend into n's children.
+func mutateNode(n ast.Node, mutate mutateFunc) {
+	forceTrue := func(e ast.Expr) { mutate(e.Pos(), e.End(), "always holds", "(", " || true)") }
+	forceFalse := func(e ast.Expr) { mutate(e.Pos(), e.End(), "never holds", "(", " && false)") }
 	swap := func(at token.Pos, old string) {
-		if other := swaps[old]; other != "" {
-			change(at, at+token.Pos(len(old)), "is "+other, other+" /*", "*/ ")
+		if other := replacements[old]; other != "" {
+			mutate(at, at+token.Pos(len(old)), "is "+other, other+" /*", "*/ ")
 		}
 	}
 	switch n := n.(type) {
 	case *ast.IfStmt:
-		always(n.Cond)
-		never(n.Cond)
+		forceTrue(n.Cond)
+		forceFalse(n.Cond)
 	case *ast.BinaryExpr:
 		switch n.Op {
 		case token.LAND:
-			always(n.X)
-			always(n.Y)
+			forceTrue(n.X)
+			forceTrue(n.Y)
 		case token.LOR:
-			never(n.X)
-			never(n.Y)
+			forceFalse(n.X)
+			forceFalse(n.Y)
 		default:
 			swap(n.OpPos, n.Op.String())
 		}
@@ -84,16 +85,17 @@ func inspect(n ast.Node, change changer) {
 			swap(f.Pos(), f.Name)
 		}
 	case *ast.BlockStmt:
-		leaveOut(n.List, change)
+		skipStatements(n.List, mutate)
 	case *ast.CaseClause:
-		leaveOut(n.Body, change)
+		skipStatements(n.Body, mutate)
 	case *ast.CommClause:
-		leaveOut(n.Body, change)
+		skipStatements(n.Body, mutate)
 	}
 }
 
-// leaveOut has single statements skipped, but for what only logs, and for locks, without which tests would hang.
-func leaveOut(list []ast.Stmt, change changer) {
+// skipStatements calls mutate to skip each assignment, increment and call in list. It excludes calls that only log, and
+// lock operations, because skipping those would make the tests hang.
+func skipStatements(list []ast.Stmt, mutate mutateFunc) {
 	for _, s := range list {
 		switch s := s.(type) {
 		case *ast.IncDecStmt:
@@ -102,26 +104,26 @@ func leaveOut(list []ast.Stmt, change changer) {
 				continue
 			}
 		case *ast.ExprStmt:
-			if call, ok := s.X.(*ast.CallExpr); !ok || idle(call) {
+			if call, ok := s.X.(*ast.CallExpr); !ok || isLogOrLock(call) {
 				continue
 			}
 		default:
 			continue
 		}
-		change(s.Pos(), s.End(), "is left out", "if false { ", " }")
+		mutate(s.Pos(), s.End(), "is left out", "if false { ", " }")
 	}
 }
 
-// idle reports whether a call only logs, or locks.
-func idle(call *ast.CallExpr) bool {
+// isLogOrLock reports whether call looks like a logging call or a lock operation.
+func isLogOrLock(call *ast.CallExpr) bool {
 	f, ok := call.Fun.(*ast.SelectorExpr)
 	if !ok {
 		return false
 	}
-	on := f.X
-	if s, ok := on.(*ast.SelectorExpr); ok {
-		on = s.Sel
+	receiver := f.X
+	if s, ok := receiver.(*ast.SelectorExpr); ok {
+		receiver = s.Sel
 	}
-	name, _ := on.(*ast.Ident)
+	name, _ := receiver.(*ast.Ident)
 	return strings.HasSuffix(f.Sel.Name, "ock") || name != nil && strings.EqualFold(name.Name, "log")
 }

@@ -9,14 +9,14 @@ import (
 	"testing"
 )
 
-// The tests that docs/promises.md names must be there.
-func TestPromisesNameRealTests(t *testing.T) {
+// Every test that docs/promises.md names must exist.
+func TestPromisesNameExistingTests(t *testing.T) {
 	doc, err := os.ReadFile("../../../docs/promises.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	var source strings.Builder
-	eachGoFile(t, func(_, path string) {
+	forEachGoFile(t, func(_, path string) {
 		if !strings.HasSuffix(path, "_test.go") {
 			return
 		}
@@ -37,41 +37,41 @@ func TestPromisesNameRealTests(t *testing.T) {
 	}
 }
 
-// Links between the documents must lead to a file that is there, to a section that it has, and to what it declares:
-// [`loop.claim`](scheduler/loop.go) asks for that method in that file.
+// Every link between documents must point to an existing file and section. A link to a Go file must name a declaration
+// in that file. For example, [`loop.claim`](scheduler/loop.go) requires that method in loop.go.
 func TestDocumentLinks(t *testing.T) {
-	seen := 0
+	count := 0
 	for _, pattern := range []string{"../../../*.md", "../../../docs/*.md", "../../../*/*.md", "../../../*/*/*.md"} {
 		docs, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, doc := range docs {
-			for _, l := range linksOf(t, doc) {
-				seen++
-				if wrong := l.wrong(); wrong != "" {
-					t.Errorf("%s: [%s]: %s", doc, l.words, wrong)
+			for _, l := range localLinks(t, doc) {
+				count++
+				if problem := l.problem(); problem != "" {
+					t.Errorf("%s: [%s]: %s", doc, l.text, problem)
 				}
 			}
 		}
 	}
-	if seen < 50 {
-		t.Fatalf("only %d links were found", seen)
+	if count < 50 {
+		t.Fatalf("only %d links were found", count)
 	}
 }
 
-// link is what stands in a document as [words](file#section).
-type link struct{ words, file, section string }
+// link is a Markdown link of the form [text](file#section).
+type link struct{ text, file, section string }
 
-// linksOf gives the links that stay within the tree.
-func linksOf(t *testing.T, doc string) (links []link) {
+// localLinks returns the links in doc that point into the repository.
+func localLinks(t *testing.T, doc string) (links []link) {
 	t.Helper()
 	text, err := os.ReadFile(doc)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range regexp.MustCompile(`\[([^]]+)\]\(([^)#]*)#?([^)]*)\)`).FindAllStringSubmatch(string(text), -1) {
-		l := link{words: m[1], file: doc, section: m[3]}
+		l := link{text: m[1], file: doc, section: m[3]}
 		if m[2] != "" {
 			l.file = filepath.Join(filepath.Dir(doc), m[2])
 		}
@@ -82,14 +82,14 @@ func linksOf(t *testing.T, doc string) (links []link) {
 	return links
 }
 
-// wrong says why a link leads nowhere; empty if it leads somewhere.
-func (l link) wrong() string {
+// problem returns the reason why the link is broken, or "" if it is valid.
+func (l link) problem() string {
 	text, err := os.ReadFile(l.file)
-	name := strings.Trim(l.words, "`")
+	name := strings.Trim(l.text, "`")
 	switch {
 	case err != nil:
 		return err.Error()
-	case l.section != "" && !slices.Contains(sections(string(text)), l.section):
+	case l.section != "" && !slices.Contains(headingAnchors(string(text)), l.section):
 		return l.file + " has no section " + l.section
 	case strings.HasSuffix(l.file, ".go") && !declares(string(text), name):
 		return l.file + " does not declare " + name
@@ -97,16 +97,17 @@ func (l link) wrong() string {
 	return ""
 }
 
-// sections gives the names by which links find the headings of a document.
-func sections(text string) (names []string) {
-	unnamed := regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
+// headingAnchors returns the anchor names of the headings in a Markdown document.
+func headingAnchors(text string) (names []string) {
+	punctuation := regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.+)$`).FindAllStringSubmatch(text, -1) {
-		names = append(names, strings.ReplaceAll(unnamed.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+		names = append(names, strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
 	}
 	return names
 }
 
-// declares reports whether a source has a function, type or variable, or a method that is written Type.method.
+// declares reports whether source declares name as a function, type or variable. A name of the form Type.method refers
+// to a method.
 func declares(source, name string) bool {
 	declaration := `(?m)^(func|type|var) ` + name + `\b`
 	if receiver, method, ok := strings.Cut(name, "."); ok {

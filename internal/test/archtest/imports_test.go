@@ -1,4 +1,5 @@
-// Package archtest holds the tests of the tree itself: which way imports go, and what may not stand anywhere.
+// Package archtest tests the repository itself: the direction of imports, calls that are forbidden everywhere, and the
+// consistency of the documents with the code.
 package archtest
 
 import (
@@ -13,13 +14,15 @@ import (
 	"testing"
 )
 
-const module = "github.com/syscollective/saltpeter"
+const modulePath = "github.com/syscollective/saltpeter"
 
-// siblings know the nouns of the root package and internal packages, never each other; they meet in app.
-var siblings = []string{"api", "cluster", "config", "fsm", "saltclient", "scheduler", "sinks", "wsgateway", "wrapper", "launcher", "pythonapi", "ui"}
+// componentPackages are the top-level components, which package app wires together. They use the root package's types
+// and internal packages, but not each other, except as listed in allowedImports.
+var componentPackages = []string{"api", "cluster", "config", "fsm", "saltclient", "scheduler", "sinks", "wsgateway", "wrapper", "launcher", "pythonapi", "ui"}
 
-// allowed lists what a package may import of this module beside the root package. Subpackages without a line of their own belong to it.
-var allowed = map[string][]string{
+// allowedImports lists the packages of this module that each package may import, in addition to the root package. A
+// subpackage without its own entry uses the entry of its parent.
+var allowedImports = map[string][]string{
 	"":        {},
 	"api":     {"internal/backup", "internal/units"},
 	"cluster": {"internal/entry", "internal/keys", "internal/sleep"},
@@ -69,100 +72,101 @@ var allowed = map[string][]string{
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 
-// parts are the packages below app, each of which may import those before it. None imports app.
-var parts = []string{"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/peer", "app/apptest", "app/commit", "app/output", "app/documents", "app/health",
+// appLayers lists the packages below app, lowest layer first. Each may import only those before it, and none may import
+// app.
+var appLayers = []string{"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/peer", "app/apptest", "app/commit", "app/output", "app/documents", "app/health",
 	"app/internal/retention", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor",
 	"app/backup", "app/files"}
 
-func TestPartsOfAppStandOnEachOther(t *testing.T) {
-	eachGoFile(t, func(dir, path string) {
+func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
+	forEachGoFile(t, func(dir, path string) {
 		if !strings.HasPrefix(dir, "app/") {
 			return
 		}
-		place := slices.Index(parts, dir)
-		if place < 0 {
+		layer := slices.Index(appLayers, dir)
+		if layer < 0 {
 			t.Errorf("%s has no place in parts", dir)
 		}
-		for _, inner := range importsOf(t, path) {
-			if inner == "app" || strings.HasPrefix(inner, "app/") && slices.Index(parts, inner) >= place {
-				t.Errorf("%s imports %s", path, inner)
+		for _, imported := range moduleImports(t, path) {
+			if imported == "app" || strings.HasPrefix(imported, "app/") && slices.Index(appLayers, imported) >= layer {
+				t.Errorf("%s imports %s", path, imported)
 			}
 		}
 	})
 }
 
-// importsOf gives the packages of this module that a file imports, without the module's name.
-func importsOf(t *testing.T, path string) (list []string) {
+// moduleImports returns the packages of this module that a file imports, without the module prefix.
+func moduleImports(t *testing.T, path string) (imports []string) {
 	t.Helper()
 	f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ImportsOnly)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, imp := range f.Imports {
-		if inner, ours := strings.CutPrefix(strings.Trim(imp.Path.Value, `"`), module); ours {
-			list = append(list, strings.TrimPrefix(inner, "/"))
+		if imported, inModule := strings.CutPrefix(strings.Trim(imp.Path.Value, `"`), modulePath); inModule {
+			imports = append(imports, strings.TrimPrefix(imported, "/"))
 		}
 	}
-	return list
+	return imports
 }
 
-// An allowance that nobody needs any more fails too: a coupling that was removed must not come back unseen.
-func TestImportsGoOneWay(t *testing.T) {
-	checked, needed := 0, map[string]bool{}
-	eachGoFile(t, func(dir, path string) {
+// The test also fails for an unused entry in allowedImports, so that a removed dependency can't come back unnoticed.
+func TestImportsMatchAllowlist(t *testing.T) {
+	checked, used := 0, map[string]bool{}
+	forEachGoFile(t, func(dir, path string) {
 		rule, ok := ruleFor(dir)
 		if !ok || strings.HasSuffix(path, "_test.go") {
 			return
 		}
 		checked++
-		for _, inner := range importsOf(t, path) {
-			if owner, _ := ruleFor(inner); inner == "" || owner == rule && rule != "" {
+		for _, imported := range moduleImports(t, path) {
+			if owner, _ := ruleFor(imported); imported == "" || owner == rule && rule != "" {
 				continue
 			}
-			needed[rule+" "+inner] = true
-			if !slices.Contains(allowed[rule], inner) {
-				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowed", path, inner, rule)
+			used[rule+" "+imported] = true
+			if !slices.Contains(allowedImports[rule], imported) {
+				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowed", path, imported, rule)
 			}
 		}
 	})
 	if checked < 50 {
 		t.Fatalf("only %d files were checked", checked)
 	}
-	for rule, list := range allowed {
-		for _, inner := range list {
-			if !needed[rule+" "+inner] {
-				t.Errorf("%q may import %s, and does not", rule, inner)
+	for rule, imports := range allowedImports {
+		for _, imported := range imports {
+			if !used[rule+" "+imported] {
+				t.Errorf("%q may import %s, and does not", rule, imported)
 			}
 		}
 	}
 }
 
-// ruleFor gives the entry of allowed that a directory falls under: the closest one.
+// ruleFor returns the key in allowedImports that applies to dir, which is dir itself or its closest listed parent.
 func ruleFor(dir string) (string, bool) {
 	if dir == "." {
 		return "", true
 	}
 	for ; dir != "."; dir = path.Dir(dir) {
-		if _, ok := allowed[dir]; ok && dir != "" {
+		if _, ok := allowedImports[dir]; ok && dir != "" {
 			return dir, true
 		}
 	}
 	return "", false
 }
 
-// Every sibling must have a rule once it exists.
-func TestEverySiblingHasARule(t *testing.T) {
-	for _, s := range siblings {
-		if _, err := os.Stat(filepath.Join("../../..", s)); err != nil {
+// Every component package that exists must have an entry in allowedImports.
+func TestEveryComponentHasImportRule(t *testing.T) {
+	for _, pkg := range componentPackages {
+		if _, err := os.Stat(filepath.Join("../../..", pkg)); err != nil {
 			continue
 		}
-		if _, ok := allowed[s]; !ok {
-			t.Errorf("%s has no rule", s)
+		if _, ok := allowedImports[pkg]; !ok {
+			t.Errorf("%s has no rule", pkg)
 		}
 	}
 }
 
-func eachGoFile(t *testing.T, visit func(dir, path string)) {
+func forEachGoFile(t *testing.T, visit func(dir, path string)) {
 	t.Helper()
 	err := filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -185,16 +189,16 @@ func eachGoFile(t *testing.T, visit func(dir, path string)) {
 	}
 }
 
-// Zones that a host has may differ from those of the next one: whoever names a zone takes the program's.
-func TestNobodyReadsTheHostsTimeZones(t *testing.T) {
-	eachGoFile(t, func(_, path string) {
+// Time zone data can differ between hosts, so all code must load zones from the copy embedded in internal/zones.
+func TestHostTimeZonesAreNotUsed(t *testing.T) {
+	forEachGoFile(t, func(_, path string) {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, word := range []string{"time." + "LoadLocation(", `"time/` + `tzdata"`} {
-			if !strings.HasSuffix(path, "_test.go") && strings.Contains(string(text), word) {
-				t.Errorf("%s has %s: use internal/zones", path, word)
+		for _, forbidden := range []string{"time." + "LoadLocation(", `"time/` + `tzdata"`} {
+			if !strings.HasSuffix(path, "_test.go") && strings.Contains(string(text), forbidden) {
+				t.Errorf("%s has %s: use internal/zones", path, forbidden)
 			}
 		}
 	})

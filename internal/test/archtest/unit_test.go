@@ -8,20 +8,21 @@ import (
 	"testing"
 )
 
-// ownSettings are those of the unit that restrict no command of a job.
-var ownSettings = []string{"Type", "ExecStart", "ExecReload", "Restart", "RestartSec", "TimeoutStartSec", "WatchdogSec", "TimeoutStopSec", "KillMode", "LimitNOFILE",
+// nonRestrictingSettings are the settings of the systemd unit that don't restrict the commands of jobs.
+var nonRestrictingSettings = []string{"Type", "ExecStart", "ExecReload", "Restart", "RestartSec", "TimeoutStartSec", "WatchdogSec", "TimeoutStopSec", "KillMode", "LimitNOFILE",
 	"RuntimeDirectory", "StateDirectory", "StateDirectoryMode", "LogsDirectory"}
 
-// TestDropInTakesOffAllRestrictions compares the unit with the manual's drop-in for hosts that run commands by themselves.
-func TestDropInTakesOffAllRestrictions(t *testing.T) {
-	unit := settingsIn(t, "../../../deploy/systemd/saltpeter.service", "")
-	dropIn := settingsIn(t, "../../../docs/cluster.md", "**With `launcher: local`**")
-	off := map[string]string{"UMask": "0022", "CapabilityBoundingSet": "~", "RestrictAddressFamilies": "", "SystemCallArchitectures": "", "SystemCallFilter": ""}
+// The manual has a systemd drop-in for hosts that run commands locally. It must turn off every restriction in the unit,
+// because the commands inherit them.
+func TestDropInRemovesAllRestrictions(t *testing.T) {
+	unit := readServiceSettings(t, "../../../deploy/systemd/saltpeter.service", "")
+	dropIn := readServiceSettings(t, "../../../docs/cluster.md", "**With `launcher: local`**")
+	unrestrictedValues := map[string]string{"UMask": "0022", "CapabilityBoundingSet": "~", "RestrictAddressFamilies": "", "SystemCallArchitectures": "", "SystemCallFilter": ""}
 	for name := range unit {
-		if slices.Contains(ownSettings, name) {
+		if slices.Contains(nonRestrictingSettings, name) {
 			continue
 		}
-		want, special := off[name]
+		want, special := unrestrictedValues[name]
 		if !special {
 			want = "no"
 		}
@@ -34,26 +35,26 @@ func TestDropInTakesOffAllRestrictions(t *testing.T) {
 	}
 }
 
-// settingsIn reads the settings of the first [Service] after a text.
-func settingsIn(t *testing.T, path, after string) map[string]string {
+// readServiceSettings returns the settings of the first [Service] section that follows marker in the file.
+func readServiceSettings(t *testing.T, path, marker string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rest, found := strings.Cut(string(text), after)
-	_, section, there := strings.Cut(rest, "[Service]\n")
-	if !found || !there {
-		t.Fatalf("%s has no [Service] after %q", path, after)
+	_, rest, found := strings.Cut(string(text), marker)
+	_, section, hasSection := strings.Cut(rest, "[Service]\n")
+	if !found || !hasSection {
+		t.Fatalf("%s has no [Service] after %q", path, marker)
 	}
 	if end := regexp.MustCompile("(?m)^(\\[|```)").FindStringIndex(section); end != nil {
 		section = section[:end[0]]
 	}
-	all := map[string]string{}
+	settings := map[string]string{}
 	for line := range strings.Lines(section) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && !strings.HasPrefix(name, "#") {
-			all[name] = value
+			settings[name] = value
 		}
 	}
-	return all
+	return settings
 }

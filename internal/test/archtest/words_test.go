@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestManualIsShort counts words as wc -w does. Once the manual is full, new text has to replace old text.
-func TestManualIsShort(t *testing.T) {
+// Words are counted as by wc -w. Once the manual reaches the limit, new text has to replace old text.
+func TestManualWordLimit(t *testing.T) {
 	const limit = 24000
 	pages, err := filepath.Glob("../../../docs/*.md")
 	if err != nil || len(pages) == 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Leader is the replicated state as the scheduler of a leader meets it.
+// Leader is the interface through which the leader's scheduler changes the replicated state.
 type Leader interface {
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
 	SetTargets(ctx context.Context, run uint64, machines []saltpeter.Resolved) error
@@ -21,14 +21,15 @@ type Leader interface {
 	PullMarks(ctx context.Context, tick int64) error
 }
 
-// View is what it sees then.
+// View is the interface through which the scheduler reads the replicated state.
 type View interface {
 	Run(num uint64) (*saltpeter.Run, bool)
 	TargetsOf(run uint64, from uint32, yield func(saltpeter.Target) bool)
 }
 
-// TestLeader checks what the scheduler relies on. Active gives a state in which a job is active from now on.
-func TestLeader(t *testing.T, active func(t *testing.T, j *saltpeter.Job) (Leader, func() View)) {
+// TestLeader checks the behavior of the replicated state that the scheduler relies on. The newLeader function must
+// return a state in which the given job has just become active, and a function that returns its current view.
+func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() View)) {
 	synctest.Test(t, func(t *testing.T) {
 		job := &saltpeter.Job{
 			Name: "j", Targets: []string{"*"}, TargetType: "glob", UseWrapper: true, Start: saltpeter.StartClaim, AllowOverlap: true, NumberOfTargets: 2,
@@ -38,24 +39,24 @@ func TestLeader(t *testing.T, active func(t *testing.T, j *saltpeter.Job) (Leade
 		if err != nil {
 			t.Fatal(err)
 		}
-		l, view := active(t, job)
-		begun := time.Now().Unix()
+		leader, view := newLeader(t, job)
+		startUnix := time.Now().Unix()
 		time.Sleep(time.Minute)
 		claim := func(c saltpeter.Claim) string {
-			c.Job, c.Tick, c.Cause = "j", begun+c.Tick, saltpeter.CauseTick
+			c.Job, c.Tick, c.Cause = "j", startUnix+c.Tick, saltpeter.CauseTick
 			if c.Last != 0 {
-				c.Last += begun
+				c.Last += startUnix
 			}
 			if c.Digest == (saltpeter.Digest{}) {
 				c.Digest = saltpeter.DigestOf(encoded)
 			}
-			got, err := l.Claim(t.Context(), []saltpeter.Claim{c})
+			got, err := leader.Claim(t.Context(), []saltpeter.Claim{c})
 			if err != nil || len(got) != 1 {
 				return fmt.Sprint(got, err)
 			}
 			return fmt.Sprint([]string{"", "run", "skipped", "decided", "stale", "early"}[got[0].Outcome], " ", got[0].Run)
 		}
-		shown := func(run uint64, err error) string {
+		describeRun := func(run uint64, err error) string {
 			if err != nil {
 				return err.Error()
 			}
@@ -67,12 +68,12 @@ func TestLeader(t *testing.T, active func(t *testing.T, j *saltpeter.Job) (Leade
 			})
 			return text
 		}
-		targets := func(run uint64, list ...saltpeter.Resolved) string {
-			return shown(run, l.SetTargets(t.Context(), run, list))
+		setTargets := func(run uint64, machines ...saltpeter.Resolved) string {
+			return describeRun(run, leader.SetTargets(t.Context(), run, machines))
 		}
 		var ids []saltpeter.LaunchID
 		launch := func(run uint64, batch int) string {
-			got, err := l.LaunchBatch(t.Context(), run, batch)
+			got, err := leader.LaunchBatch(t.Context(), run, batch)
 			switch {
 			case err != nil:
 				return string(saltpeter.CodeOf(err))
@@ -82,8 +83,8 @@ func TestLeader(t *testing.T, active func(t *testing.T, j *saltpeter.Job) (Leade
 			ids = append(ids, got.ID)
 			return strings.Join(got.Machines, " ")
 		}
-		end := func(run uint64, e saltpeter.TargetEnd) string {
-			return shown(run, l.EndTargets(t.Context(), run, []saltpeter.TargetEnd{e}))
+		endTarget := func(run uint64, e saltpeter.TargetEnd) string {
+			return describeRun(run, leader.EndTargets(t.Context(), run, []saltpeter.TargetEnd{e}))
 		}
 		for i, step := range []struct{ got, want string }{
 			{claim(saltpeter.Claim{Tick: 10}), "run 1"},
@@ -95,28 +96,28 @@ func TestLeader(t *testing.T, active func(t *testing.T, j *saltpeter.Job) (Leade
 			{claim(saltpeter.Claim{Tick: 20}), "skipped 0"},
 			{claim(saltpeter.Claim{Tick: 21}), "run 2"},
 			{claim(saltpeter.Claim{Tick: 60}), "run 3"},
-			{fmt.Sprint(l.PullMarks(t.Context(), begun+20)), "<nil>"},
+			{fmt.Sprint(leader.PullMarks(t.Context(), startUnix+20)), "<nil>"},
 			{claim(saltpeter.Claim{Tick: 21}), "run 2"},
 			{claim(saltpeter.Claim{Tick: 60}), "run 3"},
 			{claim(saltpeter.Claim{Tick: 59}), "decided 0"},
 
 			{launch(1, 0), "none"},
-			{targets(1, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}, saltpeter.Resolved{Machine: "c", Up: true}, saltpeter.Resolved{Machine: "d", Up: true}),
+			{setTargets(1, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}, saltpeter.Resolved{Machine: "c", Up: true}, saltpeter.Resolved{Machine: "d", Up: true}),
 				"running a:waiting c:waiting"},
-			{targets(1, saltpeter.Resolved{Machine: "e", Up: true}), "running a:waiting c:waiting"},
+			{setTargets(1, saltpeter.Resolved{Machine: "e", Up: true}), "running a:waiting c:waiting"},
 			{launch(1, 0), "a c"},
 			{launch(1, 0), "a c"},
-			{launch(1, 1), "conflict"}, // the first is not over
-			{end(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable}), "running a:launched c:launched"},
-			{end(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.NotStarted}), "running a:not-started c:launched"},
-			{end(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.Unreachable}), "running a:not-started c:launched"},
+			{launch(1, 1), "conflict"}, // the first batch has not finished
+			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable}), "running a:launched c:launched"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.NotStarted}), "running a:not-started c:launched"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.Unreachable}), "running a:not-started c:launched"},
 			{launch(1, 1), "conflict"},
-			{end(1, saltpeter.TargetEnd{Target: 1, From: saltpeter.Launched, State: saltpeter.Unreachable}), "failed a:not-started c:unreachable"},
-			{shown(1, l.EndRun(t.Context(), 1, saltpeter.RunNoTargets, "")), "failed a:not-started c:unreachable"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 1, From: saltpeter.Launched, State: saltpeter.Unreachable}), "failed a:not-started c:unreachable"},
+			{describeRun(1, leader.EndRun(t.Context(), 1, saltpeter.RunNoTargets, "")), "failed a:not-started c:unreachable"},
 
-			{targets(2, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}), "running a:waiting b:unreachable"},
-			{shown(3, l.EndRun(t.Context(), 3, saltpeter.RunNoTargets, "")), "no-targets"},
-			{targets(3, saltpeter.Resolved{Machine: "a", Up: true}), "no-targets"},
+			{setTargets(2, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}), "running a:waiting b:unreachable"},
+			{describeRun(3, leader.EndRun(t.Context(), 3, saltpeter.RunNoTargets, "")), "no-targets"},
+			{setTargets(3, saltpeter.Resolved{Machine: "a", Up: true}), "no-targets"},
 		} {
 			if step.got != step.want {
 				t.Errorf("step %d: %q, want %q", i+1, step.got, step.want)

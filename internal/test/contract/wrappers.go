@@ -1,5 +1,7 @@
-// Package contract holds what others rely on of the replicated state: steps, and what must come of each. They are taken on the state itself, and
-// on every imitation that tests have in its place, for the part that it imitates.
+// Package contract has the contract tests of the replicated state: sequences of calls, and the result that each call
+// must have. [TestLeader] covers the calls of the scheduler, and [TestWrappers] those of wrappers and gateways. The
+// tests run against the real state and against each fake that replaces part of it in other tests, so that the fakes
+// stay accurate. The package starts no goroutines of its own.
 package contract
 
 import (
@@ -11,150 +13,152 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Wrappers is the replicated state as wrappers meet it.
+// Wrappers is the interface through which wrappers and gateways use the replicated state.
 type Wrappers interface {
-	Start(ctx context.Context, ask saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
-	Resume(ctx context.Context, ask saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
+	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
+	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
 	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
 }
 
-// Secrets are those of the two wrappers in TestWrappers: their nonces are the hashes.
+// Secrets holds the secrets of the two wrappers in TestWrappers. A wrapper's nonce is the SHA-256 hash of its secret.
 var Secrets = [2][]byte{[]byte("first"), []byte("second")}
 
 const (
-	start = iota
-	resume
-	report
+	actionStart = iota
+	actionResume
+	actionReport
 )
 
-// step is what one of two wrappers does, the words that it reports, and the answer.
+// step is one call by wrapper 0 or 1, with the updates that it reports and the expected response.
 type step struct {
-	who, does int
-	words     []saltpeter.Update
-	want      string
+	wrapper, action int
+	updates         []saltpeter.Update
+	want            string
 }
 
-func words(list ...saltpeter.Update) []saltpeter.Update { return list }
+func updates(list ...saltpeter.Update) []saltpeter.Update { return list }
 
-func output(seq uint64) saltpeter.Update {
+func outputUpdate(seq uint64) saltpeter.Update {
 	return saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, Data: []byte("x")}
 }
 
-func result(seq uint64) saltpeter.Update {
+func resultUpdate(seq uint64) saltpeter.Update {
 	return saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: seq}
 }
 
 var (
-	started  = saltpeter.Update{Kind: saltpeter.UpdateStarted}
-	declined = saltpeter.Update{Kind: saltpeter.UpdateDeclined, Code: 1}
+	startedUpdate  = saltpeter.Update{Kind: saltpeter.UpdateStarted}
+	declinedUpdate = saltpeter.Update{Kind: saltpeter.UpdateDeclined, Code: 1}
 )
 
-var stories = map[string][]step{
+var scenarios = map[string][]step{
 	"one wins": {
-		{0, resume, nil, "launched"},
-		{0, start, nil, "granted"},
-		{0, start, nil, "granted"}, // the answer was lost
-		{1, start, nil, "refused"},
-		{0, report, words(started), "next 1, started"},
-		{1, start, nil, "refused"},
+		{0, actionResume, nil, "launched"},
+		{0, actionStart, nil, "granted"},
+		{0, actionStart, nil, "granted"}, // repeated as if the response was lost
+		{1, actionStart, nil, "refused"},
+		{0, actionReport, updates(startedUpdate), "next 1, started"},
+		{1, actionStart, nil, "refused"},
 	},
 	"words in their order": {
-		{0, start, nil, "granted"},
-		{0, report, words(started, output(1)), "next 2, started"},
-		{0, report, words(output(3)), "next 2, started"},
-		{0, report, words(output(1), output(2)), "next 3, started"},
-		{0, report, words(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}), "next 7, started"},
-		{0, report, words(result(8)), "next 7, started"},
-		{0, report, words(output(7), result(8)), "next 9, started, done"},
+		{0, actionStart, nil, "granted"},
+		{0, actionReport, updates(startedUpdate, outputUpdate(1)), "next 2, started"},
+		{0, actionReport, updates(outputUpdate(3)), "next 2, started"},
+		{0, actionReport, updates(outputUpdate(1), outputUpdate(2)), "next 3, started"},
+		{0, actionReport, updates(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}), "next 7, started"},
+		{0, actionReport, updates(resultUpdate(8)), "next 7, started"},
+		{0, actionReport, updates(outputUpdate(7), resultUpdate(8)), "next 9, started, done"},
 	},
 	"back after a break": {
-		{0, start, nil, "granted"},
-		{0, resume, nil, "next 1, granted"},
-		{0, report, words(started, output(1)), "next 2, started"},
-		{0, resume, nil, "next 2"},
-		{0, report, words(output(2), result(3)), "next 4, started, done"},
-		{0, resume, nil, "done"},
-		{1, resume, nil, "done"},
-		{0, start, nil, "refused"},
+		{0, actionStart, nil, "granted"},
+		{0, actionResume, nil, "next 1, granted"},
+		{0, actionReport, updates(startedUpdate, outputUpdate(1)), "next 2, started"},
+		{0, actionResume, nil, "next 2"},
+		{0, actionReport, updates(outputUpdate(2), resultUpdate(3)), "next 4, started, done"},
+		{0, actionResume, nil, "done"},
+		{1, actionResume, nil, "done"},
+		{0, actionStart, nil, "refused"},
 	},
 	"declined": {
-		{0, start, nil, "granted"},
-		{0, report, words(declined), "next 1, done"},
-		{0, resume, nil, "done"},
-		{1, start, nil, "refused"},
+		{0, actionStart, nil, "granted"},
+		{0, actionReport, updates(declinedUpdate), "next 1, done"},
+		{0, actionResume, nil, "done"},
+		{1, actionStart, nil, "refused"},
 	},
 }
 
-// strangers is for who takes words of anybody.
-var strangers = []step{
-	{0, report, words(started), "refused"},
-	{0, start, nil, "granted"},
-	{1, report, words(started, output(1)), "refused"},
-	{1, resume, nil, "another's"},
-	{0, report, words(output(1)), "next 2, started"}, // what writes has started
+// nonHolderScenario checks that reports from a wrapper that does not hold the grant are rejected.
+var nonHolderScenario = []step{
+	{0, actionReport, updates(startedUpdate), "refused"},
+	{0, actionStart, nil, "granted"},
+	{1, actionReport, updates(startedUpdate, outputUpdate(1)), "refused"},
+	{1, actionResume, nil, "another's"},
+	{0, actionReport, updates(outputUpdate(1)), "next 2, started"}, // output implies that the command has started
 }
 
-// TestWrappers checks what wrappers and gateways rely on. Launched gives one target that was launched. Honest says that strangers can't
-// even speak.
-func TestWrappers(t *testing.T, honest bool, launched func(t *testing.T) (Wrappers, saltpeter.GrantRequest)) {
-	play := func(t *testing.T, story []step) {
-		w, ask := launched(t)
-		for i, s := range story {
-			ask.Nonce = sha256.Sum256(Secrets[s.who])
-			ask.Ask = uint32(i + 1)
-			if got := s.take(t, w, ask); got != s.want {
+// TestWrappers checks the behavior of the replicated state that wrappers and gateways rely on. The newBackend function
+// must return a state with one launched target, and a grant request for that target. Set onlyHolderReports if a wrapper
+// without the grant has no way to send a report, which skips nonHolderScenario.
+func TestWrappers(t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (Wrappers, saltpeter.GrantRequest)) {
+	runSteps := func(t *testing.T, steps []step) {
+		backend, req := newBackend(t)
+		for i, s := range steps {
+			req.Nonce = sha256.Sum256(Secrets[s.wrapper])
+			req.Ask = uint32(i + 1)
+			if got := s.execute(t, backend, req); got != s.want {
 				t.Fatalf("step %d: %q, want %q", i+1, got, s.want)
 			}
 		}
 	}
-	for name, story := range stories {
-		t.Run(name, func(t *testing.T) { play(t, story) })
+	for name, steps := range scenarios {
+		t.Run(name, func(t *testing.T) { runSteps(t, steps) })
 	}
-	if !honest {
-		t.Run("strangers", func(t *testing.T) { play(t, strangers) })
+	if !onlyHolderReports {
+		t.Run("strangers", func(t *testing.T) { runSteps(t, nonHolderScenario) })
 	}
 }
 
-func (s *step) take(t *testing.T, w Wrappers, ask saltpeter.GrantRequest) string {
+// execute makes the step's call and returns a summary of the response in the format of s.want.
+func (s *step) execute(t *testing.T, backend Wrappers, req saltpeter.GrantRequest) string {
 	t.Helper()
-	switch s.does {
-	case start:
-		a, err := w.Start(t.Context(), ask)
+	switch s.action {
+	case actionStart:
+		resp, err := backend.Start(t.Context(), req)
 		switch {
 		case err != nil:
 			return err.Error()
-		case a.Granted && a.Spec != nil:
+		case resp.Granted && resp.Spec != nil:
 			return "granted"
 		}
 		return "refused"
-	case resume:
-		a, err := w.Resume(t.Context(), saltpeter.ResumeRequest{Ref: ask.Ref, Nonce: ask.Nonce})
+	case actionResume:
+		resp, err := backend.Resume(t.Context(), saltpeter.ResumeRequest{Ref: req.Ref, Nonce: req.Nonce})
 		switch {
 		case err != nil:
 			return err.Error()
-		case a.Done:
+		case resp.Done:
 			return "done"
-		case !a.Winner && a.State > saltpeter.Launched:
+		case !resp.Winner && resp.State > saltpeter.Launched:
 			return "another's"
-		case !a.Winner:
-			return a.State.String()
+		case !resp.Winner:
+			return resp.State.String()
 		}
-		return fmt.Sprintf("next %d", a.Next) + given(", granted", a.Spec != nil)
+		return fmt.Sprintf("next %d", resp.Next) + textIf(", granted", resp.Spec != nil)
 	}
-	a, err := w.Report(t.Context(), []saltpeter.Report{{Ref: ask.Ref, Nonce: ask.Nonce, Updates: s.words}})
+	resp, err := backend.Report(t.Context(), []saltpeter.Report{{Ref: req.Ref, Nonce: req.Nonce, Updates: s.updates}})
 	switch {
 	case err != nil:
 		return err.Error()
-	case len(a) != 1 || a[0].Ref != ask.Ref:
-		return fmt.Sprintf("answers %+v", a)
-	case a[0].Refused != "":
+	case len(resp) != 1 || resp[0].Ref != req.Ref:
+		return fmt.Sprintf("answers %+v", resp)
+	case resp[0].Refused != "":
 		return "refused"
 	}
-	return fmt.Sprintf("next %d", a[0].Next) + given(", started", a[0].Started) + given(", done", a[0].Done)
+	return fmt.Sprintf("next %d", resp[0].Next) + textIf(", started", resp[0].Started) + textIf(", done", resp[0].Done)
 }
 
-func given(text string, is bool) string {
-	if is {
+func textIf(text string, condition bool) string {
+	if condition {
 		return text
 	}
 	return ""

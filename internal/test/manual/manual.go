@@ -1,4 +1,5 @@
-// Package manual holds tables in docs to the code that they are made from. Tests use it, nothing else.
+// Package manual keeps the generated tables in the manual in sync with the code. Only tests use it. It starts no
+// goroutines.
 package manual
 
 import (
@@ -9,27 +10,28 @@ import (
 	"testing"
 )
 
-// Keep compares what stands between the markers of a file with the tables of these names, or writes it there if the test has the flag
-// -update. The markers name the command that does so.
+// Keep checks that file has each of the tables between the markers with that table's name. If the test runs with
+// -update, it rewrites the file instead. The command argument is the command that updates the file, which also appears
+// in the markers.
 func Keep(t testing.TB, file, command string, tables map[string]string) {
 	t.Helper()
 	update := flag.Lookup("update")
-	b, err := os.ReadFile(file)
+	original, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := string(b)
+	page := string(original)
 	for name, table := range tables {
 		begin, end := fmt.Sprintf("<!-- %s: written by %s -->\n", name, command), fmt.Sprintf("<!-- end of %s -->", name)
-		before, rest, ok := strings.Cut(page, begin)
-		_, after, ok2 := strings.Cut(rest, end)
-		if !ok || !ok2 {
+		before, rest, hasBegin := strings.Cut(page, begin)
+		_, after, hasEnd := strings.Cut(rest, end)
+		if !hasBegin || !hasEnd {
 			t.Fatalf("%s lacks the markers of %s:\n%s%s", file, name, begin, end)
 		}
 		page = before + begin + table + end + after
 	}
 	switch {
-	case page == string(b):
+	case page == string(original):
 	case update != nil && update.Value.String() == "true":
 		if err := os.WriteFile(file, []byte(page), 0o644); err != nil {
 			t.Fatal(err)

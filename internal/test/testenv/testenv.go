@@ -1,7 +1,7 @@
-// Package testenv checks what a test needs from the host, such as root or Python.
+// Package testenv checks what a test needs from the host, such as root or Python. It starts no goroutines.
 //
 // A plain "go test" skips a test whose requirement is missing. With the build tag "system" the test fails instead, so
-// that CI can't skip it unnoticed. "make test-system" finds the packages whose tests import testenv by itself.
+// that CI can't skip it unnoticed. "make test-system" automatically finds the packages whose tests import testenv.
 package testenv
 
 import (
@@ -10,10 +10,11 @@ import (
 	"testing"
 )
 
-// strict is set by the build tag "system".
+// strict makes a missing requirement fail the test instead of skipping it. The build tag "system" sets it.
 var strict bool
 
-// Missing ends a test that can't run on this host. requirement completes the sentence "This test needs…".
+// Missing skips a test that can't run on this host, or fails it under the build tag "system". The requirement completes
+// the sentence "This test needs…".
 func Missing(t testing.TB, requirement string) {
 	t.Helper()
 	if strict {
@@ -22,7 +23,7 @@ func Missing(t testing.TB, requirement string) {
 	t.Skipf("this test needs %s", requirement)
 }
 
-// RequireRoot ends the test unless it runs as root.
+// RequireRoot skips or fails the test unless it runs as root.
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
@@ -30,7 +31,8 @@ func RequireRoot(t testing.TB) {
 	}
 }
 
-// RequireProgram returns the path of a program on the PATH or in /usr/sbin. It ends the test if there is none.
+// RequireProgram returns the path of the named program on the PATH or in /usr/sbin. It skips or fails the test if the
+// program is not installed.
 func RequireProgram(t testing.TB, name string) string {
 	t.Helper()
 	for _, candidate := range []string{name, "/usr/sbin/" + name} {

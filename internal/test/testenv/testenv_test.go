@@ -6,18 +6,18 @@ import (
 	"testing"
 )
 
-// recorder records how a test would have ended.
-type recorder struct {
+// outcomeRecorder is a testing.TB that records a failure or skip instead of reporting it.
+type outcomeRecorder struct {
 	testing.TB
 	outcome string
 }
 
-func (r *recorder) Fatalf(format string, args ...any) {
+func (r *outcomeRecorder) Fatalf(format string, args ...any) {
 	r.outcome = "fail: " + fmt.Sprintf(format, args...)
 	runtime.Goexit()
 }
 
-func (r *recorder) Skipf(format string, args ...any) {
+func (r *outcomeRecorder) Skipf(format string, args ...any) {
 	r.outcome = "skip: " + fmt.Sprintf(format, args...)
 	runtime.Goexit()
 }
@@ -35,7 +35,7 @@ func TestRequireProgramSkipsOrFailsByTier(t *testing.T) {
 		{"no-such-program", true, "fail: this test needs the program no-such-program"},
 	} {
 		strict = test.strict
-		r := &recorder{TB: t}
+		r := &outcomeRecorder{TB: t}
 		done := make(chan struct{})
 		go func() {
 			defer close(done)

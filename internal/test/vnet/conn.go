@@ -18,68 +18,68 @@ type conn struct {
 	network       *Network
 	in, out       *pipe
 	local, remote Addr
-	once          sync.Once
+	closeOnce     sync.Once
 }
 
-func newConns(n *Network, p path, local, remote Addr) (near, far *conn) {
-	there := newPipe(n, p)
-	back := newPipe(n, path{p.to, p.from})
-	near = &conn{network: n, in: back, out: there, local: local, remote: remote}
-	far = &conn{network: n, in: there, out: back, local: remote, remote: local}
-	return near, far
+func newConnPair(n *Network, p path, local, remote Addr) (client, server *conn) {
+	forward := newPipe(n, p)
+	backward := newPipe(n, path{p.to, p.from})
+	client = &conn{network: n, in: backward, out: forward, local: local, remote: remote}
+	server = &conn{network: n, in: forward, out: backward, local: remote, remote: local}
+	return client, server
 }
 
 // Read implements net.Conn.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.in.read(p)
-	return n, c.opError("read", err)
+	return n, c.wrapError("read", err)
 }
 
 // Write implements net.Conn.
 func (c *conn) Write(p []byte) (int, error) {
-	at, lost := c.network.arrival(c.out.path)
+	arrivesAt, lost := c.network.arrivalTime(c.out.path)
 	if lost {
 		c.reset()
-		return 0, c.opError("write", syscall.ECONNRESET)
+		return 0, c.wrapError("write", syscall.ECONNRESET)
 	}
-	n, err := c.out.write(p, at)
-	return n, c.opError("write", err)
+	n, err := c.out.write(p, arrivesAt)
+	return n, c.wrapError("write", err)
 }
 
-func (c *conn) opError(op string, err error) error {
+func (c *conn) wrapError(op string, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return err
 	}
 	return &net.OpError{Op: op, Net: "vnet", Source: c.local, Addr: c.remote, Err: err}
 }
 
-// Close implements net.Conn. The other end reads what was sent, then the end.
+// Close implements net.Conn. The peer can still read the data that was already sent, and then gets io.EOF.
 func (c *conn) Close() error {
-	err := c.opError("close", net.ErrClosed)
-	c.once.Do(func() {
+	err := c.wrapError("close", net.ErrClosed)
+	c.closeOnce.Do(func() {
 		err = nil
-		at, _ := c.network.arrival(c.out.path)
-		c.out.change(func(p *pipe) { p.ended, p.endAt, p.writerGone = true, at, true })
-		c.in.change(func(p *pipe) { p.readerGone = true })
-		c.network.forget(c)
+		arrivesAt, _ := c.network.arrivalTime(c.out.path)
+		c.out.update(func(p *pipe) { p.eof, p.eofAt, p.writerClosed = true, arrivesAt, true })
+		c.in.update(func(p *pipe) { p.readerClosed = true })
+		c.network.removeConn(c)
 	})
 	return err
 }
 
-// reset breaks the connection: this end at once, the other when the news arrives there.
+// reset breaks the connection. This end fails immediately, and the peer fails when the reset arrives there.
 func (c *conn) reset() {
-	at, _ := c.network.arrival(c.out.path)
-	c.out.change(func(p *pipe) {
-		if p.fault == nil {
-			p.fault, p.faultAt = syscall.ECONNRESET, at
+	arrivesAt, _ := c.network.arrivalTime(c.out.path)
+	c.out.update(func(p *pipe) {
+		if p.resetErr == nil {
+			p.resetErr, p.resetAt = syscall.ECONNRESET, arrivesAt
 		}
-		p.brokenWriter = true
+		p.writerReset = true
 	})
-	c.in.change(func(p *pipe) { p.brokenReader = true })
-	c.network.forget(c)
+	c.in.update(func(p *pipe) { p.readerReset = true })
+	c.network.removeConn(c)
 }
 
-func (n *Network) forget(c *conn) {
+func (n *Network) removeConn(c *conn) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.conns, c)
@@ -101,19 +101,19 @@ func (c *conn) SetDeadline(t time.Time) error {
 
 // SetReadDeadline implements net.Conn.
 func (c *conn) SetReadDeadline(t time.Time) error {
-	return c.setDeadline(c.in, func(p *pipe) bool { p.readBy = t; return p.readerGone })
+	return c.setDeadline(c.in, func(p *pipe) bool { p.readDeadline = t; return p.readerClosed })
 }
 
 // SetWriteDeadline implements net.Conn.
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	return c.setDeadline(c.out, func(p *pipe) bool { p.writeBy = t; return p.writerGone })
+	return c.setDeadline(c.out, func(p *pipe) bool { p.writeDeadline = t; return p.writerClosed })
 }
 
-func (c *conn) setDeadline(p *pipe, set func(*pipe) (gone bool)) error {
-	gone := false
-	p.change(func(p *pipe) { gone = set(p) })
-	if gone {
-		return c.opError("set", net.ErrClosed)
+func (c *conn) setDeadline(p *pipe, set func(*pipe) (closed bool)) error {
+	closed := false
+	p.update(func(p *pipe) { closed = set(p) })
+	if closed {
+		return c.wrapError("set", net.ErrClosed)
 	}
 	return nil
 }
@@ -123,29 +123,30 @@ type pipe struct {
 	network *Network
 	path    path
 
-	mu                         sync.Mutex // guards what follows
-	chunks                     []chunk
-	size                       int
-	ended                      bool // nothing follows the chunks
-	endAt                      time.Time
-	fault                      error // what the reader gets once the news arrives
-	faultAt                    time.Time
-	writerGone, readerGone     bool // closed by their own side
-	brokenWriter, brokenReader bool // reset by their own side
-	readBy, writeBy            time.Time
-	changed                    chan struct{}
+	mu                          sync.Mutex // guards the fields below
+	chunks                      []chunk
+	size                        int
+	eof                         bool // no more data follows the chunks
+	eofAt                       time.Time
+	resetErr                    error // the error that the reader gets from resetAt on
+	resetAt                     time.Time
+	writerClosed, readerClosed  bool // that end was closed locally
+	writerReset, readerReset    bool // that end was reset locally
+	readDeadline, writeDeadline time.Time
+	changed                     chan struct{}
 }
 
 type chunk struct {
-	data []byte
-	at   time.Time // of its arrival
+	data      []byte
+	arrivesAt time.Time
 }
 
 func newPipe(n *Network, p path) *pipe {
 	return &pipe{network: n, path: p, changed: make(chan struct{})}
 }
 
-func (p *pipe) change(f func(*pipe)) {
+// update calls f with the pipe locked, and then wakes all goroutines that are blocked on the pipe.
+func (p *pipe) update(f func(*pipe)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	f(p)
@@ -153,137 +154,140 @@ func (p *pipe) change(f func(*pipe)) {
 	p.changed = make(chan struct{})
 }
 
-func (p *pipe) changedLocked() {
+func (p *pipe) notifyLocked() {
 	close(p.changed)
 	p.changed = make(chan struct{})
 }
 
-// read waits for bytes to arrive.
+// read blocks until data arrives, the connection ends or the read deadline passes.
 func (p *pipe) read(buf []byte) (int, error) {
 	for {
-		open, pathChanged := p.network.open(p.path)
+		pathOpen, pathChanged := p.network.isOpen(p.path)
 		p.mu.Lock()
-		n, next, err := p.tryRead(buf, open)
-		pipeChanged, by := p.changed, p.readBy
+		n, nextArrival, err := p.tryRead(buf, pathOpen)
+		pipeChanged, deadline := p.changed, p.readDeadline
 		p.mu.Unlock()
 		if n > 0 || err != nil || len(buf) == 0 {
 			return n, err
 		}
-		if err := wait(by, next, pathChanged, pipeChanged); err != nil {
+		if err := waitForChange(deadline, nextArrival, pathChanged, pipeChanged); err != nil {
 			return 0, err
 		}
 	}
 }
 
-// tryRead takes what has arrived. next is when something will have, if that is known.
-func (p *pipe) tryRead(buf []byte, open bool) (n int, next time.Time, err error) {
+// tryRead copies the data that has already arrived into buf, without blocking. If there is none, nextArrival is when
+// data, an EOF or a reset arrives, or zero if that is unknown. The caller must hold p.mu.
+func (p *pipe) tryRead(buf []byte, pathOpen bool) (n int, nextArrival time.Time, err error) {
 	now := time.Now()
 	switch {
-	case p.readerGone:
-		return 0, next, net.ErrClosed
-	case p.brokenReader:
-		return 0, next, syscall.ECONNRESET
-	case !p.readBy.IsZero() && !now.Before(p.readBy):
-		return 0, next, os.ErrDeadlineExceeded
-	case !open:
-		return 0, next, nil
-	case p.fault != nil && !now.Before(p.faultAt):
-		return 0, next, p.fault
-	case len(p.chunks) > 0 && !now.Before(p.chunks[0].at):
-		return p.takeLocked(buf, now), next, nil
-	case len(p.chunks) == 0 && p.ended && !now.Before(p.endAt):
-		return 0, next, io.EOF
+	case p.readerClosed:
+		return 0, nextArrival, net.ErrClosed
+	case p.readerReset:
+		return 0, nextArrival, syscall.ECONNRESET
+	case !p.readDeadline.IsZero() && !now.Before(p.readDeadline):
+		return 0, nextArrival, os.ErrDeadlineExceeded
+	case !pathOpen:
+		return 0, nextArrival, nil
+	case p.resetErr != nil && !now.Before(p.resetAt):
+		return 0, nextArrival, p.resetErr
+	case len(p.chunks) > 0 && !now.Before(p.chunks[0].arrivesAt):
+		return p.consumeLocked(buf, now), nextArrival, nil
+	case len(p.chunks) == 0 && p.eof && !now.Before(p.eofAt):
+		return 0, nextArrival, io.EOF
 	}
-	for _, at := range []time.Time{p.faultAt, p.endAt, p.headAt()} {
-		if at.After(now) && (next.IsZero() || at.Before(next)) {
-			next = at
+	for _, at := range []time.Time{p.resetAt, p.eofAt, p.firstChunkArrival()} {
+		if at.After(now) && (nextArrival.IsZero() || at.Before(nextArrival)) {
+			nextArrival = at
 		}
 	}
-	return 0, next, nil
+	return 0, nextArrival, nil
 }
 
-func (p *pipe) headAt() time.Time {
+func (p *pipe) firstChunkArrival() time.Time {
 	if len(p.chunks) == 0 {
 		return time.Time{}
 	}
-	return p.chunks[0].at
+	return p.chunks[0].arrivesAt
 }
 
-func (p *pipe) takeLocked(buf []byte, now time.Time) int {
+func (p *pipe) consumeLocked(buf []byte, now time.Time) int {
 	n := 0
-	for len(p.chunks) > 0 && n < len(buf) && !now.Before(p.chunks[0].at) {
-		k := copy(buf[n:], p.chunks[0].data)
-		n += k
-		if p.chunks[0].data = p.chunks[0].data[k:]; len(p.chunks[0].data) == 0 {
+	for len(p.chunks) > 0 && n < len(buf) && !now.Before(p.chunks[0].arrivesAt) {
+		copied := copy(buf[n:], p.chunks[0].data)
+		n += copied
+		if p.chunks[0].data = p.chunks[0].data[copied:]; len(p.chunks[0].data) == 0 {
 			p.chunks = p.chunks[1:]
 		}
 	}
 	p.size -= n
-	p.changedLocked()
+	p.notifyLocked()
 	return n
 }
 
-// write puts bytes on their way; it waits while the buffer is full.
-func (p *pipe) write(data []byte, at time.Time) (int, error) {
+// write queues data to arrive at the given time. It blocks while the buffer is full.
+func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 	written := 0
 	for {
-		heard, pathChanged := p.network.open(path{p.path.to, p.path.from})
+		reverseOpen, pathChanged := p.network.isOpen(path{p.path.to, p.path.from})
 		p.mu.Lock()
-		n, err := p.tryWrite(data[written:], at, heard)
-		changed, by := p.changed, p.writeBy
+		n, err := p.tryWrite(data[written:], arrivesAt, reverseOpen)
+		pipeChanged, deadline := p.changed, p.writeDeadline
 		p.mu.Unlock()
 		written += n
 		if err != nil || written == len(data) {
 			return written, err
 		}
-		if err := wait(by, time.Time{}, pathChanged, changed); err != nil {
+		if err := waitForChange(deadline, time.Time{}, pathChanged, pipeChanged); err != nil {
 			return written, err
 		}
 	}
 }
 
-// tryWrite takes what there is room for. heard says whether this side could have learned that the other is gone.
-func (p *pipe) tryWrite(data []byte, at time.Time, heard bool) (int, error) {
+// tryWrite queues as much of data as fits in the buffer, without blocking. The writer notices that the reader has
+// closed only if reverseOpen is true, that is, if the path back from the reader is open. The caller must hold p.mu.
+func (p *pipe) tryWrite(data []byte, arrivesAt time.Time, reverseOpen bool) (int, error) {
 	switch {
-	case p.writerGone:
+	case p.writerClosed:
 		return 0, net.ErrClosed
-	case p.brokenWriter:
+	case p.writerReset:
 		return 0, syscall.ECONNRESET
-	case heard && (p.readerGone || p.brokenReader):
+	case reverseOpen && (p.readerClosed || p.readerReset):
 		return 0, syscall.EPIPE
-	case !p.writeBy.IsZero() && !time.Now().Before(p.writeBy):
+	case !p.writeDeadline.IsZero() && !time.Now().Before(p.writeDeadline):
 		return 0, os.ErrDeadlineExceeded
 	}
 	n := min(len(data), bufferSize-p.size)
 	if n == 0 {
 		return 0, nil
 	}
-	if last := len(p.chunks) - 1; last >= 0 && at.Before(p.chunks[last].at) {
-		at = p.chunks[last].at
+	if last := len(p.chunks) - 1; last >= 0 && arrivesAt.Before(p.chunks[last].arrivesAt) {
+		arrivesAt = p.chunks[last].arrivesAt
 	}
-	p.chunks = append(p.chunks, chunk{data: append([]byte(nil), data[:n]...), at: at})
+	p.chunks = append(p.chunks, chunk{data: append([]byte(nil), data[:n]...), arrivesAt: arrivesAt})
 	p.size += n
-	p.changedLocked()
+	p.notifyLocked()
 	return n, nil
 }
 
-// wait returns when something may have changed, or with the deadline's error.
-func wait(by, next time.Time, a, b <-chan struct{}) error {
-	until := next
-	if !by.IsZero() && (until.IsZero() || by.Before(until)) {
-		until = by
+// waitForChange blocks until one of the channels is closed or nextArrival is reached. It returns os.ErrDeadlineExceeded
+// if the deadline passes first. Zero times are ignored.
+func waitForChange(deadline, nextArrival time.Time, pathChanged, pipeChanged <-chan struct{}) error {
+	wakeAt := nextArrival
+	if !deadline.IsZero() && (wakeAt.IsZero() || deadline.Before(wakeAt)) {
+		wakeAt = deadline
 	}
-	var over <-chan time.Time
-	if !until.IsZero() {
-		timer := time.NewTimer(time.Until(until))
+	var timeout <-chan time.Time
+	if !wakeAt.IsZero() {
+		timer := time.NewTimer(time.Until(wakeAt))
 		defer timer.Stop()
-		over = timer.C
+		timeout = timer.C
 	}
 	select {
-	case <-a:
-	case <-b:
-	case <-over:
-		if !by.IsZero() && !time.Now().Before(by) {
+	case <-pathChanged:
+	case <-pipeChanged:
+	case <-timeout:
+		if !deadline.IsZero() && !time.Now().Before(deadline) {
 			return os.ErrDeadlineExceeded
 		}
 	}

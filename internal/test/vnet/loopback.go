@@ -6,23 +6,24 @@ import (
 	"net"
 )
 
-// claimPort is where a test holds the last address of its part of the loopback network. Nothing else listens there.
-const claimPort = 14999
+// reservationPort is the port on which a test listens to reserve a loopback subnet. Nothing else uses this port.
+const reservationPort = 14999
 
-// Loopback gives the first three numbers of loopback addresses ("127.3.7") that no other test of this host uses, for those that
-// need real sockets: a test listens on the last of them as long as its process lives. It panics if it can't listen at all.
+// Loopback reserves a loopback subnet for a test that needs real sockets, and returns its first three octets, such as
+// "127.3.7". No other test on this host gets the same subnet, because the process listens on the subnet's address .254
+// until it exits. Loopback panics if it can't reserve any subnet.
 func Loopback() string {
 	var err error
 	for range 1000 {
 		subnet := fmt.Sprintf("127.%d.%d", 2+rand.IntN(250), rand.IntN(250))
-		var claim net.Listener
-		if claim, err = net.Listen("tcp", fmt.Sprintf("%s.254:%d", subnet, claimPort)); err == nil {
-			claims <- claim
+		var reservation net.Listener
+		if reservation, err = net.Listen("tcp", fmt.Sprintf("%s.254:%d", subnet, reservationPort)); err == nil {
+			reservations <- reservation
 			return subnet
 		}
 	}
 	panic(fmt.Sprintf("vnet: no loopback addresses are free: %v", err))
 }
 
-// claims keeps the listeners from being collected, which would close them.
-var claims = make(chan net.Listener, 10_000)
+// reservations keeps the listeners reachable, because the garbage collector would otherwise close them.
+var reservations = make(chan net.Listener, 10_000)

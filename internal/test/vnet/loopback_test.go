@@ -2,7 +2,7 @@ package vnet
 
 import "testing"
 
-func TestLoopbackIsOnesOwn(t *testing.T) {
+func TestLoopbackSubnetsAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for range 100 {
 		subnet := Loopback()

@@ -1,13 +1,13 @@
-// Package vnet is a network in memory for tests, above all for bubbles of testing/synctest, where real sockets would keep
-// time from passing.
+// Package vnet is an in-memory network for tests. It is meant mainly for testing/synctest bubbles, where real sockets
+// would stop the fake clock from advancing. A [Network] injects faults, and each [Host] on it can listen and dial.
 //
-// Hosts have names; addresses are "host:port". Connections behave like TCP: buffered, with deadlines, usable under TLS. What
-// is sent over a cut path is held back, as retransmission would, and arrives when the path is healed; that goes for the
-// end of a connection too. Dialing over a cut path waits. A paused host accepts connections into its backlog, as a
-// stopped process's kernel does, but nothing that it sends leaves and nothing that it is sent is read.
+// Hosts have names, and addresses are "host:port". Connections behave like TCP: they are buffered, have deadlines and
+// work under TLS. Data sent over a cut path is held and arrives when the path is healed, as with retransmission. The
+// same applies to the close of a connection. Dialing over a cut path blocks. A paused host accepts connections into its
+// backlog, as the kernel does for a stopped process, but it neither sends nor receives data.
 //
-// Loss is a connection reset: TCP hides lost packets but for the delay. Whether one happens depends on the network's seed
-// and the order of writes. The package starts no goroutines.
+// Packet loss is modeled as a connection reset, because TCP otherwise turns lost packets into mere delay. Which write
+// causes a reset depends on the network's seed and the order of writes. The package starts no goroutines.
 package vnet
 
 import (
@@ -24,7 +24,7 @@ import (
 
 // Network connects hosts. Its methods are safe for concurrent use.
 type Network struct {
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	random    *rand.Rand
 	listeners map[string]*listener
 	cut       map[path]bool
@@ -39,7 +39,7 @@ type Network struct {
 // path is one direction between two hosts.
 type path struct{ from, to string }
 
-// New returns a network without hosts. The seed decides which writes break their connection where there is loss.
+// New returns an empty network. The seed determines which writes reset their connection after SetLoss.
 func New(seed uint64) *Network {
 	return &Network{
 		random:    rand.New(rand.NewPCG(seed, 0)),
@@ -53,8 +53,8 @@ func New(seed uint64) *Network {
 	}
 }
 
-// change applies f to the network's state and wakes all who wait for it.
-func (n *Network) change(f func()) {
+// update calls f with the network locked, and then wakes all goroutines that are waiting for a change.
+func (n *Network) update(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	f()
@@ -62,19 +62,19 @@ func (n *Network) change(f func()) {
 	n.changed = make(chan struct{})
 }
 
-// Cut holds back all that from sends to to; the other direction goes on.
-func (n *Network) Cut(from, to string) { n.change(func() { n.cut[path{from, to}] = true }) }
+// Cut holds all traffic from one host to another until the path is healed. The opposite direction is not affected.
+func (n *Network) Cut(from, to string) { n.update(func() { n.cut[path{from, to}] = true }) }
 
-// CutBoth holds back all between two hosts.
+// CutBoth holds all traffic between two hosts, in both directions.
 func (n *Network) CutBoth(a, b string) { n.Cut(a, b); n.Cut(b, a) }
 
-// Heal lets pass what from sends to to, with all that was held back.
-func (n *Network) Heal(from, to string) { n.change(func() { delete(n.cut, path{from, to}) }) }
+// Heal restores the path from one host to another, and delivers the traffic that was held.
+func (n *Network) Heal(from, to string) { n.update(func() { delete(n.cut, path{from, to}) }) }
 
-// HealAll lets pass everything between all hosts. Paused hosts stay paused.
-func (n *Network) HealAll() { n.change(func() { clear(n.cut) }) }
+// HealAll restores all cut paths. Paused hosts stay paused.
+func (n *Network) HealAll() { n.update(func() { clear(n.cut) }) }
 
-// Isolate cuts a host off from the others named, both ways.
+// Isolate cuts the paths between host and each of the others, in both directions.
 func (n *Network) Isolate(host string, others ...string) {
 	for _, other := range others {
 		if other != host {
@@ -83,68 +83,70 @@ func (n *Network) Isolate(host string, others ...string) {
 	}
 }
 
-// SetDelay makes what from sends to to arrive d later; what is on its way already keeps its time, and order is kept.
+// SetDelay delays the traffic from one host to another by d. Data already in flight keeps its arrival time, and data is
+// never reordered.
 func (n *Network) SetDelay(from, to string, d time.Duration) {
-	n.change(func() { n.delay[path{from, to}] = d })
+	n.update(func() { n.delay[path{from, to}] = d })
 }
 
-// SetLoss makes every write between different hosts reset its connection with the probability p.
-func (n *Network) SetLoss(p float64) { n.change(func() { n.loss = p }) }
+// SetLoss makes every write between different hosts reset its connection with probability p.
+func (n *Network) SetLoss(p float64) { n.update(func() { n.loss = p }) }
 
-// Pause stops a host as SIGSTOP stops a process, as far as others can see.
-func (n *Network) Pause(host string) { n.change(func() { n.paused[host] = true }) }
+// Pause makes host look like a process that was stopped with SIGSTOP.
+func (n *Network) Pause(host string) { n.update(func() { n.paused[host] = true }) }
 
-// Resume lets a paused host go on.
-func (n *Network) Resume(host string) { n.change(func() { delete(n.paused, host) }) }
+// Resume undoes Pause.
+func (n *Network) Resume(host string) { n.update(func() { delete(n.paused, host) }) }
 
-// Reset breaks all connections between two hosts; both sides learn of it, unless the path to them is cut.
+// Reset breaks all connections between two hosts. Both ends of each connection get an error.
 func (n *Network) Reset(a, b string) {
 	n.mu.Lock()
-	var broken []*conn
+	var conns []*conn
 	for c := range n.conns {
 		if c.out.path == (path{a, b}) || c.out.path == (path{b, a}) {
-			broken = append(broken, c)
+			conns = append(conns, c)
 		}
 	}
 	n.mu.Unlock()
-	for _, c := range broken {
+	for _, c := range conns {
 		c.reset()
 	}
 }
 
-// Crash closes all listeners and connections of a host, as the end of its process does.
+// Crash closes all listeners of host and resets its connections, as if its process had died.
 func (n *Network) Crash(host string) {
 	n.mu.Lock()
-	var broken []*conn
-	var closed []*listener
+	var conns []*conn
+	var listeners []*listener
 	for c := range n.conns {
 		if c.out.path.from == host {
-			broken = append(broken, c)
+			conns = append(conns, c)
 		}
 	}
 	for _, l := range n.listeners {
 		if l.host == host {
-			closed = append(closed, l)
+			listeners = append(listeners, l)
 		}
 	}
 	n.mu.Unlock()
-	for _, l := range closed {
+	for _, l := range listeners {
 		l.Close()
 	}
-	for _, c := range broken {
+	for _, c := range conns {
 		c.reset()
 	}
 }
 
-// open says whether bytes pass now, and otherwise returns a channel that is closed when that may have changed.
-func (n *Network) open(p path) (bool, <-chan struct{}) {
+// isOpen reports whether data can currently pass over p. The returned channel is closed when that may have changed.
+func (n *Network) isOpen(p path) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return !n.cut[p] && !n.paused[p.from] && !n.paused[p.to], n.changed
 }
 
-// arrival is when what is sent now arrives; lost says that it breaks its connection instead.
-func (n *Network) arrival(p path) (at time.Time, lost bool) {
+// arrivalTime returns when data that is sent over p now will arrive. If lost is true, the write must reset its
+// connection instead.
+func (n *Network) arrivalTime(p path) (at time.Time, lost bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	lost = n.loss > 0 && p.from != p.to && n.random.Float64() < n.loss
@@ -157,10 +159,10 @@ type Host struct {
 	name    string
 }
 
-// Host returns the host with the name, which needs no other introduction.
+// Host returns the host with the given name. Hosts don't have to be created first.
 func (n *Network) Host(name string) *Host { return &Host{network: n, name: name} }
 
-// Addr is "host:port".
+// Addr is an address of the form "host:port". It implements net.Addr.
 type Addr string
 
 // Network implements net.Addr.
@@ -168,7 +170,7 @@ func (Addr) Network() string { return "vnet" }
 
 func (a Addr) String() string { return string(a) }
 
-// Listen listens on a port of the host; 0 picks one.
+// Listen listens on a port of the host. If port is 0, it picks one.
 func (h *Host) Listen(port int) (net.Listener, error) {
 	n := h.network
 	n.mu.Lock()
@@ -186,7 +188,7 @@ func (h *Host) Listen(port int) (net.Listener, error) {
 	return l, nil
 }
 
-// Dial connects to an address, or waits while the way there or back is cut, until ctx ends.
+// Dial connects to addr. While the path is cut in either direction, it blocks until the path is healed or ctx is done.
 func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c, err := h.dial(ctx, addr)
 	if err != nil {
@@ -197,11 +199,11 @@ func (h *Host) Dial(ctx context.Context, addr string) (net.Conn, error) {
 
 func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	n := h.network
-	to, _, err := net.SplitHostPort(addr)
+	remoteHost, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}
-	if err := h.handshake(ctx, to); err != nil {
+	if err := h.handshake(ctx, remoteHost); err != nil {
 		return nil, err
 	}
 	n.mu.Lock()
@@ -212,42 +214,43 @@ func (h *Host) dial(ctx context.Context, addr string) (net.Conn, error) {
 	if l == nil {
 		return nil, syscall.ECONNREFUSED
 	}
-	near, far := newConns(n, path{h.name, to}, local, l.addr)
+	client, server := newConnPair(n, path{h.name, remoteHost}, local, l.addr)
 	select {
 	case <-l.closed:
 		return nil, syscall.ECONNREFUSED
-	case l.backlog <- far:
+	case l.backlog <- server:
 	default:
 		return nil, errors.New("backlog is full")
 	}
 	n.mu.Lock()
-	n.conns[near], n.conns[far] = true, true
+	n.conns[client], n.conns[server] = true, true
 	n.mu.Unlock()
-	return near, nil
+	return client, nil
 }
 
-// handshake waits until a packet can go there and one back, for as long as they take. A paused host's kernel answers.
+// handshake blocks until both paths between h and the other host are open, and then for one round trip. It succeeds
+// even if the other host is paused, because a stopped process's kernel still responds.
 func (h *Host) handshake(ctx context.Context, to string) error {
 	n := h.network
 	for {
 		n.mu.Lock()
-		there, back := path{h.name, to}, path{to, h.name}
-		passes := !n.cut[there] && !n.cut[back] && !n.paused[h.name]
-		trip, changed := n.delay[there]+n.delay[back], n.changed
+		forward, backward := path{h.name, to}, path{to, h.name}
+		reachable := !n.cut[forward] && !n.cut[backward] && !n.paused[h.name]
+		roundTrip, changed := n.delay[forward]+n.delay[backward], n.changed
 		n.mu.Unlock()
-		if passes && trip == 0 {
+		if reachable && roundTrip == 0 {
 			return ctx.Err()
 		}
-		var over <-chan time.Time
-		if passes {
-			timer := time.NewTimer(trip)
+		var elapsed <-chan time.Time
+		if reachable {
+			timer := time.NewTimer(roundTrip)
 			defer timer.Stop()
-			over = timer.C
+			elapsed = timer.C
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-over:
+		case <-elapsed:
 			return nil
 		case <-changed:
 		}
@@ -255,18 +258,18 @@ func (h *Host) handshake(ctx context.Context, to string) error {
 }
 
 type listener struct {
-	network *Network
-	host    string
-	addr    Addr
-	backlog chan *conn
-	once    sync.Once
-	closed  chan struct{}
+	network   *Network
+	host      string
+	addr      Addr
+	backlog   chan *conn
+	closeOnce sync.Once
+	closed    chan struct{}
 }
 
 // Accept implements net.Listener.
 func (l *listener) Accept() (net.Conn, error) {
 	for {
-		running, changed := l.network.open(path{l.host, l.host})
+		running, changed := l.network.isOpen(path{l.host, l.host})
 		backlog := l.backlog
 		if !running {
 			backlog = nil
@@ -284,7 +287,7 @@ func (l *listener) Accept() (net.Conn, error) {
 // Close implements net.Listener. Connections in the backlog are reset.
 func (l *listener) Close() error {
 	err := error(&net.OpError{Op: "close", Net: "vnet", Addr: l.addr, Err: net.ErrClosed})
-	l.once.Do(func() {
+	l.closeOnce.Do(func() {
 		close(l.closed)
 		l.network.mu.Lock()
 		delete(l.network.listeners, string(l.addr))

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// pair connects host a to host b.
-func pair(t *testing.T, n *Network) (a, b net.Conn) {
+// mustConnect connects host "a" to host "b" and returns both ends of the connection.
+func mustConnect(t *testing.T, n *Network) (a, b net.Conn) {
 	t.Helper()
 	l, err := n.Host("b").Listen(0)
 	if err != nil {
@@ -48,8 +48,8 @@ func mustRead(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-// mustBeSilent reads for d and wants nothing.
-func mustBeSilent(t *testing.T, c net.Conn, d time.Duration) {
+// assertNoData fails the test unless a read from c times out after d.
+func assertNoData(t *testing.T, c net.Conn, d time.Duration) {
 	t.Helper()
 	c.SetReadDeadline(time.Now().Add(d))
 	defer c.SetReadDeadline(time.Time{})
@@ -58,9 +58,9 @@ func mustBeSilent(t *testing.T, c net.Conn, d time.Duration) {
 	}
 }
 
-func TestBytesArriveInOrderAndThenTheEnd(t *testing.T) {
+func TestConnDeliversDataInOrderThenEOF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := pair(t, New(1))
+		a, b := mustConnect(t, New(1))
 		mustWrite(t, a, "one ")
 		mustWrite(t, a, "two")
 		a.Close()
@@ -74,28 +74,28 @@ func TestBytesArriveInOrderAndThenTheEnd(t *testing.T) {
 	})
 }
 
-func TestCutHoldsBackOneDirection(t *testing.T) {
+func TestCutBlocksOneDirection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		a, b := pair(t, n)
+		a, b := mustConnect(t, n)
 		n.Cut("a", "b")
 		mustWrite(t, a, "held")
 		mustWrite(t, b, "passes")
 		mustRead(t, a, "passes")
-		mustBeSilent(t, b, time.Hour)
+		assertNoData(t, b, time.Hour)
 		n.Heal("a", "b")
 		mustRead(t, b, "held")
 	})
 }
 
-func TestCutHidesTheOtherEndsClose(t *testing.T) {
+func TestCutDelaysPeerClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		a, b := pair(t, n)
+		a, b := mustConnect(t, n)
 		n.CutBoth("a", "b")
 		b.Close()
 		mustWrite(t, a, "nobody knows")
-		mustBeSilent(t, a, time.Minute)
+		assertNoData(t, a, time.Minute)
 		n.HealAll()
 		if _, err := a.Read(make([]byte, 1)); !errors.Is(err, io.EOF) {
 			t.Fatalf("after healing: %v, want EOF", err)
@@ -103,7 +103,7 @@ func TestCutHidesTheOtherEndsClose(t *testing.T) {
 	})
 }
 
-func TestDialWaitsForThePath(t *testing.T) {
+func TestDialBlocksWhilePathIsCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
 		l, err := n.Host("b").Listen(7)
@@ -118,49 +118,49 @@ func TestDialWaitsForThePath(t *testing.T) {
 			t.Fatalf("dial over a cut path: %v, want the deadline", err)
 		}
 		time.AfterFunc(time.Minute, n.HealAll)
-		begun := time.Now()
+		start := time.Now()
 		c, err := n.Host("a").Dial(t.Context(), "b:7")
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.Close()
-		if waited := time.Since(begun); waited != time.Minute {
+		if waited := time.Since(start); waited != time.Minute {
 			t.Fatalf("dial took %v, want until the healing", waited)
 		}
 	})
 }
 
-func TestDialIsRefusedWhereNobodyListens(t *testing.T) {
+func TestDialFailsWithoutListener(t *testing.T) {
 	if _, err := New(1).Host("a").Dial(t.Context(), "b:7"); !errors.Is(err, syscall.ECONNREFUSED) {
 		t.Fatalf("dial: %v, want ECONNREFUSED", err)
 	}
 }
 
-func TestDelayIsOneWayAndKeepsOrder(t *testing.T) {
+func TestSetDelayIsOneWayAndKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		a, b := pair(t, n)
+		a, b := mustConnect(t, n)
 		n.SetDelay("a", "b", 30*time.Millisecond)
-		begun := time.Now()
+		start := time.Now()
 		mustWrite(t, a, "slow ")
 		n.SetDelay("a", "b", 0)
 		mustWrite(t, a, "fast")
 		mustRead(t, b, "slow fast")
-		if d := time.Since(begun); d != 30*time.Millisecond {
+		if d := time.Since(start); d != 30*time.Millisecond {
 			t.Fatalf("arrived after %v, want 30ms", d)
 		}
 		mustWrite(t, b, "back")
 		mustRead(t, a, "back")
-		if d := time.Since(begun); d != 30*time.Millisecond {
+		if d := time.Since(start); d != 30*time.Millisecond {
 			t.Fatalf("the way back took time: %v", d)
 		}
 	})
 }
 
-func TestPausedHostIsSilentButReachable(t *testing.T) {
+func TestPauseHoldsDataButAcceptsDials(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		a, b := pair(t, n)
+		a, b := mustConnect(t, n)
 		l, err := n.Host("b").Listen(7)
 		if err != nil {
 			t.Fatal(err)
@@ -174,16 +174,16 @@ func TestPausedHostIsSilentButReachable(t *testing.T) {
 		defer c.Close()
 		mustWrite(t, b, "said while paused")
 		mustWrite(t, a, "asked")
-		mustBeSilent(t, a, time.Minute)
+		assertNoData(t, a, time.Minute)
 		n.Resume("b")
 		mustRead(t, a, "said while paused")
 		mustRead(t, b, "asked")
 	})
 }
 
-func TestWriteWaitsForRoomUntilItsDeadline(t *testing.T) {
+func TestWriteBlocksOnFullBuffer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := pair(t, New(1))
+		a, b := mustConnect(t, New(1))
 		big := bytes.Repeat([]byte("x"), bufferSize+10)
 		a.SetWriteDeadline(time.Now().Add(time.Second))
 		if n, err := a.Write(big); n != bufferSize || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -205,9 +205,9 @@ func TestWriteWaitsForRoomUntilItsDeadline(t *testing.T) {
 	})
 }
 
-func TestDeadlineEndsAReadThatWaits(t *testing.T) {
+func TestReadDeadlineInterruptsBlockedRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, _ := pair(t, New(1))
+		a, _ := mustConnect(t, New(1))
 		done := make(chan error, 1)
 		go func() { _, err := a.Read(make([]byte, 1)); done <- err }()
 		synctest.Wait()
@@ -222,10 +222,10 @@ func TestDeadlineEndsAReadThatWaits(t *testing.T) {
 	})
 }
 
-func TestLossResetsTheConnectionAlikePerSeed(t *testing.T) {
-	survived := func(seed uint64) int {
+func TestSetLossIsDeterministicPerSeed(t *testing.T) {
+	writesUntilReset := func(seed uint64) int {
 		n := New(seed)
-		a, _ := pair(t, n)
+		a, _ := mustConnect(t, n)
 		n.SetLoss(0.05)
 		for i := range 10000 {
 			if _, err := a.Write([]byte("x")); err != nil {
@@ -238,7 +238,7 @@ func TestLossResetsTheConnectionAlikePerSeed(t *testing.T) {
 		t.Fatal("no loss in 10,000 writes")
 		return 0
 	}
-	if a, b := survived(3), survived(3); a != b {
+	if a, b := writesUntilReset(3), writesUntilReset(3); a != b {
 		t.Fatalf("one seed gave %d and %d writes", a, b)
 	}
 }
@@ -246,7 +246,7 @@ func TestLossResetsTheConnectionAlikePerSeed(t *testing.T) {
 func TestResetReachesBothEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		a, b := pair(t, n)
+		a, b := mustConnect(t, n)
 		n.Reset("a", "b")
 		for name, c := range map[string]net.Conn{"a": a, "b": b} {
 			if _, err := c.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
@@ -256,10 +256,10 @@ func TestResetReachesBothEnds(t *testing.T) {
 	})
 }
 
-func TestCrashClosesWhatTheHostHad(t *testing.T) {
+func TestCrashClosesListenersAndConns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(1)
-		a, _ := pair(t, n)
+		a, _ := mustConnect(t, n)
 		l, err := n.Host("b").Listen(7)
 		if err != nil {
 			t.Fatal(err)

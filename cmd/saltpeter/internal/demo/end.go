@@ -16,29 +16,30 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// end ends the runs, then the nodes, in good order and within some seconds. A majority may be dead: killAll ends what is left.
-func (d *demo) end(ctx context.Context) {
-	if d.formed {
+// shutdown kills the runs and then stops the nodes gracefully, with a timeout for each step. That can fail, for example
+// if the majority is down, so the caller must call killAll afterward.
+func (d *demo) shutdown(ctx context.Context) {
+	if d.initialized {
 		fmt.Fprint(d.out, "\nending runs … (Ctrl-C again ends everything at once)\n")
-		d.endRuns(ctx)
+		d.killRuns(ctx)
 	}
-	for _, pid := range d.nodesLeft() {
-		_ = syscall.Kill(pid, syscall.SIGTERM) // it may have ended just now
+	for _, pid := range d.nodePIDs() {
+		_ = syscall.Kill(pid, syscall.SIGTERM) // the node may have just exited
 	}
 	for range 40 {
-		if len(d.nodesLeft()) == 0 || !sleep.For(ctx, 250*time.Millisecond) {
+		if len(d.nodePIDs()) == 0 || !sleep.For(ctx, 250*time.Millisecond) {
 			return
 		}
 	}
 }
 
-func (d *demo) endRuns(ctx context.Context) {
+func (d *demo) killRuns(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
-	short, cancelShort := context.WithTimeout(ctx, 5*time.Second)
-	defer cancelShort()
-	// Nothing new may start while what runs is ended.
-	if _, err := d.client.MaintenanceOn(short, "all", "", client.Span{Reason: "the demo ends"}); err != nil {
+	maintenanceCtx, cancelMaintenance := context.WithTimeout(ctx, 5*time.Second)
+	defer cancelMaintenance()
+	// Prevent new runs from starting while the current ones are killed.
+	if _, err := d.client.MaintenanceOn(maintenanceCtx, "all", "", client.Span{Reason: "the demo ends"}); err != nil {
 		return
 	}
 	runs, err := d.client.Runs(ctx, url.Values{"state": {"running"}}, 1000)
@@ -46,20 +47,20 @@ func (d *demo) endRuns(ctx context.Context) {
 		return
 	}
 	for i := range runs.Items {
-		_, _ = d.client.Kill(ctx, runs.Items[i].ID, nil) // it may have ended by itself
+		_, _ = d.client.Kill(ctx, runs.Items[i].ID, nil) // the run may have finished already
 	}
 	for {
-		if st, err := d.client.Status(ctx); err != nil || st.Value.Runs.Unfinished == 0 || !sleep.For(ctx, 250*time.Millisecond) {
+		if status, err := d.client.Status(ctx); err != nil || status.Value.Runs.Unfinished == 0 || !sleep.For(ctx, 250*time.Millisecond) {
 			return
 		}
 	}
 }
 
-// killAll ends what is left: nodes, those that people started too, wrappers, and the commands below them, each of which leads a session
-// of its own.
+// killAll kills all remaining processes of the demo: the nodes, including any that the user restarted, the wrappers,
+// and the wrappers' commands. Each command leads its own session, so its process group is killed separately.
 func (d *demo) killAll() {
 	for range 50 {
-		nodes, wrappers := d.nodesLeft(), d.with(`/machines/.*/machines/[^/]*`)
+		nodes, wrappers := d.nodePIDs(), d.pidsWithPathArg(`/machines/.*/machines/[^/]*`)
 		if len(nodes)+len(wrappers) == 0 {
 			return
 		}
@@ -67,7 +68,7 @@ func (d *demo) killAll() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 		for _, pid := range wrappers {
-			for _, command := range children(pid) {
+			for _, command := range childPIDs(pid) {
 				_ = syscall.Kill(-command, syscall.SIGKILL)
 				_ = syscall.Kill(command, syscall.SIGKILL)
 			}
@@ -77,15 +78,16 @@ func (d *demo) killAll() {
 	}
 }
 
-func (d *demo) nodesLeft() []int { return d.with(`/n[0-9]`) }
+func (d *demo) nodePIDs() []int { return d.pidsWithPathArg(`/n[0-9]`) }
 
-// with gives the processes one of whose arguments is a path of the demo's directory.
-func (d *demo) with(pattern string) []int {
-	wanted := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
-	return processes(func(dir string) bool {
-		line, _ := os.ReadFile(dir + "/cmdline")
-		for arg := range bytes.SplitSeq(line, []byte{0}) {
-			if wanted.Match(arg) {
+// pidsWithPathArg returns the processes that have an argument consisting of the demo's directory followed by a match of
+// the regular expression pattern.
+func (d *demo) pidsWithPathArg(pattern string) []int {
+	argPattern := regexp.MustCompile("^" + regexp.QuoteMeta(d.dir) + pattern + "$")
+	return findPIDs(func(dir string) bool {
+		cmdline, _ := os.ReadFile(dir + "/cmdline")
+		for arg := range bytes.SplitSeq(cmdline, []byte{0}) {
+			if argPattern.Match(arg) {
 				return true
 			}
 		}
@@ -93,20 +95,20 @@ func (d *demo) with(pattern string) []int {
 	})
 }
 
-// children gives the processes that a process has started and that live.
-func children(parent int) []int {
-	line := []byte(fmt.Sprintf("\nPPid:\t%d\n", parent))
-	return processes(func(dir string) bool {
+// childPIDs returns the current child processes of parent.
+func childPIDs(parent int) []int {
+	ppidLine := []byte(fmt.Sprintf("\nPPid:\t%d\n", parent))
+	return findPIDs(func(dir string) bool {
 		status, _ := os.ReadFile(dir + "/status")
-		return bytes.Contains(status, line)
+		return bytes.Contains(status, ppidLine)
 	})
 }
 
-// processes gives those for whose directory in /proc a condition holds.
-func processes(are func(dir string) bool) (pids []int) {
-	dirs, _ := filepath.Glob("/proc/[0-9]*") // the pattern is right
+// findPIDs returns the processes, other than this one, whose directory in /proc satisfies matches.
+func findPIDs(matches func(dir string) bool) (pids []int) {
+	dirs, _ := filepath.Glob("/proc/[0-9]*") // fails only for a malformed pattern
 	for _, dir := range dirs {
-		if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && pid != os.Getpid() && are(dir) {
+		if pid, err := strconv.Atoi(filepath.Base(dir)); err == nil && pid != os.Getpid() && matches(dir) {
 			pids = append(pids, pid)
 		}
 	}

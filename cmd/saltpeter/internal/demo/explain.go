@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// explain says where everything is, and what to try.
-func (d *demo) explain() {
+// printInstructions prints the demo's addresses and files, and a list of commands to try.
+func (d *demo) printInstructions() {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	i := 1
-	if got, err := d.client.Cluster(ctx); err == nil {
-		_, _ = fmt.Sscanf(got.Value.Leader, "n%d", &i) // another one may lead by now anyway
+	leader := 1
+	if status, err := d.client.Cluster(ctx); err == nil {
+		_, _ = fmt.Sscanf(status.Value.Leader, "n%d", &leader) // best effort: the leader may change at any time
 	}
 	var urls []string
-	for n := 1; n <= nodes; n++ {
+	for n := 1; n <= nodeCount; n++ {
 		urls = append(urls, fmt.Sprintf("http://%s.%d:%d", d.Net, n, d.API))
 	}
 	fmt.Fprintf(d.out, `
@@ -40,5 +40,5 @@ In another terminal:
   spctl config reload                # after you have put a file with jobs of your own into %[4]s/config
 
 Ctrl-C here kills the runs, then the nodes.
-`, urls[0], i, d.processes[i].Process.Pid, d.dir, strings.Join(urls, ","), d.bin, strings.Repeat(" ", 20), d.Net)
+`, urls[0], leader, d.processes[leader].Process.Pid, d.dir, strings.Join(urls, ","), d.binDir, strings.Repeat(" ", 20), d.Net)
 }

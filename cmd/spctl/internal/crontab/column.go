@@ -7,27 +7,28 @@ import (
 	"strings"
 )
 
-// spool are the directories of personal crontabs; a file's name there is its user.
-var spool = []string{"/var/spool/cron", "/var/spool/cron/crontabs", "/var/spool/cron/tabs", "/var/cron/tabs"}
+// spoolDirs are the directories that hold personal crontabs. Each file there is named after its user.
+var spoolDirs = []string{"/var/spool/cron", "/var/spool/cron/crontabs", "/var/spool/cron/tabs", "/var/cron/tabs"}
 
-// accounts are users that crontabs often name, and that are no programs.
-var accounts = words(`root www-data nobody daemon apache nginx httpd postgres mysql redis mongodb elasticsearch git svn backup munin nagios
+// commonUsers are user names that often appear in system crontabs.
+var commonUsers = splitWords(`root www-data nobody daemon apache nginx httpd postgres mysql redis mongodb elasticsearch git svn backup munin nagios
 	icinga zabbix prometheus grafana jenkins gitlab-runner deploy ubuntu debian admin centos ec2-user list logcheck amavis clamav postfix
 	mail news uucp proxy man games sync irc gnats smmsp tomcat rabbitmq kafka asterisk ntp puppet salt ansible vagrant app`)
 
-// programs begin many commands; none of them is somebody's name.
-var programs = words(`sh bash dash ksh zsh fish env cd test true false echo printf exec eval export source set if for while until case time
+// commonPrograms are programs and shell keywords that often begin a command. They are never treated as user names.
+var commonPrograms = splitWords(`sh bash dash ksh zsh fish env cd test true false echo printf exec eval export source set if for while until case time
 	nice ionice chrt taskset timeout flock sleep sudo su runuser setsid nohup systemd-run chronic logger find xargs ls cp mv rm ln mkdir touch
 	chmod chown cat head tail sort grep sed awk cut date tar gzip bzip2 xz zip rsync scp ssh curl wget python python2 python3 perl php ruby
 	node java docker podman kubectl make mysqldump mysql psql pg_dump redis-cli certbot systemctl service apt-get yum dnf run-parts
 	logrotate mail sendmail ntpdate hwclock sync reboot shutdown git svn bundle rake wp drush salt-call puppet chef-client ansible-playbook`)
 
-var accountName = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
+var userNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
 
-func words(list string) []string { return strings.Fields(list) }
+func splitWords(list string) []string { return strings.Fields(list) }
 
-// findColumn reports whether the lines name a user between schedule and command. Where neither option nor path says it, the lines do.
-func (r *reader) findColumn(lines []string) bool {
+// detectUserColumn reports whether the crontab has a user name between the schedule and the command. The options decide
+// first, then the file's path. If neither does, it guesses from the majority of the lines.
+func (r *reader) detectUserColumn(lines []string) bool {
 	dir, file := path.Split(r.src.Path)
 	dir = path.Clean(dir)
 	switch {
@@ -35,53 +36,55 @@ func (r *reader) findColumn(lines []string) bool {
 		return r.opts.System
 	case dir == "/etc" && file == "crontab" || path.Base(dir) == "cron.d":
 		return true
-	case slices.Contains(spool, dir):
+	case slices.Contains(spoolDirs, dir):
 		return false
 	}
-	with, without := 0, 0
+	withUser, withoutUser := 0, 0
 	for _, line := range lines {
 		if _, rest, err := r.cutSchedule(strings.TrimSpace(line)); err == nil {
-			switch judgeColumn(rest) {
-			case yes:
-				with++
-			case no:
-				without++
+			switch guessUserColumn(rest) {
+			case columnPresent:
+				withUser++
+			case columnAbsent:
+				withoutUser++
 			}
 		}
 	}
-	if with > 0 && without > 0 {
-		r.note(0, false, "some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose", map[bool]string{true: "all", false: "none"}[with > without])
+	if withUser > 0 && withoutUser > 0 {
+		r.addNote(0, false, "some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose", map[bool]string{true: "all", false: "none"}[withUser > withoutUser])
 	}
-	return with > without
+	return withUser > withoutUser
 }
 
-type verdict int
+// columnGuess is a guess about whether one crontab line has a user column.
+type columnGuess int
 
 const (
-	unsure verdict = iota
-	yes
-	no
+	columnUnknown columnGuess = iota
+	columnPresent
+	columnAbsent
 )
 
-// judgeColumn tells from what follows a schedule whether it begins with a user.
-func judgeColumn(rest string) verdict {
-	first, then, more := cutWord(rest)
-	second, _, _ := cutWord(then)
+// guessUserColumn guesses whether rest, the text after a line's schedule, begins with a user name.
+func guessUserColumn(rest string) columnGuess {
+	first, afterFirst, hasMore := cutWord(rest)
+	second, _, _ := cutWord(afterFirst)
 	switch {
-	case !more || !accountName.MatchString(first) || slices.Contains(programs, first):
-		return no
-	case slices.Contains(accounts, first):
-		return yes
-	case strings.HasPrefix(second, "/") || strings.HasPrefix(second, "(") || strings.HasPrefix(second, "["), slices.Contains(programs, second):
-		return yes // a command, not what a program would be given
+	case !hasMore || !userNamePattern.MatchString(first) || slices.Contains(commonPrograms, first):
+		return columnAbsent
+	case slices.Contains(commonUsers, first):
+		return columnPresent
+	case strings.HasPrefix(second, "/") || strings.HasPrefix(second, "(") || strings.HasPrefix(second, "["), slices.Contains(commonPrograms, second):
+		return columnPresent // the second word looks like a command, not like an argument
 	}
-	return unsure
+	return columnUnknown
 }
 
-// user gives whose jobs a personal crontab has.
-func (r *reader) user() string {
+// defaultUser returns the user for lines that have no user column. That is Options.User if it is set, and otherwise the
+// file name of a crontab in a spool directory.
+func (r *reader) defaultUser() string {
 	dir, file := path.Split(r.src.Path)
-	if !r.hasUser && r.opts.User == "" && slices.Contains(spool, path.Clean(dir)) {
+	if !r.hasUserColumn && r.opts.User == "" && slices.Contains(spoolDirs, path.Clean(dir)) {
 		return file
 	}
 	return r.opts.User

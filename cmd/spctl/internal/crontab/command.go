@@ -9,85 +9,89 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// plainShells are what runs a job's command anyway.
-var plainShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
+// defaultShells are the values of SHELL that select the shell that Saltpeter uses anyway.
+var defaultShells = []string{"", "/bin/sh", "/usr/bin/sh", "sh"}
 
-// command takes a line's command over: what cron does with % and SHELL is written out. It reports whether there is a job.
-func (r *reader) command(e *entry, text string) bool {
-	command, input, hasInput := cutInput(text)
+// convertCommand sets e's command from text, the command part of a crontab line. It rewrites cron's % and SHELL
+// features as plain shell syntax. It reports whether the line can become a job.
+func (r *reader) convertCommand(e *entry, text string) bool {
+	command, input, hasInput := cutStdin(text)
 	parsed, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	switch {
 	case err != nil && hasInput:
-		r.note(e.line, true, "never worked under cron: a %% without a backslash ends the command, and the shell was given %q", command)
+		r.addNote(e.line, true, "never worked under cron: a %% without a backslash ends the command, and the shell was given %q", command)
 		return false
 	case err != nil:
-		r.note(e.line, false, "the shell can't read this command: %v", err)
+		r.addNote(e.line, false, "the shell can't read this command: %v", err)
 	case hasPlaceholder(parsed):
-		r.note(e.line, true, "a template's placeholder was not filled in")
+		r.addNote(e.line, true, "a template's placeholder was not filled in")
 		return false
 	}
-	e.about = command
+	e.originalCommand = command
 	shell := ""
 	for _, v := range e.env {
 		if v.Name == "SHELL" {
 			shell = v.Value
 		}
 	}
-	if !slices.Contains(plainShells, shell) {
+	if !slices.Contains(defaultShells, shell) {
 		quoted, err := syntax.Quote(command, syntax.LangPOSIX)
 		if err != nil {
-			r.note(e.line, true, "can't be quoted for %s: %v", shell, err)
+			r.addNote(e.line, true, "can't be quoted for %s: %v", shell, err)
 			return false
 		}
 		command, parsed = shell+" -c "+quoted, nil
 	}
 	e.command = command
 	if hasInput {
-		e.command = withInput(command, parsed, input)
+		e.command = withHeredoc(command, parsed, input)
 	}
-	if h, hidden := script.FindHiddenFailure(e.command); hidden {
-		r.note(e.line, false, "the job is ok even if %s fails: only the exit code of the pipe's last command counts; run the pipe with %s", h.Program, h.Fix())
+	if failure, hidden := script.FindHiddenFailure(e.command); hidden {
+		r.addNote(e.line, false, "the job is ok even if %s fails: only the exit code of the pipe's last command counts; run the pipe with %s", failure.Program, failure.Fix())
 	}
 	return true
 }
 
-// cutInput cuts a command at its first % without a backslash: what follows is its input, and further ones end lines there.
-func cutInput(text string) (command, input string, has bool) {
-	var b, in strings.Builder
-	to := &b
+// cutStdin splits text at its first unescaped %, as cron does. The part after it is the command's standard input, in
+// which each further unescaped % is a newline.
+func cutStdin(text string) (command, input string, hasInput bool) {
+	var commandBuf, inputBuf strings.Builder
+	current := &commandBuf
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '\\' && i+1 < len(text) && text[i+1] == '%':
-			to.WriteByte('%')
+			current.WriteByte('%')
 			i++
-		case c == '%' && !has:
-			has, to = true, &in
+		case c == '%' && !hasInput:
+			hasInput, current = true, &inputBuf
 		case c == '%':
-			to.WriteByte('\n')
+			current.WriteByte('\n')
 		default:
-			to.WriteByte(c)
+			current.WriteByte(c)
 		}
 	}
-	return strings.TrimRight(b.String(), " \t"), in.String(), has
+	return strings.TrimRight(commandBuf.String(), " \t"), inputBuf.String(), hasInput
 }
 
-// withInput gives a command its input in the text of the script.
-func withInput(command string, script *syntax.File, input string) string {
-	mark := "INPUT"
-	for strings.Contains("\n"+input+"\n", "\n"+mark+"\n") {
-		mark += "_"
+// withHeredoc returns a script that passes input to command as a here-document. The script argument is the parsed
+// command, or nil if the command needs no braces around it.
+func withHeredoc(command string, script *syntax.File, input string) string {
+	delimiter := "INPUT"
+	for strings.Contains("\n"+input+"\n", "\n"+delimiter+"\n") {
+		delimiter += "_"
 	}
-	if script != nil && !isSimple(script) {
+	if script != nil && !isSimpleCommand(script) {
 		command = "{ " + command + "\n}"
 	}
 	if !strings.HasSuffix(input, "\n") {
 		input += "\n"
 	}
-	return command + " <<'" + mark + "'\n" + input + mark + "\n"
+	return command + " <<'" + delimiter + "'\n" + input + delimiter + "\n"
 }
 
-// isSimple reports whether a script is one command, so that a redirection behind it is that command's.
-func isSimple(script *syntax.File) bool {
+// isSimpleCommand reports whether script is a single simple command, so that an appended redirection applies to all of
+// it.
+func isSimpleCommand(script *syntax.File) bool {
 	if len(script.Stmts) != 1 || len(script.Last) > 0 {
 		return false
 	}
@@ -95,7 +99,8 @@ func isSimple(script *syntax.File) bool {
 	return ok && len(call.Args) > 0 && !script.Stmts[0].Background && len(script.Stmts[0].Comments) == 0
 }
 
-// hasPlaceholder finds {{ name }} outside of quotes, where no shell means anything by it.
+// hasPlaceholder reports whether script has an unquoted template placeholder such as {{ name }}, which has no meaning
+// in any shell.
 func hasPlaceholder(script *syntax.File) (found bool) {
 	syntax.Walk(script, func(n syntax.Node) bool {
 		if w, ok := n.(*syntax.Word); ok && w.Lit() == "{{" {

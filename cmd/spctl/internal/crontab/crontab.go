@@ -1,7 +1,10 @@
-// Package crontab reads crontabs as cron does, and makes Saltpeter's jobs of them. It is pure: no files, no clock.
+// Package crontab parses crontabs the way cron does and converts them to Saltpeter jobs. [Convert] turns each [Source]
+// into [Job] and [Note] values, and [YAML] writes the jobs as a configuration file. The package reads no files and no
+// clock, and starts no goroutines.
 //
-// What cron would run becomes a job that runs the same command at the same times as the same user. What can't be carried over, or
-// never worked under cron, is named with its line and cause; nothing is left out silently.
+// Each line that cron would run becomes a job that runs the same command at the same times as the same user. A line
+// that can't be converted, or that never worked under cron, is reported with its line number and the reason. Nothing is
+// dropped silently.
 package crontab
 
 import (
@@ -13,39 +16,49 @@ import (
 	"unicode/utf8"
 )
 
-// Source is one crontab.
+// Source is one crontab file to convert.
 type Source struct {
-	Name    string // as it is shown: a path, with the machine in front where several are read
-	Path    string // on its machine: it decides whether lines name a user
+	// Name is the name shown in notes. It is the path, prefixed with the machine if several machines are read.
+	Name string
+	// Path is the file's path on its machine. It is used to decide whether the lines have a user column.
+	Path    string
 	Machine string
-	Zone    string // of its machine, an IANA name; empty = UTC
-	Text    []byte
-	// InPlace says that it is where cron looks for crontabs, or in a copy of such a directory. There cron ignores some files.
-	InPlace    bool
-	Directory  bool        // it is none
-	Attributes *Attributes // nil where they say nothing, as in a copy
-	Host       *Host       // nil = nobody has looked at its machine
+	// Zone is the IANA name of the machine's time zone. Empty means UTC.
+	Zone string
+	Text []byte
+	// InPlace is true if the file is in a directory that cron reads, or in a copy of such a directory. Cron ignores
+	// some files there, such as backup copies.
+	InPlace bool
+	// Directory is true if the path is a directory and not a crontab.
+	Directory bool
+	// Attributes holds the file's owner and permissions. It is nil if they are not meaningful, as for a copy.
+	Attributes *Attributes
+	// Host describes the cron setup of the file's machine. It is nil if the machine was not inspected.
+	Host *Host
 }
 
-// Options are what the files can't say themselves.
+// Options holds the conversion settings that can't be derived from the crontabs.
 type Options struct {
-	// User runs the jobs of crontabs whose lines name none, where the path doesn't say whose they are.
+	// User is the user for crontabs without a user column. If it is empty, a crontab in a spool directory belongs to
+	// the user that it is named after.
 	User string
-	// Zone is the one in which the times are meant, by its IANA name; empty = that of each crontab's machine.
+	// Zone is the IANA name of the time zone of all schedules. If it is empty, each crontab uses its machine's zone.
 	Zone string
-	// System and Personal force what is otherwise found out: whether lines name a user.
+	// System declares that the lines have a user column, and Personal that they don't. If neither is set, the format is
+	// detected.
 	System, Personal bool
-	// Cron is Debian or Cronie. Where it is empty, the machine says it, or what only cronie knows. Guess is taken where nothing does.
+	// Cron is the cron implementation, Debian or Cronie. If it is empty, it is detected from the machine or from
+	// cronie-only syntax. Guess is the fallback if detection fails.
 	Cron, Guess string
-	// Taken are names that the jobs must not have.
+	// Taken lists job names that are already in use. New jobs get other names.
 	Taken []string
 }
 
-// Note is something that a reader of the new jobs has to know.
+// Note is a warning about the conversion, for the user who reviews the new jobs.
 type Note struct {
-	Source string `json:"source"`         // empty = all of them
-	Line   int    `json:"line,omitempty"` // 0 = the file
-	Left   bool   `json:"left_out"`       // this line is no job now
+	Source string `json:"source"`         // empty if the note applies to all sources
+	Line   int    `json:"line,omitempty"` // 0 if the note applies to the whole file
+	Left   bool   `json:"left_out"`       // the line or file was not converted to a job
 	Text   string `json:"text"`
 }
 
@@ -59,131 +72,136 @@ func (n Note) String() string {
 	return fmt.Sprintf("%s:%d: %s", n.Source, n.Line, n.Text)
 }
 
-// entry is a line that cron runs.
+// entry is a parsed crontab line that cron would run.
 type entry struct {
-	source   *Source
-	line     int
-	comment  []string
-	schedule schedule
-	zone     string
-	user     string
-	command  string
-	about    string // the command as it was written: the job is named after it
-	env      []Variable
+	source          *Source
+	line            int
+	comment         []string
+	schedule        schedule
+	zone            string
+	user            string
+	command         string
+	originalCommand string // the command as written in the crontab, used to name the job
+	env             []Variable
 }
 
-// Variable is one of the environment.
+// Variable is an environment variable.
 type Variable struct{ Name, Value string }
 
-// reader reads one crontab.
+// reader holds the state for parsing one crontab.
 type reader struct {
-	src      *Source
-	opts     Options
-	cron     string // Debian, Cronie or unknown
-	certain  bool   // it is not a guess
-	hasUser  bool
-	zone     string
-	env      []Variable
-	comment  []string
-	entries  []entry
-	notes    []Note
-	unmailed []string // who was said to be mailed no more
+	src            *Source
+	opts           Options
+	flavor         string // the cron implementation: Debian, Cronie, or empty if unknown
+	flavorCertain  bool   // false if flavor is only a guess
+	hasUserColumn  bool
+	zone           string
+	env            []Variable
+	comment        []string
+	entries        []entry
+	notes          []Note
+	reportedMailTo []string // MAILTO values that already have a note
 }
 
-// Convert makes jobs of crontabs. Equal lines of several machines become one job.
-func Convert(sources []Source, o Options) (jobs []Job, notes []Note) {
+// Convert converts crontabs to jobs. Identical lines on several machines become one job. The notes are sorted by source
+// and line.
+func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	var entries []entry
 	for i := range sources {
-		r := reader{src: &sources[i], opts: o, zone: zoneOf(cmp.Or(o.Zone, sources[i].Zone))}
+		r := reader{src: &sources[i], opts: opts, zone: normalizeZone(cmp.Or(opts.Zone, sources[i].Zone))}
 		r.read()
 		entries, notes = append(entries, r.entries...), append(notes, r.notes...)
 	}
-	jobs, more := merge(entries, o.Taken)
-	notes = append(notes, append(more, lost(entries)...)...)
+	jobs, mergeNotes := mergeEntries(entries, opts.Taken)
+	notes = append(notes, append(mergeNotes, pamNotes(entries)...)...)
 	slices.SortStableFunc(notes, func(a, b Note) int { return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Line, b.Line)) })
 	return jobs, notes
 }
 
-// read reads the crontab, if cron does. Of a file that cron ignores only that is told, and nothing if there is no job in it.
+// read parses the crontab. If cron would ignore the file, read discards all entries and notes. It then adds one note
+// with the reason, unless the file had no jobs.
 func (r *reader) read() {
 	if r.src.Directory {
-		r.note(0, true, "is a directory: name it to import what is in it")
+		r.addNote(0, true, "is a directory: name it to import what is in it")
 		return
 	}
 	r.readText()
-	if why := r.ignored(); why != "" {
-		jobs := len(r.entries)
-		if r.entries, r.notes = nil, nil; jobs > 0 {
-			r.note(0, true, "%s ignores this file: %s%s", r.cronName(), why, r.orElse())
+	if reason := r.ignoreReason(); reason != "" {
+		jobCount := len(r.entries)
+		if r.entries, r.notes = nil, nil; jobCount > 0 {
+			r.addNote(0, true, "%s ignores this file: %s%s", r.cronName(), reason, r.flavorHint())
 		}
 	}
 }
 
+// readText parses the crontab's lines into r.entries and r.notes.
 func (r *reader) readText() {
 	text := strings.TrimPrefix(string(r.src.Text), "\ufeff")
 	if !utf8.ValidString(text) {
-		r.note(0, true, "is not UTF-8 text: convert it first (iconv -f latin1 -t utf-8)")
+		r.addNote(0, true, "is not UTF-8 text: convert it first (iconv -f latin1 -t utf-8)")
 		return
 	}
 	lines := strings.Split(text, "\n")
-	r.findCron(lines)
-	r.hasUser = r.findColumn(lines)
+	r.detectFlavor(lines)
+	r.hasUserColumn = r.detectUserColumn(lines)
 	for i, line := range lines {
 		line = strings.TrimRight(line, "\r \t")
 		switch body := strings.TrimLeft(line, " \t"); {
 		case body == "":
 			r.comment = nil
 		case body[0] == '#':
-			r.remark(body)
+			r.readComment(body)
 		default:
-			if name, value, ok := assignment(body); ok {
-				r.assign(i+1, name, value)
+			if name, value, ok := parseAssignment(body); ok {
+				r.setVariable(i+1, name, value)
 				r.comment = nil
 				break
 			}
-			if last := i == len(lines)-1; last && r.src.InPlace && r.cron == Cronie {
-				r.note(i+1, true, "has no final newline, so cron ignores it")
+			if isLastLine := i == len(lines)-1; isLastLine && r.src.InPlace && r.flavor == Cronie {
+				r.addNote(i+1, true, "has no final newline, so cron ignores it")
 				break
-			} else if last {
-				r.note(i+1, false, "has no final newline, so cron ignored it: it is a job now")
+			} else if isLastLine {
+				r.addNote(i+1, false, "has no final newline, so cron ignored it: it is a job now")
 			}
-			r.entry(i+1, body)
+			r.readEntry(i+1, body)
 			r.comment = nil
 		}
 	}
 }
 
-func (r *reader) note(line int, left bool, format string, args ...any) {
-	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Left: left, Text: fmt.Sprintf(format, args...)})
+func (r *reader) addNote(line int, skipped bool, format string, args ...any) {
+	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Left: skipped, Text: fmt.Sprintf(format, args...)})
 }
 
-// remark keeps a comment for the job below it, unless it is a job that was switched off or names the columns.
-func (r *reader) remark(body string) {
+// readComment saves a comment line for the job below it. It skips commented-out jobs and the usual header that names
+// the columns.
+func (r *reader) readComment(body string) {
 	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
-	low := strings.ToLower(text)
+	lower := strings.ToLower(text)
 	_, _, err := r.cutSchedule(text)
-	if err == nil || text == "" || strings.Contains(low, "dom") && strings.Contains(low, "dow") {
+	if err == nil || text == "" || strings.Contains(lower, "dom") && strings.Contains(lower, "dow") {
 		return
 	}
 	r.comment = append(r.comment, text)
 }
 
-// entry reads a line that begins with a schedule.
-func (r *reader) entry(line int, body string) {
-	s, rest, err := r.cutSchedule(body)
+// readEntry parses a line that begins with a schedule. It adds an entry, or a note that explains why the line was
+// skipped.
+func (r *reader) readEntry(line int, body string) {
+	sched, rest, err := r.cutSchedule(body)
 	if err != nil {
-		r.note(line, true, "%v%s", err, ifTemplate(body))
+		r.addNote(line, true, "%v%s", err, templateHint(body))
 		return
 	}
 	if strings.Contains(body[:len(body)-len(rest)], "~") {
-		r.note(line, false, "has a random time (~): it is always %s now; splay spreads the starts of several machines", s.text)
+		r.addNote(line, false, "has a random time (~): it is always %s now; splay spreads the starts of several machines", sched.expr)
 	}
-	e := entry{source: r.src, line: line, comment: r.comment, schedule: s, zone: r.zone, user: r.user(), env: slices.Clone(r.env)}
-	if r.hasUser {
-		var cut bool
-		e.user, rest, cut = cutWord(rest)
-		if !cut {
-			r.note(line, true, "has no command after the user %q", e.user)
+	e := entry{source: r.src, line: line, comment: r.comment, schedule: sched, zone: r.zone, user: r.defaultUser(), env: slices.Clone(r.env)}
+	if r.hasUserColumn {
+		var found bool
+		e.user, rest, found = cutWord(rest)
+		if !found {
+			r.addNote(line, true, "has no command after the user %q", e.user)
 			return
 		}
 	}
@@ -192,28 +210,28 @@ func (r *reader) entry(line int, body string) {
 		return
 	}
 	if rest == "" {
-		r.note(line, true, "has no command")
+		r.addNote(line, true, "has no command")
 		return
 	}
-	if s.days != "" {
-		r.note(line, false, "%s", s.days)
+	if sched.dayMatchNote != "" {
+		r.addNote(line, false, "%s", sched.dayMatchNote)
 	}
-	if !r.command(&e, rest) {
+	if !r.convertCommand(&e, rest) {
 		return
 	}
 	r.entries = append(r.entries, e)
 }
 
-// ifTemplate adds the likely cause where a line holds a placeholder that nobody filled in.
-func ifTemplate(body string) string {
+// templateHint returns a suffix for an error message if body has an unfilled template placeholder, and "" otherwise.
+func templateHint(body string) string {
 	if strings.Contains(body, "{{") || strings.Contains(body, "{%") || strings.Contains(body, "<%") {
 		return ": a template's placeholder was not filled in"
 	}
 	return ""
 }
 
-// cutWord gives the first word of a text, and what follows the blanks behind it.
-func cutWord(text string) (word, rest string, cut bool) {
+// cutWord splits text at its first run of spaces and tabs. If there is none, it returns text, "" and false.
+func cutWord(text string) (word, rest string, found bool) {
 	i := strings.IndexAny(text, " \t")
 	if i < 0 {
 		return text, "", false
@@ -221,25 +239,26 @@ func cutWord(text string) (word, rest string, cut bool) {
 	return text[:i], strings.TrimLeft(text[i:], " \t"), true
 }
 
-// flags are what OpenBSD's cron and cronie take before a command.
-var flags = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
+// flagsPattern matches the flags that cronie and OpenBSD's cron accept before a command.
+var flagsPattern = regexp.MustCompile(`^-[nqs]+(?:[ \t]+|$)`)
 
-// cutFlags takes them off.
+// cutFlags removes the flags before a command and adds a note about them. It returns false if the line never worked,
+// because Debian's cron does not support flags.
 func (r *reader) cutFlags(line int, rest string) (command string, ok bool) {
-	given := ""
-	for found := flags.FindString(rest); found != ""; found = flags.FindString(rest) {
-		given += strings.TrimSpace(found[1:])
-		rest = rest[len(found):]
+	letters := ""
+	for match := flagsPattern.FindString(rest); match != ""; match = flagsPattern.FindString(rest) {
+		letters += strings.TrimSpace(match[1:])
+		rest = rest[len(match):]
 	}
 	switch {
-	case given == "":
-	case r.cron == Debian && r.certain:
-		r.note(line, true, "never worked: Debian's cron treats -%s as the command", given)
+	case letters == "":
+	case r.flavor == Debian && r.flavorCertain:
+		r.addNote(line, true, "never worked: Debian's cron treats -%s as the command", letters)
 		return "", false
-	case strings.Contains(given, "n"):
-		r.note(line, false, "-%s is left out: it keeps cron from mailing after a success", given)
+	case strings.Contains(letters, "n"):
+		r.addNote(line, false, "-%s is left out: it keeps cron from mailing after a success", letters)
 	default:
-		r.note(line, false, "-%s is left out: a job never runs twice at once, and every run is recorded", given)
+		r.addNote(line, false, "-%s is left out: a job never runs twice at once, and every run is recorded", letters)
 	}
 	return rest, true
 }

@@ -16,7 +16,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/*.golden anew")
 
-// Crontabs in the shapes that people use: what becomes of each stands beside it.
+// TestConvert converts the realistic crontabs in testdata and compares each result with its golden file.
 func TestConvert(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.crontab")
 	if err != nil || len(files) < 12 {
@@ -30,7 +30,7 @@ func TestConvert(t *testing.T) {
 			}
 			jobs, notes := Convert([]Source{{Name: filepath.Base(file), Machine: "web-1", Text: text}}, Options{})
 			golden := strings.TrimSuffix(file, ".crontab") + ".golden"
-			got := shown(t, jobs, notes)
+			got := formatResult(t, jobs, notes)
 			if *update {
 				if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -47,7 +47,7 @@ func TestConvert(t *testing.T) {
 	}
 }
 
-func shown(t *testing.T, jobs []Job, notes []Note) string {
+func formatResult(t *testing.T, jobs []Job, notes []Note) string {
 	t.Helper()
 	text, err := YAML(jobs)
 	if err != nil {
@@ -61,14 +61,14 @@ func shown(t *testing.T, jobs []Job, notes []Note) string {
 	return b.String()
 }
 
-func convertLines(t *testing.T, o Options, path string, lines ...string) ([]Job, []Note) {
+func convertLines(t *testing.T, opts Options, path string, lines ...string) ([]Job, []Note) {
 	t.Helper()
-	return Convert([]Source{{Name: "tab", Path: path, Machine: "web-1", Text: []byte(strings.Join(lines, "\n") + "\n")}}, o)
+	return Convert([]Source{{Name: "tab", Path: path, Machine: "web-1", Text: []byte(strings.Join(lines, "\n") + "\n")}}, opts)
 }
 
-// Which user runs a line, by path, option, or by what the lines look like.
-func TestUser(t *testing.T) {
-	for _, c := range []struct {
+// The user of a line comes from the file's path, from the options, or from a guess based on the line's text.
+func TestConvertDetectsUser(t *testing.T) {
+	for _, tc := range []struct {
 		path, line, user, command string
 		opts                      Options
 	}{
@@ -83,16 +83,16 @@ func TestUser(t *testing.T) {
 		{"/tmp/mine", "1 2 * * * backup-all x", "backup-all", "x", Options{System: true}},
 		{"/tmp/mine", "1 2 * * * root /x", "", "root /x", Options{Personal: true}},
 	} {
-		jobs, notes := convertLines(t, c.opts, c.path, c.line)
-		if len(jobs) != 1 || jobs[0].User != c.user || jobs[0].Command != c.command {
-			t.Errorf("%s in %s: %+v, %v", c.line, c.path, jobs, notes)
+		jobs, notes := convertLines(t, tc.opts, tc.path, tc.line)
+		if len(jobs) != 1 || jobs[0].User != tc.user || jobs[0].Command != tc.command {
+			t.Errorf("%s in %s: %+v, %v", tc.line, tc.path, jobs, notes)
 		}
 	}
 }
 
-// Lines that cron itself never ran are named with the cause, and become no job.
-func TestLeftOut(t *testing.T) {
-	for _, c := range []struct{ line, want string }{
+// A line that cron never ran is reported with the reason and does not become a job.
+func TestConvertSkipsInvalidLines(t *testing.T) {
+	for _, tc := range []struct{ line, want string }{
 		{"5/15 * * * * /x", `bad minute "5/15"`},
 		{"* * * * fri-mon /x", "goes backwards"},
 		{"60 * * * * /x", "not from 0 to 59"},
@@ -106,36 +106,36 @@ func TestLeftOut(t *testing.T) {
 		{"* * * * *", "fields"},
 		{"hello world", `bad minute "hello"`},
 	} {
-		jobs, notes := convertLines(t, Options{Personal: true}, "", c.line)
-		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Left || notes[0].Line != 1 || !strings.Contains(notes[0].Text, c.want) {
-			t.Errorf("%s: %v, %v", c.line, jobs, notes)
+		jobs, notes := convertLines(t, Options{Personal: true}, "", tc.line)
+		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Left || notes[0].Line != 1 || !strings.Contains(notes[0].Text, tc.want) {
+			t.Errorf("%s: %v, %v", tc.line, jobs, notes)
 		}
 	}
 }
 
-func TestInput(t *testing.T) {
-	for _, c := range []struct{ line, want string }{
+func TestConvertPercentSign(t *testing.T) {
+	for _, tc := range []struct{ line, want string }{
 		{`date +\%F`, "date +%F"},
 		{`test \! -e x`, `test \! -e x`},
 		{`cat%a%b`, "cat <<'INPUT'\na\nb\nINPUT\n"},
 		{`true; cat%INPUT`, "{ true; cat\n} <<'INPUT_'\nINPUT\nINPUT_\n"},
 		{`cat%`, "cat <<'INPUT'\n\nINPUT\n"},
 	} {
-		jobs, notes := convertLines(t, Options{Personal: true}, "", "* * * * * "+c.line)
-		if len(jobs) != 1 || jobs[0].Command != c.want {
-			t.Errorf("%s: %+v, %v", c.line, jobs, notes)
+		jobs, notes := convertLines(t, Options{Personal: true}, "", "* * * * * "+tc.line)
+		if len(jobs) != 1 || jobs[0].Command != tc.want {
+			t.Errorf("%s: %+v, %v", tc.line, jobs, notes)
 		}
 	}
 }
 
-func TestEqualLinesOfMachinesAreOneJob(t *testing.T) {
+func TestConvertMergesIdenticalLines(t *testing.T) {
 	var sources []Source
-	for _, m := range []string{"web-2", "web-1", "db-1"} {
+	for _, machine := range []string{"web-2", "web-1", "db-1"} {
 		text := "0 3 * * * root /usr/bin/tidy\n"
-		if m == "db-1" {
+		if machine == "db-1" {
 			text += "0 4 * * * root /usr/bin/dump\n0 3 * * * root /usr/bin/tidy\n"
 		}
-		sources = append(sources, Source{Name: m + ":/etc/crontab", Path: "/etc/crontab", Machine: m, Text: []byte(text)})
+		sources = append(sources, Source{Name: machine + ":/etc/crontab", Path: "/etc/crontab", Machine: machine, Text: []byte(text)})
 	}
 	jobs, notes := Convert(sources, Options{Taken: []string{"tidy"}})
 	if len(jobs) != 2 || !slices.Equal(jobs[0].Machines, []string{"db-1", "web-1", "web-2"}) || jobs[0].Name == "tidy" || jobs[1].Name != "dump" {
@@ -146,16 +146,17 @@ func TestEqualLinesOfMachinesAreOneJob(t *testing.T) {
 	}
 }
 
-// A schedule that was carried over is due whenever cron would have run the line: judged minute by minute over random ones.
-func TestSchedulesAreDueAsUnderCron(t *testing.T) {
+// A converted schedule must be due exactly when cron would run the line. The test compares random schedules at random
+// minutes.
+func TestCutScheduleMatchesCron(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
-	item := func(u unit) string {
-		a, b := u.low+rnd.IntN(u.high-u.low+1), u.low+rnd.IntN(u.high-u.low+1)
+	randomField := func(spec fieldSpec) string {
+		a, b := spec.low+rnd.IntN(spec.high-spec.low+1), spec.low+rnd.IntN(spec.high-spec.low+1)
 		switch rnd.IntN(6) {
 		case 0, 1:
 			return "*"
 		case 2:
-			return fmt.Sprintf("*/%d", 1+rnd.IntN(u.high+2))
+			return fmt.Sprintf("*/%d", 1+rnd.IntN(spec.high+2))
 		case 3:
 			return fmt.Sprintf("%d-%d/%d", min(a, b), max(a, b), 1+rnd.IntN(5))
 		case 4:
@@ -165,41 +166,41 @@ func TestSchedulesAreDueAsUnderCron(t *testing.T) {
 		}
 	}
 	for range 200 {
-		var f [5]string
-		for i, u := range units {
-			f[i] = item(u)
+		var fields [5]string
+		for i, spec := range fieldSpecs {
+			fields[i] = randomField(spec)
 		}
-		s, _, err := cutSchedule(strings.Join(f[:], " ") + " x")
+		s, _, err := cutSchedule(strings.Join(fields[:], " ") + " x")
 		if err != nil {
-			t.Fatalf("%v: %v", f, err)
+			t.Fatalf("%v: %v", fields, err)
 		}
-		_, ours, err := cronexpr.Parse(s.text, cronexpr.Options{Location: time.UTC, Or: s.match == "or", And: s.match == "and"})
+		_, converted, err := cronexpr.Parse(s.expr, cronexpr.Options{Location: time.UTC, Or: s.dayMatch == "or", And: s.dayMatch == "and"})
 		if err != nil {
-			t.Fatalf("%v became %+v: %v", f, s, err)
+			t.Fatalf("%v became %+v: %v", fields, s, err)
 		}
-		underCron := cronRuns(t, f)
+		cronMatches := newCronMatcher(t, fields)
 		for range 1000 {
 			at := time.Date(2026, 1, 1, 0, rnd.IntN(4*365*24*60), 0, 0, time.UTC)
-			if want := underCron(at); ours.Due(at.Unix()) != want {
-				t.Fatalf("%v became %+v: due at %s: %t, under cron %t", f, s, at, !want, want)
+			if want := cronMatches(at); converted.Due(at.Unix()) != want {
+				t.Fatalf("%v became %+v: due at %s: %t, under cron %t", fields, s, at, !want, want)
 			}
 		}
 	}
 }
 
-// cronRuns is cron's own rule, on what it makes of each field.
-func cronRuns(t *testing.T, f [5]string) func(time.Time) bool {
+// newCronMatcher returns a function that reports whether cron would run a line with these fields at a given time.
+func newCronMatcher(t *testing.T, fields [5]string) func(time.Time) bool {
 	t.Helper()
 	var sets [5]uint64
-	for i, u := range units {
-		set, err := u.values(f[i])
+	for i, spec := range fieldSpecs {
+		set, err := spec.parseSet(fields[i])
 		if err != nil {
 			t.Fatal(err)
 		}
 		sets[i] = set
 	}
-	sets[4] |= sets[4] >> 7 & 1 // Sunday has two numbers
-	either := f[2][0] != '*' && f[4][0] != '*'
+	sets[4] |= sets[4] >> 7 & 1 // Sunday is both 0 and 7
+	either := fields[2][0] != '*' && fields[4][0] != '*'
 	return func(at time.Time) bool {
 		has := func(i, value int) bool { return sets[i]&(1<<value) != 0 }
 		dom, dow := has(2, at.Day()), has(4, int(at.Weekday()))
@@ -207,13 +208,13 @@ func cronRuns(t *testing.T, f [5]string) func(time.Time) bool {
 	}
 }
 
-// Files that cron ignores become no jobs: which it ignores depends on the cron, and on where they are.
-func TestIgnoredFiles(t *testing.T) {
+// Files that cron ignores don't become jobs. The rules depend on the cron implementation and on the file's directory.
+func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 	const line = "0 3 * * * root /x\n"
-	for _, c := range []struct {
+	for _, tc := range []struct {
 		path, text     string
-		a              Attributes
-		debian, cronie string // why it is ignored
+		attrs          Attributes
+		debian, cronie string // part of the expected note, or empty if the file is read
 	}{
 		{"/etc/cron.d/backup", line, Attributes{}, "", ""},
 		{"/etc/crontab", line, Attributes{}, "", ""},
@@ -232,15 +233,15 @@ func TestIgnoredFiles(t *testing.T) {
 		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"mira", 0o644, 1}, "not 0600", ""},
 		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"kim", 0o600, 1}, "belongs to kim", "belongs to kim"},
 	} {
-		for cron, want := range map[string]string{Debian: c.debian, Cronie: c.cronie} {
-			src := Source{Name: "tab", Path: c.path, InPlace: true, Text: []byte(c.text), Host: &Host{Cron: cron}}
-			if c.a.Owner != "" {
-				src.Attributes = &c.a
+		for cron, want := range map[string]string{Debian: tc.debian, Cronie: tc.cronie} {
+			src := Source{Name: "tab", Path: tc.path, InPlace: true, Text: []byte(tc.text), Host: &Host{Cron: cron}}
+			if tc.attrs.Owner != "" {
+				src.Attributes = &tc.attrs
 			}
 			jobs, notes := Convert([]Source{src}, Options{Guess: cron})
-			whole := want != "" && want != "ignores it"
-			if whole == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 || want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want)) {
-				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q", c.path, c.text, c.a, cron, len(jobs), notes, want)
+			wholeFileIgnored := want != "" && want != "ignores it"
+			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 || want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want)) {
+				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q", tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
 			}
 		}
 	}
@@ -250,13 +251,13 @@ func TestIgnoredFiles(t *testing.T) {
 	}
 }
 
-// Only cronie honours CRON_TZ. Which cron a copy is for is guessed, and said.
-func TestZoneOfCrontab(t *testing.T) {
-	for _, c := range []struct {
-		path, more string
-		host       string
-		opts       Options
-		zone, want string
+// Only cronie honors CRON_TZ. For a copied crontab the cron implementation is guessed, and a note mentions the guess.
+func TestConvertCronTZ(t *testing.T) {
+	for _, tc := range []struct {
+		path, extraLines string
+		host             string
+		opts             Options
+		zone, want       string
 	}{
 		{"/etc/cron.d/a", "", Debian, Options{}, "Europe/Zurich", "as they did"},
 		{"/etc/cron.d/a", "", Cronie, Options{}, "America/New_York", ""},
@@ -267,39 +268,39 @@ func TestZoneOfCrontab(t *testing.T) {
 		{"/tmp/a", "", Debian, Options{Cron: Cronie}, "America/New_York", ""},
 		{"/tmp/a", "~ 4 * * * root /y\n", Debian, Options{Guess: Debian}, "America/New_York", ""},
 	} {
-		text := "CRON_TZ=America/New_York\n0 2 * * * root /x\n" + c.more
-		jobs, notes := Convert([]Source{{Name: "tab", Path: c.path, Zone: "Europe/Zurich", Text: []byte(text), Host: &Host{Cron: c.host}}}, c.opts)
+		text := "CRON_TZ=America/New_York\n0 2 * * * root /x\n" + tc.extraLines
+		jobs, notes := Convert([]Source{{Name: "tab", Path: tc.path, Zone: "Europe/Zurich", Text: []byte(text), Host: &Host{Cron: tc.host}}}, tc.opts)
 		got := ""
 		for _, n := range notes {
 			if n.Line == 1 {
 				got = n.Text
 			}
 		}
-		if len(jobs) == 0 || jobs[0].Timezone != c.zone || !strings.Contains(got, c.want) || c.want == "" && got != "" {
-			t.Errorf("%+v: %+v, %v", c, jobs, notes)
+		if len(jobs) == 0 || jobs[0].Timezone != tc.zone || !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
+			t.Errorf("%+v: %+v, %v", tc, jobs, notes)
 		}
 	}
 }
 
-// A random time becomes one in its range, the same one for equal lines.
-func TestRandomTimes(t *testing.T) {
-	for field, in := range map[string]string{
+// A random time becomes a fixed time within its range. Identical lines get the same time.
+func TestCutScheduleResolvesRandomTimes(t *testing.T) {
+	for expr, allowed := range map[string]string{
 		"~ * * * *": "0-59 * * * *", "10~20 * * * *": "10-20 * * * *", "~5,50~ * * * *": "0-5,50-59 * * * *", "0~59/15 * * * *": "* * * * *", "* ~ ~ ~ ~": "* 0-23 1-28 * *",
 	} {
 		for i := range 50 {
-			line := fmt.Sprintf("%s /x %d", field, i)
+			line := fmt.Sprintf("%s /x %d", expr, i)
 			var r reader
 			s, _, err := r.cutSchedule(line)
 			again, _, _ := r.cutSchedule(line)
-			if err != nil || s != again || strings.Contains(s.text, "~") {
+			if err != nil || s != again || strings.Contains(s.expr, "~") {
 				t.Fatalf("%s: %+v and %+v, %v", line, s, again, err)
 			}
-			got, want := strings.Fields(s.text), strings.Fields(in)
-			for j, u := range units {
-				has, err := u.values(got[j])
-				may, _ := u.values(want[j])
-				if err != nil || has == 0 || has&^may != 0 {
-					t.Errorf("%s became %s, which is not in %s: %v", line, s.text, in, err)
+			got, want := strings.Fields(s.expr), strings.Fields(allowed)
+			for j, spec := range fieldSpecs {
+				gotSet, err := spec.parseSet(got[j])
+				allowedSet, _ := spec.parseSet(want[j])
+				if err != nil || gotSet == 0 || gotSet&^allowedSet != 0 {
+					t.Errorf("%s became %s, which is not in %s: %v", line, s.expr, allowed, err)
 				}
 			}
 		}
@@ -310,11 +311,11 @@ func TestRandomTimes(t *testing.T) {
 	}
 }
 
-// What PAM gave to cron's jobs is named where the machine has something of that.
-func TestWhatCronAdded(t *testing.T) {
-	h := &Host{Variables: []string{"http_proxy", "LANG"}, Limited: []string{"www-data", "@staff"}}
+// Variables and limits that cron applied through PAM are reported, but only if the machine has any.
+func TestConvertReportsPAMSettings(t *testing.T) {
+	host := &Host{Variables: []string{"http_proxy", "LANG"}, Limited: []string{"www-data", "@staff"}}
 	text := []byte("LANG=C\n* * * * * www-data /x\n* * * * * root /y\n")
-	_, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: h}}, Options{})
+	_, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: host}}, Options{})
 	if len(notes) != 2 || !strings.Contains(notes[0].String(), "(http_proxy)") || !strings.Contains(notes[1].String(), "(www-data)") {
 		t.Errorf("notes: %v", notes)
 	}

@@ -7,48 +7,51 @@ import (
 	"strings"
 )
 
-// Host is what a machine's cron adds to its crontabs.
+// Host describes the parts of a machine's cron setup that are outside its crontabs.
 type Host struct {
 	Cron      string   // Debian or Cronie
-	Variables []string // names of those in /etc/environment and /etc/default/locale
-	Limited   []string // whom /etc/security/limits.conf names: users, @groups, * for all but root
+	Variables []string // names of the variables in /etc/environment and /etc/default/locale
+	// Limited lists the domains in /etc/security/limits.conf: users, @groups, or * for all users except root.
+	Limited []string
 }
 
-// limits reports whether limits may apply to a user.
-func (h *Host) limits(user string) bool {
-	return slices.ContainsFunc(h.Limited, func(who string) bool {
-		return who == user || user != "root" && user != "" && strings.ContainsAny(who[:1], "*@%:")
+// mayLimit reports whether an entry in limits.conf may apply to user.
+func (h *Host) mayLimit(user string) bool {
+	return slices.ContainsFunc(h.Limited, func(domain string) bool {
+		return domain == user || user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:")
 	})
 }
 
-// lost names what jobs had from PAM under cron.
-func lost(entries []entry) (notes []Note) {
+// pamNotes returns notes about the environment variables and resource limits that cron applied through PAM. The
+// converted jobs don't get them.
+func pamNotes(entries []entry) (notes []Note) {
 	variables, users := map[string]bool{}, map[string]bool{}
 	for i := range entries {
 		e := &entries[i]
-		h := e.source.Host
-		if h == nil {
+		host := e.source.Host
+		if host == nil {
 			continue
 		}
-		for _, name := range h.Variables {
+		for _, name := range host.Variables {
 			if !slices.ContainsFunc(e.env, func(v Variable) bool { return v.Name == name }) {
 				variables[name] = true
 			}
 		}
-		if h.limits(e.user) {
+		if host.mayLimit(e.user) {
 			users[e.user] = true
 		}
 	}
 	if len(variables) > 0 {
-		notes = append(notes, Note{Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" + listed(variables) + ": add those that a job needs to its env"})
+		notes = append(notes, Note{Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" + formatNames(variables) + ": add those that a job needs to its env"})
 	}
 	if len(users) > 0 {
 		notes = append(notes, Note{Text: fmt.Sprintf("cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, leave out user, and write command: runuser -u %s -- sh -c '…'",
-			listed(users), slices.Sorted(maps.Keys(users))[0])})
+			formatNames(users), slices.Sorted(maps.Keys(users))[0])})
 	}
 	return notes
 }
 
-func listed(names map[string]bool) string {
+// formatNames returns the sorted names in parentheses, with a leading space.
+func formatNames(names map[string]bool) string {
 	return " (" + strings.Join(slices.Sorted(maps.Keys(names)), ", ") + ")"
 }

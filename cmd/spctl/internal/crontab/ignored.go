@@ -8,105 +8,108 @@ import (
 	"strings"
 )
 
-// The crons of Linux read crontabs in two ways.
+// The cron implementations on Linux. They differ in how they read crontabs.
 const (
-	Debian = "debian" // of Debian and Ubuntu
-	Cronie = "cronie" // of Red Hat, SUSE and Arch
+	Debian = "debian" // used by Debian and Ubuntu
+	Cronie = "cronie" // used by Red Hat, SUSE and Arch
 )
 
-// Attributes are what cron asks of a crontab beside its text.
+// Attributes is the file metadata that cron checks before it reads a crontab.
 type Attributes struct {
 	Owner string
-	Mode  uint32 // of permissions
+	Mode  uint32 // permission bits
 	Links int
 }
 
-// InPlace reports whether cron looks for crontabs at a path, or in the directory that it is in.
+// InPlace reports whether file is /etc/crontab or is in a directory from which cron reads crontabs.
 func InPlace(file string) bool {
 	dir, _ := path.Split(file)
-	return file == "/etc/crontab" || path.Clean(dir) == "/etc/cron.d" || slices.Contains(spool, path.Clean(dir))
+	return file == "/etc/crontab" || path.Clean(dir) == "/etc/cron.d" || slices.Contains(spoolDirs, path.Clean(dir))
 }
 
-var debianName = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
+var debianFileNamePattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
 
-// ignored says why cron doesn't read a file that is where it looks for crontabs; empty if it does.
-func (r *reader) ignored() string {
+// ignoreReason returns the reason why cron would ignore the file. It returns "" if cron would read it, or if the file
+// is not in one of cron's directories.
+func (r *reader) ignoreReason() string {
 	dir, name := path.Split(r.src.Path)
-	debian := r.cron == Debian
+	isDebian := r.flavor == Debian
 	switch {
 	case !r.src.InPlace:
 		return ""
-	case debian && r.hasUser && path.Clean(dir) != "/etc" && !debianName.MatchString(name):
+	case isDebian && r.hasUserColumn && path.Clean(dir) != "/etc" && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
 	case name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") || slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) ||
-		r.cron != Cronie && strings.Contains(name, ".dpkg-"):
+		r.flavor != Cronie && strings.Contains(name, ".dpkg-"):
 		return "its name looks like a backup copy"
-	case debian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
+	case isDebian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
 		return "its last line has no newline"
 	}
-	return r.refused()
+	return r.insecureReason()
 }
 
-// refused says why cron takes a file for unsafe.
-func (r *reader) refused() string {
-	a, owner := r.src.Attributes, "root"
-	if a == nil {
+// insecureReason returns the reason why cron would reject the file's owner, mode or link count, or "" if there is none.
+func (r *reader) insecureReason() string {
+	attrs, owner := r.src.Attributes, "root"
+	if attrs == nil {
 		return ""
 	}
-	if !r.hasUser {
+	if !r.hasUserColumn {
 		owner = path.Base(r.src.Path)
 	}
 	switch {
-	case a.Owner != "root" && a.Owner != owner:
-		return fmt.Sprintf("it belongs to %s, and not to %s", a.Owner, owner)
-	case a.Links > 1:
+	case attrs.Owner != "root" && attrs.Owner != owner:
+		return fmt.Sprintf("it belongs to %s, and not to %s", attrs.Owner, owner)
+	case attrs.Links > 1:
 		return "it has more than one hard link"
-	case r.cron == Debian && !r.hasUser && a.Mode != 0o600:
-		return fmt.Sprintf("its mode is %04o, and not 0600", a.Mode)
-	case a.Mode&0o022 != 0:
-		return fmt.Sprintf("users other than its owner can write to it (mode %04o)", a.Mode)
-	case r.cron == Cronie && a.Mode&0o7533 != 0o400:
-		return fmt.Sprintf("its mode is %04o", a.Mode)
+	case r.flavor == Debian && !r.hasUserColumn && attrs.Mode != 0o600:
+		return fmt.Sprintf("its mode is %04o, and not 0600", attrs.Mode)
+	case attrs.Mode&0o022 != 0:
+		return fmt.Sprintf("users other than its owner can write to it (mode %04o)", attrs.Mode)
+	case r.flavor == Cronie && attrs.Mode&0o7533 != 0o400:
+		return fmt.Sprintf("its mode is %04o", attrs.Mode)
 	}
 	return ""
 }
 
-// findCron finds out which cron the lines are for: by option, by the machine they are from, or by what only cronie and OpenBSD know.
-func (r *reader) findCron(lines []string) {
-	r.cron, r.certain = r.opts.Cron, true
-	if r.cron == "" && InPlace(r.src.Path) && r.src.Host != nil {
-		r.cron = r.src.Host.Cron
+// detectFlavor determines which cron implementation the crontab was written for. It checks the options, then the
+// crontab's machine, then looks for syntax that only cronie and OpenBSD support. It falls back to Options.Guess.
+func (r *reader) detectFlavor(lines []string) {
+	r.flavor, r.flavorCertain = r.opts.Cron, true
+	if r.flavor == "" && InPlace(r.src.Path) && r.src.Host != nil {
+		r.flavor = r.src.Host.Cron
 	}
-	if r.cron != "" {
+	if r.flavor != "" {
 		return
 	}
-	r.cron, r.certain = r.opts.Guess, false
+	r.flavor, r.flavorCertain = r.opts.Guess, false
 	for _, line := range lines {
 		line = strings.TrimSpace(line)
-		_, rest, err := cutSchedule(settleRandom(line))
-		_, then, _ := cutWord(rest)
-		flagged := flags.MatchString(rest) || judgeColumn(rest) == yes && flags.MatchString(then)
-		if strings.HasPrefix(line, "RANDOM_DELAY") || err == nil && (flagged || strings.Contains(line[:len(line)-len(rest)], "~")) {
-			r.cron, r.certain = Cronie, true
+		_, rest, err := cutSchedule(resolveRandomTimes(line))
+		_, afterUser, _ := cutWord(rest)
+		hasFlags := flagsPattern.MatchString(rest) || guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser)
+		if strings.HasPrefix(line, "RANDOM_DELAY") || err == nil && (hasFlags || strings.Contains(line[:len(line)-len(rest)], "~")) {
+			r.flavor, r.flavorCertain = Cronie, true
 		}
 	}
 }
 
-const ifDebian = " (if this crontab is from Debian or Ubuntu: --cron debian)"
+const debianHint = " (if this crontab is from Debian or Ubuntu: --cron debian)"
 
-// orElse says what to write where the cron was only guessed, by this host's.
-func (r *reader) orElse() string {
+// flavorHint returns a message suffix that tells the user how to select the other cron implementation. It returns ""
+// unless the implementation was only guessed.
+func (r *reader) flavorHint() string {
 	switch {
-	case r.certain:
+	case r.flavorCertain:
 		return ""
-	case r.cron == Debian:
+	case r.flavor == Debian:
 		return " (if this crontab is from Red Hat, SUSE or Arch: --cron cronie)"
 	}
-	return ifDebian
+	return debianHint
 }
 
 func (r *reader) cronName() string {
-	if r.cron == Debian {
+	if r.flavor == Debian {
 		return "Debian's cron"
 	}
 	return "cron"

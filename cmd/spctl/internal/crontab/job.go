@@ -7,12 +7,12 @@ import (
 	"strings"
 )
 
-// Job is a job as it will stand in a file.
+// Job is a converted job, ready to be written to a configuration file.
 type Job struct {
 	Name     string
-	File     string // the name of the file it belongs into, without its ending
+	File     string // name of the output file, without an extension
 	Comment  []string
-	From     []string // the lines that it was made of
+	From     []string // positions of the source lines, such as "/etc/crontab:3"
 	Schedule string
 	DayMatch string
 	Timezone string
@@ -24,52 +24,53 @@ type Job struct {
 	Every    string
 	Splay    string
 
-	about string
+	originalCommand string
 }
 
-// merge makes jobs of entries: lines that say the same on several machines become one.
-func merge(entries []entry, taken []string) (jobs []Job, notes []Note) {
+// mergeEntries converts entries to jobs. Identical entries on several machines become one job. No job gets a name in
+// reserved.
+func mergeEntries(entries []entry, reserved []string) (jobs []Job, notes []Note) {
 	index := map[string]int{}
-	names := namer{}
-	for _, name := range taken {
+	names := usedNames{}
+	for _, name := range reserved {
 		names[name] = true
 	}
 	for i := range entries {
 		e := &entries[i]
-		key := fmt.Sprintf("%q", []any{e.schedule.text, e.schedule.match, e.zone, e.user, e.command, e.env})
-		if at, ok := index[key]; ok {
-			j := &jobs[at]
+		key := fmt.Sprintf("%q", []any{e.schedule.expr, e.schedule.dayMatch, e.zone, e.user, e.command, e.env})
+		if jobIndex, ok := index[key]; ok {
+			j := &jobs[jobIndex]
 			if slices.Contains(j.Machines, e.source.Machine) {
 				notes = append(notes, Note{Source: e.source.Name, Line: e.line, Text: "says the same as " + j.From[0] + ": it is one job now"})
 				continue
 			}
 			j.Machines = append(j.Machines, e.source.Machine)
-			j.From = append(j.From, e.place())
+			j.From = append(j.From, e.position())
 			continue
 		}
 		index[key] = len(jobs)
-		jobs = append(jobs, e.job())
+		jobs = append(jobs, e.toJob())
 	}
 	for i := range jobs {
 		slices.Sort(jobs[i].Machines)
-		jobs[i].Name = names.name(jobs[i].about)
+		jobs[i].Name = names.reserveFor(jobs[i].originalCommand)
 	}
 	return jobs, notes
 }
 
-func (e *entry) place() string { return fmt.Sprintf("%s:%d", e.source.Name, e.line) }
+func (e *entry) position() string { return fmt.Sprintf("%s:%d", e.source.Name, e.line) }
 
-func (e *entry) job() Job {
+func (e *entry) toJob() Job {
 	j := Job{
-		File: fileOf(e.source), Comment: e.comment, From: []string{e.place()}, Schedule: e.schedule.text, DayMatch: e.schedule.match,
-		Timezone: e.zone, Machines: []string{e.source.Machine}, Command: e.command, User: e.user, about: e.about,
+		File: outputFileName(e.source), Comment: e.comment, From: []string{e.position()}, Schedule: e.schedule.expr, DayMatch: e.schedule.dayMatch,
+		Timezone: e.zone, Machines: []string{e.source.Machine}, Command: e.command, User: e.user, originalCommand: e.originalCommand,
 	}
 	for _, v := range e.env {
 		switch {
-		case v.Name == "SHELL" && slices.Contains(plainShells, v.Value):
+		case v.Name == "SHELL" && slices.Contains(defaultShells, v.Value):
 			continue
 		case v.Name == "HOME":
-			j.Cwd = v.Value // cron begins there
+			j.Cwd = v.Value // cron starts commands in $HOME
 		}
 		j.Env = append(j.Env, v)
 	}
@@ -77,10 +78,11 @@ func (e *entry) job() Job {
 	return j
 }
 
-// fileOf names the file for a crontab's jobs: the last part of its path, without endings.
-func fileOf(src *Source) string {
+// outputFileName returns the name of the file for a crontab's jobs. It is the base name of the crontab's path, without
+// extensions.
+func outputFileName(src *Source) string {
 	path := cmp.Or(src.Path, src.Name)
 	base := path[strings.LastIndexByte(path, '/')+1:]
 	base, _, _ = strings.Cut(base, ".")
-	return cmp.Or(slug(base), "crontab")
+	return cmp.Or(slugify(base), "crontab")
 }

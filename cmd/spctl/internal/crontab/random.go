@@ -9,44 +9,46 @@ import (
 	"strings"
 )
 
-// settleRandom puts a fixed time in the place of each random one (~), which cronie and OpenBSD draw whenever they read the crontab. It is drawn by the line's text,
-// so that equal lines of several machines stay one job.
-func settleRandom(body string) string {
+// resolveRandomTimes replaces each random time (~) in a line's schedule with a fixed one. Cronie and OpenBSD pick a new
+// value whenever they read the crontab. Here the line's text is the seed, so that identical lines on several machines
+// still become one job.
+func resolveRandomTimes(body string) string {
 	h := fnv.New64a()
 	h.Write([]byte(body)) //nolint:errcheck // it never fails
-	draw := rand.New(rand.NewPCG(h.Sum64(), 0))
-	rest, fields := body, make([]string, len(units))
-	for i, u := range units {
-		var cut bool
-		if fields[i], rest, cut = cutWord(rest); !cut {
+	rng := rand.New(rand.NewPCG(h.Sum64(), 0))
+	rest, fields := body, make([]string, len(fieldSpecs))
+	for i, spec := range fieldSpecs {
+		var found bool
+		if fields[i], rest, found = cutWord(rest); !found {
 			return body
 		}
-		fields[i] = u.settle(fields[i], draw)
+		fields[i] = spec.resolveRandom(fields[i], rng)
 	}
 	return strings.Join(fields, " ") + " " + rest
 }
 
-// settle leaves what can't be read as it is: then it is refused with the rest of the field.
-func (u unit) settle(field string, draw *rand.Rand) string {
+// resolveRandom replaces each random item (~) in field with a value drawn from rng. It leaves invalid items unchanged,
+// so that parsing the field rejects them later.
+func (f fieldSpec) resolveRandom(field string, rng *rand.Rand) string {
 	items := strings.Split(strings.ToLower(field), ",")
 	for i, item := range items {
-		span, step, stepped := strings.Cut(item, "/")
-		first, last, random := strings.Cut(span, "~")
-		low, err := u.value(cmp.Or(first, strconv.Itoa(u.low)))
-		if !random || err != nil {
+		span, step, hasStep := strings.Cut(item, "/")
+		first, last, isRandom := strings.Cut(span, "~")
+		low, err := f.parseValue(cmp.Or(first, strconv.Itoa(f.low)))
+		if !isRandom || err != nil {
 			continue
 		}
-		high, err := u.value(cmp.Or(last, strconv.Itoa(u.high)))
-		if u.high == 31 {
-			high = min(high, max(low, 28)) // a day that every month has
+		high, err := f.parseValue(cmp.Or(last, strconv.Itoa(f.high)))
+		if f.high == 31 {
+			high = min(high, max(low, 28)) // pick only days that every month has
 		}
 		if err != nil || low > high {
 			continue
 		}
-		if !stepped {
-			items[i] = strconv.Itoa(low + draw.IntN(high-low+1))
-		} else if by, err := strconv.Atoi(step); err == nil && by > 0 {
-			items[i] = fmt.Sprintf("%d-%d/%d", low+draw.IntN(min(by, high-low+1)), high, by)
+		if !hasStep {
+			items[i] = strconv.Itoa(low + rng.IntN(high-low+1))
+		} else if stepSize, err := strconv.Atoi(step); err == nil && stepSize > 0 {
+			items[i] = fmt.Sprintf("%d-%d/%d", low+rng.IntN(min(stepSize, high-low+1)), high, stepSize)
 		}
 	}
 	return strings.Join(items, ",")

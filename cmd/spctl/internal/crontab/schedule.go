@@ -11,21 +11,21 @@ import (
 	"github.com/syscollective/saltpeter/internal/cronexpr"
 )
 
-// schedule is when a line runs, as Saltpeter writes it.
+// schedule is the schedule of a crontab line, converted to Saltpeter's syntax.
 type schedule struct {
-	text  string // five fields or a macro
-	match string // day_match, where both days are restricted
-	days  string // what to say about that
+	expr         string // five fields or a macro
+	dayMatch     string // the job's day_match, set if both day fields are restricted
+	dayMatchNote string // a note for the user about dayMatch, or empty
 }
 
-// unit is one of a crontab's five fields.
-type unit struct {
+// fieldSpec describes one of the five time fields of a crontab line.
+type fieldSpec struct {
 	name      string
 	low, high int
-	names     string // of three letters each, for low and the following
+	names     string // concatenated three-letter names of the values, starting at low
 }
 
-var units = [5]unit{
+var fieldSpecs = [5]fieldSpec{
 	{"minute", 0, 59, ""},
 	{"hour", 0, 23, ""},
 	{"day of month", 1, 31, ""},
@@ -33,22 +33,23 @@ var units = [5]unit{
 	{"day of week", 0, 7, "sunmontuewedthufrisatsun"},
 }
 
-// macros that Saltpeter writes in another way, or not at all.
+// macros maps cron's schedule macros to their equivalents in Saltpeter.
 var macros = map[string]string{
 	"@yearly": "@yearly", "@annually": "@yearly", "@monthly": "@monthly", "@weekly": "@weekly", "@daily": "@daily", "@midnight": "@daily",
 	"@hourly": "@hourly", "@every_minute": "* * * * *",
 }
 
-// cutSchedule takes the schedule off a line that may begin with a dash (cronie: don't log this one) and have random times.
+// cutSchedule parses the schedule at the start of a line and returns the rest of the line. It also handles cronie's
+// extensions: random times, and a leading dash, which turns off logging for the line.
 func (r *reader) cutSchedule(body string) (s schedule, rest string, err error) {
 	body = strings.TrimPrefix(body, "-")
-	if r.cron != Debian || !r.certain {
-		body = settleRandom(body)
+	if r.flavor != Debian || !r.flavorCertain {
+		body = resolveRandomTimes(body)
 	}
 	return cutSchedule(body)
 }
 
-// cutSchedule takes the schedule off the beginning of a line.
+// cutSchedule parses the schedule at the start of a line and returns the rest of the line.
 func cutSchedule(body string) (s schedule, rest string, err error) {
 	if strings.HasPrefix(body, "@") {
 		word, rest, _ := cutWord(body)
@@ -59,120 +60,122 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 		case !ok:
 			return s, "", fmt.Errorf("cron does not know %s", word)
 		}
-		return schedule{text: text}, rest, nil
+		return schedule{expr: text}, rest, nil
 	}
 	var fields [5]string
 	rest = body
-	for i, u := range units {
-		var cut bool
-		fields[i], rest, cut = cutWord(rest)
-		if !cut {
-			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command", len(units))
+	for i, spec := range fieldSpecs {
+		var found bool
+		fields[i], rest, found = cutWord(rest)
+		if !found {
+			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command", len(fieldSpecs))
 		}
-		if fields[i], err = u.translate(fields[i]); err != nil {
+		if fields[i], err = spec.translate(fields[i]); err != nil {
 			return s, "", fmt.Errorf("cron never ran this line: %w", err)
 		}
 	}
-	s.text = strings.Join(fields[:], " ")
-	s.matchDays(body, fields)
+	s.expr = strings.Join(fields[:], " ")
+	s.setDayMatch(body, fields)
 	return s, rest, nil
 }
 
-// matchDays says how the two fields of days go together: cron takes days that match either, unless one of them begins with a star.
-func (s *schedule) matchDays(body string, fields [5]string) {
+// setDayMatch sets how the day of month and the day of week are combined. Cron runs a line on days that match either
+// field. If one of the fields begins with a star, both must match.
+func (s *schedule) setDayMatch(body string, fields [5]string) {
 	if fields[2] == "*" || fields[4] == "*" {
 		return
 	}
-	written := strings.Fields(body)
-	if strings.HasPrefix(written[2], "*") || strings.HasPrefix(written[4], "*") {
-		s.match = "and"
+	original := strings.Fields(body)
+	if strings.HasPrefix(original[2], "*") || strings.HasPrefix(original[4], "*") {
+		s.dayMatch = "and"
 		return
 	}
-	s.match = "or"
-	s.days = fmt.Sprintf("runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: and would require both", written[2], written[4])
+	s.dayMatch = "or"
+	s.dayMatchNote = fmt.Sprintf("runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: and would require both", original[2], original[4])
 }
 
-// translate gives a field as Saltpeter takes it: as it is written, if the two agree on that, else as the values that cron makes of it.
-func (u unit) translate(field string) (string, error) {
-	set, err := u.values(strings.ToLower(field))
+// translate converts a field to Saltpeter's syntax. A field that Saltpeter supports is only lowercased. Any other field
+// is expanded to the list of values that it selects under cron.
+func (f fieldSpec) translate(field string) (string, error) {
+	set, err := f.parseSet(strings.ToLower(field))
 	if err != nil {
-		return "", fmt.Errorf("bad %s %q: %w", u.name, field, err)
+		return "", fmt.Errorf("bad %s %q: %w", f.name, field, err)
 	}
-	if u.accepted(strings.ToLower(field)) {
+	if f.isSupported(strings.ToLower(field)) {
 		return strings.ToLower(field), nil
 	}
-	return u.list(set), nil
+	return f.formatSet(set), nil
 }
 
-// accepted reports whether Saltpeter reads a field. Where it does, it reads what cron reads.
-func (u unit) accepted(field string) bool {
+// isSupported reports whether Saltpeter can parse field. If it can, the field means the same as under cron.
+func (f fieldSpec) isSupported(field string) bool {
 	fields := []string{"*", "*", "*", "*", "*"}
-	fields[slices.Index(units[:], u)] = field
+	fields[slices.Index(fieldSpecs[:], f)] = field
 	_, _, err := cronexpr.Parse(strings.Join(fields, " "), cronexpr.Options{})
 	return err == nil
 }
 
-// values gives what cron makes of a field, as a bit for each value.
-func (u unit) values(field string) (set uint64, err error) {
+// parseSet parses field the way cron does. It returns a bit set of the selected values.
+func (f fieldSpec) parseSet(field string) (set uint64, err error) {
 	for item := range strings.SplitSeq(field, ",") {
-		span, step, stepped := strings.Cut(item, "/")
+		span, step, hasStep := strings.Cut(item, "/")
 		first, last, isRange := strings.Cut(span, "-")
 		if strings.Contains(span, "~") {
 			return 0, errors.New("this random value (~) is not valid, and Debian's cron supports none")
 		}
 		if span == "*" {
-			first, last, isRange = strconv.Itoa(u.low), strconv.Itoa(u.high), true
+			first, last, isRange = strconv.Itoa(f.low), strconv.Itoa(f.high), true
 		}
-		from, err := u.value(first)
+		from, err := f.parseValue(first)
 		if err != nil {
 			return 0, err
 		}
-		to, by := from, 1
+		to, stepSize := from, 1
 		if isRange {
-			if to, err = u.value(last); err != nil {
+			if to, err = f.parseValue(last); err != nil {
 				return 0, err
 			}
 		}
-		if stepped {
-			if by, err = strconv.Atoi(step); err != nil || by < 1 || !isRange {
+		if hasStep {
+			if stepSize, err = strconv.Atoi(step); err != nil || stepSize < 1 || !isRange {
 				return 0, fmt.Errorf("the step in %q needs a range before it, and a number above 0", item)
 			}
 		}
 		if from > to {
 			return 0, fmt.Errorf("the range %q goes backwards", span)
 		}
-		for v := from; v <= to; v += by {
+		for v := from; v <= to; v += stepSize {
 			set |= 1 << v
 		}
 	}
 	return set, nil
 }
 
-func (u unit) value(text string) (int, error) {
-	if i := strings.Index(u.names, text); len(text) == 3 && i >= 0 && i%3 == 0 {
-		return u.low + i/3, nil
+func (f fieldSpec) parseValue(text string) (int, error) {
+	if i := strings.Index(f.names, text); len(text) == 3 && i >= 0 && i%3 == 0 {
+		return f.low + i/3, nil
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < u.low || n > u.high || text[0] == '+' {
-		return 0, fmt.Errorf("%q is not from %d to %d", text, u.low, u.high)
+	if err != nil || n < f.low || n > f.high || text[0] == '+' {
+		return 0, fmt.Errorf("%q is not from %d to %d", text, f.low, f.high)
 	}
 	return n, nil
 }
 
-// list writes values out, with ranges for those in a row.
-func (u unit) list(set uint64) string {
-	if u.names != "" && u.high == 7 && set&(1<<7) != 0 { // Sunday has two numbers
+// formatSet formats a bit set as a comma-separated list, using ranges for consecutive values.
+func (f fieldSpec) formatSet(set uint64) string {
+	if f.names != "" && f.high == 7 && set&(1<<7) != 0 { // Sunday is both 0 and 7
 		set = set&^(1<<7) | 1
 	}
-	high := u.high
+	high := f.high
 	if high == 7 {
 		high = 6
 	}
-	if bits.OnesCount64(set) == high-u.low+1 {
+	if bits.OnesCount64(set) == high-f.low+1 {
 		return "*"
 	}
 	var parts []string
-	for v := u.low; v <= high; v++ {
+	for v := f.low; v <= high; v++ {
 		if set&(1<<v) == 0 {
 			continue
 		}

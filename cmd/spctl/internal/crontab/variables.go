@@ -9,11 +9,12 @@ import (
 	"github.com/syscollective/saltpeter/internal/script"
 )
 
-// assignment reads NAME = value: quotes around either go, and nothing is expanded.
-func assignment(body string) (name, value string, ok bool) {
+// parseAssignment parses a line of the form NAME = value. It removes quotes around the name or the value, and does not
+// expand variables.
+func parseAssignment(body string) (name, value string, ok bool) {
 	var rest string
-	if q := body[0]; q == '"' || q == '\'' {
-		end := strings.IndexByte(body[1:], q)
+	if quote := body[0]; quote == '"' || quote == '\'' {
+		end := strings.IndexByte(body[1:], quote)
 		if end < 0 {
 			return "", "", false
 		}
@@ -35,56 +36,57 @@ func assignment(body string) (name, value string, ok bool) {
 	return name, value, name != ""
 }
 
-// assign takes a variable into account, for the lines below it.
-func (r *reader) assign(line int, name, value string) {
+// setVariable applies a variable assignment to the lines below it.
+func (r *reader) setVariable(line int, name, value string) {
 	if _, comment, found := strings.Cut(value, " #"); found {
-		r.note(line, false, "%s ends with what looks like a comment (#%s): it is part of the value, as under cron", name, comment)
+		r.addNote(line, false, "%s ends with what looks like a comment (#%s): it is part of the value, as under cron", name, comment)
 	}
 	switch name {
 	case "CRON_TZ":
-		r.assignZone(line, value)
+		r.setZone(line, value)
 	case "MAILTO":
-		if value != "" && !slices.Contains(r.unmailed, value) {
-			r.unmailed = append(r.unmailed, value)
-			r.note(line, false, "no mail is sent any more (MAILTO=%s): spctl logs JOB shows a job's output", value)
+		if value != "" && !slices.Contains(r.reportedMailTo, value) {
+			r.reportedMailTo = append(r.reportedMailTo, value)
+			r.addNote(line, false, "no mail is sent any more (MAILTO=%s): spctl logs JOB shows a job's output", value)
 		}
 	case "MAILFROM", "CONTENT_TYPE", "CONTENT_TRANSFER_ENCODING":
-		r.note(line, false, "%s is left out: it only affects cron's mail", name)
+		r.addNote(line, false, "%s is left out: it only affects cron's mail", name)
 	case "LOGNAME", "USER":
-		r.note(line, false, "%s is left out: it always names the user that runs the job", name)
+		r.addNote(line, false, "%s is left out: it always names the user that runs the job", name)
 	case "RANDOM_DELAY":
-		r.note(line, false, "the random delay of up to %s minutes is not carried over: splay: %sm spreads the starts", value, value)
+		r.addNote(line, false, "the random delay of up to %s minutes is not carried over: splay: %sm spreads the starts", value, value)
 	default:
-		others := func(other string) bool {
+		isDefined := func(other string) bool {
 			return slices.ContainsFunc(r.env, func(v Variable) bool { return v.Name == other })
 		}
-		if found, _ := script.Unexpanded(name, value, others); found != "" {
-			r.note(line, false, "%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out", name, found)
+		if found, _ := script.Unexpanded(name, value, isDefined); found != "" {
+			r.addNote(line, false, "%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out", name, found)
 		}
 		r.env = slices.DeleteFunc(r.env, func(v Variable) bool { return v.Name == name })
 		r.env = append(r.env, Variable{name, value})
 	}
 }
 
-// assignZone takes CRON_TZ into account, which Debian's cron doesn't. Where the cron is only guessed, the zone that a person named counts, and else this one: whoever
-// wrote it meant it.
-func (r *reader) assignZone(line int, value string) {
-	if r.cron == Debian && (r.certain || r.opts.Zone != "") {
-		r.note(line, false, "CRON_TZ=%s is left out: Debian's cron ignores it, and the jobs below run in %s, as they did%s", value, cmp.Or(r.zone, "UTC"), r.orElse())
+// setZone applies CRON_TZ to the lines below it. Debian's cron ignores CRON_TZ, so setZone does too if the crontab is
+// known to be Debian's. If Debian is only a guess, Options.Zone takes priority. Without that option CRON_TZ applies,
+// because the crontab's author intended it to.
+func (r *reader) setZone(line int, value string) {
+	if r.flavor == Debian && (r.flavorCertain || r.opts.Zone != "") {
+		r.addNote(line, false, "CRON_TZ=%s is left out: Debian's cron ignores it, and the jobs below run in %s, as they did%s", value, cmp.Or(r.zone, "UTC"), r.flavorHint())
 		return
 	}
 	if _, err := cronexpr.LoadLocation(value); err != nil {
-		r.note(line, false, "CRON_TZ: there is no time zone %q; the jobs below stay in %s", value, cmp.Or(r.zone, "UTC"))
+		r.addNote(line, false, "CRON_TZ: there is no time zone %q; the jobs below stay in %s", value, cmp.Or(r.zone, "UTC"))
 		return
 	}
-	r.zone = zoneOf(value)
-	if !r.certain {
-		r.note(line, false, "the jobs below run in %s: Debian's cron would ignore CRON_TZ%s", value, ifDebian)
+	r.zone = normalizeZone(value)
+	if !r.flavorCertain {
+		r.addNote(line, false, "the jobs below run in %s: Debian's cron would ignore CRON_TZ%s", value, debianHint)
 	}
 }
 
-// zoneOf gives a zone as a job has it: none for UTC, the default, by whatever name.
-func zoneOf(name string) string {
+// normalizeZone returns the timezone value for a job. That is "" for UTC and its aliases, because UTC is the default.
+func normalizeZone(name string) string {
 	if slices.Contains([]string{"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal"}, name) {
 		return ""
 	}

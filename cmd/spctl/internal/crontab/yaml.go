@@ -8,18 +8,18 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// YAML writes jobs as a configuration file. Every text is quoted where YAML would read it as something else.
+// YAML encodes jobs as a configuration file. It quotes strings that YAML would otherwise parse as another type.
 func YAML(jobs []Job) ([]byte, error) {
 	var out bytes.Buffer
 	for i := range jobs {
 		if i > 0 {
 			out.WriteByte('\n')
 		}
-		key := text(jobs[i].Name)
-		key.HeadComment = jobs[i].remarks()
+		key := stringNode(jobs[i].Name)
+		key.HeadComment = jobs[i].headComment()
 		enc := yaml.NewEncoder(&out)
 		enc.SetIndent(2)
-		if err := enc.Encode(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].node()}}); err != nil {
+		if err := enc.Encode(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].yamlNode()}}); err != nil {
 			return nil, fmt.Errorf("write job %s as YAML: %w", jobs[i].Name, err)
 		}
 		if err := enc.Close(); err != nil {
@@ -29,8 +29,9 @@ func YAML(jobs []Job) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-// remarks is the comment above a job: what stood above its line, and where that was.
-func (j *Job) remarks() string {
+// headComment returns the comment to write above the job. It has the job's source position, followed by the comments
+// above the original line.
+func (j *Job) headComment() string {
 	from := j.From[0]
 	if n := len(j.From) - 1; n > 0 {
 		from += fmt.Sprintf(" and %d more", n)
@@ -39,46 +40,48 @@ func (j *Job) remarks() string {
 	return "# " + strings.Join(lines, "\n# ")
 }
 
-func (j *Job) node() *yaml.Node {
-	m := &yaml.Node{Kind: yaml.MappingNode}
-	add := func(key string, v *yaml.Node) { m.Content = append(m.Content, text(key), v) }
-	maybe := func(key, value string) {
+func (j *Job) yamlNode() *yaml.Node {
+	mapping := &yaml.Node{Kind: yaml.MappingNode}
+	add := func(key string, v *yaml.Node) { mapping.Content = append(mapping.Content, stringNode(key), v) }
+	addIfSet := func(key, value string) {
 		if value != "" {
-			add(key, text(value))
+			add(key, stringNode(value))
 		}
 	}
-	quoted := func(s string) *yaml.Node { n := text(s); n.Style = yaml.SingleQuotedStyle; return n }
+	quoted := func(s string) *yaml.Node { n := stringNode(s); n.Style = yaml.SingleQuotedStyle; return n }
 	add("schedule", quoted(j.Schedule))
-	maybe("every", j.Every)
-	maybe("day_match", j.DayMatch)
-	maybe("splay", j.Splay)
-	maybe("timezone", j.Timezone)
+	addIfSet("every", j.Every)
+	addIfSet("day_match", j.DayMatch)
+	addIfSet("splay", j.Splay)
+	addIfSet("timezone", j.Timezone)
 	if len(j.Machines) == 1 {
-		add("targets", text(j.Machines[0]))
+		add("targets", stringNode(j.Machines[0]))
 	} else {
 		list := &yaml.Node{Kind: yaml.SequenceNode}
 		for _, machine := range j.Machines {
-			list.Content = append(list.Content, text(machine))
+			list.Content = append(list.Content, stringNode(machine))
 		}
 		add("targets", list)
-		add("target_type", text("list"))
+		add("target_type", stringNode("list"))
 	}
-	command := text(j.Command)
+	command := stringNode(j.Command)
 	if strings.Contains(j.Command, "\n") {
 		command.Style = yaml.LiteralStyle
 	}
 	add("command", command)
-	maybe("user", j.User)
-	maybe("cwd", j.Cwd)
+	addIfSet("user", j.User)
+	addIfSet("cwd", j.Cwd)
 	if len(j.Env) > 0 {
 		env := &yaml.Node{Kind: yaml.MappingNode}
 		for _, v := range j.Env {
-			env.Content = append(env.Content, text(v.Name), text(v.Value))
+			env.Content = append(env.Content, stringNode(v.Name), stringNode(v.Value))
 		}
 		add("env", env)
 	}
 	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as before"})
-	return m
+	return mapping
 }
 
-func text(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s} }
+func stringNode(s string) *yaml.Node {
+	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
+}

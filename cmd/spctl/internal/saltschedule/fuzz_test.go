@@ -9,7 +9,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// FuzzConvert checks that no text causes a panic, and that each converted job has a valid schedule.
+// FuzzConvert checks that no input causes a panic, and that each converted job has a valid schedule.
 func FuzzConvert(f *testing.F) {
 	for _, job := range []string{
 		"function: cmd.run, args: [date], kwargs: {runas: root, env: {A: 1}}, minutes: 30, splay: {start: 1, end: 9}",

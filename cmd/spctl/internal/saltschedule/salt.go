@@ -1,8 +1,9 @@
-// Package saltschedule makes Saltpeter's jobs of what Salt's own scheduler runs: the key `schedule` of pillars, minions and masters, and what
-// `schedule.list` answers. It is pure: no files, no clock.
+// Package saltschedule converts the entries of Salt's own scheduler to Saltpeter jobs. [Convert] accepts the `schedule`
+// key of a pillar, minion or master configuration, and the output of `schedule.list`. The package reads no files and no
+// clock, and starts no goroutines.
 //
-// What Salt would run becomes a job that runs the same function on the same machines, at the same times or the nearest that a schedule can say. What
-// can't be carried over is named.
+// Each entry becomes a job that runs the same function on the same machines. It runs at the same times, or at the
+// closest times that a Saltpeter schedule can express. Anything that can't be converted is reported in a note.
 package saltschedule
 
 import (
@@ -20,22 +21,24 @@ import (
 	"github.com/syscollective/saltpeter/cmd/spctl/internal/crontab"
 )
 
-// Source is one text with schedules.
+// Source is one YAML or JSON document that contains Salt schedules.
 type Source struct {
-	Name    string // as it is shown
-	Targets string // where its jobs run; empty = all minions. What schedule.list says has the minions' names
-	Zone    string // in which its times are meant; empty = UTC
+	Name string // the name shown in notes
+	// Targets selects the minions that run the jobs. Empty means all minions. It is ignored for the output of
+	// schedule.list, which names the minions itself.
+	Targets string
+	Zone    string // time zone of the schedules; empty means UTC
 	Text    []byte
-	Master  bool // it is a master's: its functions are runners
+	Master  bool // the schedule belongs to a Salt master, so its functions are runners
 }
 
-// Options are what the texts can't say themselves.
+// Options holds the conversion settings that can't be derived from the sources.
 type Options struct {
-	Today time.Time // from which a number of days is counted
-	Taken []string  // names that the jobs must not have
+	Today time.Time // start date for intervals of several days
+	Taken []string  // job names that are already in use
 }
 
-// entry is a job of Salt's scheduler on some machines.
+// entry is one job in a Salt schedule, with the machines that run it.
 type entry struct {
 	src     *Source
 	name    string
@@ -43,81 +46,82 @@ type entry struct {
 	fields  map[string]any
 }
 
-// converter gathers jobs and notes.
+// converter accumulates the jobs and notes of one call of Convert.
 type converter struct {
 	Options
-	names map[string]bool
-	jobs  []crontab.Job
-	notes []crontab.Note
+	usedNames map[string]bool
+	jobs      []crontab.Job
+	notes     []crontab.Note
 }
 
-// Convert makes jobs. Equal ones of several minions become one.
-func Convert(sources []Source, o Options) ([]crontab.Job, []crontab.Note) {
-	c := &converter{Options: o, names: make(map[string]bool)}
-	for _, name := range o.Taken {
-		c.names[name] = true
+// Convert converts Salt schedules to jobs. Identical entries on several minions become one job.
+func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note) {
+	c := &converter{Options: opts, usedNames: make(map[string]bool)}
+	for _, name := range opts.Taken {
+		c.usedNames[name] = true
 	}
 	var entries []*entry
 	for i := range sources {
-		entries = append(entries, c.read(&sources[i])...)
+		entries = append(entries, c.readSource(&sources[i])...)
 	}
-	for _, e := range merge(entries) {
-		c.convert(e)
+	for _, e := range mergeEntries(entries) {
+		c.convertEntry(e)
 	}
 	return c.jobs, c.notes
 }
 
-func (c *converter) note(e *entry, left bool, format string, args ...any) {
-	c.notes = append(c.notes, crontab.Note{Source: e.src.Name, Left: left, Text: e.name + ": " + fmt.Sprintf(format, args...)})
+func (c *converter) addNote(e *entry, skipped bool, format string, args ...any) {
+	c.notes = append(c.notes, crontab.Note{Source: e.src.Name, Left: skipped, Text: e.name + ": " + fmt.Sprintf(format, args...)})
 }
 
-// read finds the jobs of a text.
-func (c *converter) read(src *Source) (list []*entry) {
-	left := func(format string, args ...any) {
+// readSource parses src and returns its schedule entries. It adds a note for each part that it skips.
+func (c *converter) readSource(src *Source) (entries []*entry) {
+	noteSkipped := func(format string, args ...any) {
 		c.notes = append(c.notes, crontab.Note{Source: src.Name, Left: true, Text: fmt.Sprintf(format, args...)})
 	}
 	if bytes.Contains(src.Text, []byte("{%")) || bytes.Contains(src.Text, []byte("{{")) {
-		left("is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
+		noteSkipped("is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
 		return nil
 	}
-	var top map[string]any
-	if err := yaml.Unmarshal(src.Text, &top); err != nil {
-		left("%v", err)
+	var document map[string]any
+	if err := yaml.Unmarshal(src.Text, &document); err != nil {
+		noteSkipped("%v", err)
 		return nil
 	}
-	take := func(targets string, found map[string]any) {
-		if on, ok := found["enabled"].(bool); ok && !on {
-			left("%s: the whole schedule is disabled", targets)
+	addSchedule := func(targets string, schedule map[string]any) {
+		if enabled, ok := schedule["enabled"].(bool); ok && !enabled {
+			noteSkipped("%s: the whole schedule is disabled", targets)
 			return
 		}
-		list = append(list, jobsOf(src, targets, found)...)
+		entries = append(entries, entriesOf(src, targets, schedule)...)
 	}
-	if found, ok := schedules(top); ok {
-		take(cmp.Or(src.Targets, "*"), found)
-		return list
+	if schedule, ok := findSchedule(document); ok {
+		addSchedule(cmp.Or(src.Targets, "*"), schedule)
+		return entries
 	}
-	for _, minion := range slices.Sorted(maps.Keys(top)) {
-		found, ok := answered(top[minion])
+	for _, minion := range slices.Sorted(maps.Keys(document)) {
+		schedule, ok := parseListResponse(document[minion])
 		if !ok {
-			if _, state := top[minion].(map[string]any); state {
-				left("%s: has no schedule; for a state, import its result: salt MINION schedule.list --out=json", minion)
+			if _, isState := document[minion].(map[string]any); isState {
+				noteSkipped("%s: has no schedule; for a state, import its result: salt MINION schedule.list --out=json", minion)
 				continue
 			}
-			left("%s: has no schedule: %.80v", minion, top[minion])
+			noteSkipped("%s: has no schedule: %.80v", minion, document[minion])
 			continue
 		}
-		take(minion, found)
+		addSchedule(minion, schedule)
 	}
-	if len(top) == 0 {
-		left("has no schedule")
+	if len(document) == 0 {
+		noteSkipped("has no schedule")
 	}
-	return list
+	return entries
 }
 
-// schedules gives the jobs of a mapping: below its key schedule, or as it is.
-func schedules(m map[string]any) (map[string]any, bool) {
-	if in, ok := m["schedule"].(map[string]any); ok {
-		return in, true
+// findSchedule returns the schedule in m. That is the value of its "schedule" key, or m itself if m contains jobs. It
+// returns false if there is neither.
+func findSchedule(m map[string]any) (map[string]any, bool) {
+	if inner, ok := m["schedule"].(map[string]any); ok {
+		return inner, true
 	}
 	for _, v := range m {
 		if job, ok := v.(map[string]any); ok {
@@ -129,8 +133,9 @@ func schedules(m map[string]any) (map[string]any, bool) {
 	return nil, false
 }
 
-// answered reads what schedule.list says for one minion: a mapping, or YAML in a text.
-func answered(v any) (map[string]any, bool) {
+// parseListResponse returns the schedule in one minion's response to schedule.list. The response is either a map or a
+// string that contains YAML.
+func parseListResponse(v any) (map[string]any, bool) {
 	if text, ok := v.(string); ok {
 		var m map[string]any
 		if yaml.Unmarshal([]byte(text), &m) != nil {
@@ -142,45 +147,46 @@ func answered(v any) (map[string]any, bool) {
 	if !ok {
 		return nil, false
 	}
-	if in, there := m["schedule"]; there && (in == nil || len(m) == 1) {
-		m, _ = in.(map[string]any)
+	if inner, hasKey := m["schedule"]; hasKey && (inner == nil || len(m) == 1) {
+		m, _ = inner.(map[string]any)
 		return m, true
 	}
 	for _, v := range m {
-		if _, job := v.(map[string]any); job {
-			return schedules(m)
+		if _, isJob := v.(map[string]any); isJob {
+			return findSchedule(m)
 		}
 	}
-	return nil, true // the minion has none
+	return nil, true // the minion's schedule is empty
 }
 
-// jobsOf lists jobs by name, without those that Salt has for itself.
-func jobsOf(src *Source, targets string, found map[string]any) (list []*entry) {
-	for _, name := range slices.Sorted(maps.Keys(found)) {
-		if fields, ok := found[name].(map[string]any); ok && !strings.HasPrefix(name, "__") {
-			list = append(list, &entry{src: src, name: name, targets: []string{targets}, fields: fields})
+// entriesOf returns the entries of a schedule, sorted by name. It omits Salt's internal jobs, whose names begin with
+// "__".
+func entriesOf(src *Source, targets string, schedule map[string]any) (entries []*entry) {
+	for _, name := range slices.Sorted(maps.Keys(schedule)) {
+		if fields, ok := schedule[name].(map[string]any); ok && !strings.HasPrefix(name, "__") {
+			entries = append(entries, &entry{src: src, name: name, targets: []string{targets}, fields: fields})
 		}
 	}
-	return list
+	return entries
 }
 
-// merge makes one entry of those that say the same on several machines.
-func merge(entries []*entry) (out []*entry) {
+// mergeEntries combines identical entries of several machines into one entry that targets all of them.
+func mergeEntries(entries []*entry) (merged []*entry) {
 	index := make(map[string]*entry)
 	for _, e := range entries {
-		told, err := json.Marshal(e.fields)
-		if err != nil { // a mapping whose keys are no texts
-			told = fmt.Appendf(nil, "%v", e.fields)
+		encoded, err := json.Marshal(e.fields)
+		if err != nil { // the entry has a map with non-string keys
+			encoded = fmt.Appendf(nil, "%v", e.fields)
 		}
-		key := fmt.Sprintf("%s %s %v %s", e.name, e.src.Zone, e.src.Master, told)
-		if known := index[key]; known != nil {
-			if !slices.Contains(known.targets, e.targets[0]) {
-				known.targets = append(known.targets, e.targets[0])
+		key := fmt.Sprintf("%s %s %v %s", e.name, e.src.Zone, e.src.Master, encoded)
+		if existing := index[key]; existing != nil {
+			if !slices.Contains(existing.targets, e.targets[0]) {
+				existing.targets = append(existing.targets, e.targets[0])
 			}
 			continue
 		}
 		index[key] = e
-		out = append(out, e)
+		merged = append(merged, e)
 	}
-	return out
+	return merged
 }

@@ -10,24 +10,25 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// converted gives the jobs as YAML and the notes, for a pillar.
-func converted(t *testing.T, text string) (jobs, notes string) {
+// convertPillar converts text and returns the jobs as YAML and the notes as lines. It also checks that the YAML is a
+// valid configuration.
+func convertPillar(t *testing.T, text string) (jobs, notes string) {
 	t.Helper()
-	list, all := Convert([]Source{{Name: "p.sls", Targets: "web-*", Text: []byte(text)}}, Options{Today: time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)})
-	yaml, err := crontab.YAML(list)
+	jobList, noteList := Convert([]Source{{Name: "p.sls", Targets: "web-*", Text: []byte(text)}}, Options{Today: time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)})
+	yaml, err := crontab.YAML(jobList)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range all {
+	for _, n := range noteList {
 		notes += n.String() + "\n"
 	}
-	if r := config.Parse([]config.File{{Name: "a.yaml", Data: yaml}}); len(list) > 0 && !r.OK() {
+	if r := config.Parse([]config.File{{Name: "a.yaml", Data: yaml}}); len(jobList) > 0 && !r.OK() {
 		t.Errorf("%s\nmakes what is no configuration: %s\n%s", text, r, yaml)
 	}
 	return string(yaml), notes
 }
 
-func TestTimes(t *testing.T) {
+func TestConvertSchedules(t *testing.T) {
 	for job, want := range map[string]string{
 		"seconds: 10":                "'*/10 * * * * *'",
 		"minutes: 30":                "'*/30 * * * *'",
@@ -53,13 +54,13 @@ func TestTimes(t *testing.T) {
 		"minutes: 5, splay: {start: 10, end: 90}":                       "splay: 1m30s",
 		"hours: 1, splay: 600":                                          "splay: 10m",
 	} {
-		if jobs, notes := converted(t, "schedule: {j: {function: test.ping, "+job+"}}"); !strings.Contains(jobs, want) {
+		if jobs, notes := convertPillar(t, "schedule: {j: {function: test.ping, "+job+"}}"); !strings.Contains(jobs, want) {
 			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
 		}
 	}
 }
 
-func TestCommands(t *testing.T) {
+func TestConvertCommands(t *testing.T) {
 	for job, want := range map[string]string{
 		"function: state.apply": "command: salt-call --retcode-passthrough state.apply\n",
 		"function: state.sls, args: [httpd, 'yes', '12', 3], kwargs: {test: True, saltenv: dev}": `state.sls httpd '"yes"' '"12"' 3 saltenv=dev test=true`,
@@ -69,14 +70,14 @@ func TestCommands(t *testing.T) {
 		"function: cmd.run, args: [x], kwargs: {stdin: y}":                                       "salt-call --retcode-passthrough cmd.run x 'stdin=\"y\"'",
 		"function: test.arg, args: [\"it's\", a=b]":                                              `test.arg '"it'\''s"' '"a=b"'`,
 	} {
-		if jobs, notes := converted(t, "schedule: {j: {minutes: 1, "+job+"}}"); !strings.Contains(jobs, want) {
+		if jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+job+"}}"); !strings.Contains(jobs, want) {
 			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
 		}
 	}
 }
 
-// What can't be carried over, or is another thing now, is named.
-func TestNotes(t *testing.T) {
+// Anything that can't be converted, or that behaves differently afterward, is reported in a note.
+func TestConvertNotes(t *testing.T) {
 	for text, want := range map[string]string{
 		"schedule: {j: {function: a.b, minutes: 50}}":                                             "ran every 50m; the closest regular schedule runs every 1h",
 		"schedule: {j: {function: a.b, minutes: 1, enabled: False}}":                              "j: is disabled",
@@ -91,30 +92,32 @@ func TestNotes(t *testing.T) {
 		"a: [":                                                                                    "p.sls",
 		"web-1: Minion did not return":                                                            "web-1: has no schedule",
 	} {
-		if _, notes := converted(t, text); !strings.Contains(notes, want) {
+		if _, notes := convertPillar(t, text); !strings.Contains(notes, want) {
 			t.Errorf("%s gives the notes\n%s, want %q", text, notes, want)
 		}
 	}
 }
 
-// Minions that say the same share a job, whichever way schedule.list has written its answer. Salt's own jobs are none of people's.
-func TestMinionsThatSayTheSame(t *testing.T) {
-	const one = `"schedule": {"patch": {"function": "state.apply", "hours": 1, "name": "patch"}, "__mine_interval": {"function": "mine.update", "minutes": 60}}`
-	jobs, notes := converted(t, `{"web-2": {`+one+`}, "web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n", "web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
+// Minions with identical entries share a job, whichever format schedule.list used for its response. Salt's internal
+// jobs are not converted.
+func TestConvertMergesIdenticalEntries(t *testing.T) {
+	const sharedSchedule = `"schedule": {"patch": {"function": "state.apply", "hours": 1, "name": "patch"}, "__mine_interval": {"function": "mine.update", "minutes": 60}}`
+	jobs, notes := convertPillar(t, `{"web-2": {`+sharedSchedule+`}, "web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n", "web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
 		"web-5": {}, "web-6": {"enabled": true}, "web-7": {"enabled": false, "patch": {"function": "a.b", "hours": 3}}, "web-8": {"patch": {"function": "state.apply", "hours": 2}}}`)
 	if strings.Count(jobs, "schedule:") != 2 || !strings.Contains(jobs, "targets:\n    - web-1\n    - web-2\n") || !strings.Contains(jobs, "patch-2:") || !strings.Contains(jobs, "- web-8") || notes != "p.sls: web-7: the whole schedule is disabled\n" {
 		t.Errorf("%s\n%s", jobs, notes)
 	}
 }
 
-// testdata/schedule.list.json is what Salt 3007.14 printed for a minion with a schedule in its configuration: salt '*' schedule.list return_yaml=False
-// show_all=True --out=json --static.
-func TestAnswerOfSalt(t *testing.T) {
+// testdata/schedule.list.json is the output of Salt 3007.14 for a minion with a schedule in its configuration:
+//
+//	salt '*' schedule.list return_yaml=False show_all=True --out=json --static
+func TestConvertRealScheduleList(t *testing.T) {
 	text, err := os.ReadFile("testdata/schedule.list.json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	jobs, notes := converted(t, string(text))
+	jobs, notes := convertPillar(t, string(text))
 	for name, want := range map[string]string{
 		"disk":      "schedule: '*/2 * * * *'\n  targets: web-1\n  command: df -h / | tail -1\n  user: nobody\n  env:\n    LC_ALL: C\n",
 		"highstate": "schedule: '*/30 * * * *'\n  splay: 1m\n  targets: web-1\n  command: salt-call --retcode-passthrough state.apply\n",
@@ -134,9 +137,9 @@ func TestAnswerOfSalt(t *testing.T) {
 	}
 }
 
-func TestMastersRunRunners(t *testing.T) {
-	list, _ := Convert([]Source{{Name: "master", Targets: "salt-1", Master: true, Text: []byte("schedule: {o: {function: state.orchestrate, args: [orch.x], hours: 1}}")}}, Options{})
-	if len(list) != 1 || list[0].Command != "salt-run state.orchestrate orch.x" || list[0].Splay != "" {
-		t.Errorf("%+v", list)
+func TestConvertMasterUsesSaltRun(t *testing.T) {
+	jobs, _ := Convert([]Source{{Name: "master", Targets: "salt-1", Master: true, Text: []byte("schedule: {o: {function: state.orchestrate, args: [orch.x], hours: 1}}")}}, Options{})
+	if len(jobs) != 1 || jobs[0].Command != "salt-run state.orchestrate orch.x" || jobs[0].Splay != "" {
+		t.Errorf("%+v", jobs)
 	}
 }

@@ -14,124 +14,128 @@ import (
 	"github.com/syscollective/saltpeter/internal/units"
 )
 
-// timing is when a job is due.
+// timing is the schedule of a converted job.
 type timing struct {
-	expr, match, every string
-	pause              time.Duration // between two starts, where Salt counted it from the minion's own; else 0
+	expr, dayMatch, every string
+	// interval is the time between two starts if Salt counted it from the minion's startup, and 0 for fixed times.
+	interval time.Duration
 }
 
-// times gives the schedules of an entry: several where it has a list of times.
-func (c *converter) times(e *entry) ([]timing, error) {
+// timings returns the schedules for e. There can be several if e has a list of times.
+func (c *converter) timings(e *entry) ([]timing, error) {
 	if e.fields["cron"] != nil || e.fields["when"] != nil || e.fields["once"] != nil {
 		for _, key := range []string{"range", "skip_during_range"} {
 			if e.fields[key] != nil {
-				c.note(e, false, "%s has no effect on fixed times", key)
+				c.addNote(e, false, "%s has no effect on fixed times", key)
 			}
 		}
 	}
 	switch {
 	case e.fields["cron"] != nil:
-		t, err := cronTime(fmt.Sprint(e.fields["cron"]))
+		t, err := cronTiming(fmt.Sprint(e.fields["cron"]))
 		return []timing{t}, err
 	case e.fields["when"] != nil:
-		return whenTimes(e.fields["when"])
+		return whenTimings(e.fields["when"])
 	case e.fields["once"] != nil:
-		t, err := onceTime(fmt.Sprint(e.fields["once"]))
+		t, err := onceTiming(fmt.Sprint(e.fields["once"]))
 		return []timing{t}, err
 	}
-	pause := time.Duration(0)
+	interval := time.Duration(0)
 	for unit, length := range map[string]time.Duration{"seconds": time.Second, "minutes": time.Minute, "hours": time.Hour, "days": 24 * time.Hour} {
-		if v, there := e.fields[unit]; there {
-			n, ok := number(v)
+		if v, present := e.fields[unit]; present {
+			n, ok := toNumber(v)
 			if !ok || n < 0 || n > 1e6 {
 				return nil, fmt.Errorf("%s: %v is not a number", unit, v)
 			}
-			pause += time.Duration(n * float64(length))
+			interval += time.Duration(n * float64(length))
 		}
 	}
-	if pause < time.Second {
+	if interval < time.Second {
 		return nil, errors.New("has no time at which it runs")
 	}
-	t, err := c.interval(e, pause)
+	t, err := c.intervalTiming(e, interval)
 	return []timing{t}, err
 }
 
-// checkTimes returns an error if a job can't have one of the schedules, for example because its year is out of range.
-func checkTimes(times []timing) error {
-	for _, t := range times {
-		if _, _, err := cronexpr.Parse(t.expr, cronexpr.Options{Or: t.match == "or", Every: t.every}); err != nil {
+// validateTimings returns an error if any of the schedules is invalid for a job, for example because its year is out of
+// range.
+func validateTimings(timings []timing) error {
+	for _, t := range timings {
+		if _, _, err := cronexpr.Parse(t.expr, cronexpr.Options{Or: t.dayMatch == "or", Every: t.every}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// interval writes a pause as the schedule with that pause, or the one that is nearest to it.
-func (c *converter) interval(e *entry, pause time.Duration) (timing, error) {
-	hours, all, err := c.hours(e)
+// intervalTiming converts an interval to a schedule. If no schedule has exactly that interval, it uses the nearest one
+// and adds a note.
+func (c *converter) intervalTiming(e *entry, interval time.Duration) (timing, error) {
+	hours, allDay, err := c.allowedHours(e)
 	if err != nil {
 		return timing{}, err
 	}
-	if days := int(pause / (24 * time.Hour)); days > 0 && pause%(24*time.Hour) == 0 {
-		t := timing{expr: fmt.Sprintf("0 %d * * *", hours[0]), pause: pause}
+	if days := int(interval / (24 * time.Hour)); days > 0 && interval%(24*time.Hour) == 0 {
+		t := timing{expr: fmt.Sprintf("0 %d * * *", hours[0]), interval: interval}
 		if days > 1 {
 			t.every = fmt.Sprintf("%d days from %s", days, c.Today.Format(time.DateOnly))
 		}
 		return t, nil
 	}
-	near := nearest(pause)
-	if near != pause {
-		c.note(e, false, "ran every %s; the closest regular schedule runs every %s", units.ShowDuration(pause), units.ShowDuration(near))
+	nearest := nearestRegularInterval(interval)
+	if nearest != interval {
+		c.addNote(e, false, "ran every %s; the closest regular schedule runs every %s", units.ShowDuration(interval), units.ShowDuration(nearest))
 	}
 	hour := "*"
-	if !all {
-		hour = numbers(hours)
+	if !allDay {
+		hour = formatRanges(hours)
 	}
-	t := timing{pause: near}
+	t := timing{interval: nearest}
 	switch {
-	case near < time.Minute:
-		t.expr = fmt.Sprintf("%s * %s * * *", step(int(near/time.Second)), hour)
-	case near < time.Hour:
-		t.expr = fmt.Sprintf("%s %s * * *", step(int(near/time.Minute)), hour)
+	case nearest < time.Minute:
+		t.expr = fmt.Sprintf("%s * %s * * *", formatStep(int(nearest/time.Second)), hour)
+	case nearest < time.Hour:
+		t.expr = fmt.Sprintf("%s %s * * *", formatStep(int(nearest/time.Minute)), hour)
 	default:
-		n := int(near / time.Hour)
+		n := int(nearest / time.Hour)
 		hours = slices.DeleteFunc(hours, func(h int) bool { return h%n != 0 })
 		if len(hours) == 0 {
 			return t, errors.New("its range has no hour at which it would run")
 		}
-		if t.expr = "0 " + step(n) + " * * *"; !all {
-			t.expr = "0 " + numbers(hours) + " * * *"
+		if t.expr = "0 " + formatStep(n) + " * * *"; !allDay {
+			t.expr = "0 " + formatRanges(hours) + " * * *"
 		}
 	}
 	return t, nil
 }
 
-// nearest gives the pause next to another that a schedule can keep up: one that goes into a minute, an hour or a day.
-func nearest(pause time.Duration) (best time.Duration) {
-	far := math.Inf(1)
+// nearestRegularInterval returns the interval closest to the given one that a cron schedule can repeat evenly. Such an
+// interval divides a minute, an hour or a day.
+func nearestRegularInterval(interval time.Duration) (best time.Duration) {
+	bestDistance := math.Inf(1)
 	for _, unit := range []struct {
-		length time.Duration
-		size   int
+		length   time.Duration
+		perCycle int
 	}{{time.Second, 60}, {time.Minute, 60}, {time.Hour, 24}} {
-		for n := 1; n < unit.size; n++ {
+		for n := 1; n < unit.perCycle; n++ {
 			d := time.Duration(n) * unit.length
-			if away := math.Abs(math.Log(float64(d) / float64(pause))); unit.size%n == 0 && away < far {
-				best, far = d, away
+			if distance := math.Abs(math.Log(float64(d) / float64(interval))); unit.perCycle%n == 0 && distance < bestDistance {
+				best, bestDistance = d, distance
 			}
 		}
 	}
 	return best
 }
 
-func step(n int) string {
+func formatStep(n int) string {
 	if n == 1 {
 		return "*"
 	}
 	return "*/" + strconv.Itoa(n)
 }
 
-// numbers writes hours as a list with spans.
-func numbers(list []int) string {
+// formatRanges formats a sorted list of numbers as a cron field, using ranges for consecutive values.
+func formatRanges(list []int) string {
 	var parts []string
 	for i := 0; i < len(list); {
 		j := i
@@ -148,8 +152,8 @@ func numbers(list []int) string {
 	return strings.Join(parts, ",")
 }
 
-// hours gives the hours of the day in which range and skip_during_range let a job run.
-func (c *converter) hours(e *entry) (list []int, all bool, err error) {
+// allowedHours returns the whole hours of the day in which e's range and skip_during_range allow the job to run.
+func (c *converter) allowedHours(e *entry) (hours []int, allDay bool, err error) {
 	allowed := [24]bool{}
 	for h := range allowed {
 		allowed[h] = true
@@ -159,9 +163,9 @@ func (c *converter) hours(e *entry) (list []int, all bool, err error) {
 		if !ok {
 			continue
 		}
-		from, okFrom := clockOf(fmt.Sprint(span["start"]))
-		to, okTo := clockOf(fmt.Sprint(span["end"]))
-		if !okFrom || !okTo || from >= to {
+		from, fromOK := parseTimeOfDay(fmt.Sprint(span["start"]))
+		to, toOK := parseTimeOfDay(fmt.Sprint(span["end"]))
+		if !fromOK || !toOK || from >= to {
 			return nil, false, fmt.Errorf("%s from %v to %v is not a daily time range: see spctl maintenance on --from", key, span["start"], span["end"])
 		}
 		outside := key == "skip_during_range"
@@ -169,7 +173,7 @@ func (c *converter) hours(e *entry) (list []int, all bool, err error) {
 			outside = !outside
 		}
 		if from%time.Hour != 0 || to%time.Hour != 0 {
-			c.note(e, false, "%s is carried over for whole hours", key)
+			c.addNote(e, false, "%s is carried over for whole hours", key)
 		}
 		for h := range allowed {
 			begin, end := time.Duration(h)*time.Hour, time.Duration(h+1)*time.Hour
@@ -182,17 +186,17 @@ func (c *converter) hours(e *entry) (list []int, all bool, err error) {
 	}
 	for h, ok := range allowed {
 		if ok {
-			list = append(list, h)
+			hours = append(hours, h)
 		}
 	}
-	if len(list) == 0 {
+	if len(hours) == 0 {
 		return nil, false, errors.New("its range has no whole hour")
 	}
-	return list, len(list) == 24, nil
+	return hours, len(hours) == 24, nil
 }
 
-// cronTime takes over an expression of croniter, which has the seconds last.
-func cronTime(text string) (t timing, err error) {
+// cronTiming converts a cron expression in the syntax of Python's croniter, which has the optional seconds field last.
+func cronTiming(text string) (t timing, err error) {
 	fields := strings.Fields(text)
 	if len(fields) == 6 {
 		fields = append(fields[5:], fields[:5]...)
@@ -200,22 +204,23 @@ func cronTime(text string) (t timing, err error) {
 	t.expr = strings.Join(fields, " ")
 	_, _, err = cronexpr.Parse(t.expr, cronexpr.Options{})
 	if err != nil {
-		t.match = "or"
+		t.dayMatch = "or"
 		_, _, err = cronexpr.Parse(t.expr, cronexpr.Options{Or: true})
 	}
 	return t, err
 }
 
-// whenTimes reads one time or a list of them. Times that differ in their hour alone share a schedule.
-func whenTimes(v any) (list []timing, err error) {
+// whenTimings converts the value of "when", which is one time or a list of times. Times that differ only in the hour
+// share a schedule.
+func whenTimings(v any) (timings []timing, err error) {
 	texts, ok := v.([]any)
 	if !ok {
 		texts = []any{v}
 	}
-	hours := make(map[[2]int][]int) // by minute and weekday
+	hours := make(map[[2]int][]int) // keyed by minute and weekday
 	var order [][2]int
-	for _, one := range texts {
-		day, at, err := parseWhen(fmt.Sprint(one))
+	for _, value := range texts {
+		day, at, err := parseWhen(fmt.Sprint(value))
 		if err != nil {
 			return nil, err
 		}
@@ -231,12 +236,12 @@ func whenTimes(v any) (list []timing, err error) {
 		if key[1] >= 0 {
 			dow = strings.ToLower(time.Weekday(key[1]).String()[:3])
 		}
-		list = append(list, timing{expr: fmt.Sprintf("%d %s * * %s", key[0], numbers(slices.Compact(hours[key])), dow)})
+		timings = append(timings, timing{expr: fmt.Sprintf("%d %s * * %s", key[0], formatRanges(slices.Compact(hours[key])), dow)})
 	}
-	return list, nil
+	return timings, nil
 }
 
-// parseWhen reads `5:00pm` and `Monday 17:00`; the day is -1 where it is each.
+// parseWhen parses a time such as `5:00pm` or `Monday 17:00`. The returned day is -1 if text has no weekday.
 func parseWhen(text string) (day int, at time.Duration, err error) {
 	words := strings.Fields(text)
 	day = -1
@@ -249,37 +254,38 @@ func parseWhen(text string) (day int, at time.Duration, err error) {
 			}
 		}
 	}
-	at, ok := clockOf(strings.Join(words, ""))
+	at, ok := parseTimeOfDay(strings.Join(words, ""))
 	if !ok {
 		return 0, 0, fmt.Errorf("when: %q is neither a time of day nor one with its weekday", text)
 	}
 	return day, at, nil
 }
 
-var clockForm = regexp.MustCompile(`(?i)^(\d{1,2})(?::(\d{2}))?(?::00)?(am|pm)?$`)
+var timeOfDayPattern = regexp.MustCompile(`(?i)^(\d{1,2})(?::(\d{2}))?(?::00)?(am|pm)?$`)
 
-// clockOf reads a time of day. YAML 1.1 has made seconds or minutes of some, such as 17:00.
-func clockOf(text string) (time.Duration, bool) {
-	m := clockForm.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
-	if m == nil || m[2] == "" && m[3] == "" {
+// parseTimeOfDay parses a time such as 17:00 or 5pm and returns its offset from midnight. It rejects a bare number,
+// because YAML 1.1 turns some unquoted times, such as 17:00, into a count of minutes or seconds.
+func parseTimeOfDay(text string) (time.Duration, bool) {
+	match := timeOfDayPattern.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
+	if match == nil || match[2] == "" && match[3] == "" {
 		return 0, false
 	}
-	h, _ := strconv.Atoi(m[1])
-	minute, _ := strconv.Atoi("0" + m[2])
-	if m[3] != "" {
-		if h < 1 || h > 12 {
+	hour, _ := strconv.Atoi(match[1])
+	minute, _ := strconv.Atoi("0" + match[2])
+	if match[3] != "" {
+		if hour < 1 || hour > 12 {
 			return 0, false
 		}
-		h %= 12
-		if strings.EqualFold(m[3], "pm") {
-			h += 12
+		hour %= 12
+		if strings.EqualFold(match[3], "pm") {
+			hour += 12
 		}
 	}
-	return time.Duration(h)*time.Hour + time.Duration(minute)*time.Minute, h < 24 && minute < 60
+	return time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute, hour < 24 && minute < 60
 }
 
-// onceTime reads a date with its time.
-func onceTime(text string) (t timing, err error) {
+// onceTiming converts the value of "once", a date with a time, to a schedule that is due only at that time.
+func onceTiming(text string) (t timing, err error) {
 	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04:05 +0000 UTC"} {
 		if at, err := time.Parse(layout, text); err == nil {
 			t.expr = fmt.Sprintf("%d %d %d %d %d * %d", at.Second(), at.Minute(), at.Hour(), at.Day(), at.Month(), at.Year())
@@ -289,7 +295,7 @@ func onceTime(text string) (t timing, err error) {
 	return t, fmt.Errorf("once: %q is not a time such as 2026-12-24T15:04:05", text)
 }
 
-func number(v any) (float64, bool) {
+func toNumber(v any) (float64, bool) {
 	switch v := v.(type) {
 	case int:
 		return float64(v), true
@@ -303,22 +309,25 @@ func number(v any) (float64, bool) {
 }
 
 const (
-	// spreadFrom is the pause from which minions, which counted it from their own starts, are kept apart; spreadMost is the most of that.
-	spreadFrom = 5 * time.Minute
-	spreadMost = 10 * time.Minute
+	// minIntervalForSplay is the shortest interval that gets a splay by default. Under Salt each minion counted the
+	// interval from its own startup, so the minions did not all run the job at the same time.
+	minIntervalForSplay = 5 * time.Minute
+	// maxDefaultSplay is the upper limit of the splay that a job gets by default.
+	maxDefaultSplay = 10 * time.Minute
 )
 
-// splay gives over which time the starts are spread.
+// splay returns the period over which the job's starts are spread. It is the entry's own splay if there is one, and
+// otherwise a default for long intervals on minions.
 func (e *entry) splay(t timing) time.Duration {
 	v := e.fields["splay"]
 	if span, ok := v.(map[string]any); ok {
 		v = span["end"]
 	}
-	if n, ok := number(v); ok && n >= 1 {
+	if n, ok := toNumber(v); ok && n >= 1 {
 		return time.Duration(n) * time.Second
 	}
-	if t.pause >= spreadFrom && !e.src.Master {
-		return min(t.pause/4, spreadMost).Truncate(time.Minute)
+	if t.interval >= minIntervalForSplay && !e.src.Master {
+		return min(t.interval/4, maxDefaultSplay).Truncate(time.Minute)
 	}
 	return 0
 }

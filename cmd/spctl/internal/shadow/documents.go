@@ -16,25 +16,25 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// Server is a search server that has the Python program's documents.
+// Server is an Elasticsearch or OpenSearch server that stores the documents written by the Python Saltpeter.
 type Server struct {
-	Address string // may hold a user and a password
-	Index   string // the beginning of the indices' names
+	Address string // URL, which may include a user name and password
+	Index   string // prefix of the index names
 	Client  *http.Client
 }
 
 const (
-	pageSize  = 5000
-	maxAnswer = 64 << 20
+	pageSize        = 5000
+	maxResponseSize = 64 << 20
 )
 
-// kinds are the documents that are looked at, by their msg_type.
-var kinds = map[string]Kind{"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": Empty}
+// kindByMsgType maps the msg_type of each relevant document to its Kind. Other documents are not requested.
+var kindByMsgType = map[string]Kind{"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": Empty}
 
-// page is a part of what a search gives.
-type page struct {
-	Scroll string `json:"_scroll_id"`
-	Hits   struct {
+// searchPage is one page of a scrolling search's results.
+type searchPage struct {
+	ScrollID string `json:"_scroll_id"`
+	Hits     struct {
 		Hits []struct {
 			Source struct {
 				Job  string    `json:"job_name"`
@@ -46,9 +46,10 @@ type page struct {
 	} `json:"hits"`
 }
 
-// ReadDocuments reads the documents since a time.
-func ReadDocuments(ctx context.Context, s Server, since time.Time) (*Records, error) {
-	types := slices.Sorted(maps.Keys(kinds))
+// ReadDocuments reads the Python Saltpeter's documents from the search server, starting at since. It returns an error
+// if there are none.
+func ReadDocuments(ctx context.Context, server Server, since time.Time) (*Records, error) {
+	types := slices.Sorted(maps.Keys(kindByMsgType))
 	query := map[string]any{
 		"size": pageSize, "sort": []string{"_doc"}, "_source": []string{"job_name", "job_instance", "@timestamp", "msg_type"},
 		"query": map[string]any{"bool": map[string]any{"filter": []any{
@@ -56,36 +57,37 @@ func ReadDocuments(ctx context.Context, s Server, since time.Time) (*Records, er
 			map[string]any{"terms": map[string]any{"msg_type": types}},
 		}}},
 	}
-	got, err := s.ask(ctx, http.MethodPost, "/"+url.PathEscape(s.Index)+"-*/_search?scroll=1m&ignore_unavailable=true", query)
+	page, err := server.request(ctx, http.MethodPost, "/"+url.PathEscape(server.Index)+"-*/_search?scroll=1m&ignore_unavailable=true", query)
 	records := &Records{}
-	for err == nil && len(got.Hits.Hits) > 0 {
-		for i := range got.Hits.Hits {
-			d := &got.Hits.Hits[i].Source
-			records.add(d.Job, Entry{Kind: kinds[d.Type], Run: d.Run, At: d.At})
+	for err == nil && len(page.Hits.Hits) > 0 {
+		for i := range page.Hits.Hits {
+			doc := &page.Hits.Hits[i].Source
+			records.add(doc.Job, Entry{Kind: kindByMsgType[doc.Type], Run: doc.Run, At: doc.At})
 		}
-		got, err = s.ask(ctx, http.MethodPost, "/_search/scroll", map[string]any{"scroll": "1m", "scroll_id": got.Scroll})
+		page, err = server.request(ctx, http.MethodPost, "/_search/scroll", map[string]any{"scroll": "1m", "scroll_id": page.ScrollID})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the old documents: %w", err)
 	}
-	if got.Scroll != "" {
-		_, _ = s.ask(ctx, http.MethodDelete, "/_search/scroll", map[string]any{"scroll_id": got.Scroll}) //nolint:errcheck // it ends by itself
+	if page.ScrollID != "" {
+		_, _ = server.request(ctx, http.MethodDelete, "/_search/scroll", map[string]any{"scroll_id": page.ScrollID}) //nolint:errcheck // it ends by itself
 	}
 	if len(records.Jobs) == 0 {
-		return nil, fmt.Errorf("the indices %s-* have no documents since %s", s.Index, since.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("the indices %s-* have no documents since %s", server.Index, since.UTC().Format(time.RFC3339))
 	}
 	records.sort()
 	return records, nil
 }
 
-func (s *Server) ask(ctx context.Context, method, path string, body any) (*page, error) {
-	text, err := json.Marshal(body)
+// request sends body to the server as JSON and decodes the response.
+func (s *Server) request(ctx context.Context, method, path string, body any) (*searchPage, error) {
+	reqBody, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path, bytes.NewReader(text))
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path, bytes.NewReader(reqBody))
 	if err != nil {
-		return nil, errors.New("the address can't be used") // without it: it may hold a password
+		return nil, errors.New("the address can't be used") // omit err, which may contain the password
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := s.Client.Do(req)
@@ -96,16 +98,16 @@ func (s *Server) ask(ctx context.Context, method, path string, body any) (*page,
 		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.Error(err))
 	}
 	defer resp.Body.Close()
-	answer, err := bounded.ReadAll(resp.Body, maxAnswer)
+	respBody, err := bounded.ReadAll(resp.Body, maxResponseSize)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answers %d: %.300s", req.URL.Host, resp.StatusCode, answer)
+		return nil, fmt.Errorf("%s answers %d: %.300s", req.URL.Host, resp.StatusCode, respBody)
 	}
-	p := new(page)
-	if err := json.Unmarshal(answer, p); err != nil {
+	page := new(searchPage)
+	if err := json.Unmarshal(respBody, page); err != nil {
 		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
 	}
-	return p, nil
+	return page, nil
 }

@@ -10,35 +10,35 @@ import (
 )
 
 func TestReadDocuments(t *testing.T) {
-	var asked []string
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	var requests []string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		asked = append(asked, r.Method+" "+r.URL.Path)
-		answer := `{"_scroll_id":"2","hits":{"hits":[]}}`
+		requests = append(requests, r.Method+" "+r.URL.Path)
+		response := `{"_scroll_id":"2","hits":{"hits":[]}}`
 		switch {
 		case strings.Contains(r.URL.Path, "refuse"):
 			w.WriteHeader(http.StatusForbidden)
-		case len(asked) == 1:
-			answer = `{"_scroll_id":"1","hits":{"hits":[
+		case len(requests) == 1:
+			response = `{"_scroll_id":"1","hits":{"hits":[
 				{"_source":{"job_name":"j","job_instance":"j_2","@timestamp":"2026-12-22T12:01:00.051234+00:00","msg_type":"start"}},
 				{"_source":{"job_name":"j","job_instance":"j_1","@timestamp":"2026-12-22T12:00:00.051234+00:00","msg_type":"start"}}]}}`
-		case len(asked) == 2 && strings.Contains(string(body), `"scroll_id":"1"`):
-			answer = `{"_scroll_id":"2","hits":{"hits":[{"_source":{"job_name":"j","job_instance":"j_1","@timestamp":"2026-12-22T12:00:01+00:00","msg_type":"machine_start"}}]}}`
+		case len(requests) == 2 && strings.Contains(string(body), `"scroll_id":"1"`):
+			response = `{"_scroll_id":"2","hits":{"hits":[{"_source":{"job_name":"j","job_instance":"j_1","@timestamp":"2026-12-22T12:00:01+00:00","msg_type":"machine_start"}}]}}`
 		}
-		_, _ = io.WriteString(w, answer)
+		_, _ = io.WriteString(w, response)
 	}))
-	defer s.Close()
-	r, err := ReadDocuments(t.Context(), Server{Address: s.URL, Index: "old", Client: s.Client()}, noon.Add(-time.Hour))
+	defer server.Close()
+	records, err := ReadDocuments(t.Context(), Server{Address: server.URL, Index: "old", Client: server.Client()}, noon.Add(-time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := r.Jobs["j"]; len(got) != 3 || got[0].Run != "j_1" || got[1].Kind != Launched || got[2].Kind != Started {
+	if got := records.Jobs["j"]; len(got) != 3 || got[0].Run != "j_1" || got[1].Kind != Launched || got[2].Kind != Started {
 		t.Errorf("%+v", got)
 	}
-	if got := strings.Join(asked, ", "); got != "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll" {
+	if got := strings.Join(requests, ", "); got != "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll" {
 		t.Error(got)
 	}
-	_, err = ReadDocuments(t.Context(), Server{Address: strings.Replace(s.URL, "://", "://user:secret@", 1), Index: "refuse", Client: s.Client()}, noon)
+	_, err = ReadDocuments(t.Context(), Server{Address: strings.Replace(server.URL, "://", "://user:secret@", 1), Index: "refuse", Client: server.Client()}, noon)
 	if err == nil || !strings.Contains(err.Error(), "answers 403") || strings.Contains(err.Error(), "secret") {
 		t.Error(err)
 	}

@@ -13,16 +13,17 @@ import (
 	"time"
 )
 
-// pythonTime is how the Python program writes a time; a fraction may follow the seconds.
-const pythonTime = "2006-01-02 15:04:05-07:00"
+// pythonTimeLayout is the time format in the Python Saltpeter's logs. A fraction may follow the seconds.
+const pythonTimeLayout = "2006-01-02 15:04:05-07:00"
 
-// longestEntry bounds the lines that may be an entry: the name of a job, of a machine, and some words. Longer ones are output.
-const longestEntry = 64 << 10
+// maxEntryLength is the maximum length of a log line that can be an entry. An entry has only a job name, a machine name
+// and a few words, so longer lines are command output.
+const maxEntryLength = 64 << 10
 
-// ReadLogs reads the job logs of a directory, those that logrotate has moved aside included. Files that were last written before since are
-// left out.
+// ReadLogs reads the Python Saltpeter's job logs in dir, including rotated and compressed ones. It skips files that
+// were last modified before since.
 func ReadLogs(dir string, since time.Time) (*Records, error) {
-	paths, err := filepath.Glob(filepath.Join(escaped(dir), "*.log*"))
+	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*.log*"))
 	if err != nil {
 		return nil, fmt.Errorf("look at %s: %w", dir, err)
 	}
@@ -51,8 +52,8 @@ func ReadLogs(dir string, since time.Time) (*Records, error) {
 	return records, nil
 }
 
-// escaped keeps a directory's name from being a pattern.
-func escaped(dir string) string {
+// escapeGlob escapes the characters in dir that are special in a glob pattern.
+func escapeGlob(dir string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`).Replace(dir)
 }
 
@@ -70,17 +71,17 @@ func (r *Records) readLog(path string, since time.Time) error {
 	}
 	name := filepath.Base(path)
 	job := name[:strings.LastIndex(name, ".log")]
-	lines := bufio.NewReaderSize(in, longestEntry)
-	var last time.Time
+	lines := bufio.NewReaderSize(in, maxEntryLength)
+	var lastTime time.Time
 	for {
 		line, err := lines.ReadSlice('\n')
-		if e, ok := parse(job, line, last); ok {
-			last = e.At
+		if e, ok := parseLogLine(job, line, lastTime); ok {
+			lastTime = e.At
 			if !e.At.Before(since) {
 				r.add(job, e)
 			}
 		}
-		for errors.Is(err, bufio.ErrBufferFull) { // the rest of a long line
+		for errors.Is(err, bufio.ErrBufferFull) { // skip the rest of a long line
 			_, err = lines.ReadSlice('\n')
 		}
 		if errors.Is(err, io.EOF) {
@@ -92,42 +93,43 @@ func (r *Records) readLog(path string, since time.Time) error {
 	}
 }
 
-// parse reads a line of a job's log. One without a time has that of the entry before it.
-func parse(job string, line []byte, last time.Time) (Entry, bool) {
-	text, ours := bytes.CutSuffix(bytes.TrimRight(line, "\r\n"), []byte(" ################"))
-	if !ours {
-		run, none := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
-		run, end := strings.CutSuffix(run, " !!!!!!")
-		return Entry{Kind: Empty, Run: run, At: last}, none && end && isRun(job, run) && !last.IsZero()
+// parseLogLine parses one line of a job's log and reports whether it is an entry. An entry without its own timestamp
+// gets lastTime, the time of the previous entry.
+func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
+	text, isHeader := bytes.CutSuffix(bytes.TrimRight(line, "\r\n"), []byte(" ################"))
+	if !isHeader {
+		run, hasPrefix := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
+		run, hasSuffix := strings.CutSuffix(run, " !!!!!!")
+		return Entry{Kind: Empty, Run: run, At: lastTime}, hasPrefix && hasSuffix && isRunID(job, run) && !lastTime.IsZero()
 	}
 	for _, form := range [...]struct {
-		begin string
-		kind  Kind
+		prefix string
+		kind   Kind
 	}{{"###### Starting ", Started}, {"###### Overlap detected on ", Overlapped}} {
-		rest, ok := strings.CutPrefix(string(text), form.begin)
-		at := strings.LastIndex(rest, " at ")
-		if !ok || at < 0 {
+		rest, ok := strings.CutPrefix(string(text), form.prefix)
+		atIndex := strings.LastIndex(rest, " at ")
+		if !ok || atIndex < 0 {
 			continue
 		}
-		e := Entry{Kind: form.kind, Run: rest[:at]}
+		e := Entry{Kind: form.kind, Run: rest[:atIndex]}
 		var err error
-		if e.At, err = time.Parse(pythonTime, rest[at+4:]); err != nil {
+		if e.At, err = time.Parse(pythonTimeLayout, rest[atIndex+4:]); err != nil {
 			return e, false
 		}
-		if !isRun(job, e.Run) { // "RUN on MACHINE"
-			on := strings.LastIndex(e.Run, " on ")
-			if on < 0 || e.Kind != Started {
+		if !isRunID(job, e.Run) { // the line may have the form "RUN on MACHINE"
+			onIndex := strings.LastIndex(e.Run, " on ")
+			if onIndex < 0 || e.Kind != Started {
 				return e, false
 			}
-			e.Kind, e.Run = Launched, e.Run[:on]
+			e.Kind, e.Run = Launched, e.Run[:onIndex]
 		}
-		return e, isRun(job, e.Run)
+		return e, isRunID(job, e.Run)
 	}
 	return Entry{}, false
 }
 
-// isRun reports whether a text is the name of a run of the job.
-func isRun(job, text string) bool {
+// isRunID reports whether text is the ID of a run of job, that is, the job's name, an underscore and digits.
+func isRunID(job, text string) bool {
 	digits, ok := strings.CutPrefix(text, job+"_")
 	return ok && digits != "" && strings.Trim(digits, "0123456789") == ""
 }

@@ -1,5 +1,6 @@
-// Package shadow compares the starts that were due, as a cluster has noted them, with those that the Python Saltpeter made. It reads that
-// program's job logs, or its documents on a search server, and owns no goroutine.
+// Package shadow compares the ticks that a cluster recorded in shadow mode with the runs that the Python Saltpeter
+// started. [ReadLogs] and [ReadDocuments] load the Python Saltpeter's [Records] from its job logs or from a search
+// server, and [Compare] returns a [Result] for one job. The package starts no goroutines.
 package shadow
 
 import (
@@ -8,28 +9,28 @@ import (
 	"time"
 )
 
-// Kind says what the Python program wrote down.
+// Kind is the type of event that the Python Saltpeter logged.
 type Kind uint8
 
-// The kinds.
+// The kinds of entries.
 const (
-	Started    Kind = iota + 1 // a run
-	Launched                   // on a machine
-	Overlapped                 // no run, since the last one went on
+	Started    Kind = iota + 1 // a run started
+	Launched                   // a run was launched on one machine
+	Overlapped                 // the previous run was still running at a scheduled time
 	Empty                      // the run reached no machine
 )
 
-// Entry is something that the Python program wrote down about a job.
+// Entry is one event that the Python Saltpeter logged for a job.
 type Entry struct {
 	Kind Kind
-	Run  string // "<job>_<unix seconds>"; two runs of one second have the same
+	Run  string // run ID, "<job>_<unix seconds>"; runs that start in the same second share it
 	At   time.Time
 }
 
-// Records is what that program wrote down, by job, each in order of time.
+// Records holds the Python Saltpeter's entries by job name. Each job's entries are sorted by time.
 type Records struct {
 	Jobs        map[string][]Entry
-	First, Last time.Time // of all entries
+	First, Last time.Time // times of the earliest and latest entry of any job
 }
 
 func (r *Records) add(job string, e Entry) {
@@ -43,11 +44,11 @@ func (r *Records) sort() {
 	for _, entries := range r.Jobs {
 		slices.SortStableFunc(entries, func(a, b Entry) int { return a.At.Compare(b.At) })
 	}
-	r.bound()
+	r.updateTimeRange()
 }
 
-// bound finds the first and the last entry.
-func (r *Records) bound() {
+// updateTimeRange sets r.First and r.Last from the entries, which must be sorted.
+func (r *Records) updateTimeRange() {
 	r.First, r.Last = time.Time{}, time.Time{}
 	for _, entries := range r.Jobs {
 		if len(entries) == 0 {
@@ -62,196 +63,205 @@ func (r *Records) bound() {
 	}
 }
 
-// Whose says who was to start a job when it was due.
+// Whose identifies the scheduler that was responsible for starting a job at a tick.
 type Whose uint8
 
-// The answers.
+// The schedulers that can be responsible for a tick.
 const (
-	Theirs Whose = iota + 1 // the Python program: this is compared
-	Ours                    // this cluster did
-	Nobody                  // a maintenance or a pause was on, or this cluster was away
+	Theirs Whose = iota + 1 // the Python Saltpeter had to start the job
+	Ours                    // this cluster started the job
+	Nobody                  // the job was paused or under maintenance, or this cluster was down
 )
 
-// Due is a second at which a job was due.
+// Due is a time at which a job was scheduled, with the scheduler that was responsible for starting it.
 type Due struct {
-	At    int64 // Unix
+	At    int64 // Unix seconds
 	Whose Whose
 }
 
-// Options bound a comparison.
+// Options sets the time range and the tolerance of a comparison.
 type Options struct {
-	Until      time.Time     // what was due later is not looked at: its start may still be written down
-	Begin, End time.Time     // of what is written down: nothing is known of what was due before or later
-	Late       time.Duration // a start that comes later after its time is a late one
+	// Until is the time of the last tick to compare. Later ticks are ignored, because their runs may not be logged yet.
+	Until time.Time
+	// Begin and End are the period that the records cover. Nothing is known about ticks outside it.
+	Begin, End time.Time
+	// Late is how long after its tick a run may start without being reported as late.
+	Late time.Duration
 }
 
-// What went wrong with a start.
+// The problems that a Finding can report.
 const (
-	Missed = "missed"     // nothing was started
-	Late   = "late"       // its machines were started long after it was due
-	Twice  = "twice"      // a second run was started
-	Both   = "by both"    // this cluster has started it, too
-	Extra  = "by hand"    // a start at a time at which nothing was due
+	Missed = "missed"     // no run was started
+	Late   = "late"       // the run's machines started long after the tick
+	Twice  = "twice"      // a second run was started for the same tick
+	Both   = "by both"    // this cluster started the job too
+	Extra  = "by hand"    // a run started when none was due
 	NoOne  = "no machine" // the run reached no machine
 )
 
-// Finding is a start that did not go as it should have, or several in a row.
+// Finding is a problem with one tick of a job, or the same problem with several consecutive ticks.
 type Finding struct {
-	Job   string    `json:"job"`
-	What  string    `json:"what"`
-	Times int       `json:"times"`
-	First time.Time `json:"first"` // when they were due
+	Job   string `json:"job"`
+	What  string `json:"what"`
+	Times int    `json:"times"`
+	// First and Last are the times of the first and last affected tick.
+	First time.Time `json:"first"`
 	Last  time.Time `json:"last"`
-	Late  float64   `json:"late,omitempty"` // seconds, at most
+	// Late is the longest delay in seconds.
+	Late float64 `json:"late,omitempty"`
 
-	slot int // of the last
+	lastTickIndex int // index of the last affected tick
 }
 
-// Result is how the Python program did with a job.
+// Result summarizes how the Python Saltpeter handled the ticks of one job.
 type Result struct {
-	Due        int       // starts that it had to make
-	Made       int       // of them
-	Overlapped int       // that it left out, since the last run went on
-	Unknown    int       // that were due after all that is written down
-	Findings   []Finding // in order of time
+	Due        int       // ticks at which it had to start the job
+	Made       int       // due ticks at which it did start the job
+	Overlapped int       // due ticks that it skipped because the previous run was still running
+	Unknown    int       // due ticks after the end of the records
+	Findings   []Finding // sorted by time
 }
 
 const (
-	// catchUp is how late a start may be and still belong to its time. The Python program makes up for nothing, but may be slow.
-	catchUp = 10 * time.Minute
-	// twiceWithin is how near to a start another one is a second of the same: later ones were made by people.
-	twiceWithin = time.Minute
-	// slack is by how much the clocks of the two may differ.
-	slack = time.Second
+	// maxStartDelay is how long after a tick a run may start and still belong to that tick. The Python Saltpeter never
+	// catches up on missed ticks, but it may be slow.
+	maxStartDelay = 10 * time.Minute
+	// duplicateWindow is how soon after a run another run counts as a duplicate. Later runs count as manual runs.
+	duplicateWindow = time.Minute
+	// maxClockSkew is the tolerated difference between the clocks of the two schedulers.
+	maxClockSkew = time.Second
 )
 
-// start is a run that the Python program began.
-type start struct {
-	run       string
-	at, first time.Time // it, and its first machine
-	empty     bool
+// pythonRun is a run that the Python Saltpeter started.
+type pythonRun struct {
+	id                       string
+	startedAt, firstLaunchAt time.Time // firstLaunchAt is zero if no launch on a machine was logged
+	noTargets                bool
 }
 
-// begun is when the run's commands began, as far as that is written down.
-func (s *start) begun() time.Time {
-	if s.first.IsZero() {
-		return s.at
+// commandStartTime returns the time when the run was launched on its first machine, or the run's start time if no
+// launch was logged.
+func (r *pythonRun) commandStartTime() time.Time {
+	if r.firstLaunchAt.IsZero() {
+		return r.startedAt
 	}
-	return s.first
+	return r.firstLaunchAt
 }
 
-// slot is a time at which a job was due, with what was started for it.
-type slot struct {
+// tickRuns is a tick of a job together with the runs that the Python Saltpeter started for it.
+type tickRuns struct {
 	Due
-	starts     []*start
+	runs       []*pythonRun
 	overlapped bool
 }
 
-func (s *slot) due() time.Time { return time.Unix(s.At, 0) }
+func (t *tickRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
 
-// Compare says how the Python program did with a job that was due at these seconds, in order.
-func Compare(job string, due []Due, entries []Entry, o Options) Result {
-	slots := make([]slot, len(due))
+// Compare reports how the Python Saltpeter handled the ticks of one job. Both due and entries must be sorted by time.
+func Compare(job string, due []Due, entries []Entry, opts Options) Result {
+	ticks := make([]tickRuns, len(due))
 	for i := range due {
-		slots[i].Due = due[i]
+		ticks[i].Due = due[i]
 	}
-	fill(slots, entries)
-	catchUpMissed(slots)
-	var r Result
-	for i := range slots {
-		if due := slots[i].due(); !due.Before(o.Begin.Add(-slack)) && !due.After(o.Until) {
-			r.judge(job, i, &slots[i], &o)
+	assignEntries(ticks, entries)
+	reassignLateRuns(ticks)
+	var result Result
+	for i := range ticks {
+		if dueAt := ticks[i].dueTime(); !dueAt.Before(opts.Begin.Add(-maxClockSkew)) && !dueAt.After(opts.Until) {
+			result.evaluateTick(job, i, &ticks[i], &opts)
 		}
 	}
-	return r
+	return result
 }
 
-// fill puts each entry to the time before it at which the job was due.
-func fill(slots []slot, entries []Entry) {
-	var last *start
+// assignEntries assigns each run and each overlap in entries to the latest tick at or before its time.
+func assignEntries(ticks []tickRuns, entries []Entry) {
+	var lastRun *pythonRun
 	for _, e := range entries {
-		i := sort.Search(len(slots), func(i int) bool { return slots[i].due().After(e.At.Add(slack)) }) - 1
+		i := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(e.At.Add(maxClockSkew)) }) - 1
 		switch {
-		case (e.Kind == Launched || e.Kind == Empty) && last != nil && last.run == e.Run:
+		case (e.Kind == Launched || e.Kind == Empty) && lastRun != nil && lastRun.id == e.Run:
 			if e.Kind == Empty {
-				last.empty = true
-			} else if last.first.IsZero() {
-				last.first = e.At
+				lastRun.noTargets = true
+			} else if lastRun.firstLaunchAt.IsZero() {
+				lastRun.firstLaunchAt = e.At
 			}
 		case e.Kind == Started:
-			last = &start{run: e.Run, at: e.At}
+			lastRun = &pythonRun{id: e.Run, startedAt: e.At}
 			if i >= 0 {
-				slots[i].starts = append(slots[i].starts, last)
+				ticks[i].runs = append(ticks[i].runs, lastRun)
 			}
 		case e.Kind == Overlapped && i >= 0:
-			slots[i].overlapped = true
+			ticks[i].overlapped = true
 		}
 	}
 }
 
-// catchUpMissed gives a second start to the time before, if that has none: it was made late, after the job was due again.
-func catchUpMissed(slots []slot) {
-	for i := 1; i < len(slots); i++ {
-		s, before := &slots[i], &slots[i-1]
-		if len(s.starts) > 1 && before.Whose == Theirs && len(before.starts) == 0 && !before.overlapped && s.starts[0].at.Sub(before.due()) <= catchUp {
-			before.starts, s.starts = s.starts[:1:1], s.starts[1:]
+// reassignLateRuns handles runs that started so late that the job was already due again. If a tick has several runs and
+// the previous tick has none, the first run is moved to the previous tick.
+func reassignLateRuns(ticks []tickRuns) {
+	for i := 1; i < len(ticks); i++ {
+		tick, previous := &ticks[i], &ticks[i-1]
+		if len(tick.runs) > 1 && previous.Whose == Theirs && len(previous.runs) == 0 && !previous.overlapped && tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
+			previous.runs, tick.runs = tick.runs[:1:1], tick.runs[1:]
 		}
 	}
 }
 
-// find notes a finding. One that was made of the start before, too, is one with that.
-func (r *Result) find(f Finding) {
+// addFinding adds f to the result. If the same or the previous tick has the same problem, it merges f into that
+// finding.
+func (r *Result) addFinding(f Finding) {
 	for i := range r.Findings {
-		if before := &r.Findings[len(r.Findings)-1-i]; before.slot < f.slot-1 {
+		if previous := &r.Findings[len(r.Findings)-1-i]; previous.lastTickIndex < f.lastTickIndex-1 {
 			break
-		} else if before.What == f.What {
-			before.Times, before.Last, before.Late, before.slot = before.Times+1, f.Last, max(before.Late, f.Late), f.slot
+		} else if previous.What == f.What {
+			previous.Times, previous.Last, previous.Late, previous.lastTickIndex = previous.Times+1, f.Last, max(previous.Late, f.Late), f.lastTickIndex
 			return
 		}
 	}
 	r.Findings = append(r.Findings, f)
 }
 
-// judge says how the Python program did at the i-th time.
-func (r *Result) judge(job string, i int, s *slot, o *Options) {
-	find := func(what string, late time.Duration) {
-		due := s.due().UTC()
-		r.find(Finding{Job: job, What: what, Times: 1, First: due, Last: due, Late: late.Seconds(), slot: i})
+// evaluateTick updates the counters and findings for one tick.
+func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *Options) {
+	report := func(what string, late time.Duration) {
+		dueAt := tick.dueTime().UTC()
+		r.addFinding(Finding{Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex})
 	}
-	for i, st := range s.starts {
-		switch after := st.at.Sub(s.due()); {
-		case s.Whose == Ours && after <= twiceWithin:
-			find(Both, 0)
-		case s.Whose != Theirs || after > catchUp || i > 0 && st.at.Sub(s.starts[0].at) > twiceWithin:
-			find(Extra, after)
+	for i, run := range tick.runs {
+		switch delay := run.startedAt.Sub(tick.dueTime()); {
+		case tick.Whose == Ours && delay <= duplicateWindow:
+			report(Both, 0)
+		case tick.Whose != Theirs || delay > maxStartDelay || i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow:
+			report(Extra, delay)
 		case i > 0:
-			find(Twice, 0)
+			report(Twice, 0)
 		}
 	}
-	if s.Whose != Theirs {
+	if tick.Whose != Theirs {
 		return
 	}
 	r.Due++
-	switch made := len(s.starts) > 0 && s.starts[0].at.Sub(s.due()) <= catchUp; {
-	case made:
+	switch started := len(tick.runs) > 0 && tick.runs[0].startedAt.Sub(tick.dueTime()) <= maxStartDelay; {
+	case started:
 		r.Made++
-		st := s.starts[0]
-		if late := st.begun().Sub(s.due()); late > o.Late {
-			find(Late, late)
+		run := tick.runs[0]
+		if late := run.commandStartTime().Sub(tick.dueTime()); late > opts.Late {
+			report(Late, late)
 		}
-		if st.empty {
-			find(NoOne, 0)
+		if run.noTargets {
+			report(NoOne, 0)
 		}
-	case s.overlapped:
+	case tick.overlapped:
 		r.Overlapped++
-	case s.due().After(o.End):
+	case tick.dueTime().After(opts.End):
 		r.Unknown++
 	default:
-		find(Missed, 0)
+		report(Missed, 0)
 	}
 }
 
-// Count counts the starts of which a finding was made.
+// Count returns how many times the given problem occurred.
 func (r *Result) Count(what string) (n int) {
 	for i := range r.Findings {
 		if r.Findings[i].What == what {
@@ -261,20 +271,21 @@ func (r *Result) Count(what string) (n int) {
 	return n
 }
 
-// Latest gives by how much the latest start was late.
-func (r *Result) Latest() (most time.Duration) {
+// Latest returns the longest delay of any late run, or 0 if no run was late.
+func (r *Result) Latest() (longest time.Duration) {
 	for i := range r.Findings {
 		if f := &r.Findings[i]; f.What == Late {
-			most = max(most, time.Duration(f.Late*float64(time.Second)))
+			longest = max(longest, time.Duration(f.Late*float64(time.Second)))
 		}
 	}
-	return most
+	return longest
 }
 
-// Drop takes out entries: those that this cluster has written to the same place, or that can't be compared.
-func (r *Records) Drop(which func(job string, e *Entry) bool) {
+// Drop removes the entries for which shouldDrop returns true. Callers use it for entries that can't be compared, and
+// for entries that this cluster wrote to the same logs or indices.
+func (r *Records) Drop(shouldDrop func(job string, e *Entry) bool) {
 	for job, entries := range r.Jobs {
-		r.Jobs[job] = slices.DeleteFunc(entries, func(e Entry) bool { return which(job, &e) })
+		r.Jobs[job] = slices.DeleteFunc(entries, func(e Entry) bool { return shouldDrop(job, &e) })
 	}
-	r.bound()
+	r.updateTimeRange()
 }
