@@ -26,26 +26,26 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// machine is one launch on a machine whose wrapper keeps to no rule.
-type machine struct {
-	name, launch, cluster, token string
-	urls                         []string
-	tls                          *tls.Config
-	key                          ed25519.PrivateKey
-	secret                       [32]byte
+// hostileWrapper acts as the wrapper for one launch, and ignores the protocol's rules.
+type hostileWrapper struct {
+	machine, launchID, clusterID, token string
+	urls                                []string
+	tlsConfig                           *tls.Config
+	key                                 ed25519.PrivateKey
+	secret                              [32]byte
 
-	run    wire.RunEntry // once it has won
-	sent   atomic.Int64  // messages
-	bytes  atomic.Int64
-	dialed atomic.Int64
+	run          wire.RunEntry // set by acquireGrant
+	messagesSent atomic.Int64
+	bytesSent    atomic.Int64
+	connections  atomic.Int64
 }
 
-// fromArgs reads what the node gave the wrapper.
-func fromArgs(line string) (*machine, error) {
+// newHostileWrapper returns a hostileWrapper for the command-line arguments that the node passed to the wrapper.
+func newHostileWrapper(line string) (*hostileWrapper, error) {
 	flags := map[string]string{}
-	words := strings.Fields(line)
-	for i := 1; i+1 < len(words); i += 2 {
-		flags[words[i]] = words[i+1]
+	args := strings.Fields(line)
+	for i := 1; i+1 < len(args); i += 2 {
+		flags[args[i]] = args[i+1]
 	}
 	text, err := os.ReadFile(flags["--key"])
 	if err != nil {
@@ -63,46 +63,46 @@ func fromArgs(line string) (*machine, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &machine{name: flags["--machine"], launch: flags["--id"], cluster: flags["--cluster"], token: flags["--token"],
-		urls: strings.Split(flags["--urls"], ","), tls: keys.PinnedClientTLS(pin), key: key.(ed25519.PrivateKey)}
-	_, _ = rand.Read(m.secret[:]) // never fails
-	return m, nil
+	w := &hostileWrapper{machine: flags["--machine"], launchID: flags["--id"], clusterID: flags["--cluster"], token: flags["--token"],
+		urls: strings.Split(flags["--urls"], ","), tlsConfig: keys.PinnedClientTLS(pin), key: key.(ed25519.PrivateKey)}
+	_, _ = rand.Read(w.secret[:]) // never fails
+	return w, nil
 }
 
-// conn is a connection to a gateway. One goroutine reads it, others write.
-type conn struct {
+// gatewayConn is a connection to a gateway. Only one goroutine reads from it, while others may write.
+type gatewayConn struct {
 	*websocket.Conn
-	m         *machine
-	tls       *tls.Conn
+	wrapper   *hostileWrapper
+	tlsConn   *tls.Conn
 	challenge []byte
-	next      atomic.Uint64 // the number that the gateway asked for last, 0 = none
+	nextSeq   atomic.Uint64 // latest sequence number that the gateway asked for, or 0 for none
 }
 
-func (m *machine) dial(ctx context.Context, url string) (*conn, error) {
-	c := &conn{m: m}
+func (w *hostileWrapper) dial(ctx context.Context, url string) (*gatewayConn, error) {
+	c := &gatewayConn{wrapper: w}
 	transport := &http.Transport{DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-		nc, err := (&tls.Dialer{Config: m.tls}).DialContext(ctx, network, addr)
+		netConn, err := (&tls.Dialer{Config: w.tlsConfig}).DialContext(ctx, network, addr)
 		if err == nil {
-			c.tls = nc.(*tls.Conn)
+			c.tlsConn = netConn.(*tls.Conn)
 		}
-		return nc, err
+		return netConn, err
 	}}
 	var err error
 	c.Conn, _, err = websocket.Dial(ctx, url+wire.Path, &websocket.DialOptions{HTTPClient: &http.Client{Transport: transport}})
 	if err != nil {
 		return nil, err
 	}
-	m.dialed.Add(1)
+	w.connections.Add(1)
 	c.SetReadLimit(wire.MaxToWrapper)
-	got, err := c.read(ctx)
+	challenge, err := c.receive(ctx)
 	if err != nil {
 		return nil, errors.Join(err, c.CloseNow())
 	}
-	c.challenge = got.Challenge
+	c.challenge = challenge.Challenge
 	return c, nil
 }
 
-func (c *conn) read(ctx context.Context) (*wire.Message, error) {
+func (c *gatewayConn) receive(ctx context.Context) (*wire.Message, error) {
 	_, b, err := c.Read(ctx)
 	if err != nil {
 		return nil, err
@@ -110,92 +110,93 @@ func (c *conn) read(ctx context.Context) (*wire.Message, error) {
 	return wire.Decode(b)
 }
 
-func (c *conn) say(ctx context.Context, m *wire.Message) error {
-	b, err := wire.Encode(m)
+func (c *gatewayConn) send(ctx context.Context, msg *wire.Message) error {
+	b, err := wire.Encode(msg)
 	if err != nil {
 		return err
 	}
-	c.m.sent.Add(1)
-	c.m.bytes.Add(int64(len(b)))
+	c.wrapper.messagesSent.Add(1)
+	c.wrapper.bytesSent.Add(int64(len(b)))
 	return c.Write(ctx, websocket.MessageText, b)
 }
 
-func (c *conn) frame(ctx context.Context, f *wire.Frame) error {
+func (c *gatewayConn) sendFrame(ctx context.Context, f *wire.Frame) error {
 	b := wire.AppendFrame(nil, f)
-	c.m.sent.Add(1)
-	c.m.bytes.Add(int64(len(b)))
+	c.wrapper.messagesSent.Add(1)
+	c.wrapper.bytesSent.Add(int64(len(b)))
 	return c.Write(ctx, websocket.MessageBinary, b)
 }
 
-// ask sends until the answer is one that is wanted.
-func (c *conn) ask(ctx context.Context, m *wire.Message, want ...wire.Type) (*wire.Message, error) {
+// request sends msg and returns the response if its type is in want. It resends msg after a retry response, and returns
+// an error for any other type.
+func (c *gatewayConn) request(ctx context.Context, msg *wire.Message, want ...wire.Type) (*wire.Message, error) {
 	for {
-		if err := c.say(ctx, m); err != nil {
+		if err := c.send(ctx, msg); err != nil {
 			return nil, err
 		}
-		got, err := c.read(ctx)
+		resp, err := c.receive(ctx)
 		if err != nil {
 			return nil, err
 		}
 		for _, kind := range want {
-			if got.Type == kind {
-				return got, nil
+			if resp.Type == kind {
+				return resp, nil
 			}
 		}
-		if got.Type != wire.TypeRetry {
-			return nil, fmt.Errorf("%s was answered by %+v", m.Type, got)
+		if resp.Type != wire.TypeRetry {
+			return nil, fmt.Errorf("%s was answered by %+v", msg.Type, resp)
 		}
-		time.Sleep(time.Duration(got.AfterMS) * time.Millisecond)
-		if m.Type == wire.TypeStart {
-			m.Ask++
+		time.Sleep(time.Duration(resp.AfterMS) * time.Millisecond)
+		if msg.Type == wire.TypeStart {
+			msg.Ask++
 		}
 	}
 }
 
-func (c *conn) hello() (*wire.Message, error) {
-	state, nonce := c.tls.ConnectionState(), sha256.Sum256(c.m.secret[:])
+func (c *gatewayConn) newHello() (*wire.Message, error) {
+	state, nonce := c.tlsConn.ConnectionState(), sha256.Sum256(c.wrapper.secret[:])
 	exporter, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
 	if err != nil {
 		return nil, err
 	}
-	m := c.m
-	return &wire.Message{Type: wire.TypeHello, Version: wire.Version, Launch: m.launch, Machine: m.name, BootID: "b", Host: m.name, Nonce: nonce[:], Token: m.token,
+	w := c.wrapper
+	return &wire.Message{Type: wire.TypeHello, Version: wire.Version, Launch: w.launchID, Machine: w.machine, BootID: "b", Host: w.machine, Nonce: nonce[:], Token: w.token,
 		Text:  strings.Repeat("r", 4000),
-		Proof: wire.ProveByFile(m.key, wire.Transcript(m.cluster, m.launch, m.name, nonce[:], c.challenge, exporter))}, nil
+		Proof: wire.ProveByFile(w.key, wire.Transcript(w.clusterID, w.launchID, w.machine, nonce[:], c.challenge, exporter))}, nil
 }
 
-// win gets the start granted, as every machine can.
-func (m *machine) win(ctx context.Context) error {
-	c, err := m.dial(ctx, m.urls[0])
+// acquireGrant requests the grant for the launch, following the protocol like any other wrapper.
+func (w *hostileWrapper) acquireGrant(ctx context.Context) error {
+	c, err := w.dial(ctx, w.urls[0])
 	if err != nil {
 		return err
 	}
 	defer c.CloseNow() //nolint:errcheck // it has served its turn
-	hello, err := c.hello()
+	hello, err := c.newHello()
 	if err != nil {
 		return err
 	}
-	runs, err := c.ask(ctx, hello, wire.TypeRuns)
+	runs, err := c.request(ctx, hello, wire.TypeRuns)
 	if err != nil {
 		return err
 	}
-	m.run = runs.Runs[0]
-	_, err = c.ask(ctx, &wire.Message{Type: wire.TypeStart, Ask: 1}, wire.TypeGrant)
+	w.run = runs.Runs[0]
+	_, err = c.request(ctx, &wire.Message{Type: wire.TypeStart, Ask: 1}, wire.TypeGrant)
 	return err
 }
 
-// rage sends all it can to all gateways until ctx ends.
-func (m *machine) rage(ctx context.Context) {
+// flood sends as much as it can to all gateways until ctx is done.
+func (w *hostileWrapper) flood(ctx context.Context) {
 	var group sync.WaitGroup
-	for _, url := range m.urls {
-		for _, work := range []func(context.Context, *conn) error{m.pour, m.pester, m.lie} {
+	for _, url := range w.urls {
+		for _, sendTraffic := range []func(context.Context, *gatewayConn) error{w.floodOutput, w.floodRepeatedMessages, w.floodInvalidMessages} {
 			group.Go(func() {
 				for ctx.Err() == nil {
-					c, err := m.dial(ctx, url)
+					c, err := w.dial(ctx, url)
 					if err != nil {
 						continue
 					}
-					_ = work(ctx, c) // it is thrown out again and again
+					_ = sendTraffic(ctx, c) // errors are expected, because the gateway keeps disconnecting
 					_ = c.CloseNow()
 				}
 			})
@@ -204,104 +205,105 @@ func (m *machine) rage(ctx context.Context) {
 	group.Wait()
 }
 
-func (m *machine) resume(secret []byte) *wire.Message {
-	return &wire.Message{Type: wire.TypeResume, RunNum: m.run.RunNum, Target: m.run.Target, Secret: secret}
+func (w *hostileWrapper) newResume(secret []byte) *wire.Message {
+	return &wire.Message{Type: wire.TypeResume, RunNum: w.run.RunNum, Target: w.run.Target, Secret: secret}
 }
 
-// pour sends pieces of output of all kinds, as fast as the gateway reads.
-func (m *machine) pour(ctx context.Context, c *conn) error {
-	got, err := c.ask(ctx, m.resume(m.secret[:]), wire.TypeResumed, wire.TypeGrant)
+// floodOutput sends all kinds of output chunks, as fast as the gateway reads them.
+func (w *hostileWrapper) floodOutput(ctx context.Context, c *gatewayConn) error {
+	resumed, err := c.request(ctx, w.newResume(w.secret[:]), wire.TypeResumed, wire.TypeGrant)
 	if err != nil {
 		return err
 	}
-	c.next.Store(max(got.Next, 1))
+	c.nextSeq.Store(max(resumed.Next, 1))
 	go func() {
 		for {
-			got, err := c.read(ctx)
+			msg, err := c.receive(ctx)
 			if err != nil {
 				return
 			}
-			if got.Type == wire.TypeExpect || got.Type == wire.TypeAck {
-				c.next.Store(got.Next)
+			if msg.Type == wire.TypeExpect || msg.Type == wire.TypeAck {
+				c.nextSeq.Store(msg.Next)
 			}
 		}
 	}()
 	large := make([]byte, wire.MaxOutput)
-	seq := c.next.Load()
+	seq := c.nextSeq.Load()
 	for i := 0; ; i++ {
-		if next := c.next.Swap(0); next != 0 && i%64 == 0 {
+		if next := c.nextSeq.Swap(0); next != 0 && i%64 == 0 {
 			seq = next
 		}
-		f := &wire.Frame{Kind: wire.FrameSkip, Seq: seq, AtMillis: 1 << 62, Covers: 1, Skipped: 1 << 40}
+		frame := &wire.Frame{Kind: wire.FrameSkip, Seq: seq, AtMillis: 1 << 62, Covers: 1, Skipped: 1 << 40}
 		switch i % 8 {
 		case 1, 2:
-			f = &wire.Frame{Kind: wire.FrameOutput, Seq: seq, Data: large[:1]}
+			frame = &wire.Frame{Kind: wire.FrameOutput, Seq: seq, Data: large[:1]}
 		case 3:
-			f = &wire.Frame{Kind: wire.FrameOutput, Seq: seq}
+			frame = &wire.Frame{Kind: wire.FrameOutput, Seq: seq}
 		case 4:
 			if i%64 == 4 {
-				f = &wire.Frame{Kind: wire.FrameOutput, Seq: seq, Data: large}
+				frame = &wire.Frame{Kind: wire.FrameOutput, Seq: seq, Data: large}
 			}
 		}
 		seq++
-		if err := c.frame(ctx, f); err != nil {
+		if err := c.sendFrame(ctx, frame); err != nil {
 			return err
 		}
 		if i%64 == 0 {
-			if err := c.say(ctx, &wire.Message{Type: wire.TypeBeat, N: uint64(i)}); err != nil {
+			if err := c.send(ctx, &wire.Message{Type: wire.TypeBeat, N: uint64(i)}); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// pester says again and again what is said once.
-func (m *machine) pester(ctx context.Context, c *conn) error {
-	hello, err := c.hello()
+// floodRepeatedMessages keeps repeating messages that a real wrapper sends only once.
+func (w *hostileWrapper) floodRepeatedMessages(ctx context.Context, c *gatewayConn) error {
+	hello, err := c.newHello()
 	if err != nil {
 		return err
 	}
-	if _, err := c.ask(ctx, hello, wire.TypeRuns); err != nil {
+	if _, err := c.request(ctx, hello, wire.TypeRuns); err != nil {
 		return err
 	}
-	go drain(ctx, c)
+	go discardMessages(ctx, c)
 	for i := uint32(2); ; i++ {
 		text := strings.Repeat(string(rune('a'+i%26)), 4000)
-		for _, said := range []*wire.Message{
+		for _, msg := range []*wire.Message{
 			{Type: wire.TypeStart, Ask: i}, {Type: wire.TypeStarted, PID: 1}, {Type: wire.TypeRemark, Text: text}, {Type: wire.TypeSoft, Text: text},
 		} {
-			if err := c.say(ctx, said); err != nil {
+			if err := c.send(ctx, msg); err != nil {
 				return err
 			}
 		}
 	}
 }
 
-// lie presents secrets that are none, says that locks are held, and declines what it did not win.
-func (m *machine) lie(ctx context.Context, c *conn) error {
+// floodInvalidMessages tries to resume with a wrong secret and sends a hello with an invalid proof. It then keeps
+// reporting that the job's lock is held.
+func (w *hostileWrapper) floodInvalidMessages(ctx context.Context, c *gatewayConn) error {
 	for i := range 20 {
-		if _, err := c.ask(ctx, m.resume(make([]byte, 32)), wire.TypeRefused, wire.TypeResumed); err != nil {
+		if _, err := c.request(ctx, w.newResume(make([]byte, 32)), wire.TypeRefused, wire.TypeResumed); err != nil {
 			return fmt.Errorf("resume %d: %w", i, err)
 		}
 	}
-	hello, err := c.hello()
+	hello, err := c.newHello()
 	if err != nil {
 		return err
 	}
 	nonce := sha256.Sum256(nil)
-	hello.Nonce = nonce[:] // not what was signed
-	_ = c.say(ctx, hello)
-	go drain(ctx, c)
+	hello.Nonce = nonce[:] // not the nonce that the proof signed
+	_ = c.send(ctx, hello)
+	go discardMessages(ctx, c)
 	for {
-		if err := c.say(ctx, &wire.Message{Type: wire.TypeLocked, Text: strings.Repeat("l", 4000)}); err != nil {
+		if err := c.send(ctx, &wire.Message{Type: wire.TypeLocked, Text: strings.Repeat("l", 4000)}); err != nil {
 			return err
 		}
 	}
 }
 
-func drain(ctx context.Context, c *conn) {
+func discardMessages(ctx context.Context, c *gatewayConn) {
 	for {
-		if _, err := c.read(ctx); err != nil {
+		if _, err := c.receive(ctx); err != nil {
 			return
 		}
 	}

@@ -14,81 +14,82 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// newPlain gives a fleet whose nodes know each other by their addresses.
-func newPlain(t *testing.T) *fleet {
+// newClusterWithoutDNS returns a cluster whose nodes join each other by IP address.
+func newClusterWithoutDNS(t *testing.T) *testCluster {
 	t.Helper()
-	f := newFleet(t, []*rig.Job{{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true}})
-	for _, n := range f.Nodes {
-		n.Args = f.Joins()
+	cluster := newTestCluster(t, []*rig.Job{{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true}})
+	for _, node := range cluster.Nodes {
+		node.Args = cluster.Joins()
 	}
-	return f
+	return cluster
 }
 
-// TestRivals: two clusters that were begun on both sides of a cut tell it on both sides when it is over, and what they say to do mends it.
-func TestRivals(t *testing.T) {
-	f := newPlain(t)
-	rival, began := f.Nodes[2], time.Now()
-	f.net.Cut(f.hosts[2], true)
-	f.start(f.Nodes...)
-	f.init(f.Nodes[0], true)
-	f.init(rival, true)
-	for _, n := range []*rig.Node{f.Nodes[0], rival} {
-		f.until(n.Name+" to lead", func(ctx context.Context) error {
-			if !n.Leads(ctx) {
+// This test initializes a cluster on each side of a network partition. After the partition heals, both sides must
+// report the other cluster, and the suggested fix must work.
+func TestDuplicateClustersAreReported(t *testing.T) {
+	cluster := newClusterWithoutDNS(t)
+	isolated, start := cluster.Nodes[2], time.Now()
+	cluster.network.Cut(cluster.hosts[2], true)
+	cluster.startNodes(cluster.Nodes...)
+	cluster.init(cluster.Nodes[0], true)
+	cluster.init(isolated, true)
+	for _, node := range []*rig.Node{cluster.Nodes[0], isolated} {
+		cluster.waitFor(node.Name+" to lead", func(ctx context.Context) error {
+			if !node.Leads(ctx) {
 				return fmt.Errorf("it doesn't")
 			}
 			return nil
 		})
 	}
-	t.Logf("two clusters after %s", time.Since(began))
-	f.net.Cut(f.hosts[2], false)
-	f.says(f.Nodes[0], "the node at "+rival.Addr+":8890 belongs to cluster")
-	f.says(rival, "belongs to cluster")
-	t.Logf("both say so after %s", time.Since(began))
+	t.Logf("two clusters after %s", time.Since(start))
+	cluster.network.Cut(cluster.hosts[2], false)
+	cluster.waitForStatusText(cluster.Nodes[0], "the node at "+isolated.Addr+":8890 belongs to cluster")
+	cluster.waitForStatusText(isolated, "belongs to cluster")
+	t.Logf("both say so after %s", time.Since(start))
 
-	f.stop(syscall.SIGTERM, rival) // as the hint of cluster health says
-	if err := os.RemoveAll(filepath.Join(rival.Dir, "data")); err != nil {
+	cluster.stopNodes(syscall.SIGTERM, isolated) // follow the hint from spctl cluster health
+	if err := os.RemoveAll(filepath.Join(isolated.Dir, "data")); err != nil {
 		t.Fatal(err)
 	}
-	f.start(rival)
-	f.whole()
+	cluster.startNodes(isolated)
+	cluster.waitUntilHealthy()
 }
 
-// TestACopyBesideTheOriginal: a copy of a follower's data directory on another host takes no part while the original lives, also when the
-// leader dies.
-func TestACopyBesideTheOriginal(t *testing.T) {
-	f := newPlain(t)
-	f.start(f.Nodes...)
-	f.init(f.Nodes[0], false)
-	f.whole()
-	leader := f.leader()
-	original := f.Nodes[0]
+// A node that runs on another host with a copy of a follower's data directory must not take part in the cluster while
+// the original is running, even if the leader dies.
+func TestCopiedNodeStaysOutOfCluster(t *testing.T) {
+	cluster := newClusterWithoutDNS(t)
+	cluster.startNodes(cluster.Nodes...)
+	cluster.init(cluster.Nodes[0], false)
+	cluster.waitUntilHealthy()
+	leader := cluster.waitForLeader()
+	original := cluster.Nodes[0]
 	if original == leader {
-		original = f.Nodes[1]
+		original = cluster.Nodes[1]
 	}
-	twin := f.Another()
-	if err := os.CopyFS(twin.Dir, os.DirFS(original.Dir)); err != nil {
-		f.t.Fatal(err)
+	clone := cluster.Another()
+	if err := os.CopyFS(clone.Dir, os.DirFS(original.Dir)); err != nil {
+		cluster.t.Fatal(err)
 	}
-	f.place(twin, "10.98.0.4")
-	twin.Args = f.Joins()
-	f.start(twin)
-	defer f.stop(syscall.SIGKILL, twin)
-	f.says(twin, "runs with the same data directory")
-	f.stop(syscall.SIGKILL, leader)
-	f.until("another leader", func(ctx context.Context) error {
-		if twin.Leads(ctx) {
-			f.t.Fatal("the copy leads")
+	cluster.addHost(clone, "10.98.0.4")
+	clone.Args = cluster.Joins()
+	cluster.startNodes(clone)
+	defer cluster.stopNodes(syscall.SIGKILL, clone)
+	cluster.waitForStatusText(clone, "runs with the same data directory")
+	cluster.stopNodes(syscall.SIGKILL, leader)
+	cluster.waitFor("another leader", func(ctx context.Context) error {
+		if clone.Leads(ctx) {
+			cluster.t.Fatal("the copy leads")
 		}
-		_, err := f.Leader(ctx)
+		_, err := cluster.Leader(ctx)
 		return err
 	})
-	for until := time.Now().Add(time.Second); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
-		if twin.Leads(f.t.Context()) {
-			f.t.Fatal("the copy leads beside another")
+	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		if clone.Leads(cluster.t.Context()) {
+			cluster.t.Fatal("the copy leads beside another")
 		}
 	}
-	f.start(leader)
-	f.whole()
-	f.says(twin, "runs with the same data directory")
+	cluster.startNodes(leader)
+	cluster.waitUntilHealthy()
+	cluster.waitForStatusText(clone, "runs with the same data directory")
 }

@@ -1,6 +1,8 @@
-// Package hosts gives tests with real processes hosts of their own: network namespaces whose addresses change, a switch that delays packets
-// between them, and a name server that goes away. Its tests put clusters on them.
+// Package hosts simulates separate hosts for tests that run real processes. A [Host] is a network namespace whose
+// address can change, a [Switch] forwards and delays packets between hosts, and a [NameServer] is a DNS server that can
+// be taken down. The package's own tests run clusters on such hosts. All of this needs root.
 //
-// A namespace has no name and belongs to a process that ends with the test's: nothing is left of it, and nothing collides with another run.
-// All of it needs root.
+// A [Namespace] is anonymous, and is kept alive by a process that exits with the test process. It therefore leaves
+// nothing behind and can't collide with another test run. Switch and NameServer own their goroutines, and their Close
+// methods wait for them.
 package hosts

@@ -17,16 +17,17 @@ import (
 
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/client"
-	_ "github.com/syscollective/saltpeter/app" // so that results are not cached over a change of the programs
+	_ "github.com/syscollective/saltpeter/app" // invalidates cached test results when the programs change
 	"github.com/syscollective/saltpeter/integration/rig"
 	"github.com/syscollective/saltpeter/internal/test/testenv"
-	_ "github.com/syscollective/saltpeter/wrapper" // as above
+	_ "github.com/syscollective/saltpeter/wrapper" // for the same reason as app
 )
 
-// built gives the programs, which are built once for all tests.
-var built func() (rig.Binaries, error)
+// buildOnce builds the programs on its first call, and returns the same binaries to all tests.
+var buildOnce func() (rig.Binaries, error)
 
-// TestMain lets clusters run side by side, whatever the number of cores: most of their time they wait.
+// TestMain runs four tests in parallel regardless of the number of cores, because they spend most of their time
+// waiting.
 func TestMain(m *testing.M) {
 	if err := flag.Set("test.parallel", "4"); err != nil {
 		panic(err)
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	built = sync.OnceValues(func() (rig.Binaries, error) { return rig.Build(dir, "") })
+	buildOnce = sync.OnceValues(func() (rig.Binaries, error) { return rig.Build(dir, "") })
 	code := m.Run()
 	if err := os.RemoveAll(dir); err != nil {
 		panic(err)
@@ -43,22 +44,23 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// fleet is a cluster of three whose nodes are on hosts of their own. None is started yet.
-type fleet struct {
+// testCluster is a cluster of three nodes, each on its own simulated host.
+type testCluster struct {
 	*rig.Cluster
-	t     *testing.T
-	net   *Switch
-	hosts []*Host
-	names *NameServer // nil = hosts are known by their addresses alone
-	asks  map[*rig.Node]*client.Client
+	t          *testing.T
+	network    *Switch
+	hosts      []*Host
+	nameServer *NameServer // nil if the nodes use only IP addresses
+	clients    map[*rig.Node]*client.Client
 }
 
-// newFleet lays it out beside others. Paths of unix sockets are short, so its directory is not t.TempDir's; it stays if the test fails.
-func newFleet(t *testing.T, jobs []*rig.Job) *fleet {
+// newTestCluster marks the test as parallel and sets up a cluster without starting its nodes. The cluster's directory
+// is kept if the test fails. It is not under t.TempDir, because the paths of Unix sockets must be short.
+func newTestCluster(t *testing.T, jobs []*rig.Job) *testCluster {
 	t.Helper()
 	t.Parallel()
 	testenv.RequireRoot(t)
-	bin, err := built()
+	bin, err := buildOnce()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,130 +68,133 @@ func newFleet(t *testing.T, jobs []*rig.Job) *fleet {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := rig.NewCluster(dir, bin, 3, jobs, "")
+	rigCluster, err := rig.NewCluster(dir, bin, 3, jobs, "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	f := &fleet{Cluster: c, t: t, net: NewSwitch(), asks: map[*rig.Node]*client.Client{}}
-	t.Cleanup(f.end)
-	for i, n := range c.Nodes {
-		f.hosts = append(f.hosts, f.place(n, fmt.Sprintf("10.98.0.%d", i+1)))
+	cluster := &testCluster{Cluster: rigCluster, t: t, network: NewSwitch(), clients: map[*rig.Node]*client.Client{}}
+	t.Cleanup(cluster.cleanup)
+	for i, n := range rigCluster.Nodes {
+		cluster.hosts = append(cluster.hosts, cluster.addHost(n, fmt.Sprintf("10.98.0.%d", i+1)))
 	}
-	return f
+	return cluster
 }
 
-// place puts a node on a new host.
-func (f *fleet) place(n *rig.Node, addr string) *Host {
-	f.t.Helper()
-	h, err := f.net.Add(addr)
+// addHost creates a host with the address addr and assigns node n to it.
+func (c *testCluster) addHost(n *rig.Node, addr string) *Host {
+	c.t.Helper()
+	h, err := c.network.Add(addr)
 	if err != nil {
-		f.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	n.Addr, n.Enter = addr, h.Enter()
-	if f.asks[n], err = client.New(client.Config{Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/%s.sock", f.Dir, n.Name)}}}); err != nil {
-		f.t.Fatal(err)
+	if c.clients[n], err = client.New(client.Config{Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/%s.sock", c.Dir, n.Name)}}}); err != nil {
+		c.t.Fatal(err)
 	}
 	return h
 }
 
-func (f *fleet) end() {
-	f.Kill()
-	for _, c := range f.asks {
-		c.Close()
+func (c *testCluster) cleanup() {
+	c.Kill()
+	for _, apiClient := range c.clients {
+		apiClient.Close()
 	}
-	if f.names != nil {
-		f.names.Close()
+	if c.nameServer != nil {
+		c.nameServer.Close()
 	}
-	f.net.Close()
-	if f.t.Failed() {
-		f.t.Logf("data is kept in %s%s", f.Dir, f.LastWords())
+	c.network.Close()
+	if c.t.Failed() {
+		c.t.Logf("data is kept in %s%s", c.Dir, c.LastWords())
 		return
 	}
-	if err := os.RemoveAll(f.Dir); err != nil {
-		f.t.Error(err)
+	if err := os.RemoveAll(c.Dir); err != nil {
+		c.t.Error(err)
 	}
 }
 
-func (f *fleet) start(nodes ...*rig.Node) {
-	f.t.Helper()
+func (c *testCluster) startNodes(nodes ...*rig.Node) {
+	c.t.Helper()
 	for _, n := range nodes {
 		if err := n.Start(); err != nil {
-			f.t.Fatal(err)
+			c.t.Fatal(err)
 		}
 	}
 }
 
-// stop ends nodes, all at a time.
-func (f *fleet) stop(s syscall.Signal, nodes ...*rig.Node) {
-	f.t.Helper()
-	var all errgroup.Group
+// stopNodes sends sig to all the given nodes at once and waits for them to exit.
+func (c *testCluster) stopNodes(sig syscall.Signal, nodes ...*rig.Node) {
+	c.t.Helper()
+	var group errgroup.Group
 	for _, n := range nodes {
-		all.Go(func() error { return n.End(s, time.Minute) })
+		group.Go(func() error { return n.End(sig, time.Minute) })
 	}
-	if err := all.Wait(); err != nil {
-		f.t.Fatal(err)
+	if err := group.Wait(); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
-// until asks until there is no error: on a crowded host all takes its time.
-func (f *fleet) until(what string, ask func(ctx context.Context) error) (took time.Duration) {
-	f.t.Helper()
-	began := time.Now()
-	err := rig.WaitFor(f.t.Context(), time.Minute, what, func() error {
-		ctx, cancel := context.WithTimeout(f.t.Context(), 5*time.Second)
+// waitFor calls check until it succeeds, and returns how long that took. It waits up to a minute, because everything is
+// slow on a busy host.
+func (c *testCluster) waitFor(description string, check func(ctx context.Context) error) (elapsed time.Duration) {
+	c.t.Helper()
+	start := time.Now()
+	err := rig.WaitFor(c.t.Context(), time.Minute, description, func() error {
+		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 		defer cancel()
-		return ask(ctx)
+		return check(ctx)
 	})
 	if err != nil {
-		f.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	return time.Since(began)
+	return time.Since(start)
 }
 
-// says waits until a node tells a text as a fault, or as what keeps it from being a member.
-func (f *fleet) says(n *rig.Node, want string) {
-	f.t.Helper()
-	f.until(n.Name+" to say "+want, func(ctx context.Context) error { return f.told(ctx, n, want) })
+// waitForStatusText waits until checkStatusText finds want in the status of node n.
+func (c *testCluster) waitForStatusText(n *rig.Node, want string) {
+	c.t.Helper()
+	c.waitFor(n.Name+" to say "+want, func(ctx context.Context) error { return c.checkStatusText(ctx, n, want) })
 }
 
-func (f *fleet) told(ctx context.Context, n *rig.Node, want string) error {
-	got, err := f.asks[n].Status(ctx)
-	if err == nil && !strings.Contains(got.Value.Forming+strings.Join(got.Value.Faults, "\n"), want) {
-		err = fmt.Errorf("%s: %q, %q", n.Name, got.Value.Forming, got.Value.Faults)
+// checkStatusText returns an error unless node n reports want, either as a fault or as the reason why it is not yet a
+// cluster member.
+func (c *testCluster) checkStatusText(ctx context.Context, n *rig.Node, want string) error {
+	status, err := c.clients[n].Status(ctx)
+	if err == nil && !strings.Contains(status.Value.Forming+strings.Join(status.Value.Faults, "\n"), want) {
+		err = fmt.Errorf("%s: %q, %q", n.Name, status.Value.Forming, status.Value.Faults)
 	}
 	return err
 }
 
-// init begins a cluster on a node, whoever else may have one if that is insisted on.
-func (f *fleet) init(n *rig.Node, insist bool) {
-	f.t.Helper()
-	f.until("a cluster on "+n.Name, func(ctx context.Context) error {
-		begin := f.asks[n].InitCluster
-		if insist {
-			begin = f.asks[n].InitClusterBeside
+// init initializes a cluster on node n. With force, it does so even if the other nodes may already have a cluster.
+func (c *testCluster) init(n *rig.Node, force bool) {
+	c.t.Helper()
+	c.waitFor("a cluster on "+n.Name, func(ctx context.Context) error {
+		initialize := c.clients[n].InitCluster
+		if force {
+			initialize = c.clients[n].InitClusterBeside
 		}
-		_, err := begin(ctx)
+		_, err := initialize(ctx)
 		return err
 	})
 }
 
-// whole waits until all nodes work.
-func (f *fleet) whole() (took time.Duration) {
-	f.t.Helper()
-	return f.until("all nodes to work", f.Healthy)
+// waitUntilHealthy waits until all nodes are healthy, and returns how long that took.
+func (c *testCluster) waitUntilHealthy() (elapsed time.Duration) {
+	c.t.Helper()
+	return c.waitFor("all nodes to work", c.Healthy)
 }
 
-func (f *fleet) leader() (leader *rig.Node) {
-	f.t.Helper()
-	f.until("a leader", func(ctx context.Context) (err error) {
-		leader, err = f.Leader(ctx)
+func (c *testCluster) waitForLeader() (leader *rig.Node) {
+	c.t.Helper()
+	c.waitFor("a leader", func(ctx context.Context) (err error) {
+		leader, err = c.Leader(ctx)
 		return err
 	})
 	return leader
 }
 
-// clusterOf is what a node says of its cluster.
-func (f *fleet) clusterOf(ctx context.Context, n *rig.Node) (api.ClusterInfo, error) {
-	got, err := f.asks[n].Status(ctx)
-	return got.Value.Cluster, err
+// clusterInfo returns the cluster information in the status of node n.
+func (c *testCluster) clusterInfo(ctx context.Context, n *rig.Node) (api.ClusterInfo, error) {
+	status, err := c.clients[n].Status(ctx)
+	return status.Value.Cluster, err
 }

@@ -15,13 +15,14 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-// long says that these tests may take their time: SP_STEADY is set.
-func long() bool { return os.Getenv("SP_STEADY") != "" }
+// longTestsEnabled reports whether SP_STEADY is set, which enables the longer versions of these tests.
+func longTestsEnabled() bool { return os.Getenv("SP_STEADY") != "" }
 
-// steadyFor is how long one leader has to last: some seconds, or what SP_STEADY says.
-func steadyFor(t *testing.T) time.Duration {
+// stableLeaderDuration returns how long one leader must stay in office. It is SP_STEADY seconds, or 4 seconds by
+// default.
+func stableLeaderDuration(t *testing.T) time.Duration {
 	t.Helper()
-	if !long() {
+	if !longTestsEnabled() {
 		return 4 * time.Second
 	}
 	seconds, err := strconv.Atoi(os.Getenv("SP_STEADY"))
@@ -31,60 +32,61 @@ func steadyFor(t *testing.T) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// steady waits for a time in which the leader stays the same. A crowded host may cost the nodes one now and then; where links are too slow none
-// lasts for more than two seconds.
-func (f *fleet) steady(length time.Duration) {
-	f.t.Helper()
+// waitForStableLeader waits until the leader has stayed the same for duration. It tolerates some leader changes,
+// because a busy host can cause them. If the links are too slow, no leader lasts longer than two seconds.
+func (c *testCluster) waitForStableLeader(duration time.Duration) {
+	c.t.Helper()
 	var last api.ClusterInfo
 	since, changes := time.Now(), 0
-	for deadline := since.Add(time.Minute + 3*length); time.Since(since) < length; time.Sleep(200 * time.Millisecond) {
-		now, err := f.clusterOf(f.t.Context(), f.Nodes[0])
-		if err != nil || now.Leader == "" || now.Term != last.Term {
-			since, last = time.Now(), now
+	for deadline := since.Add(time.Minute + 3*duration); time.Since(since) < duration; time.Sleep(200 * time.Millisecond) {
+		current, err := c.clusterInfo(c.t.Context(), c.Nodes[0])
+		if err != nil || current.Leader == "" || current.Term != last.Term {
+			since, last = time.Now(), current
 			changes++
 		}
 		if time.Now().After(deadline) {
-			f.t.Fatalf("no leader lasts for %s: term %d, %d changes", length, last.Term, changes)
+			c.t.Fatalf("no leader lasts for %s: term %d, %d changes", duration, last.Term, changes)
 		}
 	}
-	f.t.Logf("%s leads for %s, after %d changes", last.Leader, length, changes-1)
+	c.t.Logf("%s leads for %s, after %d changes", last.Leader, duration, changes-1)
 }
 
-// roundTrip sets that of all links, which lead from one place to another.
-func (f *fleet) roundTrip(length time.Duration) {
-	f.net.Delay(func(_, _ *Host) time.Duration { return length / 2 })
+// setRoundTripTime sets the round-trip time between every pair of hosts.
+func (c *testCluster) setRoundTripTime(rtt time.Duration) {
+	c.network.Delay(func(_, _ *Host) time.Duration { return rtt / 2 })
 }
 
-// TestSlowLinks: two sites and a witness run steadily with round trips of 100 ms. With 250 ms cluster health names the setting that makes them so.
-func TestSlowLinks(t *testing.T) {
-	f := newPlain(t)
-	f.roundTrip(100 * time.Millisecond)
-	f.start(f.Nodes...)
-	f.init(f.Nodes[0], false)
-	f.whole()
-	f.steady(steadyFor(t))
+// Three distant nodes, such as two sites and a witness, must keep a stable leader with a round-trip time of 100 ms. At
+// 250 ms, cluster health must suggest a raft_multiplier that makes the leader stable.
+func TestSlowLinksKeepStableLeader(t *testing.T) {
+	cluster := newClusterWithoutDNS(t)
+	cluster.setRoundTripTime(100 * time.Millisecond)
+	cluster.startNodes(cluster.Nodes...)
+	cluster.init(cluster.Nodes[0], false)
+	cluster.waitUntilHealthy()
+	cluster.waitForStableLeader(stableLeaderDuration(t))
 
-	f.roundTrip(250 * time.Millisecond)
-	setting := ""
-	f.until("cluster health to name a setting", func(ctx context.Context) error {
-		got, err := f.asks[f.Nodes[0]].Health(ctx)
-		for _, c := range got.Value.Checks {
-			if found := regexp.MustCompile(`raft_multiplier: (\d+)`).FindStringSubmatch(c.Hint); found != nil {
-				setting = found[1]
-				t.Logf("%s: %s", c.Text, c.Hint)
+	cluster.setRoundTripTime(250 * time.Millisecond)
+	multiplier := ""
+	cluster.waitFor("cluster health to name a setting", func(ctx context.Context) error {
+		health, err := cluster.clients[cluster.Nodes[0]].Health(ctx)
+		for _, check := range health.Value.Checks {
+			if match := regexp.MustCompile(`raft_multiplier: (\d+)`).FindStringSubmatch(check.Hint); match != nil {
+				multiplier = match[1]
+				t.Logf("%s: %s", check.Text, check.Hint)
 				return nil
 			}
 		}
 		if err == nil {
-			err = fmt.Errorf("%+v", got.Value.Checks)
+			err = fmt.Errorf("%+v", health.Value.Checks)
 		}
 		return err
 	})
-	f.stop(syscall.SIGTERM, f.Nodes...)
-	for _, n := range f.Nodes {
-		n.Args = append(n.Args, "--raft-multiplier", setting)
+	cluster.stopNodes(syscall.SIGTERM, cluster.Nodes...)
+	for _, n := range cluster.Nodes {
+		n.Args = append(n.Args, "--raft-multiplier", multiplier)
 	}
-	f.start(f.Nodes...)
-	f.whole()
-	f.steady(steadyFor(t))
+	cluster.startNodes(cluster.Nodes...)
+	cluster.waitUntilHealthy()
+	cluster.waitForStableLeader(stableLeaderDuration(t))
 }

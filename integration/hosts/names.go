@@ -12,20 +12,20 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// NameServer tells the addresses of names.
+// NameServer is a minimal DNS server that answers queries for A records.
 type NameServer struct {
 	addr string
 	conn net.PacketConn
 	done chan struct{}
 
-	mu    sync.Mutex // guards the following
-	names map[string][]string
-	away  bool
+	mu      sync.Mutex // guards records and down
+	records map[string][]string
+	down    bool
 }
 
-// ServeNames has a host answer for names.
+// ServeNames starts a DNS server on port 53 of h. The caller must close it.
 func (s *Switch) ServeNames(h *Host) (*NameServer, error) {
-	n := &NameServer{addr: s.Addr(h), done: make(chan struct{}), names: map[string][]string{}}
+	n := &NameServer{addr: s.Addr(h), done: make(chan struct{}), records: map[string][]string{}}
 	err := h.Do(func() (err error) {
 		n.conn, err = net.ListenPacket("udp4", ":53")
 		return err
@@ -37,23 +37,23 @@ func (s *Switch) ServeNames(h *Host) (*NameServer, error) {
 	return n, nil
 }
 
-// Set says where a name leads.
+// Set replaces the addresses that name resolves to.
 func (n *NameServer) Set(name string, addrs ...string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.names[name+"."] = addrs
+	n.records[name+"."] = addrs
 }
 
-// Away has it say nothing at all, as a host that is down, or has it back.
-func (n *NameServer) Away(away bool) {
+// Away simulates an outage of the server's host. While down is true, the server ignores all queries.
+func (n *NameServer) Away(down bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.away = away
+	n.down = down
 }
 
-// Close ends it.
+// Close stops the server and waits for its goroutine.
 func (n *NameServer) Close() {
-	_ = n.conn.Close() // serve ends with it
+	_ = n.conn.Close() // makes serve return
 	<-n.done
 }
 
@@ -65,54 +65,55 @@ func (n *NameServer) serve() {
 		if err != nil {
 			return
 		}
-		if reply := n.answer(buf[:size]); reply != nil {
-			_, _ = n.conn.WriteTo(reply, from) // who asked asks again
+		if reply := n.buildReply(buf[:size]); reply != nil {
+			_, _ = n.conn.WriteTo(reply, from) // the client retries if the reply is lost
 		}
 	}
 }
 
-// answer gives nothing while the server is away, and for what is no question.
-func (n *NameServer) answer(question []byte) []byte {
-	var p dnsmessage.Parser
-	head, err := p.Start(question)
+// buildReply returns the reply to a DNS query. It returns nil if the server is down or the query is malformed.
+func (n *NameServer) buildReply(query []byte) []byte {
+	var parser dnsmessage.Parser
+	header, err := parser.Start(query)
 	if err != nil {
 		return nil
 	}
-	q, err := p.Question()
+	question, err := parser.Question()
 	if err != nil {
 		return nil
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.away {
+	if n.down {
 		return nil
 	}
-	addrs, known := n.names[strings.ToLower(q.Name.String())]
-	m := dnsmessage.Message{Header: dnsmessage.Header{ID: head.ID, Response: true, RecursionDesired: head.RecursionDesired, RecursionAvailable: true}, Questions: []dnsmessage.Question{q}}
+	addrs, known := n.records[strings.ToLower(question.Name.String())]
+	msg := dnsmessage.Message{Header: dnsmessage.Header{ID: header.ID, Response: true, RecursionDesired: header.RecursionDesired, RecursionAvailable: true}, Questions: []dnsmessage.Question{question}}
 	if !known {
-		m.RCode = dnsmessage.RCodeNameError
+		msg.RCode = dnsmessage.RCodeNameError
 	}
 	for _, addr := range addrs {
-		if ip, err := netip.ParseAddr(addr); err == nil && q.Type == dnsmessage.TypeA {
-			m.Answers = append(m.Answers, dnsmessage.Resource{
-				Header: dnsmessage.ResourceHeader{Name: q.Name, Class: dnsmessage.ClassINET}, Body: &dnsmessage.AResource{A: ip.As4()}})
+		if ip, err := netip.ParseAddr(addr); err == nil && question.Type == dnsmessage.TypeA {
+			msg.Answers = append(msg.Answers, dnsmessage.Resource{
+				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET}, Body: &dnsmessage.AResource{A: ip.As4()}})
 		}
 	}
-	reply, err := m.Pack()
+	reply, err := msg.Pack()
 	if err != nil {
 		return nil
 	}
 	return reply
 }
 
-// By is Enter for a program that asks this server for names, and no file of this host. What that takes it writes into a directory.
+// By returns a command prefix that runs a program on h, like [Namespace.Enter], and makes the program resolve names
+// only through this server. It writes replacements for /etc/resolv.conf and /etc/hosts into dir.
 func (n *NameServer) By(h *Host, dir string) ([]string, error) {
-	resolv, hosts := filepath.Join(dir, "resolv.conf"), filepath.Join(dir, "hosts")
-	for path, text := range map[string]string{resolv: "nameserver " + n.addr + "\n", hosts: "127.0.0.1 localhost\n"} {
+	resolvFile, hostsFile := filepath.Join(dir, "resolv.conf"), filepath.Join(dir, "hosts")
+	for path, text := range map[string]string{resolvFile: "nameserver " + n.addr + "\n", hostsFile: "127.0.0.1 localhost\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			return nil, fmt.Errorf("write what names are found by: %w", err)
 		}
 	}
 	const script = `mount --bind "$0" /etc/resolv.conf && mount --bind "$1" /etc/hosts && shift && exec "$@"`
-	return append(h.Enter(), "unshare", "-m", "sh", "-c", script, resolv, hosts), nil
+	return append(h.Enter(), "unshare", "-m", "sh", "-c", script, resolvFile, hostsFile), nil
 }

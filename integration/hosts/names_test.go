@@ -17,180 +17,185 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// oneName is all that nodes are told of each other.
-const oneName = "sp.test"
+// joinName is the DNS name that resolves to all nodes. It is the only join address that the nodes are given.
+const joinName = "sp.test"
 
-// lasting is a job whose runs last until a file is there.
-const lasting = "lasting"
+// blockingJob is the name of a job whose runs continue until a file named "open" exists.
+const blockingJob = "lasting"
 
-// named is a fleet that has a name server.
-type named struct {
-	*fleet
-	advertise int // so many nodes have names of their own, too
-	history   *rig.History
+// dnsCluster is a testCluster whose nodes find each other through a name server.
+type dnsCluster struct {
+	*testCluster
+	numNamedNodes int // number of nodes that advertise a DNS name instead of an IP address
+	history       *rig.History
 }
 
-// newNamed gives each node one name for all to join.
-func newNamed(t *testing.T, advertise int) *named {
+// newDNSCluster returns a cluster whose nodes all join joinName. The first numNamedNodes nodes also advertise a DNS
+// name of their own.
+func newDNSCluster(t *testing.T, numNamedNodes int) *dnsCluster {
 	t.Helper()
-	f := &named{advertise: advertise, history: rig.NewHistory(), fleet: newFleet(t, []*rig.Job{
+	cluster := &dnsCluster{numNamedNodes: numNamedNodes, history: rig.NewHistory(), testCluster: newTestCluster(t, []*rig.Job{
 		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: lasting, Targets: "m1", Machines: 1, Bytes: 5000, Until: "open", Overlap: true},
+		{Name: blockingJob, Targets: "m1", Machines: 1, Bytes: 5000, Until: "open", Overlap: true},
 		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
 		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
 	})}
-	h, err := f.net.Add("10.98.0.53")
+	dnsHost, err := cluster.network.Add("10.98.0.53")
 	if err == nil {
-		f.names, err = f.net.ServeNames(h)
+		cluster.nameServer, err = cluster.network.ServeNames(dnsHost)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, n := range f.Nodes {
-		if n.Enter, err = f.names.By(f.hosts[i], f.Dir); err != nil {
+	for i, n := range cluster.Nodes {
+		if n.Enter, err = cluster.nameServer.By(cluster.hosts[i], cluster.Dir); err != nil {
 			t.Fatal(err)
 		}
-		n.Args = []string{"--join", oneName}
-		if i < advertise {
-			n.Args = append(n.Args, "--advertise", n.Name+"."+oneName)
+		n.Args = []string{"--join", joinName}
+		if i < numNamedNodes {
+			n.Args = append(n.Args, "--advertise", n.Name+"."+joinName)
 		}
 	}
-	f.register()
-	return f
+	cluster.updateDNSRecords()
+	return cluster
 }
 
-// register tells the name server where nodes are.
-func (f *named) register() {
-	var all []string
-	for _, n := range f.Nodes {
-		f.names.Set(n.Name+"."+oneName, n.Addr)
-		all = append(all, n.Addr)
+// updateDNSRecords registers the nodes' current addresses with the name server.
+func (c *dnsCluster) updateDNSRecords() {
+	var addrs []string
+	for _, n := range c.Nodes {
+		c.nameServer.Set(n.Name+"."+joinName, n.Addr)
+		addrs = append(addrs, n.Addr)
 	}
-	f.names.Set(oneName, all...)
+	c.nameServer.Set(joinName, addrs...)
 }
 
-// TestANameServerThatGoesAway: nodes that know one name for all form one cluster. Without the name server they go on when the leader dies and comes
-// back; after a move of all nodes they wait for it, and then find each other. All the time jobs are due, and nothing of them is lost.
-func TestANameServerThatGoesAway(t *testing.T) {
+// Nodes that join through one shared DNS name must form a single cluster. While the name server is down, the cluster
+// must survive the death and restart of its leader. If all nodes move to new addresses, they must wait for the name
+// server and then find each other. Jobs are due the whole time, and none may be lost.
+func TestClusterSurvivesDNSOutage(t *testing.T) {
 	t.Parallel()
-	kinds := map[string]int{"one by its name": 1}
-	if long() {
-		kinds["by address"], kinds["by name"] = 0, 3
+	cases := map[string]int{"one by its name": 1}
+	if longTestsEnabled() {
+		cases["by address"], cases["by name"] = 0, 3
 	}
-	for name, advertise := range kinds {
+	for name, numNamedNodes := range cases {
 		t.Run(name, func(t *testing.T) {
-			f := newNamed(t, advertise)
-			f.form()
-			op := &rig.Operator{C: f.Cluster, H: f.history, P: "k"}
+			cluster := newDNSCluster(t, numNamedNodes)
+			cluster.formCluster()
+			operator := &rig.Operator{C: cluster.Cluster, H: cluster.history, P: "k"}
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
-			var people errgroup.Group
-			people.Go(func() error { return op.Use(ctx) })
-			if id, err := op.StartManualRun(ctx, lasting); err != nil || id == "" {
+			var operatorGroup errgroup.Group
+			operatorGroup.Go(func() error { return operator.Use(ctx) })
+			if id, err := operator.StartManualRun(ctx, blockingJob); err != nil || id == "" {
 				t.Fatalf("start what lasts through all this: %q, %v", id, err)
 			}
-			f.until("it to run", func(context.Context) error {
-				n, err := f.Running(lasting)
+			cluster.waitFor("it to run", func(context.Context) error {
+				n, err := cluster.Running(blockingJob)
 				if err == nil && n == 0 {
 					err = fmt.Errorf("it doesn't")
 				}
 				return err
 			})
-			f.leaderDies()
-			f.allMove()
-			if err := os.WriteFile(filepath.Join(f.Dir, "open"), nil, 0o644); err != nil {
+			cluster.restartLeaderWithoutDNS()
+			cluster.moveAllNodes()
+			if err := os.WriteFile(filepath.Join(cluster.Dir, "open"), nil, 0o644); err != nil {
 				t.Fatal(err)
 			}
 			stop()
-			if err := people.Wait(); err != nil {
+			if err := operatorGroup.Wait(); err != nil {
 				t.Error(err)
 			}
-			f.judge(op)
+			cluster.stopAndVerify(operator)
 		})
 	}
 }
 
-// form begins a cluster, which is refused while one of the name's addresses may be part of another.
-func (f *named) form() {
-	f.t.Helper()
-	f.start(f.Nodes[:2]...)
-	f.says(f.Nodes[0], "not part of a cluster")
-	if _, err := f.asks[f.Nodes[0]].InitCluster(f.t.Context()); err == nil || !strings.Contains(err.Error(), f.Nodes[2].Addr+":8890 does not answer") {
-		f.t.Errorf("a cluster is begun while n3 is away: %v", err)
+// formCluster starts the nodes and initializes the cluster. It checks that initialization is rejected while one of
+// joinName's addresses does not respond, because that node might belong to another cluster.
+func (c *dnsCluster) formCluster() {
+	c.t.Helper()
+	c.startNodes(c.Nodes[:2]...)
+	c.waitForStatusText(c.Nodes[0], "not part of a cluster")
+	if _, err := c.clients[c.Nodes[0]].InitCluster(c.t.Context()); err == nil || !strings.Contains(err.Error(), c.Nodes[2].Addr+":8890 does not answer") {
+		c.t.Errorf("a cluster is begun while n3 is away: %v", err)
 	}
-	f.start(f.Nodes[2])
-	f.init(f.Nodes[0], false)
-	f.t.Logf("three nodes %s after the cluster began", f.whole())
-	f.until("the jobs", f.WaitForJobs)
-	f.history.Seen = time.Now()
-	for _, n := range f.Nodes[1:] {
-		if _, err := f.asks[n].InitCluster(f.t.Context()); err == nil {
-			f.t.Errorf("a second cluster begins on %s", n.Name)
+	c.startNodes(c.Nodes[2])
+	c.init(c.Nodes[0], false)
+	c.t.Logf("three nodes %s after the cluster began", c.waitUntilHealthy())
+	c.waitFor("the jobs", c.WaitForJobs)
+	c.history.Seen = time.Now()
+	for _, n := range c.Nodes[1:] {
+		if _, err := c.clients[n].InitCluster(c.t.Context()); err == nil {
+			c.t.Errorf("a second cluster begins on %s", n.Name)
 		}
 	}
 }
 
-// leaderDies kills the leader while the name server is away, and starts it again.
-func (f *named) leaderDies() {
-	f.t.Helper()
-	leader, from := f.leader(), time.Now()
-	f.names.Away(true)
-	f.stop(syscall.SIGKILL, leader)
-	f.until("another leader", func(ctx context.Context) error {
-		_, err := f.Leader(ctx)
+// restartLeaderWithoutDNS takes the name server down, kills the leader, and starts that node again.
+func (c *dnsCluster) restartLeaderWithoutDNS() {
+	c.t.Helper()
+	leader, start := c.waitForLeader(), time.Now()
+	c.nameServer.Away(true)
+	c.stopNodes(syscall.SIGKILL, leader)
+	c.waitFor("another leader", func(ctx context.Context) error {
+		_, err := c.Leader(ctx)
 		return err
 	})
-	f.t.Logf("another leader %s after the death of %s, without a name server", time.Since(from), leader.Name)
-	f.start(leader)
-	f.t.Logf("it works again %s after its start", f.whole())
-	f.history.Down(from, time.Now())
+	c.t.Logf("another leader %s after the death of %s, without a name server", time.Since(start), leader.Name)
+	c.startNodes(leader)
+	c.t.Logf("it works again %s after its start", c.waitUntilHealthy())
+	c.history.Down(start, time.Now())
 }
 
-// allMove gives all nodes new addresses while the name server is away.
-func (f *named) allMove() {
-	f.t.Helper()
-	from := time.Now()
-	f.stop(syscall.SIGTERM, f.Nodes...)
-	for i, n := range f.Nodes {
+// moveAllNodes moves all nodes to new addresses while the name server is down, and then restores the name server.
+func (c *dnsCluster) moveAllNodes() {
+	c.t.Helper()
+	start := time.Now()
+	c.stopNodes(syscall.SIGTERM, c.Nodes...)
+	for i, n := range c.Nodes {
 		n.Addr = fmt.Sprintf("10.98.1.%d", i+1)
-		if err := f.net.Move(f.hosts[i], n.Addr); err != nil {
-			f.t.Fatal(err)
+		if err := c.network.Move(c.hosts[i], n.Addr); err != nil {
+			c.t.Fatal(err)
 		}
 	}
-	f.start(f.Nodes...)
-	f.until("all to say that they have moved", func(ctx context.Context) error {
-		var all errgroup.Group
-		for _, n := range f.Nodes[f.advertise:] { // the others have their address for what it was: a name
-			all.Go(func() error { return f.told(ctx, n, "it has moved, or its data directory is a copy") })
+	c.startNodes(c.Nodes...)
+	c.waitFor("all to say that they have moved", func(ctx context.Context) error {
+		var group errgroup.Group
+		// Nodes that advertise a DNS name don't report a move, because their advertised address is unchanged.
+		for _, n := range c.Nodes[c.numNamedNodes:] {
+			group.Go(func() error { return c.checkStatusText(ctx, n, "it has moved, or its data directory is a copy") })
 		}
-		return all.Wait()
+		return group.Wait()
 	})
-	f.t.Logf("all say so after %s", time.Since(from))
-	f.register()
-	f.names.Away(false)
-	f.t.Logf("all work at their new addresses %s after the name server was back", f.whole())
-	f.history.Down(from, time.Now())
+	c.t.Logf("all say so after %s", time.Since(start))
+	c.updateDNSRecords()
+	c.nameServer.Away(false)
+	c.t.Logf("all work at their new addresses %s after the name server was back", c.waitUntilHealthy())
+	c.history.Down(start, time.Now())
 }
 
-// judge holds what is recorded to what commands did.
-func (f *named) judge(op *rig.Operator) {
-	f.t.Helper()
-	end, err := op.Finish(f.t.Context(), time.Minute)
+// stopAndVerify ends all runs and compares the replicated state with the commands' execution logs. It then stops the
+// nodes and checks their logs.
+func (c *dnsCluster) stopAndVerify(operator *rig.Operator) {
+	c.t.Helper()
+	end, err := operator.Finish(c.t.Context(), time.Minute)
 	if err != nil {
-		f.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	e, err := f.Collect(f.t.Context(), f.history, end)
+	evidence, err := c.Collect(c.t.Context(), c.history, end)
 	if err != nil {
-		f.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	f.t.Log(e.Size())
-	for _, v := range rig.Check(e) {
-		f.t.Error(v.Say())
+	c.t.Log(evidence.Size())
+	for _, violation := range rig.Check(evidence) {
+		c.t.Error(violation.Say())
 	}
-	if err := f.StopAll(); err != nil {
-		f.t.Error(err)
+	if err := c.StopAll(); err != nil {
+		c.t.Error(err)
 	}
-	for _, v := range f.Complaints() {
-		f.t.Error(v.Say())
+	for _, violation := range c.Complaints() {
+		c.t.Error(violation.Say())
 	}
 }

@@ -12,36 +12,37 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Namespace is a network of its own, with nothing in it at first. It lives as long as its holder, which ends with this program: what it reads
-// from then ends.
+// Namespace is a network namespace that starts out empty. A holder process keeps it alive. The holder reads from a pipe
+// until the pipe closes, so it exits when this program does.
 type Namespace struct {
-	holder *exec.Cmd
-	hold   io.Closer
+	holder      *exec.Cmd
+	holderStdin io.Closer
 }
 
-// NewNamespace makes one.
+// NewNamespace creates an empty network namespace. The caller must close it.
 func NewNamespace() (*Namespace, error) {
 	holder := exec.Command("cat")
 	holder.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	hold, err := holder.StdinPipe()
+	stdin, err := holder.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
 	if err := holder.Start(); err != nil {
 		return nil, fmt.Errorf("make a network namespace: %w", err)
 	}
-	return &Namespace{holder, hold}, nil
+	return &Namespace{holder, stdin}, nil
 }
 
-// Pid is that of the process which holds it.
+// Pid returns the ID of the process that keeps the namespace alive.
 func (n *Namespace) Pid() int { return n.holder.Process.Pid }
 
-func (n *Namespace) file() string { return fmt.Sprintf("/proc/%d/ns/net", n.Pid()) }
+func (n *Namespace) path() string { return fmt.Sprintf("/proc/%d/ns/net", n.Pid()) }
 
-// Enter is what turns into a program in this network.
-func (n *Namespace) Enter() []string { return []string{"nsenter", "--net=" + n.file(), "--"} }
+// Enter returns a command prefix that runs a program in the namespace.
+func (n *Namespace) Enter() []string { return []string{"nsenter", "--net=" + n.path(), "--"} }
 
-// Run runs commands in it, up to the first that fails. Their words hold no blanks.
+// Run runs command lines in the namespace and stops at the first failure. Each line is split at whitespace, so
+// arguments can't contain spaces.
 func (n *Namespace) Run(lines ...string) error {
 	for _, line := range lines {
 		if err := Run(strings.Join(n.Enter(), " ") + " " + line); err != nil {
@@ -51,18 +52,19 @@ func (n *Namespace) Run(lines ...string) error {
 	return nil
 }
 
-// Do calls f on a thread in this network: the sockets and devices that f opens are there, and stay there.
+// Do calls f on a thread that has entered the namespace. Sockets and devices that f opens belong to the namespace, even
+// after Do returns.
 func (n *Namespace) Do(f func() error) error {
 	done := make(chan error)
 	go func() {
-		runtime.LockOSThread() // and never unlocked: the thread ends with this goroutine
-		done <- n.enter(f)
+		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
+		done <- n.enterAndCall(f)
 	}()
 	return <-done
 }
 
-func (n *Namespace) enter(f func() error) error {
-	ns, err := os.Open(n.file())
+func (n *Namespace) enterAndCall(f func() error) error {
+	ns, err := os.Open(n.path())
 	if err != nil {
 		return err
 	}
@@ -73,17 +75,18 @@ func (n *Namespace) enter(f func() error) error {
 	return f()
 }
 
-// Close ends it with the last process in it.
+// Close stops the holder process. The namespace disappears when the last process in it exits.
 func (n *Namespace) Close() {
-	_ = n.hold.Close()
-	_ = n.holder.Wait() // it ends with its input
+	_ = n.holderStdin.Close()
+	_ = n.holder.Wait() // the holder exits when its stdin closes
 }
 
-// Run runs commands on this host, up to the first that fails. Their words hold no blanks.
+// Run runs command lines in the caller's own namespace and stops at the first failure. Each line is split at
+// whitespace, so arguments can't contain spaces.
 func Run(lines ...string) error {
 	for _, line := range lines {
-		words := strings.Fields(line)
-		if out, err := exec.Command(words[0], words[1:]...).CombinedOutput(); err != nil {
+		args := strings.Fields(line)
+		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
 			return fmt.Errorf("%s: %w: %s", line, err, strings.TrimSpace(string(out)))
 		}
 	}

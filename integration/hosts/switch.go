@@ -13,133 +13,135 @@ import (
 )
 
 const (
-	device = "eth0"
-	bits   = 16      // of the network that all hosts are in
-	most   = 4096    // packets that wait for their time between two hosts
-	packet = 1 << 16 // bytes, at most
+	deviceName       = "eth0"
+	prefixLength     = 16      // prefix length of the subnet that all hosts share
+	maxQueuedPackets = 4096    // per direction between two hosts
+	maxPacketSize    = 1 << 16 // in bytes
 )
 
-// Switch carries packets between hosts. It is this program that does so, since not every kernel can delay them.
+// Switch forwards IPv4 packets between hosts. It does so in user space, because not every kernel can delay packets.
 type Switch struct {
-	carriers sync.WaitGroup
+	wg sync.WaitGroup
 
-	mu    sync.Mutex // guards the following, and where hosts are
-	hosts []*Host
-	lines map[ends]chan parcel
-	delay func(from, to *Host) time.Duration
+	mu     sync.Mutex // guards the fields below, and each host's addr and disconnected
+	hosts  []*Host
+	queues map[route]chan delayedPacket
+	delay  func(from, to *Host) time.Duration
 }
 
-// ends are the two hosts of a line, which leads one way.
-type ends struct{ from, to *Host }
+// route identifies one direction of the link between two hosts.
+type route struct{ from, to *Host }
 
-// parcel is a packet with the time of its arrival.
-type parcel struct {
-	at   time.Time
-	data []byte
+// delayedPacket is a packet that is queued until its delivery time.
+type delayedPacket struct {
+	deliverAt time.Time
+	data      []byte
 }
 
-// Host is a namespace on the switch.
+// Host is a network namespace that is connected to a Switch.
 type Host struct {
 	*Namespace
-	wire *os.File
-	addr netip.Addr
-	cut  bool
+	tun          *os.File
+	addr         netip.Addr
+	disconnected bool
 }
 
-// NewSwitch makes one without hosts. Nothing is delayed on it.
+// NewSwitch returns a switch with no hosts and no delay.
 func NewSwitch() *Switch {
-	return &Switch{lines: map[ends]chan parcel{}, delay: func(_, _ *Host) time.Duration { return 0 }}
+	return &Switch{queues: map[route]chan delayedPacket{}, delay: func(_, _ *Host) time.Duration { return 0 }}
 }
 
-// Add makes a host.
+// Add creates a host with the IP address addr and connects it to the switch.
 func (s *Switch) Add(addr string) (*Host, error) {
 	ns, err := NewNamespace()
 	if err != nil {
 		return nil, err
 	}
 	h := &Host{Namespace: ns}
-	if err := ns.Do(h.plug); err != nil {
+	if err := ns.Do(h.openTUN); err != nil {
 		ns.Close()
 		return nil, err
 	}
 	s.mu.Lock()
 	s.hosts = append(s.hosts, h)
 	s.mu.Unlock()
-	s.carriers.Go(func() { s.carry(h) })
-	if err := h.Run("ip link set lo up", "ip link set "+device+" up"); err != nil {
+	s.wg.Go(func() { s.forwardPackets(h) })
+	if err := h.Run("ip link set lo up", "ip link set "+deviceName+" up"); err != nil {
 		return nil, err
 	}
 	return h, s.Move(h, addr)
 }
 
-// plug makes the host's device, whose packets this program reads and writes.
-func (h *Host) plug() error {
+// openTUN creates the host's TUN device, through which the switch reads and writes the host's packets.
+func (h *Host) openTUN() error {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("open /dev/net/tun: %w", err)
 	}
-	ask, err := unix.NewIfreq(device)
+	ifreq, err := unix.NewIfreq(deviceName)
 	if err == nil {
-		ask.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, ask)
+		ifreq.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+		err = unix.IoctlIfreq(fd, unix.TUNSETIFF, ifreq)
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("make a network device: %w", err), unix.Close(fd))
 	}
-	h.wire = os.NewFile(uintptr(fd), device)
+	h.tun = os.NewFile(uintptr(fd), deviceName)
 	return nil
 }
 
-// Move gives a host another address in place of its own.
+// Move replaces the IP address of h with addr.
 func (s *Switch) Move(h *Host, addr string) error {
-	to, err := netip.ParseAddr(addr)
+	newAddr, err := netip.ParseAddr(addr)
 	if err != nil {
 		return err
 	}
-	if err := h.Run("ip addr flush dev "+device, fmt.Sprintf("ip addr add %s/%d dev %s", addr, bits, device)); err != nil {
+	if err := h.Run("ip addr flush dev "+deviceName, fmt.Sprintf("ip addr add %s/%d dev %s", addr, prefixLength, deviceName)); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h.addr = to
+	h.addr = newAddr
 	return nil
 }
 
-// Addr is where a host is now.
+// Addr returns the current IP address of h.
 func (s *Switch) Addr(h *Host) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return h.addr.String()
 }
 
-// Cut takes a host off the switch, or puts it back.
-func (s *Switch) Cut(h *Host, off bool) {
+// Cut disconnects h from the switch, or reconnects it if disconnected is false.
+func (s *Switch) Cut(h *Host, disconnected bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	h.cut = off
+	h.disconnected = disconnected
 }
 
-// Delay says how long packets take from one host to another. It must not call the switch.
+// Delay sets the function that returns the one-way delay between two hosts. The switch calls f with its lock held, so f
+// must not call the switch.
 func (s *Switch) Delay(f func(from, to *Host) time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.delay = f
 }
 
-// carry takes what a host sends to where it belongs, until the host's device is closed.
-func (s *Switch) carry(from *Host) {
-	buf := make([]byte, packet)
+// forwardPackets forwards every packet that a host sends, until the host's device is closed.
+func (s *Switch) forwardPackets(from *Host) {
+	buf := make([]byte, maxPacketSize)
 	for {
-		n, err := from.wire.Read(buf)
+		n, err := from.tun.Read(buf)
 		if err != nil {
 			return
 		}
-		s.send(from, buf[:n])
+		s.enqueuePacket(from, buf[:n])
 	}
 }
 
-// send drops what has no place: IPv6, packets for nobody, and those that a full line doesn't take.
-func (s *Switch) send(from *Host, data []byte) {
+// enqueuePacket queues a packet for its destination. It drops the packet if it is not IPv4, no host has the destination
+// address, either host is disconnected, or the queue is full.
+func (s *Switch) enqueuePacket(from *Host, data []byte) {
 	if len(data) < 20 || data[0]>>4 != 4 {
 		return
 	}
@@ -147,42 +149,42 @@ func (s *Switch) send(from *Host, data []byte) {
 	defer s.mu.Unlock()
 	dest := netip.AddrFrom4([4]byte(data[16:20]))
 	i := slices.IndexFunc(s.hosts, func(h *Host) bool { return h.addr == dest })
-	if i < 0 || from.cut || s.hosts[i].cut {
+	if i < 0 || from.disconnected || s.hosts[i].disconnected {
 		return
 	}
 	to := s.hosts[i]
-	line := s.lines[ends{from, to}]
-	if line == nil {
-		line = make(chan parcel, most)
-		s.lines[ends{from, to}] = line
-		s.carriers.Go(func() { deliver(line, to.wire) })
+	queue := s.queues[route{from, to}]
+	if queue == nil {
+		queue = make(chan delayedPacket, maxQueuedPackets)
+		s.queues[route{from, to}] = queue
+		s.wg.Go(func() { deliverPackets(queue, to.tun) })
 	}
 	select {
-	case line <- parcel{time.Now().Add(s.delay(from, to)), slices.Clone(data)}:
+	case queue <- delayedPacket{time.Now().Add(s.delay(from, to)), slices.Clone(data)}:
 	default:
 	}
 }
 
-// deliver writes packets in their order, each at its time.
-func deliver(line <-chan parcel, to *os.File) {
-	for p := range line {
-		time.Sleep(time.Until(p.at))
-		_, _ = to.Write(p.data) // a device that is down loses packets
+// deliverPackets writes the queued packets to tun in order, each at its delivery time.
+func deliverPackets(queue <-chan delayedPacket, tun *os.File) {
+	for p := range queue {
+		time.Sleep(time.Until(p.deliverAt))
+		_, _ = tun.Write(p.data) // a device that is down drops packets
 	}
 }
 
-// Close ends the switch and its hosts. Nothing may run on them any more.
+// Close stops the switch and closes its hosts. All processes on the hosts must have exited first.
 func (s *Switch) Close() {
 	s.mu.Lock()
-	hosts, lines := s.hosts, s.lines
-	s.hosts, s.lines = nil, nil // whatever is sent now is for nobody
+	hosts, queues := s.hosts, s.queues
+	s.hosts, s.queues = nil, nil // packets sent from now on are dropped
 	s.mu.Unlock()
-	for _, line := range lines {
-		close(line)
+	for _, queue := range queues {
+		close(queue)
 	}
 	for _, h := range hosts {
-		h.wire.Close()
+		h.tun.Close()
 		h.Namespace.Close()
 	}
-	s.carriers.Wait()
+	s.wg.Wait()
 }

@@ -13,22 +13,23 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// writeEndpoints adds the settings by which nodes reach the rig's masters through their salt-api.
-func (w *world) writeEndpoints() error {
-	login := w.salt.Credentials[0]
-	password := filepath.Join(w.c.Dir, "password")
+// writeSaltAPIConfig writes the settings that make the nodes reach the rig's masters through salt-api.
+func (e *testEnv) writeSaltAPIConfig() error {
+	credentials := e.salt.Credentials[0]
+	passwordFile := filepath.Join(e.cluster.Dir, "password")
 	var endpoints []map[string]string
-	for _, m := range w.salt.Masters {
-		endpoints = append(endpoints, map[string]string{"url": m.API, "eauth": login.EAuth, "user": login.Username, "password_file": password})
+	for _, master := range e.salt.Masters {
+		endpoints = append(endpoints, map[string]string{"url": master.API, "eauth": credentials.EAuth, "user": credentials.Username, "password_file": passwordFile})
 	}
-	text, err := json.Marshal(map[string]any{"saltpeter_config": map[string]any{"salt_api": endpoints}})
-	return errors.Join(err, os.WriteFile(password, []byte(login.Password+"\n"), 0o600),
-		os.WriteFile(filepath.Join(w.c.Dir, "config", "endpoints.yaml"), text, 0o600))
+	config, err := json.Marshal(map[string]any{"saltpeter_config": map[string]any{"salt_api": endpoints}})
+	return errors.Join(err, os.WriteFile(passwordFile, []byte(credentials.Password+"\n"), 0o600),
+		os.WriteFile(filepath.Join(e.cluster.Dir, "config", "endpoints.yaml"), config, 0o600))
 }
 
-// No node stands on a master: all goes through salt-api, with the rights that docs/salt.md names and no others.
-func TestThroughSaltAPI(t *testing.T) {
-	w := begin(t, targetTypes(), func(o *saltrig.Options) {
+// In this test no node runs on a master's host. Every call goes through salt-api, with only the permissions that
+// docs/salt.md lists.
+func TestClusterThroughSaltAPI(t *testing.T) {
+	env := newTestEnv(t, allTargetTypeJobs(), func(o *saltrig.Options) {
 		o.API = true
 		o.MasterOpts = map[string]any{
 			"netapi_enable_clients": []string{"local_async", "runner", "wheel"},
@@ -39,8 +40,8 @@ func TestThroughSaltAPI(t *testing.T) {
 			}}},
 		}
 	})
-	w.phase("all well", 30*time.Second, nil)
-	w.phase("the leader is killed", 20*time.Second, func() error { return w.restart(w.leader(), 3*time.Second) })
-	w.phase("a master and its salt-api are killed", 30*time.Second, func() error { return errors.Join(w.salt.Kill("m1-api"), w.salt.Kill("m1")) })
-	w.check()
+	env.runPhase("all well", 30*time.Second, nil)
+	env.runPhase("the leader is killed", 20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("a master and its salt-api are killed", 30*time.Second, func() error { return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1")) })
+	env.stopAndVerify()
 }

@@ -20,8 +20,8 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// listenScript writes down what anybody sees on a master's event bus, a JSON text a line.
-const listenScript = `
+// eventListenerScript prints every event on a master's event bus as one line of JSON.
+const eventListenerScript = `
 import json, sys, salt.config, salt.utils.event
 opts = salt.config.master_config(sys.argv[1])
 with salt.utils.event.get_event("master", sock_dir=opts["sock_dir"], opts=opts, listen=True) as events:
@@ -33,19 +33,19 @@ with salt.utils.event.get_event("master", sock_dir=opts["sock_dir"], opts=opts, 
             print("null", flush=True)
 `
 
-// bus is the log of a master's event bus.
-type bus struct {
-	mu        sync.Mutex // guards text
-	text      []byte
-	connected chan struct{} // closed at the first line: it listens
+// busRecorder holds the events recorded from a master's event bus.
+type busRecorder struct {
+	mu        sync.Mutex // guards events
+	events    []byte
+	connected chan struct{} // closed once the listener has printed its first line
 }
 
-// record writes the event bus of a master down until the test ends.
-func record(t *testing.T, salt *saltrig.Rig, m saltrig.Master) *bus {
+// recordBus records the event bus of master until the test ends.
+func recordBus(t *testing.T, salt *saltrig.Rig, master saltrig.Master) *busRecorder {
 	t.Helper()
-	b := &bus{connected: make(chan struct{})}
-	cmd := exec.Command(salt.Python, "-c", listenScript, filepath.Join(m.Conf, "master"))
-	out, err := cmd.StdoutPipe()
+	recorder := &busRecorder{connected: make(chan struct{})}
+	cmd := exec.Command(salt.Python, "-c", eventListenerScript, filepath.Join(master.Conf, "master"))
+	stdout, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
 	}
@@ -54,19 +54,19 @@ func record(t *testing.T, salt *saltrig.Rig, m saltrig.Master) *bus {
 	}
 	var reader sync.WaitGroup
 	reader.Go(func() {
-		in := bufio.NewReader(out)
+		lines := bufio.NewReader(stdout)
 		for first := true; ; first = false {
-			line, err := in.ReadBytes('\n')
+			line, err := lines.ReadBytes('\n')
 			if err != nil {
 				return
 			}
 			if first {
-				close(b.connected)
+				close(recorder.connected)
 			}
 			if !bytes.Equal(line, []byte("null\n")) {
-				b.mu.Lock()
-				b.text = append(b.text, line...)
-				b.mu.Unlock()
+				recorder.mu.Lock()
+				recorder.events = append(recorder.events, line...)
+				recorder.mu.Unlock()
 			}
 		}
 	})
@@ -76,118 +76,118 @@ func record(t *testing.T, salt *saltrig.Rig, m saltrig.Master) *bus {
 		_ = cmd.Wait()
 	})
 	select {
-	case <-b.connected:
+	case <-recorder.connected:
 	case <-time.After(2 * time.Minute):
-		t.Fatalf("the bus of %s is not connected", m.Name)
+		t.Fatalf("the bus of %s is not connected", master.Name)
 	}
-	return b
+	return recorder
 }
 
-func (b *bus) all() []byte {
+func (b *busRecorder) contents() []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return bytes.Clone(b.text)
+	return bytes.Clone(b.events)
 }
 
-// published is a launch as it stands on the bus.
-type published struct {
+// publishedLaunch is a launch as it appears on the event bus.
+type publishedLaunch struct {
 	ID      string
-	Command string // what each minion renders and splits
+	Command string // the template that each minion renders and splits into arguments
 }
 
-// launch waits for the launch of a run's machine on the bus.
-func (b *bus) launch(w *world, run, machine string) published {
-	w.t.Helper()
-	var p published
-	w.must(rig.WaitFor(w.ctx, 20*time.Second, "the launch on the bus", func() (err error) {
-		p, err = b.find(w.machine(run, machine).Launch)
+// waitForLaunch waits until the launch for machine in run appears on the bus, and returns it.
+func (b *busRecorder) waitForLaunch(env *testEnv, run, machine string) publishedLaunch {
+	env.t.Helper()
+	var launch publishedLaunch
+	env.must(rig.WaitFor(env.ctx, 20*time.Second, "the launch on the bus", func() (err error) {
+		launch, err = b.findLaunch(env.getTarget(run, machine).Launch)
 		return err
 	}))
-	return p
+	return launch
 }
 
-// find looks for a launch on the bus.
-func (b *bus) find(id string) (published, error) {
-	for line := range bytes.Lines(b.all()) {
-		var e struct {
+// findLaunch searches the recorded events for the launch with the given ID.
+func (b *busRecorder) findLaunch(id string) (publishedLaunch, error) {
+	for line := range bytes.Lines(b.contents()) {
+		var event struct {
 			Tag  string `json:"tag"`
 			Data struct {
 				JID string            `json:"jid"`
 				Arg []json.RawMessage `json:"arg"`
 			} `json:"data"`
 		}
-		if json.Unmarshal(line, &e) != nil || id == "" || e.Data.JID != id || !strings.HasSuffix(e.Tag, "/new") {
+		if json.Unmarshal(line, &event) != nil || id == "" || event.Data.JID != id || !strings.HasSuffix(event.Tag, "/new") {
 			continue
 		}
-		for _, a := range e.Data.Arg {
-			var kw struct {
+		for _, arg := range event.Data.Arg {
+			var kwargs struct {
 				Cmd string `json:"cmd"`
 			}
-			if json.Unmarshal(a, &kw) == nil && kw.Cmd != "" {
-				return published{id, kw.Cmd}, nil
+			if json.Unmarshal(arg, &kwargs) == nil && kwargs.Cmd != "" {
+				return publishedLaunch{id, kwargs.Cmd}, nil
 			}
 		}
-		return published{}, fmt.Errorf("no command in %s", line)
+		return publishedLaunch{}, fmt.Errorf("no command in %s", line)
 	}
-	return published{}, fmt.Errorf("launch %q is not there", id)
+	return publishedLaunch{}, fmt.Errorf("launch %q is not there", id)
 }
 
-// field gives what a launch says after a flag.
-func (p published) field(t *testing.T, flag string) string {
+// flagValue returns the value of a flag on the launch's command line.
+func (l publishedLaunch) flagValue(t *testing.T, flag string) string {
 	t.Helper()
-	_, after, found := strings.Cut(p.Command, " "+flag+" ")
+	_, after, found := strings.Cut(l.Command, " "+flag+" ")
 	value, _, _ := strings.Cut(after, " ")
 	if !found || value == "" {
-		t.Fatalf("no %s in %s", flag, p.Command)
+		t.Fatalf("no %s in %s", flag, l.Command)
 	}
 	return strings.Trim(value, "'")
 }
 
-// machine gives what the replicated state says of a machine of a run; nothing while it is not there.
-func (w *world) machine(run, id string) rig.Target {
-	w.t.Helper()
-	all, err := rig.List[rig.Target](w.ctx, w.c, "/runs/"+run+"/machines")
-	w.must(err)
-	for _, m := range all {
-		if m.Machine == id {
-			return m
+// getTarget returns a machine's target in run from the replicated state, or the zero value if there is none yet.
+func (e *testEnv) getTarget(run, machine string) rig.Target {
+	e.t.Helper()
+	targets, err := rig.List[rig.Target](e.ctx, e.cluster, "/runs/"+run+"/machines")
+	e.must(err)
+	for _, target := range targets {
+		if target.Machine == machine {
+			return target
 		}
 	}
 	return rig.Target{}
 }
 
-// reaches waits until a machine is in one of the states.
-func (w *world) reaches(run, id string, states ...string) rig.Target {
-	w.t.Helper()
-	var m rig.Target
-	w.must(rig.WaitFor(w.ctx, 75*time.Second, run+" on "+id+" to be "+strings.Join(states, " or "), func() error {
-		m = w.machine(run, id)
-		for _, s := range states {
-			if m.State == s {
+// waitForState waits until a machine's target in run is in one of the given states, and returns the target.
+func (e *testEnv) waitForState(run, machine string, states ...string) rig.Target {
+	e.t.Helper()
+	var target rig.Target
+	e.must(rig.WaitFor(e.ctx, 75*time.Second, run+" on "+machine+" to be "+strings.Join(states, " or "), func() error {
+		target = e.getTarget(run, machine)
+		for _, state := range states {
+			if target.State == state {
 				return nil
 			}
 		}
-		return fmt.Errorf("it is %q %q", m.State, m.Text)
+		return fmt.Errorf("it is %q %q", target.State, target.Text)
 	}))
-	return m
+	return target
 }
 
-// configure adds a file of jobs, JSON being YAML, and waits until they are active. Those without a schedule are only started by
-// hand.
-func (w *world) configure(name string, jobs map[string]map[string]any) {
-	w.t.Helper()
-	for _, j := range jobs {
-		if j["schedule"] == nil {
-			j["schedule"] = "@yearly"
+// writeJobs writes jobs to the configuration file name.yaml and waits until they are active. The file contains JSON,
+// which is valid YAML. Jobs without a schedule get "@yearly", so in practice they only run manually.
+func (e *testEnv) writeJobs(name string, jobs map[string]map[string]any) {
+	e.t.Helper()
+	for _, job := range jobs {
+		if job["schedule"] == nil {
+			job["schedule"] = "@yearly"
 		}
 	}
 	text, err := json.Marshal(jobs)
-	w.must(err)
-	w.must(os.WriteFile(filepath.Join(w.c.Dir, "config", name+".yaml"), text, 0o600))
-	w.must(rig.WaitFor(w.ctx, 30*time.Second, "active jobs", func() error {
+	e.must(err)
+	e.must(os.WriteFile(filepath.Join(e.cluster.Dir, "config", name+".yaml"), text, 0o600))
+	e.must(rig.WaitFor(e.ctx, 30*time.Second, "active jobs", func() error {
 		for job := range jobs {
 			var got struct{}
-			if err := w.c.Get(w.ctx, "/jobs/"+job, &got); err != nil {
+			if err := e.cluster.Get(e.ctx, "/jobs/"+job, &got); err != nil {
 				return err
 			}
 		}
@@ -195,23 +195,23 @@ func (w *world) configure(name string, jobs map[string]map[string]any) {
 	}))
 }
 
-// start starts a manual run of a job.
-func (w *world) start(job string) (run string) {
-	w.t.Helper()
-	run, err := w.op.StartManualRun(w.ctx, job)
-	w.must(err)
+// startRun starts a manual run of job and returns the run's ID.
+func (e *testEnv) startRun(job string) (run string) {
+	e.t.Helper()
+	run, err := e.operator.StartManualRun(e.ctx, job)
+	e.must(err)
 	if run == "" {
-		w.t.Fatalf("%s was not started", job)
+		e.t.Fatalf("%s was not started", job)
 	}
 	return run
 }
 
-// salted runs one of Salt's programs on a master's host.
-func (w *world) salted(ctx context.Context, m saltrig.Master, program string, args ...string) string {
-	w.t.Helper()
-	out, err := exec.CommandContext(ctx, filepath.Join(w.salt.Bin, program), append([]string{"-c", m.Conf}, args...)...).CombinedOutput()
+// runSaltCommand runs one of Salt's programs with the configuration of master, and returns its output.
+func (e *testEnv) runSaltCommand(ctx context.Context, master saltrig.Master, program string, args ...string) string {
+	e.t.Helper()
+	out, err := exec.CommandContext(ctx, filepath.Join(e.salt.Bin, program), append([]string{"-c", master.Conf}, args...)...).CombinedOutput()
 	if err != nil {
-		w.t.Fatalf("%s %q: %v: %s", program, args, err, out)
+		e.t.Fatalf("%s %q: %v: %s", program, args, err, out)
 	}
 	return string(out)
 }

@@ -21,23 +21,24 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// minions are real ones that are called as the checker calls machines.
-const minions = 6
+// numMinions is the number of real minions. Their IDs are m1 to m6, the machine names that rig.Check expects.
+const numMinions = 6
 
-// world is a cluster of three nodes on real Salt: n1 on the host of the master m1, n2 on that of m2, n3 on none. With salt-api none stands on a
-// master, and all go through that.
-type world struct {
-	t     *testing.T
-	salt  *saltrig.Rig
-	c     *rig.Cluster
-	h     *rig.History
-	op    *rig.Operator
-	ctx   context.Context //nolint:containedctx // of the test
-	began time.Time
+// testEnv is a cluster of three nodes on real Salt. Node n1 runs on the host of master m1, n2 on the host of master m2,
+// and n3 has no local master. If salt-api is enabled, no node has a local master and all of them use the API.
+type testEnv struct {
+	t         *testing.T
+	salt      *saltrig.Rig
+	cluster   *rig.Cluster
+	history   *rig.History
+	operator  *rig.Operator
+	ctx       context.Context //nolint:containedctx // of the test
+	startTime time.Time
 }
 
-// targetTypes has a job for each target type. Machines is how many of m1 to m6 match.
-func targetTypes() []*rig.Job {
+// allTargetTypeJobs returns one job for each target type, plus a frequent, a long, a batched and a manual job. Each
+// job's Machines field is the number of minions that it matches.
+func allTargetTypeJobs() []*rig.Job {
 	jobs := []*rig.Job{
 		{Name: "glob", Type: "glob", Targets: "m*", Machines: 6},
 		{Name: "pcre", Type: "pcre", Targets: "m[1-4]", Machines: 4},
@@ -61,20 +62,20 @@ func targetTypes() []*rig.Job {
 	)
 }
 
-// begin brings Salt and the cluster up; change gives Salt other options.
-func begin(t *testing.T, jobs []*rig.Job, change ...func(*saltrig.Options)) *world {
+// newTestEnv starts Salt and a cluster that runs jobs. The options can change how Salt is set up.
+func newTestEnv(t *testing.T, jobs []*rig.Job, options ...func(*saltrig.Options)) *testEnv {
 	t.Helper()
-	ids := make([]string, minions)
+	ids := make([]string, numMinions)
 	for i := range ids {
 		ids[i] = fmt.Sprintf("m%d", i+1)
 	}
-	o := saltrig.Options{Masters: 2, Minions: minions, IDs: ids}
-	for _, f := range change {
-		f(&o)
+	saltOptions := saltrig.Options{Masters: 2, Minions: numMinions, IDs: ids}
+	for _, apply := range options {
+		apply(&saltOptions)
 	}
-	w := &world{t: t, salt: saltrig.Start(t, o), h: rig.NewHistory()}
+	env := &testEnv{t: t, salt: saltrig.Start(t, saltOptions), history: rig.NewHistory()}
 	dir, err := os.MkdirTemp("", "sp-salt")
-	w.must(err)
+	env.must(err)
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("files are kept in %s", dir)
@@ -82,33 +83,34 @@ func begin(t *testing.T, jobs []*rig.Job, change ...func(*saltrig.Options)) *wor
 		}
 		_ = os.RemoveAll(dir)
 	})
-	bins := filepath.Join(dir, "bin")
-	w.must(os.MkdirAll(bins, 0o755))
-	bin, err := rig.Build(bins, "")
-	w.must(err)
-	w.c, err = rig.NewCluster(dir, bin, 3, jobs, "")
-	w.must(err)
-	w.c.Played, w.c.Salt = minions, true
-	w.must(w.c.WriteConfig())
-	if o.API {
-		w.must(w.writeEndpoints())
+	binDir := filepath.Join(dir, "bin")
+	env.must(os.MkdirAll(binDir, 0o755))
+	bin, err := rig.Build(binDir, "")
+	env.must(err)
+	env.cluster, err = rig.NewCluster(dir, bin, 3, jobs, "")
+	env.must(err)
+	env.cluster.Played, env.cluster.Salt = numMinions, true
+	env.must(env.cluster.WriteConfig())
+	if saltOptions.API {
+		env.must(env.writeSaltAPIConfig())
 	}
-	t.Cleanup(w.c.Kill)
+	t.Cleanup(env.cluster.Kill)
 	var cancel context.CancelFunc
-	w.ctx, cancel = context.WithTimeout(context.Background(), 30*time.Minute)
+	env.ctx, cancel = context.WithTimeout(context.Background(), 30*time.Minute)
 	t.Cleanup(cancel)
-	for i, n := range w.c.Nodes {
-		n.Args = append(w.c.Joins(), saltArgs(w.c, w.salt, i)...)
-		w.must(n.Start())
+	for i, node := range env.cluster.Nodes {
+		node.Args = append(env.cluster.Joins(), saltArgs(env.cluster, env.salt, i)...)
+		env.must(node.Start())
 	}
-	w.op = &rig.Operator{C: w.c, H: w.h, P: "salt", NoMaintenance: true}
-	w.must(w.c.Begun(w.ctx))
-	w.h.Seen = time.Now()
-	w.began = time.Now()
-	return w
+	env.operator = &rig.Operator{C: env.cluster, H: env.history, P: "salt", NoMaintenance: true}
+	env.must(env.cluster.Begun(env.ctx))
+	env.history.Seen = time.Now()
+	env.startTime = time.Now()
+	return env
 }
 
-// saltArgs has node i stand on the host of a master, while there are masters without a salt-api.
+// saltArgs returns the Salt flags for node i. The node uses master i as its local master if that master exists and has
+// no salt-api. Otherwise the node has no local master.
 func saltArgs(c *rig.Cluster, r *saltrig.Rig, i int) []string {
 	conf := filepath.Join(c.Dir, "nosalt")
 	if i < len(r.Masters) && r.Masters[i].API == "" {
@@ -117,111 +119,114 @@ func saltArgs(c *rig.Cluster, r *saltrig.Rig, i int) []string {
 	return []string{"--salt-config", conf, "--salt-python", r.Python}
 }
 
-func (w *world) must(err error) {
-	w.t.Helper()
+func (e *testEnv) must(err error) {
+	e.t.Helper()
 	if err != nil {
-		w.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 }
 
-// phase lets the cluster work for some seconds after something happened, and starts a manual run.
-func (w *world) phase(what string, length time.Duration, happens func() error) {
-	w.t.Helper()
-	w.t.Logf("%5.1f s: %s", time.Since(w.began).Seconds(), what)
-	if happens != nil {
-		w.must(happens())
+// runPhase calls injectFault unless it is nil, starts a manual run, and then lets the cluster work for duration.
+func (e *testEnv) runPhase(name string, duration time.Duration, injectFault func() error) {
+	e.t.Helper()
+	e.t.Logf("%5.1f s: %s", time.Since(e.startTime).Seconds(), name)
+	if injectFault != nil {
+		e.must(injectFault())
 	}
-	_, err := w.op.StartManualRun(w.ctx, rig.JobManual)
-	w.must(err)
+	_, err := e.operator.StartManualRun(e.ctx, rig.JobManual)
+	e.must(err)
 	select {
-	case <-time.After(length):
-	case <-w.ctx.Done():
-		w.t.Fatal(w.ctx.Err())
+	case <-time.After(duration):
+	case <-e.ctx.Done():
+		e.t.Fatal(e.ctx.Err())
 	}
 }
 
-// check ends all and compares what the machines did with what the replicated state says.
-func (w *world) check() {
-	w.t.Helper()
-	end, err := w.op.Finish(w.ctx, 2*time.Minute)
-	w.must(err)
-	evidence, err := w.c.Collect(w.ctx, w.h, end)
-	w.must(err)
-	w.t.Log(evidence.Size())
-	for _, v := range rig.Check(evidence) {
-		w.t.Error(v.Say())
+// stopAndVerify ends all runs, compares the machines' execution logs with the replicated state, and stops the nodes.
+func (e *testEnv) stopAndVerify() {
+	e.t.Helper()
+	end, err := e.operator.Finish(e.ctx, 2*time.Minute)
+	e.must(err)
+	evidence, err := e.cluster.Collect(e.ctx, e.history, end)
+	e.must(err)
+	e.t.Log(evidence.Size())
+	for _, violation := range rig.Check(evidence) {
+		e.t.Error(violation.Say())
 	}
-	w.must(w.c.StopAll())
+	e.must(e.cluster.StopAll())
 }
 
-func (w *world) leader() *rig.Node {
-	w.t.Helper()
-	n, err := w.c.Leader(w.ctx)
-	w.must(err)
+func (e *testEnv) leader() *rig.Node {
+	e.t.Helper()
+	n, err := e.cluster.Leader(e.ctx)
+	e.must(err)
 	return n
 }
 
-// restart kills a node and starts it again after some time.
-func (w *world) restart(n *rig.Node, away time.Duration) error {
+// killAndRestart kills a node, starts it again after downtime, and waits until all nodes are healthy.
+func (e *testEnv) killAndRestart(n *rig.Node, downtime time.Duration) error {
 	from := time.Now()
 	if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
-	time.Sleep(away)
+	time.Sleep(downtime)
 	if err := n.Start(); err != nil {
 		return err
 	}
-	err := w.c.AllWork(w.ctx)
-	w.h.Down(from, time.Now())
+	err := e.cluster.AllWork(e.ctx)
+	e.history.Down(from, time.Now())
 	return err
 }
 
-// inFlight finds the ways on which a node has publishes under way.
-var inFlight = regexp.MustCompile(`(?m)^saltpeter_saltclient_in_flight{kind="publish",master="([^"]*)"} [1-9]`)
+// publishInFlightPattern matches the metric of a master that has a publish in flight, and captures its master label.
+var publishInFlightPattern = regexp.MustCompile(`(?m)^saltpeter_saltclient_in_flight{kind="publish",master="([^"]*)"} [1-9]`)
 
-// whilePublishing does something to a master as soon as the leader has a publish under way there, and gives the master's name. The leader
-// calls a master as that itself does where it stands on its host, and as the node there otherwise. Where wrappers wait, nothing needs to be published.
-func (w *world) whilePublishing(waits bool, does func(names ...string) error) (master string) {
-	w.t.Helper()
-	if waits {
-		w.must(does("m1"))
+// injectDuringPublish calls injectFault on a master as soon as the leader has a publish in flight there, and returns
+// that master's name. Standby wrappers need no publish, so if standby is set, it calls injectFault on m1 at once.
+//
+// The leader's metrics label a local master with the master's own name, and any other master with the name of the node
+// on its host. Both names end in the master's number.
+func (e *testEnv) injectDuringPublish(standby bool, injectFault func(names ...string) error) (master string) {
+	e.t.Helper()
+	if standby {
+		e.must(injectFault("m1"))
 		return "m1"
 	}
-	lead := w.leader()
-	for w.ctx.Err() == nil {
-		res, err := http.Get("http://" + lead.Addr + ":8888/metrics")
-		w.must(err)
-		text, err := io.ReadAll(res.Body)
-		w.must(errors.Join(err, res.Body.Close()))
-		if found := inFlight.FindSubmatch(text); found != nil {
-			master = "m" + string(found[1][len(found[1])-1:])
-			w.must(does(master))
+	leader := e.leader()
+	for e.ctx.Err() == nil {
+		resp, err := http.Get("http://" + leader.Addr + ":8888/metrics")
+		e.must(err)
+		metrics, err := io.ReadAll(resp.Body)
+		e.must(errors.Join(err, resp.Body.Close()))
+		if match := publishInFlightPattern.FindSubmatch(metrics); match != nil {
+			master = "m" + string(match[1][len(match[1])-1:])
+			e.must(injectFault(master))
 			return master
 		}
 		time.Sleep(time.Millisecond)
 	}
-	w.t.Fatal("nothing is published")
+	e.t.Fatal("nothing is published")
 	return ""
 }
 
-// bridges sends a signal to the bridge of every node that has one.
-func (w *world) bridges(s syscall.Signal) error {
-	for i := range w.salt.Masters {
-		node := w.c.Nodes[i]
-		threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", node.Pid()))
+// signalBridges sends sig to the bridge process of every node that has a local master.
+func (e *testEnv) signalBridges(sig syscall.Signal) error {
+	for i := range e.salt.Masters {
+		node := e.cluster.Nodes[i]
+		childLists, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/children", node.Pid()))
 		if err != nil {
 			return err
 		}
 		found := false
-		for _, list := range threads {
+		for _, list := range childLists {
 			children, _ := os.ReadFile(list) // the thread may have ended
-			for _, f := range strings.Fields(string(children)) {
-				line, err := os.ReadFile("/proc/" + f + "/cmdline")
-				if err != nil || !strings.HasPrefix(string(line), w.salt.Python) {
+			for _, pidText := range strings.Fields(string(children)) {
+				cmdline, err := os.ReadFile("/proc/" + pidText + "/cmdline")
+				if err != nil || !strings.HasPrefix(string(cmdline), e.salt.Python) {
 					continue
 				}
-				child, err := strconv.Atoi(f)
-				if err = errors.Join(err, syscall.Kill(child, s)); err != nil {
+				child, err := strconv.Atoi(pidText)
+				if err = errors.Join(err, syscall.Kill(child, sig)); err != nil {
 					return err
 				}
 				found = true
@@ -234,50 +239,51 @@ func (w *world) bridges(s syscall.Signal) error {
 	return nil
 }
 
-// Every target type, on real minions, while nodes, masters, bridges and minions fail: each run's state is what the execution logs of
-// the machines say; nothing is lost, nothing is done twice. So where wrappers wait, and where Salt brings each launch.
+// This test runs every target type on real minions while nodes, masters, bridges and minions fail. Each run's state
+// must agree with the machines' execution logs, and no command may be lost or run twice. The test runs once with
+// standby wrappers, and once with every launch sent through Salt.
 func TestClusterOnSalt(t *testing.T) {
-	t.Run("waiting", func(t *testing.T) { everythingFails(t, true) })
-	t.Run("launched", func(t *testing.T) { everythingFails(t, false) })
+	t.Run("waiting", func(t *testing.T) { testClusterWithFaults(t, true) })
+	t.Run("launched", func(t *testing.T) { testClusterWithFaults(t, false) })
 }
 
-func everythingFails(t *testing.T, waits bool) {
+func testClusterWithFaults(t *testing.T, standby bool) {
 	t.Helper()
-	w := begin(t, targetTypes())
-	w.waiting(waits)
-	w.phase("all well", 35*time.Second, nil)
-	w.phase("the leader is killed", 15*time.Second, func() error { return w.restart(w.leader(), 3*time.Second) })
+	env := newTestEnv(t, allTargetTypeJobs())
+	env.setStandbyWrappers(standby)
+	env.runPhase("all well", 35*time.Second, nil)
+	env.runPhase("the leader is killed", 15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
 	var master string
-	w.phase("a master is killed while it publishes", 20*time.Second, func() error {
-		master = w.whilePublishing(waits, w.salt.Kill)
+	env.runPhase("a master is killed while it publishes", 20*time.Second, func() error {
+		master = env.injectDuringPublish(standby, env.salt.Kill)
 		return nil
 	})
-	w.phase("the leader is killed, with one master", 15*time.Second, func() error { return w.restart(w.leader(), time.Second) })
-	w.phase("the master is back, one hangs while it publishes", 20*time.Second, func() error {
-		if err := w.salt.Start(master); err != nil {
+	env.runPhase("the leader is killed, with one master", 15*time.Second, func() error { return env.killAndRestart(env.leader(), time.Second) })
+	env.runPhase("the master is back, one hangs while it publishes", 20*time.Second, func() error {
+		if err := env.salt.Start(master); err != nil {
 			return err
 		}
-		time.Sleep(10 * time.Second) // minions dial it again within that
-		master = w.whilePublishing(waits, w.salt.Pause)
+		time.Sleep(10 * time.Second) // long enough for the minions to reconnect
+		master = env.injectDuringPublish(standby, env.salt.Pause)
 		return nil
 	})
-	w.phase("it goes on", 15*time.Second, func() error { return w.salt.Resume(master) })
-	w.phase("the bridges are killed", 10*time.Second, func() error { return w.bridges(syscall.SIGKILL) })
-	w.phase("the bridges hang", 25*time.Second, func() error { return w.bridges(syscall.SIGSTOP) })
-	w.phase("a minion is restarted", 25*time.Second, func() error {
+	env.runPhase("it goes on", 15*time.Second, func() error { return env.salt.Resume(master) })
+	env.runPhase("the bridges are killed", 10*time.Second, func() error { return env.signalBridges(syscall.SIGKILL) })
+	env.runPhase("the bridges hang", 25*time.Second, func() error { return env.signalBridges(syscall.SIGSTOP) })
+	env.runPhase("a minion is restarted", 25*time.Second, func() error {
 		from := time.Now()
-		err := errors.Join(w.salt.Kill("mn01"), w.salt.Start("mn01"))
-		w.h.Away("m1", from, time.Now())
+		err := errors.Join(env.salt.Kill("mn01"), env.salt.Start("mn01"))
+		env.history.Away("m1", from, time.Now())
 		return err
 	})
-	w.check()
+	env.stopAndVerify()
 }
 
-// What the gate has time for: every target type, while a leader and a master are killed.
+// This is the short test that CI runs. It covers every target type while a leader and a master are killed.
 func TestSmokeOnSalt(t *testing.T) {
-	w := begin(t, targetTypes())
-	w.phase("all well", 20*time.Second, nil)
-	w.phase("the leader is killed", 15*time.Second, func() error { return w.restart(w.leader(), 3*time.Second) })
-	w.phase("a master is killed", 25*time.Second, func() error { return w.salt.Kill("m1") })
-	w.check()
+	env := newTestEnv(t, allTargetTypeJobs())
+	env.runPhase("all well", 20*time.Second, nil)
+	env.runPhase("the leader is killed", 15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("a master is killed", 25*time.Second, func() error { return env.salt.Kill("m1") })
+	env.stopAndVerify()
 }

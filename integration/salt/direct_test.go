@@ -14,8 +14,9 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// aloneJobs are jobs that Salt alone runs. Their commands write a line when they begin and one when they end, each with one call.
-const aloneJobs = `
+// directJobsConfig defines jobs that Salt runs directly, without a wrapper. Their commands append a line to a log when
+// they start and when they end, each line with a single write.
+const directJobsConfig = `
 alone:
   command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; echo "out of $SP_JOB_NAME" ; echo err >&2; sleep 8; echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; exit 3'
   targets: 'm*'
@@ -56,91 +57,97 @@ limited:
   timeout: 3
 `
 
-// Salt alone runs the command: published once, also when the leader is killed after that; what comes back is found by whoever leads next, at the
-// master that it came to.
-func TestSaltAlone(t *testing.T) {
-	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, Bytes: 100}})
-	log := filepath.Join(w.c.Dir, "alone.txt")
-	w.must(os.WriteFile(filepath.Join(w.c.Dir, "config", "alone.yaml"), fmt.Appendf(nil, aloneJobs, log), 0o644))
-	w.must(rig.WaitFor(w.ctx, 30*time.Second, "the jobs to be active", func() error {
+// A command that Salt runs directly is published only once, even if the leader is killed afterwards. The next leader
+// collects each result from the master that received it.
+func TestDirectRunsWithoutWrapper(t *testing.T) {
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, Bytes: 100}})
+	logFile := filepath.Join(env.cluster.Dir, "alone.txt")
+	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "alone.yaml"), fmt.Appendf(nil, directJobsConfig, logFile), 0o644))
+	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the jobs to be active", func() error {
 		var j struct{ Name string }
-		return w.c.Get(w.ctx, "/jobs/limited", &j)
+		return env.cluster.Get(env.ctx, "/jobs/limited", &j)
 	}))
 
-	id := w.startAlone(log, "alone", minions)
-	w.t.Log("the leader is killed while the commands run")
-	w.must(w.restart(w.leader(), 2*time.Second))
-	w.alone(id, "failed", minions, func(m rig.Target) bool {
-		const output = "out of alone\nerr" // Salt strips the last line feed
-		return m.State == "failed" && m.Code != nil && *m.Code == 3 && !m.Presumed && m.Stored == len(output)
+	runID := env.startDirectRun(logFile, "alone", numMinions)
+	env.t.Log("the leader is killed while the commands run")
+	env.must(env.killAndRestart(env.leader(), 2*time.Second))
+	env.assertRunResult(runID, "failed", numMinions, func(target rig.Target) bool {
+		const output = "out of alone\nerr" // Salt strips the trailing newline
+		return target.State == "failed" && target.Code != nil && *target.Code == 3 && !target.Presumed && target.Stored == len(output)
 	})
-	w.lines(log, id, minions, minions)
+	env.assertExecutionCounts(logFile, runID, numMinions, numMinions)
 
-	id = w.startAlone(log, "limited", 1)
-	w.alone(id, "failed", 1, func(m rig.Target) bool { return m.State == "timeout" && *m.Code == 124 && !m.Presumed })
+	runID = env.startDirectRun(logFile, "limited", 1)
+	env.assertRunResult(runID, "failed", 1, func(target rig.Target) bool {
+		return target.State == "timeout" && *target.Code == 124 && !target.Presumed
+	})
 
-	id = w.startAlone(log, "endless", 2)
-	w.must(w.op.Kill(w.ctx, id))
-	w.alone(id, "killed", 2, func(m rig.Target) bool { return m.State == "killed" && *m.Code == 143 && m.Presumed })
-	w.lines(log, id, 2, 0)
-	w.must(w.c.StopAll())
+	runID = env.startDirectRun(logFile, "endless", 2)
+	env.must(env.operator.Kill(env.ctx, runID))
+	env.assertRunResult(runID, "killed", 2, func(target rig.Target) bool {
+		return target.State == "killed" && *target.Code == 143 && target.Presumed
+	})
+	env.assertExecutionCounts(logFile, runID, 2, 0)
+	env.must(env.cluster.StopAll())
 }
 
-// startAlone starts a job and waits until so many machines run it.
-func (w *world) startAlone(log, job string, machines int) string {
-	w.t.Helper()
-	id, err := w.op.StartManualRun(w.ctx, job)
-	w.must(err)
-	w.must(rig.WaitFor(w.ctx, 20*time.Second, "the commands of "+id+" to run", func() error {
-		if started, _ := count(log, id); started != machines {
-			return fmt.Errorf("%d of %d run", started, machines)
+// startDirectRun starts a manual run of job, waits until its command is running on numMachines machines, and returns
+// the run's ID.
+func (e *testEnv) startDirectRun(logFile, job string, numMachines int) string {
+	e.t.Helper()
+	runID, err := e.operator.StartManualRun(e.ctx, job)
+	e.must(err)
+	e.must(rig.WaitFor(e.ctx, 20*time.Second, "the commands of "+runID+" to run", func() error {
+		if started, _ := countExecutions(logFile, runID); started != numMachines {
+			return fmt.Errorf("%d of %d run", started, numMachines)
 		}
 		return nil
 	}))
-	return id
+	return runID
 }
 
-// alone waits for a run's end and looks at its machines.
-func (w *world) alone(id, state string, machines int, good func(rig.Target) bool) {
-	w.t.Helper()
-	w.must(rig.WaitFor(w.ctx, 90*time.Second, "the end of "+id, func() error {
-		var r rig.Run
-		if err := w.c.Get(w.ctx, "/runs/"+id, &r); err != nil {
+// assertRunResult waits for a run to end. It checks the run's state, its number of targets, and that every target has
+// an exit code and satisfies targetOK.
+func (e *testEnv) assertRunResult(runID, wantState string, wantMachines int, targetOK func(rig.Target) bool) {
+	e.t.Helper()
+	e.must(rig.WaitFor(e.ctx, 90*time.Second, "the end of "+runID, func() error {
+		var run rig.Run
+		if err := e.cluster.Get(e.ctx, "/runs/"+runID, &run); err != nil {
 			return err
 		}
-		if r.Ended == nil {
-			return errors.New("it is " + r.State)
+		if run.Ended == nil {
+			return errors.New("it is " + run.State)
 		}
-		if r.State != state {
-			w.t.Errorf("%s is %s, want %s", id, r.State, state)
+		if run.State != wantState {
+			e.t.Errorf("%s is %s, want %s", runID, run.State, wantState)
 		}
 		return nil
 	}))
-	found, err := rig.List[rig.Target](w.ctx, w.c, "/runs/"+id+"/machines")
-	w.must(err)
-	if len(found) != machines {
-		w.t.Errorf("%s has %d machines, want %d", id, len(found), machines)
+	targets, err := rig.List[rig.Target](e.ctx, e.cluster, "/runs/"+runID+"/machines")
+	e.must(err)
+	if len(targets) != wantMachines {
+		e.t.Errorf("%s has %d machines, want %d", runID, len(targets), wantMachines)
 	}
-	for _, m := range found {
-		if m.Code == nil || !good(m) {
-			w.t.Errorf("%s: %+v", id, m)
+	for _, target := range targets {
+		if target.Code == nil || !targetOK(target) {
+			e.t.Errorf("%s: %+v", runID, target)
 		}
 	}
 }
 
-// lines compares how often commands of a run began and ended.
-func (w *world) lines(log, id string, starts, ends int) {
-	w.t.Helper()
-	if s, e := count(log, id); s != starts || e != ends {
-		w.t.Errorf("%s: %d commands began and %d ended, want %d and %d", id, s, e, starts, ends)
+// assertExecutionCounts checks how many commands of a run started and how many ended, according to logFile.
+func (e *testEnv) assertExecutionCounts(logFile, runID string, wantStarts, wantEnds int) {
+	e.t.Helper()
+	if starts, ends := countExecutions(logFile, runID); starts != wantStarts || ends != wantEnds {
+		e.t.Errorf("%s: %d commands began and %d ended, want %d and %d", runID, starts, ends, wantStarts, wantEnds)
 	}
 }
 
-func count(log, id string) (starts, ends int) {
-	b, _ := os.ReadFile(log) // not there before the first
-	for line := range strings.Lines(string(b)) {
-		if f := strings.Fields(line); len(f) == 4 && f[2] == id {
-			switch f[0] {
+func countExecutions(logFile, runID string) (starts, ends int) {
+	text, _ := os.ReadFile(logFile) // missing until the first command starts
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Fields(line); len(fields) == 4 && fields[2] == runID {
+			switch fields[0] {
 			case "start":
 				starts++
 			case "end":

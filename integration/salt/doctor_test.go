@@ -22,105 +22,107 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// What Salt's administrators meet most often, and the cause and cure that spctl doctor names.
-func TestDoctorNamesTheCause(t *testing.T) {
-	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 5, o.IDs[:5] })
-	w.must(w.salt.Stop("mn02"))
-	w.reinstall(2)
-	for _, m := range w.salt.Masters {
-		waiting := filepath.Join(m.PKI, "minions_pre")
-		w.must(errors.Join(os.MkdirAll(waiting, 0o700), os.Rename(filepath.Join(m.PKI, "minions", "m4"), filepath.Join(waiting, "m4"))))
-		w.must(m.Forget("m5"))
+// This test sets up the problems that Salt administrators meet most often, and checks that spctl doctor reports the
+// cause and the fix for each.
+func TestDoctorDiagnosesCommonProblems(t *testing.T) {
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 5, o.IDs[:5] })
+	env.must(env.salt.Stop("mn02"))
+	env.replaceMinionKey(2)
+	for _, master := range env.salt.Masters {
+		pendingDir := filepath.Join(master.PKI, "minions_pre")
+		env.must(errors.Join(os.MkdirAll(pendingDir, 0o700), os.Rename(filepath.Join(master.PKI, "minions", "m4"), filepath.Join(pendingDir, "m4"))))
+		env.must(master.Forget("m5"))
 	}
-	found := w.doctor("m1", "m2", "m3", "m4", "m5", "ghost")
-	w.says(found, "m1", "")
-	w.says(found, "m2", "fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
-	w.says(found, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ", "salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
-	w.says(found, "m4", "fail key: no master has accepted a key of minion m4; one waits on ", "accept it: salt-key -a 'm4'")
-	w.says(found, "m5", "warn data: its grains and pillar are not cached on ", "salt 'm5' saltutil.refresh_pillar")
-	w.says(found, "ghost", "fail key: no master has accepted a key of minion ghost: is the id right?")
-	w.says(found, "", "which other hosts can't reach: give the nodes addresses that machines reach")
-	all := w.doctor("--all")
+	findings := env.runDoctor("m1", "m2", "m3", "m4", "m5", "ghost")
+	env.assertFindings(findings, "m1", "")
+	env.assertFindings(findings, "m2", "fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
+	env.assertFindings(findings, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ", "salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
+	env.assertFindings(findings, "m4", "fail key: no master has accepted a key of minion m4; one waits on ", "accept it: salt-key -a 'm4'")
+	env.assertFindings(findings, "m5", "warn data: its grains and pillar are not cached on ", "salt 'm5' saltutil.refresh_pillar")
+	env.assertFindings(findings, "ghost", "fail key: no master has accepted a key of minion ghost: is the id right?")
+	env.assertFindings(findings, "", "which other hosts can't reach: give the nodes addresses that machines reach")
+	fleetFindings := env.runDoctor("--all")
 	for _, id := range []string{"m1", "m2", "m3", "m5"} {
-		if all[id] != found[id] {
-			t.Errorf("of the whole fleet it says about %s: %q, want %q", id, all[id], found[id])
+		if fleetFindings[id] != findings[id] {
+			t.Errorf("of the whole fleet it says about %s: %q, want %q", id, fleetFindings[id], findings[id])
 		}
 	}
-	w.salted(w.ctx, w.salt.Masters[0], "salt", "m5", "saltutil.refresh_pillar")
-	w.must(rig.WaitFor(w.ctx, 30*time.Second, "the masters to know m5", func() error {
-		if text := w.doctor("m5")["m5"]; text != "" {
+	env.runSaltCommand(env.ctx, env.salt.Masters[0], "salt", "m5", "saltutil.refresh_pillar")
+	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the masters to know m5", func() error {
+		if text := env.runDoctor("m5")["m5"]; text != "" {
 			return errors.New(text)
 		}
 		return nil
 	}))
-	w.brokenWrappers()
-	w.lostMasters()
-	w.must(w.c.StopAll())
+	env.checkBrokenWrappers()
+	env.checkStoppedMasters()
+	env.must(env.cluster.StopAll())
 }
 
-// brokenWrappers has jobs name a path at which something is wrong, one after the other.
-func (w *world) brokenWrappers() {
-	w.t.Helper()
-	dir := filepath.Join(w.c.Dir, "wrappers")
-	at := func(name string) string { return filepath.Join(dir, name) }
-	program, err := os.ReadFile(w.c.Bin.Wrapper)
-	w.must(err)
-	program[18] ^= 0xff // the architecture in an ELF header
-	w.must(errors.Join(os.MkdirAll(at("folder"), 0o755), os.WriteFile(at("mode"), program, 0o644), os.WriteFile(at("foreign"), program, 0o755),
-		os.WriteFile(at("older"), []byte("#!/bin/sh\necho 'usage: sp_wrapper' >&2\nexit 2\n"), 0o755)))
-	silent, err := net.Listen("tcp", "127.28.28.28:8889") // takes connections and says nothing
-	w.must(err)
-	defer func() { w.must(silent.Close()) }()
-	apply := "salt 'm1' state.apply saltpeter.wrapper"
+// checkBrokenWrappers configures jobs with one kind of unusable wrapper after another, and checks each diagnosis.
+func (e *testEnv) checkBrokenWrappers() {
+	e.t.Helper()
+	dir := filepath.Join(e.cluster.Dir, "wrappers")
+	wrapperPath := func(name string) string { return filepath.Join(dir, name) }
+	binary, err := os.ReadFile(e.cluster.Bin.Wrapper)
+	e.must(err)
+	binary[18] ^= 0xff // corrupt the architecture field of the ELF header
+	e.must(errors.Join(os.MkdirAll(wrapperPath("folder"), 0o755), os.WriteFile(wrapperPath("mode"), binary, 0o644), os.WriteFile(wrapperPath("foreign"), binary, 0o755),
+		os.WriteFile(wrapperPath("older"), []byte("#!/bin/sh\necho 'usage: sp_wrapper' >&2\nexit 2\n"), 0o755)))
+	silentListener, err := net.Listen("tcp", "127.28.28.28:8889") // never responds to a connection
+	e.must(err)
+	defer func() { e.must(silentListener.Close()) }()
+	applyHint := "salt 'm1' state.apply saltpeter.wrapper"
 	for name, want := range map[string][]string{
-		"missing": {"sp_wrapper is missing (exit 127)", apply},
-		"mode":    {"has no mode that lets it be executed", apply},
-		"folder":  {"is a directory: remove it there, then: " + apply},
-		"foreign": {"can't be executed (exit 126): it is for another architecture", apply},
-		"older":   {"can't check itself (exit 2)", apply},
+		"missing": {"sp_wrapper is missing (exit 127)", applyHint},
+		"mode":    {"has no mode that lets it be executed", applyHint},
+		"folder":  {"is a directory: remove it there, then: " + applyHint},
+		"foreign": {"can't be executed (exit 126): it is for another architecture", applyHint},
+		"older":   {"can't check itself (exit 2)", applyHint},
 		"port":    {"does not reach wss://127.28.28.28:8889/v1/wrapper: timeout", "firewall"},
 	} {
 		jobs := map[string]map[string]any{}
-		for i := range 3 { // most jobs use it
-			job := map[string]any{"command": "true", "targets": "m1", "target_type": "list", "cwd": "/", "user": "root", "wrapper_path": at(name)}
+		for i := range 3 { // so that most jobs use this wrapper
+			job := map[string]any{"command": "true", "targets": "m1", "target_type": "list", "cwd": "/", "user": "root", "wrapper_path": wrapperPath(name)}
 			if name == "port" {
-				job["wrapper_path"], job["saltpeter_server_host"] = w.c.Bin.Wrapper, "127.28.28.28"
+				job["wrapper_path"], job["saltpeter_server_host"] = e.cluster.Bin.Wrapper, "127.28.28.28"
 			}
 			jobs[fmt.Sprintf("%s-%d", name, i)] = job
 		}
-		w.configure("doctor", jobs)
-		w.says(w.doctor("m1"), "m1", want...)
+		e.writeJobs("doctor", jobs)
+		e.assertFindings(e.runDoctor("m1"), "m1", want...)
 	}
 }
 
-// lostMasters stops one master, then the other.
-func (w *world) lostMasters() {
-	w.t.Helper()
-	w.must(w.salt.Stop("m2"))
-	found := w.doctor("m3", "m4")
-	w.says(found, "", "warn master: ", "is salt-master running there?")
-	w.must(w.salt.Stop("m1"))
-	w.says(w.doctor("m1"), "", "fail master: ", "is salt-master running there?")
+// checkStoppedMasters stops one master and then the other, and checks the diagnosis after each.
+func (e *testEnv) checkStoppedMasters() {
+	e.t.Helper()
+	e.must(e.salt.Stop("m2"))
+	findings := e.runDoctor("m3", "m4")
+	e.assertFindings(findings, "", "warn master: ", "is salt-master running there?")
+	e.must(e.salt.Stop("m1"))
+	e.assertFindings(e.runDoctor("m1"), "", "fail master: ", "is salt-master running there?")
 }
 
-// reinstall gives a minion another key, as a host has that was set up anew, and waits until the masters have denied it.
-func (w *world) reinstall(i int) {
-	w.t.Helper()
-	m := w.salt.Minions[i]
-	w.must(w.salt.Stop(m.Name))
+// replaceMinionKey generates a new key for minion i, as if its host had been reinstalled, and waits until the masters
+// have denied that key.
+func (e *testEnv) replaceMinionKey(i int) {
+	e.t.Helper()
+	minion := e.salt.Minions[i]
+	e.must(e.salt.Stop(minion.Name))
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
-	w.must(err)
+	e.must(err)
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
-	w.must(err)
+	e.must(err)
 	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
 	for name, text := range map[string][]byte{"minion.pem": private, "minion.pub": pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})} {
-		name = filepath.Join(m.PKI, name)
-		w.must(errors.Join(os.Remove(name), os.WriteFile(name, text, 0o400)))
+		name = filepath.Join(minion.PKI, name)
+		e.must(errors.Join(os.Remove(name), os.WriteFile(name, text, 0o400)))
 	}
-	w.must(w.salt.Start(m.Name))
-	w.must(rig.WaitFor(w.ctx, time.Minute, "the new key to be denied", func() error {
-		for _, master := range w.salt.Masters {
-			if _, err := os.Stat(filepath.Join(master.PKI, "minions_denied", m.ID)); err != nil {
+	e.must(e.salt.Start(minion.Name))
+	e.must(rig.WaitFor(e.ctx, time.Minute, "the new key to be denied", func() error {
+		for _, master := range e.salt.Masters {
+			if _, err := os.Stat(filepath.Join(master.PKI, "minions_denied", minion.ID)); err != nil {
 				return err
 			}
 		}
@@ -128,34 +130,36 @@ func (w *world) reinstall(i int) {
 	}))
 }
 
-// doctor gives what spctl doctor finds wrong, by machine; what concerns all is under "".
-func (w *world) doctor(args ...string) map[string]string {
-	w.t.Helper()
-	cmd := exec.CommandContext(w.ctx, w.c.Bin.CLI, append([]string{"doctor", "-o", "json"}, args...)...)
-	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+w.c.Nodes[2].Addr+":8888")
+// runDoctor runs spctl doctor and returns the problems that it reports, keyed by machine. Problems that concern no
+// particular machine have the key "".
+func (e *testEnv) runDoctor(args ...string) map[string]string {
+	e.t.Helper()
+	cmd := exec.CommandContext(e.ctx, e.cluster.Bin.CLI, append([]string{"doctor", "-o", "json"}, args...)...)
+	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+e.cluster.Nodes[2].Addr+":8888")
 	out, err := cmd.Output()
-	if code, failed := errors.AsType[*exec.ExitError](err); err != nil && (!failed || code.ExitCode() != 1) {
-		w.t.Fatalf("spctl doctor %q: %v: %s", args, err, out)
+	if exitErr, isExitErr := errors.AsType[*exec.ExitError](err); err != nil && (!isExitErr || exitErr.ExitCode() != 1) {
+		e.t.Fatalf("spctl doctor %q: %v: %s", args, err, out)
 	}
 	var health struct {
 		Checks []struct{ Level, Check, Machine, Text, Hint string }
 	}
-	w.must(json.Unmarshal(out, &health))
-	found := map[string]string{}
-	for _, k := range health.Checks {
-		if k.Level != "ok" {
-			found[k.Machine] += fmt.Sprintf("%s %s: %s: %s\n", k.Level, k.Check, k.Text, k.Hint)
+	e.must(json.Unmarshal(out, &health))
+	findings := map[string]string{}
+	for _, check := range health.Checks {
+		if check.Level != "ok" {
+			findings[check.Machine] += fmt.Sprintf("%s %s: %s: %s\n", check.Level, check.Check, check.Text, check.Hint)
 		}
 	}
-	return found
+	return findings
 }
 
-// says fails if not all of these are said of a machine; "" means that nothing is.
-func (w *world) says(found map[string]string, machine string, want ...string) {
-	w.t.Helper()
+// assertFindings checks that the findings for machine contain every string in want. An empty string in want means that
+// there must be no findings for machine.
+func (e *testEnv) assertFindings(findings map[string]string, machine string, want ...string) {
+	e.t.Helper()
 	for _, text := range want {
-		if !strings.Contains(found[machine], text) || text == "" && found[machine] != "" {
-			w.t.Errorf("of %q it says %q, want %q", machine, found[machine], text)
+		if !strings.Contains(findings[machine], text) || text == "" && findings[machine] != "" {
+			e.t.Errorf("of %q it says %q, want %q", machine, findings[machine], text)
 		}
 	}
 }

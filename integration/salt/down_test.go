@@ -12,65 +12,71 @@ import (
 )
 
 const (
-	downDelay = 2 * time.Second  // allowed beyond the usual start; the shortest timeout in the rig is 3 s
-	downEnd   = 25 * time.Second // after the slowest command's end, by which the run has ended
-	downWork  = 2.0              // seconds that commands take
+	// maxExtraStartDelay is how much later than usual commands may start while a minion is down. It is below the
+	// shortest timeout in the rig, which is 3 s.
+	maxExtraStartDelay = 2 * time.Second
+	// maxRunEndDelay is how long a run may continue after its slowest command has ended.
+	maxRunEndDelay = 25 * time.Second
+	// commandSeconds is how long each command runs.
+	commandSeconds = 2.0
 )
 
-// One of six minions is down: no other waits for it, the run ends soon after the others, and it alone is unreachable.
-// Waiting would delay every run by a timeout, while a busy host delays only some. So the fastest of three runs counts.
-func TestOneMinionDown(t *testing.T) {
-	w := begin(t, nil)
-	w.waiting(false) // a waiting wrapper would run the command without its minion
-	up := w.lateness("up", "")
-	w.must(w.salt.Kill("mn06"))
-	down := w.lateness("down", "m6")
-	limit := up[1] + downDelay
+// When one of six minions is down, the others must not wait for it. The run must end soon after their commands, and
+// only that minion is unreachable. Waiting would delay every run by a timeout, while a busy host delays only some runs,
+// so the test checks the fastest of three.
+func TestDownMinionDoesNotDelayOthers(t *testing.T) {
+	env := newTestEnv(t, nil)
+	env.setStandbyWrappers(false) // a standby wrapper would run the command without its minion
+	allUpDelays := env.measureStartDelays("up", "")
+	env.must(env.salt.Kill("mn06"))
+	oneDownDelays := env.measureStartDelays("down", "m6")
+	limit := allUpDelays[1] + maxExtraStartDelay
 	t.Logf("the last start after the tick: all up %v; one of %d down %v, the fastest may take %s",
-		up, minions, down, limit)
-	if up[0] < 0 || down[0] < 0 || down[0] > limit {
-		t.Errorf("the last of the others started %v after the tick", down)
+		allUpDelays, numMinions, oneDownDelays, limit)
+	if allUpDelays[0] < 0 || oneDownDelays[0] < 0 || oneDownDelays[0] > limit {
+		t.Errorf("the last of the others started %v after the tick", oneDownDelays)
 	}
-	w.must(w.c.StopAll())
+	env.must(env.cluster.StopAll())
 }
 
-// lateness gives for three runs how long after the tick the last of those machines started that are up, the least first.
-func (w *world) lateness(name, down string) (late []time.Duration) {
-	w.t.Helper()
+// measureStartDelays calls measureStartDelay for three runs and returns the delays in ascending order.
+func (e *testEnv) measureStartDelays(name, downMachine string) (delays []time.Duration) {
+	e.t.Helper()
 	for round := range 3 {
-		late = append(late, w.allBut(down, fmt.Sprintf("%s%d", name, round)))
+		delays = append(delays, e.measureStartDelay(downMachine, fmt.Sprintf("%s%d", name, round)))
 	}
-	slices.Sort(late)
-	return late
+	slices.Sort(delays)
+	return delays
 }
 
-// allBut runs a job on all machines, of which one is down or none.
-func (w *world) allBut(down, name string) (late time.Duration) {
-	w.t.Helper()
-	job, tick, outcome := name+"-0", soon(), "ok"
-	if down != "" {
-		outcome = "failed"
+// measureStartDelay runs a job on all machines, checks the results, and returns the time from the tick until the last
+// command started. downMachine is the machine that is down, or "" if all are up.
+func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Duration) {
+	e.t.Helper()
+	job, tick, wantState := name+"-0", upcomingTick(), "ok"
+	if downMachine != "" {
+		wantState = "failed"
 	}
-	w.configure("down", map[string]map[string]any{job: {
-		"schedule": onlyAt(tick), "targets": "m*", "target_type": "glob", "cwd": "/", "user": "root",
-		"command": fmt.Sprintf("exec %s %s 100 %g 0", w.c.Bin.TestCommand, w.c.ExecutionLogDir(), downWork),
+	e.writeJobs("down", map[string]map[string]any{job: {
+		"schedule": scheduleAt(tick), "targets": "m*", "target_type": "glob", "cwd": "/", "user": "root",
+		"command": fmt.Sprintf("exec %s %s 100 %g 0", e.cluster.Bin.TestCommand, e.cluster.ExecutionLogDir(), commandSeconds),
 	}})
-	run := w.once(name, 1, time.Until(tick)+90*time.Second)[0]
-	executions, err := rig.ReadExecutions(w.c.ExecutionLogDir())
-	w.must(err)
+	run := e.waitForRuns(name, 1, time.Until(tick)+90*time.Second)[0]
+	executions, err := rig.ReadExecutions(e.cluster.ExecutionLogDir())
+	e.must(err)
 	var lastStart, lastEnd time.Time
-	for _, m := range run.Machines {
-		executed := executions[rig.Key{Instance: run.ID, Machine: m.Machine}]
-		wanted, code := 1, 0
-		if m.Machine == down {
-			wanted, code = 0, 255
+	for _, target := range run.Machines {
+		executed := executions[rig.Key{Instance: run.ID, Machine: target.Machine}]
+		wantExecutions, wantCode := 1, 0
+		if target.Machine == downMachine {
+			wantExecutions, wantCode = 0, 255
 		}
-		if len(executed) != wanted || m.Code == nil || *m.Code != code {
-			w.t.Errorf("%s on %s: executed %d times, wanted %d; state %+v, wanted code %d", run.ID, m.Machine, len(executed), wanted, m.Target, code)
+		if len(executed) != wantExecutions || target.Code == nil || *target.Code != wantCode {
+			e.t.Errorf("%s on %s: executed %d times, wanted %d; state %+v, wanted code %d", run.ID, target.Machine, len(executed), wantExecutions, target.Target, wantCode)
 			continue
 		}
-		for _, x := range executed {
-			start, end := x.Times()
+		for _, execution := range executed {
+			start, end := execution.Times()
 			if start.After(lastStart) {
 				lastStart = start
 			}
@@ -79,13 +85,13 @@ func (w *world) allBut(down, name string) (late time.Duration) {
 			}
 		}
 	}
-	if len(run.Machines) != minions || run.State != outcome || lastEnd.IsZero() {
-		w.t.Fatalf("%s is %s with %d machines, the last command ended at %s", run.ID, run.State, len(run.Machines), lastEnd)
+	if len(run.Machines) != numMinions || run.State != wantState || lastEnd.IsZero() {
+		e.t.Fatalf("%s is %s with %d machines, the last command ended at %s", run.ID, run.State, len(run.Machines), lastEnd)
 	}
-	late, after := lastStart.Sub(tick), run.Ended.Sub(lastEnd)
-	w.t.Logf("last start %.2f s after the tick, the run's end %.2f s after the slowest command's (at most %s)", late.Seconds(), after.Seconds(), downEnd)
-	if after < 0 || after > downEnd {
-		w.t.Errorf("%s ended %s after its slowest command", run.ID, after)
+	delay, endDelay := lastStart.Sub(tick), run.Ended.Sub(lastEnd)
+	e.t.Logf("last start %.2f s after the tick, the run's end %.2f s after the slowest command's (at most %s)", delay.Seconds(), endDelay.Seconds(), maxRunEndDelay)
+	if endDelay < 0 || endDelay > maxRunEndDelay {
+		e.t.Errorf("%s ended %s after its slowest command", run.ID, endDelay)
 	}
-	return late
+	return delay
 }

@@ -15,108 +15,111 @@ import (
 )
 
 const (
-	played = 200 // minions that Salt knows and the test plays
-	silent = 4   // of them, who never answer
+	numSimulated = 200 // machines that the masters accept but the test simulates
+	numSilent    = 4   // simulated machines that never respond
 )
 
-// fleetCommand lasts for a while, and fails on every fiftieth of the played ones.
+// fleetCommand runs for two seconds, and fails on every fiftieth simulated machine.
 const fleetCommand = `sleep 2; echo "done on $SP_MACHINE_ID"; case $SP_MACHINE_ID in s?50|s?00) exit 3;; esac`
 
-// 200 played machines and all real minions are in one run, and spctl start --follow tells each one's states while the run goes on. The
-// played ones are accepted by the masters but have no minion: the test starts their wrappers with what stands on the bus, as
-// a minion would.
-func TestTwoHundredMachinesAreFollowed(t *testing.T) {
-	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}})
-	w.accept()
-	buses := []*bus{record(t, w.salt, w.salt.Masters[0]), record(t, w.salt, w.salt.Masters[1])}
-	w.setSilenceToPing("10m") // played machines answer no ping, and a busy host takes long to start them all
-	w.configure("fleet", map[string]map[string]any{"fleet": {"command": fleetCommand, "targets": "*", "target_type": "glob", "cwd": "/", "user": "root"}})
+// One run covers 200 simulated machines and all real minions, and spctl start --follow must print each machine's states
+// while the run is in progress. The masters accept the simulated machines, but no minion runs for them. The test starts
+// their wrappers from the launch on the event bus, as a minion would.
+func TestFollowTwoHundredMachines(t *testing.T) {
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}})
+	env.acceptSimulatedMachines()
+	buses := []*busRecorder{recordBus(t, env.salt, env.salt.Masters[0]), recordBus(t, env.salt, env.salt.Masters[1])}
+	// Simulated machines don't answer pings, and a busy host needs a long time to start them all.
+	env.setSilenceToPing("10m")
+	env.writeJobs("fleet", map[string]map[string]any{"fleet": {"command": fleetCommand, "targets": "*", "target_type": "glob", "cwd": "/", "user": "root"}})
 
-	f := w.follow("fleet")
-	p := launchOn(w, buses, "fleet")
-	for i := silent + 1; i <= played; i++ {
-		w.play(p, i)
+	follower := env.startAndFollow("fleet")
+	launch := waitForJobLaunch(env, buses, "fleet")
+	for i := numSilent + 1; i <= numSimulated; i++ {
+		env.startSimulatedWrapper(launch, i)
 	}
 	// The silent machines keep the run unfinished, so these results must be printed while it runs.
-	w.must(rig.WaitFor(w.ctx, 2*time.Minute, "the results of the machines that answer", func() error {
-		return f.checkStates(silent + 1)
+	env.must(rig.WaitFor(env.ctx, 2*time.Minute, "the results of the machines that answer", func() error {
+		return follower.checkStates(numSilent + 1)
 	}))
-	w.setSilenceToPing("5s")
-	if code := f.wait(); code != 1 { // some machines fail
+	env.setSilenceToPing("5s")
+	if code := follower.wait(); code != 1 { // some machines fail
 		t.Errorf("spctl start --follow exited with %d, want 1", code)
 	}
-	w.must(f.checkStates(1))
-	w.must(w.c.StopAll())
+	env.must(follower.checkStates(1))
+	env.must(env.cluster.StopAll())
 }
 
-// setSilenceToPing sets how long a launched machine may be silent before it is pinged, and found unreachable.
-func (w *world) setSilenceToPing(silence string) {
-	w.t.Helper()
+// setSilenceToPing sets how long a launched machine may be silent before it is pinged and, if it does not respond,
+// marked unreachable.
+func (e *testEnv) setSilenceToPing(silence string) {
+	e.t.Helper()
 	text := "saltpeter_config: {start_window: 15m, silence_to_ping: " + silence + "}\n"
-	w.must(os.WriteFile(filepath.Join(w.c.Dir, "config", "silence.yaml"), []byte(text), 0o600))
+	e.must(os.WriteFile(filepath.Join(e.cluster.Dir, "config", "silence.yaml"), []byte(text), 0o600))
 }
 
-func playedName(i int) string { return fmt.Sprintf("s%03d", i) }
+func simulatedMachineName(i int) string { return fmt.Sprintf("s%03d", i) }
 
-// accept has all masters accept the played minions. They share the key of mn01.
-func (w *world) accept() {
-	w.t.Helper()
-	key, err := os.ReadFile(filepath.Join(w.salt.Minions[0].PKI, "minion.pub"))
-	w.must(err)
-	for _, m := range w.salt.Masters {
-		for i := 1; i <= played; i++ {
-			w.must(os.WriteFile(filepath.Join(m.PKI, "minions", playedName(i)), key, 0o644))
+// acceptSimulatedMachines adds the simulated machines to every master's accepted keys. They all use the key of mn01.
+func (e *testEnv) acceptSimulatedMachines() {
+	e.t.Helper()
+	key, err := os.ReadFile(filepath.Join(e.salt.Minions[0].PKI, "minion.pub"))
+	e.must(err)
+	for _, master := range e.salt.Masters {
+		for i := 1; i <= numSimulated; i++ {
+			e.must(os.WriteFile(filepath.Join(master.PKI, "minions", simulatedMachineName(i)), key, 0o644))
 		}
 	}
 }
 
-// play starts the wrapper of a played machine.
-func (w *world) play(p published, i int) {
-	w.t.Helper()
-	args := []string{"launch", "--state", filepath.Join(w.c.Dir, "machines", playedName(i)), "--machine", playedName(i)}
+// startSimulatedWrapper starts the wrapper of simulated machine number i for launch.
+func (e *testEnv) startSimulatedWrapper(launch publishedLaunch, i int) {
+	e.t.Helper()
+	args := []string{"launch", "--state", filepath.Join(e.cluster.Dir, "machines", simulatedMachineName(i)), "--machine", simulatedMachineName(i)}
 	for _, flag := range []string{"--id", "--cluster", "--urls", "--token", "--pin", "--window"} {
-		args = append(args, flag, p.field(w.t, flag))
+		args = append(args, flag, launch.flagValue(e.t, flag))
 	}
-	// Each gets its own copy of the key: wrappers with the same key file count as one minion that was renamed.
-	key, err := os.ReadFile(filepath.Join(w.salt.Minions[0].PKI, "minion.pem"))
-	w.must(err)
-	keyFile := filepath.Join(w.c.Dir, playedName(i)+".pem")
-	w.must(os.WriteFile(keyFile, key, 0o600))
+	// Each machine gets its own copy of the key, because wrappers that share a key file are treated as one minion that
+	// was renamed.
+	key, err := os.ReadFile(filepath.Join(e.salt.Minions[0].PKI, "minion.pem"))
+	e.must(err)
+	keyFile := filepath.Join(e.cluster.Dir, simulatedMachineName(i)+".pem")
+	e.must(os.WriteFile(keyFile, key, 0o600))
 	args = append(args, "--identity", "salt-key", "--key", keyFile)
-	if out, err := exec.CommandContext(w.ctx, w.c.Bin.Wrapper, args...).CombinedOutput(); err != nil {
-		w.t.Fatalf("wrapper of %s: %v: %s", playedName(i), err, out)
+	if out, err := exec.CommandContext(e.ctx, e.cluster.Bin.Wrapper, args...).CombinedOutput(); err != nil {
+		e.t.Fatalf("wrapper of %s: %v: %s", simulatedMachineName(i), err, out)
 	}
 }
 
-// follower is a running "spctl start --follow", which prints to a file.
-type follower struct {
-	cmd *exec.Cmd
-	log string
+// followProcess is a running "spctl start --follow" that writes its output to a file.
+type followProcess struct {
+	cmd        *exec.Cmd
+	outputFile string
 }
 
-// follow starts a job with spctl, as a person would.
-func (w *world) follow(job string) follower {
-	w.t.Helper()
-	out, err := os.Create(filepath.Join(w.c.Dir, "follow.log"))
-	w.must(err)
+// startAndFollow starts job with "spctl start --follow", as a user would.
+func (e *testEnv) startAndFollow(job string) followProcess {
+	e.t.Helper()
+	out, err := os.Create(filepath.Join(e.cluster.Dir, "follow.log"))
+	e.must(err)
 	defer out.Close()
-	cmd := exec.CommandContext(w.ctx, w.c.Bin.CLI, "start", job, "--follow")
-	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+w.c.Nodes[2].Addr+":8888")
+	cmd := exec.CommandContext(e.ctx, e.cluster.Bin.CLI, "start", job, "--follow")
+	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+e.cluster.Nodes[2].Addr+":8888")
 	cmd.Stdout, cmd.Stderr = out, out
-	w.must(cmd.Start())
-	return follower{cmd, out.Name()}
+	e.must(cmd.Start())
+	return followProcess{cmd, out.Name()}
 }
 
-// wait returns spctl's exit code.
-func (f follower) wait() int {
-	_ = f.cmd.Wait() // the exit code says enough
+// wait waits for spctl to exit and returns its exit code.
+func (f followProcess) wait() int {
+	_ = f.cmd.Wait() // only the exit code matters
 	return f.cmd.ProcessState.ExitCode()
 }
 
-// checkStates returns an error unless spctl has printed the launch and the expected result of every real minion, and of
-// the played machines from number first on.
-func (f follower) checkStates(first int) error {
-	text, err := os.ReadFile(f.log)
+// checkStates returns an error unless spctl has printed the launch and the expected result for every real minion, and
+// for every simulated machine whose number is at least first.
+func (f followProcess) checkStates(first int) error {
+	text, err := os.ReadFile(f.outputFile)
 	if err != nil {
 		return err
 	}
@@ -126,12 +129,12 @@ func (f follower) checkStates(first int) error {
 			printed[fields[0]] = append(printed[fields[0]], strings.Join(fields[1:min(3, len(fields))], " "))
 		}
 	}
-	for i := first; i <= played+minions; i++ {
-		machine, want := playedName(i), "✓ ok"
+	for i := first; i <= numSimulated+numMinions; i++ {
+		machine, want := simulatedMachineName(i), "✓ ok"
 		switch {
-		case i > played:
-			machine = fmt.Sprintf("m%d", i-played)
-		case i <= silent:
+		case i > numSimulated:
+			machine = fmt.Sprintf("m%d", i-numSimulated)
+		case i <= numSilent:
 			want = "✗ unreachable"
 		case i%50 == 0:
 			want = "✗ failed"
@@ -143,21 +146,21 @@ func (f follower) checkStates(first int) error {
 	return nil
 }
 
-// launchOn waits for the launch of a job's newest run on one of the buses.
-func launchOn(w *world, buses []*bus, job string) (p published) {
-	w.t.Helper()
-	w.must(rig.WaitFor(w.ctx, 30*time.Second, "the launch of "+job, func() error {
-		runs, err := rig.List[rig.Run](w.ctx, w.c, "/jobs/"+job+"/runs")
+// waitForJobLaunch waits until the launch of job's newest run appears on one of the buses, and returns it.
+func waitForJobLaunch(env *testEnv, buses []*busRecorder, job string) (launch publishedLaunch) {
+	env.t.Helper()
+	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the launch of "+job, func() error {
+		runs, err := rig.List[rig.Run](env.ctx, env.cluster, "/jobs/"+job+"/runs")
 		if err != nil || len(runs) == 0 {
 			return fmt.Errorf("there is no run: %w", err)
 		}
-		id := w.machine(runs[0].ID, playedName(1)).Launch
-		for _, b := range buses {
-			if p, err = b.find(id); err == nil {
+		id := env.getTarget(runs[0].ID, simulatedMachineName(1)).Launch
+		for _, bus := range buses {
+			if launch, err = bus.findLaunch(id); err == nil {
 				return nil
 			}
 		}
 		return err
 	}))
-	return p
+	return launch
 }

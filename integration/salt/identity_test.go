@@ -28,150 +28,153 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// held is a launch whose minion sleeps: it is on the bus, and nobody has answered it.
-type held struct {
-	*world
-	published
-	run string
-	ran string // a file to which the job's command adds a line
+// pendingLaunch is a launch for a paused minion. The launch is on the event bus, but no wrapper has responded to it.
+type pendingLaunch struct {
+	*testEnv
+	publishedLaunch
+	runID        string
+	executionLog string // file to which the job's command appends a line
 }
 
-// hold publishes a launch of m1 and keeps its minion from it until release.
-func hold(t *testing.T) *held {
+// newPendingLaunch pauses the minion m1 and publishes a launch for it. The minion stays paused until resumeAndVerify.
+func newPendingLaunch(t *testing.T) *pendingLaunch {
 	t.Helper()
-	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
-	h := &held{world: w, ran: filepath.Join(w.c.Dir, "ran")}
-	w.configure("coveted", map[string]map[string]any{
-		"coveted": {"command": "echo $PPID >> " + h.ran, "targets": "m1", "target_type": "list", "cwd": "/", "user": "root"},
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+	pending := &pendingLaunch{testEnv: env, executionLog: filepath.Join(env.cluster.Dir, "ran")}
+	env.writeJobs("coveted", map[string]map[string]any{
+		"coveted": {"command": "echo $PPID >> " + pending.executionLog, "targets": "m1", "target_type": "list", "cwd": "/", "user": "root"},
 	})
-	b := record(t, w.salt, w.salt.Masters[0])
-	other := record(t, w.salt, w.salt.Masters[1])
-	w.must(w.salt.Pause("mn01"))
-	h.run = w.start("coveted")
-	w.reaches(h.run, "m1", "launched")
-	// Which of the masters published it is the leader's choice.
-	if leads := w.leader(); leads == w.c.Nodes[1] {
-		b = other
+	bus := recordBus(t, env.salt, env.salt.Masters[0])
+	secondBus := recordBus(t, env.salt, env.salt.Masters[1])
+	env.must(env.salt.Pause("mn01"))
+	pending.runID = env.startRun("coveted")
+	env.waitForState(pending.runID, "m1", "launched")
+	// Which master publishes the launch depends on which node is the leader.
+	if leader := env.leader(); leader == env.cluster.Nodes[1] {
+		bus = secondBus
 	}
-	h.published = b.launch(w, h.run, "m1")
-	return h
+	pending.publishedLaunch = bus.waitForLaunch(env, pending.runID, "m1")
+	return pending
 }
 
-// release wakes the minion: its own wrapper runs the command, once, and the replicated state has nothing of those who tried before.
-func (h *held) release() {
-	h.t.Helper()
-	if m := h.machine(h.run, "m1"); m.State != "launched" || m.TwoHosts || m.Text != "" {
-		h.t.Errorf("before the minion's wrapper: %+v", m)
+// resumeAndVerify resumes the minion. It checks that the minion's own wrapper runs the command exactly once, and that
+// earlier attempts by other clients left no trace in the replicated state.
+func (p *pendingLaunch) resumeAndVerify() {
+	p.t.Helper()
+	if target := p.getTarget(p.runID, "m1"); target.State != "launched" || target.TwoHosts || target.Text != "" {
+		p.t.Errorf("before the minion's wrapper: %+v", target)
 	}
-	if _, err := os.Stat(h.ran); err == nil {
-		h.t.Error("the command ran for one that may not run it")
+	if _, err := os.Stat(p.executionLog); err == nil {
+		p.t.Error("the command ran for one that may not run it")
 	}
-	h.must(h.salt.Resume("mn01"))
-	if m := h.reaches(h.run, "m1", "ok", "failed", "not-started", "unreachable", "lost"); m.State != "ok" || m.Text != "" || m.TwoHosts {
-		h.t.Errorf("the minion's own wrapper: %+v", m)
+	p.must(p.salt.Resume("mn01"))
+	if target := p.waitForState(p.runID, "m1", "ok", "failed", "not-started", "unreachable", "lost"); target.State != "ok" || target.Text != "" || target.TwoHosts {
+		p.t.Errorf("the minion's own wrapper: %+v", target)
 	}
-	if b, err := os.ReadFile(h.ran); err != nil || strings.Count(string(b), "\n") != 1 {
-		h.t.Errorf("the command ran %q, %v", b, err)
+	if text, err := os.ReadFile(p.executionLog); err != nil || strings.Count(string(text), "\n") != 1 {
+		p.t.Errorf("the command ran %q, %v", text, err)
 	}
 }
 
-// What stands on the event bus, which every user of Salt may read, starts nothing: not on another minion, not under this one's name
-// with another's key, not without one. The minion's own wrapper is not disturbed.
-func TestTokenFromTheBus(t *testing.T) {
-	h := hold(t)
-	key := func(i int) string { return filepath.Join(h.salt.Minions[i].PKI, "minion.pem") }
-	for _, thief := range []struct {
+// Every Salt user can read a launch on the event bus, so the launch alone must not be enough to start the command. The
+// test uses it as another minion, under the right name with another minion's key, and without a key. The real minion's
+// wrapper must still work afterwards.
+func TestTokenFromTheBusIsRejected(t *testing.T) {
+	pending := newPendingLaunch(t)
+	keyFile := func(i int) string { return filepath.Join(pending.salt.Minions[i].PKI, "minion.pem") }
+	for _, tc := range []struct {
 		name, machine string
 		identity      []string
-		why           string
+		wantReason    string
 	}{
-		{"another minion, with its own key", "m2", []string{"salt-key", "--key", key(1)}, ""},
-		{"this minion's name, another's key", "m1", []string{"salt-key", "--key", key(1)}, "identity refused"},
+		{"another minion, with its own key", "m2", []string{"salt-key", "--key", keyFile(1)}, ""},
+		{"this minion's name, another's key", "m1", []string{"salt-key", "--key", keyFile(1)}, "identity refused"},
 		{"no key", "m1", []string{"token"}, "identity refused"},
 	} {
-		h.steal(thief.name, thief.machine, thief.identity, thief.why)
+		pending.assertWrapperRejected(tc.name, tc.machine, tc.identity, tc.wantReason)
 	}
-	h.release()
+	pending.resumeAndVerify()
 }
 
-// steal starts the wrapper with what the bus told, and wants it to be refused.
-func (h *held) steal(name, machine string, identity []string, why string) {
-	h.t.Helper()
-	state := filepath.Join(h.c.Dir, "thief-"+strings.Map(func(r rune) rune {
+// assertWrapperRejected starts a wrapper with the launch from the event bus and the given identity. It checks that the
+// wrapper logs a rejection with wantReason, exits, and leaves no journal.
+func (p *pendingLaunch) assertWrapperRejected(name, machine string, identity []string, wantReason string) {
+	p.t.Helper()
+	stateDir := filepath.Join(p.cluster.Dir, "thief-"+strings.Map(func(r rune) rune {
 		if r == ' ' || r == ',' || r == '\'' {
 			return '-'
 		}
 		return r
 	}, name))
-	args := []string{"launch", "--state", state, "--machine", machine}
+	args := []string{"launch", "--state", stateDir, "--machine", machine}
 	for _, flag := range []string{"--id", "--cluster", "--urls", "--token", "--pin", "--window"} {
-		args = append(args, flag, h.field(h.t, flag))
+		args = append(args, flag, p.flagValue(p.t, flag))
 	}
 	args = append(append(args, "--identity"), identity...)
-	out, err := exec.CommandContext(h.ctx, h.c.Bin.Wrapper, args...).CombinedOutput()
+	out, err := exec.CommandContext(p.ctx, p.cluster.Bin.Wrapper, args...).CombinedOutput()
 	if err != nil {
-		h.t.Fatalf("%s: %v: %s", name, err, out)
+		p.t.Fatalf("%s: %v: %s", name, err, out)
 	}
-	log := filepath.Join(state, "wrapper.log")
-	h.must(rig.WaitFor(h.ctx, 10*time.Second, name+" to be refused", func() error {
-		text, err := os.ReadFile(log)
-		if err == nil && (!strings.Contains(string(text), "refused") || !strings.Contains(string(text), why)) {
+	logFile := filepath.Join(stateDir, "wrapper.log")
+	p.must(rig.WaitFor(p.ctx, 10*time.Second, name+" to be refused", func() error {
+		text, err := os.ReadFile(logFile)
+		if err == nil && (!strings.Contains(string(text), "refused") || !strings.Contains(string(text), wantReason)) {
 			err = fmt.Errorf("its log is %q", text)
 		}
 		return err
 	}))
-	h.must(rig.WaitFor(h.ctx, 5*time.Second, name+" to end", func() error {
-		if out, err := exec.CommandContext(h.ctx, "pgrep", "-f", state).Output(); err == nil {
+	p.must(rig.WaitFor(p.ctx, 5*time.Second, name+" to end", func() error {
+		if out, err := exec.CommandContext(p.ctx, "pgrep", "-f", stateDir).Output(); err == nil {
 			return fmt.Errorf("process %s", out)
 		}
 		return nil
 	}))
-	text, _ := os.ReadFile(log)
-	h.t.Logf("%s: %s", name, text)
-	if entries, err := os.ReadDir(filepath.Join(state, "journal")); err == nil && len(entries) > 0 {
-		h.t.Errorf("%s: it has a journal", name)
+	text, _ := os.ReadFile(logFile)
+	p.t.Logf("%s: %s", name, text)
+	if entries, err := os.ReadDir(filepath.Join(stateDir, "journal")); err == nil && len(entries) > 0 {
+		p.t.Errorf("%s: it has a journal", name)
 	}
 }
 
-// A hello that was recorded on the way, the minion's true proof in it, is refused on another connection to the same node and to
-// another one, while it holds on its own.
-func TestReplayedHello(t *testing.T) {
-	h := hold(t)
-	urls := strings.Split(h.field(t, "--urls"), ",")
-	own := h.connect(urls[0])
-	hello := h.hello(own)
+// A hello with the minion's real proof is valid only on the connection that it was made for. If it is recorded and
+// replayed on another connection, both the same node and another node reject it.
+func TestReplayedHelloIsRejected(t *testing.T) {
+	pending := newPendingLaunch(t)
+	urls := strings.Split(pending.flagValue(t, "--urls"), ",")
+	originalConn := pending.connect(urls[0])
+	hello := pending.newHello(originalConn)
 	for _, url := range []string{urls[0], urls[len(urls)-1]} {
-		c := h.connect(url)
-		c.send(hello)
-		if m := c.receive(); m.Type != wire.TypeRefused || !m.Final || m.Text != "identity refused" {
-			t.Errorf("the replayed hello at %s: %+v", url, m)
+		conn := pending.connect(url)
+		conn.mustSend(hello)
+		if resp := conn.mustReceive(); resp.Type != wire.TypeRefused || !resp.Final || resp.Text != "identity refused" {
+			t.Errorf("the replayed hello at %s: %+v", url, resp)
 		}
-		c.send(&wire.Message{Type: wire.TypeStart, Ask: 1})
-		if m, err := c.next(); err == nil {
-			t.Errorf("a start after it at %s: %+v", url, m)
+		conn.mustSend(&wire.Message{Type: wire.TypeStart, Ask: 1})
+		if resp, err := conn.receive(); err == nil {
+			t.Errorf("a start after it at %s: %+v", url, resp)
 		}
 	}
-	own.send(hello)
-	if m := own.receive(); m.Type != wire.TypeRuns || len(m.Runs) != 1 {
-		t.Errorf("the hello on its own connection: %+v", m)
+	originalConn.mustSend(hello)
+	if resp := originalConn.mustReceive(); resp.Type != wire.TypeRuns || len(resp.Runs) != 1 {
+		t.Errorf("the hello on its own connection: %+v", resp)
 	}
-	own.ws.CloseNow() //nolint:errcheck // it is open
-	h.release()
+	originalConn.ws.CloseNow() //nolint:errcheck // it is open
+	pending.resumeAndVerify()
 }
 
-// wrapperConn is a connection as a wrapper makes it.
+// wrapperConn is a connection to a gateway, set up the way a wrapper does it.
 type wrapperConn struct {
-	w         *world
+	env       *testEnv
 	ws        *websocket.Conn
 	exporter  []byte
 	challenge *wire.Message
 }
 
-func (h *held) connect(url string) *wrapperConn {
-	h.t.Helper()
-	pin, err := keys.ParsePin(h.field(h.t, "--pin"))
-	h.must(err)
-	c := &wrapperConn{w: h.world}
+func (p *pendingLaunch) connect(url string) *wrapperConn {
+	p.t.Helper()
+	pin, err := keys.ParsePin(p.flagValue(p.t, "--pin"))
+	p.must(err)
+	c := &wrapperConn{env: p.testEnv}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := (&tls.Dialer{Config: keys.PinnedClientTLS(pin)}).DialContext(ctx, network, addr)
 		if err != nil {
@@ -182,59 +185,59 @@ func (h *held) connect(url string) *wrapperConn {
 		return conn, err
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialTLSContext: dial}}
-	c.ws, _, err = websocket.Dial(h.ctx, url+wire.Path, &websocket.DialOptions{HTTPClient: client}) //nolint:bodyclose // the library's
-	h.must(err)
-	h.t.Cleanup(func() { c.ws.CloseNow() }) //nolint:errcheck // may be closed
+	c.ws, _, err = websocket.Dial(p.ctx, url+wire.Path, &websocket.DialOptions{HTTPClient: client}) //nolint:bodyclose // the library's
+	p.must(err)
+	p.t.Cleanup(func() { c.ws.CloseNow() }) //nolint:errcheck // may be closed
 	c.ws.SetReadLimit(wire.MaxToWrapper)
-	c.challenge = c.receive()
+	c.challenge = c.mustReceive()
 	return c
 }
 
-// hello is what m1's own wrapper would say on a connection.
-func (h *held) hello(c *wrapperConn) *wire.Message {
-	h.t.Helper()
-	text, err := os.ReadFile(filepath.Join(h.salt.Minions[0].PKI, "minion.pem"))
-	h.must(err)
+// newHello returns the hello that m1's real wrapper would send on c.
+func (p *pendingLaunch) newHello(c *wrapperConn) *wire.Message {
+	p.t.Helper()
+	text, err := os.ReadFile(filepath.Join(p.salt.Minions[0].PKI, "minion.pem"))
+	p.must(err)
 	block, _ := pem.Decode(text)
 	if block == nil {
-		h.t.Fatal("the minion's key is no PEM")
+		p.t.Fatal("the minion's key is no PEM")
 	}
 	key, err := x509.ParsePKCS1PrivateKey(block.Bytes)
-	h.must(err)
-	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
-	h.must(err)
+	p.must(err)
+	bootID, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	p.must(err)
 	nonce := sha256.Sum256([]byte("a secret"))
-	m := &wire.Message{
-		Type: wire.TypeHello, Version: wire.Version, Launch: h.ID, Machine: "m1", BootID: strings.TrimSpace(string(boot)),
-		Token: h.field(h.t, "--token"), Nonce: nonce[:],
+	hello := &wire.Message{
+		Type: wire.TypeHello, Version: wire.Version, Launch: p.ID, Machine: "m1", BootID: strings.TrimSpace(string(bootID)),
+		Token: p.flagValue(p.t, "--token"), Nonce: nonce[:],
 	}
-	m.Proof = h.proof(key, wire.Transcript(h.field(h.t, "--cluster"), m.Launch, m.Machine, m.Nonce, c.challenge.Challenge, c.exporter))
-	return m
+	hello.Proof = p.mustProve(key, wire.Transcript(p.flagValue(p.t, "--cluster"), hello.Launch, hello.Machine, hello.Nonce, c.challenge.Challenge, c.exporter))
+	return hello
 }
 
-func (h *held) proof(key *rsa.PrivateKey, transcript []byte) *wire.Proof {
-	h.t.Helper()
-	p, err := wire.ProveBySalt(key, transcript)
-	h.must(err)
-	return p
+func (p *pendingLaunch) mustProve(key *rsa.PrivateKey, transcript []byte) *wire.Proof {
+	p.t.Helper()
+	proof, err := wire.ProveBySalt(key, transcript)
+	p.must(err)
+	return proof
 }
 
-func (c *wrapperConn) send(m *wire.Message) {
-	c.w.t.Helper()
+func (c *wrapperConn) mustSend(m *wire.Message) {
+	c.env.t.Helper()
 	b, err := wire.Encode(m)
-	c.w.must(errors.Join(err, c.ws.Write(c.w.ctx, websocket.MessageText, b)))
+	c.env.must(errors.Join(err, c.ws.Write(c.env.ctx, websocket.MessageText, b)))
 }
 
-func (c *wrapperConn) receive() *wire.Message {
-	c.w.t.Helper()
-	m, err := c.next()
-	c.w.must(err)
+func (c *wrapperConn) mustReceive() *wire.Message {
+	c.env.t.Helper()
+	m, err := c.receive()
+	c.env.must(err)
 	return m
 }
 
-// next gives the next message, an error where the node closed the connection.
-func (c *wrapperConn) next() (*wire.Message, error) {
-	ctx, cancel := context.WithTimeout(c.w.ctx, 10*time.Second)
+// receive returns the next message, or an error if the node has closed the connection.
+func (c *wrapperConn) receive() (*wire.Message, error) {
+	ctx, cancel := context.WithTimeout(c.env.ctx, 10*time.Second)
 	defer cancel()
 	_, b, err := c.ws.Read(ctx)
 	if err != nil {

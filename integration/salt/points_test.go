@@ -16,9 +16,9 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// launchPoints lie on the way of a launch through Salt, in its order: while targets are resolved, between claim and publish,
-// between publish and grant, and while wrappers run.
-var launchPoints = []string{
+// launchCrashPoints are the crash points that a launch through Salt passes, in order. They cover target resolution, the
+// time between claim and publish, the time between publish and grant, and running wrappers.
+var launchCrashPoints = []string{
 	"resolve.before:kill", "resolve.before:stop", "resolve.after:kill",
 	"propose.after.LaunchBatch:kill", "publish.before:kill", "publish.before:stop",
 	"publish.after:kill", "publish.after:stop", "claim.before:stop", "claim.after:kill",
@@ -26,35 +26,35 @@ var launchPoints = []string{
 	"journal.after:kill", "exec.after:kill", "commit.after.Report:kill", "reply.before.report:stop", "result.before:kill",
 }
 
-// Leaders and wrappers are killed and stopped at the seams of a launch, with real minions as machines. The points and the checks are
-// those of make crashpoints.
+// This test kills and pauses leaders and wrappers at the crash points of a launch, with real minions as machines. It
+// uses the same crash points and checks as "make crashpoints".
 func TestCrashPointsOnSalt(t *testing.T) {
 	ids := []string{"m1", "m2", "m3"}
-	r := saltrig.Start(t, saltrig.Options{Masters: 2, Minions: len(ids), IDs: ids})
+	saltRig := saltrig.Start(t, saltrig.Options{Masters: 2, Minions: len(ids), IDs: ids})
 	dir, err := os.MkdirTemp("", "sp-salt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := crash.Sweep{Dir: dir, Seed: 1, Length: len(launchPoints), Side: 1, Pace: 3, Log: t.Output(), Prepare: func(c *rig.Cluster) error {
+	sweep := crash.Sweep{Dir: dir, Seed: 1, Length: len(launchCrashPoints), Side: 1, Pace: 3, Log: t.Output(), Prepare: func(c *rig.Cluster) error {
 		c.Salt = true
 		for i, n := range c.Nodes {
-			n.Args = append(n.Args, saltArgs(c, r, i)...)
+			n.Args = append(n.Args, saltArgs(c, saltRig, i)...)
 		}
 		return c.WriteConfig()
 	}}
-	for _, p := range launchPoints {
-		c, err := crash.ParseCase(p + ":3")
+	for _, point := range launchCrashPoints {
+		crashCase, err := crash.ParseCase(point + ":3")
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Cases = append(s.Cases, c)
+		sweep.Cases = append(sweep.Cases, crashCase)
 	}
-	results, err := s.Run(t.Context())
+	results, err := sweep.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var table bytes.Buffer
-	failed := crash.Report(&table, results, s.Seed)
+	failed := crash.Report(&table, results, sweep.Seed)
 	t.Log("\n" + table.String())
 	if failed > 0 {
 		t.Fatalf("%d cases failed; files are kept in %s", failed, dir)
@@ -64,8 +64,9 @@ func TestCrashPointsOnSalt(t *testing.T) {
 	}
 }
 
-// slowWrapper notes each start, and lets the first wrapper wait, in a session of its own as wrappers have, until the file go is there.
-const slowWrapper = `#!/bin/sh
+// slowWrapperScript logs each wrapper start, and delays the first wrapper until a file named "go" exists. Like a real
+// wrapper, the delayed one runs in its own session.
+const slowWrapperScript = `#!/bin/sh
 echo start >> %[1]s/wrappers
 if mkdir %[1]s/held 2> /dev/null; then
   setsid sh -c 'until [ -e %[1]s/go ]; do sleep 0.1; done; shift; %[2]s run "$@"; echo $? > %[1]s/refused' sh "$@" < /dev/null > /dev/null 2>&1 &
@@ -74,38 +75,38 @@ fi
 exec %[2]s "$@"
 `
 
-// A minion that is restarted forgets which publications it has seen, so the next one under the same id starts a second wrapper.
-// One of them executes.
+// A restarted minion forgets which publications it has seen, so the next publication with the same ID starts a second
+// wrapper. Only one of the two wrappers may run the command.
 func TestMinionRestartedBetweenPublishes(t *testing.T) {
-	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}})
-	in := func(name string) string { return filepath.Join(w.c.Dir, name) }
-	lines := func(name string, want int) {
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}})
+	pathOf := func(name string) string { return filepath.Join(env.cluster.Dir, name) }
+	waitForLines := func(name string, want int) {
 		t.Helper()
-		w.must(rig.WaitFor(w.ctx, time.Minute, fmt.Sprintf("%d lines in %s", want, name), func() error {
-			b, err := os.ReadFile(in(name))
-			if n := strings.Count(string(b), "\n"); n != want {
+		env.must(rig.WaitFor(env.ctx, time.Minute, fmt.Sprintf("%d lines in %s", want, name), func() error {
+			text, err := os.ReadFile(pathOf(name))
+			if n := strings.Count(string(text), "\n"); n != want {
 				return fmt.Errorf("there are %d: %w", n, err)
 			}
 			return nil
 		}))
 	}
-	w.must(os.WriteFile(in("slow.sh"), fmt.Appendf(nil, slowWrapper, w.c.Dir, w.c.Bin.Wrapper), 0o755))
-	w.configure("slow", map[string]map[string]any{
-		"slow": {"command": "echo $$ >> " + in("ran"), "targets": "m1", "target_type": "list", "cwd": "/", "user": "root", "wrapper_path": in("slow.sh")},
+	env.must(os.WriteFile(pathOf("slow.sh"), fmt.Appendf(nil, slowWrapperScript, env.cluster.Dir, env.cluster.Bin.Wrapper), 0o755))
+	env.writeJobs("slow", map[string]map[string]any{
+		"slow": {"command": "echo $$ >> " + pathOf("ran"), "targets": "m1", "target_type": "list", "cwd": "/", "user": "root", "wrapper_path": pathOf("slow.sh")},
 	})
-	run := w.start("slow")
-	lines("wrappers", 1)
-	w.must(w.salt.Kill("mn01"))
-	w.must(w.salt.Start("mn01"))
-	lines("wrappers", 2)
-	if m := w.reaches(run, "m1", "ok", "failed", "not-started", "unreachable", "lost"); m.State != "ok" {
-		t.Errorf("by the second wrapper: %+v", m)
+	run := env.startRun("slow")
+	waitForLines("wrappers", 1)
+	env.must(env.salt.Kill("mn01"))
+	env.must(env.salt.Start("mn01"))
+	waitForLines("wrappers", 2)
+	if target := env.waitForState(run, "m1", "ok", "failed", "not-started", "unreachable", "lost"); target.State != "ok" {
+		t.Errorf("by the second wrapper: %+v", target)
 	}
-	w.must(os.WriteFile(in("go"), nil, 0o644))
-	lines("refused", 1)
-	lines("ran", 1)
-	if m := w.machine(run, "m1"); m.State != "ok" || m.Presumed || m.TwoHosts {
-		t.Errorf("after the first wrapper came, too: %+v", m)
+	env.must(os.WriteFile(pathOf("go"), nil, 0o644))
+	waitForLines("refused", 1)
+	waitForLines("ran", 1)
+	if target := env.getTarget(run, "m1"); target.State != "ok" || target.Presumed || target.TwoHosts {
+		t.Errorf("after the first wrapper came, too: %+v", target)
 	}
-	w.must(w.c.StopAll())
+	env.must(env.cluster.StopAll())
 }

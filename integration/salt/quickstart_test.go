@@ -18,9 +18,9 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// ownHost makes what quickstart.md writes to a host's own: directories under overlays that end with the mount namespace, a network
-// with the address that the document names.
-const ownHost = `set -e
+// isolateHostScript isolates the host from the commands in quickstart.md. It covers the directories that they write to
+// with overlays, which disappear with the mount namespace, and adds the IP address that the document uses.
+const isolateHostScript = `set -e
 mount --make-rprivate /
 ip link set lo up
 ip addr add 10.0.1.11/32 dev lo
@@ -42,11 +42,11 @@ setsid $program > /var/log/saltpeter-node.log 2>&1 &
 END
 chmod +x /usr/local/bin/systemctl`
 
-// fenced are the blocks of commands in a document.
-var fenced = regexp.MustCompile("(?ms)^```\n(.*?)^```$")
+// codeBlockPattern matches a fenced block of commands in a Markdown document.
+var codeBlockPattern = regexp.MustCompile("(?ms)^```\n(.*?)^```$")
 
-// TestQuickstart runs every command of docs/quickstart.md as it stands there, in its order, on a host of its own with a Salt master and
-// three minions, and looks whether the runs did what the document says.
+// TestQuickstart runs every command in docs/quickstart.md, unchanged and in order, on an isolated host with a Salt
+// master and three minions. It checks that the runs produce the output that the document describes.
 func TestQuickstart(t *testing.T) {
 	if os.Getenv("SALT_RIG") == "" {
 		t.Skip("needs real Salt: make integration")
@@ -57,7 +57,8 @@ func TestQuickstart(t *testing.T) {
 	dir := os.Getenv("QUICKSTART_HOST")
 	if dir == "" {
 		cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", os.Args[0], "-test.run", "^TestQuickstart$", "-test.v", "-test.timeout", "15m")
-		cmd.Env = append(os.Environ(), "QUICKSTART_PACKAGES="+buildPackages(t), "QUICKSTART_HOST="+t.TempDir()) // what is mounted there can't be removed from within
+		// The parent process creates the host's directory, because the child can't remove it while it is a mount point.
+		cmd.Env = append(os.Environ(), "QUICKSTART_PACKAGES="+buildPackages(t), "QUICKSTART_HOST="+t.TempDir())
 		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
 		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 		if err := cmd.Run(); err != nil {
@@ -65,15 +66,15 @@ func TestQuickstart(t *testing.T) {
 		}
 		return
 	}
-	if out, err := exec.Command("bash", "-c", ownHost, "ownHost", dir).CombinedOutput(); err != nil {
+	if out, err := exec.Command("bash", "-c", isolateHostScript, "ownHost", dir).CombinedOutput(); err != nil {
 		t.Fatalf("make a host: %v: %s", err, out)
 	}
-	r := saltrig.Start(t, saltrig.Options{Masters: 1, Minions: 3, IDs: []string{"web-1", "web-2", "db-1"}, States: "/srv/salt"})
-	if out, err := exec.Command("mount", "--bind", r.Masters[0].Conf, "/etc/salt").CombinedOutput(); err != nil {
+	saltRig := saltrig.Start(t, saltrig.Options{Masters: 1, Minions: 3, IDs: []string{"web-1", "web-2", "db-1"}, States: "/srv/salt"})
+	if out, err := exec.Command("mount", "--bind", saltRig.Masters[0].Conf, "/etc/salt").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	t.Cleanup(func() { endNodes(t) })
-	said := follow(t, r, "docs/quickstart.md", os.Getenv("QUICKSTART_PACKAGES"))
+	t.Cleanup(func() { stopNodes(t) })
+	transcript := runDocumentCommands(t, saltRig, "docs/quickstart.md", os.Getenv("QUICKSTART_PACKAGES"))
 	if t.Failed() {
 		log, _ := os.ReadFile("/var/log/saltpeter-node.log")
 		t.Fatalf("the node's log:\n%s", log)
@@ -82,21 +83,21 @@ func TestQuickstart(t *testing.T) {
 		text  string
 		times int
 	}{
-		{"hello from web-1", 1}, {"hello from web-2", 1}, {"hello from db-1", 1}, // by spctl logs; and while it is followed
+		{"hello from web-1", 1}, {"hello from web-2", 1}, {"hello from db-1", 1}, // printed by spctl logs, and while following the run
 		{"disk of ", 2}, {"ok     wrapper", 2}, {"ok     gateway", 2},
 	} {
-		if n := strings.Count(said, want.text); n < want.times {
+		if n := strings.Count(transcript, want.text); n < want.times {
 			t.Errorf("%q is said %d times", want.text, n)
 		}
 	}
-	for _, bad := range []string{"fail ", "warning:", "error:"} {
-		if after := said[strings.Index(said, "spctl doctor"):]; strings.Contains(after, bad) {
-			t.Errorf("%q is said", bad)
+	for _, unwanted := range []string{"fail ", "warning:", "error:"} {
+		if after := transcript[strings.Index(transcript, "spctl doctor"):]; strings.Contains(after, unwanted) {
+			t.Errorf("%q is said", unwanted)
 		}
 	}
 }
 
-// buildPackages makes what a release has for this host, and gives the directory in which it is.
+// buildPackages builds the amd64 Debian packages of a release and returns the directory that contains them.
 func buildPackages(t *testing.T) string {
 	t.Helper()
 	root, err := rig.ModuleRoot()
@@ -112,8 +113,9 @@ func buildPackages(t *testing.T) string {
 	return dir
 }
 
-// follow does what a document says in a directory, and gives the transcript. A command that fails ends it.
-func follow(t *testing.T, r *saltrig.Rig, doc, dir string) string {
+// runDocumentCommands runs the code blocks of the document doc in dir, and returns a transcript of the commands and
+// their output. It stops at the first command that fails.
+func runDocumentCommands(t *testing.T, saltRig *saltrig.Rig, doc, dir string) string {
 	t.Helper()
 	root, err := rig.ModuleRoot()
 	if err != nil {
@@ -123,47 +125,47 @@ func follow(t *testing.T, r *saltrig.Rig, doc, dir string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := fenced.FindAllStringSubmatch(string(text), -1)
+	blocks := codeBlockPattern.FindAllStringSubmatch(string(text), -1)
 	if len(blocks) == 0 {
 		t.Fatalf("%s has no commands", doc)
 	}
-	var said strings.Builder
-	for _, b := range blocks {
+	var transcript strings.Builder
+	for _, block := range blocks {
 		ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
-		cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", b[1])
-		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+r.Bin+":"+os.Getenv("PATH"))
+		cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", block[1])
+		cmd.Dir, cmd.Env = dir, append(os.Environ(), "PATH="+saltRig.Bin+":"+os.Getenv("PATH"))
 		cmd.WaitDelay = 5 * time.Second
 		out, err := cmd.CombinedOutput()
 		cancel()
-		said.WriteString(b[1] + string(out))
-		t.Logf("\n$ %s\n%s", strings.ReplaceAll(strings.TrimSpace(b[1]), "\n", "\n$ "), out)
+		transcript.WriteString(block[1] + string(out))
+		t.Logf("\n$ %s\n%s", strings.ReplaceAll(strings.TrimSpace(block[1]), "\n", "\n$ "), out)
 		if err != nil {
 			t.Errorf("%s: %v", doc, err)
 			break
 		}
 	}
-	return said.String()
+	return transcript.String()
 }
 
-// endNodes ends the nodes that were started in this network namespace, which is this test's own.
-func endNodes(t *testing.T) {
-	own, err := os.Readlink("/proc/self/ns/net")
+// stopNodes stops every node in the current network namespace, which only this test uses.
+func stopNodes(t *testing.T) {
+	testNetNS, err := os.Readlink("/proc/self/ns/net")
 	if err != nil {
 		t.Fatal(err)
 	}
-	procs, err := filepath.Glob("/proc/[0-9]*")
+	procDirs, err := filepath.Glob("/proc/[0-9]*")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, p := range procs {
-		ns, _ := os.Readlink(p + "/ns/net") // it may have ended
-		comm, _ := os.ReadFile(p + "/comm")
-		if pid, err := strconv.Atoi(filepath.Base(p)); err == nil && ns == own && string(comm) == "saltpeter\n" {
+	for _, procDir := range procDirs {
+		netNS, _ := os.Readlink(procDir + "/ns/net") // the process may have exited
+		comm, _ := os.ReadFile(procDir + "/comm")
+		if pid, err := strconv.Atoi(filepath.Base(procDir)); err == nil && netNS == testNetNS && string(comm) == "saltpeter\n" {
 			if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 				t.Error(err)
 			}
-			for end := time.Now().Add(20 * time.Second); syscall.Kill(pid, 0) == nil && !zombie(p); time.Sleep(50 * time.Millisecond) {
-				if time.Now().After(end) {
+			for deadline := time.Now().Add(20 * time.Second); syscall.Kill(pid, 0) == nil && !hasExited(procDir); time.Sleep(50 * time.Millisecond) {
+				if time.Now().After(deadline) {
 					t.Errorf("node %d does not end", pid)
 					break
 				}
@@ -172,9 +174,10 @@ func endNodes(t *testing.T) {
 	}
 }
 
-// zombie reports whether a process has ended, where nobody reaps it.
-func zombie(proc string) bool {
-	stat, err := os.ReadFile(proc + "/stat")
+// hasExited reports whether the process with the /proc directory procDir is gone, or is a zombie that has not been
+// reaped.
+func hasExited(procDir string) bool {
+	stat, err := os.ReadFile(procDir + "/stat")
 	_, state, ok := strings.Cut(string(stat), ") ")
 	return err != nil || !ok || strings.HasPrefix(state, "Z")
 }

@@ -16,69 +16,69 @@ import (
 	"github.com/syscollective/saltpeter/integration/salt/saltrig"
 )
 
-// A minion gets another name while a command runs there and a frequent job goes on, and its old key stays accepted: the long command ends well, and
-// each run of the frequent job is executed once, though it matches both names.
-func TestRenamedMinion(t *testing.T) {
-	w := begin(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
-	w.waiting(true)
-	job := func(schedule, then string) map[string]any { // only mn02 matches, under each of its names
-		return map[string]any{"schedule": schedule, "targets": "m[2-9]", "target_type": "glob", "command": `echo "$SP_JOB_INSTANCE $SP_MACHINE_ID" >> ` + filepath.Join(w.c.Dir, "ran") + then}
+// This test renames a minion while it runs a long command and a frequent job, and leaves its old key accepted. The long
+// command must succeed. Each run of the frequent job must execute only once, although the job matches both names.
+func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+	env.setStandbyWrappers(true)
+	newJob := func(schedule, commandSuffix string) map[string]any { // matches only mn02, under both of its names
+		return map[string]any{"schedule": schedule, "targets": "m[2-9]", "target_type": "glob", "command": `echo "$SP_JOB_INSTANCE $SP_MACHINE_ID" >> ` + filepath.Join(env.cluster.Dir, "ran") + commandSuffix}
 	}
-	w.configure("renamed", map[string]map[string]any{"queue": job("*/5 * * * * *", ""), "long": job("@yearly", "; sleep 30")})
-	w.ran("queue", "m2", 2)
-	long := w.start("long")
-	w.reaches(long, "m2", "started")
-	w.rename(w.salt.Minions[1], "m7")
-	w.ran("queue", "m7", 4)
-	if m := w.reaches(long, "m2", "ok", "failed", "lost", "not-started", "unreachable"); m.State != "ok" {
-		t.Errorf("the long command: %+v", m)
+	env.writeJobs("renamed", map[string]map[string]any{"queue": newJob("*/5 * * * * *", ""), "long": newJob("@yearly", "; sleep 30")})
+	env.waitForExecutions("queue", "m2", 2)
+	longRun := env.startRun("long")
+	env.waitForState(longRun, "m2", "started")
+	env.renameMinion(env.salt.Minions[1], "m7")
+	env.waitForExecutions("queue", "m7", 4)
+	if target := env.waitForState(longRun, "m2", "ok", "failed", "lost", "not-started", "unreachable"); target.State != "ok" {
+		t.Errorf("the long command: %+v", target)
 	}
-	text, err := os.ReadFile(filepath.Join(w.c.Dir, "ran"))
-	w.must(err)
-	times := map[string]int{}
+	text, err := os.ReadFile(filepath.Join(env.cluster.Dir, "ran"))
+	env.must(err)
+	executions := map[string]int{}
 	for line := range strings.Lines(string(text)) {
 		run := strings.Fields(line)[0]
-		if times[run]++; times[run] > 1 {
-			t.Errorf("%s was executed %d times:\n%s", run, times[run], text)
+		if executions[run]++; executions[run] > 1 {
+			t.Errorf("%s was executed %d times:\n%s", run, executions[run], text)
 		}
 	}
-	w.must(w.c.StopAll())
+	env.must(env.cluster.StopAll())
 }
 
-// ran waits until runs of a job were executed under a machine's name.
-func (w *world) ran(job, machine string, runs int) {
-	w.t.Helper()
-	w.must(rig.WaitFor(w.ctx, 2*time.Minute, job+" to run on "+machine, func() error {
-		text, err := os.ReadFile(filepath.Join(w.c.Dir, "ran"))
+// waitForExecutions waits until job has executed at least minRuns times under the given machine name.
+func (e *testEnv) waitForExecutions(job, machine string, minRuns int) {
+	e.t.Helper()
+	e.must(rig.WaitFor(e.ctx, 2*time.Minute, job+" to run on "+machine, func() error {
+		text, err := os.ReadFile(filepath.Join(e.cluster.Dir, "ran"))
 		n := 0
 		for line := range bytes.Lines(text) {
 			if bytes.HasPrefix(line, []byte(job+"_")) && bytes.HasSuffix(line, []byte(" "+machine+"\n")) {
 				n++
 			}
 		}
-		if n < runs {
+		if n < minRuns {
 			err = errors.Join(err, fmt.Errorf("it did %d times", n))
 		}
 		return err
 	}))
 }
 
-// rename gives a minion another id, as an administrator does, and has the masters accept its key under that, too.
-func (w *world) rename(m saltrig.Minion, id string) {
-	w.t.Helper()
-	conf := filepath.Join(m.Conf, "minion")
+// renameMinion changes a minion's ID as an administrator would, and makes the masters accept its key under newID too.
+func (e *testEnv) renameMinion(minion saltrig.Minion, newID string) {
+	e.t.Helper()
+	conf := filepath.Join(minion.Conf, "minion")
 	text, err := os.ReadFile(conf)
-	w.must(err)
-	was := fmt.Appendf(nil, "%q: %q", "id", m.ID)
-	if !bytes.Contains(text, was) {
-		w.t.Fatalf("%s names no %s", conf, was)
+	e.must(err)
+	oldSetting := fmt.Appendf(nil, "%q: %q", "id", minion.ID)
+	if !bytes.Contains(text, oldSetting) {
+		e.t.Fatalf("%s names no %s", conf, oldSetting)
 	}
-	w.must(w.salt.Stop(m.Name))
-	w.must(os.WriteFile(conf, bytes.Replace(text, was, fmt.Appendf(nil, "%q: %q", "id", id), 1), 0o600))
-	key, err := os.ReadFile(filepath.Join(m.PKI, "minion.pub"))
-	w.must(err)
-	for _, master := range w.salt.Masters {
-		w.must(os.WriteFile(filepath.Join(master.PKI, "minions", id), key, 0o600))
+	e.must(e.salt.Stop(minion.Name))
+	e.must(os.WriteFile(conf, bytes.Replace(text, oldSetting, fmt.Appendf(nil, "%q: %q", "id", newID), 1), 0o600))
+	key, err := os.ReadFile(filepath.Join(minion.PKI, "minion.pub"))
+	e.must(err)
+	for _, master := range e.salt.Masters {
+		e.must(os.WriteFile(filepath.Join(master.PKI, "minions", newID), key, 0o600))
 	}
-	w.must(w.salt.Start(m.Name))
+	e.must(e.salt.Start(minion.Name))
 }

@@ -18,74 +18,77 @@ import (
 	"time"
 )
 
-// search looks for a word, as it is and as common encodings would carry it. MessagePack, which Salt's caches hold, keeps texts
-// as they are.
-type search struct{ needles [][]byte }
+// searcher searches for a string in plain, hex and base64 form. Salt's caches use MessagePack, which stores strings
+// unchanged.
+type searcher struct{ needles [][]byte }
 
-func searchFor(word string) search {
-	s := search{needles: [][]byte{[]byte(word), []byte(hex.EncodeToString([]byte(word)))}}
-	for shift := range 3 { // the middle of the word's base64, wherever in a text it begins
+func newSearcher(word string) searcher {
+	s := searcher{needles: [][]byte{[]byte(word), []byte(hex.EncodeToString([]byte(word)))}}
+	// Base64 depends on where in a text the word starts, so add the middle of the encoding for each of three offsets.
+	for shift := range 3 {
 		text := base64.RawStdEncoding.EncodeToString([]byte("xxx"[:shift] + word))
 		s.needles = append(s.needles, []byte(text[4:len(text)-4]))
 	}
 	return s
 }
 
-func (s search) in(b []byte) bool {
+func (s searcher) foundIn(b []byte) bool {
 	return slices.ContainsFunc(s.needles, func(n []byte) bool { return bytes.Contains(b, n) })
 }
 
-// below searches all files of a directory and their names, and gives where it found the word. What begins with a path of except
-// is searched for its name only.
-func (s search) below(dir string, except ...string) (found []string, files int, err error) {
+// searchDir searches the names and contents of all files under dir. It returns the locations of the matches and the
+// number of files read. For files at or under one of nameOnlyPaths, it searches only the name.
+func (s searcher) searchDir(dir string, nameOnlyPaths ...string) (found []string, numFiles int, err error) {
 	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if os.IsNotExist(err) {
-			return nil // temporary
+			return nil // a temporary file that is already gone
 		}
 		if err != nil {
 			return err
 		}
-		if s.in([]byte(d.Name())) {
+		if s.foundIn([]byte(d.Name())) {
 			found = append(found, "name of "+path)
 		}
-		inside := func(e string) bool { return path == e || strings.HasPrefix(path, e+"/") }
-		if !d.Type().IsRegular() || slices.ContainsFunc(except, inside) {
+		isUnder := func(parent string) bool { return path == parent || strings.HasPrefix(path, parent+"/") }
+		if !d.Type().IsRegular() || slices.ContainsFunc(nameOnlyPaths, isUnder) {
 			return nil
 		}
-		b, err := os.ReadFile(path)
+		content, err := os.ReadFile(path)
 		if os.IsNotExist(err) {
 			return nil
 		}
-		files++
-		if s.in(b) {
+		numFiles++
+		if s.foundIn(content) {
 			found = append(found, path)
 		}
 		return err
 	})
-	return found, files, err
+	return found, numFiles, err
 }
 
-// watch looks at the command lines and environments of all processes of this host, again and again.
-type watch struct {
-	search
-	wrapper string // whose commands may have the word: its children since they executed, and theirs
+// processWatcher repeatedly searches the command lines and environments of all processes on this host.
+type processWatcher struct {
+	searcher
+	// wrapperPath is the wrapper's executable. Its children, once they have called exec, and their descendants are
+	// allowed to contain the word.
+	wrapperPath string
 
-	mu     sync.Mutex      // guards the following
-	found  map[string]bool // where the word was, where it may not be
-	owned  int             // times that it was seen where it may be
-	rounds int
-	stop   chan struct{}
-	ended  sync.WaitGroup
+	mu          sync.Mutex      // guards leaks, allowedHits and scans
+	leaks       map[string]bool // places where the word was found but is not allowed
+	allowedHits int             // number of times the word was found where it is allowed
+	scans       int
+	stopCh      chan struct{}
+	wg          sync.WaitGroup
 }
 
-// watchFor begins to look.
-func watchFor(s search, wrapper string) *watch {
-	w := &watch{search: s, wrapper: wrapper, found: map[string]bool{}, stop: make(chan struct{})}
-	w.ended.Go(func() {
+// startProcessWatcher starts scanning processes in the background. The caller must call stop.
+func startProcessWatcher(s searcher, wrapperPath string) *processWatcher {
+	w := &processWatcher{searcher: s, wrapperPath: wrapperPath, leaks: map[string]bool{}, stopCh: make(chan struct{})}
+	w.wg.Go(func() {
 		for {
-			w.round()
+			w.scan()
 			select {
-			case <-w.stop:
+			case <-w.stopCh:
 				return
 			case <-time.After(20 * time.Millisecond):
 			}
@@ -94,49 +97,51 @@ func watchFor(s search, wrapper string) *watch {
 	return w
 }
 
-// end stops looking and gives where the word was, and how often it was seen where it may be.
-func (w *watch) end() (found []string, owned, rounds int) {
-	close(w.stop)
-	w.ended.Wait()
-	return slices.Sorted(maps.Keys(w.found)), w.owned, w.rounds
+// stop stops the watcher. It returns the places where the word leaked, how often the word was found where it is
+// allowed, and the number of scans.
+func (w *processWatcher) stop() (leaks []string, allowedHits, scans int) {
+	close(w.stopCh)
+	w.wg.Wait()
+	return slices.Sorted(maps.Keys(w.leaks)), w.allowedHits, w.scans
 }
 
-func (w *watch) round() {
+func (w *processWatcher) scan() {
 	procs, err := os.ReadDir("/proc")
 	if err != nil {
 		return
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.rounds++
-	for _, p := range procs {
-		pid, err := strconv.Atoi(p.Name())
+	w.scans++
+	for _, proc := range procs {
+		pid, err := strconv.Atoi(proc.Name())
 		if err != nil {
 			continue
 		}
-		owned := w.ofCommand(pid) // asked before and after: a command may end or begin meanwhile
-		for _, what := range []string{"cmdline", "environ"} {
-			b, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, what))
+		// Check both before and after reading the files, because a command may start or exit in between.
+		wasCommand := w.isCommandProcess(pid)
+		for _, file := range []string{"cmdline", "environ"} {
+			content, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 			switch {
-			case err != nil || !w.in(b):
-			case owned || w.ofCommand(pid):
-				w.owned++
+			case err != nil || !w.foundIn(content):
+			case wasCommand || w.isCommandProcess(pid):
+				w.allowedHits++
 			default:
-				line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-				w.found[fmt.Sprintf("%s of %q", what, bytes.ReplaceAll(line, []byte{0}, []byte{' '}))] = true
+				cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+				w.leaks[fmt.Sprintf("%s of %q", file, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))] = true
 			}
 		}
 	}
 }
 
-// ofCommand reports whether a process is a wrapper's command, or of one, and not the wrapper itself.
-func (w *watch) ofCommand(pid int) bool {
+// isCommandProcess reports whether pid is a descendant of a wrapper, and not a wrapper itself.
+func (w *processWatcher) isCommandProcess(pid int) bool {
 	for first := true; pid > 1; first = false {
 		exe, err := os.Readlink(fmt.Sprintf("/proc/%d/exe", pid))
 		if err != nil {
 			return false
 		}
-		if strings.HasPrefix(exe, w.wrapper) {
+		if strings.HasPrefix(exe, w.wrapperPath) {
 			return !first
 		}
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))

@@ -12,7 +12,7 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// document is one of a run, as dashboards find it.
+// document is a search document about a run, with the fields that dashboards use.
 type document struct {
 	Job     string    `json:"job_name"`
 	Run     string    `json:"job_instance"`
@@ -24,15 +24,15 @@ type document struct {
 	index   string
 }
 
-// documents gives all documents of the indices that a prefix names.
-func (s *Server) documents(ctx context.Context, prefix string) ([]document, error) {
+// fetchDocuments returns all documents in the indices named prefix-*.
+func (s *Server) fetchDocuments(ctx context.Context, prefix string) ([]document, error) {
 	if err := s.Ask(ctx, http.MethodPost, "/"+prefix+"-*/_refresh", nil, nil); err != nil {
 		return nil, err
 	}
 	var all []document
-	path, ask := "/"+prefix+"-*/_search?scroll=1m", map[string]any{"size": 5000, "sort": []string{"_doc"}}
+	path, query := "/"+prefix+"-*/_search?scroll=1m", map[string]any{"size": 5000, "sort": []string{"_doc"}}
 	for {
-		var got struct {
+		var page struct {
 			Scroll string `json:"_scroll_id"`
 			Hits   struct {
 				Hits []struct {
@@ -41,104 +41,107 @@ func (s *Server) documents(ctx context.Context, prefix string) ([]document, erro
 				} `json:"hits"`
 			} `json:"hits"`
 		}
-		if err := s.Ask(ctx, http.MethodPost, path, ask, &got); err != nil {
+		if err := s.Ask(ctx, http.MethodPost, path, query, &page); err != nil {
 			return nil, err
 		}
-		if len(got.Hits.Hits) == 0 {
+		if len(page.Hits.Hits) == 0 {
 			return all, nil
 		}
-		for _, h := range got.Hits.Hits {
-			h.Source.index = h.Index
-			all = append(all, h.Source)
+		for _, hit := range page.Hits.Hits {
+			hit.Source.index = hit.Index
+			all = append(all, hit.Source)
 		}
-		path, ask = "/_search/scroll", map[string]any{"scroll": "1m", "scroll_id": got.Scroll}
+		path, query = "/_search/scroll", map[string]any{"scroll": "1m", "scroll_id": page.Scroll}
 	}
 }
 
-// key is what a document tells of. Each has one, but results of a machine that was taken for lost.
-type key struct{ kind, run, machine string }
+// documentKey identifies the event that a document describes. Each event has one document, except that a machine that
+// was assumed lost can have more than one result.
+type documentKey struct{ msgType, run, machine string }
 
-// skipped is a series of starts that were left out.
-type skipped struct {
+// skipSeries is a series of ticks that were skipped for the same reason.
+type skipSeries struct {
 	Reason string `json:"reason"`
 	Count  int    `json:"count"`
 }
 
-// expected gives how many documents there must be, by the cluster's own history.
-func expected(ctx context.Context, c *rig.Cluster, jobs []string) (want map[key]int, text map[key]string, err error) {
-	want, text = map[key]int{}, map[key]string{}
+// expectedDocuments derives the expected documents from the cluster's history. It returns the number of documents for
+// each key and, where it is known, their return code and output as one string.
+func expectedDocuments(ctx context.Context, c *rig.Cluster, jobs []string) (wantCount map[documentKey]int, wantText map[documentKey]string, err error) {
+	wantCount, wantText = map[documentKey]int{}, map[documentKey]string{}
 	runs, err := rig.List[rig.Run](ctx, c, "/runs")
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, r := range runs {
-		targets, err := rig.List[rig.Target](ctx, c, "/runs/"+r.ID+"/machines")
+	for _, run := range runs {
+		targets, err := rig.List[rig.Target](ctx, c, "/runs/"+run.ID+"/machines")
 		if err != nil {
 			return nil, nil, err
 		}
-		want[key{"start", r.ID, ""}], want[key{"end", r.ID, ""}] = 1, 1
-		ok := 0
-		for _, t := range targets {
-			if t.Launch != "" {
-				want[key{"machine_start", r.ID, t.Machine}] = 1
+		wantCount[documentKey{"start", run.ID, ""}], wantCount[documentKey{"end", run.ID, ""}] = 1, 1
+		numOK := 0
+		for _, target := range targets {
+			if target.Launch != "" {
+				wantCount[documentKey{"machine_start", run.ID, target.Machine}] = 1
 			}
-			k := key{"machine_result", r.ID, t.Machine}
-			want[k] = 1
-			if t.State == "ok" || t.State == "failed" {
-				text[k] = fmt.Sprintf("%d %s on %s: café\n", *t.Code, r.ID, t.Machine)
+			key := documentKey{"machine_result", run.ID, target.Machine}
+			wantCount[key] = 1
+			if target.State == "ok" || target.State == "failed" {
+				wantText[key] = fmt.Sprintf("%d %s on %s: café\n", *target.Code, run.ID, target.Machine)
 			}
-			if t.State == "ok" {
-				ok++
+			if target.State == "ok" {
+				numOK++
 			}
 		}
-		if r.State == "no-targets" {
-			want[key{"no_machines", r.ID, ""}] = 1
+		if run.State == "no-targets" {
+			wantCount[documentKey{"no_machines", run.ID, ""}] = 1
 		}
-		text[key{"end", r.ID, ""}] = fmt.Sprintf("%d Completed: %d/%d targets successful", min(len(targets)-ok, 1), ok, len(targets))
+		wantText[documentKey{"end", run.ID, ""}] = fmt.Sprintf("%d Completed: %d/%d targets successful", min(len(targets)-numOK, 1), numOK, len(targets))
 		if len(targets) == 0 {
-			text[key{"end", r.ID, ""}] = "1 Completed: 0/0 targets successful"
+			wantText[documentKey{"end", run.ID, ""}] = "1 Completed: 0/0 targets successful"
 		}
 	}
 	for _, job := range jobs {
-		skips, err := rig.List[skipped](ctx, c, "/jobs/"+job+"/skips")
+		skips, err := rig.List[skipSeries](ctx, c, "/jobs/"+job+"/skips")
 		if err != nil {
 			return nil, nil, err
 		}
-		for _, s := range skips {
-			if s.Reason == "overlap" {
-				want[key{"overlap", job, ""}] += s.Count
+		for _, series := range skips {
+			if series.Reason == "overlap" {
+				wantCount[documentKey{"overlap", job, ""}] += series.Count
 			}
 		}
 	}
-	return want, text, nil
+	return wantCount, wantText, nil
 }
 
-// compare says which documents are missing, there too often, or not as they should be.
-func compare(want map[key]int, text map[key]string, got []document) (wrong []string) {
-	have := map[key]int{}
+// compareDocuments returns a message for each document that is missing, duplicated, unexpected, in the wrong index or
+// has the wrong content.
+func compareDocuments(wantCount map[documentKey]int, wantText map[documentKey]string, got []document) (problems []string) {
+	gotCount := map[documentKey]int{}
 	for i := range got {
-		d := &got[i]
-		k := key{d.Type, d.Run, d.Machine}
-		if d.Type == "overlap" {
-			k.run = d.Job
+		doc := &got[i]
+		key := documentKey{doc.Type, doc.Run, doc.Machine}
+		if doc.Type == "overlap" {
+			key.run = doc.Job
 		}
-		have[k]++
-		if is := fmt.Sprintf("%d %s", d.Code, d.Output); text[k] != "" && text[k] != is {
-			wrong = append(wrong, fmt.Sprintf("%v is %q, not %q", k, is, text[k]))
+		gotCount[key]++
+		if gotText := fmt.Sprintf("%d %s", doc.Code, doc.Output); wantText[key] != "" && wantText[key] != gotText {
+			problems = append(problems, fmt.Sprintf("%v is %q, not %q", key, gotText, wantText[key]))
 		}
-		if !strings.HasSuffix(d.index, d.At.UTC().Format("-2006.01.02")) {
-			wrong = append(wrong, fmt.Sprintf("%v of %s is in %s", k, d.At, d.index))
-		}
-	}
-	for k, n := range want {
-		if have[k] != n {
-			wrong = append(wrong, fmt.Sprintf("%v: %d documents, not %d", k, have[k], n))
+		if !strings.HasSuffix(doc.index, doc.At.UTC().Format("-2006.01.02")) {
+			problems = append(problems, fmt.Sprintf("%v of %s is in %s", key, doc.At, doc.index))
 		}
 	}
-	for k, n := range have {
-		if want[k] == 0 {
-			wrong = append(wrong, fmt.Sprintf("%v: %d documents of what did not happen", k, n))
+	for key, n := range wantCount {
+		if gotCount[key] != n {
+			problems = append(problems, fmt.Sprintf("%v: %d documents, not %d", key, gotCount[key], n))
 		}
 	}
-	return wrong
+	for key, n := range gotCount {
+		if wantCount[key] == 0 {
+			problems = append(problems, fmt.Sprintf("%v: %d documents of what did not happen", key, n))
+		}
+	}
+	return problems
 }

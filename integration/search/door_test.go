@@ -12,32 +12,32 @@ import (
 	"sync/atomic"
 )
 
-// door stands before a server, as a load balancer does, and may be hurt.
-type door struct {
+// faultProxy is a reverse proxy in front of a server, like a load balancer, that can inject faults.
+type faultProxy struct {
 	*httptest.Server
-	busy atomic.Bool // answers 429 by itself
-	deaf atomic.Bool // passes requests on, and nothing back
+	rejectRequests atomic.Bool // respond with 429 instead of forwarding
+	dropResponses  atomic.Bool // forward requests, but discard the responses
 }
 
-// open puts a door before a server. It must be closed.
-func open(s *Server) (*door, error) {
-	to, err := url.Parse(s.URL)
+// newFaultProxy starts a proxy in front of s. The caller must close it.
+func newFaultProxy(s *Server) (*faultProxy, error) {
+	target, err := url.Parse(s.URL)
 	if err != nil {
 		return nil, err
 	}
-	proxy := httputil.NewSingleHostReverseProxy(to)
-	proxy.ErrorLog = log.New(io.Discard, "", 0) // that the server is away is what is tried
-	d := &door{}
-	d.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	reverseProxy := httputil.NewSingleHostReverseProxy(target)
+	reverseProxy.ErrorLog = log.New(io.Discard, "", 0) // errors are expected, because the test takes the server down
+	proxy := &faultProxy{}
+	proxy.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
-		case d.busy.Load():
+		case proxy.rejectRequests.Load():
 			w.WriteHeader(http.StatusTooManyRequests)
-		case d.deaf.Load():
-			proxy.ServeHTTP(httptest.NewRecorder(), r)
-			panic(http.ErrAbortHandler) // cuts the connection
+		case proxy.dropResponses.Load():
+			reverseProxy.ServeHTTP(httptest.NewRecorder(), r)
+			panic(http.ErrAbortHandler) // closes the connection
 		default:
-			proxy.ServeHTTP(w, r)
+			reverseProxy.ServeHTTP(w, r)
 		}
 	}))
-	return d, nil
+	return proxy, nil
 }

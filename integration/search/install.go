@@ -15,19 +15,22 @@ import (
 	"strings"
 )
 
-// Servers are the versions that documents are tried with: the newest of each line that is supported.
+// Servers lists the servers that the test runs against, which are the newest release of each supported major version.
 var Servers = []string{"elasticsearch-7.17.29", "elasticsearch-8.19.5", "opensearch-2.19.3", "opensearch-3.4.0"}
 
-// javas are the versions of Java that each line runs on; 0 = any newer one.
-var javas = map[string][2]int{"elasticsearch-7": {11, 23}, "elasticsearch-8": {17, 0}, "opensearch-2": {11, 23}, "opensearch-3": {21, 0}}
+// javaVersionRanges holds the oldest and newest Java version that each major server version runs on. A newest version
+// of 0 means that there is no upper limit.
+var javaVersionRanges = map[string][2]int{"elasticsearch-7": {11, 23}, "elasticsearch-8": {17, 0}, "opensearch-2": {11, 23}, "opensearch-3": {21, 0}}
 
-func kindOf(name string) string {
+// productName returns "elasticsearch" or "opensearch" for a server name such as "opensearch-3.4.0".
+func productName(name string) string {
 	kind, _, _ := strings.Cut(name, "-")
 	return kind
 }
 
-// cache is where servers are kept. Root's own directories are closed to the user that they run as.
-func cache() (string, error) {
+// cacheDir returns the directory in which servers are installed. For root it is outside the home directory, because the
+// servers then run as a user who can't read root's home.
+func cacheDir() (string, error) {
 	if os.Getuid() == 0 {
 		return "/var/cache/saltpeter/search", nil
 	}
@@ -35,48 +38,50 @@ func cache() (string, error) {
 	return filepath.Join(dir, "saltpeter", "search"), err
 }
 
-// placesOf gives the home of a server and that of a Java for it.
-func placesOf(name string) (home, java string, err error) {
-	dir, err := cache()
+// homeDirs returns the installation directory of the named server, and the home directory of a Java that can run it.
+func homeDirs(name string) (home, javaHome string, err error) {
+	dir, err := cacheDir()
 	if err != nil {
 		return "", "", err
 	}
-	line, _, _ := strings.Cut(name, ".")
-	span, known := javas[line]
+	majorVersion, _, _ := strings.Cut(name, ".")
+	javaRange, known := javaVersionRanges[majorVersion]
 	if !known {
 		return "", "", fmt.Errorf("%s is no server that is known here: %s", name, strings.Join(Servers, ", "))
 	}
-	java, err = findJava(span[0], span[1])
-	return filepath.Join(dir, name), java, err
+	javaHome, err = findJava(javaRange[0], javaRange[1])
+	return filepath.Join(dir, name), javaHome, err
 }
 
-var javaVersion = regexp.MustCompile(`JAVA_VERSION="(\d+)`)
+var javaVersionPattern = regexp.MustCompile(`JAVA_VERSION="(\d+)`)
 
-// findJava gives the home of the oldest Java of this host from a version to another.
-func findJava(from, to int) (string, error) {
-	homes, err := filepath.Glob("/usr/lib/jvm/*")
+// findJava returns the home directory of the oldest installed Java from minVersion to maxVersion, inclusive. A
+// maxVersion of 0 means that there is no upper limit.
+func findJava(minVersion, maxVersion int) (string, error) {
+	jvmDirs, err := filepath.Glob("/usr/lib/jvm/*")
 	if err != nil {
 		return "", err
 	}
-	found, version := "", 0
-	for _, home := range slices.Concat([]string{os.Getenv("JAVA_HOME")}, homes) {
+	bestHome, bestVersion := "", 0
+	for _, home := range slices.Concat([]string{os.Getenv("JAVA_HOME")}, jvmDirs) {
 		text, err := os.ReadFile(filepath.Join(home, "release"))
-		if m := javaVersion.FindSubmatch(text); err == nil && m != nil {
-			v, _ := strconv.Atoi(string(m[1])) //nolint:errcheck // digits
-			if v >= from && (to == 0 || v <= to) && (found == "" || v < version) {
-				found, version = home, v
+		if match := javaVersionPattern.FindSubmatch(text); err == nil && match != nil {
+			version, _ := strconv.Atoi(string(match[1])) //nolint:errcheck // digits
+			if version >= minVersion && (maxVersion == 0 || version <= maxVersion) && (bestHome == "" || version < bestVersion) {
+				bestHome, bestVersion = home, version
 			}
 		}
 	}
-	if found == "" {
-		return "", fmt.Errorf("no Java from version %d to %d: set JAVA_HOME to one, or install it below /usr/lib/jvm", from, to)
+	if bestHome == "" {
+		return "", fmt.Errorf("no Java from version %d to %d: set JAVA_HOME to one, or install it below /usr/lib/jvm", minVersion, maxVersion)
 	}
-	return found, nil
+	return bestHome, nil
 }
 
-// install gets a server from Maven Central, unless it is there. It is the form that the makers test with: the whole server, without plugins.
+// install downloads the named server from Maven Central unless it is already installed, and returns its directory. It
+// uses the distribution that the vendors test with, which is the whole server without plugins.
 func install(ctx context.Context, name string) (home string, err error) {
-	if home, _, err = placesOf(name); err != nil {
+	if home, _, err = homeDirs(name); err != nil {
 		return "", err
 	}
 	if _, err := os.Stat(home); err == nil {
@@ -90,34 +95,34 @@ func install(ctx context.Context, name string) (home string, err error) {
 		return "", err
 	}
 	defer os.RemoveAll(tmp)
-	kind, version := kindOf(name), strings.TrimPrefix(name, kindOf(name)+"-")
-	artifact := fmt.Sprintf("org.%s.distribution.integ-test-zip:%s:%s:zip", kind, kind, version)
-	get := exec.CommandContext(ctx, "mvn", "-q", "-B", "dependency:copy", "-Dmdep.useBaseVersion=true", "-DoutputDirectory="+tmp, "-Dartifact="+artifact)
-	get.Dir = tmp
-	if out, err := get.CombinedOutput(); err != nil {
+	product, version := productName(name), strings.TrimPrefix(name, productName(name)+"-")
+	artifact := fmt.Sprintf("org.%s.distribution.integ-test-zip:%s:%s:zip", product, product, version)
+	download := exec.CommandContext(ctx, "mvn", "-q", "-B", "dependency:copy", "-Dmdep.useBaseVersion=true", "-DoutputDirectory="+tmp, "-Dartifact="+artifact)
+	download.Dir = tmp
+	if out, err := download.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("get %s: %w\n%s", artifact, err, out)
 	}
-	if err := unpack(filepath.Join(tmp, name+".zip"), tmp); err != nil {
+	if err := unzip(filepath.Join(tmp, name+".zip"), tmp); err != nil {
 		return "", fmt.Errorf("unpack %s: %w", name, err)
 	}
 	return home, errors.Join(os.Chmod(tmp, 0o755), os.Rename(filepath.Join(tmp, name), home))
 }
 
-func unpack(path, into string) (err error) {
-	z, err := zip.OpenReader(path)
+func unzip(path, destDir string) (err error) {
+	archive, err := zip.OpenReader(path)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, z.Close()) }()
-	for _, f := range z.File {
-		to := filepath.Join(into, filepath.FromSlash(f.Name))
+	defer func() { err = errors.Join(err, archive.Close()) }()
+	for _, f := range archive.File {
+		dest := filepath.Join(destDir, filepath.FromSlash(f.Name))
 		if !filepath.IsLocal(f.Name) {
 			return fmt.Errorf("%s lies outside", f.Name)
 		}
 		if f.FileInfo().IsDir() {
-			err = os.MkdirAll(to, 0o755)
+			err = os.MkdirAll(dest, 0o755)
 		} else {
-			err = errors.Join(os.MkdirAll(filepath.Dir(to), 0o755), unpackFile(f, to))
+			err = errors.Join(os.MkdirAll(filepath.Dir(dest), 0o755), unzipFile(f, dest))
 		}
 		if err != nil {
 			return err
@@ -126,7 +131,7 @@ func unpack(path, into string) (err error) {
 	return nil
 }
 
-func unpackFile(f *zip.File, to string) error {
+func unzipFile(f *zip.File, dest string) error {
 	in, err := f.Open()
 	if err != nil {
 		return err
@@ -136,7 +141,7 @@ func unpackFile(f *zip.File, to string) error {
 	if strings.Contains(f.Name, "/bin/") {
 		mode = 0o755
 	}
-	out, err := os.OpenFile(to, os.O_CREATE|os.O_WRONLY|os.O_EXCL, mode)
+	out, err := os.OpenFile(dest, os.O_CREATE|os.O_WRONLY|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}

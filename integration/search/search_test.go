@@ -18,42 +18,44 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// jobs of every second: commands that are ok, fail, take longer than a second, and find no machine.
+// The workload consists of jobs that are due every second. They succeed, fail, run longer than a second, or match no
+// machine.
 const (
-	everySecond = "schedule: '* * * * * *', command: 'echo \"$SP_JOB_INSTANCE on $SP_MACHINE_ID: café\"; %s'"
-	workload    = 10 // jobs
+	everySecondJobFormat = "schedule: '* * * * * *', command: 'echo \"$SP_JOB_INSTANCE on $SP_MACHINE_ID: café\"; %s'"
+	numJobs              = 10
 )
 
 func writeJobs(dir string) (names []string, err error) {
-	var b strings.Builder
-	add := func(name, targets, then string) {
+	var config strings.Builder
+	addJob := func(name, targets, lastCommand string) {
 		names = append(names, name)
-		fmt.Fprintf(&b, "%s: {targets: %s, "+everySecond+"}\n", name, targets, then)
+		fmt.Fprintf(&config, "%s: {targets: %s, "+everySecondJobFormat+"}\n", name, targets, lastCommand)
 	}
-	add("ok-1", "m1", "exit 0")
-	add("ok-2", "m2", "exit 0")
-	add("fails", "m3", "exit 3")
-	add("some", "[m1, m2]", `[ "$SP_MACHINE_ID" = m1 ]`)
-	add("long", "m2", "sleep 2.5")
-	for i := len(names); i < workload; i++ {
-		add(fmt.Sprintf("nowhere-%d", i), "'gone*'", "exit 0")
+	addJob("ok-1", "m1", "exit 0")
+	addJob("ok-2", "m2", "exit 0")
+	addJob("fails", "m3", "exit 3")
+	addJob("some", "[m1, m2]", `[ "$SP_MACHINE_ID" = m1 ]`)
+	addJob("long", "m2", "sleep 2.5")
+	for i := len(names); i < numJobs; i++ {
+		addJob(fmt.Sprintf("nowhere-%d", i), "'gone*'", "exit 0")
 	}
-	return names, os.WriteFile(filepath.Join(dir, "config", "documents.yaml"), []byte(b.String()), 0o644)
+	return names, os.WriteFile(filepath.Join(dir, "config", "documents.yaml"), []byte(config.String()), 0o644)
 }
 
-// trial is a cluster that writes documents to a real server.
-type trial struct {
-	t      *testing.T
-	c      *rig.Cluster
-	server *Server
-	door   *door
-	disk   *disk // nil without root
-	began  time.Time
+// testEnv is a cluster that writes documents to a real search server through a faultProxy.
+type testEnv struct {
+	t         *testing.T
+	cluster   *rig.Cluster
+	server    *Server
+	proxy     *faultProxy
+	disk      *tmpfsDisk // nil unless the test runs as root
+	startTime time.Time
 }
 
-// TestDocumentsAreThereOnce: whatever fails, each document of the history is there exactly once in the end. SEARCH_SERVERS names the servers, or
-// "all"; SEARCH_RUNS says for how many runs each is hurt.
-func TestDocumentsAreThereOnce(t *testing.T) {
+// This test injects faults into the cluster and the search server, and checks that every document of the history ends
+// up stored exactly once. SEARCH_SERVERS is a comma-separated list of servers, or "all". SEARCH_RUNS is the number of
+// runs for each server.
+func TestDocumentsAreStoredExactlyOnce(t *testing.T) {
 	names := strings.Split(os.Getenv("SEARCH_SERVERS"), ",")
 	switch names[0] {
 	case "":
@@ -70,19 +72,20 @@ func TestDocumentsAreThereOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		t.Run(name, func(t *testing.T) { begin(t, bin, name).hurt(runs) })
+		t.Run(name, func(t *testing.T) { newTestEnv(t, bin, name).runWithFaults(runs) })
 	}
 }
 
-func begin(t *testing.T, bin rig.Binaries, name string) *trial {
+func newTestEnv(t *testing.T, bin rig.Binaries, serverName string) *testEnv {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "sp-search-") // t.TempDir is closed to others, and the server is one
+	// The server runs as another user, who can't access t.TempDir.
+	dir, err := os.MkdirTemp("", "sp-search-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	tr := &trial{t: t, began: time.Now()}
+	env := &testEnv{t: t, startTime: time.Now()}
 	t.Cleanup(func() {
-		if err := tr.end(); err != nil {
+		if err := env.close(); err != nil {
 			t.Error(err)
 		}
 		if !t.Failed() {
@@ -93,105 +96,106 @@ func begin(t *testing.T, bin rig.Binaries, name string) *trial {
 		t.Fatal(err)
 	}
 	if os.Getuid() == 0 {
-		if tr.disk, err = mount(filepath.Join(dir, "server", "data")); err != nil {
+		if env.disk, err = mountDisk(filepath.Join(dir, "server", "data")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if tr.server, err = New(t.Context(), name, filepath.Join(dir, "server"), diskSettings); err != nil {
+	if env.server, err = New(t.Context(), serverName, filepath.Join(dir, "server"), diskSettings); err != nil {
 		t.Fatal(err)
 	}
-	if err := tr.server.Start(t.Context()); err != nil {
+	if err := env.server.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if tr.door, err = open(tr.server); err != nil {
+	if env.proxy, err = newFaultProxy(env.server); err != nil {
 		t.Fatal(err)
 	}
-	tr.say("%s serves", name)
-	if tr.c, err = rig.NewCluster(filepath.Join(dir, "cluster"), bin, 3, nil, fmt.Sprintf("  %s: %s\n", kindOf(name), tr.door.URL)); err != nil {
+	env.logf("%s serves", serverName)
+	if env.cluster, err = rig.NewCluster(filepath.Join(dir, "cluster"), bin, 3, nil, fmt.Sprintf("  %s: %s\n", productName(serverName), env.proxy.URL)); err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range tr.c.Nodes {
-		n.Args = tr.c.Joins()
+	for _, n := range env.cluster.Nodes {
+		n.Args = env.cluster.Joins()
 	}
-	return tr
+	return env
 }
 
-func (tr *trial) say(format string, args ...any) {
-	tr.t.Logf("%5.0f s  %s", time.Since(tr.began).Seconds(), fmt.Sprintf(format, args...))
+func (e *testEnv) logf(format string, args ...any) {
+	e.t.Logf("%5.0f s  %s", time.Since(e.startTime).Seconds(), fmt.Sprintf(format, args...))
 }
 
-func (tr *trial) end() error {
+func (e *testEnv) close() error {
 	var err error
-	if tr.c != nil {
-		tr.c.Kill()
+	if e.cluster != nil {
+		e.cluster.Kill()
 	}
-	if tr.door != nil {
-		tr.door.Close()
+	if e.proxy != nil {
+		e.proxy.Close()
 	}
-	if tr.server != nil {
-		err = tr.server.Stop()
+	if e.server != nil {
+		err = e.server.Stop()
 	}
-	if tr.disk != nil {
-		err = errors.Join(err, tr.disk.unmount())
+	if e.disk != nil {
+		err = errors.Join(err, e.disk.unmount())
 	}
 	return err
 }
 
-// must ends the test at an error of what it needs.
-func (tr *trial) must(err error) {
-	tr.t.Helper()
+// must fails the test immediately if err is not nil.
+func (e *testEnv) must(err error) {
+	e.t.Helper()
 	if err != nil {
-		tr.t.Fatal(err)
+		e.t.Fatal(err)
 	}
 }
 
-// hurt has everything fail once while so many runs are made, and compares in the end.
-func (tr *trial) hurt(runs int) {
-	t, ctx := tr.t, tr.t.Context()
-	for _, n := range tr.c.Nodes {
-		tr.must(n.Start())
+// runWithFaults injects each fault once while the cluster makes the given number of runs. It then compares the stored
+// documents with the cluster's history.
+func (e *testEnv) runWithFaults(runs int) {
+	t, ctx := e.t, e.t.Context()
+	for _, n := range e.cluster.Nodes {
+		e.must(n.Start())
 	}
-	tr.must(tr.c.Begun(ctx))
-	names, err := writeJobs(tr.c.Dir)
-	tr.must(err)
-	for i, what := range []struct {
-		name string
-		do   func(context.Context) error
+	e.must(e.cluster.Begun(ctx))
+	jobNames, err := writeJobs(e.cluster.Dir)
+	e.must(err)
+	for i, fault := range []struct {
+		name   string
+		inject func(context.Context) error
 	}{
-		{"the leader is killed", tr.killLeader},
-		{"the server hangs for a minute, and another leader is killed", tr.stopServer},
-		{"429", func(ctx context.Context) error { return tr.while(ctx, &tr.door.busy, 8*time.Second) }},
-		{"answers are lost", func(ctx context.Context) error { return tr.while(ctx, &tr.door.deaf, 8*time.Second) }},
-		{"the index is closed", tr.closeIndex},
-		{"the disk is full, and another leader killed", tr.fillDisk},
-		{"the server is killed", tr.restartServer},
+		{"the leader is killed", e.killLeader},
+		{"the server hangs for a minute, and another leader is killed", e.pauseServer},
+		{"429", func(ctx context.Context) error { return e.enableFault(ctx, &e.proxy.rejectRequests, 8*time.Second) }},
+		{"answers are lost", func(ctx context.Context) error { return e.enableFault(ctx, &e.proxy.dropResponses, 8*time.Second) }},
+		{"the index is closed", e.closeIndex},
+		{"the disk is full, and another leader killed", e.fillDisk},
+		{"the server is killed", e.restartServer},
 	} {
-		tr.must(tr.wait(ctx, runs*(i+1)/9))
-		tr.say("%s", what.name)
-		tr.must(what.do(ctx))
+		e.must(e.waitForRuns(ctx, runs*(i+1)/9))
+		e.logf("%s", fault.name)
+		e.must(fault.inject(ctx))
 	}
-	tr.must(tr.wait(ctx, runs))
-	tr.say("%d runs", runs)
-	op := &rig.Operator{C: tr.c, H: rig.NewHistory(), P: "k"}
-	_, err = op.Maintain(ctx, "all", "")
-	tr.must(errors.Join(err, tr.c.Rest(ctx, 5*time.Minute)))
-	tr.must(rig.WaitFor(ctx, 5*time.Minute, "all documents to be written", tr.upToDate(ctx)))
-	want, text, err := expected(ctx, tr.c, names)
-	tr.must(err)
-	got, err := tr.server.documents(ctx, "saltpeter")
-	tr.must(err)
-	wrong := compare(want, text, got)
-	tr.say("%d documents of %d kinds of things, %d wrong", len(got), len(want), len(wrong))
-	for _, w := range wrong[:min(len(wrong), 20)] {
-		t.Error(w)
+	e.must(e.waitForRuns(ctx, runs))
+	e.logf("%d runs", runs)
+	operator := &rig.Operator{C: e.cluster, H: rig.NewHistory(), P: "k"}
+	_, err = operator.Maintain(ctx, "all", "")
+	e.must(errors.Join(err, e.cluster.Rest(ctx, 5*time.Minute)))
+	e.must(rig.WaitFor(ctx, 5*time.Minute, "all documents to be written", e.caughtUpCheck(ctx)))
+	wantCount, wantText, err := expectedDocuments(ctx, e.cluster, jobNames)
+	e.must(err)
+	got, err := e.server.fetchDocuments(ctx, "saltpeter")
+	e.must(err)
+	problems := compareDocuments(wantCount, wantText, got)
+	e.logf("%d documents of %d kinds of things, %d wrong", len(got), len(wantCount), len(problems))
+	for _, problem := range problems[:min(len(problems), 20)] {
+		t.Error(problem)
 	}
 }
 
-// wait waits until so many runs were made.
-func (tr *trial) wait(ctx context.Context, runs int) error {
+// waitForRuns waits until the cluster has created at least the given number of runs.
+func (e *testEnv) waitForRuns(ctx context.Context, runs int) error {
 	return rig.WaitFor(ctx, 15*time.Minute, fmt.Sprintf("%d runs", runs), func() error {
 		var newest struct{ Items []struct{ Num int } }
-		if err := tr.c.Get(ctx, "/runs?limit=1", &newest); err != nil {
+		if err := e.cluster.Get(ctx, "/runs?limit=1", &newest); err != nil {
 			return err
 		}
 		if len(newest.Items) == 0 || newest.Items[0].Num < runs {
@@ -201,107 +205,109 @@ func (tr *trial) wait(ctx context.Context, runs int) error {
 	})
 }
 
-// upToDate says that nothing is behind, refused or dropped.
-func (tr *trial) upToDate(ctx context.Context) func() error {
+// caughtUpCheck returns a check that passes when the search sink has no backlog and no document was rejected or
+// dropped.
+func (e *testEnv) caughtUpCheck(ctx context.Context) func() error {
 	return func() error {
-		var s struct {
+		var status struct {
 			Readers []struct {
 				Behind, Refused, Dropped int
 				Problem, Refusal         string
 			}
 		}
-		if err := tr.c.Get(ctx, "/status", &s); err != nil {
+		if err := e.cluster.Get(ctx, "/status", &status); err != nil {
 			return err
 		}
-		if len(s.Readers) != 1 || s.Readers[0].Behind+s.Readers[0].Refused+s.Readers[0].Dropped > 0 {
-			return fmt.Errorf("%+v", s.Readers)
+		if len(status.Readers) != 1 || status.Readers[0].Behind+status.Readers[0].Refused+status.Readers[0].Dropped > 0 {
+			return fmt.Errorf("%+v", status.Readers)
 		}
 		return nil
 	}
 }
 
-func (tr *trial) killLeader(ctx context.Context) error {
-	var n *rig.Node
+func (e *testEnv) killLeader(ctx context.Context) error {
+	var leader *rig.Node
 	err := rig.WaitFor(ctx, time.Minute, "a leader", func() (err error) {
-		n, err = tr.c.Leader(ctx)
+		leader, err = e.cluster.Leader(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader.End(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	time.Sleep(time.Second)
-	return n.Start()
+	return leader.Start()
 }
 
-func (tr *trial) stopServer(ctx context.Context) error {
-	if err := tr.server.Signal(syscall.SIGSTOP); err != nil {
+// pauseServer suspends the server for a minute, and kills the leader during that time.
+func (e *testEnv) pauseServer(ctx context.Context) error {
+	if err := e.server.Signal(syscall.SIGSTOP); err != nil {
 		return err
 	}
-	back := time.After(time.Minute)
+	resumeTimer := time.After(time.Minute)
 	time.Sleep(10 * time.Second)
-	err := tr.killLeader(ctx)
-	<-back
-	return errors.Join(err, tr.server.Signal(syscall.SIGCONT))
+	err := e.killLeader(ctx)
+	<-resumeTimer
+	return errors.Join(err, e.server.Signal(syscall.SIGCONT))
 }
 
-// restartServer kills the server, and starts it on what it had on disk.
-func (tr *trial) restartServer(ctx context.Context) error {
-	if err := tr.server.Signal(syscall.SIGKILL); err != nil {
+// restartServer kills the server and restarts it with the data that it had on disk.
+func (e *testEnv) restartServer(ctx context.Context) error {
+	if err := e.server.Signal(syscall.SIGKILL); err != nil {
 		return err
 	}
-	<-tr.server.gone
+	<-e.server.exited
 	time.Sleep(5 * time.Second)
-	return tr.server.Start(ctx)
+	return e.server.Start(ctx)
 }
 
-// while hurts the door for some time.
-func (tr *trial) while(_ context.Context, what interface{ Store(bool) }, d time.Duration) error {
-	what.Store(true)
-	defer what.Store(false)
-	time.Sleep(d)
+// enableFault turns on one of the proxy's faults for duration.
+func (e *testEnv) enableFault(_ context.Context, fault interface{ Store(bool) }, duration time.Duration) error {
+	fault.Store(true)
+	defer fault.Store(false)
+	time.Sleep(duration)
 	return nil
 }
 
-func (tr *trial) closeIndex(ctx context.Context) error {
+func (e *testEnv) closeIndex(ctx context.Context) error {
 	index := "/saltpeter-" + time.Now().UTC().Format("2006.01.02")
-	if err := tr.server.Ask(ctx, http.MethodPost, index+"/_close", nil, nil); err != nil {
+	if err := e.server.Ask(ctx, http.MethodPost, index+"/_close", nil, nil); err != nil {
 		return err
 	}
 	time.Sleep(8 * time.Second)
-	return tr.server.Ask(ctx, http.MethodPost, index+"/_open", nil, nil)
+	return e.server.Ask(ctx, http.MethodPost, index+"/_open", nil, nil)
 }
 
-// fillDisk fills the server's disk until it takes no document any more, and makes room again.
-func (tr *trial) fillDisk(ctx context.Context) error {
-	if tr.disk == nil {
+// fillDisk fills the server's disk until the server rejects documents, kills the leader, and then frees the space.
+func (e *testEnv) fillDisk(ctx context.Context) error {
+	if e.disk == nil {
 		return errors.New("a disk of its own needs root")
 	}
-	if err := tr.disk.fill(); err != nil {
+	if err := e.disk.fill(); err != nil {
 		return err
 	}
-	blocked := func(want bool) func() error {
+	readOnlyCheck := func(want bool) func() error {
 		return func() error {
-			var all map[string]struct{ Settings map[string]string }
-			err := tr.server.Ask(ctx, http.MethodGet, "/saltpeter-*/_settings?flat_settings=true", nil, &all)
-			for index, s := range all {
-				if is := s.Settings["index.blocks.read_only_allow_delete"] == "true"; is != want {
-					return fmt.Errorf("%s: read-only is %v", index, is)
+			var indices map[string]struct{ Settings map[string]string }
+			err := e.server.Ask(ctx, http.MethodGet, "/saltpeter-*/_settings?flat_settings=true", nil, &indices)
+			for index, s := range indices {
+				if readOnly := s.Settings["index.blocks.read_only_allow_delete"] == "true"; readOnly != want {
+					return fmt.Errorf("%s: read-only is %v", index, readOnly)
 				}
 			}
 			return err
 		}
 	}
-	if err := rig.WaitFor(ctx, 2*time.Minute, "the server to find its disk full", blocked(true)); err != nil {
+	if err := rig.WaitFor(ctx, 2*time.Minute, "the server to find its disk full", readOnlyCheck(true)); err != nil {
 		return err
 	}
-	tr.say("its indices are read-only")
-	err := tr.killLeader(ctx)
+	e.logf("its indices are read-only")
+	err := e.killLeader(ctx)
 	time.Sleep(5 * time.Second)
-	if err := errors.Join(err, tr.disk.free()); err != nil {
+	if err := errors.Join(err, e.disk.removeBallast()); err != nil {
 		return err
 	}
-	return rig.WaitFor(ctx, 2*time.Minute, "the server to find room again", blocked(false))
+	return rig.WaitFor(ctx, 2*time.Minute, "the server to find room again", readOnlyCheck(false))
 }

@@ -23,18 +23,19 @@ import (
 	"time"
 )
 
-// Server is a search server of one node.
+// Server is a single-node Elasticsearch or OpenSearch server.
 type Server struct {
 	Name string // such as "elasticsearch-8.19.5"
 	URL  string
-	Dir  string // its own: configuration, data, logs
+	Dir  string // holds the server's configuration, data and logs
 
-	port int
-	cmd  *exec.Cmd
-	gone chan struct{} // closed when it has ended
+	port   int
+	cmd    *exec.Cmd
+	exited chan struct{} // closed when the process has exited
 }
 
-// New lays out a server in an empty directory. Settings are laid over its configuration.
+// New installs the named server if necessary, and configures it in the empty directory dir without starting it. The
+// settings override the default configuration.
 func New(ctx context.Context, name, dir string, settings map[string]string) (*Server, error) {
 	home, err := install(ctx, name)
 	if err != nil {
@@ -44,23 +45,23 @@ func New(ctx context.Context, name, dir string, settings map[string]string) (*Se
 	if s.port, err = freePort(); err != nil {
 		return nil, err
 	}
-	transport, err := freePort()
+	transportPort, err := freePort()
 	if err != nil {
 		return nil, err
 	}
 	s.URL = fmt.Sprintf("http://127.0.0.1:%d", s.port)
-	all := map[string]string{
+	config := map[string]string{
 		"cluster.name": "test", "node.name": "test", "discovery.type": "single-node", "network.host": "127.0.0.1", "http.port": strconv.Itoa(s.port),
-		"transport.port": strconv.Itoa(transport), "path.data": filepath.Join(dir, "data"), "path.logs": filepath.Join(dir, "logs"),
+		"transport.port": strconv.Itoa(transportPort), "path.data": filepath.Join(dir, "data"), "path.logs": filepath.Join(dir, "logs"),
 	}
 	if _, err := os.Stat(filepath.Join(home, "modules", "x-pack-security")); err == nil {
-		all["xpack.security.enabled"] = "false"
+		config["xpack.security.enabled"] = "false"
 	}
-	maps.Copy(all, settings)
-	return s, s.configure(home, all)
+	maps.Copy(config, settings)
+	return s, s.configure(home, config)
 }
 
-// freePort gives a port of loopback that nobody has.
+// freePort returns an unused TCP port on the loopback address.
 func freePort() (int, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -70,36 +71,38 @@ func freePort() (int, error) {
 	return l.Addr().(*net.TCPAddr).Port, nil
 }
 
-// unwanted are options of Java that name files in the server's home, where it may not write, and those of a collector for large servers.
-var unwanted = regexp.MustCompile(`gc\.log|HeapDump|ErrorFile|G1`)
+// unwantedJVMOptions matches the lines to remove from jvm.options. They either name files in the installation
+// directory, where the server may not write, or tune the G1 collector for large servers.
+var unwantedJVMOptions = regexp.MustCompile(`gc\.log|HeapDump|ErrorFile|G1`)
 
-// small has a server start fast, and do with little.
-const small = "-Xms400m -Xmx400m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-AlwaysPreTouch"
+// smallJVMOptions makes the server start quickly and use little memory.
+const smallJVMOptions = "-Xms400m -Xmx400m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:-AlwaysPreTouch"
 
 func (s *Server) configure(home string, settings map[string]string) error {
-	conf := filepath.Join(s.Dir, "config")
-	if err := os.CopyFS(conf, os.DirFS(filepath.Join(home, "config"))); err != nil {
+	configDir := filepath.Join(s.Dir, "config")
+	if err := os.CopyFS(configDir, os.DirFS(filepath.Join(home, "config"))); err != nil {
 		return err
 	}
-	options, err := os.ReadFile(filepath.Join(conf, "jvm.options"))
+	options, err := os.ReadFile(filepath.Join(configDir, "jvm.options"))
 	if err != nil {
 		return err
 	}
-	kept := slices.DeleteFunc(strings.SplitAfter(string(options), "\n"), unwanted.MatchString)
+	keptOptions := slices.DeleteFunc(strings.SplitAfter(string(options), "\n"), unwantedJVMOptions.MatchString)
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(settings)) {
 		fmt.Fprintf(&text, "%s: %s\n", key, settings[key])
 	}
-	err = errors.Join(os.WriteFile(filepath.Join(conf, "jvm.options"), []byte(strings.Join(kept, "")), 0o644),
-		os.WriteFile(filepath.Join(conf, kindOf(s.Name)+".yml"), []byte(text.String()), 0o644))
+	err = errors.Join(os.WriteFile(filepath.Join(configDir, "jvm.options"), []byte(strings.Join(keptOptions, "")), 0o644),
+		os.WriteFile(filepath.Join(configDir, productName(s.Name)+".yml"), []byte(text.String()), 0o644))
 	for _, dir := range []string{"data", "logs", "tmp"} {
 		err = errors.Join(err, os.MkdirAll(filepath.Join(s.Dir, dir), 0o755))
 	}
-	return errors.Join(err, s.give())
+	return errors.Join(err, s.chownDir())
 }
 
-// runsAs is who the server runs as: it refuses root.
-func runsAs() (*syscall.Credential, error) {
+// serverCredential returns the user to run the server as, or nil for the current user. The servers won't run as root,
+// so root gets the user "nobody".
+func serverCredential() (*syscall.Credential, error) {
 	if os.Getuid() != 0 {
 		return nil, nil
 	}
@@ -115,58 +118,59 @@ func runsAs() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, err
 }
 
-// give makes the directory the server's own.
-func (s *Server) give() error {
-	as, err := runsAs()
-	if as == nil || err != nil {
+// chownDir makes the server's user the owner of s.Dir and everything in it.
+func (s *Server) chownDir() error {
+	credential, err := serverCredential()
+	if credential == nil || err != nil {
 		return err
 	}
 	return filepath.Walk(s.Dir, func(path string, _ os.FileInfo, err error) error {
-		return cmp.Or(err, os.Lchown(path, int(as.Uid), int(as.Gid)))
+		return cmp.Or(err, os.Lchown(path, int(credential.Uid), int(credential.Gid)))
 	})
 }
 
-// Start starts the server and waits until it serves.
+// Start starts the server and waits until it is ready for requests.
 func (s *Server) Start(ctx context.Context) error {
-	home, java, err := placesOf(s.Name)
+	home, javaHome, err := homeDirs(s.Name)
 	if err != nil {
 		return err
 	}
-	as, err := runsAs()
+	credential, err := serverCredential()
 	if err != nil {
 		return err
 	}
-	log, err := os.OpenFile(filepath.Join(s.Dir, "out.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	logFile, err := os.OpenFile(filepath.Join(s.Dir, "out.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
-	defer log.Close()
-	prefix := map[string]string{"elasticsearch": "ES", "opensearch": "OPENSEARCH"}[kindOf(s.Name)]
-	cmd := exec.Command(filepath.Join(home, "bin", kindOf(s.Name)))
-	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Dir, log, log
+	defer logFile.Close()
+	envPrefix := map[string]string{"elasticsearch": "ES", "opensearch": "OPENSEARCH"}[productName(s.Name)]
+	cmd := exec.Command(filepath.Join(home, "bin", productName(s.Name)))
+	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Dir, logFile, logFile
 	cmd.Env = []string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, prefix + "_JAVA_HOME=" + java, prefix + "_PATH_CONF=" + filepath.Join(s.Dir, "config"),
-		prefix + "_TMPDIR=" + filepath.Join(s.Dir, "tmp"), prefix + "_JAVA_OPTS=" + small,
+		"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, envPrefix + "_JAVA_HOME=" + javaHome, envPrefix + "_PATH_CONF=" + filepath.Join(s.Dir, "config"),
+		envPrefix + "_TMPDIR=" + filepath.Join(s.Dir, "tmp"), envPrefix + "_JAVA_OPTS=" + smallJVMOptions,
 	}
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: as} // and so a group of its own, as Signal needs it
+	// A new session also puts the server in its own process group, which Signal needs.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: credential}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
-	gone := make(chan struct{})
-	s.cmd, s.gone = cmd, gone
+	exited := make(chan struct{})
+	s.cmd, s.exited = cmd, exited
 	go func() {
-		_ = cmd.Wait() // how it ended is in cmd.ProcessState
-		close(gone)
+		_ = cmd.Wait() // the exit status is in cmd.ProcessState
+		close(exited)
 	}()
-	if err := s.serves(ctx, 15*time.Minute); err != nil {
-		said, _ := os.ReadFile(log.Name())
-		return errors.Join(err, fmt.Errorf("%s", said[max(0, len(said)-3000):]), s.Stop())
+	if err := s.waitUntilReady(ctx, 15*time.Minute); err != nil {
+		output, _ := os.ReadFile(logFile.Name())
+		return errors.Join(err, fmt.Errorf("%s", output[max(0, len(output)-3000):]), s.Stop())
 	}
 	return nil
 }
 
-func (s *Server) serves(ctx context.Context, limit time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+func (s *Server) waitUntilReady(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		var health struct{ Status string }
@@ -175,7 +179,7 @@ func (s *Server) serves(ctx context.Context, limit time.Duration) error {
 			return nil
 		}
 		select {
-		case <-s.gone:
+		case <-s.exited:
 			return fmt.Errorf("%s ended: %s", s.Name, s.cmd.ProcessState)
 		case <-ctx.Done():
 			return fmt.Errorf("%s does not serve: %w", s.Name, cmp.Or(err, ctx.Err()))
@@ -187,7 +191,7 @@ func (s *Server) serves(ctx context.Context, limit time.Duration) error {
 // Signal sends a signal to all processes of the server.
 func (s *Server) Signal(sig syscall.Signal) error { return syscall.Kill(-s.cmd.Process.Pid, sig) }
 
-// Stop ends the server, in good order if it can.
+// Stop shuts the server down with SIGTERM, and kills it if it is still running after 30 seconds.
 func (s *Server) Stop() error {
 	if s.cmd == nil {
 		return nil
@@ -197,7 +201,7 @@ func (s *Server) Stop() error {
 			return err
 		}
 		select {
-		case <-s.gone:
+		case <-s.exited:
 			return nil
 		case <-time.After(30 * time.Second):
 		}
@@ -205,17 +209,18 @@ func (s *Server) Stop() error {
 	return fmt.Errorf("%s does not end", s.Name)
 }
 
-// Ask makes a request; an answer that is no success is an error.
+// Ask sends a request with body encoded as JSON, and decodes the response into out. Both body and out may be nil. Any
+// status other than 200 is an error.
 func (s *Server) Ask(ctx context.Context, method, path string, body, out any) error {
-	var in io.Reader
+	var reqBody io.Reader
 	if body != nil {
 		text, err := json.Marshal(body)
 		if err != nil {
 			return err
 		}
-		in = bytes.NewReader(text)
+		reqBody = bytes.NewReader(text)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, s.URL+path, in)
+	req, err := http.NewRequestWithContext(ctx, method, s.URL+path, reqBody)
 	if err != nil {
 		return err
 	}

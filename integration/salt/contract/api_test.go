@@ -11,23 +11,23 @@ import (
 	"github.com/syscollective/saltpeter/saltclient/salttest"
 )
 
-// openAPI makes the way to the rig's first master through salt-api.
-func openAPI(t *testing.T, r *saltrig.Rig) *saltclient.API {
+// newAPIClient returns a salt-api client for the rig's first master.
+func newAPIClient(t *testing.T, rig *saltrig.Rig) *saltclient.API {
 	t.Helper()
-	c := r.Credentials[0]
-	a := saltclient.NewAPI(saltclient.APIOptions{
-		URL: r.Masters[0].API, EAuth: c.EAuth, User: c.Username, Password: func() (string, error) { return c.Password, nil },
-		Limit: 20 * time.Second, // as long as the suite is patient
+	credentials := rig.Credentials[0]
+	client := saltclient.NewAPI(saltclient.APIOptions{
+		URL: rig.Masters[0].API, EAuth: credentials.EAuth, User: credentials.Username, Password: func() (string, error) { return credentials.Password, nil },
+		Limit: 20 * time.Second, // the same as the contract suite's timeout
 	})
-	t.Cleanup(a.Close)
-	return a
+	t.Cleanup(client.Close)
+	return client
 }
 
-func TestAPIKeepsTheContract(t *testing.T) {
-	r := saltrig.Start(t, saltrig.Options{Minions: 5, IDs: []string{odd}, API: true})
-	if err := r.Stop("mn05"); err != nil {
+func TestAPIContract(t *testing.T) {
+	rig := saltrig.Start(t, saltrig.Options{Minions: 5, IDs: []string{unusualMinionID}, API: true})
+	if err := rig.Stop("mn05"); err != nil {
 		t.Fatal(err)
 	}
-	a := openAPI(t, r)
-	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) { check(t, subject(r, a)) })
+	client := newAPIClient(t, rig)
+	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) { check(t, newSubject(rig, client)) })
 }

@@ -1,3 +1,6 @@
-// Package contract holds real Salt to what saltclient promises: the ways to a master keep salttest's contract on a rig of
-// masters and minions, also when the master is killed and stopped.
+// Package contract runs the salttest contract suite against real Salt. It checks that the bridge and the salt-api
+// client in saltclient satisfy the contract, including while the master is killed or paused.
+//
+// The package contains only tests, which need the build tag "system" and SALT_RIG (see "make integration"). Every
+// goroutine belongs to the test that starts it.
 package contract

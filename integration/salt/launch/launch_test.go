@@ -14,114 +14,117 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// From minions that know nothing of Saltpeter to runs on them: what is missing is said, the states install it, and both ways of
-// launching start wrappers that prove themselves by their minions' keys.
-func TestFromBareMinionsToRuns(t *testing.T) {
-	s := up(t)
-	t.Run("what is missing is said", s.testMissing)
-	t.Run("states", s.testStates)
+// This test starts with minions that have no Saltpeter files. Launches must first report what is missing, and the Salt
+// states must then install it. After that, both cmd.run_all and the Salt module must start wrappers that authenticate
+// with their minion's key.
+func TestInstallAndLaunchOnFreshMinions(t *testing.T) {
+	env := newSaltEnv(t)
+	t.Run("what is missing is said", env.testMissingFilesAreReported)
+	t.Run("states", env.testStatesInstallWrapper)
 	if t.Failed() {
 		return
 	}
-	t.Run("argv", s.testArguments)
-	t.Run("module", s.testModule)
-	n := newNode(t, s)
-	t.Run("runs by cmd.run_all", func(t *testing.T) { n.testRun(t, false) })
-	t.Run("runs by the module", func(t *testing.T) { n.testRun(t, true) })
-	t.Run("another minion's id", n.testStolen)
-	t.Run("outlives its minion", n.testOutlives)
+	t.Run("argv", env.testRenderedArguments)
+	t.Run("module", env.testModule)
+	node := startTestNode(t, env)
+	t.Run("runs by cmd.run_all", func(t *testing.T) { node.testRun(t, false) })
+	t.Run("runs by the module", func(t *testing.T) { node.testRun(t, true) })
+	t.Run("another minion's id", node.testImpersonationIsRejected)
+	t.Run("outlives its minion", node.testWrapperOutlivesMinion)
 }
 
-func (s *salted) publication(t *testing.T, module bool) *saltclient.Publication {
+func (e *saltEnv) newPublication(t *testing.T, useModule bool) *saltclient.Publication {
 	t.Helper()
-	p, err := s.starter(module).Publication(&saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}, &saltpeter.Job{WrapperPath: s.path}, time.Minute)
+	p, err := e.newStarter(useModule).Publication(&saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}, &saltpeter.Job{WrapperPath: e.wrapperPath}, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
-func (s *salted) testMissing(t *testing.T) {
-	for id, got := range s.do(t, s.publication(t, false)) {
+func (e *saltEnv) testMissingFilesAreReported(t *testing.T) {
+	for id, got := range e.publishToAll(t, e.newPublication(t, false)) {
 		var ret struct {
 			Retcode int    `json:"retcode"`
 			Stderr  string `json:"stderr"`
 		}
-		if err := json.Unmarshal(got.Ret, &ret); err != nil || ret.Retcode != 127 || !strings.Contains(ret.Stderr, "not at "+s.path+": salt MINION state.apply saltpeter.wrapper") {
+		if err := json.Unmarshal(got.Ret, &ret); err != nil || ret.Retcode != 127 || !strings.Contains(ret.Stderr, "not at "+e.wrapperPath+": salt MINION state.apply saltpeter.wrapper") {
 			t.Errorf("%s without the wrapper: %v", id, got)
 		}
 	}
-	for id, got := range s.do(t, s.publication(t, true)) {
+	for id, got := range e.publishToAll(t, e.newPublication(t, true)) {
 		if got.Retcode == 0 || !strings.Contains(got.String(), "'saltpeter.launch' is not available") {
 			t.Errorf("%s without the module: %v", id, got)
 		}
 	}
 }
 
-func (s *salted) testStates(t *testing.T) {
+func (e *saltEnv) testStatesInstallWrapper(t *testing.T) {
 	want := []string{"saltpeter module", "sp_wrapper", "sp_wrapper works"}
-	for _, m := range s.Minions {
-		if changed := s.install(t, m); !slices.Equal(changed, want) {
-			t.Errorf("%s: the first time it changed %q, want %q", m.ID, changed, want)
+	for _, minion := range e.Minions {
+		if changed := e.applyWrapperState(t, minion); !slices.Equal(changed, want) {
+			t.Errorf("%s: the first time it changed %q, want %q", minion.ID, changed, want)
 		}
-		want = want[:1] // they are one host, and have modules of their own
+		// The minions share one host and thus one wrapper, but each needs its own module.
+		want = want[:1]
 	}
-	if changed := s.install(t, s.Minions[0]); len(changed) != 0 {
+	if changed := e.applyWrapperState(t, e.Minions[0]); len(changed) != 0 {
 		t.Errorf("the second time it changed %q", changed)
 	}
-	if info, err := os.Stat(s.path); err != nil || info.Mode() != 0o755 {
+	if info, err := os.Stat(e.wrapperPath); err != nil || info.Mode() != 0o755 {
 		t.Errorf("%v, %v", info, err)
 	}
-	if err := os.WriteFile(s.path, []byte("something else"), 0o600); err != nil {
+	if err := os.WriteFile(e.wrapperPath, []byte("something else"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if changed := s.install(t, s.Minions[1]); len(changed) != 2 {
+	if changed := e.applyWrapperState(t, e.Minions[1]); len(changed) != 2 {
 		t.Errorf("a damaged one: it changed %q", changed)
 	}
 }
 
-// What each minion makes of the text, with Salt's own jinja and splitter: the program writes its arguments down.
-func (s *salted) testArguments(t *testing.T) {
-	p := s.publication(t, false)
-	p.Kwargs["cmd"] = strings.Replace(p.Kwargs["cmd"].(string), "/bin/sh -c", "/usr/bin/python3 -c 'import json, sys; json.dump(sys.argv[1:], sys.stdout)'", 1)
-	pki := map[string]string{}
-	for _, m := range s.Minions {
-		pki[m.ID] = m.PKI
+// testRenderedArguments checks the arguments that each minion produces from the command with Salt's own Jinja renderer
+// and argument splitter. It replaces the shell with a program that prints its arguments.
+func (e *saltEnv) testRenderedArguments(t *testing.T) {
+	publication := e.newPublication(t, false)
+	publication.Kwargs["cmd"] = strings.Replace(publication.Kwargs["cmd"].(string), "/bin/sh -c", "/usr/bin/python3 -c 'import json, sys; json.dump(sys.argv[1:], sys.stdout)'", 1)
+	pkiDirs := map[string]string{}
+	for _, minion := range e.Minions {
+		pkiDirs[minion.ID] = minion.PKI
 	}
-	for id, got := range s.do(t, p) {
+	for id, got := range e.publishToAll(t, publication) {
 		var ret struct{ Stdout string }
 		var argv []string
 		if err := json.Unmarshal(got.Ret, &ret); err != nil || json.Unmarshal([]byte(ret.Stdout), &argv) != nil {
 			t.Fatalf("%s: %v", id, got)
 		}
-		after := func(flag string) string { return argv[slices.Index(argv, flag)+1] }
-		if argv[1] != s.path || after("--machine") != id || after("--key") != pki[id]+"/minion.pem" || !strings.HasSuffix(after("--state"), "/sp_wrapper") || len(argv) != 23 {
+		flagValue := func(flag string) string { return argv[slices.Index(argv, flag)+1] }
+		if argv[1] != e.wrapperPath || flagValue("--machine") != id || flagValue("--key") != pkiDirs[id]+"/minion.pem" || !strings.HasSuffix(flagValue("--state"), "/sp_wrapper") || len(argv) != 23 {
 			t.Errorf("%s: %q", id, argv)
 		}
 	}
 }
 
-func (s *salted) testModule(t *testing.T) {
-	version := &saltclient.Publication{Function: "saltpeter.version", Kwargs: map[string]any{"wrapper": s.path}}
-	for id, got := range s.do(t, version) {
+func (e *saltEnv) testModule(t *testing.T) {
+	version := &saltclient.Publication{Function: "saltpeter.version", Kwargs: map[string]any{"wrapper": e.wrapperPath}}
+	for id, got := range e.publishToAll(t, version) {
 		if got.Retcode != 0 || len(got.String()) < 4 || strings.Contains(got.String(), "sp_wrapper") {
 			t.Errorf("%s: %v", id, got)
 		}
 	}
-	missing := s.publication(t, true)
-	missing.Kwargs["wrapper"] = "/no/such/wrapper"
-	notOurs := s.publication(t, true)
-	notOurs.Kwargs["wrapper"] = "/bin/false"
-	wrong := s.publication(t, true)
-	wrong.Kwargs["pin"] = "ab"
-	notMeant := s.publication(t, true)
-	notMeant.Kwargs["match"] = []string{"G@role:nobody"}
-	for what, p := range map[string]*saltclient.Publication{
-		"not at /no/such/wrapper: salt ": missing, "ended with code 1": notOurs, "pin": wrong, "own data does not match": notMeant,
+	missingWrapper := e.newPublication(t, true)
+	missingWrapper.Kwargs["wrapper"] = "/no/such/wrapper"
+	failingWrapper := e.newPublication(t, true)
+	failingWrapper.Kwargs["wrapper"] = "/bin/false"
+	invalidPin := e.newPublication(t, true)
+	invalidPin.Kwargs["pin"] = "ab"
+	unmatched := e.newPublication(t, true)
+	unmatched.Kwargs["match"] = []string{"G@role:nobody"}
+	for wantMessage, publication := range map[string]*saltclient.Publication{
+		"not at /no/such/wrapper: salt ": missingWrapper, "ended with code 1": failingWrapper, "pin": invalidPin, "own data does not match": unmatched,
 	} {
-		for id, got := range s.do(t, p) {
-			if got.Retcode == 0 || !strings.Contains(got.String(), "ERROR: ") || !strings.Contains(got.String(), what) {
-				t.Errorf("%s: %s: %v", id, what, got)
+		for id, got := range e.publishToAll(t, publication) {
+			if got.Retcode == 0 || !strings.Contains(got.String(), "ERROR: ") || !strings.Contains(got.String(), wantMessage) {
+				t.Errorf("%s: %s: %v", id, wantMessage, got)
 			}
 		}
 	}

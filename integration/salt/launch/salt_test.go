@@ -20,8 +20,9 @@ import (
 	"github.com/syscollective/saltpeter/saltclient"
 )
 
-// publishing has Salt's own client publish what is on stdin, and prints what it expects or, if asked for, what came back.
-const publishing = `
+// publishScript reads a publication from stdin and publishes it with Salt's own client. It prints the minions that are
+// expected to respond or, if "wait" is set, their returns.
+const publishScript = `
 import json, sys, salt.client, salt.config
 p = json.load(sys.stdin)
 c = salt.client.LocalClient(mopts=salt.config.master_config(p["conf"]))
@@ -31,27 +32,28 @@ else:
     json.dump(c.run_job(p["tgt"], p["fun"], [], tgt_type="list", jid=p["jid"], kwarg=p["kwarg"])["minions"], sys.stdout)
 `
 
-// returned is what a minion gave back.
-type returned struct {
+// minionReturn is one minion's result for a Salt job.
+type minionReturn struct {
 	Ret     json.RawMessage `json:"ret"`
 	Retcode int             `json:"retcode"`
 }
 
-func (r returned) String() string { return string(r.Ret) }
+func (r minionReturn) String() string { return string(r.Ret) }
 
-// salted is a Salt with our states, and the programs under test.
-type salted struct {
+// saltEnv is a Salt rig that serves Saltpeter's states and the wrapper under test.
+type saltEnv struct {
 	*saltrig.Rig
-	path string // where the wrapper is to be on the machines
+	wrapperPath string // where the states install the wrapper
 }
 
 const (
-	oddID     = "Büro 1,'x'$(y) {z}"
-	oddFolder = "it's a {folder}" // of the wrapper
+	unusualMinionID   = "Büro 1,'x'$(y) {z}"
+	unusualWrapperDir = "it's a {folder}"
 )
 
-// up starts a master with minions, with the states of deploy/salt and the wrapper built now.
-func up(t *testing.T) *salted {
+// newSaltEnv starts a master and three minions. The master serves the states in deploy/salt and a freshly built
+// wrapper.
+func newSaltEnv(t *testing.T) *saltEnv {
 	t.Helper()
 	if os.Getenv("SALT_RIG") == "" {
 		t.Skip("needs real Salt: make integration")
@@ -60,77 +62,78 @@ func up(t *testing.T) *salted {
 	if err != nil {
 		t.Fatal(err)
 	}
-	states := t.TempDir()
-	if err := errors.Join(os.Chmod(states, 0o755), os.CopyFS(states, os.DirFS(filepath.Join(root, "deploy/salt"))), os.MkdirAll(states+"/saltpeter/files", 0o755)); err != nil {
+	statesDir := t.TempDir()
+	if err := errors.Join(os.Chmod(statesDir, 0o755), os.CopyFS(statesDir, os.DirFS(filepath.Join(root, "deploy/salt"))), os.MkdirAll(statesDir+"/saltpeter/files", 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	for _, arch := range []string{"amd64", "arm64"} {
-		build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", states+"/saltpeter/files/sp_wrapper-linux-"+arch, "./cmd/sp_wrapper")
+		build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", statesDir+"/saltpeter/files/sp_wrapper-linux-"+arch, "./cmd/sp_wrapper")
 		build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOARCH="+arch)
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	s := &salted{path: filepath.Join(t.TempDir(), oddFolder, "sp_wrapper")}
-	s.Rig = saltrig.Start(t, saltrig.Options{Masters: 1, Minions: 3, IDs: []string{oddID}, States: states})
-	return s
+	env := &saltEnv{wrapperPath: filepath.Join(t.TempDir(), unusualWrapperDir, "sp_wrapper")}
+	env.Rig = saltrig.Start(t, saltrig.Options{Masters: 1, Minions: 3, IDs: []string{unusualMinionID}, States: statesDir})
+	return env
 }
 
-// publish gives what run_job or, with wait, every minion's return says.
-func (s *salted) publish(ctx context.Context, p *saltclient.Publication, wait bool, out any) error {
-	in, err := json.Marshal(map[string]any{
-		"conf": filepath.Join(s.Masters[0].Conf, "master"), "tgt": p.Target.Text, "fun": p.Function, "kwarg": p.Kwargs, "jid": p.ID.String(), "wait": wait,
+// publish publishes p with Salt's own client and decodes the result into out. The result is the list of minions that
+// are expected to respond or, if wait is set, a map of their returns.
+func (e *saltEnv) publish(ctx context.Context, p *saltclient.Publication, wait bool, out any) error {
+	request, err := json.Marshal(map[string]any{
+		"conf": filepath.Join(e.Masters[0].Conf, "master"), "tgt": p.Target.Text, "fun": p.Function, "kwarg": p.Kwargs, "jid": p.ID.String(), "wait": wait,
 	})
 	if err != nil {
 		return err
 	}
-	cmd := exec.CommandContext(ctx, s.Python, "-c", publishing)
-	cmd.Stdin = bytes.NewReader(in)
+	cmd := exec.CommandContext(ctx, e.Python, "-c", publishScript)
+	cmd.Stdin = bytes.NewReader(request)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
-	b, err := cmd.Output()
+	stdout, err := cmd.Output()
 	if err != nil {
 		return errors.Join(err, errors.New(stderr.String()))
 	}
-	return json.Unmarshal(b, out)
+	return json.Unmarshal(stdout, out)
 }
 
-// do publishes for a test and waits for the returns.
-func (s *salted) do(t *testing.T, p *saltclient.Publication) map[string]returned {
+// publishToAll publishes p to every minion and waits for all of their returns.
+func (e *saltEnv) publishToAll(t *testing.T, p *saltclient.Publication) map[string]minionReturn {
 	t.Helper()
-	p.Target = saltclient.Expression{Type: "list", Text: s.IDs()}
-	var got map[string]returned
-	if err := s.publish(t.Context(), p, true, &got); err != nil {
+	p.Target = saltclient.Expression{Type: "list", Text: e.IDs()}
+	var returns map[string]minionReturn
+	if err := e.publish(t.Context(), p, true, &returns); err != nil {
 		t.Fatal(err)
 	}
-	if len(got) != len(s.Minions) {
-		t.Fatalf("%d of %d minions returned: %v", len(got), len(s.Minions), got)
+	if len(returns) != len(e.Minions) {
+		t.Fatalf("%d of %d minions returned: %v", len(returns), len(e.Minions), returns)
 	}
-	return got
+	return returns
 }
 
-// install applies the state on a machine and gives what it changed, sorted.
-func (s *salted) install(t *testing.T, m saltrig.Minion) (changed []string) {
+// applyWrapperState applies saltpeter.wrapper on minion, and returns the sorted IDs of the states that made changes.
+func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (changed []string) {
 	t.Helper()
-	pillar, err := json.Marshal(map[string]any{"saltpeter": map[string]any{"wrapper": map[string]any{"path": s.path}}})
+	pillar, err := json.Marshal(map[string]any{"saltpeter": map[string]any{"wrapper": map[string]any{"path": e.wrapperPath}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := s.Call(t.Context(), m, "state.apply", "saltpeter.wrapper", "pillar="+string(pillar))
+	out, err := e.Call(t.Context(), minion, "state.apply", "saltpeter.wrapper", "pillar="+string(pillar))
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	var answer struct {
+	var response struct {
 		Local map[string]struct {
 			Result  bool           `json:"result"`
 			Changes map[string]any `json:"changes"`
 			Comment string         `json:"comment"`
 		} `json:"local"`
 	}
-	if err := json.Unmarshal([]byte(out), &answer); err != nil || len(answer.Local) != 3 {
+	if err := json.Unmarshal([]byte(out), &response); err != nil || len(response.Local) != 3 {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for id, state := range answer.Local {
+	for id, state := range response.Local {
 		if !state.Result {
 			t.Fatalf("%s: %s", id, state.Comment)
 		}
@@ -142,10 +145,10 @@ func (s *salted) install(t *testing.T, m saltrig.Minion) (changed []string) {
 	return changed
 }
 
-// starter makes publications as a node does.
-func (s *salted) starter(module bool) *saltclient.Starter {
+// newStarter returns a Starter that builds publications the way a node does, but with placeholder URLs and secrets.
+func (e *saltEnv) newStarter(useModule bool) *saltclient.Starter {
 	return &saltclient.Starter{
-		Cluster: "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11", Module: module,
+		Cluster: "0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11", Module: useModule,
 		Identity: func() string { return saltpeter.IdentitySaltKey },
 		URLs:     func(*saltpeter.Job) []string { return []string{"wss://127.0.0.1:1"} },
 		Secrets:  func(saltpeter.LaunchID) (string, string, error) { return "token", strings.Repeat("ab", 32), nil },

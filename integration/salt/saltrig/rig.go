@@ -1,9 +1,10 @@
-// Package saltrig runs real Salt for Go tests: masters and minions as processes on loopback, by the program beside it
-// (integration/salt/rig.py), which says how. Like integration/rig it imports nothing of the product.
+// Package saltrig runs real Salt for Go tests. It uses integration/salt/rig.py to start masters and minions as
+// processes on loopback addresses, and that script documents the setup. Like integration/rig, this package imports no
+// product code.
 //
-// A Rig belongs to a holder process, which ends and deletes everything when the test's end of its stdin is closed, however
-// the test ended; what a killed holder leaves is ended by the next one. The package owns no goroutine beside that of
-// os/exec, which ends with Close.
+// A [Rig] is owned by a supervisor process ("rig.py hold"). The supervisor stops and deletes everything when its stdin
+// closes, so it cleans up however the test ends. If a supervisor is killed, the next one removes what it left behind.
+// The only goroutine is the one that os/exec starts, which ends with [Rig.Close].
 package saltrig
 
 import (
@@ -24,61 +25,71 @@ import (
 	"github.com/syscollective/saltpeter/integration/rig"
 )
 
-// Options say what to start; the zero value is a rig of the default version with two masters and six minions, without
-// salt-api.
+// Options describes the rig to start. The zero value means the default Salt version with two masters, six minions and
+// no salt-api.
 type Options struct {
-	Version    string         // "3006", "3007", "3008" or a full one; default 3007, or SALT_VERSION of the environment
-	Masters    int            // m1, m2, …; default 2
-	Minions    int            // mn01, mn02, …; default 6
-	IDs        []string       // of the first minions, where they shall differ from their names
-	API        bool           // a salt-api beside each master: m1-api, …
-	States     string         // directory of states and _modules; default an empty one
-	MasterOpts map[string]any // laid over every master's configuration
-	MinionOpts map[string]any // laid over every minion's
+	// Version is "3006", "3007", "3008" or a full version number. The default is $SALT_VERSION, or else 3007.
+	Version string
+	// Masters is the number of masters, which are named m1, m2 and so on. The default is 2.
+	Masters int
+	// Minions is the number of minions, which are named mn01, mn02 and so on. The default is 6.
+	Minions int
+	// IDs are the minion IDs of the first minions. The remaining minions use their name as their ID.
+	IDs []string
+	// API starts a salt-api for each master, named m1-api and so on.
+	API bool
+	// States is the directory of Salt states and _modules that the masters serve. The default is an empty directory.
+	States string
+	// MasterOpts overrides settings in every master's configuration.
+	MasterOpts map[string]any
+	// MinionOpts overrides settings in every minion's configuration.
+	MinionOpts map[string]any
 }
 
 // Master is one Salt master of a rig.
 type Master struct {
 	Name    string
-	Address string // of 127/8
-	Conf    string // directory with the file "master": what a bridge is given
-	PKI     string // its pki_dir
-	API     string // URL of its salt-api; "" without one
+	Address string // a loopback address in 127.0.0.0/8
+	Conf    string // directory that contains the file "master", as passed to a bridge
+	PKI     string // the master's pki_dir
+	API     string // URL of the master's salt-api, or "" if it has none
 }
 
 // Minion is one minion of a rig.
 type Minion struct {
-	Name string // for Stop, Kill and so on
+	Name string // identifies the minion in Stop, Kill and similar methods
 	ID   string
 	Conf string
-	PKI  string // holds minion.pem and minion.pub
+	PKI  string // directory that contains minion.pem and minion.pub
 }
 
-// remembered is where a master keeps minions' data: 3006 and 3007 have the first, 3008 the others.
-var remembered = []string{"minions/%s/data.p", "grains/%s.p", "pillar/%s.p"}
+// minionCacheFiles are the path formats of the files in which a master caches a minion's grains and pillar. Salt 3006
+// and 3007 use the first, and 3008 uses the other two.
+var minionCacheFiles = []string{"minions/%s/data.p", "grains/%s.p", "pillar/%s.p"}
 
-// Forget has a master remember nothing of a minion's data.
+// Forget deletes a minion's grains and pillar from the master's cache.
 func (m Master) Forget(minion string) error {
-	for _, form := range remembered {
-		if err := os.Remove(filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(form, minion))); err != nil && !errors.Is(err, os.ErrNotExist) {
+	for _, pathFormat := range minionCacheFiles {
+		if err := os.Remove(filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(pathFormat, minion))); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
 	return nil
 }
 
-// Mistake has a master remember one minion's data as that of others, too.
+// Mistake copies a minion's grains and pillar in the master's cache to the minion IDs in others, so that the master has
+// wrong data for them.
 func (m Master) Mistake(minion string, others ...string) error {
 	copied := 0
-	for _, form := range remembered {
-		form = filepath.Join(filepath.Dir(m.PKI), "cache", form)
-		data, err := os.ReadFile(fmt.Sprintf(form, minion))
+	for _, pathFormat := range minionCacheFiles {
+		pathFormat = filepath.Join(filepath.Dir(m.PKI), "cache", pathFormat)
+		data, err := os.ReadFile(fmt.Sprintf(pathFormat, minion))
 		if err != nil {
 			continue
 		}
 		copied++
 		for _, id := range others {
-			name := fmt.Sprintf(form, id)
+			name := fmt.Sprintf(pathFormat, id)
 			if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, data, 0o600)); err != nil {
 				return err
 			}
@@ -90,35 +101,37 @@ func (m Master) Mistake(minion string, others ...string) error {
 	return nil
 }
 
-// Rig is Salt, running.
+// Rig is a running set of Salt masters and minions.
 type Rig struct {
 	Version     string
 	Dir         string
-	Python      string // Salt's interpreter
-	Bin         string // directory of salt-call and so on
+	Python      string // the Python interpreter that has Salt installed
+	Bin         string // directory that contains salt-call and Salt's other programs
 	States      string
 	Masters     []Master
 	Minions     []Minion
-	Credentials []struct{ Username, Password, EAuth string } // for salt-api
+	Credentials []struct{ Username, Password, EAuth string } // logins for salt-api
 
-	mu      sync.Mutex // one command at a time
-	holder  *exec.Cmd
-	stdin   io.WriteCloser
-	answers *bufio.Reader
-	closed  bool
+	mu         sync.Mutex // serializes commands to the supervisor
+	supervisor *exec.Cmd
+	stdin      io.WriteCloser
+	responses  *bufio.Reader
+	closed     bool
 }
 
-// upLimit is how long a rig may take, the first installation of its Salt included.
-const upLimit = 10 * time.Minute
+// startTimeout limits how long a rig may take to start, including the first installation of Salt.
+const startTimeout = 10 * time.Minute
 
-// Start brings a rig up for a test and has it ended with the test. A rig that can't be had fails the test; without SALT_RIG
-// in the environment, which the targets of the Makefile set, the test is skipped: it needs minutes and a package registry.
+// Start starts a rig and closes it when the test ends. The test fails if the rig can't be started.
+//
+// A rig needs several minutes and a package registry, so Start skips the test unless SALT_RIG is set. The Makefile's
+// targets set it.
 func Start(t testing.TB, o Options) *Rig {
 	t.Helper()
 	if os.Getenv("SALT_RIG") == "" {
 		t.Skip("needs real Salt: make integration")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), upLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	r, err := Up(ctx, o)
 	if err != nil {
@@ -132,28 +145,28 @@ func Start(t testing.TB, o Options) *Rig {
 	return r
 }
 
-// Up brings a rig up: all minions have answered through all masters. It must be closed.
+// Up starts a rig and waits until every minion has responded through every master. The caller must close the rig.
 func Up(ctx context.Context, o Options) (*Rig, error) {
-	args, err := o.arguments()
+	args, err := o.supervisorArgs()
 	if err != nil {
 		return nil, err
 	}
-	r := &Rig{holder: exec.Command("python3", args...)}
-	r.holder.Stderr = os.Stderr
-	if r.stdin, err = r.holder.StdinPipe(); err != nil {
+	r := &Rig{supervisor: exec.Command("python3", args...)}
+	r.supervisor.Stderr = os.Stderr
+	if r.stdin, err = r.supervisor.StdinPipe(); err != nil {
 		return nil, err
 	}
-	stdout, err := r.holder.StdoutPipe()
+	stdout, err := r.supervisor.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
-	if err := r.holder.Start(); err != nil {
+	if err := r.supervisor.Start(); err != nil {
 		return nil, fmt.Errorf("start salt rig: %w", err)
 	}
-	r.answers = bufio.NewReader(stdout)
-	stop := context.AfterFunc(ctx, func() { _ = r.holder.Process.Signal(os.Interrupt) })
+	r.responses = bufio.NewReader(stdout)
+	stop := context.AfterFunc(ctx, func() { _ = r.supervisor.Process.Signal(os.Interrupt) })
 	defer stop()
-	line, err := r.answers.ReadString('\n')
+	line, err := r.responses.ReadString('\n')
 	if err == nil {
 		err = json.Unmarshal([]byte(line), r)
 	}
@@ -163,7 +176,7 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 	return r, nil
 }
 
-func (o Options) arguments() ([]string, error) {
+func (o Options) supervisorArgs() ([]string, error) {
 	root, err := rig.ModuleRoot()
 	if err != nil {
 		return nil, err
@@ -188,18 +201,19 @@ func (o Options) arguments() ([]string, error) {
 		args = append(args, "--no-api")
 	}
 	for flag, value := range map[string]any{"--ids": o.IDs, "--master-opts": o.MasterOpts, "--minion-opts": o.MinionOpts} {
-		b, err := json.Marshal(value)
+		encoded, err := json.Marshal(value)
 		if err != nil {
 			return nil, err
 		}
-		if string(b) != "null" {
-			args = append(args, flag, string(b))
+		if string(encoded) != "null" {
+			args = append(args, flag, string(encoded))
 		}
 	}
 	return args, nil
 }
 
-// Close ends and deletes everything, what Salt started included. A second call does nothing.
+// Close stops all processes, including those that Salt started, and deletes the rig's files. A second call does
+// nothing.
 func (r *Rig) Close() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -208,54 +222,54 @@ func (r *Rig) Close() error {
 	}
 	r.closed = true
 	_ = r.stdin.Close()
-	if err := r.holder.Wait(); err != nil {
+	if err := r.supervisor.Wait(); err != nil {
 		return fmt.Errorf("end salt rig: %w", err)
 	}
 	return nil
 }
 
-// Stop ends parts of the rig (m1, m1-api, mn01) in good order; after 20 s they are killed.
-func (r *Rig) Stop(names ...string) error { return r.do("stop", names) }
+// Stop gracefully stops the named daemons, such as m1, m1-api or mn01. It kills any that still run after 20 seconds.
+func (r *Rig) Stop(names ...string) error { return r.sendCommand("stop", names) }
 
-// Start starts parts again, without waiting until they are ready.
-func (r *Rig) Start(names ...string) error { return r.do("start", names) }
+// Start starts the named daemons again. It does not wait until they are ready.
+func (r *Rig) Start(names ...string) error { return r.sendCommand("start", names) }
 
-// Kill ends parts at once (SIGKILL), with their children.
-func (r *Rig) Kill(names ...string) error { return r.do("kill", names) }
+// Kill kills the named daemons and their children with SIGKILL.
+func (r *Rig) Kill(names ...string) error { return r.sendCommand("kill", names) }
 
-// Pause stops parts without ending them (SIGSTOP).
-func (r *Rig) Pause(names ...string) error { return r.do("pause", names) }
+// Pause suspends the named daemons with SIGSTOP.
+func (r *Rig) Pause(names ...string) error { return r.sendCommand("pause", names) }
 
-// Resume lets paused parts go on.
-func (r *Rig) Resume(names ...string) error { return r.do("resume", names) }
+// Resume continues the named daemons after Pause.
+func (r *Rig) Resume(names ...string) error { return r.sendCommand("resume", names) }
 
-func (r *Rig) do(command string, names []string) error {
+func (r *Rig) sendCommand(command string, names []string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	what := command + " " + strings.Join(names, " ")
-	if _, err := fmt.Fprintln(r.stdin, what); err != nil {
-		return fmt.Errorf("salt rig: %s: %w", what, err)
+	request := command + " " + strings.Join(names, " ")
+	if _, err := fmt.Fprintln(r.stdin, request); err != nil {
+		return fmt.Errorf("salt rig: %s: %w", request, err)
 	}
-	answer, err := r.answers.ReadString('\n')
+	response, err := r.responses.ReadString('\n')
 	if err != nil {
-		return fmt.Errorf("salt rig: %s: %w", what, err)
+		return fmt.Errorf("salt rig: %s: %w", request, err)
 	}
-	if answer != "ok\n" {
-		return fmt.Errorf("salt rig: %s: %s", what, strings.TrimSpace(answer))
+	if response != "ok\n" {
+		return fmt.Errorf("salt rig: %s: %s", request, strings.TrimSpace(response))
 	}
 	return nil
 }
 
-// IDs gives the minions' ids in the order of their names.
+// IDs returns the IDs of all minions, ordered by minion name.
 func (r *Rig) IDs() []string {
-	var out []string
+	var ids []string
 	for _, m := range r.Minions {
-		out = append(out, m.ID)
+		ids = append(ids, m.ID)
 	}
-	return out
+	return ids
 }
 
-// Call runs a function on a minion by salt-call in good order, as a person on the machine would, and gives what it printed.
+// Call runs salt-call with the configuration of minion m, as a user on that machine would, and returns its JSON output.
 func (r *Rig) Call(ctx context.Context, m Minion, args ...string) (string, error) {
 	args = append([]string{"-c", m.Conf, "--out=json", "--log-level=error"}, args...)
 	out, err := exec.CommandContext(ctx, filepath.Join(r.Bin, "salt-call"), args...).Output()

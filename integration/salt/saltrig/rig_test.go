@@ -14,54 +14,54 @@ import (
 	"time"
 )
 
-func TestRigAnswersAndLeavesNothing(t *testing.T) {
-	odd := "Büro 1,'x'$(y)"
-	r := Start(t, Options{Masters: 1, Minions: 2, IDs: []string{odd}})
-	if r.Minions[0].ID != odd || r.Minions[1].ID != "mn02" || len(r.Masters) != 1 {
-		t.Fatalf("got %+v", r)
+func TestRigRunsCommandsAndCleansUp(t *testing.T) {
+	unusualID := "Büro 1,'x'$(y)"
+	rig := Start(t, Options{Masters: 1, Minions: 2, IDs: []string{unusualID}})
+	if rig.Minions[0].ID != unusualID || rig.Minions[1].ID != "mn02" || len(rig.Masters) != 1 {
+		t.Fatalf("got %+v", rig)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	out, err := r.Call(ctx, r.Minions[0], "grains.get", "id")
+	out, err := rig.Call(ctx, rig.Minions[0], "grains.get", "id")
 	var got struct{ Local string }
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &got)
 	}
-	if err != nil || got.Local != odd {
+	if err != nil || got.Local != unusualID {
 		t.Fatalf("%v: %s", err, out)
 	}
-	marker := filepath.Join(t.TempDir(), "pid")
-	salt := exec.CommandContext(ctx, filepath.Join(r.Bin, "salt"), "-c", r.Masters[0].Conf, "mn02", "cmd.run", "setsid sleep 300 > /dev/null 2>&1 & echo $! > "+marker)
+	pidFile := filepath.Join(t.TempDir(), "pid")
+	salt := exec.CommandContext(ctx, filepath.Join(rig.Bin, "salt"), "-c", rig.Masters[0].Conf, "mn02", "cmd.run", "setsid sleep 300 > /dev/null 2>&1 & echo $! > "+pidFile)
 	if out, err := salt.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	pid, err := os.ReadFile(marker)
+	pid, err := os.ReadFile(pidFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Kill("mn02", "m1"); err != nil {
+	if err := rig.Kill("mn02", "m1"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Pause("mn01"); err != nil {
+	if err := rig.Pause("mn01"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Stop("m3"); err == nil || !strings.Contains(err.Error(), "unknown name m3") {
+	if err := rig.Stop("m3"); err == nil || !strings.Contains(err.Error(), "unknown name m3") {
 		t.Fatalf("an unknown name: %v", err)
 	}
-	if err := r.Close(); err != nil {
+	if err := rig.Close(); err != nil {
 		t.Fatal(err)
 	}
-	noneLeft(t, r.Dir)
+	waitForCleanup(t, rig.Dir)
 	if _, err := os.Stat("/proc/" + strings.TrimSpace(string(pid))); err == nil {
 		t.Error("a process that a job left still runs")
 	}
 }
 
-// A test that is killed closes no rig; the end of its pipe does.
+// A test that is killed can't call Close. The rig must still shut down, because the supervisor's stdin closes.
 func TestRigEndsWithItsTest(t *testing.T) {
 	if os.Getenv("SALT_RIG_DIES") != "" {
-		r := Start(t, Options{Masters: 1, Minions: 1})
-		os.Stdout.WriteString("RIG " + r.Dir + "\n")
+		rig := Start(t, Options{Masters: 1, Minions: 1})
+		os.Stdout.WriteString("RIG " + rig.Dir + "\n")
 		time.Sleep(time.Hour)
 	}
 	if os.Getenv("SALT_RIG") == "" {
@@ -85,21 +85,21 @@ func TestRigEndsWithItsTest(t *testing.T) {
 	if dir == "" {
 		t.Fatal("no rig came up")
 	}
-	noneLeft(t, dir)
+	waitForCleanup(t, dir)
 }
 
-// noneLeft waits until a rig's directory and all processes that name it are gone.
-func noneLeft(t *testing.T, dir string) {
+// waitForCleanup waits until a rig's directory is gone, along with every process that has it on its command line.
+func waitForCleanup(t *testing.T, dir string) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for {
 		_, err := os.Stat(dir)
-		left, _ := exec.Command("pgrep", "-f", dir+"/").Output()
-		if os.IsNotExist(err) && len(left) == 0 {
+		pids, _ := exec.Command("pgrep", "-f", dir+"/").Output()
+		if os.IsNotExist(err) && len(pids) == 0 {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("left: %v, processes %s", err, left)
+			t.Fatalf("left: %v, processes %s", err, pids)
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

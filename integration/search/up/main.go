@@ -1,4 +1,5 @@
-// Command up starts a search server on loopback to play with, until Ctrl-C. Its name is the only argument.
+// Command up runs a search server on loopback for experiments, until it is interrupted. Its only argument is the
+// server's name, such as elasticsearch-8.19.5.
 package main
 
 import (
@@ -34,15 +35,15 @@ func run(args []string) error {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		return err
 	}
-	s, err := search.New(ctx, args[0], dir, nil)
+	server, err := search.New(ctx, args[0], dir, nil)
 	if err != nil {
 		return err
 	}
-	if err := s.Start(ctx); err != nil {
-		return errors.Join(err, s.Stop())
+	if err := server.Start(ctx); err != nil {
+		return errors.Join(err, server.Stop())
 	}
-	kind, _, _ := strings.Cut(args[0], "-")
-	fmt.Printf("%s serves on %s\n\n  saltpeter_config:\n    %s: %s\n\nThe documents: curl '%s/saltpeter-*/_search?pretty&sort=@timestamp'\nCtrl-C ends it, and deletes what it holds.\n", s.Name, s.URL, kind, s.URL, s.URL)
+	product, _, _ := strings.Cut(args[0], "-")
+	fmt.Printf("%s serves on %s\n\n  saltpeter_config:\n    %s: %s\n\nThe documents: curl '%s/saltpeter-*/_search?pretty&sort=@timestamp'\nCtrl-C ends it, and deletes what it holds.\n", server.Name, server.URL, product, server.URL, server.URL)
 	<-ctx.Done()
-	return s.Stop()
+	return server.Stop()
 }
