@@ -108,7 +108,8 @@ func (n *NameServer) buildReply(query []byte) []byte {
 // By returns a command prefix that runs a program on h, like [Namespace.Enter], and makes the program resolve names
 // only through this server. It writes replacements for /etc/resolv.conf and /etc/hosts into dir.
 func (n *NameServer) By(h *Host, dir string) ([]string, error) {
-	resolvFile, hostsFile := filepath.Join(dir, "resolv.conf"), filepath.Join(dir, "hosts")
+	resolvFile := filepath.Join(dir, "resolv.conf")
+	hostsFile := filepath.Join(dir, "hosts")
 	for path, text := range map[string]string{resolvFile: "nameserver " + n.addr + "\n", hostsFile: "127.0.0.1 localhost\n"} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			return nil, fmt.Errorf("write what names are found by: %w", err)

@@ -52,7 +52,9 @@ func allTargetTypeJobs() []*rig.Job {
 		{Name: "ipcidr", Type: "ipcidr", Targets: "127.0.0.0/8", Machines: 6},
 	}
 	for _, j := range jobs {
-		j.Every, j.Bytes, j.Seconds = 15, 2000, 0.3
+		j.Every = 15
+		j.Bytes = 2000
+		j.Seconds = 0.3
 	}
 	return append(jobs,
 		&rig.Job{Name: "steady", Targets: "m1", Machines: 1, Every: 2, Bytes: 500},

@@ -158,7 +158,7 @@ func (e *testEnv) runDoctor(args ...string) map[string]string {
 func (e *testEnv) assertFindings(findings map[string]string, machine string, want ...string) {
 	e.t.Helper()
 	for _, text := range want {
-		if !strings.Contains(findings[machine], text) || text == "" && findings[machine] != "" {
+		if !strings.Contains(findings[machine], text) || (text == "" && findings[machine] != "") {
 			e.t.Errorf("of %q it says %q, want %q", machine, findings[machine], text)
 		}
 	}

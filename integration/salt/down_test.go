@@ -53,7 +53,9 @@ func (e *testEnv) measureStartDelays(name, downMachine string) (delays []time.Du
 // command started. downMachine is the machine that is down, or "" if all are up.
 func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Duration) {
 	e.t.Helper()
-	job, tick, wantState := name+"-0", upcomingTick(), "ok"
+	job := name + "-0"
+	tick := upcomingTick()
+	wantState := "ok"
 	if downMachine != "" {
 		wantState = "failed"
 	}

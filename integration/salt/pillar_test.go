@@ -22,7 +22,9 @@ import (
 func TestPillarSecrets(t *testing.T) {
 	returnerFile := filepath.Join(t.TempDir(), "returned.json")
 	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
-		o.Masters, o.Minions, o.IDs = 1, 1, o.IDs[:1]
+		o.Masters = 1
+		o.Minions = 1
+		o.IDs = o.IDs[:1]
 		o.MinionOpts = map[string]any{
 			"cache_jobs": true, "return": "rawfile_json", "rawfile_json.filename": returnerFile,
 		}

@@ -53,7 +53,7 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		case "nodegroup-false":
 			want = "lost"
 		}
-		if target := env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched"); target.State != want || !strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data") {
+		if target := env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched"); target.State != want || (!strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")) {
 			t.Errorf("%s on m1: %+v", name, target)
 		}
 	}

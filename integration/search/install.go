@@ -95,7 +95,8 @@ func install(ctx context.Context, name string) (home string, err error) {
 		return "", err
 	}
 	defer os.RemoveAll(tmp)
-	product, version := productName(name), strings.TrimPrefix(name, productName(name)+"-")
+	product := productName(name)
+	version := strings.TrimPrefix(name, productName(name)+"-")
 	artifact := fmt.Sprintf("org.%s.distribution.integ-test-zip:%s:%s:zip", product, product, version)
 	download := exec.CommandContext(ctx, "mvn", "-q", "-B", "dependency:copy", "-Dmdep.useBaseVersion=true", "-DoutputDirectory="+tmp, "-Dartifact="+artifact)
 	download.Dir = tmp

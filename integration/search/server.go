@@ -146,7 +146,9 @@ func (s *Server) Start(ctx context.Context) error {
 	defer logFile.Close()
 	envPrefix := map[string]string{"elasticsearch": "ES", "opensearch": "OPENSEARCH"}[productName(s.Name)]
 	cmd := exec.Command(filepath.Join(home, "bin", productName(s.Name)))
-	cmd.Dir, cmd.Stdout, cmd.Stderr = s.Dir, logFile, logFile
+	cmd.Dir = s.Dir
+	cmd.Stdout = logFile
+	cmd.Stderr = logFile
 	cmd.Env = []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, envPrefix + "_JAVA_HOME=" + javaHome, envPrefix + "_PATH_CONF=" + filepath.Join(s.Dir, "config"),
 		envPrefix + "_TMPDIR=" + filepath.Join(s.Dir, "tmp"), envPrefix + "_JAVA_OPTS=" + smallJVMOptions,
