@@ -50,12 +50,16 @@ func TestFloodDoesNotAffectOtherMachines(t *testing.T) {
 	if _, err := rig.Build(binDir(dir), ""); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout="+(floodDuration()+3*time.Minute).String())
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v",
+		"-test.timeout="+(floodDuration()+3*time.Minute).String())
 	cmd.Env = append(os.Environ(), childDirEnv+"="+dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if os.Geteuid() != 0 {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
-			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}, GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}}
+		cmd.SysProcAttr = &syscall.SysProcAttr{
+			Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNS,
+			UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
+			GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
+		}
 	}
 	out, err := cmd.CombinedOutput()
 	rig.KillLeft(dir)
@@ -74,13 +78,24 @@ func binDir(dir string) string { return filepath.Join(dir, "bin") }
 // the arguments of each launch to a file.
 func startCluster(t *testing.T, dir string) *rig.Cluster {
 	binaries := binDir(dir)
-	bin := rig.Binaries{Node: binaries + "/saltpeter", Wrapper: binaries + "/sp_wrapper", CLI: binaries + "/spctl", TestCommand: binaries + "/testcommand"}
-	jobs := []*rig.Job{{Name: "tick", Every: 1, Targets: "m2", Machines: 2, Bytes: 100, Overlap: true}, {Name: "bad", Targets: "m1", Machines: 2, Overlap: true}}
-	cluster, err := rig.NewCluster(dir, bin, 3, jobs, fmt.Sprintf("  output_limit: %d\n  output_total: 16MiB\n  feed_total: 32MiB\n", outputLimit))
+	bin := rig.Binaries{
+		Node:        binaries + "/saltpeter",
+		Wrapper:     binaries + "/sp_wrapper",
+		CLI:         binaries + "/spctl",
+		TestCommand: binaries + "/testcommand",
+	}
+	jobs := []*rig.Job{
+		{Name: "tick", Every: 1, Targets: "m2", Machines: 2, Bytes: 100, Overlap: true},
+		{Name: "bad", Targets: "m1", Machines: 2, Overlap: true},
+	}
+	cluster, err := rig.NewCluster(dir, bin, 3, jobs,
+		fmt.Sprintf("  output_limit: %d\n  output_total: 16MiB\n  feed_total: 32MiB\n", outputLimit))
 	if err != nil {
 		t.Fatal(err)
 	}
-	shim := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in\n*'--machine m1 '*) echo \"$*\" >> %s/launches ;;\n*) exec %s \"$@\" ;;\nesac\n", dir, bin.Wrapper)
+	shim := fmt.Sprintf(
+		"#!/bin/sh\ncase \"$*\" in\n*'--machine m1 '*) echo \"$*\" >> %s/launches ;;\n*) exec %s \"$@\" ;;\nesac\n",
+		dir, bin.Wrapper)
 	cluster.Wrapper = dir + "/wrapper.sh"
 	if err := os.WriteFile(cluster.Wrapper, []byte(shim), 0o755); err != nil {
 		t.Fatal(err)
@@ -136,9 +151,12 @@ func runFloodTest(t *testing.T, dir string) {
 	end := time.Now()
 	var messages, bytes, connections int64
 	for _, wrapper := range wrappers {
-		messages, bytes, connections = messages+wrapper.messagesSent.Load(), bytes+wrapper.bytesSent.Load(), connections+wrapper.connections.Load()
+		messages, bytes, connections = messages+wrapper.messagesSent.Load(), bytes+
+			wrapper.bytesSent.Load(), connections+
+			wrapper.connections.Load()
 	}
-	t.Logf("%d runs sent %d messages, %d MiB, on %d connections in %s", numHostileRuns, messages, bytes>>20, connections, end.Sub(start).Round(time.Millisecond))
+	t.Logf("%d runs sent %d messages, %d MiB, on %d connections in %s",
+		numHostileRuns, messages, bytes>>20, connections, end.Sub(start).Round(time.Millisecond))
 	if messages < 10_000 {
 		t.Error("that is no flood")
 	}
@@ -229,16 +247,17 @@ func assertTicksSucceeded(t *testing.T, cluster *rig.Cluster, from, to time.Time
 func outputSizes(t *testing.T, cluster *rig.Cluster) map[string]int64 {
 	sizes := map[string]int64{}
 	for _, node := range cluster.Nodes {
-		err := filepath.WalkDir(filepath.Join(node.Dir, "data", "segments", "output"), func(_ string, d fs.DirEntry, err error) error {
-			if err != nil || d.IsDir() {
+		err := filepath.WalkDir(filepath.Join(node.Dir, "data", "segments", "output"),
+			func(_ string, d fs.DirEntry, err error) error {
+				if err != nil || d.IsDir() {
+					return err
+				}
+				info, err := d.Info()
+				if err == nil {
+					sizes[node.Name] += info.Size()
+				}
 				return err
-			}
-			info, err := d.Info()
-			if err == nil {
-				sizes[node.Name] += info.Size()
-			}
-			return err
-		})
+			})
 		if err != nil {
 			t.Fatal(err)
 		}

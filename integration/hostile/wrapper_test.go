@@ -63,8 +63,15 @@ func newHostileWrapper(line string) (*hostileWrapper, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &hostileWrapper{machine: flags["--machine"], launchID: flags["--id"], clusterID: flags["--cluster"], token: flags["--token"],
-		urls: strings.Split(flags["--urls"], ","), tlsConfig: keys.PinnedClientTLS(pin), key: key.(ed25519.PrivateKey)}
+	w := &hostileWrapper{
+		machine:   flags["--machine"],
+		launchID:  flags["--id"],
+		clusterID: flags["--cluster"],
+		token:     flags["--token"],
+		urls:      strings.Split(flags["--urls"], ","),
+		tlsConfig: keys.PinnedClientTLS(pin),
+		key:       key.(ed25519.PrivateKey),
+	}
 	_, _ = rand.Read(w.secret[:]) // never fails
 	return w, nil
 }
@@ -88,7 +95,9 @@ func (w *hostileWrapper) dial(ctx context.Context, url string) (*gatewayConn, er
 		return netConn, err
 	}}
 	var err error
-	c.Conn, _, err = websocket.Dial(ctx, url+wire.Path, &websocket.DialOptions{HTTPClient: &http.Client{Transport: transport}})
+	c.Conn, _, err = websocket.Dial(ctx, url+wire.Path, &websocket.DialOptions{
+		HTTPClient: &http.Client{Transport: transport},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -160,9 +169,19 @@ func (c *gatewayConn) newHello() (*wire.Message, error) {
 		return nil, err
 	}
 	w := c.wrapper
-	return &wire.Message{Type: wire.TypeHello, Version: wire.Version, Launch: w.launchID, Machine: w.machine, BootID: "b", Host: w.machine, Nonce: nonce[:], Token: w.token,
-		Text:  strings.Repeat("r", 4000),
-		Proof: wire.ProveByFile(w.key, wire.Transcript(w.clusterID, w.launchID, w.machine, nonce[:], c.challenge, exporter))}, nil
+	return &wire.Message{
+		Type:    wire.TypeHello,
+		Version: wire.Version,
+		Launch:  w.launchID,
+		Machine: w.machine,
+		BootID:  "b",
+		Host:    w.machine,
+		Nonce:   nonce[:],
+		Token:   w.token,
+		Text:    strings.Repeat("r", 4000),
+		Proof: wire.ProveByFile(w.key,
+			wire.Transcript(w.clusterID, w.launchID, w.machine, nonce[:], c.challenge, exporter)),
+	}, nil
 }
 
 // acquireGrant requests the grant for the launch, following the protocol like any other wrapper.
@@ -189,7 +208,9 @@ func (w *hostileWrapper) acquireGrant(ctx context.Context) error {
 func (w *hostileWrapper) flood(ctx context.Context) {
 	var group sync.WaitGroup
 	for _, url := range w.urls {
-		for _, sendTraffic := range []func(context.Context, *gatewayConn) error{w.floodOutput, w.floodRepeatedMessages, w.floodInvalidMessages} {
+		for _, sendTraffic := range []func(context.Context, *gatewayConn) error{
+			w.floodOutput, w.floodRepeatedMessages, w.floodInvalidMessages,
+		} {
 			group.Go(func() {
 				for ctx.Err() == nil {
 					c, err := w.dial(ctx, url)
@@ -269,7 +290,10 @@ func (w *hostileWrapper) floodRepeatedMessages(ctx context.Context, c *gatewayCo
 	for i := uint32(2); ; i++ {
 		text := strings.Repeat(string(rune('a'+i%26)), 4000)
 		for _, msg := range []*wire.Message{
-			{Type: wire.TypeStart, Ask: i}, {Type: wire.TypeStarted, PID: 1}, {Type: wire.TypeRemark, Text: text}, {Type: wire.TypeSoft, Text: text},
+			{Type: wire.TypeStart, Ask: i},
+			{Type: wire.TypeStarted, PID: 1},
+			{Type: wire.TypeRemark, Text: text},
+			{Type: wire.TypeSoft, Text: text},
 		} {
 			if err := c.send(ctx, msg); err != nil {
 				return err

@@ -88,7 +88,9 @@ func (c *testCluster) addHost(n *rig.Node, addr string) *Host {
 		c.t.Fatal(err)
 	}
 	n.Addr, n.Enter = addr, h.Enter()
-	if c.clients[n], err = client.New(client.Config{Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/%s.sock", c.Dir, n.Name)}}}); err != nil {
+	if c.clients[n], err = client.New(client.Config{
+		Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/%s.sock", c.Dir, n.Name)}},
+	}); err != nil {
 		c.t.Fatal(err)
 	}
 	return h

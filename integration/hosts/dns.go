@@ -88,14 +88,20 @@ func (n *NameServer) buildReply(query []byte) []byte {
 		return nil
 	}
 	addrs, known := n.records[strings.ToLower(question.Name.String())]
-	msg := dnsmessage.Message{Header: dnsmessage.Header{ID: header.ID, Response: true, RecursionDesired: header.RecursionDesired, RecursionAvailable: true}, Questions: []dnsmessage.Question{question}}
+	msg := dnsmessage.Message{
+		Header: dnsmessage.Header{
+			ID: header.ID, Response: true, RecursionDesired: header.RecursionDesired, RecursionAvailable: true,
+		},
+		Questions: []dnsmessage.Question{question},
+	}
 	if !known {
 		msg.RCode = dnsmessage.RCodeNameError
 	}
 	for _, addr := range addrs {
 		if ip, err := netip.ParseAddr(addr); err == nil && question.Type == dnsmessage.TypeA {
 			msg.Answers = append(msg.Answers, dnsmessage.Resource{
-				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET}, Body: &dnsmessage.AResource{A: ip.As4()}})
+				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET},
+				Body:   &dnsmessage.AResource{A: ip.As4()}})
 		}
 	}
 	reply, err := msg.Pack()
@@ -110,7 +116,9 @@ func (n *NameServer) buildReply(query []byte) []byte {
 func (n *NameServer) By(h *Host, dir string) ([]string, error) {
 	resolvFile := filepath.Join(dir, "resolv.conf")
 	hostsFile := filepath.Join(dir, "hosts")
-	for path, text := range map[string]string{resolvFile: "nameserver " + n.addr + "\n", hostsFile: "127.0.0.1 localhost\n"} {
+	for path, text := range map[string]string{
+		resolvFile: "nameserver " + n.addr + "\n", hostsFile: "127.0.0.1 localhost\n",
+	} {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			return nil, fmt.Errorf("write what names are found by: %w", err)
 		}

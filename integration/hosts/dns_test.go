@@ -34,12 +34,16 @@ type dnsCluster struct {
 // name of their own.
 func newDNSCluster(t *testing.T, numNamedNodes int) *dnsCluster {
 	t.Helper()
-	cluster := &dnsCluster{numNamedNodes: numNamedNodes, history: rig.NewHistory(), testCluster: newTestCluster(t, []*rig.Job{
-		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: blockingJob, Targets: "m1", Machines: 1, Bytes: 5000, Until: "open", Overlap: true},
-		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
-		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
-	})}
+	cluster := &dnsCluster{
+		numNamedNodes: numNamedNodes,
+		history:       rig.NewHistory(),
+		testCluster: newTestCluster(t, []*rig.Job{
+			{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
+			{Name: blockingJob, Targets: "m1", Machines: 1, Bytes: 5000, Until: "open", Overlap: true},
+			{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
+			{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
+		}),
+	}
 	dnsHost, err := cluster.network.Add("10.98.0.53")
 	if err == nil {
 		cluster.nameServer, err = cluster.network.ServeNames(dnsHost)
@@ -118,7 +122,8 @@ func (c *dnsCluster) formCluster() {
 	c.t.Helper()
 	c.startNodes(c.Nodes[:2]...)
 	c.waitForStatusText(c.Nodes[0], "not part of a cluster")
-	if _, err := c.clients[c.Nodes[0]].InitCluster(c.t.Context()); err == nil || !strings.Contains(err.Error(), c.Nodes[2].Addr+":8890 does not answer") {
+	if _, err := c.clients[c.Nodes[0]].InitCluster(c.t.Context()); err == nil ||
+		!strings.Contains(err.Error(), c.Nodes[2].Addr+":8890 does not answer") {
 		c.t.Errorf("a cluster is begun while n3 is away: %v", err)
 	}
 	c.startNodes(c.Nodes[2])

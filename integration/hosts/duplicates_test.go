@@ -17,7 +17,9 @@ import (
 // newClusterWithoutDNS returns a cluster whose nodes join each other by IP address.
 func newClusterWithoutDNS(t *testing.T) *testCluster {
 	t.Helper()
-	cluster := newTestCluster(t, []*rig.Job{{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true}})
+	cluster := newTestCluster(t, []*rig.Job{
+		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
+	})
 	for _, node := range cluster.Nodes {
 		node.Args = cluster.Joins()
 	}

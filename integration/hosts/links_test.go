@@ -38,7 +38,8 @@ func (c *testCluster) waitForStableLeader(duration time.Duration) {
 	c.t.Helper()
 	var last api.ClusterInfo
 	since, changes := time.Now(), 0
-	for deadline := since.Add(time.Minute + 3*duration); time.Since(since) < duration; time.Sleep(200 * time.Millisecond) {
+	for deadline := since.Add(time.Minute + 3*duration); time.Since(since) < duration; time.Sleep(
+		200 * time.Millisecond) {
 		current, err := c.clusterInfo(c.t.Context(), c.Nodes[0])
 		if err != nil || current.Leader == "" || current.Term != last.Term {
 			since, last = time.Now(), current

@@ -19,7 +19,9 @@ func (e *testEnv) writeSaltAPIConfig() error {
 	passwordFile := filepath.Join(e.cluster.Dir, "password")
 	var endpoints []map[string]string
 	for _, master := range e.salt.Masters {
-		endpoints = append(endpoints, map[string]string{"url": master.API, "eauth": credentials.EAuth, "user": credentials.Username, "password_file": passwordFile})
+		endpoints = append(endpoints, map[string]string{
+			"url": master.API, "eauth": credentials.EAuth, "user": credentials.Username, "password_file": passwordFile,
+		})
 	}
 	config, err := json.Marshal(map[string]any{"saltpeter_config": map[string]any{"salt_api": endpoints}})
 	return errors.Join(err, os.WriteFile(passwordFile, []byte(credentials.Password+"\n"), 0o600),
@@ -41,7 +43,9 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 		}
 	})
 	env.runPhase("all well", 30*time.Second, nil)
-	env.runPhase("the leader is killed", 20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
-	env.runPhase("a master and its salt-api are killed", 30*time.Second, func() error { return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1")) })
+	env.runPhase("the leader is killed",
+		20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("a master and its salt-api are killed",
+		30*time.Second, func() error { return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1")) })
 	env.stopAndVerify()
 }

@@ -48,7 +48,10 @@ print(json.dumps({"count": len(returned), "published": published, "last": max(re
 // the seconds until the last command started, as reported by the commands themselves.
 func (e *testEnv) measurePlainSaltBurst() (lastStart float64) {
 	e.t.Helper()
-	cmd := exec.CommandContext(e.ctx, e.salt.Python, append([]string{"-c", plainSaltScript, filepath.Join(e.salt.Masters[0].Conf, "master"), strconv.Itoa(burstJobs)}, e.salt.IDs()...)...)
+	cmd := exec.CommandContext(e.ctx, e.salt.Python,
+		append([]string{
+			"-c", plainSaltScript, filepath.Join(e.salt.Masters[0].Conf, "master"), strconv.Itoa(burstJobs),
+		}, e.salt.IDs()...)...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	e.must(err)
@@ -61,7 +64,8 @@ func (e *testEnv) measurePlainSaltBurst() (lastStart float64) {
 	if result.Count < burstJobs*9/10 {
 		e.t.Fatalf("%d of %d returns came back to bare Salt", result.Count, burstJobs)
 	}
-	e.t.Logf("LocalClient in a loop: last publish after %.2f s, last start after %.2f s, %d returns lost", result.Published, result.Last, burstJobs-result.Count)
+	e.t.Logf("LocalClient in a loop: last publish after %.2f s, last start after %.2f s, %d returns lost",
+		result.Published, result.Last, burstJobs-result.Count)
 	return result.Last
 }
 
@@ -120,14 +124,18 @@ func (e *testEnv) measureBurst(round int) (lastStart float64) {
 	jobs := make(map[string]map[string]any, burstJobs)
 	for i := range burstJobs {
 		jobs[fmt.Sprintf("%s-%03d", name, i)] = map[string]any{
-			"schedule": scheduleAt(tick), "command": "/bin/true", "targets": fmt.Sprintf("m%d", i%numMinions+1), "target_type": "list",
+			"schedule":    scheduleAt(tick),
+			"command":     "/bin/true",
+			"targets":     fmt.Sprintf("m%d", i%numMinions+1),
+			"target_type": "list",
 		}
 	}
 	e.writeJobs("burst", jobs)
 	var launched, started []float64
 	for _, run := range e.waitForRuns(name, burstJobs, time.Until(tick)+2*time.Minute) {
 		if run.State != "ok" || len(run.Machines) != 1 || run.Scheduled == nil || !run.Scheduled.Equal(tick) {
-			e.t.Errorf("%s is %s for %v with %d machines: %s", run.ID, run.State, run.Scheduled, len(run.Machines), run.Text)
+			e.t.Errorf("%s is %s for %v with %d machines: %s",
+				run.ID, run.State, run.Scheduled, len(run.Machines), run.Text)
 			continue
 		}
 		launched = append(launched, run.Machines[0].Launched.Sub(tick).Seconds())
@@ -137,7 +145,9 @@ func (e *testEnv) measureBurst(round int) (lastStart float64) {
 		e.t.Fatalf("%d of %d were executed", len(started), burstJobs)
 	}
 	slices.Sort(started)
-	e.t.Logf("Saltpeter: last launch committed after %.2f s, commands started after %.2f s (first), %.2f s (half), %.2f s (last)",
+	e.t.Logf(
+		"Saltpeter: last launch committed after %.2f s, commands started after %.2f s (first), %.2f s (half), "+
+			"%.2f s (last)",
 		slices.Max(launched), started[0], started[burstJobs/2], started[burstJobs-1])
 	return started[burstJobs-1]
 }
@@ -152,7 +162,8 @@ func TestThreeHundredJobsInOneSecond(t *testing.T) {
 	env := newTestEnv(t, nil)
 	// Widen the start window, because this test only measures how soon commands start. On a slow host, even plain Salt
 	// needs more than the minute for which a launch is valid.
-	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "window.yaml"), []byte("saltpeter_config: {start_window: 5m}\n"), 0o600))
+	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "window.yaml"),
+		[]byte("saltpeter_config: {start_window: 5m}\n"), 0o600))
 	var plainSaltDelays []float64
 	delaysByMode := make(map[bool][]float64)
 	for round := range burstRounds {
@@ -166,10 +177,14 @@ func TestThreeHundredJobsInOneSecond(t *testing.T) {
 	for standby, delays := range delaysByMode {
 		slices.Sort(delays)
 		ratio := delays[burstRounds/2] / plainSaltDelays[burstRounds/2]
-		t.Logf("%d jobs in one second, waiting_wrappers: %t, medians of %d rounds: last start after %.2f s, bare Salt %.2f s, ratio %.3f (at most %.2f)",
-			burstJobs, standby, burstRounds, delays[burstRounds/2], plainSaltDelays[burstRounds/2], ratio, maxDelayRatio[standby])
+		t.Logf(
+			"%d jobs in one second, waiting_wrappers: %t, medians of %d rounds: last start after %.2f s, "+
+				"bare Salt %.2f s, ratio %.3f (at most %.2f)",
+			burstJobs, standby, burstRounds, delays[burstRounds/2], plainSaltDelays[burstRounds/2], ratio,
+			maxDelayRatio[standby])
 		if ratio > maxDelayRatio[standby] {
-			t.Errorf("waiting_wrappers: %t: the last start came after %.3f times bare Salt's, at most %.2f", standby, ratio, maxDelayRatio[standby])
+			t.Errorf("waiting_wrappers: %t: the last start came after %.3f times bare Salt's, at most %.2f",
+				standby, ratio, maxDelayRatio[standby])
 		}
 	}
 	env.must(env.cluster.StopAll())

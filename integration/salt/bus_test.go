@@ -116,7 +116,8 @@ func (b *busRecorder) findLaunch(id string) (publishedLaunch, error) {
 				Arg []json.RawMessage `json:"arg"`
 			} `json:"data"`
 		}
-		if json.Unmarshal(line, &event) != nil || id == "" || event.Data.JID != id || !strings.HasSuffix(event.Tag, "/new") {
+		if json.Unmarshal(line, &event) != nil || id == "" || event.Data.JID != id ||
+			!strings.HasSuffix(event.Tag, "/new") {
 			continue
 		}
 		for _, arg := range event.Data.Arg {
@@ -209,7 +210,8 @@ func (e *testEnv) startRun(job string) (run string) {
 // runSaltCommand runs one of Salt's programs with the configuration of master, and returns its output.
 func (e *testEnv) runSaltCommand(ctx context.Context, master saltrig.Master, program string, args ...string) string {
 	e.t.Helper()
-	out, err := exec.CommandContext(ctx, filepath.Join(e.salt.Bin, program), append([]string{"-c", master.Conf}, args...)...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, filepath.Join(e.salt.Bin, program),
+		append([]string{"-c", master.Conf}, args...)...).CombinedOutput()
 	if err != nil {
 		e.t.Fatalf("%s %q: %v: %s", program, args, err, out)
 	}

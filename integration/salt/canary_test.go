@@ -50,8 +50,14 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	localSecret, secretFile := "hidden"+rand.Text(), filepath.Join(t.TempDir(), "secret")
 	env.must(os.WriteFile(secretFile, []byte(localSecret+"\n"), 0o600))
 	env.writeJobs("secret", map[string]map[string]any{
-		"hider": {"command": `echo "it is $HIDDEN"; sleep 2`, "targets": "m1,m2", "target_type": "list", "cwd": "/", "user": "root",
-			"secrets": map[string]any{"HIDDEN": map[string]any{"file": secretFile}}},
+		"hider": {
+			"command":     `echo "it is $HIDDEN"; sleep 2`,
+			"targets":     "m1,m2",
+			"target_type": "list",
+			"cwd":         "/",
+			"user":        "root",
+			"secrets":     map[string]any{"HIDDEN": map[string]any{"file": secretFile}},
+		},
 		"secretive":   secretJob(secret, "m1,m2,m3,m4,m5,m6", nil),
 		"nowhere":     secretJob(secret, "m1,m2", map[string]any{"wrapper_path": "/nonexistent/sp_wrapper"}),
 		"no-such-job": secretJob(secret, "m3", map[string]any{"user": "no-such-user"}),
@@ -69,29 +75,34 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	noWrapperRun, noUserRun := env.startRun("nowhere"), env.startRun("no-such-job")
 	env.plantMarker(marker)
 	for _, id := range env.salt.IDs() {
-		if got := env.waitForState(run, id, "ok", "failed", "lost", "unreachable", "not-started"); got.State != "ok" || got.Stored != len("it is known\n") {
+		if got := env.waitForState(run, id, "ok", "failed", "lost", "unreachable", "not-started"); got.State != "ok" ||
+			got.Stored != len("it is known\n") {
 			t.Errorf("%s: %+v", id, got)
 		}
 	}
-	if got := env.waitForState(noUserRun, "m3", "ok", "failed", "not-started"); got.State != "not-started" && got.State != "failed" {
+	if got := env.waitForState(noUserRun, "m3", "ok", "failed", "not-started"); got.State != "not-started" &&
+		got.State != "failed" {
 		t.Errorf("without the user: %+v", got)
 	}
 	for _, id := range []string{"m1", "m2"} {
-		if got := env.waitForState(noWrapperRun, id, "ok", "failed", "not-started", "unreachable"); got.State != "not-started" {
+		if got := env.waitForState(noWrapperRun, id, "ok", "failed", "not-started",
+			"unreachable"); got.State != "not-started" {
 			t.Errorf("without the wrapper, %s: %+v", id, got)
 		}
 	}
 	found, allowedHits, scans := secretWatcher.stop()
 	t.Logf("%d looks at all processes; the commands' own had the secret %d times", scans, allowedHits)
 	if len(found) > 0 || allowedHits == 0 {
-		t.Errorf("the secret was seen %d times in the commands' own processes, and elsewhere: %s", allowedHits, strings.Join(found, "\n"))
+		t.Errorf("the secret was seen %d times in the commands' own processes, and elsewhere: %s",
+			allowedHits, strings.Join(found, "\n"))
 	}
 	if found, _, _ := markerWatcher.stop(); len(found) == 0 {
 		t.Error("a word that Salt was given was seen in no command line")
 	}
 	env.assertSecretNotOnDisk(secret, "afterwards")
 	for _, id := range []string{"m1", "m2"} {
-		if got := env.waitForState(localSecretRun, id, "ok", "failed", "not-started"); got.State != "ok" || got.Stored != len("it is ***\n") {
+		if got := env.waitForState(localSecretRun, id, "ok", "failed", "not-started"); got.State != "ok" ||
+			got.Stored != len("it is ***\n") {
 			t.Errorf("what tells a secret, on %s: %+v", id, got)
 		}
 	}
@@ -103,7 +114,8 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	}
 	for i, bus := range buses {
 		if text := bus.contents(); newSearcher(secret).foundIn(text) || !newSearcher(marker).foundIn(text) {
-			t.Errorf("the bus of %s: the secret %v, the planted word %v", env.salt.Masters[i].Name, newSearcher(secret).foundIn(text), newSearcher(marker).foundIn(text))
+			t.Errorf("the bus of %s: the secret %v, the planted word %v",
+				env.salt.Masters[i].Name, newSearcher(secret).foundIn(text), newSearcher(marker).foundIn(text))
 		}
 	}
 	env.assertMarkerOnDisk(marker)

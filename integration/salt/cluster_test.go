@@ -181,7 +181,8 @@ func (e *testEnv) killAndRestart(n *rig.Node, downtime time.Duration) error {
 }
 
 // publishInFlightPattern matches the metric of a master that has a publish in flight, and captures its master label.
-var publishInFlightPattern = regexp.MustCompile(`(?m)^saltpeter_saltclient_in_flight{kind="publish",master="([^"]*)"} [1-9]`)
+var publishInFlightPattern = regexp.MustCompile(
+	`(?m)^saltpeter_saltclient_in_flight{kind="publish",master="([^"]*)"} [1-9]`)
 
 // injectDuringPublish calls injectFault on a master as soon as the leader has a publish in flight there, and returns
 // that master's name. Standby wrappers need no publish, so if standby is set, it calls injectFault on m1 at once.
@@ -254,13 +255,15 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 	env := newTestEnv(t, allTargetTypeJobs())
 	env.setStandbyWrappers(standby)
 	env.runPhase("all well", 35*time.Second, nil)
-	env.runPhase("the leader is killed", 15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("the leader is killed",
+		15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
 	var master string
 	env.runPhase("a master is killed while it publishes", 20*time.Second, func() error {
 		master = env.injectDuringPublish(standby, env.salt.Kill)
 		return nil
 	})
-	env.runPhase("the leader is killed, with one master", 15*time.Second, func() error { return env.killAndRestart(env.leader(), time.Second) })
+	env.runPhase("the leader is killed, with one master",
+		15*time.Second, func() error { return env.killAndRestart(env.leader(), time.Second) })
 	env.runPhase("the master is back, one hangs while it publishes", 20*time.Second, func() error {
 		if err := env.salt.Start(master); err != nil {
 			return err
@@ -285,7 +288,8 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 func TestSmokeOnSalt(t *testing.T) {
 	env := newTestEnv(t, allTargetTypeJobs())
 	env.runPhase("all well", 20*time.Second, nil)
-	env.runPhase("the leader is killed", 15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("the leader is killed",
+		15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
 	env.runPhase("a master is killed", 25*time.Second, func() error { return env.salt.Kill("m1") })
 	env.stopAndVerify()
 }

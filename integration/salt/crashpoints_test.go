@@ -23,7 +23,8 @@ var launchCrashPoints = []string{
 	"propose.after.LaunchBatch:kill", "publish.before:kill", "publish.before:stop",
 	"publish.after:kill", "publish.after:stop", "claim.before:stop", "claim.after:kill",
 	"apply.before.StartTarget:kill", "reply.before.start:kill", "reply.before.start:stop", "grant.after:stop",
-	"journal.after:kill", "exec.after:kill", "commit.after.Report:kill", "reply.before.report:stop", "result.before:kill",
+	"journal.after:kill", "exec.after:kill", "commit.after.Report:kill", "reply.before.report:stop",
+	"result.before:kill",
 }
 
 // This test kills and pauses leaders and wrappers at the crash points of a launch, with real minions as machines. It
@@ -35,13 +36,21 @@ func TestCrashPointsOnSalt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sweep := crash.Sweep{Dir: dir, Seed: 1, Length: len(launchCrashPoints), Side: 1, Pace: 3, Log: t.Output(), Prepare: func(c *rig.Cluster) error {
-		c.Salt = true
-		for i, n := range c.Nodes {
-			n.Args = append(n.Args, saltArgs(c, saltRig, i)...)
-		}
-		return c.WriteConfig()
-	}}
+	sweep := crash.Sweep{
+		Dir:    dir,
+		Seed:   1,
+		Length: len(launchCrashPoints),
+		Side:   1,
+		Pace:   3,
+		Log:    t.Output(),
+		Prepare: func(c *rig.Cluster) error {
+			c.Salt = true
+			for i, n := range c.Nodes {
+				n.Args = append(n.Args, saltArgs(c, saltRig, i)...)
+			}
+			return c.WriteConfig()
+		},
+	}
 	for _, point := range launchCrashPoints {
 		crashCase, err := crash.ParseCase(point + ":3")
 		if err != nil {
@@ -90,16 +99,25 @@ func TestMinionRestartedBetweenPublishes(t *testing.T) {
 			return nil
 		}))
 	}
-	env.must(os.WriteFile(pathOf("slow.sh"), fmt.Appendf(nil, slowWrapperScript, env.cluster.Dir, env.cluster.Bin.Wrapper), 0o755))
+	env.must(os.WriteFile(pathOf("slow.sh"),
+		fmt.Appendf(nil, slowWrapperScript, env.cluster.Dir, env.cluster.Bin.Wrapper), 0o755))
 	env.writeJobs("slow", map[string]map[string]any{
-		"slow": {"command": "echo $$ >> " + pathOf("ran"), "targets": "m1", "target_type": "list", "cwd": "/", "user": "root", "wrapper_path": pathOf("slow.sh")},
+		"slow": {
+			"command":      "echo $$ >> " + pathOf("ran"),
+			"targets":      "m1",
+			"target_type":  "list",
+			"cwd":          "/",
+			"user":         "root",
+			"wrapper_path": pathOf("slow.sh"),
+		},
 	})
 	run := env.startRun("slow")
 	waitForLines("wrappers", 1)
 	env.must(env.salt.Kill("mn01"))
 	env.must(env.salt.Start("mn01"))
 	waitForLines("wrappers", 2)
-	if target := env.waitForState(run, "m1", "ok", "failed", "not-started", "unreachable", "lost"); target.State != "ok" {
+	if target := env.waitForState(run, "m1", "ok", "failed", "not-started", "unreachable",
+		"lost"); target.State != "ok" {
 		t.Errorf("by the second wrapper: %+v", target)
 	}
 	env.must(os.WriteFile(pathOf("go"), nil, 0o644))

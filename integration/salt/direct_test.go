@@ -62,7 +62,8 @@ limited:
 func TestDirectRunsWithoutWrapper(t *testing.T) {
 	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, Bytes: 100}})
 	logFile := filepath.Join(env.cluster.Dir, "alone.txt")
-	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "alone.yaml"), fmt.Appendf(nil, directJobsConfig, logFile), 0o644))
+	env.must(os.WriteFile(filepath.Join(env.cluster.Dir, "config", "alone.yaml"),
+		fmt.Appendf(nil, directJobsConfig, logFile), 0o644))
 	env.must(rig.WaitFor(env.ctx, 30*time.Second, "the jobs to be active", func() error {
 		var j struct{ Name string }
 		return env.cluster.Get(env.ctx, "/jobs/limited", &j)
@@ -73,7 +74,8 @@ func TestDirectRunsWithoutWrapper(t *testing.T) {
 	env.must(env.killAndRestart(env.leader(), 2*time.Second))
 	env.assertRunResult(runID, "failed", numMinions, func(target rig.Target) bool {
 		const output = "out of alone\nerr" // Salt strips the trailing newline
-		return target.State == "failed" && target.Code != nil && *target.Code == 3 && !target.Presumed && target.Stored == len(output)
+		return target.State == "failed" && target.Code != nil && *target.Code == 3 && !target.Presumed &&
+			target.Stored == len(output)
 	})
 	env.assertExecutionCounts(logFile, runID, numMinions, numMinions)
 

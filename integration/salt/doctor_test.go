@@ -25,20 +25,26 @@ import (
 // This test sets up the problems that Salt administrators meet most often, and checks that spctl doctor reports the
 // cause and the fix for each.
 func TestDoctorDiagnosesCommonProblems(t *testing.T) {
-	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 5, o.IDs[:5] })
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}},
+		func(o *saltrig.Options) { o.Minions, o.IDs = 5, o.IDs[:5] })
 	env.must(env.salt.Stop("mn02"))
 	env.replaceMinionKey(2)
 	for _, master := range env.salt.Masters {
 		pendingDir := filepath.Join(master.PKI, "minions_pre")
-		env.must(errors.Join(os.MkdirAll(pendingDir, 0o700), os.Rename(filepath.Join(master.PKI, "minions", "m4"), filepath.Join(pendingDir, "m4"))))
+		env.must(errors.Join(os.MkdirAll(pendingDir, 0o700),
+			os.Rename(filepath.Join(master.PKI, "minions", "m4"), filepath.Join(pendingDir, "m4"))))
 		env.must(master.Forget("m5"))
 	}
 	findings := env.runDoctor("m1", "m2", "m3", "m4", "m5", "ghost")
 	env.assertFindings(findings, "m1", "")
-	env.assertFindings(findings, "m2", "fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
-	env.assertFindings(findings, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ", "salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
-	env.assertFindings(findings, "m4", "fail key: no master has accepted a key of minion m4; one waits on ", "accept it: salt-key -a 'm4'")
-	env.assertFindings(findings, "m5", "warn data: its grains and pillar are not cached on ", "salt 'm5' saltutil.refresh_pillar")
+	env.assertFindings(findings, "m2",
+		"fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
+	env.assertFindings(findings, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ",
+		"salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
+	env.assertFindings(findings, "m4", "fail key: no master has accepted a key of minion m4; one waits on ",
+		"accept it: salt-key -a 'm4'")
+	env.assertFindings(findings, "m5", "warn data: its grains and pillar are not cached on ",
+		"salt 'm5' saltutil.refresh_pillar")
 	env.assertFindings(findings, "ghost", "fail key: no master has accepted a key of minion ghost: is the id right?")
 	env.assertFindings(findings, "", "which other hosts can't reach: give the nodes addresses that machines reach")
 	fleetFindings := env.runDoctor("--all")
@@ -67,7 +73,8 @@ func (e *testEnv) checkBrokenWrappers() {
 	binary, err := os.ReadFile(e.cluster.Bin.Wrapper)
 	e.must(err)
 	binary[18] ^= 0xff // corrupt the architecture field of the ELF header
-	e.must(errors.Join(os.MkdirAll(wrapperPath("folder"), 0o755), os.WriteFile(wrapperPath("mode"), binary, 0o644), os.WriteFile(wrapperPath("foreign"), binary, 0o755),
+	e.must(errors.Join(os.MkdirAll(wrapperPath("folder"), 0o755), os.WriteFile(wrapperPath("mode"), binary, 0o644),
+		os.WriteFile(wrapperPath("foreign"), binary, 0o755),
 		os.WriteFile(wrapperPath("older"), []byte("#!/bin/sh\necho 'usage: sp_wrapper' >&2\nexit 2\n"), 0o755)))
 	silentListener, err := net.Listen("tcp", "127.28.28.28:8889") // never responds to a connection
 	e.must(err)
@@ -83,7 +90,14 @@ func (e *testEnv) checkBrokenWrappers() {
 	} {
 		jobs := map[string]map[string]any{}
 		for i := range 3 { // so that most jobs use this wrapper
-			job := map[string]any{"command": "true", "targets": "m1", "target_type": "list", "cwd": "/", "user": "root", "wrapper_path": wrapperPath(name)}
+			job := map[string]any{
+				"command":      "true",
+				"targets":      "m1",
+				"target_type":  "list",
+				"cwd":          "/",
+				"user":         "root",
+				"wrapper_path": wrapperPath(name),
+			}
 			if name == "port" {
 				job["wrapper_path"], job["saltpeter_server_host"] = e.cluster.Bin.Wrapper, "127.28.28.28"
 			}
@@ -115,7 +129,9 @@ func (e *testEnv) replaceMinionKey(i int) {
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
 	e.must(err)
 	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	for name, text := range map[string][]byte{"minion.pem": private, "minion.pub": pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public})} {
+	for name, text := range map[string][]byte{
+		"minion.pem": private, "minion.pub": pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}),
+	} {
 		name = filepath.Join(minion.PKI, name)
 		e.must(errors.Join(os.Remove(name), os.WriteFile(name, text, 0o400)))
 	}
@@ -137,7 +153,8 @@ func (e *testEnv) runDoctor(args ...string) map[string]string {
 	cmd := exec.CommandContext(e.ctx, e.cluster.Bin.CLI, append([]string{"doctor", "-o", "json"}, args...)...)
 	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+e.cluster.Nodes[2].Addr+":8888")
 	out, err := cmd.Output()
-	if exitErr, isExitErr := errors.AsType[*exec.ExitError](err); err != nil && (!isExitErr || exitErr.ExitCode() != 1) {
+	if exitErr, isExitErr := errors.AsType[*exec.ExitError](err); err != nil &&
+		(!isExitErr || exitErr.ExitCode() != 1) {
 		e.t.Fatalf("spctl doctor %q: %v: %s", args, err, out)
 	}
 	var health struct {

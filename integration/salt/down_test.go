@@ -61,7 +61,8 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 	}
 	e.writeJobs("down", map[string]map[string]any{job: {
 		"schedule": scheduleAt(tick), "targets": "m*", "target_type": "glob", "cwd": "/", "user": "root",
-		"command": fmt.Sprintf("exec %s %s 100 %g 0", e.cluster.Bin.TestCommand, e.cluster.ExecutionLogDir(), commandSeconds),
+		"command": fmt.Sprintf("exec %s %s 100 %g 0",
+			e.cluster.Bin.TestCommand, e.cluster.ExecutionLogDir(), commandSeconds),
 	}})
 	run := e.waitForRuns(name, 1, time.Until(tick)+90*time.Second)[0]
 	executions, err := rig.ReadExecutions(e.cluster.ExecutionLogDir())
@@ -74,7 +75,8 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 			wantExecutions, wantCode = 0, 255
 		}
 		if len(executed) != wantExecutions || target.Code == nil || *target.Code != wantCode {
-			e.t.Errorf("%s on %s: executed %d times, wanted %d; state %+v, wanted code %d", run.ID, target.Machine, len(executed), wantExecutions, target.Target, wantCode)
+			e.t.Errorf("%s on %s: executed %d times, wanted %d; state %+v, wanted code %d",
+				run.ID, target.Machine, len(executed), wantExecutions, target.Target, wantCode)
 			continue
 		}
 		for _, execution := range executed {
@@ -88,10 +90,12 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 		}
 	}
 	if len(run.Machines) != numMinions || run.State != wantState || lastEnd.IsZero() {
-		e.t.Fatalf("%s is %s with %d machines, the last command ended at %s", run.ID, run.State, len(run.Machines), lastEnd)
+		e.t.Fatalf("%s is %s with %d machines, the last command ended at %s",
+			run.ID, run.State, len(run.Machines), lastEnd)
 	}
 	delay, endDelay := lastStart.Sub(tick), run.Ended.Sub(lastEnd)
-	e.t.Logf("last start %.2f s after the tick, the run's end %.2f s after the slowest command's (at most %s)", delay.Seconds(), endDelay.Seconds(), maxRunEndDelay)
+	e.t.Logf("last start %.2f s after the tick, the run's end %.2f s after the slowest command's (at most %s)",
+		delay.Seconds(), endDelay.Seconds(), maxRunEndDelay)
 	if endDelay < 0 || endDelay > maxRunEndDelay {
 		e.t.Errorf("%s ended %s after its slowest command", run.ID, endDelay)
 	}

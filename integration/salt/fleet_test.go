@@ -31,7 +31,9 @@ func TestFollowTwoHundredMachines(t *testing.T) {
 	buses := []*busRecorder{recordBus(t, env.salt, env.salt.Masters[0]), recordBus(t, env.salt, env.salt.Masters[1])}
 	// Simulated machines don't answer pings, and a busy host needs a long time to start them all.
 	env.setSilenceToPing("10m")
-	env.writeJobs("fleet", map[string]map[string]any{"fleet": {"command": fleetCommand, "targets": "*", "target_type": "glob", "cwd": "/", "user": "root"}})
+	env.writeJobs("fleet", map[string]map[string]any{
+		"fleet": {"command": fleetCommand, "targets": "*", "target_type": "glob", "cwd": "/", "user": "root"},
+	})
 
 	follower := env.startAndFollow("fleet")
 	launch := waitForJobLaunch(env, buses, "fleet")
@@ -75,7 +77,10 @@ func (e *testEnv) acceptSimulatedMachines() {
 // startSimulatedWrapper starts the wrapper of simulated machine number i for launch.
 func (e *testEnv) startSimulatedWrapper(launch publishedLaunch, i int) {
 	e.t.Helper()
-	args := []string{"launch", "--state", filepath.Join(e.cluster.Dir, "machines", simulatedMachineName(i)), "--machine", simulatedMachineName(i)}
+	args := []string{
+		"launch", "--state", filepath.Join(e.cluster.Dir, "machines", simulatedMachineName(i)), "--machine",
+		simulatedMachineName(i),
+	}
 	for _, flag := range []string{"--id", "--cluster", "--urls", "--token", "--pin", "--window"} {
 		args = append(args, flag, launch.flagValue(e.t, flag))
 	}

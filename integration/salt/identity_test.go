@@ -39,10 +39,17 @@ type pendingLaunch struct {
 // newPendingLaunch pauses the minion m1 and publishes a launch for it. The minion stays paused until resumeAndVerify.
 func newPendingLaunch(t *testing.T) *pendingLaunch {
 	t.Helper()
-	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}},
+		func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
 	pending := &pendingLaunch{testEnv: env, executionLog: filepath.Join(env.cluster.Dir, "ran")}
 	env.writeJobs("coveted", map[string]map[string]any{
-		"coveted": {"command": "echo $PPID >> " + pending.executionLog, "targets": "m1", "target_type": "list", "cwd": "/", "user": "root"},
+		"coveted": {
+			"command":     "echo $PPID >> " + pending.executionLog,
+			"targets":     "m1",
+			"target_type": "list",
+			"cwd":         "/",
+			"user":        "root",
+		},
 	})
 	bus := recordBus(t, env.salt, env.salt.Masters[0])
 	secondBus := recordBus(t, env.salt, env.salt.Masters[1])
@@ -68,7 +75,8 @@ func (p *pendingLaunch) resumeAndVerify() {
 		p.t.Error("the command ran for one that may not run it")
 	}
 	p.must(p.salt.Resume("mn01"))
-	if target := p.waitForState(p.runID, "m1", "ok", "failed", "not-started", "unreachable", "lost"); target.State != "ok" || target.Text != "" || target.TwoHosts {
+	if target := p.waitForState(p.runID, "m1", "ok", "failed", "not-started", "unreachable",
+		"lost"); target.State != "ok" || target.Text != "" || target.TwoHosts {
 		p.t.Errorf("the minion's own wrapper: %+v", target)
 	}
 	if text, err := os.ReadFile(p.executionLog); err != nil || strings.Count(string(text), "\n") != 1 {
@@ -185,7 +193,8 @@ func (p *pendingLaunch) connect(url string) *wrapperConn {
 		return conn, err
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialTLSContext: dial}}
-	c.ws, _, err = websocket.Dial(p.ctx, url+wire.Path, &websocket.DialOptions{HTTPClient: client}) //nolint:bodyclose // the library's
+	c.ws, _, err = websocket.Dial(p.ctx, url+wire.Path,
+		&websocket.DialOptions{HTTPClient: client}) //nolint:bodyclose // the library's
 	p.must(err)
 	p.t.Cleanup(func() { c.ws.CloseNow() }) //nolint:errcheck // may be closed
 	c.ws.SetReadLimit(wire.MaxToWrapper)
@@ -208,10 +217,16 @@ func (p *pendingLaunch) newHello(c *wrapperConn) *wire.Message {
 	p.must(err)
 	nonce := sha256.Sum256([]byte("a secret"))
 	hello := &wire.Message{
-		Type: wire.TypeHello, Version: wire.Version, Launch: p.ID, Machine: "m1", BootID: strings.TrimSpace(string(bootID)),
-		Token: p.flagValue(p.t, "--token"), Nonce: nonce[:],
+		Type:    wire.TypeHello,
+		Version: wire.Version,
+		Launch:  p.ID,
+		Machine: "m1",
+		BootID:  strings.TrimSpace(string(bootID)),
+		Token:   p.flagValue(p.t, "--token"),
+		Nonce:   nonce[:],
 	}
-	hello.Proof = p.mustProve(key, wire.Transcript(p.flagValue(p.t, "--cluster"), hello.Launch, hello.Machine, hello.Nonce, c.challenge.Challenge, c.exporter))
+	hello.Proof = p.mustProve(key, wire.Transcript(p.flagValue(p.t, "--cluster"), hello.Launch, hello.Machine,
+		hello.Nonce, c.challenge.Challenge, c.exporter))
 	return hello
 }
 

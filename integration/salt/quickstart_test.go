@@ -56,7 +56,8 @@ func TestQuickstart(t *testing.T) {
 	}
 	dir := os.Getenv("QUICKSTART_HOST")
 	if dir == "" {
-		cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", os.Args[0], "-test.run", "^TestQuickstart$", "-test.v", "-test.timeout", "15m")
+		cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", os.Args[0], "-test.run",
+			"^TestQuickstart$", "-test.v", "-test.timeout", "15m")
 		// The parent process creates the host's directory, because the child can't remove it while it is a mount point.
 		cmd.Env = append(os.Environ(), "QUICKSTART_PACKAGES="+buildPackages(t), "QUICKSTART_HOST="+t.TempDir())
 		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
@@ -69,7 +70,9 @@ func TestQuickstart(t *testing.T) {
 	if out, err := exec.Command("bash", "-c", isolateHostScript, "ownHost", dir).CombinedOutput(); err != nil {
 		t.Fatalf("make a host: %v: %s", err, out)
 	}
-	saltRig := saltrig.Start(t, saltrig.Options{Masters: 1, Minions: 3, IDs: []string{"web-1", "web-2", "db-1"}, States: "/srv/salt"})
+	saltRig := saltrig.Start(t, saltrig.Options{
+		Masters: 1, Minions: 3, IDs: []string{"web-1", "web-2", "db-1"}, States: "/srv/salt",
+	})
 	if out, err := exec.Command("mount", "--bind", saltRig.Masters[0].Conf, "/etc/salt").CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -83,7 +86,8 @@ func TestQuickstart(t *testing.T) {
 		text  string
 		times int
 	}{
-		{"hello from web-1", 1}, {"hello from web-2", 1}, {"hello from db-1", 1}, // printed by spctl logs, and while following the run
+		// printed by spctl logs, and while following the run
+		{"hello from web-1", 1}, {"hello from web-2", 1}, {"hello from db-1", 1},
 		{"disk of ", 2}, {"ok     wrapper", 2}, {"ok     gateway", 2},
 	} {
 		if n := strings.Count(transcript, want.text); n < want.times {
@@ -160,11 +164,13 @@ func stopNodes(t *testing.T) {
 	for _, procDir := range procDirs {
 		netNS, _ := os.Readlink(procDir + "/ns/net") // the process may have exited
 		comm, _ := os.ReadFile(procDir + "/comm")
-		if pid, err := strconv.Atoi(filepath.Base(procDir)); err == nil && netNS == testNetNS && string(comm) == "saltpeter\n" {
+		if pid, err := strconv.Atoi(filepath.Base(procDir)); err == nil && netNS == testNetNS &&
+			string(comm) == "saltpeter\n" {
 			if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 				t.Error(err)
 			}
-			for deadline := time.Now().Add(20 * time.Second); syscall.Kill(pid, 0) == nil && !hasExited(procDir); time.Sleep(50 * time.Millisecond) {
+			for deadline := time.Now().Add(20 * time.Second); syscall.Kill(pid, 0) == nil &&
+				!hasExited(procDir); time.Sleep(50 * time.Millisecond) {
 				if time.Now().After(deadline) {
 					t.Errorf("node %d does not end", pid)
 					break

@@ -20,7 +20,8 @@ import (
 // setStandbyWrappers turns the waiting_wrappers setting on or off.
 func (e *testEnv) setStandbyWrappers(enabled bool) {
 	e.t.Helper()
-	e.must(os.WriteFile(filepath.Join(e.cluster.Dir, "config", "waiting.yaml"), fmt.Appendf(nil, "saltpeter_config: {waiting_wrappers: %t}\n", enabled), 0o600))
+	e.must(os.WriteFile(filepath.Join(e.cluster.Dir, "config", "waiting.yaml"),
+		fmt.Appendf(nil, "saltpeter_config: {waiting_wrappers: %t}\n", enabled), 0o600))
 }
 
 // This test runs standby wrappers on real minions while the leader is killed and all masters are down. The outage lasts
@@ -43,7 +44,8 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 	})
 	env.setStandbyWrappers(true)
 	env.runPhase("all well", 45*time.Second, nil)
-	env.runPhase("the leader is killed", 20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("the leader is killed",
+		20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
 	env.must(env.salt.Kill("m1", "m2"))
 	outageStart := time.Now()
 	t.Log("all masters are away")
@@ -53,7 +55,9 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 	outageEnd := time.Now()
 	env.must(env.salt.Start("m1", "m2"))
 	env.runPhase("they are back", 30*time.Second, nil)
-	for job, interval := range map[string]time.Duration{"steady": 2 * time.Second, "all": 15 * time.Second, "grain": 15 * time.Second} {
+	for job, interval := range map[string]time.Duration{
+		"steady": 2 * time.Second, "all": 15 * time.Second, "grain": 15 * time.Second,
+	} {
 		runs, err := rig.List[rig.Run](env.ctx, env.cluster, "/jobs/"+job+"/runs")
 		env.must(err)
 		ticks := 0
@@ -94,11 +98,16 @@ func TestSecondToCommandLatency(t *testing.T) {
 	env := newTestEnv(t, nil)
 	file := filepath.Join(env.cluster.Dir, "seconds")
 	env.writeJobs("second", map[string]map[string]any{"second": {
-		"schedule": "* * * * * *", "command": "date +%s.%N >> " + file, "targets": "m1", "target_type": "glob", "allow_overlap": "i know what i am doing!",
+		"schedule":      "* * * * * *",
+		"command":       "date +%s.%N >> " + file,
+		"targets":       "m1",
+		"target_type":   "glob",
+		"allow_overlap": "i know what i am doing!",
 	}})
 	latencies := map[string][]float64{}
 	for range 3 {
-		cmd := exec.CommandContext(env.ctx, env.salt.Python, "-c", localClientLatencyScript, filepath.Join(env.salt.Masters[0].Conf, "master"), "m1", "10")
+		cmd := exec.CommandContext(env.ctx, env.salt.Python, "-c", localClientLatencyScript,
+			filepath.Join(env.salt.Masters[0].Conf, "master"), "m1", "10")
 		out, err := cmd.Output()
 		env.must(err)
 		var samples []float64
@@ -122,7 +131,8 @@ func TestSecondToCommandLatency(t *testing.T) {
 	}
 	for name, samples := range latencies {
 		slices.Sort(samples)
-		t.Logf("%s: %d starts, p50 %.1f ms, p99 %.1f ms", name, len(samples), 1000*samples[len(samples)/2], 1000*samples[len(samples)*99/100])
+		t.Logf("%s: %d starts, p50 %.1f ms, p99 %.1f ms",
+			name, len(samples), 1000*samples[len(samples)/2], 1000*samples[len(samples)*99/100])
 	}
 	env.must(env.cluster.StopAll())
 }

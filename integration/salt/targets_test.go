@@ -110,7 +110,8 @@ func TestTargetSelection(t *testing.T) {
 		}
 	}
 
-	cmd := exec.CommandContext(env.ctx, env.cluster.Bin.CLI, "config", "check", "--online", filepath.Join(env.cluster.Dir, "config"))
+	cmd := exec.CommandContext(env.ctx, env.cluster.Bin.CLI, "config", "check", "--online",
+		filepath.Join(env.cluster.Dir, "config"))
 	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+env.cluster.Nodes[2].Addr+":8888")
 	output, err := cmd.CombinedOutput()
 	t.Logf("spctl config check --online: %v\n%s", err, output)

@@ -27,12 +27,22 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 	}
 	executionLog, jobs := filepath.Join(env.cluster.Dir, "ran"), map[string]map[string]any{}
 	for targetType, targets := range map[string]string{
-		"grain": "role:db", "grain_pcre": "role:d.$", "pillar": "tier:back", "pillar_pcre": "tier:b.*k", "compound": "G@role:db and m*", "nodegroup": "db",
+		"grain":       "role:db",
+		"grain_pcre":  "role:d.$",
+		"pillar":      "tier:back",
+		"pillar_pcre": "tier:b.*k",
+		"compound":    "G@role:db and m*",
+		"nodegroup":   "db",
 	} {
 		for _, useWrapper := range []bool{true, false} {
 			name := fmt.Sprintf("%s-%v", targetType, useWrapper)
 			jobs[name] = map[string]any{
-				"command": "echo '" + name + " {{ 1 }}' >> " + executionLog, "targets": targets, "target_type": targetType, "use_wrapper": useWrapper, "cwd": "/", "user": "root",
+				"command":     "echo '" + name + " {{ 1 }}' >> " + executionLog,
+				"targets":     targets,
+				"target_type": targetType,
+				"use_wrapper": useWrapper,
+				"cwd":         "/",
+				"user":        "root",
 			}
 		}
 	}
@@ -42,7 +52,8 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		runs[name] = env.startRun(name)
 	}
 	for name, run := range runs {
-		if target := env.waitForState(run, "m2", "ok", "failed", "lost", "not-started", "unreachable", "unmatched"); target.State != "ok" {
+		if target := env.waitForState(run, "m2", "ok", "failed", "lost", "not-started", "unreachable",
+			"unmatched"); target.State != "ok" {
 			t.Errorf("%s on m2: %+v", name, target)
 		}
 		want := "unmatched"
@@ -53,7 +64,9 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		case "nodegroup-false":
 			want = "lost"
 		}
-		if target := env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched"); target.State != want || (!strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")) {
+		if target := env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable",
+			"unmatched"); target.State != want ||
+			(!strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")) {
 			t.Errorf("%s on m1: %+v", name, target)
 		}
 	}

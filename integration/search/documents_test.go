@@ -67,7 +67,9 @@ type skipSeries struct {
 
 // expectedDocuments derives the expected documents from the cluster's history. It returns the number of documents for
 // each key and, where it is known, their return code and output as one string.
-func expectedDocuments(ctx context.Context, c *rig.Cluster, jobs []string) (wantCount map[documentKey]int, wantText map[documentKey]string, err error) {
+func expectedDocuments(
+	ctx context.Context, c *rig.Cluster, jobs []string,
+) (wantCount map[documentKey]int, wantText map[documentKey]string, err error) {
 	wantCount, wantText = map[documentKey]int{}, map[documentKey]string{}
 	runs, err := rig.List[rig.Run](ctx, c, "/runs")
 	if err != nil {
@@ -96,7 +98,8 @@ func expectedDocuments(ctx context.Context, c *rig.Cluster, jobs []string) (want
 		if run.State == "no-targets" {
 			wantCount[documentKey{"no_machines", run.ID, ""}] = 1
 		}
-		wantText[documentKey{"end", run.ID, ""}] = fmt.Sprintf("%d Completed: %d/%d targets successful", min(len(targets)-numOK, 1), numOK, len(targets))
+		wantText[documentKey{"end", run.ID, ""}] = fmt.Sprintf("%d Completed: %d/%d targets successful",
+			min(len(targets)-numOK, 1), numOK, len(targets))
 		if len(targets) == 0 {
 			wantText[documentKey{"end", run.ID, ""}] = "1 Completed: 0/0 targets successful"
 		}
@@ -117,7 +120,9 @@ func expectedDocuments(ctx context.Context, c *rig.Cluster, jobs []string) (want
 
 // compareDocuments returns a message for each document that is missing, duplicated, unexpected, in the wrong index or
 // has the wrong content.
-func compareDocuments(wantCount map[documentKey]int, wantText map[documentKey]string, got []document) (problems []string) {
+func compareDocuments(
+	wantCount map[documentKey]int, wantText map[documentKey]string, got []document,
+) (problems []string) {
 	gotCount := map[documentKey]int{}
 	for i := range got {
 		doc := &got[i]

@@ -20,7 +20,9 @@ var Servers = []string{"elasticsearch-7.17.29", "elasticsearch-8.19.5", "opensea
 
 // javaVersionRanges holds the oldest and newest Java version that each major server version runs on. A newest version
 // of 0 means that there is no upper limit.
-var javaVersionRanges = map[string][2]int{"elasticsearch-7": {11, 23}, "elasticsearch-8": {17, 0}, "opensearch-2": {11, 23}, "opensearch-3": {21, 0}}
+var javaVersionRanges = map[string][2]int{
+	"elasticsearch-7": {11, 23}, "elasticsearch-8": {17, 0}, "opensearch-2": {11, 23}, "opensearch-3": {21, 0},
+}
 
 // productName returns "elasticsearch" or "opensearch" for a server name such as "opensearch-3.4.0".
 func productName(name string) string {
@@ -67,13 +69,15 @@ func findJava(minVersion, maxVersion int) (string, error) {
 		text, err := os.ReadFile(filepath.Join(home, "release"))
 		if match := javaVersionPattern.FindSubmatch(text); err == nil && match != nil {
 			version, _ := strconv.Atoi(string(match[1])) //nolint:errcheck // digits
-			if version >= minVersion && (maxVersion == 0 || version <= maxVersion) && (bestHome == "" || version < bestVersion) {
+			if version >= minVersion && (maxVersion == 0 || version <= maxVersion) &&
+				(bestHome == "" || version < bestVersion) {
 				bestHome, bestVersion = home, version
 			}
 		}
 	}
 	if bestHome == "" {
-		return "", fmt.Errorf("no Java from version %d to %d: set JAVA_HOME to one, or install it below /usr/lib/jvm", minVersion, maxVersion)
+		return "", fmt.Errorf("no Java from version %d to %d: set JAVA_HOME to one, or install it below /usr/lib/jvm",
+			minVersion, maxVersion)
 	}
 	return bestHome, nil
 }
@@ -98,7 +102,8 @@ func install(ctx context.Context, name string) (home string, err error) {
 	product := productName(name)
 	version := strings.TrimPrefix(name, productName(name)+"-")
 	artifact := fmt.Sprintf("org.%s.distribution.integ-test-zip:%s:%s:zip", product, product, version)
-	download := exec.CommandContext(ctx, "mvn", "-q", "-B", "dependency:copy", "-Dmdep.useBaseVersion=true", "-DoutputDirectory="+tmp, "-Dartifact="+artifact)
+	download := exec.CommandContext(ctx, "mvn", "-q", "-B", "dependency:copy", "-Dmdep.useBaseVersion=true",
+		"-DoutputDirectory="+tmp, "-Dartifact="+artifact)
 	download.Dir = tmp
 	if out, err := download.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("get %s: %w\n%s", artifact, err, out)

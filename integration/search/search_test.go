@@ -110,7 +110,8 @@ func newTestEnv(t *testing.T, bin rig.Binaries, serverName string) *testEnv {
 		t.Fatal(err)
 	}
 	env.logf("%s serves", serverName)
-	if env.cluster, err = rig.NewCluster(filepath.Join(dir, "cluster"), bin, 3, nil, fmt.Sprintf("  %s: %s\n", productName(serverName), env.proxy.URL)); err != nil {
+	if env.cluster, err = rig.NewCluster(filepath.Join(dir, "cluster"), bin, 3, nil,
+		fmt.Sprintf("  %s: %s\n", productName(serverName), env.proxy.URL)); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range env.cluster.Nodes {
@@ -165,7 +166,9 @@ func (e *testEnv) runWithFaults(runs int) {
 		{"the leader is killed", e.killLeader},
 		{"the server hangs for a minute, and another leader is killed", e.pauseServer},
 		{"429", func(ctx context.Context) error { return e.enableFault(ctx, &e.proxy.rejectRequests, 8*time.Second) }},
-		{"answers are lost", func(ctx context.Context) error { return e.enableFault(ctx, &e.proxy.dropResponses, 8*time.Second) }},
+		{"answers are lost", func(ctx context.Context) error {
+			return e.enableFault(ctx, &e.proxy.dropResponses, 8*time.Second)
+		}},
 		{"the index is closed", e.closeIndex},
 		{"the disk is full, and another leader killed", e.fillDisk},
 		{"the server is killed", e.restartServer},
@@ -218,7 +221,8 @@ func (e *testEnv) caughtUpCheck(ctx context.Context) func() error {
 		if err := e.cluster.Get(ctx, "/status", &status); err != nil {
 			return err
 		}
-		if len(status.Readers) != 1 || status.Readers[0].Behind+status.Readers[0].Refused+status.Readers[0].Dropped > 0 {
+		if len(status.Readers) != 1 ||
+			status.Readers[0].Behind+status.Readers[0].Refused+status.Readers[0].Dropped > 0 {
 			return fmt.Errorf("%+v", status.Readers)
 		}
 		return nil

@@ -16,8 +16,11 @@ func newAPIClient(t *testing.T, rig *saltrig.Rig) *saltclient.API {
 	t.Helper()
 	credentials := rig.Credentials[0]
 	client := saltclient.NewAPI(saltclient.APIOptions{
-		URL: rig.Masters[0].API, EAuth: credentials.EAuth, User: credentials.Username, Password: func() (string, error) { return credentials.Password, nil },
-		Limit: 20 * time.Second, // the same as the contract suite's timeout
+		URL:      rig.Masters[0].API,
+		EAuth:    credentials.EAuth,
+		User:     credentials.Username,
+		Password: func() (string, error) { return credentials.Password, nil },
+		Limit:    20 * time.Second, // the same as the contract suite's timeout
 	})
 	t.Cleanup(client.Close)
 	return client
@@ -29,5 +32,7 @@ func TestAPIContract(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := newAPIClient(t, rig)
-	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) { check(t, newSubject(rig, client)) })
+	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) {
+		check(t, newSubject(rig, client))
+	})
 }

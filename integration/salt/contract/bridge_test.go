@@ -30,7 +30,10 @@ const unusualMinionID = "Büro 1,'x'$(y)"
 func startBridge(t *testing.T, rig *saltrig.Rig) *saltclient.Bridge {
 	t.Helper()
 	bridge := saltclient.NewBridge(saltclient.BridgeOptions{
-		Name: "m1", Python: rig.Python, Config: rig.Masters[0].Conf, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Name:   "m1",
+		Python: rig.Python,
+		Config: rig.Masters[0].Conf,
+		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error)
@@ -81,12 +84,17 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 			{Expression: expression("pillar_pcre", "tier:b.*k"), Minions: everyNthID(1, 2)},
 			{Expression: expression("nodegroup", "web"), Minions: everyNthID(0, 2)},
 			{Expression: expression("ipcidr", "127.0.0.0/8"), Minions: ids},
-			{Expression: expression("compound", "G@role:db and not mn02 or I@tier:front and P@n:[3]"), Minions: []string{"mn03", "mn04"}},
+			{
+				Expression: expression("compound", "G@role:db and not mn02 or I@tier:front and P@n:[3]"),
+				Minions:    []string{"mn03", "mn04"},
+			},
 			{Expression: expression("compound", "N@web and mn*"), Minions: everyNthID(2, 2)},
 		},
 		Wrong: []saltclient.Expression{
-			expression("nodegroup", "nope"), expression("compound", "( and"), expression("compound", "mn02 and"), expression("compound", "N@nope"),
-			expression("range", "%x"), expression("pcre", "mn("), expression("pillar_exact", "tier:front"), expression("ipcidr", "nonsense"),
+			expression("nodegroup", "nope"), expression("compound", "( and"), expression("compound", "mn02 and"),
+			expression("compound", "N@nope"),
+			expression("range", "%x"), expression("pcre", "mn("), expression("pillar_exact", "tier:front"),
+			expression("ipcidr", "nonsense"),
 		},
 		Count: func(id saltpeter.LaunchID) (string, map[string]any) {
 			return runAll(fmt.Sprintf("echo ran >> {{ opts['root_dir'] }}/ran-%s", id))
@@ -107,7 +115,9 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 		Refused: func() (string, map[string]any) {
 			return "cmd.run_all", map[string]any{"cmd": "id", "runas": "nosuchuser"}
 		},
-		Faults: []salttest.SubjectFault{newFault("stopped", rig.Pause, rig.Resume), newFault("killed", rig.Kill, rig.Start)},
+		Faults: []salttest.SubjectFault{
+			newFault("stopped", rig.Pause, rig.Resume), newFault("killed", rig.Kill, rig.Start),
+		},
 	}
 }
 
@@ -117,7 +127,9 @@ func TestBridgeContract(t *testing.T) {
 		t.Fatal(err)
 	}
 	bridge := startBridge(t, rig)
-	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) { check(t, newSubject(rig, bridge)) })
+	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) {
+		check(t, newSubject(rig, bridge))
+	})
 }
 
 // This test covers what the contract suite does not, such as a failure of the bridge process itself.
@@ -137,7 +149,9 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	const resolves, publishes, concurrency = 200, 200, 8
 	start := time.Now()
 	for range resolves {
-		if _, err := bridge.Resolve(ctx, saltclient.Expression{Type: "compound", Text: []string{"G@role:web and not mn01"}}); err != nil {
+		if _, err := bridge.Resolve(ctx, saltclient.Expression{
+			Type: "compound", Text: []string{"G@role:web and not mn01"},
+		}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -159,7 +173,8 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	}
 	wg.Wait()
 	rate := publishes / time.Since(start).Seconds()
-	t.Logf("a compound is resolved in %s; %.0f publishes/s, %d side by side", perResolve.Round(10*time.Microsecond), rate, concurrency)
+	t.Logf("a compound is resolved in %s; %.0f publishes/s, %d side by side",
+		perResolve.Round(10*time.Microsecond), rate, concurrency)
 	if rate < 20 { // measured: 45 to 146 per second, depending on the host's load
 		t.Errorf("only %.0f publishes/s", rate)
 	}
@@ -191,9 +206,13 @@ func TestBridgeMatchesThousands(t *testing.T) {
 	for i, limit := range []time.Duration{20 * time.Second, 10 * time.Second} {
 		start := time.Now()
 		var wg sync.WaitGroup
-		for _, condition := range []string{"I@tier:front", "G@os_family:*", "G@kernel:Linux", "P@n:1$", "S@127.0.0.0/8"} {
+		for _, condition := range []string{
+			"I@tier:front", "G@os_family:*", "G@kernel:Linux", "P@n:1$", "S@127.0.0.0/8",
+		} {
 			wg.Go(func() {
-				got, err := bridge.Resolve(t.Context(), saltclient.Expression{Type: "compound", Text: []string{"G@role:web and " + condition}})
+				got, err := bridge.Resolve(t.Context(), saltclient.Expression{
+					Type: "compound", Text: []string{"G@role:web and " + condition},
+				})
 				if err != nil || len(got.Minions) != len(ids)+1 {
 					t.Errorf("%s: %d, %v", condition, len(got.Minions), err)
 				}
@@ -234,8 +253,13 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		id := saltpeter.LaunchIDAt(time.Now())
-		publication := &saltclient.Publication{ID: id, Function: "cmd.run_all", Kwargs: map[string]any{"cmd": "sleep 1; echo done"}, Output: 100,
-			Target: saltclient.Expression{Type: "list", Text: rig.IDs()}}
+		publication := &saltclient.Publication{
+			ID:       id,
+			Function: "cmd.run_all",
+			Kwargs:   map[string]any{"cmd": "sleep 1; echo done"},
+			Output:   100,
+			Target:   saltclient.Expression{Type: "list", Text: rig.IDs()},
+		}
 		if _, err := bridge.Publish(ctx, publication); err != nil {
 			t.Fatal(err)
 		}
@@ -260,7 +284,8 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 		// Returns that arrived while the bridge was down are read from the job cache.
 		for {
 			got, err := bridge.Returns(ctx, id, rig.IDs(), publication.Output)
-			if err == nil && len(got) == len(rig.IDs()) && !slices.ContainsFunc(got, func(ret saltclient.Return) bool { return ret.Stdout != "done" }) {
+			if err == nil && len(got) == len(rig.IDs()) &&
+				!slices.ContainsFunc(got, func(ret saltclient.Return) bool { return ret.Stdout != "done" }) {
 				break
 			}
 			if ctx.Err() != nil {
@@ -278,7 +303,8 @@ func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig)
 		t.Fatalf("before: %v", err)
 	}
 	dir := filepath.Join(rig.Masters[0].Conf, "master.d")
-	if err := errors.Join(os.MkdirAll(dir, 0o755), os.WriteFile(filepath.Join(dir, "groups.conf"), []byte("nodegroups:\n  new: mn02\n"), 0o644)); err != nil {
+	if err := errors.Join(os.MkdirAll(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "groups.conf"), []byte("nodegroups:\n  new: mn02\n"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
 	deadline := time.Now().Add(10 * time.Second)

@@ -35,7 +35,8 @@ func TestInstallAndLaunchOnFreshMinions(t *testing.T) {
 
 func (e *saltEnv) newPublication(t *testing.T, useModule bool) *saltclient.Publication {
 	t.Helper()
-	p, err := e.newStarter(useModule).Publication(&saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}, &saltpeter.Job{WrapperPath: e.wrapperPath}, time.Minute)
+	p, err := e.newStarter(useModule).Publication(&saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())},
+		&saltpeter.Job{WrapperPath: e.wrapperPath}, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,8 @@ func (e *saltEnv) testMissingFilesAreReported(t *testing.T) {
 			Retcode int    `json:"retcode"`
 			Stderr  string `json:"stderr"`
 		}
-		if err := json.Unmarshal(got.Ret, &ret); err != nil || ret.Retcode != 127 || !strings.Contains(ret.Stderr, "not at "+e.wrapperPath+": salt MINION state.apply saltpeter.wrapper") {
+		if err := json.Unmarshal(got.Ret, &ret); err != nil || ret.Retcode != 127 ||
+			!strings.Contains(ret.Stderr, "not at "+e.wrapperPath+": salt MINION state.apply saltpeter.wrapper") {
 			t.Errorf("%s without the wrapper: %v", id, got)
 		}
 	}
@@ -86,7 +88,8 @@ func (e *saltEnv) testStatesInstallWrapper(t *testing.T) {
 // and argument splitter. It replaces the shell with a program that prints its arguments.
 func (e *saltEnv) testRenderedArguments(t *testing.T) {
 	publication := e.newPublication(t, false)
-	publication.Kwargs["cmd"] = strings.Replace(publication.Kwargs["cmd"].(string), "/bin/sh -c", "/usr/bin/python3 -c 'import json, sys; json.dump(sys.argv[1:], sys.stdout)'", 1)
+	publication.Kwargs["cmd"] = strings.Replace(publication.Kwargs["cmd"].(string), "/bin/sh -c",
+		"/usr/bin/python3 -c 'import json, sys; json.dump(sys.argv[1:], sys.stdout)'", 1)
 	pkiDirs := map[string]string{}
 	for _, minion := range e.Minions {
 		pkiDirs[minion.ID] = minion.PKI
@@ -98,7 +101,9 @@ func (e *saltEnv) testRenderedArguments(t *testing.T) {
 			t.Fatalf("%s: %v", id, got)
 		}
 		flagValue := func(flag string) string { return argv[slices.Index(argv, flag)+1] }
-		if argv[1] != e.wrapperPath || flagValue("--machine") != id || flagValue("--key") != pkiDirs[id]+"/minion.pem" || !strings.HasSuffix(flagValue("--state"), "/sp_wrapper") || len(argv) != 23 {
+		if argv[1] != e.wrapperPath || flagValue("--machine") != id ||
+			flagValue("--key") != pkiDirs[id]+"/minion.pem" ||
+			!strings.HasSuffix(flagValue("--state"), "/sp_wrapper") || len(argv) != 23 {
 			t.Errorf("%s: %q", id, argv)
 		}
 	}
@@ -120,10 +125,14 @@ func (e *saltEnv) testModule(t *testing.T) {
 	unmatched := e.newPublication(t, true)
 	unmatched.Kwargs["match"] = []string{"G@role:nobody"}
 	for wantMessage, publication := range map[string]*saltclient.Publication{
-		"not at /no/such/wrapper: salt ": missingWrapper, "ended with code 1": failingWrapper, "pin": invalidPin, "own data does not match": unmatched,
+		"not at /no/such/wrapper: salt ": missingWrapper,
+		"ended with code 1":              failingWrapper,
+		"pin":                            invalidPin,
+		"own data does not match":        unmatched,
 	} {
 		for id, got := range e.publishToAll(t, publication) {
-			if got.Retcode == 0 || !strings.Contains(got.String(), "ERROR: ") || !strings.Contains(got.String(), wantMessage) {
+			if got.Retcode == 0 || !strings.Contains(got.String(), "ERROR: ") ||
+				!strings.Contains(got.String(), wantMessage) {
 				t.Errorf("%s: %s: %v", id, wantMessage, got)
 			}
 		}

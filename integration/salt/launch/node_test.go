@@ -49,20 +49,33 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 	t.Helper()
 	dir := t.TempDir()
 	wrapperPort, apiPort := freePort(t), freePort(t)
-	node := &testNode{salt: env, gatewayAddr: "127.0.0.1:" + wrapperPort, editPublication: func(*saltclient.Publication) {}}
+	node := &testNode{
+		salt: env, gatewayAddr: "127.0.0.1:" + wrapperPort, editPublication: func(*saltclient.Publication) {},
+	}
 	conf, err := json.Marshal(map[string]any{ // JSON is YAML
-		"saltpeter_config": map[string]any{"launcher": "local", "machines_ws_port": json.Number(wrapperPort), "start_window": 8, "silence_to_ping": 2, "ping_timeout": 2},
-		"hello":            newJob(env.wrapperPath, "sleep 0.3; echo done by $PPID"),
-		"long":             newJob(env.wrapperPath, "sleep 6; echo done"),
+		"saltpeter_config": map[string]any{
+			"launcher":         "local",
+			"machines_ws_port": json.Number(wrapperPort),
+			"start_window":     8,
+			"silence_to_ping":  2,
+			"ping_timeout":     2,
+		},
+		"hello": newJob(env.wrapperPath, "sleep 0.3; echo done by $PPID"),
+		"long":  newJob(env.wrapperPath, "sleep 6; echo done"),
 	})
-	if err := errors.Join(err, os.Mkdir(dir+"/config", 0o755), os.WriteFile(dir+"/config/a.yaml", conf, 0o644), os.WriteFile(dir+"/node.yaml", []byte("{}"), 0o644)); err != nil {
+	if err := errors.Join(err, os.Mkdir(dir+"/config", 0o755), os.WriteFile(dir+"/config/a.yaml", conf, 0o644),
+		os.WriteFile(dir+"/node.yaml", []byte("{}"), 0o644)); err != nil {
 		t.Fatal(err)
 	}
-	application, err := app.New(app.Options{Node: nodeSettings(t, dir, apiPort), Log: slog.New(slog.NewTextHandler(t.Output(), nil)), Seams: app.Hooks{
-		FSM:      func(m *fsm.Store) raft.FSM { node.state = m; return m },
-		Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node} },
-		Identity: wsgateway.NewSaltKeys(node.acceptedKeys),
-	}})
+	application, err := app.New(app.Options{
+		Node: nodeSettings(t, dir, apiPort),
+		Log:  slog.New(slog.NewTextHandler(t.Output(), nil)),
+		Seams: app.Hooks{
+			FSM:      func(m *fsm.Store) raft.FSM { node.state = m; return m },
+			Launcher: func(scheduler.Launcher) scheduler.Launcher { return testLauncher{node} },
+			Identity: wsgateway.NewSaltKeys(node.acceptedKeys),
+		},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +111,15 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 }
 
 func newJob(wrapperPath, command string) map[string]any {
-	return map[string]any{"command": command, "targets": "*", "target_type": "glob", "user": "root", "cwd": "/", "wrapper_path": wrapperPath, "schedule": "@yearly"}
+	return map[string]any{
+		"command":      command,
+		"targets":      "*",
+		"target_type":  "glob",
+		"user":         "root",
+		"cwd":          "/",
+		"wrapper_path": wrapperPath,
+		"schedule":     "@yearly",
+	}
 }
 
 func freePort(t *testing.T) string {
@@ -117,7 +138,8 @@ func freePort(t *testing.T) string {
 
 func nodeSettings(t *testing.T, dir, port string) config.Node {
 	t.Helper()
-	settings, err := config.NodeFromArgs("-c", dir+"/config", "-l", dir+"/log", "--data-dir", dir+"/data", "--socket", dir+"/sock",
+	settings, err := config.NodeFromArgs("-c", dir+"/config", "-l", dir+"/log", "--data-dir", dir+"/data", "--socket",
+		dir+"/sock",
 		"--bind", "127.0.0.1", "--port", port, "--name", "n", "--node-file", dir+"/node.yaml")
 	if err != nil {
 		t.Fatal(err)
@@ -135,7 +157,9 @@ func (n *testNode) acceptedKeys(_ context.Context, machine string) iter.Seq2[[]b
 // testLauncher is a scheduler.Launcher that builds publications with saltclient and sends them with Salt's own client.
 type testLauncher struct{ node *testNode }
 
-func (l testLauncher) Resolve(_ context.Context, _ saltpeter.Job, subset []string, _ bool) ([]saltpeter.Resolved, error) {
+func (l testLauncher) Resolve(
+	_ context.Context, _ saltpeter.Job, subset []string, _ bool,
+) ([]saltpeter.Resolved, error) {
 	var out []saltpeter.Resolved
 	for _, id := range l.node.salt.IDs() {
 		if len(subset) == 0 || slices.Contains(subset, id) {
@@ -151,10 +175,14 @@ func (l testLauncher) Ping(_ context.Context, machines []string) ([]string, erro
 	return machines, nil
 }
 
-func (l testLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error {
+func (l testLauncher) Publish(
+	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
+) error {
 	node := l.node
 	starter := node.salt.newStarter(node.useModule)
-	starter.Cluster, starter.URLs = node.clusterID, func(*saltpeter.Job) []string { return []string{"wss://" + node.gatewayAddr} }
+	starter.Cluster, starter.URLs = node.clusterID, func(*saltpeter.Job) []string {
+		return []string{"wss://" + node.gatewayAddr}
+	}
 	starter.Secrets = func(id saltpeter.LaunchID) (string, string, error) {
 		view := node.state.View()
 		token, pin, ok := node.keyring.Launch(view.LaunchKey(id), view.Epoch(), node.clusterID, id.String())
@@ -239,7 +267,8 @@ func (n *testNode) testRun(t *testing.T, useModule bool) {
 	}
 	for id, m := range got {
 		var out strings.Builder
-		if err := n.client.Output(t.Context(), run, id, 0, false, &out); err != nil || m.State != "ok" || !strings.HasPrefix(out.String(), "done by ") {
+		if err := n.client.Output(t.Context(), run, id, 0, false, &out); err != nil || m.State != "ok" ||
+			!strings.HasPrefix(out.String(), "done by ") {
 			t.Errorf("%s: %+v, %v, %q", id, m, err, out.String())
 		}
 	}
@@ -254,7 +283,8 @@ func (n *testNode) testImpersonationIsRejected(t *testing.T) {
 		p.Kwargs["cmd"] = strings.Replace(p.Kwargs["cmd"].(string), "{{ opts['id'] | string | quote }}", ids[2], 1)
 	}
 	defer func() { n.onlyMinion, n.editPublication = "", func(*saltclient.Publication) {} }()
-	if got := n.waitForResults(t, n.startRun(t, "hello", ids[2])); len(got) != 1 || got[ids[2]].State != "not-started" || got[ids[2]].Host != "" {
+	if got := n.waitForResults(t, n.startRun(t, "hello", ids[2])); len(got) != 1 ||
+		got[ids[2]].State != "not-started" || got[ids[2]].Host != "" {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -63,18 +63,22 @@ func newSaltEnv(t *testing.T) *saltEnv {
 		t.Fatal(err)
 	}
 	statesDir := t.TempDir()
-	if err := errors.Join(os.Chmod(statesDir, 0o755), os.CopyFS(statesDir, os.DirFS(filepath.Join(root, "deploy/salt"))), os.MkdirAll(statesDir+"/saltpeter/files", 0o755)); err != nil {
+	if err := errors.Join(os.Chmod(statesDir, 0o755), os.CopyFS(statesDir,
+		os.DirFS(filepath.Join(root, "deploy/salt"))), os.MkdirAll(statesDir+"/saltpeter/files", 0o755)); err != nil {
 		t.Fatal(err)
 	}
 	for _, arch := range []string{"amd64", "arm64"} {
-		build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", statesDir+"/saltpeter/files/sp_wrapper-linux-"+arch, "./cmd/sp_wrapper")
+		build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w",
+			"-o", statesDir+"/saltpeter/files/sp_wrapper-linux-"+arch, "./cmd/sp_wrapper")
 		build.Dir, build.Env = root, append(os.Environ(), "CGO_ENABLED=0", "GOARCH="+arch)
 		if out, err := build.CombinedOutput(); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
 	env := &saltEnv{wrapperPath: filepath.Join(t.TempDir(), unusualWrapperDir, "sp_wrapper")}
-	env.Rig = saltrig.Start(t, saltrig.Options{Masters: 1, Minions: 3, IDs: []string{unusualMinionID}, States: statesDir})
+	env.Rig = saltrig.Start(t, saltrig.Options{
+		Masters: 1, Minions: 3, IDs: []string{unusualMinionID}, States: statesDir,
+	})
 	return env
 }
 
@@ -82,7 +86,12 @@ func newSaltEnv(t *testing.T) *saltEnv {
 // are expected to respond or, if wait is set, a map of their returns.
 func (e *saltEnv) publish(ctx context.Context, p *saltclient.Publication, wait bool, out any) error {
 	request, err := json.Marshal(map[string]any{
-		"conf": filepath.Join(e.Masters[0].Conf, "master"), "tgt": p.Target.Text, "fun": p.Function, "kwarg": p.Kwargs, "jid": p.ID.String(), "wait": wait,
+		"conf":  filepath.Join(e.Masters[0].Conf, "master"),
+		"tgt":   p.Target.Text,
+		"fun":   p.Function,
+		"kwarg": p.Kwargs,
+		"jid":   p.ID.String(),
+		"wait":  wait,
 	})
 	if err != nil {
 		return err
@@ -115,7 +124,9 @@ func (e *saltEnv) publishToAll(t *testing.T, p *saltclient.Publication) map[stri
 // applyWrapperState applies saltpeter.wrapper on minion, and returns the sorted IDs of the states that made changes.
 func (e *saltEnv) applyWrapperState(t *testing.T, minion saltrig.Minion) (changed []string) {
 	t.Helper()
-	pillar, err := json.Marshal(map[string]any{"saltpeter": map[string]any{"wrapper": map[string]any{"path": e.wrapperPath}}})
+	pillar, err := json.Marshal(map[string]any{
+		"saltpeter": map[string]any{"wrapper": map[string]any{"path": e.wrapperPath}},
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

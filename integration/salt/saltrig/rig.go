@@ -70,7 +70,8 @@ var minionCacheFiles = []string{"minions/%s/data.p", "grains/%s.p", "pillar/%s.p
 // Forget deletes a minion's grains and pillar from the master's cache.
 func (m Master) Forget(minion string) error {
 	for _, pathFormat := range minionCacheFiles {
-		if err := os.Remove(filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(pathFormat, minion))); err != nil && !errors.Is(err, os.ErrNotExist) {
+		if err := os.Remove(filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(pathFormat, minion))); err != nil &&
+			!errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
@@ -171,7 +172,8 @@ func Up(ctx context.Context, o Options) (*Rig, error) {
 		err = json.Unmarshal([]byte(line), r)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("bring salt rig up: %w", errors.Join(ctx.Err(), err)), errors.New(line), r.Close())
+		return nil, errors.Join(fmt.Errorf("bring salt rig up: %w", errors.Join(ctx.Err(), err)),
+			errors.New(line), r.Close())
 	}
 	return r, nil
 }
@@ -200,7 +202,9 @@ func (o Options) supervisorArgs() ([]string, error) {
 	if !o.API {
 		args = append(args, "--no-api")
 	}
-	for flag, value := range map[string]any{"--ids": o.IDs, "--master-opts": o.MasterOpts, "--minion-opts": o.MinionOpts} {
+	for flag, value := range map[string]any{
+		"--ids": o.IDs, "--master-opts": o.MasterOpts, "--minion-opts": o.MinionOpts,
+	} {
 		encoded, err := json.Marshal(value)
 		if err != nil {
 			return nil, err

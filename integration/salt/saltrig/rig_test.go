@@ -31,7 +31,8 @@ func TestRigRunsCommandsAndCleansUp(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	pidFile := filepath.Join(t.TempDir(), "pid")
-	salt := exec.CommandContext(ctx, filepath.Join(rig.Bin, "salt"), "-c", rig.Masters[0].Conf, "mn02", "cmd.run", "setsid sleep 300 > /dev/null 2>&1 & echo $! > "+pidFile)
+	salt := exec.CommandContext(ctx, filepath.Join(rig.Bin, "salt"), "-c", rig.Masters[0].Conf, "mn02", "cmd.run",
+		"setsid sleep 300 > /dev/null 2>&1 & echo $! > "+pidFile)
 	if out, err := salt.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
