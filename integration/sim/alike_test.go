@@ -13,18 +13,21 @@ import (
 	"testing"
 )
 
-// A seed decides all that this package draws. What is left to chance is the runtime's: the order of maps, of ready cases in a select, of
-// timers of one instant, and Raft's timeouts, which come out of the same source; then preemption, the collector and goroutines
-// in system calls. So that the same seed is the same run, the simulation is built with a runtime that draws from one counter,
-// which begins anew with each bubble, and that takes no processor away; it runs on one processor without a collector, and crypto/rand
-// draws from the seed.
+// The seed determines every random value that this package draws, but the Go runtime is still nondeterministic. It
+// randomizes the order of map iteration, of ready select cases and of simultaneous timers, and Raft's timeouts come
+// from the same random source. Preemption, the garbage collector and goroutines in system calls also affect the order.
+//
+// To make runs repeatable, this file builds the simulation with a patched runtime. That runtime draws its random
+// numbers from one counter, resets the counter for each synctest bubble, and never takes a processor away from a
+// goroutine. The binary runs on one processor with garbage collection off, and crypto/rand is seeded too.
 
-// seededRuntime is what is replaced in the files of package runtime, each text exactly once.
-var seededRuntime = map[string][][2]string{
+// runtimePatches maps files of package runtime to pairs of old and new text. Each old text must occur exactly once in
+// its file.
+var runtimePatches = map[string][][2]string{
 	"rand.go": {
 		{"	mp := getg().m\n	c := &mp.chacha8\n	for {\n", "	for {\n		if true {\n			return uint64(seededRand())<<32 | uint64(seededRand())\n		}\n		mp := getg().m\n		c := &mp.chacha8\n"},
 		{"	globalRand.state.Init(*seed)\n", "	for i := range seed {\n		seed[i] = 7\n	}\n	globalRand.state.Init(*seed)\n"},
-		{"// rand32 is uint32(rand())", seededRand + "// rand32 is uint32(rand())"},
+		{"// rand32 is uint32(rand())", seededRandSource + "// rand32 is uint32(rand())"},
 	},
 	"select.go":   {{"j := cheaprandn(uint32(norder + 1))", "j := uint32(uint64(seededRand()) * uint64(norder+1) >> 32)"}},
 	"time.go":     {{"t.rand = cheaprand()", "t.rand = seededRand()"}},
@@ -32,7 +35,7 @@ var seededRuntime = map[string][][2]string{
 	"proc.go":     {{"func retake(now int64) uint32 {\n", "func retake(now int64) uint32 {\n	if now > 0 {\n		return 0\n	}\n"}},
 }
 
-const seededRand = `var seededState uint64
+const seededRandSource = `var seededState uint64
 
 //go:nosplit
 func seededRand() uint32 {
@@ -43,81 +46,83 @@ func seededRand() uint32 {
 
 `
 
-// TestSameSeedSameRun plays SIM_TWICE seeds from SIM_FROM on at least twice each and compares their histories: of up to four plays two
-// must be equal to the last line. It builds the runtime anew, so it is only run where it is asked for.
+// TestSameSeedSameRun checks that a seed produces the same history when it is run again. It tests SIM_TWICE seeds,
+// starting at SIM_FROM. Each seed runs up to five times, until two of its histories are identical. The test rebuilds
+// the Go runtime, so it is skipped unless SIM_TWICE is set.
 func TestSameSeedSameRun(t *testing.T) {
-	n, ok := numberFromEnv(t, "SIM_TWICE")
+	numSeeds, ok := numberFromEnv(t, "SIM_TWICE")
 	if !ok {
 		t.Skip("make sim-twice runs this")
 	}
-	if n == 0 {
+	if numSeeds == 0 {
 		t.Fatal("SIM_TWICE must be at least 1")
 	}
-	from, ok := numberFromEnv(t, "SIM_FROM")
+	firstSeed, ok := numberFromEnv(t, "SIM_FROM")
 	if !ok {
-		from = 1
+		firstSeed = 1
 	}
 	t.Log("building with a patched Go runtime; the first time, this takes minutes")
-	binary, atOnce := buildSeeded(t), 0
-	for seed := from; seed < from+n; seed++ {
-		plays := [][]byte{playSeeded(t, binary, seed)}
-		for len(plays) < 5 {
-			next := playSeeded(t, binary, seed)
-			if equal(plays, next) {
+	binary, matchedFirstTry := buildDeterministicBinary(t), 0
+	for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
+		histories := [][]byte{runSeedInSubprocess(t, binary, seed)}
+		for len(histories) < 5 {
+			next := runSeedInSubprocess(t, binary, seed)
+			if containsHistory(histories, next) {
 				break
 			}
-			t.Logf("seed %d: %s", seed, difference(plays[0], next))
-			plays = append(plays, next)
+			t.Logf("seed %d: %s", seed, describeDifference(histories[0], next))
+			histories = append(histories, next)
 		}
-		switch len(plays) {
+		switch len(histories) {
 		case 1:
-			atOnce++
+			matchedFirstTry++
 		case 5:
 			t.Errorf("seed %d: of five plays no two are equal", seed)
 		}
 	}
-	t.Logf("%d of %d seeds were the same run the second time", atOnce, n)
+	t.Logf("%d of %d seeds were the same run the second time", matchedFirstTry, numSeeds)
 }
 
-func equal(plays [][]byte, next []byte) bool {
-	for _, p := range plays {
-		if bytes.Equal(p, next) {
+func containsHistory(histories [][]byte, next []byte) bool {
+	for _, earlier := range histories {
+		if bytes.Equal(earlier, next) {
 			return true
 		}
 	}
 	return false
 }
 
-func difference(a, b []byte) string {
-	as, bs := strings.Split(string(a), "\n"), strings.Split(string(b), "\n")
-	for i := range min(len(as), len(bs)) {
-		if as[i] != bs[i] {
-			return "line " + strconv.Itoa(i+1) + " of " + strconv.Itoa(len(as)) + " differs:\n" + as[i] + "\n" + bs[i]
+func describeDifference(a, b []byte) string {
+	linesA, linesB := strings.Split(string(a), "\n"), strings.Split(string(b), "\n")
+	for i := range min(len(linesA), len(linesB)) {
+		if linesA[i] != linesB[i] {
+			return "line " + strconv.Itoa(i+1) + " of " + strconv.Itoa(len(linesA)) + " differs:\n" + linesA[i] + "\n" + linesB[i]
 		}
 	}
 	return "one is longer"
 }
 
-// buildSeeded builds this package's tests with the runtime that draws from one counter.
-func buildSeeded(t *testing.T) (binary string) {
+// buildDeterministicBinary builds this package's tests with runtimePatches applied, and returns the path of the test
+// binary.
+func buildDeterministicBinary(t *testing.T) (binary string) {
 	t.Helper()
 	dir := t.TempDir()
-	root, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
+	goroot, err := exec.CommandContext(t.Context(), "go", "env", "GOROOT").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
-	for name, changes := range seededRuntime {
-		path := filepath.Join(strings.TrimSpace(string(root)), "src", "runtime", name)
+	for name, patches := range runtimePatches {
+		path := filepath.Join(strings.TrimSpace(string(goroot)), "src", "runtime", name)
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, c := range changes {
-			if n := bytes.Count(text, []byte(c[0])); n != 1 {
-				t.Fatalf("%s of this Go version (%s) has %d times %q", name, runtime.Version(), n, c[0])
+		for _, patch := range patches {
+			if n := bytes.Count(text, []byte(patch[0])); n != 1 {
+				t.Fatalf("%s of this Go version (%s) has %d times %q", name, runtime.Version(), n, patch[0])
 			}
-			text = bytes.Replace(text, []byte(c[0]), []byte(c[1]), 1)
+			text = bytes.Replace(text, []byte(patch[0]), []byte(patch[1]), 1)
 		}
 		overlay.Replace[path] = filepath.Join(dir, name)
 		if err := os.WriteFile(overlay.Replace[path], text, 0o600); err != nil {
@@ -139,16 +144,16 @@ func buildSeeded(t *testing.T) (binary string) {
 	return binary
 }
 
-var historyLine = regexp.MustCompile(`(?m)^ +\d+\.\d{3} .*\n`)
+var historyLinePattern = regexp.MustCompile(`(?m)^ +\d+\.\d{3} .*\n`)
 
-// playSeeded plays a seed in a process of its own and gives its history.
-func playSeeded(t *testing.T, binary string, seed uint64) []byte {
+// runSeedInSubprocess runs TestSim from binary for a single seed and returns the history lines that it printed.
+func runSeedInSubprocess(t *testing.T, binary string, seed uint64) []byte {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), binary, "-test.v", "-test.count=1", "-test.run", "^TestSim$")
 	cmd.Env = append(os.Environ(), "SIM_ALIKE=1", "SIM_LOG=1", "SIM_SEED="+strconv.FormatUint(seed, 10),
 		"GOMAXPROCS=1", "GOGC=off", "GODEBUG=asyncpreemptoff=1")
 	out, err := cmd.CombinedOutput()
-	lines := bytes.Join(historyLine.FindAll(out, -1), nil)
+	lines := bytes.Join(historyLinePattern.FindAll(out, -1), nil)
 	if err != nil || len(lines) == 0 {
 		t.Errorf("seed %d: %v\n%s", seed, err, out)
 	}

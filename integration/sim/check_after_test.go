@@ -8,60 +8,65 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// dueAfter stands in the record of a start that was skipped after another job.
-const dueAfter = "; due after "
+// dueAfterMarker appears in the detail of a skip if the skipped start was triggered by another job's run. The ID of
+// that run follows the marker.
+const dueAfterMarker = "; due after "
 
-// ofSchedule leaves out the skips that are not of a job's schedule.
-func ofSchedule(skips []saltpeter.Skip) []saltpeter.Skip {
-	return slices.DeleteFunc(slices.Clone(skips), func(s saltpeter.Skip) bool { return strings.Contains(s.Detail, dueAfter) })
+// scheduledSkips returns the skips of scheduled ticks, without the skips of starts that another job triggered.
+func scheduledSkips(skips []saltpeter.Skip) []saltpeter.Skip {
+	return slices.DeleteFunc(slices.Clone(skips), func(s saltpeter.Skip) bool { return strings.Contains(s.Detail, dueAfterMarker) })
 }
 
-// checkAfter: each success of a job starts those that come after it, once, or there is a record that says why not.
-func (w *world) checkAfter(v *fsm.View) {
-	edited := w.hist.has("config") || w.hist.has("config-lag")
+// checkAfterSuccess checks that each successful run starts its dependent jobs exactly once, or that a skip records why
+// it did not.
+func (w *world) checkAfterSuccess(view *fsm.View) {
+	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
 		if j.after == "" {
 			continue
 		}
-		started := w.startedAfter(v, j.name)
-		v.RunsOfJob(j.after, 0, func(r *saltpeter.Run) bool {
-			n := started[r.ID]
-			whole := len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole
-			if n > 1 || n > 0 && !r.Followed || n == 0 && r.Followed && !edited {
-				w.hist.broken("after", "%s (%s, followed %v) has started %s %d times", r.ID, r.State, r.Followed, j.name, n)
+		startsByParent := w.countStartsByParent(view, j.name)
+		view.RunsOfJob(j.after, 0, func(r *saltpeter.Run) bool {
+			starts := startsByParent[r.ID]
+			forAllMachines := len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole
+			if starts > 1 || starts > 0 && !r.Followed || starts == 0 && r.Followed && !configEdited {
+				w.history.failf("after", "%s (%s, followed %v) has started %s %d times", r.ID, r.State, r.Followed, j.name, starts)
 			}
-			if n == 0 && !edited && whole && r.State == saltpeter.RunOK && !r.TriedAgain() && !hasReplaced(v, r) {
-				w.hist.broken("after", "%s is ok and has not started %s", r.ID, j.name)
+			if starts == 0 && !configEdited && forAllMachines && r.State == saltpeter.RunOK && !r.TriedAgain() && !hasCorrectedResult(view, r) {
+				w.history.failf("after", "%s is ok and has not started %s", r.ID, j.name)
 			}
 			return true
 		})
 	}
 }
 
-// startedAfter counts how often a job was started after each run, or skipped.
-func (w *world) startedAfter(v *fsm.View, name string) map[string]int {
-	started := map[string]int{}
-	v.RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
+// countStartsByParent returns how often the job was started or skipped after a run of another job, keyed by the ID of
+// that run.
+func (w *world) countStartsByParent(view *fsm.View, jobName string) map[string]int {
+	startsByParent := map[string]int{}
+	view.RunsOfJob(jobName, 0, func(r *saltpeter.Run) bool {
 		if r.Cause == saltpeter.CauseAfter {
-			started[r.Parent]++
-			w.hist.count("started-after")
+			startsByParent[r.Parent]++
+			w.history.countEvent("started-after")
 		}
 		return true
 	})
-	for _, s := range v.Skips(name) {
-		if _, run, ok := strings.Cut(s.Detail, dueAfter); ok {
-			started[run] += int(s.Count)
-			w.hist.count("skipped-after")
+	for _, s := range view.Skips(jobName) {
+		if _, parentID, ok := strings.Cut(s.Detail, dueAfterMarker); ok {
+			startsByParent[parentID] += int(s.Count)
+			w.history.countEvent("skipped-after")
 		}
 	}
-	return started
+	return startsByParent
 }
 
-// hasReplaced reports whether a run may be ok only since a lost machine spoke again: another run may have decided by then.
-func hasReplaced(v *fsm.View, r *saltpeter.Run) (some bool) {
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-		some = some || t.Replaced
+// hasCorrectedResult reports whether a confirmed result replaced an assumed result on one of r's targets. Such a run
+// may have become ok only when a lost machine reported back, and by then another run may have decided whether the
+// dependent jobs start.
+func hasCorrectedResult(view *fsm.View, r *saltpeter.Run) (found bool) {
+	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		found = found || t.Replaced
 		return true
 	})
-	return some
+	return found
 }

@@ -8,35 +8,37 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// settled is how old a change of a node's files must be to have been read by it: two quiet polls and one more.
-const settled = 10 * time.Second
+// configReadDelay is the time within which a node reads a change to its files. It allows for two polls that find no
+// further change, plus one more poll.
+const configReadDelay = 10 * time.Second
 
-// checkConfig: a leader never turns the configuration back because its files lag. What an earlier revision had goes into force
-// again only if the leader's files changed while it led.
-func (w *world) checkConfig(log []*commit) {
-	began := map[uint64]time.Time{} // by term
-	var had []string                // digests of revisions, in order
-	ids := map[string]bool{}
-	var last time.Time // when a configuration went into force
-	for _, k := range log {
-		if began[k.term].IsZero() {
-			began[k.term] = k.at
+// checkConfig checks that a leader with outdated files never reverts the configuration. The contents of an earlier
+// revision may become active again only if the leader's files changed during its term.
+func (w *world) checkConfig(log []*committedEntry) {
+	termStart := map[uint64]time.Time{}
+	var digests []string // file digests of all revisions so far, in order
+	seenIDs := map[string]bool{}
+	var lastActivation time.Time // when a configuration last became active
+	for _, entry := range log {
+		if termStart[entry.term].IsZero() {
+			termStart[entry.term] = entry.appliedAt
 		}
-		for i, cmd := range k.cmds {
-			x, ok := cmd.(*fsm.ApplyConfig)
-			if _, done := k.results[i].(fsm.Done); !ok || !done || ids[x.ID] {
+		for i, cmd := range entry.cmds {
+			apply, ok := cmd.(*fsm.ApplyConfig)
+			if _, applied := entry.results[i].(fsm.Done); !ok || !applied || seenIDs[apply.ID] {
 				continue
 			}
-			ids[x.ID] = true
-			leader := strings.TrimPrefix(k.envs[i].Origin, "node ")
-			changed := w.files.lastChange(leader, k.at)
-			alone := len(w.nodes) == 1 && changed.After(last) // its files may have changed while it was stopped, and are those of all nodes
-			last = k.at
-			if slices.Contains(had, x.FilesDigest) && changed.Before(began[k.term].Add(-settled)) && !alone {
-				w.hist.broken("config", "%s put a configuration of an earlier revision into force at %d, in its term since %s; its files are those of %s",
-					leader, k.index, w.hist.clock(began[k.term]), w.hist.clock(changed))
+			seenIDs[apply.ID] = true
+			leader := strings.TrimPrefix(entry.envelopes[i].Origin, "node ")
+			filesChangedAt := w.files.lastChange(leader, entry.appliedAt)
+			// A single node's files may have changed while the node was down, and no other node has newer files.
+			singleNodeEdit := len(w.nodes) == 1 && filesChangedAt.After(lastActivation)
+			lastActivation = entry.appliedAt
+			if slices.Contains(digests, apply.FilesDigest) && filesChangedAt.Before(termStart[entry.term].Add(-configReadDelay)) && !singleNodeEdit {
+				w.history.failf("config", "%s put a configuration of an earlier revision into force at %d, in its term since %s; its files are those of %s",
+					leader, entry.index, w.history.formatTime(termStart[entry.term]), w.history.formatTime(filesChangedAt))
 			}
-			had = append(had, x.FilesDigest)
+			digests = append(digests, apply.FilesDigest)
 		}
 	}
 }

@@ -10,101 +10,106 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// resource is something of which there is only so much, as the test knows it.
+// resource is the simulation's model of a resource that limits how many commands run at once.
 type resource struct {
-	most int
-	each bool // on each machine
+	slots      int
+	perMachine bool // the limit applies to each machine separately
 }
 
-// takes reports whether commands of a job take places of a resource.
-func (j job) takes(name string) bool { return name == "*" || slices.Contains(j.uses, name) }
+// usesResource reports whether the job's commands occupy a slot of the named resource. Every job uses the resource "*".
+func (j testJob) usesResource(name string) bool { return name == "*" || slices.Contains(j.uses, name) }
 
-// checkLimits: no more commands run at once than a resource has places, but for those of machines that were taken for lost.
-func (w *world) checkLimits() {
-	known := w.factsByPlace()
+// checkResourceLimits checks that no more commands run at once than a resource has slots. A command stops counting when
+// its machine is assumed lost.
+func (w *world) checkResourceLimits() {
+	histories := w.historiesByTarget()
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()
 	for _, name := range sortedKeys(w.plan.resources) {
 		limit := w.plan.resources[name]
-		running := map[string]map[*execution]time.Time{} // by machine, with the ends of what began before
-		for _, e := range w.executions.execs {           // in the order of their beginnings
-			if i := slices.IndexFunc(w.plan.jobs, func(j job) bool { return j.name == e.spec.Job }); i < 0 || !w.plan.jobs[i].takes(name) {
+		// running holds the end times of the commands that have started, by machine. The key is empty for a
+		// cluster-wide limit.
+		running := map[string]map[*execution]time.Time{}
+		for _, exec := range w.executions.execs { // ordered by start time
+			if i := slices.IndexFunc(w.plan.jobs, func(j testJob) bool { return j.name == exec.spec.Job }); i < 0 || !w.plan.jobs[i].usesResource(name) {
 				continue
 			}
 			machine := ""
-			if limit.each {
-				machine = e.machine
+			if limit.perMachine {
+				machine = exec.machine
 			}
 			if running[machine] == nil {
 				running[machine] = map[*execution]time.Time{}
 			}
-			now := running[machine]
-			maps.DeleteFunc(now, func(_ *execution, end time.Time) bool { return !end.IsZero() && !end.After(e.at) })
-			now[e] = e.ended
-			for _, c := range known[where{e.run, e.machine}].since(e.at) {
-				if c.state == saltpeter.Lost && (e.ended.IsZero() || c.at.Before(e.ended)) {
-					now[e] = c.at
+			holders := running[machine]
+			maps.DeleteFunc(holders, func(_ *execution, end time.Time) bool { return !end.IsZero() && !end.After(exec.startedAt) })
+			holders[exec] = exec.endedAt
+			for _, change := range histories[targetKey{exec.run, exec.machine}].changesSince(exec.startedAt) {
+				if change.state == saltpeter.Lost && (exec.endedAt.IsZero() || change.at.Before(exec.endedAt)) {
+					holders[exec] = change.at
 				}
 			}
-			if len(now) == limit.most {
-				w.hist.count("full")
+			if len(holders) == limit.slots {
+				w.history.countEvent("full")
 			}
-			if len(now) > limit.most {
-				w.hist.broken("limit", "%s on %s is command %d at once that uses %s, of which there are %d", e.run, e.machine, len(now), name, limit.most)
+			if len(holders) > limit.slots {
+				w.history.failf("limit", "%s on %s is command %d at once that uses %s, of which there are %d", exec.run, exec.machine, len(holders), name, limit.slots)
 			}
 		}
 	}
 }
 
-// since gives a target's changes from an instant on.
-func (f *facts) since(at time.Time) (list []change) {
-	if f == nil {
+// changesSince returns the target's state changes at or after the given time. It returns nil if h is nil.
+func (h *targetHistory) changesSince(at time.Time) (changes []stateChange) {
+	if h == nil {
 		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(f.changes), func(c change) bool { return c.at.Before(at) })
+	return slices.DeleteFunc(slices.Clone(h.changes), func(c stateChange) bool { return c.at.Before(at) })
 }
 
-// nextStart is who has killed a run whose place the next one takes.
-const nextStart = "the next start, "
+// killedByNextStartPrefix begins the KilledBy field of a run that was killed to make way for its job's next run. The ID
+// of that run follows the prefix.
+const killedByNextStartPrefix = "the next start, "
 
-// checkWaits: a start that waits for the last run ends in one of the ways that its job allows, and says why.
-func (w *world) checkWaits(v *fsm.View) {
-	edited := w.hist.has("config") || w.hist.has("config-lag")
+// checkQueuedStarts checks that a start that waits for an earlier run ends in a way that its job allows, and records
+// the reason.
+func (w *world) checkQueuedStarts(view *fsm.View) {
+	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
-		v.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
-			due := time.UnixMilli(r.ClaimedMillis)
-			if r.Tick != 0 {
-				due = time.Unix(r.Tick, 0)
+		view.RunsOfJob(j.name, 0, func(run *saltpeter.Run) bool {
+			due := time.UnixMilli(run.ClaimedMillis)
+			if run.Tick != 0 {
+				due = time.Unix(run.Tick, 0)
 			}
-			if strings.HasPrefix(r.KilledBy, nextStart) {
-				w.hist.count("replaced")
-				by, ok := v.RunByID(strings.TrimPrefix(r.KilledBy, nextStart))
-				if j.queue != saltpeter.QueueReplace || !ok || by.Num < r.Num || by.Job != r.Job {
-					w.hist.broken("wait", "%s was killed by %s", r.ID, r.KilledBy)
+			if strings.HasPrefix(run.KilledBy, killedByNextStartPrefix) {
+				w.history.countEvent("replaced")
+				replacement, ok := view.RunByID(strings.TrimPrefix(run.KilledBy, killedByNextStartPrefix))
+				if j.queue != saltpeter.QueueReplace || !ok || replacement.Num < run.Num || replacement.Job != run.Job {
+					w.history.failf("wait", "%s was killed by %s", run.ID, run.KilledBy)
 				}
 			}
-			if r.State == saltpeter.RunNoTargets && r.Counts.Total() == 0 {
-				w.hist.count("needless")
-				kept := strings.HasPrefix(r.Text, "maintenance") || strings.HasPrefix(r.Text, "pause") ||
-					j.queue == saltpeter.QueueReplace && strings.HasSuffix(r.Text, "is under maintenance")
-				if !kept && !(edited && strings.Contains(r.Text, "no longer there")) {
-					w.hist.broken("wait", "%s was not started: %s", r.ID, r.Text)
+			if run.State == saltpeter.RunNoTargets && run.Counts.Total() == 0 {
+				w.history.countEvent("needless")
+				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
+					j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance")
+				if !blocked && !(configEdited && strings.Contains(run.Text, "no longer there")) {
+					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}
 			}
-			if strings.Contains(r.Text, "start_within") {
-				w.hist.count("given-up")
-				if early := due.Add(j.within).Sub(time.UnixMilli(r.EndedMillis)); j.within == 0 || early > 2*w.plan.offset && !w.plan.jumps {
-					w.hist.broken("wait", "%s was given up %s too early: %s", r.ID, early, r.Text)
+			if strings.Contains(run.Text, "start_within") {
+				w.history.countEvent("given-up")
+				if early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis)); j.startWithin == 0 || early > 2*w.plan.maxClockOffset && !w.plan.clocksJump {
+					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)
 				}
 			}
-			v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-				delays := time.Duration(splaysBeforeLaunch(j, r, t)) * j.splay
-				late := time.UnixMilli(t.LaunchedMillis).Sub(due.Add(j.within + delays))
-				if j.within > 0 && t.LaunchedMillis != 0 && late > 2*w.plan.offset+time.Second && !w.plan.jumps {
-					w.hist.broken("wait", "%s was launched on %s %s after start_within", r.ID, t.Machine, late)
+			view.TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
+				delays := time.Duration(splaysBeforeLaunch(j, run, target)) * j.splay
+				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
+				if j.startWithin > 0 && target.LaunchedMillis != 0 && late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump {
+					w.history.failf("wait", "%s was launched on %s %s after start_within", run.ID, target.Machine, late)
 				}
-				if strings.Contains(t.Text, "start_within") {
-					w.hist.count("given-up-target")
+				if strings.Contains(target.Text, "start_within") {
+					w.history.countEvent("given-up-target")
 				}
 				return true
 			})
@@ -115,38 +120,40 @@ func (w *world) checkWaits(v *fsm.View) {
 
 // splaysBeforeLaunch returns how many splay delays may pass before a machine is launched: one for each earlier batch,
 // and its own if the job uses resources.
-func splaysBeforeLaunch(j job, r *saltpeter.Run, t saltpeter.Target) int {
+func splaysBeforeLaunch(j testJob, run *saltpeter.Run, target saltpeter.Target) int {
 	if len(j.uses) == 0 {
-		return slices.IndexFunc(r.Batches, func(b saltpeter.RunBatch) bool { return b.Launch == t.Launch })
+		return slices.IndexFunc(run.Batches, func(b saltpeter.RunBatch) bool { return b.Launch == target.Launch })
 	}
-	if slices.Contains(j.extra, "batch_size: 1") {
-		return int(t.Ref.Target) + 1
+	if slices.Contains(j.extraYAML, "batch_size: 1") {
+		return int(target.Ref.Target) + 1
 	}
 	return 1
 }
 
-// checkAfterFailure: each failure of a job starts those that come after it, once, when it is not tried again.
-func (w *world) checkAfterFailure(v *fsm.View) {
-	edited := w.hist.has("config") || w.hist.has("config-lag")
+// checkAfterFailure checks that each failed run starts the jobs that name it in after_failure exactly once, unless the
+// run is retried.
+func (w *world) checkAfterFailure(view *fsm.View) {
+	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
 	for _, j := range w.plan.jobs {
 		if j.afterFailure == "" {
 			continue
 		}
-		started := w.startedAfter(v, j.name)
-		newest := int64(0) // when the run after this one was claimed
-		v.RunsOfJob(j.afterFailure, 0, func(r *saltpeter.Run) bool {
-			n := started[r.ID]
-			if n > 0 {
-				w.hist.count("after-failure")
+		startsByParent := w.countStartsByParent(view, j.name)
+		nextClaimedMillis := int64(0) // when the next newer run was claimed
+		view.RunsOfJob(j.afterFailure, 0, func(run *saltpeter.Run) bool {
+			starts := startsByParent[run.ID]
+			if starts > 0 {
+				w.history.countEvent("after-failure")
 			}
-			if n > 1 || n > 0 && (r.State == saltpeter.RunOK && !hasReplaced(v, r) || r.TriedAgain()) {
-				w.hist.broken("after", "%s (%s) has started %s %d times after a failure", r.ID, r.State, j.name, n)
+			if starts > 1 || starts > 0 && (run.State == saltpeter.RunOK && !hasCorrectedResult(view, run) || run.TriedAgain()) {
+				w.history.failf("after", "%s (%s) has started %s %d times after a failure", run.ID, run.State, j.name, starts)
 			}
-			alone := (newest == 0 || newest > r.EndedMillis) && !w.plan.jumps // else a newer run answers for the machine
-			if n == 0 && !edited && alone && r.State == saltpeter.RunFailed && !r.TriedAgain() && r.KilledBy == "" && !hasReplaced(v, r) {
-				w.hist.broken("after", "%s has failed and has not started %s", r.ID, j.name)
+			// If a newer run was claimed before this run ended, the newer run determines the result for the machine.
+			noNewerRun := (nextClaimedMillis == 0 || nextClaimedMillis > run.EndedMillis) && !w.plan.clocksJump
+			if starts == 0 && !configEdited && noNewerRun && run.State == saltpeter.RunFailed && !run.TriedAgain() && run.KilledBy == "" && !hasCorrectedResult(view, run) {
+				w.history.failf("after", "%s has failed and has not started %s", run.ID, j.name)
 			}
-			newest = r.ClaimedMillis
+			nextClaimedMillis = run.ClaimedMillis
 			return true
 		})
 	}

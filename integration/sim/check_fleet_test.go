@@ -9,92 +9,98 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// checkStops: a run that goes by single machines starts none after as many failures as its job allows, and says so of the others.
-func (w *world) checkStops(v *fsm.View) {
-	v.Runs(0, func(r *saltpeter.Run) bool {
-		def, ok := v.Definition(r.Digest)
+// checkStopAfterFailures checks runs with a batch size of 1. Such a run must launch no more machines once it reaches
+// stop_after_failures, and must record that reason for the remaining machines.
+func (w *world) checkStopAfterFailures(view *fsm.View) {
+	view.Runs(0, func(r *saltpeter.Run) bool {
+		def, ok := view.Definition(r.Digest)
 		if !ok || def.StopAfter.Machines == 0 || def.Batch.Size != 1 {
 			return true
 		}
-		tried, unsure, stopped := 0, 0, 0
-		v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+		failed, maybeFailed, skipped := 0, 0, 0
+		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 			switch {
 			case strings.Contains(t.Text, "stop_after_failures"):
-				stopped++
-			case t.Replaced, t.State == saltpeter.Killed: // a kill counts as a failure, also before the machine's turn
-				unsure++
+				skipped++
+			case t.Replaced, t.State == saltpeter.Killed:
+				// A kill counts as a failure, even if the machine was not launched yet.
+				maybeFailed++
 			case t.State != saltpeter.OK && !t.State.LeftOut() && t.LaunchedMillis != 0:
-				tried++
+				failed++
 			}
 			return true
 		})
-		if stopped > 0 {
-			w.hist.count("stopped")
+		if skipped > 0 {
+			w.history.countEvent("stopped")
 		}
-		if tried > def.StopAfter.Machines || stopped > 0 && tried+unsure < def.StopAfter.Machines {
-			w.hist.broken("stop", "%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; it was to stop after %d", r.ID, tried, unsure, stopped, def.StopAfter.Machines)
+		if failed > def.StopAfter.Machines || skipped > 0 && failed+maybeFailed < def.StopAfter.Machines {
+			w.history.failf("stop", "%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfter.Machines)
 		}
 		return true
 	})
 }
 
-// checkLeftOut: a run leaves out the machines on which another of its job goes on, and no others.
-func (w *world) checkLeftOut(v *fsm.View) {
-	all := w.commits.facts()
-	for _, f := range all {
-		r, ok := v.Run(f.ref.Run)
+// checkOverlapSkips checks that a run skips the machines on which another run of its job is active, and no other
+// machines.
+func (w *world) checkOverlapSkips(view *fsm.View) {
+	histories := w.commits.targetHistories()
+	for _, target := range histories {
+		r, ok := view.Run(target.ref.Run)
 		if !ok {
 			continue
 		}
-		def, ok := v.Definition(r.Digest)
+		def, ok := view.Definition(r.Digest)
 		if !ok || def.AllowOverlap {
 			continue
 		}
-		first := f.changes[0]
-		sure, maybe := "", ""
-		for _, g := range all {
-			if g.job != f.job || g.machine != f.machine || g.ref.Run == f.ref.Run {
+		first := target.changes[0]
+		activeRun, possiblyActiveRun := "", ""
+		for _, other := range histories {
+			if other.job != target.job || other.machine != target.machine || other.ref.Run == target.ref.Run {
 				continue
 			}
-			before, after := g.around(first.index)
+			before, after := other.statesAround(first.index)
 			switch {
-			case before.open() && after.open():
-				sure = g.run
-			case before.open() || after.open() || before.assumed || after.assumed: // it ended or began in the same entry, or its command may still run
-				maybe = g.run
+			case before.isActive() && after.isActive():
+				activeRun = other.run
+			case before.isActive() || after.isActive() || before.assumed || after.assumed:
+				// The other target began or ended in the same entry, or its command may still be running.
+				possiblyActiveRun = other.run
 			}
 		}
-		v.RunsOfJob(f.job, f.ref.Run, func(r *saltpeter.Run) bool { // one that names it, and began before, may have been about to start there
-			if slices.Contains(r.Machines, f.machine) {
-				maybe = r.ID
+		// An earlier run that names this machine may have been about to start there.
+		view.RunsOfJob(target.job, target.ref.Run, func(r *saltpeter.Run) bool {
+			if slices.Contains(r.Machines, target.machine) {
+				possiblyActiveRun = r.ID
 			}
 			return true
 		})
-		left := first.state == saltpeter.Overlapping
-		if left {
-			w.hist.count("left-out")
+		skipped := first.state == saltpeter.Overlapping
+		if skipped {
+			w.history.countEvent("left-out")
 		}
-		if left && sure == "" && maybe == "" {
-			w.hist.broken("overlap", "%s leaves out %s, where no other run goes on", f.run, f.machine)
+		if skipped && activeRun == "" && possiblyActiveRun == "" {
+			w.history.failf("overlap", "%s leaves out %s, where no other run goes on", target.run, target.machine)
 		}
-		if !left && sure != "" && !first.state.Final() {
-			w.hist.broken("overlap", "%s takes %s in, where %s goes on", f.run, f.machine, sure)
+		if !skipped && activeRun != "" && !first.state.Final() {
+			w.history.failf("overlap", "%s takes %s in, where %s goes on", target.run, target.machine, activeRun)
 		}
 	}
 }
 
-// around gives what a target was before an entry and after it. Without an outcome, a state of the zero value is none at all.
-func (f *facts) around(index uint64) (before, after change) {
-	before.state, after.state = saltpeter.OK, saltpeter.OK // it was not there
-	for _, x := range f.changes {
-		if x.index < index {
-			before = x
+// statesAround returns the target's state before and after the log entry at index. If the target did not exist yet, the
+// state is OK, so that it does not count as active.
+func (h *targetHistory) statesAround(index uint64) (before, after stateChange) {
+	before.state, after.state = saltpeter.OK, saltpeter.OK
+	for _, change := range h.changes {
+		if change.index < index {
+			before = change
 		}
-		if x.index <= index {
-			after = x
+		if change.index <= index {
+			after = change
 		}
 	}
 	return before, after
 }
 
-func (c change) open() bool { return !c.state.Final() }
+func (c stateChange) isActive() bool { return !c.state.Final() }

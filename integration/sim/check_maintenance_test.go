@@ -7,151 +7,158 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// windows is the test's own reading of what is under maintenance or paused, entry by entry.
-type windows struct {
-	list []*window
+// windowModel is the simulation's own model of the maintenance windows and pauses. It is updated with each command in
+// the log.
+type windowModel struct {
+	windows []*window
 }
 
+// window is one maintenance window or pause in a windowModel.
 type window struct {
-	scope saltpeter.Scope
-	name  string
-	pause bool
-	file  bool
-	from  int64 // ms, of its newest change
-	until int64 // ms; 0 = until it is lifted
+	scope       saltpeter.Scope
+	name        string
+	pause       bool
+	fromFiles   bool
+	fromMillis  int64 // Unix time of the window's latest change
+	untilMillis int64 // Unix time, or 0 if the window lasts until it is ended
 }
 
-// take takes up what a command changes.
-func (s *windows) take(cmd fsm.Command, res any, millis int64) {
-	switch x := cmd.(type) {
+// apply updates the model with a command that was proposed at millis. A rejected command changes nothing.
+func (m *windowModel) apply(cmd fsm.Command, result any, millis int64) {
+	switch c := cmd.(type) {
 	case *fsm.SetWindow:
-		if _, done := res.(fsm.WindowTaken); done {
-			s.drop(x.Window.Scope, x.Window.Name, x.Window.Pause, false)
-			s.list = append(s.list, &window{x.Window.Scope, x.Window.Name, x.Window.Pause, false, millis, x.Window.UntilMillis})
+		if _, accepted := result.(fsm.WindowTaken); accepted {
+			m.remove(c.Window.Scope, c.Window.Name, c.Window.Pause, false)
+			m.windows = append(m.windows, &window{c.Window.Scope, c.Window.Name, c.Window.Pause, false, millis, c.Window.UntilMillis})
 		}
 	case *fsm.LiftWindow:
-		if _, done := res.(fsm.Lifted); done {
-			s.drop(x.Scope, x.Name, x.Pause, false)
+		if _, accepted := result.(fsm.Lifted); accepted {
+			m.remove(c.Scope, c.Name, c.Pause, false)
 		}
 	case *fsm.ApplyConfig:
-		if _, done := res.(fsm.Done); done && x.Last {
-			s.list = slices.DeleteFunc(s.list, func(w *window) bool { return w.file })
-			for _, m := range x.Maintenance.Machines {
-				s.list = append(s.list, &window{saltpeter.ScopeMachine, m, false, true, millis, 0})
+		if _, accepted := result.(fsm.Done); accepted && c.Last {
+			m.windows = slices.DeleteFunc(m.windows, func(w *window) bool { return w.fromFiles })
+			for _, machineName := range c.Maintenance.Machines {
+				m.windows = append(m.windows, &window{saltpeter.ScopeMachine, machineName, false, true, millis, 0})
 			}
-			if x.Maintenance.Global {
-				s.list = append(s.list, &window{saltpeter.ScopeAll, "", false, true, millis, 0})
+			if c.Maintenance.Global {
+				m.windows = append(m.windows, &window{saltpeter.ScopeAll, "", false, true, millis, 0})
 			}
 		}
 	}
 }
 
-func (s *windows) drop(scope saltpeter.Scope, name string, pause, file bool) {
-	s.list = slices.DeleteFunc(s.list, func(w *window) bool { return w.scope == scope && w.name == name && w.pause == pause && w.file == file })
+func (m *windowModel) remove(scope saltpeter.Scope, name string, pause, fromFiles bool) {
+	m.windows = slices.DeleteFunc(m.windows, func(w *window) bool {
+		return w.scope == scope && w.name == name && w.pause == pause && w.fromFiles == fromFiles
+	})
 }
 
-func (w *window) on(millis int64) bool { return w.until == 0 || millis < w.until }
+func (w *window) activeAt(millis int64) bool { return w.untilMillis == 0 || millis < w.untilMillis }
 
-func (w *window) covers(job string) bool {
+func (w *window) coversJob(job string) bool {
 	return w.scope == saltpeter.ScopeAll || w.scope == saltpeter.ScopeJob && w.name == job || w.scope == saltpeter.ScopeGroup && w.name == "jobs"
 }
 
-// job gives a window that keeps a job from starting; pauses concern ticks alone.
-func (s *windows) job(name string, tick bool, millis int64) *window {
-	for _, w := range s.list {
-		if w.covers(name) && w.on(millis) && (tick || !w.pause) {
+// findForJob returns a window that blocks the job at millis, or nil. Pauses block only scheduled starts, so they count
+// only if includePauses is set.
+func (m *windowModel) findForJob(name string, includePauses bool, millis int64) *window {
+	for _, w := range m.windows {
+		if w.coversJob(name) && w.activeAt(millis) && (includePauses || !w.pause) {
 			return w
 		}
 	}
 	return nil
 }
 
-// around gives a window in which all of a job's ticks from first to last lie.
-func (s *windows) around(job string, first, last int64) *window {
-	for _, w := range s.list {
-		if w.covers(job) && w.from <= first*1000 && w.on(last*1000) {
+// findCoveringTicks returns a window that covers all of the job's ticks from first to last, or nil.
+func (m *windowModel) findCoveringTicks(job string, first, last int64) *window {
+	for _, w := range m.windows {
+		if w.coversJob(job) && w.fromMillis <= first*1000 && w.activeAt(last*1000) {
 			return w
 		}
 	}
 	return nil
 }
 
-func (s *windows) machine(name string, millis int64) *window {
-	for _, w := range s.list {
-		if w.scope == saltpeter.ScopeMachine && w.name == name && w.on(millis) {
+func (m *windowModel) findForMachine(name string, millis int64) *window {
+	for _, w := range m.windows {
+		if w.scope == saltpeter.ScopeMachine && w.name == name && w.activeAt(millis) {
 			return w
 		}
 	}
 	return nil
 }
 
-// checkWindows: once a maintenance is committed, nothing that it covers starts (G5). The entries say in which order
-// things were decided.
-func (w *world) checkWindows(log []*commit) {
-	s := &windows{}
-	runs := map[uint64]bool{}
+// checkMaintenance checks that nothing starts while a committed maintenance window covers it (G5). The log determines
+// the order of windows and starts.
+func (w *world) checkMaintenance(log []*committedEntry) {
+	model := &windowModel{}
+	seenRuns := map[uint64]bool{}
 	granted := map[saltpeter.TargetRef]bool{}
 	launched := map[saltpeter.LaunchID]bool{}
-	for _, k := range log {
-		for i, cmd := range k.cmds {
-			millis := k.envs[i].Millis
-			switch x := cmd.(type) {
+	for _, entry := range log {
+		for i, cmd := range entry.cmds {
+			millis := entry.envelopes[i].Millis
+			switch c := cmd.(type) {
 			case *fsm.ClaimRuns:
-				res, _ := k.results[i].(fsm.Claimed)
+				res, _ := entry.results[i].(fsm.Claimed)
 				for n, r := range res.Results {
-					if r.Outcome == saltpeter.ClaimRun && !runs[r.Run] {
-						runs[r.Run] = true
-						if win := s.job(x.Claims[n].Job, true, millis); win != nil {
-							w.hist.broken("G5", "%s was claimed at %d under %+v", r.RunID, k.index, *win)
+					if r.Outcome == saltpeter.ClaimRun && !seenRuns[r.Run] {
+						seenRuns[r.Run] = true
+						if win := model.findForJob(c.Claims[n].Job, true, millis); win != nil {
+							w.history.failf("G5", "%s was claimed at %d under %+v", r.RunID, entry.index, *win)
 						}
 					}
 				}
 			case *fsm.StartRun:
-				if r, ok := k.results[i].(fsm.RunStarted); ok && !runs[r.Run] {
-					runs[r.Run] = true
-					if win := s.job(x.Request.Job, false, millis); win != nil {
-						w.hist.broken("G5", "%s was started manually at %d under %+v", r.RunID, k.index, *win)
+				if r, ok := entry.results[i].(fsm.RunStarted); ok && !seenRuns[r.Run] {
+					seenRuns[r.Run] = true
+					if win := model.findForJob(c.Request.Job, false, millis); win != nil {
+						w.history.failf("G5", "%s was started manually at %d under %+v", r.RunID, entry.index, *win)
 					}
 				}
 			case *fsm.RetryRuns:
-				res, _ := k.results[i].(fsm.Retried)
+				res, _ := entry.results[i].(fsm.Retried)
 				for n, num := range res.Runs {
-					if job := w.jobOfRun(x.Runs[n]); num != 0 && !runs[num] {
-						runs[num] = true
-						if win := s.job(job, true, millis); win != nil {
-							w.hist.broken("G5", "run %d of %s was begun as a retry at %d under %+v", num, job, k.index, *win)
+					if job := w.jobOfRun(c.Runs[n]); num != 0 && !seenRuns[num] {
+						seenRuns[num] = true
+						if win := model.findForJob(job, true, millis); win != nil {
+							w.history.failf("G5", "run %d of %s was begun as a retry at %d under %+v", num, job, entry.index, *win)
 						}
 					}
 				}
 			case *fsm.LaunchBatch:
-				w.checkLaunch(s, launched, k, i)
+				w.checkLaunchMaintenance(model, launched, entry, i)
 			case *fsm.StartTarget:
-				if r, ok := k.results[i].(fsm.TargetAsked); ok && r.Granted && !granted[x.Ask.Ref] {
-					granted[x.Ask.Ref] = true
-					if win := s.machine(x.Ask.Sight.Machine, millis); win != nil {
-						w.hist.broken("G5", "run %d on %s was granted at %d under %+v", x.Ask.Ref.Run, x.Ask.Sight.Machine, k.index, *win)
+				if r, ok := entry.results[i].(fsm.TargetAsked); ok && r.Granted && !granted[c.Ask.Ref] {
+					granted[c.Ask.Ref] = true
+					if win := model.findForMachine(c.Ask.Sight.Machine, millis); win != nil {
+						w.history.failf("G5", "run %d on %s was granted at %d under %+v", c.Ask.Ref.Run, c.Ask.Sight.Machine, entry.index, *win)
 					}
 				}
 			}
-			s.take(cmd, k.results[i], millis)
+			model.apply(cmd, entry.results[i], millis)
 		}
 	}
 }
 
-func (w *world) checkLaunch(s *windows, launched map[saltpeter.LaunchID]bool, k *commit, i int) {
-	r, ok := k.results[i].(fsm.BatchLaunched)
-	if !ok || r.Launch == nil || launched[r.Launch.ID] {
+// checkLaunchMaintenance checks that command i of entry, a LaunchBatch, launches nothing that is under maintenance.
+func (w *world) checkLaunchMaintenance(model *windowModel, launched map[saltpeter.LaunchID]bool, entry *committedEntry, i int) {
+	result, ok := entry.results[i].(fsm.BatchLaunched)
+	if !ok || result.Launch == nil || launched[result.Launch.ID] {
 		return
 	}
-	launched[r.Launch.ID] = true
-	for _, m := range r.Launch.Machines {
-		if win := s.machine(m, k.envs[i].Millis); win != nil {
-			w.hist.broken("G5", "%s was launched on %s at %d under %+v", r.Launch.RunID, m, k.index, *win)
+	launched[result.Launch.ID] = true
+	for _, machineName := range result.Launch.Machines {
+		if win := model.findForMachine(machineName, entry.envelopes[i].Millis); win != nil {
+			w.history.failf("G5", "%s was launched on %s at %d under %+v", result.Launch.RunID, machineName, entry.index, *win)
 		}
 	}
-	name := r.Launch.Job // one that waits for its first place doesn't begin under a maintenance either
-	waits := slices.ContainsFunc(w.plan.jobs, func(j job) bool { return j.name == name && len(j.uses) > 0 })
-	if win := s.job(name, false, k.envs[i].Millis); waits && win != nil && k.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
-		w.hist.broken("G5", "%s was launched at %d under %+v", r.Launch.RunID, k.index, *win)
+	// A run that waited for its first resource slot must not begin during maintenance either.
+	jobName := result.Launch.Job
+	usesResources := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool { return j.name == jobName && len(j.uses) > 0 })
+	if win := model.findForJob(jobName, false, entry.envelopes[i].Millis); usesResources && win != nil && entry.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
+		w.history.failf("G5", "%s was launched at %d under %+v", result.Launch.RunID, entry.index, *win)
 	}
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// jobOfRun gives the job of a run that is kept.
+// jobOfRun returns the job name of run num, or "" if no running node has that run in its history.
 func (w *world) jobOfRun(num uint64) string {
 	for _, n := range w.nodes {
-		if l := n.life.Load(); l != nil {
-			if r, ok := l.state.View().Run(num); ok {
+		if proc := n.proc.Load(); proc != nil {
+			if r, ok := proc.state.View().Run(num); ok {
 				return r.Job
 			}
 		}
@@ -20,87 +20,94 @@ func (w *world) jobOfRun(num uint64) string {
 	return ""
 }
 
-// checkRetries: a run that failed is tried again once, on the machines where it certainly failed, or says why not.
-func (w *world) checkRetries(v *fsm.View) {
-	again := map[string][]*saltpeter.Run{}
-	v.Runs(0, func(r *saltpeter.Run) bool {
+// checkRetries checks that a failed run is retried once, on the machines with a confirmed failure, or records why it is
+// not retried.
+func (w *world) checkRetries(view *fsm.View) {
+	retriesByParent := map[string][]*saltpeter.Run{}
+	view.Runs(0, func(r *saltpeter.Run) bool {
 		if r.Cause == saltpeter.CauseRetry {
-			again[r.Parent] = append(again[r.Parent], r)
+			retriesByParent[r.Parent] = append(retriesByParent[r.Parent], r)
 		}
 		return true
 	})
-	edited := w.hist.has("config") || w.hist.has("config-lag") // a job may have been another, or gone, for a while
-	v.Runs(0, func(r *saltpeter.Run) bool {
-		next := again[r.ID]
-		if len(next) > 0 {
-			w.hist.count("retried")
+	// After an edit, a job may have been different or absent for a while.
+	configEdited := w.history.occurred("config") || w.history.occurred("config-lag")
+	view.Runs(0, func(run *saltpeter.Run) bool {
+		retries := retriesByParent[run.ID]
+		if len(retries) > 0 {
+			w.history.countEvent("retried")
 		}
-		if len(next) > 1 {
-			w.hist.broken("retry", "%s was tried again %d times", r.ID, len(next))
+		if len(retries) > 1 {
+			w.history.failf("retry", "%s was tried again %d times", run.ID, len(retries))
 		}
-		j, active := v.Job(r.Job)
-		if !active || edited {
+		status, active := view.Job(run.Job)
+		if !active || configEdited {
 			return true
 		}
-		certain, doubtful := failedOn(v, r)
-		if len(next) == 1 {
-			w.checkAgain(v, r, next[0], certain, doubtful, j.Job.Retry.Lost)
+		confirmed, assumed := failedMachines(view, run)
+		if len(retries) == 1 {
+			w.checkRetryMachines(view, run, retries[0], confirmed, assumed, status.Job.Retry.Lost)
 		}
-		a := r.Attempt
+		attempt := run.Attempt
 		number := 0
-		if a != nil {
-			number = a.Number
+		if attempt != nil {
+			number = attempt.Number
 		}
-		failed := r.State == saltpeter.RunFailed && len(certain) > 0 || r.State == saltpeter.RunLaunchFailed
-		if failed && r.KilledBy == "" && number < j.Job.Retry.Times && (a == nil || a.Next == "" && a.Dropped == "" && a.RetryMillis == 0) {
-			w.hist.broken("retry", "%s failed on %v, is not tried again and does not say why: %+v", r.ID, certain, a)
+		failed := run.State == saltpeter.RunFailed && len(confirmed) > 0 || run.State == saltpeter.RunLaunchFailed
+		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && (attempt == nil || attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0) {
+			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v", run.ID, confirmed, attempt)
 		}
-		if a != nil && a.RetryMillis != 0 && time.Since(time.UnixMilli(a.RetryMillis)) > 2*time.Minute {
-			w.hist.broken("retry", "%s waits to be tried again since %s", r.ID, w.hist.clock(time.UnixMilli(a.RetryMillis)))
+		if attempt != nil && attempt.RetryMillis != 0 && time.Since(time.UnixMilli(attempt.RetryMillis)) > 2*time.Minute {
+			w.history.failf("retry", "%s waits to be tried again since %s", run.ID, w.history.formatTime(time.UnixMilli(attempt.RetryMillis)))
 		}
 		return true
 	})
 }
 
-// failedOn gives the machines on which a run failed, and apart from them those whose outcome was assumed for a while, or still is.
-func failedOn(v *fsm.View, r *saltpeter.Run) (certain, doubtful []string) {
-	v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+// failedMachines returns the machines on which r has a confirmed failure, and separately the machines whose result is
+// or once was assumed.
+func failedMachines(view *fsm.View, r *saltpeter.Run) (confirmed, assumed []string) {
+	view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 		switch {
 		case t.Presumed || t.Replaced:
-			doubtful = append(doubtful, t.Machine)
+			assumed = append(assumed, t.Machine)
 		case slices.Contains([]saltpeter.TargetState{saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable}, t.State):
-			certain = append(certain, t.Machine)
+			confirmed = append(confirmed, t.Machine)
 		}
 		return true
 	})
-	return certain, doubtful
+	return confirmed, assumed
 }
 
-func (w *world) checkAgain(v *fsm.View, r, next *saltpeter.Run, certain, doubtful []string, lost bool) {
+// checkRetryMachines checks that retry covers the machines on which r failed, and no others. retryLost is the job's
+// setting for retrying lost machines.
+func (w *world) checkRetryMachines(view *fsm.View, r, retry *saltpeter.Run, confirmed, assumed []string, retryLost bool) {
 	if r.State == saltpeter.RunLaunchFailed {
 		return
 	}
-	again := slices.Concat(next.Machines, next.Attempt.Instead) // it picks others in their place where the job asks for some machines only
-	for _, m := range again {
-		t, _ := v.FindTarget(r.Num, m)
-		restarted := t.Replaced && t.State == saltpeter.Failed // it was lost, and the command gone with its machine
-		if !slices.Contains(certain, m) && !((lost || restarted) && slices.Contains(doubtful, m)) {
-			w.hist.broken("retry", "%s tries %s again, where %s did not fail for sure", next.ID, m, r.ID)
+	// With number_of_targets, a retry picks other machines instead of the failed ones.
+	retried := slices.Concat(retry.Machines, retry.Attempt.Instead)
+	for _, m := range retried {
+		t, _ := view.FindTarget(r.Num, m)
+		// The target was lost, and then its machine turned out to have rebooted, which ended the command.
+		restarted := t.Replaced && t.State == saltpeter.Failed
+		if !slices.Contains(confirmed, m) && !((retryLost || restarted) && slices.Contains(assumed, m)) {
+			w.history.failf("retry", "%s tries %s again, where %s did not fail for sure", retry.ID, m, r.ID)
 		}
 	}
-	for _, m := range certain {
-		if !slices.Contains(again, m) && !othersOn(v, r, next, m) {
-			w.hist.broken("retry", "%s leaves out %s, where %s failed", next.ID, m, r.ID)
+	for _, m := range confirmed {
+		if !slices.Contains(retried, m) && !hasRunBetween(view, r, retry, m) {
+			w.history.failf("retry", "%s leaves out %s, where %s failed", retry.ID, m, r.ID)
 		}
 	}
 }
 
-// othersOn reports whether a run between two of the same job was on a machine.
-func othersOn(v *fsm.View, r, next *saltpeter.Run, machine string) (some bool) {
-	v.RunsOfJob(r.Job, next.Num, func(other *saltpeter.Run) bool {
-		_, on := v.FindTarget(other.Num, machine)
-		some = on && other.Num > r.Num
-		return !some && other.Num > r.Num
+// hasRunBetween reports whether a run of the same job between r and next had machine as a target.
+func hasRunBetween(view *fsm.View, r, next *saltpeter.Run, machine string) (found bool) {
+	view.RunsOfJob(r.Job, next.Num, func(other *saltpeter.Run) bool {
+		_, hasMachine := view.FindTarget(other.Num, machine)
+		found = hasMachine && other.Num > r.Num
+		return !found && other.Num > r.Num
 	})
-	return some
+	return found
 }

@@ -13,19 +13,19 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// where names one machine in one run.
-type where struct{ run, machine string }
+// targetKey identifies a target by run ID and machine name.
+type targetKey struct{ run, machine string }
 
-// facts lists what is known of all targets at this moment, in order.
-func (c *commits) facts() []*facts {
+// targetHistories returns a copy of the current history of every target, ordered by run and target number.
+func (c *commitLog) targetHistories() []*targetHistory {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := make([]*facts, 0, len(c.targets))
-	for _, f := range c.targets {
-		known := *f
-		out = append(out, &known)
+	out := make([]*targetHistory, 0, len(c.targets))
+	for _, target := range c.targets {
+		clone := *target
+		out = append(out, &clone)
 	}
-	slices.SortFunc(out, func(a, b *facts) int {
+	slices.SortFunc(out, func(a, b *targetHistory) int {
 		if a.ref.Run != b.ref.Run {
 			return int(a.ref.Run) - int(b.ref.Run)
 		}
@@ -34,145 +34,152 @@ func (c *commits) facts() []*facts {
 	return out
 }
 
-func (c *commits) ackedOf(ref saltpeter.TargetRef) uint64 {
+// ackedSeq returns the highest sequence number that was acknowledged to the target's wrapper.
+func (c *commitLog) ackedSeq(ref saltpeter.TargetRef) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.acked[ref]
 }
 
-func (w *world) factsByPlace() map[where]*facts {
-	out := map[where]*facts{}
-	for _, f := range w.commits.facts() {
-		out[where{f.run, f.machine}] = f
+func (w *world) historiesByTarget() map[targetKey]*targetHistory {
+	out := map[targetKey]*targetHistory{}
+	for _, target := range w.commits.targetHistories() {
+		out[targetKey{target.run, target.machine}] = target
 	}
 	return out
 }
 
-func (w *world) execsByPlace() map[where]*execution {
+func (w *world) executionsByTarget() map[targetKey]*execution {
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()
-	out := map[where]*execution{}
-	for _, e := range w.executions.execs {
-		out[where{e.run, e.machine}] = e
+	out := map[targetKey]*execution{}
+	for _, exec := range w.executions.execs {
+		out[targetKey{exec.run, exec.machine}] = exec
 	}
 	return out
 }
 
-// checkExecutions: nothing was executed twice, and only while the replicated state said "granted" (G1, G4): neither before, nor
-// after an outcome was written.
+// checkExecutions checks that no command ran twice, and that each command started while its target was in the state
+// Granted (G1, G4). A command must not start before the grant, or after a result was recorded.
 func (w *world) checkExecutions() {
-	known := w.factsByPlace()
+	histories := w.historiesByTarget()
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()
-	seen := map[where]*execution{}
-	for _, e := range w.executions.execs {
-		at := where{e.run, e.machine}
-		if first := seen[at]; first != nil {
-			w.hist.broken("G1", "%s on %s was executed by wrapper %d at %s and by wrapper %d at %s", e.run, e.machine,
-				first.wrapper, w.hist.clock(first.at), e.wrapper, w.hist.clock(e.at))
+	seen := map[targetKey]*execution{}
+	for _, exec := range w.executions.execs {
+		key := targetKey{exec.run, exec.machine}
+		if first := seen[key]; first != nil {
+			w.history.failf("G1", "%s on %s was executed by wrapper %d at %s and by wrapper %d at %s", exec.run, exec.machine,
+				first.wrapperID, w.history.formatTime(first.startedAt), exec.wrapperID, w.history.formatTime(exec.startedAt))
 		}
-		seen[at] = e
-		f := known[at]
-		if f == nil {
-			w.hist.broken("G1", "%s on %s was executed and is not in the replicated state", e.run, e.machine)
+		seen[key] = exec
+		target := histories[key]
+		if target == nil {
+			w.history.failf("G1", "%s on %s was executed and is not in the replicated state", exec.run, exec.machine)
 			continue
 		}
-		if c, ok := f.stateAt(e.at); !ok || c.state != saltpeter.Granted {
-			w.hist.broken("G1", "%s on %s was executed at %s while the replicated state said %s", e.run, e.machine, w.hist.clock(e.at), c.state)
+		if change, ok := target.stateAt(exec.startedAt); !ok || change.state != saltpeter.Granted {
+			w.history.failf("G1", "%s on %s was executed at %s while the replicated state said %s", exec.run, exec.machine, w.history.formatTime(exec.startedAt), change.state)
 		}
 	}
 }
 
-// checkSplay: each machine starts at its own moment or later, and that is the same one at every run.
+// checkSplay checks that no machine starts before its splay delay has passed. A machine's delay is the same in every
+// run of a job.
 func (w *world) checkSplay() {
-	splay, limited := map[string]time.Duration{}, map[string]bool{}
+	splayByJob, usesResources := map[string]time.Duration{}, map[string]bool{}
 	for _, j := range w.plan.jobs {
 		_, limitsAll := w.plan.resources["*"]
-		splay[j.name], limited[j.name] = j.splay, len(j.uses) > 0 || limitsAll
+		splayByJob[j.name], usesResources[j.name] = j.splay, len(j.uses) > 0 || limitsAll
 	}
-	known := w.factsByPlace()
-	for at, e := range w.execsByPlace() {
-		f, spread := known[at], splay[e.spec.Job]
-		if spread == 0 || f == nil || w.plan.jumps {
+	histories := w.historiesByTarget()
+	for key, exec := range w.executionsByTarget() {
+		target, splay := histories[key], splayByJob[exec.spec.Job]
+		if splay == 0 || target == nil || w.plan.clocksJump {
 			continue
 		}
-		w.hist.count("spread")
-		from := time.UnixMilli(f.last.LaunchedMillis)
-		if limited[e.spec.Job] { // the delay comes before the launch
-			w.hist.count("spread-limited")
-			from = f.claimed
+		w.history.countEvent("spread")
+		from := time.UnixMilli(target.latest.LaunchedMillis)
+		// For a job that uses resources, the delay comes before the launch.
+		if usesResources[exec.spec.Job] {
+			w.history.countEvent("spread-limited")
+			from = target.claimedAt
 		}
-		due := from.Add((&saltpeter.Job{Name: e.spec.Job, Splay: spread}).Moment(e.machine))
-		if early := due.Sub(e.at); early > 2*w.plan.offset+10*time.Millisecond { // the clocks of two leaders
-			w.hist.broken("splay", "%s on %s started %s before its moment", e.run, e.machine, early)
+		due := from.Add((&saltpeter.Job{Name: exec.spec.Job, Splay: splay}).Moment(exec.machine))
+		// Allow for the clock skew between two leaders.
+		if early := due.Sub(exec.startedAt); early > 2*w.plan.maxClockOffset+10*time.Millisecond {
+			w.history.failf("splay", "%s on %s started %s before its moment", exec.run, exec.machine, early)
 		}
 	}
 }
 
-// checkLocks: commands of a job that doesn't allow overlap never run together on one machine, whatever the replicated state thinks.
+// checkLocks checks that the commands of a job that forbids overlap never run at the same time on one machine,
+// regardless of the replicated state.
 func (w *world) checkLocks() {
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()
-	apart := map[string]bool{}
+	forbidsOverlap := map[string]bool{}
 	for _, j := range w.plan.jobs {
-		apart[j.name] = !j.overlaps()
+		forbidsOverlap[j.name] = !j.allowsOverlap()
 	}
-	last := map[where]*execution{} // by job and machine, in the order of their beginnings
-	for _, e := range w.executions.execs {
-		if !apart[e.spec.Job] {
+	// last holds the latest command of each job on each machine. Its keys have the job name in place of the run ID.
+	last := map[targetKey]*execution{}
+	for _, exec := range w.executions.execs {
+		if !forbidsOverlap[exec.spec.Job] {
 			continue
 		}
-		at := where{e.spec.Job, e.machine}
-		if before := last[at]; before != nil && (before.ended.IsZero() || e.at.Before(before.ended)) {
-			w.hist.broken("overlap", "%s and %s ran together on %s", before.run, e.run, e.machine)
+		key := targetKey{exec.spec.Job, exec.machine}
+		if previous := last[key]; previous != nil && (previous.endedAt.IsZero() || exec.startedAt.Before(previous.endedAt)) {
+			w.history.failf("overlap", "%s and %s ran together on %s", previous.run, exec.run, exec.machine)
 		}
-		last[at] = e
+		last[key] = exec
 	}
 }
 
-// checkOutcomes holds every outcome against what really happened (G4).
-func (w *world) checkOutcomes() {
-	execs := w.execsByPlace()
-	for _, f := range w.commits.facts() {
-		e := execs[where{f.run, f.machine}]
-		t := &f.last
-		bad := func(why string) {
-			w.hist.broken("G4", "%s on %s is %s, code %d, assumed %v: %s", f.run, f.machine, t.State, t.Code, t.Presumed, why)
+// checkResults compares the recorded result of every target with what its command really did (G4).
+func (w *world) checkResults() {
+	executions := w.executionsByTarget()
+	for _, target := range w.commits.targetHistories() {
+		exec := executions[targetKey{target.run, target.machine}]
+		recorded := &target.latest
+		fail := func(reason string) {
+			w.history.failf("G4", "%s on %s is %s, code %d, assumed %v: %s", target.run, target.machine, recorded.State, recorded.Code, recorded.Presumed, reason)
 		}
 		switch {
-		case wentDown(t):
-			if e != nil && e.ended.IsZero() || w.bootsOf(f.machine) < 2 {
-				bad("it was not")
+		case endedByReboot(recorded):
+			if exec != nil && exec.endedAt.IsZero() || w.bootCount(target.machine) < 2 {
+				fail("it was not")
 			}
-			w.hist.count("restarted")
-		case e == nil:
-			if slices.Contains([]saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, t.State) {
-				bad("it was never executed")
+			w.history.countEvent("restarted")
+		case exec == nil:
+			if slices.Contains([]saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, recorded.State) {
+				fail("it was never executed")
 			}
-		case t.State == saltpeter.NotStarted, t.State == saltpeter.Unreachable, t.State.LeftOut():
-			bad("it was executed")
-		case t.State == saltpeter.Lost:
-			if !e.orphan && e.by != "power" {
-				bad("its wrapper lives and has received everything")
+		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.LeftOut():
+			fail("it was executed")
+		case recorded.State == saltpeter.Lost:
+			if !exec.orphaned && exec.endedBy != "power" {
+				fail("its wrapper lives and has received everything")
 			}
-		case e.by == "itself" && len(e.signals) == 0:
-			w.checkOwnEnd(e, t, bad)
-		case t.State == saltpeter.OK && e.code != 0, t.State == saltpeter.Failed && t.Code != e.code:
-			bad("that is not how it ended")
+		case exec.endedBy == "itself" && len(exec.signals) == 0:
+			w.checkUnsignaledExit(exec, recorded, fail)
+		case recorded.State == saltpeter.OK && exec.code != 0, recorded.State == saltpeter.Failed && recorded.Code != exec.code:
+			fail("that is not how it ended")
 		}
-		if t.Presumed != (t.State == saltpeter.Lost) {
-			bad("that can't be")
+		if recorded.Presumed != (recorded.State == saltpeter.Lost) {
+			fail("that can't be")
 		}
 	}
 }
 
-// wentDown reports whether a command is said to have ended with its machine. What it had not told by then is lost.
-func wentDown(t *saltpeter.Target) bool {
+// endedByReboot reports whether the recorded result is that the command ended because its machine rebooted. Anything
+// that the wrapper had not sent by then is lost.
+func endedByReboot(t *saltpeter.Target) bool {
 	return t.Text == "the machine was restarted while the command ran"
 }
 
-// bootsOf says how often a machine was switched on.
-func (w *world) bootsOf(name string) int {
+// bootCount returns how many times the named machine has booted.
+func (w *world) bootCount(name string) int {
 	for _, m := range w.machines {
 		if m.name == name {
 			m.mu.Lock()
@@ -183,112 +190,114 @@ func (w *world) bootsOf(name string) int {
 	return 0
 }
 
-// checkOwnEnd is for a command that nobody sent a signal.
-func (w *world) checkOwnEnd(e *execution, t *saltpeter.Target, bad func(string)) {
+// checkUnsignaledExit checks the recorded result of a command that exited without receiving a signal.
+func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target, fail func(string)) {
 	switch {
-	case t.State == saltpeter.OK && e.code == 0:
-	case t.State == saltpeter.Failed && e.code != 0 && t.Code == e.code:
-	case t.State == saltpeter.TimedOut && e.spec.Timeout > 0 && e.ended.Sub(e.at) >= e.spec.Timeout: // in the same instant
+	case recorded.State == saltpeter.OK && exec.code == 0:
+	case recorded.State == saltpeter.Failed && exec.code != 0 && recorded.Code == exec.code:
+	case recorded.State == saltpeter.TimedOut && exec.spec.Timeout > 0 && exec.endedAt.Sub(exec.startedAt) >= exec.spec.Timeout:
+		// The command exited at the same time as its timeout expired.
 	default:
-		bad("it ended by itself, with another code")
+		fail("it ended by itself, with another code")
 	}
 }
 
-// checkOutput holds what is stored on a node against what the command wrote, with what is left out accounted for (G3).
+// checkOutput compares the output stored on n with what each command wrote, allowing for truncated ranges (G3).
 func (w *world) checkOutput(n *node) {
-	execs := w.execsByPlace()
-	store := n.life.Load().state.Output()
-	if !w.until(2*time.Minute, "node "+n.name+" to have all segments", func() bool { return len(store.Missing()) == 0 }) {
+	executions := w.executionsByTarget()
+	store := n.proc.Load().state.Output()
+	if !w.waitFor(2*time.Minute, "node "+n.name+" to have all segments", func() bool { return len(store.Missing()) == 0 }) {
 		return
 	}
-	for _, f := range w.commits.facts() {
-		e := execs[where{f.run, f.machine}]
+	for _, target := range w.commits.targetHistories() {
+		exec := executions[targetKey{target.run, target.machine}]
 		var frames []outlog.Frame
-		err := store.Frames(outlog.Key{Run: f.ref.Run, Target: f.ref.Target}, 0, func(fr outlog.Frame) bool {
-			fr.Data = bytes.Clone(fr.Data)
-			frames = append(frames, fr)
+		err := store.Frames(outlog.Key{Run: target.ref.Run, Target: target.ref.Target}, 0, func(frame outlog.Frame) bool {
+			frame.Data = bytes.Clone(frame.Data)
+			frames = append(frames, frame)
 			return true
 		})
 		switch {
-		case errors.Is(err, outlog.ErrNoOutput) && f.last.Stored == 0 && f.last.LeftOut == 0:
+		case errors.Is(err, outlog.ErrNoOutput) && target.latest.Stored == 0 && target.latest.LeftOut == 0:
 		case err != nil:
-			w.hist.broken("G3", "output of %s on %s on node %s: %v", f.run, f.machine, n.name, err)
+			w.history.failf("G3", "output of %s on %s on node %s: %v", target.run, target.machine, n.name, err)
 			continue
 		}
-		if e == nil {
+		if exec == nil {
 			if len(frames) > 0 {
-				w.hist.broken("G3", "%s on %s has output and was never executed", f.run, f.machine)
+				w.history.failf("G3", "%s on %s has output and was never executed", target.run, target.machine)
 			}
 			continue
 		}
-		w.compareOutput(f, e, frames)
+		w.compareOutput(target, exec, frames)
 	}
 }
 
-func (w *world) compareOutput(f *facts, e *execution, frames []outlog.Frame) {
-	pos, stored, left := 0, 0, 0
-	var seq uint64
-	for _, fr := range frames {
-		if fr.Seq <= seq {
-			w.hist.broken("G3", "%s on %s: number %d follows %d", f.run, f.machine, fr.Seq, seq)
+func (w *world) compareOutput(target *targetHistory, exec *execution, frames []outlog.Frame) {
+	pos, stored, truncated := 0, 0, 0
+	var lastSeq uint64
+	for _, frame := range frames {
+		if frame.Seq <= lastSeq {
+			w.history.failf("G3", "%s on %s: number %d follows %d", target.run, target.machine, frame.Seq, lastSeq)
 		}
-		seq = fr.Seq
-		if fr.Kind == outlog.Skip {
-			pos += int(fr.Skipped)
-			left += int(fr.Skipped)
+		lastSeq = frame.Seq
+		if frame.Kind == outlog.Skip {
+			pos += int(frame.Skipped)
+			truncated += int(frame.Skipped)
 			continue
 		}
-		if pos+len(fr.Data) > len(e.wrote) || !bytes.Equal(fr.Data, e.wrote[pos:pos+len(fr.Data)]) {
-			w.hist.broken("G3", "%s on %s: frame %d is not what was written at byte %d", f.run, f.machine, fr.Seq, pos)
+		if pos+len(frame.Data) > len(exec.output) || !bytes.Equal(frame.Data, exec.output[pos:pos+len(frame.Data)]) {
+			w.history.failf("G3", "%s on %s: frame %d is not what was written at byte %d", target.run, target.machine, frame.Seq, pos)
 			return
 		}
-		pos += len(fr.Data)
-		stored += len(fr.Data)
+		pos += len(frame.Data)
+		stored += len(frame.Data)
 	}
-	if uint64(stored) != f.last.Stored || uint64(left) != f.last.LeftOut {
-		w.hist.broken("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d", f.run, f.machine, stored, left, f.last.Stored, f.last.LeftOut)
+	if uint64(stored) != target.latest.Stored || uint64(truncated) != target.latest.LeftOut {
+		w.history.failf("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d", target.run, target.machine, stored, truncated, target.latest.Stored, target.latest.LeftOut)
 	}
-	if f.last.Done && f.last.State != saltpeter.NotStarted && !wentDown(&f.last) && pos != len(e.wrote) {
-		w.hist.broken("G3", "%s on %s: the replicated state accounts for %d bytes of %d", f.run, f.machine, pos, len(e.wrote))
+	if target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest) && pos != len(exec.output) {
+		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d", target.run, target.machine, pos, len(exec.output))
 	}
 }
 
-// checkSignals: only a timeout or a kill stops a command (G8), or the next start of a job that wants that.
-func (w *world) checkSignals(log []*commit, v *fsm.View) {
-	kills := map[uint64]time.Time{} // by run, the first
-	for _, k := range log {
-		for i, cmd := range k.cmds {
-			x, ok := cmd.(*fsm.Kill)
-			if _, refused := k.results[i].(*fsm.Refusal); ok && !refused && kills[x.Run].IsZero() {
-				kills[x.Run] = k.at
+// checkSignals checks that a command receives a signal only because of a timeout, a kill, or a later start that
+// replaces its run (G8).
+func (w *world) checkSignals(log []*committedEntry, view *fsm.View) {
+	kills := map[uint64]time.Time{} // time of the first kill, by run number
+	for _, entry := range log {
+		for i, cmd := range entry.cmds {
+			kill, ok := cmd.(*fsm.Kill)
+			if _, rejected := entry.results[i].(*fsm.Refusal); ok && !rejected && kills[kill.Run].IsZero() {
+				kills[kill.Run] = entry.appliedAt
 			}
 		}
 	}
-	v.Runs(0, func(r *saltpeter.Run) bool {
-		if at := time.UnixMilli(r.KilledMillis).Add(-w.plan.offset); strings.HasPrefix(r.KilledBy, nextStart) {
-			if w.plan.jumps {
-				at = w.hist.began
+	view.Runs(0, func(r *saltpeter.Run) bool {
+		if killedAt := time.UnixMilli(r.KilledMillis).Add(-w.plan.maxClockOffset); strings.HasPrefix(r.KilledBy, killedByNextStartPrefix) {
+			if w.plan.clocksJump {
+				killedAt = w.history.startedAt
 			}
-			kills[r.Num] = at
+			kills[r.Num] = killedAt
 		}
 		return true
 	})
-	known := w.factsByPlace()
-	for at, e := range w.execsByPlace() {
-		f := known[at]
-		for _, s := range e.signals {
-			if s.sig != syscall.SIGTERM && s.sig != syscall.SIGKILL {
-				w.hist.broken("G8", "%s on %s got %s", e.run, e.machine, s.sig)
+	histories := w.historiesByTarget()
+	for key, exec := range w.executionsByTarget() {
+		target := histories[key]
+		for _, received := range exec.signals {
+			if received.sig != syscall.SIGTERM && received.sig != syscall.SIGKILL {
+				w.history.failf("G8", "%s on %s got %s", exec.run, exec.machine, received.sig)
 			}
-			timeout := e.spec.Timeout > 0 && s.at.Sub(e.at) >= e.spec.Timeout
-			killed := f != nil && !kills[f.ref.Run].IsZero() && !kills[f.ref.Run].After(s.at)
-			replaced := f != nil && !f.replaced.IsZero() && !f.replaced.After(s.at)
-			if !timeout && !killed && !replaced {
-				w.hist.broken("G8", "%s on %s got %s at %s without a timeout or a kill", e.run, e.machine, s.sig, w.hist.clock(s.at))
+			timedOut := exec.spec.Timeout > 0 && received.at.Sub(exec.startedAt) >= exec.spec.Timeout
+			killed := target != nil && !kills[target.ref.Run].IsZero() && !kills[target.ref.Run].After(received.at)
+			replaced := target != nil && !target.replacedAt.IsZero() && !target.replacedAt.After(received.at)
+			if !timedOut && !killed && !replaced {
+				w.history.failf("G8", "%s on %s got %s at %s without a timeout or a kill", exec.run, exec.machine, received.sig, w.history.formatTime(received.at))
 			}
 		}
-		if e.by == "" {
-			w.hist.broken("liveness", "%s on %s still runs", e.run, e.machine)
+		if exec.endedBy == "" {
+			w.history.failf("liveness", "%s on %s still runs", exec.run, exec.machine)
 		}
 	}
 }

@@ -9,54 +9,59 @@ import (
 )
 
 const (
-	// beforePing and pingWait are the defaults of silence_to_ping and ping_timeout.
-	beforePing = 5 * time.Second
-	pingWait   = 15 * time.Second
-	// onItsWay is how long an update may take from the leader to its commit; a leader may be stopped in between.
-	onItsWay = 10 * time.Second
+	// defaultSilenceToPing and defaultPingTimeout are the defaults of the settings silence_to_ping and ping_timeout.
+	defaultSilenceToPing = 5 * time.Second
+	defaultPingTimeout   = 15 * time.Second
+	// maxCommitDelay is the longest time between an update reaching the leader and its commit. It allows for the leader
+	// being paused in between.
+	maxCommitDelay = 10 * time.Second
 )
 
-// checkSilence: an outcome that rests on silence was written only after a silence that was long enough, counted from the
-// beginning of the leadership that wrote it, and from the last update of the target's that is in the log. What a deleted job had not
-// started yet ends at once.
-func (w *world) checkSilence(log []*commit) {
-	began := map[uint64]time.Time{} // by term, its first entry: the barrier
+// checkSilence checks that a result that is based on a machine's silence is recorded only after a long enough silence.
+// The silence counts both from the start of the term that recorded the result, and from the target's last update in the
+// log. The unstarted targets of a deleted job are exempt, because they end immediately.
+func (w *world) checkSilence(log []*committedEntry) {
+	termStart := map[uint64]time.Time{} // time of each term's first entry, the barrier
 	lastUpdate := map[saltpeter.TargetRef]time.Time{}
-	var active, coming map[string]bool // jobs
-	for _, k := range log {
-		if began[k.term].IsZero() {
-			began[k.term] = k.at
+	var activeJobs, pendingJobs map[string]bool
+	for _, entry := range log {
+		if termStart[entry.term].IsZero() {
+			termStart[entry.term] = entry.appliedAt
 		}
-		for i, cmd := range k.cmds {
-			if _, refused := k.results[i].(*fsm.Refusal); refused {
+		for i, cmd := range entry.cmds {
+			if _, rejected := entry.results[i].(*fsm.Refusal); rejected {
 				continue
 			}
-			switch x := cmd.(type) {
+			switch c := cmd.(type) {
 			case *fsm.ApplyConfig:
-				if x.Part == 0 {
-					coming = map[string]bool{}
+				if c.Part == 0 {
+					pendingJobs = map[string]bool{}
 				}
-				for _, j := range x.Jobs {
-					coming[j.Name] = true
+				for _, j := range c.Jobs {
+					pendingJobs[j.Name] = true
 				}
-				if x.Last {
-					active = coming
+				if c.Last {
+					activeJobs = pendingJobs
 				}
 			case *fsm.StartTarget:
-				lastUpdate[x.Ask.Ref] = k.at
+				lastUpdate[c.Ask.Ref] = entry.appliedAt
 			case *fsm.Report:
-				for _, r := range x.Reports {
-					lastUpdate[r.Ref] = k.at
+				for _, r := range c.Reports {
+					lastUpdate[r.Ref] = entry.appliedAt
 				}
 			case *fsm.EndTargets:
-				for _, e := range x.Ends {
-					ref := saltpeter.TargetRef{Run: x.Run, Target: e.Target}
-					f, _ := w.commits.fact(ref)
-					deleted := e.State == saltpeter.NotStarted && !active[f.job]
-					tooLate := e.From == saltpeter.Waiting && strings.Contains(e.Text, "start_within")
-					lost := e.From == saltpeter.Lost && e.State != e.From                           // its silence was long enough already; now its machine came with another boot
-					if !deleted && !tooLate && !lost && w.commits.became(ref, k.index) == e.State { // also that one is back no more; else the target's own update came before
-						w.checkEnd(k, ref, e.State, began[k.term], lastUpdate)
+				for _, end := range c.Ends {
+					ref := saltpeter.TargetRef{Run: c.Run, Target: end.Target}
+					target, _ := w.commits.targetHistory(ref)
+					jobDeleted := end.State == saltpeter.NotStarted && !activeJobs[target.job]
+					tooLate := end.From == saltpeter.Waiting && strings.Contains(end.Text, "start_within")
+					// A lost target has already been silent for long enough. It ends now because its machine
+					// reconnected after a reboot.
+					rebooted := end.From == saltpeter.Lost && end.State != end.From
+					// The check also applies to a lost target that reconnected and then went silent again. It is
+					// skipped if this entry did not set the state, because then the target's own update arrived first.
+					if !jobDeleted && !tooLate && !rebooted && w.commits.stateSetAt(ref, entry.index) == end.State {
+						w.checkSilenceDuration(entry, ref, end.State, termStart[entry.term], lastUpdate)
 					}
 				}
 			}
@@ -64,18 +69,20 @@ func (w *world) checkSilence(log []*commit) {
 	}
 }
 
-func (w *world) checkEnd(k *commit, ref saltpeter.TargetRef, to saltpeter.TargetState, began time.Time, lastUpdate map[saltpeter.TargetRef]time.Time) {
-	least := w.plan.silence
-	if to == saltpeter.Unreachable {
-		least = min(least, beforePing+pingWait)
+// checkSilenceDuration checks that the target had been silent for long enough when entry moved it to newState.
+func (w *world) checkSilenceDuration(entry *committedEntry, ref saltpeter.TargetRef, newState saltpeter.TargetState, termStart time.Time, lastUpdate map[saltpeter.TargetRef]time.Time) {
+	minSilence := w.plan.silenceTimeout
+	if newState == saltpeter.Unreachable {
+		minSilence = min(minSilence, defaultSilenceToPing+defaultPingTimeout)
 	}
-	if to == saltpeter.Failed { // its machine was restarted
-		least = saltpeter.GrantLimit(least)
+	// The machine rebooted.
+	if newState == saltpeter.Failed {
+		minSilence = saltpeter.GrantLimit(minSilence)
 	}
-	if d := k.at.Sub(began); d < least {
-		w.hist.broken("G4", "run %d.%d became %s at %d, %s after the leadership began", ref.Run, ref.Target, to, k.index, d)
+	if elapsed := entry.appliedAt.Sub(termStart); elapsed < minSilence {
+		w.history.failf("G4", "run %d.%d became %s at %d, %s after the leadership began", ref.Run, ref.Target, newState, entry.index, elapsed)
 	}
-	if last := lastUpdate[ref]; !last.IsZero() && k.at.Sub(last) < least-onItsWay {
-		w.hist.broken("G4", "run %d.%d became %s at %d, %s after its last update", ref.Run, ref.Target, to, k.index, k.at.Sub(last))
+	if last := lastUpdate[ref]; !last.IsZero() && entry.appliedAt.Sub(last) < minSilence-maxCommitDelay {
+		w.history.failf("G4", "run %d.%d became %s at %d, %s after its last update", ref.Run, ref.Target, newState, entry.index, entry.appliedAt.Sub(last))
 	}
 }

@@ -10,74 +10,77 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// proposals is who proposed what was committed, and since when.
-type proposals struct {
+// proposalLog records which node proposed each committed command, and when.
+type proposalLog struct {
 	mu   sync.Mutex // guards list
 	list []proposal
 }
 
 type proposal struct {
-	by    string
-	begun time.Time
-	index uint64
+	node      string
+	startedAt time.Time
+	index     uint64
 }
 
-func (p *proposals) add(by string, begun time.Time, res cluster.Result) {
+func (p *proposalLog) add(nodeName string, startedAt time.Time, res cluster.Result) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.list = append(p.list, proposal{by, begun, res.Index})
+	p.list = append(p.list, proposal{nodeName, startedAt, res.Index})
 }
 
-// checkTerms holds the commands of a deposed leader to having been refused (G7): a command that a leadership planned is applied
-// in its own term or not at all, one term has one proposer, and nothing that was proposed after a later term's first entry is
-// committed in an older one.
-func (w *world) checkTerms(log []*commit) {
-	first := map[uint64]time.Time{} // by term
-	term := map[uint64]uint64{}     // by index
-	last := uint64(0)
-	for _, k := range log {
-		if k.term < last {
-			w.hist.broken("G7", "entry %d is of term %d and follows one of term %d", k.index, k.term, last)
+// checkTerms checks that the commands of a deposed leader are rejected (G7):
+//
+//   - A command that a leader planned is applied in that leader's term or not at all.
+//   - Each term has only one proposer.
+//   - Nothing that was proposed after a later term's first entry is committed in an older term.
+func (w *world) checkTerms(log []*committedEntry) {
+	termStart := map[uint64]time.Time{}
+	termByIndex := map[uint64]uint64{}
+	lastTerm := uint64(0)
+	for _, entry := range log {
+		if entry.term < lastTerm {
+			w.history.failf("G7", "entry %d is of term %d and follows one of term %d", entry.index, entry.term, lastTerm)
 		}
-		last = k.term
-		if first[k.term].IsZero() {
-			first[k.term] = k.at
+		lastTerm = entry.term
+		if termStart[entry.term].IsZero() {
+			termStart[entry.term] = entry.appliedAt
 		}
-		term[k.index] = k.term
-		for i, env := range k.envs {
-			if _, refused := k.results[i].(*fsm.Refusal); env.Term != 0 && env.Term != k.term && !refused {
-				w.hist.broken("G7", "%T of term %d was applied in term %d at %d: %+v", k.cmds[i], env.Term, k.term, k.index, k.results[i])
+		termByIndex[entry.index] = entry.term
+		for i, env := range entry.envelopes {
+			if _, rejected := entry.results[i].(*fsm.Refusal); env.Term != 0 && env.Term != entry.term && !rejected {
+				w.history.failf("G7", "%T of term %d was applied in term %d at %d: %+v", entry.cmds[i], env.Term, entry.term, entry.index, entry.results[i])
 			}
 		}
 	}
-	w.checkProposers(first, term)
+	w.checkProposers(termStart, termByIndex)
 }
 
-func (w *world) checkProposers(first map[uint64]time.Time, term map[uint64]uint64) {
-	terms := sortedNumbers(first)
+func (w *world) checkProposers(termStart map[uint64]time.Time, termByIndex map[uint64]uint64) {
+	terms := sortedUint64Keys(termStart)
 	w.proposals.mu.Lock()
 	defer w.proposals.mu.Unlock()
-	by := map[uint64]string{}
+	proposerByTerm := map[uint64]string{}
 	for _, p := range w.proposals.list {
-		t, known := term[p.index]
-		if !known { // nobody has applied it before the end
+		term, known := termByIndex[p.index]
+		// No node applied the entry before the simulation ended.
+		if !known {
 			continue
 		}
-		if was := by[t]; was != "" && was != p.by {
-			w.hist.broken("G7", "%s and %s both proposed in term %d", was, p.by, t)
+		if previous := proposerByTerm[term]; previous != "" && previous != p.node {
+			w.history.failf("G7", "%s and %s both proposed in term %d", previous, p.node, term)
 		}
-		by[t] = p.by
+		proposerByTerm[term] = p.node
 		for _, later := range terms {
-			if later > t && p.begun.After(first[later]) {
-				w.hist.broken("G7", "%s proposed entry %d of term %d at %s, after term %d had begun at %s", p.by, p.index, t, w.hist.clock(p.begun), later,
-					w.hist.clock(first[later]))
+			if later > term && p.startedAt.After(termStart[later]) {
+				w.history.failf("G7", "%s proposed entry %d of term %d at %s, after term %d had begun at %s", p.node, p.index, term, w.history.formatTime(p.startedAt), later,
+					w.history.formatTime(termStart[later]))
 				break
 			}
 		}
 	}
 }
 
-func sortedNumbers[V any](m map[uint64]V) []uint64 {
+func sortedUint64Keys[V any](m map[uint64]V) []uint64 {
 	out := make([]uint64, 0, len(m))
 	for k := range m {
 		out = append(out, k)
@@ -86,126 +89,128 @@ func sortedNumbers[V any](m map[uint64]V) []uint64 {
 	return out
 }
 
-// clockLog is how the nodes' wall clocks were set over time.
+// clockLog records every change to the nodes' wall clocks.
 type clockLog struct {
 	mu   sync.Mutex // guards list
-	list []setting
+	list []clockChange
 }
 
-type setting struct {
-	at   time.Time
-	node string
-	off  time.Duration
+type clockChange struct {
+	at     time.Time
+	node   string
+	offset time.Duration
 }
 
-// move sets a node's wall clock ahead, or back.
-func (c *clockLog) move(n *node, by time.Duration) {
+// shift moves n's wall clock by delta, which may be negative, and records the change.
+func (c *clockLog) shift(n *node, delta time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.list = append(c.list, setting{time.Now(), n.name, time.Duration(n.offset.Add(int64(by)))})
+	c.list = append(c.list, clockChange{time.Now(), n.name, time.Duration(n.clockOffset.Add(int64(delta)))})
 }
 
-// at gives how far each clock was off at an instant, and when the last of them was set before it.
-func (c *clockLog) at(t time.Time) (off map[string]time.Duration, last time.Time) {
+// offsetsAt returns the offset of each node's clock at t, and the time of the last clock change up to t.
+func (c *clockLog) offsetsAt(t time.Time) (offsets map[string]time.Duration, lastChange time.Time) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	off = map[string]time.Duration{}
-	for _, s := range c.list {
-		if !s.at.After(t) {
-			off[s.node], last = s.off, s.at
+	offsets = map[string]time.Duration{}
+	for _, change := range c.list {
+		if !change.at.After(t) {
+			offsets[change.node], lastChange = change.offset, change.at
 		}
 	}
-	return off, last
+	return offsets, lastChange
 }
 
-// trouble is when something was done to nodes, or to what is between them.
-type trouble struct {
+// faultPeriods records the periods during which faults affected the nodes or the network between them.
+type faultPeriods struct {
 	mu   sync.Mutex // guards list
-	list []*span
+	list []*period
 }
 
-type span struct{ from, to time.Time } // to is zero while it lasts
+type period struct{ from, to time.Time } // to is zero while the period lasts
 
-// begin begins a trouble and gives what ends it.
-func (t *trouble) begin() (over func()) {
-	s := &span{from: time.Now()}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.list = append(t.list, s)
+// begin starts a fault period and returns a function that ends it. The period extends 5 seconds past that call.
+func (f *faultPeriods) begin() (end func()) {
+	s := &period{from: time.Now()}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.list = append(f.list, s)
 	return func() {
-		t.mu.Lock()
-		defer t.mu.Unlock()
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		s.to = time.Now().Add(5 * time.Second)
 	}
 }
 
-// around is trouble now, with some time before and after.
-func (t *trouble) around(d time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.list = append(t.list, &span{time.Now().Add(-d), time.Now().Add(d)})
+// addAroundNow records a fault period from d before now until d after now.
+func (f *faultPeriods) addAroundNow(d time.Duration) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.list = append(f.list, &period{time.Now().Add(-d), time.Now().Add(d)})
 }
 
-// in says whether there was any.
-func (t *trouble) in(from, to time.Time) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.list, func(s *span) bool { return s.from.Before(to) && (s.to.IsZero() || s.to.After(from)) })
+// overlaps reports whether any fault period overlaps the time between from and to.
+func (f *faultPeriods) overlaps(from, to time.Time) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.list, func(s *period) bool { return s.from.Before(to) && (s.to.IsZero() || s.to.After(from)) })
 }
 
-// checkClocks: a node whose clock is more than 5 s from both others', which agree, claims nothing when it comes to lead, and nothing any
-// more 25 s later where it led before; if nothing else was wrong in that time.
-func (w *world) checkClocks(log []*commit) {
+// checkClocks checks nodes whose clock is more than 5 seconds away from two other clocks that agree. Such a node must
+// claim nothing if it becomes the leader. If it was already the leader, it must stop claiming within 25 seconds. The
+// rule applies only if there was no other fault during that time.
+func (w *world) checkClocks(log []*committedEntry) {
 	const (
-		farOff = 6 * time.Second
-		looks  = 25 * time.Second // two looks, 10 s apart, and the handing over
+		maxSkew         = 6 * time.Second
+		stepDownTimeout = 25 * time.Second // two clock checks 10 s apart, plus the leadership transfer
 	)
-	if len(w.nodes) < 3 || !w.plan.jumps {
+	if len(w.nodes) < 3 || !w.plan.clocksJump {
 		return
 	}
-	by := w.proposals.byIndex()
-	began := map[uint64]time.Time{} // by term
-	for _, k := range log {
-		if began[k.term].IsZero() {
-			began[k.term] = k.at
+	proposers := w.proposals.proposersByIndex()
+	termStart := map[uint64]time.Time{}
+	for _, entry := range log {
+		if termStart[entry.term].IsZero() {
+			termStart[entry.term] = entry.appliedAt
 		}
-		leader, known := by[k.index]
-		if !known || !slices.ContainsFunc(k.results, someRun) {
+		leader, known := proposers[entry.index]
+		if !known || !slices.ContainsFunc(entry.results, hasClaimedRun) {
 			continue
 		}
-		from := k.at.Add(-looks)
-		if b := began[k.term].Add(-time.Second); b.After(from) {
-			from = b
+		from := entry.appliedAt.Add(-stepDownTimeout)
+		if beforeTerm := termStart[entry.term].Add(-time.Second); beforeTerm.After(from) {
+			from = beforeTerm
 		}
-		off, since := w.clocks.at(k.at)
+		offsets, lastClockChange := w.clocks.offsetsAt(entry.appliedAt)
 		var others []time.Duration
-		for name, o := range off {
+		for name, offset := range offsets {
 			if name != leader {
-				others = append(others, o)
+				others = append(others, offset)
 			}
 		}
-		if (others[0]-others[1]).Abs() >= time.Second || (off[leader]-others[0]).Abs() <= farOff {
+		if (others[0]-others[1]).Abs() >= time.Second || (offsets[leader]-others[0]).Abs() <= maxSkew {
 			continue
 		}
-		w.hist.count("claim-far-off")
-		if since.Before(from) && !w.trouble.in(from, k.at) {
-			w.hist.broken("clock", "%s claims at %d in term %d, its clock is %s off since %s", leader, k.index, k.term, off[leader]-others[0], w.hist.clock(since))
+		w.history.countEvent("claim-far-off")
+		if lastClockChange.Before(from) && !w.faultPeriods.overlaps(from, entry.appliedAt) {
+			w.history.failf("clock", "%s claims at %d in term %d, its clock is %s off since %s", leader, entry.index, entry.term, offsets[leader]-others[0], w.history.formatTime(lastClockChange))
 		}
 	}
 }
 
-func someRun(result any) bool {
+// hasClaimedRun reports whether result is the result of a claim that turned at least one tick into a run.
+func hasClaimedRun(result any) bool {
 	res, _ := result.(fsm.Claimed)
 	return slices.ContainsFunc(res.Results, func(r saltpeter.ClaimResult) bool { return r.Outcome == saltpeter.ClaimRun })
 }
 
-// byIndex gives who proposed what is in each entry.
-func (p *proposals) byIndex() map[uint64]string {
+// proposersByIndex returns the name of the node that proposed each entry, keyed by log index.
+func (p *proposalLog) proposersByIndex() map[uint64]string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	out := map[uint64]string{}
-	for _, x := range p.list {
-		out[x.index] = x.by
+	for _, proposed := range p.list {
+		out[proposed.index] = proposed.node
 	}
 	return out
 }

@@ -10,11 +10,11 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// seconds is the test's own reading of a schedule: a job is due at these seconds of every minute.
-type seconds [60]bool
+// secondSet is the simulation's own model of a schedule. It holds the seconds of each minute at which a job is due.
+type secondSet [60]bool
 
-func parseSeconds(text string) (s seconds, ok bool) {
-	if step, every := strings.CutPrefix(text, "*/"); every {
+func parseSeconds(text string) (s secondSet, ok bool) {
+	if step, isStep := strings.CutPrefix(text, "*/"); isStep {
 		n, err := strconv.Atoi(step)
 		if err != nil || n < 1 {
 			return s, false
@@ -34,251 +34,264 @@ func parseSeconds(text string) (s seconds, ok bool) {
 	return s, true
 }
 
-func (s *seconds) due(tick int64) bool { return s[tick%60] }
+func (s *secondSet) isDue(tick int64) bool { return s[tick%60] }
 
-// era is a time during which a job was active under one schedule.
-type era struct {
-	job      string
-	seconds  seconds
-	grace    time.Duration
-	after    int64 // ticks up to it are none of this era's
-	settled  int64 // ticks up to it may be missing: the revision was on its way
-	until    int64 // the last tick of the era; those after settles may follow
+// schedulePeriod is a period during which a job was active with an unchanged schedule.
+type schedulePeriod struct {
+	job     string
+	seconds secondSet
+	grace   time.Duration
+	// startTick is the second in which the period began. Only later ticks belong to the period.
+	startTick int64
+	// optionalUntil is the last tick that may lack a run or a skip, because the revision was still being committed.
+	optionalUntil int64
+	// lastTick is the last tick of the period. It is set only if ended is true.
+	lastTick int64
 	ended    bool
 	schedule saltpeter.Schedule
 }
 
-// eras reads from the log which job was due when.
-func (w *world) eras(log []*commit) []*era {
-	var out []*era
-	open := map[string]*era{}
+// schedulePeriods derives the schedule periods of all jobs from the log.
+func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
+	var out []*schedulePeriod
+	current := map[string]*schedulePeriod{}
 	defs := map[saltpeter.Digest]*saltpeter.Job{}
 	seen := map[string]bool{}
-	ahead := map[string]int64{} // the last tick of a job that was decided so far: where clocks jump it may lie in the future
-	for _, k := range log {
-		for i, cmd := range k.cmds {
-			if _, refused := k.results[i].(*fsm.Refusal); refused {
+	// lastDecided is each job's latest decided tick. If clocks jump, that tick can be in the future.
+	lastDecided := map[string]int64{}
+	for _, entry := range log {
+		for i, cmd := range entry.cmds {
+			if _, rejected := entry.results[i].(*fsm.Refusal); rejected {
 				continue
 			}
-			switch x := cmd.(type) {
+			switch c := cmd.(type) {
 			case *fsm.PutDefinitions:
-				for _, enc := range x.Encoded {
-					if j, err := saltpeter.DecodeJob(enc); err == nil {
-						defs[saltpeter.DigestOf(enc)] = j
+				for _, encoded := range c.Encoded {
+					if j, err := saltpeter.DecodeJob(encoded); err == nil {
+						defs[saltpeter.DigestOf(encoded)] = j
 					}
 				}
 			case *fsm.ClaimRuns:
-				for _, c := range x.Claims {
-					ahead[c.Job] = max(ahead[c.Job], c.Tick, c.Last)
+				for _, claim := range c.Claims {
+					lastDecided[claim.Job] = max(lastDecided[claim.Job], claim.Tick, claim.Last)
 				}
 			case *fsm.ApplyConfig:
-				if !x.Last || x.Part != 0 {
-					w.hist.broken("G2", "the test does not know revisions of several parts")
+				if !c.Last || c.Part != 0 {
+					w.history.failf("G2", "the test does not know revisions of several parts")
 				}
-				if !seen[x.ID] {
-					seen[x.ID] = true
-					out = append(out, w.revise(open, defs, x, k.envs[i].Millis/1000, k.at, ahead)...)
+				if !seen[c.ID] {
+					seen[c.ID] = true
+					out = append(out, w.applyRevision(current, defs, c, entry.envelopes[i].Millis/1000, entry.appliedAt, lastDecided)...)
 				}
 			}
 		}
 	}
-	for _, e := range open {
-		out = append(out, e)
+	for _, period := range current {
+		out = append(out, period)
 	}
 	return out
 }
 
-// revise ends the eras that a revision ends, and begins others.
-func (w *world) revise(open map[string]*era, defs map[saltpeter.Digest]*saltpeter.Job, x *fsm.ApplyConfig, at int64, commit time.Time,
-	ahead map[string]int64) (ended []*era) {
+// applyRevision updates the current schedule periods for a new configuration revision, and returns the periods that the
+// revision ended.
+func (w *world) applyRevision(current map[string]*schedulePeriod, defs map[saltpeter.Digest]*saltpeter.Job, revision *fsm.ApplyConfig, revisionTick int64, committedAt time.Time,
+	lastDecided map[string]int64) (ended []*schedulePeriod) {
 	active := map[string]bool{}
-	for _, jd := range x.Jobs {
-		settled := max(at, commit.Add(w.plan.offset).Unix()+1)
-		if w.plan.jumps {
-			settled = max(settled, ahead[jd.Name])
+	for _, jobDigest := range revision.Jobs {
+		optionalUntil := max(revisionTick, committedAt.Add(w.plan.maxClockOffset).Unix()+1)
+		if w.plan.clocksJump {
+			optionalUntil = max(optionalUntil, lastDecided[jobDigest.Name])
 		}
-		active[jd.Name] = true
-		j := defs[jd.Digest]
-		if e := open[jd.Name]; e != nil {
-			if e.schedule == j.Schedule {
+		active[jobDigest.Name] = true
+		def := defs[jobDigest.Digest]
+		if period := current[jobDigest.Name]; period != nil {
+			if period.schedule == def.Schedule {
 				continue
 			}
-			e.until, e.ended = at, true
-			ended = append(ended, e)
+			period.lastTick, period.ended = revisionTick, true
+			ended = append(ended, period)
 		}
-		s, ok := parseSeconds(j.Schedule.Sec)
+		seconds, ok := parseSeconds(def.Schedule.Sec)
 		if !ok {
-			w.hist.broken("G2", "the test can't read schedule %q", j.Schedule.Sec)
+			w.history.failf("G2", "the test can't read schedule %q", def.Schedule.Sec)
 		}
-		open[jd.Name] = &era{job: jd.Name, seconds: s, grace: j.MisfireGrace, after: at, settled: settled, schedule: j.Schedule}
+		current[jobDigest.Name] = &schedulePeriod{job: jobDigest.Name, seconds: seconds, grace: def.MisfireGrace, startTick: revisionTick, optionalUntil: optionalUntil, schedule: def.Schedule}
 	}
-	for name, e := range open {
+	for name, period := range current {
 		if !active[name] {
-			e.until, e.ended = at, true
-			ended = append(ended, e)
-			delete(open, name)
+			period.lastTick, period.ended = revisionTick, true
+			ended = append(ended, period)
+			delete(current, name)
 		}
 	}
 	return ended
 }
 
-// claimed is what the log says of one tick.
-type claimed struct {
+// tickClaim describes the claim that turned a tick into a run.
+type tickClaim struct {
 	run   uint64
 	at    time.Time
 	index uint64
 }
 
-// claims reads the runs of ticks from the log: one claim per tick (G7), none before its time.
-func (w *world) claims(log []*commit) map[string]map[int64]claimed {
-	out := map[string]map[int64]claimed{}
-	known := map[uint64]bool{}
-	for _, k := range log {
-		for i, cmd := range k.cmds {
-			x, ok := cmd.(*fsm.ClaimRuns)
-			res, done := k.results[i].(fsm.Claimed)
-			if !ok || !done {
+// collectClaims returns the claims in the log that created runs, by job and tick. It also checks that no tick is
+// claimed twice (G7) or early.
+func (w *world) collectClaims(log []*committedEntry) map[string]map[int64]tickClaim {
+	out := map[string]map[int64]tickClaim{}
+	seenRuns := map[uint64]bool{}
+	for _, entry := range log {
+		for i, cmd := range entry.cmds {
+			claimRuns, ok := cmd.(*fsm.ClaimRuns)
+			res, accepted := entry.results[i].(fsm.Claimed)
+			if !ok || !accepted {
 				continue
 			}
-			for c, r := range res.Results {
-				if r.Outcome != saltpeter.ClaimRun || known[r.Run] {
+			for n, result := range res.Results {
+				if result.Outcome != saltpeter.ClaimRun || seenRuns[result.Run] {
 					continue
 				}
-				known[r.Run] = true
-				w.claim(out, k, k.envs[i].Millis, &x.Claims[c], r.Run)
+				seenRuns[result.Run] = true
+				w.checkAndAddClaim(out, entry, entry.envelopes[i].Millis, &claimRuns.Claims[n], result.Run)
 			}
 		}
 	}
 	return out
 }
 
-func (w *world) claim(out map[string]map[int64]claimed, k *commit, millis int64, c *saltpeter.Claim, run uint64) {
-	if out[c.Job] == nil {
-		out[c.Job] = map[int64]claimed{}
+func (w *world) checkAndAddClaim(claims map[string]map[int64]tickClaim, entry *committedEntry, millis int64, claim *saltpeter.Claim, run uint64) {
+	if claims[claim.Job] == nil {
+		claims[claim.Job] = map[int64]tickClaim{}
 	}
-	if first, twice := out[c.Job][c.Tick]; twice {
-		w.hist.broken("G7", "tick %d of %s has run %d and run %d", c.Tick, c.Job, first.run, run)
+	if first, duplicate := claims[claim.Job][claim.Tick]; duplicate {
+		w.history.failf("G7", "tick %d of %s has run %d and run %d", claim.Tick, claim.Job, first.run, run)
 	}
-	out[c.Job][c.Tick] = claimed{run, k.at, k.index}
-	if millis < c.Tick*1000 {
-		w.hist.broken("G7", "tick %d of %s was claimed at %d ms", c.Tick, c.Job, millis)
+	claims[claim.Job][claim.Tick] = tickClaim{run, entry.appliedAt, entry.index}
+	if millis < claim.Tick*1000 {
+		w.history.failf("G7", "tick %d of %s was claimed at %d ms", claim.Tick, claim.Job, millis)
 	}
-	if early := time.Unix(c.Tick, 0).Sub(k.at); early > w.plan.offset && !w.plan.jumps {
-		w.hist.broken("G7", "tick %d of %s was claimed %s before its time", c.Tick, c.Job, early)
+	if early := time.Unix(claim.Tick, 0).Sub(entry.appliedAt); early > w.plan.maxClockOffset && !w.plan.clocksJump {
+		w.history.failf("G7", "tick %d of %s was claimed %s before its time", claim.Tick, claim.Job, early)
 	}
-	if c.Skip != 0 {
-		w.hist.broken("G2", "tick %d of %s has a run though it was planned as skipped", c.Tick, c.Job)
+	if claim.Skip != 0 {
+		w.history.failf("G2", "tick %d of %s has a run though it was planned as skipped", claim.Tick, claim.Job)
 	}
 }
 
-// checkTicks: every due second of every job is a run or a recorded skip (G2), by brute force.
-func (w *world) checkTicks(log []*commit, v *fsm.View) {
-	claims := w.claims(log)
-	end := time.Now().Add(-w.plan.offset).Unix() - 3
-	if w.plan.jumps { // who leads may be as far behind as a leader may be, or twice that where two nodes are up
+// checkTicks goes through every tick of every job, and checks that it has either a run or a recorded skip (G2).
+func (w *world) checkTicks(log []*committedEntry, view *fsm.View) {
+	claims := w.collectClaims(log)
+	end := time.Now().Add(-w.plan.maxClockOffset).Unix() - 3
+	// The leader's clock may be behind by the largest skew allowed for a leader, or by twice that if only two nodes are
+	// up.
+	if w.plan.clocksJump {
 		end -= 11
 	}
-	eras := w.eras(log)
-	for _, e := range eras {
+	periods := w.schedulePeriods(log)
+	for _, period := range periods {
 		until := end
-		if e.ended {
-			until = min(until, e.until)
+		if period.ended {
+			until = min(until, period.lastTick)
 		}
-		skips := ofSchedule(v.Skips(e.job))
-		for tick := e.settled + 1; tick <= until; tick++ {
-			if !e.seconds.due(tick) {
+		skips := scheduledSkips(view.Skips(period.job))
+		for tick := period.optionalUntil + 1; tick <= until; tick++ {
+			if !period.seconds.isDue(tick) {
 				continue
 			}
-			_, ran := claims[e.job][tick]
+			_, ran := claims[period.job][tick]
 			skipped := slices.ContainsFunc(skips, func(s saltpeter.Skip) bool { return s.First <= tick && tick <= s.Last })
-			if !ran && !skipped && !w.forgotten(v, e.job) {
-				w.hist.broken("G2", "tick %d (%s) of %s has no run and no skip", tick, w.hist.clock(time.Unix(tick, 0)), e.job)
+			if !ran && !skipped && !w.isJobForgotten(view, period.job) {
+				w.history.failf("G2", "tick %d (%s) of %s has no run and no skip", tick, w.history.formatTime(time.Unix(tick, 0)), period.job)
 			}
-			if ran && skipped && !w.plan.jumps {
-				w.hist.broken("G2", "tick %d of %s has a run and is recorded as skipped", tick, e.job)
+			if ran && skipped && !w.plan.clocksJump {
+				w.history.failf("G2", "tick %d of %s has a run and is recorded as skipped", tick, period.job)
 			}
 		}
 	}
-	w.checkDueOnly(claims, eras)
-	w.checkMissed(log)
-	w.checkCounts(v, eras)
+	w.checkClaimsWereDue(claims, periods)
+	w.checkMissedTicks(log)
+	w.checkSkipCounts(view, periods)
 }
 
-// forgotten says whether a job is not active and has no history left that could tell.
-func (w *world) forgotten(v *fsm.View, job string) bool {
-	_, active := v.Job(job)
-	return !active && len(v.Skips(job)) == 0
+// isJobForgotten reports whether the job was removed and the replicated state no longer has any of its skips.
+func (w *world) isJobForgotten(view *fsm.View, job string) bool {
+	_, active := view.Job(job)
+	return !active && len(view.Skips(job)) == 0
 }
 
-// checkDueOnly: nothing was claimed that was not due.
-func (w *world) checkDueOnly(claims map[string]map[int64]claimed, eras []*era) {
+// checkClaimsWereDue checks that every claimed tick was due under one of its job's schedules.
+func (w *world) checkClaimsWereDue(claims map[string]map[int64]tickClaim, periods []*schedulePeriod) {
 	for job, ticks := range claims {
 		for tick, c := range ticks {
-			due := slices.ContainsFunc(eras, func(e *era) bool { return e.job == job && e.seconds.due(tick) && (tick > e.after || w.plan.jumps) })
+			due := slices.ContainsFunc(periods, func(period *schedulePeriod) bool {
+				return period.job == job && period.seconds.isDue(tick) && (tick > period.startTick || w.plan.clocksJump)
+			})
 			if !due {
-				w.hist.broken("G2", "tick %d of %s has run %d and was not due", tick, job, c.run)
+				w.history.failf("G2", "tick %d of %s has run %d and was not due", tick, job, c.run)
 			}
 		}
 	}
 }
 
-// checkMissed: what was recorded as missed was older than the grace when it was decided (the rule of gaps), and would have run.
-func (w *world) checkMissed(log []*commit) {
+// checkMissedTicks checks that a tick is recorded as missed only if it was older than the misfire grace at the time of
+// the decision, and no maintenance window or pause covered it.
+func (w *world) checkMissedTicks(log []*committedEntry) {
 	defs := map[saltpeter.Digest]*saltpeter.Job{}
-	s := &windows{}
-	for _, k := range log {
-		for i, cmd := range k.cmds {
-			s.take(cmd, k.results[i], k.envs[i].Millis)
-			if x, ok := cmd.(*fsm.PutDefinitions); ok {
-				for _, enc := range x.Encoded {
-					if j, err := saltpeter.DecodeJob(enc); err == nil {
-						defs[saltpeter.DigestOf(enc)] = j
+	windows := &windowModel{}
+	for _, entry := range log {
+		for i, cmd := range entry.cmds {
+			windows.apply(cmd, entry.results[i], entry.envelopes[i].Millis)
+			if put, ok := cmd.(*fsm.PutDefinitions); ok {
+				for _, encoded := range put.Encoded {
+					if j, err := saltpeter.DecodeJob(encoded); err == nil {
+						defs[saltpeter.DigestOf(encoded)] = j
 					}
 				}
 			}
-			x, ok := cmd.(*fsm.ClaimRuns)
-			res, done := k.results[i].(fsm.Claimed)
-			if !ok || !done {
+			claimRuns, ok := cmd.(*fsm.ClaimRuns)
+			res, accepted := entry.results[i].(fsm.Claimed)
+			if !ok || !accepted {
 				continue
 			}
-			for n, c := range x.Claims {
-				if res.Results[n].Skip != saltpeter.SkipMissed || c.Skip != saltpeter.SkipMissed {
+			for n, claim := range claimRuns.Claims {
+				if res.Results[n].Skip != saltpeter.SkipMissed || claim.Skip != saltpeter.SkipMissed {
 					continue
 				}
-				if win := s.around(c.Job, c.Tick, max(c.Tick, c.Last)); win != nil {
-					w.hist.broken("G2", "ticks %d to %d of %s are recorded as missed, and lay in %+v", c.Tick, max(c.Tick, c.Last), c.Job, *win)
+				if win := windows.findCoveringTicks(claim.Job, claim.Tick, max(claim.Tick, claim.Last)); win != nil {
+					w.history.failf("G2", "ticks %d to %d of %s are recorded as missed, and lay in %+v", claim.Tick, max(claim.Tick, claim.Last), claim.Job, *win)
 				}
-				age := time.Duration(k.envs[i].Millis)*time.Millisecond - time.Duration(max(c.Tick, c.Last))*time.Second
-				if j := defs[c.Digest]; j != nil && age < max(j.MisfireGrace, 2*time.Second) {
-					w.hist.broken("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s", max(c.Tick, c.Last), c.Job, age, j.MisfireGrace)
+				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond - time.Duration(max(claim.Tick, claim.Last))*time.Second
+				if j := defs[claim.Digest]; j != nil && age < max(j.MisfireGrace, 2*time.Second) {
+					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s", max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)
 				}
 			}
 		}
 	}
 }
 
-// checkCounts: a series of skips counts exactly the ticks that it stands for.
-func (w *world) checkCounts(v *fsm.View, eras []*era) {
-	if w.plan.jumps { // marks that were pulled back count again
+// checkSkipCounts checks that the count in each skip record equals the number of ticks that were due in its range.
+func (w *world) checkSkipCounts(view *fsm.View, periods []*schedulePeriod) {
+	// If a job's high-water mark is moved back, some ticks are counted again.
+	if w.plan.clocksJump {
 		return
 	}
-	perJob := map[string][]*era{}
-	for _, e := range eras {
-		perJob[e.job] = append(perJob[e.job], e)
+	perJob := map[string][]*schedulePeriod{}
+	for _, period := range periods {
+		perJob[period.job] = append(perJob[period.job], period)
 	}
-	for job, list := range perJob {
-		if len(list) > 1 { // ticks at the borders may belong to either
+	for job, jobPeriods := range perJob {
+		// A tick at the boundary of two schedule periods may belong to either.
+		if len(jobPeriods) > 1 {
 			continue
 		}
-		for _, s := range ofSchedule(v.Skips(job)) {
-			n := uint64(0)
-			for tick := s.First; tick <= s.Last; tick++ {
-				if list[0].seconds.due(tick) {
-					n++
+		for _, skip := range scheduledSkips(view.Skips(job)) {
+			dueTicks := uint64(0)
+			for tick := skip.First; tick <= skip.Last; tick++ {
+				if jobPeriods[0].seconds.isDue(tick) {
+					dueTicks++
 				}
 			}
-			if n != s.Count {
-				w.hist.broken("G2", "skips of %s %+v: %d ticks were due in them", job, s, n)
+			if dueTicks != skip.Count {
+				w.history.failf("G2", "skips of %s %+v: %d ticks were due in them", job, skip, dueTicks)
 			}
 		}
 	}

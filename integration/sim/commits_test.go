@@ -17,380 +17,391 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// commit is one entry of the log as it was applied first.
-type commit struct {
+// committedEntry is a Raft log entry, with the results from the first node that applied it.
+type committedEntry struct {
 	index, term uint64
-	at          time.Time // of the first apply anywhere: at or just after the commit
-	data        []byte
-	envs        []fsm.Envelope
-	cmds        []fsm.Command
-	results     []any
+	// appliedAt is when the first node applied the entry, which is at or just after the commit.
+	appliedAt time.Time
+	data      []byte
+	envelopes []fsm.Envelope
+	cmds      []fsm.Command
+	results   []any
 }
 
-// facts are what the replicated state said of one target over time.
-type facts struct {
+// targetHistory records how one target changed in the replicated state over time.
+type targetHistory struct {
 	ref     saltpeter.TargetRef
 	run     string
 	machine string
 	job     string
-	last    saltpeter.Target
-	changes []change
+	latest  saltpeter.Target
+	changes []stateChange
 
-	claimed  time.Time // when its run was
-	replaced time.Time // when the job's next start flagged it to be killed
+	claimedAt  time.Time // when the target's run was claimed
+	replacedAt time.Time // when the job's next start flagged the target to be killed
 }
 
-type change struct {
+// stateChange is one step in a targetHistory.
+type stateChange struct {
 	at      time.Time
 	index   uint64
 	state   saltpeter.TargetState
 	assumed bool
 }
 
-// stateAt is the state as it was committed at an instant.
-func (f *facts) stateAt(t time.Time) (c change, ok bool) {
-	for _, x := range f.changes {
-		if !x.at.After(t) {
-			c, ok = x, true
+// stateAt returns the target's last state change that was committed at or before t, and whether there is one.
+func (h *targetHistory) stateAt(t time.Time) (c stateChange, ok bool) {
+	for _, change := range h.changes {
+		if !change.at.After(t) {
+			c, ok = change, true
 		}
 	}
 	return c, ok
 }
 
-// commits is the log as the nodes applied it.
-type commits struct {
+// commitLog records the Raft log as the nodes apply it, and the resulting history of each target.
+type commitLog struct {
 	w *world
 
-	mu      sync.Mutex // guards what follows
-	byIndex map[uint64]*commit
-	targets map[saltpeter.TargetRef]*facts
-	acked   map[saltpeter.TargetRef]uint64 // the highest number that a wrapper was told
-	begun   map[uint64]bool                // runs that an earlier entry began
+	mu          sync.Mutex // guards the fields below
+	byIndex     map[uint64]*committedEntry
+	targets     map[saltpeter.TargetRef]*targetHistory
+	acked       map[saltpeter.TargetRef]uint64 // highest sequence number acknowledged to a wrapper
+	startedRuns map[uint64]bool                // runs that earlier entries started
 }
 
-func newCommits(w *world) *commits {
-	return &commits{
-		w: w, byIndex: map[uint64]*commit{}, targets: map[saltpeter.TargetRef]*facts{},
-		acked: map[saltpeter.TargetRef]uint64{}, begun: map[uint64]bool{},
+func newCommitLog(w *world) *commitLog {
+	return &commitLog{
+		w: w, byIndex: map[uint64]*committedEntry{}, targets: map[saltpeter.TargetRef]*targetHistory{},
+		acked: map[saltpeter.TargetRef]uint64{}, startedRuns: map[uint64]bool{},
 	}
 }
 
-// applied is told of every apply of every node, replays after a restart included.
-func (c *commits) applied(l *life, log *raft.Log, out any) {
-	results, ok := out.([]any)
+// recordApply is called for every entry that any node applies, including replays after a restart. It records a new
+// entry, and checks that a known entry has the same contents and results as before.
+func (c *commitLog) recordApply(proc *nodeProcess, log *raft.Log, response any) {
+	results, ok := response.([]any)
 	if !ok {
-		err, _ := out.(error)
-		if !l.off.Load() && !l.n.failing.Load() {
-			c.w.hist.broken("apply", "node %s at %d: %v", l.n.name, log.Index, err)
+		err, _ := response.(error)
+		if !proc.killed.Load() && !proc.node.diskFailing.Load() {
+			c.w.history.failf("apply", "node %s at %d: %v", proc.node.name, log.Index, err)
 		}
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	known := c.byIndex[log.Index]
-	if known == nil {
-		c.learn(l, log, results)
+	first := c.byIndex[log.Index]
+	if first == nil {
+		c.recordNewEntry(proc, log, results)
 		return
 	}
-	if known.term != log.Term || !bytes.Equal(known.data, log.Data) {
-		c.w.hist.broken("log", "node %s has another entry at %d", l.n.name, log.Index)
-	} else if !reflect.DeepEqual(known.results, results) {
-		c.w.hist.broken("apply", "node %s made something else of entry %d: %+v, not %+v", l.n.name, log.Index, results, known.results)
+	if first.term != log.Term || !bytes.Equal(first.data, log.Data) {
+		c.w.history.failf("log", "node %s has another entry at %d", proc.node.name, log.Index)
+	} else if !reflect.DeepEqual(first.results, results) {
+		c.w.history.failf("apply", "node %s made something else of entry %d: %+v, not %+v", proc.node.name, log.Index, results, first.results)
 	}
 }
 
-// learn takes up an entry that is applied for the first time.
-func (c *commits) learn(l *life, log *raft.Log, results []any) {
-	k := &commit{index: log.Index, term: log.Term, at: time.Now(), data: bytes.Clone(log.Data), results: results}
-	cmds, err := entry.Split(k.data)
+// recordNewEntry records an entry that no node has applied before, and updates the histories of the targets that it may
+// have changed. The caller must hold c.mu.
+func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []any) {
+	commit := &committedEntry{index: log.Index, term: log.Term, appliedAt: time.Now(), data: bytes.Clone(log.Data), results: results}
+	cmds, err := entry.Split(commit.data)
 	for _, cmd := range cmds {
-		env, body, e := fsm.Decode(cmd)
-		err = errors.Join(err, e)
-		k.envs, k.cmds = append(k.envs, env), append(k.cmds, body)
+		env, body, decodeErr := fsm.Decode(cmd)
+		err = errors.Join(err, decodeErr)
+		commit.envelopes, commit.cmds = append(commit.envelopes, env), append(commit.cmds, body)
 	}
 	if err != nil {
-		c.w.hist.broken("log", "entry %d can't be read: %v", log.Index, err)
+		c.w.history.failf("log", "entry %d can't be read: %v", log.Index, err)
 	}
-	c.byIndex[log.Index] = k
-	if len(k.cmds) == 0 {
+	c.byIndex[log.Index] = commit
+	if len(commit.cmds) == 0 {
 		return
 	}
-	v := l.state.View()
-	for _, num := range k.runs() {
-		c.look(k, v, num)
+	view := proc.state.View()
+	for _, num := range commit.affectedRuns() {
+		c.updateTargetHistories(commit, view, num)
 	}
 	for _, j := range c.w.plan.jobs {
-		// The entry that begins a start may end earlier runs: those that it replaces, and retries that it overtakes.
+		// An entry that sets a run's targets may also end earlier runs: the runs that it replaces, and the retries that
+		// it supersedes.
 		replaces := j.queue == saltpeter.QueueReplace
-		v.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
-			mayHaveEnded := k.setsTargets() && (replaces || r.Cause == saltpeter.CauseRetry)
-			if mayHaveEnded || strings.HasPrefix(r.KilledBy, nextStart) {
-				c.look(k, v, r.Num)
+		view.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
+			mayHaveEnded := commit.setsTargets() && (replaces || r.Cause == saltpeter.CauseRetry)
+			if mayHaveEnded || strings.HasPrefix(r.KilledBy, killedByNextStartPrefix) {
+				c.updateTargetHistories(commit, view, r.Num)
 			}
-			return replaces || k.setsTargets()
+			return replaces || commit.setsTargets()
 		})
 	}
-	c.checkOverlap(k, v)
-	c.tell(l, k)
+	c.checkOverlap(commit, view)
+	c.logCommands(proc, commit)
 }
 
-// checkOverlap: a job that doesn't allow it has one run at a time on each machine, whoever asks for another. A run on all machines begins while another
-// one goes on only if that is for some machines, or waits for silent ones alone.
-func (c *commits) checkOverlap(k *commit, v *fsm.View) {
+// checkOverlap checks that a job that forbids overlap has at most one active run on each machine, however the runs were
+// started. It also checks that a run on all machines does not begin while another run is active, unless the other run
+// is limited to certain machines or is only waiting for silent machines.
+func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 	// A repeated request returns its run again.
-	begun := slices.DeleteFunc(k.begun(), func(num uint64) bool { return c.begun[num] })
-	for _, num := range begun {
-		c.begun[num] = true
+	newRuns := slices.DeleteFunc(commit.startedRuns(), func(num uint64) bool { return c.startedRuns[num] })
+	for _, num := range newRuns {
+		c.startedRuns[num] = true
 	}
 	for _, j := range c.w.plan.jobs {
-		if j.overlaps() {
+		if j.allowsOverlap() {
 			continue
 		}
-		on, all, inTheWay := map[string]string{}, "", ""
-		v.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
+		runByMachine, newFullRun, blockingRun := map[string]string{}, "", ""
+		view.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
 			if r.State.Final() {
 				return true
 			}
-			switch whole := len(r.Machines) == 0; {
-			case whole && slices.Contains(begun, r.Num):
-				all = r.ID
-			case whole && (r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched])):
-				inTheWay = r.ID
+			switch forAllMachines := len(r.Machines) == 0; {
+			case forAllMachines && slices.Contains(newRuns, r.Num):
+				newFullRun = r.ID
+			case forAllMachines && (r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched])):
+				blockingRun = r.ID
 			}
-			v.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
-				if other := on[t.Machine]; other != "" && !t.State.Final() {
-					c.w.hist.broken("overlap", "at %d %s and %s are active together on %s", k.index, r.ID, other, t.Machine)
+			view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
+				if other := runByMachine[t.Machine]; other != "" && !t.State.Final() {
+					c.w.history.failf("overlap", "at %d %s and %s are active together on %s", commit.index, r.ID, other, t.Machine)
 				}
 				if !t.State.Final() {
-					on[t.Machine] = r.ID
+					runByMachine[t.Machine] = r.ID
 				}
 				return true
 			})
 			return true
 		})
-		if all != "" && inTheWay != "" && !j.manyRuns() {
-			c.w.hist.broken("overlap", "at %d %s begins while %s goes on", k.index, all, inTheWay)
+		if newFullRun != "" && blockingRun != "" && !j.allowsMultipleRuns() {
+			c.w.history.failf("overlap", "at %d %s begins while %s goes on", commit.index, newFullRun, blockingRun)
 		}
 	}
 }
 
-func (k *commit) setsTargets() bool {
-	return slices.ContainsFunc(k.cmds, func(cmd fsm.Command) bool { return cmd.Code() == fsm.CodeSetTargets })
+func (e *committedEntry) setsTargets() bool {
+	return slices.ContainsFunc(e.cmds, func(cmd fsm.Command) bool { return cmd.Code() == fsm.CodeSetTargets })
 }
 
-// replaces reports whether the entry lists a machine for a later start of a run's job, which replaces the run there.
-func (k *commit) replaces(v *fsm.View, earlier *saltpeter.Run, machine string) bool {
-	return slices.ContainsFunc(k.cmds, func(cmd fsm.Command) bool {
+// replacesRun reports whether the entry sets the targets of a later run of the same job, and that run replaces earlier
+// on machine.
+func (e *committedEntry) replacesRun(view *fsm.View, earlier *saltpeter.Run, machine string) bool {
+	return slices.ContainsFunc(e.cmds, func(cmd fsm.Command) bool {
 		set, ok := cmd.(*fsm.SetTargets)
 		if !ok || set.Run <= earlier.Num {
 			return false
 		}
-		next, _ := v.Run(set.Run)
-		def, _ := v.Definition(next.Digest)
+		next, _ := view.Run(set.Run)
+		def, _ := view.Definition(next.Digest)
 		return next.Job == earlier.Job && def.Queue == saltpeter.QueueReplace &&
 			(slices.Contains(set.Machines, machine) || def.NumberOfTargets > 0)
 	})
 }
 
-// begun lists the runs that an entry began.
-func (k *commit) begun() (nums []uint64) {
-	for _, result := range k.results {
-		switch x := result.(type) {
+// startedRuns returns the numbers of the runs that the entry claimed or started manually.
+func (e *committedEntry) startedRuns() (nums []uint64) {
+	for _, result := range e.results {
+		switch res := result.(type) {
 		case fsm.Claimed:
-			for _, r := range x.Results {
+			for _, r := range res.Results {
 				nums = append(nums, r.Run)
 			}
 		case fsm.RunStarted:
-			nums = append(nums, x.Run)
+			nums = append(nums, res.Run)
 		}
 	}
 	return nums
 }
 
-// tell puts what matters into the history.
-func (c *commits) tell(l *life, k *commit) {
-	for i, cmd := range k.cmds {
-		switch x := cmd.(type) {
+// logCommands adds the entry's commands to the history, except for routine ones.
+func (c *commitLog) logCommands(proc *nodeProcess, commit *committedEntry) {
+	for i, cmd := range commit.cmds {
+		switch body := cmd.(type) {
 		case *fsm.Retain, *fsm.SetNode, *fsm.PutDefinitions, *fsm.Report, *fsm.InitCluster:
 		case *fsm.StartTarget:
-			c.w.hist.note("#%d term %d (%s) %T run %d.%d on %s → %+v", k.index, k.term, l.n.name, cmd, x.Ask.Ref.Run, x.Ask.Ref.Target, x.Ask.Sight.Machine, k.results[i])
+			c.w.history.logf("#%d term %d (%s) %T run %d.%d on %s → %+v", commit.index, commit.term, proc.node.name, cmd, body.Ask.Ref.Run, body.Ask.Ref.Target, body.Ask.Sight.Machine, commit.results[i])
 		case *fsm.LaunchBatch:
 			launch := saltpeter.LaunchID(0)
-			if r, ok := k.results[i].(fsm.BatchLaunched); ok && r.Launch != nil {
+			if r, ok := commit.results[i].(fsm.BatchLaunched); ok && r.Launch != nil {
 				launch = r.Launch.ID
 			}
-			c.w.hist.note("#%d term %d (%s) %T %+v → %s", k.index, k.term, l.n.name, cmd, cmd, launch)
+			c.w.history.logf("#%d term %d (%s) %T %+v → %s", commit.index, commit.term, proc.node.name, cmd, cmd, launch)
 		case *fsm.ApplyConfig:
-			c.w.hist.note("#%d term %d (%s) %T of %s → %+v", k.index, k.term, l.n.name, cmd, k.envs[i].Actor, k.results[i])
+			c.w.history.logf("#%d term %d (%s) %T of %s → %+v", commit.index, commit.term, proc.node.name, cmd, commit.envelopes[i].Actor, commit.results[i])
 		default:
-			c.w.hist.note("#%d term %d (%s) %T %+v → %+v", k.index, k.term, l.n.name, cmd, cmd, k.results[i])
+			c.w.history.logf("#%d term %d (%s) %T %+v → %+v", commit.index, commit.term, proc.node.name, cmd, cmd, commit.results[i])
 		}
 	}
 }
 
-// runs lists the runs that an entry may have changed.
-func (k *commit) runs() []uint64 {
+// affectedRuns returns the numbers of the runs whose targets the entry may have changed.
+func (e *committedEntry) affectedRuns() []uint64 {
 	var nums []uint64
 	add := func(num uint64) {
 		if num != 0 && !slices.Contains(nums, num) {
 			nums = append(nums, num)
 		}
 	}
-	for _, cmd := range k.cmds {
-		switch x := cmd.(type) {
+	for _, cmd := range e.cmds {
+		switch c := cmd.(type) {
 		case *fsm.SetTargets:
-			add(x.Run)
+			add(c.Run)
 		case *fsm.LaunchBatch:
-			add(x.Run)
+			add(c.Run)
 		case *fsm.StartTarget:
-			add(x.Ask.Ref.Run)
+			add(c.Ask.Ref.Run)
 		case *fsm.RefuseLock:
-			add(x.Refusal.Ref.Run)
+			add(c.Refusal.Ref.Run)
 		case *fsm.Report:
-			for _, r := range x.Reports {
+			for _, r := range c.Reports {
 				add(r.Ref.Run)
 			}
 		case *fsm.EndTargets:
-			add(x.Run)
+			add(c.Run)
 		case *fsm.Kill:
-			add(x.Run)
+			add(c.Run)
 		}
 	}
 	return nums
 }
 
-// look compares a run's targets with what they were.
-func (c *commits) look(k *commit, v *fsm.View, num uint64) {
-	r, ok := v.Run(num)
+// updateTargetHistories records the current state of each target of run num, and checks that any change is allowed. The
+// caller must hold c.mu.
+func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View, num uint64) {
+	run, ok := view.Run(num)
 	if !ok {
 		return
 	}
-	v.TargetsOf(num, 0, func(t saltpeter.Target) bool {
-		f := c.targets[t.Ref]
-		if f == nil {
-			f = &facts{ref: t.Ref, run: r.ID, machine: t.Machine, job: r.Job, last: saltpeter.Target{State: saltpeter.Waiting}}
-			f.claimed = time.UnixMilli(r.ClaimedMillis)
-			c.targets[t.Ref] = f
-			f.changes = []change{{k.at, k.index, t.State, t.Presumed}}
-		} else if t.State != f.last.State || t.Presumed != f.last.Presumed || t.Back != f.last.Back {
-			if t.State != f.last.State || t.Presumed != f.last.Presumed {
-				c.checkStep(k, f, &t)
+	view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
+		hist := c.targets[t.Ref]
+		if hist == nil {
+			hist = &targetHistory{ref: t.Ref, run: run.ID, machine: t.Machine, job: run.Job, latest: saltpeter.Target{State: saltpeter.Waiting}}
+			hist.claimedAt = time.UnixMilli(run.ClaimedMillis)
+			c.targets[t.Ref] = hist
+			hist.changes = []stateChange{{commit.appliedAt, commit.index, t.State, t.Presumed}}
+		} else if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed || t.Back != hist.latest.Back {
+			if t.State != hist.latest.State || t.Presumed != hist.latest.Presumed {
+				c.checkTransition(commit, hist, &t)
 			}
-			f.changes = append(f.changes, change{k.at, k.index, t.State, t.Presumed})
-			c.w.hist.note("#%d %s on %s: %s → %s code %d assumed %v back %v %q", k.index, f.run, f.machine, f.last.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
+			hist.changes = append(hist.changes, stateChange{commit.appliedAt, commit.index, t.State, t.Presumed})
+			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q", commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
 		}
-		if f.last.Done && !t.Done || f.last.State.Final() && !f.last.Presumed && (t.Code != f.last.Code || t.State != f.last.State) {
-			c.w.hist.broken("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v", f.run, f.machine, k.index, t, f.last)
+		if hist.latest.Done && !t.Done || hist.latest.State.Final() && !hist.latest.Presumed && (t.Code != hist.latest.Code || t.State != hist.latest.State) {
+			c.w.history.failf("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v", hist.run, hist.machine, commit.index, t, hist.latest)
 		}
-		if t.NextSeq < f.last.NextSeq || t.Stored < f.last.Stored {
-			c.w.hist.broken("G3", "%s on %s: output went back at %d", f.run, f.machine, k.index)
+		if t.NextSeq < hist.latest.NextSeq || t.Stored < hist.latest.Stored {
+			c.w.history.failf("G3", "%s on %s: output went back at %d", hist.run, hist.machine, commit.index)
 		}
-		if t.Killing && !f.last.Killing && k.replaces(v, r, t.Machine) {
-			f.replaced = k.at
+		if t.Killing && !hist.latest.Killing && commit.replacesRun(view, run, t.Machine) {
+			hist.replacedAt = commit.appliedAt
 		}
-		f.last = t
+		hist.latest = t
 		return true
 	})
 }
 
-// steps are the changes of state that the design allows, written down a second time.
-var steps = map[saltpeter.TargetState][]saltpeter.TargetState{
+// allowedTransitions lists the changes of target state that the design allows. It deliberately duplicates the product's
+// rules.
+var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
 	saltpeter.Waiting:  {saltpeter.Launched, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.InMaintenance},
 	saltpeter.Launched: {saltpeter.Granted, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.InMaintenance},
 	saltpeter.Granted: {saltpeter.Started, saltpeter.Lost, saltpeter.NotStarted, saltpeter.Killed,
-		saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, // one entry may hold "started" and the result
+		saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, // one entry may report both the start and the result
 	saltpeter.Started: {saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost},
 	saltpeter.Lost:    {saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut, saltpeter.Killed, saltpeter.NotStarted},
 }
 
-func (c *commits) checkStep(k *commit, f *facts, t *saltpeter.Target) {
-	if !slices.Contains(steps[f.last.State], t.State) {
-		c.w.hist.broken("G4", "%s on %s: %s became %s at %d", f.run, f.machine, f.last.State, t.State, k.index)
+func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistory, next *saltpeter.Target) {
+	if !slices.Contains(allowedTransitions[target.latest.State], next.State) {
+		c.w.history.failf("G4", "%s on %s: %s became %s at %d", target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
-	if f.last.State == saltpeter.Lost && (!f.last.Presumed || t.Presumed || !t.Replaced) {
-		c.w.hist.broken("G4", "%s on %s: lost became %s without being marked, at %d", f.run, f.machine, t.State, k.index)
+	if target.latest.State == saltpeter.Lost && (!target.latest.Presumed || next.Presumed || !next.Replaced) {
+		c.w.history.failf("G4", "%s on %s: lost became %s without being marked, at %d", target.run, target.machine, next.State, commit.index)
 	}
 }
 
-// checkAck holds an ack against what is committed at its arrival.
-func (c *commits) checkAck(ref saltpeter.TargetRef, m *wire.Message) {
+// checkAck checks that an ack that a wrapper has just received covers only committed updates.
+func (c *commitLog) checkAck(ref saltpeter.TargetRef, m *wire.Message) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.targets[ref]
-	if f == nil || m.Next > f.last.NextSeq {
-		c.w.hist.broken("G3", "run %d.%d: acked up to %d before it was committed", ref.Run, ref.Target, m.Next)
+	target := c.targets[ref]
+	if target == nil || m.Next > target.latest.NextSeq {
+		c.w.history.failf("G3", "run %d.%d: acked up to %d before it was committed", ref.Run, ref.Target, m.Next)
 		return
 	}
-	if m.Ended && !f.last.State.Final() && m.Next > 0 {
-		c.w.hist.broken("G3", "%s on %s: the end was acked before it was committed", f.run, f.machine)
+	if m.Ended && !target.latest.State.Final() && m.Next > 0 {
+		c.w.history.failf("G3", "%s on %s: the end was acked before it was committed", target.run, target.machine)
 	}
 	c.acked[ref] = max(c.acked[ref], m.Next)
 }
 
-// checkGrant holds a grant against what is committed at its arrival: somebody won before.
-func (c *commits) checkGrant(ref saltpeter.TargetRef, p *wrapperProcess) {
+// checkGrant checks that a grant that a wrapper has just received is already committed.
+func (c *commitLog) checkGrant(ref saltpeter.TargetRef, p *wrapperProcess) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	f := c.targets[ref]
-	if f == nil || f.last.GrantedMillis == 0 {
-		c.w.hist.broken("G1", "run %d.%d: wrapper %d has a grant that is not committed", ref.Run, ref.Target, p.id)
+	target := c.targets[ref]
+	if target == nil || target.latest.GrantedMillis == 0 {
+		c.w.history.failf("G1", "run %d.%d: wrapper %d has a grant that is not committed", ref.Run, ref.Target, p.id)
 	}
 }
 
-// fact gives what is known of one target at this moment.
-func (c *commits) fact(ref saltpeter.TargetRef) (f facts, ok bool) {
+// targetHistory returns a copy of the current history of one target, and whether the target is known.
+func (c *commitLog) targetHistory(ref saltpeter.TargetRef) (target targetHistory, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if known := c.targets[ref]; known != nil {
-		f, ok = *known, true
+		target, ok = *known, true
 	}
-	return f, ok
+	return target, ok
 }
 
-// became gives the state that an entry gave a target; Waiting if it changed nothing.
-func (c *commits) became(ref saltpeter.TargetRef, index uint64) saltpeter.TargetState {
+// stateSetAt returns the state that the entry at index set for a target, or Waiting if the entry did not change the
+// target.
+func (c *commitLog) stateSetAt(ref saltpeter.TargetRef, index uint64) saltpeter.TargetState {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if f := c.targets[ref]; f != nil {
-		for _, x := range f.changes {
-			if x.index == index {
-				return x.state
+	if target := c.targets[ref]; target != nil {
+		for _, change := range target.changes {
+			if change.index == index {
+				return change.state
 			}
 		}
 	}
 	return saltpeter.Waiting
 }
 
-// find gives the index of the first commit that f accepts.
-func (c *commits) find(f func(*commit) bool) (uint64, bool) {
-	for _, k := range c.all() {
-		if f(k) {
-			return k.index, true
+// findIndex returns the index of the first entry for which match returns true.
+func (c *commitLog) findIndex(match func(*committedEntry) bool) (uint64, bool) {
+	for _, commit := range c.entries() {
+		if match(commit) {
+			return commit.index, true
 		}
 	}
 	return 0, false
 }
 
-// all lists the commits in their order.
-func (c *commits) all() []*commit {
+// entries returns all committed entries in log order.
+func (c *commitLog) entries() []*committedEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	out := make([]*commit, 0, len(c.byIndex))
-	for _, k := range c.byIndex {
-		out = append(out, k)
+	out := make([]*committedEntry, 0, len(c.byIndex))
+	for _, commit := range c.byIndex {
+		out = append(out, commit)
 	}
-	slices.SortFunc(out, func(a, b *commit) int { return int(a.index) - int(b.index) })
+	slices.SortFunc(out, func(a, b *committedEntry) int { return int(a.index) - int(b.index) })
 	return out
 }
 
-// has gives a test for a command of a type that was not refused.
-func has[C fsm.Command](want func(C) bool) func(*commit) bool {
-	return func(k *commit) bool {
-		for i, cmd := range k.cmds {
-			if _, refused := k.results[i].(*fsm.Refusal); refused {
+// matchCommand returns a predicate that matches an entry with an accepted command of type C for which want returns
+// true.
+func matchCommand[C fsm.Command](want func(C) bool) func(*committedEntry) bool {
+	return func(commit *committedEntry) bool {
+		for i, cmd := range commit.cmds {
+			if _, rejected := commit.results[i].(*fsm.Refusal); rejected {
 				continue
 			}
-			if x, ok := cmd.(C); ok && want(x) {
+			if typed, ok := cmd.(C); ok && want(typed) {
 				return true
 			}
 		}
@@ -398,18 +409,18 @@ func has[C fsm.Command](want func(C) bool) func(*commit) bool {
 	}
 }
 
-func startOf(key string) func(*commit) bool {
-	return has(func(c *fsm.StartRun) bool { return c.Request.Key == key })
+func matchStart(key string) func(*committedEntry) bool {
+	return matchCommand(func(c *fsm.StartRun) bool { return c.Request.Key == key })
 }
 
-func killOf(run uint64) func(*commit) bool {
-	return has(func(c *fsm.Kill) bool { return c.Run == run })
+func matchKill(run uint64) func(*committedEntry) bool {
+	return matchCommand(func(c *fsm.Kill) bool { return c.Run == run })
 }
 
-func windowOf(reason string) func(*commit) bool {
-	return has(func(c *fsm.SetWindow) bool { return c.Window.Reason == reason })
+func matchWindow(reason string) func(*committedEntry) bool {
+	return matchCommand(func(c *fsm.SetWindow) bool { return c.Window.Reason == reason })
 }
 
-func notFound(err error) bool {
+func isNotFound(err error) bool {
 	return saltpeter.CodeOf(err) == saltpeter.CodeNotFound
 }

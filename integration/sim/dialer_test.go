@@ -17,15 +17,15 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// dialer dials gateways over the network in memory, with or without TLS.
-type dialer struct{ p *wrapperProcess }
+// dialer connects a wrapper to gateways over the in-memory network, with or without TLS.
+type dialer struct{ wrapper *wrapperProcess }
 
 // Dial implements wrapper.Dialer.
 func (d dialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
-	m := d.p.m
-	m.gate.pass()
-	if d.p.dead() {
-		return nil, errDead
+	m := d.wrapper.machine
+	m.gate.wait()
+	if d.wrapper.isKilled() {
+		return nil, errProcessDead
 	}
 	var exporter []byte
 	transport := &http.Transport{
@@ -34,7 +34,7 @@ func (d dialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
 			return m.w.net.Host(m.name).Dial(ctx, addr)
 		},
 	}
-	if m.w.plan.tls {
+	if m.w.plan.useTLS {
 		transport.DialTLSContext = func(ctx context.Context, _, addr string) (conn net.Conn, err error) {
 			conn, exporter, err = d.handshake(ctx, addr)
 			return conn, err
@@ -49,24 +49,24 @@ func (d dialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
 		return nil, fmt.Errorf("dial gateway: %w", err)
 	}
 	conn.SetReadLimit(wire.MaxToWrapper)
-	l := &link{p: d.p, conn: conn, exporter: exporter, targets: map[int]saltpeter.TargetRef{}}
-	d.p.mu.Lock()
-	d.p.links = append(d.p.links, l)
-	d.p.mu.Unlock()
-	if d.p.dead() {
+	l := &link{wrapper: d.wrapper, conn: conn, exporter: exporter, targets: map[int]saltpeter.TargetRef{}}
+	d.wrapper.mu.Lock()
+	d.wrapper.links = append(d.wrapper.links, l)
+	d.wrapper.mu.Unlock()
+	if d.wrapper.isKilled() {
 		conn.CloseNow()
-		return nil, errDead
+		return nil, errProcessDead
 	}
 	return l, nil
 }
 
 func (d dialer) handshake(ctx context.Context, addr string) (net.Conn, []byte, error) {
-	w := d.p.m.w
-	raw, err := w.net.Host(d.p.m.name).Dial(ctx, addr)
+	w := d.wrapper.machine.w
+	raw, err := w.net.Host(d.wrapper.machine.name).Dial(ctx, addr)
 	if err != nil {
 		return nil, nil, err
 	}
-	conn := tls.Client(raw, keys.PinnedClientTLS(w.ring.Pin()))
+	conn := tls.Client(raw, keys.PinnedClientTLS(w.keyring.Pin()))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		raw.Close()
 		return nil, nil, err
@@ -76,9 +76,10 @@ func (d dialer) handshake(ctx context.Context, addr string) (net.Conn, []byte, e
 	return conn, exporter, err
 }
 
-// link is a connection to a gateway. It holds every ack and grant against what is committed at that moment.
+// link is a wrapper's connection to a gateway. It checks every ack and grant that it receives against the committed
+// log.
 type link struct {
-	p        *wrapperProcess
+	wrapper  *wrapperProcess
 	conn     *websocket.Conn
 	exporter []byte
 
@@ -93,48 +94,48 @@ func (l *link) Exporter() []byte { return l.exporter }
 func (l *link) Close() { l.conn.CloseNow() }
 
 // Send implements wrapper.Link.
-func (l *link) Send(ctx context.Context, m *wire.Message) error {
-	l.p.m.gate.pass()
-	if l.p.dead() {
-		return errDead
+func (l *link) Send(ctx context.Context, msg *wire.Message) error {
+	l.wrapper.machine.gate.wait()
+	if l.wrapper.isKilled() {
+		return errProcessDead
 	}
-	if m.RunNum != 0 {
-		l.setTarget(m.Run, saltpeter.TargetRef{Run: m.RunNum, Target: m.Target})
+	if msg.RunNum != 0 {
+		l.setTarget(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	}
-	b, err := wire.Encode(m)
+	data, err := wire.Encode(msg)
 	if err != nil {
 		return err
 	}
-	return l.conn.Write(ctx, websocket.MessageText, b)
+	return l.conn.Write(ctx, websocket.MessageText, data)
 }
 
 // SendFrame implements wrapper.Link.
 func (l *link) SendFrame(ctx context.Context, f *wire.Frame) error {
-	l.p.m.gate.pass()
-	if l.p.dead() {
-		return errDead
+	l.wrapper.machine.gate.wait()
+	if l.wrapper.isKilled() {
+		return errProcessDead
 	}
 	return l.conn.Write(ctx, websocket.MessageBinary, wire.AppendFrame(nil, f))
 }
 
 // Recv implements wrapper.Link.
 func (l *link) Recv(ctx context.Context) (*wire.Message, error) {
-	kind, b, err := l.conn.Read(ctx)
-	l.p.m.gate.pass()
+	kind, data, err := l.conn.Read(ctx)
+	l.wrapper.machine.gate.wait()
 	switch {
 	case err != nil:
 		return nil, err
-	case l.p.dead():
-		return nil, errDead
+	case l.wrapper.isKilled():
+		return nil, errProcessDead
 	case kind != websocket.MessageText:
 		return nil, fmt.Errorf("a gateway sent a binary frame")
 	}
-	m, err := wire.Decode(b)
+	msg, err := wire.Decode(data)
 	if err == nil {
-		l.watch(m)
-		l.p.m.gate.pass()
+		l.checkMessage(msg)
+		l.wrapper.machine.gate.wait()
 	}
-	return m, err
+	return msg, err
 }
 
 func (l *link) setTarget(run int, ref saltpeter.TargetRef) {
@@ -143,22 +144,24 @@ func (l *link) setTarget(run int, ref saltpeter.TargetRef) {
 	l.targets[run] = ref
 }
 
-func (l *link) watch(m *wire.Message) {
-	if m.Type == wire.TypeRuns {
-		for i, r := range m.Runs {
+// checkMessage checks a received ack or grant against the committed log. For a grant, it also calls the world's onGrant
+// hook.
+func (l *link) checkMessage(msg *wire.Message) {
+	if msg.Type == wire.TypeRuns {
+		for i, r := range msg.Runs {
 			l.setTarget(i, saltpeter.TargetRef{Run: r.RunNum, Target: r.Target})
 		}
 	}
 	l.mu.Lock()
-	ref := l.targets[m.Run]
+	ref := l.targets[msg.Run]
 	l.mu.Unlock()
-	switch m.Type {
+	switch msg.Type {
 	case wire.TypeAck:
-		l.p.m.w.commits.checkAck(ref, m)
+		l.wrapper.machine.w.commits.checkAck(ref, msg)
 	case wire.TypeGrant:
-		l.p.m.w.commits.checkGrant(ref, l.p)
-		if f := l.p.m.w.onGrant.Load(); f != nil {
-			(*f)(l.p)
+		l.wrapper.machine.w.commits.checkGrant(ref, l.wrapper)
+		if onGrant := l.wrapper.machine.w.onGrant.Load(); onGrant != nil {
+			(*onGrant)(l.wrapper)
 		}
 	}
 }

@@ -1,18 +1,34 @@
-// Package sim holds the seeded simulation of whole nodes: real nodes out of package app, three or one, on a network and
-// disks in memory, with the real sessions of package wrapper on machines that are simulated; all in a bubble of
-// testing/synctest, so that minutes take milliseconds.
+// Package sim is a seeded simulation of a whole cluster. It runs one or three real nodes from package app, and real
+// sessions from package wrapper on simulated machines. The network and the disks are in memory. Everything runs in a
+// testing/synctest bubble, so simulated minutes take milliseconds.
 //
-// From a seed come jobs, faults and what operators do. Faults are those of the promises: leaders cut off, paused, killed
-// with and without loss of power, clocks that are off or jump, files that
-// lag or break on one node, connections that break, a launcher that publishes twice,
-// late, or with an error, wrappers that are killed or stopped, machines that reboot. What really happened is written down
-// where it happens (executionLog: what commands did; commits: every committed entry as every node applied it; operator: what was
-// acknowledged). When the faults have stopped and time went by, the promises are checked against that by rules that are
-// the tests' own: no due second, no state and no window is taken from the product's code.
+// The seed determines a plan, which lists the jobs, the faults and the operator actions. The faults are those that the
+// guarantees in docs/promises.md (G1 to G8) cover:
 //
-// SIM_SEEDS says how many seeds TestSim plays, SIM_FROM from which one on, SIM_SEED which one alone; without them it plays as
-// many of the first 250 as half a minute allows. SIM_LOG=1 shows the history also where all is well, SIM_LOG=debug with
-// everything that nodes and wrappers log. A seed brings the same jobs and faults again; the
-// order of goroutines that are ready at the same instant it does not, so a failure may need several plays of its seed, or
-// a runtime that leaves nothing to chance (see TestSameSeedSameRun). A failing seed prints its history.
+//   - leaders that are partitioned, paused, or killed with or without a power loss
+//   - clocks that are skewed or jump
+//   - configuration files that are outdated or invalid on one node
+//   - broken connections
+//   - a launcher that publishes twice, late, or with an error
+//   - wrappers that are killed or paused, and machines that reboot
+//
+// A world runs one plan. It owns the nodes, the machines and their goroutines, and waits for them when it shuts down.
+// What really happened is recorded at the source: executionLog records what the commands did, commitLog records every
+// committed entry as each node applied it, and operator records the acknowledged writes. After the faults have stopped
+// and the cluster has become idle, the guarantees are checked against these records. The checks have their own model of
+// schedules, state transitions and maintenance windows, and don't rely on the product's code for them.
+//
+// These environment variables control TestSim:
+//
+//   - SIM_SEEDS is the number of seeds to run.
+//   - SIM_FROM is the first seed.
+//   - SIM_SEED selects a single seed.
+//   - SIM_LOG=1 prints the history of passing seeds too. A failing seed always prints its history.
+//   - SIM_LOG=debug also includes the logs of the nodes and wrappers.
+//
+// By default, TestSim runs as many of the first 250 seeds as it can in 30 seconds.
+//
+// A seed reproduces the jobs and faults, but not the order of goroutines that become ready at the same time. To
+// reproduce a failure, you may have to run its seed several times, or use a deterministic runtime (see
+// TestSameSeedSameRun).
 package sim

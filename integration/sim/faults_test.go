@@ -5,27 +5,27 @@ import (
 	"time"
 )
 
-// play makes an event happen, in a goroutine of its own where it lasts.
-func (w *world) play(ev event) {
-	n := w.nodes[ev.x%uint64(len(w.nodes))]
-	other := w.nodes[(ev.x+1+ev.y%uint64(max(1, len(w.nodes)-1)))%uint64(len(w.nodes))]
-	m := w.machines[ev.x%uint64(len(w.machines))]
-	leader := w.leads.Load()
+// injectEvent carries out a planned event. An event that has a duration continues in its own goroutine.
+func (w *world) injectEvent(ev event) {
+	n := w.nodes[ev.choice1%uint64(len(w.nodes))]
+	other := w.nodes[(ev.choice1+1+ev.choice2%uint64(max(1, len(w.nodes)-1)))%uint64(len(w.nodes))]
+	m := w.machines[ev.choice1%uint64(len(w.machines))]
+	leader := w.lastLeader.Load()
 	if leader == nil {
 		leader = n
 	}
-	w.trouble.around(5 * time.Second)
+	w.faultPeriods.addAroundNow(5 * time.Second)
 	switch ev.kind {
 	case "isolate-leader":
-		w.isolate(ev, leader)
+		w.isolateNode(ev, leader)
 	case "isolate-node":
-		w.isolate(ev, n)
+		w.isolateNode(ev, n)
 	case "cut-one-way":
-		w.lasting(ev, n.name+" to "+other.name, func() { w.net.Cut(n.name, other.name) }, func() { w.net.Heal(n.name, other.name) })
+		w.injectTimedFault(ev, n.name+" to "+other.name, func() { w.net.Cut(n.name, other.name) }, func() { w.net.Heal(n.name, other.name) })
 	case "pause-leader":
-		w.stopProcess(ev, leader)
+		w.pauseNode(ev, leader)
 	case "pause-node", "pause-long":
-		w.stopProcess(ev, n)
+		w.pauseNode(ev, n)
 	case "kill-leader", "power-leader":
 		w.killNode(ev, leader)
 	case "kill-node", "power-node":
@@ -35,167 +35,172 @@ func (w *world) play(ev event) {
 			w.killNode(ev, n)
 		}
 	case "stop-node":
-		w.lasting(ev, n.name, n.stop, n.start)
+		w.injectTimedFault(ev, n.name, n.stop, n.start)
 	case "transfer":
-		w.transfer(ev, leader)
+		w.transferLeadership(ev, leader)
 	case "disk-log":
-		w.hist.fault(ev.kind, "%s", leader.name)
-		leader.failing.Store(true)
-		leader.failLog.Store(true)
+		w.history.recordFault(ev.kind, "%s", leader.name)
+		leader.diskFailing.Store(true)
+		leader.logDiskFailing.Store(true)
 	case "disk-segments":
-		w.hist.fault(ev.kind, "%s", n.name)
-		n.failing.Store(true)
-		n.disk.FailWrites(errDisk, int(ev.y%3))
+		w.history.recordFault(ev.kind, "%s", n.name)
+		n.diskFailing.Store(true)
+		n.disk.FailWrites(errDiskIO, int(ev.choice2%3))
 	case "reset":
-		w.reset(ev, n, other, m)
+		w.resetConnections(ev, n, other, m)
 	case "loss":
-		w.lossy.Store(true)
-		w.lasting(ev, "", func() { w.net.SetLoss(0.01) }, func() { w.net.SetLoss(0) })
+		w.hadNetworkLoss.Store(true)
+		w.injectTimedFault(ev, "", func() { w.net.SetLoss(0.01) }, func() { w.net.SetLoss(0) })
 	case "clock-jump":
-		w.jump(ev, n)
+		w.jumpClock(ev, n)
 	case "config":
-		w.files.change(ev)
+		w.files.editAndWrite(ev)
 	case "config-lag":
-		w.files.lag(ev, n)
+		w.files.writeOldVersion(ev, n)
 	default:
-		w.playMachine(ev, m)
+		w.injectMachineOrOperatorEvent(ev, m)
 	}
 }
 
-// playMachine does what happens on machines, and what operators do.
-func (w *world) playMachine(ev event, m *machine) {
+// injectMachineOrOperatorEvent carries out a fault on machine m, or an operator action.
+func (w *world) injectMachineOrOperatorEvent(ev event, m *machine) {
 	switch ev.kind {
 	case "wrapper-kill":
-		if alive := m.alive(); len(alive) > 0 {
-			p := alive[ev.y%uint64(len(alive))]
-			w.hist.fault(ev.kind, "wrapper %d on %s", p.id, m.name)
-			w.orphan(p)
+		if alive := m.runningWrappers(); len(alive) > 0 {
+			p := alive[ev.choice2%uint64(len(alive))]
+			w.history.recordFault(ev.kind, "wrapper %d on %s", p.id, m.name)
+			w.markOrphans(p)
 			p.kill()
 		}
 	case "machine-pause", "machine-pause-long":
-		w.lasting(ev, m.name, func() { m.gate.close(); w.net.Pause(m.name) }, func() { w.net.Resume(m.name); m.gate.open() })
+		w.injectTimedFault(ev, m.name, func() { m.gate.close(); w.net.Pause(m.name) }, func() { w.net.Resume(m.name); m.gate.open() })
 	case "machine-cut":
-		w.lasting(ev, m.name, func() { w.cutMachine(m, w.net.CutBoth) }, func() {
-			w.cutMachine(m, func(a, b string) { w.net.Heal(a, b); w.net.Heal(b, a) })
+		w.injectTimedFault(ev, m.name, func() { w.forEachNodePath(m, w.net.CutBoth) }, func() {
+			w.forEachNodePath(m, func(a, b string) { w.net.Heal(a, b); w.net.Heal(b, a) })
 		})
 	case "machine-reboot":
-		w.hist.fault(ev.kind, "%s for %s", m.name, ev.dur)
-		w.wg.Go(func() { m.reboot(ev.dur) })
+		w.history.recordFault(ev.kind, "%s for %s", m.name, ev.duration)
+		w.wg.Go(func() { m.reboot(ev.duration) })
 	default:
-		w.wg.Go(func() { w.operator.act(ev) })
+		w.wg.Go(func() { w.operator.perform(ev) })
 	}
 }
 
-// lasting begins something and ends it after its time, or when faults stop.
-func (w *world) lasting(ev event, what string, begin, end func()) {
-	w.hist.fault(ev.kind, "%s for %s", what, ev.dur)
-	over := w.trouble.begin()
+// injectTimedFault calls begin in a new goroutine, and calls end after the event's duration or when faults stop,
+// whichever is first.
+func (w *world) injectTimedFault(ev event, subject string, begin, end func()) {
+	w.history.recordFault(ev.kind, "%s for %s", subject, ev.duration)
+	endPeriod := w.faultPeriods.begin()
 	w.wg.Go(func() {
 		begin()
-		w.sleepWhileFaults(ev.dur)
+		w.sleepUnlessFaultsStop(ev.duration)
 		end()
-		over()
-		w.hist.note("%s of %s is over", ev.kind, what)
+		endPeriod()
+		w.history.logf("%s of %s is over", ev.kind, subject)
 	})
 }
 
-func (w *world) sleepWhileFaults(d time.Duration) {
-	for end := time.Now().Add(d); time.Now().Before(end) && !w.calm.Load() && w.ctx.Err() == nil; {
+func (w *world) sleepUnlessFaultsStop(d time.Duration) {
+	for end := time.Now().Add(d); time.Now().Before(end) && !w.faultsStopped.Load() && w.ctx.Err() == nil; {
 		w.sleep(min(time.Until(end), 500*time.Millisecond))
 	}
 }
 
-// isolate cuts a node off from the others, and half the times from the machines too.
-func (w *world) isolate(ev event, n *node) {
-	each := func(do func(a, b string)) {
-		for _, o := range w.nodes {
-			if o != n {
-				do(n.name, o.name)
+// isolateNode partitions n from the other nodes. Half of the time, it also partitions n from the machines.
+func (w *world) isolateNode(ev event, n *node) {
+	forEachPeer := func(do func(a, b string)) {
+		for _, other := range w.nodes {
+			if other != n {
+				do(n.name, other.name)
 			}
 		}
 		for _, m := range w.machines {
-			if ev.y%2 == 0 {
+			if ev.choice2%2 == 0 {
 				do(n.name, m.name)
 			}
 		}
 	}
-	w.lasting(ev, n.name, func() { each(w.net.CutBoth) }, func() {
-		each(func(a, b string) { w.net.Heal(a, b); w.net.Heal(b, a) })
+	w.injectTimedFault(ev, n.name, func() { forEachPeer(w.net.CutBoth) }, func() {
+		forEachPeer(func(a, b string) { w.net.Heal(a, b); w.net.Heal(b, a) })
 	})
 }
 
-func (w *world) cutMachine(m *machine, do func(a, b string)) {
+// forEachNodePath calls do with the host names of m and of each node.
+func (w *world) forEachNodePath(m *machine, do func(a, b string)) {
 	for _, n := range w.nodes {
 		do(m.name, n.name)
 	}
 }
 
-// stopProcess is SIGSTOP and SIGCONT.
-func (w *world) stopProcess(ev event, n *node) {
-	w.lasting(ev, n.name, func() {
-		n.stopped.Store(time.Now().Add(ev.dur).UnixNano())
+// pauseNode simulates SIGSTOP, followed by SIGCONT after the event's duration.
+func (w *world) pauseNode(ev event, n *node) {
+	w.injectTimedFault(ev, n.name, func() {
+		n.lastDisrupted.Store(time.Now().Add(ev.duration).UnixNano())
 		n.gate.close()
 		w.net.Pause(n.name)
 	}, func() {
-		n.stopped.Store(time.Now().UnixNano())
+		n.lastDisrupted.Store(time.Now().UnixNano())
 		w.net.Resume(n.name)
 		n.gate.open()
-		w.files.noteChange(n) // what was written meanwhile is read now
+		// The node now reads the files that were written during the pause.
+		w.files.recordChange(n)
 	})
 }
 
 func (w *world) killNode(ev event, n *node) {
-	power := ev.kind == "kill-leader" || ev.kind == "kill-node"
-	w.lasting(ev, n.name, func() { n.kill(power) }, n.start)
+	keepPower := ev.kind == "kill-leader" || ev.kind == "kill-node"
+	w.injectTimedFault(ev, n.name, func() { n.kill(keepPower) }, n.start)
 }
 
-func (w *world) transfer(ev event, leader *node) {
-	l := leader.life.Load()
-	if l == nil || l.raft == nil {
+func (w *world) transferLeadership(ev event, leader *node) {
+	proc := leader.proc.Load()
+	if proc == nil || proc.raft == nil {
 		return
 	}
-	w.hist.fault(ev.kind, "from %s", leader.name)
-	leader.stopped.Store(time.Now().UnixNano()) // a transfer that fails ends the node
+	w.history.recordFault(ev.kind, "from %s", leader.name)
+	// A failed transfer makes the node exit.
+	leader.lastDisrupted.Store(time.Now().UnixNano())
 	w.wg.Go(func() {
-		leader.turn <- struct{}{} // Raft forgets who waits for a transfer when it is closed
-		defer func() { <-leader.turn }()
-		if leader.life.Load() != l {
+		// Keep the node from shutting down, because Raft never answers a pending transfer once it is closed.
+		leader.lifecycleLock <- struct{}{}
+		defer func() { <-leader.lifecycleLock }()
+		if leader.proc.Load() != proc {
 			return
 		}
 		ctx, cancel := context.WithTimeout(w.ctx, 5*time.Second)
 		defer cancel()
-		if err := l.raft.TransferLeadership(ctx); err != nil {
-			w.hist.note("transfer from %s: %v", leader.name, err)
+		if err := proc.raft.TransferLeadership(ctx); err != nil {
+			w.history.logf("transfer from %s: %v", leader.name, err)
 		}
 	})
 }
 
-func (w *world) reset(ev event, n, other *node, m *machine) {
-	if ev.y%2 == 0 {
-		w.hist.fault(ev.kind, "%s and %s", n.name, m.name)
+func (w *world) resetConnections(ev event, n, other *node, m *machine) {
+	if ev.choice2%2 == 0 {
+		w.history.recordFault(ev.kind, "%s and %s", n.name, m.name)
 		w.net.Reset(n.name, m.name)
 		return
 	}
-	w.hist.fault(ev.kind, "%s and %s", n.name, other.name)
+	w.history.recordFault(ev.kind, "%s and %s", n.name, other.name)
 	w.net.Reset(n.name, other.name)
 }
 
-// jump moves a wall clock; later it is set right again.
-func (w *world) jump(ev event, n *node) {
-	by := time.Duration(ev.y%60_000) * time.Millisecond
-	if ev.y/60_000%2 == 0 {
-		by = -by
+// jumpClock moves n's wall clock by up to a minute in either direction, and moves it back when the event ends.
+func (w *world) jumpClock(ev event, n *node) {
+	delta := time.Duration(ev.choice2%60_000) * time.Millisecond
+	if ev.choice2/60_000%2 == 0 {
+		delta = -delta
 	}
-	w.lasting(ev, n.name+" by "+by.String(), func() { w.clocks.move(n, by) }, func() { w.clocks.move(n, -by) })
+	w.injectTimedFault(ev, n.name+" by "+delta.String(), func() { w.clocks.shift(n, delta) }, func() { w.clocks.shift(n, -delta) })
 }
 
-// orphan marks what a wrapper that is about to be killed leaves behind.
-func (w *world) orphan(p *wrapperProcess) {
+// markOrphans marks the commands of wrapper p as orphaned. It is called just before p is killed.
+func (w *world) markOrphans(p *wrapperProcess) {
 	w.executions.mu.Lock()
 	defer w.executions.mu.Unlock()
 	for _, e := range w.executions.execs {
-		if e.wrapper == p.id {
-			e.orphan = true
+		if e.wrapperID == p.id {
+			e.orphaned = true
 		}
 	}
 }

@@ -10,27 +10,27 @@ import (
 	"time"
 )
 
-// files are the configuration files of all nodes.
-type files struct {
+// configFiles manages the configuration files of all nodes.
+type configFiles struct {
 	w *world
 
-	mu          sync.Mutex // guards what follows
-	jobs        []job
-	maintenance string // a machine under maintenance by the files, or empty
-	broken      *node  // whose file can't be read until the next change
-	texts       []string
-	changes     map[string][]time.Time // when a node's files became other ones
+	mu                 sync.Mutex // guards the fields below
+	jobs               []testJob
+	maintenanceMachine string // machine that the files put under maintenance, or empty
+	invalidOn          *node  // node whose file is invalid until the next edit
+	versions           []string
+	changeTimes        map[string][]time.Time // when each node's files changed, by node name
 }
 
-func newFiles(w *world) *files {
-	f := &files{w: w, jobs: append([]job(nil), w.plan.jobs...), changes: map[string][]time.Time{}}
+func newConfigFiles(w *world) *configFiles {
+	f := &configFiles{w: w, jobs: append([]testJob(nil), w.plan.jobs...), changeTimes: map[string][]time.Time{}}
 	for _, n := range w.nodes {
-		f.write(n)
+		f.writeCurrent(n)
 	}
 	return f
 }
 
-func (f *files) text() string {
+func (f *configFiles) render() string {
 	var b strings.Builder
 	b.WriteString("saltpeter_config:\n  launcher: local\n  auth: none\n  default_wrapper_loglevel: 'off'\n")
 	names := make([]string, 0, len(f.w.plan.machines))
@@ -39,30 +39,30 @@ func (f *files) text() string {
 	for _, line := range f.w.plan.settings {
 		b.WriteString("  " + line + "\n")
 	}
-	if f.maintenance != "" {
-		fmt.Fprintf(&b, "saltpeter_maintenance:\n  machines: [%s]\n", f.maintenance)
+	if f.maintenanceMachine != "" {
+		fmt.Fprintf(&b, "saltpeter_maintenance:\n  machines: [%s]\n", f.maintenanceMachine)
 	}
 	for _, j := range f.jobs {
-		j.yaml(&b)
+		j.writeYAML(&b)
 	}
 	return b.String()
 }
 
-// write puts the present text into one node's directory.
-func (f *files) write(n *node) {
-	text := f.text()
-	if !slices.Contains(f.texts, text) {
-		f.texts = append(f.texts, text)
+// writeCurrent writes the current configuration to n's directory. It adds a syntax error if n is f.invalidOn.
+func (f *configFiles) writeCurrent(n *node) {
+	text := f.render()
+	if !slices.Contains(f.versions, text) {
+		f.versions = append(f.versions, text)
 	}
-	if n == f.broken {
+	if n == f.invalidOn {
 		text = "saltpeter_config: [what?\n" + text
 	}
-	f.put(n, text)
+	f.writeFile(n, text)
 }
 
-func (f *files) put(n *node, text string) {
-	path := filepath.Join(n.config, "jobs.yaml")
-	f.changes[n.name] = append(f.changes[n.name], time.Now())
+func (f *configFiles) writeFile(n *node, text string) {
+	path := filepath.Join(n.configDir, "jobs.yaml")
+	f.changeTimes[n.name] = append(f.changeTimes[n.name], time.Now())
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
 		f.w.t.Error(err)
 		return
@@ -72,18 +72,19 @@ func (f *files) put(n *node, text string) {
 	}
 }
 
-// noteChange says that a node may read what was written while it was stopped.
-func (f *files) noteChange(n *node) {
+// recordChange records a change to n's files without writing them. It is called when n resumes from a pause, because n
+// only then reads the files that were written in the meantime.
+func (f *configFiles) recordChange(n *node) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.changes[n.name] = append(f.changes[n.name], time.Now())
+	f.changeTimes[n.name] = append(f.changeTimes[n.name], time.Now())
 }
 
-// lastChange gives when a node's files changed last before an instant.
-func (f *files) lastChange(name string, before time.Time) (last time.Time) {
+// lastChange returns the last time that a node's files changed, up to and including before.
+func (f *configFiles) lastChange(nodeName string, before time.Time) (last time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, at := range f.changes[name] {
+	for _, at := range f.changeTimes[nodeName] {
 		if !at.After(before) {
 			last = at
 		}
@@ -91,69 +92,71 @@ func (f *files) lastChange(name string, before time.Time) (last time.Time) {
 	return last
 }
 
-// lag gives a node files that are older than the others': from a backup, or by a deployment that left it out.
-func (f *files) lag(ev event, n *node) {
+// writeOldVersion writes a random earlier version of the configuration to n. This simulates a restore from a backup, or
+// a deployment that missed the node.
+func (f *configFiles) writeOldVersion(ev event, n *node) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.w.hist.fault(ev.kind, "%s has files of before", n.name)
-	f.put(n, f.texts[ev.y%uint64(len(f.texts))])
+	f.w.history.recordFault(ev.kind, "%s has files of before", n.name)
+	f.writeFile(n, f.versions[ev.choice2%uint64(len(f.versions))])
 }
 
-// change edits the files on all nodes, or on one alone.
-func (f *files) change(ev event) {
+// editAndWrite makes a random edit, and writes the result to all nodes or to just one.
+func (f *configFiles) editAndWrite(ev event) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.broken = nil
-	what := f.edit(ev.x)
-	if ev.y%3 == 0 {
-		n := f.w.nodes[ev.y/3%uint64(len(f.w.nodes))]
-		f.w.hist.fault("config", "%s, on %s alone", what, n.name)
-		f.write(n)
+	f.invalidOn = nil
+	description := f.applyEdit(ev.choice1)
+	if ev.choice2%3 == 0 {
+		n := f.w.nodes[ev.choice2/3%uint64(len(f.w.nodes))]
+		f.w.history.recordFault("config", "%s, on %s alone", description, n.name)
+		f.writeCurrent(n)
 		return
 	}
-	f.w.hist.fault("config", "%s", what)
+	f.w.history.recordFault("config", "%s", description)
 	for _, n := range f.w.nodes {
-		f.write(n)
+		f.writeCurrent(n)
 	}
 }
 
-func (f *files) edit(x uint64) string {
-	i := int(x / 8 % uint64(len(f.jobs)))
+// applyEdit makes the edit that choice selects, and returns a description of it. The caller must hold f.mu.
+func (f *configFiles) applyEdit(choice uint64) string {
+	i := int(choice / 8 % uint64(len(f.jobs)))
 	j := &f.jobs[i]
-	switch x % 8 {
+	switch choice % 8 {
 	case 0, 1:
-		j.seconds = []string{"*/4", "*/6", "11,12,40"}[x/64%3]
+		j.seconds = []string{"*/4", "*/6", "11,12,40"}[choice/64%3]
 		return j.name + " is due at " + j.seconds
 	case 2, 3:
-		j.script.code = int(x / 64 % 3)
-		return fmt.Sprintf("%s ends with code %d", j.name, j.script.code)
+		j.script.exitCode = int(choice / 64 % 3)
+		return fmt.Sprintf("%s ends with code %d", j.name, j.script.exitCode)
 	case 4:
-		if f.maintenance == "" {
-			f.maintenance = f.w.plan.machines[0]
-			return "maintenance of " + f.maintenance
+		if f.maintenanceMachine == "" {
+			f.maintenanceMachine = f.w.plan.machines[0]
+			return "maintenance of " + f.maintenanceMachine
 		}
-		f.maintenance = ""
+		f.maintenanceMachine = ""
 		return "no maintenance"
 	case 5:
-		followed := slices.ContainsFunc(f.jobs, func(other job) bool { return other.after == j.name || other.afterFailure == j.name })
-		if len(f.jobs) > 1 && !followed {
+		hasDependents := slices.ContainsFunc(f.jobs, func(other testJob) bool { return other.after == j.name || other.afterFailure == j.name })
+		if len(f.jobs) > 1 && !hasDependents {
 			name := j.name
 			f.jobs = append(f.jobs[:i:i], f.jobs[i+1:]...)
 			return name + " is gone"
 		}
 		return "nothing"
 	case 6:
-		n := f.w.nodes[x/64%uint64(len(f.w.nodes))]
-		f.broken = n
+		n := f.w.nodes[choice/64%uint64(len(f.w.nodes))]
+		f.invalidOn = n
 		return "a broken file on " + n.name
 	default:
-		again := f.w.plan.jobs[x/64%uint64(len(f.w.plan.jobs))]
-		for _, have := range f.jobs {
-			if have.name == again.name {
+		restored := f.w.plan.jobs[choice/64%uint64(len(f.w.plan.jobs))]
+		for _, existing := range f.jobs {
+			if existing.name == restored.name {
 				return "nothing"
 			}
 		}
-		f.jobs = append(f.jobs, again)
-		return again.name + " is back"
+		f.jobs = append(f.jobs, restored)
+		return restored.name + " is back"
 	}
 }

@@ -6,110 +6,113 @@ import (
 	"time"
 )
 
-// history is what happened, line by line, for whoever looks for the cause of a failure.
+// history is the log of one simulation. It is printed to help find the cause of a failure.
 type history struct {
-	began time.Time
+	startedAt time.Time
 
-	mu    sync.Mutex // guards what follows
-	lines []string
-	bad   []string
-	kinds map[string]int // of faults
+	mu         sync.Mutex // guards the fields below
+	lines      []string
+	violations []string
+	counts     map[string]int // number of faults and other events, by kind
 }
 
-func newHistory() *history { return &history{began: time.Now(), kinds: map[string]int{}} }
+func newHistory() *history { return &history{startedAt: time.Now(), counts: map[string]int{}} }
 
-func (h *history) note(format string, args ...any) {
+func (h *history) logf(format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.add(format, args...)
+	h.logfLocked(format, args...)
 }
 
-func (h *history) add(format string, args ...any) {
-	h.lines = append(h.lines, fmt.Sprintf("%9.3f ", time.Since(h.began).Seconds())+fmt.Sprintf(format, args...))
+func (h *history) logfLocked(format string, args ...any) {
+	h.lines = append(h.lines, fmt.Sprintf("%9.3f ", time.Since(h.startedAt).Seconds())+fmt.Sprintf(format, args...))
 }
 
-// fault notes a fault and counts it by kind.
-func (h *history) fault(kind, format string, args ...any) {
+// recordFault logs a fault and increments the count for its kind.
+func (h *history) recordFault(kind, format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.kinds[kind]++
-	h.add("FAULT "+kind+" "+format, args...)
+	h.counts[kind]++
+	h.logfLocked("FAULT "+kind+" "+format, args...)
 }
 
-// count counts something that is no fault, by kind.
-func (h *history) count(kind string) {
+// countEvent increments the count for a kind of event that is not a fault.
+func (h *history) countEvent(kind string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.kinds[kind]++
+	h.counts[kind]++
 }
 
-// has reports whether something of a kind happened.
-func (h *history) has(kind string) bool {
+// occurred reports whether a fault or event of the given kind was counted.
+func (h *history) occurred(kind string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.kinds[kind] > 0
+	return h.counts[kind] > 0
 }
 
-// broken notes that a promise was broken.
-func (h *history) broken(rule, format string, args ...any) {
+// failf records a violation of the named rule, such as "G1" or "liveness".
+func (h *history) failf(rule, format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	text := rule + ": " + fmt.Sprintf(format, args...)
-	h.bad = append(h.bad, text)
-	h.add("BROKEN %s", text)
+	h.violations = append(h.violations, text)
+	h.logfLocked("BROKEN %s", text)
 }
 
-// verdict gives what is broken, and all that happened.
-func (h *history) verdict() (bad, lines []string) {
+// results returns the violations and all logged lines.
+func (h *history) results() (violations, lines []string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.bad, h.lines
+	return h.violations, h.lines
 }
 
 func (h *history) failed() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return len(h.bad) > 0
+	return len(h.violations) > 0
 }
 
-// gate stops whoever passes while a process or machine is stopped.
-type gate struct {
-	mu   sync.Mutex // guards shut
-	shut chan struct{}
+// pauseGate simulates a paused process or machine. Goroutines that call wait block while the gate is closed.
+type pauseGate struct {
+	mu sync.Mutex // guards reopened
+	// reopened is nil while the gate is open. Otherwise, the channel is closed when the gate opens again.
+	reopened chan struct{}
 }
 
-// pass waits while the gate is shut.
-func (g *gate) pass() {
+// wait blocks while the gate is closed.
+func (g *pauseGate) wait() {
 	for {
 		g.mu.Lock()
-		c := g.shut
+		reopened := g.reopened
 		g.mu.Unlock()
-		if c == nil {
+		if reopened == nil {
 			return
 		}
-		<-c
+		<-reopened
 	}
 }
 
-// close shuts the gate; it says whether it was open.
-func (g *gate) close() bool {
+// close closes the gate and reports whether it was open.
+func (g *pauseGate) close() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.shut != nil {
+	if g.reopened != nil {
 		return false
 	}
-	g.shut = make(chan struct{})
+	g.reopened = make(chan struct{})
 	return true
 }
 
-func (g *gate) open() {
+func (g *pauseGate) open() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.shut != nil {
-		close(g.shut)
-		g.shut = nil
+	if g.reopened != nil {
+		close(g.reopened)
+		g.reopened = nil
 	}
 }
 
-// clock gives an instant as the history writes it.
-func (h *history) clock(t time.Time) string { return fmt.Sprintf("%.3f", t.Sub(h.began).Seconds()) }
+// formatTime formats t as seconds since the start of the simulation, like the timestamps in the history.
+func (h *history) formatTime(t time.Time) string {
+	return fmt.Sprintf("%.3f", t.Sub(h.startedAt).Seconds())
+}

@@ -13,34 +13,34 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-var errDead = errors.New("this process is gone")
+var errProcessDead = errors.New("this process is gone")
 
-// machine is one managed machine: its wrappers, its commands, its journal and its locks.
+// machine is a simulated machine with its wrappers, commands, journal and job locks.
 type machine struct {
 	w    *world
-	name string // also its host
-	gate gate   // shut while its wrappers are stopped
+	name string    // also its host name on the network
+	gate pauseGate // closed while the machine's wrappers are paused
 
-	mu       sync.Mutex // guards what follows
-	down     bool
-	boots    int
-	began    time.Time // of this boot
-	pids     int
-	journal  map[saltpeter.TargetRef]journaled
-	locks    map[string]*lockHolder
-	wrappers []*wrapperProcess
-	procs    map[*process]bool
+	mu         sync.Mutex // guards the fields below
+	down       bool
+	boots      int
+	bootedAt   time.Time
+	pidCounter int
+	journal    map[saltpeter.TargetRef]journalRecord
+	locks      map[string]*lockHolder
+	wrappers   []*wrapperProcess
+	procs      map[*commandProcess]bool
 }
 
-type journaled struct {
-	entry wrapper.Entry
-	by    *wrapperProcess
-	proc  *process
+type journalRecord struct {
+	entry  wrapper.Entry
+	writer *wrapperProcess
+	proc   *commandProcess
 }
 
 type lockHolder struct {
-	by  *wrapperProcess
-	run string
+	wrapper *wrapperProcess
+	run     string
 }
 
 func newMachine(w *world, name string) *machine {
@@ -49,22 +49,22 @@ func newMachine(w *world, name string) *machine {
 	return m
 }
 
-// boot makes the machine's memory empty.
+// boot starts the machine with no processes, no locks and an empty journal.
 func (m *machine) boot() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.boots++
-	m.down, m.began = false, time.Now()
-	m.journal, m.locks, m.procs = map[saltpeter.TargetRef]journaled{}, map[string]*lockHolder{}, map[*process]bool{}
+	m.down, m.bootedAt = false, time.Now()
+	m.journal, m.locks, m.procs = map[saltpeter.TargetRef]journalRecord{}, map[string]*lockHolder{}, map[*commandProcess]bool{}
 	m.wrappers = nil
 }
 
-// bootTime is CLOCK_BOOTTIME as a process of this machine reads it.
+// bootTime returns the machine's CLOCK_BOOTTIME. It blocks while the machine is paused.
 func (m *machine) bootTime() time.Duration {
-	m.gate.pass()
+	m.gate.wait()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return time.Since(m.began) + time.Hour
+	return time.Since(m.bootedAt) + time.Hour
 }
 
 func (m *machine) isUp() bool {
@@ -73,8 +73,8 @@ func (m *machine) isUp() bool {
 	return !m.down
 }
 
-// reboot ends everything on the machine; it is back after some time.
-func (m *machine) reboot(away time.Duration) {
+// reboot kills every process on the machine, and boots the machine again after downtime.
+func (m *machine) reboot(downtime time.Duration) {
 	m.mu.Lock()
 	m.down = true
 	wrappers, procs := m.wrappers, m.procs
@@ -86,39 +86,39 @@ func (m *machine) reboot(away time.Duration) {
 		p.powerOff()
 	}
 	for _, p := range wrappers {
-		m.w.orphan(p)
+		m.w.markOrphans(p)
 		p.kill()
 	}
-	m.w.sleep(away)
+	m.w.sleep(downtime)
 	m.boot()
 }
 
-// wrapperProcess is one sp_wrapper.
+// wrapperProcess is a simulated sp_wrapper process.
 type wrapperProcess struct {
-	m      *machine
-	id     int
-	cancel context.CancelFunc
-	stop   chan os.Signal // nil unless it waits
-	gone   chan struct{}  // closed when it was killed
-	once   sync.Once
-	ended  atomic.Bool
+	machine  *machine
+	id       int
+	cancel   context.CancelFunc
+	stop     chan os.Signal // nil unless this is a standby wrapper
+	killed   chan struct{}  // closed when the process is killed
+	killOnce sync.Once
+	exited   atomic.Bool
 
 	mu    sync.Mutex // guards links
 	links []*link
 }
 
-func (p *wrapperProcess) dead() bool {
+func (p *wrapperProcess) isKilled() bool {
 	select {
-	case <-p.gone:
+	case <-p.killed:
 		return true
 	default:
 		return false
 	}
 }
 
-// kill is kill -9: its connections break, its commands go on.
+// kill simulates kill -9. The wrapper's connections break, but its commands keep running.
 func (p *wrapperProcess) kill() {
-	p.once.Do(func() { close(p.gone) })
+	p.killOnce.Do(func() { close(p.killed) })
 	p.mu.Lock()
 	links := p.links
 	p.mu.Unlock()
@@ -128,22 +128,23 @@ func (p *wrapperProcess) kill() {
 	p.cancel()
 }
 
-// place is what the launcher calls the wrappers that wait.
-const place = "sim"
+// standbyInstallPath is the install path by which the launcher identifies its standby wrappers.
+const standbyInstallPath = "sim"
 
-// spawn starts a wrapper for a launch, as Salt does.
-func (m *machine) spawn(id saltpeter.LaunchID, window time.Duration) {
-	m.run(&wrapper.Options{Launch: id.String(), Window: window, Token: m.w.ring.StartToken(1, clusterID, id.String())}, nil)
+// startWrapper starts a wrapper for a launch, as Salt would.
+func (m *machine) startWrapper(id saltpeter.LaunchID, window time.Duration) {
+	m.startSession(&wrapper.Options{Launch: id.String(), Window: window, Token: m.w.keyring.StartToken(1, clusterID, id.String())}, nil)
 }
 
-// spawnWaiting starts a wrapper that waits; ready, if not nil, is closed when it does. It gives the process, nil where there is none.
-func (m *machine) spawnWaiting(spread time.Duration, ready chan struct{}) *wrapperProcess {
-	return m.run(&wrapper.Options{Waits: true, Place: place, Spread: spread, Window: time.Minute}, &heir{m: m, ready: ready})
+// startStandbyWrapper starts a standby wrapper and returns its process, or nil if it could not be started. If ready is
+// not nil, it is closed once the wrapper is waiting for launches.
+func (m *machine) startStandbyWrapper(spread time.Duration, ready chan struct{}) *wrapperProcess {
+	return m.startSession(&wrapper.Options{Waits: true, Place: standbyInstallPath, Spread: spread, Window: time.Minute}, &fakeHandover{m: m, ready: ready})
 }
 
-// dismiss asks the wrappers that wait to end: they would stay for minutes.
-func (m *machine) dismiss() {
-	for _, p := range m.alive() {
+// stopStandbyWrappers asks the machine's standby wrappers to exit. Otherwise they would keep running for minutes.
+func (m *machine) stopStandbyWrappers() {
+	for _, p := range m.runningWrappers() {
 		if p.stop == nil {
 			continue
 		}
@@ -154,108 +155,110 @@ func (m *machine) dismiss() {
 	}
 }
 
-// heir is a wrapper that waits, as the one after another.
-type heir struct {
+// fakeHandover implements wrapper.Handover, which lets a standby wrapper start its own replacement.
+type fakeHandover struct {
 	m     *machine
 	ready chan struct{}
 	once  sync.Once
 }
 
-// Replaced implements wrapper.Handover: there is a new program now and then.
-func (h *heir) Replaced() bool { return h.m.w.draw(50) == 0 }
+// Replaced implements wrapper.Handover. It reports a new binary at random, in one of 50 calls.
+func (h *fakeHandover) Replaced() bool { return h.m.w.randIntN(50) == 0 }
 
 // Ready implements wrapper.Handover.
-func (h *heir) Ready() {
+func (h *fakeHandover) Ready() {
 	if h.ready != nil {
 		h.once.Do(func() { close(h.ready) })
 	}
 }
 
 // Start implements wrapper.Handover.
-func (h *heir) Start(ctx context.Context) error {
+func (h *fakeHandover) Start(ctx context.Context) error {
 	ready := make(chan struct{})
-	p := h.m.spawnWaiting(0, ready)
+	p := h.m.startStandbyWrapper(0, ready)
 	if p == nil {
-		return errDead
+		return errProcessDead
 	}
 	select {
 	case <-ready:
 		return nil
-	case <-p.gone:
-		return errDead
+	case <-p.killed:
+		return errProcessDead
 	case <-time.After(time.Minute):
-		return errDead
+		return errProcessDead
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (m *machine) run(opts *wrapper.Options, next wrapper.Handover) *wrapperProcess {
+// startSession runs a wrapper session in a new goroutine and returns its process. It returns nil if the machine is down
+// or the simulation has ended.
+func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover) *wrapperProcess {
 	w := m.w
-	m.gate.pass()
+	m.gate.wait()
 	m.mu.Lock()
 	if m.down || w.ctx.Err() != nil {
 		m.mu.Unlock()
 		return nil
 	}
 	ctx, cancel := context.WithCancel(w.ctx)
-	p := &wrapperProcess{m: m, id: int(w.serial.Add(1)), cancel: cancel, gone: make(chan struct{})}
+	p := &wrapperProcess{machine: m, id: int(w.lastWrapperID.Add(1)), cancel: cancel, killed: make(chan struct{})}
 	if opts.Waits {
 		p.stop = make(chan os.Signal, 1)
 	}
 	m.wrappers = append(m.wrappers, p)
 	bootID := fmt.Sprintf("%s-boot-%d", m.name, m.boots)
 	m.mu.Unlock()
-	opts.Machine, opts.Cluster, opts.Pin = m.name, clusterID, w.ring.Pin()
-	for _, n := range w.named {
+	opts.Machine, opts.Cluster, opts.Pin = m.name, clusterID, w.keyring.Pin()
+	for _, n := range w.launchNodes {
 		opts.URLs = append(opts.URLs, "wss://"+n.addr("8889")+"/v1/wrapper")
 	}
 	session := wrapper.NewSession(opts, wrapper.Parts{
 		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, Boot: m.bootTime,
-		Temp: func() (*os.File, error) { return nil, errors.New("no disk here") }, Succession: next, Stop: p.stop,
+		Temp: func() (*os.File, error) { return nil, errors.New("no disk here") }, Succession: handover, Stop: p.stop,
 	}, wrapper.About{BootID: bootID, Host: m.name, Build: "sim"}, w.wrapperLogger(m.name, p.id))
 	w.wg.Go(func() {
 		defer cancel()
 		err := session.Run(ctx)
-		p.ended.Store(true)
-		if !p.dead() && w.ctx.Err() == nil {
-			w.hist.note("wrapper %d on %s ended (%v)", p.id, m.name, err)
+		p.exited.Store(true)
+		if !p.isKilled() && w.ctx.Err() == nil {
+			w.history.logf("wrapper %d on %s ended (%v)", p.id, m.name, err)
 		}
 	})
 	return p
 }
 
-// alive lists the wrappers that run.
-func (m *machine) alive() []*wrapperProcess {
+// runningWrappers returns the wrappers that have neither exited nor been killed.
+func (m *machine) runningWrappers() []*wrapperProcess {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var out []*wrapperProcess
 	for _, p := range m.wrappers {
-		if !p.ended.Load() && !p.dead() {
+		if !p.exited.Load() && !p.isKilled() {
 			out = append(out, p)
 		}
 	}
 	return out
 }
 
-// locker is the kernel's locks: they fall with the process that holds them.
-type locker struct{ p *wrapperProcess }
+// locker simulates the kernel's file locks. A lock is released when the wrapper that holds it is killed.
+type locker struct{ wrapper *wrapperProcess }
 
 // Acquire implements wrapper.Locker.
 func (l locker) Acquire(ctx context.Context, req wrapper.LockRequest) (func(), error) {
-	for end := time.Now().Add(5 * time.Second); ; {
-		l.p.m.gate.pass()
-		if l.p.dead() {
-			return nil, errDead
+	for deadline := time.Now().Add(5 * time.Second); ; {
+		l.wrapper.machine.gate.wait()
+		if l.wrapper.isKilled() {
+			return nil, errProcessDead
 		}
-		holder := l.try(req)
+		holder := l.tryLock(req)
 		switch {
 		case holder == nil:
 			return func() { l.release(req.Job) }, nil
 		case holder.run == req.Run:
 			return nil, wrapper.ErrSameRun
-		case time.Now().After(end):
-			return nil, &wrapper.HeldError{Job: req.Job, PID: holder.by.id}
+		case time.Now().After(deadline):
+			return nil, &wrapper.HeldError{Job: req.Job, PID: holder.wrapper.id}
 		}
 		select {
 		case <-ctx.Done():
@@ -265,77 +268,77 @@ func (l locker) Acquire(ctx context.Context, req wrapper.LockRequest) (func(), e
 	}
 }
 
-// try takes the lock, or gives who has it.
-func (l locker) try(req wrapper.LockRequest) *lockHolder {
-	m := l.p.m
+// tryLock acquires the job's lock and returns nil, or returns the current holder if the lock is taken.
+func (l locker) tryLock(req wrapper.LockRequest) *lockHolder {
+	m := l.wrapper.machine
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if h := m.locks[req.Job]; h != nil && !h.by.dead() {
+	if h := m.locks[req.Job]; h != nil && !h.wrapper.isKilled() {
 		return h
 	}
-	m.locks[req.Job] = &lockHolder{l.p, req.Run}
+	m.locks[req.Job] = &lockHolder{l.wrapper, req.Run}
 	return nil
 }
 
 func (l locker) release(job string) {
-	m := l.p.m
+	m := l.wrapper.machine
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if h := m.locks[job]; h != nil && h.by == l.p {
+	if h := m.locks[job]; h != nil && h.wrapper == l.wrapper {
 		delete(m.locks, job)
 	}
 }
 
-// journal is the machine's directory of entries.
-type journal struct{ p *wrapperProcess }
+// journal is one wrapper's handle on its machine's in-memory journal.
+type journal struct{ wrapper *wrapperProcess }
 
-func refOf(e wrapper.Entry) saltpeter.TargetRef {
-	return saltpeter.TargetRef{Run: e.RunNum, Target: e.Target}
+func targetRefOf(entry wrapper.Entry) saltpeter.TargetRef {
+	return saltpeter.TargetRef{Run: entry.RunNum, Target: entry.Target}
 }
 
 // Write implements wrapper.Journal.
-func (j journal) Write(e wrapper.Entry) error {
-	m := j.p.m
-	m.gate.pass()
-	m.w.disturb()
-	if j.p.dead() {
-		return errDead
+func (j journal) Write(entry wrapper.Entry) error {
+	m := j.wrapper.machine
+	m.gate.wait()
+	m.w.sleepJitter()
+	if j.wrapper.isKilled() {
+		return errProcessDead
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	rec := journaled{entry: e, by: j.p}
+	rec := journalRecord{entry: entry, writer: j.wrapper}
 	for proc := range m.procs {
-		if proc.pid == e.PID {
+		if proc.pid == entry.PID {
 			rec.proc = proc
 		}
 	}
-	m.journal[refOf(e)] = rec
+	m.journal[targetRefOf(entry)] = rec
 	return nil
 }
 
 // Remove implements wrapper.Journal.
-func (j journal) Remove(e wrapper.Entry) error {
-	m := j.p.m
-	m.gate.pass()
-	if j.p.dead() {
-		return errDead
+func (j journal) Remove(entry wrapper.Entry) error {
+	m := j.wrapper.machine
+	m.gate.wait()
+	if j.wrapper.isKilled() {
+		return errProcessDead
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.journal, refOf(e))
+	delete(m.journal, targetRefOf(entry))
 	return nil
 }
 
 // Orphans implements wrapper.Journal.
 func (j journal) Orphans() ([]wrapper.Entry, error) {
-	m := j.p.m
+	m := j.wrapper.machine
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	var out []wrapper.Entry
 	for ref, rec := range m.journal {
 		switch {
-		case !rec.by.dead() && !rec.by.ended.Load():
-		case rec.proc != nil && rec.proc.alive():
+		case !rec.writer.isKilled() && !rec.writer.exited.Load():
+		case rec.proc != nil && rec.proc.isAlive():
 			out = append(out, rec.entry)
 		default:
 			delete(m.journal, ref)

@@ -23,58 +23,62 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// Ports of every node.
+// The ports that every node listens on.
 const (
 	apiPort     = 8888
 	wrapperPort = 8889
 	nodePort    = 8890
 )
 
-// What the disks of nodes say.
+// The errors that simulated disk faults and power losses produce.
 var (
-	errPower = errors.New("power is off")
-	errDisk  = errors.New("input/output error")
+	errPowerOff = errors.New("power is off")
+	errDiskIO   = errors.New("input/output error")
 )
 
-// node is one node over all its lives: what stays is its disk, its files and its clock.
+// node is a simulated node. Its disk, files and clock persist across restarts of its process.
 type node struct {
-	w       *world
-	name    string // also its host and its id
-	config  string // directory of configuration files
-	data    string
-	memory  *cluster.Memory
-	disk    *outlog.CrashFS
-	gate    gate         // shut while the process is stopped
-	offset  atomic.Int64 // of the wall clock, in ns
-	stopped atomic.Int64 // Unix ns of the last stop of the process, which excuses much
-	failing atomic.Bool  // some of its disk, until it is started again
-	failLog atomic.Bool  // that of the log
+	w           *world
+	name        string // also its host name and node ID
+	configDir   string
+	dataDir     string
+	raftStorage *cluster.Memory
+	disk        *outlog.CrashFS
+	gate        pauseGate    // closed while the process is paused
+	clockOffset atomic.Int64 // offset of the wall clock, in nanoseconds
+	// lastDisrupted is when the node's last pause ends or its last leadership transfer began, in Unix nanoseconds. The
+	// node is allowed to exit on its own until 30 seconds after that time.
+	lastDisrupted  atomic.Int64
+	diskFailing    atomic.Bool // a disk fault is active, until the next start
+	logDiskFailing atomic.Bool // writes to the Raft log fail
 
-	turn chan struct{} // held while a life begins or ends: a channel, since time must go on for those who wait
-	life atomic.Pointer[life]
+	// lifecycleLock is held while the process starts or ends. It is a channel because synctest's clock does not advance
+	// while a goroutine waits for a mutex.
+	lifecycleLock chan struct{}
+	proc          atomic.Pointer[nodeProcess]
 }
 
-// life is one process.
-type life struct {
-	n       *node
-	app     *app.App
-	state   *fsm.Store
-	raft    transferrer
-	off     atomic.Bool // killed: nothing that it does counts any more
-	leaving atomic.Bool // asked to end
-	cancel  context.CancelFunc
-	ended   chan struct{}
+// nodeProcess is one process of a node, from its start to its exit.
+type nodeProcess struct {
+	node     *node
+	app      *app.App
+	state    *fsm.Store
+	raft     leadershipTransferrer
+	killed   atomic.Bool // the process was killed, so its actions are ignored
+	stopping atomic.Bool // the process was asked to exit
+	cancel   context.CancelFunc
+	exited   chan struct{}
 }
 
-type transferrer interface {
+type leadershipTransferrer interface {
 	TransferLeadership(ctx context.Context) error
 }
 
 func newNode(w *world, name string) *node {
-	n := &node{w: w, name: name, turn: make(chan struct{}, 1), memory: cluster.NewMemory(), disk: outlog.NewLossy(w.seed + uint64(name[0]))}
-	n.config = filepath.Join(w.dir, name, "config")
-	n.data = filepath.Join(w.dir, name, "data")
-	for _, dir := range []string{n.config, n.data} {
+	n := &node{w: w, name: name, lifecycleLock: make(chan struct{}, 1), raftStorage: cluster.NewMemory(), disk: outlog.NewLossy(w.seed + uint64(name[0]))}
+	n.configDir = filepath.Join(w.dir, name, "config")
+	n.dataDir = filepath.Join(w.dir, name, "data")
+	for _, dir := range []string{n.configDir, n.dataDir} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			w.t.Fatal(err)
 		}
@@ -84,251 +88,255 @@ func newNode(w *world, name string) *node {
 
 func (n *node) addr(port string) string { return net.JoinHostPort(n.name, port) }
 
-// wall is the node's wall clock.
-func (n *node) wall() time.Time {
-	n.gate.pass()
-	return time.Now().Add(time.Duration(n.offset.Load())).Round(0)
+// wallClock returns the time on the node's wall clock. It blocks while the node is paused.
+func (n *node) wallClock() time.Time {
+	n.gate.wait()
+	return time.Now().Add(time.Duration(n.clockOffset.Load())).Round(0)
 }
 
-// start begins a life; the node must not be alive.
+// start starts the node's process. It does nothing if the node is already running.
 func (n *node) start() {
-	n.turn <- struct{}{}
-	defer func() { <-n.turn }()
-	if n.life.Load() != nil || n.w.ctx.Err() != nil {
+	n.lifecycleLock <- struct{}{}
+	defer func() { <-n.lifecycleLock }()
+	if n.proc.Load() != nil || n.w.ctx.Err() != nil {
 		return
 	}
-	n.failing.Store(false)
-	n.failLog.Store(false)
+	n.diskFailing.Store(false)
+	n.logDiskFailing.Store(false)
 	n.disk.FailWrites(nil, 0)
 	n.disk.FailSyncs(nil, 0)
-	l := &life{n: n, ended: make(chan struct{})}
-	a, err := app.New(n.options(l))
+	proc := &nodeProcess{node: n, exited: make(chan struct{})}
+	application, err := app.New(n.options(proc))
 	if err != nil {
-		n.w.hist.broken("start", "node %s does not start: %v", n.name, err)
+		n.w.history.failf("start", "node %s does not start: %v", n.name, err)
 		return
 	}
-	l.app = a
+	proc.app = application
 	ctx, cancel := context.WithCancel(context.Background())
-	l.cancel = cancel
-	n.life.Store(l)
-	n.w.hist.note("node %s starts", n.name)
-	n.w.trouble.around(3 * time.Second)
+	proc.cancel = cancel
+	n.proc.Store(proc)
+	n.w.history.logf("node %s starts", n.name)
+	n.w.faultPeriods.addAroundNow(3 * time.Second)
 	n.w.wg.Go(func() {
-		defer close(l.ended)
-		err := a.Run(ctx)
-		if err != nil && !l.off.Load() {
-			n.w.hist.note("node %s ended: %v", n.name, err)
+		defer close(proc.exited)
+		err := application.Run(ctx)
+		if err != nil && !proc.killed.Load() {
+			n.w.history.logf("node %s ended: %v", n.name, err)
 			n.checkExit(err)
 		}
-		if !l.leaving.Load() { // systemd starts it again
-			n.w.wg.Go(func() { n.restart(l) })
+		// Restart the node, as systemd would.
+		if !proc.stopping.Load() {
+			n.w.wg.Go(func() { n.restart(proc) })
 		}
 	})
 }
 
-// checkExit holds a node that ended by itself to having had a reason.
+// checkExit checks that a node that exited on its own had a valid reason.
 func (n *node) checkExit(err error) {
 	now := time.Now()
-	cutShort := strings.Contains(err.Error(), "transfer leadership to ") && n.w.trouble.in(now, now) // a leader whose clock is off hands over by itself
-	excused := now.Sub(time.Unix(0, n.stopped.Load())) < 30*time.Second || n.w.lossy.Load() || cutShort
-	if n.failing.Load() {
+	// A leader with a skewed clock transfers leadership on its own, and a fault may interrupt the transfer.
+	transferInterrupted := strings.Contains(err.Error(), "transfer leadership to ") && n.w.faultPeriods.overlaps(now, now)
+	excused := now.Sub(time.Unix(0, n.lastDisrupted.Load())) < 30*time.Second || n.w.hadNetworkLoss.Load() || transferInterrupted
+	if n.diskFailing.Load() {
 		return
 	}
 	if errors.Is(err, fsm.ErrHalted) || !excused {
-		n.w.hist.broken("node", "node %s ended by itself: %v", n.name, err)
+		n.w.history.failf("node", "node %s ended by itself: %v", n.name, err)
 	}
 }
 
-func (n *node) restart(l *life) {
-	n.end(l)
+func (n *node) restart(proc *nodeProcess) {
+	n.stopProcess(proc)
 	n.w.sleep(2 * time.Second)
 	n.start()
 }
 
-// end brings a life to its end and frees what it held.
-func (n *node) end(l *life) {
-	n.turn <- struct{}{}
-	defer func() { <-n.turn }()
-	if n.life.Load() != l || l == nil {
+// stopProcess shuts proc down and releases its resources. It does nothing unless proc is the node's current process.
+func (n *node) stopProcess(proc *nodeProcess) {
+	n.lifecycleLock <- struct{}{}
+	defer func() { <-n.lifecycleLock }()
+	if n.proc.Load() != proc || proc == nil {
 		return
 	}
-	l.leaving.Store(true)
+	proc.stopping.Store(true)
 	n.gate.open()
 	n.w.net.Resume(n.name)
-	l.cancel()
-	<-l.ended
-	if err := l.app.Close(); err != nil && !l.off.Load() {
-		n.w.hist.note("node %s: close: %v", n.name, err)
+	proc.cancel()
+	<-proc.exited
+	if err := proc.app.Close(); err != nil && !proc.killed.Load() {
+		n.w.history.logf("node %s: close: %v", n.name, err)
 	}
-	n.life.Store(nil)
+	n.proc.Store(nil)
 }
 
-// stop ends the process in good order.
-func (n *node) stop() { n.end(n.life.Load()) }
+// stop shuts the node down gracefully.
+func (n *node) stop() { n.stopProcess(n.proc.Load()) }
 
-// kill ends the process without notice; without power its disk loses what was not synced.
-func (n *node) kill(power bool) {
-	l := n.life.Load()
-	if l == nil {
+// kill ends the node's process abruptly. Unless keepPower is set, the disk also loses all unsynced writes.
+func (n *node) kill(keepPower bool) {
+	proc := n.proc.Load()
+	if proc == nil {
 		return
 	}
-	l.off.Store(true)
+	proc.killed.Store(true)
 	n.w.net.Crash(n.name)
-	if !power {
+	if !keepPower {
 		n.disk.Crash()
 	}
-	n.end(l)
+	n.stopProcess(proc)
 }
 
-func (n *node) listen(what, _ string) (net.Listener, error) {
-	port := map[string]int{"api": apiPort, "wrapper": wrapperPort, "node": nodePort}[what]
+func (n *node) listen(service, _ string) (net.Listener, error) {
+	port := map[string]int{"api": apiPort, "wrapper": wrapperPort, "node": nodePort}[service]
 	return n.w.net.Host(n.name).Listen(port)
 }
 
-func (n *node) options(l *life) app.Options {
+func (n *node) options(proc *nodeProcess) app.Options {
 	w := n.w
-	o := app.Options{
-		Node:      config.Node{ConfigDir: n.config, DataDir: n.data, KeyFile: w.keyFile, Name: n.name, NodePort: nodePort, GossipPort: nodePort + 1},
+	opts := app.Options{
+		Node:      config.Node{ConfigDir: n.configDir, DataDir: n.dataDir, KeyFile: w.keyFile, Name: n.name, NodePort: nodePort, GossipPort: nodePort + 1},
 		NodeID:    n.name,
 		ClusterID: clusterID,
 		Timings:   w.plan.timings,
 		Log:       w.logger(n.name),
 		Seams: app.Hooks{
-			Wall: n.wall, FS: n.disk, Memory: n.memory, Listen: n.listen, Identity: trusting{},
+			Wall: n.wallClock, FS: n.disk, Memory: n.raftStorage, Listen: n.listen, Identity: acceptAllIdentity{},
 			Dial: func(ctx context.Context, addr string) (net.Conn, error) {
-				n.gate.pass()
-				if l.off.Load() {
-					return nil, errPower
+				n.gate.wait()
+				if proc.killed.Load() {
+					return nil, errPowerOff
 				}
 				return w.net.Host(n.name).Dial(ctx, addr)
 			},
 			Machine: func(o *fsm.Options) {
 				o.PackAtOnce = true
-				tell := o.Changed
+				notify := o.Changed
 				o.Changed = func(c fsm.Change) {
-					if w.killsPassBy.Load() {
+					if w.dropKillNotifications.Load() {
 						c.Kills = nil
 					}
-					tell(c)
+					notify(c)
 				}
 			},
 			FSM: func(m *fsm.Store) raft.FSM {
-				l.state = m
-				return watchedMachine{m, l}
+				proc.state = m
+				return recordingFSM{m, proc}
 			},
-			Cluster:  func(c *cluster.Config) { n.change(l, c) },
-			Gateway:  func(c *wsgateway.Config) { n.plain(c) },
-			Proposer: func(p app.Proposer) app.Proposer { return n.proposer(l, p) },
-			Launcher: func(scheduler.Launcher) scheduler.Launcher { return saltOf{w.salt, n} },
+			Cluster:  func(c *cluster.Config) { n.configureCluster(proc, c) },
+			Gateway:  func(c *wsgateway.Config) { n.configureGateway(c) },
+			Proposer: func(p app.Proposer) app.Proposer { return n.wrapProposer(proc, p) },
+			Launcher: func(scheduler.Launcher) scheduler.Launcher { return nodeLauncher{w.salt, n} },
 		},
 	}
 	if len(w.nodes) > 1 {
 		for _, other := range w.nodes {
-			o.Peers = append(o.Peers, cluster.Peer{ID: other.name, Addr: other.addr("8890")})
+			opts.Peers = append(opts.Peers, cluster.Peer{ID: other.name, Addr: other.addr("8890")})
 		}
 	}
-	return o
+	return opts
 }
 
-func (n *node) change(l *life, c *cluster.Config) {
-	if !n.w.plan.tls {
+func (n *node) configureCluster(proc *nodeProcess, c *cluster.Config) {
+	if !n.w.plan.useTLS {
 		c.TLS = nil
 	}
-	c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { return &slowLog{LogStore: inner, l: l} }
+	c.WrapLogStore = func(inner raft.LogStore) raft.LogStore { return &faultyLogStore{LogStore: inner, proc: proc} }
 }
 
-func (n *node) plain(c *wsgateway.Config) {
-	if !n.w.plan.tls {
+func (n *node) configureGateway(c *wsgateway.Config) {
+	if !n.w.plan.useTLS {
 		c.TLS = nil
 	}
 }
 
-func (n *node) proposer(l *life, p app.Proposer) app.Proposer {
-	if t, ok := p.(transferrer); ok {
-		l.raft = t
+func (n *node) wrapProposer(proc *nodeProcess, p app.Proposer) app.Proposer {
+	if t, ok := p.(leadershipTransferrer); ok {
+		proc.raft = t
 	}
-	return watchedProposer{p, l}
+	return recordingProposer{p, proc}
 }
 
-// slowLog is a disk that takes its time, and takes nothing once the power is off.
-type slowLog struct {
+// faultyLogStore is a Raft log store with random write delays. Writes fail after the process is killed, and during a
+// disk fault.
+type faultyLogStore struct {
 	raft.LogStore
-	l *life
+	proc *nodeProcess
 }
 
-func (s *slowLog) StoreLogs(logs []*raft.Log) error {
-	s.l.n.gate.pass()
-	s.l.n.w.disturb()
-	if s.l.off.Load() {
-		return errPower
+func (s *faultyLogStore) StoreLogs(logs []*raft.Log) error {
+	s.proc.node.gate.wait()
+	s.proc.node.w.sleepJitter()
+	if s.proc.killed.Load() {
+		return errPowerOff
 	}
 	err := s.LogStore.StoreLogs(logs)
-	if s.l.n.failLog.Load() { // what was written may be there, or not
-		return errDisk
+	// A write that reports an error may still have been stored.
+	if s.proc.node.logDiskFailing.Load() {
+		return errDiskIO
 	}
-	s.l.n.w.disturb()
-	s.l.n.gate.pass()
+	s.proc.node.w.sleepJitter()
+	s.proc.node.gate.wait()
 	return err
 }
 
-func (s *slowLog) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
+func (s *faultyLogStore) StoreLog(log *raft.Log) error { return s.StoreLogs([]*raft.Log{log}) }
 
-// watchedMachine tells the world what is applied.
-type watchedMachine struct {
+// recordingFSM reports every applied entry to the world's commitLog.
+type recordingFSM struct {
 	*fsm.Store
-	l *life
+	proc *nodeProcess
 }
 
 // Apply implements raft.FSM.
-func (m watchedMachine) Apply(log *raft.Log) any {
-	m.l.n.gate.pass()
+func (m recordingFSM) Apply(log *raft.Log) any {
+	m.proc.node.gate.wait()
 	out := m.Store.Apply(log)
-	if !m.l.off.Load() {
-		m.l.n.w.commits.applied(m.l, log, out)
+	if !m.proc.killed.Load() {
+		m.proc.node.w.commits.recordApply(m.proc, log, out)
 	}
 	return out
 }
 
-// watchedProposer knows who leads.
-type watchedProposer struct {
+// recordingProposer records each successful proposal, and records its node as the latest leader.
+type recordingProposer struct {
 	app.Proposer
-	l *life
+	proc *nodeProcess
 }
 
 // Propose implements app.Proposer.
-func (p watchedProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
-	p.l.n.gate.pass()
-	begun := time.Now()
+func (p recordingProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
+	p.proc.node.gate.wait()
+	startedAt := time.Now()
 	res, err := p.Proposer.Propose(ctx, prio, cmd)
-	p.l.n.gate.pass()
+	p.proc.node.gate.wait()
 	if err != nil {
 		return res, err
 	}
-	w := p.l.n.w
-	w.leads.Store(p.l.n)
-	w.proposals.add(p.l.n.name, begun, res)
-	on := w.onPropose.Load()
-	if on == nil {
+	w := p.proc.node.w
+	w.lastLeader.Store(p.proc.node)
+	w.proposals.add(p.proc.node.name, startedAt, res)
+	onPropose := w.onPropose.Load()
+	if onPropose == nil {
 		return res, nil
 	}
-	_, c, err := fsm.Decode(cmd)
+	_, decoded, err := fsm.Decode(cmd)
 	if err == nil {
-		err = (*on)(c)
+		err = (*onPropose)(decoded)
 	}
 	return res, err
 }
 
-// trusting takes every machine for what it says: identities have tests of their own.
-type trusting struct{}
+// acceptAllIdentity accepts any identity that a machine claims. Identity verification has its own tests.
+type acceptAllIdentity struct{}
 
 // Verify implements wsgateway.Identity.
-func (trusting) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
+func (acceptAllIdentity) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
 func (w *world) logger(name string) *slog.Logger {
 	if os.Getenv("SIM_LOG") != "debug" {
 		return nil
 	}
-	return slog.New(slog.NewTextHandler(logLines{w, name}, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+	return slog.New(slog.NewTextHandler(historyWriter{w, name}, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
 		if a.Key == slog.TimeKey || a.Key == "goroutines" {
 			return slog.Attr{}
 		}
@@ -336,13 +344,13 @@ func (w *world) logger(name string) *slog.Logger {
 	}}))
 }
 
-// logLines puts log lines into the history.
-type logLines struct {
+// historyWriter is an io.Writer that adds log lines to the world's history.
+type historyWriter struct {
 	w    *world
 	name string
 }
 
-func (l logLines) Write(p []byte) (int, error) {
-	l.w.hist.note("log %s %s", l.name, string(p[:len(p)-1]))
+func (h historyWriter) Write(p []byte) (int, error) {
+	h.w.history.logf("log %s %s", h.name, string(p[:len(p)-1]))
 	return len(p), nil
 }

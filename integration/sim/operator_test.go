@@ -14,26 +14,26 @@ import (
 
 const operatorHost = "op"
 
-// operator is people, who act through the API of any node.
+// operator simulates users who call the API of any node.
 type operator struct {
 	w *world
 
-	mu     sync.Mutex // guards what follows
-	serial int
-	starts map[string]string // acknowledged: idempotency key → run id
-	acked  []ackedWrite
+	mu         sync.Mutex // guards the fields below
+	lastID     int
+	runIDByKey map[string]string // acknowledged starts, by idempotency key
+	acked      []ackedWrite
 }
 
-// ackedWrite is a write that was acknowledged, by what its command carries.
+// ackedWrite is a write that the API acknowledged. Its match function recognizes the write's log entry.
 type ackedWrite struct {
-	what string
-	find func(*commit) bool
+	description string
+	match       func(*committedEntry) bool
 }
 
-func newOperator(w *world) *operator { return &operator{w: w, starts: map[string]string{}} }
+func newOperator(w *world) *operator { return &operator{w: w, runIDByKey: map[string]string{}} }
 
-// on runs f with a client of one node alone.
-func (o *operator) on(n *node, limit time.Duration, f func(ctx context.Context, c *client.Client) error) error {
+// withClient calls f with an API client that connects only to n.
+func (o *operator) withClient(n *node, timeout time.Duration, f func(ctx context.Context, c *client.Client) error) error {
 	host := o.w.net.Host(operatorHost)
 	c, err := client.New(client.Config{
 		Addrs: []client.Addr{{URL: "http://" + n.addr("8888")}},
@@ -43,204 +43,205 @@ func (o *operator) on(n *node, limit time.Duration, f func(ctx context.Context, 
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(o.w.ctx, limit)
+	ctx, cancel := context.WithTimeout(o.w.ctx, timeout)
 	defer cancel()
 	return f(ctx, c)
 }
 
-func (o *operator) anyNode() *node { return o.w.nodes[o.w.draw(len(o.w.nodes))] }
+func (o *operator) randomNode() *node { return o.w.nodes[o.w.randIntN(len(o.w.nodes))] }
 
-// livingNode gives a node whose process is not stopped or killed; there must be one.
-func (o *operator) livingNode() *node {
+// randomRunningNode returns a random node that has a process. It loops forever if all nodes are down.
+func (o *operator) randomRunningNode() *node {
 	for {
-		if n := o.anyNode(); n.life.Load() != nil {
+		if n := o.randomNode(); n.proc.Load() != nil {
 			return n
 		}
 	}
 }
 
-func (o *operator) next() int {
+func (o *operator) nextID() int {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.serial++
-	return o.serial
+	o.lastID++
+	return o.lastID
 }
 
-// act does one thing that people do.
-func (o *operator) act(ev event) {
+// perform carries out the operator action that ev describes.
+func (o *operator) perform(ev event) {
 	switch ev.kind {
 	case "start":
-		o.start(ev)
+		o.startJob(ev)
 	case "kill-run":
-		o.kill(ev)
+		o.killRun(ev)
 	case "maintenance":
-		o.maintain(ev)
+		o.runMaintenance(ev)
 	case "pause-job":
-		o.pause(ev)
+		o.pauseAndResumeJob(ev)
 	}
 }
 
-const patience = 20 * time.Second
+const requestTimeout = 20 * time.Second
 
-func (o *operator) jobName(ev event) string {
-	return o.w.plan.jobs[ev.x%uint64(len(o.w.plan.jobs))].name
+func (o *operator) pickJobName(ev event) string {
+	return o.w.plan.jobs[ev.choice1%uint64(len(o.w.plan.jobs))].name
 }
 
-func (o *operator) start(ev event) { o.startOn(ev, o.anyNode) }
+func (o *operator) startJob(ev event) { o.startJobVia(ev, o.randomNode) }
 
-// startOn starts a job on the nodes that pick gives.
-func (o *operator) startOn(ev event, pick func() *node) {
-	key := fmt.Sprintf("key-%d", o.next())
-	job := o.jobName(ev)
+// startJobVia starts a manual run of the job that ev selects. It sends each request to the node that pickNode returns.
+func (o *operator) startJobVia(ev event, pickNode func() *node) {
+	key := fmt.Sprintf("key-%d", o.nextID())
+	job := o.pickJobName(ev)
 	var subset []string
-	if ev.y%5 == 0 {
+	if ev.choice2%5 == 0 {
 		subset = o.w.plan.machines[:1]
 	}
-	for try := range 1 + int(ev.y%2) { // the same request twice gives the same run
-		n := pick()
-		o.w.hist.fault("start", "%s with %s on %s", job, key, n.name)
+	// Repeating the request must return the same run.
+	for attempt := range 1 + int(ev.choice2%2) {
+		n := pickNode()
+		o.w.history.recordFault("start", "%s with %s on %s", job, key, n.name)
 		var run api.Run
-		err := o.on(n, patience, func(ctx context.Context, c *client.Client) error {
-			a, err := c.Start(ctx, client.Start{Job: job, Key: key, Machines: subset})
-			run = a.Value
+		err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+			resp, err := c.Start(ctx, client.Start{Job: job, Key: key, Machines: subset})
+			run = resp.Value
 			return err
 		})
 		if err != nil {
-			o.w.hist.note("start %s: %v", key, err)
+			o.w.history.logf("start %s: %v", key, err)
 			continue
 		}
 		o.mu.Lock()
-		if was, ok := o.starts[key]; ok && was != run.ID {
-			o.w.hist.broken("G6", "%s gave run %s and then %s", key, was, run.ID)
+		if previousID, ok := o.runIDByKey[key]; ok && previousID != run.ID {
+			o.w.history.failf("G6", "%s gave run %s and then %s", key, previousID, run.ID)
 		}
-		o.starts[key] = run.ID
+		o.runIDByKey[key] = run.ID
 		o.mu.Unlock()
-		o.w.hist.note("start %s on %s gave %s", key, n.name, run.ID)
-		o.acknowledged(fmt.Sprintf("start %s", key), startOf(key))
-		if try == 0 {
-			o.seesRun(run.ID)
+		o.w.history.logf("start %s on %s gave %s", key, n.name, run.ID)
+		o.recordAckedWrite(fmt.Sprintf("start %s", key), matchStart(key))
+		if attempt == 0 {
+			o.checkRunVisible(run.ID)
 		}
 	}
 }
 
-// seesRun holds any node to showing a run whose start was acknowledged.
-func (o *operator) seesRun(id string) {
-	n := o.anyNode()
-	err := o.on(n, patience, func(ctx context.Context, c *client.Client) error {
+// checkRunVisible checks that a random node knows a run whose start was acknowledged.
+func (o *operator) checkRunVisible(id string) {
+	n := o.randomNode()
+	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.Run(ctx, id)
 		return err
 	})
-	if err != nil && notFound(err) {
-		o.w.hist.broken("G6", "run %s was acknowledged, and %s does not know it: %v", id, n.name, err)
+	if err != nil && isNotFound(err) {
+		o.w.history.failf("G6", "run %s was acknowledged, and %s does not know it: %v", id, n.name, err)
 	}
 }
 
-func (o *operator) kill(ev event) {
+func (o *operator) killRun(ev event) {
 	var running []api.Run
-	n := o.anyNode()
-	err := o.on(n, patience, func(ctx context.Context, c *client.Client) error {
-		l, err := c.Runs(ctx, url.Values{"state": {"running"}}, 20)
-		running = l.Items
+	n := o.randomNode()
+	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+		list, err := c.Runs(ctx, url.Values{"state": {"running"}}, 20)
+		running = list.Items
 		return err
 	})
 	if err != nil || len(running) == 0 {
 		return
 	}
-	run := running[ev.x%uint64(len(running))]
+	run := running[ev.choice1%uint64(len(running))]
 	var machines []string
-	if ev.y%3 == 0 {
-		machines = []string{o.w.plan.machines[ev.y/3%uint64(len(o.w.plan.machines))]}
+	if ev.choice2%3 == 0 {
+		machines = []string{o.w.plan.machines[ev.choice2/3%uint64(len(o.w.plan.machines))]}
 	}
-	o.w.hist.fault("kill-run", "%s %v on %s", run.ID, machines, n.name)
-	err = o.on(n, patience, func(ctx context.Context, c *client.Client) error {
+	o.w.history.recordFault("kill-run", "%s %v on %s", run.ID, machines, n.name)
+	err = o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.Kill(ctx, run.ID, machines)
 		return err
 	})
-	o.w.hist.note("kill %s: %v", run.ID, err)
+	o.w.history.logf("kill %s: %v", run.ID, err)
 	if err == nil {
-		o.acknowledged("kill "+run.ID, killOf(run.Num))
+		o.recordAckedWrite("kill "+run.ID, matchKill(run.Num))
 	}
 }
 
-func (o *operator) maintain(ev event) {
+func (o *operator) runMaintenance(ev event) {
 	scope, name := "all", ""
-	switch ev.x % 4 {
+	switch ev.choice1 % 4 {
 	case 1:
-		scope, name = "job", o.jobName(ev)
+		scope, name = "job", o.pickJobName(ev)
 	case 2:
-		scope, name = "machine", o.w.plan.machines[ev.y%uint64(len(o.w.plan.machines))]
+		scope, name = "machine", o.w.plan.machines[ev.choice2%uint64(len(o.w.plan.machines))]
 	case 3:
 		scope, name = "group", "jobs"
 	}
-	span := client.Span{Reason: fmt.Sprintf("window-%d", o.next())}
-	if ev.y%2 == 0 {
-		span.For = ev.dur
+	span := client.Span{Reason: fmt.Sprintf("window-%d", o.nextID())}
+	if ev.choice2%2 == 0 {
+		span.For = ev.duration
 	}
-	if !o.maintainOn(scope, name, span) {
+	if !o.startMaintenance(scope, name, span) {
 		return
 	}
-	o.w.sleepWhileFaults(ev.dur)
-	o.maintainOff(scope, name)
+	o.w.sleepUnlessFaultsStop(ev.duration)
+	o.endMaintenance(scope, name)
 }
 
-func (o *operator) maintainOn(scope, name string, span client.Span) bool {
-	n := o.anyNode()
-	o.w.hist.fault("maintenance", "on %s %s (%s) on %s", scope, name, span.Reason, n.name)
-	err := o.on(n, patience, func(ctx context.Context, c *client.Client) error {
+func (o *operator) startMaintenance(scope, name string, span client.Span) bool {
+	n := o.randomNode()
+	o.w.history.recordFault("maintenance", "on %s %s (%s) on %s", scope, name, span.Reason, n.name)
+	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.MaintenanceOn(ctx, scope, name, span)
 		return err
 	})
-	o.w.hist.note("%s: %v", span.Reason, err)
+	o.w.history.logf("%s: %v", span.Reason, err)
 	if err == nil {
-		o.acknowledged(span.Reason, windowOf(span.Reason))
+		o.recordAckedWrite(span.Reason, matchWindow(span.Reason))
 	}
 	return err == nil
 }
 
-func (o *operator) maintainOff(scope, name string) bool {
-	n := o.anyNode()
-	err := o.on(n, patience, func(ctx context.Context, c *client.Client) error {
+func (o *operator) endMaintenance(scope, name string) bool {
+	n := o.randomNode()
+	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.MaintenanceOff(ctx, scope, name)
 		return err
 	})
-	o.w.hist.note("maintenance off %s %s on %s: %v", scope, name, n.name, err)
+	o.w.history.logf("maintenance off %s %s on %s: %v", scope, name, n.name, err)
 	return err == nil
 }
 
-func (o *operator) pause(ev event) {
-	name, reason := o.jobName(ev), fmt.Sprintf("window-%d", o.next())
-	n := o.anyNode()
-	o.w.hist.fault("pause-job", "%s (%s) on %s", name, reason, n.name)
-	err := o.on(n, patience, func(ctx context.Context, c *client.Client) error {
+func (o *operator) pauseAndResumeJob(ev event) {
+	name, reason := o.pickJobName(ev), fmt.Sprintf("window-%d", o.nextID())
+	n := o.randomNode()
+	o.w.history.recordFault("pause-job", "%s (%s) on %s", name, reason, n.name)
+	err := o.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.Pause(ctx, name, client.Span{Reason: reason})
 		return err
 	})
-	o.w.hist.note("%s: %v", reason, err)
+	o.w.history.logf("%s: %v", reason, err)
 	if err != nil {
 		return
 	}
-	o.acknowledged(reason, windowOf(reason))
-	o.w.sleepWhileFaults(ev.dur)
-	err = o.on(o.anyNode(), patience, func(ctx context.Context, c *client.Client) error {
+	o.recordAckedWrite(reason, matchWindow(reason))
+	o.w.sleepUnlessFaultsStop(ev.duration)
+	err = o.withClient(o.randomNode(), requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.Resume(ctx, name)
 		return err
 	})
-	o.w.hist.note("resume %s: %v", name, err)
+	o.w.history.logf("resume %s: %v", name, err)
 }
 
-// acknowledged remembers a write and holds strong reads, at once on every node, to having seen it (G6): their index lies at or
-// behind that of the write's entry.
-func (o *operator) acknowledged(what string, find func(*commit) bool) {
+// recordAckedWrite records an acknowledged write and checks that it is committed. It then starts a strong read on every
+// node, which must return at least the index of the write's entry (G6).
+func (o *operator) recordAckedWrite(description string, match func(*committedEntry) bool) {
 	o.mu.Lock()
-	o.acked = append(o.acked, ackedWrite{what, find})
+	o.acked = append(o.acked, ackedWrite{description, match})
 	o.mu.Unlock()
-	index, ok := o.w.commits.find(find)
+	index, ok := o.w.commits.findIndex(match)
 	if !ok {
-		o.w.hist.broken("G6", "%s was acknowledged and is not committed", what)
+		o.w.history.failf("G6", "%s was acknowledged and is not committed", description)
 		return
 	}
-	o.w.readers.raise(index, what)
+	o.w.readers.raiseMinIndex(index, description)
 	for _, n := range o.w.nodes {
-		o.w.wg.Go(func() { o.w.readers.strong(n) })
+		o.w.wg.Go(func() { o.w.readers.checkStrongRead(n) })
 	}
 }

@@ -10,60 +10,61 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// plan is all that a seed decides beforehand.
+// plan holds everything that the seed determines before the simulation starts.
 type plan struct {
-	seed      uint64
-	nodes     int
-	tls       bool
-	machines  []string
-	timings   cluster.Timings
-	delay     time.Duration // of a path, at most
-	disturb   time.Duration // between two steps of a process, at most
-	offset    time.Duration // of a wall clock, at most, both ways
-	jumps     bool          // wall clocks may jump
-	wrong     time.Duration // how far the first node's wall clock is off all the time
-	salt      saltPlan
-	jobs      []job
-	settings  []string // lines of saltpeter_config
-	resources map[string]resource
-	silence   time.Duration // lost_after and start_window
-	events    []event
-	length    time.Duration // of the part with faults
+	seed            uint64
+	numNodes        int
+	useTLS          bool
+	machines        []string
+	timings         cluster.Timings
+	maxNetworkDelay time.Duration // between any two hosts
+	maxJitter       time.Duration // between two steps of a process
+	maxClockOffset  time.Duration // of a wall clock, in either direction
+	clocksJump      bool          // wall clocks may jump
+	firstNodeSkew   time.Duration // constant error of the first node's wall clock
+	salt            saltFaults
+	jobs            []testJob
+	settings        []string // lines of saltpeter_config
+	resources       map[string]resource
+	silenceTimeout  time.Duration // value of lost_after and start_window
+	events          []event
+	faultDuration   time.Duration // length of the phase with faults
 }
 
-// saltPlan gives the probabilities of what Salt does wrong.
-type saltPlan struct {
-	delay, lateBy                                       time.Duration
-	resolveErr, publishErr, doubtful, lose, late, twice float64
+// saltFaults holds the delays of the simulated Salt and the probability of each of its faults.
+type saltFaults struct {
+	maxDelay, maxLateDelay time.Duration
+	// falseErrRate is the probability that Publish returns an error although it sent the launch.
+	resolveErrRate, publishErrRate, falseErrRate, dropRate, lateRate, duplicateRate float64
 }
 
-// job is a job as the test knows it: due at the seconds of each minute that it lists.
-type job struct {
+// testJob is the simulation's model of a job. The job is due at the listed seconds of every minute.
+type testJob struct {
 	name    string
 	seconds string // "*/5" or "3,17,44"
-	script  script
-	after   string // the job that it comes after, beside its schedule
+	script  commandScript
+	after   string // job whose success also starts this job
 	splay   time.Duration
 
-	uses         []string      // resources
-	queue        string        // overlap: wait or replace
-	within       time.Duration // start_within
+	uses         []string // names of the resources that the job uses
+	queue        string   // value of overlap: "wait", "replace" or empty
+	startWithin  time.Duration
 	afterFailure string
 
-	extra []string // lines of YAML
+	extraYAML []string // additional lines of the job's definition
 }
 
-// overlaps reports whether runs of the job may overlap.
-func (j job) overlaps() bool {
-	return slices.ContainsFunc(j.extra, func(line string) bool { return strings.HasPrefix(line, "allow_overlap") })
+// allowsOverlap reports whether runs of the job may overlap on the same machine.
+func (j testJob) allowsOverlap() bool {
+	return slices.ContainsFunc(j.extraYAML, func(line string) bool { return strings.HasPrefix(line, "allow_overlap") })
 }
 
-// manyRuns reports whether more than one run of the job may go on.
-func (j job) manyRuns() bool {
-	return j.overlaps() || j.queue != "" || slices.Contains(j.extra, "overlap: machine")
+// allowsMultipleRuns reports whether the job may have more than one unfinished run.
+func (j testJob) allowsMultipleRuns() bool {
+	return j.allowsOverlap() || j.queue != "" || slices.Contains(j.extraYAML, "overlap: machine")
 }
 
-func (j job) yaml(b *strings.Builder) {
+func (j testJob) writeYAML(b *strings.Builder) {
 	fmt.Fprintf(b, "%s:\n  schedule: '%s * * * * *'\n  command: '%s'\n", j.name, j.seconds, j.script)
 	if j.after != "" {
 		fmt.Fprintf(b, "  after: %s\n", j.after)
@@ -74,31 +75,32 @@ func (j job) yaml(b *strings.Builder) {
 	if j.queue != "" {
 		fmt.Fprintf(b, "  overlap: %s\n", j.queue)
 	}
-	if j.within > 0 {
-		fmt.Fprintf(b, "  start_within: %s\n", j.within)
+	if j.startWithin > 0 {
+		fmt.Fprintf(b, "  start_within: %s\n", j.startWithin)
 	}
 	if j.afterFailure != "" {
 		fmt.Fprintf(b, "  after_failure: %s\n", j.afterFailure)
 	}
-	for _, line := range j.extra {
+	for _, line := range j.extraYAML {
 		fmt.Fprintf(b, "  %s\n", line)
 	}
 }
 
-// event is one thing that happens at a time.
+// event is a fault or operator action that is planned for a certain time.
 type event struct {
-	at   time.Duration
-	kind string
-	x, y uint64        // choices
-	dur  time.Duration // how long, where it lasts
+	at               time.Duration
+	kind             string
+	choice1, choice2 uint64        // random numbers that select the node, machine, job or variant
+	duration         time.Duration // zero for an instantaneous event
 }
 
-// kinds are what may happen, with weights; those of clusters need other nodes.
-var kinds = []struct {
-	name          string
-	weight        int
-	min, max      time.Duration
-	cluster, jump bool
+// eventKinds lists the possible events, each with its relative weight and range of durations. An event with
+// needsCluster requires more than one node, and an event with needsClockJumps requires a plan in which clocks may jump.
+var eventKinds = []struct {
+	name                          string
+	weight                        int
+	minDuration, maxDuration      time.Duration
+	needsCluster, needsClockJumps bool
 }{
 	{"isolate-leader", 6, time.Second, 25 * time.Second, true, false},
 	{"isolate-node", 3, time.Second, 25 * time.Second, true, false},
@@ -131,166 +133,169 @@ var kinds = []struct {
 	{"config-lag", 4, 0, 0, true, false},
 }
 
-// newPlan draws everything from the seed.
+// newPlan generates the plan for a seed.
 func newPlan(seed uint64) *plan {
-	r := rand.New(rand.NewPCG(seed, 1))
-	p := &plan{seed: seed, nodes: 3, tls: r.IntN(10) == 0, delay: between(r, 0, 40*time.Millisecond), disturb: between(r, 0, 8*time.Millisecond)}
-	if r.IntN(5) == 0 {
-		p.nodes = 1
+	rng := rand.New(rand.NewPCG(seed, 1))
+	p := &plan{seed: seed, numNodes: 3, useTLS: rng.IntN(10) == 0, maxNetworkDelay: randDurationBetween(rng, 0, 40*time.Millisecond), maxJitter: randDurationBetween(rng, 0, 8*time.Millisecond)}
+	if rng.IntN(5) == 0 {
+		p.numNodes = 1
 	}
-	p.offset = []time.Duration{0, 0, 400 * time.Millisecond}[r.IntN(3)]
-	if p.jumps = r.IntN(5) == 0; p.jumps && r.IntN(2) == 0 && p.nodes > 1 {
-		p.wrong = between(r, time.Second, 90*time.Second) * time.Duration(1-2*r.IntN(2))
+	p.maxClockOffset = []time.Duration{0, 0, 400 * time.Millisecond}[rng.IntN(3)]
+	if p.clocksJump = rng.IntN(5) == 0; p.clocksJump && rng.IntN(2) == 0 && p.numNodes > 1 {
+		p.firstNodeSkew = randDurationBetween(rng, time.Second, 90*time.Second) * time.Duration(1-2*rng.IntN(2))
 	}
-	for i := range 2 + r.IntN(3) {
+	for i := range 2 + rng.IntN(3) {
 		p.machines = append(p.machines, fmt.Sprintf("m%d", i+1))
 	}
 	p.timings = cluster.Timings{
 		Heartbeat: time.Second, RPC: 2 * time.Second,
-		SnapshotLogs: uint64(20 + r.IntN(300)), SnapshotEvery: between(r, 2*time.Second, 20*time.Second), TrailingLogs: uint64(10 + r.IntN(200)),
+		SnapshotLogs: uint64(20 + rng.IntN(300)), SnapshotEvery: randDurationBetween(rng, 2*time.Second, 20*time.Second), TrailingLogs: uint64(10 + rng.IntN(200)),
 	}
-	p.drawSalt(r)
-	for i := range 1 + r.IntN(4) {
-		p.jobs = append(p.jobs, p.drawJob(r, fmt.Sprintf("job%d", i+1)))
-		if i > 0 && r.IntN(4) == 0 {
-			p.jobs[i].after = p.jobs[r.IntN(i)].name
+	p.generateSaltFaults(rng)
+	for i := range 1 + rng.IntN(4) {
+		p.jobs = append(p.jobs, p.generateJob(rng, fmt.Sprintf("job%d", i+1)))
+		if i > 0 && rng.IntN(4) == 0 {
+			p.jobs[i].after = p.jobs[rng.IntN(i)].name
 		}
 	}
-	p.drawSettings(r)
-	p.length = between(r, 40*time.Second, 80*time.Second)
-	p.drawEvents(r)
+	p.generateSettings(rng)
+	p.faultDuration = randDurationBetween(rng, 40*time.Second, 80*time.Second)
+	p.generateEvents(rng)
 	if rand.New(rand.NewPCG(seed, 3)).IntN(3) == 0 {
 		p.settings = append(p.settings, "waiting_wrappers: false")
 	}
-	if r := rand.New(rand.NewPCG(seed, 4)); r.IntN(2) == 0 {
-		p.drawControl(r)
+	if rng := rand.New(rand.NewPCG(seed, 4)); rng.IntN(2) == 0 {
+		p.generateResourcesAndQueues(rng)
 	}
 	return p
 }
 
-func between(r *rand.Rand, from, to time.Duration) time.Duration {
+func randDurationBetween(rng *rand.Rand, from, to time.Duration) time.Duration {
 	if to <= from {
 		return from
 	}
-	return from + time.Duration(r.Int64N(int64(to-from)))
+	return from + time.Duration(rng.Int64N(int64(to-from)))
 }
 
-func (p *plan) drawSalt(r *rand.Rand) {
-	p.salt = saltPlan{delay: between(r, 0, 300*time.Millisecond), lateBy: between(r, time.Second, 50*time.Second)}
-	for _, f := range []*float64{&p.salt.resolveErr, &p.salt.publishErr, &p.salt.doubtful, &p.salt.lose, &p.salt.late, &p.salt.twice} {
-		if r.IntN(3) == 0 {
-			*f = r.Float64() * 0.4
+func (p *plan) generateSaltFaults(rng *rand.Rand) {
+	p.salt = saltFaults{maxDelay: randDurationBetween(rng, 0, 300*time.Millisecond), maxLateDelay: randDurationBetween(rng, time.Second, 50*time.Second)}
+	for _, rate := range []*float64{&p.salt.resolveErrRate, &p.salt.publishErrRate, &p.salt.falseErrRate, &p.salt.dropRate, &p.salt.lateRate, &p.salt.duplicateRate} {
+		if rng.IntN(3) == 0 {
+			*rate = rng.Float64() * 0.4
 		}
 	}
 }
 
-func (p *plan) drawSettings(r *rand.Rand) {
-	p.silence = time.Minute
-	if r.IntN(2) == 0 {
-		p.silence = 30 * time.Second
+func (p *plan) generateSettings(rng *rand.Rand) {
+	p.silenceTimeout = time.Minute
+	if rng.IntN(2) == 0 {
+		p.silenceTimeout = 30 * time.Second
 		p.settings = append(p.settings, "lost_after: 30s", "start_window: 30s")
 	}
-	p.settings = append(p.settings, fmt.Sprintf("misfire_grace: %ds", []int{0, 10, 60}[r.IntN(3)]))
-	if r.IntN(3) == 0 {
+	p.settings = append(p.settings, fmt.Sprintf("misfire_grace: %ds", []int{0, 10, 60}[rng.IntN(3)]))
+	if rng.IntN(3) == 0 {
 		p.settings = append(p.settings, "output_limit: 4096")
 	}
 }
 
-func (p *plan) drawJob(r *rand.Rand, name string) job {
-	j := job{name: name, seconds: drawSeconds(r)}
-	j.script = script{
-		dur: between(r, 0, []time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[r.IntN(3)]).Round(time.Millisecond),
-		out: []int{0, 100, 3000, 30000}[r.IntN(4)], code: []int{0, 0, 3}[r.IntN(3)], term: []string{"exit", "slow", "ignore"}[r.IntN(3)],
+func (p *plan) generateJob(rng *rand.Rand, name string) testJob {
+	j := testJob{name: name, seconds: generateSeconds(rng)}
+	j.script = commandScript{
+		duration:    randDurationBetween(rng, 0, []time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[rng.IntN(3)]).Round(time.Millisecond),
+		outputBytes: []int{0, 100, 3000, 30000}[rng.IntN(4)], exitCode: []int{0, 0, 3}[rng.IntN(3)], onSIGTERM: []string{"exit", "slow", "ignore"}[rng.IntN(3)],
 	}
-	switch r.IntN(3) {
+	switch rng.IntN(3) {
 	case 0:
-		j.extra = append(j.extra, "targets: "+p.machines[0])
+		j.extraYAML = append(j.extraYAML, "targets: "+p.machines[0])
 	case 1:
-		j.extra = append(j.extra, "targets: '"+strings.Join(p.machines[:2], ",")+"'", "target_type: list")
+		j.extraYAML = append(j.extraYAML, "targets: '"+strings.Join(p.machines[:2], ",")+"'", "target_type: list")
 	default:
-		j.extra = append(j.extra, "targets: 'm*'")
+		j.extraYAML = append(j.extraYAML, "targets: 'm*'")
 	}
-	if r.IntN(3) == 0 {
-		j.extra = append(j.extra, "allow_overlap: 'i know what i am doing!'")
-	} else if r.IntN(3) == 0 {
-		j.extra = append(j.extra, "overlap: machine")
+	if rng.IntN(3) == 0 {
+		j.extraYAML = append(j.extraYAML, "allow_overlap: 'i know what i am doing!'")
+	} else if rng.IntN(3) == 0 {
+		j.extraYAML = append(j.extraYAML, "overlap: machine")
 	}
-	switch r.IntN(5) {
+	switch rng.IntN(5) {
 	case 0:
-		j.extra = append(j.extra, "number_of_targets: 1")
+		j.extraYAML = append(j.extraYAML, "number_of_targets: 1")
 	case 1:
-		j.extra = append(j.extra, "batch_size: 1", fmt.Sprintf("stop_after_failures: %d", 1+r.IntN(3)))
+		j.extraYAML = append(j.extraYAML, "batch_size: 1", fmt.Sprintf("stop_after_failures: %d", 1+rng.IntN(3)))
 	}
-	if r.IntN(5) == 0 {
-		j.splay = time.Duration(1+r.IntN(20)) * time.Second
-		j.extra = append(j.extra, "splay: "+j.splay.String())
+	if rng.IntN(5) == 0 {
+		j.splay = time.Duration(1+rng.IntN(20)) * time.Second
+		j.extraYAML = append(j.extraYAML, "splay: "+j.splay.String())
 	}
-	if r.IntN(3) == 0 {
-		j.extra = append(j.extra, fmt.Sprintf("retry: {times: %d, delay: %ds, lost: %v}", 1+r.IntN(2), []int{0, 1, 2, 10}[r.IntN(4)], r.IntN(3) == 0))
+	if rng.IntN(3) == 0 {
+		j.extraYAML = append(j.extraYAML, fmt.Sprintf("retry: {times: %d, delay: %ds, lost: %v}", 1+rng.IntN(2), []int{0, 1, 2, 10}[rng.IntN(4)], rng.IntN(3) == 0))
 	}
-	j.extra = append(j.extra, fmt.Sprintf("timeout: %ds", []int{2, 5, 600}[r.IntN(3)]), fmt.Sprintf("kill_grace: %ds", 1+r.IntN(3)))
+	j.extraYAML = append(j.extraYAML, fmt.Sprintf("timeout: %ds", []int{2, 5, 600}[rng.IntN(3)]), fmt.Sprintf("kill_grace: %ds", 1+rng.IntN(3)))
 	return j
 }
 
-// drawControl has jobs wait for each other.
-func (p *plan) drawControl(r *rand.Rand) {
-	p.resources = map[string]resource{"db": {most: 1 + r.IntN(3)}, "disk": {most: 1, each: true}}
-	if r.IntN(4) == 0 {
-		p.resources["*"] = resource{most: 2 + r.IntN(3)}
+// generateResourcesAndQueues adds the settings that make jobs wait for each other: resources, overlap queues,
+// start_within and after_failure.
+func (p *plan) generateResourcesAndQueues(rng *rand.Rand) {
+	p.resources = map[string]resource{"db": {slots: 1 + rng.IntN(3)}, "disk": {slots: 1, perMachine: true}}
+	if rng.IntN(4) == 0 {
+		p.resources["*"] = resource{slots: 2 + rng.IntN(3)}
 	}
 	var limits []string
 	for _, name := range sortedKeys(p.resources) {
-		limits = append(limits, fmt.Sprintf("'%s': %d%s", name, p.resources[name].most, map[bool]string{true: " per machine"}[p.resources[name].each]))
+		limits = append(limits, fmt.Sprintf("'%s': %d%s", name, p.resources[name].slots, map[bool]string{true: " per machine"}[p.resources[name].perMachine]))
 	}
 	p.settings = append(p.settings, "resources: {"+strings.Join(limits, ", ")+"}")
 	for i := range p.jobs {
 		j := &p.jobs[i]
-		j.uses = [][]string{nil, {"db"}, {"disk"}, {"db", "disk"}}[r.IntN(4)]
-		if !j.manyRuns() {
-			j.queue = []string{"", "wait", "wait", "replace"}[r.IntN(4)]
+		j.uses = [][]string{nil, {"db"}, {"disk"}, {"db", "disk"}}[rng.IntN(4)]
+		if !j.allowsMultipleRuns() {
+			j.queue = []string{"", "wait", "wait", "replace"}[rng.IntN(4)]
 		}
-		if r.IntN(4) == 0 {
-			j.within = time.Duration(5+r.IntN(60)) * time.Second
+		if rng.IntN(4) == 0 {
+			j.startWithin = time.Duration(5+rng.IntN(60)) * time.Second
 		}
-		if i > 0 && j.after == "" && r.IntN(3) == 0 {
-			j.afterFailure = p.jobs[r.IntN(i)].name
+		if i > 0 && j.after == "" && rng.IntN(3) == 0 {
+			j.afterFailure = p.jobs[rng.IntN(i)].name
 		}
 	}
 }
 
-func drawSeconds(r *rand.Rand) string {
-	if r.IntN(3) > 0 {
-		return fmt.Sprintf("*/%d", []int{3, 5, 10, 15}[r.IntN(4)])
+func generateSeconds(rng *rand.Rand) string {
+	if rng.IntN(3) > 0 {
+		return fmt.Sprintf("*/%d", []int{3, 5, 10, 15}[rng.IntN(4)])
 	}
-	var some []string
+	var seconds []string
 	for s := range 60 {
-		if r.IntN(8) == 0 {
-			some = append(some, fmt.Sprint(s))
+		if rng.IntN(8) == 0 {
+			seconds = append(seconds, fmt.Sprint(s))
 		}
 	}
-	if len(some) == 0 {
-		some = []string{"7"}
+	if len(seconds) == 0 {
+		seconds = []string{"7"}
 	}
-	return strings.Join(some, ",")
+	return strings.Join(seconds, ",")
 }
 
-func (p *plan) drawEvents(r *rand.Rand) {
-	total := 0
-	allowed := func(i int) bool { return (!kinds[i].cluster || p.nodes > 1) && (!kinds[i].jump || p.jumps) }
-	for i := range kinds {
+func (p *plan) generateEvents(rng *rand.Rand) {
+	totalWeight := 0
+	allowed := func(i int) bool {
+		return (!eventKinds[i].needsCluster || p.numNodes > 1) && (!eventKinds[i].needsClockJumps || p.clocksJump)
+	}
+	for i := range eventKinds {
 		if allowed(i) {
-			total += kinds[i].weight
+			totalWeight += eventKinds[i].weight
 		}
 	}
-	for range 4 + r.IntN(20) {
-		n := r.IntN(total)
-		for i := range kinds {
+	for range 4 + rng.IntN(20) {
+		remaining := rng.IntN(totalWeight)
+		for i := range eventKinds {
 			if !allowed(i) {
 				continue
 			}
-			if n -= kinds[i].weight; n < 0 {
-				p.events = append(p.events, event{at: between(r, 3*time.Second, p.length), kind: kinds[i].name, x: r.Uint64(), y: r.Uint64(),
-					dur: between(r, kinds[i].min, kinds[i].max)})
+			if remaining -= eventKinds[i].weight; remaining < 0 {
+				p.events = append(p.events, event{at: randDurationBetween(rng, 3*time.Second, p.faultDuration), kind: eventKinds[i].name, choice1: rng.Uint64(), choice2: rng.Uint64(),
+					duration: randDurationBetween(rng, eventKinds[i].minDuration, eventKinds[i].maxDuration)})
 				break
 			}
 		}

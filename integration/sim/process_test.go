@@ -16,35 +16,37 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// script is what a command does. It stands in the job's command as "sim dur=3s out=4000 code=2 term=ignore".
-type script struct {
-	dur  time.Duration
-	out  int // bytes, spread over dur
-	code int
-	// term says what SIGTERM does: "exit" ends the command at once, "slow" after 1.5 s, "ignore" not at all.
-	term string
+// commandScript describes what a simulated command does. It is encoded in the job's command, as in "sim dur=3s out=4000
+// code=2 term=ignore".
+type commandScript struct {
+	duration    time.Duration
+	outputBytes int // spread evenly over the duration
+	exitCode    int
+	// onSIGTERM is the command's reaction to SIGTERM: "exit" exits at once, "slow" exits after 1.5 seconds, and
+	// "ignore" keeps running.
+	onSIGTERM string
 }
 
-func (s script) String() string {
-	return fmt.Sprintf("sim dur=%s out=%d code=%d term=%s", s.dur, s.out, s.code, s.term)
+func (s commandScript) String() string {
+	return fmt.Sprintf("sim dur=%s out=%d code=%d term=%s", s.duration, s.outputBytes, s.exitCode, s.onSIGTERM)
 }
 
-func parseScript(command string) (s script, err error) {
+func parseScript(command string) (s commandScript, err error) {
 	fields := strings.Fields(command)
 	if len(fields) == 0 || fields[0] != "sim" {
 		return s, fmt.Errorf("command %q is no script", command)
 	}
-	for _, f := range fields[1:] {
-		key, value, _ := strings.Cut(f, "=")
+	for _, field := range fields[1:] {
+		key, value, _ := strings.Cut(field, "=")
 		switch key {
 		case "dur":
-			s.dur, err = time.ParseDuration(value)
+			s.duration, err = time.ParseDuration(value)
 		case "out":
-			s.out, err = strconv.Atoi(value)
+			s.outputBytes, err = strconv.Atoi(value)
 		case "code":
-			s.code, err = strconv.Atoi(value)
+			s.exitCode, err = strconv.Atoi(value)
 		case "term":
-			s.term = value
+			s.onSIGTERM = value
 		default:
 			err = fmt.Errorf("unknown key %q", key)
 		}
@@ -55,223 +57,227 @@ func parseScript(command string) (s script, err error) {
 	return s, nil
 }
 
-// execution is what the execution log says of one command. The log's mutex guards it.
+// execution records what one simulated command really did. It is guarded by executionLog.mu.
 type execution struct {
-	run, machine string
-	wrapper      int
-	at, ended    time.Time // ended is zero while it runs
-	code, signal int
-	by           string // what ended it: "itself", "timeout or kill", "power"
-	wrote        []byte
-	spec         *saltpeter.Spec
-	orphan       bool // its wrapper was killed
-	signals      []signalled
+	run, machine       string
+	wrapperID          int
+	startedAt, endedAt time.Time // endedAt is zero while the command runs
+	code, signal       int
+	endedBy            string // for example "itself", "timeout or kill" or "power"
+	output             []byte
+	spec               *saltpeter.Spec
+	orphaned           bool // the command's wrapper was killed
+	signals            []receivedSignal
 }
 
-type signalled struct {
+type receivedSignal struct {
 	sig syscall.Signal
 	at  time.Time
 }
 
-// executionLog is written by the commands themselves: it is what really happened.
+// executionLog lists the commands that really ran. The simulated commands write it themselves.
 type executionLog struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards execs and its elements
 	execs []*execution
 }
 
-func (l *executionLog) begin(e *execution) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.execs = append(l.execs, e)
+func (execLog *executionLog) add(e *execution) {
+	execLog.mu.Lock()
+	defer execLog.mu.Unlock()
+	execLog.execs = append(execLog.execs, e)
 }
 
-// executor makes processes that play scripts.
-type executor struct{ p *wrapperProcess }
+// executor creates simulated processes that follow a commandScript.
+type executor struct{ wrapper *wrapperProcess }
 
 // Prepare implements wrapper.Executor.
 func (x executor) Prepare(_ context.Context, spec *saltpeter.Spec) (wrapper.Process, error) {
-	m := x.p.m
-	m.gate.pass()
-	if x.p.dead() {
-		return nil, errDead
+	m := x.wrapper.machine
+	m.gate.wait()
+	if x.wrapper.isKilled() {
+		return nil, errProcessDead
 	}
 	s, err := parseScript(spec.Command)
 	if err != nil {
 		return nil, err
 	}
-	p := &process{by: x.p, spec: spec, script: s, gone: make(chan struct{}), off: make(chan struct{}), signals: make(chan syscall.Signal, 16)}
-	p.r, p.w = io.Pipe()
+	p := &commandProcess{parent: x.wrapper, spec: spec, script: s, done: make(chan struct{}), poweredOff: make(chan struct{}), signals: make(chan syscall.Signal, 16)}
+	p.outputReader, p.outputWriter = io.Pipe()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.pids++
-	p.pid = 1000*m.boots + m.pids
+	m.pidCounter++
+	p.pid = 1000*m.boots + m.pidCounter
 	m.procs[p] = true
 	return p, nil
 }
 
-// process is a command, or the child that waits to become it.
-type process struct {
-	by     *wrapperProcess
-	spec   *saltpeter.Spec
-	script script
-	pid    int
-	r      *io.PipeReader
-	w      *io.PipeWriter
+// commandProcess is a simulated child process of a wrapper. It waits until Exec is called, and then runs the command.
+type commandProcess struct {
+	parent       *wrapperProcess
+	spec         *saltpeter.Spec
+	script       commandScript
+	pid          int
+	outputReader *io.PipeReader
+	outputWriter *io.PipeWriter
 
-	gone    chan struct{} // closed at its end
-	off     chan struct{} // closed when the machine loses its power
-	offOnce sync.Once
-	signals chan syscall.Signal
+	done         chan struct{} // closed when the process ends
+	poweredOff   chan struct{} // closed when the machine loses power
+	powerOffOnce sync.Once
+	signals      chan syscall.Signal
 
-	mu   sync.Mutex // guards what follows
-	exec *execution // nil while it waits
-	over bool
-	code int
-	sig  int
+	mu     sync.Mutex // guards the fields below
+	exec   *execution // nil until Exec starts the command
+	exited bool
+	code   int
+	sig    int
 }
 
 // PID implements wrapper.Process.
-func (p *process) PID() int { return p.pid }
+func (p *commandProcess) PID() int { return p.pid }
 
 // Start implements wrapper.Process.
-func (p *process) Start() uint64 { return uint64(p.pid) }
+func (p *commandProcess) Start() uint64 { return uint64(p.pid) }
 
-// Exec implements wrapper.Process: the child looks at the clock as its last act.
-func (p *process) Exec(deadline time.Duration) error {
-	m := p.by.m
-	m.w.disturb()
+// Exec implements wrapper.Process. Like the real child process, it checks the deadline just before it starts the
+// command.
+func (p *commandProcess) Exec(deadline time.Duration) error {
+	m := p.parent.machine
+	m.w.sleepJitter()
 	if m.bootTime() > deadline {
 		return wrapper.ErrTooLate
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.over || p.by.dead() {
-		return errDead
+	if p.exited || p.parent.isKilled() {
+		return errProcessDead
 	}
 	w := m.w
-	p.exec = &execution{run: p.spec.Run, machine: p.spec.Machine, wrapper: p.by.id, at: time.Now(), spec: p.spec}
-	w.executions.begin(p.exec)
-	w.hist.note("EXEC %s on %s by wrapper %d: %s", p.spec.Run, p.spec.Machine, p.by.id, p.script)
-	w.wg.Go(p.play)
+	p.exec = &execution{run: p.spec.Run, machine: p.spec.Machine, wrapperID: p.parent.id, startedAt: time.Now(), spec: p.spec}
+	w.executions.add(p.exec)
+	w.history.logf("EXEC %s on %s by wrapper %d: %s", p.spec.Run, p.spec.Machine, p.parent.id, p.script)
+	w.wg.Go(p.runScript)
 	return nil
 }
 
-// play is the command.
-func (p *process) play() {
+// runScript simulates the command. It writes output until the script ends, a signal stops it, or the machine loses
+// power.
+func (p *commandProcess) runScript() {
 	const step = 250 * time.Millisecond
-	h := fnv.New64a()
-	h.Write([]byte(p.spec.Run + " " + p.spec.Machine))
-	bytes := rand.New(rand.NewPCG(h.Sum64(), 0))
-	steps := max(1, int(p.script.dur/step))
-	var last <-chan time.Time // after a SIGTERM
-	end := time.Now().Add(p.script.dur)
+	hash := fnv.New64a()
+	hash.Write([]byte(p.spec.Run + " " + p.spec.Machine))
+	rng := rand.New(rand.NewPCG(hash.Sum64(), 0))
+	steps := max(1, int(p.script.duration/step))
+	var slowExit <-chan time.Time // set after a SIGTERM if the script exits slowly
+	end := time.Now().Add(p.script.duration)
 	for i := 0; ; {
 		wait := min(step, time.Until(end))
 		select {
 		case <-time.After(wait):
 			i++
-			p.print(bytes, p.script.out*min(i, steps)/steps)
+			p.writeOutput(rng, p.script.outputBytes*min(i, steps)/steps)
 			if !time.Now().Before(end) {
-				p.finish("itself", p.script.code, 0)
+				p.finish("itself", p.script.exitCode, 0)
 				return
 			}
 		case sig := <-p.signals:
 			switch {
-			case sig == syscall.SIGKILL, sig == syscall.SIGTERM && p.script.term == "exit":
+			case sig == syscall.SIGKILL, sig == syscall.SIGTERM && p.script.onSIGTERM == "exit":
 				p.finish("timeout or kill", 128+int(sig), int(sig))
 				return
-			case sig == syscall.SIGTERM && p.script.term == "slow" && last == nil:
-				last = time.After(1500 * time.Millisecond)
+			case sig == syscall.SIGTERM && p.script.onSIGTERM == "slow" && slowExit == nil:
+				slowExit = time.After(1500 * time.Millisecond)
 			}
-		case <-last:
+		case <-slowExit:
 			p.finish("timeout or kill", 128+int(syscall.SIGTERM), int(syscall.SIGTERM))
 			return
-		case <-p.off:
+		case <-p.poweredOff:
 			p.finish("power", 0, 0)
 			return
-		case <-p.by.m.w.ctx.Done():
+		case <-p.parent.machine.w.ctx.Done():
 			p.finish("the end of the simulation", 0, 0)
 			return
 		}
 	}
 }
 
-// print writes until so many bytes were written; what nobody reads any more is thrown away.
-func (p *process) print(bytes *rand.Rand, upTo int) {
-	l := &p.by.m.w.executions
-	l.mu.Lock()
-	n := upTo - len(p.exec.wrote)
-	l.mu.Unlock()
+// writeOutput writes random bytes until the command has written total bytes in all. The output is discarded if the
+// wrapper has stopped reading.
+func (p *commandProcess) writeOutput(rng *rand.Rand, total int) {
+	execLog := &p.parent.machine.w.executions
+	execLog.mu.Lock()
+	n := total - len(p.exec.output)
+	execLog.mu.Unlock()
 	if n <= 0 {
 		return
 	}
 	buf := make([]byte, n)
 	for i := range buf {
-		buf[i] = byte(bytes.Uint32())
+		buf[i] = byte(rng.Uint32())
 	}
-	l.mu.Lock() // before the write: what is read meanwhile is already in the log
-	p.exec.wrote = append(p.exec.wrote, buf...)
-	l.mu.Unlock()
-	p.w.Write(buf)
+	// Record the output before writing it, so that everything the wrapper reads is already in the log.
+	execLog.mu.Lock()
+	p.exec.output = append(p.exec.output, buf...)
+	execLog.mu.Unlock()
+	p.outputWriter.Write(buf)
 }
 
-func (p *process) finish(by string, code, sig int) {
-	l := &p.by.m.w.executions
-	l.mu.Lock()
-	p.exec.ended, p.exec.by, p.exec.code, p.exec.signal = time.Now(), by, code, sig
-	l.mu.Unlock()
-	p.by.m.w.hist.note("END %s on %s by %s, code %d", p.spec.Run, p.spec.Machine, by, code)
-	p.w.Close()
+func (p *commandProcess) finish(endedBy string, code, sig int) {
+	execLog := &p.parent.machine.w.executions
+	execLog.mu.Lock()
+	p.exec.endedAt, p.exec.endedBy, p.exec.code, p.exec.signal = time.Now(), endedBy, code, sig
+	execLog.mu.Unlock()
+	p.parent.machine.w.history.logf("END %s on %s by %s, code %d", p.spec.Run, p.spec.Machine, endedBy, code)
+	p.outputWriter.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.code, p.sig = code, sig
-	p.endLocked()
+	p.markExitedLocked()
 }
 
-func (p *process) endLocked() {
-	if !p.over {
-		p.over = true
-		close(p.gone)
+func (p *commandProcess) markExitedLocked() {
+	if !p.exited {
+		p.exited = true
+		close(p.done)
 	}
 }
 
-func (p *process) powerOff() {
-	p.offOnce.Do(func() { close(p.off) })
+func (p *commandProcess) powerOff() {
+	p.powerOffOnce.Do(func() { close(p.poweredOff) })
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.exec == nil {
-		p.endLocked()
+		p.markExitedLocked()
 	}
 }
 
 // Read implements wrapper.Process.
-func (p *process) Read(b []byte) (int, error) {
-	n, err := p.r.Read(b)
-	p.by.m.gate.pass()
+func (p *commandProcess) Read(b []byte) (int, error) {
+	n, err := p.outputReader.Read(b)
+	p.parent.machine.gate.wait()
 	return n, err
 }
 
 // ReadRest implements wrapper.Process.
-func (p *process) ReadRest([]byte) (int, error) { return 0, io.EOF }
+func (p *commandProcess) ReadRest([]byte) (int, error) { return 0, io.EOF }
 
 // StopReading implements wrapper.Process.
-func (p *process) StopReading() {
-	p.by.m.gate.pass()
-	p.r.Close()
+func (p *commandProcess) StopReading() {
+	p.parent.machine.gate.wait()
+	p.outputReader.Close()
 }
 
-// Wait implements wrapper.Process. A wrapper that was killed waits for nothing.
-func (p *process) Wait() {
+// Wait implements wrapper.Process. It returns early if the wrapper is killed.
+func (p *commandProcess) Wait() {
 	select {
-	case <-p.gone:
-	case <-p.by.gone:
-		p.r.Close()
+	case <-p.done:
+	case <-p.parent.killed:
+		p.outputReader.Close()
 	}
-	p.by.m.gate.pass()
+	p.parent.machine.gate.wait()
 }
 
 // Reap implements wrapper.Process.
-func (p *process) Reap() syscall.WaitStatus {
+func (p *commandProcess) Reap() syscall.WaitStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.sig != 0 {
@@ -281,21 +287,21 @@ func (p *process) Reap() syscall.WaitStatus {
 }
 
 // SignalAll implements wrapper.Process.
-func (p *process) SignalAll(sig syscall.Signal) {
-	w := p.by.m.w
-	p.by.m.gate.pass()
-	if p.by.dead() || w.ctx.Err() != nil {
+func (p *commandProcess) SignalAll(sig syscall.Signal) {
+	w := p.parent.machine.w
+	p.parent.machine.gate.wait()
+	if p.parent.isKilled() || w.ctx.Err() != nil {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.over || p.exec == nil {
+	if p.exited || p.exec == nil {
 		return
 	}
 	w.executions.mu.Lock()
-	p.exec.signals = append(p.exec.signals, signalled{sig, time.Now()})
+	p.exec.signals = append(p.exec.signals, receivedSignal{sig, time.Now()})
 	w.executions.mu.Unlock()
-	w.hist.note("SIGNAL %v to %s on %s", sig, p.spec.Run, p.spec.Machine)
+	w.history.logf("SIGNAL %v to %s on %s", sig, p.spec.Run, p.spec.Machine)
 	select {
 	case p.signals <- sig:
 	default:
@@ -303,14 +309,14 @@ func (p *process) SignalAll(sig syscall.Signal) {
 }
 
 // AnyAlive implements wrapper.Process.
-func (p *process) AnyAlive() bool {
-	p.by.m.gate.pass()
-	return p.alive()
+func (p *commandProcess) AnyAlive() bool {
+	p.parent.machine.gate.wait()
+	return p.isAlive()
 }
 
-func (p *process) alive() bool {
+func (p *commandProcess) isAlive() bool {
 	select {
-	case <-p.gone:
+	case <-p.done:
 		return false
 	default:
 		return true
@@ -318,11 +324,11 @@ func (p *process) alive() bool {
 }
 
 // Close implements wrapper.Process.
-func (p *process) Close() {
-	p.r.Close()
+func (p *commandProcess) Close() {
+	p.outputReader.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.exec == nil {
-		p.endLocked()
+		p.markExitedLocked()
 	}
 }

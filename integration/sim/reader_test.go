@@ -11,66 +11,72 @@ import (
 	"github.com/syscollective/saltpeter/internal/outlog"
 )
 
-// readers read through the API of any node all the time. A strong read shows whatever was acknowledged, or shown by another
-// strong read, before it was sent (G6); a stale one may show less, but on one node never less than before; output is what the
-// command wrote, also on a node that lacks it and has to ask another.
-type readers struct {
+// readChecker keeps reading through the API of all nodes, and checks these rules:
+//
+//   - A strong read includes everything that was acknowledged, or returned by another strong read, before it was sent
+//     (G6).
+//   - A stale read may be behind, but never goes backward on one node.
+//   - Output matches what the command wrote, even on a node that has to fetch it from another node.
+type readChecker struct {
 	w *world
 
-	mu    sync.Mutex // guards what follows
-	floor uint64     // the highest index that was acknowledged, or shown by a strong read
-	by    string     // what that was
+	mu             sync.Mutex // guards the fields below
+	minIndex       uint64     // highest index that was acknowledged or returned by a strong read
+	minIndexSource string     // description of the write or read that set minIndex
 }
 
-// raise says that an index is known to be committed: what was sent after this must not show less.
-func (r *readers) raise(index uint64, by string) {
+// raiseMinIndex records that index is committed. Strong reads that are sent from now on must return at least that
+// index.
+func (r *readChecker) raiseMinIndex(index uint64, source string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if index > r.floor {
-		r.floor, r.by = index, by
+	if index > r.minIndex {
+		r.minIndex, r.minIndexSource = index, source
 	}
 }
 
-func (r *readers) least() (index uint64, by string) {
+func (r *readChecker) currentMinIndex() (index uint64, source string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.floor, r.by
+	return r.minIndex, r.minIndexSource
 }
 
-// strong reads on a node and gives the index of what it showed; 0 if it did not answer.
-func (r *readers) strong(n *node) uint64 {
-	floor, by := r.least()
-	seen := r.list(n, nil)
-	if seen == 0 {
+// checkStrongRead checks that a strong read on n is up to date. It returns the index of the response, or 0 if the read
+// failed.
+func (r *readChecker) checkStrongRead(n *node) uint64 {
+	minIndex, source := r.currentMinIndex()
+	index := r.readIndex(n, nil)
+	if index == 0 {
 		return 0
 	}
-	if seen < floor {
-		r.w.hist.broken("G6", "a strong read on %s shows index %d after %s had shown %d", n.name, seen, by, floor)
+	if index < minIndex {
+		r.w.history.failf("G6", "a strong read on %s shows index %d after %s had shown %d", n.name, index, source, minIndex)
 	}
-	r.raise(seen, "a strong read on "+n.name)
-	return seen
+	r.raiseMinIndex(index, "a strong read on "+n.name)
+	return index
 }
 
-// stale reads on a node twice: the second time at the least index of what a strong read has shown anywhere.
-func (r *readers) stale(n *node, last *uint64, life **life) {
-	floor, _ := r.least()
-	seen := r.list(n, url.Values{"consistency": {"stale"}})
-	if now := n.life.Load(); seen > 0 && now != nil {
-		if now == *life && seen < *last {
-			r.w.hist.broken("G6", "a stale read on %s shows index %d, one before it has shown %d", n.name, seen, *last)
+// checkStaleRead checks that a stale read on n is not behind the previous stale read from the same process. It keeps
+// the index and the process of that read in lastIndex and lastProc.
+func (r *readChecker) checkStaleRead(n *node, lastIndex *uint64, lastProc **nodeProcess) {
+	minIndex, _ := r.currentMinIndex()
+	index := r.readIndex(n, url.Values{"consistency": {"stale"}})
+	if proc := n.proc.Load(); index > 0 && proc != nil {
+		if proc == *lastProc && index < *lastIndex {
+			r.w.history.failf("G6", "a stale read on %s shows index %d, one before it has shown %d", n.name, index, *lastIndex)
 		}
-		*life, *last = now, seen
+		*lastProc, *lastIndex = proc, index
 	}
-	if seen > 0 && seen < floor {
-		r.w.hist.count("read-behind")
+	if index > 0 && index < minIndex {
+		r.w.history.countEvent("read-behind")
 	}
 }
 
-// list reads a list and gives its index.
-func (r *readers) list(n *node, query url.Values) (index uint64) {
-	err := r.w.operator.on(n, patience, func(ctx context.Context, c *client.Client) error {
-		l, err := c.Runs(ctx, query, 1)
-		index = l.Index
+// readIndex lists the runs on n and returns the log index of the response, or 0 if the request failed.
+func (r *readChecker) readIndex(n *node, query url.Values) (index uint64) {
+	err := r.w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+		runs, err := c.Runs(ctx, query, 1)
+		index = runs.Index
 		return err
 	})
 	if err != nil {
@@ -79,64 +85,67 @@ func (r *readers) list(n *node, query url.Values) (index uint64) {
 	return index
 }
 
-// run reads until the faults are over: one reader of all nodes, one of stale records for each node, one of output.
-func (r *readers) run() {
-	go1 := func(f func()) {
+// start starts goroutines that read until faults stop: one for strong reads, one for output, and one per node for stale
+// reads.
+func (r *readChecker) start() {
+	startLoop := func(read func()) {
 		r.w.wg.Go(func() {
-			for !r.w.calm.Load() && r.w.ctx.Err() == nil {
-				r.w.sleep(100*time.Millisecond + r.w.upTo(1500*time.Millisecond))
-				f()
+			for !r.w.faultsStopped.Load() && r.w.ctx.Err() == nil {
+				r.w.sleep(100*time.Millisecond + r.w.randDuration(1500*time.Millisecond))
+				read()
 			}
 		})
 	}
-	go1(func() { r.strong(r.w.operator.anyNode()) })
-	go1(func() { r.output(r.w.operator.anyNode()) })
+	startLoop(func() { r.checkStrongRead(r.w.operator.randomNode()) })
+	startLoop(func() { r.checkOutputRead(r.w.operator.randomNode()) })
 	for _, n := range r.w.nodes {
-		var last uint64
-		var life *life
-		go1(func() { r.stale(n, &last, &life) })
+		var lastIndex uint64
+		var lastProc *nodeProcess
+		startLoop(func() { r.checkStaleRead(n, &lastIndex, &lastProc) })
 	}
 }
 
-// output reads the output of one target on a node: it begins as the command's did, and holds at least what was stored before.
-func (r *readers) output(n *node) {
-	all := r.w.commits.facts()
-	if len(all) == 0 {
+// checkOutputRead reads the output of a random target from n. The result must be a prefix of what the command wrote,
+// and at least as long as the output that was stored before the read.
+func (r *readChecker) checkOutputRead(n *node) {
+	histories := r.w.commits.targetHistories()
+	if len(histories) == 0 {
 		return
 	}
-	f := all[r.w.draw(len(all))]
-	e := r.w.execsByPlace()[where{f.run, f.machine}]
-	if e == nil || f.last.LeftOut > 0 {
+	target := histories[r.w.randIntN(len(histories))]
+	exec := r.w.executionsByTarget()[targetKey{target.run, target.machine}]
+	if exec == nil || target.latest.LeftOut > 0 {
 		return
 	}
-	if l := n.life.Load(); l != nil && lacksOutput(l) {
-		r.w.hist.count("read-output-elsewhere")
+	if proc := n.proc.Load(); proc != nil && hasMissingSegments(proc) {
+		r.w.history.countEvent("read-output-elsewhere")
 	}
 	var got bytes.Buffer
-	err := r.w.operator.on(n, patience, func(ctx context.Context, c *client.Client) error {
-		return c.Output(ctx, f.run, f.machine, 0, false, &got)
+	err := r.w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+		return c.Output(ctx, target.run, target.machine, 0, false, &got)
 	})
 	if err != nil {
 		return
 	}
-	r.w.hist.count("read-output")
-	now, _ := r.w.commits.fact(f.ref)
+	r.w.history.countEvent("read-output")
+	current, _ := r.w.commits.targetHistory(target.ref)
 	r.w.executions.mu.Lock()
-	wrote := e.wrote
+	written := exec.output
 	r.w.executions.mu.Unlock()
 	switch {
-	case now.last.LeftOut > 0: // its pieces have places of their own
-	case !bytes.HasPrefix(wrote, got.Bytes()):
-		r.w.hist.broken("G3", "%s on %s: %s gives output that was not written so", f.run, f.machine, n.name)
-	case uint64(got.Len()) < f.last.Stored:
-		r.w.hist.broken("G6", "%s on %s: %s gives %d bytes, and %d were stored before", f.run, f.machine, n.name, got.Len(), f.last.Stored)
+	case current.latest.LeftOut > 0:
+		// Truncated output has gaps, so it is not a prefix of what the command wrote.
+	case !bytes.HasPrefix(written, got.Bytes()):
+		r.w.history.failf("G3", "%s on %s: %s gives output that was not written so", target.run, target.machine, n.name)
+	case uint64(got.Len()) < target.latest.Stored:
+		r.w.history.failf("G6", "%s on %s: %s gives %d bytes, and %d were stored before", target.run, target.machine, n.name, got.Len(), target.latest.Stored)
 	}
 }
 
-func lacksOutput(l *life) bool {
+func hasMissingSegments(proc *nodeProcess) bool {
 	var store *outlog.Store
-	if l.state != nil {
-		store = l.state.Output()
+	if proc.state != nil {
+		store = proc.state.Output()
 	}
 	return store != nil && len(store.Missing()) > 0
 }

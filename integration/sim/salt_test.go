@@ -11,41 +11,42 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// salt is what starts wrappers. It is no part of any node: a node that is cut off from the others still reaches it.
-type salt struct {
+// fakeSalt simulates Salt, which starts the wrappers. It is separate from the nodes, so a partitioned node can still
+// reach it.
+type fakeSalt struct {
 	w *world
 }
 
-// saltOf is the launcher as one node has it.
-type saltOf struct {
-	*salt
-	n *node
+// nodeLauncher is one node's scheduler.Launcher, backed by the shared fakeSalt.
+type nodeLauncher struct {
+	*fakeSalt
+	node *node
 }
 
 var errSalt = errors.New("salt: minions did not return")
 
 // Resolve implements scheduler.Launcher.
-func (s saltOf) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
-	s.n.gate.pass()
-	p := &s.w.plan.salt
-	if err := s.w.wait(ctx, s.w.upTo(p.delay)); err != nil {
+func (s nodeLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+	s.node.gate.wait()
+	faults := &s.w.plan.salt
+	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
 		return nil, err
 	}
-	s.n.gate.pass()
-	if s.w.chance(p.resolveErr) {
-		s.w.hist.fault("salt-resolve-error", "%s", job.Name)
+	s.node.gate.wait()
+	if s.w.shouldInjectFault(faults.resolveErrRate) {
+		s.w.history.recordFault("salt-resolve-error", "%s", job.Name)
 		return nil, errSalt
 	}
 	var out []saltpeter.Resolved
 	for _, m := range s.w.machines {
-		if matches(&job, m.name) && (len(subset) == 0 || slices.Contains(subset, m.name)) {
+		if matchesTargets(&job, m.name) && (len(subset) == 0 || slices.Contains(subset, m.name)) {
 			out = append(out, saltpeter.Resolved{Machine: m.name, Up: !needUp || m.isUp()})
 		}
 	}
 	return out, nil
 }
 
-func matches(job *saltpeter.Job, name string) bool {
+func matchesTargets(job *saltpeter.Job, name string) bool {
 	if job.TargetType == "list" {
 		return slices.Contains(job.Targets, name)
 	}
@@ -54,80 +55,80 @@ func matches(job *saltpeter.Job, name string) bool {
 }
 
 // Certain implements scheduler.Launcher.
-func (saltOf) Certain() bool { return false }
+func (nodeLauncher) Certain() bool { return false }
 
-// Publish implements scheduler.Launcher: it may fail before or after it reached the machines, reach some of them only,
-// late, or twice.
-func (s saltOf) Publish(ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration) error {
-	s.n.gate.pass()
-	p := &s.w.plan.salt
-	if err := s.w.wait(ctx, s.w.upTo(p.delay)); err != nil {
+// Publish implements scheduler.Launcher. It may fail before or after it sends the launch, and each machine may get the
+// launch late, twice or not at all.
+func (s nodeLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration) error {
+	s.node.gate.wait()
+	faults := &s.w.plan.salt
+	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
 		return err
 	}
-	s.n.gate.pass()
-	if s.w.chance(p.publishErr) {
-		s.w.hist.fault("salt-publish-error", "%s", launch.RunID)
+	s.node.gate.wait()
+	if s.w.shouldInjectFault(faults.publishErrRate) {
+		s.w.history.recordFault("salt-publish-error", "%s", launch.RunID)
 		return errSalt
 	}
 	for _, name := range launch.Machines {
-		late := s.w.upTo(p.delay)
+		delay := s.w.randDuration(faults.maxDelay)
 		switch {
-		case s.w.chance(p.lose):
-			s.w.hist.fault("salt-lost", "%s for %s", launch.RunID, name)
+		case s.w.shouldInjectFault(faults.dropRate):
+			s.w.history.recordFault("salt-lost", "%s for %s", launch.RunID, name)
 			continue
-		case s.w.chance(p.late):
-			late = s.w.upTo(p.lateBy)
-			s.w.hist.fault("salt-late", "%s for %s by %s", launch.RunID, name, late)
+		case s.w.shouldInjectFault(faults.lateRate):
+			delay = s.w.randDuration(faults.maxLateDelay)
+			s.w.history.recordFault("salt-late", "%s for %s by %s", launch.RunID, name, delay)
 		}
-		s.deliver(launch.ID, name, late, window)
-		if s.w.chance(p.twice) {
-			again := s.w.upTo(p.lateBy)
-			s.w.hist.fault("salt-twice", "%s for %s after %s", launch.RunID, name, again)
-			s.deliver(launch.ID, name, again, window)
+		s.deliverLaunch(launch.ID, name, delay, window)
+		if s.w.shouldInjectFault(faults.duplicateRate) {
+			duplicateDelay := s.w.randDuration(faults.maxLateDelay)
+			s.w.history.recordFault("salt-twice", "%s for %s after %s", launch.RunID, name, duplicateDelay)
+			s.deliverLaunch(launch.ID, name, duplicateDelay, window)
 		}
 	}
-	if s.w.chance(p.doubtful) {
-		s.w.hist.fault("salt-doubtful", "%s", launch.RunID)
+	if s.w.shouldInjectFault(faults.falseErrRate) {
+		s.w.history.recordFault("salt-doubtful", "%s", launch.RunID)
 		return errSalt
 	}
 	return nil
 }
 
 // Place implements scheduler.Prestarter.
-func (saltOf) Place(*saltpeter.Job) string { return place }
+func (nodeLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
 
 // Judged implements scheduler.Prestarter.
-func (saltOf) Judged(*saltpeter.Job) bool { return false }
+func (nodeLauncher) Judged(*saltpeter.Job) bool { return false }
 
 // Judge implements scheduler.Prestarter.
-func (saltOf) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
+func (nodeLauncher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
-// Summon implements scheduler.Prestarter, with the faults of Publish.
-func (s saltOf) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
-	s.n.gate.pass()
-	p := &s.w.plan.salt
-	if err := s.w.wait(ctx, s.w.upTo(p.delay)); err != nil {
+// Summon implements scheduler.Prestarter. As with Publish, each machine may get the request late, twice or not at all.
+func (s nodeLauncher) Summon(ctx context.Context, job *saltpeter.Job, machines []string, spread time.Duration) error {
+	s.node.gate.wait()
+	faults := &s.w.plan.salt
+	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
 		return err
 	}
 	for _, name := range machines {
-		late := s.w.upTo(p.delay)
-		if s.w.chance(p.lose) {
-			s.w.hist.fault("ring-lost", "%s for %s", name, job.Name)
+		delay := s.w.randDuration(faults.maxDelay)
+		if s.w.shouldInjectFault(faults.dropRate) {
+			s.w.history.recordFault("ring-lost", "%s for %s", name, job.Name)
 			continue
 		}
-		if s.w.chance(p.late) {
-			late = s.w.upTo(p.lateBy)
+		if s.w.shouldInjectFault(faults.lateRate) {
+			delay = s.w.randDuration(faults.maxLateDelay)
 		}
-		times := 1
-		if s.w.chance(p.twice) {
-			times++
+		copies := 1
+		if s.w.shouldInjectFault(faults.duplicateRate) {
+			copies++
 		}
-		for range times {
+		for range copies {
 			s.w.wg.Go(func() {
-				if s.w.wait(s.w.ctx, late) == nil {
-					s.w.machine(name).spawnWaiting(spread, nil)
+				if s.w.sleepContext(s.w.ctx, delay) == nil {
+					s.w.machineByName(name).startStandbyWrapper(spread, nil)
 				}
 			})
 		}
@@ -135,19 +136,19 @@ func (s saltOf) Summon(ctx context.Context, job *saltpeter.Job, machines []strin
 	return nil
 }
 
-func (s *salt) deliver(id saltpeter.LaunchID, name string, late, window time.Duration) {
+func (s *fakeSalt) deliverLaunch(id saltpeter.LaunchID, name string, delay, window time.Duration) {
 	s.w.wg.Go(func() {
-		if s.w.wait(s.w.ctx, late) == nil {
-			s.w.machine(name).spawn(id, window)
+		if s.w.sleepContext(s.w.ctx, delay) == nil {
+			s.w.machineByName(name).startWrapper(id, window)
 		}
 	})
 }
 
 // Ping implements scheduler.Launcher.
-func (s saltOf) Ping(ctx context.Context, machines []string) (up []string, err error) {
-	s.n.gate.pass()
+func (s nodeLauncher) Ping(ctx context.Context, machines []string) (up []string, err error) {
+	s.node.gate.wait()
 	for _, name := range machines {
-		if s.w.machine(name).isUp() {
+		if s.w.machineByName(name).isUp() {
 			up = append(up, name)
 		}
 	}
@@ -155,5 +156,5 @@ func (s saltOf) Ping(ctx context.Context, machines []string) (up []string, err e
 		<-ctx.Done()
 		return up, nil
 	}
-	return up, s.w.wait(ctx, s.w.upTo(s.w.plan.salt.delay))
+	return up, s.w.sleepContext(ctx, s.w.randDuration(s.w.plan.salt.maxDelay))
 }

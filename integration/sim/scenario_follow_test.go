@@ -8,74 +8,78 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// runsOf gives the runs of a job, newest first, as a living node has them.
-func (w *world) runsOf(name string) (runs []*saltpeter.Run) {
-	w.operator.livingNode().life.Load().state.View().RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
+// runsOfJob returns the job's runs from a random running node, newest first.
+func (w *world) runsOfJob(name string) (runs []*saltpeter.Run) {
+	w.operator.randomRunningNode().proc.Load().state.View().RunsOfJob(name, 0, func(r *saltpeter.Run) bool {
 		runs = append(runs, r)
 		return true
 	})
 	return runs
 }
 
-// The leader dies after a run has failed, and the next one when the retry is due: it begins all the same, and once.
-func TestARetryOutlivesItsLeaders(t *testing.T) {
-	flaky := manualJob("flaky", script{dur: time.Second, out: 100, code: 3, term: "exit"}, "retry: {times: 1, delay: 15s}")
-	scenario(t, 3, []job{flaky}, func(t *testing.T, w *world) {
-		if w.startNow("flaky") == nil {
+// The leader crashes after a run has failed, and the next leader crashes just before the retry is due. The retry must
+// still start, exactly once.
+func TestRetrySurvivesLeaderCrashes(t *testing.T) {
+	flaky := manualJob("flaky", commandScript{duration: time.Second, outputBytes: 100, exitCode: 3, onSIGTERM: "exit"}, "retry: {times: 1, delay: 15s}")
+	runScenario(t, 3, []testJob{flaky}, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("flaky") == nil {
 			return
 		}
 		var due time.Time
-		w.until(20*time.Second, "the first run to fail", func() bool {
-			runs := w.runsOf("flaky") // of any node: the next one that is asked may know less
+		w.waitFor(20*time.Second, "the first run to fail", func() bool {
+			// Each call reads from a random node, so a second call might return older data.
+			runs := w.runsOfJob("flaky")
 			if len(runs) == 0 || !runs[0].TriedAgain() {
 				return false
 			}
 			due = time.UnixMilli(runs[0].Attempt.RetryMillis)
 			return true
 		})
-		first := w.leads.Load()
+		first := w.lastLeader.Load()
 		first.kill(false)
 		w.sleep(time.Until(due) - 50*time.Millisecond)
-		second := w.leads.Load()
+		second := w.lastLeader.Load()
 		second.kill(false)
 		first.start()
-		w.until(30*time.Second, "the retry to fail", func() bool {
-			runs := w.runsOf("flaky")
+		w.waitFor(30*time.Second, "the retry to fail", func() bool {
+			runs := w.runsOfJob("flaky")
 			return len(runs) == 2 && runs[0].State == saltpeter.RunFailed && runs[0].Cause == saltpeter.CauseRetry && !runs[0].TriedAgain()
 		})
 		second.start()
 	})
 }
 
-// A start waits for the last run while the job is changed and a maintenance begins, and the leader dies. When that run has ended, the start keeps its time and
-// has the new definition; if the maintenance still goes on by then, it is not made, and says why.
-func TestAWaitingStartOutlivesItsLeader(t *testing.T) {
-	for name, lifted := range map[string]bool{"lifted": true, "goes on": false} {
+// While a start waits for the previous run, the job is edited, maintenance begins and the leader crashes. When the
+// previous run ends, the queued start must keep its tick and use the new definition. If the maintenance is still
+// active, the command must not run, and the run must record the reason.
+func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
+	for name, maintenanceEnds := range map[string]bool{"lifted": true, "goes on": false} {
 		t.Run(name, func(t *testing.T) {
-			slow := manualJob("slow", script{dur: 100 * time.Second, out: 100, term: "exit"})
+			slow := manualJob("slow", commandScript{duration: 100 * time.Second, outputBytes: 100, onSIGTERM: "exit"})
 			slow.queue = saltpeter.QueueWait
-			scenario(t, 3, []job{slow}, func(t *testing.T, w *world) {
-				if w.startNow("slow") == nil {
+			runScenario(t, 3, []testJob{slow}, func(t *testing.T, w *world) {
+				if w.startAndWaitForExec("slow") == nil {
 					return
 				}
-				w.until(70*time.Second, "the start that waits", func() bool { return len(w.runsOf("slow")) == 2 })
-				w.files.change(event{x: 2 + 64, y: 1}) // it ends with code 1
+				w.waitFor(70*time.Second, "the start that waits", func() bool { return len(w.runsOfJob("slow")) == 2 })
+				// This edit makes the job exit with code 1.
+				w.files.editAndWrite(event{choice1: 2 + 64, choice2: 1})
 				w.sleep(5 * time.Second)
-				w.operator.maintainOn("job", "slow", client.Span{})
-				w.leads.Load().kill(false)
+				w.operator.startMaintenance("job", "slow", client.Span{})
+				w.lastLeader.Load().kill(false)
 				w.sleep(5 * time.Second)
-				if lifted {
-					w.until(20*time.Second, "the end of the maintenance", func() bool { return w.operator.maintainOff("job", "slow") })
+				if maintenanceEnds {
+					w.waitFor(20*time.Second, "the end of the maintenance", func() bool { return w.operator.endMaintenance("job", "slow") })
 				}
-				w.until(3*time.Minute, "the end of the start that waited", func() bool {
-					runs := w.runsOf("slow")
-					next := runs[len(runs)-2]
-					if !next.State.Final() {
+				w.waitFor(3*time.Minute, "the end of the start that waited", func() bool {
+					runs := w.runsOfJob("slow")
+					queued := runs[len(runs)-2]
+					if !queued.State.Final() {
 						return false
 					}
-					made := next.State == saltpeter.RunFailed
-					if next.Tick%60 != 59 || lifted != made || !lifted && (next.State != saltpeter.RunNoTargets || next.Text == "") {
-						w.hist.broken("wait", "the start that waited is %+v", next)
+					ran := queued.State == saltpeter.RunFailed
+					if queued.Tick%60 != 59 || maintenanceEnds != ran || !maintenanceEnds && (queued.State != saltpeter.RunNoTargets || queued.Text == "") {
+						w.history.failf("wait", "the start that waited is %+v", queued)
 					}
 					return true
 				})

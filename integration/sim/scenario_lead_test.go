@@ -11,29 +11,29 @@ import (
 	"github.com/syscollective/saltpeter/api/client"
 )
 
-// follower gives a node that does not lead.
+// follower returns a node other than the latest leader.
 func (w *world) follower() *node {
 	for _, n := range w.nodes {
-		if n != w.leads.Load() {
+		if n != w.lastLeader.Load() {
 			return n
 		}
 	}
 	return nil
 }
 
-// handTo has a node become the leader, as an operator does it.
-func (w *world) handTo(n *node) error {
-	return w.operator.on(n, patience, func(ctx context.Context, c *client.Client) error {
+// makeLeader transfers leadership to n through the API, as an operator would.
+func (w *world) makeLeader(n *node) error {
+	return w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.TransferLeader(ctx, n.name)
 		return err
 	})
 }
 
-// claimsOf counts the runs that a node has claimed since an entry.
-func (w *world) claimsOf(n *node, since uint64) (count int) {
-	by := w.proposals.byIndex()
-	for _, k := range w.commits.all() {
-		if k.index > since && by[k.index] == n.name && slices.ContainsFunc(k.results, someRun) {
+// countClaims returns the number of entries after afterIndex in which n claimed a run.
+func (w *world) countClaims(n *node, afterIndex uint64) (count int) {
+	proposers := w.proposals.proposersByIndex()
+	for _, entry := range w.commits.entries() {
+		if entry.index > afterIndex && proposers[entry.index] == n.name && slices.ContainsFunc(entry.results, hasClaimedRun) {
 			count++
 		}
 	}
@@ -41,78 +41,81 @@ func (w *world) claimsOf(n *node, since uint64) (count int) {
 }
 
 func (w *world) lastIndex() uint64 {
-	log := w.commits.all()
+	log := w.commits.entries()
 	return log[len(log)-1].index
 }
 
-// A node whose clock is far off comes to lead: it claims nothing, and another leads soon. No tick is claimed before its time,
-// missed or run twice.
-func TestAClockFarOffDoesNotLead(t *testing.T) {
-	for name, off := range map[string]time.Duration{"ahead": 40 * time.Second, "behind": -40 * time.Second} {
+// A node with a badly skewed clock becomes the leader. It must claim nothing, and another node must take over soon. No
+// tick may be claimed early, missed or run twice.
+func TestSkewedNodeGivesUpLeadership(t *testing.T) {
+	for name, skew := range map[string]time.Duration{"ahead": 40 * time.Second, "behind": -40 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			scenario(t, 3, []job{{name: "often", seconds: "*/2", script: script{term: "exit"}, extra: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
-				bad := w.follower()
-				w.clocks.move(bad, off)
-				before := w.lastIndex()
-				if err := w.handTo(bad); err != nil {
+			runScenario(t, 3, []testJob{{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
+				skewed := w.follower()
+				w.clocks.shift(skewed, skew)
+				startIndex := w.lastIndex()
+				if err := w.makeLeader(skewed); err != nil {
 					t.Error(err)
 				}
 				w.sleep(15 * time.Second)
-				if n := w.claimsOf(bad, before); n != 0 || w.leads.Load() == bad {
-					t.Errorf("%s has claimed %d runs with a clock that is %s off; %s leads", bad.name, n, off, w.leads.Load().name)
+				if n := w.countClaims(skewed, startIndex); n != 0 || w.lastLeader.Load() == skewed {
+					t.Errorf("%s has claimed %d runs with a clock that is %s off; %s leads", skewed.name, n, skew, w.lastLeader.Load().name)
 				}
-				others := 0
+				totalClaims := 0
 				for _, n := range w.nodes {
-					others += w.claimsOf(n, before)
+					totalClaims += w.countClaims(n, startIndex)
 				}
-				if others < 5 {
-					t.Errorf("%d runs were claimed in 15 s", others)
+				if totalClaims < 5 {
+					t.Errorf("%d runs were claimed in 15 s", totalClaims)
 				}
-				w.clocks.move(bad, -off)
+				w.clocks.shift(skewed, -skew)
 			})
 		})
 	}
 }
 
-// A leader's clock is carried away in steps that are no jumps: it hands over before it is far off.
-func TestAClockThatDriftsEndsALeadership(t *testing.T) {
-	scenario(t, 3, []job{{name: "often", seconds: "*/2", script: script{term: "exit"}, extra: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
-		bad := w.leads.Load()
+// The leader's clock drifts in steps that are too small to count as jumps. The leader must transfer leadership before
+// the skew becomes large.
+func TestLeaderStepsDownOnClockDrift(t *testing.T) {
+	runScenario(t, 3, []testJob{{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
+		skewed := w.lastLeader.Load()
 		for range 5 {
-			w.clocks.move(bad, -1500*time.Millisecond)
+			w.clocks.shift(skewed, -1500*time.Millisecond)
 			w.sleep(3 * time.Second)
 		}
 		w.sleep(22 * time.Second)
-		before := w.lastIndex()
+		startIndex := w.lastIndex()
 		w.sleep(10 * time.Second)
-		if n := w.claimsOf(bad, before); n != 0 || w.leads.Load() == bad {
-			t.Errorf("%s has claimed %d runs with a clock that is 7.5 s behind", bad.name, n)
+		if n := w.countClaims(skewed, startIndex); n != 0 || w.lastLeader.Load() == skewed {
+			t.Errorf("%s has claimed %d runs with a clock that is 7.5 s behind", skewed.name, n)
 		}
-		w.clocks.move(bad, 7500*time.Millisecond)
+		w.clocks.shift(skewed, 7500*time.Millisecond)
 	})
 }
 
-// A leader's clock jumps and is set right again: ahead, nothing is skipped for it; back, nothing is repeated. The checks of all
-// worlds say the rest.
-func TestAJumpOfTheLeadersClock(t *testing.T) {
-	for name, by := range map[string]time.Duration{"ahead": time.Hour, "back": -time.Hour} {
+// The leader's clock jumps and is later corrected. A forward jump must not skip ticks, and a backward jump must not
+// repeat them. The common checks that follow every scenario verify the rest.
+func TestLeaderClockJumpSkipsNoTicks(t *testing.T) {
+	for name, jump := range map[string]time.Duration{"ahead": time.Hour, "back": -time.Hour} {
 		t.Run(name, func(t *testing.T) {
-			scenario(t, 3, []job{{name: "often", seconds: "*/2", script: script{term: "exit"}, extra: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
-				bad, begun := w.leads.Load(), time.Now()
-				w.clocks.move(bad, by)
+			runScenario(t, 3, []testJob{{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
+				skewed, startedAt := w.lastLeader.Load(), time.Now()
+				w.clocks.shift(skewed, jump)
 				w.sleep(30 * time.Second)
-				w.clocks.move(bad, -by)
+				w.clocks.shift(skewed, -jump)
 				w.sleep(10 * time.Second)
 				runs := 0
-				for _, k := range w.commits.all() {
-					if k.at.After(begun) && slices.ContainsFunc(k.results, someRun) {
+				for _, entry := range w.commits.entries() {
+					if entry.appliedAt.After(startedAt) && slices.ContainsFunc(entry.results, hasClaimedRun) {
 						runs++
 					}
 				}
-				if runs < 18 { // of 20, one of which may still be on its way, as at the beginning
+				// There are 20 ticks, but the first and the last may still be in flight when the measurement starts or
+				// ends.
+				if runs < 18 {
 					t.Errorf("%d runs in 40 s", runs)
 				}
-				w.leads.Load().life.Load().state.View().Jobs("", func(j saltpeter.JobStatus) bool {
+				w.lastLeader.Load().proc.Load().state.View().Jobs("", func(j saltpeter.JobStatus) bool {
 					if j.Skipped != 0 {
 						t.Errorf("%d ticks of %s were skipped", j.Skipped, j.Job.Name)
 					}
@@ -123,92 +126,94 @@ func TestAJumpOfTheLeadersClock(t *testing.T) {
 	}
 }
 
-// A file changes on one node first, and breaks on another: the leader's goes into force, and no node that comes to lead with
-// older or broken files turns it back; it says that its files are so.
-func TestFilesThatLagTurnNothingBack(t *testing.T) {
-	scenario(t, 3, []job{manualJob("x", script{term: "exit"})}, func(t *testing.T, w *world) {
-		revision := func() uint64 { return w.leads.Load().life.Load().state.View().Revision().Number }
-		was := revision()
+// The configuration changes on the leader only, and becomes active. A node that then becomes the leader with outdated
+// or invalid files must not revert the change, and must report a problem with its files.
+func TestOutdatedFilesDoNotRevertConfig(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("x", commandScript{onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+		revision := func() uint64 { return w.lastLeader.Load().proc.Load().state.View().Revision().Number }
+		initialRevision := revision()
 		w.files.mu.Lock()
-		w.files.maintenance = "m2"
-		w.files.write(w.leads.Load())
+		w.files.maintenanceMachine = "m2"
+		w.files.writeCurrent(w.lastLeader.Load())
 		w.files.mu.Unlock()
-		if !w.until(30*time.Second, "the change to be active", func() bool { return revision() == was+1 }) {
+		if !w.waitFor(30*time.Second, "the change to be active", func() bool { return revision() == initialRevision+1 }) {
 			return
 		}
 		for _, broken := range []bool{false, true} {
-			lags := w.follower()
+			outdated := w.follower()
 			if broken {
 				w.files.mu.Lock()
-				w.files.put(lags, "saltpeter_config: [what?\n")
+				w.files.writeFile(outdated, "saltpeter_config: [what?\n")
 				w.files.mu.Unlock()
-				w.sleep(settled)
+				w.sleep(configReadDelay)
 			}
-			if err := w.handTo(lags); err != nil {
+			if err := w.makeLeader(outdated); err != nil {
 				t.Error(err)
 			}
 			w.sleep(20 * time.Second)
-			if w.leads.Load() != lags || revision() != was+1 {
-				t.Errorf("%s leads, revision %d is active after %d", w.leads.Load().name, revision(), was+1)
+			if w.lastLeader.Load() != outdated || revision() != initialRevision+1 {
+				t.Errorf("%s leads, revision %d is active after %d", w.lastLeader.Load().name, revision(), initialRevision+1)
 			}
-			if len(w.problems(lags)) == 0 {
-				t.Errorf("%s shows no problem of its files, broken: %t", lags.name, broken)
+			if len(w.configProblems(outdated)) == 0 {
+				t.Errorf("%s shows no problem of its files, broken: %t", outdated.name, broken)
 			}
 		}
-		for _, maintenance := range []string{"m2", ""} { // files take back only what they had themselves
+		// A node's files can only undo a setting that they once contained, so add the maintenance before removing it.
+		for _, maintenance := range []string{"m2", ""} {
 			w.files.mu.Lock()
-			w.files.maintenance = maintenance
-			w.files.write(w.leads.Load())
+			w.files.maintenanceMachine = maintenance
+			w.files.writeCurrent(w.lastLeader.Load())
 			w.files.mu.Unlock()
-			w.sleep(settled)
+			w.sleep(configReadDelay)
 		}
-		w.until(30*time.Second, "the leader's repaired files to be active", func() bool { return revision() == was+2 })
+		w.waitFor(30*time.Second, "the leader's repaired files to be active", func() bool { return revision() == initialRevision+2 })
 	})
 }
 
-func (w *world) problems(n *node) (out []string) {
-	err := w.operator.on(n, patience, func(ctx context.Context, c *client.Client) error {
-		st, err := c.Status(ctx)
-		for _, p := range st.Value.Config.Problems {
-			out = append(out, p.Message)
+func (w *world) configProblems(n *node) (messages []string) {
+	err := w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+		status, err := c.Status(ctx)
+		for _, p := range status.Value.Config.Problems {
+			messages = append(messages, p.Message)
 		}
 		return err
 	})
 	if err != nil {
-		w.hist.broken("liveness", "%s does not say how it is: %v", n.name, err)
+		w.history.failf("liveness", "%s does not say how it is: %v", n.name, err)
 	}
-	return out
+	return messages
 }
 
-// A node that was away is fed by a snapshot and lacks output until it has fetched it: it has another node answer.
-func TestANodeThatLacksOutputForwards(t *testing.T) {
-	jobs := []job{manualJob("wrote", script{dur: time.Second, out: 50_000, term: "exit"}),
-		{name: "often", seconds: "*/2", script: script{out: 2000, term: "exit"}, extra: []string{"targets: m1"}}}
-	scenario(t, 3, jobs, func(t *testing.T, w *world) {
-		away := w.follower()
-		away.stop()
-		if w.startNow("wrote") == nil {
+// A node that was down catches up from a snapshot, so it lacks output until it has fetched the segments. In the
+// meantime, it must forward output reads to another node.
+func TestOutputReadIsForwardedWhenSegmentsAreMissing(t *testing.T) {
+	jobs := []testJob{manualJob("wrote", commandScript{duration: time.Second, outputBytes: 50_000, onSIGTERM: "exit"}),
+		{name: "often", seconds: "*/2", script: commandScript{outputBytes: 2000, onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
+		restarted := w.follower()
+		restarted.stop()
+		if w.startAndWaitForExec("wrote") == nil {
 			return
 		}
-		w.sleep(40 * time.Second) // some snapshots
-		away.start()
-		lacks := func() bool { l := away.life.Load(); return l != nil && lacksOutput(l) }
-		for end := time.Now().Add(30 * time.Second); !lacks() && time.Now().Before(end); w.sleep(time.Millisecond) {
+		w.sleep(40 * time.Second) // long enough for several snapshots
+		restarted.start()
+		missingOutput := func() bool { proc := restarted.proc.Load(); return proc != nil && hasMissingSegments(proc) }
+		for end := time.Now().Add(30 * time.Second); !missingOutput() && time.Now().Before(end); w.sleep(time.Millisecond) {
 		}
-		if !lacks() {
+		if !missingOutput() {
 			t.Error("the node has never lacked output")
 			return
 		}
-		for at, e := range w.execsByPlace() {
-			if e.spec.Job != "wrote" {
+		for key, exec := range w.executionsByTarget() {
+			if exec.spec.Job != "wrote" {
 				continue
 			}
 			var got bytes.Buffer
-			err := w.operator.on(away, patience, func(ctx context.Context, c *client.Client) error {
-				return c.Output(ctx, at.run, at.machine, 0, false, &got)
+			err := w.operator.withClient(restarted, requestTimeout, func(ctx context.Context, c *client.Client) error {
+				return c.Output(ctx, key.run, key.machine, 0, false, &got)
 			})
-			if err != nil || !bytes.Equal(got.Bytes(), e.wrote) {
-				t.Errorf("%d bytes of %d (%v)", got.Len(), len(e.wrote), err)
+			if err != nil || !bytes.Equal(got.Bytes(), exec.output) {
+				t.Errorf("%d bytes of %d (%v)", got.Len(), len(exec.output), err)
 			}
 		}
 	})

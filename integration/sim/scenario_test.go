@@ -17,47 +17,49 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// scenario plays one story without anything random in a bubble; when it has been told, the promises are checked.
-func scenario(t *testing.T, nodes int, jobs []job, story func(t *testing.T, w *world)) {
+// runScenario runs steps in a synctest bubble, on a new cluster without random faults. It then checks the guarantees.
+func runScenario(t *testing.T, numNodes int, jobs []testJob, steps func(t *testing.T, w *world)) {
 	t.Helper()
 	t.Parallel()
-	dir := fastDir(t)
-	ring, keyFile := sharedKey(t)
+	dir := memoryTempDir(t)
+	keyring, keyFile := newClusterKey(t)
 	synctest.Test(t, func(t *testing.T) {
-		p := &plan{nodes: nodes, machines: []string{"m1", "m2"}, jobs: jobs, delay: 5 * time.Millisecond, disturb: time.Millisecond, silence: time.Minute,
+		p := &plan{numNodes: numNodes, machines: []string{"m1", "m2"}, jobs: jobs, maxNetworkDelay: 5 * time.Millisecond, maxJitter: time.Millisecond, silenceTimeout: time.Minute,
 			timings: cluster.Timings{Heartbeat: time.Second, RPC: 2 * time.Second, SnapshotLogs: 60, SnapshotEvery: 5 * time.Second, TrailingLogs: 20}}
-		w := newWorld(t, p, ring, keyFile, dir)
-		w.start()
-		w.until(20*time.Second, "the configuration to be active", func() bool { return w.committed(has(func(*fsm.ApplyConfig) bool { return true })) })
-		if !w.hist.failed() {
-			story(t, w)
+		w := newWorld(t, p, keyring, keyFile, dir)
+		w.startNodes()
+		w.waitFor(20*time.Second, "the configuration to be active", func() bool { return w.hasCommitted(matchCommand(func(*fsm.ApplyConfig) bool { return true })) })
+		if !w.history.failed() {
+			steps(t, w)
 		}
-		if !w.hist.failed() && w.rest() {
-			w.check()
+		if !w.history.failed() && w.quiesce() {
+			w.checkAll()
 		}
-		w.end()
-		w.report()
+		w.shutdown()
+		w.reportResult()
 	})
 }
 
-func (w *world) committed(f func(*commit) bool) bool {
-	_, ok := w.commits.find(f)
+func (w *world) hasCommitted(match func(*committedEntry) bool) bool {
+	_, ok := w.commits.findIndex(match)
 	return ok
 }
 
-// manualJob is a job that is never due within a scenario.
-func manualJob(name string, s script, extra ...string) job {
-	return job{name: name, seconds: "59", script: s, extra: append([]string{"targets: m1", "timeout: 0"}, extra...)}
+// manualJob returns a job on machine m1 for scenarios that start their runs manually. It is due only at second 59 of
+// each minute.
+func manualJob(name string, s commandScript, extra ...string) testJob {
+	return testJob{name: name, seconds: "59", script: s, extraYAML: append([]string{"targets: m1", "timeout: 0"}, extra...)}
 }
 
-// startNow starts a manual run of a job and waits for its command.
-func (w *world) startNow(name string) *execution {
-	w.operator.startOn(event{kind: "start", x: uint64(w.jobIndex(name))}, w.operator.livingNode)
+// startAndWaitForExec starts a manual run of the job and waits until its command starts. It returns nil if that times
+// out.
+func (w *world) startAndWaitForExec(name string) *execution {
+	w.operator.startJobVia(event{kind: "start", choice1: uint64(w.jobIndex(name))}, w.operator.randomRunningNode)
 	var found *execution
-	w.until(30*time.Second, "the command of "+name, func() bool {
-		for _, e := range w.execsByPlace() {
-			if e.spec.Job == name {
-				found = e
+	w.waitFor(30*time.Second, "the command of "+name, func() bool {
+		for _, exec := range w.executionsByTarget() {
+			if exec.spec.Job == name {
+				found = exec
 			}
 		}
 		return found != nil
@@ -75,22 +77,22 @@ func (w *world) jobIndex(name string) int {
 	return 0
 }
 
-// targetOf gives what the replicated state says of the one target of the newest run of a job.
-func (w *world) targetOf(name string) (t saltpeter.Target, ok bool) {
-	for _, f := range w.commits.facts() {
-		if f.job == name {
-			t, ok = f.last, true
+// latestTarget returns the recorded state of the target in the job's newest run. The job must have a single target.
+func (w *world) latestTarget(name string) (latest saltpeter.Target, ok bool) {
+	for _, target := range w.commits.targetHistories() {
+		if target.job == name {
+			latest, ok = target.latest, true
 		}
 	}
-	return t, ok
+	return latest, ok
 }
 
-// All nodes lose their power for an hour while a command runs: it goes on, and its result and every byte of its output
-// arrive when they are back.
-func TestClusterIsOffForAnHour(t *testing.T) {
-	long := manualJob("long", script{dur: 40 * time.Minute, out: 200_000, code: 3, term: "exit"})
-	scenario(t, 3, []job{long}, func(t *testing.T, w *world) {
-		if w.startNow("long") == nil {
+// All nodes lose power for an hour while a command runs. The command must keep running, and its result and all of its
+// output must arrive when the nodes are back.
+func TestCommandSurvivesHourLongOutage(t *testing.T) {
+	long := manualJob("long", commandScript{duration: 40 * time.Minute, outputBytes: 200_000, exitCode: 3, onSIGTERM: "exit"})
+	runScenario(t, 3, []testJob{long}, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("long") == nil {
 			return
 		}
 		w.sleep(time.Minute)
@@ -101,50 +103,50 @@ func TestClusterIsOffForAnHour(t *testing.T) {
 		for _, n := range w.nodes {
 			n.start()
 		}
-		w.until(time.Minute, "the result", func() bool {
-			got, _ := w.targetOf("long")
+		w.waitFor(time.Minute, "the result", func() bool {
+			got, _ := w.latestTarget("long")
 			return got.State == saltpeter.Failed && got.Code == 3 && got.Stored == 200_000
 		})
 	})
 }
 
-// A launch named one node, and that never comes back: the result arrives through the others.
-func TestOutlivesTheNodesOfItsLaunch(t *testing.T) {
-	scenario(t, 3, []job{manualJob("long", script{dur: 2 * time.Minute, out: 5000, term: "exit"})}, func(t *testing.T, w *world) {
-		first := w.leads.Load()
-		w.named = []*node{first}
-		if w.startNow("long") == nil {
+// The launch lists only one node, and that node crashes and stays down. The result must arrive through the other nodes.
+func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("long", commandScript{duration: 2 * time.Minute, outputBytes: 5000, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+		first := w.lastLeader.Load()
+		w.launchNodes = []*node{first}
+		if w.startAndWaitForExec("long") == nil {
 			return
 		}
-		w.sleep(10 * time.Second) // a heartbeat or two
+		w.sleep(10 * time.Second) // long enough for a heartbeat or two
 		first.kill(false)
-		w.until(3*time.Minute, "the result", func() bool {
-			got, _ := w.targetOf("long")
+		w.waitFor(3*time.Minute, "the result", func() bool {
+			got, _ := w.latestTarget("long")
 			return got.State == saltpeter.OK && got.Stored == 5000 && !got.Replaced
 		})
 		first.start()
 	})
 }
 
-// Leaders die one after the other under a run of several batches.
-func TestLeadersDieUnderARun(t *testing.T) {
-	batches := job{name: "batches", seconds: "59", script: script{dur: 8 * time.Second, out: 5000, term: "exit"},
-		extra: []string{"targets: 'm*'", "batch_size: 1", "timeout: 0"}}
-	scenario(t, 3, []job{batches}, func(t *testing.T, w *world) {
-		if w.startNow("batches") == nil {
+// Three leaders crash, one after the other, during a run with several batches.
+func TestBatchedRunSurvivesLeaderCrashes(t *testing.T) {
+	batches := testJob{name: "batches", seconds: "59", script: commandScript{duration: 8 * time.Second, outputBytes: 5000, onSIGTERM: "exit"},
+		extraYAML: []string{"targets: 'm*'", "batch_size: 1", "timeout: 0"}}
+	runScenario(t, 3, []testJob{batches}, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("batches") == nil {
 			return
 		}
 		for range 3 {
-			leader := w.leads.Load()
+			leader := w.lastLeader.Load()
 			leader.kill(false)
 			w.sleep(4 * time.Second)
 			leader.start()
 			w.sleep(2 * time.Second)
 		}
-		w.until(time.Minute, "both machines to be done", func() bool {
+		w.waitFor(time.Minute, "both machines to be done", func() bool {
 			done := 0
-			for _, f := range w.commits.facts() {
-				if f.last.State == saltpeter.OK && f.last.Stored == 5000 {
+			for _, target := range w.commits.targetHistories() {
+				if target.latest.State == saltpeter.OK && target.latest.Stored == 5000 {
 					done++
 				}
 			}
@@ -153,53 +155,55 @@ func TestLeadersDieUnderARun(t *testing.T) {
 	})
 }
 
-// A wrapper that is stopped for 90 s right after its grant does not execute; when it is back, its report takes the place of
-// the assumed outcome.
-func TestStoppedAfterTheGrant(t *testing.T) {
-	scenario(t, 3, []job{manualJob("late", script{dur: time.Second, term: "exit"})}, func(t *testing.T, w *world) {
+// A wrapper that is paused for 90 seconds right after its grant must not run the command. When it resumes, its report
+// must replace the assumed result.
+func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("late", commandScript{duration: time.Second, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
 		var once atomic.Bool
-		stop := func(p *wrapperProcess) {
+		pauseOnce := func(p *wrapperProcess) {
 			if once.CompareAndSwap(false, true) {
-				p.m.gate.close()
-				w.net.Pause(p.m.name)
+				p.machine.gate.close()
+				w.net.Pause(p.machine.name)
 			}
 		}
-		w.onGrant.Store(&stop)
-		w.operator.start(event{kind: "start"})
+		w.onGrant.Store(&pauseOnce)
+		w.operator.startJob(event{kind: "start"})
 		w.sleep(90 * time.Second)
-		if got, ok := w.targetOf("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
+		if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
 			t.Errorf("after 90 s: %+v", got)
 		}
 		w.net.Resume("m1")
-		w.machine("m1").gate.open()
-		w.until(30*time.Second, "the wrapper's report", func() bool {
-			got, _ := w.targetOf("late")
+		w.machineByName("m1").gate.open()
+		w.waitFor(30*time.Second, "the wrapper's report", func() bool {
+			got, _ := w.latestTarget("late")
 			return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
 		})
-		if n := len(w.execsByPlace()); n != 0 {
+		if n := len(w.executionsByTarget()); n != 0 {
 			t.Errorf("%d commands were executed", n)
 		}
 	})
 }
 
-// A command that says nothing is taken for lost while its machine is cut off, and counts for overlap again by its wrapper's
-// heartbeat. When the machine then dies, it counts until the silence is long enough, and no longer.
-func TestBackAndGoneAgain(t *testing.T) {
-	scenario(t, 3, []job{manualJob("again", script{dur: time.Hour, term: "exit"})}, func(t *testing.T, w *world) {
-		if w.startNow("again") == nil {
+// A command without output is assumed lost while its machine is partitioned. Once its wrapper's heartbeats arrive
+// again, it must block overlapping runs again. After the machine reboots, it must block them only until the silence
+// timeout expires.
+func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("again", commandScript{duration: time.Hour, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("again") == nil {
 			return
 		}
-		w.sleep(10 * time.Second) // its "started" is taken
-		m := w.machine("m1")
-		target := func() saltpeter.Target { got, _ := w.targetOf("again"); return got }
-		w.cutMachine(m, w.net.CutBoth)
-		w.until(2*time.Minute, "silence to become an outcome", func() bool { return target().State == saltpeter.Lost })
+		// Wait until the start of the command is recorded.
+		w.sleep(10 * time.Second)
+		m := w.machineByName("m1")
+		target := func() saltpeter.Target { got, _ := w.latestTarget("again"); return got }
+		w.forEachNodePath(m, w.net.CutBoth)
+		w.waitFor(2*time.Minute, "silence to become an outcome", func() bool { return target().State == saltpeter.Lost })
 		w.net.HealAll()
-		if !w.until(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
+		if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
 			return
 		}
-		w.operator.start(event{kind: "start"})
-		if n := w.runs("again"); n != 1 {
+		w.operator.startJob(event{kind: "start"})
+		if n := w.countRuns("again"); n != 1 {
 			t.Errorf("%d runs while the first may still run", n)
 		}
 		w.sleep(2 * time.Minute)
@@ -207,123 +211,127 @@ func TestBackAndGoneAgain(t *testing.T) {
 			t.Error("back no more, though it reports")
 		}
 		m.reboot(time.Second)
-		died := time.Now()
-		w.until(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
-		if d := time.Since(died); d < 50*time.Second || target().State != saltpeter.Lost || !target().Presumed {
+		rebootedAt := time.Now()
+		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
+		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost || !target().Presumed {
 			t.Errorf("after %s: %+v", d, target())
 		}
-		w.operator.start(event{kind: "start"})
-		w.until(30*time.Second, "another run", func() bool { return w.runs("again") == 2 && target().State == saltpeter.Started })
-		w.operator.kill(event{y: 1})
+		w.operator.startJob(event{kind: "start"})
+		w.waitFor(30*time.Second, "another run", func() bool { return w.countRuns("again") == 2 && target().State == saltpeter.Started })
+		w.operator.killRun(event{choice2: 1})
 	})
 }
 
-// The outcome of a manual run is unknown to the one who proposed it, although it was committed: it is proposed again,
-// and it is the same run.
-func TestUnknownOutcomeStartsOnce(t *testing.T) {
-	scenario(t, 1, []job{manualJob("once", script{dur: time.Second, term: "exit"}, "allow_overlap: 'i know what i am doing!'")}, func(t *testing.T, w *world) {
-		var unknown atomic.Int32
-		forget := func(cmd fsm.Command) error {
-			if _, ok := cmd.(*fsm.StartRun); ok && unknown.Add(1) <= 3 {
+// The proposal of a manual run is committed, but the proposer gets an "outcome unknown" error. The repeated proposal
+// must return the same run.
+func TestManualRunStartsOnceAfterUnknownOutcome(t *testing.T) {
+	runScenario(t, 1, []testJob{manualJob("once", commandScript{duration: time.Second, onSIGTERM: "exit"}, "allow_overlap: 'i know what i am doing!'")}, func(t *testing.T, w *world) {
+		var proposals atomic.Int32
+		hideOutcome := func(cmd fsm.Command) error {
+			if _, ok := cmd.(*fsm.StartRun); ok && proposals.Add(1) <= 3 {
 				return fmt.Errorf("%w: for this test", cluster.ErrUnknown)
 			}
 			return nil
 		}
-		w.onPropose.Store(&forget)
-		if w.startNow("once") == nil {
+		w.onPropose.Store(&hideOutcome)
+		if w.startAndWaitForExec("once") == nil {
 			return
 		}
 		w.sleep(5 * time.Second)
-		if n := w.runs("once"); n != 1 || unknown.Load() < 4 {
-			t.Errorf("%d runs after %d proposals", n, unknown.Load())
+		if n := w.countRuns("once"); n != 1 || proposals.Load() < 4 {
+			t.Errorf("%d runs after %d proposals", n, proposals.Load())
 		}
 	})
 }
 
-// runs counts a job's runs on the leader.
-func (w *world) runs(job string) (n int) {
-	w.leads.Load().life.Load().state.View().RunsOfJob(job, 0, func(*saltpeter.Run) bool { n++; return true })
+// countRuns returns the number of runs of the job in the leader's state.
+func (w *world) countRuns(job string) (n int) {
+	w.lastLeader.Load().proc.Load().state.View().RunsOfJob(job, 0, func(*saltpeter.Run) bool { n++; return true })
 	return n
 }
 
-// Maintenance that stands in the files is that of the active revision, whoever leads: a leader whose own files lag behind
-// starts nothing under it.
-func TestMaintenanceOfTheFilesIsReplicated(t *testing.T) {
-	every := job{name: "every", seconds: "*/3", script: script{dur: time.Second, term: "exit"}, extra: []string{"targets: m1"}}
-	scenario(t, 3, []job{every}, func(t *testing.T, w *world) {
-		leader := w.leads.Load()
-		w.files.maintenance = "m1"
-		w.files.write(leader)
-		active := has(func(c *fsm.ApplyConfig) bool { return len(c.Maintenance.Machines) == 1 })
-		if !w.until(30*time.Second, "the maintenance to be active", func() bool { return w.committed(active) }) {
+// Maintenance from the configuration files is part of the active revision, so it applies under any leader. A leader
+// whose own files are outdated must not start anything that the maintenance covers.
+func TestFileMaintenanceIsReplicated(t *testing.T) {
+	frequent := testJob{name: "every", seconds: "*/3", script: commandScript{duration: time.Second, onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}
+	runScenario(t, 3, []testJob{frequent}, func(t *testing.T, w *world) {
+		leader := w.lastLeader.Load()
+		w.files.maintenanceMachine = "m1"
+		w.files.writeCurrent(leader)
+		active := matchCommand(func(c *fsm.ApplyConfig) bool { return len(c.Maintenance.Machines) == 1 })
+		if !w.waitFor(30*time.Second, "the maintenance to be active", func() bool { return w.hasCommitted(active) }) {
 			return
 		}
 		w.sleep(5 * time.Second)
-		leader.stop() // its files are the only ones that say so
-		before := len(w.execsByPlace())
+		// Only this node's files contain the maintenance.
+		leader.stop()
+		before := len(w.executionsByTarget())
 		w.sleep(20 * time.Second)
-		if n := len(w.execsByPlace()) - before; n != 0 || w.leads.Load() == leader {
-			t.Errorf("%d commands were executed under %s", n, w.leads.Load().name)
+		if n := len(w.executionsByTarget()) - before; n != 0 || w.lastLeader.Load() == leader {
+			t.Errorf("%d commands were executed under %s", n, w.lastLeader.Load().name)
 		}
 		leader.start()
 	})
 }
 
-// Who doesn't know the winner's secret can't speak for a run, on any node.
-func TestResumeNeedsTheSecret(t *testing.T) {
-	scenario(t, 3, []job{manualJob("mine", script{dur: 30 * time.Second, out: 100, term: "exit"})}, func(t *testing.T, w *world) {
-		if w.startNow("mine") == nil {
+// Every node must reject a wrapper that tries to resume a run without the grant holder's secret.
+func TestResumeRejectsWrongSecret(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("mine", commandScript{duration: 30 * time.Second, outputBytes: 100, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("mine") == nil {
 			return
 		}
 		w.sleep(time.Second)
-		target, _ := w.targetOf("mine")
+		target, _ := w.latestTarget("mine")
 		for _, n := range w.nodes {
-			stranger := &wrapperProcess{m: w.machine("m2"), gone: make(chan struct{})}
-			l, err := dialer{stranger}.Dial(w.ctx, "wss://"+n.addr("8889")+wire.Path)
+			impostor := &wrapperProcess{machine: w.machineByName("m2"), killed: make(chan struct{})}
+			conn, err := dialer{impostor}.Dial(w.ctx, "wss://"+n.addr("8889")+wire.Path)
 			if err != nil {
 				t.Fatal(err)
 			}
-			answer := resume(t, w.ctx, l.(*link), target)
-			if answer.Type != wire.TypeRefused || !answer.Final {
-				t.Errorf("node %s answers a stranger: %+v", n.name, answer)
+			response := resumeWithWrongSecret(t, w.ctx, conn.(*link), target)
+			if response.Type != wire.TypeRefused || !response.Final {
+				t.Errorf("node %s answers a stranger: %+v", n.name, response)
 			}
-			l.Close()
+			conn.Close()
 		}
 	})
 }
 
-// A kill reaches the command at once, through whichever node it was asked for; where the machine is cut off, when it is
-// back.
-func TestKillReachesTheCommand(t *testing.T) {
-	for _, cut := range []bool{false, true} {
-		t.Run(fmt.Sprintf("cut off %v", cut), func(t *testing.T) {
-			scenario(t, 3, []job{manualJob("long", script{dur: time.Hour, term: "exit"})}, func(t *testing.T, w *world) {
-				if w.startNow("long") == nil {
+// A kill must reach the command immediately, whichever node receives the request. If the machine is partitioned, the
+// kill must arrive after it reconnects.
+func TestKillReachesCommand(t *testing.T) {
+	for _, partitioned := range []bool{false, true} {
+		t.Run(fmt.Sprintf("cut off %v", partitioned), func(t *testing.T) {
+			runScenario(t, 3, []testJob{manualJob("long", commandScript{duration: time.Hour, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+				if w.startAndWaitForExec("long") == nil {
 					return
 				}
-				w.operator.maintainOn("all", "", client.Span{}) // what runs goes on
-				m := w.machine("m1")
-				if cut {
-					w.cutMachine(m, w.net.CutBoth)
-					w.cutMachine(m, w.net.Reset) // so that it must come back by its secret
+				// Maintenance does not affect running commands.
+				w.operator.startMaintenance("all", "", client.Span{})
+				m := w.machineByName("m1")
+				if partitioned {
+					w.forEachNodePath(m, w.net.CutBoth)
+					// Force the wrapper to reconnect and resume with its secret.
+					w.forEachNodePath(m, w.net.Reset)
 				}
-				asked := time.Now()
-				w.operator.kill(event{y: 1})
-				if cut {
+				killedAt := time.Now()
+				w.operator.killRun(event{choice2: 1})
+				if partitioned {
 					w.sleep(45 * time.Second)
 					w.net.HealAll()
 				}
-				limit := 2 * time.Second
-				if cut {
-					limit = time.Minute + 30*time.Second // it tries other nodes now and then
+				timeout := 2 * time.Second
+				if partitioned {
+					// The wrapper tries other nodes only periodically.
+					timeout = time.Minute + 30*time.Second
 				}
-				w.until(limit+time.Second, "the end of the command", func() bool {
-					got, _ := w.targetOf("long")
+				w.waitFor(timeout+time.Second, "the end of the command", func() bool {
+					got, _ := w.latestTarget("long")
 					return got.State == saltpeter.Killed && got.Code == 143 && !got.Presumed
 				})
-				for _, e := range w.execsByPlace() {
-					if d := e.ended.Sub(asked); e.by != "timeout or kill" || d > limit {
-						t.Errorf("it ended by %s, %s after the kill", e.by, d)
+				for _, exec := range w.executionsByTarget() {
+					if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
+						t.Errorf("it ended by %s, %s after the kill", exec.endedBy, d)
 					}
 				}
 			})
@@ -331,24 +339,25 @@ func TestKillReachesTheCommand(t *testing.T) {
 	}
 }
 
-// A kill whose commit told no gateway reaches a command that writes nothing all the same, with its wrapper's next heartbeat.
-func TestKillThatPassedBy(t *testing.T) {
-	scenario(t, 3, []job{manualJob("quiet", script{dur: time.Hour, term: "exit"})}, func(t *testing.T, w *world) {
-		if w.startNow("quiet") == nil {
+// Even if no gateway is notified of a committed kill, the kill must reach a command without output at its wrapper's
+// next heartbeat.
+func TestKillWithoutNotificationArrivesWithHeartbeat(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("quiet", commandScript{duration: time.Hour, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("quiet") == nil {
 			return
 		}
 		w.sleep(time.Minute)
-		w.killsPassBy.Store(true)
-		w.operator.kill(event{y: 1})
-		w.until(10*time.Second, "the end of the command", func() bool {
-			got, _ := w.targetOf("quiet")
+		w.dropKillNotifications.Store(true)
+		w.operator.killRun(event{choice2: 1})
+		w.waitFor(10*time.Second, "the end of the command", func() bool {
+			got, _ := w.latestTarget("quiet")
 			return got.State == saltpeter.Killed && !got.Presumed
 		})
 	})
 }
 
-// resume presents a secret that is not the winner's and gives the answer.
-func resume(t *testing.T, ctx context.Context, l *link, target saltpeter.Target) *wire.Message {
+// resumeWithWrongSecret sends a resume request with a secret that is not the grant holder's, and returns the response.
+func resumeWithWrongSecret(t *testing.T, ctx context.Context, l *link, target saltpeter.Target) *wire.Message {
 	t.Helper()
 	send := func(m *wire.Message) {
 		b, err := wire.Encode(m)
@@ -372,28 +381,29 @@ func resume(t *testing.T, ctx context.Context, l *link, target saltpeter.Target)
 	}
 }
 
-func (w *world) answers(n *node) bool {
-	return w.operator.on(n, patience, func(ctx context.Context, c *client.Client) error {
+func (w *world) isResponding(n *node) bool {
+	return w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
 		_, err := c.Maintenance(ctx)
 		return err
 	}) == nil
 }
 
-// A write that any node acknowledged is seen by a strong read on every other node, also while nodes come and go.
-func TestAnyNodeShowsWhatAnyAcknowledged(t *testing.T) {
-	scenario(t, 3, []job{manualJob("x", script{term: "exit"})}, func(t *testing.T, w *world) {
+// A write that any node acknowledged must be visible to a strong read on every node, even while nodes crash and
+// restart.
+func TestStrongReadSeesAckedWriteOnEveryNode(t *testing.T) {
+	runScenario(t, 3, []testJob{manualJob("x", commandScript{onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
 		for i := range 12 {
 			if i%4 == 3 {
-				leader := w.leads.Load()
+				leader := w.lastLeader.Load()
 				leader.kill(i%8 == 3)
 				w.sleep(3 * time.Second)
 				leader.start()
-				w.until(20*time.Second, "the node to know its configuration", func() bool { return w.answers(leader) })
+				w.waitFor(20*time.Second, "the node to know its configuration", func() bool { return w.isResponding(leader) })
 			}
-			on := i%2 == 0
+			enable := i%2 == 0
 			n := w.nodes[i%3]
-			err := w.operator.on(n, patience, func(ctx context.Context, c *client.Client) (err error) {
-				if on {
+			err := w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) (err error) {
+				if enable {
 					_, err = c.MaintenanceOn(ctx, "machine", "m2", client.Span{Reason: fmt.Sprintf("window-%d", i)})
 				} else {
 					_, err = c.MaintenanceOff(ctx, "machine", "m2")
@@ -405,10 +415,10 @@ func TestAnyNodeShowsWhatAnyAcknowledged(t *testing.T) {
 				return
 			}
 			for _, other := range w.nodes {
-				err := w.operator.on(other, patience, func(ctx context.Context, c *client.Client) error {
-					l, err := c.Maintenance(ctx)
-					if err == nil && (len(l.Items) == 1) != on {
-						t.Errorf("write %d (on: %v) on %s: %s shows %d windows", i, on, n.name, other.name, len(l.Items))
+				err := w.operator.withClient(other, requestTimeout, func(ctx context.Context, c *client.Client) error {
+					windows, err := c.Maintenance(ctx)
+					if err == nil && (len(windows.Items) == 1) != enable {
+						t.Errorf("write %d (on: %v) on %s: %s shows %d windows", i, enable, n.name, other.name, len(windows.Items))
 					}
 					return err
 				})

@@ -19,60 +19,65 @@ import (
 )
 
 const (
-	// defaultSeeds is how many seeds are played without SIM_SEEDS, as far as defaultTime is enough for them: half a minute does
-	// for 300 on two cores that are free. leastSeeds are played in any case: a host on which 20 programs want two cores needs a minute.
-	// They are always the same ones, so that nobody's first tests fail by what no one has seen before: make sim looks for that.
-	defaultSeeds = 250
-	defaultTime  = 30 * time.Second
-	leastSeeds   = 40
+	// Without SIM_SEEDS, TestSim runs up to defaultSeeds seeds, and starts no more after defaultTimeLimit. Two idle
+	// cores can run about 300 seeds in that time. The first minSeeds seeds to start always run, which takes a minute if
+	// 20 programs compete for two cores.
+	//
+	// The default seeds are fixed, so that a new contributor's tests don't fail because of an undiscovered bug. Use
+	// "make sim" to search for such bugs.
+	defaultSeeds     = 250
+	defaultTimeLimit = 30 * time.Second
+	minSeeds         = 40
 )
 
 func TestSim(t *testing.T) {
-	from, n, limit := uint64(1), uint64(defaultSeeds), defaultTime
+	firstSeed, numSeeds, timeLimit := uint64(1), uint64(defaultSeeds), defaultTimeLimit
 	if v, ok := numberFromEnv(t, "SIM_SEEDS"); ok {
-		n, limit = v, 24*time.Hour
+		numSeeds, timeLimit = v, 24*time.Hour
 	}
 	if v, ok := numberFromEnv(t, "SIM_FROM"); ok {
-		from = v
+		firstSeed = v
 	}
 	if v, ok := numberFromEnv(t, "SIM_SEED"); ok {
-		from, n = v, 1
+		firstSeed, numSeeds = v, 1
 	}
-	if n == 0 {
+	if numSeeds == 0 {
 		t.Fatal("SIM_SEEDS must be at least 1")
 	}
-	alike := os.Getenv("SIM_ALIKE") != ""
-	if alike {
-		cryptotest.SetGlobalRandom(t, from)
+	deterministic := os.Getenv("SIM_ALIKE") != ""
+	if deterministic {
+		cryptotest.SetGlobalRandom(t, firstSeed)
 	}
-	dir := fastDir(t)
-	ring, keyFile := sharedKey(t)
-	kinds := tally{counts: map[string]int{}}
-	began, begun := time.Now(), atomic.Int64{}
-	if !alike {
+	dir := memoryTempDir(t)
+	keyring, keyFile := newClusterKey(t)
+	stats := eventStats{counts: map[string]int{}}
+	startedAt, seedsStarted := time.Now(), atomic.Int64{}
+	if !deterministic {
 		defer debug.SetGCPercent(debug.SetGCPercent(400))
 	}
 	t.Run("seeds", func(t *testing.T) {
-		for seed := from; seed < from+n; seed++ {
+		for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
 			t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
-				if !alike {
+				if !deterministic {
 					t.Parallel()
 				}
-				if begun.Add(1) > leastSeeds && time.Since(began) > limit { // they don't come in their order
-					return // the tally says how many were played
+				// Parallel subtests start in any order, so count them instead of comparing seeds.
+				if seedsStarted.Add(1) > minSeeds && time.Since(startedAt) > timeLimit {
+					// The summary reports how many seeds ran.
+					return
 				}
-				own := filepath.Join(dir, strconv.FormatUint(seed, 10))
+				seedDir := filepath.Join(dir, strconv.FormatUint(seed, 10))
 				synctest.Test(t, func(t *testing.T) {
-					w := newWorld(t, newPlan(seed), ring, keyFile, own)
+					w := newWorld(t, newPlan(seed), keyring, keyFile, seedDir)
 					w.run()
-					kinds.add(w.hist)
+					stats.add(w.history)
 				})
-				os.RemoveAll(own)
+				os.RemoveAll(seedDir)
 			})
 		}
 	})
-	played := fmt.Sprintf("%d of %d seeds played", kinds.seeds, n)
-	t.Logf("%s, %.1f/s; faults and acts: %s", played, float64(kinds.seeds)/time.Since(began).Seconds(), &kinds)
+	summary := fmt.Sprintf("%d of %d seeds played", stats.seeds, numSeeds)
+	t.Logf("%s, %.1f/s; faults and acts: %s", summary, float64(stats.seeds)/time.Since(startedAt).Seconds(), &stats)
 }
 
 // numberFromEnv returns the number in an environment variable, and whether the variable is set. A value that is not a
@@ -90,75 +95,76 @@ func numberFromEnv(t *testing.T, name string) (uint64, bool) {
 	return n, true
 }
 
-// tally counts faults over all seeds.
-type tally struct {
-	mu     sync.Mutex // guards what follows
+// eventStats sums the counts of faults and other events over all seeds.
+type eventStats struct {
+	mu     sync.Mutex // guards the fields below
 	seeds  int
 	counts map[string]int
 }
 
-func (k *tally) add(h *history) {
+func (s *eventStats) add(h *history) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.seeds++
-	for kind, n := range h.kinds {
-		k.counts[kind] += n
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.seeds++
+	for kind, n := range h.counts {
+		s.counts[kind] += n
 	}
 }
 
-func (k *tally) String() string {
+func (s *eventStats) String() string {
 	var b strings.Builder
-	for _, kind := range sortedKeys(k.counts) {
-		fmt.Fprintf(&b, "%s %d, ", kind, k.counts[kind])
+	for _, kind := range sortedKeys(s.counts) {
+		fmt.Fprintf(&b, "%s %d, ", kind, s.counts[kind])
 	}
 	return strings.TrimSuffix(b.String(), ", ")
 }
 
-// run plays the plan, lets things come to rest, checks, and ends the world.
+// run executes the plan, waits for the cluster to become idle, checks the guarantees and shuts the world down.
 func (w *world) run() {
-	w.hist.note("seed %d: %d nodes, %d machines, %d jobs, %d events, tls %v", w.seed, len(w.nodes), len(w.machines), len(w.plan.jobs), len(w.plan.events), w.plan.tls)
+	w.history.logf("seed %d: %d nodes, %d machines, %d jobs, %d events, tls %v", w.seed, len(w.nodes), len(w.machines), len(w.plan.jobs), len(w.plan.events), w.plan.useTLS)
 	for _, n := range w.nodes {
-		w.clocks.move(n, w.upTo(2*w.plan.offset+1)-w.plan.offset)
+		w.clocks.shift(n, w.randDuration(2*w.plan.maxClockOffset+1)-w.plan.maxClockOffset)
 	}
-	if w.plan.wrong != 0 {
-		w.hist.fault("clock-off", "%s by %s", w.nodes[0].name, w.plan.wrong)
-		w.clocks.move(w.nodes[0], w.plan.wrong)
+	if w.plan.firstNodeSkew != 0 {
+		w.history.recordFault("clock-off", "%s by %s", w.nodes[0].name, w.plan.firstNodeSkew)
+		w.clocks.shift(w.nodes[0], w.plan.firstNodeSkew)
 	}
-	w.start()
-	w.readers.run()
-	begun := time.Now()
+	w.startNodes()
+	w.readers.start()
+	startedAt := time.Now()
 	for _, ev := range w.plan.events {
-		w.sleep(ev.at - time.Since(begun))
-		if w.hist.failed() {
+		w.sleep(ev.at - time.Since(startedAt))
+		if w.history.failed() {
 			break
 		}
-		w.play(ev)
+		w.injectEvent(ev)
 	}
-	w.sleep(w.plan.length - time.Since(begun))
-	if !w.hist.failed() && w.rest() {
-		w.check()
+	w.sleep(w.plan.faultDuration - time.Since(startedAt))
+	if !w.history.failed() && w.quiesce() {
+		w.checkAll()
 	}
-	w.end()
-	w.report()
+	w.shutdown()
+	w.reportResult()
 }
 
-// report fails the test, with the history, if a promise was broken.
-func (w *world) report() {
-	bad, lines := w.hist.verdict()
-	if len(bad) > 0 || w.t.Failed() {
-		w.t.Errorf("seed %d: %d broken:\n  %s\nhistory (play it again with SIM_SEED=%d):\n%s", w.seed, len(bad), strings.Join(bad, "\n  "), w.seed, strings.Join(lines, "\n"))
+// reportResult fails the test and prints the history if a guarantee was violated.
+func (w *world) reportResult() {
+	violations, lines := w.history.results()
+	if len(violations) > 0 || w.t.Failed() {
+		w.t.Errorf("seed %d: %d broken:\n  %s\nhistory (play it again with SIM_SEED=%d):\n%s", w.seed, len(violations), strings.Join(violations, "\n  "), w.seed, strings.Join(lines, "\n"))
 	} else if os.Getenv("SIM_LOG") != "" {
 		w.t.Logf("history:\n%s", strings.Join(lines, "\n"))
 	}
 }
 
-// rest ends all faults, has everything finish and says whether it did.
-func (w *world) rest() bool {
-	w.hist.note("faults stop")
-	w.calm.Store(true)
-	w.sleep(time.Second) // what lasts ends itself within half of one
+// quiesce stops all faults and waits for every run and wrapper to end. It reports whether they ended in time.
+func (w *world) quiesce() bool {
+	w.history.logf("faults stop")
+	w.faultsStopped.Store(true)
+	// Timed faults end within half a second.
+	w.sleep(time.Second)
 	w.net.HealAll()
 	w.net.SetLoss(0)
 	for _, m := range w.machines {
@@ -166,56 +172,58 @@ func (w *world) rest() bool {
 		m.gate.open()
 	}
 	for _, n := range w.nodes {
-		n.failLog.Store(false)
+		n.logDiskFailing.Store(false)
 		n.disk.FailWrites(nil, 0)
 		w.net.Resume(n.name)
 		n.gate.open()
 		n.start()
 	}
 	w.sleep(15 * time.Second)
-	if !w.until(60*time.Second, "the last maintenance", func() bool { return w.operator.maintainOn("all", "", client.Span{Reason: "the end"}) }) {
+	if !w.waitFor(60*time.Second, "the last maintenance", func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: "the end"}) }) {
 		return false
 	}
-	return w.until(200*time.Second, "every run and every wrapper to end", func() bool {
-		for _, m := range w.machines { // some come late
-			m.dismiss()
+	return w.waitFor(200*time.Second, "every run and every wrapper to end", func() bool {
+		// Repeat this on every poll, because some standby wrappers start late.
+		for _, m := range w.machines {
+			m.stopStandbyWrappers()
 		}
-		return w.busy() == ""
+		return w.describeUnfinished() == ""
 	})
 }
 
-// until waits for something to become true.
-func (w *world) until(limit time.Duration, what string, done func() bool) bool {
-	for end := time.Now().Add(limit); time.Now().Before(end); w.sleep(time.Second) {
+// waitFor polls done once per second until it returns true. If timeout expires first, waitFor records a violation and
+// returns false.
+func (w *world) waitFor(timeout time.Duration, description string, done func() bool) bool {
+	for deadline := time.Now().Add(timeout); time.Now().Before(deadline); w.sleep(time.Second) {
 		if done() {
 			return true
 		}
 	}
-	w.hist.broken("liveness", "waited for %s in vain for %s: %s", what, limit, w.busy())
+	w.history.failf("liveness", "waited for %s in vain for %s: %s", description, timeout, w.describeUnfinished())
 	return false
 }
 
-// busy says what is not finished.
-func (w *world) busy() string {
+// describeUnfinished describes a wrapper or the runs that have not ended yet. It returns "" if everything has ended.
+func (w *world) describeUnfinished() string {
 	for _, m := range w.machines {
-		for _, p := range m.alive() {
+		for _, p := range m.runningWrappers() {
 			return fmt.Sprintf("wrapper %d on %s", p.id, m.name)
 		}
 	}
-	var open string
-	n := w.operator.anyNode()
-	err := w.operator.on(n, patience, func(ctx context.Context, c *client.Client) error {
-		st, err := c.Status(ctx)
+	var unfinished string
+	n := w.operator.randomNode()
+	err := w.operator.withClient(n, requestTimeout, func(ctx context.Context, c *client.Client) error {
+		status, err := c.Status(ctx)
 		if err != nil {
 			return err
 		}
-		if st.Value.Runs.Unfinished > 0 {
-			open = fmt.Sprintf("%d runs", st.Value.Runs.Unfinished)
+		if status.Value.Runs.Unfinished > 0 {
+			unfinished = fmt.Sprintf("%d runs", status.Value.Runs.Unfinished)
 		}
 		return nil
 	})
 	if err != nil {
 		return fmt.Sprintf("%s answers %v", n.name, err)
 	}
-	return open
+	return unfinished
 }

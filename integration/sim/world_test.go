@@ -18,43 +18,45 @@ import (
 
 const clusterID = "5a17be7e-0000-4000-8000-000000000001"
 
-// world is everything: nodes, machines, the network and Salt.
+// world is one simulation. It holds the nodes, the machines, the network and Salt, and the records that the checks use.
 type world struct {
-	t    *testing.T
-	seed uint64
-	plan *plan
-	dir  string
-	hist *history
-	net  *vnet.Network
-	ring *keys.Keyring
+	t       *testing.T
+	seed    uint64
+	plan    *plan
+	dir     string
+	history *history
+	net     *vnet.Network
+	keyring *keys.Keyring
 
-	keyFile    string
-	nodes      []*node
-	named      []*node // whose gateways a launch names
-	machines   []*machine
-	salt       *salt
-	executions executionLog
-	commits    *commits
-	files      *files
-	operator   *operator
-	readers    *readers
+	keyFile     string
+	nodes       []*node
+	launchNodes []*node // nodes whose gateways are listed in a launch
+	machines    []*machine
+	salt        *fakeSalt
+	executions  executionLog
+	commits     *commitLog
+	files       *configFiles
+	operator    *operator
+	readers     *readChecker
 
-	proposals proposals
-	clocks    clockLog
-	trouble   trouble
+	proposals    proposalLog
+	clocks       clockLog
+	faultPeriods faultPeriods
 
-	// onGrant, if set, is told of a grant before its wrapper is.
+	// onGrant, if set, is called with each grant's wrapper before the wrapper receives the grant.
 	onGrant atomic.Pointer[func(p *wrapperProcess)]
-	// onPropose, if set, may change the outcome of what a leader proposes; it runs when that is committed.
+	// onPropose, if set, is called after a leader's proposal is committed. The proposer receives the error that it
+	// returns.
 	onPropose atomic.Pointer[func(cmd fsm.Command) error]
 
-	// killsPassBy says that nodes learn of kills as by a snapshot: they have them, and nothing tells them so.
-	killsPassBy atomic.Bool
+	// dropKillNotifications makes nodes apply kills without notifying their gateways, as happens when a kill arrives in
+	// a snapshot.
+	dropKillNotifications atomic.Bool
 
-	leads  atomic.Pointer[node] // committed something as leader, last of all
-	lossy  atomic.Bool          // connections break at random
-	calm   atomic.Bool          // faults have stopped
-	serial atomic.Int64         // of wrappers
+	lastLeader     atomic.Pointer[node] // node that most recently committed a proposal
+	hadNetworkLoss atomic.Bool          // connections have been set to break at random; never reset
+	faultsStopped  atomic.Bool
+	lastWrapperID  atomic.Int64
 
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -64,32 +66,32 @@ type world struct {
 	rand *rand.Rand
 }
 
-// newWorld makes a world out of a seed; dir is a directory of its own.
-func newWorld(t *testing.T, p *plan, ring *keys.Keyring, keyFile, dir string) *world {
+// newWorld creates the world for plan p. The directory dir must not be shared with another world.
+func newWorld(t *testing.T, p *plan, keyring *keys.Keyring, keyFile, dir string) *world {
 	w := &world{
-		t: t, seed: p.seed, plan: p, dir: dir, hist: newHistory(), net: vnet.New(p.seed), ring: ring, keyFile: keyFile,
+		t: t, seed: p.seed, plan: p, dir: dir, history: newHistory(), net: vnet.New(p.seed), keyring: keyring, keyFile: keyFile,
 		rand: rand.New(rand.NewPCG(p.seed, 2)),
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
-	w.salt = &salt{w}
-	w.commits = newCommits(w)
+	w.salt = &fakeSalt{w}
+	w.commits = newCommitLog(w)
 	w.operator = newOperator(w)
-	w.readers = &readers{w: w}
-	for _, name := range []string{"a", "b", "c"}[:p.nodes] {
+	w.readers = &readChecker{w: w}
+	for _, name := range []string{"a", "b", "c"}[:p.numNodes] {
 		w.nodes = append(w.nodes, nil)
 		w.nodes[len(w.nodes)-1] = newNode(w, name)
 	}
-	w.named = w.nodes
+	w.launchNodes = w.nodes
 	for _, name := range p.machines {
 		w.machines = append(w.machines, newMachine(w, name))
 	}
-	w.files = newFiles(w)
-	w.delays()
+	w.files = newConfigFiles(w)
+	w.setNetworkDelays()
 	return w
 }
 
-// delays gives every path its own time.
-func (w *world) delays() {
+// setNetworkDelays assigns a random delay to each direction between every two hosts.
+func (w *world) setNetworkDelays() {
 	var hosts []string
 	for _, n := range w.nodes {
 		hosts = append(hosts, n.name)
@@ -98,16 +100,16 @@ func (w *world) delays() {
 		hosts = append(hosts, m.name)
 	}
 	hosts = append(hosts, operatorHost)
-	for _, a := range hosts {
-		for _, b := range hosts {
-			if a != b {
-				w.net.SetDelay(a, b, w.upTo(w.plan.delay))
+	for _, from := range hosts {
+		for _, to := range hosts {
+			if from != to {
+				w.net.SetDelay(from, to, w.randDuration(w.plan.maxNetworkDelay))
 			}
 		}
 	}
 }
 
-func (w *world) machine(name string) *machine {
+func (w *world) machineByName(name string) *machine {
 	for _, m := range w.machines {
 		if m.name == name {
 			return m
@@ -116,8 +118,8 @@ func (w *world) machine(name string) *machine {
 	return nil
 }
 
-// upTo draws a duration below d.
-func (w *world) upTo(d time.Duration) time.Duration {
+// randDuration returns a random duration in [0, d), or 0 if d is not positive.
+func (w *world) randDuration(d time.Duration) time.Duration {
 	if d <= 0 {
 		return 0
 	}
@@ -126,28 +128,28 @@ func (w *world) upTo(d time.Duration) time.Duration {
 	return time.Duration(w.rand.Int64N(int64(d)))
 }
 
-// chance draws whether something of a probability happens. When faults have stopped nothing does.
-func (w *world) chance(p float64) bool {
+// shouldInjectFault returns true with the given probability. It always returns false once faults have stopped.
+func (w *world) shouldInjectFault(probability float64) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.rand.Float64() < p && !w.calm.Load()
+	return w.rand.Float64() < probability && !w.faultsStopped.Load()
 }
 
-func (w *world) draw(n int) int {
+func (w *world) randIntN(n int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.rand.IntN(n)
 }
 
-// disturb takes a little time, so that faults can come between two steps.
-func (w *world) disturb() {
-	if d := w.plan.disturb; d > 0 {
-		time.Sleep(w.upTo(d))
+// sleepJitter sleeps for a short random time, so that a fault can occur between two steps of the caller.
+func (w *world) sleepJitter() {
+	if d := w.plan.maxJitter; d > 0 {
+		time.Sleep(w.randDuration(d))
 	}
 }
 
-// wait waits for d or the end of ctx or of the world.
-func (w *world) wait(ctx context.Context, d time.Duration) error {
+// sleepContext sleeps for d. It returns an error early if ctx is canceled or the world shuts down.
+func (w *world) sleepContext(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return ctx.Err()
 	}
@@ -163,17 +165,16 @@ func (w *world) wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (w *world) sleep(d time.Duration) { _ = w.wait(w.ctx, d) }
+func (w *world) sleep(d time.Duration) { _ = w.sleepContext(w.ctx, d) }
 
-// start starts all nodes.
-func (w *world) start() {
+func (w *world) startNodes() {
 	for _, n := range w.nodes {
 		n.start()
 	}
 }
 
-// end ends everything and waits for it.
-func (w *world) end() {
+// shutdown stops all nodes and wrappers, and waits for their goroutines.
+func (w *world) shutdown() {
 	w.cancel()
 	for _, m := range w.machines {
 		m.gate.open()
@@ -192,7 +193,8 @@ func (w *world) end() {
 		n.stop()
 	}
 	w.wg.Wait()
-	time.Sleep(5 * time.Second) // net/http leaves dials behind that nobody waits for
+	// net/http leaves dial goroutines running that can't be waited for.
+	time.Sleep(5 * time.Second)
 }
 
 func (w *world) wrapperLogger(machine string, id int) *slog.Logger {
@@ -202,19 +204,20 @@ func (w *world) wrapperLogger(machine string, id int) *slog.Logger {
 	return slog.New(slog.DiscardHandler)
 }
 
-// sharedKey makes the cluster's key once for all worlds.
-func sharedKey(t *testing.T) (ring *keys.Keyring, file string) {
+// newClusterKey creates a cluster key that all worlds of a test can share.
+func newClusterKey(t *testing.T) (keyring *keys.Keyring, file string) {
 	t.Helper()
 	file = filepath.Join(t.TempDir(), "key")
-	ring, err := keys.LoadOrCreate(file)
+	keyring, err := keys.LoadOrCreate(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return ring, file
+	return keyring, file
 }
 
-// fastDir gives a directory in memory where this system has one: syncs of a real disk are no part of this.
-func fastDir(t *testing.T) string {
+// memoryTempDir returns a temporary directory, in memory if the system supports that. The simulation does not test real
+// disk syncs.
+func memoryTempDir(t *testing.T) string {
 	t.Helper()
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
 		if dir, err := os.MkdirTemp("/dev/shm", "saltpeter-sim-*"); err == nil {
