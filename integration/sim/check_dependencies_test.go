@@ -28,8 +28,8 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 		startsByParent := w.countStartsByParent(view, j.name)
 		view.RunsOfJob(j.after, 0, func(r *saltpeter.Run) bool {
 			starts := startsByParent[r.ID]
-			forAllMachines := len(r.Machines) == 0 || r.Attempt != nil && r.Attempt.Whole
-			if starts > 1 || starts > 0 && !r.Followed || starts == 0 && r.Followed && !configEdited {
+			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
+			if starts > 1 || (starts > 0 && !r.Followed) || (starts == 0 && r.Followed && !configEdited) {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times", r.ID, r.State, r.Followed, j.name, starts)
 			}
 			if starts == 0 && !configEdited && forAllMachines && r.State == saltpeter.RunOK && !r.TriedAgain() && !hasCorrectedResult(view, r) {

@@ -57,7 +57,7 @@ func (m *windowModel) remove(scope saltpeter.Scope, name string, pause, fromFile
 func (w *window) activeAt(millis int64) bool { return w.untilMillis == 0 || millis < w.untilMillis }
 
 func (w *window) coversJob(job string) bool {
-	return w.scope == saltpeter.ScopeAll || w.scope == saltpeter.ScopeJob && w.name == job || w.scope == saltpeter.ScopeGroup && w.name == "jobs"
+	return w.scope == saltpeter.ScopeAll || (w.scope == saltpeter.ScopeJob && w.name == job) || (w.scope == saltpeter.ScopeGroup && w.name == "jobs")
 }
 
 // findForJob returns a window that blocks the job at millis, or nil. Pauses block only scheduled starts, so they count

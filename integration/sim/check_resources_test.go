@@ -91,14 +91,14 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 			if run.State == saltpeter.RunNoTargets && run.Counts.Total() == 0 {
 				w.history.countEvent("needless")
 				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
-					j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance")
+					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
 				if !blocked && !(configEdited && strings.Contains(run.Text, "no longer there")) {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}
 			}
 			if strings.Contains(run.Text, "start_within") {
 				w.history.countEvent("given-up")
-				if early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis)); j.startWithin == 0 || early > 2*w.plan.maxClockOffset && !w.plan.clocksJump {
+				if early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis)); j.startWithin == 0 || (early > 2*w.plan.maxClockOffset && !w.plan.clocksJump) {
 					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)
 				}
 			}
@@ -145,7 +145,7 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			if starts > 0 {
 				w.history.countEvent("after-failure")
 			}
-			if starts > 1 || starts > 0 && (run.State == saltpeter.RunOK && !hasCorrectedResult(view, run) || run.TriedAgain()) {
+			if starts > 1 || (starts > 0 && ((run.State == saltpeter.RunOK && !hasCorrectedResult(view, run)) || run.TriedAgain())) {
 				w.history.failf("after", "%s (%s) has started %s %d times after a failure", run.ID, run.State, j.name, starts)
 			}
 			// If a newer run was claimed before this run ended, the newer run determines the result for the machine.

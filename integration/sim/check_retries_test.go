@@ -53,8 +53,8 @@ func (w *world) checkRetries(view *fsm.View) {
 		if attempt != nil {
 			number = attempt.Number
 		}
-		failed := run.State == saltpeter.RunFailed && len(confirmed) > 0 || run.State == saltpeter.RunLaunchFailed
-		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && (attempt == nil || attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0) {
+		failed := (run.State == saltpeter.RunFailed && len(confirmed) > 0) || run.State == saltpeter.RunLaunchFailed
+		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && (attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)) {
 			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v", run.ID, confirmed, attempt)
 		}
 		if attempt != nil && attempt.RetryMillis != 0 && time.Since(time.UnixMilli(attempt.RetryMillis)) > 2*time.Minute {

@@ -147,7 +147,7 @@ func (w *world) checkResults() {
 		}
 		switch {
 		case endedByReboot(recorded):
-			if exec != nil && exec.endedAt.IsZero() || w.bootCount(target.machine) < 2 {
+			if (exec != nil && exec.endedAt.IsZero()) || w.bootCount(target.machine) < 2 {
 				fail("it was not")
 			}
 			w.history.countEvent("restarted")
@@ -234,7 +234,9 @@ func (w *world) checkOutput(n *node) {
 }
 
 func (w *world) compareOutput(target *targetHistory, exec *execution, frames []outlog.Frame) {
-	pos, stored, truncated := 0, 0, 0
+	pos := 0
+	stored := 0
+	truncated := 0
 	var lastSeq uint64
 	for _, frame := range frames {
 		if frame.Seq <= lastSeq {

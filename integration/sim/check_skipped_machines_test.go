@@ -17,7 +17,9 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 		if !ok || def.StopAfter.Machines == 0 || def.Batch.Size != 1 {
 			return true
 		}
-		failed, maybeFailed, skipped := 0, 0, 0
+		failed := 0
+		maybeFailed := 0
+		skipped := 0
 		view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 			switch {
 			case strings.Contains(t.Text, "stop_after_failures"):
@@ -33,7 +35,7 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 		if skipped > 0 {
 			w.history.countEvent("stopped")
 		}
-		if failed > def.StopAfter.Machines || skipped > 0 && failed+maybeFailed < def.StopAfter.Machines {
+		if failed > def.StopAfter.Machines || (skipped > 0 && failed+maybeFailed < def.StopAfter.Machines) {
 			w.history.failf("stop", "%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfter.Machines)
 		}
 		return true

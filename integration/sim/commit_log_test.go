@@ -152,7 +152,9 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 		if j.allowsOverlap() {
 			continue
 		}
-		runByMachine, newFullRun, blockingRun := map[string]string{}, "", ""
+		runByMachine := map[string]string{}
+		newFullRun := ""
+		blockingRun := ""
 		view.RunsOfJob(j.name, 0, func(r *saltpeter.Run) bool {
 			if r.State.Final() {
 				return true
@@ -287,7 +289,7 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 			hist.changes = append(hist.changes, stateChange{commit.appliedAt, commit.index, t.State, t.Presumed})
 			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q", commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
 		}
-		if hist.latest.Done && !t.Done || hist.latest.State.Final() && !hist.latest.Presumed && (t.Code != hist.latest.Code || t.State != hist.latest.State) {
+		if (hist.latest.Done && !t.Done) || (hist.latest.State.Final() && !hist.latest.Presumed && (t.Code != hist.latest.Code || t.State != hist.latest.State)) {
 			c.w.history.failf("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v", hist.run, hist.machine, commit.index, t, hist.latest)
 		}
 		if t.NextSeq < hist.latest.NextSeq || t.Stored < hist.latest.Stored {

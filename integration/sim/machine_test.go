@@ -55,7 +55,9 @@ func (m *machine) boot() {
 	defer m.mu.Unlock()
 	m.boots++
 	m.down, m.bootedAt = false, time.Now()
-	m.journal, m.locks, m.procs = map[saltpeter.TargetRef]journalRecord{}, map[string]*lockHolder{}, map[*commandProcess]bool{}
+	m.journal = map[saltpeter.TargetRef]journalRecord{}
+	m.locks = map[string]*lockHolder{}
+	m.procs = map[*commandProcess]bool{}
 	m.wrappers = nil
 }
 

@@ -224,7 +224,10 @@ func (p *commandProcess) writeOutput(rng *rand.Rand, total int) {
 func (p *commandProcess) finish(endedBy string, code, sig int) {
 	execLog := &p.parent.machine.w.executions
 	execLog.mu.Lock()
-	p.exec.endedAt, p.exec.endedBy, p.exec.code, p.exec.signal = time.Now(), endedBy, code, sig
+	p.exec.endedAt = time.Now()
+	p.exec.endedBy = endedBy
+	p.exec.code = code
+	p.exec.signal = sig
 	execLog.mu.Unlock()
 	p.parent.machine.w.history.logf("END %s on %s by %s, code %d", p.spec.Run, p.spec.Machine, endedBy, code)
 	p.outputWriter.Close()

@@ -78,7 +78,7 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 						return false
 					}
 					ran := queued.State == saltpeter.RunFailed
-					if queued.Tick%60 != 59 || maintenanceEnds != ran || !maintenanceEnds && (queued.State != saltpeter.RunNoTargets || queued.Text == "") {
+					if queued.Tick%60 != 59 || maintenanceEnds != ran || (!maintenanceEnds && (queued.State != saltpeter.RunNoTargets || queued.Text == "")) {
 						w.history.failf("wait", "the start that waited is %+v", queued)
 					}
 					return true

@@ -31,7 +31,9 @@ const (
 )
 
 func TestSim(t *testing.T) {
-	firstSeed, numSeeds, timeLimit := uint64(1), uint64(defaultSeeds), defaultTimeLimit
+	firstSeed := uint64(1)
+	numSeeds := uint64(defaultSeeds)
+	timeLimit := defaultTimeLimit
 	if v, ok := numberFromEnv(t, "SIM_SEEDS"); ok {
 		numSeeds, timeLimit = v, 24*time.Hour
 	}
