@@ -34,9 +34,13 @@ func (w *world) checkConfig(log []*committedEntry) {
 			// A single node's files may have changed while the node was down, and no other node has newer files.
 			singleNodeEdit := len(w.nodes) == 1 && filesChangedAt.After(lastActivation)
 			lastActivation = entry.appliedAt
-			if slices.Contains(digests, apply.FilesDigest) && filesChangedAt.Before(termStart[entry.term].Add(-configReadDelay)) && !singleNodeEdit {
-				w.history.failf("config", "%s put a configuration of an earlier revision into force at %d, in its term since %s; its files are those of %s",
-					leader, entry.index, w.history.formatTime(termStart[entry.term]), w.history.formatTime(filesChangedAt))
+			if slices.Contains(digests, apply.FilesDigest) &&
+				filesChangedAt.Before(termStart[entry.term].Add(-configReadDelay)) && !singleNodeEdit {
+				w.history.failf("config",
+					"%s put a configuration of an earlier revision into force at %d, in its term since %s; "+
+						"its files are those of %s",
+					leader, entry.index, w.history.formatTime(termStart[entry.term]),
+					w.history.formatTime(filesChangedAt))
 			}
 			digests = append(digests, apply.FilesDigest)
 		}

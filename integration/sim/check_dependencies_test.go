@@ -14,7 +14,9 @@ const dueAfterMarker = "; due after "
 
 // scheduledSkips returns the skips of scheduled ticks, without the skips of starts that another job triggered.
 func scheduledSkips(skips []saltpeter.Skip) []saltpeter.Skip {
-	return slices.DeleteFunc(slices.Clone(skips), func(s saltpeter.Skip) bool { return strings.Contains(s.Detail, dueAfterMarker) })
+	return slices.DeleteFunc(slices.Clone(skips), func(s saltpeter.Skip) bool {
+		return strings.Contains(s.Detail, dueAfterMarker)
+	})
 }
 
 // checkAfterSuccess checks that each successful run starts its dependent jobs exactly once, or that a skip records why
@@ -30,9 +32,11 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 			starts := startsByParent[r.ID]
 			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
 			if starts > 1 || (starts > 0 && !r.Followed) || (starts == 0 && r.Followed && !configEdited) {
-				w.history.failf("after", "%s (%s, followed %v) has started %s %d times", r.ID, r.State, r.Followed, j.name, starts)
+				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
+					r.ID, r.State, r.Followed, j.name, starts)
 			}
-			if starts == 0 && !configEdited && forAllMachines && r.State == saltpeter.RunOK && !r.TriedAgain() && !hasCorrectedResult(view, r) {
+			if starts == 0 && !configEdited && forAllMachines && r.State == saltpeter.RunOK && !r.TriedAgain() &&
+				!hasCorrectedResult(view, r) {
 				w.history.failf("after", "%s is ok and has not started %s", r.ID, j.name)
 			}
 			return true

@@ -29,7 +29,9 @@ func (m *windowModel) apply(cmd fsm.Command, result any, millis int64) {
 	case *fsm.SetWindow:
 		if _, accepted := result.(fsm.WindowTaken); accepted {
 			m.remove(c.Window.Scope, c.Window.Name, c.Window.Pause, false)
-			m.windows = append(m.windows, &window{c.Window.Scope, c.Window.Name, c.Window.Pause, false, millis, c.Window.UntilMillis})
+			m.windows = append(m.windows, &window{
+				c.Window.Scope, c.Window.Name, c.Window.Pause, false, millis, c.Window.UntilMillis,
+			})
 		}
 	case *fsm.LiftWindow:
 		if _, accepted := result.(fsm.Lifted); accepted {
@@ -57,7 +59,8 @@ func (m *windowModel) remove(scope saltpeter.Scope, name string, pause, fromFile
 func (w *window) activeAt(millis int64) bool { return w.untilMillis == 0 || millis < w.untilMillis }
 
 func (w *window) coversJob(job string) bool {
-	return w.scope == saltpeter.ScopeAll || (w.scope == saltpeter.ScopeJob && w.name == job) || (w.scope == saltpeter.ScopeGroup && w.name == "jobs")
+	return w.scope == saltpeter.ScopeAll || (w.scope == saltpeter.ScopeJob && w.name == job) ||
+		(w.scope == saltpeter.ScopeGroup && w.name == "jobs")
 }
 
 // findForJob returns a window that blocks the job at millis, or nil. Pauses block only scheduled starts, so they count
@@ -124,7 +127,8 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 					if job := w.jobOfRun(c.Runs[n]); num != 0 && !seenRuns[num] {
 						seenRuns[num] = true
 						if win := model.findForJob(job, true, millis); win != nil {
-							w.history.failf("G5", "run %d of %s was begun as a retry at %d under %+v", num, job, entry.index, *win)
+							w.history.failf("G5", "run %d of %s was begun as a retry at %d under %+v",
+								num, job, entry.index, *win)
 						}
 					}
 				}
@@ -134,7 +138,8 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 				if r, ok := entry.results[i].(fsm.TargetAsked); ok && r.Granted && !granted[c.Ask.Ref] {
 					granted[c.Ask.Ref] = true
 					if win := model.findForMachine(c.Ask.Sight.Machine, millis); win != nil {
-						w.history.failf("G5", "run %d on %s was granted at %d under %+v", c.Ask.Ref.Run, c.Ask.Sight.Machine, entry.index, *win)
+						w.history.failf("G5", "run %d on %s was granted at %d under %+v",
+							c.Ask.Ref.Run, c.Ask.Sight.Machine, entry.index, *win)
 					}
 				}
 			}
@@ -144,7 +149,9 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 }
 
 // checkLaunchMaintenance checks that command i of entry, a LaunchBatch, launches nothing that is under maintenance.
-func (w *world) checkLaunchMaintenance(model *windowModel, launched map[saltpeter.LaunchID]bool, entry *committedEntry, i int) {
+func (w *world) checkLaunchMaintenance(
+	model *windowModel, launched map[saltpeter.LaunchID]bool, entry *committedEntry, i int,
+) {
 	result, ok := entry.results[i].(fsm.BatchLaunched)
 	if !ok || result.Launch == nil || launched[result.Launch.ID] {
 		return
@@ -152,13 +159,17 @@ func (w *world) checkLaunchMaintenance(model *windowModel, launched map[saltpete
 	launched[result.Launch.ID] = true
 	for _, machineName := range result.Launch.Machines {
 		if win := model.findForMachine(machineName, entry.envelopes[i].Millis); win != nil {
-			w.history.failf("G5", "%s was launched on %s at %d under %+v", result.Launch.RunID, machineName, entry.index, *win)
+			w.history.failf("G5", "%s was launched on %s at %d under %+v",
+				result.Launch.RunID, machineName, entry.index, *win)
 		}
 	}
 	// A run that waited for its first resource slot must not begin during maintenance either.
 	jobName := result.Launch.Job
-	usesResources := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool { return j.name == jobName && len(j.uses) > 0 })
-	if win := model.findForJob(jobName, false, entry.envelopes[i].Millis); usesResources && win != nil && entry.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
+	usesResources := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool {
+		return j.name == jobName && len(j.uses) > 0
+	})
+	if win := model.findForJob(jobName, false, entry.envelopes[i].Millis); usesResources && win != nil &&
+		entry.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
 		w.history.failf("G5", "%s was launched at %d under %+v", result.Launch.RunID, entry.index, *win)
 	}
 }

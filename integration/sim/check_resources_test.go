@@ -31,7 +31,8 @@ func (w *world) checkResourceLimits() {
 		// cluster-wide limit.
 		running := map[string]map[*execution]time.Time{}
 		for _, exec := range w.executions.execs { // ordered by start time
-			if i := slices.IndexFunc(w.plan.jobs, func(j testJob) bool { return j.name == exec.spec.Job }); i < 0 || !w.plan.jobs[i].usesResource(name) {
+			if i := slices.IndexFunc(w.plan.jobs, func(j testJob) bool { return j.name == exec.spec.Job }); i < 0 ||
+				!w.plan.jobs[i].usesResource(name) {
 				continue
 			}
 			machine := ""
@@ -42,7 +43,9 @@ func (w *world) checkResourceLimits() {
 				running[machine] = map[*execution]time.Time{}
 			}
 			holders := running[machine]
-			maps.DeleteFunc(holders, func(_ *execution, end time.Time) bool { return !end.IsZero() && !end.After(exec.startedAt) })
+			maps.DeleteFunc(holders, func(_ *execution, end time.Time) bool {
+				return !end.IsZero() && !end.After(exec.startedAt)
+			})
 			holders[exec] = exec.endedAt
 			for _, change := range histories[targetKey{exec.run, exec.machine}].changesSince(exec.startedAt) {
 				if change.state == saltpeter.Lost && (exec.endedAt.IsZero() || change.at.Before(exec.endedAt)) {
@@ -53,7 +56,8 @@ func (w *world) checkResourceLimits() {
 				w.history.countEvent("full")
 			}
 			if len(holders) > limit.slots {
-				w.history.failf("limit", "%s on %s is command %d at once that uses %s, of which there are %d", exec.run, exec.machine, len(holders), name, limit.slots)
+				w.history.failf("limit", "%s on %s is command %d at once that uses %s, of which there are %d",
+					exec.run, exec.machine, len(holders), name, limit.slots)
 			}
 		}
 	}
@@ -98,14 +102,16 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 			}
 			if strings.Contains(run.Text, "start_within") {
 				w.history.countEvent("given-up")
-				if early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis)); j.startWithin == 0 || (early > 2*w.plan.maxClockOffset && !w.plan.clocksJump) {
+				if early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis)); j.startWithin == 0 ||
+					(early > 2*w.plan.maxClockOffset && !w.plan.clocksJump) {
 					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)
 				}
 			}
 			view.TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
 				delays := time.Duration(splaysBeforeLaunch(j, run, target)) * j.splay
 				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
-				if j.startWithin > 0 && target.LaunchedMillis != 0 && late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump {
+				if j.startWithin > 0 && target.LaunchedMillis != 0 && late > 2*w.plan.maxClockOffset+time.Second &&
+					!w.plan.clocksJump {
 					w.history.failf("wait", "%s was launched on %s %s after start_within", run.ID, target.Machine, late)
 				}
 				if strings.Contains(target.Text, "start_within") {
@@ -145,12 +151,15 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			if starts > 0 {
 				w.history.countEvent("after-failure")
 			}
-			if starts > 1 || (starts > 0 && ((run.State == saltpeter.RunOK && !hasCorrectedResult(view, run)) || run.TriedAgain())) {
-				w.history.failf("after", "%s (%s) has started %s %d times after a failure", run.ID, run.State, j.name, starts)
+			if starts > 1 ||
+				(starts > 0 && ((run.State == saltpeter.RunOK && !hasCorrectedResult(view, run)) || run.TriedAgain())) {
+				w.history.failf("after", "%s (%s) has started %s %d times after a failure",
+					run.ID, run.State, j.name, starts)
 			}
 			// If a newer run was claimed before this run ended, the newer run determines the result for the machine.
 			noNewerRun := (nextClaimedMillis == 0 || nextClaimedMillis > run.EndedMillis) && !w.plan.clocksJump
-			if starts == 0 && !configEdited && noNewerRun && run.State == saltpeter.RunFailed && !run.TriedAgain() && run.KilledBy == "" && !hasCorrectedResult(view, run) {
+			if starts == 0 && !configEdited && noNewerRun && run.State == saltpeter.RunFailed && !run.TriedAgain() &&
+				run.KilledBy == "" && !hasCorrectedResult(view, run) {
 				w.history.failf("after", "%s has failed and has not started %s", run.ID, j.name)
 			}
 			nextClaimedMillis = run.ClaimedMillis

@@ -54,11 +54,15 @@ func (w *world) checkRetries(view *fsm.View) {
 			number = attempt.Number
 		}
 		failed := (run.State == saltpeter.RunFailed && len(confirmed) > 0) || run.State == saltpeter.RunLaunchFailed
-		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && (attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)) {
-			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v", run.ID, confirmed, attempt)
+		if failed && run.KilledBy == "" && number < status.Job.Retry.Times &&
+			(attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)) {
+			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v",
+				run.ID, confirmed, attempt)
 		}
-		if attempt != nil && attempt.RetryMillis != 0 && time.Since(time.UnixMilli(attempt.RetryMillis)) > 2*time.Minute {
-			w.history.failf("retry", "%s waits to be tried again since %s", run.ID, w.history.formatTime(time.UnixMilli(attempt.RetryMillis)))
+		if attempt != nil && attempt.RetryMillis != 0 &&
+			time.Since(time.UnixMilli(attempt.RetryMillis)) > 2*time.Minute {
+			w.history.failf("retry", "%s waits to be tried again since %s",
+				run.ID, w.history.formatTime(time.UnixMilli(attempt.RetryMillis)))
 		}
 		return true
 	})
@@ -71,7 +75,9 @@ func failedMachines(view *fsm.View, r *saltpeter.Run) (confirmed, assumed []stri
 		switch {
 		case t.Presumed || t.Replaced:
 			assumed = append(assumed, t.Machine)
-		case slices.Contains([]saltpeter.TargetState{saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable}, t.State):
+		case slices.Contains([]saltpeter.TargetState{
+			saltpeter.Failed, saltpeter.TimedOut, saltpeter.NotStarted, saltpeter.Unreachable,
+		}, t.State):
 			confirmed = append(confirmed, t.Machine)
 		}
 		return true
@@ -81,7 +87,9 @@ func failedMachines(view *fsm.View, r *saltpeter.Run) (confirmed, assumed []stri
 
 // checkRetryMachines checks that retry covers the machines on which r failed, and no others. retryLost is the job's
 // setting for retrying lost machines.
-func (w *world) checkRetryMachines(view *fsm.View, r, retry *saltpeter.Run, confirmed, assumed []string, retryLost bool) {
+func (w *world) checkRetryMachines(
+	view *fsm.View, r, retry *saltpeter.Run, confirmed, assumed []string, retryLost bool,
+) {
 	if r.State == saltpeter.RunLaunchFailed {
 		return
 	}

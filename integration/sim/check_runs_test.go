@@ -69,8 +69,10 @@ func (w *world) checkExecutions() {
 	for _, exec := range w.executions.execs {
 		key := targetKey{exec.run, exec.machine}
 		if first := seen[key]; first != nil {
-			w.history.failf("G1", "%s on %s was executed by wrapper %d at %s and by wrapper %d at %s", exec.run, exec.machine,
-				first.wrapperID, w.history.formatTime(first.startedAt), exec.wrapperID, w.history.formatTime(exec.startedAt))
+			w.history.failf("G1", "%s on %s was executed by wrapper %d at %s and by wrapper %d at %s",
+				exec.run, exec.machine,
+				first.wrapperID, w.history.formatTime(first.startedAt), exec.wrapperID,
+				w.history.formatTime(exec.startedAt))
 		}
 		seen[key] = exec
 		target := histories[key]
@@ -79,7 +81,8 @@ func (w *world) checkExecutions() {
 			continue
 		}
 		if change, ok := target.stateAt(exec.startedAt); !ok || change.state != saltpeter.Granted {
-			w.history.failf("G1", "%s on %s was executed at %s while the replicated state said %s", exec.run, exec.machine, w.history.formatTime(exec.startedAt), change.state)
+			w.history.failf("G1", "%s on %s was executed at %s while the replicated state said %s",
+				exec.run, exec.machine, w.history.formatTime(exec.startedAt), change.state)
 		}
 	}
 }
@@ -129,7 +132,8 @@ func (w *world) checkLocks() {
 			continue
 		}
 		key := targetKey{exec.spec.Job, exec.machine}
-		if previous := last[key]; previous != nil && (previous.endedAt.IsZero() || exec.startedAt.Before(previous.endedAt)) {
+		if previous := last[key]; previous != nil &&
+			(previous.endedAt.IsZero() || exec.startedAt.Before(previous.endedAt)) {
 			w.history.failf("overlap", "%s and %s ran together on %s", previous.run, exec.run, exec.machine)
 		}
 		last[key] = exec
@@ -143,7 +147,8 @@ func (w *world) checkResults() {
 		exec := executions[targetKey{target.run, target.machine}]
 		recorded := &target.latest
 		fail := func(reason string) {
-			w.history.failf("G4", "%s on %s is %s, code %d, assumed %v: %s", target.run, target.machine, recorded.State, recorded.Code, recorded.Presumed, reason)
+			w.history.failf("G4", "%s on %s is %s, code %d, assumed %v: %s",
+				target.run, target.machine, recorded.State, recorded.Code, recorded.Presumed, reason)
 		}
 		switch {
 		case endedByReboot(recorded):
@@ -152,7 +157,8 @@ func (w *world) checkResults() {
 			}
 			w.history.countEvent("restarted")
 		case exec == nil:
-			if slices.Contains([]saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, recorded.State) {
+			if slices.Contains([]saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut},
+				recorded.State) {
 				fail("it was never executed")
 			}
 		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.LeftOut():
@@ -163,7 +169,8 @@ func (w *world) checkResults() {
 			}
 		case exec.endedBy == "itself" && len(exec.signals) == 0:
 			w.checkUnsignaledExit(exec, recorded, fail)
-		case recorded.State == saltpeter.OK && exec.code != 0, recorded.State == saltpeter.Failed && recorded.Code != exec.code:
+		case recorded.State == saltpeter.OK && exec.code != 0, recorded.State == saltpeter.Failed &&
+			recorded.Code != exec.code:
 			fail("that is not how it ended")
 		}
 		if recorded.Presumed != (recorded.State == saltpeter.Lost) {
@@ -195,7 +202,8 @@ func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target,
 	switch {
 	case recorded.State == saltpeter.OK && exec.code == 0:
 	case recorded.State == saltpeter.Failed && exec.code != 0 && recorded.Code == exec.code:
-	case recorded.State == saltpeter.TimedOut && exec.spec.Timeout > 0 && exec.endedAt.Sub(exec.startedAt) >= exec.spec.Timeout:
+	case recorded.State == saltpeter.TimedOut && exec.spec.Timeout > 0 &&
+		exec.endedAt.Sub(exec.startedAt) >= exec.spec.Timeout:
 		// The command exited at the same time as its timeout expired.
 	default:
 		fail("it ended by itself, with another code")
@@ -206,17 +214,19 @@ func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target,
 func (w *world) checkOutput(n *node) {
 	executions := w.executionsByTarget()
 	store := n.proc.Load().state.Output()
-	if !w.waitFor(2*time.Minute, "node "+n.name+" to have all segments", func() bool { return len(store.Missing()) == 0 }) {
+	if !w.waitFor(2*time.Minute, "node "+n.name+" to have all segments",
+		func() bool { return len(store.Missing()) == 0 }) {
 		return
 	}
 	for _, target := range w.commits.targetHistories() {
 		exec := executions[targetKey{target.run, target.machine}]
 		var frames []outlog.Frame
-		err := store.Frames(outlog.Key{Run: target.ref.Run, Target: target.ref.Target}, 0, func(frame outlog.Frame) bool {
-			frame.Data = bytes.Clone(frame.Data)
-			frames = append(frames, frame)
-			return true
-		})
+		err := store.Frames(outlog.Key{Run: target.ref.Run, Target: target.ref.Target}, 0,
+			func(frame outlog.Frame) bool {
+				frame.Data = bytes.Clone(frame.Data)
+				frames = append(frames, frame)
+				return true
+			})
 		switch {
 		case errors.Is(err, outlog.ErrNoOutput) && target.latest.Stored == 0 && target.latest.LeftOut == 0:
 		case err != nil:
@@ -249,17 +259,21 @@ func (w *world) compareOutput(target *targetHistory, exec *execution, frames []o
 			continue
 		}
 		if pos+len(frame.Data) > len(exec.output) || !bytes.Equal(frame.Data, exec.output[pos:pos+len(frame.Data)]) {
-			w.history.failf("G3", "%s on %s: frame %d is not what was written at byte %d", target.run, target.machine, frame.Seq, pos)
+			w.history.failf("G3", "%s on %s: frame %d is not what was written at byte %d",
+				target.run, target.machine, frame.Seq, pos)
 			return
 		}
 		pos += len(frame.Data)
 		stored += len(frame.Data)
 	}
 	if uint64(stored) != target.latest.Stored || uint64(truncated) != target.latest.LeftOut {
-		w.history.failf("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d", target.run, target.machine, stored, truncated, target.latest.Stored, target.latest.LeftOut)
+		w.history.failf("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d",
+			target.run, target.machine, stored, truncated, target.latest.Stored, target.latest.LeftOut)
 	}
-	if target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest) && pos != len(exec.output) {
-		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d", target.run, target.machine, pos, len(exec.output))
+	if target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest) &&
+		pos != len(exec.output) {
+		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d",
+			target.run, target.machine, pos, len(exec.output))
 	}
 }
 
@@ -276,7 +290,8 @@ func (w *world) checkSignals(log []*committedEntry, view *fsm.View) {
 		}
 	}
 	view.Runs(0, func(r *saltpeter.Run) bool {
-		if killedAt := time.UnixMilli(r.KilledMillis).Add(-w.plan.maxClockOffset); strings.HasPrefix(r.KilledBy, killedByNextStartPrefix) {
+		if killedAt := time.UnixMilli(r.KilledMillis).Add(-w.plan.maxClockOffset); strings.HasPrefix(r.KilledBy,
+			killedByNextStartPrefix) {
 			if w.plan.clocksJump {
 				killedAt = w.history.startedAt
 			}
@@ -295,7 +310,8 @@ func (w *world) checkSignals(log []*committedEntry, view *fsm.View) {
 			killed := target != nil && !kills[target.ref.Run].IsZero() && !kills[target.ref.Run].After(received.at)
 			replaced := target != nil && !target.replacedAt.IsZero() && !target.replacedAt.After(received.at)
 			if !timedOut && !killed && !replaced {
-				w.history.failf("G8", "%s on %s got %s at %s without a timeout or a kill", exec.run, exec.machine, received.sig, w.history.formatTime(received.at))
+				w.history.failf("G8", "%s on %s got %s at %s without a timeout or a kill",
+					exec.run, exec.machine, received.sig, w.history.formatTime(received.at))
 			}
 		}
 		if exec.endedBy == "" {

@@ -70,7 +70,10 @@ func (w *world) checkSilence(log []*committedEntry) {
 }
 
 // checkSilenceDuration checks that the target had been silent for long enough when entry moved it to newState.
-func (w *world) checkSilenceDuration(entry *committedEntry, ref saltpeter.TargetRef, newState saltpeter.TargetState, termStart time.Time, lastUpdate map[saltpeter.TargetRef]time.Time) {
+func (w *world) checkSilenceDuration(
+	entry *committedEntry, ref saltpeter.TargetRef, newState saltpeter.TargetState, termStart time.Time,
+	lastUpdate map[saltpeter.TargetRef]time.Time,
+) {
 	minSilence := w.plan.silenceTimeout
 	if newState == saltpeter.Unreachable {
 		minSilence = min(minSilence, defaultSilenceToPing+defaultPingTimeout)
@@ -80,9 +83,11 @@ func (w *world) checkSilenceDuration(entry *committedEntry, ref saltpeter.Target
 		minSilence = saltpeter.GrantLimit(minSilence)
 	}
 	if elapsed := entry.appliedAt.Sub(termStart); elapsed < minSilence {
-		w.history.failf("G4", "run %d.%d became %s at %d, %s after the leadership began", ref.Run, ref.Target, newState, entry.index, elapsed)
+		w.history.failf("G4", "run %d.%d became %s at %d, %s after the leadership began",
+			ref.Run, ref.Target, newState, entry.index, elapsed)
 	}
 	if last := lastUpdate[ref]; !last.IsZero() && entry.appliedAt.Sub(last) < minSilence-maxCommitDelay {
-		w.history.failf("G4", "run %d.%d became %s at %d, %s after its last update", ref.Run, ref.Target, newState, entry.index, entry.appliedAt.Sub(last))
+		w.history.failf("G4", "run %d.%d became %s at %d, %s after its last update",
+			ref.Run, ref.Target, newState, entry.index, entry.appliedAt.Sub(last))
 	}
 }

@@ -36,7 +36,9 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 			w.history.countEvent("stopped")
 		}
 		if failed > def.StopAfter.Machines || (skipped > 0 && failed+maybeFailed < def.StopAfter.Machines) {
-			w.history.failf("stop", "%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfter.Machines)
+			w.history.failf("stop",
+				"%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; "+
+					"it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfter.Machines)
 		}
 		return true
 	})

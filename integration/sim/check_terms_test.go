@@ -39,7 +39,8 @@ func (w *world) checkTerms(log []*committedEntry) {
 	lastTerm := uint64(0)
 	for _, entry := range log {
 		if entry.term < lastTerm {
-			w.history.failf("G7", "entry %d is of term %d and follows one of term %d", entry.index, entry.term, lastTerm)
+			w.history.failf("G7", "entry %d is of term %d and follows one of term %d",
+				entry.index, entry.term, lastTerm)
 		}
 		lastTerm = entry.term
 		if termStart[entry.term].IsZero() {
@@ -48,7 +49,8 @@ func (w *world) checkTerms(log []*committedEntry) {
 		termByIndex[entry.index] = entry.term
 		for i, env := range entry.envelopes {
 			if _, rejected := entry.results[i].(*fsm.Refusal); env.Term != 0 && env.Term != entry.term && !rejected {
-				w.history.failf("G7", "%T of term %d was applied in term %d at %d: %+v", entry.cmds[i], env.Term, entry.term, entry.index, entry.results[i])
+				w.history.failf("G7", "%T of term %d was applied in term %d at %d: %+v",
+					entry.cmds[i], env.Term, entry.term, entry.index, entry.results[i])
 			}
 		}
 	}
@@ -72,7 +74,8 @@ func (w *world) checkProposers(termStart map[uint64]time.Time, termByIndex map[u
 		proposerByTerm[term] = p.node
 		for _, later := range terms {
 			if later > term && p.startedAt.After(termStart[later]) {
-				w.history.failf("G7", "%s proposed entry %d of term %d at %s, after term %d had begun at %s", p.node, p.index, term, w.history.formatTime(p.startedAt), later,
+				w.history.failf("G7", "%s proposed entry %d of term %d at %s, after term %d had begun at %s",
+					p.node, p.index, term, w.history.formatTime(p.startedAt), later,
 					w.history.formatTime(termStart[later]))
 				break
 			}
@@ -153,7 +156,9 @@ func (f *faultPeriods) addAroundNow(d time.Duration) {
 func (f *faultPeriods) overlaps(from, to time.Time) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return slices.ContainsFunc(f.list, func(s *period) bool { return s.from.Before(to) && (s.to.IsZero() || s.to.After(from)) })
+	return slices.ContainsFunc(f.list, func(s *period) bool {
+		return s.from.Before(to) && (s.to.IsZero() || s.to.After(from))
+	})
 }
 
 // checkClocks checks nodes whose clock is more than 5 seconds away from two other clocks that agree. Such a node must
@@ -193,7 +198,8 @@ func (w *world) checkClocks(log []*committedEntry) {
 		}
 		w.history.countEvent("claim-far-off")
 		if lastClockChange.Before(from) && !w.faultPeriods.overlaps(from, entry.appliedAt) {
-			w.history.failf("clock", "%s claims at %d in term %d, its clock is %s off since %s", leader, entry.index, entry.term, offsets[leader]-others[0], w.history.formatTime(lastClockChange))
+			w.history.failf("clock", "%s claims at %d in term %d, its clock is %s off since %s",
+				leader, entry.index, entry.term, offsets[leader]-others[0], w.history.formatTime(lastClockChange))
 		}
 	}
 }
@@ -201,7 +207,9 @@ func (w *world) checkClocks(log []*committedEntry) {
 // hasClaimedRun reports whether result is the result of a claim that turned at least one tick into a run.
 func hasClaimedRun(result any) bool {
 	res, _ := result.(fsm.Claimed)
-	return slices.ContainsFunc(res.Results, func(r saltpeter.ClaimResult) bool { return r.Outcome == saltpeter.ClaimRun })
+	return slices.ContainsFunc(res.Results, func(r saltpeter.ClaimResult) bool {
+		return r.Outcome == saltpeter.ClaimRun
+	})
 }
 
 // proposersByIndex returns the name of the node that proposed each entry, keyed by log index.

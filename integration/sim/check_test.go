@@ -77,14 +77,17 @@ func (w *world) checkFinalState(view *fsm.View) {
 			w.history.failf("G4", "%s on %s is not in the replicated state", target.run, target.machine)
 			continue
 		}
-		if final.State != target.latest.State || final.Code != target.latest.Code || final.NextSeq != target.latest.NextSeq || final.Stored != target.latest.Stored {
-			w.history.failf("G4", "%s on %s is %+v at the end, and was %+v", target.run, target.machine, final, target.latest)
+		if final.State != target.latest.State || final.Code != target.latest.Code ||
+			final.NextSeq != target.latest.NextSeq || final.Stored != target.latest.Stored {
+			w.history.failf("G4", "%s on %s is %+v at the end, and was %+v",
+				target.run, target.machine, final, target.latest)
 		}
 		if final.State.Final() && final.State != saltpeter.Failed && final.Code != exitCodes[final.State] {
 			w.history.failf("G4", "%s on %s is %s with code %d", target.run, target.machine, final.State, final.Code)
 		}
 		if got := w.commits.ackedSeq(target.ref); got > final.NextSeq {
-			w.history.failf("G3", "%s on %s: %d was acked, the replicated state has %d", target.run, target.machine, got, final.NextSeq)
+			w.history.failf("G3", "%s on %s: %d was acked, the replicated state has %d",
+				target.run, target.machine, got, final.NextSeq)
 		}
 	}
 }
@@ -116,8 +119,10 @@ func (w *world) checkAckedWrites(log []*committedEntry, view *fsm.View) {
 		for i, cmd := range entry.cmds {
 			start, ok := cmd.(*fsm.StartRun)
 			started, succeeded := entry.results[i].(fsm.RunStarted)
-			if ok && succeeded && o.runIDByKey[start.Request.Key] != "" && o.runIDByKey[start.Request.Key] != started.RunID {
-				w.history.failf("G6", "%s made run %s, and %s was acknowledged", start.Request.Key, started.RunID, o.runIDByKey[start.Request.Key])
+			if ok && succeeded && o.runIDByKey[start.Request.Key] != "" &&
+				o.runIDByKey[start.Request.Key] != started.RunID {
+				w.history.failf("G6", "%s made run %s, and %s was acknowledged",
+					start.Request.Key, started.RunID, o.runIDByKey[start.Request.Key])
 			}
 		}
 	}
@@ -146,7 +151,8 @@ func (w *world) checkReplicas() {
 		first := dumpState(views[0])
 		for i, view := range views {
 			if text := dumpState(view); text != first {
-				w.history.failf("apply", "the state of %s differs from that of %s:\n%s", w.nodes[i].name, w.nodes[0].name, firstDifference(first, text))
+				w.history.failf("apply", "the state of %s differs from that of %s:\n%s",
+					w.nodes[i].name, w.nodes[0].name, firstDifference(first, text))
 			}
 		}
 		return
@@ -157,9 +163,11 @@ func (w *world) checkReplicas() {
 // dumpState formats a view as text, so that the states of two nodes can be compared.
 func dumpState(view *fsm.View) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "epoch %d revision %d next event %d windows %+v\n", view.Epoch(), view.Revision().Number, view.FeedNext(), view.Windows())
+	fmt.Fprintf(&b, "epoch %d revision %d next event %d windows %+v\n",
+		view.Epoch(), view.Revision().Number, view.FeedNext(), view.Windows())
 	view.Jobs("", func(j saltpeter.JobStatus) bool {
-		fmt.Fprintf(&b, "job %s %s mark %d active %d skipped %d %+v\n", j.Job.Name, j.Digest, j.Mark, j.Active, j.Skipped, view.Skips(j.Job.Name))
+		fmt.Fprintf(&b, "job %s %s mark %d active %d skipped %d %+v\n",
+			j.Job.Name, j.Digest, j.Mark, j.Active, j.Skipped, view.Skips(j.Job.Name))
 		return true
 	})
 	view.Runs(0, func(r *saltpeter.Run) bool {

@@ -81,7 +81,8 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 				}
 				if !seen[c.ID] {
 					seen[c.ID] = true
-					out = append(out, w.applyRevision(current, defs, c, entry.envelopes[i].Millis/1000, entry.appliedAt, lastDecided)...)
+					out = append(out, w.applyRevision(current, defs, c, entry.envelopes[i].Millis/1000, entry.appliedAt,
+						lastDecided)...)
 				}
 			}
 		}
@@ -94,7 +95,8 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 
 // applyRevision updates the current schedule periods for a new configuration revision, and returns the periods that the
 // revision ended.
-func (w *world) applyRevision(current map[string]*schedulePeriod, defs map[saltpeter.Digest]*saltpeter.Job, revision *fsm.ApplyConfig, revisionTick int64, committedAt time.Time,
+func (w *world) applyRevision(current map[string]*schedulePeriod, defs map[saltpeter.Digest]*saltpeter.Job,
+	revision *fsm.ApplyConfig, revisionTick int64, committedAt time.Time,
 	lastDecided map[string]int64) (ended []*schedulePeriod) {
 	active := map[string]bool{}
 	for _, jobDigest := range revision.Jobs {
@@ -115,7 +117,14 @@ func (w *world) applyRevision(current map[string]*schedulePeriod, defs map[saltp
 		if !ok {
 			w.history.failf("G2", "the test can't read schedule %q", def.Schedule.Sec)
 		}
-		current[jobDigest.Name] = &schedulePeriod{job: jobDigest.Name, seconds: seconds, grace: def.MisfireGrace, startTick: revisionTick, optionalUntil: optionalUntil, schedule: def.Schedule}
+		current[jobDigest.Name] = &schedulePeriod{
+			job:           jobDigest.Name,
+			seconds:       seconds,
+			grace:         def.MisfireGrace,
+			startTick:     revisionTick,
+			optionalUntil: optionalUntil,
+			schedule:      def.Schedule,
+		}
 	}
 	for name, period := range current {
 		if !active[name] {
@@ -158,7 +167,9 @@ func (w *world) collectClaims(log []*committedEntry) map[string]map[int64]tickCl
 	return out
 }
 
-func (w *world) checkAndAddClaim(claims map[string]map[int64]tickClaim, entry *committedEntry, millis int64, claim *saltpeter.Claim, run uint64) {
+func (w *world) checkAndAddClaim(
+	claims map[string]map[int64]tickClaim, entry *committedEntry, millis int64, claim *saltpeter.Claim, run uint64,
+) {
 	if claims[claim.Job] == nil {
 		claims[claim.Job] = map[int64]tickClaim{}
 	}
@@ -198,9 +209,12 @@ func (w *world) checkTicks(log []*committedEntry, view *fsm.View) {
 				continue
 			}
 			_, ran := claims[period.job][tick]
-			skipped := slices.ContainsFunc(skips, func(s saltpeter.Skip) bool { return s.First <= tick && tick <= s.Last })
+			skipped := slices.ContainsFunc(skips, func(s saltpeter.Skip) bool {
+				return s.First <= tick && tick <= s.Last
+			})
 			if !ran && !skipped && !w.isJobForgotten(view, period.job) {
-				w.history.failf("G2", "tick %d (%s) of %s has no run and no skip", tick, w.history.formatTime(time.Unix(tick, 0)), period.job)
+				w.history.failf("G2", "tick %d (%s) of %s has no run and no skip",
+					tick, w.history.formatTime(time.Unix(tick, 0)), period.job)
 			}
 			if ran && skipped && !w.plan.clocksJump {
 				w.history.failf("G2", "tick %d of %s has a run and is recorded as skipped", tick, period.job)
@@ -257,11 +271,14 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 					continue
 				}
 				if win := windows.findCoveringTicks(claim.Job, claim.Tick, max(claim.Tick, claim.Last)); win != nil {
-					w.history.failf("G2", "ticks %d to %d of %s are recorded as missed, and lay in %+v", claim.Tick, max(claim.Tick, claim.Last), claim.Job, *win)
+					w.history.failf("G2", "ticks %d to %d of %s are recorded as missed, and lay in %+v",
+						claim.Tick, max(claim.Tick, claim.Last), claim.Job, *win)
 				}
-				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond - time.Duration(max(claim.Tick, claim.Last))*time.Second
+				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond - time.Duration(
+					max(claim.Tick, claim.Last))*time.Second
 				if j := defs[claim.Digest]; j != nil && age < max(j.MisfireGrace, 2*time.Second) {
-					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s", max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)
+					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s",
+						max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)
 				}
 			}
 		}

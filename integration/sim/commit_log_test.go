@@ -98,14 +98,17 @@ func (c *commitLog) recordApply(proc *nodeProcess, log *raft.Log, response any) 
 	if first.term != log.Term || !bytes.Equal(first.data, log.Data) {
 		c.w.history.failf("log", "node %s has another entry at %d", proc.node.name, log.Index)
 	} else if !reflect.DeepEqual(first.results, results) {
-		c.w.history.failf("apply", "node %s made something else of entry %d: %+v, not %+v", proc.node.name, log.Index, results, first.results)
+		c.w.history.failf("apply", "node %s made something else of entry %d: %+v, not %+v",
+			proc.node.name, log.Index, results, first.results)
 	}
 }
 
 // recordNewEntry records an entry that no node has applied before, and updates the histories of the targets that it may
 // have changed. The caller must hold c.mu.
 func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []any) {
-	commit := &committedEntry{index: log.Index, term: log.Term, appliedAt: time.Now(), data: bytes.Clone(log.Data), results: results}
+	commit := &committedEntry{
+		index: log.Index, term: log.Term, appliedAt: time.Now(), data: bytes.Clone(log.Data), results: results,
+	}
 	cmds, err := entry.Split(commit.data)
 	for _, cmd := range cmds {
 		env, body, decodeErr := fsm.Decode(cmd)
@@ -162,12 +165,14 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 			switch forAllMachines := len(r.Machines) == 0; {
 			case forAllMachines && slices.Contains(newRuns, r.Num):
 				newFullRun = r.ID
-			case forAllMachines && (r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched])):
+			case forAllMachines &&
+				(r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched])):
 				blockingRun = r.ID
 			}
 			view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 				if other := runByMachine[t.Machine]; other != "" && !t.State.Final() {
-					c.w.history.failf("overlap", "at %d %s and %s are active together on %s", commit.index, r.ID, other, t.Machine)
+					c.w.history.failf("overlap", "at %d %s and %s are active together on %s",
+						commit.index, r.ID, other, t.Machine)
 				}
 				if !t.State.Final() {
 					runByMachine[t.Machine] = r.ID
@@ -222,17 +227,21 @@ func (c *commitLog) logCommands(proc *nodeProcess, commit *committedEntry) {
 		switch body := cmd.(type) {
 		case *fsm.Retain, *fsm.SetNode, *fsm.PutDefinitions, *fsm.Report, *fsm.InitCluster:
 		case *fsm.StartTarget:
-			c.w.history.logf("#%d term %d (%s) %T run %d.%d on %s → %+v", commit.index, commit.term, proc.node.name, cmd, body.Ask.Ref.Run, body.Ask.Ref.Target, body.Ask.Sight.Machine, commit.results[i])
+			c.w.history.logf("#%d term %d (%s) %T run %d.%d on %s → %+v", commit.index, commit.term, proc.node.name,
+				cmd, body.Ask.Ref.Run, body.Ask.Ref.Target, body.Ask.Sight.Machine, commit.results[i])
 		case *fsm.LaunchBatch:
 			launch := saltpeter.LaunchID(0)
 			if r, ok := commit.results[i].(fsm.BatchLaunched); ok && r.Launch != nil {
 				launch = r.Launch.ID
 			}
-			c.w.history.logf("#%d term %d (%s) %T %+v → %s", commit.index, commit.term, proc.node.name, cmd, cmd, launch)
+			c.w.history.logf("#%d term %d (%s) %T %+v → %s",
+				commit.index, commit.term, proc.node.name, cmd, cmd, launch)
 		case *fsm.ApplyConfig:
-			c.w.history.logf("#%d term %d (%s) %T of %s → %+v", commit.index, commit.term, proc.node.name, cmd, commit.envelopes[i].Actor, commit.results[i])
+			c.w.history.logf("#%d term %d (%s) %T of %s → %+v",
+				commit.index, commit.term, proc.node.name, cmd, commit.envelopes[i].Actor, commit.results[i])
 		default:
-			c.w.history.logf("#%d term %d (%s) %T %+v → %+v", commit.index, commit.term, proc.node.name, cmd, cmd, commit.results[i])
+			c.w.history.logf("#%d term %d (%s) %T %+v → %+v",
+				commit.index, commit.term, proc.node.name, cmd, cmd, commit.results[i])
 		}
 	}
 }
@@ -278,7 +287,13 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 	view.TargetsOf(num, 0, func(t saltpeter.Target) bool {
 		hist := c.targets[t.Ref]
 		if hist == nil {
-			hist = &targetHistory{ref: t.Ref, run: run.ID, machine: t.Machine, job: run.Job, latest: saltpeter.Target{State: saltpeter.Waiting}}
+			hist = &targetHistory{
+				ref:     t.Ref,
+				run:     run.ID,
+				machine: t.Machine,
+				job:     run.Job,
+				latest:  saltpeter.Target{State: saltpeter.Waiting},
+			}
 			hist.claimedAt = time.UnixMilli(run.ClaimedMillis)
 			c.targets[t.Ref] = hist
 			hist.changes = []stateChange{{commit.appliedAt, commit.index, t.State, t.Presumed}}
@@ -287,10 +302,13 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 				c.checkTransition(commit, hist, &t)
 			}
 			hist.changes = append(hist.changes, stateChange{commit.appliedAt, commit.index, t.State, t.Presumed})
-			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q", commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
+			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q",
+				commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
 		}
-		if (hist.latest.Done && !t.Done) || (hist.latest.State.Final() && !hist.latest.Presumed && (t.Code != hist.latest.Code || t.State != hist.latest.State)) {
-			c.w.history.failf("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v", hist.run, hist.machine, commit.index, t, hist.latest)
+		if (hist.latest.Done && !t.Done) || (hist.latest.State.Final() && !hist.latest.Presumed &&
+			(t.Code != hist.latest.Code || t.State != hist.latest.State)) {
+			c.w.history.failf("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v",
+				hist.run, hist.machine, commit.index, t, hist.latest)
 		}
 		if t.NextSeq < hist.latest.NextSeq || t.Stored < hist.latest.Stored {
 			c.w.history.failf("G3", "%s on %s: output went back at %d", hist.run, hist.machine, commit.index)
@@ -306,8 +324,10 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 // allowedTransitions lists the changes of target state that the design allows. It deliberately duplicates the product's
 // rules.
 var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
-	saltpeter.Waiting:  {saltpeter.Launched, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.InMaintenance},
-	saltpeter.Launched: {saltpeter.Granted, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable, saltpeter.InMaintenance},
+	saltpeter.Waiting: {saltpeter.Launched, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable,
+		saltpeter.InMaintenance},
+	saltpeter.Launched: {saltpeter.Granted, saltpeter.Killed, saltpeter.NotStarted, saltpeter.Unreachable,
+		saltpeter.InMaintenance},
 	saltpeter.Granted: {saltpeter.Started, saltpeter.Lost, saltpeter.NotStarted, saltpeter.Killed,
 		saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}, // one entry may report both the start and the result
 	saltpeter.Started: {saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut, saltpeter.Killed, saltpeter.Lost},
@@ -316,10 +336,12 @@ var allowedTransitions = map[saltpeter.TargetState][]saltpeter.TargetState{
 
 func (c *commitLog) checkTransition(commit *committedEntry, target *targetHistory, next *saltpeter.Target) {
 	if !slices.Contains(allowedTransitions[target.latest.State], next.State) {
-		c.w.history.failf("G4", "%s on %s: %s became %s at %d", target.run, target.machine, target.latest.State, next.State, commit.index)
+		c.w.history.failf("G4", "%s on %s: %s became %s at %d",
+			target.run, target.machine, target.latest.State, next.State, commit.index)
 	}
 	if target.latest.State == saltpeter.Lost && (!target.latest.Presumed || next.Presumed || !next.Replaced) {
-		c.w.history.failf("G4", "%s on %s: lost became %s without being marked, at %d", target.run, target.machine, next.State, commit.index)
+		c.w.history.failf("G4", "%s on %s: lost became %s without being marked, at %d",
+			target.run, target.machine, next.State, commit.index)
 	}
 }
 

@@ -25,14 +25,20 @@ import (
 // its file.
 var runtimePatches = map[string][][2]string{
 	"rand.go": {
-		{"	mp := getg().m\n	c := &mp.chacha8\n	for {\n", "	for {\n		if true {\n			return uint64(seededRand())<<32 | uint64(seededRand())\n		}\n		mp := getg().m\n		c := &mp.chacha8\n"},
-		{"	globalRand.state.Init(*seed)\n", "	for i := range seed {\n		seed[i] = 7\n	}\n	globalRand.state.Init(*seed)\n"},
+		{"	mp := getg().m\n	c := &mp.chacha8\n	for {\n",
+			"	for {\n		if true {\n			return uint64(seededRand())<<32 | uint64(seededRand())\n" +
+				"		}\n		mp := getg().m\n		c := &mp.chacha8\n"},
+		{"	globalRand.state.Init(*seed)\n",
+			"	for i := range seed {\n		seed[i] = 7\n	}\n	globalRand.state.Init(*seed)\n"},
 		{"// rand32 is uint32(rand())", seededRandSource + "// rand32 is uint32(rand())"},
 	},
-	"select.go":   {{"j := cheaprandn(uint32(norder + 1))", "j := uint32(uint64(seededRand()) * uint64(norder+1) >> 32)"}},
-	"time.go":     {{"t.rand = cheaprand()", "t.rand = seededRand()"}},
-	"synctest.go": {{"func synctestRun(f func()) {\n", "func synctestRun(f func()) {\n	seededState = 7\n	getg().m.p.ptr().schedtick = 0\n"}},
-	"proc.go":     {{"func retake(now int64) uint32 {\n", "func retake(now int64) uint32 {\n	if now > 0 {\n		return 0\n	}\n"}},
+	"select.go": {{"j := cheaprandn(uint32(norder + 1))",
+		"j := uint32(uint64(seededRand()) * uint64(norder+1) >> 32)"}},
+	"time.go": {{"t.rand = cheaprand()", "t.rand = seededRand()"}},
+	"synctest.go": {{"func synctestRun(f func()) {\n",
+		"func synctestRun(f func()) {\n	seededState = 7\n	getg().m.p.ptr().schedtick = 0\n"}},
+	"proc.go": {{"func retake(now int64) uint32 {\n",
+		"func retake(now int64) uint32 {\n	if now > 0 {\n		return 0\n	}\n"}},
 }
 
 const seededRandSource = `var seededState uint64
@@ -96,7 +102,8 @@ func describeDifference(a, b []byte) string {
 	linesA, linesB := strings.Split(string(a), "\n"), strings.Split(string(b), "\n")
 	for i := range min(len(linesA), len(linesB)) {
 		if linesA[i] != linesB[i] {
-			return "line " + strconv.Itoa(i+1) + " of " + strconv.Itoa(len(linesA)) + " differs:\n" + linesA[i] + "\n" + linesB[i]
+			return "line " + strconv.Itoa(i+1) + " of " + strconv.Itoa(len(linesA)) + " differs:\n" + linesA[i] +
+				"\n" + linesB[i]
 		}
 	}
 	return "one is longer"
@@ -137,7 +144,8 @@ func buildDeterministicBinary(t *testing.T) (binary string) {
 		t.Fatal(err)
 	}
 	binary = filepath.Join(dir, "sim.test")
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", filepath.Join(dir, "overlay.json"), "-c", "-o", binary, ".")
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-overlay", filepath.Join(dir, "overlay.json"), "-c", "-o",
+		binary, ".")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build with another runtime: %v\n%s", err, out)
 	}

@@ -21,7 +21,8 @@ func (w *world) injectEvent(ev event) {
 	case "isolate-node":
 		w.isolateNode(ev, n)
 	case "cut-one-way":
-		w.injectTimedFault(ev, n.name+" to "+other.name, func() { w.net.Cut(n.name, other.name) }, func() { w.net.Heal(n.name, other.name) })
+		w.injectTimedFault(ev, n.name+" to "+other.name, func() { w.net.Cut(n.name, other.name) },
+			func() { w.net.Heal(n.name, other.name) })
 	case "pause-leader":
 		w.pauseNode(ev, leader)
 	case "pause-node", "pause-long":
@@ -73,7 +74,8 @@ func (w *world) injectMachineOrOperatorEvent(ev event, m *machine) {
 			p.kill()
 		}
 	case "machine-pause", "machine-pause-long":
-		w.injectTimedFault(ev, m.name, func() { m.gate.close(); w.net.Pause(m.name) }, func() { w.net.Resume(m.name); m.gate.open() })
+		w.injectTimedFault(ev, m.name, func() { m.gate.close(); w.net.Pause(m.name) },
+			func() { w.net.Resume(m.name); m.gate.open() })
 	case "machine-cut":
 		w.injectTimedFault(ev, m.name, func() { w.forEachNodePath(m, w.net.CutBoth) }, func() {
 			w.forEachNodePath(m, func(a, b string) { w.net.Heal(a, b); w.net.Heal(b, a) })
@@ -191,7 +193,8 @@ func (w *world) jumpClock(ev event, n *node) {
 	if ev.choice2/60_000%2 == 0 {
 		delta = -delta
 	}
-	w.injectTimedFault(ev, n.name+" by "+delta.String(), func() { w.clocks.shift(n, delta) }, func() { w.clocks.shift(n, -delta) })
+	w.injectTimedFault(ev, n.name+" by "+delta.String(), func() { w.clocks.shift(n, delta) },
+		func() { w.clocks.shift(n, -delta) })
 }
 
 // markOrphans marks the commands of wrapper p as orphaned. It is called just before p is killed.

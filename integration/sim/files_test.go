@@ -138,7 +138,9 @@ func (f *configFiles) applyEdit(choice uint64) string {
 		f.maintenanceMachine = ""
 		return "no maintenance"
 	case 5:
-		hasDependents := slices.ContainsFunc(f.jobs, func(other testJob) bool { return other.after == j.name || other.afterFailure == j.name })
+		hasDependents := slices.ContainsFunc(f.jobs, func(other testJob) bool {
+			return other.after == j.name || other.afterFailure == j.name
+		})
 		if len(f.jobs) > 1 && !hasDependents {
 			name := j.name
 			f.jobs = append(f.jobs[:i:i], f.jobs[i+1:]...)

@@ -135,13 +135,16 @@ const standbyInstallPath = "sim"
 
 // startWrapper starts a wrapper for a launch, as Salt would.
 func (m *machine) startWrapper(id saltpeter.LaunchID, window time.Duration) {
-	m.startSession(&wrapper.Options{Launch: id.String(), Window: window, Token: m.w.keyring.StartToken(1, clusterID, id.String())}, nil)
+	m.startSession(&wrapper.Options{
+		Launch: id.String(), Window: window, Token: m.w.keyring.StartToken(1, clusterID, id.String()),
+	}, nil)
 }
 
 // startStandbyWrapper starts a standby wrapper and returns its process, or nil if it could not be started. If ready is
 // not nil, it is closed once the wrapper is waiting for launches.
 func (m *machine) startStandbyWrapper(spread time.Duration, ready chan struct{}) *wrapperProcess {
-	return m.startSession(&wrapper.Options{Waits: true, Place: standbyInstallPath, Spread: spread, Window: time.Minute}, &fakeHandover{m: m, ready: ready})
+	return m.startSession(&wrapper.Options{Waits: true, Place: standbyInstallPath, Spread: spread, Window: time.Minute},
+		&fakeHandover{m: m, ready: ready})
 }
 
 // stopStandbyWrappers asks the machine's standby wrappers to exit. Otherwise they would keep running for minutes.

@@ -75,7 +75,13 @@ type leadershipTransferrer interface {
 }
 
 func newNode(w *world, name string) *node {
-	n := &node{w: w, name: name, lifecycleLock: make(chan struct{}, 1), raftStorage: cluster.NewMemory(), disk: outlog.NewLossy(w.seed + uint64(name[0]))}
+	n := &node{
+		w:             w,
+		name:          name,
+		lifecycleLock: make(chan struct{}, 1),
+		raftStorage:   cluster.NewMemory(),
+		disk:          outlog.NewLossy(w.seed + uint64(name[0])),
+	}
 	n.configDir = filepath.Join(w.dir, name, "config")
 	n.dataDir = filepath.Join(w.dir, name, "data")
 	for _, dir := range []string{n.configDir, n.dataDir} {
@@ -135,8 +141,10 @@ func (n *node) start() {
 func (n *node) checkExit(err error) {
 	now := time.Now()
 	// A leader with a skewed clock transfers leadership on its own, and a fault may interrupt the transfer.
-	transferInterrupted := strings.Contains(err.Error(), "transfer leadership to ") && n.w.faultPeriods.overlaps(now, now)
-	excused := now.Sub(time.Unix(0, n.lastDisrupted.Load())) < 30*time.Second || n.w.hadNetworkLoss.Load() || transferInterrupted
+	transferInterrupted := strings.Contains(err.Error(), "transfer leadership to ") &&
+		n.w.faultPeriods.overlaps(now, now)
+	excused := now.Sub(time.Unix(0, n.lastDisrupted.Load())) < 30*time.Second || n.w.hadNetworkLoss.Load() ||
+		transferInterrupted
 	if n.diskFailing.Load() {
 		return
 	}
@@ -194,7 +202,14 @@ func (n *node) listen(service, _ string) (net.Listener, error) {
 func (n *node) options(proc *nodeProcess) app.Options {
 	w := n.w
 	opts := app.Options{
-		Node:      config.Node{ConfigDir: n.configDir, DataDir: n.dataDir, KeyFile: w.keyFile, Name: n.name, NodePort: nodePort, GossipPort: nodePort + 1},
+		Node: config.Node{
+			ConfigDir:  n.configDir,
+			DataDir:    n.dataDir,
+			KeyFile:    w.keyFile,
+			Name:       n.name,
+			NodePort:   nodePort,
+			GossipPort: nodePort + 1,
+		},
 		NodeID:    n.name,
 		ClusterID: clusterID,
 		Timings:   w.plan.timings,
@@ -336,12 +351,15 @@ func (w *world) logger(name string) *slog.Logger {
 	if os.Getenv("SIM_LOG") != "debug" {
 		return nil
 	}
-	return slog.New(slog.NewTextHandler(historyWriter{w, name}, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if a.Key == slog.TimeKey || a.Key == "goroutines" {
-			return slog.Attr{}
-		}
-		return a
-	}}))
+	return slog.New(slog.NewTextHandler(historyWriter{w, name}, &slog.HandlerOptions{
+		Level: slog.LevelDebug,
+		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.TimeKey || a.Key == "goroutines" {
+				return slog.Attr{}
+			}
+			return a
+		},
+	}))
 }
 
 // historyWriter is an io.Writer that adds log lines to the world's history.

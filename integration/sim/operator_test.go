@@ -33,7 +33,9 @@ type ackedWrite struct {
 func newOperator(w *world) *operator { return &operator{w: w, runIDByKey: map[string]string{}} }
 
 // withClient calls f with an API client that connects only to n.
-func (o *operator) withClient(n *node, timeout time.Duration, f func(ctx context.Context, c *client.Client) error) error {
+func (o *operator) withClient(
+	n *node, timeout time.Duration, f func(ctx context.Context, c *client.Client) error,
+) error {
 	host := o.w.net.Host(operatorHost)
 	c, err := client.New(client.Config{
 		Addrs: []client.Addr{{URL: "http://" + n.addr("8888")}},

@@ -136,7 +136,13 @@ var eventKinds = []struct {
 // newPlan generates the plan for a seed.
 func newPlan(seed uint64) *plan {
 	rng := rand.New(rand.NewPCG(seed, 1))
-	p := &plan{seed: seed, numNodes: 3, useTLS: rng.IntN(10) == 0, maxNetworkDelay: randDurationBetween(rng, 0, 40*time.Millisecond), maxJitter: randDurationBetween(rng, 0, 8*time.Millisecond)}
+	p := &plan{
+		seed:            seed,
+		numNodes:        3,
+		useTLS:          rng.IntN(10) == 0,
+		maxNetworkDelay: randDurationBetween(rng, 0, 40*time.Millisecond),
+		maxJitter:       randDurationBetween(rng, 0, 8*time.Millisecond),
+	}
 	if rng.IntN(5) == 0 {
 		p.numNodes = 1
 	}
@@ -148,8 +154,11 @@ func newPlan(seed uint64) *plan {
 		p.machines = append(p.machines, fmt.Sprintf("m%d", i+1))
 	}
 	p.timings = cluster.Timings{
-		Heartbeat: time.Second, RPC: 2 * time.Second,
-		SnapshotLogs: uint64(20 + rng.IntN(300)), SnapshotEvery: randDurationBetween(rng, 2*time.Second, 20*time.Second), TrailingLogs: uint64(10 + rng.IntN(200)),
+		Heartbeat:     time.Second,
+		RPC:           2 * time.Second,
+		SnapshotLogs:  uint64(20 + rng.IntN(300)),
+		SnapshotEvery: randDurationBetween(rng, 2*time.Second, 20*time.Second),
+		TrailingLogs:  uint64(10 + rng.IntN(200)),
 	}
 	p.generateSaltFaults(rng)
 	for i := range 1 + rng.IntN(4) {
@@ -178,8 +187,14 @@ func randDurationBetween(rng *rand.Rand, from, to time.Duration) time.Duration {
 }
 
 func (p *plan) generateSaltFaults(rng *rand.Rand) {
-	p.salt = saltFaults{maxDelay: randDurationBetween(rng, 0, 300*time.Millisecond), maxLateDelay: randDurationBetween(rng, time.Second, 50*time.Second)}
-	for _, rate := range []*float64{&p.salt.resolveErrRate, &p.salt.publishErrRate, &p.salt.falseErrRate, &p.salt.dropRate, &p.salt.lateRate, &p.salt.duplicateRate} {
+	p.salt = saltFaults{
+		maxDelay:     randDurationBetween(rng, 0, 300*time.Millisecond),
+		maxLateDelay: randDurationBetween(rng, time.Second, 50*time.Second),
+	}
+	for _, rate := range []*float64{
+		&p.salt.resolveErrRate, &p.salt.publishErrRate, &p.salt.falseErrRate, &p.salt.dropRate, &p.salt.lateRate,
+		&p.salt.duplicateRate,
+	} {
 		if rng.IntN(3) == 0 {
 			*rate = rng.Float64() * 0.4
 		}
@@ -201,8 +216,11 @@ func (p *plan) generateSettings(rng *rand.Rand) {
 func (p *plan) generateJob(rng *rand.Rand, name string) testJob {
 	j := testJob{name: name, seconds: generateSeconds(rng)}
 	j.script = commandScript{
-		duration:    randDurationBetween(rng, 0, []time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[rng.IntN(3)]).Round(time.Millisecond),
-		outputBytes: []int{0, 100, 3000, 30000}[rng.IntN(4)], exitCode: []int{0, 0, 3}[rng.IntN(3)], onSIGTERM: []string{"exit", "slow", "ignore"}[rng.IntN(3)],
+		duration: randDurationBetween(rng, 0,
+			[]time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[rng.IntN(3)]).Round(time.Millisecond),
+		outputBytes: []int{0, 100, 3000, 30000}[rng.IntN(4)],
+		exitCode:    []int{0, 0, 3}[rng.IntN(3)],
+		onSIGTERM:   []string{"exit", "slow", "ignore"}[rng.IntN(3)],
 	}
 	switch rng.IntN(3) {
 	case 0:
@@ -228,9 +246,11 @@ func (p *plan) generateJob(rng *rand.Rand, name string) testJob {
 		j.extraYAML = append(j.extraYAML, "splay: "+j.splay.String())
 	}
 	if rng.IntN(3) == 0 {
-		j.extraYAML = append(j.extraYAML, fmt.Sprintf("retry: {times: %d, delay: %ds, lost: %v}", 1+rng.IntN(2), []int{0, 1, 2, 10}[rng.IntN(4)], rng.IntN(3) == 0))
+		j.extraYAML = append(j.extraYAML, fmt.Sprintf("retry: {times: %d, delay: %ds, lost: %v}",
+			1+rng.IntN(2), []int{0, 1, 2, 10}[rng.IntN(4)], rng.IntN(3) == 0))
 	}
-	j.extraYAML = append(j.extraYAML, fmt.Sprintf("timeout: %ds", []int{2, 5, 600}[rng.IntN(3)]), fmt.Sprintf("kill_grace: %ds", 1+rng.IntN(3)))
+	j.extraYAML = append(j.extraYAML, fmt.Sprintf("timeout: %ds", []int{2, 5, 600}[rng.IntN(3)]),
+		fmt.Sprintf("kill_grace: %ds", 1+rng.IntN(3)))
 	return j
 }
 
@@ -243,7 +263,8 @@ func (p *plan) generateResourcesAndQueues(rng *rand.Rand) {
 	}
 	var limits []string
 	for _, name := range sortedKeys(p.resources) {
-		limits = append(limits, fmt.Sprintf("'%s': %d%s", name, p.resources[name].slots, map[bool]string{true: " per machine"}[p.resources[name].perMachine]))
+		limits = append(limits, fmt.Sprintf("'%s': %d%s",
+			name, p.resources[name].slots, map[bool]string{true: " per machine"}[p.resources[name].perMachine]))
 	}
 	p.settings = append(p.settings, "resources: {"+strings.Join(limits, ", ")+"}")
 	for i := range p.jobs {
@@ -294,8 +315,13 @@ func (p *plan) generateEvents(rng *rand.Rand) {
 				continue
 			}
 			if remaining -= eventKinds[i].weight; remaining < 0 {
-				p.events = append(p.events, event{at: randDurationBetween(rng, 3*time.Second, p.faultDuration), kind: eventKinds[i].name, choice1: rng.Uint64(), choice2: rng.Uint64(),
-					duration: randDurationBetween(rng, eventKinds[i].minDuration, eventKinds[i].maxDuration)})
+				p.events = append(p.events, event{
+					at:       randDurationBetween(rng, 3*time.Second, p.faultDuration),
+					kind:     eventKinds[i].name,
+					choice1:  rng.Uint64(),
+					choice2:  rng.Uint64(),
+					duration: randDurationBetween(rng, eventKinds[i].minDuration, eventKinds[i].maxDuration),
+				})
 				break
 			}
 		}

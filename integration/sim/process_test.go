@@ -101,7 +101,14 @@ func (x executor) Prepare(_ context.Context, spec *saltpeter.Spec) (wrapper.Proc
 	if err != nil {
 		return nil, err
 	}
-	p := &commandProcess{parent: x.wrapper, spec: spec, script: s, done: make(chan struct{}), poweredOff: make(chan struct{}), signals: make(chan syscall.Signal, 16)}
+	p := &commandProcess{
+		parent:     x.wrapper,
+		spec:       spec,
+		script:     s,
+		done:       make(chan struct{}),
+		poweredOff: make(chan struct{}),
+		signals:    make(chan syscall.Signal, 16),
+	}
 	p.outputReader, p.outputWriter = io.Pipe()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -152,7 +159,9 @@ func (p *commandProcess) Exec(deadline time.Duration) error {
 		return errProcessDead
 	}
 	w := m.w
-	p.exec = &execution{run: p.spec.Run, machine: p.spec.Machine, wrapperID: p.parent.id, startedAt: time.Now(), spec: p.spec}
+	p.exec = &execution{
+		run: p.spec.Run, machine: p.spec.Machine, wrapperID: p.parent.id, startedAt: time.Now(), spec: p.spec,
+	}
 	w.executions.add(p.exec)
 	w.history.logf("EXEC %s on %s by wrapper %d: %s", p.spec.Run, p.spec.Machine, p.parent.id, p.script)
 	w.wg.Go(p.runScript)

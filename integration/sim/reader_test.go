@@ -50,7 +50,8 @@ func (r *readChecker) checkStrongRead(n *node) uint64 {
 		return 0
 	}
 	if index < minIndex {
-		r.w.history.failf("G6", "a strong read on %s shows index %d after %s had shown %d", n.name, index, source, minIndex)
+		r.w.history.failf("G6", "a strong read on %s shows index %d after %s had shown %d",
+			n.name, index, source, minIndex)
 	}
 	r.raiseMinIndex(index, "a strong read on "+n.name)
 	return index
@@ -63,7 +64,8 @@ func (r *readChecker) checkStaleRead(n *node, lastIndex *uint64, lastProc **node
 	index := r.readIndex(n, url.Values{"consistency": {"stale"}})
 	if proc := n.proc.Load(); index > 0 && proc != nil {
 		if proc == *lastProc && index < *lastIndex {
-			r.w.history.failf("G6", "a stale read on %s shows index %d, one before it has shown %d", n.name, index, *lastIndex)
+			r.w.history.failf("G6", "a stale read on %s shows index %d, one before it has shown %d",
+				n.name, index, *lastIndex)
 		}
 		*lastProc, *lastIndex = proc, index
 	}
@@ -138,7 +140,8 @@ func (r *readChecker) checkOutputRead(n *node) {
 	case !bytes.HasPrefix(written, got.Bytes()):
 		r.w.history.failf("G3", "%s on %s: %s gives output that was not written so", target.run, target.machine, n.name)
 	case uint64(got.Len()) < target.latest.Stored:
-		r.w.history.failf("G6", "%s on %s: %s gives %d bytes, and %d were stored before", target.run, target.machine, n.name, got.Len(), target.latest.Stored)
+		r.w.history.failf("G6", "%s on %s: %s gives %d bytes, and %d were stored before",
+			target.run, target.machine, n.name, got.Len(), target.latest.Stored)
 	}
 }
 

@@ -26,7 +26,9 @@ type nodeLauncher struct {
 var errSalt = errors.New("salt: minions did not return")
 
 // Resolve implements scheduler.Launcher.
-func (s nodeLauncher) Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error) {
+func (s nodeLauncher) Resolve(
+	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
+) ([]saltpeter.Resolved, error) {
 	s.node.gate.wait()
 	faults := &s.w.plan.salt
 	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
@@ -59,7 +61,9 @@ func (nodeLauncher) Certain() bool { return false }
 
 // Publish implements scheduler.Launcher. It may fail before or after it sends the launch, and each machine may get the
 // launch late, twice or not at all.
-func (s nodeLauncher) Publish(ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration) error {
+func (s nodeLauncher) Publish(
+	ctx context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, window time.Duration,
+) error {
 	s.node.gate.wait()
 	faults := &s.w.plan.salt
 	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {

@@ -33,7 +33,8 @@ func (w *world) makeLeader(n *node) error {
 func (w *world) countClaims(n *node, afterIndex uint64) (count int) {
 	proposers := w.proposals.proposersByIndex()
 	for _, entry := range w.commits.entries() {
-		if entry.index > afterIndex && proposers[entry.index] == n.name && slices.ContainsFunc(entry.results, hasClaimedRun) {
+		if entry.index > afterIndex && proposers[entry.index] == n.name &&
+			slices.ContainsFunc(entry.results, hasClaimedRun) {
 			count++
 		}
 	}
@@ -50,7 +51,14 @@ func (w *world) lastIndex() uint64 {
 func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 	for name, skew := range map[string]time.Duration{"ahead": 40 * time.Second, "behind": -40 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			runScenario(t, 3, []testJob{{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
+			runScenario(t, 3, []testJob{
+				{
+					name:      "often",
+					seconds:   "*/2",
+					script:    commandScript{onSIGTERM: "exit"},
+					extraYAML: []string{"targets: m1"},
+				},
+			}, func(t *testing.T, w *world) {
 				skewed := w.follower()
 				w.clocks.shift(skewed, skew)
 				startIndex := w.lastIndex()
@@ -59,7 +67,8 @@ func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 				}
 				w.sleep(15 * time.Second)
 				if n := w.countClaims(skewed, startIndex); n != 0 || w.lastLeader.Load() == skewed {
-					t.Errorf("%s has claimed %d runs with a clock that is %s off; %s leads", skewed.name, n, skew, w.lastLeader.Load().name)
+					t.Errorf("%s has claimed %d runs with a clock that is %s off; %s leads",
+						skewed.name, n, skew, w.lastLeader.Load().name)
 				}
 				totalClaims := 0
 				for _, n := range w.nodes {
@@ -77,7 +86,9 @@ func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 // The leader's clock drifts in steps that are too small to count as jumps. The leader must transfer leadership before
 // the skew becomes large.
 func TestLeaderStepsDownOnClockDrift(t *testing.T) {
-	runScenario(t, 3, []testJob{{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
+	runScenario(t, 3, []testJob{
+		{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}},
+	}, func(t *testing.T, w *world) {
 		skewed := w.lastLeader.Load()
 		for range 5 {
 			w.clocks.shift(skewed, -1500*time.Millisecond)
@@ -98,7 +109,14 @@ func TestLeaderStepsDownOnClockDrift(t *testing.T) {
 func TestLeaderClockJumpSkipsNoTicks(t *testing.T) {
 	for name, jump := range map[string]time.Duration{"ahead": time.Hour, "back": -time.Hour} {
 		t.Run(name, func(t *testing.T) {
-			runScenario(t, 3, []testJob{{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}, func(t *testing.T, w *world) {
+			runScenario(t, 3, []testJob{
+				{
+					name:      "often",
+					seconds:   "*/2",
+					script:    commandScript{onSIGTERM: "exit"},
+					extraYAML: []string{"targets: m1"},
+				},
+			}, func(t *testing.T, w *world) {
 				skewed, startedAt := w.lastLeader.Load(), time.Now()
 				w.clocks.shift(skewed, jump)
 				w.sleep(30 * time.Second)
@@ -136,7 +154,8 @@ func TestOutdatedFilesDoNotRevertConfig(t *testing.T) {
 		w.files.maintenanceMachine = "m2"
 		w.files.writeCurrent(w.lastLeader.Load())
 		w.files.mu.Unlock()
-		if !w.waitFor(30*time.Second, "the change to be active", func() bool { return revision() == initialRevision+1 }) {
+		if !w.waitFor(30*time.Second, "the change to be active",
+			func() bool { return revision() == initialRevision+1 }) {
 			return
 		}
 		for _, broken := range []bool{false, true} {
@@ -152,7 +171,8 @@ func TestOutdatedFilesDoNotRevertConfig(t *testing.T) {
 			}
 			w.sleep(20 * time.Second)
 			if w.lastLeader.Load() != outdated || revision() != initialRevision+1 {
-				t.Errorf("%s leads, revision %d is active after %d", w.lastLeader.Load().name, revision(), initialRevision+1)
+				t.Errorf("%s leads, revision %d is active after %d",
+					w.lastLeader.Load().name, revision(), initialRevision+1)
 			}
 			if len(w.configProblems(outdated)) == 0 {
 				t.Errorf("%s shows no problem of its files, broken: %t", outdated.name, broken)
@@ -166,7 +186,8 @@ func TestOutdatedFilesDoNotRevertConfig(t *testing.T) {
 			w.files.mu.Unlock()
 			w.sleep(configReadDelay)
 		}
-		w.waitFor(30*time.Second, "the leader's repaired files to be active", func() bool { return revision() == initialRevision+2 })
+		w.waitFor(30*time.Second, "the leader's repaired files to be active",
+			func() bool { return revision() == initialRevision+2 })
 	})
 }
 
@@ -188,7 +209,12 @@ func (w *world) configProblems(n *node) (messages []string) {
 // meantime, it must forward output reads to another node.
 func TestOutputReadIsForwardedWhenSegmentsAreMissing(t *testing.T) {
 	jobs := []testJob{manualJob("wrote", commandScript{duration: time.Second, outputBytes: 50_000, onSIGTERM: "exit"}),
-		{name: "often", seconds: "*/2", script: commandScript{outputBytes: 2000, onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}}
+		{
+			name:      "often",
+			seconds:   "*/2",
+			script:    commandScript{outputBytes: 2000, onSIGTERM: "exit"},
+			extraYAML: []string{"targets: m1"},
+		}}
 	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 		restarted := w.follower()
 		restarted.stop()
@@ -198,7 +224,8 @@ func TestOutputReadIsForwardedWhenSegmentsAreMissing(t *testing.T) {
 		w.sleep(40 * time.Second) // long enough for several snapshots
 		restarted.start()
 		missingOutput := func() bool { proc := restarted.proc.Load(); return proc != nil && hasMissingSegments(proc) }
-		for end := time.Now().Add(30 * time.Second); !missingOutput() && time.Now().Before(end); w.sleep(time.Millisecond) {
+		for end := time.Now().Add(30 * time.Second); !missingOutput() &&
+			time.Now().Before(end); w.sleep(time.Millisecond) {
 		}
 		if !missingOutput() {
 			t.Error("the node has never lacked output")

@@ -20,7 +20,8 @@ func (w *world) runsOfJob(name string) (runs []*saltpeter.Run) {
 // The leader crashes after a run has failed, and the next leader crashes just before the retry is due. The retry must
 // still start, exactly once.
 func TestRetrySurvivesLeaderCrashes(t *testing.T) {
-	flaky := manualJob("flaky", commandScript{duration: time.Second, outputBytes: 100, exitCode: 3, onSIGTERM: "exit"}, "retry: {times: 1, delay: 15s}")
+	flaky := manualJob("flaky", commandScript{duration: time.Second, outputBytes: 100, exitCode: 3, onSIGTERM: "exit"},
+		"retry: {times: 1, delay: 15s}")
 	runScenario(t, 3, []testJob{flaky}, func(t *testing.T, w *world) {
 		if w.startAndWaitForExec("flaky") == nil {
 			return
@@ -43,7 +44,8 @@ func TestRetrySurvivesLeaderCrashes(t *testing.T) {
 		first.start()
 		w.waitFor(30*time.Second, "the retry to fail", func() bool {
 			runs := w.runsOfJob("flaky")
-			return len(runs) == 2 && runs[0].State == saltpeter.RunFailed && runs[0].Cause == saltpeter.CauseRetry && !runs[0].TriedAgain()
+			return len(runs) == 2 && runs[0].State == saltpeter.RunFailed && runs[0].Cause == saltpeter.CauseRetry &&
+				!runs[0].TriedAgain()
 		})
 		second.start()
 	})
@@ -69,7 +71,8 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 				w.lastLeader.Load().kill(false)
 				w.sleep(5 * time.Second)
 				if maintenanceEnds {
-					w.waitFor(20*time.Second, "the end of the maintenance", func() bool { return w.operator.endMaintenance("job", "slow") })
+					w.waitFor(20*time.Second, "the end of the maintenance",
+						func() bool { return w.operator.endMaintenance("job", "slow") })
 				}
 				w.waitFor(3*time.Minute, "the end of the start that waited", func() bool {
 					runs := w.runsOfJob("slow")
@@ -78,7 +81,8 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 						return false
 					}
 					ran := queued.State == saltpeter.RunFailed
-					if queued.Tick%60 != 59 || maintenanceEnds != ran || (!maintenanceEnds && (queued.State != saltpeter.RunNoTargets || queued.Text == "")) {
+					if queued.Tick%60 != 59 || maintenanceEnds != ran ||
+						(!maintenanceEnds && (queued.State != saltpeter.RunNoTargets || queued.Text == "")) {
 						w.history.failf("wait", "the start that waited is %+v", queued)
 					}
 					return true

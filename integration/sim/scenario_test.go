@@ -24,11 +24,25 @@ func runScenario(t *testing.T, numNodes int, jobs []testJob, steps func(t *testi
 	dir := memoryTempDir(t)
 	keyring, keyFile := newClusterKey(t)
 	synctest.Test(t, func(t *testing.T) {
-		p := &plan{numNodes: numNodes, machines: []string{"m1", "m2"}, jobs: jobs, maxNetworkDelay: 5 * time.Millisecond, maxJitter: time.Millisecond, silenceTimeout: time.Minute,
-			timings: cluster.Timings{Heartbeat: time.Second, RPC: 2 * time.Second, SnapshotLogs: 60, SnapshotEvery: 5 * time.Second, TrailingLogs: 20}}
+		p := &plan{
+			numNodes:        numNodes,
+			machines:        []string{"m1", "m2"},
+			jobs:            jobs,
+			maxNetworkDelay: 5 * time.Millisecond,
+			maxJitter:       time.Millisecond,
+			silenceTimeout:  time.Minute,
+			timings: cluster.Timings{
+				Heartbeat:     time.Second,
+				RPC:           2 * time.Second,
+				SnapshotLogs:  60,
+				SnapshotEvery: 5 * time.Second,
+				TrailingLogs:  20,
+			},
+		}
 		w := newWorld(t, p, keyring, keyFile, dir)
 		w.startNodes()
-		w.waitFor(20*time.Second, "the configuration to be active", func() bool { return w.hasCommitted(matchCommand(func(*fsm.ApplyConfig) bool { return true })) })
+		w.waitFor(20*time.Second, "the configuration to be active",
+			func() bool { return w.hasCommitted(matchCommand(func(*fsm.ApplyConfig) bool { return true })) })
 		if !w.history.failed() {
 			steps(t, w)
 		}
@@ -48,7 +62,9 @@ func (w *world) hasCommitted(match func(*committedEntry) bool) bool {
 // manualJob returns a job on machine m1 for scenarios that start their runs manually. It is due only at second 59 of
 // each minute.
 func manualJob(name string, s commandScript, extra ...string) testJob {
-	return testJob{name: name, seconds: "59", script: s, extraYAML: append([]string{"targets: m1", "timeout: 0"}, extra...)}
+	return testJob{
+		name: name, seconds: "59", script: s, extraYAML: append([]string{"targets: m1", "timeout: 0"}, extra...),
+	}
 }
 
 // startAndWaitForExec starts a manual run of the job and waits until its command starts. It returns nil if that times
@@ -90,7 +106,9 @@ func (w *world) latestTarget(name string) (latest saltpeter.Target, ok bool) {
 // All nodes lose power for an hour while a command runs. The command must keep running, and its result and all of its
 // output must arrive when the nodes are back.
 func TestCommandSurvivesHourLongOutage(t *testing.T) {
-	long := manualJob("long", commandScript{duration: 40 * time.Minute, outputBytes: 200_000, exitCode: 3, onSIGTERM: "exit"})
+	long := manualJob("long", commandScript{
+		duration: 40 * time.Minute, outputBytes: 200_000, exitCode: 3, onSIGTERM: "exit",
+	})
 	runScenario(t, 3, []testJob{long}, func(t *testing.T, w *world) {
 		if w.startAndWaitForExec("long") == nil {
 			return
@@ -112,7 +130,9 @@ func TestCommandSurvivesHourLongOutage(t *testing.T) {
 
 // The launch lists only one node, and that node crashes and stays down. The result must arrive through the other nodes.
 func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("long", commandScript{duration: 2 * time.Minute, outputBytes: 5000, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+	runScenario(t, 3, []testJob{
+		manualJob("long", commandScript{duration: 2 * time.Minute, outputBytes: 5000, onSIGTERM: "exit"}),
+	}, func(t *testing.T, w *world) {
 		first := w.lastLeader.Load()
 		w.launchNodes = []*node{first}
 		if w.startAndWaitForExec("long") == nil {
@@ -130,8 +150,12 @@ func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
 
 // Three leaders crash, one after the other, during a run with several batches.
 func TestBatchedRunSurvivesLeaderCrashes(t *testing.T) {
-	batches := testJob{name: "batches", seconds: "59", script: commandScript{duration: 8 * time.Second, outputBytes: 5000, onSIGTERM: "exit"},
-		extraYAML: []string{"targets: 'm*'", "batch_size: 1", "timeout: 0"}}
+	batches := testJob{
+		name:      "batches",
+		seconds:   "59",
+		script:    commandScript{duration: 8 * time.Second, outputBytes: 5000, onSIGTERM: "exit"},
+		extraYAML: []string{"targets: 'm*'", "batch_size: 1", "timeout: 0"},
+	}
 	runScenario(t, 3, []testJob{batches}, func(t *testing.T, w *world) {
 		if w.startAndWaitForExec("batches") == nil {
 			return
@@ -158,74 +182,82 @@ func TestBatchedRunSurvivesLeaderCrashes(t *testing.T) {
 // A wrapper that is paused for 90 seconds right after its grant must not run the command. When it resumes, its report
 // must replace the assumed result.
 func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("late", commandScript{duration: time.Second, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
-		var once atomic.Bool
-		pauseOnce := func(p *wrapperProcess) {
-			if once.CompareAndSwap(false, true) {
-				p.machine.gate.close()
-				w.net.Pause(p.machine.name)
+	runScenario(t, 3, []testJob{manualJob("late", commandScript{duration: time.Second, onSIGTERM: "exit"})},
+		func(t *testing.T, w *world) {
+			var once atomic.Bool
+			pauseOnce := func(p *wrapperProcess) {
+				if once.CompareAndSwap(false, true) {
+					p.machine.gate.close()
+					w.net.Pause(p.machine.name)
+				}
 			}
-		}
-		w.onGrant.Store(&pauseOnce)
-		w.operator.startJob(event{kind: "start"})
-		w.sleep(90 * time.Second)
-		if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
-			t.Errorf("after 90 s: %+v", got)
-		}
-		w.net.Resume("m1")
-		w.machineByName("m1").gate.open()
-		w.waitFor(30*time.Second, "the wrapper's report", func() bool {
-			got, _ := w.latestTarget("late")
-			return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
+			w.onGrant.Store(&pauseOnce)
+			w.operator.startJob(event{kind: "start"})
+			w.sleep(90 * time.Second)
+			if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
+				t.Errorf("after 90 s: %+v", got)
+			}
+			w.net.Resume("m1")
+			w.machineByName("m1").gate.open()
+			w.waitFor(30*time.Second, "the wrapper's report", func() bool {
+				got, _ := w.latestTarget("late")
+				return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
+			})
+			if n := len(w.executionsByTarget()); n != 0 {
+				t.Errorf("%d commands were executed", n)
+			}
 		})
-		if n := len(w.executionsByTarget()); n != 0 {
-			t.Errorf("%d commands were executed", n)
-		}
-	})
 }
 
 // A command without output is assumed lost while its machine is partitioned. Once its wrapper's heartbeats arrive
 // again, it must block overlapping runs again. After the machine reboots, it must block them only until the silence
 // timeout expires.
 func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("again", commandScript{duration: time.Hour, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
-		if w.startAndWaitForExec("again") == nil {
-			return
-		}
-		// Wait until the start of the command is recorded.
-		w.sleep(10 * time.Second)
-		m := w.machineByName("m1")
-		target := func() saltpeter.Target { got, _ := w.latestTarget("again"); return got }
-		w.forEachNodePath(m, w.net.CutBoth)
-		w.waitFor(2*time.Minute, "silence to become an outcome", func() bool { return target().State == saltpeter.Lost })
-		w.net.HealAll()
-		if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
-			return
-		}
-		w.operator.startJob(event{kind: "start"})
-		if n := w.countRuns("again"); n != 1 {
-			t.Errorf("%d runs while the first may still run", n)
-		}
-		w.sleep(2 * time.Minute)
-		if !target().Back {
-			t.Error("back no more, though it reports")
-		}
-		m.reboot(time.Second)
-		rebootedAt := time.Now()
-		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
-		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost || !target().Presumed {
-			t.Errorf("after %s: %+v", d, target())
-		}
-		w.operator.startJob(event{kind: "start"})
-		w.waitFor(30*time.Second, "another run", func() bool { return w.countRuns("again") == 2 && target().State == saltpeter.Started })
-		w.operator.killRun(event{choice2: 1})
-	})
+	runScenario(t, 3, []testJob{manualJob("again", commandScript{duration: time.Hour, onSIGTERM: "exit"})},
+		func(t *testing.T, w *world) {
+			if w.startAndWaitForExec("again") == nil {
+				return
+			}
+			// Wait until the start of the command is recorded.
+			w.sleep(10 * time.Second)
+			m := w.machineByName("m1")
+			target := func() saltpeter.Target { got, _ := w.latestTarget("again"); return got }
+			w.forEachNodePath(m, w.net.CutBoth)
+			w.waitFor(2*time.Minute, "silence to become an outcome",
+				func() bool { return target().State == saltpeter.Lost })
+			w.net.HealAll()
+			if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
+				return
+			}
+			w.operator.startJob(event{kind: "start"})
+			if n := w.countRuns("again"); n != 1 {
+				t.Errorf("%d runs while the first may still run", n)
+			}
+			w.sleep(2 * time.Minute)
+			if !target().Back {
+				t.Error("back no more, though it reports")
+			}
+			m.reboot(time.Second)
+			rebootedAt := time.Now()
+			w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
+			if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost ||
+				!target().Presumed {
+				t.Errorf("after %s: %+v", d, target())
+			}
+			w.operator.startJob(event{kind: "start"})
+			w.waitFor(30*time.Second, "another run",
+				func() bool { return w.countRuns("again") == 2 && target().State == saltpeter.Started })
+			w.operator.killRun(event{choice2: 1})
+		})
 }
 
 // The proposal of a manual run is committed, but the proposer gets an "outcome unknown" error. The repeated proposal
 // must return the same run.
 func TestManualRunStartsOnceAfterUnknownOutcome(t *testing.T) {
-	runScenario(t, 1, []testJob{manualJob("once", commandScript{duration: time.Second, onSIGTERM: "exit"}, "allow_overlap: 'i know what i am doing!'")}, func(t *testing.T, w *world) {
+	runScenario(t, 1, []testJob{
+		manualJob("once", commandScript{duration: time.Second, onSIGTERM: "exit"},
+			"allow_overlap: 'i know what i am doing!'"),
+	}, func(t *testing.T, w *world) {
 		var proposals atomic.Int32
 		hideOutcome := func(cmd fsm.Command) error {
 			if _, ok := cmd.(*fsm.StartRun); ok && proposals.Add(1) <= 3 {
@@ -253,7 +285,12 @@ func (w *world) countRuns(job string) (n int) {
 // Maintenance from the configuration files is part of the active revision, so it applies under any leader. A leader
 // whose own files are outdated must not start anything that the maintenance covers.
 func TestFileMaintenanceIsReplicated(t *testing.T) {
-	frequent := testJob{name: "every", seconds: "*/3", script: commandScript{duration: time.Second, onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}}
+	frequent := testJob{
+		name:      "every",
+		seconds:   "*/3",
+		script:    commandScript{duration: time.Second, onSIGTERM: "exit"},
+		extraYAML: []string{"targets: m1"},
+	}
 	runScenario(t, 3, []testJob{frequent}, func(t *testing.T, w *world) {
 		leader := w.lastLeader.Load()
 		w.files.maintenanceMachine = "m1"
@@ -276,7 +313,9 @@ func TestFileMaintenanceIsReplicated(t *testing.T) {
 
 // Every node must reject a wrapper that tries to resume a run without the grant holder's secret.
 func TestResumeRejectsWrongSecret(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("mine", commandScript{duration: 30 * time.Second, outputBytes: 100, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
+	runScenario(t, 3, []testJob{
+		manualJob("mine", commandScript{duration: 30 * time.Second, outputBytes: 100, onSIGTERM: "exit"}),
+	}, func(t *testing.T, w *world) {
 		if w.startAndWaitForExec("mine") == nil {
 			return
 		}
@@ -302,39 +341,40 @@ func TestResumeRejectsWrongSecret(t *testing.T) {
 func TestKillReachesCommand(t *testing.T) {
 	for _, partitioned := range []bool{false, true} {
 		t.Run(fmt.Sprintf("cut off %v", partitioned), func(t *testing.T) {
-			runScenario(t, 3, []testJob{manualJob("long", commandScript{duration: time.Hour, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
-				if w.startAndWaitForExec("long") == nil {
-					return
-				}
-				// Maintenance does not affect running commands.
-				w.operator.startMaintenance("all", "", client.Span{})
-				m := w.machineByName("m1")
-				if partitioned {
-					w.forEachNodePath(m, w.net.CutBoth)
-					// Force the wrapper to reconnect and resume with its secret.
-					w.forEachNodePath(m, w.net.Reset)
-				}
-				killedAt := time.Now()
-				w.operator.killRun(event{choice2: 1})
-				if partitioned {
-					w.sleep(45 * time.Second)
-					w.net.HealAll()
-				}
-				timeout := 2 * time.Second
-				if partitioned {
-					// The wrapper tries other nodes only periodically.
-					timeout = time.Minute + 30*time.Second
-				}
-				w.waitFor(timeout+time.Second, "the end of the command", func() bool {
-					got, _ := w.latestTarget("long")
-					return got.State == saltpeter.Killed && got.Code == 143 && !got.Presumed
-				})
-				for _, exec := range w.executionsByTarget() {
-					if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
-						t.Errorf("it ended by %s, %s after the kill", exec.endedBy, d)
+			runScenario(t, 3, []testJob{manualJob("long", commandScript{duration: time.Hour, onSIGTERM: "exit"})},
+				func(t *testing.T, w *world) {
+					if w.startAndWaitForExec("long") == nil {
+						return
 					}
-				}
-			})
+					// Maintenance does not affect running commands.
+					w.operator.startMaintenance("all", "", client.Span{})
+					m := w.machineByName("m1")
+					if partitioned {
+						w.forEachNodePath(m, w.net.CutBoth)
+						// Force the wrapper to reconnect and resume with its secret.
+						w.forEachNodePath(m, w.net.Reset)
+					}
+					killedAt := time.Now()
+					w.operator.killRun(event{choice2: 1})
+					if partitioned {
+						w.sleep(45 * time.Second)
+						w.net.HealAll()
+					}
+					timeout := 2 * time.Second
+					if partitioned {
+						// The wrapper tries other nodes only periodically.
+						timeout = time.Minute + 30*time.Second
+					}
+					w.waitFor(timeout+time.Second, "the end of the command", func() bool {
+						got, _ := w.latestTarget("long")
+						return got.State == saltpeter.Killed && got.Code == 143 && !got.Presumed
+					})
+					for _, exec := range w.executionsByTarget() {
+						if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
+							t.Errorf("it ended by %s, %s after the kill", exec.endedBy, d)
+						}
+					}
+				})
 		})
 	}
 }
@@ -342,18 +382,19 @@ func TestKillReachesCommand(t *testing.T) {
 // Even if no gateway is notified of a committed kill, the kill must reach a command without output at its wrapper's
 // next heartbeat.
 func TestKillWithoutNotificationArrivesWithHeartbeat(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("quiet", commandScript{duration: time.Hour, onSIGTERM: "exit"})}, func(t *testing.T, w *world) {
-		if w.startAndWaitForExec("quiet") == nil {
-			return
-		}
-		w.sleep(time.Minute)
-		w.dropKillNotifications.Store(true)
-		w.operator.killRun(event{choice2: 1})
-		w.waitFor(10*time.Second, "the end of the command", func() bool {
-			got, _ := w.latestTarget("quiet")
-			return got.State == saltpeter.Killed && !got.Presumed
+	runScenario(t, 3, []testJob{manualJob("quiet", commandScript{duration: time.Hour, onSIGTERM: "exit"})},
+		func(t *testing.T, w *world) {
+			if w.startAndWaitForExec("quiet") == nil {
+				return
+			}
+			w.sleep(time.Minute)
+			w.dropKillNotifications.Store(true)
+			w.operator.killRun(event{choice2: 1})
+			w.waitFor(10*time.Second, "the end of the command", func() bool {
+				got, _ := w.latestTarget("quiet")
+				return got.State == saltpeter.Killed && !got.Presumed
+			})
 		})
-	})
 }
 
 // resumeWithWrongSecret sends a resume request with a secret that is not the grant holder's, and returns the response.
@@ -368,8 +409,16 @@ func resumeWithWrongSecret(t *testing.T, ctx context.Context, l *link, target sa
 			t.Fatal(err)
 		}
 	}
-	send(&wire.Message{Type: wire.TypeResume, Version: wire.Version, Launch: target.Launch.String(), Machine: target.Machine,
-		BootID: "m1-boot-1", RunNum: target.Ref.Run, Target: target.Ref.Target, Secret: make([]byte, 32)})
+	send(&wire.Message{
+		Type:    wire.TypeResume,
+		Version: wire.Version,
+		Launch:  target.Launch.String(),
+		Machine: target.Machine,
+		BootID:  "m1-boot-1",
+		RunNum:  target.Ref.Run,
+		Target:  target.Ref.Target,
+		Secret:  make([]byte, 32),
+	})
 	for {
 		m, err := l.Recv(ctx)
 		if err != nil {
@@ -398,7 +447,8 @@ func TestStrongReadSeesAckedWriteOnEveryNode(t *testing.T) {
 				leader.kill(i%8 == 3)
 				w.sleep(3 * time.Second)
 				leader.start()
-				w.waitFor(20*time.Second, "the node to know its configuration", func() bool { return w.isResponding(leader) })
+				w.waitFor(20*time.Second, "the node to know its configuration",
+					func() bool { return w.isResponding(leader) })
 			}
 			enable := i%2 == 0
 			n := w.nodes[i%3]
@@ -418,7 +468,8 @@ func TestStrongReadSeesAckedWriteOnEveryNode(t *testing.T) {
 				err := w.operator.withClient(other, requestTimeout, func(ctx context.Context, c *client.Client) error {
 					windows, err := c.Maintenance(ctx)
 					if err == nil && (len(windows.Items) == 1) != enable {
-						t.Errorf("write %d (on: %v) on %s: %s shows %d windows", i, enable, n.name, other.name, len(windows.Items))
+						t.Errorf("write %d (on: %v) on %s: %s shows %d windows",
+							i, enable, n.name, other.name, len(windows.Items))
 					}
 					return err
 				})

@@ -125,7 +125,8 @@ func (s *eventStats) String() string {
 
 // run executes the plan, waits for the cluster to become idle, checks the guarantees and shuts the world down.
 func (w *world) run() {
-	w.history.logf("seed %d: %d nodes, %d machines, %d jobs, %d events, tls %v", w.seed, len(w.nodes), len(w.machines), len(w.plan.jobs), len(w.plan.events), w.plan.useTLS)
+	w.history.logf("seed %d: %d nodes, %d machines, %d jobs, %d events, tls %v",
+		w.seed, len(w.nodes), len(w.machines), len(w.plan.jobs), len(w.plan.events), w.plan.useTLS)
 	for _, n := range w.nodes {
 		w.clocks.shift(n, w.randDuration(2*w.plan.maxClockOffset+1)-w.plan.maxClockOffset)
 	}
@@ -155,7 +156,8 @@ func (w *world) run() {
 func (w *world) reportResult() {
 	violations, lines := w.history.results()
 	if len(violations) > 0 || w.t.Failed() {
-		w.t.Errorf("seed %d: %d broken:\n  %s\nhistory (play it again with SIM_SEED=%d):\n%s", w.seed, len(violations), strings.Join(violations, "\n  "), w.seed, strings.Join(lines, "\n"))
+		w.t.Errorf("seed %d: %d broken:\n  %s\nhistory (play it again with SIM_SEED=%d):\n%s",
+			w.seed, len(violations), strings.Join(violations, "\n  "), w.seed, strings.Join(lines, "\n"))
 	} else if os.Getenv("SIM_LOG") != "" {
 		w.t.Logf("history:\n%s", strings.Join(lines, "\n"))
 	}
@@ -181,7 +183,8 @@ func (w *world) quiesce() bool {
 		n.start()
 	}
 	w.sleep(15 * time.Second)
-	if !w.waitFor(60*time.Second, "the last maintenance", func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: "the end"}) }) {
+	if !w.waitFor(60*time.Second, "the last maintenance",
+		func() bool { return w.operator.startMaintenance("all", "", client.Span{Reason: "the end"}) }) {
 		return false
 	}
 	return w.waitFor(200*time.Second, "every run and every wrapper to end", func() bool {

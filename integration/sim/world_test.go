@@ -69,8 +69,15 @@ type world struct {
 // newWorld creates the world for plan p. The directory dir must not be shared with another world.
 func newWorld(t *testing.T, p *plan, keyring *keys.Keyring, keyFile, dir string) *world {
 	w := &world{
-		t: t, seed: p.seed, plan: p, dir: dir, history: newHistory(), net: vnet.New(p.seed), keyring: keyring, keyFile: keyFile,
-		rand: rand.New(rand.NewPCG(p.seed, 2)),
+		t:       t,
+		seed:    p.seed,
+		plan:    p,
+		dir:     dir,
+		history: newHistory(),
+		net:     vnet.New(p.seed),
+		keyring: keyring,
+		keyFile: keyFile,
+		rand:    rand.New(rand.NewPCG(p.seed, 2)),
 	}
 	w.ctx, w.cancel = context.WithCancel(context.Background())
 	w.salt = &fakeSalt{w}
