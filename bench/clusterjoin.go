@@ -17,84 +17,86 @@ import (
 )
 
 const (
-	joinRuns    = 200 // due in every second
-	joinReaders = 4
+	joinRunsPerSecond = 200 // jobs that are due every second
+	joinOutputReaders = 4
 )
 
-// clusterJoin measures what a fresh follower costs a cluster that holds 2 GiB of output and starts 200 runs a second, and
-// compares every output as the follower gives it with the leader's, while it is being fed and afterwards.
-func clusterJoin(ctx context.Context, b *bench) error {
-	var files strings.Builder
-	files.WriteString(settings(outputTargets, append([]string{"output_total: 4GiB", "history_runs: 100"}, patient...)...))
-	fmt.Fprintf(&files, "%s: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", rig.WritingJob)
-	for i := range joinRuns {
-		fmt.Fprintf(&files, "tick-%03d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i, overlapping)
+// measureClusterJoin measures what a new follower costs a cluster that stores 2 GiB of output and starts 200 runs per
+// second. It also compares every output that the follower serves with the leader's, both while the follower is copying
+// the output and afterwards.
+func measureClusterJoin(ctx context.Context, b *bench) error {
+	var config strings.Builder
+	config.WriteString(baseConfig(outputTargets, append([]string{"output_total: 4GiB", "history_runs: 100"}, longTimeouts...)...))
+	fmt.Fprintf(&config, "%s: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", rig.WritingJob)
+	for i := range joinRunsPerSecond {
+		fmt.Fprintf(&config, "tick-%03d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i, allowOverlap)
 	}
-	c, err := b.cluster(ctx, "join", clusterNodes-1, files.String(), joinRuns+1, rig.NodeSpec{Publish: rig.PublishAnswer, Output: outputEach})
+	c, err := b.startCluster(ctx, "join", clusterNodes-1, config.String(), joinRunsPerSecond+1, rig.NodeSpec{Publish: rig.PublishAnswer, Output: outputBytesPerTarget})
 	if err != nil {
 		return err
 	}
-	run, err := c.write(ctx)
+	run, err := c.writeOutput(ctx)
 	if err != nil {
 		return err
 	}
-	lead, err := c.leader(ctx)
+	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return err
 	}
-	want, err := lead.sums(ctx, run)
+	want, err := leader.outputHashes(ctx, run)
 	if err != nil {
 		return err
 	}
-	calm, err := c.claimsDuring(func() error { return pause(ctx, 10*time.Second) })
+	baseline, err := c.claimsDuring(func() error { return sleep(ctx, 10*time.Second) })
 	if err != nil {
 		return err
 	}
-	var joined, fed time.Duration
-	var meanwhile, after int
-	busy, err := c.claimsDuring(func() (err error) {
-		began := time.Now()
-		fresh, err := c.add(ctx)
+	var timeToVote, timeToCopy time.Duration
+	var mismatchesDuring, mismatchesAfter int
+	duringJoin, err := c.claimsDuring(func() (err error) {
+		start := time.Now()
+		newNode, err := c.addNode(ctx)
 		if err != nil {
 			return err
 		}
-		if err := c.untilVoters(ctx, clusterNodes); err != nil {
+		if err := c.waitForVoters(ctx, clusterNodes); err != nil {
 			return err
 		}
-		joined = time.Since(began)
-		if meanwhile, err = fresh.differing(ctx, run, want); err != nil {
+		timeToVote = time.Since(start)
+		if mismatchesDuring, err = newNode.countMismatchedOutputs(ctx, run, want); err != nil {
 			return err
 		}
-		if err := fresh.untilFed(ctx, lead); err != nil {
+		if err := newNode.waitForSegments(ctx, leader); err != nil {
 			return err
 		}
-		fed = time.Since(began)
-		after, err = fresh.differing(ctx, run, want)
+		timeToCopy = time.Since(start)
+		mismatchesAfter, err = newNode.countMismatchedOutputs(ctx, run, want)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	b.table.add(row{what: "a fresh node votes after", figure: ms(joined)})
-	b.table.add(row{what: "  and holds 2 GiB of output after", figure: ms(fed)})
-	b.table.add(row{what: fmt.Sprintf("  of %d outputs read on it meanwhile, not equal by sha256", len(want)), figure: fmt.Sprint(meanwhile), budget: "0", ok: meanwhile == 0})
-	b.table.add(row{what: "  and afterwards", figure: fmt.Sprint(after), budget: "0", ok: after == 0})
-	late, before := percentile(busy.Late, 99), percentile(calm.Late, 99)
-	b.table.add(row{what: fmt.Sprintf("  p99 lateness of %d claims meanwhile", busy.Runs), figure: ms(late), limit: ms(before) + " (before)", ratio: float64(late) / float64(before)})
+	b.table.add(row{label: "a fresh node votes after", value: formatDuration(timeToVote)})
+	b.table.add(row{label: "  and holds 2 GiB of output after", value: formatDuration(timeToCopy)})
+	b.table.add(row{label: fmt.Sprintf("  of %d outputs read on it meanwhile, not equal by sha256", len(want)), value: fmt.Sprint(mismatchesDuring), budget: "0", withinBudget: mismatchesDuring == 0})
+	b.table.add(row{label: "  and afterwards", value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0})
+	p99, baselineP99 := percentile(duringJoin.Late, 99), percentile(baseline.Late, 99)
+	b.table.add(row{label: fmt.Sprintf("  p99 lateness of %d claims meanwhile", duringJoin.Runs), value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (before)", ratio: float64(p99) / float64(baselineP99)})
 	return c.stop()
 }
 
-// write has the output written and gives the run that did.
-func (c *several) write(ctx context.Context) (string, error) {
-	lead, err := c.leader(ctx)
+// writeOutput runs the job that produces the output, waits for the run to end, and returns its ID. It adds the write
+// throughput to the table.
+func (c *benchCluster) writeOutput(ctx context.Context) (string, error) {
+	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return "", err
 	}
-	began := time.Now()
-	if err := lead.Ask("start", rig.WritingJob, nil); err != nil {
-		return "", lead.explain(err)
+	start := time.Now()
+	if err := leader.Ask("start", rig.WritingJob, nil); err != nil {
+		return "", leader.withLogTail(err)
 	}
-	api, err := lead.client()
+	api, err := leader.newClient()
 	if err != nil {
 		return "", err
 	}
@@ -105,42 +107,42 @@ func (c *several) write(ctx context.Context) (string, error) {
 			return "", err
 		}
 		if len(runs.Items) == 1 && runs.Items[0].Ended != 0 {
-			c.b.table.add(row{what: "output written through two nodes", figure: mib(outputTargets*outputEach/time.Since(began).Seconds()) + "/s"})
+			c.bench.table.add(row{label: "output written through two nodes", value: formatMiB(outputTargets*outputBytesPerTarget/time.Since(start).Seconds()) + "/s"})
 			return runs.Items[0].ID, nil
 		}
-		if err := pause(ctx, 200*time.Millisecond); err != nil {
+		if err := sleep(ctx, 200*time.Millisecond); err != nil {
 			return "", fmt.Errorf("wait for the output: %w", err)
 		}
 	}
 }
 
-// sums reads every output of a run through this node's API and gives the hash of each machine's.
-func (n *aNode) sums(ctx context.Context, run string) (map[string]string, error) {
-	api, err := n.client()
+// outputHashes reads every output of a run through this node's API and returns the SHA-256 hashes by machine name.
+func (n *benchNode) outputHashes(ctx context.Context, run string) (map[string]string, error) {
+	api, err := n.newClient()
 	if err != nil {
 		return nil, err
 	}
 	defer api.Close()
-	sums := make([]string, outputTargets)
+	hashes := make([]string, outputTargets)
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(joinReaders)
-	for i := range sums {
+	g.SetLimit(joinOutputReaders)
+	for i := range hashes {
 		g.Go(func() (err error) {
-			sums[i], err = sumOf(ctx, api, run, rig.Machine(i))
+			hashes[i], err = hashOutput(ctx, api, run, rig.Machine(i))
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
-		return nil, n.explain(err)
+		return nil, n.withLogTail(err)
 	}
-	out := make(map[string]string, len(sums))
-	for i, s := range sums {
-		out[rig.Machine(i)] = s
+	byMachine := make(map[string]string, len(hashes))
+	for i, hash := range hashes {
+		byMachine[rig.Machine(i)] = hash
 	}
-	return out, nil
+	return byMachine, nil
 }
 
-func sumOf(ctx context.Context, api *client.Client, run, machine string) (string, error) {
+func hashOutput(ctx context.Context, api *client.Client, run, machine string) (string, error) {
 	h := sha256.New()
 	if err := api.Output(ctx, run, machine, 0, false, h); err != nil {
 		return "", fmt.Errorf("output of %s: %w", machine, err)
@@ -148,37 +150,38 @@ func sumOf(ctx context.Context, api *client.Client, run, machine string) (string
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// differing counts the outputs that are not as wanted.
-func (n *aNode) differing(ctx context.Context, run string, want map[string]string) (int, error) {
-	got, err := n.sums(ctx, run)
+// countMismatchedOutputs returns the number of machines whose output, as this node serves it, does not have the hash in
+// want.
+func (n *benchNode) countMismatchedOutputs(ctx context.Context, run string, want map[string]string) (int, error) {
+	got, err := n.outputHashes(ctx, run)
 	if err != nil {
 		return 0, err
 	}
-	differ := 0
+	mismatches := 0
 	for machine, sum := range want {
 		if got[machine] != sum {
-			differ++
+			mismatches++
 		}
 	}
-	return differ, nil
+	return mismatches, nil
 }
 
-// untilFed waits until the node's segments are as large as the leader's.
-func (n *aNode) untilFed(ctx context.Context, lead *aNode) error {
+// waitForSegments waits until the node's output segments are at least as large as the leader's.
+func (n *benchNode) waitForSegments(ctx context.Context, leader *benchNode) error {
 	for {
-		want, _, err := readAll(filepath.Join(lead.dir, "data", "segments", "output"))
+		want, _, err := readAllFiles(filepath.Join(leader.dir, "data", "segments", "output"))
 		if err != nil {
 			return err
 		}
-		got, _, err := readAll(filepath.Join(n.dir, "data", "segments", "output"))
+		got, _, err := readAllFiles(filepath.Join(n.dir, "data", "segments", "output"))
 		if err != nil {
 			return err
 		}
 		if got >= want {
 			return nil
 		}
-		if err := pause(ctx, 500*time.Millisecond); err != nil {
-			return n.explain(fmt.Errorf("wait for %d bytes of output, %d are there: %w", want, got, err))
+		if err := sleep(ctx, 500*time.Millisecond); err != nil {
+			return n.withLogTail(fmt.Errorf("wait for %d bytes of output, %d are there: %w", want, got, err))
 		}
 	}
 }

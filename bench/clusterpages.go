@@ -14,82 +14,85 @@ import (
 )
 
 const (
-	pagesJobs    = 5000
-	pagesReaders = 16
-	pagesFor     = 5 * time.Second
-	pagesRounds  = 3
+	pagesJobs     = 5000
+	pagesReaders  = 16
+	pagesDuration = 5 * time.Second
+	pagesRounds   = 3
 )
 
-// clusterPages measures pages of 50 jobs of 5,000, read on a follower, beside a handler that writes the same bytes.
-func clusterPages(ctx context.Context, b *bench) error {
-	var files strings.Builder
-	files.WriteString(settings(1))
+// measureClusterPages measures how many pages of 50 jobs, out of 5,000, a follower serves per second. The baseline is a
+// bare HTTP handler that writes the same bytes.
+func measureClusterPages(ctx context.Context, b *bench) error {
+	var config strings.Builder
+	config.WriteString(baseConfig(1))
 	for i := range pagesJobs {
-		fmt.Fprintf(&files, "job-%04d: {schedule: '0 0 0 1 1 * 2099', targets: m-0, command: 'true'}\n", i)
+		fmt.Fprintf(&config, "job-%04d: {schedule: '0 0 0 1 1 * 2099', targets: m-0, command: 'true'}\n", i)
 	}
-	c, err := b.cluster(ctx, "pages", clusterNodes, files.String(), pagesJobs, rig.NodeSpec{Publish: rig.PublishNobody})
+	c, err := b.startCluster(ctx, "pages", clusterNodes, config.String(), pagesJobs, rig.NodeSpec{Publish: rig.PublishNobody})
 	if err != nil {
 		return err
 	}
-	lead, err := c.leader(ctx)
+	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return err
 	}
 	follower := c.nodes[0]
-	if follower == lead {
+	if follower == leader {
 		follower = c.nodes[1]
 	}
-	var ready rig.NodeReady
-	if err := follower.Ask("ready", nil, &ready); err != nil {
-		return follower.explain(err)
+	var info rig.NodeReady
+	if err := follower.Ask("ready", nil, &info); err != nil {
+		return follower.withLogTail(err)
 	}
-	page := "http://" + ready.API + "/api/v1/jobs?limit=50&consistency="
-	body, err := fetch(ctx, http.DefaultClient, page+"strong")
+	pageURL := "http://" + info.API + "/api/v1/jobs?limit=50&consistency="
+	body, err := fetch(ctx, http.DefaultClient, pageURL+"strong")
 	if err != nil {
 		return err
 	}
-	var bare string
-	if _, err := b.proc(ctx, "bare-http", body, &bare, nil, nil); err != nil {
+	var bareURL string
+	if _, err := b.startProcess(ctx, "bare-http", body, &bareURL, nil, nil); err != nil {
 		return err
 	}
-	profiled := c.profiled("cluster-pages")
-	ways := []string{bare, page + "stale", page + "strong"}
-	rates := make([][]float64, len(ways))
-	for range pagesRounds { // they take turns, so that what else the machine does meets all
-		for i, url := range ways {
-			rate, err := pagesPer(ctx, url)
+	stopProfile := c.startProfile("cluster-pages")
+	urls := []string{bareURL, pageURL + "stale", pageURL + "strong"}
+	rates := make([][]float64, len(urls))
+	// The URLs take turns, so that other load on the host affects them equally.
+	for range pagesRounds {
+		for i, url := range urls {
+			rate, err := pagesPerSecond(ctx, url)
 			if err != nil {
 				return err
 			}
 			rates[i] = append(rates[i], rate)
 		}
 	}
-	if err := profiled(); err != nil {
+	if err := stopProfile(); err != nil {
 		return err
 	}
-	limit, stale, strong := median(rates[0]), median(rates[1]), median(rates[2])
-	b.table.add(row{what: fmt.Sprintf("pages of 50 jobs (%d bytes) on a follower, stale", len(body)), figure: perSecond(stale), limit: perSecond(limit), ratio: stale / limit,
-		budget: "≥ 0.5 ×", ok: stale >= limit/2})
-	b.table.add(row{what: "  strong", figure: perSecond(strong), limit: perSecond(limit), ratio: strong / limit, budget: "≥ 0.2 ×", ok: strong >= limit/5})
+	baseline, stale, strong := median(rates[0]), median(rates[1]), median(rates[2])
+	b.table.add(row{label: fmt.Sprintf("pages of 50 jobs (%d bytes) on a follower, stale", len(body)), value: formatRate(stale), baseline: formatRate(baseline), ratio: stale / baseline,
+		budget: "≥ 0.5 ×", withinBudget: stale >= baseline/2})
+	b.table.add(row{label: "  strong", value: formatRate(strong), baseline: formatRate(baseline), ratio: strong / baseline, budget: "≥ 0.2 ×", withinBudget: strong >= baseline/5})
 	return c.stop()
 }
 
-// pagesPer gives how many pages per second some readers get, each with a connection that stays.
-func pagesPer(ctx context.Context, url string) (float64, error) {
-	ctx, cancel := context.WithTimeout(ctx, pagesFor)
+// pagesPerSecond returns how many times per second pagesReaders concurrent readers can fetch url over persistent
+// connections.
+func pagesPerSecond(ctx context.Context, url string) (float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, pagesDuration)
 	defer cancel()
-	tr := &http.Transport{MaxIdleConnsPerHost: pagesReaders}
-	defer tr.CloseIdleConnections()
-	c := &http.Client{Transport: tr}
+	transport := &http.Transport{MaxIdleConnsPerHost: pagesReaders}
+	defer transport.CloseIdleConnections()
+	httpClient := &http.Client{Transport: transport}
 	var pages atomic.Int64
-	var failed atomic.Pointer[error]
-	var all sync.WaitGroup
+	var readErr atomic.Pointer[error]
+	var wg sync.WaitGroup
 	for range pagesReaders {
-		all.Go(func() {
+		wg.Go(func() {
 			for ctx.Err() == nil {
-				if _, err := fetch(ctx, c, url); err != nil {
+				if _, err := fetch(ctx, httpClient, url); err != nil {
 					if ctx.Err() == nil {
-						failed.Store(&err)
+						readErr.Store(&err)
 					}
 					return
 				}
@@ -97,13 +100,14 @@ func pagesPer(ctx context.Context, url string) (float64, error) {
 			}
 		})
 	}
-	all.Wait()
-	if err := failed.Load(); err != nil {
+	wg.Wait()
+	if err := readErr.Load(); err != nil {
 		return 0, *err
 	}
-	return float64(pages.Load()) / pagesFor.Seconds(), nil
+	return float64(pages.Load()) / pagesDuration.Seconds(), nil
 }
 
+// fetch sends a GET request and returns the response body. Any status other than 200 is an error.
 func fetch(ctx context.Context, c *http.Client, url string) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

@@ -11,93 +11,97 @@ import (
 )
 
 const (
-	clusterNodes   = 3
-	clusterLives   = 256     // wrappers under way at one time
-	clusterHistory = 100_000 // history_targets
-	clusterSlices  = 10
+	clusterNodes          = 3
+	clusterMaxWrappers    = 256     // simulated wrappers that run concurrently
+	clusterHistoryTargets = 100_000 // the history_targets setting
+	clusterSlices         = 10
 )
 
-// clusterRuns measures runs through three nodes, from claim to result. The leader's launcher plays the wrappers, in its process,
-// and they go to the gateways of all three nodes in turn. They speak without TLS, whose cost on both ends has its own program:
-// these two cores carry all of it.
-func clusterRuns(ctx context.Context, b *bench) error {
+// measureClusterRuns measures the throughput of runs on three nodes, from claim to result. The leader's process
+// simulates the wrappers, which connect to the gateways of all three nodes in turn.
+//
+// The wrappers don't use TLS, because the same two cores would have to pay for both ends of it. Another measurement
+// covers the cost of TLS.
+func measureClusterRuns(ctx context.Context, b *bench) error {
 	offered := runsOffered
 	if b.count > 0 {
 		offered = b.count
 	}
-	var files strings.Builder
-	files.WriteString(settings(runsMachines, fmt.Sprintf("history_targets: %d", clusterHistory)))
+	var config strings.Builder
+	config.WriteString(baseConfig(runsMachines, fmt.Sprintf("history_targets: %d", clusterHistoryTargets)))
 	for i := range offered {
-		fmt.Fprintf(&files, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, overlapping)
+		fmt.Fprintf(&config, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
 	}
-	c, err := b.cluster(ctx, "runs", clusterNodes, files.String(), offered, rig.NodeSpec{Publish: rig.PublishPlay, Plain: true})
+	c, err := b.startCluster(ctx, "runs", clusterNodes, config.String(), offered, rig.NodeSpec{Publish: rig.PublishPlay, Plain: true})
 	if err != nil {
 		return err
 	}
-	if err := c.play(runsMachines, clusterLives); err != nil {
+	if err := c.startInProcessFleets(runsMachines, clusterMaxWrappers); err != nil {
 		return err
 	}
-	length := runsSlice
-	if b.long {
-		length = time.Minute
+	sliceDuration := runsSliceDuration
+	if b.longRun {
+		sliceDuration = time.Minute
 	}
-	// Of the ten slices the second and the last are compared, both with the history at its cap.
-	filling, err := sliceOf(ctx, c, max(time.Duration(clusterHistory/offered)*time.Second-length, runsSlice))
+	// The second and the last of the ten slices are compared, so the history must be full in both.
+	filling, err := measureSlice(ctx, c, max(time.Duration(clusterHistoryTargets/offered)*time.Second-sliceDuration, runsSliceDuration))
 	if err != nil {
 		return err
 	}
-	profiled := c.profiled("cluster-runs")
-	var slices []slice
+	stopProfile := c.startProfile("cluster-runs")
+	var slices []timeSlice
 	for range clusterSlices {
-		s, err := sliceOf(ctx, c, length)
+		s, err := measureSlice(ctx, c, sliceDuration)
 		if err != nil {
 			return err
 		}
 		slices = append(slices, s)
 	}
-	if err := profiled(); err != nil {
+	if err := stopProfile(); err != nil {
 		return err
 	}
-	b.clusterRows(filling, slices, length, float64(offered))
-	l, err := c.lives()
+	b.addClusterRunRows(filling, slices, sliceDuration, float64(offered))
+	counts, err := c.wrapperCounts()
 	if err != nil {
 		return err
 	}
-	b.table.add(row{what: "wrappers that failed", figure: fmt.Sprintf("%d %.80s", l.Failed, l.Trouble)})
-	left, err := c.unfinished(ctx)
+	b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d %.80s", counts.Failed, counts.Trouble)})
+	unfinished, err := c.unfinishedRuns(ctx)
 	if err != nil {
 		return err
 	}
-	b.table.add(row{what: "runs not ended when it was over", figure: fmt.Sprint(left)})
-	var errs []error // what is under way does not matter any more
+	b.table.add(row{label: "runs not ended when it was over", value: fmt.Sprint(unfinished)})
+	// Kill the nodes, because runs that are still in progress no longer matter.
+	var errs []error
 	for _, n := range c.nodes {
 		errs = append(errs, n.Kill(), n.log.Close())
 	}
 	return errors.Join(errs...)
 }
 
-func (b *bench) clusterRows(filling slice, slices []slice, length time.Duration, offered float64) {
+func (b *bench) addClusterRunRows(filling timeSlice, slices []timeSlice, sliceDuration time.Duration, offered float64) {
 	second, last := slices[1], slices[len(slices)-1]
-	b.table.add(row{what: "runs per second through three nodes, while the history fills", figure: perSecond(filling.done), limit: perSecond(offered) + " (offered)",
-		ratio: filling.done / offered, budget: "≥ " + perSecond(offered), ok: filling.done >= 0.99*offered})
-	b.table.add(row{what: "  p99 lateness of the claims", figure: ms(filling.late), budget: "< 250 ms", ok: filling.late < 250*time.Millisecond})
-	b.table.add(row{what: "with a full history, last of ten slices", figure: perSecond(last.done), limit: perSecond(offered) + " (offered)",
-		ratio: last.done / offered, budget: "≥ " + perSecond(offered), ok: last.done >= 0.99*offered})
-	b.table.add(row{what: "  p99 lateness of the claims", figure: ms(last.late), budget: "< 250 ms", ok: last.late < 250*time.Millisecond})
-	b.table.add(row{what: "  beside the second slice", figure: ms(last.late), limit: ms(second.late), ratio: float64(last.late) / float64(second.late),
-		budget: "≤ 1.3 ×", ok: float64(last.late) <= 1.3*float64(second.late)})
-	b.table.add(row{what: "  of all slices", figure: latenesses(slices)})
-	b.table.add(row{what: "  cores of the three nodes", figure: fmt.Sprintf("%.2f", last.cpu), limit: fmt.Sprintf("%.2f (second slice)", second.cpu), ratio: last.cpu / second.cpu})
-	minutes := (length * time.Duration(len(slices)-2)).Minutes()
-	b.table.add(row{what: "  memory of the largest node", figure: mib(float64(last.rss)), limit: mib(float64(second.rss)) + " (second slice)", ratio: float64(last.rss) / float64(second.rss)})
-	b.table.add(row{what: "  its slope", figure: fmt.Sprintf("%+.1f MiB a minute", float64(last.rss-second.rss)/(1<<20)/minutes)})
+	b.table.add(row{label: "runs per second through three nodes, while the history fills", value: formatRate(filling.runsPerSecond), baseline: formatRate(offered) + " (offered)",
+		ratio: filling.runsPerSecond / offered, budget: "≥ " + formatRate(offered), withinBudget: filling.runsPerSecond >= 0.99*offered})
+	b.table.add(row{label: "  p99 lateness of the claims", value: formatDuration(filling.p99Lateness), budget: "< 250 ms", withinBudget: filling.p99Lateness < 250*time.Millisecond})
+	b.table.add(row{label: "with a full history, last of ten slices", value: formatRate(last.runsPerSecond), baseline: formatRate(offered) + " (offered)",
+		ratio: last.runsPerSecond / offered, budget: "≥ " + formatRate(offered), withinBudget: last.runsPerSecond >= 0.99*offered})
+	b.table.add(row{label: "  p99 lateness of the claims", value: formatDuration(last.p99Lateness), budget: "< 250 ms", withinBudget: last.p99Lateness < 250*time.Millisecond})
+	b.table.add(row{label: "  beside the second slice", value: formatDuration(last.p99Lateness), baseline: formatDuration(second.p99Lateness), ratio: float64(last.p99Lateness) / float64(second.p99Lateness),
+		budget: "≤ 1.3 ×", withinBudget: float64(last.p99Lateness) <= 1.3*float64(second.p99Lateness)})
+	b.table.add(row{label: "  of all slices", value: formatLateness(slices)})
+	b.table.add(row{label: "  cores of the three nodes", value: fmt.Sprintf("%.2f", last.cores), baseline: fmt.Sprintf("%.2f (second slice)", second.cores), ratio: last.cores / second.cores})
+	minutes := (sliceDuration * time.Duration(len(slices)-2)).Minutes()
+	b.table.add(row{label: "  memory of the largest node", value: formatMiB(float64(last.rss)), baseline: formatMiB(float64(second.rss)) + " (second slice)", ratio: float64(last.rss) / float64(second.rss)})
+	b.table.add(row{label: "  its slope", value: fmt.Sprintf("%+.1f MiB a minute", float64(last.rss-second.rss)/(1<<20)/minutes)})
 }
 
-// latenesses lists the p99 of each slice in ms: it shows whether one that is out of line belongs to a trend.
-func latenesses(slices []slice) string {
-	var all strings.Builder
+// formatLateness lists the p99 lateness of each slice in milliseconds. The list shows whether an outlier is part of a
+// trend.
+func formatLateness(slices []timeSlice) string {
+	var list strings.Builder
 	for _, s := range slices {
-		fmt.Fprintf(&all, "%d ", s.late.Milliseconds())
+		fmt.Fprintf(&list, "%d ", s.p99Lateness.Milliseconds())
 	}
-	return all.String() + "ms"
+	return list.String() + "ms"
 }

@@ -14,96 +14,98 @@ import (
 )
 
 const (
-	documentsReal   = 200 // jobs that are due in each second beside a real server
-	documentsOfARun = 4   // its start and end, and those of its machine
-	documentsPairs  = 3   // of slices without and with a search server
+	documentsRealServerJobs = 200 // jobs due every second when a real search server is used
+	documentsPerRun         = 4   // the start and end of the run, and of its one target
+	documentsPairs          = 3   // pairs of slices, without and with a search server
 )
 
-// documents measures how late claims are with and without a search server that every run is written to. Slices of both kinds take turns, so that
-// other work on this machine hurts both alike.
-func documents(ctx context.Context, b *bench) error {
-	offered, server := runsOffered, b.search
-	var counter *rig.Proc
+// measureDocuments measures how late claims are with and without a search server that every run is written to. Slices
+// of the two kinds alternate, so that other load on the host affects them equally.
+func measureDocuments(ctx context.Context, b *bench) error {
+	offered, server := runsOffered, b.searchAddr
+	var receiver *rig.Proc
 	if server == "" {
 		var err error
-		if counter, err = b.proc(ctx, "receiver", nil, &server, nil, nil); err != nil {
+		if receiver, err = b.startProcess(ctx, "receiver", nil, &server, nil, nil); err != nil {
 			return err
 		}
 	} else {
-		offered = documentsReal
+		offered = documentsRealServerJobs
 	}
 	if b.count > 0 {
 		offered = b.count
 	}
 	var jobs strings.Builder
 	for i := range offered {
-		fmt.Fprintf(&jobs, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, overlapping)
+		fmt.Fprintf(&jobs, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
 	}
-	history := fmt.Sprintf("history_targets: %d", runsHistory)
-	without, with := settings(runsMachines, history)+jobs.String(), settings(runsMachines, history, "elasticsearch: "+server)+jobs.String()
-	n, err := b.node(ctx, "documents", without, offered, rig.PublishAnswer, 0)
+	historySetting := fmt.Sprintf("history_targets: %d", runsHistoryTargets)
+	configWithout, configWith := baseConfig(runsMachines, historySetting)+jobs.String(), baseConfig(runsMachines, historySetting, "elasticsearch: "+server)+jobs.String()
+	n, err := b.startNode(ctx, "documents", configWithout, offered, rig.PublishAnswer, 0)
 	if err != nil {
 		return err
 	}
-	if _, err := sliceOf(ctx, n, runsSlice); err != nil { // warms up
-		return n.explain(err)
+	if _, err := measureSlice(ctx, n, runsSliceDuration); err != nil { // warm-up
+		return n.withLogTail(err)
 	}
-	got := make([][]slice, 2)
+	results := make([][]timeSlice, 2)
 	for range documentsPairs {
-		for i, files := range []string{without, with} {
-			if err := n.follow(ctx, files, i); err != nil {
+		for i, config := range []string{configWithout, configWith} {
+			if err := n.replaceConfig(ctx, config, i); err != nil {
 				return err
 			}
-			s, err := sliceOf(ctx, n, runsSlice)
+			s, err := measureSlice(ctx, n, runsSliceDuration)
 			if err != nil {
-				return n.explain(err)
+				return n.withLogTail(err)
 			}
-			got[i] = append(got[i], s)
+			results[i] = append(results[i], s)
 		}
 	}
-	b.documentRows(offered, got[0], got[1])
-	s, err := n.state()
+	b.addDocumentRows(offered, results[0], results[1])
+	state, err := n.state()
 	if err != nil {
 		return err
 	}
-	b.table.add(row{what: "events that wait for the server when it is over", figure: fmt.Sprint(s.Behind), limit: fmt.Sprintf("%d in a second", documentsOfARun*offered),
-		budget: "≤ 5 s", ok: s.Behind <= uint64(5*documentsOfARun*offered)})
-	if counter != nil {
+	b.table.add(row{label: "events that wait for the server when it is over", value: fmt.Sprint(state.Behind), baseline: fmt.Sprintf("%d in a second", documentsPerRun*offered),
+		budget: "≤ 5 s", withinBudget: state.Behind <= uint64(5*documentsPerRun*offered)})
+	if receiver != nil {
 		var documents int64
-		if err := counter.Ask("got", nil, &documents); err != nil {
+		if err := receiver.Ask("got", nil, &documents); err != nil {
 			return err
 		}
-		b.table.add(row{what: "documents that it got", figure: fmt.Sprint(documents)})
+		b.table.add(row{label: "documents that it got", value: fmt.Sprint(documents)})
 	}
-	return errors.Join(n.Kill(), n.log.Close()) // what is under way does not matter any more
+	// Kill the node, because runs that are still in progress no longer matter.
+	return errors.Join(n.Kill(), n.log.Close())
 }
 
-// follow gives a node other files, and waits until it has so many readers of its events.
-func (n *aNode) follow(ctx context.Context, files string, readers int) error {
+// replaceConfig replaces the node's configuration file and waits until its change feed has the given number of readers.
+func (n *benchNode) replaceConfig(ctx context.Context, config string, readers int) error {
 	path := filepath.Join(n.dir, "config", "bench.yaml")
-	if err := errors.Join(os.WriteFile(path+".new", []byte(files), 0o600), os.Rename(path+".new", path)); err != nil {
+	if err := errors.Join(os.WriteFile(path+".new", []byte(config), 0o600), os.Rename(path+".new", path)); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, loadLimit)
+	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
-	if err := n.until(ctx, "the files to be active", func(s rig.State) bool { return s.Readers == readers }); err != nil {
+	if err := n.waitForState(ctx, "the files to be active", func(s rig.State) bool { return s.Readers == readers }); err != nil {
 		return err
 	}
-	return pause(ctx, 2*time.Second) // the revision itself is no everyday work
+	// Let the configuration change settle, because it is not part of the normal load.
+	return sleep(ctx, 2*time.Second)
 }
 
-func (b *bench) documentRows(offered int, without, with []slice) {
-	median := func(of []slice) (late time.Duration, done, cpu float64) {
-		of = slices.SortedFunc(slices.Values(of), func(a, b slice) int { return int(a.late - b.late) })
-		mid := of[len(of)/2]
-		return mid.late, mid.done, mid.cpu
+func (b *bench) addDocumentRows(offered int, without, with []timeSlice) {
+	medianSlice := func(list []timeSlice) (lateness time.Duration, rate, cores float64) {
+		list = slices.SortedFunc(slices.Values(list), func(a, b timeSlice) int { return int(a.p99Lateness - b.p99Lateness) })
+		mid := list[len(list)/2]
+		return mid.p99Lateness, mid.runsPerSecond, mid.cores
 	}
-	bare, _, cores := median(without)
-	late, done, all := median(with)
-	b.table.add(row{what: "runs per second with documents", figure: perSecond(done), limit: perSecond(float64(offered)) + " (offered)", ratio: done / float64(offered),
-		budget: "≥ 0.99 ×", ok: done >= 0.99*float64(offered)})
-	b.table.add(row{what: "  p99 lateness of the claims, median of three slices", figure: ms(late), limit: ms(bare) + " (without)", ratio: float64(late) / float64(bare),
-		budget: "≤ 1.3 × or 10 ms more", ok: late <= max(bare*13/10, bare+10*time.Millisecond)})
-	b.table.add(row{what: "  of all slices, without / with", figure: latenesses(without), limit: latenesses(with)})
-	b.table.add(row{what: "  cores of the node", figure: fmt.Sprintf("%.2f", all), limit: fmt.Sprintf("%.2f (without)", cores), ratio: all / cores})
+	latenessWithout, _, coresWithout := medianSlice(without)
+	lateness, rate, cores := medianSlice(with)
+	b.table.add(row{label: "runs per second with documents", value: formatRate(rate), baseline: formatRate(float64(offered)) + " (offered)", ratio: rate / float64(offered),
+		budget: "≥ 0.99 ×", withinBudget: rate >= 0.99*float64(offered)})
+	b.table.add(row{label: "  p99 lateness of the claims, median of three slices", value: formatDuration(lateness), baseline: formatDuration(latenessWithout) + " (without)", ratio: float64(lateness) / float64(latenessWithout),
+		budget: "≤ 1.3 × or 10 ms more", withinBudget: lateness <= max(latenessWithout*13/10, latenessWithout+10*time.Millisecond)})
+	b.table.add(row{label: "  of all slices, without / with", value: formatLateness(without), baseline: formatLateness(with)})
+	b.table.add(row{label: "  cores of the node", value: fmt.Sprintf("%.2f", cores), baseline: fmt.Sprintf("%.2f (without)", coresWithout), ratio: cores / coresWithout})
 }

@@ -18,154 +18,163 @@ import (
 )
 
 const (
-	failoverTrials = 20 // of each kind
-	probeSpan      = 2500 * time.Millisecond
-	probeBefore    = 500 * time.Millisecond
-	startLimit     = 30 * time.Second
-	wholeLimit     = 2 * time.Minute
+	failoverTrials      = 20 // trials of each kind
+	commitProbeDuration = 2500 * time.Millisecond
+	leaderStopDelay     = 500 * time.Millisecond
+	firstStartTimeout   = 30 * time.Second
+	recoveryTimeout     = 2 * time.Minute
 )
 
-// The kinds of trials.
+// These are the kinds of trials.
 const (
-	stopped = "stopped" // longest time between two commits of the other nodes around a leader's end in good order
-	killed  = "killed"  // from the leader's kill -9 to the first start of a run that was asked for since
+	// trialStopped measures the longest gap between two commits on the other nodes while the leader shuts down
+	// gracefully.
+	trialStopped = "stopped"
+	// trialKilled measures the time from kill -9 of the leader to the first start of a run that was requested after the
+	// kill.
+	trialKilled = "killed"
 )
 
-// failover measures the ends of leaders of three nodes, each trial with the cluster whole. A job is due in every second: each of
-// its ticks must be there once.
-func failover(ctx context.Context, b *bench) error {
+// measureFailover measures how a three-node cluster handles the loss of its leader. Each trial begins with all three
+// nodes healthy. One job is due every second, and each of its ticks must have exactly one run.
+func measureFailover(ctx context.Context, b *bench) error {
 	want := failoverTrials
 	if b.count > 0 {
 		want = b.count
 	}
-	done, err := readTrials(b.trials)
+	results, err := readTrials(b.trialsFile)
 	if err != nil {
 		return err
 	}
-	files := settings(2) + "tick: {schedule: '* * * * * *', targets: m-0, command: 'true', " + overlapping + "}\n" +
-		"probe: {schedule: '0 0 1 1 *', targets: m-1, command: 'true', " + overlapping + "}\n"
-	c, err := b.cluster(ctx, "failover", clusterNodes, files, 2, rig.NodeSpec{Publish: rig.PublishAnswer})
+	config := baseConfig(2) + "tick: {schedule: '* * * * * *', targets: m-0, command: 'true', " + allowOverlap + "}\n" +
+		"probe: {schedule: '0 0 1 1 *', targets: m-1, command: 'true', " + allowOverlap + "}\n"
+	c, err := b.startCluster(ctx, "failover", clusterNodes, config, 2, rig.NodeSpec{Publish: rig.PublishAnswer})
 	if err != nil {
 		return err
 	}
-	began, lost := time.Now(), 0
-	for trial := 1; len(done[stopped]) < want || len(done[killed]) < want; trial++ {
-		kind, measure := killed, c.killTrial
-		if len(done[stopped]) <= len(done[killed]) {
-			kind, measure = stopped, c.stopTrial
+	start, badTicksTotal := time.Now(), 0
+	for trial := 1; len(results[trialStopped]) < want || len(results[trialKilled]) < want; trial++ {
+		kind, measure := trialKilled, c.killTrial
+		if len(results[trialStopped]) <= len(results[trialKilled]) {
+			kind, measure = trialStopped, c.stopTrial
 		}
-		took, missing, err := c.trial(ctx, trial, measure)
+		elapsed, badTicks, err := c.runTrial(ctx, trial, measure)
 		if err != nil {
 			return fmt.Errorf("trial %d (%s): %w", trial, kind, err)
 		}
-		lost += missing
-		done[kind] = append(done[kind], took)
-		if err := addTrial(b.trials, kind, took); err != nil {
+		badTicksTotal += badTicks
+		results[kind] = append(results[kind], elapsed)
+		if err := appendTrial(b.trialsFile, kind, elapsed); err != nil {
 			return err
 		}
-		fmt.Fprintf(os.Stderr, "%s %s, %d of %d and %d of %d\n", kind, ms(took), len(done[stopped]), want, len(done[killed]), want)
+		fmt.Fprintf(os.Stderr, "%s %s, %d of %d and %d of %d\n", kind, formatDuration(elapsed), len(results[trialStopped]), want, len(results[trialKilled]), want)
 	}
-	b.failoverRows(done, lost, time.Since(began))
+	b.addFailoverRows(results, badTicksTotal, time.Since(start))
 	return nil
 }
 
-func (b *bench) failoverRows(done map[string][]time.Duration, lost int, took time.Duration) {
-	budgets := map[string]map[int]time.Duration{stopped: {100: 100 * time.Millisecond}, killed: {50: 1200 * time.Millisecond, 99: 1800 * time.Millisecond}}
-	for _, kind := range []string{stopped, killed} {
+func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTotal int, elapsed time.Duration) {
+	budgets := map[string]map[int]time.Duration{trialStopped: {100: 100 * time.Millisecond}, trialKilled: {50: 1200 * time.Millisecond, 99: 1800 * time.Millisecond}}
+	for _, kind := range []string{trialStopped, trialKilled} {
 		for _, p := range []int{50, 90, 99, 100} {
-			d := percentile(done[kind], p)
-			r := row{what: fmt.Sprintf("%s, p%d of %d", kind, p, len(done[kind])), figure: ms(d)}
-			if limit, ok := budgets[kind][p]; ok {
-				r.budget, r.ok = "≤ "+ms(limit), d <= limit
+			d := percentile(results[kind], p)
+			r := row{label: fmt.Sprintf("%s, p%d of %d", kind, p, len(results[kind])), value: formatDuration(d)}
+			if budget, ok := budgets[kind][p]; ok {
+				r.budget, r.withinBudget = "≤ "+formatDuration(budget), d <= budget
 			}
 			b.table.add(r)
 		}
 	}
-	b.table.add(row{what: "ticks lost or doubled in " + took.Round(time.Second).String(), figure: strconv.Itoa(lost), budget: "0", ok: lost == 0})
+	b.table.add(row{label: "ticks lost or doubled in " + elapsed.Round(time.Second).String(), value: strconv.Itoa(badTicksTotal), budget: "0", withinBudget: badTicksTotal == 0})
 }
 
-// trial does one measurement on the leader, has it started again, and counts the ticks of the time that are not there once.
-func (c *several) trial(ctx context.Context, number int, measure func(ctx context.Context, number int, lead *aNode, rest []*aNode) (time.Duration, error)) (time.Duration, int, error) {
-	lead, err := c.leader(ctx)
+// runTrial calls measure, which stops or kills the leader, and then restarts that node. It returns the measured time
+// and the number of ticks during the trial that don't have exactly one run.
+func (c *benchCluster) runTrial(ctx context.Context, number int, measure func(ctx context.Context, number int, leader *benchNode, followers []*benchNode) (time.Duration, error)) (time.Duration, int, error) {
+	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	rest := slices.DeleteFunc(slices.Clone(c.nodes), func(n *aNode) bool { return n == lead })
+	followers := slices.DeleteFunc(slices.Clone(c.nodes), func(n *benchNode) bool { return n == leader })
 	from := time.Now()
-	took, err := measure(ctx, number, lead, rest)
+	elapsed, err := measure(ctx, number, leader, followers)
 	if err != nil {
 		return 0, 0, err
 	}
-	if err := lead.start(ctx); err != nil { // the process lives as long as ctx
+	// The process is killed when its context ends, so start it before adding the timeout.
+	if err := leader.start(ctx); err != nil {
 		return 0, 0, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, wholeLimit)
+	ctx, cancel := context.WithTimeout(ctx, recoveryTimeout)
 	defer cancel()
-	if err := c.whole(ctx, rest[0]); err != nil {
+	if err := c.waitForHealthy(ctx, followers[0]); err != nil {
 		return 0, 0, err
 	}
-	missing, err := ticksMissing(ctx, rest[0], from, time.Now().Add(-2*time.Second))
-	return took, missing, err
+	badTicks, err := countBadTicks(ctx, followers[0], from, time.Now().Add(-2*time.Second))
+	return elapsed, badTicks, err
 }
 
-// stopTrial ends the leader in good order while the others have entries committed.
-func (c *several) stopTrial(ctx context.Context, _ int, lead *aNode, rest []*aNode) (time.Duration, error) {
-	all := make([][]int64, len(rest))
-	errs := make([]error, len(rest)+1)
-	var group sync.WaitGroup
-	for i, n := range rest {
-		group.Go(func() { errs[i] = n.Ask("commits", probeSpan, &all[i]) })
+// stopTrial shuts the leader down gracefully while the followers keep committing entries. It returns the longest gap
+// between two commits.
+func (c *benchCluster) stopTrial(ctx context.Context, _ int, leader *benchNode, followers []*benchNode) (time.Duration, error) {
+	commitsByNode := make([][]int64, len(followers))
+	errs := make([]error, len(followers)+1)
+	var wg sync.WaitGroup
+	for i, n := range followers {
+		wg.Go(func() { errs[i] = n.Ask("commits", commitProbeDuration, &commitsByNode[i]) })
 	}
-	errs[len(rest)] = pause(ctx, probeBefore)
-	if err := lead.stop(); err != nil {
+	errs[len(followers)] = sleep(ctx, leaderStopDelay)
+	if err := leader.stop(); err != nil {
 		errs = append(errs, err)
 	}
-	group.Wait()
+	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return 0, err
 	}
-	at := slices.Concat(all...)
-	slices.Sort(at)
-	var longest int64
-	for i := 1; i < len(at); i++ {
-		longest = max(longest, at[i]-at[i-1])
+	commitTimes := slices.Concat(commitsByNode...)
+	slices.Sort(commitTimes)
+	var longestGap int64
+	for i := 1; i < len(commitTimes); i++ {
+		longestGap = max(longestGap, commitTimes[i]-commitTimes[i-1])
 	}
-	if len(at) < 20 {
-		return 0, fmt.Errorf("only %d commits", len(at))
+	if len(commitTimes) < 20 {
+		return 0, fmt.Errorf("only %d commits", len(commitTimes))
 	}
-	return time.Duration(longest), nil
+	return time.Duration(longestGap), nil
 }
 
-// killTrial kills the leader and asks the others for a run.
-func (c *several) killTrial(ctx context.Context, number int, lead *aNode, rest []*aNode) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, startLimit)
+// killTrial kills the leader and requests a manual run from each follower. It returns the time from the kill to the
+// first start.
+func (c *benchCluster) killTrial(ctx context.Context, number int, leader *benchNode, followers []*benchNode) (time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, firstStartTimeout)
 	defer cancel()
-	kill := time.Now()
-	if err := errors.Join(lead.Kill(), lead.log.Close()); err != nil {
+	killedAt := time.Now()
+	if err := errors.Join(leader.Kill(), leader.log.Close()); err != nil {
 		return 0, err
 	}
-	first := make(chan time.Duration, len(rest))
-	var group sync.WaitGroup
-	for i, n := range rest {
-		group.Go(func() {
-			if at, err := firstStart(ctx, n, fmt.Sprintf("%d-%d-%d", kill.UnixNano(), number, i)); err == nil {
-				first <- at.Sub(kill)
-				cancel() // the others' would be later ones
+	first := make(chan time.Duration, len(followers))
+	var wg sync.WaitGroup
+	for i, n := range followers {
+		wg.Go(func() {
+			if startedAt, err := startProbeRun(ctx, n, fmt.Sprintf("%d-%d-%d", killedAt.UnixNano(), number, i)); err == nil {
+				first <- startedAt.Sub(killedAt)
+				cancel() // starts through other nodes would be later
 			}
 		})
 	}
-	group.Wait()
+	wg.Wait()
 	select {
-	case took := <-first:
-		return took, nil
+	case elapsed := <-first:
+		return elapsed, nil
 	default:
 		return 0, errors.New("no run was started")
 	}
 }
 
-// firstStart starts a manual run and gives the time when its command was started.
-func firstStart(ctx context.Context, n *aNode, key string) (time.Time, error) {
-	api, err := n.client()
+// startProbeRun starts a manual run of the job "probe" and returns the time at which its command started. It retries
+// until ctx ends.
+func startProbeRun(ctx context.Context, n *benchNode, key string) (time.Time, error) {
+	api, err := n.newClient()
 	if err != nil {
 		return time.Time{}, err
 	}
@@ -173,22 +182,22 @@ func firstStart(ctx context.Context, n *aNode, key string) (time.Time, error) {
 	for {
 		run, err := api.Start(ctx, client.Start{Job: "probe", Key: key})
 		for err == nil && run.Value.Started == 0 {
-			if err = pause(ctx, time.Millisecond); err == nil {
+			if err = sleep(ctx, time.Millisecond); err == nil {
 				run, err = api.Run(ctx, run.Value.ID)
 			}
 		}
 		if err == nil {
 			return run.Value.Started.Time(), nil
 		}
-		if pauseErr := pause(ctx, 10*time.Millisecond); pauseErr != nil {
+		if pauseErr := sleep(ctx, 10*time.Millisecond); pauseErr != nil {
 			return time.Time{}, err
 		}
 	}
 }
 
-// whole waits until all nodes are there and vote.
-func (c *several) whole(ctx context.Context, by *aNode) error {
-	api, err := by.client()
+// waitForHealthy waits until the node via reports that the cluster is healthy and that all nodes are voters.
+func (c *benchCluster) waitForHealthy(ctx context.Context, via *benchNode) error {
+	api, err := via.newClient()
 	if err != nil {
 		return err
 	}
@@ -197,15 +206,16 @@ func (c *several) whole(ctx context.Context, by *aNode) error {
 		if got, err := api.Cluster(ctx); err == nil && got.Value.Healthy && got.Value.Voters == len(c.nodes) {
 			return nil
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
-			return by.explain(fmt.Errorf("wait for all nodes: %w", err))
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+			return via.withLogTail(fmt.Errorf("wait for all nodes: %w", err))
 		}
 	}
 }
 
-// ticksMissing counts the seconds that have not exactly one run.
-func ticksMissing(ctx context.Context, n *aNode, from, to time.Time) (missing int, err error) {
-	api, err := n.client()
+// countBadTicks returns the number of seconds between from and to in which the job "tick" does not have exactly one
+// run.
+func countBadTicks(ctx context.Context, n *benchNode, from, to time.Time) (badTicks int, err error) {
+	api, err := n.newClient()
 	if err != nil {
 		return 0, err
 	}
@@ -214,24 +224,25 @@ func ticksMissing(ctx context.Context, n *aNode, from, to time.Time) (missing in
 	if err != nil {
 		return 0, err
 	}
-	count := map[int64]int{}
+	runsPerTick := map[int64]int{}
 	for i := range got.Items {
-		count[got.Items[i].Scheduled.Time().Unix()]++
+		runsPerTick[got.Items[i].Scheduled.Time().Unix()]++
 	}
-	for at := from.Unix() + 1; at < to.Unix(); at++ {
-		if count[at] != 1 {
-			missing++
+	for tick := from.Unix() + 1; tick < to.Unix(); tick++ {
+		if runsPerTick[tick] != 1 {
+			badTicks++
 		}
 	}
-	return missing, nil
+	return badTicks, nil
 }
 
-// readTrials reads what earlier calls have measured; no file is none.
+// readTrials reads the results of earlier invocations, grouped by kind of trial. A missing file means that there are
+// none.
 func readTrials(path string) (map[string][]time.Duration, error) {
-	done := map[string][]time.Duration{}
+	results := map[string][]time.Duration{}
 	f, err := os.Open(path)
 	if errors.Is(err, os.ErrNotExist) {
-		return done, nil
+		return results, nil
 	}
 	if err != nil {
 		return nil, err
@@ -241,19 +252,19 @@ func readTrials(path string) (map[string][]time.Duration, error) {
 	for lines.Scan() {
 		kind, ns, _ := strings.Cut(lines.Text(), " ")
 		n, err := strconv.ParseInt(ns, 10, 64)
-		if err != nil || kind != stopped && kind != killed {
+		if err != nil || kind != trialStopped && kind != trialKilled {
 			return nil, fmt.Errorf("%s: %q is no trial (stopped or killed, then nanoseconds)", path, lines.Text())
 		}
-		done[kind] = append(done[kind], time.Duration(n))
+		results[kind] = append(results[kind], time.Duration(n))
 	}
-	return done, lines.Err()
+	return results, lines.Err()
 }
 
-func addTrial(path, kind string, took time.Duration) error {
+func appendTrial(path, kind string, elapsed time.Duration) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(f, "%s %d\n", kind, took.Nanoseconds())
+	_, err = fmt.Fprintf(f, "%s %d\n", kind, elapsed.Nanoseconds())
 	return errors.Join(err, f.Close())
 }

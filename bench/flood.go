@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	floodGiB    = 10
-	floodLimit  = 1 << 20  // the default output_limit
-	floodRate   = 64 << 10 // bytes per second after the first half of it
-	floodWindow = 4        // seconds over which a rate is taken
+	floodGiB           = 10
+	floodOutputLimit   = 1 << 20  // the default output_limit
+	floodThrottledRate = 64 << 10 // bytes per second once half of the output limit is stored
+	floodWindowSeconds = 4        // period over which a rate is averaged
 )
 
-// flood measures what a command costs the node that writes 10 GiB to its output.
-func flood(ctx context.Context, b *bench) error {
-	wrapper, err := filepath.Abs(b.wrapper)
+// measureFlood measures the cost to a node of a command that writes 10 GiB of output.
+func measureFlood(ctx context.Context, b *bench) error {
+	wrapper, err := filepath.Abs(b.wrapperPath)
 	if err != nil {
 		return err
 	}
@@ -29,59 +29,60 @@ func flood(ctx context.Context, b *bench) error {
 		return err
 	}
 	command := fmt.Sprintf("head -c %dG /dev/zero", floodGiB)
-	began := time.Now()
+	start := time.Now()
 	if err := exec.CommandContext(ctx, "sh", "-c", command+" | cat >/dev/null").Run(); err != nil {
 		return fmt.Errorf("write to a pipe: %w", err)
 	}
-	pipe := time.Since(began)
-	files := settings(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
+	pipeTime := time.Since(start)
+	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: '" + command + "'}\n"
-	n, err := b.node(ctx, "flood", files, 1, rig.PublishReally, 0)
+	n, err := b.startNode(ctx, "flood", config, 1, rig.PublishReally, 0)
 	if err != nil {
 		return err
 	}
-	before, err := n.state()
+	stateBefore, err := n.state()
 	if err != nil {
 		return err
 	}
-	cpu, err := n.Usage(false)
+	usageBefore, err := n.Usage(false)
 	if err != nil {
 		return err
 	}
-	began = time.Now()
-	out, fastest, err := n.followFlood(ctx)
+	start = time.Now()
+	out, peakRate, err := n.runFloodJob(ctx)
 	if err != nil {
-		return n.explain(err)
+		return n.withLogTail(err)
 	}
-	took := time.Since(began)
-	after, err := n.state()
-	if err != nil {
-		return err
-	}
-	used, err := n.Usage(false)
+	elapsed := time.Since(start)
+	stateAfter, err := n.state()
 	if err != nil {
 		return err
 	}
-	logged := float64(after.LogBytes - before.LogBytes)
-	b.table.add(row{what: fmt.Sprintf("raft log for %d GiB", floodGiB), figure: mib(logged), limit: mib(float64(out.Stored)) + " (output stored)",
-		ratio: logged / float64(out.Stored), budget: "< 5 MB", ok: logged < 5e6})
-	b.table.add(row{what: "  rate after the first half of the limit, at most", figure: kib(fastest) + "/s", budget: "≤ 64 KiB/s + ¼", ok: fastest <= 1.25*floodRate})
-	whole := out.State == "ok" && out.Stored+out.LeftOut == floodGiB<<30
-	b.table.add(row{what: "  stored and left out together", figure: fmt.Sprintf("%d bytes, %s", out.Stored+out.LeftOut, out.State), budget: "all", ok: whole})
-	b.table.add(row{what: "  CPU of the node", figure: ms(used.CPU - cpu.CPU)})
-	b.table.add(row{what: "  time of the command", figure: ms(took), limit: ms(pipe) + " (a bare pipe)", ratio: float64(took) / float64(pipe)})
+	usageAfter, err := n.Usage(false)
+	if err != nil {
+		return err
+	}
+	logBytes := float64(stateAfter.LogBytes - stateBefore.LogBytes)
+	b.table.add(row{label: fmt.Sprintf("raft log for %d GiB", floodGiB), value: formatMiB(logBytes), baseline: formatMiB(float64(out.Stored)) + " (output stored)",
+		ratio: logBytes / float64(out.Stored), budget: "< 5 MB", withinBudget: logBytes < 5e6})
+	b.table.add(row{label: "  rate after the first half of the limit, at most", value: formatKiB(peakRate) + "/s", budget: "≤ 64 KiB/s + ¼", withinBudget: peakRate <= 1.25*floodThrottledRate})
+	complete := out.State == "ok" && out.Stored+out.LeftOut == floodGiB<<30
+	b.table.add(row{label: "  stored and left out together", value: fmt.Sprintf("%d bytes, %s", out.Stored+out.LeftOut, out.State), budget: "all", withinBudget: complete})
+	b.table.add(row{label: "  CPU of the node", value: formatDuration(usageAfter.CPU - usageBefore.CPU)})
+	b.table.add(row{label: "  time of the command", value: formatDuration(elapsed), baseline: formatDuration(pipeTime) + " (a bare pipe)", ratio: float64(elapsed) / float64(pipeTime)})
 	return n.stop()
 }
 
-// followFlood starts the job and gives what was stored at its end, and the highest rate at which output came once the first
-// half of the limit was stored and while the command ran.
-func (n *aNode) followFlood(ctx context.Context) (out rig.OutputOf, fastest float64, err error) {
+// runFloodJob starts the job and waits for it to end. It returns the final output counts and the peak rate at which
+// output was stored, in bytes per second. The rate only covers the time from when half of the output limit was stored
+// until the command ended.
+func (n *benchNode) runFloodJob(ctx context.Context) (out rig.OutputOf, peakRate float64, err error) {
 	var run uint64
 	if err := n.Ask("start", "job", &run); err != nil {
 		return out, 0, err
 	}
-	var seen []uint64 // every second, from the first half on
-	next := time.Now()
+	var samples []uint64 // stored bytes, sampled every second once half of the limit is reached
+	nextSample := time.Now()
 	for {
 		if err := n.Ask("output", run, &out); err != nil {
 			return out, 0, err
@@ -89,16 +90,16 @@ func (n *aNode) followFlood(ctx context.Context) (out rig.OutputOf, fastest floa
 		if state, known := saltpeter.ParseTargetState(out.State); known && state.Final() {
 			break
 		}
-		if out.Stored >= floodLimit/2 && !time.Now().Before(next) {
-			seen = append(seen, out.Stored)
-			next = time.Now().Add(time.Second)
+		if out.Stored >= floodOutputLimit/2 && !time.Now().Before(nextSample) {
+			samples = append(samples, out.Stored)
+			nextSample = time.Now().Add(time.Second)
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return out, 0, err
 		}
 	}
-	for i := floodWindow; i < len(seen); i++ {
-		fastest = max(fastest, float64(seen[i]-seen[i-floodWindow])/floodWindow)
+	for i := floodWindowSeconds; i < len(samples); i++ {
+		peakRate = max(peakRate, float64(samples[i]-samples[i-floodWindowSeconds])/floodWindowSeconds)
 	}
-	return out, fastest, nil
+	return out, peakRate, nil
 }

@@ -13,70 +13,73 @@ import (
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
-const idleFor = 30 * time.Second
+const idleDuration = 30 * time.Second
 
-// idle measures the CPU of a node whose jobs are all not due, beside a node with one job.
-func idle(ctx context.Context, b *bench) error {
-	one, err := b.idleNode(ctx, 1, idleFor/2)
+// measureIdle measures the CPU use of a node with 10,000 jobs, none of which is due. The baseline is a node with one
+// job.
+func measureIdle(ctx context.Context, b *bench) error {
+	oneJobLoad, err := b.idleLoad(ctx, 1, idleDuration/2)
 	if err != nil {
 		return err
 	}
-	many, err := b.idleNode(ctx, 10_000, idleFor)
+	manyJobsLoad, err := b.idleLoad(ctx, 10_000, idleDuration)
 	if err != nil {
 		return err
 	}
-	b.table.add(row{what: "10,000 idle jobs, of a core", figure: fmt.Sprintf("%.2f %%", many*100), limit: fmt.Sprintf("%.2f %% (one job)", one*100),
-		ratio: many / one, budget: "< 2 %", ok: many < 0.02})
+	b.table.add(row{label: "10,000 idle jobs, of a core", value: fmt.Sprintf("%.2f %%", manyJobsLoad*100), baseline: fmt.Sprintf("%.2f %% (one job)", oneJobLoad*100),
+		ratio: manyJobsLoad / oneJobLoad, budget: "< 2 %", withinBudget: manyJobsLoad < 0.02})
 	return nil
 }
 
-// idleCluster measures three nodes with 1,000 jobs of which none is due. What goes to the disk can be told where the data lies on a loop
-// device, which has a counter that nobody else moves (-dir).
-func idleCluster(ctx context.Context, b *bench) error {
-	c, err := b.cluster(ctx, "quiet", clusterNodes, settings(1)+dueTomorrow(1000), 1000, rig.NodeSpec{Publish: rig.PublishNobody})
+// measureClusterIdle measures three nodes with 1,000 jobs, none of which is due. It reports disk writes only if -dir is
+// on a loop device, because no other process affects that device's write counter.
+func measureClusterIdle(ctx context.Context, b *bench) error {
+	c, err := b.startCluster(ctx, "quiet", clusterNodes, baseConfig(1)+idleJobsConfig(1000), 1000, rig.NodeSpec{Publish: rig.PublishNobody})
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, 20*time.Second); err != nil { // what the start left behind is written by then
+	// Wait until the writes from startup have reached the disk.
+	if err := sleep(ctx, 20*time.Second); err != nil {
 		return err
 	}
-	var ends []func() error
+	var stopProfiles []func() error
 	for i, n := range c.nodes {
-		ends = append(ends, n.profiled(fmt.Sprintf("quiet-%d", i+1)))
+		stopProfiles = append(stopProfiles, n.startProfile(fmt.Sprintf("quiet-%d", i+1)))
 	}
-	cpu, entries, err := c.used()
+	cpuBefore, entriesBefore, err := c.cpuAndLogEntries()
 	if err != nil {
 		return err
 	}
-	bytes, alone := written(b.dir)
-	began := time.Now()
-	if err := pause(ctx, 2*idleFor); err != nil {
+	bytesBefore, onLoopDevice := loopDeviceBytesWritten(b.dir)
+	start := time.Now()
+	if err := sleep(ctx, 2*idleDuration); err != nil {
 		return err
 	}
-	cpuAfter, entriesAfter, err := c.used()
+	cpuAfter, entriesAfter, err := c.cpuAndLogEntries()
 	if err != nil {
 		return err
 	}
-	hours := time.Since(began).Hours()
-	bytesAfter, _ := written(b.dir)
-	for _, end := range ends {
-		if err := end(); err != nil {
+	hours := time.Since(start).Hours()
+	bytesAfter, _ := loopDeviceBytesWritten(b.dir)
+	for _, stopProfile := range stopProfiles {
+		if err := stopProfile(); err != nil {
 			return err
 		}
 	}
-	used := (cpuAfter - cpu).Hours() / hours
-	b.table.add(row{what: "three idle nodes, 1,000 jobs, of a core", figure: fmt.Sprintf("%.2f %%", used*100), budget: "< 3 %", ok: used < 0.03})
-	perHour := float64(entriesAfter-entries) / hours
-	b.table.add(row{what: "entries an hour", figure: fmt.Sprintf("%.0f", perHour), budget: "< 200", ok: perHour < 200})
-	if alone {
-		mib := float64(bytesAfter-bytes) / (1 << 20) / hours
-		b.table.add(row{what: "written to their disk in an hour", figure: fmt.Sprintf("%.1f MiB", mib), budget: "< 10 MiB", ok: mib < 10})
+	load := (cpuAfter - cpuBefore).Hours() / hours
+	b.table.add(row{label: "three idle nodes, 1,000 jobs, of a core", value: fmt.Sprintf("%.2f %%", load*100), budget: "< 3 %", withinBudget: load < 0.03})
+	entriesPerHour := float64(entriesAfter-entriesBefore) / hours
+	b.table.add(row{label: "entries an hour", value: fmt.Sprintf("%.0f", entriesPerHour), budget: "< 200", withinBudget: entriesPerHour < 200})
+	if onLoopDevice {
+		mibPerHour := float64(bytesAfter-bytesBefore) / (1 << 20) / hours
+		b.table.add(row{label: "written to their disk in an hour", value: fmt.Sprintf("%.1f MiB", mibPerHour), budget: "< 10 MiB", withinBudget: mibPerHour < 10})
 	}
 	return nil
 }
 
-// used gives the CPU time of all nodes, and the entries that the first has stored.
-func (c *several) used() (cpu time.Duration, entries int64, err error) {
+// cpuAndLogEntries returns the total CPU time of all nodes, and the number of Raft log entries that the first node has
+// stored.
+func (c *benchCluster) cpuAndLogEntries() (cpu time.Duration, entries int64, err error) {
 	for _, n := range c.nodes {
 		u, err := n.Usage(false)
 		if err != nil {
@@ -88,13 +91,14 @@ func (c *several) used() (cpu time.Duration, entries int64, err error) {
 	return cpu, s.LogEntries, err
 }
 
-// written gives the bytes that were written to the loop device below a directory; false if it is on another.
-func written(dir string) (int64, bool) {
-	var at unix.Stat_t
-	if err := unix.Stat(dir, &at); err != nil || unix.Major(at.Dev) != loopMajor {
+// loopDeviceBytesWritten returns the number of bytes written to the loop device that holds dir. It returns false if dir
+// is not on a loop device or the counter can't be read.
+func loopDeviceBytesWritten(dir string) (int64, bool) {
+	var stat unix.Stat_t
+	if err := unix.Stat(dir, &stat); err != nil || unix.Major(stat.Dev) != loopDeviceMajor {
 		return 0, false
 	}
-	text, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(at.Dev), unix.Minor(at.Dev)))
+	text, err := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(stat.Dev), unix.Minor(stat.Dev)))
 	fields := strings.Fields(string(text))
 	if err != nil || len(fields) < 7 {
 		return 0, false
@@ -103,43 +107,44 @@ func written(dir string) (int64, bool) {
 	return sectors * 512, err == nil
 }
 
-const loopMajor = 7
+const loopDeviceMajor = 7
 
-// dueTomorrow gives jobs that are due once a day, in twelve hours.
-func dueTomorrow(jobs int) string {
-	var files strings.Builder
-	then := time.Now().UTC().Add(12 * time.Hour)
+// idleJobsConfig returns the YAML for daily jobs that are next due in about twelve hours.
+func idleJobsConfig(jobs int) string {
+	var config strings.Builder
+	dueAt := time.Now().UTC().Add(12 * time.Hour)
 	for i := range jobs {
-		fmt.Fprintf(&files, "job-%05d: {schedule: '%d %d %d * * *', targets: '*', command: 'true'}\n", i, i%60, i/60%60, then.Hour())
+		fmt.Fprintf(&config, "job-%05d: {schedule: '%d %d %d * * *', targets: '*', command: 'true'}\n", i, i%60, i/60%60, dueAt.Hour())
 	}
-	return files.String()
+	return config.String()
 }
 
-// idleNode gives the share of a core.
-func (b *bench) idleNode(ctx context.Context, jobs int, length time.Duration) (float64, error) {
-	n, err := b.node(ctx, fmt.Sprintf("idle-%d", jobs), settings(1)+dueTomorrow(jobs), jobs, rig.PublishNobody, 0)
+// idleLoad starts a node with the given number of idle jobs and returns the fraction of a core that it uses.
+func (b *bench) idleLoad(ctx context.Context, jobs int, duration time.Duration) (float64, error) {
+	n, err := b.startNode(ctx, fmt.Sprintf("idle-%d", jobs), baseConfig(1)+idleJobsConfig(jobs), jobs, rig.PublishNobody, 0)
 	if err != nil {
 		return 0, err
 	}
-	if err := pause(ctx, 5*time.Second); err != nil { // until what loading the files left behind is collected
+	// Wait until the garbage from loading the configuration has been collected.
+	if err := sleep(ctx, 5*time.Second); err != nil {
 		return 0, err
 	}
-	profiled := n.profiled(fmt.Sprintf("idle-%d", jobs))
+	stopProfile := n.startProfile(fmt.Sprintf("idle-%d", jobs))
 	before, err := n.Usage(true)
 	if err != nil {
 		return 0, err
 	}
-	began := time.Now()
-	if err := pause(ctx, length); err != nil {
+	start := time.Now()
+	if err := sleep(ctx, duration); err != nil {
 		return 0, err
 	}
 	after, err := n.Usage(false)
 	if err != nil {
 		return 0, err
 	}
-	used := (after.CPU - before.CPU).Seconds() / time.Since(began).Seconds()
-	if err := profiled(); err != nil {
+	load := (after.CPU - before.CPU).Seconds() / time.Since(start).Seconds()
+	if err := stopProfile(); err != nil {
 		return 0, err
 	}
-	return used, n.stop()
+	return load, n.stop()
 }

@@ -12,46 +12,46 @@ import (
 )
 
 const (
-	outputTargets = 2048
-	outputEach    = 1 << 20
+	outputTargets        = 2048
+	outputBytesPerTarget = 1 << 20
 )
 
-// outputs measures the restart of a node that holds 2 GiB of output.
-func outputs(ctx context.Context, b *bench) error {
-	empty, err := b.emptyRestart(ctx)
+// measureOutlog measures the restart of a node that stores 2 GiB of output.
+func measureOutlog(ctx context.Context, b *bench) error {
+	emptyRestartTime, err := b.timeEmptyRestart(ctx)
 	if err != nil {
 		return err
 	}
-	more := append([]string{"output_total: 4GiB"}, patient...)
-	n, err := b.node(ctx, "outlog", settings(outputTargets, more...)+"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", 1, rig.PublishAnswer, outputEach)
+	settings := append([]string{"output_total: 4GiB"}, longTimeouts...)
+	n, err := b.startNode(ctx, "outlog", baseConfig(outputTargets, settings...)+"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", 1, rig.PublishAnswer, outputBytesPerTarget)
 	if err != nil {
 		return err
 	}
-	began := time.Now()
+	start := time.Now()
 	if err := n.Ask("start", "job", nil); err != nil {
-		return n.explain(err)
+		return n.withLogTail(err)
 	}
-	if err := n.until(ctx, "the output", func(s rig.State) bool { return s.Targets == outputTargets && s.Unfinished == 0 }); err != nil {
+	if err := n.waitForState(ctx, "the output", func(s rig.State) bool { return s.Targets == outputTargets && s.Unfinished == 0 }); err != nil {
 		return err
 	}
-	took := time.Since(began)
-	s, err := n.state()
+	elapsed := time.Since(start)
+	state, err := n.state()
 	if err != nil {
 		return err
 	}
-	size, read, err := readAll(filepath.Join(n.dir, "data", "segments", "output"))
+	size, readTime, err := readAllFiles(filepath.Join(n.dir, "data", "segments", "output"))
 	if err != nil {
 		return err
 	}
-	b.table.add(row{what: "output stored, without gateway", figure: mib(float64(size)/took.Seconds()) + "/s"})
-	b.table.add(row{what: "  in segments", figure: mib(float64(size)), limit: ms(read) + " (to read them)"})
-	b.snapshotRows(s.Snapshots)
-	return b.restartRows(ctx, n, empty, mib(float64(size))+" of output", func(s rig.State) bool { return s.Targets == outputTargets })
+	b.table.add(row{label: "output stored, without gateway", value: formatMiB(float64(size)/elapsed.Seconds()) + "/s"})
+	b.table.add(row{label: "  in segments", value: formatMiB(float64(size)), baseline: formatDuration(readTime) + " (to read them)"})
+	b.addSnapshotRows(state.Snapshots)
+	return b.addRestartRows(ctx, n, emptyRestartTime, formatMiB(float64(size))+" of output", func(s rig.State) bool { return s.Targets == outputTargets })
 }
 
-// readAll reads the files of a directory and gives their bytes and the time it took.
-func readAll(dir string) (size int64, took time.Duration, err error) {
-	began := time.Now()
+// readAllFiles reads every file in dir and returns their total size and the time that reading took.
+func readAllFiles(dir string) (size int64, elapsed time.Duration, err error) {
+	start := time.Now()
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return 0, 0, err
@@ -68,5 +68,5 @@ func readAll(dir string) (size int64, took time.Duration, err error) {
 		}
 		size += n
 	}
-	return size, time.Since(began), nil
+	return size, time.Since(start), nil
 }

@@ -8,28 +8,28 @@ import (
 	"strings"
 )
 
-// processesOf finds processes one of whose arguments lies in a directory.
-func processesOf(dir string) []int {
+// findProcesses returns the IDs of other processes that have a path under dir as a command-line argument.
+func findProcesses(dir string) []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
 		return nil
 	}
-	var out []int
+	var pids []int
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		line, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
+		cmdline, err := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
 		if err != nil {
-			continue // it has ended
+			continue // the process has exited
 		}
-		for arg := range bytes.SplitSeq(line, []byte{0}) {
+		for arg := range bytes.SplitSeq(cmdline, []byte{0}) {
 			if strings.HasPrefix(string(arg), dir+string(filepath.Separator)) {
-				out = append(out, pid)
+				pids = append(pids, pid)
 				break
 			}
 		}
 	}
-	return out
+	return pids
 }

@@ -15,142 +15,145 @@ import (
 )
 
 const (
-	readPairs   = 100_000
-	readers     = 96 // pairs under way at one time; each has a job of its own
-	readKills   = 8 * time.Second
-	readPatient = 20 * time.Second
+	defaultReadPairs   = 100_000
+	readWorkers        = 96 // concurrent write-read pairs; each worker has its own job
+	leaderKillInterval = 8 * time.Second
+	readRequestTimeout = 20 * time.Second
 )
 
-// pairs is what became of the pairs of a write and a read.
-type pairs struct {
-	begun, good, stale atomic.Int64
-	unwritten          atomic.Int64 // writes without an acknowledgement: such a pair is made again
-	moved              atomic.Int64 // reads that no node answered at first
-	want               int64
+// readChecker performs pairs of a write on one node and a read on another, and counts the outcomes.
+type readChecker struct {
+	started, completed, stale atomic.Int64
+	retriedWrites             atomic.Int64 // writes that were not acknowledged and were sent again
+	retriedReads              atomic.Int64 // reads that failed and were sent again
+	wantPairs                 int64
 }
 
-// reads holds the promise that any node answers alike: what one node has acknowledged is seen by a read that another is asked
-// for afterwards, without any index, while leaders are killed.
-func reads(ctx context.Context, b *bench) error {
-	p := &pairs{want: readPairs}
+// measureReads checks that reads are consistent across nodes while leaders are being killed. Once a node has
+// acknowledged a write, a later read on another node must see it, even though the read passes no log index.
+func measureReads(ctx context.Context, b *bench) error {
+	checker := &readChecker{wantPairs: defaultReadPairs}
 	if b.count > 0 {
-		p.want = int64(b.count)
+		checker.wantPairs = int64(b.count)
 	}
-	var files strings.Builder
-	files.WriteString(settings(1))
-	for i := range readers {
-		fmt.Fprintf(&files, "j-%02d: {schedule: '0 0 1 1 *', targets: m-0, command: 'true'}\n", i)
+	var config strings.Builder
+	config.WriteString(baseConfig(1))
+	for i := range readWorkers {
+		fmt.Fprintf(&config, "j-%02d: {schedule: '0 0 1 1 *', targets: m-0, command: 'true'}\n", i)
 	}
-	c, err := b.cluster(ctx, "reads", clusterNodes, files.String(), readers, rig.NodeSpec{Publish: rig.PublishNobody})
+	c, err := b.startCluster(ctx, "reads", clusterNodes, config.String(), readWorkers, rig.NodeSpec{Publish: rig.PublishNobody})
 	if err != nil {
 		return err
 	}
 	apis := make([]*client.Client, len(c.nodes))
 	for i, n := range c.nodes {
-		if apis[i], err = n.client(); err != nil {
+		if apis[i], err = n.newClient(); err != nil {
 			return err
 		}
 		defer apis[i].Close()
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	began := time.Now()
-	var group, killing sync.WaitGroup
+	start := time.Now()
+	var workers, killer sync.WaitGroup
 	kills, killErr := 0, error(nil)
-	killing.Go(func() { kills, killErr = c.killLeaders(ctx) })
-	for i := range readers {
-		group.Go(func() { p.work(ctx, apis, fmt.Sprintf("j-%02d", i)) })
+	killer.Go(func() { kills, killErr = c.killLeaders(ctx) })
+	for i := range readWorkers {
+		workers.Go(func() { checker.runWorker(ctx, apis, fmt.Sprintf("j-%02d", i)) })
 	}
-	group.Wait()
-	took := time.Since(began)
+	workers.Wait()
+	elapsed := time.Since(start)
 	cancel()
-	killing.Wait()
+	killer.Wait()
 	if killErr != nil {
 		return killErr
 	}
-	b.table.add(row{what: "pairs of a write and a read elsewhere", figure: fmt.Sprintf("%d of %d", p.good.Load(), p.want)})
-	b.table.add(row{what: "  per second", figure: perSecond(float64(p.good.Load()) / took.Seconds())})
-	b.table.add(row{what: "  leaders killed meanwhile", figure: fmt.Sprint(kills)})
-	b.table.add(row{what: "  writes without an answer, made again", figure: fmt.Sprint(p.unwritten.Load())})
-	b.table.add(row{what: "  reads without an answer, asked again", figure: fmt.Sprint(p.moved.Load())})
-	b.table.add(row{what: "stale reads", figure: fmt.Sprint(p.stale.Load()), budget: "0", ok: p.stale.Load() == 0 && p.good.Load() > 0})
+	b.table.add(row{label: "pairs of a write and a read elsewhere", value: fmt.Sprintf("%d of %d", checker.completed.Load(), checker.wantPairs)})
+	b.table.add(row{label: "  per second", value: formatRate(float64(checker.completed.Load()) / elapsed.Seconds())})
+	b.table.add(row{label: "  leaders killed meanwhile", value: fmt.Sprint(kills)})
+	b.table.add(row{label: "  writes without an answer, made again", value: fmt.Sprint(checker.retriedWrites.Load())})
+	b.table.add(row{label: "  reads without an answer, asked again", value: fmt.Sprint(checker.retriedReads.Load())})
+	b.table.add(row{label: "stale reads", value: fmt.Sprint(checker.stale.Load()), budget: "0", withinBudget: checker.stale.Load() == 0 && checker.completed.Load() > 0})
 	return nil
 }
 
-// work makes pairs until there are enough. Each write gives the job's pause another reason, which the read must show.
-func (p *pairs) work(ctx context.Context, apis []*client.Client, job string) {
-	for i := 0; ctx.Err() == nil && p.begun.Add(1) <= p.want; i++ {
+// runWorker performs write-read pairs until wantPairs have been started. Each write pauses the job with a new reason,
+// which the read must return.
+func (r *readChecker) runWorker(ctx context.Context, apis []*client.Client, job string) {
+	for i := 0; ctx.Err() == nil && r.started.Add(1) <= r.wantPairs; i++ {
 		reason := fmt.Sprintf("%s %d", job, i)
 		writer := rand.IntN(len(apis))
-		for !p.write(ctx, apis[writer], job, reason) && ctx.Err() == nil {
-			p.unwritten.Add(1)
+		for !r.write(ctx, apis[writer], job, reason) && ctx.Err() == nil {
+			r.retriedWrites.Add(1)
 			writer = rand.IntN(len(apis))
 		}
-		p.read(ctx, apis, (writer+1+rand.IntN(len(apis)-1))%len(apis), writer, job, reason)
+		r.read(ctx, apis, (writer+1+rand.IntN(len(apis)-1))%len(apis), writer, job, reason)
 	}
 }
 
-func (p *pairs) write(ctx context.Context, api *client.Client, job, reason string) bool {
-	ctx, cancel := context.WithTimeout(ctx, readPatient)
+// write pauses the job with the given reason and reports whether the node acknowledged the request.
+func (r *readChecker) write(ctx context.Context, api *client.Client, job, reason string) bool {
+	ctx, cancel := context.WithTimeout(ctx, readRequestTimeout)
 	defer cancel()
 	_, err := api.Pause(ctx, job, client.Span{Reason: reason})
 	if err != nil {
-		_ = pause(ctx, 50*time.Millisecond) // the caller sees the end of ctx
+		_ = sleep(ctx, 50*time.Millisecond) // the caller checks whether ctx has ended
 	}
 	return err == nil
 }
 
-// read asks one node, and if that does not answer the next one that was not written to.
-func (p *pairs) read(ctx context.Context, apis []*client.Client, node, writer int, job, reason string) {
+// read fetches the job from a node and counts the read as stale unless it has the given pause reason. If the request
+// fails, read tries the next node, skipping the one that took the write.
+func (r *readChecker) read(ctx context.Context, apis []*client.Client, node, writer int, job, reason string) {
 	for ctx.Err() == nil {
-		one, cancel := context.WithTimeout(ctx, readPatient)
-		got, err := apis[node].Job(one, job)
+		requestCtx, cancel := context.WithTimeout(ctx, readRequestTimeout)
+		got, err := apis[node].Job(requestCtx, job)
 		cancel()
 		if err == nil {
 			if got.Value.Paused == nil || got.Value.Paused.Reason != reason {
-				p.stale.Add(1)
+				r.stale.Add(1)
 				fmt.Fprintf(os.Stderr, "stale: %s was acknowledged, %+v was read\n", reason, got.Value.Paused)
 			}
-			p.good.Add(1)
+			r.completed.Add(1)
 			return
 		}
-		p.moved.Add(1)
-		_ = pause(ctx, 20*time.Millisecond) // the loop sees the end of ctx
+		r.retriedReads.Add(1)
+		_ = sleep(ctx, 20*time.Millisecond) // the loop checks whether ctx has ended
 		for node = (node + 1) % len(apis); node == writer; {
 			node = (node + 1) % len(apis)
 		}
 	}
 }
 
-// killLeaders kills whoever leads, again and again, and starts it anew; it returns with ctx.
-func (c *several) killLeaders(ctx context.Context) (kills int, err error) {
+// killLeaders repeatedly kills and restarts the current leader until ctx ends. It returns the number of kills.
+func (c *benchCluster) killLeaders(ctx context.Context) (kills int, err error) {
 	for ; ctx.Err() == nil; kills++ {
-		if err := pause(ctx, readKills); err != nil {
-			return kills, whileAlive(ctx, err)
+		if err := sleep(ctx, leaderKillInterval); err != nil {
+			return kills, ignoreIfCanceled(ctx, err)
 		}
-		lead, err := c.leader(ctx)
+		leader, err := c.waitForLeader(ctx)
 		if err != nil {
-			return kills, whileAlive(ctx, err)
+			return kills, ignoreIfCanceled(ctx, err)
 		}
-		if err := lead.Kill(); err != nil {
-			return kills, whileAlive(ctx, err)
+		if err := leader.Kill(); err != nil {
+			return kills, ignoreIfCanceled(ctx, err)
 		}
-		_ = lead.log.Close() // of a process that is gone
-		if err := pause(ctx, time.Second); err != nil {
-			return kills + 1, whileAlive(ctx, err)
+		_ = leader.log.Close() // the process that wrote it has exited
+		if err := sleep(ctx, time.Second); err != nil {
+			return kills + 1, ignoreIfCanceled(ctx, err)
 		}
-		if err := lead.start(ctx); err != nil {
-			return kills, whileAlive(ctx, err)
+		if err := leader.start(ctx); err != nil {
+			return kills, ignoreIfCanceled(ctx, err)
 		}
-		if err := c.whole(ctx, lead); err != nil {
-			return kills, whileAlive(ctx, err)
+		if err := c.waitForHealthy(ctx, leader); err != nil {
+			return kills, ignoreIfCanceled(ctx, err)
 		}
 	}
 	return kills, nil
 }
 
-// whileAlive drops an error that came with the end of ctx.
-func whileAlive(ctx context.Context, err error) error {
+// ignoreIfCanceled returns nil if ctx has ended, and err otherwise.
+func ignoreIfCanceled(ctx context.Context, err error) error {
 	if ctx.Err() == nil {
 		return err
 	}

@@ -11,164 +11,168 @@ import (
 )
 
 const (
-	runsOffered  = 1000 // jobs that are due in every second
-	runsSlices   = 6
-	runsSlice    = 10 * time.Second
-	runsMachines = 16
-	runsLives    = 128    // wrappers under way at one time
-	runsHistory  = 20_000 // history_targets: reached within half a minute
+	runsOffered        = 1000 // jobs that are due in every second
+	runsSlices         = 6
+	runsSliceDuration  = 10 * time.Second
+	runsMachines       = 16
+	runsMaxWrappers    = 128    // simulated wrappers that run concurrently
+	runsHistoryTargets = 20_000 // the history_targets setting, reached within 30 seconds
 )
 
-// slice is what happened in a part of the time.
-type slice struct {
-	done float64 // runs that ended, per second
-	late time.Duration
-	cpu  float64 // cores of the node, or of all nodes
-	rss  int64   // bytes, of the largest node
+// timeSlice holds the statistics for one interval of a measurement.
+type timeSlice struct {
+	runsPerSecond float64 // finished runs per second
+	p99Lateness   time.Duration
+	cores         float64 // CPU use, summed over all nodes
+	rss           int64   // bytes, for the node that uses the most
 }
 
-// runs measures runs from claim to result on one node: played wrappers that connect, claim their start and report a result,
-// and then the same without the gateway, answered in the node's own process.
-func runs(ctx context.Context, b *bench) error {
-	accepts, err := b.bareAccepts(ctx)
+// measureRuns measures the throughput of runs on one node, from claim to result. First, simulated wrappers connect,
+// request their grants and report results. Then the node's own process produces the grants and results, without the
+// gateway.
+func measureRuns(ctx context.Context, b *bench) error {
+	acceptRate, err := b.bareAcceptRate(ctx)
 	if err != nil {
 		return err
 	}
-	for _, way := range []struct{ name, publish string }{{"through the gateway", rig.PublishTell}, {"answered in the process", rig.PublishAnswer}} {
-		slices, behind, err := b.runsPer(ctx, way.publish)
+	for _, mode := range []struct{ name, publish string }{{"through the gateway", rig.PublishTell}, {"answered in the process", rig.PublishAnswer}} {
+		slices, unfinished, err := b.sampleRuns(ctx, mode.publish)
 		if err != nil {
-			return fmt.Errorf("%s: %w", way.name, err)
+			return fmt.Errorf("%s: %w", mode.name, err)
 		}
 		second, last := slices[1], slices[len(slices)-1]
-		r := row{what: "runs per second, " + way.name, figure: perSecond(last.done), limit: perSecond(runsOffered) + " (offered)",
-			ratio: last.done / runsOffered, budget: "≥ 1000/s", ok: last.done >= 0.99*runsOffered}
-		if way.publish == rig.PublishTell {
-			r.limit, r.ratio = perSecond(accepts)+" (TLS accepts alone)", last.done/accepts
+		r := row{label: "runs per second, " + mode.name, value: formatRate(last.runsPerSecond), baseline: formatRate(runsOffered) + " (offered)",
+			ratio: last.runsPerSecond / runsOffered, budget: "≥ 1000/s", withinBudget: last.runsPerSecond >= 0.99*runsOffered}
+		if mode.publish == rig.PublishTell {
+			r.baseline, r.ratio = formatRate(acceptRate)+" (TLS accepts alone)", last.runsPerSecond/acceptRate
 		}
 		b.table.add(r)
-		b.table.add(row{what: "  p99 lateness of the claims, last slice", figure: ms(last.late), budget: "< 250 ms", ok: last.late < 250*time.Millisecond})
-		b.table.add(row{what: "  rate, last slice beside the second", figure: perSecond(last.done), limit: perSecond(second.done), ratio: last.done / second.done,
-			budget: "≥ 0.9 ×", ok: last.done >= 0.9*second.done})
-		b.table.add(row{what: "  cores of the node, last beside second", figure: fmt.Sprintf("%.2f", last.cpu), limit: fmt.Sprintf("%.2f", second.cpu),
-			ratio: last.cpu / second.cpu})
-		b.table.add(row{what: "  runs per second and core of the node", figure: perSecond(last.done / last.cpu)})
-		b.table.add(row{what: "  runs not ended when it was over", figure: fmt.Sprint(behind)})
+		b.table.add(row{label: "  p99 lateness of the claims, last slice", value: formatDuration(last.p99Lateness), budget: "< 250 ms", withinBudget: last.p99Lateness < 250*time.Millisecond})
+		b.table.add(row{label: "  rate, last slice beside the second", value: formatRate(last.runsPerSecond), baseline: formatRate(second.runsPerSecond), ratio: last.runsPerSecond / second.runsPerSecond,
+			budget: "≥ 0.9 ×", withinBudget: last.runsPerSecond >= 0.9*second.runsPerSecond})
+		b.table.add(row{label: "  cores of the node, last beside second", value: fmt.Sprintf("%.2f", last.cores), baseline: fmt.Sprintf("%.2f", second.cores),
+			ratio: last.cores / second.cores})
+		b.table.add(row{label: "  runs per second and core of the node", value: formatRate(last.runsPerSecond / last.cores)})
+		b.table.add(row{label: "  runs not ended when it was over", value: fmt.Sprint(unfinished)})
 	}
 	return nil
 }
 
-// bareAccepts gives how many TLS connections per second the bare library accepts here, its clients beside it.
-func (b *bench) bareAccepts(ctx context.Context) (float64, error) {
-	var ready rig.BareReady
-	server, err := b.proc(ctx, "bare-ws", nil, &ready, nil, nil)
+// bareAcceptRate returns how many TLS connections per second the bare WebSocket server accepts, with its clients on the
+// same host.
+func (b *bench) bareAcceptRate(ctx context.Context) (float64, error) {
+	var endpoint rig.BareReady
+	server, err := b.startProcess(ctx, "bare-ws", nil, &endpoint, nil, nil)
 	if err != nil {
 		return 0, err
 	}
-	f, err := b.bareFleet(ctx, ready)
+	fleet, err := b.startBareFleet(ctx, endpoint)
 	if err != nil {
 		return 0, err
 	}
 	const count = 4000
-	began := time.Now()
-	if err := f.Ask("live", rig.LaunchTold{Machines: machines(count)}, nil); err != nil {
+	start := time.Now()
+	if err := fleet.Ask("live", rig.LaunchTold{Machines: machineNames(count)}, nil); err != nil {
 		return 0, err
 	}
-	for l := (rig.Lives{Under: 1}); l.Under > 0; {
-		if err := f.Ask("lives", nil, &l); err != nil {
+	for counts := (rig.Lives{Under: 1}); counts.Under > 0; {
+		if err := fleet.Ask("lives", nil, &counts); err != nil {
 			return 0, err
 		}
-		if err := pause(ctx, 10*time.Millisecond); err != nil {
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return 0, err
 		}
 	}
-	took := time.Since(began)
-	return count / took.Seconds(), errors.Join(f.Stop(), server.Stop())
+	elapsed := time.Since(start)
+	return count / elapsed.Seconds(), errors.Join(fleet.Stop(), server.Stop())
 }
 
-func (b *bench) runsPer(ctx context.Context, publish string) (slices []slice, behind int, err error) {
-	var files strings.Builder
-	files.WriteString(settings(runsMachines, fmt.Sprintf("history_targets: %d", runsHistory)))
+// sampleRuns starts a node with the given publish mode and measures it for runsSlices time slices. It also returns the
+// number of runs that were unfinished at the end.
+func (b *bench) sampleRuns(ctx context.Context, publish string) (slices []timeSlice, unfinished int, err error) {
+	var config strings.Builder
+	config.WriteString(baseConfig(runsMachines, fmt.Sprintf("history_targets: %d", runsHistoryTargets)))
 	for i := range runsOffered {
-		fmt.Fprintf(&files, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, overlapping)
+		fmt.Fprintf(&config, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
 	}
-	n, err := b.node(ctx, "runs-"+publish, files.String(), runsOffered, publish, 0)
+	n, err := b.startNode(ctx, "runs-"+publish, config.String(), runsOffered, publish, 0)
 	if err != nil {
 		return nil, 0, err
 	}
-	f, err := n.fleet(ctx, runsMachines, runsLives)
+	fleet, err := n.startFleet(ctx, runsMachines, runsMaxWrappers)
 	if err != nil {
 		return nil, 0, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go forward(ctx, n.told, f)
-	profiled := n.profiled("runs-" + publish)
-	length := runsSlice
-	if b.long {
-		length = 100 * time.Second
+	go forwardLaunches(ctx, n.launches, fleet)
+	stopProfile := n.startProfile("runs-" + publish)
+	duration := runsSliceDuration
+	if b.longRun {
+		duration = 100 * time.Second
 	}
 	for range runsSlices {
-		s, err := sliceOf(ctx, n, length)
+		s, err := measureSlice(ctx, n, duration)
 		if err != nil {
-			return nil, 0, n.explain(err)
+			return nil, 0, n.withLogTail(err)
 		}
 		slices = append(slices, s)
 	}
-	if err := profiled(); err != nil {
+	if err := stopProfile(); err != nil {
 		return nil, 0, err
 	}
-	s, err := n.state()
+	state, err := n.state()
 	if err != nil {
 		return nil, 0, err
 	}
-	var l rig.Lives
-	if err := f.Ask("lives", nil, &l); err != nil {
+	var counts rig.Lives
+	if err := fleet.Ask("lives", nil, &counts); err != nil {
 		return nil, 0, err
 	}
-	if l.Failed > 0 {
-		b.table.add(row{what: "wrappers that failed", figure: fmt.Sprintf("%d: %.80s", l.Failed, l.Trouble)})
+	if counts.Failed > 0 {
+		b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d: %.80s", counts.Failed, counts.Trouble)})
 	}
-	// What is under way does not matter any more.
-	return slices, s.Unfinished, errors.Join(n.Kill(), f.Kill(), n.log.Close())
+	// Kill the processes, because runs that are still in progress no longer matter.
+	return slices, state.Unfinished, errors.Join(n.Kill(), fleet.Kill(), n.log.Close())
 }
 
-// sliced is one node, or several.
-type sliced interface {
-	unfinished(ctx context.Context) (int, error)
+// statsSource is a single node or a cluster from which measureSlice can collect statistics.
+type statsSource interface {
+	unfinishedRuns(ctx context.Context) (int, error)
 	usage() (rig.Usage, error)
 	claimsDuring(f func() error) (rig.Claims, error)
 }
 
-// sliceOf lets some time pass and tells what happened in it.
-func sliceOf(ctx context.Context, n sliced, length time.Duration) (s slice, err error) {
-	before, err := n.unfinished(ctx)
+// measureSlice waits for duration and returns the statistics for that interval.
+func measureSlice(ctx context.Context, source statsSource, duration time.Duration) (s timeSlice, err error) {
+	unfinishedBefore, err := source.unfinishedRuns(ctx)
 	if err != nil {
 		return s, err
 	}
-	cpu, err := n.usage()
+	usageBefore, err := source.usage()
 	if err != nil {
 		return s, err
 	}
-	began := time.Now()
-	claims, err := n.claimsDuring(func() error { return pause(ctx, length) })
+	start := time.Now()
+	claims, err := source.claimsDuring(func() error { return sleep(ctx, duration) })
 	if err != nil {
 		return s, err
 	}
-	after, err := n.unfinished(ctx)
+	unfinishedAfter, err := source.unfinishedRuns(ctx)
 	if err != nil {
 		return s, err
 	}
-	used, err := n.usage()
+	usageAfter, err := source.usage()
 	if err != nil {
 		return s, err
 	}
-	took := time.Since(began).Seconds()
-	return slice{done: float64(claims.Runs-after+before) / took, late: percentile(claims.Late, 99), cpu: (used.CPU - cpu.CPU).Seconds() / took, rss: used.RSS}, nil
+	seconds := time.Since(start).Seconds()
+	return timeSlice{runsPerSecond: float64(claims.Runs-unfinishedAfter+unfinishedBefore) / seconds, p99Lateness: percentile(claims.Late, 99), cores: (usageAfter.CPU - usageBefore.CPU).Seconds() / seconds, rss: usageAfter.RSS}, nil
 }
 
-func (n *aNode) unfinished(context.Context) (int, error) {
+func (n *benchNode) unfinishedRuns(context.Context) (int, error) {
 	s, err := n.state()
 	return s.Unfinished, err
 }
 
-func (n *aNode) usage() (rig.Usage, error) { return n.Usage(false) }
+func (n *benchNode) usage() (rig.Usage, error) { return n.Usage(false) }

@@ -14,86 +14,87 @@ import (
 )
 
 const (
-	searchRuns     = 128
-	searchMachines = 16 // each prints 1 MiB
-	searchTicking  = 20 // jobs that start each second meanwhile
+	searchRuns           = 128
+	searchMachines       = 16 // each prints 1 MiB per run
+	searchBackgroundJobs = 20 // jobs that start every second during the search
 )
 
-// search measures a search for a word in 2 GiB of output, of which no two machines have the same, and how late starts are meanwhile.
-func search(ctx context.Context, b *bench) error {
-	var files strings.Builder
-	files.WriteString(settings(searchMachines, append([]string{"output_total: 4GiB"}, patient...)...))
-	files.WriteString("job: {schedule: never, targets: '*', command: 'true'}\n")
-	for i := range searchTicking {
-		fmt.Fprintf(&files, "tick-%d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n", i, overlapping)
+// measureSearch measures a search for a word in 2 GiB of output, and how late runs are claimed during the search. Every
+// machine's output is different.
+func measureSearch(ctx context.Context, b *bench) error {
+	var config strings.Builder
+	config.WriteString(baseConfig(searchMachines, append([]string{"output_total: 4GiB"}, longTimeouts...)...))
+	config.WriteString("job: {schedule: never, targets: '*', command: 'true'}\n")
+	for i := range searchBackgroundJobs {
+		fmt.Fprintf(&config, "tick-%d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n", i, allowOverlap)
 	}
-	n, err := b.node(ctx, "search", files.String(), searchTicking+1, rig.PublishAnswer, outputEach)
+	n, err := b.startNode(ctx, "search", config.String(), searchBackgroundJobs+1, rig.PublishAnswer, outputBytesPerTarget)
 	if err != nil {
 		return err
 	}
 	for range searchRuns {
 		if err := n.Ask("start", "job", nil); err != nil {
-			return n.explain(err)
+			return n.withLogTail(err)
 		}
-		if err := n.until(ctx, "the output", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
+		if err := n.waitForState(ctx, "the output", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
 			return err
 		}
 	}
-	c, err := n.client()
+	apiClient, err := n.newClient()
 	if err != nil {
 		return err
 	}
-	defer c.Close()
-	quiet, err := n.claimsDuring(func() error { return pause(ctx, 10*time.Second) })
+	defer apiClient.Close()
+	baseline, err := n.claimsDuring(func() error { return sleep(ctx, 10*time.Second) })
 	if err != nil {
 		return err
 	}
-	_, read, err := readAll(filepath.Join(n.dir, "data", "segments", "output"))
+	_, readTime, err := readAllFiles(filepath.Join(n.dir, "data", "segments", "output"))
 	if err != nil {
 		return err
 	}
-	profiled := n.profiled("search")
-	busy, err := n.claimsDuring(func() error {
+	stopProfile := n.startProfile("search")
+	duringSearch, err := n.claimsDuring(func() error {
 		for _, query := range []string{"q=" + rig.RareWord, "ignore_case=true&q=" + strings.ToUpper(rig.RareWord), "regexp=true&q=" + url.QueryEscape(rig.RareWord+` \w+`)} {
-			if err := b.searchRows(ctx, c, query, read); err != nil {
+			if err := b.addSearchRows(ctx, apiClient, query, readTime); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	if err != nil {
-		return n.explain(err)
+		return n.withLogTail(err)
 	}
-	late, before := percentile(busy.Late, 99), percentile(quiet.Late, 99)
-	b.table.add(row{what: "p99 lateness of claims meanwhile", figure: ms(late), limit: ms(before) + " (without a search)", ratio: float64(late) / float64(before)})
-	if err := profiled(); err != nil {
+	p99, baselineP99 := percentile(duringSearch.Late, 99), percentile(baseline.Late, 99)
+	b.table.add(row{label: "p99 lateness of claims meanwhile", value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (without a search)", ratio: float64(p99) / float64(baselineP99)})
+	if err := stopProfile(); err != nil {
 		return err
 	}
 	return n.stop()
 }
 
-func (b *bench) searchRows(ctx context.Context, c *client.Client, query string, read time.Duration) error {
+func (b *bench) addSearchRows(ctx context.Context, apiClient *client.Client, query string, readTime time.Duration) error {
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return err
 	}
-	var first time.Duration
-	began, lines := time.Now(), 0
-	end, err := c.Search(ctx, values, 0, func(r client.Answer[api.FoundRun]) error {
-		if lines += r.Value.Matches; first == 0 {
-			first = time.Since(began)
+	var timeToFirstMatch time.Duration
+	start, lines := time.Now(), 0
+	summary, err := apiClient.Search(ctx, values, 0, func(r client.Answer[api.FoundRun]) error {
+		if lines += r.Value.Matches; timeToFirstMatch == 0 {
+			timeToFirstMatch = time.Since(start)
 		}
 		return nil
 	})
-	took := time.Since(began)
+	elapsed := time.Since(start)
 	if err != nil {
 		return err
 	}
-	if !end.Complete || lines != searchRuns*searchMachines {
-		return fmt.Errorf("search %s: %d lines, %+v", query, lines, end)
+	if !summary.Complete || lines != searchRuns*searchMachines {
+		return fmt.Errorf("search %s: %d lines, %+v", query, lines, summary)
 	}
-	b.table.add(row{what: "search in 2 GiB, " + query, figure: ms(took), limit: ms(read) + " (to read the files)", ratio: float64(took) / float64(read),
-		budget: "≤ 3 s", ok: took <= 3*time.Second})
-	b.table.add(row{what: "  first matches", figure: ms(first), budget: "≤ 300 ms", ok: first <= 300*time.Millisecond})
+	b.table.add(row{label: "search in 2 GiB, " + query, value: formatDuration(elapsed), baseline: formatDuration(readTime) + " (to read the files)", ratio: float64(elapsed) / float64(readTime),
+		budget: "≤ 3 s", withinBudget: elapsed <= 3*time.Second})
+	b.table.add(row{label: "  first matches", value: formatDuration(timeToFirstMatch), budget: "≤ 300 ms", withinBudget: timeToFirstMatch <= 300*time.Millisecond})
 	return nil
 }

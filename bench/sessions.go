@@ -9,122 +9,125 @@ import (
 )
 
 const (
-	sessionCount = 10_000
-	sessionKiB   = 64
-	dialers      = 64 // connections that are being opened at one time
+	sessionCount       = 10_000
+	sessionKiB         = 64
+	maxConcurrentDials = 64
 )
 
-// patient keeps a node from giving up on machines while thousands of sessions are being opened.
-var patient = []string{"start_window: 15m", "silence_to_ping: 10m"}
+// longTimeouts are settings that keep a node from giving up on machines while thousands of sessions are being opened.
+var longTimeouts = []string{"start_window: 15m", "silence_to_ping: 10m"}
 
-// sessionCost is what sessions cost the process that serves them.
+// sessionCost is the cost of wrapper sessions to the process that serves them.
 type sessionCost struct {
-	heap, anon float64       // bytes per session, idle
-	start      time.Duration // CPU of one accept, with the start claim where there are claims
-	send       time.Duration // CPU of the output of one session
-	perSecond  float64       // accepts
+	heapBytes, anonBytes float64       // per idle session
+	acceptCPU            time.Duration // per connection, including the grant request if there is one
+	outputCPU            time.Duration // for the output of one session
+	acceptsPerSecond     float64
 }
 
-// sessions measures what 10,000 wrappers on one node cost it, beside the bare library under TLS.
-func sessions(ctx context.Context, b *bench) error {
-	bare, err := b.bareSessions(ctx)
+// measureSessions measures the cost of 10,000 wrappers connected to one node. The baseline is the bare WebSocket
+// library with TLS.
+func measureSessions(ctx context.Context, b *bench) error {
+	bare, err := b.bareSessionCost(ctx)
 	if err != nil {
 		return err
 	}
-	ours, err := b.ourSessions(ctx)
+	node, err := b.nodeSessionCost(ctx)
 	if err != nil {
 		return err
 	}
 	t := b.table
-	t.add(row{what: "heap and stack per session", figure: kib(ours.heap), limit: kib(bare.heap), ratio: ours.heap / bare.heap,
-		budget: "≤ 1.5 ×", ok: ours.heap <= 1.5*bare.heap})
-	t.add(row{what: "anonymous memory per session", figure: kib(ours.anon), limit: kib(bare.anon), ratio: ours.anon / bare.anon})
-	t.add(row{what: "TLS accept + start claim per core", figure: perCore(ours.start), limit: perCore(bare.start) + " (accept alone)",
-		ratio: float64(ours.start) / float64(bare.start), budget: "≥ 1000/s", ok: ours.start <= time.Millisecond})
-	t.add(row{what: "TLS accept + start claim, all cores, clients beside", figure: perSecond(ours.perSecond), limit: perSecond(bare.perSecond)})
-	t.add(row{what: fmt.Sprintf("CPU for %d KiB of output", sessionKiB), figure: ms(ours.send), limit: ms(bare.send), ratio: float64(ours.send) / float64(bare.send)})
+	t.add(row{label: "heap and stack per session", value: formatKiB(node.heapBytes), baseline: formatKiB(bare.heapBytes), ratio: node.heapBytes / bare.heapBytes,
+		budget: "≤ 1.5 ×", withinBudget: node.heapBytes <= 1.5*bare.heapBytes})
+	t.add(row{label: "anonymous memory per session", value: formatKiB(node.anonBytes), baseline: formatKiB(bare.anonBytes), ratio: node.anonBytes / bare.anonBytes})
+	t.add(row{label: "TLS accept + start claim per core", value: formatRatePerCore(node.acceptCPU), baseline: formatRatePerCore(bare.acceptCPU) + " (accept alone)",
+		ratio: float64(node.acceptCPU) / float64(bare.acceptCPU), budget: "≥ 1000/s", withinBudget: node.acceptCPU <= time.Millisecond})
+	t.add(row{label: "TLS accept + start claim, all cores, clients beside", value: formatRate(node.acceptsPerSecond), baseline: formatRate(bare.acceptsPerSecond)})
+	t.add(row{label: fmt.Sprintf("CPU for %d KiB of output", sessionKiB), value: formatDuration(node.outputCPU), baseline: formatDuration(bare.outputCPU), ratio: float64(node.outputCPU) / float64(bare.outputCPU)})
 	return nil
 }
 
-func perCore(cpu time.Duration) string { return perSecond(float64(time.Second) / float64(cpu)) }
-func perSecond(v float64) string       { return fmt.Sprintf("%.0f/s", v) }
+func formatRatePerCore(cpu time.Duration) string {
+	return formatRate(float64(time.Second) / float64(cpu))
+}
+func formatRate(v float64) string { return fmt.Sprintf("%.0f/s", v) }
 
-func (b *bench) ourSessions(ctx context.Context) (c sessionCost, err error) {
-	files := settings(sessionCount, patient...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n"
-	n, err := b.node(ctx, "sessions", files, 1, rig.PublishTell, 0)
+func (b *bench) nodeSessionCost(ctx context.Context) (cost sessionCost, err error) {
+	config := baseConfig(sessionCount, longTimeouts...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n"
+	n, err := b.startNode(ctx, "sessions", config, 1, rig.PublishTell, 0)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	l, err := n.launch(ctx, "job")
+	launch, err := n.launchJob(ctx, "job")
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	f, err := n.fleet(ctx, sessionCount, 0)
+	fleet, err := n.startFleet(ctx, sessionCount, 0)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	profiled := n.profiled("sessions")
-	if c, err = costOf(n.Proc, f, l); err != nil {
-		return c, n.explain(err)
+	stopProfile := n.startProfile("sessions")
+	if cost, err = measureSessionCost(n.Proc, fleet, launch); err != nil {
+		return cost, n.withLogTail(err)
 	}
-	if err := profiled(); err != nil {
-		return c, err
+	if err := stopProfile(); err != nil {
+		return cost, err
 	}
-	if err := f.Stop(); err != nil {
-		return c, err
+	if err := fleet.Stop(); err != nil {
+		return cost, err
 	}
-	return c, n.stop()
+	return cost, n.stop()
 }
 
-func (b *bench) bareSessions(ctx context.Context) (c sessionCost, err error) {
-	var ready rig.BareReady
-	server, err := b.proc(ctx, "bare-ws", nil, &ready, nil, nil)
+func (b *bench) bareSessionCost(ctx context.Context) (cost sessionCost, err error) {
+	var endpoint rig.BareReady
+	server, err := b.startProcess(ctx, "bare-ws", nil, &endpoint, nil, nil)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	f, err := b.bareFleet(ctx, ready)
+	fleet, err := b.startBareFleet(ctx, endpoint)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	if c, err = costOf(server, f, rig.LaunchTold{Machines: machines(sessionCount)}); err != nil {
-		return c, err
+	if cost, err = measureSessionCost(server, fleet, rig.LaunchTold{Machines: machineNames(sessionCount)}); err != nil {
+		return cost, err
 	}
-	if err := f.Stop(); err != nil {
-		return c, err
+	if err := fleet.Stop(); err != nil {
+		return cost, err
 	}
-	return c, server.Stop()
+	return cost, server.Stop()
 }
 
-// costOf has a fleet open its sessions and send, and measures the server.
-func costOf(server, f *rig.Proc, l rig.LaunchTold) (c sessionCost, err error) {
+// measureSessionCost makes the fleet open its sessions and send output, and returns what that cost the server.
+func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchTold) (cost sessionCost, err error) {
 	before, err := server.Usage(true)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	var took time.Duration
-	if err := f.Ask("win", rig.Win{LaunchTold: l, Parallel: dialers}, &took); err != nil {
-		return c, err
+	var connectTime time.Duration
+	if err := fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, &connectTime); err != nil {
+		return cost, err
 	}
-	won, err := server.Usage(false)
+	afterConnect, err := server.Usage(false)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	if err := f.Ask("send", sessionKiB, nil); err != nil {
-		return c, err
+	if err := fleet.Ask("send", sessionKiB, nil); err != nil {
+		return cost, err
 	}
-	sent, err := server.Usage(false)
+	afterSend, err := server.Usage(false)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	after, err := server.Usage(true)
+	afterGC, err := server.Usage(true)
 	if err != nil {
-		return c, err
+		return cost, err
 	}
-	n := len(l.Machines)
-	c.heap = float64(after.HeapInUse+after.StackInUse-before.HeapInUse-before.StackInUse) / float64(n)
-	c.anon = float64(after.Anon-before.Anon) / float64(n)
-	c.start = (won.CPU - before.CPU) / time.Duration(n)
-	c.send = (sent.CPU - won.CPU) / time.Duration(n)
-	c.perSecond = float64(n) / took.Seconds()
-	return c, nil
+	sessions := len(launch.Machines)
+	cost.heapBytes = float64(afterGC.HeapInUse+afterGC.StackInUse-before.HeapInUse-before.StackInUse) / float64(sessions)
+	cost.anonBytes = float64(afterGC.Anon-before.Anon) / float64(sessions)
+	cost.acceptCPU = (afterConnect.CPU - before.CPU) / time.Duration(sessions)
+	cost.outputCPU = (afterSend.CPU - afterConnect.CPU) / time.Duration(sessions)
+	cost.acceptsPerSecond = float64(sessions) / connectTime.Seconds()
+	return cost, nil
 }

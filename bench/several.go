@@ -13,80 +13,83 @@ import (
 	"github.com/syscollective/saltpeter/internal/keys"
 )
 
-// formLimit is how long forming a cluster, or joining one, may take.
-const formLimit = 2 * time.Minute
+// clusterFormTimeout limits how long it may take to form a cluster.
+const clusterFormTimeout = 2 * time.Minute
 
-// several are the nodes of one cluster on this machine. They share configuration, key and played machines.
-type several struct {
-	nodes []*aNode
-	b     *bench
-	dir   string
-	spec  rig.NodeSpec
-	told  chan rig.LaunchTold
+// benchCluster is a cluster of nodes on this host. The nodes share their configuration, cluster key and simulated
+// machines.
+type benchCluster struct {
+	nodes    []*benchNode
+	bench    *bench
+	dir      string
+	spec     rig.NodeSpec
+	launches chan rig.LaunchTold
 }
 
-// cluster forms a cluster of so many nodes with these files and waits until its jobs are active and all nodes vote.
-func (b *bench) cluster(ctx context.Context, name string, count int, files string, jobs int, spec rig.NodeSpec) (*several, error) {
-	c := &several{b: b, dir: filepath.Join(b.dir, name), told: make(chan rig.LaunchTold, 1<<14)}
+// startCluster starts nodeCount nodes with the given configuration and forms a cluster of them. It waits until all
+// nodes are voters and have the given number of active jobs.
+func (b *bench) startCluster(ctx context.Context, name string, nodeCount int, config string, jobs int, spec rig.NodeSpec) (*benchCluster, error) {
+	c := &benchCluster{bench: b, dir: filepath.Join(b.dir, name), launches: make(chan rig.LaunchTold, 1<<14)}
 	c.spec = spec
 	c.spec.Shared = c.dir
 	for i := range 9 {
-		c.spec.Join = append(c.spec.Join, bindOf(i))
+		c.spec.Join = append(c.spec.Join, bindAddr(i))
 	}
 	if err := os.MkdirAll(filepath.Join(c.dir, "config"), 0o700); err != nil {
 		return nil, err
 	}
-	for path, text := range map[string]string{"config/bench.yaml": files, "key": keys.Generate().Hex() + "\n"} {
+	for path, text := range map[string]string{"config/bench.yaml": config, "key": keys.Generate().Hex() + "\n"} {
 		if err := os.WriteFile(filepath.Join(c.dir, path), []byte(text), 0o600); err != nil {
 			return nil, err
 		}
 	}
-	for range count {
-		if _, err := c.add(ctx); err != nil {
+	for range nodeCount {
+		if _, err := c.addNode(ctx); err != nil {
 			return nil, err
 		}
 	}
-	api, err := c.nodes[0].client()
+	api, err := c.nodes[0].newClient()
 	if err != nil {
 		return nil, err
 	}
 	defer api.Close()
-	ctx, cancel := context.WithTimeout(ctx, formLimit)
+	ctx, cancel := context.WithTimeout(ctx, clusterFormTimeout)
 	defer cancel()
-	// Some of the addresses are those of nodes that come later, and do not answer yet.
+	// Force the initialization, because some join addresses belong to nodes that have not been started yet.
 	if _, err := api.InitClusterBeside(ctx); err != nil {
-		return nil, c.nodes[0].explain(fmt.Errorf("begin the cluster: %w", err))
+		return nil, c.nodes[0].withLogTail(fmt.Errorf("begin the cluster: %w", err))
 	}
-	if err := c.untilVoters(ctx, count); err != nil {
+	if err := c.waitForVoters(ctx, nodeCount); err != nil {
 		return nil, err
 	}
-	return c, c.untilInForce(ctx, jobs)
+	return c, c.waitForJobs(ctx, jobs)
 }
 
-// untilInForce waits until every node knows so many jobs.
-func (c *several) untilInForce(ctx context.Context, jobs int) error {
+// waitForJobs waits until every node has the given number of active jobs.
+func (c *benchCluster) waitForJobs(ctx context.Context, jobs int) error {
 	for _, n := range c.nodes {
-		if err := n.until(ctx, fmt.Sprintf("%d jobs in force", jobs), func(s rig.State) bool { return s.Jobs == jobs }); err != nil {
+		if err := n.waitForState(ctx, fmt.Sprintf("%d jobs in force", jobs), func(s rig.State) bool { return s.Jobs == jobs }); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// bindOf is the address of the i-th node: it differs between two benches.
-func bindOf(i int) string {
+// bindAddr returns the loopback address of node i. It depends on the process ID, so that concurrent bench processes use
+// different addresses.
+func bindAddr(i int) string {
 	return fmt.Sprintf("127.%d.%d.%d", 30+os.Getpid()%60, 1+os.Getpid()/60%250, 1+i)
 }
 
-// add starts one more node.
-func (c *several) add(ctx context.Context) (*aNode, error) {
+// addNode starts one more node.
+func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
 	i := len(c.nodes)
 	spec := c.spec
-	spec.Dir, spec.Bind = filepath.Join(c.dir, fmt.Sprintf("n%d", i+1)), bindOf(i)
+	spec.Dir, spec.Bind = filepath.Join(c.dir, fmt.Sprintf("n%d", i+1)), bindAddr(i)
 	if err := os.MkdirAll(spec.Dir, 0o700); err != nil {
 		return nil, err
 	}
-	n := &aNode{dir: spec.Dir, spec: spec, b: c.b, told: c.told}
+	n := &benchNode{dir: spec.Dir, spec: spec, bench: c.bench, launches: c.launches}
 	if err := n.start(ctx); err != nil {
 		return nil, err
 	}
@@ -94,30 +97,31 @@ func (c *several) add(ctx context.Context) (*aNode, error) {
 	return n, nil
 }
 
-// client speaks to the node's API.
-func (n *aNode) client() (*client.Client, error) {
-	where := "unix://" + n.Socket
-	if n.spec.Shared == "" { // a node that is alone has ports that the system chose, and no socket
-		where = "http://" + n.API
+// newClient returns a client for the node's API.
+func (n *benchNode) newClient() (*client.Client, error) {
+	addr := "unix://" + n.Socket
+	// A standalone node is reached over TCP, on a port that the system chose, and not through a socket.
+	if n.spec.Shared == "" {
+		addr = "http://" + n.API
 	}
-	addrs, err := client.ParseAddrs(where)
+	addrs, err := client.ParseAddrs(addr)
 	if err != nil {
 		return nil, err
 	}
 	return client.New(client.Config{Addrs: addrs})
 }
 
-// untilVoters waits until so many nodes vote.
-func (c *several) untilVoters(ctx context.Context, want int) error {
-	api, err := c.nodes[0].client()
+// waitForVoters waits until the cluster has exactly want voters.
+func (c *benchCluster) waitForVoters(ctx context.Context, want int) error {
+	api, err := c.nodes[0].newClient()
 	if err != nil {
 		return err
 	}
 	defer api.Close()
 	for {
 		voters := 0
-		if a, err := api.Cluster(ctx); err == nil { // none yet while nodes begin again
-			for _, m := range a.Value.Members {
+		if status, err := api.Cluster(ctx); err == nil { // fails while the nodes restart
+			for _, m := range status.Value.Members {
 				if m.Voter {
 					voters++
 				}
@@ -126,14 +130,14 @@ func (c *several) untilVoters(ctx context.Context, want int) error {
 		if voters == want {
 			return nil
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
-			return c.nodes[0].explain(fmt.Errorf("wait for %d voters: %w, %d are", want, err, voters))
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+			return c.nodes[0].withLogTail(fmt.Errorf("wait for %d voters: %w, %d are", want, err, voters))
 		}
 	}
 }
 
-// leader waits for a node that leads.
-func (c *several) leader(ctx context.Context) (*aNode, error) {
+// waitForLeader waits until a node serves as the leader, and returns that node.
+func (c *benchCluster) waitForLeader(ctx context.Context) (*benchNode, error) {
 	for {
 		for _, n := range c.nodes {
 			s, err := n.state()
@@ -144,118 +148,119 @@ func (c *several) leader(ctx context.Context) (*aNode, error) {
 				return n, nil
 			}
 		}
-		if err := pause(ctx, 10*time.Millisecond); err != nil {
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("wait for a leader: %w", err)
 		}
 	}
 }
 
-// fleet starts played wrappers that go to all nodes in turn.
-func (c *several) fleet(ctx context.Context, machines, lives int) (*rig.Proc, error) {
-	spec, err := c.wrappers(machines, lives)
+// startFleet starts a process of simulated wrappers, which connect to all nodes in turn.
+func (c *benchCluster) startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error) {
+	spec, err := c.prepareFleet(machines, maxWrappers)
 	if err != nil {
 		return nil, err
 	}
-	return c.b.proc(ctx, "fleet", spec, nil, nil, os.Stderr)
+	return c.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
-// play has every node play the wrappers of its launches, with PublishPlay.
-func (c *several) play(machines, lives int) error {
-	spec, err := c.wrappers(machines, lives)
+// startInProcessFleets makes every node simulate the wrappers of its own launches. The nodes must use PublishPlay.
+func (c *benchCluster) startInProcessFleets(machines, maxWrappers int) error {
+	spec, err := c.prepareFleet(machines, maxWrappers)
 	if err != nil {
 		return err
 	}
 	for _, n := range c.nodes {
 		if err := n.Ask("play", spec, nil); err != nil {
-			return n.explain(err)
+			return n.withLogTail(err)
 		}
 	}
 	return nil
 }
 
-// lives sums what became of wrappers that the nodes play.
-func (c *several) lives() (sum rig.Lives, err error) {
+// wrapperCounts returns the total counts of the wrappers that the nodes simulate.
+func (c *benchCluster) wrapperCounts() (sum rig.Lives, err error) {
 	for _, n := range c.nodes {
-		var l rig.Lives
-		if err := n.Ask("lives", nil, &l); err != nil {
-			return sum, n.explain(err)
+		var counts rig.Lives
+		if err := n.Ask("lives", nil, &counts); err != nil {
+			return sum, n.withLogTail(err)
 		}
-		sum.Done, sum.Failed, sum.Under = sum.Done+l.Done, sum.Failed+l.Failed, sum.Under+l.Under
-		if l.Trouble != "" {
-			sum.Trouble = l.Trouble
+		sum.Done, sum.Failed, sum.Under = sum.Done+counts.Done, sum.Failed+counts.Failed, sum.Under+counts.Under
+		if counts.Trouble != "" {
+			sum.Trouble = counts.Trouble
 		}
 	}
 	return sum, nil
 }
 
-// wrappers describes played wrappers that go to all nodes in turn.
-func (c *several) wrappers(machines, lives int) (rig.FleetSpec, error) {
-	spec := rig.FleetSpec{Lives: lives}
+// prepareFleet creates an accepted key for the machines, and returns the spec of a fleet that connects to all nodes in
+// turn.
+func (c *benchCluster) prepareFleet(machines, maxWrappers int) (rig.FleetSpec, error) {
+	spec := rig.FleetSpec{Lives: maxWrappers}
 	for _, n := range c.nodes {
-		var ready rig.NodeReady
-		if err := n.Ask("ready", nil, &ready); err != nil {
-			return spec, n.explain(err)
+		var info rig.NodeReady
+		if err := n.Ask("ready", nil, &info); err != nil {
+			return spec, n.withLogTail(err)
 		}
-		spec.Addrs = append(spec.Addrs, ready.Gateway)
-		spec.Cluster = ready.Cluster
+		spec.Addrs = append(spec.Addrs, info.Gateway)
+		spec.Cluster = info.Cluster
 		if !c.spec.Plain {
-			spec.Pin = ready.Pin
+			spec.Pin = info.Pin
 		}
 	}
 	if err := c.nodes[0].Ask("accept", machines, &spec.Seed); err != nil {
-		return spec, c.nodes[0].explain(err)
+		return spec, c.nodes[0].withLogTail(err)
 	}
 	return spec, nil
 }
 
-// launch starts a manual run of a job on whichever node leads and waits for its launch.
-func (c *several) launch(ctx context.Context, job string) (rig.LaunchTold, error) {
-	lead, err := c.leader(ctx)
+// launchJob starts a manual run of a job on the leader and waits for its launch.
+func (c *benchCluster) launchJob(ctx context.Context, job string) (rig.LaunchTold, error) {
+	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return rig.LaunchTold{}, err
 	}
-	return lead.launch(ctx, job)
+	return leader.launchJob(ctx, job)
 }
 
-// claimsDuring gives the claims that were committed while f ran, whoever led.
-func (c *several) claimsDuring(f func() error) (all rig.Claims, err error) {
+// claimsDuring returns the claims that were committed while f ran, regardless of which node was the leader.
+func (c *benchCluster) claimsDuring(f func() error) (total rig.Claims, err error) {
 	for _, n := range c.nodes {
 		if err := n.Ask("claims", nil, nil); err != nil {
-			return all, n.explain(err)
+			return total, n.withLogTail(err)
 		}
 	}
 	if err := f(); err != nil {
-		return all, err
+		return total, err
 	}
 	for _, n := range c.nodes {
-		var one rig.Claims
-		if err := n.Ask("claims", nil, &one); err != nil {
-			return all, n.explain(err)
+		var claims rig.Claims
+		if err := n.Ask("claims", nil, &claims); err != nil {
+			return total, n.withLogTail(err)
 		}
-		all.Runs += one.Runs
-		all.Skips += one.Skips
-		all.Others += one.Others
-		all.Late = append(all.Late, one.Late...)
+		total.Runs += claims.Runs
+		total.Skips += claims.Skips
+		total.Others += claims.Others
+		total.Late = append(total.Late, claims.Late...)
 	}
-	return all, nil
+	return total, nil
 }
 
-// unfinished gives the runs that have not ended, as the leader's record says.
-func (c *several) unfinished(ctx context.Context) (int, error) {
-	lead, err := c.leader(ctx)
+// unfinishedRuns returns the number of unfinished runs in the leader's replicated state.
+func (c *benchCluster) unfinishedRuns(ctx context.Context) (int, error) {
+	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return 0, err
 	}
-	s, err := lead.state()
+	s, err := leader.state()
 	return s.Unfinished, err
 }
 
-// usage sums the CPU of all nodes and gives the largest memory of one.
-func (c *several) usage() (sum rig.Usage, err error) {
+// usage returns the total CPU time of all nodes and the largest RSS of any node.
+func (c *benchCluster) usage() (sum rig.Usage, err error) {
 	for _, n := range c.nodes {
 		u, err := n.Usage(false)
 		if err != nil {
-			return sum, n.explain(err)
+			return sum, n.withLogTail(err)
 		}
 		sum.CPU += u.CPU
 		sum.RSS = max(sum.RSS, u.RSS)
@@ -263,11 +268,11 @@ func (c *several) usage() (sum rig.Usage, err error) {
 	return sum, nil
 }
 
-// profiled profiles every node until the returned function is called.
-func (c *several) profiled(name string) (stop func() error) {
+// startProfile profiles every node until the returned function is called.
+func (c *benchCluster) startProfile(name string) (stop func() error) {
 	stops := make([]func() error, len(c.nodes))
 	for i, n := range c.nodes {
-		stops[i] = n.profiled(fmt.Sprintf("%s-n%d", name, i+1))
+		stops[i] = n.startProfile(fmt.Sprintf("%s-n%d", name, i+1))
 	}
 	return func() error {
 		var errs []error
@@ -278,7 +283,7 @@ func (c *several) profiled(name string) (stop func() error) {
 	}
 }
 
-func (c *several) stop() error {
+func (c *benchCluster) stop() error {
 	var errs []error
 	for _, n := range c.nodes {
 		errs = append(errs, n.stop())
@@ -286,15 +291,15 @@ func (c *several) stop() error {
 	return errors.Join(errs...)
 }
 
-// forward hands every launch to the fleet, until ctx ends.
-func forward(ctx context.Context, told <-chan rig.LaunchTold, f *rig.Proc) {
+// forwardLaunches sends every launch to the fleet until ctx ends.
+func forwardLaunches(ctx context.Context, launches <-chan rig.LaunchTold, fleet *rig.Proc) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case l := <-told:
-			if f.Ask("live", l, nil) != nil {
-				return // whoever asks next sees it
+		case launch := <-launches:
+			if fleet.Ask("live", launch, nil) != nil {
+				return // the next request to the fleet will report the failure
 			}
 		}
 	}

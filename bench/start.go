@@ -14,85 +14,88 @@ import (
 	"github.com/syscollective/saltpeter/bench/rig"
 )
 
-// loadLimit is how long a node's first start may take.
-const loadLimit = time.Minute
+// configLoadTimeout limits how long a node may take to activate its configuration.
+const configLoadTimeout = time.Minute
 
-// overlapping is the line that lets runs of one job overlap.
-const overlapping = "allow_overlap: i know what i am doing!"
+// allowOverlap is the job setting that lets runs of one job overlap.
+const allowOverlap = "allow_overlap: i know what i am doing!"
 
-// settings are the beginning of every node's files; more are lines of saltpeter_config.
-func settings(machines int, more ...string) string {
+// baseConfig returns the saltpeter_config section that every node's configuration begins with. It defines the given
+// number of simulated machines. Each element of extra is added as one more line.
+func baseConfig(machines int, extra ...string) string {
 	names := make([]string, machines)
 	for i := range names {
 		names[i] = rig.Machine(i)
 	}
-	if !slices.ContainsFunc(more, func(l string) bool { return strings.HasPrefix(l, "default_wrapper_path:") }) {
-		more = append(more, "default_wrapper_path: /bin/true")
+	if !slices.ContainsFunc(extra, func(l string) bool { return strings.HasPrefix(l, "default_wrapper_path:") }) {
+		extra = append(extra, "default_wrapper_path: /bin/true")
 	}
 	return "saltpeter_config:\n  launcher: local\n  auth: none\n  local_minions: [" + strings.Join(names, ", ") + "]\n  " +
-		strings.Join(more, "\n  ") + "\n"
+		strings.Join(extra, "\n  ") + "\n"
 }
 
-// proc starts a process; measure ends it at the latest.
-func (b *bench) proc(ctx context.Context, role string, spec, ready any, event func(string, json.RawMessage), log *os.File) (*rig.Proc, error) {
-	p, err := rig.Start(ctx, role, spec, ready, event, log)
+// startProcess starts a child process in the given role. If the process is still running when the measurement ends,
+// runMeasurement kills it.
+func (b *bench) startProcess(ctx context.Context, role string, spec, ready any, onEvent func(string, json.RawMessage), log *os.File) (*rig.Proc, error) {
+	p, err := rig.Start(ctx, role, spec, ready, onEvent, log)
 	if err == nil {
 		b.procs = append(b.procs, p)
 	}
 	return p, err
 }
 
-// aNode is a node's process with its directory.
-type aNode struct {
+// benchNode is a node that runs in a child process and has its own directory.
+type benchNode struct {
 	*rig.Proc
 	rig.NodeReady
-	dir  string
-	spec rig.NodeSpec
-	log  *os.File
-	b    *bench
-	told chan rig.LaunchTold // of PublishTell
+	dir      string
+	spec     rig.NodeSpec
+	log      *os.File
+	bench    *bench
+	launches chan rig.LaunchTold // receives the node's launches in PublishTell mode
 }
 
-// node starts a node with files in a directory of its own and waits until its jobs are active.
-func (b *bench) node(ctx context.Context, name, files string, jobs int, publish string, output int) (*aNode, error) {
+// startNode starts a standalone node with the given configuration in a new directory. It waits until the node leads and
+// has the given number of active jobs.
+func (b *bench) startNode(ctx context.Context, name, config string, jobs int, publish string, outputBytes int) (*benchNode, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.MkdirAll(filepath.Join(dir, "config"), 0o700); err != nil {
 		return nil, err
 	}
-	if err := os.WriteFile(filepath.Join(dir, "config", "bench.yaml"), []byte(files), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, "config", "bench.yaml"), []byte(config), 0o600); err != nil {
 		return nil, err
 	}
-	n := &aNode{dir: dir, spec: rig.NodeSpec{Dir: dir, Publish: publish, Output: output}, b: b, told: make(chan rig.LaunchTold, 1<<14)}
+	n := &benchNode{dir: dir, spec: rig.NodeSpec{Dir: dir, Publish: publish, Output: outputBytes}, bench: b, launches: make(chan rig.LaunchTold, 1<<14)}
 	if err := n.start(ctx); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, loadLimit)
+	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
-	return n, n.until(ctx, "the jobs to be in force", func(s rig.State) bool { return s.Serving && s.Jobs == jobs })
+	return n, n.waitForState(ctx, "the jobs to be in force", func(s rig.State) bool { return s.Serving && s.Jobs == jobs })
 }
 
-// start starts the process, again after a kill.
-func (n *aNode) start(ctx context.Context) (err error) {
+// start starts the node's process. It can be called again after the process has exited.
+func (n *benchNode) start(ctx context.Context) (err error) {
 	if n.log, err = os.OpenFile(filepath.Join(n.dir, "node.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
 		return err
 	}
-	n.Proc, err = n.b.proc(ctx, "node", n.spec, &n.NodeReady, n.event, n.log)
-	return n.explain(err)
+	n.Proc, err = n.bench.startProcess(ctx, "node", n.spec, &n.NodeReady, n.handleEvent, n.log)
+	return n.withLogTail(err)
 }
 
-func (n *aNode) event(name string, body json.RawMessage) {
-	var l rig.LaunchTold
-	if name != "launch" || json.Unmarshal(body, &l) != nil {
+func (n *benchNode) handleEvent(name string, body json.RawMessage) {
+	var launch rig.LaunchTold
+	if name != "launch" || json.Unmarshal(body, &launch) != nil {
 		return
 	}
 	select {
-	case n.told <- l:
-	default: // nobody takes them any more
+	case n.launches <- launch:
+	default: // the channel is full because launches are no longer being read
 	}
 }
 
-// explain adds the end of the node's log to an error.
-func (n *aNode) explain(err error) error {
+// withLogTail appends the end of the node's log to err. It returns nil if err is nil.
+func (n *benchNode) withLogTail(err error) error {
 	if err == nil {
 		return nil
 	}
@@ -103,37 +106,37 @@ func (n *aNode) explain(err error) error {
 	return fmt.Errorf("%w\n%s", err, text[max(0, len(text)-2000):])
 }
 
-func (n *aNode) state() (s rig.State, err error) {
+func (n *benchNode) state() (s rig.State, err error) {
 	err = n.Ask("state", nil, &s)
-	return s, n.explain(err)
+	return s, n.withLogTail(err)
 }
 
-// until waits for something of the node's state.
-func (n *aNode) until(ctx context.Context, what string, good func(rig.State) bool) error {
+// waitForState polls the node until its state satisfies condition. The description is used in the error message.
+func (n *benchNode) waitForState(ctx context.Context, description string, condition func(rig.State) bool) error {
 	for {
 		s, err := n.state()
 		if err != nil {
 			return err
 		}
-		if good(s) {
+		if condition(s) {
 			return nil
 		}
-		if err := pause(ctx, 10*time.Millisecond); err != nil {
-			return n.explain(fmt.Errorf("wait for %s: %w: %+v", what, err, s))
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
+			return n.withLogTail(fmt.Errorf("wait for %s: %w: %+v", description, err, s))
 		}
 	}
 }
 
-// launch starts a manual run of a job and waits for its launch.
-func (n *aNode) launch(ctx context.Context, job string) (rig.LaunchTold, error) {
+// launchJob starts a manual run of a job and waits for its launch.
+func (n *benchNode) launchJob(ctx context.Context, job string) (rig.LaunchTold, error) {
 	if err := n.Ask("start", job, nil); err != nil {
-		return rig.LaunchTold{}, n.explain(err)
+		return rig.LaunchTold{}, n.withLogTail(err)
 	}
 	for {
 		select {
-		case l := <-n.told:
-			if l.Job == job {
-				return l, nil
+		case launch := <-n.launches:
+			if launch.Job == job {
+				return launch, nil
 			}
 		case <-ctx.Done():
 			return rig.LaunchTold{}, fmt.Errorf("wait for the launch of %s: %w", job, ctx.Err())
@@ -141,46 +144,47 @@ func (n *aNode) launch(ctx context.Context, job string) (rig.LaunchTold, error) 
 	}
 }
 
-// profiled profiles the node until the returned function is called; it does nothing without -profile.
-func (n *aNode) profiled(name string) (stop func() error) {
-	if n.b.profile == "" {
+// startProfile profiles the node until the returned function is called. It does nothing without the -profile flag.
+func (n *benchNode) startProfile(name string) (stop func() error) {
+	if n.bench.profileDir == "" {
 		return func() error { return nil }
 	}
-	if err := n.Ask("profile", filepath.Join(n.b.profile, name+".cpu"), nil); err != nil {
+	if err := n.Ask("profile", filepath.Join(n.bench.profileDir, name+".cpu"), nil); err != nil {
 		return func() error { return err }
 	}
 	return func() error {
-		return errors.Join(n.Ask("profile", "", nil), n.Ask("heap", filepath.Join(n.b.profile, name+".heap"), nil))
+		return errors.Join(n.Ask("profile", "", nil), n.Ask("heap", filepath.Join(n.bench.profileDir, name+".heap"), nil))
 	}
 }
 
-func (n *aNode) stop() error { return errors.Join(n.Stop(), n.log.Close()) }
+func (n *benchNode) stop() error { return errors.Join(n.Stop(), n.log.Close()) }
 
-// fleet starts played wrappers of this node, whose machines are m-0 … m-(machines-1).
-func (n *aNode) fleet(ctx context.Context, machines, lives int) (*rig.Proc, error) {
+// startFleet starts a process of simulated wrappers that connect to this node. Their machines are named m-0 to
+// m-(machines-1).
+func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error) {
 	var seed []byte
 	if err := n.Ask("accept", machines, &seed); err != nil {
-		return nil, n.explain(err)
+		return nil, n.withLogTail(err)
 	}
-	return n.b.proc(ctx, "fleet", rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: lives}, nil, nil, os.Stderr)
+	return n.bench.startProcess(ctx, "fleet", rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: maxWrappers}, nil, nil, os.Stderr)
 }
 
-// bareFleet starts sessions of a bare prototype.
-func (b *bench) bareFleet(ctx context.Context, to rig.BareReady) (*rig.Proc, error) {
-	return b.proc(ctx, "fleet", rig.FleetSpec{Addrs: []string{to.Addr}, Pin: to.Pin, Bare: true, Lives: runsLives}, nil, nil, os.Stderr)
+// startBareFleet starts a process of simulated wrappers that connect to a bare prototype server.
+func (b *bench) startBareFleet(ctx context.Context, server rig.BareReady) (*rig.Proc, error) {
+	return b.startProcess(ctx, "fleet", rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, Lives: runsMaxWrappers}, nil, nil, os.Stderr)
 }
 
-// machines are names for a bare fleet's sessions.
-func machines(n int) []string {
-	out := make([]string, n)
-	for i := range out {
-		out[i] = rig.Machine(i)
+// machineNames returns the names of the first n simulated machines.
+func machineNames(n int) []string {
+	names := make([]string, n)
+	for i := range names {
+		names[i] = rig.Machine(i)
 	}
-	return out
+	return names
 }
 
-// pause waits, unless ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
+// sleep waits for d. It returns the context's error if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

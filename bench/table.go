@@ -8,56 +8,56 @@ import (
 	"time"
 )
 
-// row is one figure.
+// row is one line of the result table.
 type row struct {
-	what   string
-	figure string
-	limit  string // the same of what can't be beaten, in the same run
-	ratio  float64
-	budget string
-	ok     bool // meaningful with a budget
+	label        string
+	value        string
+	baseline     string // reference value from the same run, such as the best that the host can do
+	ratio        float64
+	budget       string
+	withinBudget bool // ignored if budget is empty
 }
 
 // table collects rows and prints them.
 type table struct {
-	out  io.Writer
-	rows []row
-	over int // rows beyond their budget, of all tables so far
+	out        io.Writer
+	rows       []row
+	overBudget int // rows that exceeded their budget, in all measurements so far
 }
 
 func newTable(out io.Writer) *table { return &table{out: out} }
 
 func (t *table) add(r row) {
-	if r.budget != "" && !r.ok {
-		t.over++
+	if r.budget != "" && !r.withinBudget {
+		t.overBudget++
 	}
 	t.rows = append(t.rows, r)
 }
 
-// print prints what was collected and begins anew.
-func (t *table) print(title string, took time.Duration) {
-	fmt.Fprintf(t.out, "\n%s (%s)\n", title, took.Round(time.Second))
+// print prints the collected rows and then clears them.
+func (t *table) print(title string, elapsed time.Duration) {
+	fmt.Fprintf(t.out, "\n%s (%s)\n", title, elapsed.Round(time.Second))
 	w := tabwriter.NewWriter(t.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "figure\tmeasured\tlimit in this run\tratio\tbudget\t")
 	for _, r := range t.rows {
-		ratio, verdict := "", ""
+		ratio, status := "", ""
 		if r.ratio > 0 {
 			ratio = fmt.Sprintf("%.2f", r.ratio)
 		}
 		if r.budget != "" {
-			verdict = "over"
-			if r.ok {
-				verdict = "ok"
+			status = "over"
+			if r.withinBudget {
+				status = "ok"
 			}
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.what, r.figure, r.limit, ratio, r.budget, verdict)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", r.label, r.value, r.baseline, ratio, r.budget, status)
 	}
-	_ = w.Flush() // to a terminal or a file: who reads it sees
+	_ = w.Flush() // a failed write is evident from the missing output
 	t.rows = nil
 }
 
-// ms writes a duration for people.
-func ms(d time.Duration) string {
+// formatDuration formats d in microseconds, milliseconds or seconds, depending on its size.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d.Abs() < time.Millisecond:
 		return fmt.Sprintf("%d µs", d.Microseconds())
@@ -68,23 +68,24 @@ func ms(d time.Duration) string {
 	}
 }
 
-func mib(bytes float64) string { return fmt.Sprintf("%.1f MiB", bytes/(1<<20)) }
-func kib(bytes float64) string { return fmt.Sprintf("%.1f KiB", bytes/(1<<10)) }
+func formatMiB(bytes float64) string { return fmt.Sprintf("%.1f MiB", bytes/(1<<20)) }
+func formatKiB(bytes float64) string { return fmt.Sprintf("%.1f KiB", bytes/(1<<10)) }
 
-// percentile gives the p-th of a hundred; 0 = the least, 100 = the greatest. It sorts.
-func percentile(list []time.Duration, p int) time.Duration {
-	if len(list) == 0 {
+// percentile returns the p-th percentile of values, where 0 is the minimum and 100 the maximum. It sorts values in
+// place.
+func percentile(values []time.Duration, p int) time.Duration {
+	if len(values) == 0 {
 		return 0
 	}
-	slices.Sort(list)
-	return list[min(len(list)*p/100, len(list)-1)]
+	slices.Sort(values)
+	return values[min(len(values)*p/100, len(values)-1)]
 }
 
-// median gives the middle one.
-func median(list []float64) float64 {
-	if len(list) == 0 {
+// median returns the median of values. It sorts values in place.
+func median(values []float64) float64 {
+	if len(values) == 0 {
 		return 0
 	}
-	slices.Sort(list)
-	return list[len(list)/2]
+	slices.Sort(values)
+	return values[len(values)/2]
 }

@@ -10,66 +10,67 @@ import (
 )
 
 const (
-	waitingMachines = 4000
-	waitingSeconds  = 60 // in which a job is due on all of them in every second
+	standbyMachines = 4000
+	standbySeconds  = 60 // how long the job is due every second on all machines
 )
 
-// waiting measures how a job starts that is due in every second on thousands of machines, on each of which a wrapper waits.
-func waiting(ctx context.Context, b *bench) error {
-	minute := time.Now().UTC().Add(45 * time.Second).Truncate(time.Minute).Add(time.Minute)
-	files := settings(waitingMachines) + fmt.Sprintf("all: {schedule: '* %d %d * * *', timezone: UTC, targets: '*', command: 'true', %s}\n", minute.Minute(), minute.Hour(), overlapping)
-	n, err := b.node(ctx, "waiting", files, 1, rig.PublishWaits, 0)
+// measureStandby runs the "waiting" measurement. It measures the starts of a job that is due every second on thousands
+// of machines, each of which has a standby wrapper.
+func measureStandby(ctx context.Context, b *bench) error {
+	firstTick := time.Now().UTC().Add(45 * time.Second).Truncate(time.Minute).Add(time.Minute)
+	config := baseConfig(standbyMachines) + fmt.Sprintf("all: {schedule: '* %d %d * * *', timezone: UTC, targets: '*', command: 'true', %s}\n", firstTick.Minute(), firstTick.Hour(), allowOverlap)
+	n, err := b.startNode(ctx, "waiting", config, 1, rig.PublishWaits, 0)
 	if err != nil {
 		return err
 	}
-	f, err := n.fleet(ctx, waitingMachines, 1)
+	fleet, err := n.startFleet(ctx, standbyMachines, 1)
 	if err != nil {
 		return err
 	}
-	if err := f.Ask("wait", waitingMachines, nil); err != nil {
-		return n.explain(err)
+	if err := fleet.Ask("wait", standbyMachines, nil); err != nil {
+		return n.withLogTail(err)
 	}
-	if time.Now().After(minute) {
+	if time.Now().After(firstTick) {
 		return errors.New("the wrappers were not there in time")
 	}
 	idle, err := n.Usage(true)
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, time.Until(minute)); err != nil {
+	if err := sleep(ctx, time.Until(firstTick)); err != nil {
 		return err
 	}
 	before, err := n.Usage(false)
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, waitingSeconds*time.Second+time.Second); err != nil {
+	if err := sleep(ctx, standbySeconds*time.Second+time.Second); err != nil {
 		return err
 	}
-	if err := n.until(ctx, "the runs to end", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
+	if err := n.waitForState(ctx, "the runs to end", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
 		return err
 	}
 	after, err := n.Usage(false)
 	if err != nil {
 		return err
 	}
-	var unhanded int64
-	if err := n.Ask("unhanded", nil, &unhanded); err != nil {
+	var fallbackLaunches int64
+	if err := n.Ask("unhanded", nil, &fallbackLaunches); err != nil {
 		return err
 	}
-	var got rig.Taken
-	if err := f.Ask("taken", nil, &got); err != nil {
+	var stats rig.Taken
+	if err := fleet.Ask("taken", nil, &stats); err != nil {
 		return err
 	}
-	const want = waitingMachines * waitingSeconds
-	b.table.add(row{what: "starts on 4,000 machines, a job each second for a minute", figure: fmt.Sprint(got.Starts), limit: fmt.Sprint(want) + " due", ratio: float64(got.Starts) / want,
-		budget: "all", ok: got.Starts == want})
-	b.table.add(row{what: "  doubled / brought by the launcher", figure: fmt.Sprintf("%d / %d", got.Doubled, unhanded), budget: "0 doubled", ok: got.Doubled == 0})
-	b.table.add(row{what: "  from the second to the grant: p50 / p99 / last", figure: ms(got.P50) + " / " + ms(got.P99) + " / " + ms(got.Last)})
-	b.table.add(row{what: "  cores of the node", figure: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/waitingSeconds)})
-	b.table.add(row{what: "  memory of the node: all wait / at the end", figure: mib(float64(idle.Anon)) + " / " + mib(float64(after.Anon))})
-	if got.Failed > 0 {
-		b.table.add(row{what: "  wrappers that failed", figure: fmt.Sprintf("%d: %.80s", got.Failed, got.Trouble)})
+	const want = standbyMachines * standbySeconds
+	b.table.add(row{label: "starts on 4,000 machines, a job each second for a minute", value: fmt.Sprint(stats.Starts), baseline: fmt.Sprint(want) + " due", ratio: float64(stats.Starts) / want,
+		budget: "all", withinBudget: stats.Starts == want})
+	b.table.add(row{label: "  doubled / brought by the launcher", value: fmt.Sprintf("%d / %d", stats.Doubled, fallbackLaunches), budget: "0 doubled", withinBudget: stats.Doubled == 0})
+	b.table.add(row{label: "  from the second to the grant: p50 / p99 / last", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Last)})
+	b.table.add(row{label: "  cores of the node", value: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/standbySeconds)})
+	b.table.add(row{label: "  memory of the node: all wait / at the end", value: formatMiB(float64(idle.Anon)) + " / " + formatMiB(float64(after.Anon))})
+	if stats.Failed > 0 {
+		b.table.add(row{label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.Trouble)})
 	}
-	return errors.Join(f.Stop(), n.stop())
+	return errors.Join(fleet.Stop(), n.stop())
 }

@@ -12,131 +12,136 @@ import (
 )
 
 const (
-	wordsSessions = 1000
-	wordsFor      = 8 * time.Second
-	wordsRounds   = 3
-	wordsSize     = 200
-	wordsWindow   = 16
+	ackSessions      = 1000
+	ackRoundDuration = 8 * time.Second
+	ackRounds        = 3
+	ackChunkSize     = 200
+	ackWindow        = 16
 )
 
-// words measures acked words per second of 1,000 sessions, beside a bare prototype: WebSocket, raft and acks without a state
-// machine. The two take turns, so that what else the machine does meets both.
-func words(ctx context.Context, b *bench) error {
-	n, ours, err := b.ourWords(ctx)
+// measureAckRate runs the "words" measurement: how many output chunks from 1,000 sessions a node acknowledges per
+// second. The baseline is a bare prototype that has WebSockets, Raft and acks, but no state machine. The node and the
+// prototype take turns, so that other load on the host affects them equally.
+func measureAckRate(ctx context.Context, b *bench) error {
+	n, nodeFleet, err := b.startNodeWithSessions(ctx)
 	if err != nil {
 		return err
 	}
-	bare, err := b.bareWords(ctx, 1)
+	bareFleet, err := b.openBareSessions(ctx, 1)
 	if err != nil {
 		return err
 	}
-	return b.wordsBeside(n, ours, bare)
+	return b.compareAckRate(n, nodeFleet, bareFleet)
 }
 
-// clusterWords does it with three nodes, whose gateways the sessions go to in turn, beside a bare prototype of three voters,
-// whose leader all sessions go to.
-func clusterWords(ctx context.Context, b *bench) error {
-	c, err := b.cluster(ctx, "words", clusterNodes, wordsFiles(), 1, rig.NodeSpec{Publish: rig.PublishTell})
+// measureClusterAckRate is like measureAckRate, but uses three nodes, and the sessions connect to their gateways in
+// turn. The baseline is a bare prototype with three voters, where all sessions connect to the leader.
+func measureClusterAckRate(ctx context.Context, b *bench) error {
+	c, err := b.startCluster(ctx, "words", clusterNodes, ackRateConfig(), 1, rig.NodeSpec{Publish: rig.PublishTell})
 	if err != nil {
 		return err
 	}
-	ours, err := b.winAll(ctx, c)
+	nodeFleet, err := b.openGrantedSessions(ctx, c)
 	if err != nil {
 		return err
 	}
-	bare, err := b.bareWords(ctx, clusterNodes)
+	bareFleet, err := b.openBareSessions(ctx, clusterNodes)
 	if err != nil {
 		return err
 	}
-	if err := b.pacedBeside(ours, bare); err != nil {
+	if err := b.compareAckLatency(nodeFleet, bareFleet); err != nil {
 		return err
 	}
-	return b.wordsBeside(c, ours, bare)
+	return b.compareAckRate(c, nodeFleet, bareFleet)
 }
 
-// pacedBeside has the sessions of ours and of the bare one say five words a second, in turns, and compares the middle rounds: what
-// else the machine does makes a hundredth of the words late in any of them.
-func (b *bench) pacedBeside(ours, bare *rig.Proc) error {
+// compareAckLatency makes every session send five chunks per second and compares the ack latency of the two fleets,
+// which take turns. It uses the median of the rounds, because in any single round other load on the host can delay one
+// percent of the chunks.
+func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 	var rounds [2][]rig.Pushed
-	for range wordsRounds {
-		for i, f := range []*rig.Proc{bare, ours} {
-			var paced rig.Pushed
-			if err := f.Ask("pace", rig.Pace{For: wordsFor, Every: time.Second / 5, Size: wordsSize}, &paced); err != nil {
+	for range ackRounds {
+		for i, fleet := range []*rig.Proc{bareFleet, nodeFleet} {
+			var stats rig.Pushed
+			if err := fleet.Ask("pace", rig.Pace{For: ackRoundDuration, Every: time.Second / 5, Size: ackChunkSize}, &stats); err != nil {
 				return err
 			}
-			rounds[i] = append(rounds[i], paced)
+			rounds[i] = append(rounds[i], stats)
 		}
 	}
-	middle := func(of []rig.Pushed, what func(rig.Pushed) time.Duration) time.Duration {
-		all := make([]time.Duration, len(of))
-		for i, p := range of {
-			all[i] = what(p)
+	medianOf := func(stats []rig.Pushed, field func(rig.Pushed) time.Duration) time.Duration {
+		values := make([]time.Duration, len(stats))
+		for i, p := range stats {
+			values[i] = field(p)
 		}
-		slices.Sort(all)
-		return all[len(all)/2]
+		slices.Sort(values)
+		return values[len(values)/2]
 	}
 	p50, p99 := func(p rig.Pushed) time.Duration { return p.P50 }, func(p rig.Pushed) time.Duration { return p.P99 }
-	we, they := middle(rounds[1], p99), middle(rounds[0], p99)
-	b.table.add(row{what: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99", float64(rounds[1][0].Words)/wordsFor.Seconds()),
-		figure: ms(we), limit: ms(they), budget: "< 25 ms", ok: we < 25*time.Millisecond})
-	b.table.add(row{what: "  p50", figure: ms(middle(rounds[1], p50)), limit: ms(middle(rounds[0], p50))})
+	nodeP99, bareP99 := medianOf(rounds[1], p99), medianOf(rounds[0], p99)
+	b.table.add(row{label: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99", float64(rounds[1][0].Words)/ackRoundDuration.Seconds()),
+		value: formatDuration(nodeP99), baseline: formatDuration(bareP99), budget: "< 25 ms", withinBudget: nodeP99 < 25*time.Millisecond})
+	b.table.add(row{label: "  p50", value: formatDuration(medianOf(rounds[1], p50)), baseline: formatDuration(medianOf(rounds[0], p50))})
 	return nil
 }
 
-// wordsBeside has ours and the bare one take turns.
-func (b *bench) wordsBeside(n pushed, ours, bare *rig.Proc) error {
-	profiled := n.profiled("words")
-	var we, they []float64
+// compareAckRate makes the two fleets take turns sending output as fast as they can, and compares their ack rates. Then
+// it stops nodeFleet and system.
+func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig.Proc) error {
+	stopProfile := system.startProfile("words")
+	var nodeRates, bareRates []float64
 	var last [2]rig.Pushed
-	for range wordsRounds {
-		for i, f := range []*rig.Proc{bare, ours} {
-			if err := f.Ask("push", rig.Push{For: wordsFor, Size: wordsSize, Window: wordsWindow}, &last[i]); err != nil {
+	for range ackRounds {
+		for i, fleet := range []*rig.Proc{bareFleet, nodeFleet} {
+			if err := fleet.Ask("push", rig.Push{For: ackRoundDuration, Size: ackChunkSize, Window: ackWindow}, &last[i]); err != nil {
 				return err
 			}
 		}
-		they, we = append(they, float64(last[0].Words)/wordsFor.Seconds()), append(we, float64(last[1].Words)/wordsFor.Seconds())
+		bareRates, nodeRates = append(bareRates, float64(last[0].Words)/ackRoundDuration.Seconds()), append(nodeRates, float64(last[1].Words)/ackRoundDuration.Seconds())
 	}
-	if err := profiled(); err != nil {
+	if err := stopProfile(); err != nil {
 		return err
 	}
-	w, t := median(we), median(they)
-	b.table.add(row{what: "acked words per second, median of 3", figure: perSecond(w), limit: perSecond(t), ratio: w / t, budget: "≥ 0.5 ×", ok: w >= t/2})
-	b.table.add(row{what: "  from word to ack, p50", figure: ms(last[1].P50), limit: ms(last[0].P50)})
-	b.table.add(row{what: "  from word to ack, p99", figure: ms(last[1].P99), limit: ms(last[0].P99)})
-	if err := ours.Stop(); err != nil {
+	nodeRate, bareRate := median(nodeRates), median(bareRates)
+	b.table.add(row{label: "acked words per second, median of 3", value: formatRate(nodeRate), baseline: formatRate(bareRate), ratio: nodeRate / bareRate, budget: "≥ 0.5 ×", withinBudget: nodeRate >= bareRate/2})
+	b.table.add(row{label: "  from word to ack, p50", value: formatDuration(last[1].P50), baseline: formatDuration(last[0].P50)})
+	b.table.add(row{label: "  from word to ack, p99", value: formatDuration(last[1].P99), baseline: formatDuration(last[0].P99)})
+	if err := nodeFleet.Stop(); err != nil {
 		return err
 	}
-	return n.stop()
+	return system.stop()
 }
 
-func wordsFiles() string {
-	return settings(wordsSessions, patient...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n"
+func ackRateConfig() string {
+	return baseConfig(ackSessions, longTimeouts...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n"
 }
 
-func (b *bench) ourWords(ctx context.Context) (*aNode, *rig.Proc, error) {
-	n, err := b.node(ctx, "words", wordsFiles(), 1, rig.PublishTell, 0)
+func (b *bench) startNodeWithSessions(ctx context.Context) (*benchNode, *rig.Proc, error) {
+	n, err := b.startNode(ctx, "words", ackRateConfig(), 1, rig.PublishTell, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	f, err := b.winAll(ctx, n)
-	return n, f, n.explain(err)
+	fleet, err := b.openGrantedSessions(ctx, n)
+	return n, fleet, n.withLogTail(err)
 }
 
-// winAll opens the sessions, each of which wins a claim.
-func (b *bench) winAll(ctx context.Context, n pushed) (*rig.Proc, error) {
-	l, err := n.launch(ctx, "job")
+// openGrantedSessions launches the job and starts a fleet with one session for each machine. It returns once every
+// session has its grant.
+func (b *bench) openGrantedSessions(ctx context.Context, system systemUnderTest) (*rig.Proc, error) {
+	launch, err := system.launchJob(ctx, "job")
 	if err != nil {
 		return nil, err
 	}
-	f, err := n.fleet(ctx, wordsSessions, 0)
+	fleet, err := system.startFleet(ctx, ackSessions, 0)
 	if err != nil {
 		return nil, err
 	}
-	return f, f.Ask("win", rig.Win{LaunchTold: l, Parallel: dialers}, nil)
+	return fleet, fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, nil)
 }
 
-// bareWords opens sessions of a bare prototype of so many voters.
-func (b *bench) bareWords(ctx context.Context, voters int) (*rig.Proc, error) {
+// openBareSessions starts a bare prototype with the given number of voters, and returns a fleet whose sessions are
+// connected to its leader.
+func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, error) {
 	var specs []rig.BareSpec
 	for i := range voters {
 		spec := rig.BareSpec{Dir: filepath.Join(b.dir, fmt.Sprintf("bare-%d", i))}
@@ -144,11 +149,11 @@ func (b *bench) bareWords(ctx context.Context, voters int) (*rig.Proc, error) {
 			return nil, err
 		}
 		if voters > 1 {
-			spec.Self = fmt.Sprintf("%s:8892", bindOf(i))
+			spec.Self = fmt.Sprintf("%s:8892", bindAddr(i))
 		}
 		specs = append(specs, spec)
 	}
-	ready := make([]rig.BareReady, voters)
+	endpoints := make([]rig.BareReady, voters)
 	procs := make([]*rig.Proc, voters)
 	for i, spec := range specs {
 		for k := range specs {
@@ -157,23 +162,23 @@ func (b *bench) bareWords(ctx context.Context, voters int) (*rig.Proc, error) {
 			}
 		}
 		var err error
-		if procs[i], err = b.proc(ctx, "bare-raft", spec, &ready[i], nil, os.Stderr); err != nil {
+		if procs[i], err = b.startProcess(ctx, "bare-raft", spec, &endpoints[i], nil, os.Stderr); err != nil {
 			return nil, err
 		}
 	}
 	for i := 0; ; i = (i + 1) % voters {
-		var leads bool
-		if err := procs[i].Ask("leads", nil, &leads); err != nil {
+		var isLeader bool
+		if err := procs[i].Ask("leads", nil, &isLeader); err != nil {
 			return nil, err
 		}
-		if leads {
-			f, err := b.bareFleet(ctx, ready[i])
+		if isLeader {
+			fleet, err := b.startBareFleet(ctx, endpoints[i])
 			if err != nil {
 				return nil, err
 			}
-			return f, f.Ask("win", rig.Win{LaunchTold: rig.LaunchTold{Machines: machines(wordsSessions)}, Parallel: dialers}, nil)
+			return fleet, fleet.Ask("win", rig.Win{LaunchTold: rig.LaunchTold{Machines: machineNames(ackSessions)}, Parallel: maxConcurrentDials}, nil)
 		}
-		if err := pause(ctx, 10*time.Millisecond); err != nil {
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, err
 		}
 	}

@@ -10,13 +10,13 @@ import (
 	"time"
 )
 
-// bareHTTP is the role of a handler that writes the same bytes to everybody.
-type bareHTTP struct {
-	srv  *http.Server
-	done sync.WaitGroup
+// bareHTTPRole is the role of an HTTP server that responds to every request with the same bytes.
+type bareHTTPRole struct {
+	srv *http.Server
+	wg  sync.WaitGroup
 }
 
-func (b *bareHTTP) begin(raw json.RawMessage, _ teller) (any, error) {
+func (b *bareHTTPRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	var body []byte
 	if err := json.Unmarshal(raw, &body); err != nil {
 		return nil, err
@@ -28,20 +28,20 @@ func (b *bareHTTP) begin(raw json.RawMessage, _ teller) (any, error) {
 	b.srv = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-		_, _ = w.Write(body) // who reads may be gone
+		_, _ = w.Write(body) // the client may have disconnected
 	})}
-	b.done.Go(func() { _ = b.srv.Serve(ln) }) // it ends with its close
+	b.wg.Go(func() { _ = b.srv.Serve(ln) }) // returns when the server is closed
 	return "http://" + ln.Addr().String(), nil
 }
 
-func (b *bareHTTP) ops() map[string]op { return common() }
+func (b *bareHTTPRole) handlers() map[string]handler { return commonHandlers() }
 
-func (b *bareHTTP) end() error {
+func (b *bareHTTPRole) tearDown() error {
 	if b.srv == nil {
 		return nil
 	}
 	err := b.srv.Close()
-	b.done.Wait()
+	b.wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}

@@ -20,29 +20,30 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Raft is a bare voter on disk with a state machine that does nothing.
+// Raft is a bare Raft voter, with a log on disk and a state machine that does nothing.
 type Raft struct {
-	raft  *raft.Raft
-	store *raftboltdb.BoltStore
-	trans *raft.NetworkTransport // nil without a network
+	raft      *raft.Raft
+	store     *raftboltdb.BoltStore
+	transport *raft.NetworkTransport // nil for a single voter, which uses no network
 }
 
-type nothing struct{}
+// noopFSM is a Raft state machine that does nothing. It also serves as its own snapshot.
+type noopFSM struct{}
 
-func (nothing) Apply(*raft.Log) any                 { return nil }
-func (nothing) Snapshot() (raft.FSMSnapshot, error) { return nothing{}, nil }
-func (nothing) Restore(rc io.ReadCloser) error      { return rc.Close() }
-func (nothing) Persist(s raft.SnapshotSink) error   { return s.Close() }
-func (nothing) Release()                            {}
+func (noopFSM) Apply(*raft.Log) any                 { return nil }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error) { return noopFSM{}, nil }
+func (noopFSM) Restore(rc io.ReadCloser) error      { return rc.Close() }
+func (noopFSM) Persist(s raft.SnapshotSink) error   { return s.Close() }
+func (noopFSM) Release()                            {}
 
-// BareSpec is what a bare voter is made of.
+// BareSpec configures a bare Raft voter.
 type BareSpec struct {
-	Dir    string   // exists and is empty
-	Self   string   // host:port of its transport
-	Voters []string // of all; none = alone, without a network
+	Dir    string   // must exist and be empty
+	Self   string   // host:port of this voter's transport
+	Voters []string // addresses of all voters; empty for a single voter without a network
 }
 
-// OpenRaft opens a bare voter. One that is alone leads when this returns.
+// OpenRaft starts a bare Raft voter. If it is the only voter, it is the leader when this function returns.
 func OpenRaft(spec BareSpec) (*Raft, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(spec.Dir, "bare.db"),
 		BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
@@ -50,17 +51,17 @@ func OpenRaft(spec BareSpec) (*Raft, error) {
 		return nil, err
 	}
 	r := &Raft{store: store}
-	trans, voters, err := r.network(spec)
+	transport, voters, err := r.openTransport(spec)
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	conf := raft.DefaultConfig()
-	conf.LocalID, conf.Logger = raft.ServerID(trans.LocalAddr()), hclog.NewNullLogger()
-	snaps := raft.NewInmemSnapshotStore()
-	if err := raft.BootstrapCluster(conf, store, store, snaps, trans, raft.Configuration{Servers: voters}); err != nil {
+	conf.LocalID, conf.Logger = raft.ServerID(transport.LocalAddr()), hclog.NewNullLogger()
+	snapshots := raft.NewInmemSnapshotStore()
+	if err := raft.BootstrapCluster(conf, store, store, snapshots, transport, raft.Configuration{Servers: voters}); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
-	if r.raft, err = raft.NewRaft(conf, nothing{}, store, store, snaps, trans); err != nil {
+	if r.raft, err = raft.NewRaft(conf, noopFSM{}, store, store, snapshots, transport); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	if len(voters) > 1 {
@@ -74,97 +75,100 @@ func OpenRaft(spec BareSpec) (*Raft, error) {
 	}
 }
 
-func (r *Raft) network(spec BareSpec) (raft.Transport, []raft.Server, error) {
+func (r *Raft) openTransport(spec BareSpec) (raft.Transport, []raft.Server, error) {
 	if len(spec.Voters) == 0 {
-		addr, trans := raft.NewInmemTransport("bare")
-		return trans, []raft.Server{{ID: raft.ServerID(addr), Address: addr}}, nil
+		addr, transport := raft.NewInmemTransport("bare")
+		return transport, []raft.Server{{ID: raft.ServerID(addr), Address: addr}}, nil
 	}
 	var voters []raft.Server
 	for _, v := range spec.Voters {
 		voters = append(voters, raft.Server{ID: raft.ServerID(v), Address: raft.ServerAddress(v)})
 	}
-	trans, err := raft.NewTCPTransport(spec.Self, nil, 3, 10*time.Second, io.Discard)
+	transport, err := raft.NewTCPTransport(spec.Self, nil, 3, 10*time.Second, io.Discard)
 	if err == nil {
-		r.trans = trans
+		r.transport = transport
 	}
-	return trans, voters, err
+	return transport, voters, err
 }
 
-// Leads says whether it leads, as far as it knows.
+// Leads reports whether the voter believes that it is the leader.
 func (r *Raft) Leads() bool { return r.raft.State() == raft.Leader }
 
-// Commit commits one entry.
+// Commit appends one entry to the log and waits until it is committed.
 func (r *Raft) Commit(entry []byte) error { return r.raft.Apply(entry, 0).Error() }
 
-// Close stops it.
+// Close shuts the voter down and closes its log.
 func (r *Raft) Close() error {
 	var errs []error
 	if r.raft != nil {
 		errs = append(errs, r.raft.Shutdown().Error())
 	}
-	if r.trans != nil {
-		errs = append(errs, r.trans.Close())
+	if r.transport != nil {
+		errs = append(errs, r.transport.Close())
 	}
 	return errors.Join(append(errs, r.store.Close())...)
 }
 
-// bareRaft is the role of the bare prototype: what arrives over WebSockets goes into raft entries, up to 1,024 words or 256
-// KiB in one and two entries in flight, and is acked cumulatively once it is committed. There is no state machine.
-type bareRaft struct {
+// bareRaftRole is the role of a bare prototype of a node, without a state machine. It batches the output chunks that
+// arrive over WebSockets into Raft entries, and acknowledges them cumulatively after the commit. An entry holds up to
+// 1,024 chunks or 256 KiB, and two entries can be in flight.
+type bareRaftRole struct {
 	bareServer
-	raft *Raft
+	voter *Raft
 
-	mu      sync.Mutex
-	pending []byte
-	words   int
-	touched map[*bareConn]uint64 // the next number of who has words in pending
-	room    *sync.Cond
+	mu            sync.Mutex
+	pending       []byte
+	pendingChunks int
+	pendingAcks   map[*bareConn]uint64 // next sequence number of each connection with chunks in pending
+	hasSpace      *sync.Cond
 
-	kick   chan struct{} // capacity 1
-	stop   chan struct{}
-	flight chan flight
-	loops  sync.WaitGroup
+	wakeProposer chan struct{} // capacity 1
+	stop         chan struct{}
+	inFlight     chan proposal
+	loops        sync.WaitGroup
 }
 
-type flight struct {
-	future  raft.ApplyFuture
-	touched map[*bareConn]uint64
+// proposal is a Raft entry in flight, together with the acks to send once it is committed.
+type proposal struct {
+	future raft.ApplyFuture
+	acks   map[*bareConn]uint64
 }
 
-// bareConn is a connection with the number that its writer is to ack.
+// bareConn is a WebSocket connection to the bare prototype. Its writer goroutine acknowledges the sequence number in
+// nextSeq.
 type bareConn struct {
-	ws    *websocket.Conn
-	next  atomic.Uint64
-	wake  chan struct{} // capacity 1
-	ended chan struct{}
+	ws      *websocket.Conn
+	nextSeq atomic.Uint64
+	wake    chan struct{} // capacity 1
+	closed  chan struct{}
 }
 
 const (
-	bareWords  = 1024
-	bareBytes  = 256 << 10
-	bareLinger = time.Millisecond
+	maxEntryChunks = 1024
+	maxEntryBytes  = 256 << 10
+	batchDelay     = time.Millisecond
 )
 
-func (b *bareRaft) begin(raw json.RawMessage, _ teller) (any, error) {
+func (b *bareRaftRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	var spec BareSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
 		return nil, err
 	}
 	var err error
-	if b.raft, err = OpenRaft(spec); err != nil {
+	if b.voter, err = OpenRaft(spec); err != nil {
 		return nil, err
 	}
-	b.touched = make(map[*bareConn]uint64)
-	b.room = sync.NewCond(&b.mu)
-	b.kick, b.stop, b.flight = make(chan struct{}, 1), make(chan struct{}), make(chan flight, 1)
+	b.pendingAcks = make(map[*bareConn]uint64)
+	b.hasSpace = sync.NewCond(&b.mu)
+	b.wakeProposer, b.stop, b.inFlight = make(chan struct{}, 1), make(chan struct{}), make(chan proposal, 1)
 	b.loops.Go(b.proposeLoop)
 	b.loops.Go(b.ackLoop)
-	return b.serve(b.talk)
+	return b.serve(b.handleConn)
 }
 
-func (b *bareRaft) talk(ws *websocket.Conn) {
-	c := &bareConn{ws: ws, wake: make(chan struct{}, 1), ended: make(chan struct{})}
-	defer close(c.ended)
+func (b *bareRaftRole) handleConn(ws *websocket.Conn) {
+	c := &bareConn{ws: ws, wake: make(chan struct{}, 1), closed: make(chan struct{})}
+	defer close(c.closed)
 	b.loops.Go(c.writeAcks)
 	for {
 		_, msg, err := ws.Read(context.Background())
@@ -175,64 +179,66 @@ func (b *bareRaft) talk(ws *websocket.Conn) {
 		if err != nil {
 			return
 		}
-		b.put(c, f.Seq+1, msg)
+		b.enqueue(c, f.Seq+1, msg)
 	}
 }
 
-func (b *bareRaft) put(c *bareConn, next uint64, msg []byte) {
+// enqueue adds a chunk to the pending entry. It blocks while that entry is full.
+func (b *bareRaftRole) enqueue(c *bareConn, nextSeq uint64, msg []byte) {
 	b.mu.Lock()
-	for b.words >= bareWords || b.words > 0 && len(b.pending)+len(msg) > bareBytes {
-		b.room.Wait()
+	for b.pendingChunks >= maxEntryChunks || b.pendingChunks > 0 && len(b.pending)+len(msg) > maxEntryBytes {
+		b.hasSpace.Wait()
 	}
 	b.pending = append(b.pending, msg...)
-	b.words++
-	b.touched[c] = next
+	b.pendingChunks++
+	b.pendingAcks[c] = nextSeq
 	b.mu.Unlock()
 	select {
-	case b.kick <- struct{}{}:
+	case b.wakeProposer <- struct{}{}:
 	default:
 	}
 }
 
-// proposeLoop proposes what has come while the last entries were under way.
-func (b *bareRaft) proposeLoop() {
-	defer close(b.flight)
+// proposeLoop proposes, as one entry, the chunks that arrived while the previous entries were in flight.
+func (b *bareRaftRole) proposeLoop() {
+	defer close(b.inFlight)
 	for {
 		select {
 		case <-b.stop:
 			return
-		case <-b.kick:
+		case <-b.wakeProposer:
 		}
-		if b.few() {
-			time.Sleep(bareLinger)
+		if b.isBatchSmall() {
+			time.Sleep(batchDelay)
 		}
 		b.mu.Lock()
-		entry, touched := b.pending, b.touched
-		if b.words > 0 {
-			b.pending, b.words, b.touched = nil, 0, make(map[*bareConn]uint64)
-			b.room.Broadcast()
+		entry, acks := b.pending, b.pendingAcks
+		if b.pendingChunks > 0 {
+			b.pending, b.pendingChunks, b.pendingAcks = nil, 0, make(map[*bareConn]uint64)
+			b.hasSpace.Broadcast()
 		}
 		b.mu.Unlock()
-		if len(touched) > 0 {
-			b.flight <- flight{b.raft.raft.Apply(entry, 0), touched}
+		if len(acks) > 0 {
+			b.inFlight <- proposal{b.voter.raft.Apply(entry, 0), acks}
 		}
 	}
 }
 
-// few reports whether an entry would be nearly empty: it waits a little for more, as ours does.
-func (b *bareRaft) few() bool {
+// isBatchSmall reports whether the pending entry has less than half of the maximum number of chunks. If so, proposeLoop
+// waits briefly for more, as a real node does.
+func (b *bareRaftRole) isBatchSmall() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.words < bareWords/2
+	return b.pendingChunks < maxEntryChunks/2
 }
 
-func (b *bareRaft) ackLoop() {
-	for f := range b.flight {
-		if f.future.Error() != nil {
-			continue // the clients see no ack
+func (b *bareRaftRole) ackLoop() {
+	for p := range b.inFlight {
+		if p.future.Error() != nil {
+			continue // the clients get no ack
 		}
-		for c, next := range f.touched {
-			c.next.Store(next)
+		for c, nextSeq := range p.acks {
+			c.nextSeq.Store(nextSeq)
 			select {
 			case c.wake <- struct{}{}:
 			default:
@@ -244,28 +250,30 @@ func (b *bareRaft) ackLoop() {
 func (c *bareConn) writeAcks() {
 	for {
 		select {
-		case <-c.ended:
+		case <-c.closed:
 			return
 		case <-c.wake:
 		}
-		if c.ws.Write(context.Background(), websocket.MessageText, bareAck(c.next.Load())) != nil {
+		if c.ws.Write(context.Background(), websocket.MessageText, encodeBareAck(c.nextSeq.Load())) != nil {
 			return
 		}
 	}
 }
 
-func (b *bareRaft) ops() map[string]op {
-	all := common()
-	all["leads"] = func(json.RawMessage) (any, error) { return b.raft.Leads(), nil }
-	return all
+func (b *bareRaftRole) handlers() map[string]handler {
+	handlers := commonHandlers()
+	handlers["leads"] = func(json.RawMessage) (any, error) { return b.voter.Leads(), nil }
+	return handlers
 }
 
-func (b *bareRaft) end() error {
-	if b.raft == nil {
+func (b *bareRaftRole) tearDown() error {
+	if b.voter == nil {
 		return nil
 	}
-	err := b.close() // readers that wait for room get it: the loops go on until then
+	// Close the connections before stopping the loops, because readers that are blocked in enqueue need the loops to
+	// make space.
+	err := b.close()
 	close(b.stop)
 	b.loops.Wait()
-	return errors.Join(err, b.raft.Close())
+	return errors.Join(err, b.voter.Close())
 }

@@ -16,24 +16,25 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// BareReady is where a bare prototype listens.
+// BareReady holds the address and certificate pin of a bare prototype server.
 type BareReady struct{ Addr, Pin string }
 
-// bareServer is coder/websocket under the gateway's kind of certificate, used as its documentation shows.
+// bareServer is a WebSocket server that uses coder/websocket as its documentation shows, with the same kind of TLS
+// certificate as the gateway.
 type bareServer struct {
-	srv  *http.Server
-	done sync.WaitGroup // the server and what it upgraded
+	srv *http.Server
+	wg  sync.WaitGroup // waits for the server and its upgraded connections
 
 	connMu sync.Mutex
 	conns  map[*websocket.Conn]bool
 }
 
-func (b *bareServer) serve(talk func(ws *websocket.Conn)) (BareReady, error) {
-	ring, err := keys.NewKeyring(keys.Generate())
+func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareReady, error) {
+	keyring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
 		return BareReady{}, err
 	}
-	conf, err := ring.WrapperTLS()
+	conf, err := keyring.WrapperTLS()
 	if err != nil {
 		return BareReady{}, err
 	}
@@ -48,16 +49,17 @@ func (b *bareServer) serve(talk func(ws *websocket.Conn)) (BareReady, error) {
 		}
 		defer b.track(ws)()
 		ws.SetReadLimit(wire.MaxToGateway)
-		talk(ws)
+		handle(ws)
 	})}
 	b.conns = make(map[*websocket.Conn]bool)
-	b.done.Go(func() { _ = b.srv.Serve(tls.NewListener(ln, conf)) }) // it ends with its close
-	return BareReady{Addr: ln.Addr().String(), Pin: ring.Pin().String()}, nil
+	b.wg.Go(func() { _ = b.srv.Serve(tls.NewListener(ln, conf)) }) // returns when the server is closed
+	return BareReady{Addr: ln.Addr().String(), Pin: keyring.Pin().String()}, nil
 }
 
-// track remembers a connection, which the server forgets once it is upgraded.
-func (b *bareServer) track(ws *websocket.Conn) (forget func()) {
-	b.done.Add(1)
+// track registers a connection so that close can close it, because http.Server no longer tracks a connection after the
+// upgrade. The returned function closes and unregisters the connection.
+func (b *bareServer) track(ws *websocket.Conn) (release func()) {
+	b.wg.Add(1)
 	b.connMu.Lock()
 	b.conns[ws] = true
 	b.connMu.Unlock()
@@ -65,8 +67,8 @@ func (b *bareServer) track(ws *websocket.Conn) (forget func()) {
 		b.connMu.Lock()
 		delete(b.conns, ws)
 		b.connMu.Unlock()
-		_ = ws.CloseNow() // it may be closed
-		b.done.Done()
+		_ = ws.CloseNow() // it may be closed already
+		b.wg.Done()
 	}
 }
 
@@ -77,20 +79,20 @@ func (b *bareServer) close() error {
 	err := b.srv.Close()
 	b.connMu.Lock()
 	for ws := range b.conns {
-		_ = ws.CloseNow() // its reader ends
+		_ = ws.CloseNow() // makes the connection's reader return
 	}
 	b.connMu.Unlock()
-	b.done.Wait()
+	b.wg.Wait()
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
 	}
 	return err
 }
 
-// bareWS is the role of the bare library: every message is answered with an ack of its number.
-type bareWS struct{ bareServer }
+// bareWebSocketRole is the role of a bare WebSocket server that immediately acknowledges every message.
+type bareWebSocketRole struct{ bareServer }
 
-func (b *bareWS) begin(json.RawMessage, teller) (any, error) {
+func (b *bareWebSocketRole) setUp(json.RawMessage, emitFunc) (any, error) {
 	return b.serve(func(ws *websocket.Conn) {
 		ctx := context.Background()
 		for {
@@ -99,24 +101,24 @@ func (b *bareWS) begin(json.RawMessage, teller) (any, error) {
 				return
 			}
 			f, err := wire.ParseFrame(msg)
-			if err != nil || ws.Write(ctx, websocket.MessageText, bareAck(f.Seq+1)) != nil {
+			if err != nil || ws.Write(ctx, websocket.MessageText, encodeBareAck(f.Seq+1)) != nil {
 				return
 			}
 		}
 	})
 }
 
-// bareAck is a cumulative ack as a prototype would write it.
-func bareAck(next uint64) []byte {
+// encodeBareAck returns the message with which a bare prototype acknowledges all sequence numbers below next.
+func encodeBareAck(next uint64) []byte {
 	b, err := json.Marshal(struct {
 		Type string `json:"type"`
 		Next uint64 `json:"next"`
 	}{"ack", next})
 	if err != nil {
-		return nil // of a string and a number
+		return nil // unreachable: a string and a number always encode
 	}
 	return b
 }
 
-func (b *bareWS) ops() map[string]op { return common() }
-func (b *bareWS) end() error         { return b.close() }
+func (b *bareWebSocketRole) handlers() map[string]handler { return commonHandlers() }
+func (b *bareWebSocketRole) tearDown() error              { return b.close() }

@@ -1,8 +1,12 @@
-// Package rig is what the measurements in bench are made with: nodes, fleets of wrappers and bare prototypes, each in a
-// process of its own, since file descriptors are limited and since a node's CPU and memory are to be its own.
+// Package rig provides the processes that the measurements in bench use: nodes, fleets of simulated wrappers, and bare
+// prototypes that serve as baselines. Each runs in its own process, because file descriptors are limited and because a
+// node's CPU and memory must be measured separately.
 //
-// A process is this very program started again in a role. It reads one JSON request a line from its standard input, answers
-// each with a line, and ends when its input does: whatever becomes of the program that started it, nothing is left running.
-// Node runs the composition of package app as cmd/saltpeter does, with decorators at app's seams that note when claims were
-// committed, how many bytes went into the log and how long snapshots took.
+// [Start] runs the current executable again in a role, and returns a [Proc] that controls the child process. The child
+// reads one JSON request per line from its standard input and writes one response line for each. It exits when its
+// input ends, so nothing is left running even if the parent dies. A Proc owns the goroutine that reads its child's
+// output. In the child, the role owns its goroutines from setUp to tearDown.
+//
+// The node role assembles package app as cmd/saltpeter does. It uses app's hooks to record when claims were committed,
+// how many bytes were written to the Raft log, and how long snapshots took.
 package rig

@@ -15,57 +15,57 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// FleetSpec is what a fleet of played wrappers is made of.
+// FleetSpec configures a fleet of simulated wrappers.
 type FleetSpec struct {
-	Addrs        []string // gateways, used in turn
-	Pin, Cluster string   // an empty pin: without TLS
-	Seed         []byte   // of the key that all machines have
-	Bare         bool     // the other side is a bare prototype: no claims
-	Lives        int      // whole lives under way at one time
+	Addrs        []string // gateway addresses, used in turn
+	Pin, Cluster string   // an empty Pin disables TLS
+	Seed         []byte   // seed of the Ed25519 key that all machines share
+	Bare         bool     // the server is a bare prototype, so no grants are requested
+	Lives        int      // limit on concurrent short-lived wrappers
 }
 
-// fleet is the role of many wrappers.
+// fleet is the role of a process that simulates many wrappers.
 type fleet struct {
 	spec FleetSpec
 	tls  *tls.Config
 	key  ed25519.PrivateKey
 
-	ctx    context.Context //nolint:containedctx // a role lives from begin to end
-	cancel context.CancelFunc
-	all    sync.WaitGroup
-	peers  []*held
-	// waiters are the wrappers that wait, after "wait".
-	waiters []*waiter
+	ctx      context.Context //nolint:containedctx // a role lives from begin to end
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
+	sessions []*session
+	// standbys are the standby wrappers that the "wait" request started.
+	standbys []*standbyWrapper
 
-	slots                chan struct{}
-	lived, failed, alive atomic.Int64
-	dialled              atomic.Uint64
-	trouble              atomic.Pointer[string]
+	slots                    chan struct{}
+	finished, failed, active atomic.Int64
+	dialCount                atomic.Uint64
+	firstError               atomic.Pointer[string]
 }
 
-// held is a session that stays open.
-type held struct {
-	mu sync.Mutex // one use at a time
-	*peer
+// session is a wrapper connection that stays open.
+type session struct {
+	mu sync.Mutex // held while a goroutine uses the connection
+	*wrapperConn
 }
 
 const (
-	beatEvery = 20 * time.Second // the gateway closes what is silent for 90 s
-	beaters   = 8
+	heartbeatInterval = 20 * time.Second // the gateway closes connections that are silent for 90 s
+	heartbeatWorkers  = 8
 )
 
-func (f *fleet) begin(raw json.RawMessage, _ teller) (any, error) {
+func (f *fleet) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	var spec FleetSpec
 	if err := json.Unmarshal(raw, &spec); err != nil {
 		return nil, err
 	}
-	return nil, f.open(spec)
+	return nil, f.configure(spec)
 }
 
-func (f *fleet) open(spec FleetSpec) (err error) {
+func (f *fleet) configure(spec FleetSpec) (err error) {
 	f.spec = spec
 	if f.spec.Pin != "" {
-		if f.tls, err = pinned(f.spec.Pin); err != nil {
+		if f.tls, err = pinnedTLSConfig(f.spec.Pin); err != nil {
 			return err
 		}
 	}
@@ -77,115 +77,118 @@ func (f *fleet) open(spec FleetSpec) (err error) {
 	return nil
 }
 
-func (f *fleet) ops() map[string]op {
-	all := common()
-	all["win"] = with(f.win)
-	all["push"] = with(f.push)
-	all["pace"] = with(f.pace)
-	all["send"] = with(f.sendAll)
-	all["live"] = with(f.live)
-	all["wait"] = with(f.await)
-	all["taken"] = func(json.RawMessage) (any, error) { return f.taken() }
-	all["lives"] = func(json.RawMessage) (any, error) { return f.counts(), nil }
-	return all
+func (f *fleet) handlers() map[string]handler {
+	handlers := commonHandlers()
+	handlers["win"] = withArg(f.openSessions)
+	handlers["push"] = withArg(f.push)
+	handlers["pace"] = withArg(f.pushPaced)
+	handlers["send"] = withArg(f.sendOutput)
+	handlers["live"] = withArg(f.startWrappers)
+	handlers["wait"] = withArg(f.startStandbys)
+	handlers["taken"] = func(json.RawMessage) (any, error) { return f.stopStandbys() }
+	handlers["lives"] = func(json.RawMessage) (any, error) { return f.wrapperCounts(), nil }
+	return handlers
 }
 
-// Win has sessions opened, each of which wins a claim of the launch and stays.
+// Win asks a fleet to open one session for each machine of a launch. Each session obtains its grant and then stays
+// open.
 type Win struct {
 	LaunchTold
 	Parallel int
 }
 
-func (f *fleet) win(w Win) (any, error) {
-	began := time.Now()
-	peers := make([]*held, len(w.Machines))
+func (f *fleet) openSessions(req Win) (any, error) {
+	start := time.Now()
+	sessions := make([]*session, len(req.Machines))
 	g, ctx := errgroup.WithContext(f.ctx)
-	g.SetLimit(w.Parallel)
-	for i, m := range w.Machines {
+	g.SetLimit(req.Parallel)
+	for i, machine := range req.Machines {
 		g.Go(func() error {
-			p, err := dial(ctx, f.next(), f.tls)
+			conn, err := dial(ctx, f.nextGateway(), f.tls)
 			if err != nil {
 				return fmt.Errorf("dial %d: %w", i, err)
 			}
-			peers[i] = &held{peer: p}
+			sessions[i] = &session{wrapperConn: conn}
 			if f.spec.Bare {
 				return nil
 			}
-			if err := p.win(f.startOf(&w.LaunchTold, m)); err != nil {
-				return fmt.Errorf("win on %s: %w", m, err)
+			if err := conn.obtainGrant(f.credentialsFor(&req.LaunchTold, machine)); err != nil {
+				return fmt.Errorf("win on %s: %w", machine, err)
 			}
 			return nil
 		})
 	}
 	err := g.Wait()
-	took := time.Since(began)
-	f.peers = append(f.peers, slices.DeleteFunc(peers, func(h *held) bool { return h == nil })...)
+	elapsed := time.Since(start)
+	f.sessions = append(f.sessions, slices.DeleteFunc(sessions, func(s *session) bool { return s == nil })...)
 	if err == nil && !f.spec.Bare {
-		f.keepAlive()
+		f.startHeartbeats()
 	}
-	return took, err
+	return elapsed, err
 }
 
-// next is the gateway whose turn it is.
-func (f *fleet) next() string { return f.spec.Addrs[f.dialled.Add(1)%uint64(len(f.spec.Addrs))] }
-
-func (f *fleet) startOf(l *LaunchTold, machine string) *start {
-	return &start{cluster: f.spec.Cluster, launch: l.Launch, token: l.Token, machine: machine, key: f.key}
+// nextGateway returns the address of the next gateway in round-robin order.
+func (f *fleet) nextGateway() string {
+	return f.spec.Addrs[f.dialCount.Add(1)%uint64(len(f.spec.Addrs))]
 }
 
-// keepAlive has heartbeats sent on the sessions that nobody uses.
-func (f *fleet) keepAlive() {
-	for i := range beaters {
-		f.all.Go(func() {
-			tick := time.NewTicker(beatEvery)
-			defer tick.Stop()
+func (f *fleet) credentialsFor(launch *LaunchTold, machine string) *credentials {
+	return &credentials{cluster: f.spec.Cluster, launch: launch.Launch, token: launch.Token, machine: machine, key: f.key}
+}
+
+// startHeartbeats starts goroutines that send heartbeats on idle sessions.
+func (f *fleet) startHeartbeats() {
+	for i := range heartbeatWorkers {
+		f.wg.Go(func() {
+			ticker := time.NewTicker(heartbeatInterval)
+			defer ticker.Stop()
 			for {
 				select {
 				case <-f.ctx.Done():
 					return
-				case <-tick.C:
+				case <-ticker.C:
 				}
-				for k := i; k < len(f.peers); k += beaters {
-					f.beat(f.peers[k])
+				for k := i; k < len(f.sessions); k += heartbeatWorkers {
+					f.heartbeatIfIdle(f.sessions[k])
 				}
 			}
 		})
 	}
 }
 
-func (f *fleet) beat(h *held) {
-	if !h.mu.TryLock() {
-		return // it is talking anyway
+func (f *fleet) heartbeatIfIdle(s *session) {
+	if !s.mu.TryLock() {
+		return // the session is in use, so it needs no heartbeat
 	}
-	defer h.mu.Unlock()
-	if err := h.heartbeat(); err != nil && f.ctx.Err() == nil {
-		f.note(fmt.Errorf("beat: %w", err))
+	defer s.mu.Unlock()
+	if err := s.heartbeat(); err != nil && f.ctx.Err() == nil {
+		f.recordFailure(fmt.Errorf("beat: %w", err))
 	}
 }
 
-func (f *fleet) note(err error) {
+func (f *fleet) recordFailure(err error) {
 	f.failed.Add(1)
 	text := err.Error()
-	f.trouble.CompareAndSwap(nil, &text)
+	f.firstError.CompareAndSwap(nil, &text)
 }
 
-// sendAll has every session send so many KiB in frames of 16 KiB, and waits for the acks.
-func (f *fleet) sendAll(kib int) (any, error) {
-	began := time.Now()
+// sendOutput sends kib KiB of output on every session, in chunks of 16 KiB, and waits for the acks.
+func (f *fleet) sendOutput(kib int) (any, error) {
+	start := time.Now()
 	var g errgroup.Group
 	g.SetLimit(64)
-	for _, h := range f.peers {
+	for _, s := range f.sessions {
 		g.Go(func() error {
-			h.mu.Lock()
-			defer h.mu.Unlock()
+			s.mu.Lock()
+			defer s.mu.Unlock()
 			data := make([]byte, 16<<10)
 			for sent := 0; sent < kib; sent += 16 {
-				if _, err := h.output(nil, data); err != nil {
+				if _, err := s.sendChunk(nil, data); err != nil {
 					return err
 				}
 			}
-			for h.next <= h.seq {
-				if _, err := h.read(); err != nil {
+			for s.nextUnacked <= s.lastSent {
+				if _, err := s.read(); err != nil {
 					return err
 				}
 			}
@@ -193,147 +196,148 @@ func (f *fleet) sendAll(kib int) (any, error) {
 		})
 	}
 	err := g.Wait()
-	return time.Since(began), err
+	return time.Since(start), err
 }
 
-// Push has every session send output as fast as its window allows.
+// Push asks a fleet to send output on every session, as fast as the window of unacknowledged chunks allows.
 type Push struct {
 	For          time.Duration
 	Size, Window int
 }
 
-// Pushed is what came of it.
+// Pushed holds the throughput and ack latency that a fleet measured while sending output.
 type Pushed struct {
-	Words, Bytes uint64 // acked before the time was over
+	Words, Bytes uint64 // acknowledged before the time was up
 	P50, P99     time.Duration
 }
 
-func (f *fleet) push(p Push) (any, error) {
+func (f *fleet) push(req Push) (any, error) {
 	var mu sync.Mutex
-	var words atomic.Uint64
-	var all []time.Duration
-	until := time.Now().Add(p.For)
+	var chunks atomic.Uint64
+	var latencies []time.Duration
+	deadline := time.Now().Add(req.For)
 	var g errgroup.Group
-	for _, h := range f.peers {
+	for _, s := range f.sessions {
 		g.Go(func() error {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			acked, sample, err := h.push(until, p.Size, p.Window)
-			words.Add(acked)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			acked, sample, err := s.push(deadline, req.Size, req.Window)
+			chunks.Add(acked)
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, sample...)
+			latencies = append(latencies, sample...)
 			return err
 		})
 	}
 	err := g.Wait()
-	times := pushedOf(all, p.Size)
-	return Pushed{Words: words.Load(), Bytes: words.Load() * uint64(p.Size), P50: times.P50, P99: times.P99}, err
+	stats := summarizeLatencies(latencies, req.Size)
+	return Pushed{Words: chunks.Load(), Bytes: chunks.Load() * uint64(req.Size), P50: stats.P50, P99: stats.P99}, err
 }
 
-// Pace has every session send a word now and then.
+// Pace asks a fleet to send one output chunk on every session at a fixed interval.
 type Pace struct {
 	For, Every time.Duration
 	Size       int
 }
 
-func (f *fleet) pace(p Pace) (any, error) {
+func (f *fleet) pushPaced(req Pace) (any, error) {
 	var mu sync.Mutex
-	var all []time.Duration
-	until := time.Now().Add(p.For)
+	var latencies []time.Duration
+	deadline := time.Now().Add(req.For)
 	var g errgroup.Group
-	for i, h := range f.peers {
+	for i, s := range f.sessions {
 		g.Go(func() error {
-			h.mu.Lock()
-			defer h.mu.Unlock()
-			// They are spread evenly over the interval.
-			time.Sleep(p.Every * time.Duration(i) / time.Duration(len(f.peers)))
-			took, err := h.paced(until, p.Every, p.Size)
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			// Spread the sessions evenly over the interval.
+			time.Sleep(req.Every * time.Duration(i) / time.Duration(len(f.sessions)))
+			sample, err := s.pushPaced(deadline, req.Every, req.Size)
 			mu.Lock()
 			defer mu.Unlock()
-			all = append(all, took...)
+			latencies = append(latencies, sample...)
 			return err
 		})
 	}
 	err := g.Wait()
-	return pushedOf(all, p.Size), err
+	return summarizeLatencies(latencies, req.Size), err
 }
 
-// pushedOf makes figures of the times from word to ack, one for each word.
-func pushedOf(all []time.Duration, size int) Pushed {
-	out := Pushed{Words: uint64(len(all)), Bytes: uint64(len(all) * size)}
-	if len(all) > 0 {
-		slices.Sort(all)
-		out.P50, out.P99 = all[len(all)/2], all[len(all)*99/100]
+// summarizeLatencies computes statistics from the ack latencies, one for each chunk. It sorts latencies in place.
+func summarizeLatencies(latencies []time.Duration, chunkSize int) Pushed {
+	stats := Pushed{Words: uint64(len(latencies)), Bytes: uint64(len(latencies) * chunkSize)}
+	if len(latencies) > 0 {
+		slices.Sort(latencies)
+		stats.P50, stats.P99 = latencies[len(latencies)/2], latencies[len(latencies)*99/100]
 	}
-	return out
+	return stats
 }
 
-// Lives counts whole lives.
+// Lives counts the short-lived wrappers of a fleet that have finished, have failed, or are still active.
 type Lives struct {
 	Done, Failed, Under int64
-	Trouble             string // the first
+	Trouble             string // text of the first error
 }
 
-func (f *fleet) counts() (l Lives) {
+func (f *fleet) wrapperCounts() (counts Lives) {
 	if f == nil {
-		return l
+		return counts
 	}
-	l = Lives{Done: f.lived.Load(), Failed: f.failed.Load(), Under: f.alive.Load()}
-	if t := f.trouble.Load(); t != nil {
-		l.Trouble = *t
+	counts = Lives{Done: f.finished.Load(), Failed: f.failed.Load(), Under: f.active.Load()}
+	if text := f.firstError.Load(); text != nil {
+		counts.Trouble = *text
 	}
-	return l
+	return counts
 }
 
-// live has the machines of a launch live their whole lives; it does not wait for them.
-func (f *fleet) live(l LaunchTold) (any, error) {
-	for _, m := range l.Machines {
-		f.alive.Add(1)
-		f.all.Go(func() {
-			defer f.alive.Add(-1)
+// startWrappers starts a short-lived simulated wrapper for each machine of a launch. It does not wait for the wrappers
+// to finish.
+func (f *fleet) startWrappers(launch LaunchTold) (any, error) {
+	for _, machine := range launch.Machines {
+		f.active.Add(1)
+		f.wg.Go(func() {
+			defer f.active.Add(-1)
 			select {
 			case f.slots <- struct{}{}:
 				defer func() { <-f.slots }()
 			case <-f.ctx.Done():
 				return
 			}
-			if err := f.oneLife(f.startOf(&l, m)); err != nil && f.ctx.Err() == nil {
-				f.note(err)
+			if err := f.runWrapper(f.credentialsFor(&launch, machine)); err != nil && f.ctx.Err() == nil {
+				f.recordFailure(err)
 				return
 			}
-			f.lived.Add(1)
+			f.finished.Add(1)
 		})
 	}
 	return nil, nil
 }
 
-func (f *fleet) oneLife(s *start) error {
-	p, err := dial(f.ctx, f.next(), f.tls)
+func (f *fleet) runWrapper(creds *credentials) error {
+	conn, err := dial(f.ctx, f.nextGateway(), f.tls)
 	if err != nil {
 		return err
 	}
-	defer p.conn.Close()
+	defer conn.conn.Close()
 	if f.spec.Bare {
 		return nil
 	}
-	if err := p.live(s); err != nil {
-		return fmt.Errorf("live on %s: %w", s.machine, err)
+	if err := conn.runToCompletion(creds); err != nil {
+		return fmt.Errorf("live on %s: %w", creds.machine, err)
 	}
 	return nil
 }
 
-func (f *fleet) end() error {
+func (f *fleet) tearDown() error {
 	if f.cancel == nil {
 		return nil
 	}
 	f.cancel()
 	var errs []error
-	for _, h := range f.peers {
-		if err := h.conn.Close(); err != nil {
+	for _, s := range f.sessions {
+		if err := s.conn.Close(); err != nil {
 			errs = append(errs, err)
 		}
 	}
-	f.all.Wait()
+	f.wg.Wait()
 	return errors.Join(errs...)
 }

@@ -24,33 +24,33 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// launcher resolves as the local launcher does and starts no wrappers.
-type launcher struct {
+// fakeLauncher resolves targets like the local launcher, but starts no real wrappers.
+type fakeLauncher struct {
 	scheduler.Launcher
-	n *node
+	node *nodeRole
 }
 
-func (l launcher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
-	switch l.n.spec.Publish {
+func (l fakeLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
+	switch l.node.spec.Publish {
 	case PublishTell:
-		told, err := l.n.told(launch)
+		info, err := l.node.launchInfo(launch)
 		if err != nil {
 			return err
 		}
-		l.n.tell("launch", told)
+		l.node.emit("launch", info)
 	case PublishPlay:
-		told, err := l.n.told(launch)
+		info, err := l.node.launchInfo(launch)
 		if err != nil {
 			return err
 		}
-		if f := l.n.play.Load(); f != nil {
-			_, err = f.live(told)
+		if f := l.node.inProcessFleet.Load(); f != nil {
+			_, err = f.startWrappers(info)
 		}
 		return err
 	case PublishAnswer:
-		// Not under ctx: a publish is ended when every machine has claimed its start.
-		l.n.running.Go(func() {
-			if err := l.n.answerAll(l.n.ctx, launch); err != nil && l.n.ctx.Err() == nil {
+		// Use the node's context, because the one passed to Publish ends as soon as every machine has its grant.
+		l.node.running.Go(func() {
+			if err := l.node.completeLaunch(l.node.ctx, launch); err != nil && l.node.ctx.Err() == nil {
 				fmt.Fprintln(os.Stderr, "error: answer", launch.RunID, err)
 			}
 		})
@@ -58,53 +58,55 @@ func (l launcher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpe
 	return nil
 }
 
-// told is what a wrapper learns of its launch.
-func (n *node) told(launch *saltpeter.Launch) (LaunchTold, error) {
+// launchInfo returns the parts of a launch that a wrapper needs, including its start token.
+func (n *nodeRole) launchInfo(launch *saltpeter.Launch) (LaunchTold, error) {
 	id := launch.ID.String()
-	formed, err := n.clusterID()
+	clusterID, err := n.clusterID()
 	if err != nil {
 		return LaunchTold{}, err
 	}
-	token := n.ring.StartToken(n.state.Load().View().Epoch(), formed, id)
+	token := n.keyring.StartToken(n.store.Load().View().Epoch(), clusterID, id)
 	return LaunchTold{Job: launch.Job, Launch: id, Token: token, Machines: launch.Machines}, nil
 }
 
-// playAs begins to play wrappers, whose machines all have one key.
-func (n *node) playAs(spec FleetSpec) (any, error) {
+// startInProcessFleet creates a fleet in the node's own process to simulate the wrappers of later launches. All of its
+// machines share one key.
+func (n *nodeRole) startInProcessFleet(spec FleetSpec) (any, error) {
 	f := new(fleet)
-	if err := f.open(spec); err != nil {
+	if err := f.configure(spec); err != nil {
 		return nil, err
 	}
-	n.play.Store(f)
+	n.inProcessFleet.Store(f)
 	return nil, nil
 }
 
-// Ping: nobody answers, since there is nobody.
-func (l launcher) Ping(context.Context, []string) ([]string, error) { return nil, nil }
+// Ping implements scheduler.Launcher. No machine responds, because none exists.
+func (l fakeLauncher) Ping(context.Context, []string) ([]string, error) { return nil, nil }
 
 const (
-	answerers   = 512       // start claims under way at one time
-	answerBatch = 512       // results in one report
-	answerFrame = 16 << 10  // bytes of one piece of output
-	answerBytes = 192 << 10 // of output in one report, as the gateway bounds it
+	maxConcurrentGrants = 512       // grant requests in flight
+	maxReportResults    = 512       // results in one report command
+	outputChunkSize     = 16 << 10  // bytes
+	maxReportBytes      = 192 << 10 // output in one report command, the same limit as in the gateway
 )
 
-// answerAll is what all wrappers of a launch would have said, without their network.
-func (n *node) answerAll(ctx context.Context, launch *saltpeter.Launch) error {
+// completeLaunch commits the grants, output and results that the wrappers of a launch would cause, without using the
+// network.
+func (n *nodeRole) completeLaunch(ctx context.Context, launch *saltpeter.Launch) error {
 	var g errgroup.Group
-	g.SetLimit(answerers)
+	g.SetLimit(maxConcurrentGrants)
 	for i := range launch.Machines {
-		g.Go(func() error { return n.claimStart(ctx, launch, i) })
+		g.Go(func() error { return n.commitGrant(ctx, launch, i) })
 	}
 	if err := g.Wait(); err != nil {
 		return err
 	}
-	return n.reportAll(ctx, launch)
+	return n.commitResults(ctx, launch)
 }
 
-func (n *node) claimStart(ctx context.Context, launch *saltpeter.Launch, i int) error {
+func (n *nodeRole) commitGrant(ctx context.Context, launch *saltpeter.Launch, i int) error {
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
-	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonceOf(ref), Ask: 1,
+	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonceFor(ref), Ask: 1,
 		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[i], BootID: "boot-" + launch.Machines[i], Host: launch.Machines[i], Version: "bench"}}})
 	if err != nil {
 		return err
@@ -115,16 +117,17 @@ func (n *node) claimStart(ctx context.Context, launch *saltpeter.Launch, i int) 
 	return nil
 }
 
-func nonceOf(ref saltpeter.TargetRef) saltpeter.Nonce {
+func nonceFor(ref saltpeter.TargetRef) saltpeter.Nonce {
 	b := binary.BigEndian.AppendUint64(nil, ref.Run)
 	return sha256.Sum256(binary.BigEndian.AppendUint32(b, ref.Target))
 }
 
-// reportAll reports output and results, in commands of the size that the gateway makes.
-func (n *node) reportAll(ctx context.Context, launch *saltpeter.Launch) error {
-	output := 0
+// commitResults commits the output and result of every target of a launch, in commands of the same size as the
+// gateway's.
+func (n *nodeRole) commitResults(ctx context.Context, launch *saltpeter.Launch) error {
+	outputBytes := 0
 	if launch.Job == WritingJob {
-		output = n.spec.Output
+		outputBytes = n.spec.Output
 	}
 	var batch []saltpeter.Report
 	flush := func() error {
@@ -138,20 +141,20 @@ func (n *node) reportAll(ctx context.Context, launch *saltpeter.Launch) error {
 	for _, target := range launch.Targets {
 		ref := saltpeter.TargetRef{Run: launch.Run, Target: target}
 		seq := uint64(1)
-		for left := output; left > 0; left -= answerBytes {
-			var words []saltpeter.Update
-			for sum := 0; sum < min(left, answerBytes); sum += answerFrame {
-				words = append(words, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, AtMillis: seq, Data: piece(min(answerFrame, output), seq == 1)})
+		for remaining := outputBytes; remaining > 0; remaining -= maxReportBytes {
+			var updates []saltpeter.Update
+			for batched := 0; batched < min(remaining, maxReportBytes); batched += outputChunkSize {
+				updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, AtMillis: seq, Data: randomChunk(min(outputChunkSize, outputBytes), seq == 1)})
 				seq++
 			}
-			batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceOf(ref), Updates: words})
+			batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceFor(ref), Updates: updates})
 			if err := flush(); err != nil {
 				return err
 			}
 		}
-		batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceOf(ref),
-			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: seq, Code: int(n.code.Load())}}})
-		if len(batch) == answerBatch {
+		batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceFor(ref),
+			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: seq, Code: int(n.exitCode.Load())}}})
+		if len(batch) == maxReportResults {
 			if err := flush(); err != nil {
 				return err
 			}
@@ -160,16 +163,16 @@ func (n *node) reportAll(ctx context.Context, launch *saltpeter.Launch) error {
 	return flush()
 }
 
-// commit proposes a command until its outcome is known.
-func (n *node) commit(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error) {
-	b, err := fsm.Encode(n.env(), c)
+// commit proposes a command and returns its result. It retries for as long as the outcome is unknown.
+func (n *nodeRole) commit(ctx context.Context, priority cluster.Priority, c fsm.Command) (any, error) {
+	b, err := fsm.Encode(n.envelope(), c)
 	if err != nil {
 		return nil, err
 	}
 	for {
-		res, err := n.cnode.Load().Propose(ctx, prio, b)
+		res, err := n.clusterNode.Load().Propose(ctx, priority, b)
 		if err == nil {
-			if r, refused := res.Value.(*fsm.Refusal); refused {
+			if r, rejected := res.Value.(*fsm.Refusal); rejected {
 				return nil, r.AsError()
 			}
 			return res.Value, nil
@@ -180,8 +183,9 @@ func (n *node) commit(ctx context.Context, prio cluster.Priority, c fsm.Command)
 	}
 }
 
-// accept makes one key the accepted one of machines m-0 … m-(n-1) and gives its seed, for the fleet that plays them.
-func (n *node) accept(machines int) (any, error) {
+// acceptMachineKey generates one key and installs it as the accepted key of machines m-0 to m-(machines-1). It returns
+// the key's seed, for the fleet that simulates those machines.
+func (n *nodeRole) acceptMachineKey(machines int) (any, error) {
 	public, private, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		return nil, err
@@ -190,11 +194,11 @@ func (n *node) accept(machines int) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	formed, err := n.clusterID()
+	clusterID, err := n.clusterID()
 	if err != nil {
 		return nil, err
 	}
-	dir := local.KeysDir(filepath.Join(cmp.Or(n.spec.Shared, n.spec.Dir), "machines"), formed)
+	dir := local.KeysDir(filepath.Join(cmp.Or(n.spec.Shared, n.spec.Dir), "machines"), clusterID)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -210,5 +214,5 @@ func (n *node) accept(machines int) (any, error) {
 	return private.Seed(), nil
 }
 
-// Machine gives the name of a machine.
+// Machine returns the name of the i-th simulated machine.
 func Machine(i int) string { return fmt.Sprintf("m-%d", i) }

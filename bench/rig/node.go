@@ -27,33 +27,40 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// How a node's launches are carried out.
+// These are the publish modes, which determine how a node carries out its launches.
 const (
-	PublishReally = "really" // start wrappers, as the local launcher does
-	PublishTell   = "tell"   // tell who measures of every launch, as the event "launch"
-	PublishNobody = "nobody" // nothing is started and nobody answers
-	PublishAnswer = "answer" // the node's process itself claims every start and reports the result at once
-	PublishWaits  = "waits"  // wrappers wait on all machines, which a fleet plays
-	PublishPlay   = "play"   // the node's process plays the wrappers, which go to the gateways of all nodes in turn
+	// PublishReally starts real wrappers with the local launcher.
+	PublishReally = "really"
+	// PublishTell sends every launch to the parent process as a "launch" event.
+	PublishTell = "tell"
+	// PublishNobody starts nothing, so no machine ever responds.
+	PublishNobody = "nobody"
+	// PublishAnswer makes the node's own process commit every grant and result immediately.
+	PublishAnswer = "answer"
+	// PublishWaits expects a fleet to simulate a standby wrapper on every machine.
+	PublishWaits = "waits"
+	// PublishPlay simulates the wrappers in the node's own process. They connect to the gateways of all nodes in turn.
+	PublishPlay = "play"
 )
 
-// WritingJob is the job whose targets report output, with PublishAnswer.
+// WritingJob is the name of the job whose targets report output in PublishAnswer mode.
 const WritingJob = "job"
 
-// NodeSpec is what a node is made of. Dir/config holds its files, unless it is one of several.
+// NodeSpec configures a node. A standalone node reads its configuration from Dir/config, and a cluster member from
+// Shared/config.
 type NodeSpec struct {
 	Dir     string
 	Publish string
-	Output  int // bytes that each target of WritingJob reports, with PublishAnswer
+	Output  int // bytes that each target of WritingJob reports in PublishAnswer mode
 
-	// Of one of several nodes.
-	Shared string   // directory that holds what they share: config, key, machines; empty = alone
-	Bind   string   // its address; the ports are the usual ones
-	Join   []string // addresses of all
-	Plain  bool     // wrappers are spoken to without TLS
+	// The remaining fields apply to cluster members.
+	Shared string   // directory with the shared config, key and machines; empty for a standalone node
+	Bind   string   // the node's IP address; it listens on the default ports
+	Join   []string // addresses of all nodes
+	Plain  bool     // the gateway serves wrappers without TLS
 }
 
-// NodeReady is what a node that serves says of itself.
+// NodeReady holds the addresses and identity that a running node reports to the parent process.
 type NodeReady struct {
 	Gateway string // host:port
 	API     string
@@ -62,65 +69,67 @@ type NodeReady struct {
 	Socket  string // path of the API's unix socket
 }
 
-// LaunchTold is a launch that PublishTell tells of.
+// LaunchTold describes a launch to the simulated wrappers that carry it out.
 type LaunchTold struct {
 	Job, Launch, Token string
 	Machines           []string
 }
 
-// node is the role of a node of package app.
-type node struct {
-	spec NodeSpec
-	app  *app.App // Run's goroutine has it while that runs
-	tell teller
-	ring *keys.Keyring
-	id   atomic.Pointer[string] // of the cluster, once there is one
+// nodeRole is the role of a process that runs a real node, built by package app.
+type nodeRole struct {
+	spec            NodeSpec
+	app             *app.App // owned by the goroutine that runs serve, until it returns
+	emit            emitFunc
+	keyring         *keys.Keyring
+	cachedClusterID atomic.Pointer[string] // nil until a cluster has been formed
 
-	state         atomic.Pointer[fsm.Store] // made anew when the node's standing in a cluster has changed
-	cnode         atomic.Pointer[cluster.Node]
-	claims        claimNotes
-	log           logCounter
-	snaps         snapshotNotes
-	addrs         map[string]net.Addr
-	ctx           context.Context //nolint:containedctx // a role lives from begin to end
-	cancel        context.CancelFunc
-	running       sync.WaitGroup
-	endedErr      error
-	play          atomic.Pointer[fleet] // with PublishPlay
-	unhanded      atomic.Int64          // machines whose launch the launcher had to bring, with PublishWaits
-	snapshotAsked atomic.Bool
-	code          atomic.Int64 // with which commands end, with PublishAnswer
+	store          atomic.Pointer[fsm.Store] // replaced when the node's membership state changes
+	clusterNode    atomic.Pointer[cluster.Node]
+	claims         claimRecorder
+	logCounts      logCounter
+	snapshots      snapshotRecorder
+	addrs          map[string]net.Addr
+	ctx            context.Context //nolint:containedctx // a role lives from begin to end
+	cancel         context.CancelFunc
+	running        sync.WaitGroup
+	serveErr       error
+	inProcessFleet atomic.Pointer[fleet] // used in PublishPlay mode
+	// fallbackLaunches counts, in PublishWaits mode, the machines whose launch went to the launcher instead of a
+	// standby wrapper.
+	fallbackLaunches  atomic.Int64
+	snapshotRequested atomic.Bool
+	exitCode          atomic.Int64 // reported for every command in PublishAnswer mode
 }
 
-func (n *node) begin(raw json.RawMessage, tell teller) (any, error) {
+func (n *nodeRole) setUp(raw json.RawMessage, emit emitFunc) (any, error) {
 	if err := json.Unmarshal(raw, &n.spec); err != nil {
 		return nil, err
 	}
-	n.tell, n.addrs = tell, make(map[string]net.Addr)
-	own, err := n.ownSettings()
+	n.emit, n.addrs = emit, make(map[string]net.Addr)
+	settings, err := n.nodeSettings()
 	if err != nil {
 		return nil, err
 	}
 	log := slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	opts := app.Options{Node: own, Log: log, OwnsProcess: true, Seams: n.seams()}
+	opts := app.Options{Node: settings, Log: log, OwnsProcess: true, Seams: n.hooks()}
 	if n.app, err = app.New(opts); err != nil {
 		return nil, err
 	}
-	if n.ring, err = keys.Load(cmp.Or(own.KeyFile, filepath.Join(own.DataDir, "key"))); err != nil {
+	if n.keyring, err = keys.Load(cmp.Or(settings.KeyFile, filepath.Join(settings.DataDir, "key"))); err != nil {
 		return nil, errors.Join(err, n.app.Close())
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.running.Go(func() {
-		if n.endedErr = n.serve(opts); n.endedErr != nil {
-			fmt.Fprintln(os.Stderr, "error:", n.endedErr)
-			n.tell("failed", n.endedErr.Error())
+		if n.serveErr = n.serve(opts); n.serveErr != nil {
+			fmt.Fprintln(os.Stderr, "error:", n.serveErr)
+			n.emit("failed", n.serveErr.Error())
 		}
 	})
-	return n.ready()
+	return n.info()
 }
 
-// serve runs the node, made anew whenever its standing in a cluster has changed.
-func (n *node) serve(opts app.Options) error {
+// serve runs the node, and rebuilds it whenever a change in its membership state requires a restart.
+func (n *nodeRole) serve(opts app.Options) error {
 	for {
 		err := n.app.Run(n.ctx)
 		if !errors.Is(err, app.ErrRestart) || n.ctx.Err() != nil {
@@ -135,36 +144,37 @@ func (n *node) serve(opts app.Options) error {
 	}
 }
 
-// ownSettings are those of a node whose things lie below its directory, but for what it shares.
-func (n *node) ownSettings() (config.Node, error) {
+// nodeSettings returns the node's settings. All paths are under the node's directory, except for those that cluster
+// members share.
+func (n *nodeRole) nodeSettings() (config.Node, error) {
 	dir, shared := n.spec.Dir, cmp.Or(n.spec.Shared, n.spec.Dir)
 	args := []string{"-c", filepath.Join(shared, "config"), "-l", filepath.Join(dir, "log"), "--data-dir", filepath.Join(dir, "data"),
-		"--local-state", filepath.Join(shared, "machines"), "--socket", n.socket(), "--bind", cmp.Or(n.spec.Bind, "127.0.0.1"), "--name", filepath.Base(dir)}
+		"--local-state", filepath.Join(shared, "machines"), "--socket", n.socketPath(), "--bind", cmp.Or(n.spec.Bind, "127.0.0.1"), "--name", filepath.Base(dir)}
 	if n.spec.Shared != "" {
 		args = append(args, "--key-file", filepath.Join(shared, "key"), "--join", strings.Join(n.spec.Join, ","))
 	}
 	return config.NodeFromArgs(args...)
 }
 
-func (n *node) socket() string { return filepath.Join(n.spec.Dir, "sock") }
+func (n *nodeRole) socketPath() string { return filepath.Join(n.spec.Dir, "sock") }
 
-// ready reads what others must know of this node. It has no cluster before one was formed.
-func (n *node) ready() (NodeReady, error) {
+// info returns the node's addresses and identity. The cluster ID is empty until a cluster has been formed.
+func (n *nodeRole) info() (NodeReady, error) {
 	id, err := n.clusterID()
 	if err != nil {
 		return NodeReady{}, err
 	}
-	r := NodeReady{Cluster: id, Pin: n.ring.Pin().String(), Socket: n.socket()}
+	info := NodeReady{Cluster: id, Pin: n.keyring.Pin().String(), Socket: n.socketPath()}
 	if n.spec.Shared != "" {
-		r.Gateway, r.API = n.spec.Bind+":8889", n.spec.Bind+":8888"
+		info.Gateway, info.API = n.spec.Bind+":8889", n.spec.Bind+":8888"
 	} else {
-		r.Gateway, r.API = n.addrs["wrapper"].String(), n.addrs["api"].String()
+		info.Gateway, info.API = n.addrs["wrapper"].String(), n.addrs["api"].String()
 	}
-	return r, nil
+	return info, nil
 }
 
-func (n *node) clusterID() (string, error) {
-	if id := n.id.Load(); id != nil {
+func (n *nodeRole) clusterID() (string, error) {
+	if id := n.cachedClusterID.Load(); id != nil {
 		return *id, nil
 	}
 	text, err := os.ReadFile(filepath.Join(n.spec.Dir, "data", "node.json"))
@@ -178,159 +188,161 @@ func (n *node) clusterID() (string, error) {
 		return "", err
 	}
 	if id.Cluster != "" {
-		n.id.Store(&id.Cluster)
+		n.cachedClusterID.Store(&id.Cluster)
 	}
 	return id.Cluster, nil
 }
 
-func (n *node) seams() app.Hooks {
-	s := app.Hooks{
-		FSM: func(m *fsm.Store) raft.FSM {
-			n.state.Store(m)
-			return &notedMachine{Store: m, notes: &n.snaps}
+// hooks returns the app hooks that instrument the node and apply its spec.
+func (n *nodeRole) hooks() app.Hooks {
+	hooks := app.Hooks{
+		FSM: func(store *fsm.Store) raft.FSM {
+			n.store.Store(store)
+			return &recordingFSM{Store: store, recorder: &n.snapshots}
 		},
 		Cluster: func(c *cluster.Config) {
-			c.WrapLogStore = func(s raft.LogStore) raft.LogStore { return &countedLog{LogStore: s, count: &n.log} }
-			due := c.SnapshotDue
-			c.SnapshotDue = func(since time.Duration) bool { return n.snapshotAsked.Swap(false) || due(since) }
+			c.WrapLogStore = func(s raft.LogStore) raft.LogStore { return &countingLogStore{LogStore: s, counter: &n.logCounts} }
+			isDue := c.SnapshotDue
+			c.SnapshotDue = func(since time.Duration) bool { return n.snapshotRequested.Swap(false) || isDue(since) }
 		},
 		Proposer: func(p app.Proposer) app.Proposer {
 			if c, ok := p.(*cluster.Node); ok {
-				n.cnode.Store(c)
+				n.clusterNode.Store(c)
 			}
-			return &notedProposer{Proposer: p, notes: &n.claims}
+			return &recordingProposer{Proposer: p, recorder: &n.claims}
 		},
 	}
 	if n.spec.Shared == "" {
-		s.Listen = func(what, _ string) (net.Listener, error) {
+		hooks.Listen = func(name, _ string) (net.Listener, error) {
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
 			if err == nil {
-				n.addrs[what] = ln.Addr()
+				n.addrs[name] = ln.Addr()
 			}
 			return ln, err
 		}
 	}
 	if n.spec.Plain {
-		s.Gateway = func(c *wsgateway.Config) { c.TLS = nil }
+		hooks.Gateway = func(c *wsgateway.Config) { c.TLS = nil }
 	}
 	if n.spec.Publish != PublishReally {
-		s.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
-			own := launcher{Launcher: l, n: n}
+		hooks.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
+			fake := fakeLauncher{Launcher: l, node: n}
 			if n.spec.Publish == PublishWaits {
-				return ringing{own}
+				return standbyLauncher{fake}
 			}
-			return own
+			return fake
 		}
 	}
-	return s
+	return hooks
 }
 
-// State is what a node's record and log hold.
+// State summarizes a node's replicated state and Raft log.
 type State struct {
-	Serving    bool // the leader's work runs
+	Serving    bool // the node is doing the leader's work
 	Jobs       int
 	Unfinished int
 	Targets    int
-	LogBytes   int64 // of the entries stored since the process began
+	LogBytes   int64 // total size of the entries stored since the process started
 	LogEntries int64
-	Snapshots  []Snapshot // taken since the process began
-	Readers    int        // of the events, such as search servers
-	Behind     uint64     // events that they have not come to
+	Snapshots  []Snapshot // snapshots taken since the process started
+	Readers    int        // change feed readers, such as search servers
+	Behind     uint64     // events not yet read, summed over all readers
 }
 
-func (n *node) ops() map[string]op {
-	all := common()
-	all["ready"] = func(json.RawMessage) (any, error) { return n.ready() }
-	all["state"] = func(json.RawMessage) (any, error) {
-		m, c := n.state.Load(), n.cnode.Load()
-		if m == nil || c == nil {
-			return State{}, nil // it waits for a cluster
+func (n *nodeRole) handlers() map[string]handler {
+	handlers := commonHandlers()
+	handlers["ready"] = func(json.RawMessage) (any, error) { return n.info() }
+	handlers["state"] = func(json.RawMessage) (any, error) {
+		store, clusterNode := n.store.Load(), n.clusterNode.Load()
+		if store == nil || clusterNode == nil {
+			return State{}, nil // the node is still waiting for a cluster
 		}
-		v := m.View()
-		behind := uint64(0)
-		for _, r := range v.Readers() {
-			behind += v.FeedNext() - r.Next
+		view := store.View()
+		backlog := uint64(0)
+		for _, r := range view.Readers() {
+			backlog += view.FeedNext() - r.Next
 		}
-		return State{Readers: len(v.Readers()), Behind: behind, Serving: c.Status().Serving, Jobs: v.JobCount(), Unfinished: v.UnfinishedCount(), Targets: v.TargetCount(),
-			LogBytes: n.log.bytes.Load(), LogEntries: n.log.entries.Load(), Snapshots: n.snaps.list()}, nil
+		return State{Readers: len(view.Readers()), Behind: backlog, Serving: clusterNode.Status().Serving, Jobs: view.JobCount(), Unfinished: view.UnfinishedCount(), Targets: view.TargetCount(),
+			LogBytes: n.logCounts.bytes.Load(), LogEntries: n.logCounts.entries.Load(), Snapshots: n.snapshots.list()}, nil
 	}
-	all["barrier"] = func(json.RawMessage) (any, error) {
+	handlers["barrier"] = func(json.RawMessage) (any, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		return n.cnode.Load().Barrier(ctx)
+		return n.clusterNode.Load().Barrier(ctx)
 	}
-	all["snapshot"] = func(json.RawMessage) (any, error) { n.snapshotAsked.Store(true); return nil, nil }
-	all["commits"] = with(n.commits)
-	all["claims"] = func(json.RawMessage) (any, error) { return n.claims.take() }
-	all["start"] = with(n.start)
-	all["output"] = with(n.output)
-	all["fail"] = with(func(code int64) (any, error) { n.code.Store(code); return nil, nil })
-	all["unhanded"] = func(json.RawMessage) (any, error) { return n.unhanded.Load(), nil }
-	all["accept"] = with(n.accept)
-	all["play"] = with(n.playAs)
-	all["lives"] = func(json.RawMessage) (any, error) { return n.play.Load().counts(), nil }
-	return all
+	handlers["snapshot"] = func(json.RawMessage) (any, error) { n.snapshotRequested.Store(true); return nil, nil }
+	handlers["commits"] = withArg(n.probeCommits)
+	handlers["claims"] = func(json.RawMessage) (any, error) { return n.claims.drain() }
+	handlers["start"] = withArg(n.startRun)
+	handlers["output"] = withArg(n.targetOutput)
+	handlers["fail"] = withArg(func(code int64) (any, error) { n.exitCode.Store(code); return nil, nil })
+	handlers["unhanded"] = func(json.RawMessage) (any, error) { return n.fallbackLaunches.Load(), nil }
+	handlers["accept"] = withArg(n.acceptMachineKey)
+	handlers["play"] = withArg(n.startInProcessFleet)
+	handlers["lives"] = func(json.RawMessage) (any, error) { return n.inProcessFleet.Load().wrapperCounts(), nil }
+	return handlers
 }
 
-// commits has one entry after the other committed, by barriers of this node, and tells when each was (Unix nanoseconds).
-func (n *node) commits(span time.Duration) (any, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), span)
+// probeCommits commits barriers one after another for the given duration. It returns the time of each commit in Unix
+// nanoseconds.
+func (n *nodeRole) probeCommits(duration time.Duration) (any, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), duration)
 	defer cancel()
-	var at []int64
+	var commitTimes []int64
 	for ctx.Err() == nil {
-		if _, err := n.cnode.Load().Barrier(ctx); err == nil {
-			at = append(at, time.Now().UnixNano())
+		if _, err := n.clusterNode.Load().Barrier(ctx); err == nil {
+			commitTimes = append(commitTimes, time.Now().UnixNano())
 		}
 	}
-	return at, nil
+	return commitTimes, nil
 }
 
-// start starts a manual run of a job.
-func (n *node) start(job string) (any, error) {
-	b, err := fsm.Encode(n.env(), &fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprintf("%s-%d", job, time.Now().UnixNano())}})
+// startRun starts a manual run of a job and returns the run's number.
+func (n *nodeRole) startRun(job string) (any, error) {
+	b, err := fsm.Encode(n.envelope(), &fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprintf("%s-%d", job, time.Now().UnixNano())}})
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	res, err := n.cnode.Load().Propose(ctx, cluster.Normal, b)
+	res, err := n.clusterNode.Load().Propose(ctx, cluster.Normal, b)
 	if err != nil {
 		return nil, err
 	}
-	if r, refused := res.Value.(*fsm.Refusal); refused {
+	if r, rejected := res.Value.(*fsm.Refusal); rejected {
 		return nil, r.AsError()
 	}
 	return res.Value.(fsm.RunStarted).Run, nil
 }
 
-func (n *node) env() fsm.Envelope {
+func (n *nodeRole) envelope() fsm.Envelope {
 	return fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "bench", Origin: "bench"}
 }
 
-// OutputOf is what is stored of the first machine of a run.
+// OutputOf holds the state of a run's first target, and how many bytes of its output were stored and truncated.
 type OutputOf struct {
 	State           string
 	Stored, LeftOut uint64
 }
 
-func (n *node) output(run uint64) (any, error) {
-	t, ok := n.state.Load().View().Target(saltpeter.TargetRef{Run: run})
+func (n *nodeRole) targetOutput(run uint64) (any, error) {
+	t, ok := n.store.Load().View().Target(saltpeter.TargetRef{Run: run})
 	if !ok {
-		return OutputOf{}, nil // not resolved yet
+		return OutputOf{}, nil // the run's targets are not resolved yet
 	}
 	return OutputOf{State: t.State.String(), Stored: t.Stored, LeftOut: t.LeftOut}, nil
 }
 
-func (n *node) end() error {
+func (n *nodeRole) tearDown() error {
 	if n.cancel == nil {
 		return nil
 	}
 	n.cancel()
 	n.running.Wait()
-	if f := n.play.Load(); f != nil {
-		if err := f.end(); err != nil {
+	if f := n.inProcessFleet.Load(); f != nil {
+		if err := f.tearDown(); err != nil {
 			return err
 		}
 	}
-	return errors.Join(n.endedErr, n.app.Close())
+	return errors.Join(n.serveErr, n.app.Close())
 }

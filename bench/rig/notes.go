@@ -15,87 +15,89 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// claimNotes are the claims that this node proposed, with their times. Commands are kept as they are and decoded when they
-// are asked for, so that noting costs nothing while it matters.
-type claimNotes struct {
-	mu   sync.Mutex
-	list []claimNote
+// claimRecorder records the claim commands that this node proposed, with their times. It keeps the commands encoded
+// until drain is called, so that recording does not slow down the measurement.
+type claimRecorder struct {
+	mu      sync.Mutex
+	records []claimRecord
 }
 
-type claimNote struct {
-	cmd         []byte
-	began, done time.Time
-	results     []saltpeter.ClaimResult
+type claimRecord struct {
+	cmd                     []byte
+	proposedAt, committedAt time.Time
+	results                 []saltpeter.ClaimResult
 }
 
-// notedProposer notes claims; what it returns is committed and applied.
-type notedProposer struct {
+// recordingProposer records the timing of claim commands. When Propose returns a result, the command has been committed
+// and applied.
+type recordingProposer struct {
 	app.Proposer
-	notes *claimNotes
+	recorder *claimRecorder
 }
 
-func (p *notedProposer) Propose(ctx context.Context, prio cluster.Priority, cmd []byte) (cluster.Result, error) {
+func (p *recordingProposer) Propose(ctx context.Context, priority cluster.Priority, cmd []byte) (cluster.Result, error) {
 	if len(cmd) == 0 || fsm.Code(cmd[0]) != fsm.CodeClaimRuns {
-		return p.Proposer.Propose(ctx, prio, cmd)
+		return p.Proposer.Propose(ctx, priority, cmd)
 	}
-	began := time.Now()
-	res, err := p.Proposer.Propose(ctx, prio, cmd)
+	start := time.Now()
+	res, err := p.Proposer.Propose(ctx, priority, cmd)
 	if got, ok := res.Value.(fsm.Claimed); err == nil && ok {
-		p.notes.mu.Lock()
-		p.notes.list = append(p.notes.list, claimNote{cmd, began, time.Now(), got.Results})
-		p.notes.mu.Unlock()
+		p.recorder.mu.Lock()
+		p.recorder.records = append(p.recorder.records, claimRecord{cmd, start, time.Now(), got.Results})
+		p.recorder.mu.Unlock()
 	}
 	return res, err
 }
 
-// Claims are the claims that were committed since they were asked for last.
+// Claims describes the claims that a node has committed since the previous "claims" request.
 type Claims struct {
 	Runs, Skips, Others int
-	// Late is how long after its tick each run was claimed and committed; Early is the same for the moment of the
-	// proposal, of the earliest claim of each command.
+	// For each claimed run, these are the times from its tick until its claim was committed, and until its claim was
+	// proposed.
 	Late, Early []time.Duration
 	Commands    []Command
 }
 
-// Command is one command of claims: its size in bytes, and when it was proposed and committed, after the tick of its first
-// claim.
+// Command describes one command that claims runs. It holds the size in bytes, and the times from the tick of the first
+// claim until the command was proposed and committed.
 type Command struct {
 	Size        int
 	Began, Done time.Duration
 }
 
-func (n *claimNotes) take() (any, error) {
-	n.mu.Lock()
-	list := n.list
-	n.list = nil
-	n.mu.Unlock()
-	var c Claims
-	for _, note := range list {
-		_, cmd, err := fsm.Decode(note.cmd)
+// drain returns statistics for the recorded claims and resets the recorder.
+func (r *claimRecorder) drain() (any, error) {
+	r.mu.Lock()
+	records := r.records
+	r.records = nil
+	r.mu.Unlock()
+	var stats Claims
+	for _, record := range records {
+		_, cmd, err := fsm.Decode(record.cmd)
 		if err != nil {
 			return nil, err
 		}
 		claims := cmd.(*fsm.ClaimRuns).Claims
-		if len(claims) != len(note.results) {
-			return nil, fmt.Errorf("%d claims have %d results", len(claims), len(note.results))
+		if len(claims) != len(record.results) {
+			return nil, fmt.Errorf("%d claims have %d results", len(claims), len(record.results))
 		}
 		if len(claims) == 0 {
 			continue
 		}
 		tick := time.Unix(claims[0].Tick, 0)
-		c.Commands = append(c.Commands, Command{len(note.cmd), note.began.Sub(tick), note.done.Sub(tick)})
-		for i, r := range note.results {
-			c.count(r.Outcome)
-			if r.Outcome == saltpeter.ClaimRun {
-				c.Late = append(c.Late, note.done.Sub(time.Unix(claims[i].Tick, 0)))
-				c.Early = append(c.Early, note.began.Sub(time.Unix(claims[i].Tick, 0)))
+		stats.Commands = append(stats.Commands, Command{len(record.cmd), record.proposedAt.Sub(tick), record.committedAt.Sub(tick)})
+		for i, result := range record.results {
+			stats.countOutcome(result.Outcome)
+			if result.Outcome == saltpeter.ClaimRun {
+				stats.Late = append(stats.Late, record.committedAt.Sub(time.Unix(claims[i].Tick, 0)))
+				stats.Early = append(stats.Early, record.proposedAt.Sub(time.Unix(claims[i].Tick, 0)))
 			}
 		}
 	}
-	return c, nil
+	return stats, nil
 }
 
-func (c *Claims) count(o saltpeter.ClaimOutcome) {
+func (c *Claims) countOutcome(o saltpeter.ClaimOutcome) {
 	switch o {
 	case saltpeter.ClaimRun:
 		c.Runs++
@@ -106,82 +108,82 @@ func (c *Claims) count(o saltpeter.ClaimOutcome) {
 	}
 }
 
-// logCounter counts what is stored in the log.
+// logCounter counts the bytes and entries that are stored in the Raft log.
 type logCounter struct{ bytes, entries atomic.Int64 }
 
-type countedLog struct {
+type countingLogStore struct {
 	raft.LogStore
-	count *logCounter
+	counter *logCounter
 }
 
-func (l *countedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
+func (l *countingLogStore) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
 
-func (l *countedLog) StoreLogs(list []*raft.Log) error {
-	for _, e := range list {
-		l.count.bytes.Add(int64(len(e.Data)))
+func (l *countingLogStore) StoreLogs(entries []*raft.Log) error {
+	for _, e := range entries {
+		l.counter.bytes.Add(int64(len(e.Data)))
 	}
-	l.count.entries.Add(int64(len(list)))
-	return l.LogStore.StoreLogs(list)
+	l.counter.entries.Add(int64(len(entries)))
+	return l.LogStore.StoreLogs(entries)
 }
 
-// Snapshot is one snapshot: how long apply stood still for it, and how long writing it took.
+// Snapshot describes one Raft snapshot: how long it blocked applying entries, and how long it took to write.
 type Snapshot struct {
 	Pause, Write time.Duration
 	Bytes        int64
-	Targets      int // in the records then
+	Targets      int // targets in the replicated state at that time
 }
 
-type snapshotNotes struct {
-	mu    sync.Mutex
-	taken []Snapshot
+type snapshotRecorder struct {
+	mu        sync.Mutex
+	snapshots []Snapshot
 }
 
-func (n *snapshotNotes) list() []Snapshot {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return append([]Snapshot(nil), n.taken...)
+func (r *snapshotRecorder) list() []Snapshot {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return append([]Snapshot(nil), r.snapshots...)
 }
 
-// notedMachine notes the snapshots of a state machine.
-type notedMachine struct {
+// recordingFSM wraps the state machine and records statistics for its snapshots.
+type recordingFSM struct {
 	*fsm.Store
-	notes *snapshotNotes
+	recorder *snapshotRecorder
 }
 
-func (m *notedMachine) Snapshot() (raft.FSMSnapshot, error) {
-	began := time.Now()
+func (m *recordingFSM) Snapshot() (raft.FSMSnapshot, error) {
+	start := time.Now()
 	s, err := m.Store.Snapshot()
-	pause := time.Since(began)
+	pause := time.Since(start)
 	if err != nil {
 		return nil, err
 	}
-	return &notedSnapshot{s, Snapshot{Pause: pause, Targets: m.View().TargetCount()}, m.notes}, nil
+	return &recordingSnapshot{s, Snapshot{Pause: pause, Targets: m.View().TargetCount()}, m.recorder}, nil
 }
 
-type notedSnapshot struct {
+type recordingSnapshot struct {
 	raft.FSMSnapshot
-	note  Snapshot
-	notes *snapshotNotes
+	stats    Snapshot
+	recorder *snapshotRecorder
 }
 
-func (s *notedSnapshot) Persist(sink raft.SnapshotSink) error {
-	began := time.Now()
-	counted := &countedSink{SnapshotSink: sink}
-	err := s.FSMSnapshot.Persist(counted)
-	s.note.Write, s.note.Bytes = time.Since(began), counted.n
-	s.notes.mu.Lock()
-	s.notes.taken = append(s.notes.taken, s.note)
-	s.notes.mu.Unlock()
+func (s *recordingSnapshot) Persist(sink raft.SnapshotSink) error {
+	start := time.Now()
+	counting := &countingSink{SnapshotSink: sink}
+	err := s.FSMSnapshot.Persist(counting)
+	s.stats.Write, s.stats.Bytes = time.Since(start), counting.written
+	s.recorder.mu.Lock()
+	s.recorder.snapshots = append(s.recorder.snapshots, s.stats)
+	s.recorder.mu.Unlock()
 	return err
 }
 
-type countedSink struct {
+type countingSink struct {
 	raft.SnapshotSink
-	n int64
+	written int64
 }
 
-func (s *countedSink) Write(p []byte) (int, error) {
+func (s *countingSink) Write(p []byte) (int, error) {
 	n, err := s.SnapshotSink.Write(p)
-	s.n += int64(n)
+	s.written += int64(n)
 	return n, err
 }

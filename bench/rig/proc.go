@@ -13,89 +13,91 @@ import (
 	"time"
 )
 
-// stopWait is how long a process has for its end in good order.
-const stopWait = 30 * time.Second
+// stopTimeout limits how long a process may take to shut down gracefully.
+const stopTimeout = 30 * time.Second
 
-// request and answer are the lines between a process and who started it.
+// request is a JSON line that the parent sends to a child process.
 type request struct {
 	Op  string          `json:"op"`
 	Arg json.RawMessage `json:"arg,omitempty"`
 }
 
-type answer struct {
-	Event string          `json:"event,omitempty"` // empty = the answer to the oldest request
+// response is a JSON line that a child process sends to its parent: either the response to a request, or an event.
+type response struct {
+	Event string          `json:"event,omitempty"` // empty in the response to a request
 	Err   string          `json:"err,omitempty"`
 	Body  json.RawMessage `json:"body,omitempty"`
 }
 
-// Proc is a process in a role.
+// Proc is a child process that runs in a role.
 type Proc struct {
-	cmd     *exec.Cmd
-	in      io.WriteCloser
-	answers chan answer
-	gone    chan struct{} // closed when the process has ended
-	end     string        // how it ended; valid once gone is closed
+	cmd        *exec.Cmd
+	stdin      io.WriteCloser
+	responses  chan response
+	exited     chan struct{} // closed when the process has exited
+	exitStatus string        // valid once exited is closed
 
-	mu sync.Mutex // one request at a time
+	mu sync.Mutex // allows one request at a time
 }
 
-// Start starts this program in a role and waits until it is ready; ready takes what it says then, nil = nothing. event, if
-// not nil, is called by one goroutine with what the process tells unasked. log takes its standard error. The process is
-// killed when ctx ends.
-func Start(ctx context.Context, role string, spec, ready any, event func(name string, body json.RawMessage), log *os.File) (*Proc, error) {
+// Start runs the current executable again in the given role, and waits until the role has started. The role's first
+// response is decoded into ready, unless ready is nil. If onEvent is not nil, a single goroutine calls it for each
+// event that the process sends. The process writes its standard error to log, and is killed when ctx ends.
+func Start(ctx context.Context, role string, spec, ready any, onEvent func(name string, body json.RawMessage), log *os.File) (*Proc, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, self, "role", role)
 	cmd.Stderr = log
-	in, err := cmd.StdinPipe()
+	stdin, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
-	out, err := cmd.StdoutPipe()
+	stdout, err := cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
 	if err := cmd.Start(); err != nil {
 		return nil, fmt.Errorf("start %s: %w", role, err)
 	}
-	p := &Proc{cmd: cmd, in: in, answers: make(chan answer, 1), gone: make(chan struct{})}
-	go p.read(out, event)
+	p := &Proc{cmd: cmd, stdin: stdin, responses: make(chan response, 1), exited: make(chan struct{})}
+	go p.readLoop(stdout, onEvent)
 	if err := p.Ask("begin", spec, ready); err != nil {
 		return nil, errors.Join(fmt.Errorf("begin %s: %w", role, err), p.Kill())
 	}
 	return p, nil
 }
 
-// PID is the process's id.
+// PID returns the process ID.
 func (p *Proc) PID() int { return p.cmd.Process.Pid }
 
-func (p *Proc) read(out io.Reader, event func(string, json.RawMessage)) {
-	defer close(p.gone)
-	defer close(p.answers)
-	r := bufio.NewReaderSize(out, 1<<20)
+func (p *Proc) readLoop(stdout io.Reader, onEvent func(string, json.RawMessage)) {
+	defer close(p.exited)
+	defer close(p.responses)
+	r := bufio.NewReaderSize(stdout, 1<<20)
 	for {
 		line, err := r.ReadBytes('\n')
 		if err != nil {
 			break
 		}
-		var a answer
-		if json.Unmarshal(line, &a) != nil {
-			continue // not ours: something printed
+		var resp response
+		if json.Unmarshal(line, &resp) != nil {
+			continue // stray output that is not part of the protocol
 		}
-		if a.Event == "" {
-			p.answers <- a
-		} else if event != nil {
-			event(a.Event, a.Body)
+		if resp.Event == "" {
+			p.responses <- resp
+		} else if onEvent != nil {
+			onEvent(resp.Event, resp.Body)
 		}
 	}
-	_ = p.cmd.Wait() // its state says it better
-	p.end = p.cmd.ProcessState.String()
+	_ = p.cmd.Wait() // ProcessState describes the exit better than the error
+	p.exitStatus = p.cmd.ProcessState.String()
 }
 
-// Ask makes a request and waits for its answer, which out takes; nil = it is not of interest.
-func (p *Proc) Ask(op string, arg, out any) error {
+// Ask sends a request to the process and waits for the response. It decodes the response into result, unless result is
+// nil.
+func (p *Proc) Ask(op string, arg, result any) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	body, err := json.Marshal(arg)
@@ -106,55 +108,56 @@ func (p *Proc) Ask(op string, arg, out any) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", op, err)
 	}
-	if _, err := p.in.Write(append(line, '\n')); err != nil {
-		return p.lost(op, err)
+	if _, err := p.stdin.Write(append(line, '\n')); err != nil {
+		return p.withExitStatus(op, err)
 	}
-	a, ok := <-p.answers
+	resp, ok := <-p.responses
 	switch {
 	case !ok:
-		return p.lost(op, errGone)
-	case a.Err != "":
-		return fmt.Errorf("%s: %s", op, a.Err)
-	case out == nil || len(a.Body) == 0:
+		return p.withExitStatus(op, errExited)
+	case resp.Err != "":
+		return fmt.Errorf("%s: %s", op, resp.Err)
+	case result == nil || len(resp.Body) == 0:
 		return nil
 	}
-	return json.Unmarshal(a.Body, out)
+	return json.Unmarshal(resp.Body, result)
 }
 
-// lost says how the process ended that a request did not reach.
-func (p *Proc) lost(op string, err error) error {
+// withExitStatus wraps the error of a request that could not reach the process. It adds the exit status if the process
+// exits within a second.
+func (p *Proc) withExitStatus(op string, err error) error {
 	select {
-	case <-p.gone:
-		return fmt.Errorf("ask %s: %w: %s", op, err, p.end)
+	case <-p.exited:
+		return fmt.Errorf("ask %s: %w: %s", op, err, p.exitStatus)
 	case <-time.After(time.Second):
 		return fmt.Errorf("ask %s: %w", op, err)
 	}
 }
 
 var (
-	errGone  = errors.New("the process has ended")
-	errStuck = errors.New("the process did not end by itself")
+	errExited = errors.New("the process has ended")
+	errStuck  = errors.New("the process did not end by itself")
 )
 
-// Stop ends the process in good order.
+// Stop shuts the process down gracefully. If that takes too long, Stop kills the process and returns an error.
 func (p *Proc) Stop() error {
-	_ = p.in.Close() // its end is what tells
+	_ = p.stdin.Close() // the process exits when its input ends
 	select {
-	case <-p.gone:
+	case <-p.exited:
 		return nil
-	case <-time.After(stopWait):
+	case <-time.After(stopTimeout):
 		return errors.Join(errStuck, p.Kill())
 	}
 }
 
-// Kill ends the process at once, as a crash would.
+// Kill terminates the process immediately, like a crash, and waits for it to exit.
 func (p *Proc) Kill() error {
-	_ = p.cmd.Process.Kill() // it may have ended
-	_ = p.in.Close()
+	_ = p.cmd.Process.Kill() // the process may have exited already
+	_ = p.stdin.Close()
 	for {
 		select {
-		case <-p.answers: // whoever reads its output must not wait for us
-		case <-p.gone:
+		case <-p.responses: // drain, so that readLoop does not block
+		case <-p.exited:
 			return nil
 		}
 	}

@@ -12,43 +12,45 @@ import (
 	"time"
 )
 
-// receiver is the role of a search server that takes every document and only counts them, and of a webhook that does so with changes.
-type receiver struct {
-	srv  *http.Server
-	got  atomic.Int64
-	told atomic.Int64
-	done sync.WaitGroup
+// receiverRole is the role of a fake search server and webhook endpoint. It accepts all documents and notifications,
+// and only counts them.
+type receiverRole struct {
+	srv             *http.Server
+	documents       atomic.Int64
+	notifiedChanges atomic.Int64
+	wg              sync.WaitGroup
 }
 
-func (r *receiver) begin(json.RawMessage, teller) (any, error) {
+func (r *receiverRole) setUp(json.RawMessage, emitFunc) (any, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
-	r.srv = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(r.take)}
-	r.done.Go(func() { _ = r.srv.Serve(ln) }) // it ends with its close
+	r.srv = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(r.handleRequest)}
+	r.wg.Go(func() { _ = r.srv.Serve(ln) }) // returns when the server is closed
 	return "http://" + ln.Addr().String(), nil
 }
 
-// take answers _bulk, which has two lines for a document.
-func (r *receiver) take(w http.ResponseWriter, q *http.Request) {
-	if q.URL.Path == "/" {
-		var m struct{ Changes []struct{} }
-		if json.NewDecoder(q.Body).Decode(&m) == nil {
-			r.told.Add(int64(len(m.Changes)))
+// handleRequest serves webhook notifications at "/", and responds to any other path like the _bulk API. A bulk request
+// has two lines for each document.
+func (r *receiverRole) handleRequest(w http.ResponseWriter, req *http.Request) {
+	if req.URL.Path == "/" {
+		var notification struct{ Changes []struct{} }
+		if json.NewDecoder(req.Body).Decode(&notification) == nil {
+			r.notifiedChanges.Add(int64(len(notification.Changes)))
 		}
 		return
 	}
 	lines := 0
-	for in := bufio.NewReaderSize(q.Body, 64<<10); ; {
-		_, err := in.ReadSlice('\n')
+	for body := bufio.NewReaderSize(req.Body, 64<<10); ; {
+		_, err := body.ReadSlice('\n')
 		switch {
 		case errors.Is(err, bufio.ErrBufferFull):
 		case err != nil:
-			if q.URL.Path == "/_bulk" {
-				r.got.Add(int64(lines / 2))
+			if req.URL.Path == "/_bulk" {
+				r.documents.Add(int64(lines / 2))
 			}
-			_, _ = w.Write([]byte(`{"items":[` + strings.TrimSuffix(strings.Repeat(`{"create":{"status":201}},`, lines/2), ",") + `]}`)) // who asks may be gone
+			_, _ = w.Write([]byte(`{"items":[` + strings.TrimSuffix(strings.Repeat(`{"create":{"status":201}},`, lines/2), ",") + `]}`)) // the client may have disconnected
 			return
 		default:
 			lines++
@@ -56,18 +58,18 @@ func (r *receiver) take(w http.ResponseWriter, q *http.Request) {
 	}
 }
 
-func (r *receiver) ops() map[string]op {
-	all := common()
-	all["got"] = func(json.RawMessage) (any, error) { return r.got.Load(), nil }
-	all["told"] = func(json.RawMessage) (any, error) { return r.told.Load(), nil }
-	return all
+func (r *receiverRole) handlers() map[string]handler {
+	handlers := commonHandlers()
+	handlers["got"] = func(json.RawMessage) (any, error) { return r.documents.Load(), nil }
+	handlers["told"] = func(json.RawMessage) (any, error) { return r.notifiedChanges.Load(), nil }
+	return handlers
 }
 
-func (r *receiver) end() error {
+func (r *receiverRole) tearDown() error {
 	if r.srv == nil {
 		return nil
 	}
 	err := r.srv.Close()
-	r.done.Wait()
+	r.wg.Wait()
 	return err
 }

@@ -9,48 +9,49 @@ import (
 	"sync"
 )
 
-// op answers one kind of request.
-type op func(arg json.RawMessage) (any, error)
+// handler serves one kind of request from the parent process.
+type handler func(arg json.RawMessage) (any, error)
 
-// role is what a process does: begin takes the specification, ops answer what is asked afterwards, end undoes all.
+// role is the behavior of a child process. The setUp method starts the role from its spec, handlers returns the
+// handlers for later requests, and tearDown releases everything.
 type role interface {
-	begin(spec json.RawMessage, tell teller) (ready any, err error)
-	ops() map[string]op
-	end() error
+	setUp(spec json.RawMessage, emit emitFunc) (ready any, err error)
+	handlers() map[string]handler
+	tearDown() error
 }
 
-// teller tells something unasked.
-type teller func(event string, body any)
+// emitFunc sends an event to the parent process, independently of any request.
+type emitFunc func(event string, body any)
 
-// Roles are what a process may be started as.
+// roles returns the available roles by name.
 func roles() map[string]role {
-	return map[string]role{"node": new(node), "fleet": new(fleet), "bare-ws": new(bareWS), "bare-raft": new(bareRaft), "bare-http": new(bareHTTP), "receiver": new(receiver)}
+	return map[string]role{"node": new(nodeRole), "fleet": new(fleet), "bare-ws": new(bareWebSocketRole), "bare-raft": new(bareRaftRole), "bare-http": new(bareHTTPRole), "receiver": new(receiverRole)}
 }
 
-// Play makes this process the named role until in ends.
+// Play runs the named role in this process. It reads requests from in and writes responses to out, until in ends.
 func Play(name string, in io.Reader, out io.Writer) error {
 	r, ok := roles()[name]
 	if !ok {
 		return fmt.Errorf("unknown role %q", name)
 	}
 	var outMu sync.Mutex
-	say := func(a answer, body any) {
+	send := func(resp response, body any) {
 		b, err := json.Marshal(body)
 		if err != nil {
-			a.Err = err.Error()
+			resp.Err = err.Error()
 		}
-		a.Body = b
-		line, err := json.Marshal(a)
+		resp.Body = b
+		line, err := json.Marshal(resp)
 		if err != nil {
-			return // of strings and valid JSON only
+			return // unreachable: the response holds only strings and valid JSON
 		}
 		outMu.Lock()
 		defer outMu.Unlock()
-		_, _ = out.Write(append(line, '\n')) // who reads may be gone: the input ends then
+		_, _ = out.Write(append(line, '\n')) // if the parent has exited, the input ends too
 	}
-	known := r.ops()
-	known["begin"] = func(spec json.RawMessage) (any, error) {
-		return r.begin(spec, func(event string, body any) { say(answer{Event: event}, body) })
+	handlers := r.handlers()
+	handlers["begin"] = func(spec json.RawMessage) (any, error) {
+		return r.setUp(spec, func(event string, body any) { send(response{Event: event}, body) })
 	}
 	lines := bufio.NewReaderSize(in, 1<<20)
 	for {
@@ -59,31 +60,31 @@ func Play(name string, in io.Reader, out io.Writer) error {
 			if errors.Is(err, io.EOF) {
 				err = nil
 			}
-			return errors.Join(err, r.end())
+			return errors.Join(err, r.tearDown())
 		}
-		body, err := perform(known, line)
+		body, err := dispatch(handlers, line)
 		if err != nil {
-			say(answer{Err: err.Error()}, nil)
+			send(response{Err: err.Error()}, nil)
 		} else {
-			say(answer{}, body)
+			send(response{}, body)
 		}
 	}
 }
 
-func perform(known map[string]op, line []byte) (any, error) {
+func dispatch(handlers map[string]handler, line []byte) (any, error) {
 	var req request
 	if err := json.Unmarshal(line, &req); err != nil {
 		return nil, fmt.Errorf("read request: %w", err)
 	}
-	do, ok := known[req.Op]
+	handle, ok := handlers[req.Op]
 	if !ok {
 		return nil, fmt.Errorf("unknown request %q", req.Op)
 	}
-	return do(req.Arg)
+	return handle(req.Arg)
 }
 
-// with decodes the argument of a request.
-func with[Arg any](f func(Arg) (any, error)) op {
+// withArg returns a handler that decodes the request's JSON argument and passes it to f.
+func withArg[Arg any](f func(Arg) (any, error)) handler {
 	return func(raw json.RawMessage) (any, error) {
 		var arg Arg
 		if err := json.Unmarshal(raw, &arg); err != nil {

@@ -7,10 +7,10 @@ import (
 	"sync"
 )
 
-// RareWord stands once in the output of each machine of WritingJob.
+// RareWord is a word that appears exactly once in each machine's output of WritingJob.
 const RareWord = "quarantined"
 
-// logLines are lines as programs log them, each with its own time and numbers.
+// logLines returns 8 MiB of realistic log lines, each with its own timestamp and random numbers.
 var logLines = sync.OnceValue(func() []byte {
 	words := strings.Fields("copied checked skipped table index file block started finished rows bytes in to from the time out of with cache total")
 	var text []byte
@@ -24,11 +24,12 @@ var logLines = sync.OnceValue(func() []byte {
 	return text
 })
 
-// piece gives a piece of output, from anywhere in logLines. The first of a machine begins with RareWord.
-func piece(size int, first bool) []byte {
+// randomChunk returns size bytes of output from a random position in logLines. A machine's first chunk begins with
+// RareWord.
+func randomChunk(size int, isFirst bool) []byte {
 	text := logLines()
 	text = text[rand.IntN(len(text)-size):][:size]
-	if line := RareWord + " after 30 s\n"; first && size > len(line) {
+	if line := RareWord + " after 30 s\n"; isFirst && size > len(line) {
 		return append([]byte(line), text[len(line):]...)
 	}
 	return text

@@ -13,42 +13,43 @@ import (
 	"time"
 )
 
-// Usage is what a process uses.
+// Usage holds the CPU and memory use of a process.
 type Usage struct {
-	CPU        time.Duration // user and system, since its start
-	Children   time.Duration // the same of all that it started and waited for
-	RSS        int64         // bytes in memory
-	Anon       int64         // bytes of RSS that no file is behind: without the mapped log
-	HeapInUse  uint64        // after a collection, if one was asked for
+	CPU        time.Duration // user and system time since the process started
+	Children   time.Duration // user and system time of the children that it waited for
+	RSS        int64         // resident bytes
+	Anon       int64         // resident bytes not backed by a file, which excludes the mapped Raft log
+	HeapInUse  uint64        // measured after garbage collection, if that was requested
 	StackInUse uint64
 	Goroutines int
 
-	Collection   time.Duration // the median of some whole collections, if one was asked for
-	LongestPause time.Duration // of the last 256
+	Collection   time.Duration // median of three full garbage collections, if they were requested
+	LongestPause time.Duration // longest of the last 256 garbage collection pauses
 }
 
-// usage measures this process, after a collection if collect is set.
-func usage(collect bool) (any, error) {
-	var collections [3]time.Duration // the first one empties the pools into their victims
-	for i := 0; collect && i < len(collections); i++ {
-		began := time.Now()
+// readUsage returns the Usage of this process. If runGC is set, it collects garbage first.
+func readUsage(runGC bool) (any, error) {
+	// The first collection only moves the contents of each sync.Pool to its victim cache.
+	var collections [3]time.Duration
+	for i := 0; runGC && i < len(collections); i++ {
+		start := time.Now()
 		runtime.GC()
-		collections[i] = time.Since(began)
+		collections[i] = time.Since(start)
 	}
 	slices.Sort(collections[:])
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	u := Usage{HeapInUse: m.HeapInuse, StackInUse: m.StackInuse, Goroutines: runtime.NumGoroutine(), Collection: collections[1],
-		LongestPause: time.Duration(slices.Max(m.PauseNs[:]))}
-	var ru syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &ru); err != nil {
+	var memStats runtime.MemStats
+	runtime.ReadMemStats(&memStats)
+	u := Usage{HeapInUse: memStats.HeapInuse, StackInUse: memStats.StackInuse, Goroutines: runtime.NumGoroutine(), Collection: collections[1],
+		LongestPause: time.Duration(slices.Max(memStats.PauseNs[:]))}
+	var rusage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &rusage); err != nil {
 		return nil, err
 	}
-	u.CPU = time.Duration(ru.Utime.Nano() + ru.Stime.Nano())
-	if err := syscall.Getrusage(syscall.RUSAGE_CHILDREN, &ru); err != nil {
+	u.CPU = time.Duration(rusage.Utime.Nano() + rusage.Stime.Nano())
+	if err := syscall.Getrusage(syscall.RUSAGE_CHILDREN, &rusage); err != nil {
 		return nil, err
 	}
-	u.Children = time.Duration(ru.Utime.Nano() + ru.Stime.Nano())
+	u.Children = time.Duration(rusage.Utime.Nano() + rusage.Stime.Nano())
 	var err error
 	if u.RSS, err = StatusOf(os.Getpid(), "VmRSS"); err != nil {
 		return nil, err
@@ -57,7 +58,7 @@ func usage(collect bool) (any, error) {
 	return u, err
 }
 
-// StatusOf reads a size from a process's status, in bytes.
+// StatusOf returns a size field of /proc/PID/status, such as VmRSS, in bytes.
 func StatusOf(pid int, field string) (int64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -72,12 +73,12 @@ func StatusOf(pid int, field string) (int64, error) {
 	return 0, fmt.Errorf("process %d has no %s", pid, field)
 }
 
-// common are the requests that every role answers.
-func common() map[string]op {
+// commonHandlers returns the handlers for the requests that every role supports.
+func commonHandlers() map[string]handler {
 	var profile *os.File
-	return map[string]op{
-		"usage": with(usage),
-		"profile": with(func(path string) (any, error) { // an empty path ends it
+	return map[string]handler{
+		"usage": withArg(readUsage),
+		"profile": withArg(func(path string) (any, error) { // an empty path stops profiling
 			if path == "" {
 				pprof.StopCPUProfile()
 				return nil, profile.Close()
@@ -88,7 +89,7 @@ func common() map[string]op {
 			}
 			return nil, pprof.StartCPUProfile(profile)
 		}),
-		"heap": with(func(path string) (any, error) {
+		"heap": withArg(func(path string) (any, error) {
 			f, err := os.Create(path)
 			if err != nil {
 				return nil, err
@@ -101,8 +102,8 @@ func common() map[string]op {
 	}
 }
 
-// Usage asks a process what it uses, after a collection if collect is set.
-func (p *Proc) Usage(collect bool) (u Usage, err error) {
-	err = p.Ask("usage", collect, &u)
+// Usage returns the CPU and memory use of the process. If runGC is set, the process collects garbage first.
+func (p *Proc) Usage(runGC bool) (u Usage, err error) {
+	err = p.Ask("usage", runGC, &u)
 	return u, err
 }

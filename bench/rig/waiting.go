@@ -20,132 +20,140 @@ import (
 )
 
 const (
-	waitingPlace = "bench"
-	// waitingBeat is how often a wrapper that waits says that it is there: nothing is handed to one that is silent for 10 s.
-	waitingBeat = 4 * time.Second
-	// waitingDials are how many of them connect at a time.
-	waitingDials = 64
+	standbyInstallPath = "bench"
+	// standbyHeartbeatInterval is how often a standby wrapper sends a heartbeat. A node sends no launches to a wrapper
+	// that has been silent for 10 s.
+	standbyHeartbeatInterval = 4 * time.Second
+	// maxStandbyDials is the number of standby wrappers that may be connecting at the same time.
+	maxStandbyDials = 64
 )
 
-// ringing is a launcher whose machines all have a wrapper that waits. Who comes to it all the same is counted.
-type ringing struct{ launcher }
+// standbyLauncher is a launcher for machines that all have a standby wrapper. It starts nothing, and only counts the
+// machines whose launch reaches it anyway.
+type standbyLauncher struct{ fakeLauncher }
 
-var _ scheduler.Prestarter = ringing{}
+var _ scheduler.Prestarter = standbyLauncher{}
 
-func (ringing) Place(*saltpeter.Job) string { return waitingPlace }
+func (standbyLauncher) Place(*saltpeter.Job) string { return standbyInstallPath }
 
-func (ringing) Summon(context.Context, *saltpeter.Job, []string, time.Duration) error { return nil }
+func (standbyLauncher) Summon(context.Context, *saltpeter.Job, []string, time.Duration) error {
+	return nil
+}
 
-func (ringing) Judged(*saltpeter.Job) bool { return false }
+func (standbyLauncher) Judged(*saltpeter.Job) bool { return false }
 
-func (ringing) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
+func (standbyLauncher) Judge(_ context.Context, _ *saltpeter.Job, machines []string) ([]string, error) {
 	return machines, nil
 }
 
 // Publish implements scheduler.Launcher.
-func (r ringing) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
-	r.n.unhanded.Add(int64(len(launch.Machines)))
+func (l standbyLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
+	l.node.fallbackLaunches.Add(int64(len(launch.Machines)))
 	return nil
 }
 
-// waiter is a played wrapper that waits, and whose commands end at once.
-type waiter struct {
-	*peer
+// standbyWrapper is a simulated standby wrapper whose commands finish immediately.
+type standbyWrapper struct {
+	*wrapperConn
 	machine string
-	mu      sync.Mutex // of what is written
+	writeMu sync.Mutex // serializes writes to the connection
 
-	runs    map[int]*handed // by ordinal; the reader's, as what follows
-	next    int
-	started map[string]bool // runs
-	late    []time.Duration // from the scheduled second to the grant
-	doubled int
+	// The remaining fields belong to the goroutine that runs readLoop. The key of runs is the run's ordinal on this
+	// connection.
+	runs            map[int]*standbyRun
+	nextOrdinal     int
+	started         map[string]bool // IDs of the runs that were granted
+	grantDelays     []time.Duration // time from the tick to the grant
+	duplicateGrants int
 }
 
-type handed struct {
-	ask  wire.Message
-	run  string
-	tick int64
+// standbyRun is a run that a node has dispatched to a standby wrapper.
+type standbyRun struct {
+	grantRequest wire.Message
+	runID        string
+	tick         int64
 }
 
-// Taken is what wrappers that wait have taken.
+// Taken summarizes the runs that a fleet's standby wrappers started.
 type Taken struct {
 	Starts, Doubled int
-	P50, P99, Last  time.Duration // from the scheduled second to the grant
+	P50, P99, Last  time.Duration // time from the tick to the grant
 	Failed          int64
 	Trouble         string
 }
 
-// await has a wrapper wait on each of the machines m-0 … m-(machines-1).
-func (f *fleet) await(machines int) (any, error) {
-	f.waiters = make([]*waiter, machines)
+// startStandbys connects a standby wrapper for each of the machines m-0 to m-(machines-1).
+func (f *fleet) startStandbys(machines int) (any, error) {
+	f.standbys = make([]*standbyWrapper, machines)
 	g, ctx := errgroup.WithContext(f.ctx)
-	g.SetLimit(waitingDials)
-	for i := range f.waiters {
+	g.SetLimit(maxStandbyDials)
+	for i := range f.standbys {
 		g.Go(func() (err error) {
-			f.waiters[i], err = f.awaitOne(ctx, Machine(i))
+			f.standbys[i], err = f.connectStandby(ctx, Machine(i))
 			return err
 		})
 	}
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	for _, w := range f.waiters {
-		f.all.Go(func() {
-			if err := w.take(); f.ctx.Err() == nil {
-				f.note(fmt.Errorf("%s: %w", w.machine, err))
+	for _, w := range f.standbys {
+		f.wg.Go(func() {
+			if err := w.readLoop(); f.ctx.Err() == nil {
+				f.recordFailure(fmt.Errorf("%s: %w", w.machine, err))
 			}
 		})
 	}
-	f.all.Go(f.beatAll)
+	f.wg.Go(f.sendStandbyHeartbeats)
 	return nil, nil
 }
 
-func (f *fleet) awaitOne(ctx context.Context, machine string) (*waiter, error) {
-	p, err := dial(ctx, f.next(), f.tls)
+func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWrapper, error) {
+	conn, err := dial(ctx, f.nextGateway(), f.tls)
 	if err != nil {
 		return nil, err
 	}
-	w := &waiter{peer: p, machine: machine, runs: make(map[int]*handed), started: make(map[string]bool)}
-	ch, err := p.want(wire.TypeChallenge)
+	w := &standbyWrapper{wrapperConn: conn, machine: machine, runs: make(map[int]*standbyRun), started: make(map[string]bool)}
+	challenge, err := conn.expect(wire.TypeChallenge)
 	if err != nil {
 		return w, err
 	}
-	state := p.tls.ConnectionState()
+	state := conn.tls.ConnectionState()
 	exporter, err := state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32)
 	if err != nil {
 		return w, err
 	}
-	return w, p.ask(&wire.Message{Type: wire.TypeWait, Version: wire.Version, Machine: machine, BootID: "boot-" + machine, Host: machine, Build: "bench",
-		Place: waitingPlace, Proof: &wire.Proof{Kind: wire.ProofFileKey, Key: wire.Bytes(f.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(f.key, wire.WaitTranscript(f.spec.Cluster, machine, ch.Challenge, exporter))}}, wire.TypeRuns)
+	return w, conn.roundTrip(&wire.Message{Type: wire.TypeWait, Version: wire.Version, Machine: machine, BootID: "boot-" + machine, Host: machine, Build: "bench",
+		Place: standbyInstallPath, Proof: &wire.Proof{Kind: wire.ProofFileKey, Key: wire.Bytes(f.key.Public().(ed25519.PublicKey)),
+			Signature: ed25519.Sign(f.key, wire.WaitTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter))}}, wire.TypeRuns)
 }
 
-// beatAll spreads the heartbeats over their time.
-func (f *fleet) beatAll() {
+// sendStandbyHeartbeats sends heartbeats for all standby wrappers until the fleet stops. It spreads them over the
+// heartbeat interval.
+func (f *fleet) sendStandbyHeartbeats() {
 	for n := uint64(1); f.ctx.Err() == nil; n++ {
-		for i, w := range f.waiters {
+		for i, w := range f.standbys {
 			if i%100 == 0 {
 				select {
-				case <-time.After(waitingBeat * 100 / time.Duration(len(f.waiters))):
+				case <-time.After(standbyHeartbeatInterval * 100 / time.Duration(len(f.standbys))):
 				case <-f.ctx.Done():
 					return
 				}
 			}
-			if err := w.say(&wire.Message{Type: wire.TypeBeat, N: n}); err != nil && f.ctx.Err() == nil {
-				f.note(fmt.Errorf("beat: %w", err))
+			if err := w.lockAndSend(&wire.Message{Type: wire.TypeBeat, N: n}); err != nil && f.ctx.Err() == nil {
+				f.recordFailure(fmt.Errorf("beat: %w", err))
 			}
 		}
 	}
 }
 
-func (w *waiter) say(m *wire.Message) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (w *standbyWrapper) lockAndSend(m *wire.Message) error {
+	w.writeMu.Lock()
+	defer w.writeMu.Unlock()
 	return w.send(m)
 }
 
-// take does what the node says until the connection ends, which its error says.
-func (w *waiter) take() error {
+// readLoop handles the node's messages until an error occurs or the connection ends. It always returns an error.
+func (w *standbyWrapper) readLoop() error {
 	for {
 		m, err := w.read()
 		if err != nil {
@@ -153,18 +161,18 @@ func (w *waiter) take() error {
 		}
 		switch m.Type {
 		case wire.TypeLaunch:
-			err = w.launched(m)
+			err = w.handleLaunch(m)
 		case wire.TypeGrant:
-			err = w.granted(m.Run)
+			err = w.handleGrant(m.Run)
 		case wire.TypeRetry:
-			err = w.again(m)
+			err = w.handleRetry(m)
 		case wire.TypeRefused:
 			err = fmt.Errorf("%w: %s", errProtocol, m.Text)
 		case wire.TypeAck:
 			if m.Ended {
 				delete(w.runs, m.Run)
 			}
-		default: // heartbeats
+		default: // ignore heartbeats
 		}
 		if err != nil {
 			return err
@@ -172,69 +180,70 @@ func (w *waiter) take() error {
 	}
 }
 
-// launched asks to start each run.
-func (w *waiter) launched(m *wire.Message) error {
-	for _, e := range m.Runs {
-		_, second, _ := strings.Cut(e.Run, "_")
-		tick, err := strconv.ParseInt(second, 10, 64)
+// handleLaunch requests a grant for each run in the launch.
+func (w *standbyWrapper) handleLaunch(m *wire.Message) error {
+	for _, entry := range m.Runs {
+		_, tickText, _ := strings.Cut(entry.Run, "_")
+		tick, err := strconv.ParseInt(tickText, 10, 64)
 		if err != nil {
-			return fmt.Errorf("%w: run %s", errProtocol, e.Run)
+			return fmt.Errorf("%w: run %s", errProtocol, entry.Run)
 		}
 		nonce := make([]byte, len(saltpeter.Nonce{}))
 		_, _ = rand.Read(nonce) // never fails
-		h := &handed{run: e.Run, tick: tick, ask: wire.Message{Type: wire.TypeStart, Run: w.next, Ask: 1, Launch: m.Launch, RunNum: e.RunNum, Target: e.Target, Nonce: nonce}}
-		w.runs[w.next] = h
-		w.next++
-		if err := w.say(&h.ask); err != nil {
+		run := &standbyRun{runID: entry.Run, tick: tick, grantRequest: wire.Message{Type: wire.TypeStart, Run: w.nextOrdinal, Ask: 1, Launch: m.Launch, RunNum: entry.RunNum, Target: entry.Target, Nonce: nonce}}
+		w.runs[w.nextOrdinal] = run
+		w.nextOrdinal++
+		if err := w.lockAndSend(&run.grantRequest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *waiter) granted(run int) error {
-	h := w.runs[run]
-	if h == nil {
-		return fmt.Errorf("%w: a grant for run %d", errProtocol, run)
+func (w *standbyWrapper) handleGrant(ordinal int) error {
+	run := w.runs[ordinal]
+	if run == nil {
+		return fmt.Errorf("%w: a grant for run %d", errProtocol, ordinal)
 	}
-	if w.started[h.run] {
-		w.doubled++
+	if w.started[run.runID] {
+		w.duplicateGrants++
 	}
-	w.started[h.run] = true
-	w.late = append(w.late, time.Since(time.Unix(h.tick, 0)))
-	return errors.Join(w.say(&wire.Message{Type: wire.TypeStarted, Run: run, PID: 1}),
-		w.say(&wire.Message{Type: wire.TypeResult, Run: run, Seq: 1, Cause: wire.CauseExit}))
+	w.started[run.runID] = true
+	w.grantDelays = append(w.grantDelays, time.Since(time.Unix(run.tick, 0)))
+	return errors.Join(w.lockAndSend(&wire.Message{Type: wire.TypeStarted, Run: ordinal, PID: 1}),
+		w.lockAndSend(&wire.Message{Type: wire.TypeResult, Run: ordinal, Seq: 1, Cause: wire.CauseExit}))
 }
 
-// again asks once more, after the pause that a busy node wants. Nobody else is served meanwhile: it is one machine.
-func (w *waiter) again(m *wire.Message) error {
-	h := w.runs[m.Run]
-	if h == nil {
+// handleRetry repeats a grant request after the delay that a busy node asked for. It blocks readLoop meanwhile, which
+// affects only this one machine.
+func (w *standbyWrapper) handleRetry(m *wire.Message) error {
+	run := w.runs[m.Run]
+	if run == nil {
 		return nil
 	}
 	time.Sleep(time.Duration(m.AfterMS) * time.Millisecond)
-	h.ask.Ask++
-	return w.say(&h.ask)
+	run.grantRequest.Ask++
+	return w.lockAndSend(&run.grantRequest)
 }
 
-// taken ends the waiting and tells what came of it.
-func (f *fleet) taken() (any, error) {
+// stopStandbys disconnects the standby wrappers and returns their statistics.
+func (f *fleet) stopStandbys() (any, error) {
 	f.cancel()
-	for _, w := range f.waiters {
-		_ = w.conn.Close() // its reader ends
+	for _, w := range f.standbys {
+		_ = w.conn.Close() // makes readLoop return
 	}
-	f.all.Wait()
-	var out Taken
-	var late []time.Duration
-	for _, w := range f.waiters {
-		out.Starts, out.Doubled = out.Starts+len(w.started), out.Doubled+w.doubled
-		late = append(late, w.late...)
+	f.wg.Wait()
+	var stats Taken
+	var delays []time.Duration
+	for _, w := range f.standbys {
+		stats.Starts, stats.Doubled = stats.Starts+len(w.started), stats.Doubled+w.duplicateGrants
+		delays = append(delays, w.grantDelays...)
 	}
-	if len(late) > 0 {
-		slices.Sort(late)
-		out.P50, out.P99, out.Last = late[len(late)/2], late[len(late)*99/100], late[len(late)-1]
+	if len(delays) > 0 {
+		slices.Sort(delays)
+		stats.P50, stats.P99, stats.Last = delays[len(delays)/2], delays[len(delays)*99/100], delays[len(delays)-1]
 	}
-	l := f.counts()
-	out.Failed, out.Trouble = l.Failed, l.Trouble
-	return out, nil
+	counts := f.wrapperCounts()
+	stats.Failed, stats.Trouble = counts.Failed, counts.Trouble
+	return stats, nil
 }

@@ -20,106 +20,106 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// A played wrapper speaks the protocol as sp_wrapper does and executes nothing.
+// A simulated wrapper speaks the same protocol as sp_wrapper, but runs no commands.
 
-// dialLimit bounds a dial with its handshakes: a machine with all cores busy is slow.
-const dialLimit = time.Minute
+// dialTimeout limits a dial, including its handshakes. It is long because a host is slow when all its cores are busy.
+const dialTimeout = time.Minute
 
 var errProtocol = errors.New("unexpected answer")
 
-// peer is one played wrapper's connection. One goroutine uses it at a time. It is as light as can be: it shares its cores with
-// the nodes that are measured, where the real ones are on machines of their own.
-type peer struct {
-	conn net.Conn
-	in   *bufio.Reader
-	tls  *tls.Conn // nil without TLS
-	seq  uint64    // of the last numbered update that was sent
-	next uint64    // as the last ack said, 1 before it
-	beat uint64
+// wrapperConn is the connection of one simulated wrapper. Only one goroutine may use it at a time. It is as lightweight
+// as possible because, unlike a real wrapper, it shares its cores with the nodes being measured.
+type wrapperConn struct {
+	conn        net.Conn
+	reader      *bufio.Reader
+	tls         *tls.Conn // nil without TLS
+	lastSent    uint64    // sequence number of the last update that was sent
+	nextUnacked uint64    // next sequence number according to the latest ack; initially 1
+	heartbeats  uint64
 }
 
-// dial connects as a wrapper does; without conf it does so without TLS.
-func dial(ctx context.Context, addr string, conf *tls.Config) (*peer, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialLimit)
+// dial connects to a gateway as a wrapper does. If conf is nil, it does not use TLS.
+func dial(ctx context.Context, addr string, conf *tls.Config) (*wrapperConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	var d net.Dialer
 	conn, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, err
 	}
-	p := &peer{conn: conn, next: 1}
-	if err := p.greet(ctx, addr, conf); err != nil {
+	c := &wrapperConn{conn: conn, nextUnacked: 1}
+	if err := c.handshake(ctx, addr, conf); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	return p, nil
+	return c, nil
 }
 
-func (p *peer) greet(ctx context.Context, addr string, conf *tls.Config) error {
+func (c *wrapperConn) handshake(ctx context.Context, addr string, conf *tls.Config) error {
 	if conf != nil {
-		p.tls = tls.Client(p.conn, conf)
-		p.conn = p.tls
+		c.tls = tls.Client(c.conn, conf)
+		c.conn = c.tls
 	}
-	defer context.AfterFunc(ctx, func() { _ = p.conn.SetDeadline(time.Unix(1, 0)) })()
-	in, _, err := ws.Dialer{ReadBufferSize: 1024, WriteBufferSize: 1024}.Upgrade(p.conn, &url.URL{Scheme: "ws", Host: addr, Path: wire.Path})
-	if in == nil { // nothing came after the handshake yet
-		in = bufio.NewReaderSize(p.conn, 1024)
+	defer context.AfterFunc(ctx, func() { _ = c.conn.SetDeadline(time.Unix(1, 0)) })()
+	reader, _, err := ws.Dialer{ReadBufferSize: 1024, WriteBufferSize: 1024}.Upgrade(c.conn, &url.URL{Scheme: "ws", Host: addr, Path: wire.Path})
+	if reader == nil { // no data followed the handshake
+		reader = bufio.NewReaderSize(c.conn, 1024)
 	}
-	p.in = in
+	c.reader = reader
 	return err
 }
 
-func (p *peer) send(m *wire.Message) error {
+func (c *wrapperConn) send(m *wire.Message) error {
 	b, err := wire.Encode(m)
 	if err != nil {
 		return err
 	}
-	return p.write(ws.NewTextFrame(b))
+	return c.writeFrame(ws.NewTextFrame(b))
 }
 
-// write masks the frame's payload in place.
-func (p *peer) write(f ws.Frame) error {
+// writeFrame sends a WebSocket frame. It masks the frame's payload in place.
+func (c *wrapperConn) writeFrame(f ws.Frame) error {
 	b, err := ws.CompileFrame(ws.MaskFrameInPlace(f))
 	if err != nil {
 		return err
 	}
-	_, err = p.conn.Write(b)
+	_, err = c.conn.Write(b)
 	return err
 }
 
-func (p *peer) read() (*wire.Message, error) {
-	h, err := ws.ReadHeader(p.in)
+func (c *wrapperConn) read() (*wire.Message, error) {
+	header, err := ws.ReadHeader(c.reader)
 	if err != nil {
 		return nil, err
 	}
-	if h.Length > wire.MaxToWrapper {
-		return nil, fmt.Errorf("%w: a frame of %d bytes", errProtocol, h.Length)
+	if header.Length > wire.MaxToWrapper {
+		return nil, fmt.Errorf("%w: a frame of %d bytes", errProtocol, header.Length)
 	}
-	payload := make([]byte, h.Length)
-	if _, err := io.ReadFull(p.in, payload); err != nil {
+	payload := make([]byte, header.Length)
+	if _, err := io.ReadFull(c.reader, payload); err != nil {
 		return nil, err
 	}
-	switch h.OpCode {
+	switch header.OpCode {
 	case ws.OpText:
 	case ws.OpPing:
-		if err := p.write(ws.NewPongFrame(payload)); err != nil {
+		if err := c.writeFrame(ws.NewPongFrame(payload)); err != nil {
 			return nil, err
 		}
-		return p.read()
+		return c.read()
 	case ws.OpClose:
 		code, reason := ws.ParseCloseFrameData(payload)
 		return nil, fmt.Errorf("%w: closed with %d %s", errProtocol, code, reason)
 	default:
-		return nil, fmt.Errorf("%w: a frame with opcode %d", errProtocol, h.OpCode)
+		return nil, fmt.Errorf("%w: a frame with opcode %d", errProtocol, header.OpCode)
 	}
 	m, err := wire.Decode(payload)
 	if err == nil && m.Type == wire.TypeAck {
-		p.next = max(p.next, m.Next)
+		c.nextUnacked = max(c.nextUnacked, m.Next)
 	}
 	return m, err
 }
 
-func (p *peer) want(kind wire.Type) (*wire.Message, error) {
-	m, err := p.read()
+func (c *wrapperConn) expect(kind wire.Type) (*wire.Message, error) {
+	m, err := c.read()
 	if err != nil {
 		return nil, err
 	}
@@ -129,15 +129,15 @@ func (p *peer) want(kind wire.Type) (*wire.Message, error) {
 	return m, nil
 }
 
-// start is what a start claim needs.
-type start struct {
+// credentials holds the values with which a wrapper identifies itself and its launch.
+type credentials struct {
 	cluster, launch, token, machine string
 	key                             ed25519.PrivateKey
 }
 
-// win goes from the challenge to the grant.
-func (p *peer) win(s *start) error {
-	ch, err := p.want(wire.TypeChallenge)
+// obtainGrant responds to the gateway's challenge and then requests the grant.
+func (c *wrapperConn) obtainGrant(creds *credentials) error {
+	challenge, err := c.expect(wire.TypeChallenge)
 	if err != nil {
 		return err
 	}
@@ -145,29 +145,30 @@ func (p *peer) win(s *start) error {
 	_, _ = rand.Read(secret[:]) // never fails
 	nonce := sha256.Sum256(secret[:])
 	var exporter []byte
-	if p.tls != nil {
-		state := p.tls.ConnectionState()
+	if c.tls != nil {
+		state := c.tls.ConnectionState()
 		if exporter, err = state.ExportKeyingMaterial(wire.ExporterLabel, nil, 32); err != nil {
 			return err
 		}
 	}
-	hello := &wire.Message{Type: wire.TypeHello, Version: wire.Version, Launch: s.launch, Machine: s.machine, BootID: "boot-" + s.machine,
-		Host: s.machine, Build: "bench", Nonce: nonce[:], Token: s.token, Proof: &wire.Proof{Kind: "ed25519-file",
-			Key:       wire.Bytes(s.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(s.key, wire.Transcript(s.cluster, s.launch, s.machine, nonce[:], ch.Challenge, exporter))}}
-	if err := p.ask(hello, wire.TypeRuns); err != nil {
+	hello := &wire.Message{Type: wire.TypeHello, Version: wire.Version, Launch: creds.launch, Machine: creds.machine, BootID: "boot-" + creds.machine,
+		Host: creds.machine, Build: "bench", Nonce: nonce[:], Token: creds.token, Proof: &wire.Proof{Kind: "ed25519-file",
+			Key:       wire.Bytes(creds.key.Public().(ed25519.PublicKey)),
+			Signature: ed25519.Sign(creds.key, wire.Transcript(creds.cluster, creds.launch, creds.machine, nonce[:], challenge.Challenge, exporter))}}
+	if err := c.roundTrip(hello, wire.TypeRuns); err != nil {
 		return err
 	}
-	return p.ask(&wire.Message{Type: wire.TypeStart, Ask: 1}, wire.TypeGrant)
+	return c.roundTrip(&wire.Message{Type: wire.TypeStart, Ask: 1}, wire.TypeGrant)
 }
 
-// ask sends a message until it gets the answer that is wanted: a busy node says "retry".
-func (p *peer) ask(m *wire.Message, want wire.Type) error {
+// roundTrip sends m and expects a response of type want. It sends m again for as long as a busy node responds with
+// "retry".
+func (c *wrapperConn) roundTrip(m *wire.Message, want wire.Type) error {
 	for {
-		if err := p.send(m); err != nil {
+		if err := c.send(m); err != nil {
 			return err
 		}
-		got, err := p.read()
+		got, err := c.read()
 		switch {
 		case err != nil:
 			return err
@@ -183,18 +184,19 @@ func (p *peer) ask(m *wire.Message, want wire.Type) error {
 	}
 }
 
-// live is a wrapper's whole life for a command that ends at once.
-func (p *peer) live(s *start) error {
-	if err := p.win(s); err != nil {
+// runToCompletion does everything that a wrapper does for a command that exits immediately: it obtains the grant,
+// reports the result, and waits for the final ack.
+func (c *wrapperConn) runToCompletion(creds *credentials) error {
+	if err := c.obtainGrant(creds); err != nil {
 		return err
 	}
 	for _, m := range []*wire.Message{{Type: wire.TypeStarted, PID: 1}, {Type: wire.TypeResult, Seq: 1, Cause: "exit"}} {
-		if err := p.send(m); err != nil {
+		if err := c.send(m); err != nil {
 			return err
 		}
 	}
 	for {
-		m, err := p.want(wire.TypeAck)
+		m, err := c.expect(wire.TypeAck)
 		if err != nil || m.Ended {
 			return err
 		}
@@ -202,81 +204,83 @@ func (p *peer) live(s *start) error {
 }
 
 // heartbeat keeps an idle session open.
-func (p *peer) heartbeat() error {
-	p.beat++
-	if err := p.send(&wire.Message{Type: wire.TypeBeat, N: p.beat}); err != nil {
+func (c *wrapperConn) heartbeat() error {
+	c.heartbeats++
+	if err := c.send(&wire.Message{Type: wire.TypeBeat, N: c.heartbeats}); err != nil {
 		return err
 	}
 	for {
-		m, err := p.read()
+		m, err := c.read()
 		if err != nil || m.Type == wire.TypeBeat {
 			return err
 		}
 	}
 }
 
-// output sends the next piece of output.
-func (p *peer) output(buf, data []byte) ([]byte, error) {
-	p.seq++
-	buf = wire.AppendFrame(buf[:0], &wire.Frame{Kind: wire.FrameOutput, Seq: p.seq, AtMillis: p.seq, Data: data})
-	return buf, p.write(ws.NewBinaryFrame(buf))
+// sendChunk sends data as the next chunk of output. It encodes the frame in buf, and returns the buffer for reuse.
+func (c *wrapperConn) sendChunk(buf, data []byte) ([]byte, error) {
+	c.lastSent++
+	buf = wire.AppendFrame(buf[:0], &wire.Frame{Kind: wire.FrameOutput, Seq: c.lastSent, AtMillis: c.lastSent, Data: data})
+	return buf, c.writeFrame(ws.NewBinaryFrame(buf))
 }
 
-// push sends output with a window until a time, then waits for what is not acked yet. It gives how many words were acked
-// by then and a sample of the times from sending a word to its ack.
-func (p *peer) push(until time.Time, size, window int) (acked uint64, sample []time.Duration, err error) {
-	data, sent := make([]byte, size), make([]time.Time, window)
+// push sends output until the deadline, with at most window chunks unacknowledged, and then waits for the remaining
+// acks. It returns the number of chunks acknowledged before the deadline and a sample of the ack latencies.
+func (c *wrapperConn) push(deadline time.Time, size, window int) (acked uint64, sample []time.Duration, err error) {
+	data, sentAt := make([]byte, size), make([]time.Time, window)
 	_, _ = rand.Read(data) // never fails
 	var buf []byte
-	first := p.next
+	firstSeq := c.nextUnacked
 	for {
-		open := time.Now().Before(until)
-		for open && p.seq+1 < p.next+uint64(window) {
-			if buf, err = p.output(buf, data); err != nil {
+		sending := time.Now().Before(deadline)
+		for sending && c.lastSent+1 < c.nextUnacked+uint64(window) {
+			if buf, err = c.sendChunk(buf, data); err != nil {
 				return 0, nil, err
 			}
-			sent[p.seq%uint64(window)] = time.Now()
+			sentAt[c.lastSent%uint64(window)] = time.Now()
 		}
-		if p.seq+1 == p.next && !open {
+		if c.lastSent+1 == c.nextUnacked && !sending {
 			return acked, sample, nil
 		}
-		before := p.next
-		if _, err := p.read(); err != nil {
+		oldestUnacked := c.nextUnacked
+		if _, err := c.read(); err != nil {
 			return 0, nil, err
 		}
-		if p.next == before {
+		if c.nextUnacked == oldestUnacked {
 			continue
 		}
 		now := time.Now()
-		if now.Before(until) {
-			acked = p.next - first
+		if now.Before(deadline) {
+			acked = c.nextUnacked - firstSeq
 		}
-		sample = append(sample, now.Sub(sent[before%uint64(window)])) // the oldest of those that were acked
+		// Sample only the oldest chunk that this ack covers.
+		sample = append(sample, now.Sub(sentAt[oldestUnacked%uint64(window)]))
 	}
 }
 
-// paced sends a word at a time and waits for its ack, until a time. It gives the time of each.
-func (p *peer) paced(until time.Time, every time.Duration, size int) (took []time.Duration, err error) {
+// pushPaced sends one chunk per interval until the deadline, and waits for each ack. It returns the ack latency of
+// every chunk.
+func (c *wrapperConn) pushPaced(deadline time.Time, interval time.Duration, size int) (latencies []time.Duration, err error) {
 	data := make([]byte, size)
 	_, _ = rand.Read(data) // never fails
 	var buf []byte
-	for due := time.Now(); due.Before(until); due = due.Add(every) {
+	for due := time.Now(); due.Before(deadline); due = due.Add(interval) {
 		time.Sleep(time.Until(due))
-		began := time.Now()
-		if buf, err = p.output(buf, data); err != nil {
-			return took, err
+		start := time.Now()
+		if buf, err = c.sendChunk(buf, data); err != nil {
+			return latencies, err
 		}
-		for p.next <= p.seq {
-			if _, err := p.read(); err != nil {
-				return took, err
+		for c.nextUnacked <= c.lastSent {
+			if _, err := c.read(); err != nil {
+				return latencies, err
 			}
 		}
-		took = append(took, time.Since(began))
+		latencies = append(latencies, time.Since(start))
 	}
-	return took, nil
+	return latencies, nil
 }
 
-func pinned(pin string) (*tls.Config, error) {
+func pinnedTLSConfig(pin string) (*tls.Config, error) {
 	parsed, err := keys.ParsePin(pin)
 	if err != nil {
 		return nil, err
