@@ -63,7 +63,8 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 	for range ackRounds {
 		for i, fleet := range []*rig.Proc{bareFleet, nodeFleet} {
 			var stats rig.Pushed
-			if err := fleet.Ask("pace", rig.Pace{For: ackRoundDuration, Every: time.Second / 5, Size: ackChunkSize}, &stats); err != nil {
+			req := rig.Pace{For: ackRoundDuration, Every: time.Second / 5, Size: ackChunkSize}
+			if err := fleet.Ask("pace", req, &stats); err != nil {
 				return err
 			}
 			rounds[i] = append(rounds[i], stats)
@@ -77,8 +78,10 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 		slices.Sort(values)
 		return values[len(values)/2]
 	}
-	p50, p99 := func(p rig.Pushed) time.Duration { return p.P50 }, func(p rig.Pushed) time.Duration { return p.P99 }
-	nodeP99, bareP99 := medianOf(rounds[1], p99), medianOf(rounds[0], p99)
+	p50 := func(p rig.Pushed) time.Duration { return p.P50 }
+	p99 := func(p rig.Pushed) time.Duration { return p.P99 }
+	nodeP99 := medianOf(rounds[1], p99)
+	bareP99 := medianOf(rounds[0], p99)
 	b.table.add(row{label: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99", float64(rounds[1][0].Words)/ackRoundDuration.Seconds()),
 		value: formatDuration(nodeP99), baseline: formatDuration(bareP99), budget: "< 25 ms", withinBudget: nodeP99 < 25*time.Millisecond})
 	b.table.add(row{label: "  p50", value: formatDuration(medianOf(rounds[1], p50)), baseline: formatDuration(medianOf(rounds[0], p50))})
@@ -93,16 +96,19 @@ func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig
 	var last [2]rig.Pushed
 	for range ackRounds {
 		for i, fleet := range []*rig.Proc{bareFleet, nodeFleet} {
-			if err := fleet.Ask("push", rig.Push{For: ackRoundDuration, Size: ackChunkSize, Window: ackWindow}, &last[i]); err != nil {
+			req := rig.Push{For: ackRoundDuration, Size: ackChunkSize, Window: ackWindow}
+			if err := fleet.Ask("push", req, &last[i]); err != nil {
 				return err
 			}
 		}
-		bareRates, nodeRates = append(bareRates, float64(last[0].Words)/ackRoundDuration.Seconds()), append(nodeRates, float64(last[1].Words)/ackRoundDuration.Seconds())
+		bareRates = append(bareRates, float64(last[0].Words)/ackRoundDuration.Seconds())
+		nodeRates = append(nodeRates, float64(last[1].Words)/ackRoundDuration.Seconds())
 	}
 	if err := stopProfile(); err != nil {
 		return err
 	}
-	nodeRate, bareRate := median(nodeRates), median(bareRates)
+	nodeRate := median(nodeRates)
+	bareRate := median(bareRates)
 	b.table.add(row{label: "acked words per second, median of 3", value: formatRate(nodeRate), baseline: formatRate(bareRate), ratio: nodeRate / bareRate, budget: "≥ 0.5 ×", withinBudget: nodeRate >= bareRate/2})
 	b.table.add(row{label: "  from word to ack, p50", value: formatDuration(last[1].P50), baseline: formatDuration(last[0].P50)})
 	b.table.add(row{label: "  from word to ack, p99", value: formatDuration(last[1].P99), baseline: formatDuration(last[0].P99)})
@@ -176,7 +182,8 @@ func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, er
 			if err != nil {
 				return nil, err
 			}
-			return fleet, fleet.Ask("win", rig.Win{LaunchTold: rig.LaunchTold{Machines: machineNames(ackSessions)}, Parallel: maxConcurrentDials}, nil)
+			launch := rig.LaunchTold{Machines: machineNames(ackSessions)}
+			return fleet, fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, nil)
 		}
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, err

@@ -68,7 +68,8 @@ func (b *bench) startCluster(ctx context.Context, name string, nodeCount int, co
 // waitForJobs waits until every node has the given number of active jobs.
 func (c *benchCluster) waitForJobs(ctx context.Context, jobs int) error {
 	for _, n := range c.nodes {
-		if err := n.waitForState(ctx, fmt.Sprintf("%d jobs in force", jobs), func(s rig.State) bool { return s.Jobs == jobs }); err != nil {
+		hasJobs := func(s rig.State) bool { return s.Jobs == jobs }
+		if err := n.waitForState(ctx, fmt.Sprintf("%d jobs in force", jobs), hasJobs); err != nil {
 			return err
 		}
 	}
@@ -85,7 +86,8 @@ func bindAddr(i int) string {
 func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
 	i := len(c.nodes)
 	spec := c.spec
-	spec.Dir, spec.Bind = filepath.Join(c.dir, fmt.Sprintf("n%d", i+1)), bindAddr(i)
+	spec.Dir = filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))
+	spec.Bind = bindAddr(i)
 	if err := os.MkdirAll(spec.Dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -184,7 +186,9 @@ func (c *benchCluster) wrapperCounts() (sum rig.Lives, err error) {
 		if err := n.Ask("lives", nil, &counts); err != nil {
 			return sum, n.withLogTail(err)
 		}
-		sum.Done, sum.Failed, sum.Under = sum.Done+counts.Done, sum.Failed+counts.Failed, sum.Under+counts.Under
+		sum.Done += counts.Done
+		sum.Failed += counts.Failed
+		sum.Under += counts.Under
 		if counts.Trouble != "" {
 			sum.Trouble = counts.Trouble
 		}

@@ -80,7 +80,8 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	b.table.add(row{label: "  and holds 2 GiB of output after", value: formatDuration(timeToCopy)})
 	b.table.add(row{label: fmt.Sprintf("  of %d outputs read on it meanwhile, not equal by sha256", len(want)), value: fmt.Sprint(mismatchesDuring), budget: "0", withinBudget: mismatchesDuring == 0})
 	b.table.add(row{label: "  and afterwards", value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0})
-	p99, baselineP99 := percentile(duringJoin.Late, 99), percentile(baseline.Late, 99)
+	p99 := percentile(duringJoin.Late, 99)
+	baselineP99 := percentile(baseline.Late, 99)
 	b.table.add(row{label: fmt.Sprintf("  p99 lateness of %d claims meanwhile", duringJoin.Runs), value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (before)", ratio: float64(p99) / float64(baselineP99)})
 	return c.stop()
 }

@@ -69,7 +69,9 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 	if err := stopProfile(); err != nil {
 		return err
 	}
-	baseline, stale, strong := median(rates[0]), median(rates[1]), median(rates[2])
+	baseline := median(rates[0])
+	stale := median(rates[1])
+	strong := median(rates[2])
 	b.table.add(row{label: fmt.Sprintf("pages of 50 jobs (%d bytes) on a follower, stale", len(body)), value: formatRate(stale), baseline: formatRate(baseline), ratio: stale / baseline,
 		budget: "≥ 0.5 ×", withinBudget: stale >= baseline/2})
 	b.table.add(row{label: "  strong", value: formatRate(strong), baseline: formatRate(baseline), ratio: strong / baseline, budget: "≥ 0.2 ×", withinBudget: strong >= baseline/5})

@@ -80,7 +80,8 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 }
 
 func (b *bench) addClusterRunRows(filling timeSlice, slices []timeSlice, sliceDuration time.Duration, offered float64) {
-	second, last := slices[1], slices[len(slices)-1]
+	second := slices[1]
+	last := slices[len(slices)-1]
 	b.table.add(row{label: "runs per second through three nodes, while the history fills", value: formatRate(filling.runsPerSecond), baseline: formatRate(offered) + " (offered)",
 		ratio: filling.runsPerSecond / offered, budget: "≥ " + formatRate(offered), withinBudget: filling.runsPerSecond >= 0.99*offered})
 	b.table.add(row{label: "  p99 lateness of the claims", value: formatDuration(filling.p99Lateness), budget: "< 250 ms", withinBudget: filling.p99Lateness < 250*time.Millisecond})

@@ -20,7 +20,8 @@ func measureCron(ctx context.Context, b *bench) error {
 		return fmt.Errorf("run the benchmark: %w\n%s", err, out)
 	}
 	var names []string
-	fastest, allocations := map[string]float64{}, map[string]string{}
+	fastest := map[string]float64{}
+	allocations := map[string]string{}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Fields(line)
 		if len(fields) < 8 || !strings.HasPrefix(fields[0], "Benchmark") || fields[3] != "ns/op" {
@@ -33,7 +34,8 @@ func measureCron(ctx context.Context, b *bench) error {
 		_, name, _ := strings.Cut(fields[0], "/")
 		if previous, seen := fastest[name]; !seen {
 			names = append(names, name)
-			fastest[name], allocations[name] = ns, fields[6]
+			fastest[name] = ns
+			allocations[name] = fields[6]
 		} else {
 			fastest[name] = min(previous, ns)
 		}

@@ -40,7 +40,8 @@ func measureDocuments(ctx context.Context, b *bench) error {
 		fmt.Fprintf(&jobs, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
 	}
 	historySetting := fmt.Sprintf("history_targets: %d", runsHistoryTargets)
-	configWithout, configWith := baseConfig(runsMachines, historySetting)+jobs.String(), baseConfig(runsMachines, historySetting, "elasticsearch: "+server)+jobs.String()
+	configWithout := baseConfig(runsMachines, historySetting) + jobs.String()
+	configWith := baseConfig(runsMachines, historySetting, "elasticsearch: "+server) + jobs.String()
 	n, err := b.startNode(ctx, "documents", configWithout, offered, rig.PublishAnswer, 0)
 	if err != nil {
 		return err
@@ -87,7 +88,8 @@ func (n *benchNode) replaceConfig(ctx context.Context, config string, readers in
 	}
 	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
-	if err := n.waitForState(ctx, "the files to be active", func(s rig.State) bool { return s.Readers == readers }); err != nil {
+	hasReaders := func(s rig.State) bool { return s.Readers == readers }
+	if err := n.waitForState(ctx, "the files to be active", hasReaders); err != nil {
 		return err
 	}
 	// Let the configuration change settle, because it is not part of the normal load.

@@ -52,7 +52,8 @@ func measureFailover(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	start, badTicksTotal := time.Now(), 0
+	start := time.Now()
+	badTicksTotal := 0
 	for trial := 1; len(results[trialStopped]) < want || len(results[trialKilled]) < want; trial++ {
 		kind, measure := trialKilled, c.killTrial
 		if len(results[trialStopped]) <= len(results[trialKilled]) {
@@ -80,7 +81,8 @@ func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTota
 			d := percentile(results[kind], p)
 			r := row{label: fmt.Sprintf("%s, p%d of %d", kind, p, len(results[kind])), value: formatDuration(d)}
 			if budget, ok := budgets[kind][p]; ok {
-				r.budget, r.withinBudget = "≤ "+formatDuration(budget), d <= budget
+				r.budget = "≤ " + formatDuration(budget)
+				r.withinBudget = d <= budget
 			}
 			b.table.add(r)
 		}
@@ -156,7 +158,8 @@ func (c *benchCluster) killTrial(ctx context.Context, number int, leader *benchN
 	var wg sync.WaitGroup
 	for i, n := range followers {
 		wg.Go(func() {
-			if startedAt, err := startProbeRun(ctx, n, fmt.Sprintf("%d-%d-%d", killedAt.UnixNano(), number, i)); err == nil {
+			key := fmt.Sprintf("%d-%d-%d", killedAt.UnixNano(), number, i)
+			if startedAt, err := startProbeRun(ctx, n, key); err == nil {
 				first <- startedAt.Sub(killedAt)
 				cancel() // starts through other nodes would be later
 			}
@@ -252,7 +255,7 @@ func readTrials(path string) (map[string][]time.Duration, error) {
 	for lines.Scan() {
 		kind, ns, _ := strings.Cut(lines.Text(), " ")
 		n, err := strconv.ParseInt(ns, 10, 64)
-		if err != nil || kind != trialStopped && kind != trialKilled {
+		if err != nil || (kind != trialStopped && kind != trialKilled) {
 			return nil, fmt.Errorf("%s: %q is no trial (stopped or killed, then nanoseconds)", path, lines.Text())
 		}
 		results[kind] = append(results[kind], time.Duration(n))

@@ -41,9 +41,12 @@ func measureFailures(ctx context.Context, b *bench) error {
 		fmt.Fprintf(&jobs, "job-%05d: {schedule: '%d %d * * * *', targets: m-%d, command: 'true'}\n", i, at.Second(), at.Minute(), i%runsMachines)
 	}
 	nodes := make([]*benchNode, 2) // only the second node sends notifications
-	silentConfig, notifyingConfig := baseConfig(runsMachines), baseConfig(runsMachines, "notify: [ops]")+"saltpeter_notify: {ops: {webhook: '"+address+"'}}\n"
+	silentConfig := baseConfig(runsMachines)
+	notifyingConfig := baseConfig(runsMachines, "notify: [ops]") + "saltpeter_notify: {ops: {webhook: '" + address + "'}}\n"
 	for i, config := range []string{silentConfig, notifyingConfig} {
-		if nodes[i], err = b.startFailingNode(ctx, []string{"silent", "telling"}[i], config+jobs.String(), jobCount); err != nil {
+		name := []string{"silent", "telling"}[i]
+		nodes[i], err = b.startFailingNode(ctx, name, config+jobs.String(), jobCount)
+		if err != nil {
 			return err
 		}
 	}
@@ -53,7 +56,8 @@ func measureFailures(ctx context.Context, b *bench) error {
 	if err := sleep(ctx, time.Until(firstTick.Add(failuresWarmupRuns*time.Minute/failuresPerMinute))); err != nil {
 		return err
 	}
-	stopSilentProfile, stopNotifyingProfile := nodes[0].startProfile("failures-silent"), nodes[1].startProfile("failures-telling")
+	stopSilentProfile := nodes[0].startProfile("failures-silent")
+	stopNotifyingProfile := nodes[1].startProfile("failures-telling")
 	var ratios []float64
 	var silentCPU, notifyingCPU []time.Duration
 	for range minutes {
@@ -61,7 +65,9 @@ func measureFailures(ctx context.Context, b *bench) error {
 		if err != nil {
 			return err
 		}
-		silentCPU, notifyingCPU, ratios = append(silentCPU, used[0]), append(notifyingCPU, used[1]), append(ratios, float64(used[1])/float64(used[0]))
+		silentCPU = append(silentCPU, used[0])
+		notifyingCPU = append(notifyingCPU, used[1])
+		ratios = append(ratios, float64(used[1])/float64(used[0]))
 	}
 	if err := errors.Join(stopSilentProfile(), stopNotifyingProfile()); err != nil {
 		return err

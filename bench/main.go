@@ -123,7 +123,7 @@ func run(args []string) int {
 			failed = true
 		}
 	}
-	if failed || *strict && b.table.overBudget > 0 {
+	if failed || (*strict && b.table.overBudget > 0) {
 		return 1
 	}
 	return 0

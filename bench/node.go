@@ -76,7 +76,8 @@ func (b *bench) startNode(ctx context.Context, name, config string, jobs int, pu
 
 // start starts the node's process. It can be called again after the process has exited.
 func (n *benchNode) start(ctx context.Context) (err error) {
-	if n.log, err = os.OpenFile(filepath.Join(n.dir, "node.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600); err != nil {
+	n.log, err = os.OpenFile(filepath.Join(n.dir, "node.log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	if err != nil {
 		return err
 	}
 	n.Proc, err = n.bench.startProcess(ctx, "node", n.spec, &n.NodeReady, n.handleEvent, n.log)

@@ -31,7 +31,8 @@ func measureOutlog(ctx context.Context, b *bench) error {
 	if err := n.Ask("start", "job", nil); err != nil {
 		return n.withLogTail(err)
 	}
-	if err := n.waitForState(ctx, "the output", func(s rig.State) bool { return s.Targets == outputTargets && s.Unfinished == 0 }); err != nil {
+	runFinished := func(s rig.State) bool { return s.Targets == outputTargets && s.Unfinished == 0 }
+	if err := n.waitForState(ctx, "the output", runFinished); err != nil {
 		return err
 	}
 	elapsed := time.Since(start)

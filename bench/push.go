@@ -85,7 +85,8 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	}
 	b.table.add(row{label: "output of 200 wrappers", value: formatMiB(float64(stats.Bytes)/pushDuration.Seconds()) + "/s"})
 	b.table.add(row{label: "  from word to ack, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99)})
-	p99, baselineP99 := percentile(duringPush.Late, 99), percentile(baseline.Late, 99)
+	p99 := percentile(duringPush.Late, 99)
+	baselineP99 := percentile(baseline.Late, 99)
 	b.table.add(row{label: fmt.Sprintf("lateness of %d claims meanwhile, p99", duringPush.Runs), value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (no output)",
 		ratio: float64(p99) / float64(baselineP99), budget: "< 250 ms", withinBudget: p99 < 250*time.Millisecond})
 	b.table.add(row{label: "  min / p50 / max", value: formatDuration(percentile(duringPush.Late, 0)) + " / " + formatDuration(percentile(duringPush.Late, 50)) + " / " + formatDuration(percentile(duringPush.Late, 100))})

@@ -56,7 +56,8 @@ func measureReads(ctx context.Context, b *bench) error {
 	defer cancel()
 	start := time.Now()
 	var workers, killer sync.WaitGroup
-	kills, killErr := 0, error(nil)
+	var kills int
+	var killErr error
 	killer.Go(func() { kills, killErr = c.killLeaders(ctx) })
 	for i := range readWorkers {
 		workers.Go(func() { checker.runWorker(ctx, apis, fmt.Sprintf("j-%02d", i)) })
@@ -87,7 +88,8 @@ func (r *readChecker) runWorker(ctx context.Context, apis []*client.Client, job 
 			r.retriedWrites.Add(1)
 			writer = rand.IntN(len(apis))
 		}
-		r.read(ctx, apis, (writer+1+rand.IntN(len(apis)-1))%len(apis), writer, job, reason)
+		reader := (writer + 1 + rand.IntN(len(apis)-1)) % len(apis) // any node except the writer
+		r.read(ctx, apis, reader, writer, job, reason)
 	}
 }
 
@@ -119,7 +121,8 @@ func (r *readChecker) read(ctx context.Context, apis []*client.Client, node, wri
 		}
 		r.retriedReads.Add(1)
 		_ = sleep(ctx, 20*time.Millisecond) // the loop checks whether ctx has ended
-		for node = (node + 1) % len(apis); node == writer; {
+		node = (node + 1) % len(apis)
+		for node == writer {
 			node = (node + 1) % len(apis)
 		}
 	}

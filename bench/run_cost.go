@@ -73,14 +73,16 @@ func (b *bench) cpuPerRun(ctx context.Context, wrapper, setting string) (time.Du
 	if err != nil {
 		return 0, err
 	}
-	if err := n.waitForState(ctx, "a first run to end", func(s rig.State) bool { return s.Targets > 1 && s.Unfinished == 0 }); err != nil {
+	warmedUp := func(s rig.State) bool { return s.Targets > 1 && s.Unfinished == 0 }
+	if err := n.waitForState(ctx, "a first run to end", warmedUp); err != nil {
 		return 0, err
 	}
 	for range costRuns {
 		if err := n.Ask("start", "job", nil); err != nil {
 			return 0, n.withLogTail(err)
 		}
-		if err := n.waitForState(ctx, "the run to end", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
+		allFinished := func(s rig.State) bool { return s.Unfinished == 0 }
+		if err := n.waitForState(ctx, "the run to end", allFinished); err != nil {
 			return 0, err
 		}
 	}

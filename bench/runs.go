@@ -40,11 +40,13 @@ func measureRuns(ctx context.Context, b *bench) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", mode.name, err)
 		}
-		second, last := slices[1], slices[len(slices)-1]
+		second := slices[1]
+		last := slices[len(slices)-1]
 		r := row{label: "runs per second, " + mode.name, value: formatRate(last.runsPerSecond), baseline: formatRate(runsOffered) + " (offered)",
 			ratio: last.runsPerSecond / runsOffered, budget: "≥ 1000/s", withinBudget: last.runsPerSecond >= 0.99*runsOffered}
 		if mode.publish == rig.PublishTell {
-			r.baseline, r.ratio = formatRate(acceptRate)+" (TLS accepts alone)", last.runsPerSecond/acceptRate
+			r.baseline = formatRate(acceptRate) + " (TLS accepts alone)"
+			r.ratio = last.runsPerSecond / acceptRate
 		}
 		b.table.add(r)
 		b.table.add(row{label: "  p99 lateness of the claims, last slice", value: formatDuration(last.p99Lateness), budget: "< 250 ms", withinBudget: last.p99Lateness < 250*time.Millisecond})
@@ -75,7 +77,8 @@ func (b *bench) bareAcceptRate(ctx context.Context) (float64, error) {
 	if err := fleet.Ask("live", rig.LaunchTold{Machines: machineNames(count)}, nil); err != nil {
 		return 0, err
 	}
-	for counts := (rig.Lives{Under: 1}); counts.Under > 0; {
+	counts := rig.Lives{Under: 1} // poll at least once
+	for counts.Under > 0 {
 		if err := fleet.Ask("lives", nil, &counts); err != nil {
 			return 0, err
 		}

@@ -65,7 +65,8 @@ func measureSearch(ctx context.Context, b *bench) error {
 	if err != nil {
 		return n.withLogTail(err)
 	}
-	p99, baselineP99 := percentile(duringSearch.Late, 99), percentile(baseline.Late, 99)
+	p99 := percentile(duringSearch.Late, 99)
+	baselineP99 := percentile(baseline.Late, 99)
 	b.table.add(row{label: "p99 lateness of claims meanwhile", value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (without a search)", ratio: float64(p99) / float64(baselineP99)})
 	if err := stopProfile(); err != nil {
 		return err
@@ -79,9 +80,11 @@ func (b *bench) addSearchRows(ctx context.Context, apiClient *client.Client, que
 		return err
 	}
 	var timeToFirstMatch time.Duration
-	start, lines := time.Now(), 0
+	start := time.Now()
+	lines := 0
 	summary, err := apiClient.Search(ctx, values, 0, func(r client.Answer[api.FoundRun]) error {
-		if lines += r.Value.Matches; timeToFirstMatch == 0 {
+		lines += r.Value.Matches
+		if timeToFirstMatch == 0 {
 			timeToFirstMatch = time.Since(start)
 		}
 		return nil

@@ -36,7 +36,8 @@ func measureTicks(ctx context.Context, b *bench) error {
 		if want := scenario.jobs * ticksRounds; claims.Runs != want {
 			return fmt.Errorf("%d ticks were claimed, %d skipped, %d else, of %d", claims.Runs, claims.Skips, claims.Others, want)
 		}
-		earliest, lateness := percentile(claims.Early, 0), claims.Late
+		earliest := percentile(claims.Early, 0)
+		lateness := claims.Late
 		b.table.add(row{label: label + ", earliest proposal", value: formatDuration(earliest), budget: "≥ 0", withinBudget: earliest >= 0})
 		b.table.add(row{label: "  committed, min / p50", value: formatDuration(percentile(lateness, 0)) + " / " + formatDuration(percentile(lateness, 50))})
 		p99 := percentile(lateness, 99)
@@ -86,10 +87,14 @@ func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.Cla
 // tickJobsConfig returns the YAML for jobs that are due at the given times. Each time has the form "sec min hour dom
 // mon".
 func tickJobsConfig(jobs int, due []string) string {
-	secs, mins, hours := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	secs := map[string]bool{}
+	mins := map[string]bool{}
+	hours := map[string]bool{}
 	for _, d := range due {
 		fields := strings.Fields(d)
-		secs[fields[0]], mins[fields[1]], hours[fields[2]] = true, true, true
+		secs[fields[0]] = true
+		mins[fields[1]] = true
+		hours[fields[2]] = true
 	}
 	// If the rounds cross a minute boundary, the combination of these fields also matches other times. Those are either
 	// half a minute before the first round, when the node has not started yet, or a minute after it, when the node has

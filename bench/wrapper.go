@@ -63,7 +63,8 @@ func (b *bench) addWrapperStartRows(ctx context.Context, wrapper string) error {
 		if err != nil {
 			return err
 		}
-		detachTimes, firstByteTimes = append(detachTimes, detached), append(firstByteTimes, firstByte)
+		detachTimes = append(detachTimes, detached)
+		firstByteTimes = append(firstByteTimes, firstByte)
 	}
 	baseline := percentile(versionTimes, 50)
 	for _, series := range []struct {

@@ -56,9 +56,11 @@ func OpenRaft(spec BareSpec) (*Raft, error) {
 		return nil, errors.Join(err, r.Close())
 	}
 	conf := raft.DefaultConfig()
-	conf.LocalID, conf.Logger = raft.ServerID(transport.LocalAddr()), hclog.NewNullLogger()
+	conf.LocalID = raft.ServerID(transport.LocalAddr())
+	conf.Logger = hclog.NewNullLogger()
 	snapshots := raft.NewInmemSnapshotStore()
-	if err := raft.BootstrapCluster(conf, store, store, snapshots, transport, raft.Configuration{Servers: voters}); err != nil {
+	members := raft.Configuration{Servers: voters}
+	if err := raft.BootstrapCluster(conf, store, store, snapshots, transport, members); err != nil {
 		return nil, errors.Join(err, r.Close())
 	}
 	if r.raft, err = raft.NewRaft(conf, noopFSM{}, store, store, snapshots, transport); err != nil {
@@ -160,7 +162,9 @@ func (b *bareRaftRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	}
 	b.pendingAcks = make(map[*bareConn]uint64)
 	b.hasSpace = sync.NewCond(&b.mu)
-	b.wakeProposer, b.stop, b.inFlight = make(chan struct{}, 1), make(chan struct{}), make(chan proposal, 1)
+	b.wakeProposer = make(chan struct{}, 1)
+	b.stop = make(chan struct{})
+	b.inFlight = make(chan proposal, 1)
 	b.loops.Go(b.proposeLoop)
 	b.loops.Go(b.ackLoop)
 	return b.serve(b.handleConn)
@@ -186,7 +190,7 @@ func (b *bareRaftRole) handleConn(ws *websocket.Conn) {
 // enqueue adds a chunk to the pending entry. It blocks while that entry is full.
 func (b *bareRaftRole) enqueue(c *bareConn, nextSeq uint64, msg []byte) {
 	b.mu.Lock()
-	for b.pendingChunks >= maxEntryChunks || b.pendingChunks > 0 && len(b.pending)+len(msg) > maxEntryBytes {
+	for b.pendingChunks >= maxEntryChunks || (b.pendingChunks > 0 && len(b.pending)+len(msg) > maxEntryBytes) {
 		b.hasSpace.Wait()
 	}
 	b.pending = append(b.pending, msg...)
@@ -214,7 +218,9 @@ func (b *bareRaftRole) proposeLoop() {
 		b.mu.Lock()
 		entry, acks := b.pending, b.pendingAcks
 		if b.pendingChunks > 0 {
-			b.pending, b.pendingChunks, b.pendingAcks = nil, 0, make(map[*bareConn]uint64)
+			b.pending = nil
+			b.pendingChunks = 0
+			b.pendingAcks = make(map[*bareConn]uint64)
 			b.hasSpace.Broadcast()
 		}
 		b.mu.Unlock()

@@ -30,7 +30,7 @@ type fleet struct {
 	tls  *tls.Config
 	key  ed25519.PrivateKey
 
-	ctx      context.Context //nolint:containedctx // a role lives from begin to end
+	ctx      context.Context //nolint:containedctx // lives from setUp to tearDown
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 	sessions []*session
@@ -267,7 +267,8 @@ func summarizeLatencies(latencies []time.Duration, chunkSize int) Pushed {
 	stats := Pushed{Words: uint64(len(latencies)), Bytes: uint64(len(latencies) * chunkSize)}
 	if len(latencies) > 0 {
 		slices.Sort(latencies)
-		stats.P50, stats.P99 = latencies[len(latencies)/2], latencies[len(latencies)*99/100]
+		stats.P50 = latencies[len(latencies)/2]
+		stats.P99 = latencies[len(latencies)*99/100]
 	}
 	return stats
 }

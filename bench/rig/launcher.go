@@ -106,8 +106,10 @@ func (n *nodeRole) completeLaunch(ctx context.Context, launch *saltpeter.Launch)
 
 func (n *nodeRole) commitGrant(ctx context.Context, launch *saltpeter.Launch, i int) error {
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
-	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: nonceFor(ref), Ask: 1,
-		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: launch.Machines[i], BootID: "boot-" + launch.Machines[i], Host: launch.Machines[i], Version: "bench"}}})
+	machine := launch.Machines[i]
+	info := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "boot-" + machine, Host: machine, Version: "bench"}
+	req := saltpeter.GrantRequest{Ref: ref, Nonce: nonceFor(ref), Ask: 1, Sight: info}
+	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: req})
 	if err != nil {
 		return err
 	}

@@ -89,7 +89,7 @@ type nodeRole struct {
 	logCounts      logCounter
 	snapshots      snapshotRecorder
 	addrs          map[string]net.Addr
-	ctx            context.Context //nolint:containedctx // a role lives from begin to end
+	ctx            context.Context //nolint:containedctx // lives from setUp to tearDown
 	cancel         context.CancelFunc
 	running        sync.WaitGroup
 	serveErr       error
@@ -105,7 +105,8 @@ func (n *nodeRole) setUp(raw json.RawMessage, emit emitFunc) (any, error) {
 	if err := json.Unmarshal(raw, &n.spec); err != nil {
 		return nil, err
 	}
-	n.emit, n.addrs = emit, make(map[string]net.Addr)
+	n.emit = emit
+	n.addrs = make(map[string]net.Addr)
 	settings, err := n.nodeSettings()
 	if err != nil {
 		return nil, err
@@ -147,7 +148,8 @@ func (n *nodeRole) serve(opts app.Options) error {
 // nodeSettings returns the node's settings. All paths are under the node's directory, except for those that cluster
 // members share.
 func (n *nodeRole) nodeSettings() (config.Node, error) {
-	dir, shared := n.spec.Dir, cmp.Or(n.spec.Shared, n.spec.Dir)
+	dir := n.spec.Dir
+	shared := cmp.Or(n.spec.Shared, n.spec.Dir)
 	args := []string{"-c", filepath.Join(shared, "config"), "-l", filepath.Join(dir, "log"), "--data-dir", filepath.Join(dir, "data"),
 		"--local-state", filepath.Join(shared, "machines"), "--socket", n.socketPath(), "--bind", cmp.Or(n.spec.Bind, "127.0.0.1"), "--name", filepath.Base(dir)}
 	if n.spec.Shared != "" {
@@ -166,9 +168,11 @@ func (n *nodeRole) info() (NodeReady, error) {
 	}
 	info := NodeReady{Cluster: id, Pin: n.keyring.Pin().String(), Socket: n.socketPath()}
 	if n.spec.Shared != "" {
-		info.Gateway, info.API = n.spec.Bind+":8889", n.spec.Bind+":8888"
+		info.Gateway = n.spec.Bind + ":8889"
+		info.API = n.spec.Bind + ":8888"
 	} else {
-		info.Gateway, info.API = n.addrs["wrapper"].String(), n.addrs["api"].String()
+		info.Gateway = n.addrs["wrapper"].String()
+		info.API = n.addrs["api"].String()
 	}
 	return info, nil
 }
@@ -253,7 +257,8 @@ func (n *nodeRole) handlers() map[string]handler {
 	handlers := commonHandlers()
 	handlers["ready"] = func(json.RawMessage) (any, error) { return n.info() }
 	handlers["state"] = func(json.RawMessage) (any, error) {
-		store, clusterNode := n.store.Load(), n.clusterNode.Load()
+		store := n.store.Load()
+		clusterNode := n.clusterNode.Load()
 		if store == nil || clusterNode == nil {
 			return State{}, nil // the node is still waiting for a cluster
 		}

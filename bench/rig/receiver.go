@@ -42,20 +42,22 @@ func (r *receiverRole) handleRequest(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	lines := 0
-	for body := bufio.NewReaderSize(req.Body, 64<<10); ; {
+	body := bufio.NewReaderSize(req.Body, 64<<10)
+	for {
 		_, err := body.ReadSlice('\n')
-		switch {
-		case errors.Is(err, bufio.ErrBufferFull):
-		case err != nil:
-			if req.URL.Path == "/_bulk" {
-				r.documents.Add(int64(lines / 2))
-			}
-			_, _ = w.Write([]byte(`{"items":[` + strings.TrimSuffix(strings.Repeat(`{"create":{"status":201}},`, lines/2), ",") + `]}`)) // the client may have disconnected
-			return
-		default:
-			lines++
+		if errors.Is(err, bufio.ErrBufferFull) {
+			continue // the line is longer than the buffer
 		}
+		if err != nil {
+			break
+		}
+		lines++
 	}
+	if req.URL.Path == "/_bulk" {
+		r.documents.Add(int64(lines / 2))
+	}
+	items := strings.TrimSuffix(strings.Repeat(`{"create":{"status":201}},`, lines/2), ",")
+	_, _ = w.Write([]byte(`{"items":[` + items + `]}`)) // the client may have disconnected
 }
 
 func (r *receiverRole) handlers() map[string]handler {

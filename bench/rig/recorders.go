@@ -170,7 +170,8 @@ func (s *recordingSnapshot) Persist(sink raft.SnapshotSink) error {
 	start := time.Now()
 	counting := &countingSink{SnapshotSink: sink}
 	err := s.FSMSnapshot.Persist(counting)
-	s.stats.Write, s.stats.Bytes = time.Since(start), counting.written
+	s.stats.Write = time.Since(start)
+	s.stats.Bytes = counting.written
 	s.recorder.mu.Lock()
 	s.recorder.snapshots = append(s.recorder.snapshots, s.stats)
 	s.recorder.mu.Unlock()

@@ -236,14 +236,18 @@ func (f *fleet) stopStandbys() (any, error) {
 	var stats Taken
 	var delays []time.Duration
 	for _, w := range f.standbys {
-		stats.Starts, stats.Doubled = stats.Starts+len(w.started), stats.Doubled+w.duplicateGrants
+		stats.Starts += len(w.started)
+		stats.Doubled += w.duplicateGrants
 		delays = append(delays, w.grantDelays...)
 	}
 	if len(delays) > 0 {
 		slices.Sort(delays)
-		stats.P50, stats.P99, stats.Last = delays[len(delays)/2], delays[len(delays)*99/100], delays[len(delays)-1]
+		stats.P50 = delays[len(delays)/2]
+		stats.P99 = delays[len(delays)*99/100]
+		stats.Last = delays[len(delays)-1]
 	}
 	counts := f.wrapperCounts()
-	stats.Failed, stats.Trouble = counts.Failed, counts.Trouble
+	stats.Failed = counts.Failed
+	stats.Trouble = counts.Trouble
 	return stats, nil
 }

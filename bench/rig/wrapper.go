@@ -227,7 +227,8 @@ func (c *wrapperConn) sendChunk(buf, data []byte) ([]byte, error) {
 // push sends output until the deadline, with at most window chunks unacknowledged, and then waits for the remaining
 // acks. It returns the number of chunks acknowledged before the deadline and a sample of the ack latencies.
 func (c *wrapperConn) push(deadline time.Time, size, window int) (acked uint64, sample []time.Duration, err error) {
-	data, sentAt := make([]byte, size), make([]time.Time, window)
+	data := make([]byte, size)
+	sentAt := make([]time.Time, window)
 	_, _ = rand.Read(data) // never fails
 	var buf []byte
 	firstSeq := c.nextUnacked
