@@ -82,9 +82,19 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 	p99 := func(p rig.Pushed) time.Duration { return p.P99 }
 	nodeP99 := medianOf(rounds[1], p99)
 	bareP99 := medianOf(rounds[0], p99)
-	b.table.add(row{label: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99", float64(rounds[1][0].Words)/ackRoundDuration.Seconds()),
-		value: formatDuration(nodeP99), baseline: formatDuration(bareP99), budget: "< 25 ms", withinBudget: nodeP99 < 25*time.Millisecond})
-	b.table.add(row{label: "  p50", value: formatDuration(medianOf(rounds[1], p50)), baseline: formatDuration(medianOf(rounds[0], p50))})
+	b.table.add(row{
+		label: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99",
+			float64(rounds[1][0].Words)/ackRoundDuration.Seconds()),
+		value:        formatDuration(nodeP99),
+		baseline:     formatDuration(bareP99),
+		budget:       "< 25 ms",
+		withinBudget: nodeP99 < 25*time.Millisecond,
+	})
+	b.table.add(row{
+		label:    "  p50",
+		value:    formatDuration(medianOf(rounds[1], p50)),
+		baseline: formatDuration(medianOf(rounds[0], p50)),
+	})
 	return nil
 }
 
@@ -109,9 +119,20 @@ func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig
 	}
 	nodeRate := median(nodeRates)
 	bareRate := median(bareRates)
-	b.table.add(row{label: "acked words per second, median of 3", value: formatRate(nodeRate), baseline: formatRate(bareRate), ratio: nodeRate / bareRate, budget: "≥ 0.5 ×", withinBudget: nodeRate >= bareRate/2})
-	b.table.add(row{label: "  from word to ack, p50", value: formatDuration(last[1].P50), baseline: formatDuration(last[0].P50)})
-	b.table.add(row{label: "  from word to ack, p99", value: formatDuration(last[1].P99), baseline: formatDuration(last[0].P99)})
+	b.table.add(row{
+		label:        "acked words per second, median of 3",
+		value:        formatRate(nodeRate),
+		baseline:     formatRate(bareRate),
+		ratio:        nodeRate / bareRate,
+		budget:       "≥ 0.5 ×",
+		withinBudget: nodeRate >= bareRate/2,
+	})
+	b.table.add(row{
+		label: "  from word to ack, p50", value: formatDuration(last[1].P50), baseline: formatDuration(last[0].P50),
+	})
+	b.table.add(row{
+		label: "  from word to ack, p99", value: formatDuration(last[1].P99), baseline: formatDuration(last[0].P99),
+	})
 	if err := nodeFleet.Stop(); err != nil {
 		return err
 	}
@@ -119,7 +140,8 @@ func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig
 }
 
 func ackRateConfig() string {
-	return baseConfig(ackSessions, longTimeouts...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n"
+	return baseConfig(ackSessions, longTimeouts...) +
+		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n"
 }
 
 func (b *bench) startNodeWithSessions(ctx context.Context) (*benchNode, *rig.Proc, error) {

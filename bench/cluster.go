@@ -28,7 +28,9 @@ type benchCluster struct {
 
 // startCluster starts nodeCount nodes with the given configuration and forms a cluster of them. It waits until all
 // nodes are voters and have the given number of active jobs.
-func (b *bench) startCluster(ctx context.Context, name string, nodeCount int, config string, jobs int, spec rig.NodeSpec) (*benchCluster, error) {
+func (b *bench) startCluster(
+	ctx context.Context, name string, nodeCount int, config string, jobs int, spec rig.NodeSpec,
+) (*benchCluster, error) {
 	c := &benchCluster{bench: b, dir: filepath.Join(b.dir, name), launches: make(chan rig.LaunchTold, 1<<14)}
 	c.spec = spec
 	c.spec.Shared = c.dir

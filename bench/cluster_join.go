@@ -26,12 +26,15 @@ const (
 // the output and afterwards.
 func measureClusterJoin(ctx context.Context, b *bench) error {
 	var config strings.Builder
-	config.WriteString(baseConfig(outputTargets, append([]string{"output_total: 4GiB", "history_runs: 100"}, longTimeouts...)...))
+	config.WriteString(
+		baseConfig(outputTargets, append([]string{"output_total: 4GiB", "history_runs: 100"}, longTimeouts...)...))
 	fmt.Fprintf(&config, "%s: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", rig.WritingJob)
 	for i := range joinRunsPerSecond {
-		fmt.Fprintf(&config, "tick-%03d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i, allowOverlap)
+		fmt.Fprintf(&config, "tick-%03d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
+			i, i, allowOverlap)
 	}
-	c, err := b.startCluster(ctx, "join", clusterNodes-1, config.String(), joinRunsPerSecond+1, rig.NodeSpec{Publish: rig.PublishAnswer, Output: outputBytesPerTarget})
+	c, err := b.startCluster(ctx, "join", clusterNodes-1, config.String(), joinRunsPerSecond+1,
+		rig.NodeSpec{Publish: rig.PublishAnswer, Output: outputBytesPerTarget})
 	if err != nil {
 		return err
 	}
@@ -78,11 +81,23 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	}
 	b.table.add(row{label: "a fresh node votes after", value: formatDuration(timeToVote)})
 	b.table.add(row{label: "  and holds 2 GiB of output after", value: formatDuration(timeToCopy)})
-	b.table.add(row{label: fmt.Sprintf("  of %d outputs read on it meanwhile, not equal by sha256", len(want)), value: fmt.Sprint(mismatchesDuring), budget: "0", withinBudget: mismatchesDuring == 0})
-	b.table.add(row{label: "  and afterwards", value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0})
+	b.table.add(row{
+		label:        fmt.Sprintf("  of %d outputs read on it meanwhile, not equal by sha256", len(want)),
+		value:        fmt.Sprint(mismatchesDuring),
+		budget:       "0",
+		withinBudget: mismatchesDuring == 0,
+	})
+	b.table.add(row{
+		label: "  and afterwards", value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0,
+	})
 	p99 := percentile(duringJoin.Late, 99)
 	baselineP99 := percentile(baseline.Late, 99)
-	b.table.add(row{label: fmt.Sprintf("  p99 lateness of %d claims meanwhile", duringJoin.Runs), value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (before)", ratio: float64(p99) / float64(baselineP99)})
+	b.table.add(row{
+		label:    fmt.Sprintf("  p99 lateness of %d claims meanwhile", duringJoin.Runs),
+		value:    formatDuration(p99),
+		baseline: formatDuration(baselineP99) + " (before)",
+		ratio:    float64(p99) / float64(baselineP99),
+	})
 	return c.stop()
 }
 
@@ -108,7 +123,10 @@ func (c *benchCluster) writeOutput(ctx context.Context) (string, error) {
 			return "", err
 		}
 		if len(runs.Items) == 1 && runs.Items[0].Ended != 0 {
-			c.bench.table.add(row{label: "output written through two nodes", value: formatMiB(outputTargets*outputBytesPerTarget/time.Since(start).Seconds()) + "/s"})
+			c.bench.table.add(row{
+				label: "output written through two nodes",
+				value: formatMiB(outputTargets*outputBytesPerTarget/time.Since(start).Seconds()) + "/s",
+			})
 			return runs.Items[0].ID, nil
 		}
 		if err := sleep(ctx, 200*time.Millisecond); err != nil {

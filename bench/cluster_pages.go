@@ -28,7 +28,8 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 	for i := range pagesJobs {
 		fmt.Fprintf(&config, "job-%04d: {schedule: '0 0 0 1 1 * 2099', targets: m-0, command: 'true'}\n", i)
 	}
-	c, err := b.startCluster(ctx, "pages", clusterNodes, config.String(), pagesJobs, rig.NodeSpec{Publish: rig.PublishNobody})
+	c, err := b.startCluster(ctx, "pages", clusterNodes, config.String(), pagesJobs,
+		rig.NodeSpec{Publish: rig.PublishNobody})
 	if err != nil {
 		return err
 	}
@@ -72,9 +73,22 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 	baseline := median(rates[0])
 	stale := median(rates[1])
 	strong := median(rates[2])
-	b.table.add(row{label: fmt.Sprintf("pages of 50 jobs (%d bytes) on a follower, stale", len(body)), value: formatRate(stale), baseline: formatRate(baseline), ratio: stale / baseline,
-		budget: "≥ 0.5 ×", withinBudget: stale >= baseline/2})
-	b.table.add(row{label: "  strong", value: formatRate(strong), baseline: formatRate(baseline), ratio: strong / baseline, budget: "≥ 0.2 ×", withinBudget: strong >= baseline/5})
+	b.table.add(row{
+		label:        fmt.Sprintf("pages of 50 jobs (%d bytes) on a follower, stale", len(body)),
+		value:        formatRate(stale),
+		baseline:     formatRate(baseline),
+		ratio:        stale / baseline,
+		budget:       "≥ 0.5 ×",
+		withinBudget: stale >= baseline/2,
+	})
+	b.table.add(row{
+		label:        "  strong",
+		value:        formatRate(strong),
+		baseline:     formatRate(baseline),
+		ratio:        strong / baseline,
+		budget:       "≥ 0.2 ×",
+		withinBudget: strong >= baseline/5,
+	})
 	return c.stop()
 }
 

@@ -30,9 +30,11 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 	var config strings.Builder
 	config.WriteString(baseConfig(runsMachines, fmt.Sprintf("history_targets: %d", clusterHistoryTargets)))
 	for i := range offered {
-		fmt.Fprintf(&config, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
+		fmt.Fprintf(&config, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
+			i, i%runsMachines, allowOverlap)
 	}
-	c, err := b.startCluster(ctx, "runs", clusterNodes, config.String(), offered, rig.NodeSpec{Publish: rig.PublishPlay, Plain: true})
+	c, err := b.startCluster(ctx, "runs", clusterNodes, config.String(), offered,
+		rig.NodeSpec{Publish: rig.PublishPlay, Plain: true})
 	if err != nil {
 		return err
 	}
@@ -44,7 +46,8 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 		sliceDuration = time.Minute
 	}
 	// The second and the last of the ten slices are compared, so the history must be full in both.
-	filling, err := measureSlice(ctx, c, max(time.Duration(clusterHistoryTargets/offered)*time.Second-sliceDuration, runsSliceDuration))
+	filling, err := measureSlice(ctx, c,
+		max(time.Duration(clusterHistoryTargets/offered)*time.Second-sliceDuration, runsSliceDuration))
 	if err != nil {
 		return err
 	}
@@ -82,19 +85,59 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 func (b *bench) addClusterRunRows(filling timeSlice, slices []timeSlice, sliceDuration time.Duration, offered float64) {
 	second := slices[1]
 	last := slices[len(slices)-1]
-	b.table.add(row{label: "runs per second through three nodes, while the history fills", value: formatRate(filling.runsPerSecond), baseline: formatRate(offered) + " (offered)",
-		ratio: filling.runsPerSecond / offered, budget: "≥ " + formatRate(offered), withinBudget: filling.runsPerSecond >= 0.99*offered})
-	b.table.add(row{label: "  p99 lateness of the claims", value: formatDuration(filling.p99Lateness), budget: "< 250 ms", withinBudget: filling.p99Lateness < 250*time.Millisecond})
-	b.table.add(row{label: "with a full history, last of ten slices", value: formatRate(last.runsPerSecond), baseline: formatRate(offered) + " (offered)",
-		ratio: last.runsPerSecond / offered, budget: "≥ " + formatRate(offered), withinBudget: last.runsPerSecond >= 0.99*offered})
-	b.table.add(row{label: "  p99 lateness of the claims", value: formatDuration(last.p99Lateness), budget: "< 250 ms", withinBudget: last.p99Lateness < 250*time.Millisecond})
-	b.table.add(row{label: "  beside the second slice", value: formatDuration(last.p99Lateness), baseline: formatDuration(second.p99Lateness), ratio: float64(last.p99Lateness) / float64(second.p99Lateness),
-		budget: "≤ 1.3 ×", withinBudget: float64(last.p99Lateness) <= 1.3*float64(second.p99Lateness)})
+	b.table.add(row{
+		label:        "runs per second through three nodes, while the history fills",
+		value:        formatRate(filling.runsPerSecond),
+		baseline:     formatRate(offered) + " (offered)",
+		ratio:        filling.runsPerSecond / offered,
+		budget:       "≥ " + formatRate(offered),
+		withinBudget: filling.runsPerSecond >= 0.99*offered,
+	})
+	b.table.add(row{
+		label:        "  p99 lateness of the claims",
+		value:        formatDuration(filling.p99Lateness),
+		budget:       "< 250 ms",
+		withinBudget: filling.p99Lateness < 250*time.Millisecond,
+	})
+	b.table.add(row{
+		label:        "with a full history, last of ten slices",
+		value:        formatRate(last.runsPerSecond),
+		baseline:     formatRate(offered) + " (offered)",
+		ratio:        last.runsPerSecond / offered,
+		budget:       "≥ " + formatRate(offered),
+		withinBudget: last.runsPerSecond >= 0.99*offered,
+	})
+	b.table.add(row{
+		label:        "  p99 lateness of the claims",
+		value:        formatDuration(last.p99Lateness),
+		budget:       "< 250 ms",
+		withinBudget: last.p99Lateness < 250*time.Millisecond,
+	})
+	b.table.add(row{
+		label:        "  beside the second slice",
+		value:        formatDuration(last.p99Lateness),
+		baseline:     formatDuration(second.p99Lateness),
+		ratio:        float64(last.p99Lateness) / float64(second.p99Lateness),
+		budget:       "≤ 1.3 ×",
+		withinBudget: float64(last.p99Lateness) <= 1.3*float64(second.p99Lateness),
+	})
 	b.table.add(row{label: "  of all slices", value: formatLateness(slices)})
-	b.table.add(row{label: "  cores of the three nodes", value: fmt.Sprintf("%.2f", last.cores), baseline: fmt.Sprintf("%.2f (second slice)", second.cores), ratio: last.cores / second.cores})
+	b.table.add(row{
+		label:    "  cores of the three nodes",
+		value:    fmt.Sprintf("%.2f", last.cores),
+		baseline: fmt.Sprintf("%.2f (second slice)", second.cores),
+		ratio:    last.cores / second.cores,
+	})
 	minutes := (sliceDuration * time.Duration(len(slices)-2)).Minutes()
-	b.table.add(row{label: "  memory of the largest node", value: formatMiB(float64(last.rss)), baseline: formatMiB(float64(second.rss)) + " (second slice)", ratio: float64(last.rss) / float64(second.rss)})
-	b.table.add(row{label: "  its slope", value: fmt.Sprintf("%+.1f MiB a minute", float64(last.rss-second.rss)/(1<<20)/minutes)})
+	b.table.add(row{
+		label:    "  memory of the largest node",
+		value:    formatMiB(float64(last.rss)),
+		baseline: formatMiB(float64(second.rss)) + " (second slice)",
+		ratio:    float64(last.rss) / float64(second.rss),
+	})
+	b.table.add(row{
+		label: "  its slope", value: fmt.Sprintf("%+.1f MiB a minute", float64(last.rss-second.rss)/(1<<20)/minutes),
+	})
 }
 
 // formatLateness lists the p99 lateness of each slice in milliseconds. The list shows whether an outlier is part of a

@@ -37,7 +37,8 @@ func measureDocuments(ctx context.Context, b *bench) error {
 	}
 	var jobs strings.Builder
 	for i := range offered {
-		fmt.Fprintf(&jobs, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
+		fmt.Fprintf(&jobs, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
+			i, i%runsMachines, allowOverlap)
 	}
 	historySetting := fmt.Sprintf("history_targets: %d", runsHistoryTargets)
 	configWithout := baseConfig(runsMachines, historySetting) + jobs.String()
@@ -67,8 +68,13 @@ func measureDocuments(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "events that wait for the server when it is over", value: fmt.Sprint(state.Behind), baseline: fmt.Sprintf("%d in a second", documentsPerRun*offered),
-		budget: "≤ 5 s", withinBudget: state.Behind <= uint64(5*documentsPerRun*offered)})
+	b.table.add(row{
+		label:        "events that wait for the server when it is over",
+		value:        fmt.Sprint(state.Behind),
+		baseline:     fmt.Sprintf("%d in a second", documentsPerRun*offered),
+		budget:       "≤ 5 s",
+		withinBudget: state.Behind <= uint64(5*documentsPerRun*offered),
+	})
 	if receiver != nil {
 		var documents int64
 		if err := receiver.Ask("got", nil, &documents); err != nil {
@@ -98,16 +104,37 @@ func (n *benchNode) replaceConfig(ctx context.Context, config string, readers in
 
 func (b *bench) addDocumentRows(offered int, without, with []timeSlice) {
 	medianSlice := func(list []timeSlice) (lateness time.Duration, rate, cores float64) {
-		list = slices.SortedFunc(slices.Values(list), func(a, b timeSlice) int { return int(a.p99Lateness - b.p99Lateness) })
+		list = slices.SortedFunc(slices.Values(list), func(a, b timeSlice) int {
+			return int(a.p99Lateness - b.p99Lateness)
+		})
 		mid := list[len(list)/2]
 		return mid.p99Lateness, mid.runsPerSecond, mid.cores
 	}
 	latenessWithout, _, coresWithout := medianSlice(without)
 	lateness, rate, cores := medianSlice(with)
-	b.table.add(row{label: "runs per second with documents", value: formatRate(rate), baseline: formatRate(float64(offered)) + " (offered)", ratio: rate / float64(offered),
-		budget: "≥ 0.99 ×", withinBudget: rate >= 0.99*float64(offered)})
-	b.table.add(row{label: "  p99 lateness of the claims, median of three slices", value: formatDuration(lateness), baseline: formatDuration(latenessWithout) + " (without)", ratio: float64(lateness) / float64(latenessWithout),
-		budget: "≤ 1.3 × or 10 ms more", withinBudget: lateness <= max(latenessWithout*13/10, latenessWithout+10*time.Millisecond)})
-	b.table.add(row{label: "  of all slices, without / with", value: formatLateness(without), baseline: formatLateness(with)})
-	b.table.add(row{label: "  cores of the node", value: fmt.Sprintf("%.2f", cores), baseline: fmt.Sprintf("%.2f (without)", coresWithout), ratio: cores / coresWithout})
+	b.table.add(row{
+		label:        "runs per second with documents",
+		value:        formatRate(rate),
+		baseline:     formatRate(float64(offered)) + " (offered)",
+		ratio:        rate / float64(offered),
+		budget:       "≥ 0.99 ×",
+		withinBudget: rate >= 0.99*float64(offered),
+	})
+	b.table.add(row{
+		label:        "  p99 lateness of the claims, median of three slices",
+		value:        formatDuration(lateness),
+		baseline:     formatDuration(latenessWithout) + " (without)",
+		ratio:        float64(lateness) / float64(latenessWithout),
+		budget:       "≤ 1.3 × or 10 ms more",
+		withinBudget: lateness <= max(latenessWithout*13/10, latenessWithout+10*time.Millisecond),
+	})
+	b.table.add(row{
+		label: "  of all slices, without / with", value: formatLateness(without), baseline: formatLateness(with),
+	})
+	b.table.add(row{
+		label:    "  cores of the node",
+		value:    fmt.Sprintf("%.2f", cores),
+		baseline: fmt.Sprintf("%.2f (without)", coresWithout),
+		ratio:    cores / coresWithout,
+	})
 }

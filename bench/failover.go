@@ -68,14 +68,18 @@ func measureFailover(ctx context.Context, b *bench) error {
 		if err := appendTrial(b.trialsFile, kind, elapsed); err != nil {
 			return err
 		}
-		fmt.Fprintf(os.Stderr, "%s %s, %d of %d and %d of %d\n", kind, formatDuration(elapsed), len(results[trialStopped]), want, len(results[trialKilled]), want)
+		fmt.Fprintf(os.Stderr, "%s %s, %d of %d and %d of %d\n",
+			kind, formatDuration(elapsed), len(results[trialStopped]), want, len(results[trialKilled]), want)
 	}
 	b.addFailoverRows(results, badTicksTotal, time.Since(start))
 	return nil
 }
 
 func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTotal int, elapsed time.Duration) {
-	budgets := map[string]map[int]time.Duration{trialStopped: {100: 100 * time.Millisecond}, trialKilled: {50: 1200 * time.Millisecond, 99: 1800 * time.Millisecond}}
+	budgets := map[string]map[int]time.Duration{
+		trialStopped: {100: 100 * time.Millisecond},
+		trialKilled:  {50: 1200 * time.Millisecond, 99: 1800 * time.Millisecond},
+	}
 	for _, kind := range []string{trialStopped, trialKilled} {
 		for _, p := range []int{50, 90, 99, 100} {
 			d := percentile(results[kind], p)
@@ -87,12 +91,21 @@ func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTota
 			b.table.add(r)
 		}
 	}
-	b.table.add(row{label: "ticks lost or doubled in " + elapsed.Round(time.Second).String(), value: strconv.Itoa(badTicksTotal), budget: "0", withinBudget: badTicksTotal == 0})
+	b.table.add(row{
+		label:        "ticks lost or doubled in " + elapsed.Round(time.Second).String(),
+		value:        strconv.Itoa(badTicksTotal),
+		budget:       "0",
+		withinBudget: badTicksTotal == 0,
+	})
 }
 
 // runTrial calls measure, which stops or kills the leader, and then restarts that node. It returns the measured time
 // and the number of ticks during the trial that don't have exactly one run.
-func (c *benchCluster) runTrial(ctx context.Context, number int, measure func(ctx context.Context, number int, leader *benchNode, followers []*benchNode) (time.Duration, error)) (time.Duration, int, error) {
+func (c *benchCluster) runTrial(
+	ctx context.Context, number int, measure func(
+		ctx context.Context, number int, leader *benchNode, followers []*benchNode,
+	) (time.Duration, error),
+) (time.Duration, int, error) {
 	leader, err := c.waitForLeader(ctx)
 	if err != nil {
 		return 0, 0, err
@@ -118,7 +131,9 @@ func (c *benchCluster) runTrial(ctx context.Context, number int, measure func(ct
 
 // stopTrial shuts the leader down gracefully while the followers keep committing entries. It returns the longest gap
 // between two commits.
-func (c *benchCluster) stopTrial(ctx context.Context, _ int, leader *benchNode, followers []*benchNode) (time.Duration, error) {
+func (c *benchCluster) stopTrial(
+	ctx context.Context, _ int, leader *benchNode, followers []*benchNode,
+) (time.Duration, error) {
 	commitsByNode := make([][]int64, len(followers))
 	errs := make([]error, len(followers)+1)
 	var wg sync.WaitGroup
@@ -147,7 +162,9 @@ func (c *benchCluster) stopTrial(ctx context.Context, _ int, leader *benchNode, 
 
 // killTrial kills the leader and requests a manual run from each follower. It returns the time from the kill to the
 // first start.
-func (c *benchCluster) killTrial(ctx context.Context, number int, leader *benchNode, followers []*benchNode) (time.Duration, error) {
+func (c *benchCluster) killTrial(
+	ctx context.Context, number int, leader *benchNode, followers []*benchNode,
+) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, firstStartTimeout)
 	defer cancel()
 	killedAt := time.Now()

@@ -38,11 +38,13 @@ func measureFailures(ctx context.Context, b *bench) error {
 	var jobs strings.Builder
 	for i := range jobCount {
 		at := firstTick.Add(time.Duration(i) * time.Minute / failuresPerMinute).UTC()
-		fmt.Fprintf(&jobs, "job-%05d: {schedule: '%d %d * * * *', targets: m-%d, command: 'true'}\n", i, at.Second(), at.Minute(), i%runsMachines)
+		fmt.Fprintf(&jobs, "job-%05d: {schedule: '%d %d * * * *', targets: m-%d, command: 'true'}\n",
+			i, at.Second(), at.Minute(), i%runsMachines)
 	}
 	nodes := make([]*benchNode, 2) // only the second node sends notifications
 	silentConfig := baseConfig(runsMachines)
-	notifyingConfig := baseConfig(runsMachines, "notify: [ops]") + "saltpeter_notify: {ops: {webhook: '" + address + "'}}\n"
+	notifyingConfig := baseConfig(runsMachines, "notify: [ops]") + "saltpeter_notify: {ops: {webhook: '" +
+		address + "'}}\n"
 	for i, config := range []string{silentConfig, notifyingConfig} {
 		name := []string{"silent", "telling"}[i]
 		nodes[i], err = b.startFailingNode(ctx, name, config+jobs.String(), jobCount)
@@ -77,8 +79,14 @@ func measureFailures(ctx context.Context, b *bench) error {
 	slices.Sort(silentCPU)
 	slices.Sort(notifyingCPU)
 	median := ratios[len(ratios)/2]
-	b.table.add(row{label: "CPU of a minute with 5,000 failing runs, median of the pairs", value: formatDuration(notifyingCPU[len(notifyingCPU)/2]), baseline: formatDuration(silentCPU[len(silentCPU)/2]) + " (nobody is told)",
-		ratio: median, budget: "≤ 1.1 ×", withinBudget: median <= 1.1})
+	b.table.add(row{
+		label:        "CPU of a minute with 5,000 failing runs, median of the pairs",
+		value:        formatDuration(notifyingCPU[len(notifyingCPU)/2]),
+		baseline:     formatDuration(silentCPU[len(silentCPU)/2]) + " (nobody is told)",
+		ratio:        median,
+		budget:       "≤ 1.1 ×",
+		withinBudget: median <= 1.1,
+	})
 	b.table.add(row{label: "  each pair", value: ratioList})
 	return b.checkNotifications(ctx, nodes, receiver, jobCount)
 }
@@ -123,7 +131,13 @@ func (b *bench) checkNotifications(ctx context.Context, nodes []*benchNode, rece
 		if err := n.Ask("claims", nil, &claims); err != nil {
 			return err
 		}
-		b.table.add(row{label: "runs", value: fmt.Sprint(claims.Runs), baseline: fmt.Sprint(runs), withinBudget: claims.Runs == runs, budget: "all"})
+		b.table.add(row{
+			label:        "runs",
+			value:        fmt.Sprint(claims.Runs),
+			baseline:     fmt.Sprint(runs),
+			withinBudget: claims.Runs == runs,
+			budget:       "all",
+		})
 	}
 	var notified int64
 	for ctx.Err() == nil && notified < int64(runs) {
@@ -134,7 +148,13 @@ func (b *bench) checkNotifications(ctx context.Context, nodes []*benchNode, rece
 			return err
 		}
 	}
-	b.table.add(row{label: "failures that were told", value: fmt.Sprint(notified), baseline: fmt.Sprint(runs), withinBudget: notified == int64(runs), budget: "all"})
+	b.table.add(row{
+		label:        "failures that were told",
+		value:        fmt.Sprint(notified),
+		baseline:     fmt.Sprint(runs),
+		withinBudget: notified == int64(runs),
+		budget:       "all",
+	})
 	var errs []error
 	for _, n := range nodes {
 		errs = append(errs, n.Kill(), n.log.Close())

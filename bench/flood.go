@@ -34,7 +34,8 @@ func measureFlood(ctx context.Context, b *bench) error {
 		return fmt.Errorf("write to a pipe: %w", err)
 	}
 	pipeTime := time.Since(start)
-	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
+	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+
+		filepath.Join(b.dir, "wrapper-log")) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: '" + command + "'}\n"
 	n, err := b.startNode(ctx, "flood", config, 1, rig.PublishReally, 0)
 	if err != nil {
@@ -63,13 +64,34 @@ func measureFlood(ctx context.Context, b *bench) error {
 		return err
 	}
 	logBytes := float64(stateAfter.LogBytes - stateBefore.LogBytes)
-	b.table.add(row{label: fmt.Sprintf("raft log for %d GiB", floodGiB), value: formatMiB(logBytes), baseline: formatMiB(float64(out.Stored)) + " (output stored)",
-		ratio: logBytes / float64(out.Stored), budget: "< 5 MB", withinBudget: logBytes < 5e6})
-	b.table.add(row{label: "  rate after the first half of the limit, at most", value: formatKiB(peakRate) + "/s", budget: "≤ 64 KiB/s + ¼", withinBudget: peakRate <= 1.25*floodThrottledRate})
+	b.table.add(row{
+		label:        fmt.Sprintf("raft log for %d GiB", floodGiB),
+		value:        formatMiB(logBytes),
+		baseline:     formatMiB(float64(out.Stored)) + " (output stored)",
+		ratio:        logBytes / float64(out.Stored),
+		budget:       "< 5 MB",
+		withinBudget: logBytes < 5e6,
+	})
+	b.table.add(row{
+		label:        "  rate after the first half of the limit, at most",
+		value:        formatKiB(peakRate) + "/s",
+		budget:       "≤ 64 KiB/s + ¼",
+		withinBudget: peakRate <= 1.25*floodThrottledRate,
+	})
 	complete := out.State == "ok" && out.Stored+out.LeftOut == floodGiB<<30
-	b.table.add(row{label: "  stored and left out together", value: fmt.Sprintf("%d bytes, %s", out.Stored+out.LeftOut, out.State), budget: "all", withinBudget: complete})
+	b.table.add(row{
+		label:        "  stored and left out together",
+		value:        fmt.Sprintf("%d bytes, %s", out.Stored+out.LeftOut, out.State),
+		budget:       "all",
+		withinBudget: complete,
+	})
 	b.table.add(row{label: "  CPU of the node", value: formatDuration(usageAfter.CPU - usageBefore.CPU)})
-	b.table.add(row{label: "  time of the command", value: formatDuration(elapsed), baseline: formatDuration(pipeTime) + " (a bare pipe)", ratio: float64(elapsed) / float64(pipeTime)})
+	b.table.add(row{
+		label:    "  time of the command",
+		value:    formatDuration(elapsed),
+		baseline: formatDuration(pipeTime) + " (a bare pipe)",
+		ratio:    float64(elapsed) / float64(pipeTime),
+	})
 	return n.stop()
 }
 

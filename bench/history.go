@@ -55,8 +55,14 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: m.description + ": kill -9 and start", value: formatDuration(elapsed), baseline: formatDuration(emptyRestartTime) + " (an empty node)", ratio: float64(elapsed) / float64(emptyRestartTime),
-		budget: "≤ 5 s", withinBudget: elapsed <= 5*time.Second})
+	b.table.add(row{
+		label:        m.description + ": kill -9 and start",
+		value:        formatDuration(elapsed),
+		baseline:     formatDuration(emptyRestartTime) + " (an empty node)",
+		ratio:        float64(elapsed) / float64(emptyRestartTime),
+		budget:       "≤ 5 s",
+		withinBudget: elapsed <= 5*time.Second,
+	})
 	stopProfile := n.startProfile("history-" + m.name)
 	if err := n.addAPIPageRows(ctx, m); err != nil {
 		return n.withLogTail(err)
@@ -65,13 +71,23 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "  RSS after those pages", value: formatMiB(float64(usage.RSS)), budget: "≤ " + formatMiB(float64(m.rssBudget)), withinBudget: usage.RSS <= m.rssBudget})
+	b.table.add(row{
+		label:        "  RSS after those pages",
+		value:        formatMiB(float64(usage.RSS)),
+		budget:       "≤ " + formatMiB(float64(m.rssBudget)),
+		withinBudget: usage.RSS <= m.rssBudget,
+	})
 	b.table.add(row{label: "    anonymous", value: formatMiB(float64(usage.Anon))})
 	if usage, err = n.Usage(true); err != nil {
 		return err
 	}
 	b.table.add(row{label: "    heap in use", value: formatMiB(float64(usage.HeapInUse))})
-	b.table.add(row{label: "  a whole garbage collection", value: formatDuration(usage.Collection), budget: "≤ 10 ms", withinBudget: usage.Collection <= 10*time.Millisecond})
+	b.table.add(row{
+		label:        "  a whole garbage collection",
+		value:        formatDuration(usage.Collection),
+		budget:       "≤ 10 ms",
+		withinBudget: usage.Collection <= 10*time.Millisecond,
+	})
 	b.table.add(row{label: "    longest pause of one", value: formatDuration(usage.LongestPause)})
 	if err := n.addWebPageRows(ctx); err != nil {
 		return n.withLogTail(err)
@@ -85,7 +101,8 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 // restoreMonth generates the history as a backup, restores it on the node, and waits until a snapshot contains it.
 func (n *benchNode) restoreMonth(ctx context.Context, m monthHistory) error {
 	path := filepath.Join(n.dir, "month.backup")
-	cmd := exec.CommandContext(ctx, "go", "test", "github.com/syscollective/saltpeter/fsm", "-run=^$", "-bench=^BenchmarkMonth$/"+m.name, "-benchtime=1x",
+	cmd := exec.CommandContext(ctx, "go", "test", "github.com/syscollective/saltpeter/fsm", "-run=^$",
+		"-bench=^BenchmarkMonth$/"+m.name, "-benchtime=1x",
 		"-args", "-month-backup="+path)
 	if output, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("make the history: %w\n%s", err, output)
@@ -119,7 +136,9 @@ func (n *benchNode) restoreMonth(ctx context.Context, m monthHistory) error {
 		}
 		return last.Targets >= m.targets
 	})
-	n.bench.table.add(row{label: m.description + ": snapshot", value: formatDuration(last.Write) + ", " + formatMiB(float64(last.Bytes))})
+	n.bench.table.add(row{
+		label: m.description + ": snapshot", value: formatDuration(last.Write) + ", " + formatMiB(float64(last.Bytes)),
+	})
 	return err
 }
 
@@ -138,8 +157,11 @@ func (n *benchNode) addAPIPageRows(ctx context.Context, m monthHistory) error {
 	if err != nil {
 		return err
 	}
-	for _, page := range [][2]string{{"50 runs", "runs?limit=50&" + untilMidMonth}, {"100 machines of a run", "runs/" + id + "/machines?limit=100"},
-		{"50 runs of one machine", "runs?limit=50&machine=m-0&" + untilMidMonth}} {
+	for _, page := range [][2]string{
+		{"50 runs", "runs?limit=50&" + untilMidMonth},
+		{"100 machines of a run", "runs/" + id + "/machines?limit=100"},
+		{"50 runs of one machine", "runs?limit=50&machine=m-0&" + untilMidMonth},
+	} {
 		if m.machines < 100 && strings.HasPrefix(page[0], "100") {
 			continue
 		}
@@ -147,22 +169,35 @@ func (n *benchNode) addAPIPageRows(ctx context.Context, m monthHistory) error {
 		if err != nil {
 			return err
 		}
-		n.bench.table.add(row{label: "  page of " + page[0], value: formatDuration(elapsed), baseline: formatDuration(baseline) + " (GET version)", ratio: float64(elapsed) / float64(baseline),
-			budget: "≤ 1 ms more", withinBudget: elapsed-baseline <= time.Millisecond})
+		n.bench.table.add(row{
+			label:        "  page of " + page[0],
+			value:        formatDuration(elapsed),
+			baseline:     formatDuration(baseline) + " (GET version)",
+			ratio:        float64(elapsed) / float64(baseline),
+			budget:       "≤ 1 ms more",
+			withinBudget: elapsed-baseline <= time.Millisecond,
+		})
 	}
 	return nil
 }
 
 // addWebPageRows times the first request for each web page, when nothing is cached yet.
 func (n *benchNode) addWebPageRows(ctx context.Context) error {
-	for _, page := range []string{"", "jobs", "jobs/job-00000", "runs", "timeline", "tonight", "machines", "machines?machine=m-0", "activity"} {
+	for _, page := range []string{
+		"", "jobs", "jobs/job-00000", "runs", "timeline", "tonight", "machines", "machines?machine=m-0", "activity",
+	} {
 		start := time.Now()
 		body, err := fetch(ctx, http.DefaultClient, "http://"+n.API+"/ui/"+page)
 		if err != nil {
 			return err
 		}
 		elapsed := time.Since(start)
-		n.bench.table.add(row{label: "  web page /ui/" + page, value: formatDuration(elapsed) + ", " + formatKiB(float64(len(body))), budget: "≤ 300 ms", withinBudget: elapsed <= 300*time.Millisecond})
+		n.bench.table.add(row{
+			label:        "  web page /ui/" + page,
+			value:        formatDuration(elapsed) + ", " + formatKiB(float64(len(body))),
+			budget:       "≤ 300 ms",
+			withinBudget: elapsed <= 300*time.Millisecond,
+		})
 	}
 	return nil
 }

@@ -26,15 +26,22 @@ func measureIdle(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "10,000 idle jobs, of a core", value: fmt.Sprintf("%.2f %%", manyJobsLoad*100), baseline: fmt.Sprintf("%.2f %% (one job)", oneJobLoad*100),
-		ratio: manyJobsLoad / oneJobLoad, budget: "< 2 %", withinBudget: manyJobsLoad < 0.02})
+	b.table.add(row{
+		label:        "10,000 idle jobs, of a core",
+		value:        fmt.Sprintf("%.2f %%", manyJobsLoad*100),
+		baseline:     fmt.Sprintf("%.2f %% (one job)", oneJobLoad*100),
+		ratio:        manyJobsLoad / oneJobLoad,
+		budget:       "< 2 %",
+		withinBudget: manyJobsLoad < 0.02,
+	})
 	return nil
 }
 
 // measureClusterIdle measures three nodes with 1,000 jobs, none of which is due. It reports disk writes only if -dir is
 // on a loop device, because no other process affects that device's write counter.
 func measureClusterIdle(ctx context.Context, b *bench) error {
-	c, err := b.startCluster(ctx, "quiet", clusterNodes, baseConfig(1)+idleJobsConfig(1000), 1000, rig.NodeSpec{Publish: rig.PublishNobody})
+	c, err := b.startCluster(ctx, "quiet", clusterNodes, baseConfig(1)+idleJobsConfig(1000), 1000,
+		rig.NodeSpec{Publish: rig.PublishNobody})
 	if err != nil {
 		return err
 	}
@@ -67,12 +74,27 @@ func measureClusterIdle(ctx context.Context, b *bench) error {
 		}
 	}
 	load := (cpuAfter - cpuBefore).Hours() / hours
-	b.table.add(row{label: "three idle nodes, 1,000 jobs, of a core", value: fmt.Sprintf("%.2f %%", load*100), budget: "< 3 %", withinBudget: load < 0.03})
+	b.table.add(row{
+		label:        "three idle nodes, 1,000 jobs, of a core",
+		value:        fmt.Sprintf("%.2f %%", load*100),
+		budget:       "< 3 %",
+		withinBudget: load < 0.03,
+	})
 	entriesPerHour := float64(entriesAfter-entriesBefore) / hours
-	b.table.add(row{label: "entries an hour", value: fmt.Sprintf("%.0f", entriesPerHour), budget: "< 200", withinBudget: entriesPerHour < 200})
+	b.table.add(row{
+		label:        "entries an hour",
+		value:        fmt.Sprintf("%.0f", entriesPerHour),
+		budget:       "< 200",
+		withinBudget: entriesPerHour < 200,
+	})
 	if onLoopDevice {
 		mibPerHour := float64(bytesAfter-bytesBefore) / (1 << 20) / hours
-		b.table.add(row{label: "written to their disk in an hour", value: fmt.Sprintf("%.1f MiB", mibPerHour), budget: "< 10 MiB", withinBudget: mibPerHour < 10})
+		b.table.add(row{
+			label:        "written to their disk in an hour",
+			value:        fmt.Sprintf("%.1f MiB", mibPerHour),
+			budget:       "< 10 MiB",
+			withinBudget: mibPerHour < 10,
+		})
 	}
 	return nil
 }
@@ -114,14 +136,16 @@ func idleJobsConfig(jobs int) string {
 	var config strings.Builder
 	dueAt := time.Now().UTC().Add(12 * time.Hour)
 	for i := range jobs {
-		fmt.Fprintf(&config, "job-%05d: {schedule: '%d %d %d * * *', targets: '*', command: 'true'}\n", i, i%60, i/60%60, dueAt.Hour())
+		fmt.Fprintf(&config, "job-%05d: {schedule: '%d %d %d * * *', targets: '*', command: 'true'}\n",
+			i, i%60, i/60%60, dueAt.Hour())
 	}
 	return config.String()
 }
 
 // idleLoad starts a node with the given number of idle jobs and returns the fraction of a core that it uses.
 func (b *bench) idleLoad(ctx context.Context, jobs int, duration time.Duration) (float64, error) {
-	n, err := b.startNode(ctx, fmt.Sprintf("idle-%d", jobs), baseConfig(1)+idleJobsConfig(jobs), jobs, rig.PublishNobody, 0)
+	n, err := b.startNode(ctx, fmt.Sprintf("idle-%d", jobs), baseConfig(1)+idleJobsConfig(jobs), jobs,
+		rig.PublishNobody, 0)
 	if err != nil {
 		return 0, err
 	}

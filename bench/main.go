@@ -52,7 +52,9 @@ func allMeasurements() []measurement {
 	return []measurement{
 		{"ticks", "1,000 and 10,000 jobs due in one second", 6 * time.Minute, measureTicks},
 		{"idle", "10,000 jobs of which none is due", 3 * time.Minute, measureIdle},
-		{"cluster-idle", "three nodes with 1,000 jobs of which none is due; with -dir on a loop device also what they write", 4 * time.Minute, measureClusterIdle},
+		{"cluster-idle",
+			"three nodes with 1,000 jobs of which none is due; with -dir on a loop device also what they write",
+			4 * time.Minute, measureClusterIdle},
 		{"sessions", "10,000 TLS sessions that won a claim and sent 64 KiB each", 12 * time.Minute, measureSessions},
 		{"record", "1,000,000 targets in the record", 15 * time.Minute, measureLargeState},
 		{"history", "a month of history: 35 million results, a million runs", 20 * time.Minute, measureHistory},
@@ -65,13 +67,18 @@ func allMeasurements() []measurement {
 		{"push", "claims while 200 wrappers push output as fast as they may", 5 * time.Minute, measurePush},
 		{"runs", "runs per second through one node", 15 * time.Minute, measureRuns},
 		{"waiting", "a job each second on 4,000 machines where wrappers wait", 5 * time.Minute, measureStandby},
-		{"documents", "claims while every run is written to a search server, and without", 5 * time.Minute, measureDocuments},
-		{"failures", "5,000 failing runs in a minute, with people who are told and without", 12 * time.Minute, measureFailures},
+		{"documents", "claims while every run is written to a search server, and without", 5 * time.Minute,
+			measureDocuments},
+		{"failures", "5,000 failing runs in a minute, with people who are told and without", 12 * time.Minute,
+			measureFailures},
 		{"cluster-runs", "runs per second through three nodes", 20 * time.Minute, measureClusterRuns},
 		{"cluster-push", "the same as push, on three nodes", 6 * time.Minute, measureClusterPush},
-		{"cluster-words", "acked words per second through three nodes beside a bare prototype of three", 8 * time.Minute, measureClusterAckRate},
-		{"cluster-pages", "pages of 50 jobs of 5,000 on a follower, stale and strong", 5 * time.Minute, measureClusterPages},
-		{"cluster-join", "a fresh node joins with 2 GiB of output while 200 runs a second go on", 15 * time.Minute, measureClusterJoin},
+		{"cluster-words", "acked words per second through three nodes beside a bare prototype of three",
+			8 * time.Minute, measureClusterAckRate},
+		{"cluster-pages", "pages of 50 jobs of 5,000 on a follower, stale and strong", 5 * time.Minute,
+			measureClusterPages},
+		{"cluster-join", "a fresh node joins with 2 GiB of output while 200 runs a second go on", 15 * time.Minute,
+			measureClusterJoin},
 		{"failover", "no leader after a stop, first start after a kill", 3 * time.Hour, measureFailover},
 		{"reads", "write on one node, read on another, under leaders' deaths", time.Hour, measureReads},
 		{"words", "acked words per second beside a bare prototype", 8 * time.Minute, measureAckRate},
@@ -98,9 +105,13 @@ func run(args []string) int {
 	fs.StringVar(&b.wrapperPath, "wrapper", "bin/sp_wrapper", "the wrapper's binary")
 	fs.StringVar(&b.profileDir, "profile", "", "write CPU profiles of the nodes into this directory")
 	fs.BoolVar(&b.longRun, "long", false, "run \"runs\" and \"cluster-runs\" for ten minutes")
-	fs.IntVar(&b.count, "n", 0, "trials of \"failover\" (20 of each kind), pairs of \"reads\" (100,000), jobs of \"cluster-runs\" that are due in each second (1,000), pairs of \"failures\" (5)")
-	fs.StringVar(&b.searchAddr, "search", "", "address of a search server for \"documents\" (make search-up), with 200 runs a second")
-	fs.StringVar(&b.trialsFile, "trials", "bin/failover.trials", "file to which \"failover\" adds each trial; what is in it counts")
+	fs.IntVar(&b.count, "n", 0,
+		"trials of \"failover\" (20 of each kind), pairs of \"reads\" (100,000), jobs of \"cluster-runs\" that are "+
+			"due in each second (1,000), pairs of \"failures\" (5)")
+	fs.StringVar(&b.searchAddr, "search", "",
+		"address of a search server for \"documents\" (make search-up), with 200 runs a second")
+	fs.StringVar(&b.trialsFile, "trials", "bin/failover.trials",
+		"file to which \"failover\" adds each trial; what is in it counts")
 	fs.Usage = func() { printUsage(fs) }
 	err := fs.Parse(args)
 	if errors.Is(err, flag.ErrHelp) {

@@ -30,13 +30,16 @@ func baseConfig(machines int, extra ...string) string {
 	if !slices.ContainsFunc(extra, func(l string) bool { return strings.HasPrefix(l, "default_wrapper_path:") }) {
 		extra = append(extra, "default_wrapper_path: /bin/true")
 	}
-	return "saltpeter_config:\n  launcher: local\n  auth: none\n  local_minions: [" + strings.Join(names, ", ") + "]\n  " +
+	return "saltpeter_config:\n  launcher: local\n  auth: none\n  local_minions: [" +
+		strings.Join(names, ", ") + "]\n  " +
 		strings.Join(extra, "\n  ") + "\n"
 }
 
 // startProcess starts a child process in the given role. If the process is still running when the measurement ends,
 // runMeasurement kills it.
-func (b *bench) startProcess(ctx context.Context, role string, spec, ready any, onEvent func(string, json.RawMessage), log *os.File) (*rig.Proc, error) {
+func (b *bench) startProcess(
+	ctx context.Context, role string, spec, ready any, onEvent func(string, json.RawMessage), log *os.File,
+) (*rig.Proc, error) {
 	p, err := rig.Start(ctx, role, spec, ready, onEvent, log)
 	if err == nil {
 		b.procs = append(b.procs, p)
@@ -57,7 +60,9 @@ type benchNode struct {
 
 // startNode starts a standalone node with the given configuration in a new directory. It waits until the node leads and
 // has the given number of active jobs.
-func (b *bench) startNode(ctx context.Context, name, config string, jobs int, publish string, outputBytes int) (*benchNode, error) {
+func (b *bench) startNode(
+	ctx context.Context, name, config string, jobs int, publish string, outputBytes int,
+) (*benchNode, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.MkdirAll(filepath.Join(dir, "config"), 0o700); err != nil {
 		return nil, err
@@ -65,13 +70,19 @@ func (b *bench) startNode(ctx context.Context, name, config string, jobs int, pu
 	if err := os.WriteFile(filepath.Join(dir, "config", "bench.yaml"), []byte(config), 0o600); err != nil {
 		return nil, err
 	}
-	n := &benchNode{dir: dir, spec: rig.NodeSpec{Dir: dir, Publish: publish, Output: outputBytes}, bench: b, launches: make(chan rig.LaunchTold, 1<<14)}
+	n := &benchNode{
+		dir:      dir,
+		spec:     rig.NodeSpec{Dir: dir, Publish: publish, Output: outputBytes},
+		bench:    b,
+		launches: make(chan rig.LaunchTold, 1<<14),
+	}
 	if err := n.start(ctx); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
-	return n, n.waitForState(ctx, "the jobs to be in force", func(s rig.State) bool { return s.Serving && s.Jobs == jobs })
+	return n, n.waitForState(ctx, "the jobs to be in force",
+		func(s rig.State) bool { return s.Serving && s.Jobs == jobs })
 }
 
 // start starts the node's process. It can be called again after the process has exited.
@@ -154,7 +165,8 @@ func (n *benchNode) startProfile(name string) (stop func() error) {
 		return func() error { return err }
 	}
 	return func() error {
-		return errors.Join(n.Ask("profile", "", nil), n.Ask("heap", filepath.Join(n.bench.profileDir, name+".heap"), nil))
+		return errors.Join(n.Ask("profile", "", nil),
+			n.Ask("heap", filepath.Join(n.bench.profileDir, name+".heap"), nil))
 	}
 }
 
@@ -167,12 +179,16 @@ func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (
 	if err := n.Ask("accept", machines, &seed); err != nil {
 		return nil, n.withLogTail(err)
 	}
-	return n.bench.startProcess(ctx, "fleet", rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: maxWrappers}, nil, nil, os.Stderr)
+	return n.bench.startProcess(ctx, "fleet", rig.FleetSpec{
+		Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: maxWrappers,
+	}, nil, nil, os.Stderr)
 }
 
 // startBareFleet starts a process of simulated wrappers that connect to a bare prototype server.
 func (b *bench) startBareFleet(ctx context.Context, server rig.BareReady) (*rig.Proc, error) {
-	return b.startProcess(ctx, "fleet", rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, Lives: runsMaxWrappers}, nil, nil, os.Stderr)
+	return b.startProcess(ctx, "fleet", rig.FleetSpec{
+		Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, Lives: runsMaxWrappers,
+	}, nil, nil, os.Stderr)
 }
 
 // machineNames returns the names of the first n simulated machines.

@@ -23,7 +23,9 @@ func measureOutlog(ctx context.Context, b *bench) error {
 		return err
 	}
 	settings := append([]string{"output_total: 4GiB"}, longTimeouts...)
-	n, err := b.startNode(ctx, "outlog", baseConfig(outputTargets, settings...)+"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", 1, rig.PublishAnswer, outputBytesPerTarget)
+	n, err := b.startNode(ctx, "outlog",
+		baseConfig(outputTargets, settings...)+"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n",
+		1, rig.PublishAnswer, outputBytesPerTarget)
 	if err != nil {
 		return err
 	}
@@ -45,9 +47,12 @@ func measureOutlog(ctx context.Context, b *bench) error {
 		return err
 	}
 	b.table.add(row{label: "output stored, without gateway", value: formatMiB(float64(size)/elapsed.Seconds()) + "/s"})
-	b.table.add(row{label: "  in segments", value: formatMiB(float64(size)), baseline: formatDuration(readTime) + " (to read them)"})
+	b.table.add(row{
+		label: "  in segments", value: formatMiB(float64(size)), baseline: formatDuration(readTime) + " (to read them)",
+	})
 	b.addSnapshotRows(state.Snapshots)
-	return b.addRestartRows(ctx, n, emptyRestartTime, formatMiB(float64(size))+" of output", func(s rig.State) bool { return s.Targets == outputTargets })
+	return b.addRestartRows(ctx, n, emptyRestartTime, formatMiB(float64(size))+" of output",
+		func(s rig.State) bool { return s.Targets == outputTargets })
 }
 
 // readAllFiles reads every file in dir and returns their total size and the time that reading took.

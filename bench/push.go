@@ -38,7 +38,8 @@ func measurePush(ctx context.Context, b *bench) error {
 
 // measureClusterPush is like measurePush, but uses three nodes. The wrappers connect to their gateways in turn.
 func measureClusterPush(ctx context.Context, b *bench) error {
-	c, err := b.startCluster(ctx, "push", clusterNodes, pushConfig(), pushJobs+1, rig.NodeSpec{Publish: rig.PublishTell})
+	c, err := b.startCluster(ctx, "push", clusterNodes, pushConfig(), pushJobs+1,
+		rig.NodeSpec{Publish: rig.PublishTell})
 	if err != nil {
 		return err
 	}
@@ -50,7 +51,8 @@ func pushConfig() string {
 	config.WriteString(baseConfig(pushWrappers, longTimeouts...))
 	config.WriteString("pusher: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', output_limit: 256MiB}\n")
 	for i := range pushJobs {
-		fmt.Fprintf(&config, "job-%02d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n", i, allowOverlap)
+		fmt.Fprintf(&config, "job-%02d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n",
+			i, allowOverlap)
 	}
 	return config.String()
 }
@@ -83,15 +85,34 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	if err := stopProfile(); err != nil {
 		return err
 	}
-	b.table.add(row{label: "output of 200 wrappers", value: formatMiB(float64(stats.Bytes)/pushDuration.Seconds()) + "/s"})
-	b.table.add(row{label: "  from word to ack, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99)})
+	b.table.add(row{
+		label: "output of 200 wrappers", value: formatMiB(float64(stats.Bytes)/pushDuration.Seconds()) + "/s",
+	})
+	b.table.add(row{
+		label: "  from word to ack, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99),
+	})
 	p99 := percentile(duringPush.Late, 99)
 	baselineP99 := percentile(baseline.Late, 99)
-	b.table.add(row{label: fmt.Sprintf("lateness of %d claims meanwhile, p99", duringPush.Runs), value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (no output)",
-		ratio: float64(p99) / float64(baselineP99), budget: "< 250 ms", withinBudget: p99 < 250*time.Millisecond})
-	b.table.add(row{label: "  min / p50 / max", value: formatDuration(percentile(duringPush.Late, 0)) + " / " + formatDuration(percentile(duringPush.Late, 50)) + " / " + formatDuration(percentile(duringPush.Late, 100))})
+	b.table.add(row{
+		label:        fmt.Sprintf("lateness of %d claims meanwhile, p99", duringPush.Runs),
+		value:        formatDuration(p99),
+		baseline:     formatDuration(baselineP99) + " (no output)",
+		ratio:        float64(p99) / float64(baselineP99),
+		budget:       "< 250 ms",
+		withinBudget: p99 < 250*time.Millisecond,
+	})
+	b.table.add(row{
+		label: "  min / p50 / max",
+		value: formatDuration(percentile(duringPush.Late, 0)) + " / " +
+			formatDuration(percentile(duringPush.Late, 50)) + " / " + formatDuration(percentile(duringPush.Late, 100)),
+	})
 	want := int(time.Since(start).Seconds()-1) * pushJobs
-	b.table.add(row{label: "  claimed of those due", value: fmt.Sprint(duringPush.Runs), budget: fmt.Sprintf("≥ %d", want), withinBudget: duringPush.Runs >= want})
+	b.table.add(row{
+		label:        "  claimed of those due",
+		value:        fmt.Sprint(duringPush.Runs),
+		budget:       fmt.Sprintf("≥ %d", want),
+		withinBudget: duringPush.Runs >= want,
+	})
 	if err := fleet.Stop(); err != nil {
 		return err
 	}

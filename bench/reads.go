@@ -41,7 +41,8 @@ func measureReads(ctx context.Context, b *bench) error {
 	for i := range readWorkers {
 		fmt.Fprintf(&config, "j-%02d: {schedule: '0 0 1 1 *', targets: m-0, command: 'true'}\n", i)
 	}
-	c, err := b.startCluster(ctx, "reads", clusterNodes, config.String(), readWorkers, rig.NodeSpec{Publish: rig.PublishNobody})
+	c, err := b.startCluster(ctx, "reads", clusterNodes, config.String(), readWorkers,
+		rig.NodeSpec{Publish: rig.PublishNobody})
 	if err != nil {
 		return err
 	}
@@ -69,12 +70,20 @@ func measureReads(ctx context.Context, b *bench) error {
 	if killErr != nil {
 		return killErr
 	}
-	b.table.add(row{label: "pairs of a write and a read elsewhere", value: fmt.Sprintf("%d of %d", checker.completed.Load(), checker.wantPairs)})
+	b.table.add(row{
+		label: "pairs of a write and a read elsewhere",
+		value: fmt.Sprintf("%d of %d", checker.completed.Load(), checker.wantPairs),
+	})
 	b.table.add(row{label: "  per second", value: formatRate(float64(checker.completed.Load()) / elapsed.Seconds())})
 	b.table.add(row{label: "  leaders killed meanwhile", value: fmt.Sprint(kills)})
 	b.table.add(row{label: "  writes without an answer, made again", value: fmt.Sprint(checker.retriedWrites.Load())})
 	b.table.add(row{label: "  reads without an answer, asked again", value: fmt.Sprint(checker.retriedReads.Load())})
-	b.table.add(row{label: "stale reads", value: fmt.Sprint(checker.stale.Load()), budget: "0", withinBudget: checker.stale.Load() == 0 && checker.completed.Load() > 0})
+	b.table.add(row{
+		label:        "stale reads",
+		value:        fmt.Sprint(checker.stale.Load()),
+		budget:       "0",
+		withinBudget: checker.stale.Load() == 0 && checker.completed.Load() > 0,
+	})
 	return nil
 }
 

@@ -45,8 +45,13 @@ func measureRunCost(ctx context.Context, b *bench) error {
 			return fmt.Errorf("%s: %w", mode.description, err)
 		}
 		overhead := cost - commandCPU
-		b.table.add(row{label: "CPU of a run beside its command, " + mode.description, value: formatDuration(overhead), baseline: formatDuration(commandCPU) + " (the command, sh -c true)",
-			budget: "≤ 6 ms", withinBudget: overhead <= costBudget})
+		b.table.add(row{
+			label:        "CPU of a run beside its command, " + mode.description,
+			value:        formatDuration(overhead),
+			baseline:     formatDuration(commandCPU) + " (the command, sh -c true)",
+			budget:       "≤ 6 ms",
+			withinBudget: overhead <= costBudget,
+		})
 	}
 	return nil
 }
@@ -66,9 +71,11 @@ func bareCommandCPU(ctx context.Context) (time.Duration, error) {
 
 // cpuPerRun returns the average CPU time that all of a machine's processes use for one run, including the command.
 func (b *bench) cpuPerRun(ctx context.Context, wrapper, setting string) (time.Duration, error) {
-	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log"), setting) +
+	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+
+		filepath.Join(b.dir, "wrapper-log"), setting) +
 		"job: {schedule: never, targets: '*', command: 'true'}\n" +
-		"often: {schedule: '*/5 * * * * *', targets: '*', command: 'true'}\n" // frequent enough to keep a standby wrapper
+		// frequent enough to keep a standby wrapper
+		"often: {schedule: '*/5 * * * * *', targets: '*', command: 'true'}\n"
 	n, err := b.startNode(ctx, setting[len(setting)-4:], config, 2, rig.PublishReally, 0)
 	if err != nil {
 		return 0, err

@@ -35,26 +35,51 @@ func measureRuns(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	for _, mode := range []struct{ name, publish string }{{"through the gateway", rig.PublishTell}, {"answered in the process", rig.PublishAnswer}} {
+	for _, mode := range []struct{ name, publish string }{
+		{"through the gateway", rig.PublishTell}, {"answered in the process", rig.PublishAnswer},
+	} {
 		slices, unfinished, err := b.sampleRuns(ctx, mode.publish)
 		if err != nil {
 			return fmt.Errorf("%s: %w", mode.name, err)
 		}
 		second := slices[1]
 		last := slices[len(slices)-1]
-		r := row{label: "runs per second, " + mode.name, value: formatRate(last.runsPerSecond), baseline: formatRate(runsOffered) + " (offered)",
-			ratio: last.runsPerSecond / runsOffered, budget: "≥ 1000/s", withinBudget: last.runsPerSecond >= 0.99*runsOffered}
+		r := row{
+			label:        "runs per second, " + mode.name,
+			value:        formatRate(last.runsPerSecond),
+			baseline:     formatRate(runsOffered) + " (offered)",
+			ratio:        last.runsPerSecond / runsOffered,
+			budget:       "≥ 1000/s",
+			withinBudget: last.runsPerSecond >= 0.99*runsOffered,
+		}
 		if mode.publish == rig.PublishTell {
 			r.baseline = formatRate(acceptRate) + " (TLS accepts alone)"
 			r.ratio = last.runsPerSecond / acceptRate
 		}
 		b.table.add(r)
-		b.table.add(row{label: "  p99 lateness of the claims, last slice", value: formatDuration(last.p99Lateness), budget: "< 250 ms", withinBudget: last.p99Lateness < 250*time.Millisecond})
-		b.table.add(row{label: "  rate, last slice beside the second", value: formatRate(last.runsPerSecond), baseline: formatRate(second.runsPerSecond), ratio: last.runsPerSecond / second.runsPerSecond,
-			budget: "≥ 0.9 ×", withinBudget: last.runsPerSecond >= 0.9*second.runsPerSecond})
-		b.table.add(row{label: "  cores of the node, last beside second", value: fmt.Sprintf("%.2f", last.cores), baseline: fmt.Sprintf("%.2f", second.cores),
-			ratio: last.cores / second.cores})
-		b.table.add(row{label: "  runs per second and core of the node", value: formatRate(last.runsPerSecond / last.cores)})
+		b.table.add(row{
+			label:        "  p99 lateness of the claims, last slice",
+			value:        formatDuration(last.p99Lateness),
+			budget:       "< 250 ms",
+			withinBudget: last.p99Lateness < 250*time.Millisecond,
+		})
+		b.table.add(row{
+			label:        "  rate, last slice beside the second",
+			value:        formatRate(last.runsPerSecond),
+			baseline:     formatRate(second.runsPerSecond),
+			ratio:        last.runsPerSecond / second.runsPerSecond,
+			budget:       "≥ 0.9 ×",
+			withinBudget: last.runsPerSecond >= 0.9*second.runsPerSecond,
+		})
+		b.table.add(row{
+			label:    "  cores of the node, last beside second",
+			value:    fmt.Sprintf("%.2f", last.cores),
+			baseline: fmt.Sprintf("%.2f", second.cores),
+			ratio:    last.cores / second.cores,
+		})
+		b.table.add(row{
+			label: "  runs per second and core of the node", value: formatRate(last.runsPerSecond / last.cores),
+		})
 		b.table.add(row{label: "  runs not ended when it was over", value: fmt.Sprint(unfinished)})
 	}
 	return nil
@@ -96,7 +121,8 @@ func (b *bench) sampleRuns(ctx context.Context, publish string) (slices []timeSl
 	var config strings.Builder
 	config.WriteString(baseConfig(runsMachines, fmt.Sprintf("history_targets: %d", runsHistoryTargets)))
 	for i := range runsOffered {
-		fmt.Fprintf(&config, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n", i, i%runsMachines, allowOverlap)
+		fmt.Fprintf(&config, "job-%04d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
+			i, i%runsMachines, allowOverlap)
 	}
 	n, err := b.startNode(ctx, "runs-"+publish, config.String(), runsOffered, publish, 0)
 	if err != nil {
@@ -170,7 +196,12 @@ func measureSlice(ctx context.Context, source statsSource, duration time.Duratio
 		return s, err
 	}
 	seconds := time.Since(start).Seconds()
-	return timeSlice{runsPerSecond: float64(claims.Runs-unfinishedAfter+unfinishedBefore) / seconds, p99Lateness: percentile(claims.Late, 99), cores: (usageAfter.CPU - usageBefore.CPU).Seconds() / seconds, rss: usageAfter.RSS}, nil
+	return timeSlice{
+		runsPerSecond: float64(claims.Runs-unfinishedAfter+unfinishedBefore) / seconds,
+		p99Lateness:   percentile(claims.Late, 99),
+		cores:         (usageAfter.CPU - usageBefore.CPU).Seconds() / seconds,
+		rss:           usageAfter.RSS,
+	}, nil
 }
 
 func (n *benchNode) unfinishedRuns(context.Context) (int, error) {

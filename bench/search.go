@@ -28,7 +28,8 @@ func measureSearch(ctx context.Context, b *bench) error {
 	for i := range searchBackgroundJobs {
 		fmt.Fprintf(&config, "tick-%d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n", i, allowOverlap)
 	}
-	n, err := b.startNode(ctx, "search", config.String(), searchBackgroundJobs+1, rig.PublishAnswer, outputBytesPerTarget)
+	n, err := b.startNode(ctx, "search", config.String(), searchBackgroundJobs+1, rig.PublishAnswer,
+		outputBytesPerTarget)
 	if err != nil {
 		return err
 	}
@@ -55,7 +56,10 @@ func measureSearch(ctx context.Context, b *bench) error {
 	}
 	stopProfile := n.startProfile("search")
 	duringSearch, err := n.claimsDuring(func() error {
-		for _, query := range []string{"q=" + rig.RareWord, "ignore_case=true&q=" + strings.ToUpper(rig.RareWord), "regexp=true&q=" + url.QueryEscape(rig.RareWord+` \w+`)} {
+		for _, query := range []string{
+			"q=" + rig.RareWord, "ignore_case=true&q=" + strings.ToUpper(rig.RareWord),
+			"regexp=true&q=" + url.QueryEscape(rig.RareWord+` \w+`),
+		} {
 			if err := b.addSearchRows(ctx, apiClient, query, readTime); err != nil {
 				return err
 			}
@@ -67,14 +71,21 @@ func measureSearch(ctx context.Context, b *bench) error {
 	}
 	p99 := percentile(duringSearch.Late, 99)
 	baselineP99 := percentile(baseline.Late, 99)
-	b.table.add(row{label: "p99 lateness of claims meanwhile", value: formatDuration(p99), baseline: formatDuration(baselineP99) + " (without a search)", ratio: float64(p99) / float64(baselineP99)})
+	b.table.add(row{
+		label:    "p99 lateness of claims meanwhile",
+		value:    formatDuration(p99),
+		baseline: formatDuration(baselineP99) + " (without a search)",
+		ratio:    float64(p99) / float64(baselineP99),
+	})
 	if err := stopProfile(); err != nil {
 		return err
 	}
 	return n.stop()
 }
 
-func (b *bench) addSearchRows(ctx context.Context, apiClient *client.Client, query string, readTime time.Duration) error {
+func (b *bench) addSearchRows(
+	ctx context.Context, apiClient *client.Client, query string, readTime time.Duration,
+) error {
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return err
@@ -96,8 +107,19 @@ func (b *bench) addSearchRows(ctx context.Context, apiClient *client.Client, que
 	if !summary.Complete || lines != searchRuns*searchMachines {
 		return fmt.Errorf("search %s: %d lines, %+v", query, lines, summary)
 	}
-	b.table.add(row{label: "search in 2 GiB, " + query, value: formatDuration(elapsed), baseline: formatDuration(readTime) + " (to read the files)", ratio: float64(elapsed) / float64(readTime),
-		budget: "≤ 3 s", withinBudget: elapsed <= 3*time.Second})
-	b.table.add(row{label: "  first matches", value: formatDuration(timeToFirstMatch), budget: "≤ 300 ms", withinBudget: timeToFirstMatch <= 300*time.Millisecond})
+	b.table.add(row{
+		label:        "search in 2 GiB, " + query,
+		value:        formatDuration(elapsed),
+		baseline:     formatDuration(readTime) + " (to read the files)",
+		ratio:        float64(elapsed) / float64(readTime),
+		budget:       "≤ 3 s",
+		withinBudget: elapsed <= 3*time.Second,
+	})
+	b.table.add(row{
+		label:        "  first matches",
+		value:        formatDuration(timeToFirstMatch),
+		budget:       "≤ 300 ms",
+		withinBudget: timeToFirstMatch <= 300*time.Millisecond,
+	})
 	return nil
 }

@@ -37,13 +37,39 @@ func measureSessions(ctx context.Context, b *bench) error {
 		return err
 	}
 	t := b.table
-	t.add(row{label: "heap and stack per session", value: formatKiB(node.heapBytes), baseline: formatKiB(bare.heapBytes), ratio: node.heapBytes / bare.heapBytes,
-		budget: "≤ 1.5 ×", withinBudget: node.heapBytes <= 1.5*bare.heapBytes})
-	t.add(row{label: "anonymous memory per session", value: formatKiB(node.anonBytes), baseline: formatKiB(bare.anonBytes), ratio: node.anonBytes / bare.anonBytes})
-	t.add(row{label: "TLS accept + start claim per core", value: formatRatePerCore(node.acceptCPU), baseline: formatRatePerCore(bare.acceptCPU) + " (accept alone)",
-		ratio: float64(node.acceptCPU) / float64(bare.acceptCPU), budget: "≥ 1000/s", withinBudget: node.acceptCPU <= time.Millisecond})
-	t.add(row{label: "TLS accept + start claim, all cores, clients beside", value: formatRate(node.acceptsPerSecond), baseline: formatRate(bare.acceptsPerSecond)})
-	t.add(row{label: fmt.Sprintf("CPU for %d KiB of output", sessionKiB), value: formatDuration(node.outputCPU), baseline: formatDuration(bare.outputCPU), ratio: float64(node.outputCPU) / float64(bare.outputCPU)})
+	t.add(row{
+		label:        "heap and stack per session",
+		value:        formatKiB(node.heapBytes),
+		baseline:     formatKiB(bare.heapBytes),
+		ratio:        node.heapBytes / bare.heapBytes,
+		budget:       "≤ 1.5 ×",
+		withinBudget: node.heapBytes <= 1.5*bare.heapBytes,
+	})
+	t.add(row{
+		label:    "anonymous memory per session",
+		value:    formatKiB(node.anonBytes),
+		baseline: formatKiB(bare.anonBytes),
+		ratio:    node.anonBytes / bare.anonBytes,
+	})
+	t.add(row{
+		label:        "TLS accept + start claim per core",
+		value:        formatRatePerCore(node.acceptCPU),
+		baseline:     formatRatePerCore(bare.acceptCPU) + " (accept alone)",
+		ratio:        float64(node.acceptCPU) / float64(bare.acceptCPU),
+		budget:       "≥ 1000/s",
+		withinBudget: node.acceptCPU <= time.Millisecond,
+	})
+	t.add(row{
+		label:    "TLS accept + start claim, all cores, clients beside",
+		value:    formatRate(node.acceptsPerSecond),
+		baseline: formatRate(bare.acceptsPerSecond),
+	})
+	t.add(row{
+		label:    fmt.Sprintf("CPU for %d KiB of output", sessionKiB),
+		value:    formatDuration(node.outputCPU),
+		baseline: formatDuration(bare.outputCPU),
+		ratio:    float64(node.outputCPU) / float64(bare.outputCPU),
+	})
 	return nil
 }
 
@@ -53,7 +79,8 @@ func formatRatePerCore(cpu time.Duration) string {
 func formatRate(v float64) string { return fmt.Sprintf("%.0f/s", v) }
 
 func (b *bench) nodeSessionCost(ctx context.Context) (cost sessionCost, err error) {
-	config := baseConfig(sessionCount, longTimeouts...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n"
+	config := baseConfig(sessionCount, longTimeouts...) +
+		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n"
 	n, err := b.startNode(ctx, "sessions", config, 1, rig.PublishTell, 0)
 	if err != nil {
 		return cost, err
@@ -124,7 +151,8 @@ func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchTold) (cost se
 		return cost, err
 	}
 	sessions := len(launch.Machines)
-	cost.heapBytes = float64(afterGC.HeapInUse+afterGC.StackInUse-before.HeapInUse-before.StackInUse) / float64(sessions)
+	cost.heapBytes = float64(afterGC.HeapInUse+afterGC.StackInUse-before.HeapInUse-before.StackInUse) / float64(
+		sessions)
 	cost.anonBytes = float64(afterGC.Anon-before.Anon) / float64(sessions)
 	cost.acceptCPU = (afterConnect.CPU - before.CPU) / time.Duration(sessions)
 	cost.outputCPU = (afterSend.CPU - afterConnect.CPU) / time.Duration(sessions)

@@ -18,7 +18,9 @@ const (
 // of machines, each of which has a standby wrapper.
 func measureStandby(ctx context.Context, b *bench) error {
 	firstTick := time.Now().UTC().Add(45 * time.Second).Truncate(time.Minute).Add(time.Minute)
-	config := baseConfig(standbyMachines) + fmt.Sprintf("all: {schedule: '* %d %d * * *', timezone: UTC, targets: '*', command: 'true', %s}\n", firstTick.Minute(), firstTick.Hour(), allowOverlap)
+	config := baseConfig(standbyMachines) +
+		fmt.Sprintf("all: {schedule: '* %d %d * * *', timezone: UTC, targets: '*', command: 'true', %s}\n",
+			firstTick.Minute(), firstTick.Hour(), allowOverlap)
 	n, err := b.startNode(ctx, "waiting", config, 1, rig.PublishWaits, 0)
 	if err != nil {
 		return err
@@ -63,12 +65,31 @@ func measureStandby(ctx context.Context, b *bench) error {
 		return err
 	}
 	const want = standbyMachines * standbySeconds
-	b.table.add(row{label: "starts on 4,000 machines, a job each second for a minute", value: fmt.Sprint(stats.Starts), baseline: fmt.Sprint(want) + " due", ratio: float64(stats.Starts) / want,
-		budget: "all", withinBudget: stats.Starts == want})
-	b.table.add(row{label: "  doubled / brought by the launcher", value: fmt.Sprintf("%d / %d", stats.Doubled, fallbackLaunches), budget: "0 doubled", withinBudget: stats.Doubled == 0})
-	b.table.add(row{label: "  from the second to the grant: p50 / p99 / last", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Last)})
-	b.table.add(row{label: "  cores of the node", value: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/standbySeconds)})
-	b.table.add(row{label: "  memory of the node: all wait / at the end", value: formatMiB(float64(idle.Anon)) + " / " + formatMiB(float64(after.Anon))})
+	b.table.add(row{
+		label:        "starts on 4,000 machines, a job each second for a minute",
+		value:        fmt.Sprint(stats.Starts),
+		baseline:     fmt.Sprint(want) + " due",
+		ratio:        float64(stats.Starts) / want,
+		budget:       "all",
+		withinBudget: stats.Starts == want,
+	})
+	b.table.add(row{
+		label:        "  doubled / brought by the launcher",
+		value:        fmt.Sprintf("%d / %d", stats.Doubled, fallbackLaunches),
+		budget:       "0 doubled",
+		withinBudget: stats.Doubled == 0,
+	})
+	b.table.add(row{
+		label: "  from the second to the grant: p50 / p99 / last",
+		value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Last),
+	})
+	b.table.add(row{
+		label: "  cores of the node", value: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/standbySeconds),
+	})
+	b.table.add(row{
+		label: "  memory of the node: all wait / at the end",
+		value: formatMiB(float64(idle.Anon)) + " / " + formatMiB(float64(after.Anon)),
+	})
 	if stats.Failed > 0 {
 		b.table.add(row{label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.Trouble)})
 	}

@@ -20,7 +20,8 @@ func measureLargeState(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	config := baseConfig(largeStateMachines, longTimeouts...) + "job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', " + allowOverlap + "}\n"
+	config := baseConfig(largeStateMachines, longTimeouts...) +
+		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', " + allowOverlap + "}\n"
 	n, err := b.startNode(ctx, "record", config, 1, rig.PublishAnswer, 0)
 	if err != nil {
 		return err
@@ -31,7 +32,8 @@ func measureLargeState(ctx context.Context, b *bench) error {
 		if err := n.Ask("start", "job", nil); err != nil {
 			return n.withLogTail(err)
 		}
-		err := n.waitForState(ctx, "the run's end", func(s rig.State) bool { return s.Targets >= (i+1)*largeStateMachines && s.Unfinished == 0 })
+		err := n.waitForState(ctx, "the run's end",
+			func(s rig.State) bool { return s.Targets >= (i+1)*largeStateMachines && s.Unfinished == 0 })
 		if err != nil {
 			return err
 		}
@@ -56,11 +58,14 @@ func measureLargeState(ctx context.Context, b *bench) error {
 	b.addMemoryRows("after that", usage)
 	b.table.add(row{label: "  RSS, peak", value: formatMiB(float64(peakRSS))})
 	b.addSnapshotRows(state.Snapshots)
-	return b.addRestartRows(ctx, n, emptyRestartTime, "1,000,000 targets", func(s rig.State) bool { return s.Targets == largeStateRuns*largeStateMachines })
+	return b.addRestartRows(ctx, n, emptyRestartTime, "1,000,000 targets",
+		func(s rig.State) bool { return s.Targets == largeStateRuns*largeStateMachines })
 }
 
 func (b *bench) addMemoryRows(when string, u rig.Usage) {
-	b.table.add(row{label: "RSS " + when, value: formatMiB(float64(u.RSS)), budget: "< 300 MiB", withinBudget: u.RSS < 300<<20})
+	b.table.add(row{
+		label: "RSS " + when, value: formatMiB(float64(u.RSS)), budget: "< 300 MiB", withinBudget: u.RSS < 300<<20,
+	})
 	b.table.add(row{label: "  anonymous, the rest being the mapped log", value: formatMiB(float64(u.Anon))})
 	b.table.add(row{label: "  heap in use", value: formatMiB(float64(u.HeapInUse))})
 }
@@ -75,13 +80,24 @@ func (b *bench) addSnapshotRows(snapshots []rig.Snapshot) {
 		longest = max(longest, s.Pause)
 	}
 	last := snapshots[len(snapshots)-1]
-	b.table.add(row{label: fmt.Sprintf("pause for a snapshot, longest of %d", len(snapshots)), value: formatDuration(longest), budget: "< 5 ms", withinBudget: longest < 5*time.Millisecond})
-	b.table.add(row{label: fmt.Sprintf("  last: written with %d targets", last.Targets), value: formatDuration(last.Write) + ", " + formatMiB(float64(last.Bytes))})
+	b.table.add(row{
+		label:        fmt.Sprintf("pause for a snapshot, longest of %d", len(snapshots)),
+		value:        formatDuration(longest),
+		budget:       "< 5 ms",
+		withinBudget: longest < 5*time.Millisecond,
+	})
+	b.table.add(row{
+		label: fmt.Sprintf("  last: written with %d targets", last.Targets),
+		value: formatDuration(last.Write) + ", " + formatMiB(float64(last.Bytes)),
+	})
 }
 
 // addRestartRows kills and restarts the node twice, and reports the slower restart and the memory use afterwards. Then
 // it stops the node.
-func (b *bench) addRestartRows(ctx context.Context, n *benchNode, emptyRestartTime time.Duration, description string, isRestored func(rig.State) bool) error {
+func (b *bench) addRestartRows(
+	ctx context.Context, n *benchNode, emptyRestartTime time.Duration, description string,
+	isRestored func(rig.State) bool,
+) error {
 	var slowest time.Duration
 	for range 2 {
 		elapsed, err := n.restart(ctx, isRestored)
@@ -94,8 +110,14 @@ func (b *bench) addRestartRows(ctx context.Context, n *benchNode, emptyRestartTi
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "kill -9 and start with " + description, value: formatDuration(slowest), baseline: formatDuration(emptyRestartTime) + " (an empty node)", ratio: float64(slowest) / float64(emptyRestartTime),
-		budget: "< 10 s", withinBudget: slowest < 10*time.Second})
+	b.table.add(row{
+		label:        "kill -9 and start with " + description,
+		value:        formatDuration(slowest),
+		baseline:     formatDuration(emptyRestartTime) + " (an empty node)",
+		ratio:        float64(slowest) / float64(emptyRestartTime),
+		budget:       "< 10 s",
+		withinBudget: slowest < 10*time.Second,
+	})
 	b.addMemoryRows("after a restart", usage)
 	return n.stop()
 }

@@ -34,18 +34,37 @@ func measureTicks(ctx context.Context, b *bench) error {
 		}
 		label := fmt.Sprintf("%d ticks in a second", scenario.jobs)
 		if want := scenario.jobs * ticksRounds; claims.Runs != want {
-			return fmt.Errorf("%d ticks were claimed, %d skipped, %d else, of %d", claims.Runs, claims.Skips, claims.Others, want)
+			return fmt.Errorf("%d ticks were claimed, %d skipped, %d else, of %d",
+				claims.Runs, claims.Skips, claims.Others, want)
 		}
 		earliest := percentile(claims.Early, 0)
 		lateness := claims.Late
-		b.table.add(row{label: label + ", earliest proposal", value: formatDuration(earliest), budget: "≥ 0", withinBudget: earliest >= 0})
-		b.table.add(row{label: "  committed, min / p50", value: formatDuration(percentile(lateness, 0)) + " / " + formatDuration(percentile(lateness, 50))})
+		b.table.add(row{
+			label:        label + ", earliest proposal",
+			value:        formatDuration(earliest),
+			budget:       "≥ 0",
+			withinBudget: earliest >= 0,
+		})
+		b.table.add(row{
+			label: "  committed, min / p50",
+			value: formatDuration(percentile(lateness, 0)) + " / " + formatDuration(percentile(lateness, 50)),
+		})
 		p99 := percentile(lateness, 99)
-		b.table.add(row{label: "  committed, p99", value: formatDuration(p99), baseline: formatDuration(baseline) + " (bare raft, same bytes)", ratio: float64(p99) / float64(baseline),
-			budget: "< " + formatDuration(scenario.budget), withinBudget: p99 < scenario.budget})
+		b.table.add(row{
+			label:        "  committed, p99",
+			value:        formatDuration(p99),
+			baseline:     formatDuration(baseline) + " (bare raft, same bytes)",
+			ratio:        float64(p99) / float64(baseline),
+			budget:       "< " + formatDuration(scenario.budget),
+			withinBudget: p99 < scenario.budget,
+		})
 		if b.profileDir != "" {
 			for _, command := range claims.Commands {
-				b.table.add(row{label: "    a command", value: formatDuration(command.Began) + " – " + formatDuration(command.Done), baseline: formatKiB(float64(command.Size))})
+				b.table.add(row{
+					label:    "    a command",
+					value:    formatDuration(command.Began) + " – " + formatDuration(command.Done),
+					baseline: formatKiB(float64(command.Size)),
+				})
 			}
 		}
 		b.table.add(row{label: "  committed, max", value: formatDuration(percentile(lateness, 100))})
@@ -63,7 +82,8 @@ func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.Cla
 	for i := range ticksRounds {
 		due = append(due, firstTick.Add(time.Duration(i*intervalSeconds)*time.Second).UTC().Format("5 4 15 2 1"))
 	}
-	n, err := b.startNode(ctx, fmt.Sprintf("ticks-%d", jobs), baseConfig(1, "silence_to_ping: 2s", "ping_timeout: 1s")+tickJobsConfig(jobs, due), jobs, rig.PublishNobody, 0)
+	n, err := b.startNode(ctx, fmt.Sprintf("ticks-%d", jobs),
+		baseConfig(1, "silence_to_ping: 2s", "ping_timeout: 1s")+tickJobsConfig(jobs, due), jobs, rig.PublishNobody, 0)
 	if err != nil {
 		return claims, err
 	}

@@ -40,7 +40,12 @@ func measureWrapper(ctx context.Context, b *bench) error {
 	if err := b.addWrapperMemoryRow(ctx, wrapper); err != nil {
 		return err
 	}
-	b.table.add(row{label: "file", value: formatMiB(float64(info.Size())), budget: "< 8 MiB", withinBudget: info.Size() < wrapperSizeBudget})
+	b.table.add(row{
+		label:        "file",
+		value:        formatMiB(float64(info.Size())),
+		budget:       "< 8 MiB",
+		withinBudget: info.Size() < wrapperSizeBudget,
+	})
 	return nil
 }
 
@@ -72,16 +77,27 @@ func (b *bench) addWrapperStartRows(ctx context.Context, wrapper string) error {
 		times []time.Duration
 	}{{"from exec to detached", detachTimes}, {"from exec to the first byte on the network", firstByteTimes}} {
 		p50 := percentile(series.times, 50)
-		b.table.add(row{label: series.label + ", p50", value: formatDuration(p50), baseline: formatDuration(baseline) + " (its version)", ratio: float64(p50) / float64(baseline),
-			budget: "< 15 ms", withinBudget: p50 < wrapperStartBudget})
-		b.table.add(row{label: "  min / p90", value: formatDuration(percentile(series.times, 0)) + " / " + formatDuration(percentile(series.times, 90))})
+		b.table.add(row{
+			label:        series.label + ", p50",
+			value:        formatDuration(p50),
+			baseline:     formatDuration(baseline) + " (its version)",
+			ratio:        float64(p50) / float64(baseline),
+			budget:       "< 15 ms",
+			withinBudget: p50 < wrapperStartBudget,
+		})
+		b.table.add(row{
+			label: "  min / p90",
+			value: formatDuration(percentile(series.times, 0)) + " / " + formatDuration(percentile(series.times, 90)),
+		})
 	}
 	return nil
 }
 
 // timeWrapperStart starts a wrapper and returns the times until it has detached and until its first byte arrives on ln.
 // It then kills the wrapper, which would otherwise keep looking for a leader.
-func (b *bench) timeWrapperStart(ctx context.Context, wrapper string, ln net.Listener, i int) (detached, firstByte time.Duration, err error) {
+func (b *bench) timeWrapperStart(
+	ctx context.Context, wrapper string, ln net.Listener, i int,
+) (detached, firstByte time.Duration, err error) {
 	start := time.Now()
 	readErr := make(chan error, 1)
 	go func() {
@@ -93,9 +109,11 @@ func (b *bench) timeWrapperStart(ctx context.Context, wrapper string, ln net.Lis
 		}
 		readErr <- err
 	}()
-	cmd := exec.CommandContext(ctx, wrapper, "launch", "--id", saltpeter.LaunchIDAt(start).String(), "--machine", rig.Machine(i),
+	cmd := exec.CommandContext(ctx, wrapper, "launch", "--id", saltpeter.LaunchIDAt(start).String(), "--machine",
+		rig.Machine(i),
 		"--cluster", "00000000-0000-4000-8000-000000000000", "--urls", "wss://"+ln.Addr().String(), "--token", "none",
-		"--pin", hex.EncodeToString(make([]byte, 32)), "--window", "100ms", "--identity", "token", "--state", filepath.Join(b.dir, "state", rig.Machine(i)))
+		"--pin", hex.EncodeToString(make([]byte, 32)), "--window", "100ms", "--identity", "token", "--state",
+		filepath.Join(b.dir, "state", rig.Machine(i)))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return 0, 0, fmt.Errorf("start the wrapper: %w: %s", err, out)
 	}
@@ -120,7 +138,8 @@ func (b *bench) timedWrapperPIDs() []int { return findProcesses(filepath.Join(b.
 
 // addWrapperMemoryRow measures the peak RSS of a wrapper while its command runs.
 func (b *bench) addWrapperMemoryRow(ctx context.Context, wrapper string) error {
-	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
+	config := baseConfig(1, "default_wrapper_path: "+wrapper,
+		"default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'seq 100000; sleep 5'}\n"
 	n, err := b.startNode(ctx, "wrapper", config, 1, rig.PublishReally, 0)
 	if err != nil {
@@ -151,7 +170,12 @@ func (b *bench) addWrapperMemoryRow(ctx context.Context, wrapper string) error {
 		}
 		peakRSS = max(peakRSS, rss)
 	}
-	b.table.add(row{label: "RSS while its command runs, peak", value: formatMiB(float64(peakRSS)), budget: "< 12 MiB", withinBudget: peakRSS > 0 && peakRSS < wrapperRSSBudget})
+	b.table.add(row{
+		label:        "RSS while its command runs, peak",
+		value:        formatMiB(float64(peakRSS)),
+		budget:       "< 12 MiB",
+		withinBudget: peakRSS > 0 && peakRSS < wrapperRSSBudget,
+	})
 	for out.State != "ok" {
 		if err := n.Ask("output", run, &out); err != nil {
 			return n.withLogTail(err)

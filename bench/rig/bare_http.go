@@ -25,11 +25,14 @@ func (b *bareHTTPRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	b.srv = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		w.Header().Set("Content-Length", strconv.Itoa(len(body)))
-		_, _ = w.Write(body) // the client may have disconnected
-	})}
+	b.srv = &http.Server{
+		ReadHeaderTimeout: time.Minute,
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			w.Header().Set("Content-Length", strconv.Itoa(len(body)))
+			_, _ = w.Write(body) // the client may have disconnected
+		}),
+	}
 	b.wg.Go(func() { _ = b.srv.Serve(ln) }) // returns when the server is closed
 	return "http://" + ln.Addr().String(), nil
 }

@@ -42,15 +42,18 @@ func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareReady, error) {
 	if err != nil {
 		return BareReady{}, err
 	}
-	b.srv = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		ws, err := websocket.Accept(w, r, nil)
-		if err != nil {
-			return
-		}
-		defer b.track(ws)()
-		ws.SetReadLimit(wire.MaxToGateway)
-		handle(ws)
-	})}
+	b.srv = &http.Server{
+		ReadHeaderTimeout: time.Minute,
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			ws, err := websocket.Accept(w, r, nil)
+			if err != nil {
+				return
+			}
+			defer b.track(ws)()
+			ws.SetReadLimit(wire.MaxToGateway)
+			handle(ws)
+		}),
+	}
 	b.conns = make(map[*websocket.Conn]bool)
 	b.wg.Go(func() { _ = b.srv.Serve(tls.NewListener(ln, conf)) }) // returns when the server is closed
 	return BareReady{Addr: ln.Addr().String(), Pin: keyring.Pin().String()}, nil

@@ -133,7 +133,9 @@ func (f *fleet) nextGateway() string {
 }
 
 func (f *fleet) credentialsFor(launch *LaunchTold, machine string) *credentials {
-	return &credentials{cluster: f.spec.Cluster, launch: launch.Launch, token: launch.Token, machine: machine, key: f.key}
+	return &credentials{
+		cluster: f.spec.Cluster, launch: launch.Launch, token: launch.Token, machine: machine, key: f.key,
+	}
 }
 
 // startHeartbeats starts goroutines that send heartbeats on idle sessions.

@@ -107,7 +107,9 @@ func (n *nodeRole) completeLaunch(ctx context.Context, launch *saltpeter.Launch)
 func (n *nodeRole) commitGrant(ctx context.Context, launch *saltpeter.Launch, i int) error {
 	ref := saltpeter.TargetRef{Run: launch.Run, Target: launch.Targets[i]}
 	machine := launch.Machines[i]
-	info := saltpeter.WrapperInfo{Launch: launch.ID, Machine: machine, BootID: "boot-" + machine, Host: machine, Version: "bench"}
+	info := saltpeter.WrapperInfo{
+		Launch: launch.ID, Machine: machine, BootID: "boot-" + machine, Host: machine, Version: "bench",
+	}
 	req := saltpeter.GrantRequest{Ref: ref, Nonce: nonceFor(ref), Ask: 1, Sight: info}
 	res, err := n.commit(ctx, cluster.High, &fsm.StartTarget{Ask: req})
 	if err != nil {
@@ -146,7 +148,12 @@ func (n *nodeRole) commitResults(ctx context.Context, launch *saltpeter.Launch) 
 		for remaining := outputBytes; remaining > 0; remaining -= maxReportBytes {
 			var updates []saltpeter.Update
 			for batched := 0; batched < min(remaining, maxReportBytes); batched += outputChunkSize {
-				updates = append(updates, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: seq, AtMillis: seq, Data: randomChunk(min(outputChunkSize, outputBytes), seq == 1)})
+				updates = append(updates, saltpeter.Update{
+					Kind:     saltpeter.UpdateOutput,
+					Seq:      seq,
+					AtMillis: seq,
+					Data:     randomChunk(min(outputChunkSize, outputBytes), seq == 1),
+				})
 				seq++
 			}
 			batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceFor(ref), Updates: updates})
@@ -154,8 +161,13 @@ func (n *nodeRole) commitResults(ctx context.Context, launch *saltpeter.Launch) 
 				return err
 			}
 		}
-		batch = append(batch, saltpeter.Report{Ref: ref, Nonce: nonceFor(ref),
-			Updates: []saltpeter.Update{{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: seq, Code: int(n.exitCode.Load())}}})
+		batch = append(batch, saltpeter.Report{
+			Ref:   ref,
+			Nonce: nonceFor(ref),
+			Updates: []saltpeter.Update{
+				{Kind: saltpeter.UpdateStarted}, {Kind: saltpeter.UpdateResult, Seq: seq, Code: int(n.exitCode.Load())},
+			},
+		})
 		if len(batch) == maxReportResults {
 			if err := flush(); err != nil {
 				return err

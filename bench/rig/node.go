@@ -150,8 +150,12 @@ func (n *nodeRole) serve(opts app.Options) error {
 func (n *nodeRole) nodeSettings() (config.Node, error) {
 	dir := n.spec.Dir
 	shared := cmp.Or(n.spec.Shared, n.spec.Dir)
-	args := []string{"-c", filepath.Join(shared, "config"), "-l", filepath.Join(dir, "log"), "--data-dir", filepath.Join(dir, "data"),
-		"--local-state", filepath.Join(shared, "machines"), "--socket", n.socketPath(), "--bind", cmp.Or(n.spec.Bind, "127.0.0.1"), "--name", filepath.Base(dir)}
+	args := []string{
+		"-c", filepath.Join(shared, "config"), "-l", filepath.Join(dir, "log"), "--data-dir",
+		filepath.Join(dir, "data"),
+		"--local-state", filepath.Join(shared, "machines"), "--socket", n.socketPath(), "--bind", cmp.Or(n.spec.Bind,
+			"127.0.0.1"), "--name", filepath.Base(dir),
+	}
 	if n.spec.Shared != "" {
 		args = append(args, "--key-file", filepath.Join(shared, "key"), "--join", strings.Join(n.spec.Join, ","))
 	}
@@ -205,7 +209,9 @@ func (n *nodeRole) hooks() app.Hooks {
 			return &recordingFSM{Store: store, recorder: &n.snapshots}
 		},
 		Cluster: func(c *cluster.Config) {
-			c.WrapLogStore = func(s raft.LogStore) raft.LogStore { return &countingLogStore{LogStore: s, counter: &n.logCounts} }
+			c.WrapLogStore = func(s raft.LogStore) raft.LogStore {
+				return &countingLogStore{LogStore: s, counter: &n.logCounts}
+			}
 			isDue := c.SnapshotDue
 			c.SnapshotDue = func(since time.Duration) bool { return n.snapshotRequested.Swap(false) || isDue(since) }
 		},
@@ -267,8 +273,17 @@ func (n *nodeRole) handlers() map[string]handler {
 		for _, r := range view.Readers() {
 			backlog += view.FeedNext() - r.Next
 		}
-		return State{Readers: len(view.Readers()), Behind: backlog, Serving: clusterNode.Status().Serving, Jobs: view.JobCount(), Unfinished: view.UnfinishedCount(), Targets: view.TargetCount(),
-			LogBytes: n.logCounts.bytes.Load(), LogEntries: n.logCounts.entries.Load(), Snapshots: n.snapshots.list()}, nil
+		return State{
+			Readers:    len(view.Readers()),
+			Behind:     backlog,
+			Serving:    clusterNode.Status().Serving,
+			Jobs:       view.JobCount(),
+			Unfinished: view.UnfinishedCount(),
+			Targets:    view.TargetCount(),
+			LogBytes:   n.logCounts.bytes.Load(),
+			LogEntries: n.logCounts.entries.Load(),
+			Snapshots:  n.snapshots.list(),
+		}, nil
 	}
 	handlers["barrier"] = func(json.RawMessage) (any, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -304,7 +319,9 @@ func (n *nodeRole) probeCommits(duration time.Duration) (any, error) {
 
 // startRun starts a manual run of a job and returns the run's number.
 func (n *nodeRole) startRun(job string) (any, error) {
-	b, err := fsm.Encode(n.envelope(), &fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprintf("%s-%d", job, time.Now().UnixNano())}})
+	b, err := fsm.Encode(n.envelope(), &fsm.StartRun{
+		Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprintf("%s-%d", job, time.Now().UnixNano())},
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -35,7 +35,9 @@ type recordingProposer struct {
 	recorder *claimRecorder
 }
 
-func (p *recordingProposer) Propose(ctx context.Context, priority cluster.Priority, cmd []byte) (cluster.Result, error) {
+func (p *recordingProposer) Propose(
+	ctx context.Context, priority cluster.Priority, cmd []byte,
+) (cluster.Result, error) {
 	if len(cmd) == 0 || fsm.Code(cmd[0]) != fsm.CodeClaimRuns {
 		return p.Proposer.Propose(ctx, priority, cmd)
 	}
@@ -85,7 +87,9 @@ func (r *claimRecorder) drain() (any, error) {
 			continue
 		}
 		tick := time.Unix(claims[0].Tick, 0)
-		stats.Commands = append(stats.Commands, Command{len(record.cmd), record.proposedAt.Sub(tick), record.committedAt.Sub(tick)})
+		stats.Commands = append(stats.Commands, Command{
+			len(record.cmd), record.proposedAt.Sub(tick), record.committedAt.Sub(tick),
+		})
 		for i, result := range record.results {
 			stats.countOutcome(result.Outcome)
 			if result.Outcome == saltpeter.ClaimRun {

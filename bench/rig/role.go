@@ -25,7 +25,14 @@ type emitFunc func(event string, body any)
 
 // roles returns the available roles by name.
 func roles() map[string]role {
-	return map[string]role{"node": new(nodeRole), "fleet": new(fleet), "bare-ws": new(bareWebSocketRole), "bare-raft": new(bareRaftRole), "bare-http": new(bareHTTPRole), "receiver": new(receiverRole)}
+	return map[string]role{
+		"node":      new(nodeRole),
+		"fleet":     new(fleet),
+		"bare-ws":   new(bareWebSocketRole),
+		"bare-raft": new(bareRaftRole),
+		"bare-http": new(bareHTTPRole),
+		"receiver":  new(receiverRole),
+	}
 }
 
 // Play runs the named role in this process. It reads requests from in and writes responses to out, until in ends.

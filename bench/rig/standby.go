@@ -112,7 +112,9 @@ func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWra
 	if err != nil {
 		return nil, err
 	}
-	w := &standbyWrapper{wrapperConn: conn, machine: machine, runs: make(map[int]*standbyRun), started: make(map[string]bool)}
+	w := &standbyWrapper{
+		wrapperConn: conn, machine: machine, runs: make(map[int]*standbyRun), started: make(map[string]bool),
+	}
 	challenge, err := conn.expect(wire.TypeChallenge)
 	if err != nil {
 		return w, err
@@ -122,9 +124,20 @@ func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWra
 	if err != nil {
 		return w, err
 	}
-	return w, conn.roundTrip(&wire.Message{Type: wire.TypeWait, Version: wire.Version, Machine: machine, BootID: "boot-" + machine, Host: machine, Build: "bench",
-		Place: standbyInstallPath, Proof: &wire.Proof{Kind: wire.ProofFileKey, Key: wire.Bytes(f.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(f.key, wire.WaitTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter))}}, wire.TypeRuns)
+	return w, conn.roundTrip(&wire.Message{
+		Type:    wire.TypeWait,
+		Version: wire.Version,
+		Machine: machine,
+		BootID:  "boot-" + machine,
+		Host:    machine,
+		Build:   "bench",
+		Place:   standbyInstallPath,
+		Proof: &wire.Proof{
+			Kind:      wire.ProofFileKey,
+			Key:       wire.Bytes(f.key.Public().(ed25519.PublicKey)),
+			Signature: ed25519.Sign(f.key, wire.WaitTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter)),
+		},
+	}, wire.TypeRuns)
 }
 
 // sendStandbyHeartbeats sends heartbeats for all standby wrappers until the fleet stops. It spreads them over the
@@ -190,7 +203,19 @@ func (w *standbyWrapper) handleLaunch(m *wire.Message) error {
 		}
 		nonce := make([]byte, len(saltpeter.Nonce{}))
 		_, _ = rand.Read(nonce) // never fails
-		run := &standbyRun{runID: entry.Run, tick: tick, grantRequest: wire.Message{Type: wire.TypeStart, Run: w.nextOrdinal, Ask: 1, Launch: m.Launch, RunNum: entry.RunNum, Target: entry.Target, Nonce: nonce}}
+		run := &standbyRun{
+			runID: entry.Run,
+			tick:  tick,
+			grantRequest: wire.Message{
+				Type:   wire.TypeStart,
+				Run:    w.nextOrdinal,
+				Ask:    1,
+				Launch: m.Launch,
+				RunNum: entry.RunNum,
+				Target: entry.Target,
+				Nonce:  nonce,
+			},
+		}
 		w.runs[w.nextOrdinal] = run
 		w.nextOrdinal++
 		if err := w.lockAndSend(&run.grantRequest); err != nil {

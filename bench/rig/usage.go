@@ -39,8 +39,13 @@ func readUsage(runGC bool) (any, error) {
 	slices.Sort(collections[:])
 	var memStats runtime.MemStats
 	runtime.ReadMemStats(&memStats)
-	u := Usage{HeapInUse: memStats.HeapInuse, StackInUse: memStats.StackInuse, Goroutines: runtime.NumGoroutine(), Collection: collections[1],
-		LongestPause: time.Duration(slices.Max(memStats.PauseNs[:]))}
+	u := Usage{
+		HeapInUse:    memStats.HeapInuse,
+		StackInUse:   memStats.StackInuse,
+		Goroutines:   runtime.NumGoroutine(),
+		Collection:   collections[1],
+		LongestPause: time.Duration(slices.Max(memStats.PauseNs[:])),
+	}
 	var rusage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &rusage); err != nil {
 		return nil, err

@@ -60,7 +60,8 @@ func (c *wrapperConn) handshake(ctx context.Context, addr string, conf *tls.Conf
 		c.conn = c.tls
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.conn.SetDeadline(time.Unix(1, 0)) })()
-	reader, _, err := ws.Dialer{ReadBufferSize: 1024, WriteBufferSize: 1024}.Upgrade(c.conn, &url.URL{Scheme: "ws", Host: addr, Path: wire.Path})
+	reader, _, err := ws.Dialer{ReadBufferSize: 1024, WriteBufferSize: 1024}.Upgrade(c.conn,
+		&url.URL{Scheme: "ws", Host: addr, Path: wire.Path})
 	if reader == nil { // no data followed the handshake
 		reader = bufio.NewReaderSize(c.conn, 1024)
 	}
@@ -151,10 +152,23 @@ func (c *wrapperConn) obtainGrant(creds *credentials) error {
 			return err
 		}
 	}
-	hello := &wire.Message{Type: wire.TypeHello, Version: wire.Version, Launch: creds.launch, Machine: creds.machine, BootID: "boot-" + creds.machine,
-		Host: creds.machine, Build: "bench", Nonce: nonce[:], Token: creds.token, Proof: &wire.Proof{Kind: "ed25519-file",
-			Key:       wire.Bytes(creds.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(creds.key, wire.Transcript(creds.cluster, creds.launch, creds.machine, nonce[:], challenge.Challenge, exporter))}}
+	hello := &wire.Message{
+		Type:    wire.TypeHello,
+		Version: wire.Version,
+		Launch:  creds.launch,
+		Machine: creds.machine,
+		BootID:  "boot-" + creds.machine,
+		Host:    creds.machine,
+		Build:   "bench",
+		Nonce:   nonce[:],
+		Token:   creds.token,
+		Proof: &wire.Proof{
+			Kind: "ed25519-file",
+			Key:  wire.Bytes(creds.key.Public().(ed25519.PublicKey)),
+			Signature: ed25519.Sign(creds.key,
+				wire.Transcript(creds.cluster, creds.launch, creds.machine, nonce[:], challenge.Challenge, exporter)),
+		},
+	}
 	if err := c.roundTrip(hello, wire.TypeRuns); err != nil {
 		return err
 	}
@@ -190,7 +204,9 @@ func (c *wrapperConn) runToCompletion(creds *credentials) error {
 	if err := c.obtainGrant(creds); err != nil {
 		return err
 	}
-	for _, m := range []*wire.Message{{Type: wire.TypeStarted, PID: 1}, {Type: wire.TypeResult, Seq: 1, Cause: "exit"}} {
+	for _, m := range []*wire.Message{
+		{Type: wire.TypeStarted, PID: 1}, {Type: wire.TypeResult, Seq: 1, Cause: "exit"},
+	} {
 		if err := c.send(m); err != nil {
 			return err
 		}
@@ -220,7 +236,9 @@ func (c *wrapperConn) heartbeat() error {
 // sendChunk sends data as the next chunk of output. It encodes the frame in buf, and returns the buffer for reuse.
 func (c *wrapperConn) sendChunk(buf, data []byte) ([]byte, error) {
 	c.lastSent++
-	buf = wire.AppendFrame(buf[:0], &wire.Frame{Kind: wire.FrameOutput, Seq: c.lastSent, AtMillis: c.lastSent, Data: data})
+	buf = wire.AppendFrame(buf[:0], &wire.Frame{
+		Kind: wire.FrameOutput, Seq: c.lastSent, AtMillis: c.lastSent, Data: data,
+	})
 	return buf, c.writeFrame(ws.NewBinaryFrame(buf))
 }
 
@@ -261,7 +279,9 @@ func (c *wrapperConn) push(deadline time.Time, size, window int) (acked uint64, 
 
 // pushPaced sends one chunk per interval until the deadline, and waits for each ack. It returns the ack latency of
 // every chunk.
-func (c *wrapperConn) pushPaced(deadline time.Time, interval time.Duration, size int) (latencies []time.Duration, err error) {
+func (c *wrapperConn) pushPaced(
+	deadline time.Time, interval time.Duration, size int,
+) (latencies []time.Duration, err error) {
 	data := make([]byte, size)
 	_, _ = rand.Read(data) // never fails
 	var buf []byte
