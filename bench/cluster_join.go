@@ -26,8 +26,8 @@ const (
 // the output and afterwards.
 func measureClusterJoin(ctx context.Context, b *bench) error {
 	var config strings.Builder
-	config.WriteString(
-		baseConfig(outputTargets, append([]string{"output_total: 4GiB", "history_runs: 100"}, longTimeouts...)...))
+	settings := append([]string{"output_total: 4GiB", "history_runs: 100"}, longTimeouts...)
+	config.WriteString(baseConfig(outputTargets, settings...))
 	fmt.Fprintf(&config, "%s: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", rig.WritingJob)
 	for i := range joinRunsPerSecond {
 		fmt.Fprintf(&config, "tick-%03d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",

@@ -13,8 +13,8 @@ const cronBudgetNanos = 100
 // measureCron runs the Go benchmark of package cronexpr and reports the time and allocations for each kind of schedule.
 // It uses the fastest of several short runs, because other load on the host can only slow a run down.
 func measureCron(ctx context.Context, b *bench) error {
-	cmd := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", "^BenchmarkNextUnix$", "-benchmem",
-		"-benchtime", "20ms", "-count", "9",
+	cmd := exec.CommandContext(ctx, "go", "test", "-run", "^$", "-bench", "^BenchmarkNextUnix$",
+		"-benchmem", "-benchtime", "20ms", "-count", "9",
 		"github.com/syscollective/saltpeter/internal/cronexpr")
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -102,9 +102,9 @@ func (b *bench) addFailoverRows(results map[string][]time.Duration, badTicksTota
 // runTrial calls measure, which stops or kills the leader, and then restarts that node. It returns the measured time
 // and the number of ticks during the trial that don't have exactly one run.
 func (c *benchCluster) runTrial(
-	ctx context.Context, number int, measure func(
-		ctx context.Context, number int, leader *benchNode, followers []*benchNode,
-	) (time.Duration, error),
+	ctx context.Context,
+	number int,
+	measure func(ctx context.Context, number int, leader *benchNode, followers []*benchNode) (time.Duration, error),
 ) (time.Duration, int, error) {
 	leader, err := c.waitForLeader(ctx)
 	if err != nil {

@@ -43,8 +43,8 @@ func measureFailures(ctx context.Context, b *bench) error {
 	}
 	nodes := make([]*benchNode, 2) // only the second node sends notifications
 	silentConfig := baseConfig(runsMachines)
-	notifyingConfig := baseConfig(runsMachines, "notify: [ops]") + "saltpeter_notify: {ops: {webhook: '" +
-		address + "'}}\n"
+	notifyingConfig := baseConfig(runsMachines, "notify: [ops]") +
+		"saltpeter_notify: {ops: {webhook: '" + address + "'}}\n"
 	for i, config := range []string{silentConfig, notifyingConfig} {
 		name := []string{"silent", "telling"}[i]
 		nodes[i], err = b.startFailingNode(ctx, name, config+jobs.String(), jobCount)

@@ -34,8 +34,8 @@ func measureFlood(ctx context.Context, b *bench) error {
 		return fmt.Errorf("write to a pipe: %w", err)
 	}
 	pipeTime := time.Since(start)
-	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+
-		filepath.Join(b.dir, "wrapper-log")) +
+	config := baseConfig(1, "default_wrapper_path: "+wrapper,
+		"default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: '" + command + "'}\n"
 	n, err := b.startNode(ctx, "flood", config, 1, rig.PublishReally, 0)
 	if err != nil {

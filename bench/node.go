@@ -31,8 +31,7 @@ func baseConfig(machines int, extra ...string) string {
 		extra = append(extra, "default_wrapper_path: /bin/true")
 	}
 	return "saltpeter_config:\n  launcher: local\n  auth: none\n  local_minions: [" +
-		strings.Join(names, ", ") + "]\n  " +
-		strings.Join(extra, "\n  ") + "\n"
+		strings.Join(names, ", ") + "]\n  " + strings.Join(extra, "\n  ") + "\n"
 }
 
 // startProcess starts a child process in the given role. If the process is still running when the measurement ends,
@@ -179,16 +178,14 @@ func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (
 	if err := n.Ask("accept", machines, &seed); err != nil {
 		return nil, n.withLogTail(err)
 	}
-	return n.bench.startProcess(ctx, "fleet", rig.FleetSpec{
-		Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: maxWrappers,
-	}, nil, nil, os.Stderr)
+	spec := rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: maxWrappers}
+	return n.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
 // startBareFleet starts a process of simulated wrappers that connect to a bare prototype server.
 func (b *bench) startBareFleet(ctx context.Context, server rig.BareReady) (*rig.Proc, error) {
-	return b.startProcess(ctx, "fleet", rig.FleetSpec{
-		Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, Lives: runsMaxWrappers,
-	}, nil, nil, os.Stderr)
+	spec := rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, Lives: runsMaxWrappers}
+	return b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
 // machineNames returns the names of the first n simulated machines.

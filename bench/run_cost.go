@@ -71,8 +71,8 @@ func bareCommandCPU(ctx context.Context) (time.Duration, error) {
 
 // cpuPerRun returns the average CPU time that all of a machine's processes use for one run, including the command.
 func (b *bench) cpuPerRun(ctx context.Context, wrapper, setting string) (time.Duration, error) {
-	config := baseConfig(1, "default_wrapper_path: "+wrapper, "default_wrapper_logdir: "+
-		filepath.Join(b.dir, "wrapper-log"), setting) +
+	config := baseConfig(1, "default_wrapper_path: "+wrapper,
+		"default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log"), setting) +
 		"job: {schedule: never, targets: '*', command: 'true'}\n" +
 		// frequent enough to keep a standby wrapper
 		"often: {schedule: '*/5 * * * * *', targets: '*', command: 'true'}\n"

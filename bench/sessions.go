@@ -151,8 +151,8 @@ func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchTold) (cost se
 		return cost, err
 	}
 	sessions := len(launch.Machines)
-	cost.heapBytes = float64(afterGC.HeapInUse+afterGC.StackInUse-before.HeapInUse-before.StackInUse) / float64(
-		sessions)
+	heapGrowth := afterGC.HeapInUse + afterGC.StackInUse - before.HeapInUse - before.StackInUse
+	cost.heapBytes = float64(heapGrowth) / float64(sessions)
 	cost.anonBytes = float64(afterGC.Anon-before.Anon) / float64(sessions)
 	cost.acceptCPU = (afterConnect.CPU - before.CPU) / time.Duration(sessions)
 	cost.outputCPU = (afterSend.CPU - afterConnect.CPU) / time.Duration(sessions)

@@ -109,11 +109,16 @@ func (b *bench) timeWrapperStart(
 		}
 		readErr <- err
 	}()
-	cmd := exec.CommandContext(ctx, wrapper, "launch", "--id", saltpeter.LaunchIDAt(start).String(), "--machine",
-		rig.Machine(i),
-		"--cluster", "00000000-0000-4000-8000-000000000000", "--urls", "wss://"+ln.Addr().String(), "--token", "none",
-		"--pin", hex.EncodeToString(make([]byte, 32)), "--window", "100ms", "--identity", "token", "--state",
-		filepath.Join(b.dir, "state", rig.Machine(i)))
+	cmd := exec.CommandContext(ctx, wrapper, "launch",
+		"--id", saltpeter.LaunchIDAt(start).String(),
+		"--machine", rig.Machine(i),
+		"--cluster", "00000000-0000-4000-8000-000000000000",
+		"--urls", "wss://"+ln.Addr().String(),
+		"--token", "none",
+		"--pin", hex.EncodeToString(make([]byte, 32)),
+		"--window", "100ms",
+		"--identity", "token",
+		"--state", filepath.Join(b.dir, "state", rig.Machine(i)))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return 0, 0, fmt.Errorf("start the wrapper: %w: %s", err, out)
 	}

@@ -151,10 +151,13 @@ func (n *nodeRole) nodeSettings() (config.Node, error) {
 	dir := n.spec.Dir
 	shared := cmp.Or(n.spec.Shared, n.spec.Dir)
 	args := []string{
-		"-c", filepath.Join(shared, "config"), "-l", filepath.Join(dir, "log"), "--data-dir",
-		filepath.Join(dir, "data"),
-		"--local-state", filepath.Join(shared, "machines"), "--socket", n.socketPath(), "--bind", cmp.Or(n.spec.Bind,
-			"127.0.0.1"), "--name", filepath.Base(dir),
+		"-c", filepath.Join(shared, "config"),
+		"-l", filepath.Join(dir, "log"),
+		"--data-dir", filepath.Join(dir, "data"),
+		"--local-state", filepath.Join(shared, "machines"),
+		"--socket", n.socketPath(),
+		"--bind", cmp.Or(n.spec.Bind, "127.0.0.1"),
+		"--name", filepath.Base(dir),
 	}
 	if n.spec.Shared != "" {
 		args = append(args, "--key-file", filepath.Join(shared, "key"), "--join", strings.Join(n.spec.Join, ","))

@@ -12,9 +12,8 @@ const RareWord = "quarantined"
 
 // logLines returns 8 MiB of realistic log lines, each with its own timestamp and random numbers.
 var logLines = sync.OnceValue(func() []byte {
-	words := strings.Fields(
-		"copied checked skipped table index file block started finished rows bytes in to from the time out of with " +
-			"cache total")
+	words := strings.Fields("copied checked skipped table index file block started finished " +
+		"rows bytes in to from the time out of with cache total")
 	var text []byte
 	for i := 0; len(text) < 8<<20; i++ {
 		text = fmt.Appendf(text, "2026-12-01T02:%02d:%02d.%03dZ INFO [%08x]",

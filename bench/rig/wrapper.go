@@ -60,8 +60,8 @@ func (c *wrapperConn) handshake(ctx context.Context, addr string, conf *tls.Conf
 		c.conn = c.tls
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.conn.SetDeadline(time.Unix(1, 0)) })()
-	reader, _, err := ws.Dialer{ReadBufferSize: 1024, WriteBufferSize: 1024}.Upgrade(c.conn,
-		&url.URL{Scheme: "ws", Host: addr, Path: wire.Path})
+	dialer := ws.Dialer{ReadBufferSize: 1024, WriteBufferSize: 1024}
+	reader, _, err := dialer.Upgrade(c.conn, &url.URL{Scheme: "ws", Host: addr, Path: wire.Path})
 	if reader == nil { // no data followed the handshake
 		reader = bufio.NewReaderSize(c.conn, 1024)
 	}
