@@ -89,11 +89,11 @@ func ParseGrant(text string) (Role, []string, error) {
 	role, ok := ParseRole(strings.TrimSpace(roleName))
 	switch {
 	case !ok:
-		return 0, nil, fmt.Errorf("%q is none of viewer, operator, admin", roleName)
+		return 0, nil, fmt.Errorf("%q is not a role: use viewer, operator or admin", roleName)
 	case !hasGroups:
 		return role, nil, nil
 	case role != RoleOperator:
-		return 0, nil, fmt.Errorf("%s can't be bounded to groups: only operator can", role)
+		return 0, nil, fmt.Errorf("only the operator role can be limited to groups, not %s", role)
 	}
 	var groups []string
 	for group := range strings.SplitSeq(groupList, ",") {

@@ -342,7 +342,7 @@ func ParseShare(text string) (Share, error) {
 	integer, decimals, hasDot := strings.Cut(strings.TrimSpace(number), ".")
 	badDecimals := (hasDot && decimals == "") || len(decimals) > 2
 	if !hasPercent || badDecimals || strings.ContainsAny(integer+decimals, "+-_ ") {
-		return 0, fmt.Errorf("%q is no percentage with up to two decimals", text)
+		return 0, fmt.Errorf("%q is not a percentage with at most two decimals", text)
 	}
 	n, err := strconv.ParseUint(integer+(decimals + "00")[:2], 10, 16)
 	if err != nil || integer == "" || n > uint64(Whole) {

@@ -16,7 +16,7 @@ var httpErrors = map[saltpeter.ErrorCode]struct {
 }{
 	saltpeter.CodeInvalid:  {http.StatusBadRequest, "The request is not valid", false},
 	saltpeter.CodeNotFound: {http.StatusNotFound, "Not found", false},
-	saltpeter.CodeConflict: {http.StatusConflict, "Refused in the present state", false},
+	saltpeter.CodeConflict: {http.StatusConflict, "The request conflicts with the current state", false},
 	saltpeter.CodeMismatch: {
 		http.StatusUnprocessableEntity, "The idempotency key belongs to another request", false,
 	},
@@ -66,7 +66,7 @@ func NewProblem(err error) Problem {
 			apiErr = saltpeter.Errorf(saltpeter.CodeTimeout, "no answer in time")
 		} else {
 			apiErr = saltpeter.Errorf(saltpeter.CodeInternal, "internal error").
-				WithHint("the node's log tells more under the request id")
+				WithHint("search the node's log for the request id")
 		}
 	}
 	httpErr, ok := httpErrors[apiErr.Code]
@@ -105,7 +105,7 @@ func (p Problem) Err() *saltpeter.Error {
 }
 
 // LookFirst is the hint for a change whose outcome is unknown.
-const LookFirst = "whether it was done is not known: look before you repeat it"
+const LookFirst = "the request may have taken effect: check before you retry"
 
 // Retryable reports whether a request that failed with code may succeed a moment later. After CodeTimeout, the request
 // may already have taken effect.

@@ -58,7 +58,7 @@ func (t *Time) UnmarshalJSON(b []byte) error {
 	}
 	parsed, err := time.Parse(time.RFC3339, *s)
 	if err != nil {
-		return fmt.Errorf("%q is not a time as RFC 3339 has it, like 2026-01-02T15:04:05Z", *s)
+		return fmt.Errorf("%q is not an RFC 3339 time, such as 2026-01-02T15:04:05Z", *s)
 	}
 	*t = TimeOf(parsed)
 	return nil

@@ -7,7 +7,7 @@ import (
 )
 
 // Banner is the warning that all users see while authentication is off.
-const Banner = "auth: none is set: whoever reaches this port may start and kill everything"
+const Banner = "authentication is off (auth: none): anyone who can reach this port can start and kill jobs"
 
 // A token's secret is "sp_" followed by 240 random bits, encoded as 48 letters and digits.
 const (

@@ -281,7 +281,7 @@ func listenSocket(path string, group int) (net.Listener, error) {
 	if c, err := net.DialTimeout("unix", path, time.Second); err == nil {
 		_ = c.Close()
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict, "another node serves the socket %s", path).
-			WithHint("give this one another --socket")
+			WithHint("start this node with a different --socket")
 	}
 	if info, err := os.Lstat(path); err == nil && info.Mode()&fs.ModeSocket == 0 {
 		return nil, saltpeter.Errorf(saltpeter.CodeConflict,

@@ -71,7 +71,7 @@ func (n *systemdNotifier) checkNode() (healthy bool, description string) {
 	a, since := n.node, n.since
 	n.mu.Unlock()
 	if a == nil {
-		return time.Since(since) < openTimeout, "opens its data directory"
+		return time.Since(since) < openTimeout, "opening the data directory"
 	}
 	status := a.node.Status()
 	problem := a.membership.Problem()
@@ -79,11 +79,11 @@ func (n *systemdNotifier) checkNode() (healthy bool, description string) {
 	case problem != "":
 		description = problem
 	case status.LeaderID == "":
-		description = "knows of no leader"
+		description = "no known leader"
 	case status.LeaderID == status.ID:
-		description = "leads"
+		description = "leading"
 	default:
-		description = "follows " + a.roster.NameOf(status.LeaderID)
+		description = "following " + a.roster.NameOf(status.LeaderID)
 	}
 	return time.Since(since) < progressTimeout || isMakingProgress(&status), description
 }

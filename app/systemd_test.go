@@ -54,7 +54,7 @@ func waitForMessage(t *testing.T, messages <-chan string, prefix string) {
 // Both a leader and a node that is waiting to join a nonexistent cluster keep pinging the watchdog.
 func TestServeNotifiesSystemd(t *testing.T) {
 	for wantStatus, args := range map[string][]string{
-		"leads": nil, "waiting to be admitted": {"--join", unreachableAddr, "--bind", loopbackAddr()},
+		"leading": nil, "waiting to be admitted": {"--join", unreachableAddr, "--bind", loopbackAddr()},
 	} {
 		t.Run(wantStatus, func(t *testing.T) {
 			messages := newFakeSystemd(t)

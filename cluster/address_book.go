@@ -93,7 +93,7 @@ func (b *addressBook) saveLocked(next map[string]addressMove) error {
 		err = b.stable.Set([]byte(keyMoves), data)
 	}
 	if err != nil {
-		return fmt.Errorf("note a moved address: %w", err)
+		return fmt.Errorf("save changed node address: %w", err)
 	}
 	b.moves = next
 	return nil

@@ -246,7 +246,7 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	}
 	if ctx.Err() == nil && n.addrState.setSilentReason(reason) {
 		if reason != "" {
-			n.log.Warn("raft is silent", "reason", reason)
+			n.log.Warn("raft is paused until this node's address is confirmed", "reason", reason)
 		} else {
 			n.log.Info("address confirmed", "addr", n.cfg.Advertise)
 		}

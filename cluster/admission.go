@@ -351,7 +351,7 @@ func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
 	for _, m := range n.Members() {
 		switch {
 		case m.ID == req.ID && m.Addr == req.Addr && m.Voter && req.LastIndex == 0:
-			return reject("it is a voter whose log is gone: "+
+			return reject("it is a voter but has lost its Raft log: "+
 				"remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
 		case m.ID == req.ID && (m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr):
 			// The member is at its configured address, or at a confirmed new one.

@@ -200,10 +200,10 @@ func decodeResponse(payload []byte) ([]byte, error) {
 	case statusClosed:
 		return nil, ErrClosed
 	case statusTooLarge:
-		return nil, fmt.Errorf("%w, says the leader: %s", ErrTooLarge, body)
+		return nil, fmt.Errorf("%w (reported by the leader): %s", ErrTooLarge, body)
 	case statusHandlerError:
 		return nil, &handlerError{Text: string(body)}
 	default:
-		return nil, fmt.Errorf("%w, says the leader: %s", ErrUnknown, body)
+		return nil, fmt.Errorf("%w (reported by the leader): %s", ErrUnknown, body)
 	}
 }

@@ -80,7 +80,7 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 		return nil
 	}
 	if err == nil {
-		err = errors.New("returned before its time")
+		err = errors.New("stopped unexpectedly")
 	}
 	return fmt.Errorf("leader's work: %w", err)
 }
@@ -90,7 +90,7 @@ func (n *Node) serveAsLeader(ctx context.Context, term uint64) error {
 func (n *Node) transferOrFail(ctx context.Context, cause error) {
 	n.log.Error("leader's work ended, transferring leadership", "err", cause)
 	if err := n.TransferLeadership(ctx); err != nil && !errors.Is(err, ErrNotLeader) && ctx.Err() == nil {
-		n.fail(fmt.Errorf("%w; hand leadership on: %w", cause, err))
+		n.fail(fmt.Errorf("%w; transfer leadership: %w", cause, err))
 	}
 }
 

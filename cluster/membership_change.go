@@ -143,7 +143,7 @@ func (n *Node) changeMember(ctx context.Context, m Member, change func() raft.Fu
 	if err := change().Error(); err != nil {
 		return n.wrapMembershipErr(err)
 	}
-	n.log.Info("member settled", "node", m.ID, "addr", n.configuredAddr(m.ID), "voter", m.Voter)
+	n.log.Info("member updated", "node", m.ID, "addr", n.configuredAddr(m.ID), "voter", m.Voter)
 	return nil
 }
 

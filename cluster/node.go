@@ -175,7 +175,7 @@ func (n *Node) openPort(raftLog *raftLogger) {
 	}
 	n.port.serveJoin = func(ctx context.Context, conn net.Conn, peer string) {
 		if err := n.serveJoinConn(ctx, conn, peer); err != nil {
-			n.log.Debug("applicant not answered", "node", peer, "err", err)
+			n.log.Debug("failed to answer join request", "node", peer, "err", err)
 		}
 	}
 	n.links = &linkPool{port: n.port, spawn: n.spawn, links: map[string]*link{}}

@@ -223,13 +223,14 @@ func (p *nodePort) serverHandshake(
 func (p *nodePort) checkPreface(hello preface, certID string) error {
 	switch {
 	case hello.kind != connKindRaft && hello.kind != connKindLink && hello.kind != connKindJoin:
-		return fmt.Errorf("%w: it speaks %q", errConnRejected, hello.kind)
+		return fmt.Errorf("%w: unknown connection type %q", errConnRejected, hello.kind)
 	case hello.kind != connKindJoin && hello.cluster != p.clusterID:
-		return fmt.Errorf("%w: it is of cluster %q", errConnRejected, hello.cluster)
+		return fmt.Errorf("%w: it belongs to cluster %q", errConnRejected, hello.cluster)
 	case hello.to != "" && hello.to != p.selfID:
 		return fmt.Errorf("%w: it dialed node %q", errConnRejected, hello.to)
 	case p.tls != nil && hello.from != certID:
-		return fmt.Errorf("%w: it says it is node %q, its certificate is %q's", errConnRejected, hello.from, certID)
+		return fmt.Errorf("%w: it claims to be node %q, but its certificate is for %q",
+			errConnRejected, hello.from, certID)
 	}
 	accepted := p.acceptsPeer(hello.from)
 	if accepted && hello.to == p.selfID {

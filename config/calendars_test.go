@@ -59,7 +59,7 @@ func TestCalendarProblems(t *testing.T) {
 			{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "except: holidays", "except: holiday"))}, newICalFile(),
 		}, "did you mean holidays?"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "24 dec", "24.12."))}, newICalFile()},
-			`"24.12." is no date`},
+			`"24.12." is not a valid date`},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "de.ics, ", ""))}, newICalFile()},
 			"no calendar uses this file"},
 		{[]File{{"a.yaml", []byte(strings.ReplaceAll(holidayJob, "holidays:", "2026-12-24:"))}, newICalFile()},
@@ -79,7 +79,7 @@ func TestCalendarProblems(t *testing.T) {
 			t.Errorf("%s\ngives %s, want %q", c.files[0].Data, r, c.want)
 		}
 	}
-	for every, want := range map[string]string{"5 minutes": "'*/5 * * * *' alone", "2 weeks": "from which date"} {
+	for every, want := range map[string]string{"5 minutes": "'*/5 * * * *' alone", "2 weeks": "no start date"} {
 		if r := loadYAML(jobYAML("every: " + every)); r.OK() || !strings.Contains(r.String(), want) {
 			t.Errorf("every: %s gives %s, want %q", every, r, want)
 		}

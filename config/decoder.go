@@ -67,7 +67,7 @@ func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 	out := d.decodeByKind(n, path, depth)
 	delete(d.inProgress, n)
 	if out.aliasedSize > maxAliasedBytes {
-		out = d.reject(n, path, "use fewer anchors", "anchors copy more than %s into it",
+		out = d.reject(n, path, "use fewer anchors", "expanding its aliases adds more than %s",
 			units.ShowSize(maxAliasedBytes))
 	}
 	d.cache[n] = out
@@ -104,7 +104,7 @@ func (d *decoder) reject(n *yaml.Node, path, hint, format string, args ...any) d
 
 func (d *decoder) checkTag(n *yaml.Node, path, want string) {
 	if n.Tag != want && n.Tag != "" {
-		d.reject(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
+		d.reject(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
 	}
 }
 
@@ -137,7 +137,7 @@ func (d *decoder) decodeScalar(n *yaml.Node, v *value, path string) {
 			"a value that begins with ! has a YAML tag, and this tag is unknown")
 		v.kind = kindString
 	default:
-		d.reject(n, path, "leave the tag out", "the tag %s is not known here", n.Tag)
+		d.reject(n, path, "leave the tag out", "the tag %s is not supported", n.Tag)
 		v.kind = kindString
 	}
 }
@@ -191,7 +191,7 @@ func (d *decoder) decodeMapping(n *yaml.Node, v *value, path string, depth int) 
 func (d *decoder) reportDuplicateKey(key *value, keyPath string, first *value, path string) {
 	pos := first.pos()
 	reportf := d.rep.warnf
-	detail := "the last one applies, as before"
+	detail := "the last one applies, as in the Python program"
 	if path == "" || strings.HasPrefix(path, configKey) || strings.HasPrefix(path, maintenanceKey) {
 		reportf = d.rep.errorf
 		detail = "the Python program took the last"

@@ -72,7 +72,9 @@ var wrongExtensionPattern = regexp.MustCompile(`(?i)^([^.].*)\.(?:ya?ml(?:\.txt)
 // ignoredEntryWarning returns a warning and true if a directory entry looks like configuration but is not read. That
 // applies to files with a wrong extension and to subdirectories that contain YAML files.
 func ignoredEntryWarning(dir string, entry os.DirEntry) (saltpeter.Problem, bool) {
-	p := saltpeter.Problem{File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml is"}
+	p := saltpeter.Problem{
+		File: entry.Name(), Level: LevelWarning, Message: "is not read: only *.yaml and *.ics files are",
+	}
 	if m := wrongExtensionPattern.FindStringSubmatch(entry.Name()); m != nil && !entry.IsDir() {
 		p.Hint = "rename it to " + m[1] + ".yaml"
 		return p, true

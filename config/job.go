@@ -245,7 +245,7 @@ func (r jobReader) readOverlap() {
 	meansOff := isFalse || text == "0" || text == ""
 	if !r.job.AllowOverlap && !meansOff {
 		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.OverlapSentence),
-			"overlap stays off: only the exact sentence turns it on")
+			"overlap stays off: the value must match the required sentence exactly")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
 		r.fail(f, "leave one of them out", "can't be combined with overlap: %s", r.job.Queue)
@@ -275,7 +275,7 @@ func (r jobReader) readLaunchOptions(s *settings) {
 		}
 		if envField, ok := r.get("env"); ok {
 			r.warn(envField, "put the variables into the command",
-				"is not passed to the command with use_wrapper: false, as before")
+				"is not passed to the command with use_wrapper: false, as in the Python program")
 		}
 	}
 	j.WrapperPath = r.readWrapperPath("wrapper_path", cmp.Or(s.wrapperPath, defaultWrapperPath))
@@ -316,7 +316,7 @@ func (r jobReader) readUTCAndGroup() {
 			name, defaultGroup(r.mapping.src.name))
 	} else {
 		r.warn(f, "write a name, or leave it out",
-			"is not a valid group name: the group is %s, the file's name, as before", r.job.Group)
+			"is not a valid group name: the group is %s, the file's name, as in the Python program", r.job.Group)
 	}
 }
 

@@ -52,7 +52,7 @@ func (r jobReader) readEnvVar(entry field) {
 	case strings.ContainsRune(text, 0):
 		r.errorf(pos, path, "leave it out", "contains a NUL character")
 	case entry.val.kind == kindList || entry.val.kind == kindMap:
-		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as in Python, as before",
+		r.warnf(pos, path, "quote the whole value", "is %s: the command gets it formatted as the Python program did",
 			entry.val.kind)
 	case emptyReason != "":
 		r.warnf(pos, path, "quote the value", "%s: the command gets an empty string", emptyReason)

@@ -328,13 +328,15 @@ func TestProblemMessages(t *testing.T) {
 		{jobYAML("min: 5"),
 			"x.yaml:5:8: error: j.min: min can't be combined with schedule: (keep one of the two forms)"},
 		{"j: {min: 0, hour: 010, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
-			"x.yaml:1:19: error: j.hour: 010 is 8 to the Python program (YAML reads it as octal) and 10 to people " +
+			"x.yaml:1:19: error: j.hour: 010 is ambiguous: " +
+				"the Python program read it as 8 (octal in YAML), not as 10 " +
 				"(write hour: 8 or hour: '10')"},
 		{"j: {min: 1:30, hour: 0, dom: '*', mon: '*', dow: '*', command: c, targets: a}",
-			"x.yaml:1:10: error: j.min: 1:30 is 90 to the Python program (YAML reads it as base 60) and 1:30 to " +
-				"people (write min: 90 or min: '1:30')"},
+			"x.yaml:1:10: error: j.min: 1:30 is ambiguous: " +
+				"the Python program read it as 90 (base 60 in YAML), not as 1:30 (write min: 90 or min: '1:30')"},
 		{jobYAML("allow_overlap: sure"),
-			"x.yaml:5:18: warning: j.allow_overlap: overlap stays off: only the exact sentence turns it on (write " +
+			"x.yaml:5:18: warning: j.allow_overlap: overlap stays off: " +
+				"the value must match the required sentence exactly (write " +
 				"allow_overlap: 'i know what i am doing!')"},
 		{jobYAML("utc: false"),
 			"x.yaml:5:8: warning: j.utc: has no effect: schedules are in UTC, as they always were (leave it out; " +
@@ -565,14 +567,14 @@ func TestLoadRejectsAliasBomb(t *testing.T) {
 		b.WriteString("k" + anchor + ": &" + anchor + " [*" + previous + ", *" + previous + ", *" + previous + "]\n")
 	}
 	r := loadYAML(b.String())
-	if r.OK() || !strings.Contains(r.String(), "anchors copy more than 32MiB into it") {
+	if r.OK() || !strings.Contains(r.String(), "expanding its aliases adds more than 32MiB") {
 		t.Errorf("got %.500s", r)
 	}
 	long := "a: &a " + strings.Repeat("x", 1<<20) + "\n"
 	r = loadYAML(
 		long + "b: {x: [" + strings.Repeat("*a , ", 20) + "]}\nc: {x: [" + strings.Repeat("*a , ", 20) + "]}\n")
 	if len(r.Problems) != 1 ||
-		r.Problems[0].String() != "x.yaml:1:1: error: anchors copy more than 32MiB into it (use fewer anchors)" {
+		r.Problems[0].String() != "x.yaml:1:1: error: expanding its aliases adds more than 32MiB (use fewer anchors)" {
 		t.Errorf("got %.500s", r)
 	}
 }
@@ -695,7 +697,7 @@ func TestSettingsValidation(t *testing.T) {
 		{"machines_ws_port: 8888", "the API also uses port 8888"},
 		{"output_total: 1MiB", "at least 1.5 times output_limit"},
 		{"history_age: 5m", "allowed: 1h to 3660d"},
-		{"auth: off", "\"off\" is not known here"},
+		{"auth: off", "\"off\" is not a valid value"},
 		{"wrapper_identity: salt", "allowed: salt-key, token"},
 		{"salt_launch: module", "allowed: cmd.run_all, saltpeter.launch"},
 		{"api_read: closed", "allowed: token, open"},

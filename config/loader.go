@@ -186,7 +186,7 @@ func (p *parsedFile) reportNonJob(f field) {
 	case slices.ContainsFunc(f.val.fields, func(child field) bool {
 		return child.val.kind == kindMap && hasSchedule(child.val)
 	}):
-		p.warnf(f.key.pos(), f.name, "begin their names at the left edge of the file",
+		p.warnf(f.key.pos(), f.name, "remove the indentation before the job names",
 			"is not a job, and its contents are ignored: jobs belong at the top level of a file")
 	case hasSchedule(f.val):
 		p.notef(f.key.pos(), f.name, "", "is not a job: %s missing (a template for anchors?)", joinWithIsOrAre(missing))
@@ -196,13 +196,13 @@ func (p *parsedFile) reportNonJob(f field) {
 			hint = "write schedule: '" + schedule + "' instead"
 		}
 		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), hint,
-			"%s is not a job: every needs a schedule as well, from whose days it selects", f.name)
+			"%s is not a job: every only filters the days of a schedule, and the schedule is missing", f.name)
 	case len(missing) == 0 && hasSynonym:
 		p.warnf(synonym.key.pos(), joinPath(f.name, synonym.name), "write schedule: instead",
 			"%s is not a job without a schedule: %s is not a known key", f.name, synonym.name)
 	case len(missing) == 0 && !strings.HasPrefix(f.name, "."):
-		p.warnf(f.key.pos(), f.name, "add what is missing, or schedule:",
-			"is not a job and is ignored, as before: %s missing",
+		p.warnf(f.key.pos(), f.name, "add the missing fields, or use schedule:",
+			"is not a job and is ignored, as in the Python program: %s missing",
 			joinWithIsOrAre(missingKeys(f.val, requiredScheduleFields...)))
 	default:
 		p.notef(f.key.pos(), f.name, "", "has no schedule and is not a job (a template for anchors?)")
@@ -374,7 +374,7 @@ func (l *loader) mergedConfig() *value {
 			if !bytes.Equal(previous.val.toJSON(), f.val.toJSON()) {
 				pos := previous.pos()
 				l.errorf(f.pos(), joinPath(configKey, f.name), "keep one of them",
-					"%s has a different value in %s:%d:%d (the Python program used either one)",
+					"%s has a different value in %s:%d:%d (the Python program could use either value)",
 					f.name, pos.src.name, pos.line, pos.col)
 			}
 		}

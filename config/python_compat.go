@@ -17,7 +17,7 @@ func (r jobReader) describePythonMangling(text string) string {
 	case r.wrapperDisabled():
 		return ""
 	case hasSingleQuote && strings.Contains(text, `"`):
-		return `the Python program never started a job with both ' and " in one text`
+		return `the Python program failed to start jobs with both ' and " in one value`
 	case hasSingleQuote:
 		return ""
 	}

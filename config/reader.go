@@ -274,7 +274,7 @@ func (r *mapReader) readChoice(key string, choices ...string) string {
 	if suggestion := suggest.Question(s, choices); suggestion != "" {
 		hint = suggestion + " " + hint
 	}
-	r.fail(f, hint, "%s is not known here", cmp.Or(f.val.describe(), s))
+	r.fail(f, hint, "%s is not a valid value", cmp.Or(f.val.describe(), s))
 	return choices[0]
 }
 

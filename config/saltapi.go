@@ -97,7 +97,7 @@ func (r *mapReader) readRequiredMatch(key string, pattern *regexp.Regexp, hint s
 func (r *mapReader) readOptionalMatch(key string, pattern *regexp.Regexp, hint string) string {
 	text := r.readString(key, "")
 	if f, _ := r.get(key); text != "" && !pattern.MatchString(text) {
-		r.fail(f, hint, "this is not valid: check the allowed values")
+		r.fail(f, hint, "has an invalid format")
 		return ""
 	}
 	return text

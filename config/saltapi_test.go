@@ -16,7 +16,7 @@ func TestSaltAPI(t *testing.T) {
 		{good + "password_file: secret", "not an absolute"},
 		{good, "needs password_file or password_env"},
 		{good + "password_file: /a, password_env: B", "write one of"},
-		{good + "password_env: a-b", "this is not valid"},
+		{good + "password_env: a-b", "has an invalid format"},
 		{good + "password_file: /a, insecure: true, ca_file: /b", "leave out insecure or ca_file"},
 		{good + "password_file: /a, cafile: /b", "did you mean ca_file?"},
 		{"eauth: pam, user: sp, password_file: /a", "url is missing"},

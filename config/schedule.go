@@ -242,7 +242,7 @@ func (s *scheduleReader) rejectInvalidType(f field, text string) bool {
 	switch {
 	case base != "":
 		s.reject(f, fmt.Sprintf("write %s: %s or %s: '%s'", name, text, name, intendedNumber(f.val.text)),
-			"%s is %s to the Python program (YAML reads it as %s) and %s to people",
+			"%s is ambiguous: the Python program read it as %s (%s in YAML), not as %s",
 			f.val.text, text, base, intendedNumber(f.val.text))
 	case f.val.kind == kindBool:
 		s.reject(f, fmt.Sprintf("write %s: '*', or a range such as '1-5'", name), "%s is a boolean in YAML", f.val.text)

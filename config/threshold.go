@@ -19,7 +19,7 @@ func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 	}
 	if f, ok := r.get("success"); ok && out.success == 0 {
 		r.fail(f, "write 1% or more; to ignore machines that are down, use unreachable: ignore",
-			"a run that needs no machine would be ok whatever happens")
+			"is zero, so a run would succeed even if every machine failed")
 	}
 	// Store 100% as the zero value, so that the encoded job is the same as without the key.
 	if out.success == saltpeter.Whole {

@@ -282,7 +282,7 @@ func TestLoadReportsDifferencesFromPython(t *testing.T) {
 	for keys, want := range map[string]string{
 		`command: find . -name \*.tmp`:   "doubled the backslashes",
 		`command: grep 'a\.b'`:           "",
-		`command: sed 's/"//'`:           "never started",
+		`command: sed 's/"//'`:           "failed to start",
 		"command: |\n  a\n  b":           "each line break",
 		"command: \"a\\tb\"":             "each tab",
 		"timeout: 0":                     "ended it at once",

@@ -67,7 +67,7 @@ func parseJobNames(raw json.RawMessage) (names []string, isString bool) {
 }
 
 func forbiddenError() error {
-	return saltpeter.Errorf(saltpeter.CodeForbidden, "you may only look").
+	return saltpeter.Errorf(saltpeter.CodeForbidden, "you have read-only access").
 		WithHint("a token with the role operator may do this")
 }
 

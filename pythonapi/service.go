@@ -101,7 +101,7 @@ func (s *service) handler(origin server.Origin, rt route) http.Handler {
 func (s *service) callRoute(w http.ResponseWriter, r *http.Request, origin server.Origin, rt route) (any, error) {
 	if r.Method != rt.method && (r.Method != http.MethodHead || rt.method != http.MethodGet) {
 		w.Header().Set("Allow", rt.method)
-		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s wants %s", r.URL.Path, rt.method)
+		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, rt.method)
 	}
 	pageReq, err := s.Server.Visit(w, r, origin, rt.need)
 	if err != nil {

@@ -138,7 +138,7 @@ func (c *connection) serve(ctx context.Context) error {
 	}
 }
 
-var errConnectionDone = errors.New("the connection is to end")
+var errConnectionDone = errors.New("the connection is closing")
 
 // waitForWork waits for minUpdateInterval, and then until there is something to send. If a request from the browser
 // arrives first, it handles that request and returns.

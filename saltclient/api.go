@@ -111,7 +111,7 @@ func (a *API) Publish(ctx context.Context, p *Publication) ([]string, error) {
 		return nil, nil
 	default:
 		return nil, fmt.Errorf(
-			"%w: salt-api named no minion for a target that has some, as it does when it is overloaded",
+			"%w: salt-api returned no minions although the target matches some; it may be overloaded",
 			ErrOutcomeUnknown)
 	}
 }

@@ -47,7 +47,7 @@ MAX_TRACKED_JOBS = 20000    # jobs whose returns are forwarded to the node
 MAX_CACHED_KEYS = 100       # top-level grain and pillar keys in MinionDataCache
 MAX_CACHED_FILES = 50000    # minion data files in MinionDataCache
 TRIMMED = "VALUE_TRIMMED"
-NOT_IN_CLUSTER = "the master answers nothing until the other masters of its cluster have taken it in (cluster_retry)"
+NOT_IN_CLUSTER = "the master rejects requests until it has joined its master cluster (cluster_retry)"
 HEARTBEAT_INTERVAL = 5.0    # seconds between the bridge's own events on the event bus
 BUS_TIMEOUT = 15.0          # seconds without any event until the bus counts as disconnected
 TARGET_TYPES = ("glob", "pcre", "list", "grain", "grain_pcre", "pillar", "pillar_pcre", "nodegroup", "range",
@@ -177,7 +177,7 @@ class Config:
             salt_stamps = self._file_stamps(
                 [salt.version.__file__, os.path.join(os.path.dirname(salt.version.__file__), "_version.txt")])
             if self._salt_stamps not in (None, salt_stamps):
-                log.warning("Salt was upgraded: ending to be started with the new one")
+                log.warning("Salt was upgraded: exiting to restart with the new version")
                 os._exit(0)
             if config_stamps != self._config_stamps:
                 self.opts = self._load()
@@ -600,7 +600,7 @@ def seconds_left(request):
 def check_not_expired(request):
     """Raise an error if the request has expired."""
     if seconds_left(request) <= 0:
-        raise Refusal("unreachable", "the request was too old when it was its turn")
+        raise Refusal("unreachable", "the request expired while it was queued")
 
 
 def classify_error(err):

@@ -152,7 +152,7 @@ func (p *bridgeProcess) start() (stdin io.WriteCloser, stdout, stderr io.Reader,
 	_, err = io.WriteString(scriptWriter, p.bridge.opts.script)
 	scriptWriter.Close()
 	if err != nil {
-		p.kill(fmt.Errorf("give bridge its program: %w", err))
+		p.kill(fmt.Errorf("send the script to the bridge: %w", err))
 	}
 	return inPipe, outPipe, errPipe, nil
 }

@@ -317,7 +317,7 @@ salt.config.master_config = lambda file: dict(master_config(file), interface="",
 	})
 	_, healthErr := b.Health(timeoutContext(t, testTimeout))
 	for _, err := range []error{publishErr, healthErr} {
-		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "until the other masters of its cluster") {
+		if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), "until it has joined its master cluster") {
 			t.Error(err)
 		}
 	}

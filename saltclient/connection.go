@@ -262,7 +262,7 @@ func (c *connection) acquireCapacity(ctx context.Context, slots chan struct{}, b
 }
 
 // errMasterFailed is returned when a master starts failing while a publish is waiting for a slot.
-var errMasterFailed = errors.New("it fails since")
+var errMasterFailed = errors.New("the master started failing while the request was queued")
 
 // failureSignal returns a channel that is closed when the master starts failing, so that waiting callers can switch to
 // another master. It returns nil if there is no other master, or if this one is being tried although it is already

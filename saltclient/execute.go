@@ -20,7 +20,7 @@ import (
 const returnsGrace = 500 * time.Millisecond
 
 // errNoQueryID is returned when minions can't be queried because Options.QuestionID is nil.
-var errNoQueryID = errors.New("no question can be asked here")
+var errNoQueryID = errors.New("querying minions is not configured")
 
 // directPublication returns the publication that runs a job's command on the matching machines without the wrapper. The
 // command is then widely readable in Salt.

@@ -41,7 +41,7 @@ func (m *Masters) Standings(ctx context.Context, machines []string) map[string]m
 		}
 		statuses, err := reader.Standings(ctx, machines)
 		if err != nil {
-			m.opts.Logger.Debug("master does not tell how minions stand", "master", master.Name(), "err", err)
+			m.opts.Logger.Debug("failed to read the status of minions", "master", master.Name(), "err", err)
 			return
 		}
 		mu.Lock()

@@ -138,7 +138,7 @@ var (
 	ErrOutcomeUnknown = errors.New("salt gave no clear answer")
 	// ErrDenied means that Salt rejected the login, that a permission is missing, or that the salt-api client is
 	// disabled. Another master may allow the request.
-	ErrDenied = errors.New("salt denies it")
+	ErrDenied = errors.New("denied by Salt")
 	// ErrExpression means that the target expression is invalid or needs something that the master lacks. Examples are
 	// an unknown nodegroup, a malformed compound expression and a range without a range server. Every master with the
 	// same configuration returns this error too.

@@ -14,7 +14,7 @@ import (
 // contains no token, because a standby wrapper authenticates only with the machine's key.
 func (s *Starter) Waiting(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
-		return nil, fmt.Errorf("%w: wrapper_identity %s lets no wrapper wait", errInvalidLaunch, identity)
+		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)
 	}
 	_, pin, err := s.Secrets(saltpeter.LaunchIDAt(time.Now()))
 	if err != nil {

@@ -242,7 +242,7 @@ func (c *claimLoop) resetFutureMarks(ctx context.Context, now time.Time) error {
 	offset, alone, err := c.wallClock.compareWithMajority(ctx)
 	switch {
 	case err != nil:
-		c.leader.log.Error("marks lie in the future and no clock is agreed upon", "err", err)
+		c.leader.log.Error("high-water marks are in the future, and no majority agrees on the time", "err", err)
 		return nil
 	case alone && firstCheck:
 		// The current clock may be the wrong one, so allow time for it to be corrected.
@@ -251,7 +251,7 @@ func (c *claimLoop) resetFutureMarks(ctx context.Context, now time.Time) error {
 		// This node's clock is too far off, and the node will not be the leader for long.
 		return nil
 	}
-	c.leader.log.Warn("marks lie in the future: pull them back", "latest", c.latestMark, "now", now.Unix())
+	c.leader.log.Warn("high-water marks are in the future, resetting them", "latest", c.latestMark, "now", now.Unix())
 	if err := c.leader.state.PullMarks(ctx, now.Unix()); err != nil {
 		return fmt.Errorf("pull back marks: %w", err)
 	}

@@ -88,7 +88,7 @@ type skewCheck struct {
 // maxSkewAfterJump of the majority, when it has jumped back, or when it has been steady for clockSettleDelay in a
 // single-node cluster.
 func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReading) error {
-	c.log.Warn("wall clock jumped: nothing is claimed until it is agreed upon",
+	c.log.Warn("wall clock jumped: scheduling is paused until a majority agrees on the time",
 		"by", previous.driftSince(c.lastTrusted))
 	defer c.alarm.Store(nil)
 	check := skewCheck{lastJump: time.Now()}

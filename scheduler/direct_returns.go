@@ -158,12 +158,12 @@ func (d *directRun) overdueEnd(t *saltpeter.Target, now time.Duration) *saltpete
 	switch {
 	case kill != nil && now >= kill.noticedAt+forceEndDelay:
 		end.State = saltpeter.Killed
-		end.Text = fmt.Sprintf("killed; nothing came back from %s within %s, the command may still run there",
+		end.Text = fmt.Sprintf("killed; no result from %s within %s, the command may still run there",
 			t.Machine, forceEndDelay)
 	case t.State == saltpeter.Started && d.job.Timeout > 0 && now >= d.lastPublishedAt()+d.job.Timeout+forceEndDelay:
 		end.State = saltpeter.TimedOut
 		end.Text = fmt.Sprintf(
-			"nothing came back from %s within %s after the timeout of %s, the command may still run there",
+			"no result from %s within %s after the timeout of %s, the command may still run there",
 			t.Machine, forceEndDelay, d.job.Timeout)
 	default:
 		return nil
@@ -184,7 +184,7 @@ func (d *directRun) stopCommand(ctx context.Context, machines []string, hard boo
 		err = launcher.Stop(ctx, d.launch, machines, hard)
 	}
 	if err != nil && ctx.Err() == nil {
-		d.leader.log.Warn("stop", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
+		d.leader.log.Warn("failed to stop command", "run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
 	}
 	return err == nil
 }

@@ -198,7 +198,7 @@ func (d *directRun) publish(ctx context.Context) {
 			d.decline(ctx, remaining, saltpeter.Update{Text: "launch failed: " + errorText(err)})
 			return
 		}
-		d.leader.log.Log(ctx, failureLogLevel(attempt), "publish",
+		d.leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 			"run", d.launch.RunID, "launch", d.launch.ID.String(), "err", err)
 		sleep.For(ctx, retryDelay(attempt, d.launch.Run))
 		// These machines are silent only because the launch has not reached them.

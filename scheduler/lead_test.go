@@ -207,7 +207,7 @@ func TestDriverIgnoresRunRemovedByRestore(t *testing.T) {
 		if status := h.sched.Status(); removed != 1 || status.Unfinished != 1 {
 			t.Errorf("forgotten %d runs: %+v", removed, status)
 		}
-		if strings.Contains(log.String(), "drive run") {
+		if strings.Contains(log.String(), "failed to advance run") {
 			t.Errorf("logged: %s", log.String())
 		}
 	})

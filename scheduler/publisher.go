@@ -102,7 +102,7 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 		case err == nil:
 			return
 		default:
-			leader.log.Log(ctx, failureLogLevel(attempt), "publish",
+			leader.log.Log(ctx, failureLogLevel(attempt), "failed to publish launch",
 				"run", launch.RunID, "launch", launch.ID.String(), "err", err)
 			// Try the standby wrappers again. More of them may qualify if it is now known that the machines can't
 			// confirm their own grains or pillar.

@@ -83,7 +83,7 @@ func (r *runDriver) backOffAfterError(ctx context.Context, err error) {
 	}
 	// CodeNoLeader affects all runs and means that the leadership is about to end, so it is not logged.
 	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
-		r.leader.log.Error("drive run", "run", r.num, "err", err)
+		r.leader.log.Error("failed to advance run", "run", r.num, "err", err)
 	}
 	r.errorDelay = min(max(2*r.errorDelay, sweepInterval), 30*time.Second)
 	sleep.For(ctx, r.errorDelay)

@@ -163,7 +163,7 @@ var (
 	ErrNotLeading = &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node does not lead"}
 	// ErrClockApart means that the leadership ended because this node's wall clock kept disagreeing with a majority of
 	// nodes.
-	ErrClockApart = errors.New("wall clock stays apart from that of a majority")
+	ErrClockApart = errors.New("wall clock keeps disagreeing with the majority of nodes")
 )
 
 // Scheduler does the leader's work during each term in which this node leads. Its methods are safe for concurrent use

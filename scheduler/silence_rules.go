@@ -33,7 +33,7 @@ func evaluateSilence(
 	text := fmt.Sprintf("no sign of sp_wrapper on %s for %s; the command may still run there",
 		target.machine.name, lostAfter)
 	if target.batch.direct {
-		text = fmt.Sprintf("nothing came back from %s, and for %s no sign that the command runs there; it may still",
+		text = fmt.Sprintf("no result from %s and no sign of the command for %s; it may still be running there",
 			target.machine.name, lostAfter)
 		if target.publishFailure != "" {
 			text += "; publish: " + target.publishFailure
@@ -112,8 +112,8 @@ func notStartedReason(target *watchedTarget, settings *saltpeter.Settings) strin
 		return "launch failed: " + target.publishFailure
 	case ping.answered && ping.startedAt >= target.reachedAt:
 		return fmt.Sprintf(
-			"%s answered ping but sp_wrapper did not report within %s: is it installed there, "+
-				"can it reach the wrapper port of a node, did one turn it away? spctl doctor %s tells",
+			"%s answered ping but sp_wrapper did not report within %s: check that it is installed there, "+
+				"can reach a node's wrapper port and was not rejected; run spctl doctor %s",
 			name, settings.StartWindow, name)
 	default:
 		return fmt.Sprintf("sp_wrapper on %s did not report within %s of the launch", name, settings.StartWindow)

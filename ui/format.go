@@ -176,9 +176,9 @@ func stateLabel(state string) string {
 	case "no-targets":
 		return "no machines"
 	case "no-launcher":
-		return "Salt was away"
+		return "Salt unavailable"
 	case "shadow":
-		return "not ours"
+		return "shadow mode"
 	case "quorum", "salt", "config", "certificate", "history":
 		return "cluster"
 	default:

@@ -99,7 +99,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		}
 		offset, err := strconv.ParseInt(fields[3], 10, 64)
 		if err != nil || offset < 0 {
-			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is no offset", fields[3])
+			return saltpeter.Errorf(saltpeter.CodeInvalid, "%q is not a valid offset", fields[3])
 		}
 		out := &followedOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseStyle(fields[4])}}
 		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.

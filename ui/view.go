@@ -133,7 +133,7 @@ func (f *future[T]) compute(ctx context.Context, build func(context.Context) (T,
 	defer close(f.done)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), renderTimeout)
 	defer cancel()
-	f.err = errors.New("the page was not made")
+	f.err = errors.New("building the page failed unexpectedly")
 	f.value, f.err = build(ctx)
 	return f.value, f.err
 }

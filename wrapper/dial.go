@@ -22,7 +22,7 @@ const longOutageAttempts = 1000
 // Errors from dialing gateways.
 var (
 	errNoUsableGateway  = errors.New("no gateway sent a usable challenge")
-	errNoStandbySupport = errors.New("gateway takes no wrappers that wait")
+	errNoStandbySupport = errors.New("gateway does not support standby wrappers")
 )
 
 // gatewayConn is a new connection to a gateway, with the challenge that the gateway sent.

@@ -206,7 +206,7 @@ func (s *Session) onResumed(conn *targetConn, msg *wire.Message) {
 	case msg.Done && t.phase == phaseFinal:
 		t.finish()
 	case msg.Done:
-		s.markOrphaned(t, "the record has the last update of another")
+		s.markOrphaned(t, "the cluster already has a final update from another wrapper")
 	default:
 		conn.acceptsUpdates = true
 		conn.nextSeq = max(msg.Next, 1)

@@ -299,7 +299,7 @@ func (s *Session) expireStartWindow(t *target) {
 		s.wakeBy(deadline)
 		return
 	}
-	s.log.Info("not started: the asking is over", "run", t.entry.Run)
+	s.log.Info("not started: the start window has expired", "run", t.entry.Run)
 	switch {
 	case t.granted:
 		// Decline explicitly, because otherwise the cluster can only assume a result from the wrapper's silence.

@@ -38,7 +38,7 @@ type Handover interface {
 
 // ErrNoSuccessor reports that the binary now on disk can't run as a standby wrapper. The current wrapper then stops
 // accepting launches, and the cluster starts another wrapper when it needs one.
-var ErrNoSuccessor = errors.New("no wrapper can wait in this one's place")
+var ErrNoSuccessor = errors.New("no successor can take over as the standby wrapper")
 
 // standbyState is the additional state of a standby wrapper's session. A nil *standbyState accepts no launches.
 type standbyState struct {
@@ -137,7 +137,7 @@ func (s *Session) onLaunch(l *link, msg *wire.Message) {
 		}
 	}
 	if l.nextOrdinal >= maxOrdinals {
-		s.dropLink(l, "its numbers are used up")
+		s.dropLink(l, "the connection has run out of run numbers")
 	}
 }
 
@@ -184,7 +184,7 @@ func (s *Session) stepStandby(ctx context.Context) {
 	}
 	switch {
 	case s.stopRequested, s.helloRejected:
-		s.startDraining("no launch is handed over")
+		s.startDraining("stop requested, or rejected by the gateway")
 	case !s.now.Before(idleDeadline):
 		s.startDraining("nothing was launched for a while")
 	default:
@@ -226,7 +226,7 @@ func (s *Session) maybeHandOver(ctx context.Context) {
 	if reason == "" {
 		return
 	}
-	s.log.Info("another wrapper is to wait in this one's place", "why", reason)
+	s.log.Info("handing over to a new standby wrapper", "why", reason)
 	standby.handoverPending = true
 	s.wg.Go(func() {
 		err := s.deps.Succession.Start(ctx)

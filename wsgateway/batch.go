@@ -141,7 +141,7 @@ func (b *batcher) run(ctx context.Context) {
 			continue
 		}
 		if ctx.Err() == nil {
-			b.log.Debug("report not taken", "updates", batch.updates, "err", err)
+			b.log.Debug("report not accepted", "updates", batch.updates, "err", err)
 		}
 		if !sleep.For(ctx, backoff/2+rand.N(backoff/2)) {
 			return

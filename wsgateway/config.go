@@ -67,7 +67,7 @@ var (
 // Errors returned by Serve.
 var (
 	errIncompleteConfig = errors.New("incomplete configuration")
-	errAlreadyServed    = errors.New("served before")
+	errAlreadyServed    = errors.New("Serve was already called")
 )
 
 // Config configures a Gateway. Leader, Contact, Tokens and Identity are required.

@@ -116,7 +116,7 @@ func (s *session) verifyToken(ctx context.Context, launch saltpeter.LaunchID, to
 // parseHello validates a hello message and returns the identity that the wrapper claims in it.
 func parseHello(msg *wire.Message) (*wrapperIdentity, error) {
 	if msg.Version != wire.Version {
-		return nil, newViolationError("protocol version is not spoken here")
+		return nil, newViolationError("unsupported protocol version")
 	}
 	info := parseWrapperInfo(msg)
 	if info == nil || len(msg.Nonce) != len(saltpeter.Nonce{}) {
@@ -244,7 +244,7 @@ func (s *session) bindOrdinal(ordinal int, ref saltpeter.TargetRef) (*targetSess
 	}
 	for _, target := range s.targets {
 		if (target.ordinal == ordinal) != (target.ref == ref) {
-			return nil, newViolationError("a run's number is taken")
+			return nil, newViolationError("run number is already in use")
 		}
 	}
 	index, found := s.searchOrdinal(ordinal)
@@ -385,7 +385,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	}
 	s.failedResumes++
 	if s.failedResumes > s.gateway.limits.Runs {
-		return newViolationError("too many resumes of strangers")
+		return newViolationError("too many failed resume requests")
 	}
 	switch {
 	case resp.Unknown:
@@ -397,7 +397,7 @@ func (s *session) handleResume(ctx context.Context, msg *wire.Message) error {
 	case resp.State == saltpeter.Waiting || resp.State == saltpeter.Launched:
 		return s.send(&wire.Message{Type: wire.TypeResumed, Run: msg.Run, State: resp.State.String()})
 	}
-	return s.rejectRun(target, "another wrapper holds this target, or none may any more: "+resp.State.String())
+	return s.rejectRun(target, "another wrapper holds this target, or it can no longer start: "+resp.State.String())
 }
 
 // acceptGrantHolder makes this session the grant holder's session for target and notifies the wrapper. It sends the

@@ -83,11 +83,11 @@ func (e *closeError) Error() string { return e.reason }
 var (
 	errShuttingDown = &closeError{
 		code:   websocket.StatusGoingAway,
-		reason: "this node stops: try another node",
+		reason: "this node is stopping: try another node",
 	}
 	errStateReset = &closeError{
 		code:   websocket.StatusGoingAway,
-		reason: "the record is another now: come again",
+		reason: "the cluster state was replaced: reconnect",
 	}
 	errPeerClosed = &closeError{
 		code:     websocket.StatusNormalClosure,
@@ -105,7 +105,7 @@ var (
 	}
 	errBackpressureTimeout = &closeError{
 		code:   websocket.StatusTryAgainLater,
-		reason: "updates wait too long: try another node",
+		reason: "updates are queued for too long: try another node",
 	}
 	errSuperseded = &closeError{
 		code:   websocket.StatusNormalClosure,

@@ -125,7 +125,7 @@ func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
 func parseWait(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 	switch {
 	case msg.Version != wire.Version:
-		return nil, newViolationError("protocol version is not spoken here")
+		return nil, newViolationError("unsupported protocol version")
 	case msg.Machine == "" || max(len(msg.Machine), len(msg.BootID), len(msg.Host), len(msg.Build)) > maxNameLen ||
 		len(msg.Place) > maxPlaceLen || msg.SinceMS < 0:
 		return nil, newMalformedError("wait without machine, or too long")
@@ -229,7 +229,7 @@ func (s *session) resolveTarget(msg *wire.Message) (*targetSession, error) {
 	}
 	launch, err := saltpeter.ParseLaunchID(msg.Launch)
 	if err != nil || len(msg.Nonce) != len(saltpeter.Nonce{}) || len(msg.Text) > maxTextLen {
-		return nil, newMalformedError("ask without launch or nonce")
+		return nil, newMalformedError("ask message has no valid launch or nonce")
 	}
 	target, err := s.bindOrdinal(msg.Run, saltpeter.TargetRef{Run: msg.RunNum, Target: msg.Target})
 	if err != nil {

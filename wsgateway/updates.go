@@ -94,7 +94,7 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 		return nil
 	}
 	if target == nil {
-		return newViolationError("word of a run that was not won or resumed here")
+		return newViolationError("update for a run that was not granted or resumed on this connection")
 	}
 	size := updateSize(update)
 	if err := s.reserveBudget(ctx, size); err != nil {
@@ -104,7 +104,7 @@ func (s *session) handleUpdate(ctx context.Context, ordinal int, update *saltpet
 	defer s.mu.Unlock()
 	if !s.authorizeUpdate(target, update) {
 		s.gateway.queueBudget.Release(size)
-		return newViolationError("word of a run that was not won or resumed here")
+		return newViolationError("update for a run that was not granted or resumed on this connection")
 	}
 	if !target.admitUpdate(update) {
 		s.gateway.queueBudget.Release(size)

@@ -325,7 +325,7 @@ func (r *request) mayHaveApplied(err error) bool {
 }
 
 // errBadGateway means that a proxy forwarded the request, but got no response from the node.
-var errBadGateway = errors.New("no answer behind the proxy")
+var errBadGateway = errors.New("the proxy got no response from the node")
 
 // errResponseTimeout means that a node accepted the connection, but did not respond in time.
 var errResponseTimeout = errors.New("no answer in time")
@@ -461,7 +461,7 @@ func decodeResponse[T any](resp *http.Response) (Answer[T], error) {
 			WithHint("is this the address of the HTTP API?")
 	}
 	if err != nil {
-		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the answer broke off: %w", err)
+		return result, saltpeter.Errorf(saltpeter.CodeUnavailable, "the response was cut short: %w", err)
 	}
 	if err := json.Unmarshal(raw, &result.Value); err != nil {
 		return result, saltpeter.Errorf(saltpeter.CodeInternal,

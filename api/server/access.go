@@ -319,7 +319,7 @@ func (c *call) accessDeniedError(view summary.View, perm permission) error {
 // how to find the reason, but does not reveal it.
 func (c *call) notMemberError() error {
 	return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster").
-		WithHint("as root or in the group saltpeter, see why, or start a new cluster:\n"+
+		WithHint("as root or a member of the group saltpeter, check the status or create a cluster:\n"+
 			"SPCTL_ADDR=%[1]s spctl status\nSPCTL_ADDR=%[1]s spctl cluster init", c.socketURL())
 }
 
@@ -359,7 +359,7 @@ func (c *call) checkLoopbackHost() error {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden,
-		"the Host header names %q, and without a token this node answers on loopback only to its own name", host).
+		"the Host header names %q, but loopback requests without a token must use this node's own name", host).
 		WithHint("use http://127.0.0.1, http://localhost or a token; " +
 			"a proxy on this host can connect to another address of the node")
 }

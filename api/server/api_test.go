@@ -315,7 +315,7 @@ func TestInvalidRequests(t *testing.T) {
 		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=xml", "", 400,
 			"one of json, raw"},
 		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=json&follow=1", "", 400,
-			"raw or sse, which follow needs"},
+			"raw or sse (required with follow)"},
 		{"GET", "/api/v1/runs/backup_databases_1795399500/machines/db19/output?format=sse&limit=7", "", 400,
 			"parameter limit"},
 		{"GET", "/api/v1/runs/backup_databases_1795399500?wait=3600", "", 400, "parameter wait"},

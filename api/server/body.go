@@ -130,12 +130,12 @@ func describeTypeError(err error) string {
 	if !ok {
 		return err.Error()
 	}
-	descriptions := map[string]string{"string": "a text", "bool": "true or false", "slice": "a list of strings"}
+	descriptions := map[string]string{"string": "a string", "bool": "true or false", "slice": "a list of strings"}
 	want := descriptions[typeErr.Type.Kind().String()]
 	if want == "" {
 		want = "a number"
 	}
-	return fmt.Sprintf("want %s, not %s", want, typeErr.Value)
+	return fmt.Sprintf("expected %s, got %s", want, typeErr.Value)
 }
 
 // escapeJSONPointer escapes a key for use in a JSON pointer.
@@ -168,7 +168,7 @@ func checkMachines(names []string) ([]string, error) {
 	for i, name := range names {
 		key := fmt.Sprintf("machines/%d", i)
 		if name == "" {
-			return nil, fieldError(key, "is empty", "want a machine's name")
+			return nil, fieldError(key, "is empty", "give a machine name")
 		}
 		if err := checkText(key, name, maxNameLen); err != nil {
 			return nil, err

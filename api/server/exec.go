@@ -21,7 +21,7 @@ const (
 func (c *call) exec(body api.ExecBody) error {
 	if strings.TrimSpace(body.Command) == "" || len(body.Targets) == 0 {
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "command or targets is missing").
-			WithHint("say what to run, and where")
+			WithHint("give both a command and its targets")
 	}
 	for _, err := range []error{
 		checkText("command", body.Command, maxCommandLen), checkText("user", body.User, maxNameLen),

@@ -218,6 +218,9 @@ func setWindowTimes(req *api.MaintenanceBody, w *saltpeter.Window, now time.Time
 	case length <= 0:
 		return fieldError("until", "is in the past", "give a time in the future")
 	case length > maxWindowDuration.Milliseconds():
+		if req.For == 0 {
+			return fieldError("until", "is more than ten years after the start", `use "forever": true`)
+		}
 		return fieldError("for", "is more than ten years", `use "forever": true`)
 	}
 	return nil

@@ -29,7 +29,7 @@ func TestPutMaintenanceNames(t *testing.T) {
 		{"a pattern that fits nothing", "machine/mail-*", `{"for": "1h"}`, 200, "mail-*", 0, 0,
 			"no known machine matches mail-*"},
 		{"a typing error", "machine/bd07", `{"for": "1h"}`, 200, "bd07", 0, 0,
-			"no known machine is called bd07; did you mean db07"},
+			"no known machine is named bd07; did you mean db07"},
 		{"with its domain", "machine/db07.example.com", `{"for": "1h"}`, 200, "db07.example.com", 0, 0,
 			"did you mean db07"},
 		{"an expression of Salt", "machine/G@role:db", `{"for": "1h"}`, 400, "", 0, 0, "is a Salt target expression"},

@@ -31,7 +31,7 @@ func (c *call) getOutput() error {
 	format := c.enumParam("format", "json", "raw", "sse")
 	follow := c.boolParam("follow")
 	if _, present := c.params["format"]; follow && present && format == "json" {
-		c.rejectParam(invalidParamError("format", format, "raw or sse, which follow needs"))
+		c.rejectParam(invalidParamError("format", format, "raw or sse (required with follow)"))
 	}
 	limit := c.intParam("limit", -1, 1, 1<<62)
 	if limit >= 0 && format == "sse" {

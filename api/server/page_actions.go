@@ -102,7 +102,7 @@ func (p *PageRequest) Health(ctx context.Context) (api.Health, error) {
 // TransferLeader transfers leadership to the named member, or to the most up-to-date member if to is empty.
 func (p *PageRequest) TransferLeader(ctx context.Context, to string) (api.Transferred, error) {
 	if p.c.srv.cfg.Cluster == nil {
-		return api.Transferred{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has no members")
+		return api.Transferred{}, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node is not part of a cluster")
 	}
 	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, to)
 }

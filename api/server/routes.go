@@ -257,7 +257,7 @@ var paramDocs = map[string]struct {
 	"new_since":   {api.Time(0), "failures that began after this time count as new; default: 24 hours ago"},
 	"until":       {api.Time(0), "only items that began before this time"},
 	"after":       {api.Time(0), "only after this time"},
-	"n":           {0, "how many"},
+	"n":           {0, "number of scheduled times to list"},
 	"all":         {false, "include ended and future items"},
 	"q":           {"", "only items that contain this text"},
 	"regexp":      {false, "q is a regular expression (RE2)"},
@@ -272,7 +272,7 @@ var paramDocs = map[string]struct {
 	"dry_run":     {false, "change nothing"},
 	"foreign":     {false, "accept a backup from another cluster"},
 	"topics":      {"", "only these topics, comma-separated"},
-	"verbose":     {false, "say why"},
+	"verbose":     {false, "include the reason in the response"},
 	"max_lag":     {0, "maximum number of changes not applied yet"},
 	"leaderless":  {0, "seconds without a known leader during which the node still counts as ready"},
 }

@@ -387,7 +387,7 @@ func (c *call) beginStream() (release func(), err error) {
 	writeErr := ignoreUnsupported(rc.SetWriteDeadline(time.Time{}))
 	if err := errors.Join(readErr, writeErr); err != nil {
 		limiter.release(c.caller.limitKey)
-		return nil, fmt.Errorf("lift deadlines: %w", err)
+		return nil, fmt.Errorf("clear connection deadlines: %w", err)
 	}
 	return func() { limiter.release(c.caller.limitKey) }, nil
 }

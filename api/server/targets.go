@@ -44,7 +44,7 @@ func (c *call) matchTargets() error {
 		return err
 	}
 	if len(body.Targets) == 0 {
-		return fieldError("targets", "is missing", "want a list of strings")
+		return fieldError("targets", "is missing", "give a list of strings")
 	}
 	if body.TargetType == "" || strings.TrimSpace(body.TargetType) != body.TargetType {
 		return fieldError("target_type", "is not a target type", "glob, list, compound, …")
@@ -59,7 +59,7 @@ func (c *call) diagnose(body api.DoctorBody) error {
 	case err != nil:
 		return err
 	case len(machines) > maxDiagnosedMachines:
-		return fieldError("machines", "has too many names", "at most 100 at a time; all looks at every machine")
+		return fieldError("machines", "has too many names", "give at most 100, or set all to check every machine")
 	case body.All && len(machines) > 0:
 		return fieldError("machines", "can't be combined with all", "give one of them")
 	case body.After != "" && !body.All:

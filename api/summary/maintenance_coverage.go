@@ -116,7 +116,7 @@ func (s *Summarizer) knownMachines(ctx context.Context, queryLauncher bool) []st
 		}
 	}
 	if err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) { known[m.Name] = true }); err != nil {
-		s.service.Log.Debug("machines of runs are not known", "err", err)
+		s.service.Log.Debug("failed to list machines from the run history", "err", err)
 	}
 	return slices.Sorted(maps.Keys(known))
 }
@@ -140,7 +140,7 @@ func (c *coverage) matchNames(names []string, noun string, onMatch func(string))
 		if found || len(names) == 0 || len(warnings) > maxCoveredListed {
 			continue
 		}
-		text := fmt.Sprintf("no %s is called %s", noun, w.Name)
+		text := fmt.Sprintf("no %s is named %s", noun, w.Name)
 		if w.Pattern {
 			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
 		} else if suggestion := suggest.Question(w.Name, names); suggestion != "" {

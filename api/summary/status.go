@@ -52,7 +52,7 @@ func (s *Summarizer) readerStatuses() []api.Reader {
 				return false
 			})
 			if err != nil {
-				s.service.Log.Debug("read the oldest event that is not brought yet", "reader", r.Name, "err", err)
+				s.service.Log.Debug("failed to read the oldest undelivered event", "reader", r.Name, "err", err)
 			}
 		}
 		out = append(out, reader)

@@ -194,7 +194,10 @@ func unreachableSuffix(status *api.Cluster) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return ": " + strings.Join(names, ", ") + " does not answer"
+	if len(names) == 1 {
+		return ": " + names[0] + " does not answer"
+	}
+	return ": " + strings.Join(names, ", ") + " do not answer"
 }
 
 // forgottenWindowAlerts returns an alert for each maintenance window that has no end time and has been active for a

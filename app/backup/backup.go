@@ -113,7 +113,7 @@ func (b *Backups) Restore(
 	epoch := b.State.View().Epoch()
 	file, err := os.CreateTemp(b.Dir, spoolPattern)
 	if err != nil {
-		return api.Restored{}, fmt.Errorf("keep the backup: %w", err)
+		return api.Restored{}, fmt.Errorf("create a temporary file for the backup: %w", err)
 	}
 	defer func() {
 		_ = file.Close()

@@ -64,9 +64,9 @@ func (p Program) Record(id, name string) fsm.NodeRecord {
 func (c *Committer) Vet(p Program) (reason string) {
 	if used := c.view().Used(); !p.Knows.Covers(used) {
 		return fmt.Sprintf(
-			"its program (version %s) is older than what this cluster uses: it knows commands up to %d, "+
-				"and %d was used; give it version %s or newer",
-			cmp.Or(p.Version, "version unknown"), max(p.Knows.Commands, int(fsm.BaseCode)), used, buildinfo.Version())
+			"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
+				"but the log contains code %d; upgrade it to version %s or newer",
+			cmp.Or(p.Version, "unknown"), max(p.Knows.Commands, int(fsm.BaseCode)), used, buildinfo.Version())
 	}
 	return ""
 }

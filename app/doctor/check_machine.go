@@ -91,10 +91,10 @@ func (c *machineChecker) checkKeyAccepted() bool {
 		return true
 	case len(m.KeyErrs) > 0:
 		c.add(api.LevelFail, "key", "see the findings for the masters",
-			"no master could say whether it has accepted a key: %s", joinErrors(m.KeyErrs))
+			"failed to get the key status from any master: %s", joinErrors(m.KeyErrs))
 	case c.mastersWhere(isPending) != "":
 		c.add(api.LevelFail, "key", "accept it: "+c.saltKeyCommand("-a"),
-			"no master has accepted a key of minion %s; one waits on %s", m.ID, c.mastersWhere(isPending))
+			"no master has accepted a key of minion %s; a key is pending on %s", m.ID, c.mastersWhere(isPending))
 	case c.mastersWhere(isRejected) != "":
 		c.add(api.LevelFail, "key", "if that was a mistake: "+c.saltKeyCommand("-a")+" --include-rejected",
 			"no master has accepted a key of minion %s; one was rejected on %s", m.ID, c.mastersWhere(isRejected))

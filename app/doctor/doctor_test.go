@@ -181,7 +181,7 @@ func TestDiagnoseMachines(t *testing.T) {
 					"where another one is accepted: "+
 					"if the host was reinstalled: salt-key -d 'anew', restart salt-minion there, salt-key -a 'anew'")
 			assertHasPrefixes(t, checkLines(&h, "new-1"),
-				"fail key: no master has accepted a key of minion new-1; one waits on n-a, n-b: accept it: "+
+				"fail key: no master has accepted a key of minion new-1; a key is pending on n-a, n-b: accept it: "+
 					"salt-key -a 'new-1'")
 			assertHasPrefixes(t, checkLines(&h, "unloved"),
 				"fail key: no master has accepted a key of minion unloved; one was rejected on n-a, n-b")
@@ -256,12 +256,12 @@ func TestDiagnoseMasters(t *testing.T) {
 				"warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: "+
 					"salt --version")
 			masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
-			assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: salt denies it: the node must run as")
+			assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: denied by Salt: the node must run as")
 			masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
 			h = diagnose("db07")
-			assertHasPrefixes(t, checkLines(h, ""), "fail master: n-a: salt denies it",
+			assertHasPrefixes(t, checkLines(h, ""), "fail master: n-a: denied by Salt",
 				"fail master: n-b: salt master can't be reached")
-			assertHasPrefixes(t, checkLines(h, "db07"), "fail key: no master could say")
+			assertHasPrefixes(t, checkLines(h, "db07"), "fail key: failed to get the key status")
 			if h.Healthy {
 				t.Error("nothing can be started, and it counts as healthy")
 			}
@@ -328,7 +328,7 @@ func TestDiagnoseMissingKeyPermission(t *testing.T) {
 				}
 				if !healthy {
 					assertHasPrefixes(t, checkLines(&h, ""),
-						"fail master: n-a: salt denies it: key.print: the node must run as")
+						"fail master: n-a: denied by Salt: key.print: the node must run as")
 				}
 			})
 	}

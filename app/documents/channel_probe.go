@@ -55,7 +55,7 @@ func requestTestMessage(ctx context.Context, peers *peer.Client, m cluster.Membe
 func (w *Writers) AnswerTest(ctx context.Context, payload []byte) ([]byte, error) {
 	var name string
 	if err := cbor.Unmarshal(payload, &name); err != nil {
-		return nil, fmt.Errorf("decode question: %w", err)
+		return nil, fmt.Errorf("decode request: %w", err)
 	}
 	problem := ""
 	if err := w.sendTestMessage(ctx, name); err != nil {

@@ -246,7 +246,7 @@ func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) e
 }
 
 // errMaintenance means that the files are active except for some of their maintenance windows.
-var errMaintenance = errors.New("some maintenance in the files covers nothing yet")
+var errMaintenance = errors.New("some maintenance windows in the files are not active yet")
 
 // applyMaintenance activates the maintenance windows in the files. This covers windows that a revision does not carry,
 // and windows from valid files while other files have errors.

@@ -32,7 +32,8 @@ func (f *Findings) checkLinks(reports map[string]Host) {
 	switch {
 	case roundTrip > maxRoundTripMillis*int64(multiplier):
 		f.Add(api.LevelWarn, "links", "", hint,
-			"round trips between nodes take up to %d ms: leaders may not last (%d in the last ten minutes)",
+			"round trips between nodes take up to %d ms: "+
+				"leadership may be unstable (leaders in the last ten minutes: %d)",
 			roundTrip, elections)
 	case elections >= warnElections:
 		f.Add(api.LevelWarn, "links", "",

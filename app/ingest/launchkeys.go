@@ -54,7 +54,7 @@ func (k *LaunchKeys) Name(ctx context.Context, lead *commit.Leadership) error {
 	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.Newest()})
 	timedOut := proposeCtx.Err() != nil && ctx.Err() == nil
 	if errors.Is(err, commit.ErrTooOld) || timedOut {
-		k.Log.Debug("key of launches not named yet", "err", err)
+		k.Log.Debug("launch key not recorded yet, will retry", "err", err)
 		return nil // the caller tries again later
 	}
 	return err

@@ -64,7 +64,7 @@ func (a *Announcer) Run(ctx context.Context) error {
 			_, err := commit.AtLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
 			cancel()
 			if err != nil && ctx.Err() == nil {
-				a.Log.Debug("not introduced yet", "err", err)
+				a.Log.Debug("failed to update this node's record, will retry", "err", err)
 			}
 		}
 		if !sleep.For(ctx, announceInterval) {

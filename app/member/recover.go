@@ -64,7 +64,7 @@ func loadRecoverable(n config.Node) (identity, string, error) {
 			WithHint("name it with --data-dir")
 	case id.state() == Removed:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
-			WithHint("recover a node that was a member to the end")
+			WithHint("recover a node that was not removed from the cluster")
 	case id.state() != Several:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict,
 			"this node is not a member of a cluster of several nodes: there is nothing to recover")

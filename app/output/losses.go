@@ -99,7 +99,7 @@ func (l *Losses) GiveUp(ctx context.Context, leader Leadership) error {
 		if err != nil {
 			return err
 		}
-		s.log.Error("segments that no member has are given up",
+		s.log.Error("marked output segments as lost: no member has a copy",
 			"component", "outlog", "count", len(cmd.Segments), "feed", feed)
 	}
 	return nil
@@ -153,7 +153,7 @@ func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force 
 	if soleCopies == 0 || (force && !responded) {
 		return nil
 	}
-	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s alone has %s of output",
+	e := saltpeter.Errorf(saltpeter.CodeConflict, "%s has the only copy of %s of output",
 		s.roster.NameOf(leaving.ID), units.Count(soleCopies, "segment"))
 	if responded {
 		return e.WithHint(

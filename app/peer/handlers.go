@@ -121,7 +121,7 @@ func AsNode[Req, Resp any](f func(Req) (Resp, error)) Handler {
 	return func(_ context.Context, payload []byte) ([]byte, error) {
 		var req Req
 		if err := cbor.Unmarshal(payload, &req); err != nil {
-			return nil, fmt.Errorf("decode question: %w", err)
+			return nil, fmt.Errorf("decode request: %w", err)
 		}
 		resp, err := f(req)
 		if err != nil {

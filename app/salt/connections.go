@@ -197,7 +197,7 @@ func flagSilentMasters(masters []api.SaltMaster) {
 }
 
 func silentMasterProblem(master string, minions int) string {
-	return fmt.Sprintf("%s answers, but none of its minions does (accepted keys: %d): run spctl doctor",
+	return fmt.Sprintf("%s answers, but none of its minions respond (accepted keys: %d): run spctl doctor",
 		master, minions)
 }
 

@@ -25,7 +25,7 @@ func TestMasterStatus(t *testing.T) {
 		},
 		"nobody hears it": {
 			states:  []saltclient.MasterState{silent},
-			problem: "silent answers, but none of its minions does (accepted keys: 2)",
+			problem: "silent answers, but none of its minions respond (accepted keys: 2)",
 		},
 		"they hear another": {
 			states: []saltclient.MasterState{silent, {Name: "a", Health: healthy}},

@@ -184,7 +184,7 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 		cancel()
 		// The leader may have applied the update anyway, but sending it again is harmless.
 		if err != nil {
-			r.options.Log.Debug("leader was not told who waits here", "err", err)
+			r.options.Log.Debug("failed to report standby wrappers to the leader", "err", err)
 			sleep.For(ctx, updateRetryDelay)
 			return
 		}

@@ -181,7 +181,7 @@ func (g *Gossip) Run(ctx context.Context) error {
 			return nil
 		}
 		if err := g.list.Leave(broadcastTimeout); err != nil {
-			g.log.Debug("left without a goodbye", "err", err)
+			g.log.Debug("failed to announce that this node is leaving", "err", err)
 		}
 		return nil
 	}
@@ -212,7 +212,7 @@ func (g *Gossip) joinMissingMembers(ctx context.Context) {
 			continue
 		}
 		if _, err := g.list.Join([]string{net.JoinHostPort(ip, strconv.Itoa(g.port))}); err != nil {
-			g.log.Debug("not met", "host", host, "err", err)
+			g.log.Debug("failed to contact gossip peer", "host", host, "err", err)
 		}
 	}
 }

@@ -18,7 +18,7 @@ const (
 	maxStreamBytes = 128 << 10
 )
 
-var errStreamTooLong = errors.New("more bytes than a node has to say")
+var errStreamTooLong = errors.New("gossip stream exceeds the size limit")
 
 // limitedTransport wraps memberlist's transport to limit the connections and bytes that unauthenticated peers can use.
 type limitedTransport struct {

@@ -135,7 +135,7 @@ func (c *cli) showCluster(cluster *api.Cluster) {
 		t := &table{
 			tight: true,
 			header: []string{
-				"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "HEARD", "CLOCK", "DISK", "WRAPPERS",
+				"NODE", "ROLE", "VOTE", "ADDRESS", "VERSION", "APPLIED", "LAG", "SEEN", "CLOCK", "DISK", "WRAPPERS",
 			},
 		}
 		leader := findLeader(cluster)

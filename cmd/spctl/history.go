@@ -63,7 +63,7 @@ func (c *cli) trendLines(t *api.Trend) (lastOK, duration string) {
 	case t == nil:
 		return "", ""
 	case t.LastOK == nil:
-		return "none is known", ""
+		return "none recorded", ""
 	}
 	format := func(label string, millis int64) string {
 		if millis == 0 {

@@ -203,7 +203,7 @@ func isFailure(m *api.Machine) bool {
 }
 
 func rawNeedsOneMachineError(machines []api.Machine) error {
-	return usageErrorf("--raw gives one machine's bytes, and the run has %d machines", len(machines)).
+	return usageErrorf("--raw needs a single machine, but the run has %d machines", len(machines)).
 		WithHint("name one with -m, as %s", shellQuote(machines[0].Machine))
 }
 
@@ -281,7 +281,7 @@ func (c *cli) followLogs(ctx context.Context, cl *client.Client, run *api.Run, f
 		}
 	}
 	if f.raw && len(names) > 1 {
-		return usageErrorf("--raw gives one machine's bytes, and %d are named", len(names))
+		return usageErrorf("--raw needs a single machine, but %d were given", len(names))
 	}
 	printer := newFollower(c, cl, run.ID, names)
 	printer.raw = f.raw

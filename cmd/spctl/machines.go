@@ -102,7 +102,7 @@ func (c *cli) showRanking(r *api.MachineRanking) {
 }
 
 func (c *cli) showFleet(machines []api.FleetMachine) {
-	t := &table{header: []string{"MACHINE", "HEARD", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"}, wideColumns: 2}
+	t := &table{header: []string{"MACHINE", "SEEN", "LAST RUN", "STATE", "NOTE", "HOST", "WRAPPER"}, wideColumns: 2}
 	for _, m := range machines {
 		state := machineStateCell(&api.Machine{State: m.State})
 		if m.State == "" {

@@ -95,10 +95,10 @@ func (c *cli) showRecentNotifications(recent []api.Notification) {
 		return
 	}
 	c.stdout("\n")
-	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "TOLD", "WAITS FOR"}}
+	t := &table{header: []string{"TIME", "WHAT", "JOB", "RUN", "SENT TO", "WAITS FOR"}}
 	hasUndelivered := slices.ContainsFunc(recent, func(n api.Notification) bool { return len(n.NotTold) > 0 })
 	if hasUndelivered {
-		t.header = append(t.header, "NOT TOLD")
+		t.header = append(t.header, "NOT SENT TO")
 	}
 	for i := range recent {
 		n := &recent[i]

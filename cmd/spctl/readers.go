@@ -19,7 +19,7 @@ func (c *cli) readerLine(r *api.Reader) string {
 // readerWarnings returns the problems of a change feed destination that need an operator's attention.
 func readerWarnings(r *api.Reader) (lines []string) {
 	if r.Problem != "" {
-		lines = append(lines, fmt.Sprintf("documents wait for %s: %s", r.Name, r.Problem))
+		lines = append(lines, fmt.Sprintf("delivery to %s is delayed: %s", r.Name, r.Problem))
 	}
 	if r.Refused > 0 {
 		lines = append(lines, fmt.Sprintf("%s has permanently rejected %s; last error: %s",

@@ -74,7 +74,7 @@ func (c *cli) configHistoryCommand() *cobra.Command {
 			})(cmd, args)
 		},
 	}
-	cmd.Flags().IntVar(&limit, "limit", 20, "how many")
+	cmd.Flags().IntVar(&limit, "limit", 20, "maximum number to list")
 	return cmd
 }
 

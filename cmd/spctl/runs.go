@@ -50,7 +50,7 @@ func (c *cli) runsCommand() *cobra.Command {
 		},
 	}
 	c.addRunFlags(cmd, &f)
-	cmd.Flags().IntVar(&limit, "limit", 20, "how many")
+	cmd.Flags().IntVar(&limit, "limit", 20, "maximum number to list")
 	cmd.Flags().StringVar(&cursor, "cursor", "", "continue a list from its next_cursor")
 	cmd.AddCommand(c.runsShowCommand(), c.runsMachinesCommand())
 	return c.completeFirstArg(cmd, (*cli).jobNames)
@@ -107,7 +107,7 @@ func (c *cli) runsTable(runs []api.Run) *table {
 func (c *cli) machineRunsTable(runs []api.Run) *table {
 	t := &table{
 		header: []string{
-			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "THIS MACHINE", "CODE", "ITS TIME", "GROUP", "BEGAN",
+			"RUN", "STARTED", "BY", "TOOK", "RESULT", "NOTE", "THIS MACHINE", "CODE", "TOOK HERE", "GROUP", "BEGAN",
 			"ENDED", "CAUSE", "ORIGIN",
 		},
 		wideColumns: 5,
@@ -206,7 +206,7 @@ func (c *cli) showRun(r *api.Run, waitsFor string) {
 		{"Machines", stateCountsLine(r)},
 		{"Killed", killed},
 		{"Retry", c.retryLine(r)},
-		{"Back", reconnected},
+		{"Reconnected", reconnected},
 		{"Output", output},
 		{"Digest", r.Digest},
 	})

@@ -199,12 +199,12 @@ func (c *cli) showShadow(comparison *shadowComparison) {
 	}
 	if comparison.After > 0 {
 		c.stderrUnlessQuiet("%s\n", c.colorize(yellow, fmt.Sprintf(
-			"! its last entry is from %s, and %s fell due since: it has stopped, or this is an old copy",
+			"! the other scheduler's records end at %s, with %s due since: it has stopped, or this is an old copy",
 			c.formatTime(comparison.Last), units.Count(comparison.After, "start"))))
 	}
 	if len(comparison.Unknown) > 0 {
 		c.stderrUnlessQuiet("%s\n",
-			c.colorize(yellow, "! it also starts jobs that this cluster does not know: "+
+			c.colorize(yellow, "! the other scheduler also starts jobs that this cluster doesn't have: "+
 				printable(strings.Join(comparison.Unknown, ", "))))
 	}
 }

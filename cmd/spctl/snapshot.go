@@ -180,7 +180,7 @@ func (c *cli) restoreBackup(
 		c.stderr("The backup's pushed configuration becomes active, with its jobs, and the nodes' files are ignored.\n")
 	}
 	if plan.Deletes != (api.Deletion{}) {
-		c.stderr("The limits of history then delete %s of the backup, after history_delay.\n", plan.Deletes)
+		c.stderr("After history_delay, the history limits will delete %s from the restored data.\n", plan.Deletes)
 	}
 	if flags.dryRun {
 		c.stderr("Nothing was changed (--dry-run).\n")

@@ -173,7 +173,7 @@ func TestRestoreDryRunAnnouncesDeletionAndPushedConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	code, _, errs := runSpctl(t.Context(), apitest.New(), addr, nil, "snapshot", "restore", path, "--dry-run")
-	for _, want := range []string{"pushed configuration becomes active", "delete about 12 runs of the backup"} {
+	for _, want := range []string{"pushed configuration becomes active", "delete about 12 runs from the restored"} {
 		if code != 0 || !strings.Contains(errs, want) {
 			t.Errorf("exit %d, want %q in\n%s", code, want, errs)
 		}

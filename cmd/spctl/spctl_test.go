@@ -495,7 +495,7 @@ func TestStatusLimitsMachineWindows(t *testing.T) {
 	n.AddWindow(saltpeter.Window{Scope: saltpeter.ScopeJob, Name: "backup", File: true})
 	_, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if strings.Count(out, "! maintenance of ") != 7 || !strings.Contains(out, "\n! maintenance of job backup") ||
-		!strings.Contains(out, "\n! maintenance of 9995 machines more: spctl maintenance\n") {
+		!strings.Contains(out, "\n! maintenance of 9995 more machines: see spctl maintenance\n") {
 		t.Errorf("%s", out)
 	}
 }

@@ -224,8 +224,8 @@ func (c *cli) windowLines(windows []api.Window) []string {
 		}
 	}
 	if machines > maxMachineWindowsShown {
-		lines = append(lines, fmt.Sprintf("maintenance of %s more: spctl maintenance",
-			units.Count(machines-maxMachineWindowsShown, "machine")))
+		lines = append(lines, fmt.Sprintf("maintenance of %s: see spctl maintenance",
+			units.Count(machines-maxMachineWindowsShown, "more machine")))
 	}
 	return lines
 }

@@ -42,7 +42,7 @@ func (fakeSalt) Match(_ context.Context, kind string, targets []string, ping boo
 	case slices.Contains(targets, "nothing*"):
 		return out, nil
 	}
-	out.Failed = []string{"salt02: salt denies it: no right for wheel"}
+	out.Failed = []string{"salt02: denied by Salt: no right for wheel"}
 	yes, no := true, false
 	out.Machines = []api.MatchedMachine{
 		{Machine: "db07", Known: true, Masters: []string{"salt01", "salt03"}},

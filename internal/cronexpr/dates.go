@@ -42,7 +42,7 @@ type annualDay struct {
 }
 
 // DateForms is the hint that shows users how to write dates.
-const DateForms = `write such as 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th thu nov`
+const DateForms = `examples: 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th thu nov`
 
 // ParseDate parses one item of a list of days and returns it in the canonical form that Dates uses.
 func ParseDate(text string) (string, error) {
@@ -236,9 +236,9 @@ func parseDay(text string) (int64, error) {
 	t, err := time.Parse(time.DateOnly, text)
 	switch {
 	case err != nil && looksLikeDate(text):
-		return 0, fmt.Errorf("there is no day %s", text)
+		return 0, fmt.Errorf("the date %s does not exist", text)
 	case err != nil:
-		return 0, fmt.Errorf("%q is no date", truncateText(text))
+		return 0, fmt.Errorf("%q is not a valid date", truncateText(text))
 	case t.Year() < minYear || t.Year() > maxYear:
 		return 0, fmt.Errorf("%s is not between %d and %d", text, minYear, maxYear)
 	}
@@ -292,23 +292,24 @@ type recurrence struct {
 	from int64  // start date, in days since 1970-01-01
 }
 
-const everyHint = `write such as 2 weeks from 2026-01-10`
+const everyHint = `example: 2 weeks from 2026-01-10`
 
 // parseEvery parses text such as `2 weeks from 2026-01-10`.
 func parseEvery(text string) (*recurrence, error) {
 	tokens := strings.Fields(strings.ToLower(text))
 	if len(tokens) < 2 {
-		return nil, fmt.Errorf("%q is no number of days, weeks or months", truncateText(text))
+		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
 	}
 	n, ok := parseDigits(tokens[0])
 	unit := strings.TrimSuffix(tokens[1], "s") + "s"
 	switch {
 	case !ok || n < 1 || !slices.Contains([]string{"days", "weeks", "months"}, unit):
-		return nil, fmt.Errorf("%q is no number of days, weeks or months", truncateText(text))
+		return nil, fmt.Errorf("%q is not a valid interval", truncateText(text))
 	case n > maxEvery:
-		return nil, fmt.Errorf("%s are more than %d", units.Count(n, strings.TrimSuffix(unit, "s")), maxEvery)
+		return nil, fmt.Errorf("an interval of %s is too long (limit %d)",
+			units.Count(n, strings.TrimSuffix(unit, "s")), maxEvery)
 	case len(tokens) != 4 || tokens[2] != "from":
-		return nil, fmt.Errorf("%q doesn't say from which date to count", truncateText(text))
+		return nil, fmt.Errorf("%q has no start date", truncateText(text))
 	}
 	from, err := parseDay(tokens[3])
 	return &recurrence{n: n, unit: unit, from: from}, err

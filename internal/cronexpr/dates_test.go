@@ -122,13 +122,13 @@ func TestSkipReasonNamesCalendar(t *testing.T) {
 
 func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 	for text, want := range map[string]string{
-		"2026-02-30":             "no day",
-		"soon":                   "no date",
+		"2026-02-30":             "does not exist",
+		"soon":                   "not a valid date",
 		"2026-01-05..2026-01-01": "ends before",
 		"2026-01-05..6 jan":      "one end",
-		"31 apr":                 "no date",
-		"5th mon may":            "no date",
-		"1 janx":                 "no date",
+		"31 apr":                 "not a valid date",
+		"5th mon may":            "not a valid date",
+		"1 janx":                 "not a valid date",
 		"a(1 jan":                "open bracket",
 		"1969-01-01":             "not between",
 		"a(b)c":                  "open bracket",
@@ -138,13 +138,13 @@ func TestParseRejectsBadEveryAndExcept(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"2 weeks":                   "from which date",
-		"2 weeks from":              "from which date",
-		"0 weeks from 2026-01-01":   "no number",
-		"fortnight":                 "no number",
-		"2 years from 2026-01-01":   "no number",
-		"2 weeks from 2026-13-01":   "no day",
-		"5000 days from 2026-01-01": "more than",
+		"2 weeks":                   "no start date",
+		"2 weeks from":              "no start date",
+		"0 weeks from 2026-01-01":   "not a valid interval",
+		"fortnight":                 "not a valid interval",
+		"2 years from 2026-01-01":   "not a valid interval",
+		"2 weeks from 2026-13-01":   "does not exist",
+		"5000 days from 2026-01-01": "too long",
 	} {
 		if _, _, err := Parse("0 3 * * *", Options{Every: text}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("every %q: %v, want %q", text, err, want)

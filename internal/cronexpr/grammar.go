@@ -118,7 +118,7 @@ func (p *fieldParser) parse(text string) []item {
 			"write ranges and steps instead of long lists")
 		return nil
 	case strings.HasPrefix(body, "@"):
-		p.addError(offset, body, "a macro can't stand inside a field",
+		p.addError(offset, body, "a macro can't be used inside a field",
 			fmt.Sprintf("write schedule: %q instead of the fields", strings.ToLower(truncateText(body))))
 		return nil
 	case strings.ContainsAny(body, " \t\r\n"):
@@ -141,7 +141,7 @@ func (p *fieldParser) parseItem(text string, offset int) (item, bool) {
 	lower := strings.ToLower(text)
 	switch {
 	case text == "":
-		p.addError(offset, text, "an item of the list is missing", "remove the comma that is too many")
+		p.addError(offset, text, "an item of the list is missing", "remove the extra comma")
 		return item{}, false
 	case !isASCII(text):
 		p.addError(offset, text, "only ASCII characters are allowed", "write digits as 0-9 and a hyphen as -")
@@ -194,12 +194,12 @@ func (p *fieldParser) parseBounds(body string, offset int) (it item, isRange, ok
 		return item{kind: kindSpan, lo: lo, hi: lo, step: 1}, false, ok
 	}
 	if strings.Contains(to, "-") {
-		p.addError(offset, body, "a range has two ends",
+		p.addError(offset, body, "a range can have only one hyphen",
 			fmt.Sprintf("write a range such as %q, several of them with commas", p.exampleRange()))
 		return item{}, true, false
 	}
 	if from == "" || to == "" {
-		p.addError(offset, body, "a range has two ends, and no value is negative",
+		p.addError(offset, body, "a range needs a start and an end, and values can't be negative",
 			fmt.Sprintf("write a number from %d to %d", p.min, p.max))
 		return item{}, true, false
 	}
@@ -282,7 +282,7 @@ func (p *fieldParser) parseStep(text, itemText string, offset int) (int, bool) {
 	case !ok:
 		p.addError(stepOffset, text, "the step is not a whole number", `write one step in digits, such as "*/2"`)
 	case n == 0:
-		p.addError(stepOffset, text, "a step of 0 leads nowhere", `write "*" for every value, or a step from 1`)
+		p.addError(stepOffset, text, "the step can't be 0", `write "*" for every value, or a step from 1`)
 	case n > p.max:
 		first, _, _ := strings.Cut(itemText, "/")
 		first, _, _ = strings.Cut(first, "-")

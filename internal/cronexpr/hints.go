@@ -37,9 +37,9 @@ func (p *fieldParser) explainBadValue(lower string) (msg, hint string) {
 	case strings.HasPrefix(lower, "+"):
 		return "values have no sign", fmt.Sprintf("write %q", strings.TrimLeft(lower, "+"))
 	case lower == "?":
-		return `"?" stands alone`, `write "*" before a step`
+		return `"?" can't be combined with anything else`, `write "*" before a step`
 	case strings.Contains(lower, "*"):
-		return `"*" stands alone or before a step`, `write "*" or "*/n"`
+		return `"*" can only be used alone or before a step`, `write "*" or "*/n"`
 	case strings.HasPrefix(lower, "h"):
 		return "hashed values are not supported", fmt.Sprintf("write a number from %d to %d", p.min, p.max)
 	case lower == "l" || strings.ContainsAny(lower, "wz"):

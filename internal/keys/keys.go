@@ -90,7 +90,7 @@ func Parse(text []byte) ([]Key, error) {
 		k, ok := parseKey(string(line))
 		if !ok {
 			return nil, fmt.Errorf(
-				"%w: line %d, of %d characters, is no key (allowed: %d hex digits, or %d bytes in base64)",
+				"%w: line %d, of %d characters, is not a valid key (allowed: %d hex digits, or %d bytes in base64)",
 				ErrKeyFile, lineNum, len(line), hex.EncodedLen(Size), Size)
 		}
 		keys = append(keys, k)

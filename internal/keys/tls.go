@@ -169,7 +169,7 @@ func (r *Keyring) verifyPeer(cs tls.ConnectionState) (string, error) {
 // idFromCert returns the ID in a leaf certificate's URI. It fails unless the URI has the given role.
 func idFromCert(leaf *x509.Certificate, role string) (string, error) {
 	if leaf.IsCA || len(leaf.URIs) != 1 {
-		return "", fmt.Errorf("%w: it names no node", ErrPeer)
+		return "", fmt.Errorf("%w: the certificate does not identify a node", ErrPeer)
 	}
 	uri := leaf.URIs[0]
 	id := strings.TrimPrefix(uri.Path, "/")

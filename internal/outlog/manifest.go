@@ -81,7 +81,7 @@ func (i SegmentInfo) validate(prevLast uint64, isHead bool) error {
 	case i.No <= prevLast || i.Last < i.No || i.Last >= maxOffset:
 		return fmt.Errorf("numbers %d to %d after %d", i.No, i.Last, prevLast)
 	case i.Unknown && (isHead || i.Bytes != 0 || i.Hole != 0):
-		return fmt.Errorf("unknown, but head or with a length")
+		return fmt.Errorf("marked unknown, but is the head or has a length")
 	case i.isEmpty() && !isHead:
 		if i.CRC != 0 || i.Hole != 0 {
 			return fmt.Errorf("empty, but with a checksum or a hole")

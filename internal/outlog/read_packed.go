@@ -11,7 +11,7 @@ import (
 // run is packed or dropped while the read is in progress.
 
 // errPackChanged means that a run was packed, or that its pack was dropped, after a read started.
-var errPackChanged = errors.New("pack came or went")
+var errPackChanged = errors.New("the run was packed or its pack was dropped during the read")
 
 // Stat describes the size of a key's output.
 type Stat struct {

@@ -19,7 +19,7 @@ func Read(settingPrefix, file, variable string) (string, error) {
 	if variable != "" {
 		text, ok := os.LookupEnv(variable)
 		if !ok {
-			return "", fmt.Errorf("the environment has no variable of the name in %s_env", settingPrefix)
+			return "", fmt.Errorf("the environment variable named in %s_env is not set", settingPrefix)
 		}
 		return text, nil
 	}

@@ -193,7 +193,7 @@ func openOrCreate(path string) (f *os.File, created bool, err error) {
 			return f, created, err
 		}
 	}
-	return nil, false, fmt.Errorf("open: the file comes and goes")
+	return nil, false, fmt.Errorf("open: the file keeps being created and deleted")
 }
 
 // claimLock locks the open file f and writes the PID of self to it. If the lock is held, it returns the owner and
@@ -211,7 +211,7 @@ func claimLock(f *os.File, path string, self lockOwner) (lockOwner, error) {
 		return lockOwner{}, fmt.Errorf("fstat: %w", err)
 	}
 	if opened.Mode&unix.S_IFMT != unix.S_IFREG || opened.Nlink > 1 {
-		return lockOwner{}, errors.New("not a plain file of its own")
+		return lockOwner{}, errors.New("not a regular file, or has more than one hard link")
 	}
 	if err := unix.Lstat(path, &atPath); err != nil || atPath.Ino != opened.Ino || atPath.Dev != opened.Dev {
 		// The previous owner has just removed the file, so the caller must try again.

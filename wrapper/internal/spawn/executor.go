@@ -57,7 +57,7 @@ type Process interface {
 }
 
 // ErrTooLate is returned by [Process.Exec] when too much time has passed since the start request.
-var ErrTooLate = errors.New("the grant is too old to start on it")
+var ErrTooLate = errors.New("the grant expired before the command could start")
 
 // execParams describes how to execute a command. A child receives it as JSON on its control pipe.
 type execParams struct {

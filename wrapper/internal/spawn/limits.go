@@ -123,7 +123,7 @@ func awaitController(ctx context.Context, pid int, unit, controller string) erro
 		}
 		select {
 		case <-ctx.Done():
-			return errors.New("the kernel does not count it for units here")
+			return errors.New("its cgroup controller is not enabled for systemd units on this machine")
 		case <-time.After(2 * time.Millisecond):
 		}
 	}

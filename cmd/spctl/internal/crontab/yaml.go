@@ -78,7 +78,7 @@ func (j *Job) yamlNode() *yaml.Node {
 		}
 		add("env", env)
 	}
-	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as before"})
+	add("timeout", &yaml.Node{Kind: yaml.ScalarNode, Value: "0", LineComment: "# no limit, as in cron"})
 	return mapping
 }
 
