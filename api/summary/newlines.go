@@ -105,7 +105,7 @@ func (s *Summarizer) findLastSuccess(
 	if found != nil {
 		return found, successTarget
 	}
-	last := s.newestRun(saltpeter.RunFilter{Job: r.Job, Before: r.Num, State: isRunOK})
+	last := newestRunBelow(s.View, saltpeter.RunFilter{Job: r.Job, State: isRunOK}, r.Num)
 	if last != nil && !last.OutputDropped {
 		if t, ok := s.View.FindTarget(last.Num, machine); ok && t.State == saltpeter.OK {
 			return last, t

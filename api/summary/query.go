@@ -78,6 +78,14 @@ func (q *RunQuery) PassesTarget(machine string, state saltpeter.TargetState) boo
 	return (q.Outcome == nil || q.Outcome(state)) && matchesAny(q.Machines, machine)
 }
 
+// newestRunBelow returns the newest run that matches f and has a number below before, or nil if there is none. A before
+// of 0 means any number. It replaces f.Before.
+func newestRunBelow(v View, f saltpeter.RunFilter, before uint64) (found *saltpeter.Run) {
+	f.Before = before
+	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
+	return found
+}
+
 // matchesAny reports whether name equals or matches one of patterns. An empty list matches every name.
 func matchesAny(patterns []string, name string) bool {
 	for _, p := range patterns {

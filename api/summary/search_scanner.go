@@ -61,14 +61,6 @@ func (l searchLimiter) yieldDuring(f func()) {
 	f()
 }
 
-// newestRunBelow returns the newest run that matches f and has a number below before, or nil if there is none. A before
-// of 0 means any number.
-func newestRunBelow(v View, f saltpeter.RunFilter, before uint64) (found *saltpeter.Run) {
-	f.Before = before
-	v.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
-	return found
-}
-
 // newSearchEnd describes the progress of a search that has not read the runs with numbers below before. oldest is the
 // oldest run in the search's scope.
 func newSearchEnd(v View, before uint64, oldest *saltpeter.Run) api.SearchEnd {

@@ -25,7 +25,7 @@ const minSlowdown = 5 * time.Second
 func (s *Summarizer) trendOf(job string) *api.Trend {
 	out := &api.Trend{}
 	filter := saltpeter.RunFilter{Job: job, State: isRunOK}
-	last := s.newestRun(filter)
+	last := newestRunBelow(s.View, filter, 0)
 	if last == nil {
 		return out
 	}
@@ -37,9 +37,8 @@ func (s *Summarizer) trendOf(job string) *api.Trend {
 		ago          time.Duration
 		medianMillis *int64
 	}{{"week", week, &out.WeekAgoMillis}, {"month", 4 * week, &out.MonthAgoMillis}} {
-		filter.Before = last.Num + 1
 		filter.UntilMillis = s.Now.Add(-past.ago).UnixMilli()
-		last = s.newestRun(filter)
+		last = newestRunBelow(s.View, filter, last.Num+1)
 		if last == nil {
 			break
 		}
@@ -59,12 +58,6 @@ func (s *Summarizer) trendOf(job string) *api.Trend {
 
 func isRunOK(state saltpeter.RunState) bool { return state == saltpeter.RunOK }
 
-// newestRun returns the newest run that matches f, or nil if there is none.
-func (s *Summarizer) newestRun(f saltpeter.RunFilter) (found *saltpeter.Run) {
-	s.View.FindRuns(f, func(r *saltpeter.Run, _ *saltpeter.Target) bool { found = r; return false })
-	return found
-}
-
 // sampleDurations samples the durations of the runs that match f, in milliseconds. It starts at r and moves back in
 // time.
 func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (samples []int64) {
@@ -79,11 +72,10 @@ func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (s
 		if len(r.Machines) == 0 { // a run on only some of the job's machines may be much shorter
 			samples = append(samples, max(r.EndedMillis-index.Began(r), 1))
 		}
-		f.Before = r.Num
 		if len(samples) >= consecutiveSamples {
 			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()
 		}
-		r = s.newestRun(f)
+		r = newestRunBelow(s.View, f, r.Num)
 	}
 	return samples
 }

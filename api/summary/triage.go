@@ -88,7 +88,7 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 	if streakStart >= since {
 		return &triagedJob{jobInfo: j, sinceMillis: streakStart}
 	}
-	earlier := s.newestMatchingRun(RunQuery{Job: j.Job.Name, UntilMillis: since, State: index.Failed})
+	earlier := newestRunBelow(s.View, saltpeter.RunFilter{Job: j.Job.Name, UntilMillis: since, State: index.Failed}, 0)
 	if earlier == nil || earlier.Num >= j.LastEnd.Num || failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
 		return nil
 	}
@@ -138,20 +138,11 @@ func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
 		return streakStart
 	}
 	// The job runs often, so its last success is close to its first failure.
-	query := RunQuery{Job: j.Job.Name, SinceMillis: limit, UntilMillis: streakStart, State: isRunOK}
-	if lastOK := s.newestMatchingRun(query); lastOK != nil {
+	filter := saltpeter.RunFilter{Job: j.Job.Name, SinceMillis: limit, UntilMillis: streakStart, State: isRunOK}
+	if lastOK := newestRunBelow(s.View, filter, 0); lastOK != nil {
 		return lastOK.EndedMillis
 	}
 	return s.View.HistoryFrom(j.Job.Name)
-}
-
-// newestMatchingRun returns the newest run that matches q, or nil if there is none.
-func (s *Summarizer) newestMatchingRun(q RunQuery) (last *saltpeter.Run) {
-	q.Walk(s.View, 0, 0, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
-		last = new(*r)
-		return false
-	})
-	return last
 }
 
 // isFailsOnComplete reports whether j.FailsOn lists exactly the machines on which the job is failing.
