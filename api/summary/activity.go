@@ -149,7 +149,7 @@ func (c *activityCollector) addStarts() {
 // addKills adds an action for each run that a user killed. It can't stop at the page limit, because an old run may have
 // been killed just now.
 func (c *activityCollector) addKills() {
-	c.walkRuns(RunQuery{killed: true}, func(r *saltpeter.Run) bool {
+	c.walkRuns(RunQuery{base: saltpeter.RunFilter{Killed: true}}, func(r *saltpeter.Run) bool {
 		if !strings.HasPrefix(r.KilledBy, saltpeter.KilledByNextStart) {
 			c.add(newRunAction(r, api.ActionKill, "killed", r.KilledBy, r.KilledMillis), r.Group)
 		}

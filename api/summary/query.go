@@ -26,10 +26,8 @@ type RunQuery struct {
 	Causes  []string
 	Person  string // the user who started or killed the run
 
-	// These fields set the saltpeter.RunFilter fields of the same names.
-	lowest        uint64
-	killed        bool
-	outputDropped bool
+	// base holds the conditions that only this package sets, such as Killed. newMatcher adds the fields above to it.
+	base saltpeter.RunFilter
 }
 
 // SplitNames splits a comma-separated list of names. It trims spaces and drops empty names.
@@ -117,19 +115,15 @@ func (q *RunQuery) selectsOnlyUnsuccessful() bool {
 }
 
 func (q *RunQuery) newMatcher(v View) *runMatcher {
-	m := &runMatcher{RunQuery: q, view: v, filter: saltpeter.RunFilter{
-		SinceMillis:   q.SinceMillis,
-		UntilMillis:   q.UntilMillis,
-		State:         q.State,
-		Group:         q.Group,
-		Causes:        q.Causes,
-		Person:        q.Person,
-		Machine:       q.singleMachine(),
-		Lowest:        q.lowest,
-		Killed:        q.killed,
-		OutputDropped: q.outputDropped,
-		NotAllOK:      q.selectsOnlyUnsuccessful(),
-	}}
+	m := &runMatcher{RunQuery: q, view: v, filter: q.base}
+	m.filter.SinceMillis = q.SinceMillis
+	m.filter.UntilMillis = q.UntilMillis
+	m.filter.State = q.State
+	m.filter.Group = q.Group
+	m.filter.Causes = q.Causes
+	m.filter.Person = q.Person
+	m.filter.Machine = q.singleMachine()
+	m.filter.NotAllOK = q.selectsOnlyUnsuccessful()
 	if (!saltpeter.IsPattern(q.Job) && !strings.Contains(q.Job, ",")) || hasOrHadJob(v, q.Job) {
 		m.filter.Job = q.Job
 		return m
@@ -152,7 +146,7 @@ func (q *RunQuery) newMatcher(v View) *runMatcher {
 func (q *RunQuery) indexedFilter(v View) saltpeter.RunFilter {
 	return saltpeter.RunFilter{
 		Job: q.newMatcher(v).filter.Job, SinceMillis: q.SinceMillis, UntilMillis: q.UntilMillis,
-		OutputDropped: q.outputDropped,
+		OutputDropped: q.base.OutputDropped,
 	}
 }
 

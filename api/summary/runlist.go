@@ -24,7 +24,7 @@ func (q RunQuery) walkUntil(
 		if !first && time.Now().After(deadline) {
 			return r.Num + 1
 		}
-		q.lowest = r.Num - min(r.Num-1, runsPerSlice)
+		q.base.Lowest = r.Num - min(r.Num-1, runsPerSlice)
 		stopped := false
 		before = q.Walk(v, r.Num+1, runsPerSlice/4, func(r *saltpeter.Run, t *saltpeter.Target) bool {
 			stopped = !yield(r, t)
@@ -33,7 +33,7 @@ func (q RunQuery) walkUntil(
 		if stopped {
 			return before
 		}
-		before = max(before, q.lowest)
+		before = max(before, q.base.Lowest)
 	}
 }
 

@@ -78,7 +78,7 @@ func (s *Summarizer) countMissingOutput(
 	var missing api.MissingOutput
 	deadline := time.Now().Add(min(cmp.Or(search.Budget, missingCountTimeout), missingCountTimeout))
 	q := search.RunQuery
-	q.outputDropped = true
+	q.base.OutputDropped = true
 	for before := search.Before; ; {
 		before = q.walkSlice(s.View, before, func(r *saltpeter.Run, _ *saltpeter.Target) bool {
 			if r.Num < lowest {
