@@ -21,18 +21,8 @@ func (c *call) listRuns() error {
 	query := c.parseRunQuery()
 	query.Job = cmp.Or(c.r.PathValue("job"), query.Job)
 	return c.watch(func(view summary.View) (any, error) {
-		page := listPage[api.Run]{Items: make([]api.Run, 0, min(limit, defaultPageSize)), Index: view.Index()}
-		next := query.Walk(view, before, maxScannedRuns, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-			if len(page.Items) == limit {
-				return false
-			}
-			item := summary.RunOf(r)
-			if t != nil {
-				item.Machine = new(summary.MachineOf(t))
-			}
-			page.Items = append(page.Items, item)
-			return true
-		})
+		runs, next := summary.ListRuns(view, &query, before, limit, maxScannedRuns)
+		page := listPage[api.Run]{Items: runs, Index: view.Index()}
 		if next != 0 {
 			page.NextCursor = encodeNumericCursor(cursorRuns, next)
 		}

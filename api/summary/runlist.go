@@ -43,25 +43,43 @@ func (q RunQuery) walkSlice(v View, before uint64, yield func(*saltpeter.Run, *s
 	return q.walkUntil(v, before, time.Time{}, yield)
 }
 
+// runPage collects up to limit runs from a walk through the history.
+type runPage struct {
+	runs  []api.Run
+	limit int
+}
+
+func newRunPage(limit int) *runPage { return &runPage{runs: []api.Run{}, limit: limit} }
+
+// add appends r to the page, together with its target t unless that is nil. It returns false if the page was full.
+func (p *runPage) add(r *saltpeter.Run, t *saltpeter.Target) bool {
+	if len(p.runs) == p.limit {
+		return false
+	}
+	item := RunOf(r)
+	if t != nil {
+		item.Machine = new(MachineOf(t))
+	}
+	p.runs = append(p.runs, item)
+	return true
+}
+
+// ListRuns returns up to limit runs that q selects, newest first. It is like [Summarizer.Runs], but bounded by work
+// instead of time. For before, budget and next, see [RunQuery.Walk].
+func ListRuns(v View, q *RunQuery, before uint64, limit, budget int) (runs []api.Run, next uint64) {
+	page := newRunPage(limit)
+	next = q.Walk(v, before, budget, page.add)
+	return page.runs, next
+}
+
 // Runs returns one page of the runs that search selects, newest first. It ignores search.Text. Callers must set
 // search.Limit and search.Budget.
 func (s *Summarizer) Runs(search Search) (runs []api.Run, end api.SearchEnd) {
-	runs = []api.Run{}
-	deadline := time.Now().Add(search.Budget)
-	end.Before = search.walkUntil(s.View, search.Before, deadline, func(r *saltpeter.Run, t *saltpeter.Target) bool {
-		if len(runs) == search.Limit {
-			return false
-		}
-		item := RunOf(r)
-		if t != nil {
-			item.Machine = new(MachineOf(t))
-		}
-		runs = append(runs, item)
-		return true
-	})
+	page := newRunPage(search.Limit)
+	end.Before = search.walkUntil(s.View, search.Before, time.Now().Add(search.Budget), page.add)
 	end.Complete = end.Before == 0
 	if !end.Complete {
 		end.Reached = api.Time(newestRunBelow(s.View, saltpeter.RunFilter{}, end.Before).ClaimedMillis)
 	}
-	return runs, end
+	return page.runs, end
 }
