@@ -18,6 +18,7 @@ import (
 	"github.com/syscollective/saltpeter/api"
 	"github.com/syscollective/saltpeter/api/server"
 	"github.com/syscollective/saltpeter/api/summary"
+	"github.com/syscollective/saltpeter/internal/units"
 )
 
 // Limits and formats of the Runs page.
@@ -143,15 +144,15 @@ func normalizeQuery(query url.Values, zone *time.Location) (normalized url.Value
 	return normalized, !maps.EqualFunc(query, normalized, slices.Equal)
 }
 
-// parseAge parses a relative time as the pages' links write it, such as "24h" or "7d".
+// parseAge parses a relative time, such as "7d" or "1h30m".
 func parseAge(text string) (time.Duration, bool) {
-	for suffix, unit := range map[string]time.Duration{"m": time.Minute, "h": time.Hour, "d": 24 * time.Hour} {
-		if digits, ok := strings.CutSuffix(text, suffix); ok {
-			n, err := strconv.ParseUint(digits, 10, 16)
-			return time.Duration(n) * unit, err == nil
-		}
+	if age, err := units.ParseDuration(text); err == nil {
+		return age, true
 	}
-	return 0, false
+	// ParseDuration refuses more than ten years, but a bookmark may use "9999d" for the whole history.
+	digits, inDays := strings.CutSuffix(text, "d")
+	days, err := strconv.ParseUint(digits, 10, 16)
+	return time.Duration(days) * 24 * time.Hour, inDays && err == nil
 }
 
 func buildRunListPage(ctx context.Context, p *page) (string, any, error) {

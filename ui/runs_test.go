@@ -73,6 +73,9 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 	for query, want := range map[string]string{
 		"":                                  ">4 runs<",
 		"q=timeout&since=24h":               ">2 runs printed",
+		"q=timeout&since=23h60m":            ">2 runs printed",
+		"q=timeout&since=2w":                ">3 runs printed",
+		"q=timeout&since=9999d":             ">3 runs printed",
 		"q=timeout&group=web":               ">1 run printed",
 		"q=timeout&machine=web-002":         ">1 run printed",
 		"q=lock.[0-9]{2}$&regexp=1":         ">1 run printed",
