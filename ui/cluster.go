@@ -13,12 +13,11 @@ import (
 // clusterData is the template data of the Cluster page, which shows the nodes and the configuration.
 type clusterData struct {
 	api.Cluster
-	Headline          string
-	Checks            []api.Check // health checks that need attention
-	Config            api.ConfigDetail
-	ConfigErrors      int
-	DifferingNodes    string // nodes whose files differ from the pushed configuration
-	TransferRequested bool   // the user wants to transfer the leadership
+	Headline       string
+	Checks         []api.Check // health checks that need attention
+	Config         api.ConfigDetail
+	ConfigErrors   int
+	DifferingNodes string // nodes whose files differ from the pushed configuration
 }
 
 func buildClusterPage(ctx context.Context, p *page) (string, any, error) {

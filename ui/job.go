@@ -18,7 +18,6 @@ type jobData struct {
 	api.JobDetail
 	Bars          template.HTML // chart of recent and upcoming starts
 	Width         int
-	Labels        []string // shown below the bars; the last one is now
 	History       []historyEntry
 	NextInJobZone string // next start in the schedule's time zone, if that differs from the user's
 	FailedRun     *api.RunSummary
