@@ -226,8 +226,8 @@ func (ch *chain) isExpectedLogError(v rig.Violation) bool {
 	clocksSkewed := !ch.history.AfterClocks().IsZero()
 	outputLost := ch.history.HasLostOutput()
 	return (clocksSkewed &&
-		(strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks lie in the future"))) ||
-		(outputLost && strings.Contains(v.Text, "segments that no member has are given up"))
+		(strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks are in the future"))) ||
+		(outputLost && strings.Contains(v.Text, "marked output segments as lost"))
 }
 
 func (c Case) trigger() trigger {

@@ -28,7 +28,7 @@ type nodeEvent struct {
 
 const (
 	// nodeForgottenText is the text of the event that reports that a node's entry was deleted.
-	nodeForgottenText = "no member any more"
+	nodeForgottenText = "removed from the cluster"
 	// eventTimeSlack is the allowed difference between the time of an event, which is in whole milliseconds, and the
 	// time of the request that caused it.
 	eventTimeSlack = 100 * time.Millisecond

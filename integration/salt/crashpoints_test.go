@@ -78,7 +78,8 @@ func TestCrashPointsOnSalt(t *testing.T) {
 const slowWrapperScript = `#!/bin/sh
 echo start >> %[1]s/wrappers
 if mkdir %[1]s/held 2> /dev/null; then
-  setsid sh -c 'until [ -e %[1]s/go ]; do sleep 0.1; done; shift; %[2]s run "$@"; echo $? > %[1]s/refused' sh "$@" < /dev/null > /dev/null 2>&1 &
+  setsid sh -c 'until [ -e %[1]s/go ]; do sleep 0.1; done; shift; %[2]s run "$@"; echo $? > %[1]s/refused' \
+    sh "$@" < /dev/null > /dev/null 2>&1 &
   exit 0
 fi
 exec %[2]s "$@"

@@ -41,7 +41,7 @@ func TestDoctorDiagnosesCommonProblems(t *testing.T) {
 		"fail ping: minion m2 does not answer test.ping within 6s: is salt-minion running there?")
 	env.assertFindings(findings, "m3", "fail key: minion m3 does not answer, and a new key of that id is denied on ",
 		"salt-key -d 'm3', restart salt-minion there, salt-key -a 'm3'")
-	env.assertFindings(findings, "m4", "fail key: no master has accepted a key of minion m4; one waits on ",
+	env.assertFindings(findings, "m4", "fail key: no master has accepted a key of minion m4; a key is pending on ",
 		"accept it: salt-key -a 'm4'")
 	env.assertFindings(findings, "m5", "warn data: its grains and pillar are not cached on ",
 		"salt 'm5' saltutil.refresh_pillar")

@@ -27,7 +27,8 @@ import json, sys, salt.client, salt.config
 p = json.load(sys.stdin)
 c = salt.client.LocalClient(mopts=salt.config.master_config(p["conf"]))
 if p["wait"]:
-    json.dump(c.cmd(p["tgt"], p["fun"], [], tgt_type="list", kwarg=p["kwarg"], full_return=True, timeout=20), sys.stdout)
+    json.dump(c.cmd(p["tgt"], p["fun"], [], tgt_type="list", kwarg=p["kwarg"], full_return=True, timeout=20),
+              sys.stdout)
 else:
     json.dump(c.run_job(p["tgt"], p["fun"], [], tgt_type="list", jid=p["jid"], kwarg=p["kwarg"])["minions"], sys.stdout)
 `
