@@ -82,7 +82,7 @@ func confirmClusterID(id string) error {
 	}
 	printStdout("Type the cluster's UUID to continue: ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')
-	if err != nil && line == "" || strings.TrimSpace(line) != id {
+	if (err != nil && line == "") || strings.TrimSpace(line) != id {
 		return saltpeter.Errorf(saltpeter.CodeConflict, "that is not the cluster's UUID: nothing was changed")
 	}
 	return nil

@@ -17,7 +17,8 @@ func handleSignals(log *slog.Logger) (ctx context.Context, reload <-chan struct{
 	// an option, because child processes would inherit that.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	ctx, stop := context.WithCancel(context.Background())
-	signals, reloads := make(chan os.Signal, 8), make(chan struct{}, 1)
+	signals := make(chan os.Signal, 8)
+	reloads := make(chan struct{}, 1)
 	signal.Notify(signals, syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP)
 	go func() {
 		for sig := range signals {

@@ -67,7 +67,9 @@ func TestLogWithoutReader(t *testing.T) {
 	defer w.Close()
 	var out bytes.Buffer
 	cmd := exec.Command("/proc/self/exe", "-test.run=TestLogWithoutReader")
-	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), childEnv+"=1"), io.Writer(&out), w
+	cmd.Env = append(os.Environ(), childEnv+"=1")
+	cmd.Stdout = io.Writer(&out)
+	cmd.Stderr = w
 	err = cmd.Run()
 	_, rest, _ := strings.Cut(out.String(), "SigIgn:\t")
 	ignored, _, _ := strings.Cut(rest, "\n")

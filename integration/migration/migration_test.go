@@ -194,7 +194,9 @@ func (h *testHost) handleDocuments(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	writer, lines, items := "old", strings.Split(strings.TrimSpace(string(body)), "\n"), []string{}
+	writer := "old"
+	lines := strings.Split(strings.TrimSpace(string(body)), "\n")
+	items := []string{}
 	if r.URL.Path == "/_bulk" {
 		writer = "new"
 	}

@@ -57,7 +57,9 @@ func (h *testHost) startDaemon(logName string, env []string, args ...string) *pr
 	}
 	defer out.Close()
 	p := &process{cmd: exec.Command(args[0], args[1:]...), exited: make(chan struct{})}
-	p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = append(os.Environ(), env...), out, out
+	p.cmd.Env = append(os.Environ(), env...)
+	p.cmd.Stdout = out
+	p.cmd.Stderr = out
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := p.cmd.Start(); err != nil {
 		h.t.Fatal(err)

@@ -240,7 +240,10 @@ func (p *tab) pressKeys(text string) {
 		key, code := string(r), int64(0)
 		down := input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyDown, Key: key, Text: key}
 		if special, ok := specialKeys[r]; ok {
-			down.Key, down.Code, code, down.Text = special.name, special.name, special.code, special.text
+			down.Key = special.name
+			down.Code = special.name
+			code = special.code
+			down.Text = special.text
 			down.WindowsVirtualKeyCode = code
 		}
 		sendCommand(p, input.DispatchKeyEvent, down)

@@ -233,7 +233,8 @@ func (c *collector) expandRules(e *component, name string, t timing, visit func(
 }
 
 func (c *collector) addSpan(first, days int64) {
-	from, end := max(first, 0), min(first+days, maxDay+1)
+	from := max(first, 0)
+	end := min(first+days, maxDay+1)
 	if from < end {
 		c.deltas[from]++
 		c.deltas[end]--

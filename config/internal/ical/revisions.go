@@ -28,7 +28,8 @@ func sequenceOf(e *component) int {
 func removeSuperseded(events []*component) []*component {
 	newest := make(map[revisionKey]int)
 	for _, e := range events {
-		key, sequence := revisionKeyOf(e), sequenceOf(e)
+		key := revisionKeyOf(e)
+		sequence := sequenceOf(e)
 		if key.uid == "" || len(key.uid) > maxUIDLength || sequence == 0 {
 			continue
 		}

@@ -120,7 +120,8 @@ func (r *rule) setFilters(opts *rrule.ROption) error {
 	start := dateOf(r.first)
 	if len(opts.Byyearday)+len(opts.Byweekno)+len(opts.Byeaster)+len(opts.Byweekday) == 0 {
 		if r.freq == rrule.YEARLY && r.months == nil {
-			r.months, r.monthAssumed = newIntSet(int(start.Month())), r.monthDays != nil
+			r.months = newIntSet(int(start.Month()))
+			r.monthAssumed = r.monthDays != nil
 		}
 		if r.freq <= rrule.MONTHLY && r.monthDays == nil {
 			r.monthDays = newIntSet(start.Day())

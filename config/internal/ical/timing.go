@@ -69,8 +69,11 @@ func readTiming(e *component, calendarZone *time.Location) (timing, error) {
 
 // setDays computes the days that an occurrence from start to end covers.
 func (t *timing) setDays(start, end dateTime) {
-	from, to := t.wallTime(start), t.wallTime(end)
-	t.day, t.offset, t.warning = dayAt(from), 0, nil
+	from := t.wallTime(start)
+	to := t.wallTime(end)
+	t.day = dayAt(from)
+	t.offset = 0
+	t.warning = nil
 	if t.allDay {
 		// The times of an all-day event are midnights in the author's zone, which may not be the zone that they are
 		// written in. The length can be off by an hour across a daylight saving change.
@@ -93,8 +96,10 @@ func (t *timing) setDays(start, end dateTime) {
 	if from == to && from%secondsPerDay == 0 {
 		to += secondsPerDay
 	}
-	first, next := dayAt(from-61)+1, dayAt(to+60)
-	t.offset, t.days = first-t.day, max(next-first, 0)
+	first := dayAt(from-61) + 1
+	next := dayAt(to + 60)
+	t.offset = first - t.day
+	t.days = max(next-first, 0)
 	if t.days == 0 {
 		t.warning = warnNoWholeDay
 	} else if t.offset > 0 || to > next*secondsPerDay+60 {

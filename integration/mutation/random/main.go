@@ -160,7 +160,8 @@ func (s *suite) recordResult(counter *int, prefix string, m mutant) {
 
 // testsFail reports whether the package's tests fail or time out with m applied.
 func (s *suite) testsFail(ctx context.Context, dir string, m mutant) (bool, error) {
-	mutatedFile, overlay := filepath.Join(dir, "broken.go"), filepath.Join(dir, "overlay.json")
+	mutatedFile := filepath.Join(dir, "broken.go")
+	overlay := filepath.Join(dir, "overlay.json")
 	path, err := filepath.Abs(m.file)
 	if err != nil {
 		return false, err

@@ -43,7 +43,8 @@ func findMutants(pkg string) (mutants []mutant, err error) {
 		}
 		ast.Inspect(tree, func(n ast.Node) bool {
 			mutateNode(n, func(from, to token.Pos, description, before, after string) {
-				start, end := fset.Position(from), fset.Position(to)
+				start := fset.Position(from)
+				end := fset.Position(to)
 				firstLine, _, _ := strings.Cut(string(text[start.Offset:end.Offset]), "\n")
 				mutants = append(mutants, mutant{pkg, file, start.Line, firstLine + " " + description, slices.Concat(text[:start.Offset], []byte(before), text[start.Offset:end.Offset], []byte(after), text[end.Offset:])})
 			})
@@ -125,5 +126,5 @@ func isLogOrLock(call *ast.CallExpr) bool {
 		receiver = s.Sel
 	}
 	name, _ := receiver.(*ast.Ident)
-	return strings.HasSuffix(f.Sel.Name, "ock") || name != nil && strings.EqualFold(name.Name, "log")
+	return strings.HasSuffix(f.Sel.Name, "ock") || (name != nil && strings.EqualFold(name.Name, "log"))
 }

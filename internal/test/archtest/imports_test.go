@@ -88,7 +88,7 @@ func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
 			t.Errorf("%s has no place in parts", dir)
 		}
 		for _, imported := range moduleImports(t, path) {
-			if imported == "app" || strings.HasPrefix(imported, "app/") && slices.Index(appLayers, imported) >= layer {
+			if imported == "app" || (strings.HasPrefix(imported, "app/") && slices.Index(appLayers, imported) >= layer) {
 				t.Errorf("%s imports %s", path, imported)
 			}
 		}
@@ -120,7 +120,7 @@ func TestImportsMatchAllowlist(t *testing.T) {
 		}
 		checked++
 		for _, imported := range moduleImports(t, path) {
-			if owner, _ := ruleFor(imported); imported == "" || owner == rule && rule != "" {
+			if owner, _ := ruleFor(imported); imported == "" || (owner == rule && rule != "") {
 				continue
 			}
 			used[rule+" "+imported] = true
@@ -172,7 +172,7 @@ func forEachGoFile(t *testing.T, visit func(dir, path string)) {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && d.Name() != ".." || d.Name() == "testdata") {
+		if d.IsDir() && ((strings.HasPrefix(d.Name(), ".") && d.Name() != "..") || d.Name() == "testdata") {
 			return filepath.SkipDir
 		}
 		if strings.HasSuffix(path, ".go") {

@@ -43,7 +43,9 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 		startUnix := time.Now().Unix()
 		time.Sleep(time.Minute)
 		claim := func(c saltpeter.Claim) string {
-			c.Job, c.Tick, c.Cause = "j", startUnix+c.Tick, saltpeter.CauseTick
+			c.Job = "j"
+			c.Tick = startUnix + c.Tick
+			c.Cause = saltpeter.CauseTick
 			if c.Last != 0 {
 				c.Last += startUnix
 			}

@@ -22,7 +22,8 @@ func Keep(t testing.TB, file, command string, tables map[string]string) {
 	}
 	page := string(original)
 	for name, table := range tables {
-		begin, end := fmt.Sprintf("<!-- %s: written by %s -->\n", name, command), fmt.Sprintf("<!-- end of %s -->", name)
+		begin := fmt.Sprintf("<!-- %s: written by %s -->\n", name, command)
+		end := fmt.Sprintf("<!-- end of %s -->", name)
 		before, rest, hasBegin := strings.Cut(page, begin)
 		_, after, hasEnd := strings.Cut(rest, end)
 		if !hasBegin || !hasEnd {

@@ -59,7 +59,11 @@ func (c *conn) Close() error {
 	c.closeOnce.Do(func() {
 		err = nil
 		arrivesAt, _ := c.network.arrivalTime(c.out.path)
-		c.out.update(func(p *pipe) { p.eof, p.eofAt, p.writerClosed = true, arrivesAt, true })
+		c.out.update(func(p *pipe) {
+			p.eof = true
+			p.eofAt = arrivesAt
+			p.writerClosed = true
+		})
 		c.in.update(func(p *pipe) { p.readerClosed = true })
 		c.network.removeConn(c)
 	})
@@ -71,7 +75,8 @@ func (c *conn) reset() {
 	arrivesAt, _ := c.network.arrivalTime(c.out.path)
 	c.out.update(func(p *pipe) {
 		if p.resetErr == nil {
-			p.resetErr, p.resetAt = syscall.ECONNRESET, arrivesAt
+			p.resetErr = syscall.ECONNRESET
+			p.resetAt = arrivesAt
 		}
 		p.writerReset = true
 	})
@@ -165,7 +170,8 @@ func (p *pipe) read(buf []byte) (int, error) {
 		pathOpen, pathChanged := p.network.isOpen(p.path)
 		p.mu.Lock()
 		n, nextArrival, err := p.tryRead(buf, pathOpen)
-		pipeChanged, deadline := p.changed, p.readDeadline
+		pipeChanged := p.changed
+		deadline := p.readDeadline
 		p.mu.Unlock()
 		if n > 0 || err != nil || len(buf) == 0 {
 			return n, err
@@ -232,7 +238,8 @@ func (p *pipe) write(data []byte, arrivesAt time.Time) (int, error) {
 		reverseOpen, pathChanged := p.network.isOpen(path{p.path.to, p.path.from})
 		p.mu.Lock()
 		n, err := p.tryWrite(data[written:], arrivesAt, reverseOpen)
-		pipeChanged, deadline := p.changed, p.writeDeadline
+		pipeChanged := p.changed
+		deadline := p.writeDeadline
 		p.mu.Unlock()
 		written += n
 		if err != nil || written == len(data) {

@@ -234,9 +234,11 @@ func (h *Host) handshake(ctx context.Context, to string) error {
 	n := h.network
 	for {
 		n.mu.Lock()
-		forward, backward := path{h.name, to}, path{to, h.name}
+		forward := path{h.name, to}
+		backward := path{to, h.name}
 		reachable := !n.cut[forward] && !n.cut[backward] && !n.paused[h.name]
-		roundTrip, changed := n.delay[forward]+n.delay[backward], n.changed
+		roundTrip := n.delay[forward] + n.delay[backward]
+		changed := n.changed
 		n.mu.Unlock()
 		if reachable && roundTrip == 0 {
 			return ctx.Err()

@@ -190,7 +190,8 @@ func (d *demo) startCluster(ctx context.Context) error {
 		if err := cmd.Start(); err != nil {
 			return fmt.Errorf("start n%d: %w", i, err)
 		}
-		d.processes[i], d.exited[i] = cmd, make(chan struct{})
+		d.processes[i] = cmd
+		d.exited[i] = make(chan struct{})
 		go func() {
 			defer close(d.exited[i])
 			_ = cmd.Wait() // the user may kill the node on purpose

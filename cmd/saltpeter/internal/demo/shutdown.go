@@ -60,7 +60,8 @@ func (d *demo) killRuns(ctx context.Context) {
 // and the wrappers' commands. Each command leads its own session, so its process group is killed separately.
 func (d *demo) killAll() {
 	for range 50 {
-		nodes, wrappers := d.nodePIDs(), d.pidsWithPathArg(`/machines/.*/machines/[^/]*`)
+		nodes := d.nodePIDs()
+		wrappers := d.pidsWithPathArg(`/machines/.*/machines/[^/]*`)
 		if len(nodes)+len(wrappers) == 0 {
 			return
 		}

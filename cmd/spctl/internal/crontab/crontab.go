@@ -110,7 +110,8 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	for i := range sources {
 		r := reader{src: &sources[i], opts: opts, zone: normalizeZone(cmp.Or(opts.Zone, sources[i].Zone))}
 		r.read()
-		entries, notes = append(entries, r.entries...), append(notes, r.notes...)
+		entries = append(entries, r.entries...)
+		notes = append(notes, r.notes...)
 	}
 	jobs, mergeNotes := mergeEntries(entries, opts.Taken)
 	notes = append(notes, append(mergeNotes, pamNotes(entries)...)...)
@@ -179,7 +180,7 @@ func (r *reader) readComment(body string) {
 	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
 	lower := strings.ToLower(text)
 	_, _, err := r.cutSchedule(text)
-	if err == nil || text == "" || strings.Contains(lower, "dom") && strings.Contains(lower, "dow") {
+	if err == nil || text == "" || (strings.Contains(lower, "dom") && strings.Contains(lower, "dow")) {
 		return
 	}
 	r.comment = append(r.comment, text)

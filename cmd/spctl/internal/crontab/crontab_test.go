@@ -204,7 +204,7 @@ func newCronMatcher(t *testing.T, fields [5]string) func(time.Time) bool {
 	return func(at time.Time) bool {
 		has := func(i, value int) bool { return sets[i]&(1<<value) != 0 }
 		dom, dow := has(2, at.Day()), has(4, int(at.Weekday()))
-		return has(0, at.Minute()) && has(1, at.Hour()) && has(3, int(at.Month())) && (dom && dow || either && (dom || dow))
+		return has(0, at.Minute()) && has(1, at.Hour()) && has(3, int(at.Month())) && ((dom && dow) || (either && (dom || dow)))
 	}
 }
 
@@ -240,7 +240,7 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 			}
 			jobs, notes := Convert([]Source{src}, Options{Guess: cron})
 			wholeFileIgnored := want != "" && want != "ignores it"
-			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 || want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want)) {
+			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 || (want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want))) {
 				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q", tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
 			}
 		}
@@ -276,7 +276,7 @@ func TestConvertCronTZ(t *testing.T) {
 				got = n.Text
 			}
 		}
-		if len(jobs) == 0 || jobs[0].Timezone != tc.zone || !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
+		if len(jobs) == 0 || jobs[0].Timezone != tc.zone || !strings.Contains(got, tc.want) || (tc.want == "" && got != "") {
 			t.Errorf("%+v: %+v, %v", tc, jobs, notes)
 		}
 	}

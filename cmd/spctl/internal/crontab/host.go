@@ -18,14 +18,15 @@ type Host struct {
 // mayLimit reports whether an entry in limits.conf may apply to user.
 func (h *Host) mayLimit(user string) bool {
 	return slices.ContainsFunc(h.Limited, func(domain string) bool {
-		return domain == user || user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:")
+		return domain == user || (user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:"))
 	})
 }
 
 // pamNotes returns notes about the environment variables and resource limits that cron applied through PAM. The
 // converted jobs don't get them.
 func pamNotes(entries []entry) (notes []Note) {
-	variables, users := map[string]bool{}, map[string]bool{}
+	variables := map[string]bool{}
+	users := map[string]bool{}
 	for i := range entries {
 		e := &entries[i]
 		host := e.source.Host

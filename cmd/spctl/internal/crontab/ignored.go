@@ -40,7 +40,7 @@ func (r *reader) ignoreReason() string {
 	case isDebian && r.hasUserColumn && path.Clean(dir) != "/etc" && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
 	case name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") || slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) ||
-		r.flavor != Cronie && strings.Contains(name, ".dpkg-"):
+		(r.flavor != Cronie && strings.Contains(name, ".dpkg-")):
 		return "its name looks like a backup copy"
 	case isDebian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
 		return "its last line has no newline"
@@ -75,20 +75,22 @@ func (r *reader) insecureReason() string {
 // detectFlavor determines which cron implementation the crontab was written for. It checks the options, then the
 // crontab's machine, then looks for syntax that only cronie and OpenBSD support. It falls back to Options.Guess.
 func (r *reader) detectFlavor(lines []string) {
-	r.flavor, r.flavorCertain = r.opts.Cron, true
+	r.flavor = r.opts.Cron
+	r.flavorCertain = true
 	if r.flavor == "" && InPlace(r.src.Path) && r.src.Host != nil {
 		r.flavor = r.src.Host.Cron
 	}
 	if r.flavor != "" {
 		return
 	}
-	r.flavor, r.flavorCertain = r.opts.Guess, false
+	r.flavor = r.opts.Guess
+	r.flavorCertain = false
 	for _, line := range lines {
 		line = strings.TrimSpace(line)
 		_, rest, err := cutSchedule(resolveRandomTimes(line))
 		_, afterUser, _ := cutWord(rest)
-		hasFlags := flagsPattern.MatchString(rest) || guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser)
-		if strings.HasPrefix(line, "RANDOM_DELAY") || err == nil && (hasFlags || strings.Contains(line[:len(line)-len(rest)], "~")) {
+		hasFlags := flagsPattern.MatchString(rest) || (guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser))
+		if strings.HasPrefix(line, "RANDOM_DELAY") || (err == nil && (hasFlags || strings.Contains(line[:len(line)-len(rest)], "~"))) {
 			r.flavor, r.flavorCertain = Cronie, true
 		}
 	}

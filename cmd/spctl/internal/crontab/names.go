@@ -75,7 +75,7 @@ func callNameParts(call *syntax.CallExpr) (parts []string) {
 	for _, w := range call.Args {
 		args = append(args, literalText(w))
 	}
-	if len(args) == 0 || args[0] != "" && slices.Contains(setupCommands, path.Base(args[0])) {
+	if len(args) == 0 || (args[0] != "" && slices.Contains(setupCommands, path.Base(args[0]))) {
 		return nil
 	}
 	for _, arg := range args {
@@ -107,7 +107,7 @@ func literalText(w *syntax.Word) string {
 func slugify(text string) string {
 	var b strings.Builder
 	for _, c := range text {
-		if c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '_' || c == '-' {
+		if (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' || c == '-' {
 			b.WriteRune(c)
 		} else {
 			b.WriteByte('-')

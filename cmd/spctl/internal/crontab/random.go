@@ -16,7 +16,8 @@ func resolveRandomTimes(body string) string {
 	h := fnv.New64a()
 	h.Write([]byte(body)) //nolint:errcheck // it never fails
 	rng := rand.New(rand.NewPCG(h.Sum64(), 0))
-	rest, fields := body, make([]string, len(fieldSpecs))
+	rest := body
+	fields := make([]string, len(fieldSpecs))
 	for i, spec := range fieldSpecs {
 		var found bool
 		if fields[i], rest, found = cutWord(rest); !found {

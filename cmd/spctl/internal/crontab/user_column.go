@@ -34,7 +34,7 @@ func (r *reader) detectUserColumn(lines []string) bool {
 	switch {
 	case r.opts.System || r.opts.Personal:
 		return r.opts.System
-	case dir == "/etc" && file == "crontab" || path.Base(dir) == "cron.d":
+	case (dir == "/etc" && file == "crontab") || path.Base(dir) == "cron.d":
 		return true
 	case slices.Contains(spoolDirs, dir):
 		return false

@@ -176,7 +176,8 @@ func (c *converter) allowedHours(e *entry) (hours []int, allDay bool, err error)
 			c.addNote(e, false, "%s is carried over for whole hours", key)
 		}
 		for h := range allowed {
-			begin, end := time.Duration(h)*time.Hour, time.Duration(h+1)*time.Hour
+			begin := time.Duration(h) * time.Hour
+			end := time.Duration(h+1) * time.Hour
 			if outside {
 				allowed[h] = allowed[h] && (end <= from || begin >= to)
 			} else {
@@ -267,7 +268,7 @@ var timeOfDayPattern = regexp.MustCompile(`(?i)^(\d{1,2})(?::(\d{2}))?(?::00)?(a
 // because YAML 1.1 turns some unquoted times, such as 17:00, into a count of minutes or seconds.
 func parseTimeOfDay(text string) (time.Duration, bool) {
 	match := timeOfDayPattern.FindStringSubmatch(strings.ReplaceAll(text, " ", ""))
-	if match == nil || match[2] == "" && match[3] == "" {
+	if match == nil || (match[2] == "" && match[3] == "") {
 		return 0, false
 	}
 	hour, _ := strconv.Atoi(match[1])

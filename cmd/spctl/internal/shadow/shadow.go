@@ -215,7 +215,10 @@ func (r *Result) addFinding(f Finding) {
 		if previous := &r.Findings[len(r.Findings)-1-i]; previous.lastTickIndex < f.lastTickIndex-1 {
 			break
 		} else if previous.What == f.What {
-			previous.Times, previous.Last, previous.Late, previous.lastTickIndex = previous.Times+1, f.Last, max(previous.Late, f.Late), f.lastTickIndex
+			previous.Times = previous.Times + 1
+			previous.Last = f.Last
+			previous.Late = max(previous.Late, f.Late)
+			previous.lastTickIndex = f.lastTickIndex
 			return
 		}
 	}
@@ -232,7 +235,7 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *O
 		switch delay := run.startedAt.Sub(tick.dueTime()); {
 		case tick.Whose == Ours && delay <= duplicateWindow:
 			report(Both, 0)
-		case tick.Whose != Theirs || delay > maxStartDelay || i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow:
+		case tick.Whose != Theirs || delay > maxStartDelay || (i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow):
 			report(Extra, delay)
 		case i > 0:
 			report(Twice, 0)
