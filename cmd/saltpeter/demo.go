@@ -15,8 +15,9 @@ func runDemo(args []string) int {
 	var opts demo.Options
 	opts.AddFlags(fs)
 	fs.Usage = func() {
-		printStdout("saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n"+
-			"It needs no Salt: the host simulates three machines.\n\n%s", fs.FlagUsages())
+		printStdout(
+			"saltpeter demo runs three nodes with sample jobs on this host until Ctrl-C, and leaves nothing behind.\n"+
+				"It needs no Salt: the host simulates three machines.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, args); !ok {
 		return code

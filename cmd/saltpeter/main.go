@@ -69,7 +69,8 @@ func run() int {
 			"%s\n"+
 			"Other uses, each with --help:\n"+
 			"  saltpeter demo      try it: three nodes with sample jobs on this host\n"+
-			"  saltpeter recover   make this stopped node the only member of its cluster, after most are permanently lost\n", fs.FlagUsages())
+			"  saltpeter recover   make this stopped node the only member of its cluster, after most are permanently "+
+			"lost\n", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, os.Args[1:]); !ok {
 		return code
@@ -142,7 +143,9 @@ func serve(node config.Node) error {
 func resolveAdvertiseAddr(node *config.Node) {
 	cache := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil)
 	defer cache.Close()
-	node.Locate(interfaceAddrs(), func(host string) ([]string, error) { return cache.Addresses(context.Background(), host) })
+	node.Locate(interfaceAddrs(), func(host string) ([]string, error) {
+		return cache.Addresses(context.Background(), host)
+	})
 }
 
 // interfaceAddrs returns the IP addresses of this host's network interfaces.

@@ -21,8 +21,10 @@ func runRecover(args []string) int {
 	assumeYes := fs.BoolP("yes", "y", false, "do not ask")
 	dryRun := fs.Bool("dry-run", false, "show what would be done, change nothing")
 	fs.Usage = func() {
-		printStdout("saltpeter recover makes this host's stopped node the only member of its cluster, after most members are permanently lost.\n"+
-			"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
+		printStdout(
+			"saltpeter recover makes this host's stopped node the only member of its cluster, after most members are "+
+				"permanently lost.\n"+
+				"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, args); !ok {
 		return code
@@ -47,7 +49,8 @@ func confirmAndRecover(node config.Node, assumeYes, dryRun bool) error {
 		printStdout("This node is already recovered: start it.\n")
 		return nil
 	}
-	printStdout("Cluster %s as node %s knows it: %d members, log up to index %d (term %d).\n", info.ClusterID, info.NodeID, len(info.Members), info.LastIndex, info.LastTerm)
+	printStdout("Cluster %s as node %s knows it: %d members, log up to index %d (term %d).\n",
+		info.ClusterID, info.NodeID, len(info.Members), info.LastIndex, info.LastTerm)
 	for _, m := range info.Members {
 		status := "lost: it must never start again with its old data directory"
 		if m.Self {
@@ -55,9 +58,13 @@ func confirmAndRecover(node config.Node, assumeYes, dryRun bool) error {
 		}
 		printStdout("  %s  %s  %s\n", m.ID, m.Addr, status)
 	}
-	printStdout("Everything in this node's log is kept, even entries that no majority had. Entries that only the others had are LOST.\n" +
-		"At its next start a new epoch begins: unfinished runs end as 253 (restored), earlier scheduled times are not caught up,\n" +
-		"and maintenance is on. Other nodes must join with empty data directories.\n")
+	printStdout(
+		"Everything in this node's log is kept, even entries that no majority had. " +
+			"Entries that only the others had are LOST.\n" +
+			"At its next start a new epoch begins: unfinished runs end as 253 (restored), earlier scheduled times " +
+			"are " +
+			"not caught up,\n" +
+			"and maintenance is on. Other nodes must join with empty data directories.\n")
 	switch {
 	case dryRun:
 		printStdout("Nothing was changed (--dry-run).\n")
@@ -78,7 +85,8 @@ func confirmAndRecover(node config.Node, assumeYes, dryRun bool) error {
 // input is not a terminal.
 func confirmClusterID(id string) error {
 	if _, err := unix.IoctlGetTermios(int(os.Stdin.Fd()), unix.TCGETS); err != nil {
-		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").WithHint("there is no terminal to ask on: give -y")
+		return saltpeter.Errorf(saltpeter.CodeConflict, "this needs confirmation").
+			WithHint("there is no terminal to ask on: give -y")
 	}
 	printStdout("Type the cluster's UUID to continue: ")
 	line, err := bufio.NewReader(os.Stdin).ReadString('\n')

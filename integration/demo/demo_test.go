@@ -18,7 +18,8 @@ func TestDemoPrintedCommands(t *testing.T) {
 	t.Parallel()
 	d := startDemo(t)
 	d.waitUntilReady()
-	if out := d.mustRunPrinted("spctl status"); !strings.Contains(out, "3 nodes · leader n") || !strings.Contains(out, "6 · 0 paused") {
+	if out := d.mustRunPrinted("spctl status"); !strings.Contains(out, "3 nodes · leader n") ||
+		!strings.Contains(out, "6 · 0 paused") {
 		t.Errorf("status: %s", out)
 	}
 	if out := d.mustRunPrinted("spctl cluster status"); !strings.Contains(out, "(3 voters) · HEALTHY") {
@@ -49,7 +50,9 @@ func TestDemoPrintedCommands(t *testing.T) {
 		t.Errorf("a start under maintenance: exit code %d, %s", code, out)
 	}
 	d.mustRunPrinted("spctl maintenance off --all")
-	for _, badCommand := range []string{"spctl kill nothing_1", "spctl start nothing", "spctl logs nothing", "spctl maintenance on", "spctl statsu"} {
+	for _, badCommand := range []string{
+		"spctl kill nothing_1", "spctl start nothing", "spctl logs nothing", "spctl maintenance on", "spctl statsu",
+	} {
 		if out, code := d.runInShell(badCommand); code == 0 || !strings.HasPrefix(out, "error: ") {
 			t.Errorf("%s: exit code %d, %s", badCommand, code, out)
 		}
@@ -122,7 +125,8 @@ func TestDemoPortInUse(t *testing.T) {
 		startTime := time.Now()
 		d := startDemoOn(t, subnet)
 		d.assertExitCode(1)
-		if out := d.output(); !strings.Contains(out, "n2 did not start; its log:") || !strings.Contains(out, "address already in use") || !strings.Contains(out, port) {
+		if out := d.output(); !strings.Contains(out, "n2 did not start; its log:") ||
+			!strings.Contains(out, "address already in use") || !strings.Contains(out, port) {
 			t.Errorf("port %s is taken: %s", port, out)
 		}
 		d.assertCleanedUp()
@@ -141,7 +145,12 @@ func TestDemoInterruptDuringStartup(t *testing.T) {
 }
 
 func TestStepsInOrder(t *testing.T) {
-	for text, want := range map[string]bool{"": false, "m1 step 1\nm2 step 1\nm1 step 2\n": true, "m1 step 1\nm1 step 3\n": false, "m1 step 1\nm1 step 1\n": false} {
+	for text, want := range map[string]bool{
+		"":                                  false,
+		"m1 step 1\nm2 step 1\nm1 step 2\n": true,
+		"m1 step 1\nm1 step 3\n":            false,
+		"m1 step 1\nm1 step 1\n":            false,
+	} {
 		if stepsInOrder(text) != want {
 			t.Errorf("%q: %v", text, !want)
 		}

@@ -54,7 +54,8 @@ func TestMigrateFromPythonAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	startPython := func() *process {
-		return h.startDaemon("old.log", []string{"PYTHONPATH=" + testdataDir + ":" + sourceDir}, python, "-c", "from saltpeter.main import main; main()", "-c", filepath.Join(h.dir, "etc"))
+		return h.startDaemon("old.log", []string{"PYTHONPATH=" + testdataDir + ":" + sourceDir}, python, "-c",
+			"from saltpeter.main import main; main()", "-c", filepath.Join(h.dir, "etc"))
 	}
 
 	pythonDaemon := startPython()
@@ -65,8 +66,10 @@ func TestMigrateFromPythonAndBack(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	h.writeFile("etc/wrapper.yaml", "saltpeter_config: {launcher: local, local_minions: [m1], auth: none, default_wrapper_path: "+bin.Wrapper+"}\n")
-	node := h.startDaemon("new.log", nil, bin.Node, "-c", filepath.Join(h.dir, "etc"), "--data-dir", filepath.Join(h.dir, "data"), "--local-state", filepath.Join(h.dir, "machines"),
+	h.writeFile("etc/wrapper.yaml",
+		"saltpeter_config: {launcher: local, local_minions: [m1], auth: none, default_wrapper_path: "+bin.Wrapper+"}\n")
+	node := h.startDaemon("new.log", nil, bin.Node, "-c", filepath.Join(h.dir, "etc"), "--data-dir",
+		filepath.Join(h.dir, "data"), "--local-state", filepath.Join(h.dir, "machines"),
 		"--socket", filepath.Join(h.dir, "socket"), "--node-port", h.freePort(), "--gossip-port", h.freePort())
 	h.waitFor("the same jobs in the same web UI", func() error { return h.sendViaOldUI(`{"subscribe":["tick"]}`) })
 	h.waitFor("documents of the new program", h.hasStartsBy("new"))

@@ -26,14 +26,17 @@ func installPythonSaltpeter(t *testing.T) (interpreter, sourceDir string) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(cache, "saltpeter", "python-"+pythonSaltpeterVersion)
-	interpreter, sourceDir = filepath.Join(dir, "bin", "python"), filepath.Join(dir, "saltpeter-"+pythonSaltpeterVersion)
+	interpreter, sourceDir = filepath.Join(dir, "bin", "python"), filepath.Join(dir,
+		"saltpeter-"+pythonSaltpeterVersion)
 	if _, err := os.Stat(sourceDir); err == nil {
 		return interpreter, sourceDir
 	}
 	for _, args := range [][]string{
 		{"python3", "-m", "venv", dir},
-		{interpreter, "-m", "pip", "install", "-q", "setuptools<81", "wheel", "crontab==1.0.5", "pyyaml", "websockets", "aiohttp", "opensearch-py"},
-		{interpreter, "-m", "pip", "download", "-q", "--no-deps", "--no-binary", ":all:", "-d", dir, "saltpeter==" + pythonSaltpeterVersion},
+		{interpreter, "-m", "pip", "install", "-q", "setuptools<81", "wheel", "crontab==1.0.5", "pyyaml", "websockets",
+			"aiohttp", "opensearch-py"},
+		{interpreter, "-m", "pip", "download", "-q", "--no-deps", "--no-binary", ":all:", "-d", dir,
+			"saltpeter==" + pythonSaltpeterVersion},
 		{interpreter, "-m", "tarfile", "-e", sourceDir + ".tar.gz", dir},
 	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {

@@ -21,10 +21,13 @@ const repoRoot = "../.."
 
 // requiredMutations lists the patches that must exist, by file name without the extension.
 var requiredMutations = []string{
-	"second-nonce", "ack-before-commit", "mark-not-in-snapshot", "no-barrier", "new-id", "silence-not-reset", "gap-accepted",
-	"local-maintenance", "winner-not-in-snapshot", "retention-takes-live-run", "resume-without-secret", "early-claim", "gateway-grants",
+	"second-nonce", "ack-before-commit", "mark-not-in-snapshot", "no-barrier", "new-id", "silence-not-reset",
+	"gap-accepted",
+	"local-maintenance", "winner-not-in-snapshot", "retention-takes-live-run", "resume-without-secret", "early-claim",
+	"gateway-grants",
 	"late-exec",
-	"forward-doubled", "stale-as-strong", "gossip-removes-voter", "older-term-publishes", "config-turned-back", "snapshot-without-manifest",
+	"forward-doubled", "stale-as-strong", "gossip-removes-voter", "older-term-publishes", "config-turned-back",
+	"snapshot-without-manifest",
 	"stops-late", "busy-machine-taken", "retry-doubled",
 }
 
@@ -278,7 +281,8 @@ func checkMutation(t *testing.T, tree string, m *mutation) {
 // failure, and aborts the calling test.
 func runTest(t *testing.T, tree string, test namedTest) (out string, failed bool) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-timeout=120s", "-run", "^"+test.name+"$", test.pkg)
+	cmd := exec.CommandContext(t.Context(), "go", "test", "-count=1", "-timeout=120s", "-run",
+		"^"+test.name+"$", test.pkg)
 	cmd.Dir = tree
 	text, err := cmd.CombinedOutput()
 	if err == nil {

@@ -40,10 +40,14 @@ func sharedBrowser(t *testing.T) *browser {
 		t.Fatal(err)
 	}
 	options := []chromedp.ExecAllocatorOption{
-		chromedp.ExecPath(path), chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck, chromedp.Headless, chromedp.DisableGPU,
+		chromedp.ExecPath(path), chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck, chromedp.Headless,
+		chromedp.DisableGPU,
 		chromedp.UserDataDir(profile), chromedp.WSURLReadTimeout(pageTimeout), chromedp.StartTimeout(pageTimeout),
 	}
-	for _, flag := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-extensions"} {
+	for _, flag := range []string{
+		"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync",
+		"disable-extensions",
+	} {
 		options = append(options, chromedp.Flag(flag, true))
 	}
 	if os.Geteuid() == 0 { // Chromium won't start as root with its sandbox enabled
@@ -99,10 +103,15 @@ func (b *browser) newTab(t *testing.T, mode displayMode) *tab {
 		scheme = "dark"
 	}
 	sendCommand(p, log.Enable, cdp.Empty{})
-	sendCommand(p, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{Width: mode.width, Height: 900, DeviceScaleFactor: 1, Mobile: mode.width < 800})
+	sendCommand(p, emulation.SetDeviceMetricsOverride, emulation.SetDeviceMetricsOverrideParams{
+		Width: mode.width, Height: 900, DeviceScaleFactor: 1, Mobile: mode.width < 800,
+	})
 	sendCommand(p, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Europe/Zurich"})
-	sendCommand(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}}})
-	sendCommand(p, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: mode.noScript})
+	sendCommand(p, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
+		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+	})
+	sendCommand(p, emulation.SetScriptExecutionDisabled,
+		emulation.SetScriptExecutionDisabledParams{Value: mode.noScript})
 	return p
 }
 
@@ -195,7 +204,8 @@ func (p *tab) waitFor(description, expression string) {
 			return
 		}
 		if time.Now().After(deadline) {
-			p.t.Fatalf("not within %s: %s (%v); the page says:\n%s", pageTimeout, description, err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
+			p.t.Fatalf("not within %s: %s (%v); the page says:\n%s",
+				pageTimeout, description, err, eval[string](p, "document.body.innerText.slice(0, 2000)"))
 		}
 	}
 }
@@ -204,13 +214,16 @@ func (p *tab) waitFor(description, expression string) {
 func (p *tab) waitForText(selector, text string) {
 	p.t.Helper()
 	quoted, _ := json.Marshal(text)
-	p.waitFor(selector+" says "+text, fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%s))", selector, quoted))
+	p.waitFor(selector+" says "+text,
+		fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%s))", selector, quoted))
 }
 
 // click waits until the element that matches selector is visible and enabled, and clicks it with the mouse.
 func (p *tab) click(selector string) {
 	p.t.Helper()
-	p.waitFor("one can click "+selector, fmt.Sprintf("document.querySelector(%q)?.checkVisibility() && !document.querySelector(%[1]q).disabled", selector))
+	p.waitFor("one can click "+selector,
+		fmt.Sprintf("document.querySelector(%q)?.checkVisibility() && !document.querySelector(%[1]q).disabled",
+			selector))
 	center := p.centerOf(selector)
 	p.runActions(chromedp.MouseClickXY(center[0], center[1]))
 }
@@ -247,7 +260,9 @@ func (p *tab) pressKeys(text string) {
 			down.WindowsVirtualKeyCode = code
 		}
 		sendCommand(p, input.DispatchKeyEvent, down)
-		sendCommand(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{Type: input.DispatchKeyEventTypeKeyUp, Key: down.Key, Code: down.Code, WindowsVirtualKeyCode: code})
+		sendCommand(p, input.DispatchKeyEvent, input.DispatchKeyEventParams{
+			Type: input.DispatchKeyEventTypeKeyUp, Key: down.Key, Code: down.Code, WindowsVirtualKeyCode: code,
+		})
 	}
 }
 

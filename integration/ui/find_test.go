@@ -14,7 +14,8 @@ func TestJobFilterAndCommandPalette(t *testing.T) {
 	page.pressKeys("/")
 	page.waitFor("the field has the focus", "location.pathname === '/ui/jobs' && document.activeElement.id === 'q'")
 	page.pressKeys("rmdir")
-	page.waitFor("one row is left", "location.search.includes('q=rmdir') && document.querySelectorAll('#jobs tbody tr:not(.gr)').length === 1")
+	page.waitFor("one row is left",
+		"location.search.includes('q=rmdir') && document.querySelectorAll('#jobs tbody tr:not(.gr)').length === 1")
 	page.waitForText("#jobs", "tried")
 
 	eval[bool](page, "document.dispatchEvent(new KeyboardEvent('keydown', { key: 'k', ctrlKey: true }))")
@@ -33,6 +34,7 @@ func TestSelectMachineOnPhoneScrollsToOutput(t *testing.T) {
 	page.navigate(nodeURL(cluster.Nodes[0], "/ui/runs/"+run))
 	page.click("#machines a[href*='machine=m2']")
 	page.waitForText("#m", "m2")
-	page.waitFor("the output is in view", "scrollY > 0 && document.getElementById('out').getBoundingClientRect().top < innerHeight")
+	page.waitFor("the output is in view",
+		"scrollY > 0 && document.getElementById('out').getBoundingClientRect().top < innerHeight")
 	page.assertNoErrors()
 }

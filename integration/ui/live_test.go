@@ -100,7 +100,10 @@ func TestLiveUpdateWaitsWhileHovering(t *testing.T) {
 	before, pausedAt := eval[float64](page, top), eval[float64](page, "performance.now()")
 	postJobAction(t, cluster.Nodes[1], "fine", "pause")
 	defer postJobAction(t, cluster.Nodes[1], "fine", "resume")
-	page.waitFor("the page has heard of it", fmt.Sprintf("performance.getEntriesByType('resource').some((e) => e.initiatorType === 'fetch' && e.startTime > %f)", pausedAt+500))
+	page.waitFor("the page has heard of it",
+		fmt.Sprintf(
+			"performance.getEntriesByType('resource').some((e) => e.initiatorType === 'fetch' && e.startTime > %f)",
+			pausedAt+500))
 	if after := eval[float64](page, top); after != before {
 		t.Errorf("the button moved from %v to %v", before, after)
 	}

@@ -50,7 +50,10 @@ func TestEveryPageLoads(t *testing.T) {
 			page.t = t
 			page.navigate(nodeURL(cluster.Nodes[0], path))
 			// A page may be a second out of date and still show state from the previous test, so wait for it to update.
-			page.waitFor("the headline "+headline, fmt.Sprintf("document.querySelector('h1')?.textContent && document.querySelector('h1').textContent.startsWith(%q)", headline))
+			page.waitFor("the headline "+headline,
+				fmt.Sprintf(
+					"document.querySelector('h1')?.textContent && "+
+						"document.querySelector('h1').textContent.startsWith(%q)", headline))
 			page.assertNoErrors()
 		})
 	}
@@ -67,13 +70,21 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 	b := sharedBrowser(t)
 	run := startRun(t, cluster.Nodes[0], "patient")
 	defer killRun(t, cluster.Nodes[0], run)
-	for _, mode := range []displayMode{{width: 1440}, {width: 1440, dark: true}, {width: 390}, {width: 390, dark: true}, {width: 1440, noScript: true}, {width: 390, noScript: true}} {
+	for _, mode := range []displayMode{
+		{width: 1440},
+		{width: 1440, dark: true},
+		{width: 390},
+		{width: 390, dark: true},
+		{width: 1440, noScript: true},
+		{width: 390, noScript: true},
+	} {
 		t.Run(mode.String(), func(t *testing.T) {
 			page := b.newTab(t, mode)
 			for path := range pageHeadlines(run) {
 				page.navigate(nodeURL(cluster.Nodes[0], path))
 				page.waitFor("its headline", "document.querySelector('h1')")
-				if overflow := eval[int](page, "document.documentElement.scrollWidth - document.documentElement.clientWidth"); overflow > 0 {
+				if overflow := eval[int](page,
+					"document.documentElement.scrollWidth - document.documentElement.clientWidth"); overflow > 0 {
 					t.Errorf("%s is %d pixels too wide", path, overflow)
 				}
 				if mode.noScript { // axe-core needs JavaScript

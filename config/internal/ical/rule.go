@@ -103,9 +103,12 @@ func parseRule(text string, t timing) (*rule, error) {
 
 // setFilters copies the filters from opts into r. Filters that opts omits are derived from the rule's first day.
 func (r *rule) setFilters(opts *rrule.ROption) error {
-	r.freq, r.interval, r.count, r.weekStart = opts.Freq, int64(max(opts.Interval, 1)), opts.Count, int64(opts.Wkst.Day())
-	r.months, r.monthDays, r.yearDays = newIntSet(opts.Bymonth...), newIntSet(opts.Bymonthday...), newIntSet(opts.Byyearday...)
-	r.weeks, r.easterDays, r.positions = newIntSet(opts.Byweekno...), newIntSet(opts.Byeaster...), newIntSet(opts.Bysetpos...)
+	r.freq, r.interval, r.count, r.weekStart = opts.Freq, int64(max(opts.Interval, 1)), opts.Count, int64(
+		opts.Wkst.Day())
+	r.months, r.monthDays, r.yearDays = newIntSet(opts.Bymonth...), newIntSet(opts.Bymonthday...), newIntSet(
+		opts.Byyearday...)
+	r.weeks, r.easterDays, r.positions = newIntSet(opts.Byweekno...), newIntSet(opts.Byeaster...), newIntSet(
+		opts.Bysetpos...)
 	var positions [7][]int
 	for _, day := range opts.Byweekday {
 		n := day.N()

@@ -26,9 +26,13 @@ var (
 		"if one is a day off, add its date to the calendar's list"}
 	warnLikelyWorkingDay = &warningReason{"counted as time off, but probably on working days",
 		"remove such events, or use a calendar that has only public holidays"}
-	warnNeverRepeats  = &warningReason{"with a rule that matches no day", "correct the rule"}
-	warnIgnoredLimit  = &warningReason{"repeated as if its invalid COUNT, INTERVAL or UNTIL were absent", "correct the rule"}
-	warnMonthAssumed  = &warningReason{"with a yearly rule without BYMONTH, repeated only in the month of DTSTART", checkHint}
+	warnNeverRepeats = &warningReason{"with a rule that matches no day", "correct the rule"}
+	warnIgnoredLimit = &warningReason{
+		"repeated as if its invalid COUNT, INTERVAL or UNTIL were absent", "correct the rule",
+	}
+	warnMonthAssumed = &warningReason{
+		"with a yearly rule without BYMONTH, repeated only in the month of DTSTART", checkHint,
+	}
 	warnChangesSeries = &warningReason{"with RANGE=THISANDFUTURE, applied to one occurrence only", checkHint}
 )
 

@@ -28,7 +28,9 @@ import (
 
 // targetPackages are the packages to mutate, unless arguments name others. The defaults are those in which a bug could
 // lose runs or go unnoticed by users.
-var targetPackages = []string{"fsm", "scheduler", "wrapper", "cluster", "app/member", "app/alerts", "sinks/notify", "api/server"}
+var targetPackages = []string{
+	"fsm", "scheduler", "wrapper", "cluster", "app/member", "app/alerts", "sinks/notify", "api/server",
+}
 
 func main() {
 	seed := flag.Uint64("seed", 1, "seed of the sample")
@@ -94,7 +96,8 @@ func run(ctx context.Context, seed uint64, sampleSize int) error {
 	workers.Wait()
 	for _, pkg := range targetPackages {
 		if s := suites[filepath.Clean(pkg)]; s.caught+s.survived+s.uncovered > 0 {
-			fmt.Printf("%s: %d noticed, %d not, %d where no test of the package comes by\n", pkg, s.caught, s.survived, s.uncovered)
+			fmt.Printf("%s: %d noticed, %d not, %d where no test of the package comes by\n",
+				pkg, s.caught, s.survived, s.uncovered)
 		}
 	}
 	return ctx.Err()
@@ -115,7 +118,8 @@ func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 	s := &suite{pkg: pkg, covered: map[string][][2]int{}}
 	profile := filepath.Join(dir, "cover")
 	start := time.Now()
-	if out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-coverprofile", profile, "./"+pkg).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-coverprofile", profile,
+		"./"+pkg).CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("test %s as it is: %w\n%s", pkg, err, out)
 	}
 	s.duration = time.Since(start)
@@ -123,7 +127,8 @@ func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 	for line := range strings.Lines(string(text)) { // for example: module/pkg/file.go:12.3,15.20 2 1
 		name, rest, _ := strings.Cut(filepath.Base(line), ":")
 		var from, to, column, statements, hits int
-		if n, _ := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d", &from, &column, &to, &column, &statements, &hits); n == 6 && hits > 0 {
+		if n, _ := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d",
+			&from, &column, &to, &column, &statements, &hits); n == 6 && hits > 0 {
 			s.covered[name] = append(s.covered[name], [2]int{from, to})
 		}
 	}
@@ -133,7 +138,9 @@ func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 // testMutant runs the package's tests with m applied, and records the result. It does not run them if no test covers
 // m's line.
 func (s *suite) testMutant(ctx context.Context, dir string, m mutant) {
-	if !slices.ContainsFunc(s.covered[filepath.Base(m.file)], func(span [2]int) bool { return span[0] <= m.line && m.line <= span[1] }) {
+	if !slices.ContainsFunc(s.covered[filepath.Base(m.file)], func(span [2]int) bool {
+		return span[0] <= m.line && m.line <= span[1]
+	}) {
 		s.recordResult(&s.uncovered, "not run: ", m)
 		return
 	}
@@ -167,10 +174,12 @@ func (s *suite) testsFail(ctx context.Context, dir string, m mutant) (bool, erro
 		return false, err
 	}
 	overlayJSON, err := json.Marshal(map[string]any{"Replace": map[string]string{path: mutatedFile}})
-	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(mutatedFile, m.source, 0o600), os.WriteFile(overlay, overlayJSON, 0o600)); err != nil {
+	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(mutatedFile, m.source, 0o600),
+		os.WriteFile(overlay, overlayJSON, 0o600)); err != nil {
 		return false, err
 	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-failfast", "-timeout", (3*s.duration + 20*time.Second).String(), "./"+m.pkg)
+	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-failfast", "-timeout",
+		(3*s.duration + 20*time.Second).String(), "./"+m.pkg)
 	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 	out, err := cmd.CombinedOutput()
 	if bytes.Contains(out, []byte("[build failed]")) {

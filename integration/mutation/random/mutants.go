@@ -19,7 +19,9 @@ type mutant struct {
 }
 
 // replacements maps operators and built-in functions to those that are easily confused with them.
-var replacements = map[string]string{"<": "<=", "<=": "<", ">": ">=", ">=": ">", "==": "!=", "!=": "==", "-": "+", "min": "max", "max": "min"}
+var replacements = map[string]string{
+	"<": "<=", "<=": "<", ">": ">=", ">=": ">", "==": "!=", "!=": "==", "-": "+", "min": "max", "max": "min",
+}
 
 // findMutants returns all mutants of a package's non-test files. A mutant forces a condition to true or false, replaces
 // an operator, or skips a statement.
@@ -46,7 +48,11 @@ func findMutants(pkg string) (mutants []mutant, err error) {
 				start := fset.Position(from)
 				end := fset.Position(to)
 				firstLine, _, _ := strings.Cut(string(text[start.Offset:end.Offset]), "\n")
-				mutants = append(mutants, mutant{pkg, file, start.Line, firstLine + " " + description, slices.Concat(text[:start.Offset], []byte(before), text[start.Offset:end.Offset], []byte(after), text[end.Offset:])})
+				mutants = append(mutants, mutant{
+					pkg, file, start.Line, firstLine + " " + description,
+					slices.Concat(text[:start.Offset], []byte(before), text[start.Offset:end.Offset], []byte(after),
+						text[end.Offset:]),
+				})
 			})
 			return true
 		})

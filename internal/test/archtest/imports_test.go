@@ -18,7 +18,10 @@ const modulePath = "github.com/syscollective/saltpeter"
 
 // componentPackages are the top-level components, which package app wires together. They use the root package's types
 // and internal packages, but not each other, except as listed in allowedImports.
-var componentPackages = []string{"api", "cluster", "config", "fsm", "saltclient", "scheduler", "sinks", "wsgateway", "wrapper", "launcher", "pythonapi", "ui"}
+var componentPackages = []string{
+	"api", "cluster", "config", "fsm", "saltclient", "scheduler", "sinks", "wsgateway", "wrapper", "launcher",
+	"pythonapi", "ui",
+}
 
 // allowedImports lists the packages of this module that each package may import, in addition to the root package. A
 // subpackage without its own entry uses the entry of its parent.
@@ -50,33 +53,48 @@ var allowedImports = map[string][]string{
 	"api/client":  {"api", "internal/bounded", "internal/sleep"},
 	"api/apitest": {"api", "api/summary", "internal/grep"},
 
-	"app/peer":    {"api", "cluster", "internal/sleep"},
-	"app/commit":  {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep", "internal/uuid", "scheduler"},
-	"app/output":  {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units", "sinks", "internal/grep"},
-	"app/health":  {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/units"},
-	"app/ingest":  {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/ratelimit", "internal/sleep", "internal/wire", "wsgateway"},
-	"app/member":  {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm", "internal/buildinfo", "internal/keys", "internal/sleep", "internal/uuid", "internal/fileutil"},
-	"app/salt":    {"api", "app/health", "app/peer", "cluster", "config", "fsm", "app/internal/secret", "internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway"},
-	"app/doctor":  {"api", "app/health", "app/peer", "app/salt", "fsm", "internal/buildinfo", "internal/wire", "saltclient"},
+	"app/peer": {"api", "cluster", "internal/sleep"},
+	"app/commit": {"app/peer", "cluster", "config", "fsm", "internal/buildinfo", "internal/since", "internal/sleep",
+		"internal/uuid", "scheduler"},
+	"app/output": {"app/commit", "app/peer", "cluster", "fsm", "internal/outlog", "internal/sleep", "internal/units",
+		"sinks", "internal/grep"},
+	"app/health": {"api", "app/commit", "app/peer", "cluster", "internal/buildinfo", "internal/keys", "internal/sleep",
+		"internal/units"},
+	"app/ingest": {"app/commit", "app/peer", "cluster", "config", "fsm", "internal/keys", "internal/ratelimit",
+		"internal/sleep", "internal/wire", "wsgateway"},
+	"app/member": {"api", "app/health", "app/commit", "app/peer", "cluster", "cluster/gossip", "config", "fsm",
+		"internal/buildinfo", "internal/keys", "internal/sleep", "internal/uuid", "internal/fileutil"},
+	"app/salt": {"api", "app/health", "app/peer", "cluster", "config", "fsm", "app/internal/secret",
+		"internal/sleep", "launcher/local", "saltclient", "scheduler", "wsgateway"},
+	"app/doctor": {"api", "app/health", "app/peer", "app/salt", "fsm", "internal/buildinfo", "internal/wire",
+		"saltclient"},
 	"app/waiting": {"internal/sleep", "wsgateway"},
-	"app/backup":  {"api", "app/commit", "app/peer", "cluster", "fsm", "internal/backup", "internal/buildinfo", "internal/outlog", "internal/sleep", "internal/units", "internal/uuid"},
-	"app/files":   {"api", "app/commit", "app/peer", "cluster", "config", "fsm", "internal/sleep", "internal/uuid", "internal/fileutil", "scheduler"},
+	"app/backup": {"api", "app/commit", "app/peer", "cluster", "fsm", "internal/backup", "internal/buildinfo",
+		"internal/outlog", "internal/sleep", "internal/units", "internal/uuid"},
+	"app/files": {"api", "app/commit", "app/peer", "cluster", "config", "fsm", "internal/sleep", "internal/uuid",
+		"internal/fileutil", "scheduler"},
 
 	"app/internal/retention": {"api", "app/health", "fsm", "internal/units"},
 
-	"cmd/saltpeter": {"api/client", "internal/keys", "internal/sleep", "app", "app/member", "config", "internal/buildinfo", "internal/dnscache",
+	"cmd/saltpeter": {"api/client", "internal/keys", "internal/sleep", "app", "app/member", "config",
+		"internal/buildinfo", "internal/dnscache",
 		"integration/crash/seams"},
-	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config", "internal/cronexpr",
-		"internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep", "internal/suggest", "internal/units", "internal/fileutil",
+	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config",
+		"internal/cronexpr",
+		"internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep", "internal/suggest", "internal/units",
+		"internal/fileutil",
 		"internal/bounded"},
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 
 // appLayers lists the packages below app, lowest layer first. Each may import only those before it, and none may import
 // app.
-var appLayers = []string{"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/peer", "app/apptest", "app/commit", "app/output", "app/documents", "app/health",
+var appLayers = []string{
+	"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/peer", "app/apptest", "app/commit",
+	"app/output", "app/documents", "app/health",
 	"app/internal/retention", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor",
-	"app/backup", "app/files"}
+	"app/backup", "app/files",
+}
 
 func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
 	forEachGoFile(t, func(dir, path string) {
@@ -88,7 +106,8 @@ func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
 			t.Errorf("%s has no place in parts", dir)
 		}
 		for _, imported := range moduleImports(t, path) {
-			if imported == "app" || (strings.HasPrefix(imported, "app/") && slices.Index(appLayers, imported) >= layer) {
+			if imported == "app" ||
+				(strings.HasPrefix(imported, "app/") && slices.Index(appLayers, imported) >= layer) {
 				t.Errorf("%s imports %s", path, imported)
 			}
 		}
@@ -125,7 +144,8 @@ func TestImportsMatchAllowlist(t *testing.T) {
 			}
 			used[rule+" "+imported] = true
 			if !slices.Contains(allowedImports[rule], imported) {
-				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowed", path, imported, rule)
+				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowed",
+					path, imported, rule)
 			}
 		}
 	})

@@ -9,15 +9,24 @@ import (
 )
 
 // nonRestrictingSettings are the settings of the systemd unit that don't restrict the commands of jobs.
-var nonRestrictingSettings = []string{"Type", "ExecStart", "ExecReload", "Restart", "RestartSec", "TimeoutStartSec", "WatchdogSec", "TimeoutStopSec", "KillMode", "LimitNOFILE",
-	"RuntimeDirectory", "StateDirectory", "StateDirectoryMode", "LogsDirectory"}
+var nonRestrictingSettings = []string{
+	"Type", "ExecStart", "ExecReload", "Restart", "RestartSec", "TimeoutStartSec", "WatchdogSec", "TimeoutStopSec",
+	"KillMode", "LimitNOFILE",
+	"RuntimeDirectory", "StateDirectory", "StateDirectoryMode", "LogsDirectory",
+}
 
 // The manual has a systemd drop-in for hosts that run commands locally. It must turn off every restriction in the unit,
 // because the commands inherit them.
 func TestDropInRemovesAllRestrictions(t *testing.T) {
 	unit := readServiceSettings(t, "../../../deploy/systemd/saltpeter.service", "")
 	dropIn := readServiceSettings(t, "../../../docs/cluster.md", "**With `launcher: local`**")
-	unrestrictedValues := map[string]string{"UMask": "0022", "CapabilityBoundingSet": "~", "RestrictAddressFamilies": "", "SystemCallArchitectures": "", "SystemCallFilter": ""}
+	unrestrictedValues := map[string]string{
+		"UMask":                   "0022",
+		"CapabilityBoundingSet":   "~",
+		"RestrictAddressFamilies": "",
+		"SystemCallArchitectures": "",
+		"SystemCallFilter":        "",
+	}
 	for name := range unit {
 		if slices.Contains(nonRestrictingSettings, name) {
 			continue
@@ -27,7 +36,8 @@ func TestDropInRemovesAllRestrictions(t *testing.T) {
 			want = "no"
 		}
 		if got, ok := dropIn[name]; !ok || got != want {
-			t.Errorf("the drop-in in docs/cluster.md has %s=%q (there: %v), want %q: commands inherit the unit's", name, got, ok, want)
+			t.Errorf("the drop-in in docs/cluster.md has %s=%q (there: %v), want %q: commands inherit the unit's",
+				name, got, ok, want)
 		}
 	}
 	if len(unit) < 20 {

@@ -32,8 +32,14 @@ type View interface {
 func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Leader, func() View)) {
 	synctest.Test(t, func(t *testing.T) {
 		job := &saltpeter.Job{
-			Name: "j", Targets: []string{"*"}, TargetType: "glob", UseWrapper: true, Start: saltpeter.StartClaim, AllowOverlap: true, NumberOfTargets: 2,
-			Schedule: saltpeter.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
+			Name:            "j",
+			Targets:         []string{"*"},
+			TargetType:      "glob",
+			UseWrapper:      true,
+			Start:           saltpeter.StartClaim,
+			AllowOverlap:    true,
+			NumberOfTargets: 2,
+			Schedule:        saltpeter.Schedule{Sec: "*", Min: "*", Hour: "*", Dom: "*", Mon: "*", Dow: "*", Year: "*"},
 		}
 		encoded, err := job.Encode()
 		if err != nil {
@@ -56,7 +62,8 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			if err != nil || len(got) != 1 {
 				return fmt.Sprint(got, err)
 			}
-			return fmt.Sprint([]string{"", "run", "skipped", "decided", "stale", "early"}[got[0].Outcome], " ", got[0].Run)
+			return fmt.Sprint([]string{"", "run", "skipped", "decided", "stale", "early"}[got[0].Outcome], " ",
+				got[0].Run)
 		}
 		describeRun := func(run uint64, err error) string {
 			if err != nil {
@@ -104,20 +111,27 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			{claim(saltpeter.Claim{Tick: 59}), "decided 0"},
 
 			{launch(1, 0), "none"},
-			{setTargets(1, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}, saltpeter.Resolved{Machine: "c", Up: true}, saltpeter.Resolved{Machine: "d", Up: true}),
+			{setTargets(1, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"},
+				saltpeter.Resolved{Machine: "c", Up: true}, saltpeter.Resolved{Machine: "d", Up: true}),
 				"running a:waiting c:waiting"},
 			{setTargets(1, saltpeter.Resolved{Machine: "e", Up: true}), "running a:waiting c:waiting"},
 			{launch(1, 0), "a c"},
 			{launch(1, 0), "a c"},
 			{launch(1, 1), "conflict"}, // the first batch has not finished
-			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable}), "running a:launched c:launched"},
-			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.NotStarted}), "running a:not-started c:launched"},
-			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.Unreachable}), "running a:not-started c:launched"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Waiting, State: saltpeter.Unreachable}),
+				"running a:launched c:launched"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.NotStarted}),
+				"running a:not-started c:launched"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 0, From: saltpeter.Launched, State: saltpeter.Unreachable}),
+				"running a:not-started c:launched"},
 			{launch(1, 1), "conflict"},
-			{endTarget(1, saltpeter.TargetEnd{Target: 1, From: saltpeter.Launched, State: saltpeter.Unreachable}), "failed a:not-started c:unreachable"},
-			{describeRun(1, leader.EndRun(t.Context(), 1, saltpeter.RunNoTargets, "")), "failed a:not-started c:unreachable"},
+			{endTarget(1, saltpeter.TargetEnd{Target: 1, From: saltpeter.Launched, State: saltpeter.Unreachable}),
+				"failed a:not-started c:unreachable"},
+			{describeRun(1, leader.EndRun(t.Context(), 1, saltpeter.RunNoTargets, "")),
+				"failed a:not-started c:unreachable"},
 
-			{setTargets(2, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}), "running a:waiting b:unreachable"},
+			{setTargets(2, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}),
+				"running a:waiting b:unreachable"},
 			{describeRun(3, leader.EndRun(t.Context(), 3, saltpeter.RunNoTargets, "")), "no-targets"},
 			{setTargets(3, saltpeter.Resolved{Machine: "a", Up: true}), "no-targets"},
 		} {

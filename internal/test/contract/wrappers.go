@@ -65,7 +65,8 @@ var scenarios = map[string][]step{
 		{0, actionReport, updates(startedUpdate, outputUpdate(1)), "next 2, started"},
 		{0, actionReport, updates(outputUpdate(3)), "next 2, started"},
 		{0, actionReport, updates(outputUpdate(1), outputUpdate(2)), "next 3, started"},
-		{0, actionReport, updates(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}), "next 7, started"},
+		{0, actionReport, updates(saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 3, Covers: 4, Skipped: 9}),
+			"next 7, started"},
 		{0, actionReport, updates(resultUpdate(8)), "next 7, started"},
 		{0, actionReport, updates(outputUpdate(7), resultUpdate(8)), "next 9, started, done"},
 	},
@@ -99,7 +100,9 @@ var nonHolderScenario = []step{
 // TestWrappers checks the behavior of the replicated state that wrappers and gateways rely on. The newBackend function
 // must return a state with one launched target, and a grant request for that target. Set onlyHolderReports if a wrapper
 // without the grant has no way to send a report, which skips nonHolderScenario.
-func TestWrappers(t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (Wrappers, saltpeter.GrantRequest)) {
+func TestWrappers(
+	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (Wrappers, saltpeter.GrantRequest),
+) {
 	runSteps := func(t *testing.T, steps []step) {
 		backend, req := newBackend(t)
 		for i, s := range steps {

@@ -183,7 +183,9 @@ func (h *Host) Listen(port int) (net.Listener, error) {
 	if n.listeners[addr] != nil {
 		return nil, &net.OpError{Op: "listen", Net: "vnet", Addr: Addr(addr), Err: syscall.EADDRINUSE}
 	}
-	l := &listener{network: n, host: h.name, addr: Addr(addr), backlog: make(chan *conn, 128), closed: make(chan struct{})}
+	l := &listener{
+		network: n, host: h.name, addr: Addr(addr), backlog: make(chan *conn, 128), closed: make(chan struct{}),
+	}
 	n.listeners[addr] = l
 	return l, nil
 }

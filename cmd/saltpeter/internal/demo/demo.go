@@ -142,12 +142,14 @@ func (d *demo) prepare() error {
 	if d.client, err = client.New(client.Config{Addrs: addrs, UserAgent: "saltpeter-demo"}); err != nil {
 		return err
 	}
-	paths := fmt.Sprintf("saltpeter_config:\n  default_wrapper_path: %s\n  default_wrapper_logdir: %s\n", wrapper, d.path("wrapper-log"))
+	paths := fmt.Sprintf("saltpeter_config:\n  default_wrapper_path: %s\n  default_wrapper_logdir: %s\n",
+		wrapper, d.path("wrapper-log"))
 	return errors.Join(
 		os.Mkdir(d.path("config"), 0o755),
 		os.WriteFile(d.path("config/demo.yaml"), sampleJobs, 0o644),
 		os.WriteFile(d.path("config/paths.yaml"), []byte(paths), 0o644),
-		os.WriteFile(d.path("none.yaml"), []byte("{}\n"), 0o644), // keeps the demo from reading this host's node settings
+		// keeps the demo from reading this host's node settings
+		os.WriteFile(d.path("none.yaml"), []byte("{}\n"), 0o644),
 		os.WriteFile(d.path("key"), []byte(keys.Generate().Hex()+"\n"), 0o600),
 		os.WriteFile(d.path("start"), []byte(d.startScript(executable)), 0o755),
 	)
@@ -165,7 +167,9 @@ func findWrapper(binDir string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("sp_wrapper is not in %s: the demo needs it to run commands; install the package saltpeter-wrapper, or put the program there", binDir)
+	return "", fmt.Errorf(
+		"sp_wrapper is not in %s: the demo needs it to run commands; install the package saltpeter-wrapper, "+
+			"or put the program there", binDir)
 }
 
 // startScript returns a shell script that starts node number $1. Users also run it to restart a node that they killed.

@@ -50,7 +50,8 @@ func (d *demo) killRuns(ctx context.Context) {
 		_, _ = d.client.Kill(ctx, runs.Items[i].ID, nil) // the run may have finished already
 	}
 	for {
-		if status, err := d.client.Status(ctx); err != nil || status.Value.Runs.Unfinished == 0 || !sleep.For(ctx, 250*time.Millisecond) {
+		if status, err := d.client.Status(ctx); err != nil || status.Value.Runs.Unfinished == 0 ||
+			!sleep.For(ctx, 250*time.Millisecond) {
 			return
 		}
 	}

@@ -19,7 +19,8 @@ func (r *reader) convertCommand(e *entry, text string) bool {
 	parsed, err := syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(command), "")
 	switch {
 	case err != nil && hasInput:
-		r.addNote(e.line, true, "never worked under cron: a %% without a backslash ends the command, and the shell was given %q", command)
+		r.addNote(e.line, true,
+			"never worked under cron: a %% without a backslash ends the command, and the shell was given %q", command)
 		return false
 	case err != nil:
 		r.addNote(e.line, false, "the shell can't read this command: %v", err)
@@ -47,7 +48,9 @@ func (r *reader) convertCommand(e *entry, text string) bool {
 		e.command = withHeredoc(command, parsed, input)
 	}
 	if failure, hidden := script.FindHiddenFailure(e.command); hidden {
-		r.addNote(e.line, false, "the job is ok even if %s fails: only the exit code of the pipe's last command counts; run the pipe with %s", failure.Program, failure.Fix())
+		r.addNote(e.line, false,
+			"the job is ok even if %s fails: only the exit code of the pipe's last command counts; "+
+				"run the pipe with %s", failure.Program, failure.Fix())
 	}
 	return true
 }

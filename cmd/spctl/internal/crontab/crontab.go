@@ -115,7 +115,9 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 	}
 	jobs, mergeNotes := mergeEntries(entries, opts.Taken)
 	notes = append(notes, append(mergeNotes, pamNotes(entries)...)...)
-	slices.SortStableFunc(notes, func(a, b Note) int { return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Line, b.Line)) })
+	slices.SortStableFunc(notes, func(a, b Note) int {
+		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Line, b.Line))
+	})
 	return jobs, notes
 }
 
@@ -195,9 +197,18 @@ func (r *reader) readEntry(line int, body string) {
 		return
 	}
 	if strings.Contains(body[:len(body)-len(rest)], "~") {
-		r.addNote(line, false, "has a random time (~): it is always %s now; splay spreads the starts of several machines", sched.expr)
+		r.addNote(line, false,
+			"has a random time (~): it is always %s now; splay spreads the starts of several machines", sched.expr)
 	}
-	e := entry{source: r.src, line: line, comment: r.comment, schedule: sched, zone: r.zone, user: r.defaultUser(), env: slices.Clone(r.env)}
+	e := entry{
+		source:   r.src,
+		line:     line,
+		comment:  r.comment,
+		schedule: sched,
+		zone:     r.zone,
+		user:     r.defaultUser(),
+		env:      slices.Clone(r.env),
+	}
 	if r.hasUserColumn {
 		var found bool
 		e.user, rest, found = cutWord(rest)

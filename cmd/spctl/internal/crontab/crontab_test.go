@@ -63,7 +63,9 @@ func formatResult(t *testing.T, jobs []Job, notes []Note) string {
 
 func convertLines(t *testing.T, opts Options, path string, lines ...string) ([]Job, []Note) {
 	t.Helper()
-	return Convert([]Source{{Name: "tab", Path: path, Machine: "web-1", Text: []byte(strings.Join(lines, "\n") + "\n")}}, opts)
+	return Convert([]Source{
+		{Name: "tab", Path: path, Machine: "web-1", Text: []byte(strings.Join(lines, "\n") + "\n")},
+	}, opts)
 }
 
 // The user of a line comes from the file's path, from the options, or from a guess based on the line's text.
@@ -107,7 +109,8 @@ func TestConvertSkipsInvalidLines(t *testing.T) {
 		{"hello world", `bad minute "hello"`},
 	} {
 		jobs, notes := convertLines(t, Options{Personal: true}, "", tc.line)
-		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Left || notes[0].Line != 1 || !strings.Contains(notes[0].Text, tc.want) {
+		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Left || notes[0].Line != 1 ||
+			!strings.Contains(notes[0].Text, tc.want) {
 			t.Errorf("%s: %v, %v", tc.line, jobs, notes)
 		}
 	}
@@ -135,10 +138,13 @@ func TestConvertMergesIdenticalLines(t *testing.T) {
 		if machine == "db-1" {
 			text += "0 4 * * * root /usr/bin/dump\n0 3 * * * root /usr/bin/tidy\n"
 		}
-		sources = append(sources, Source{Name: machine + ":/etc/crontab", Path: "/etc/crontab", Machine: machine, Text: []byte(text)})
+		sources = append(sources, Source{
+			Name: machine + ":/etc/crontab", Path: "/etc/crontab", Machine: machine, Text: []byte(text),
+		})
 	}
 	jobs, notes := Convert(sources, Options{Taken: []string{"tidy"}})
-	if len(jobs) != 2 || !slices.Equal(jobs[0].Machines, []string{"db-1", "web-1", "web-2"}) || jobs[0].Name == "tidy" || jobs[1].Name != "dump" {
+	if len(jobs) != 2 || !slices.Equal(jobs[0].Machines, []string{"db-1", "web-1", "web-2"}) ||
+		jobs[0].Name == "tidy" || jobs[1].Name != "dump" {
 		t.Errorf("jobs: %+v", jobs)
 	}
 	if len(notes) != 1 || notes[0].Line != 3 || notes[0].Left {
@@ -174,7 +180,9 @@ func TestCutScheduleMatchesCron(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%v: %v", fields, err)
 		}
-		_, converted, err := cronexpr.Parse(s.expr, cronexpr.Options{Location: time.UTC, Or: s.dayMatch == "or", And: s.dayMatch == "and"})
+		_, converted, err := cronexpr.Parse(s.expr, cronexpr.Options{
+			Location: time.UTC, Or: s.dayMatch == "or", And: s.dayMatch == "and",
+		})
 		if err != nil {
 			t.Fatalf("%v became %+v: %v", fields, s, err)
 		}
@@ -204,7 +212,8 @@ func newCronMatcher(t *testing.T, fields [5]string) func(time.Time) bool {
 	return func(at time.Time) bool {
 		has := func(i, value int) bool { return sets[i]&(1<<value) != 0 }
 		dom, dow := has(2, at.Day()), has(4, int(at.Weekday()))
-		return has(0, at.Minute()) && has(1, at.Hour()) && has(3, int(at.Month())) && ((dom && dow) || (either && (dom || dow)))
+		return has(0, at.Minute()) && has(1, at.Hour()) && has(3, int(at.Month())) &&
+			((dom && dow) || (either && (dom || dow)))
 	}
 }
 
@@ -231,7 +240,8 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 		{"/etc/cron.d/a", line, Attributes{"root", 0o644, 2}, "hard link", "hard link"},
 		{"/var/spool/cron/crontabs/john.doe", "0 3 * * * /x\n", Attributes{"john.doe", 0o600, 1}, "", ""},
 		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"mira", 0o644, 1}, "not 0600", ""},
-		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"kim", 0o600, 1}, "belongs to kim", "belongs to kim"},
+		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"kim", 0o600, 1}, "belongs to kim",
+			"belongs to kim"},
 	} {
 		for cron, want := range map[string]string{Debian: tc.debian, Cronie: tc.cronie} {
 			src := Source{Name: "tab", Path: tc.path, InPlace: true, Text: []byte(tc.text), Host: &Host{Cron: cron}}
@@ -240,12 +250,17 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 			}
 			jobs, notes := Convert([]Source{src}, Options{Guess: cron})
 			wholeFileIgnored := want != "" && want != "ignores it"
-			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 || (want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want))) {
-				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q", tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
+			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 ||
+				(want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want))) {
+				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q",
+					tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
 			}
 		}
 	}
-	_, notes := Convert([]Source{{Name: "old", Path: "/etc/cron.d/old", Directory: true}, {Name: "x", Path: "/etc/cron.d/.placeholder", InPlace: true, Text: []byte("# nothing\n")}}, Options{})
+	_, notes := Convert([]Source{
+		{Name: "old", Path: "/etc/cron.d/old", Directory: true},
+		{Name: "x", Path: "/etc/cron.d/.placeholder", InPlace: true, Text: []byte("# nothing\n")},
+	}, Options{})
 	if len(notes) != 1 || !notes[0].Left || notes[0].Source != "old" {
 		t.Errorf("a directory, and a file without jobs: %v", notes)
 	}
@@ -262,21 +277,25 @@ func TestConvertCronTZ(t *testing.T) {
 		{"/etc/cron.d/a", "", Debian, Options{}, "Europe/Zurich", "as they did"},
 		{"/etc/cron.d/a", "", Cronie, Options{}, "America/New_York", ""},
 		{"/tmp/a", "", Debian, Options{Guess: Debian}, "America/New_York", "(if this crontab is from Debian"},
-		{"/tmp/a", "", Debian, Options{Guess: Debian, Zone: "Europe/Bern"}, "Europe/Bern", "as they did (if this crontab is from Red Hat"},
+		{"/tmp/a", "", Debian, Options{Guess: Debian, Zone: "Europe/Bern"}, "Europe/Bern",
+			"as they did (if this crontab is from Red Hat"},
 		{"/etc/cron.d/a", "", Cronie, Options{Zone: "Europe/Bern"}, "America/New_York", ""},
 		{"/tmp/a", "", "", Options{Guess: Cronie}, "America/New_York", "(if this crontab is from Debian"},
 		{"/tmp/a", "", Debian, Options{Cron: Cronie}, "America/New_York", ""},
 		{"/tmp/a", "~ 4 * * * root /y\n", Debian, Options{Guess: Debian}, "America/New_York", ""},
 	} {
 		text := "CRON_TZ=America/New_York\n0 2 * * * root /x\n" + tc.extraLines
-		jobs, notes := Convert([]Source{{Name: "tab", Path: tc.path, Zone: "Europe/Zurich", Text: []byte(text), Host: &Host{Cron: tc.host}}}, tc.opts)
+		jobs, notes := Convert([]Source{
+			{Name: "tab", Path: tc.path, Zone: "Europe/Zurich", Text: []byte(text), Host: &Host{Cron: tc.host}},
+		}, tc.opts)
 		got := ""
 		for _, n := range notes {
 			if n.Line == 1 {
 				got = n.Text
 			}
 		}
-		if len(jobs) == 0 || jobs[0].Timezone != tc.zone || !strings.Contains(got, tc.want) || (tc.want == "" && got != "") {
+		if len(jobs) == 0 || jobs[0].Timezone != tc.zone || !strings.Contains(got, tc.want) ||
+			(tc.want == "" && got != "") {
 			t.Errorf("%+v: %+v, %v", tc, jobs, notes)
 		}
 	}
@@ -285,7 +304,11 @@ func TestConvertCronTZ(t *testing.T) {
 // A random time becomes a fixed time within its range. Identical lines get the same time.
 func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 	for expr, allowed := range map[string]string{
-		"~ * * * *": "0-59 * * * *", "10~20 * * * *": "10-20 * * * *", "~5,50~ * * * *": "0-5,50-59 * * * *", "0~59/15 * * * *": "* * * * *", "* ~ ~ ~ ~": "* 0-23 1-28 * *",
+		"~ * * * *":       "0-59 * * * *",
+		"10~20 * * * *":   "10-20 * * * *",
+		"~5,50~ * * * *":  "0-5,50-59 * * * *",
+		"0~59/15 * * * *": "* * * * *",
+		"* ~ ~ ~ ~":       "* 0-23 1-28 * *",
 	} {
 		for i := range 50 {
 			line := fmt.Sprintf("%s /x %d", expr, i)
@@ -305,7 +328,15 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 			}
 		}
 	}
-	jobs, notes := Convert([]Source{{Name: "tab", Path: "/etc/cron.d/a", InPlace: true, Text: []byte("~ 4 * * * root /x\n0 4 * * * root -n /x\n"), Host: &Host{Cron: Debian}}}, Options{})
+	jobs, notes := Convert([]Source{
+		{
+			Name:    "tab",
+			Path:    "/etc/cron.d/a",
+			InPlace: true,
+			Text:    []byte("~ 4 * * * root /x\n0 4 * * * root -n /x\n"),
+			Host:    &Host{Cron: Debian},
+		},
+	}, Options{})
 	if len(jobs) != 0 || len(notes) != 2 || !notes[0].Left || !notes[1].Left {
 		t.Errorf("Debian's cron ran none of these lines: %+v, %v", jobs, notes)
 	}
@@ -316,10 +347,12 @@ func TestConvertReportsPAMSettings(t *testing.T) {
 	host := &Host{Variables: []string{"http_proxy", "LANG"}, Limited: []string{"www-data", "@staff"}}
 	text := []byte("LANG=C\n* * * * * www-data /x\n* * * * * root /y\n")
 	_, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: host}}, Options{})
-	if len(notes) != 2 || !strings.Contains(notes[0].String(), "(http_proxy)") || !strings.Contains(notes[1].String(), "(www-data)") {
+	if len(notes) != 2 || !strings.Contains(notes[0].String(), "(http_proxy)") ||
+		!strings.Contains(notes[1].String(), "(www-data)") {
 		t.Errorf("notes: %v", notes)
 	}
-	if _, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &Host{}}}, Options{}); len(notes) != 0 {
+	if _, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &Host{}}},
+		Options{}); len(notes) != 0 {
 		t.Errorf("of a machine that has nothing: %v", notes)
 	}
 }

@@ -43,11 +43,18 @@ func pamNotes(entries []entry) (notes []Note) {
 		}
 	}
 	if len(variables) > 0 {
-		notes = append(notes, Note{Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" + formatNames(variables) + ": add those that a job needs to its env"})
+		notes = append(notes, Note{
+			Text: "cron also gave its jobs the variables in /etc/environment and /etc/default/locale" +
+				formatNames(variables) + ": add those that a job needs to its env",
+		})
 	}
 	if len(users) > 0 {
-		notes = append(notes, Note{Text: fmt.Sprintf("cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, leave out user, and write command: runuser -u %s -- sh -c '…'",
-			formatNames(users), slices.Sorted(maps.Keys(users))[0])})
+		notes = append(notes, Note{
+			Text: fmt.Sprintf(
+				"cron applied the limits in /etc/security/limits.conf%s, and sp_wrapper doesn't: to keep them, "+
+					"leave out user, and write command: runuser -u %s -- sh -c '…'",
+				formatNames(users), slices.Sorted(maps.Keys(users))[0]),
+		})
 	}
 	return notes
 }

@@ -39,7 +39,8 @@ func (r *reader) ignoreReason() string {
 		return ""
 	case isDebian && r.hasUserColumn && path.Clean(dir) != "/etc" && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
-	case name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") || slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) ||
+	case name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") ||
+		slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) ||
 		(r.flavor != Cronie && strings.Contains(name, ".dpkg-")):
 		return "its name looks like a backup copy"
 	case isDebian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
@@ -89,8 +90,10 @@ func (r *reader) detectFlavor(lines []string) {
 		line = strings.TrimSpace(line)
 		_, rest, err := cutSchedule(resolveRandomTimes(line))
 		_, afterUser, _ := cutWord(rest)
-		hasFlags := flagsPattern.MatchString(rest) || (guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser))
-		if strings.HasPrefix(line, "RANDOM_DELAY") || (err == nil && (hasFlags || strings.Contains(line[:len(line)-len(rest)], "~"))) {
+		hasFlags := flagsPattern.MatchString(rest) ||
+			(guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser))
+		if strings.HasPrefix(line, "RANDOM_DELAY") ||
+			(err == nil && (hasFlags || strings.Contains(line[:len(line)-len(rest)], "~"))) {
 			r.flavor, r.flavorCertain = Cronie, true
 		}
 	}

@@ -41,7 +41,9 @@ func mergeEntries(entries []entry, reserved []string) (jobs []Job, notes []Note)
 		if jobIndex, ok := index[key]; ok {
 			j := &jobs[jobIndex]
 			if slices.Contains(j.Machines, e.source.Machine) {
-				notes = append(notes, Note{Source: e.source.Name, Line: e.line, Text: "says the same as " + j.From[0] + ": it is one job now"})
+				notes = append(notes, Note{
+					Source: e.source.Name, Line: e.line, Text: "says the same as " + j.From[0] + ": it is one job now",
+				})
 				continue
 			}
 			j.Machines = append(j.Machines, e.source.Machine)
@@ -62,8 +64,18 @@ func (e *entry) position() string { return fmt.Sprintf("%s:%d", e.source.Name, e
 
 func (e *entry) toJob() Job {
 	j := Job{
-		File: outputFileName(e.source), Comment: e.comment, From: []string{e.position()}, Schedule: e.schedule.expr, DayMatch: e.schedule.dayMatch,
-		Timezone: e.zone, Machines: []string{e.source.Machine}, Command: e.command, User: e.user, originalCommand: e.originalCommand,
+		File:     outputFileName(e.source),
+		Comment:  e.comment,
+		From:     []string{e.position()},
+		Schedule: e.schedule.expr,
+		DayMatch: e.schedule.dayMatch,
+		Timezone: e.zone,
+		Machines: []string{
+			e.source.Machine,
+		},
+		Command:         e.command,
+		User:            e.user,
+		originalCommand: e.originalCommand,
 	}
 	for _, v := range e.env {
 		switch {

@@ -13,7 +13,8 @@ import (
 var setupCommands = splitWords(`cd test [ true : exec eval export source . set sleep`)
 
 // commandRunners are programs that run another command or script. The job is named after that command instead.
-var commandRunners = splitWords(`sh bash dash ksh zsh env nice ionice timeout flock sudo su runuser setsid nohup chronic time python python2 python3 perl php
+var commandRunners = splitWords(
+	`sh bash dash ksh zsh env nice ionice timeout flock sudo su runuser setsid nohup chronic time python python2 python3 perl php
 	ruby node java make bundle rake systemctl service docker podman salt-call`)
 
 // genericPrograms are too general to name a job, so their first argument is added to the name.
@@ -80,8 +81,10 @@ func callNameParts(call *syntax.CallExpr) (parts []string) {
 	}
 	for _, arg := range args {
 		base, _, _ := strings.Cut(path.Base(arg), "@")
-		base = strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(base, ".sh"), ".py"), ".php"), ".pl")
-		if s := slugify(base); arg != "" && arg[0] != '-' && s != "" && !strings.ContainsAny(arg, "=*") && !slices.Contains(commandRunners, base) {
+		base = strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(base, ".sh"), ".py"),
+			".php"), ".pl")
+		if s := slugify(base); arg != "" && arg[0] != '-' && s != "" && !strings.ContainsAny(arg, "=*") &&
+			!slices.Contains(commandRunners, base) {
 			parts = append(parts, s)
 		}
 	}

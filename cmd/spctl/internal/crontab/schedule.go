@@ -35,8 +35,14 @@ var fieldSpecs = [5]fieldSpec{
 
 // macros maps cron's schedule macros to their equivalents in Saltpeter.
 var macros = map[string]string{
-	"@yearly": "@yearly", "@annually": "@yearly", "@monthly": "@monthly", "@weekly": "@weekly", "@daily": "@daily", "@midnight": "@daily",
-	"@hourly": "@hourly", "@every_minute": "* * * * *",
+	"@yearly":       "@yearly",
+	"@annually":     "@yearly",
+	"@monthly":      "@monthly",
+	"@weekly":       "@weekly",
+	"@daily":        "@daily",
+	"@midnight":     "@daily",
+	"@hourly":       "@hourly",
+	"@every_minute": "* * * * *",
 }
 
 // cutSchedule parses the schedule at the start of a line and returns the rest of the line. It also handles cronie's
@@ -68,7 +74,8 @@ func cutSchedule(body string) (s schedule, rest string, err error) {
 		var found bool
 		fields[i], rest, found = cutWord(rest)
 		if !found {
-			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command", len(fieldSpecs))
+			return s, "", fmt.Errorf("is neither a job nor a variable: expected %d fields and a command",
+				len(fieldSpecs))
 		}
 		if fields[i], err = spec.translate(fields[i]); err != nil {
 			return s, "", fmt.Errorf("cron never ran this line: %w", err)
@@ -91,7 +98,9 @@ func (s *schedule) setDayMatch(body string, fields [5]string) {
 		return
 	}
 	s.dayMatch = "or"
-	s.dayMatchNote = fmt.Sprintf("runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: and would require both", original[2], original[4])
+	s.dayMatchNote = fmt.Sprintf(
+		"runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: "+
+			"and would require both", original[2], original[4])
 }
 
 // translate converts a field to Saltpeter's syntax. A field that Saltpeter supports is only lowercased. Any other field

@@ -11,12 +11,14 @@ import (
 var spoolDirs = []string{"/var/spool/cron", "/var/spool/cron/crontabs", "/var/spool/cron/tabs", "/var/cron/tabs"}
 
 // commonUsers are user names that often appear in system crontabs.
-var commonUsers = splitWords(`root www-data nobody daemon apache nginx httpd postgres mysql redis mongodb elasticsearch git svn backup munin nagios
+var commonUsers = splitWords(
+	`root www-data nobody daemon apache nginx httpd postgres mysql redis mongodb elasticsearch git svn backup munin nagios
 	icinga zabbix prometheus grafana jenkins gitlab-runner deploy ubuntu debian admin centos ec2-user list logcheck amavis clamav postfix
 	mail news uucp proxy man games sync irc gnats smmsp tomcat rabbitmq kafka asterisk ntp puppet salt ansible vagrant app`)
 
 // commonPrograms are programs and shell keywords that often begin a command. They are never treated as user names.
-var commonPrograms = splitWords(`sh bash dash ksh zsh fish env cd test true false echo printf exec eval export source set if for while until case time
+var commonPrograms = splitWords(
+	`sh bash dash ksh zsh fish env cd test true false echo printf exec eval export source set if for while until case time
 	nice ionice chrt taskset timeout flock sleep sudo su runuser setsid nohup systemd-run chronic logger find xargs ls cp mv rm ln mkdir touch
 	chmod chown cat head tail sort grep sed awk cut date tar gzip bzip2 xz zip rsync scp ssh curl wget python python2 python3 perl php ruby
 	node java docker podman kubectl make mysqldump mysql psql pg_dump redis-cli certbot systemctl service apt-get yum dnf run-parts
@@ -51,7 +53,9 @@ func (r *reader) detectUserColumn(lines []string) bool {
 		}
 	}
 	if withUser > 0 && withoutUser > 0 {
-		r.addNote(0, false, "some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose", map[bool]string{true: "all", false: "none"}[withUser > withoutUser])
+		r.addNote(0, false,
+			"some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose",
+			map[bool]string{true: "all", false: "none"}[withUser > withoutUser])
 	}
 	return withUser > withoutUser
 }
@@ -74,7 +78,8 @@ func guessUserColumn(rest string) columnGuess {
 		return columnAbsent
 	case slices.Contains(commonUsers, first):
 		return columnPresent
-	case strings.HasPrefix(second, "/") || strings.HasPrefix(second, "(") || strings.HasPrefix(second, "["), slices.Contains(commonPrograms, second):
+	case strings.HasPrefix(second, "/") || strings.HasPrefix(second, "(") || strings.HasPrefix(second, "["),
+		slices.Contains(commonPrograms, second):
 		return columnPresent // the second word looks like a command, not like an argument
 	}
 	return columnUnknown

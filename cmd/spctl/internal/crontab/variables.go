@@ -39,7 +39,8 @@ func parseAssignment(body string) (name, value string, ok bool) {
 // setVariable applies a variable assignment to the lines below it.
 func (r *reader) setVariable(line int, name, value string) {
 	if _, comment, found := strings.Cut(value, " #"); found {
-		r.addNote(line, false, "%s ends with what looks like a comment (#%s): it is part of the value, as under cron", name, comment)
+		r.addNote(line, false, "%s ends with what looks like a comment (#%s): it is part of the value, as under cron",
+			name, comment)
 	}
 	switch name {
 	case "CRON_TZ":
@@ -54,13 +55,16 @@ func (r *reader) setVariable(line int, name, value string) {
 	case "LOGNAME", "USER":
 		r.addNote(line, false, "%s is left out: it always names the user that runs the job", name)
 	case "RANDOM_DELAY":
-		r.addNote(line, false, "the random delay of up to %s minutes is not carried over: splay: %sm spreads the starts", value, value)
+		r.addNote(line, false,
+			"the random delay of up to %s minutes is not carried over: splay: %sm spreads the starts", value, value)
 	default:
 		isDefined := func(other string) bool {
 			return slices.ContainsFunc(r.env, func(v Variable) bool { return v.Name == other })
 		}
 		if found, _ := script.Unexpanded(name, value, isDefined); found != "" {
-			r.addNote(line, false, "%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out", name, found)
+			r.addNote(line, false,
+				"%s contains %s: cron expands nothing here, and neither does Saltpeter; write the value out",
+				name, found)
 		}
 		r.env = slices.DeleteFunc(r.env, func(v Variable) bool { return v.Name == name })
 		r.env = append(r.env, Variable{name, value})
@@ -72,11 +76,14 @@ func (r *reader) setVariable(line int, name, value string) {
 // because the crontab's author intended it to.
 func (r *reader) setZone(line int, value string) {
 	if r.flavor == Debian && (r.flavorCertain || r.opts.Zone != "") {
-		r.addNote(line, false, "CRON_TZ=%s is left out: Debian's cron ignores it, and the jobs below run in %s, as they did%s", value, cmp.Or(r.zone, "UTC"), r.flavorHint())
+		r.addNote(line, false,
+			"CRON_TZ=%s is left out: Debian's cron ignores it, and the jobs below run in %s, as they did%s",
+			value, cmp.Or(r.zone, "UTC"), r.flavorHint())
 		return
 	}
 	if _, err := cronexpr.LoadLocation(value); err != nil {
-		r.addNote(line, false, "CRON_TZ: there is no time zone %q; the jobs below stay in %s", value, cmp.Or(r.zone, "UTC"))
+		r.addNote(line, false, "CRON_TZ: there is no time zone %q; the jobs below stay in %s",
+			value, cmp.Or(r.zone, "UTC"))
 		return
 	}
 	r.zone = normalizeZone(value)
@@ -87,7 +94,9 @@ func (r *reader) setZone(line int, value string) {
 
 // normalizeZone returns the timezone value for a job. That is "" for UTC and its aliases, because UTC is the default.
 func normalizeZone(name string) string {
-	if slices.Contains([]string{"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal"}, name) {
+	if slices.Contains([]string{
+		"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal",
+	}, name) {
 		return ""
 	}
 	return name

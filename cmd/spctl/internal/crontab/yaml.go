@@ -19,7 +19,9 @@ func YAML(jobs []Job) ([]byte, error) {
 		key.HeadComment = jobs[i].headComment()
 		enc := yaml.NewEncoder(&out)
 		enc.SetIndent(2)
-		if err := enc.Encode(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].yamlNode()}}); err != nil {
+		if err := enc.Encode(&yaml.Node{
+			Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].yamlNode()},
+		}); err != nil {
 			return nil, fmt.Errorf("write job %s as YAML: %w", jobs[i].Name, err)
 		}
 		if err := enc.Close(); err != nil {

@@ -64,7 +64,8 @@ func shellCommand(args []any, kwargs map[string]any) (string, bool) {
 		_, isString := v.(string)
 		_, isMap := v.(map[string]any)
 		switch {
-		case name == "cmd" && isString, name == "runas" && isString, name == "cwd" && isString, name == "env" && isMap, name == "python_shell" && v == true:
+		case name == "cmd" && isString, name == "runas" && isString, name == "cwd" && isString, name == "env" && isMap,
+			name == "python_shell" && v == true:
 		default:
 			return "", false
 		}
@@ -99,7 +100,8 @@ var yamlKeywords = []string{"true", "false", "yes", "no", "on", "off", "null", "
 
 // formatSaltArg formats v as an argument for Salt's command line, using JSON unless v is a plain string.
 func formatSaltArg(v any) string {
-	if text, ok := v.(string); ok && plainArgPattern.MatchString(text) && !strings.HasSuffix(text, ":") && !slices.Contains(yamlKeywords, strings.ToLower(text)) {
+	if text, ok := v.(string); ok && plainArgPattern.MatchString(text) && !strings.HasSuffix(text, ":") &&
+		!slices.Contains(yamlKeywords, strings.ToLower(text)) {
 		return text
 	}
 	var text strings.Builder

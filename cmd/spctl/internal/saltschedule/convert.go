@@ -14,7 +14,8 @@ import (
 
 // handledKeys are the keys of a Salt schedule entry that are either converted or irrelevant to Saltpeter.
 var handledKeys = []string{
-	"function", "args", "kwargs", "seconds", "minutes", "hours", "days", "when", "cron", "once", "once_fmt", "splay", "range", "skip_during_range", "maxrunning", "enabled",
+	"function", "args", "kwargs", "seconds", "minutes", "hours", "days", "when", "cron", "once", "once_fmt", "splay",
+	"range", "skip_during_range", "maxrunning", "enabled",
 	"name", "jid_include", "metadata", "saved", "return_job", "dry_run",
 }
 
@@ -61,12 +62,23 @@ func (c *converter) convertEntry(e *entry) {
 		}
 	}
 	if maxRunning, ok := toNumber(e.fields["maxrunning"]); ok && maxRunning > 1 {
-		c.addNote(e, false, "up to %s could run at the same time; now only one can", units.Count(int(maxRunning), "command"))
+		c.addNote(e, false, "up to %s could run at the same time; now only one can",
+			units.Count(int(maxRunning), "command"))
 	}
 	for _, t := range times {
 		job := crontab.Job{
-			Name: c.reserveName(e.name), File: "salt-schedule", From: []string{e.src.Name + ": " + e.name}, Schedule: t.expr, DayMatch: t.dayMatch, Timezone: e.src.Zone, Machines: e.targets,
-			Command: command, User: user, Cwd: cwd, Env: env, Every: t.every,
+			Name:     c.reserveName(e.name),
+			File:     "salt-schedule",
+			From:     []string{e.src.Name + ": " + e.name},
+			Schedule: t.expr,
+			DayMatch: t.dayMatch,
+			Timezone: e.src.Zone,
+			Machines: e.targets,
+			Command:  command,
+			User:     user,
+			Cwd:      cwd,
+			Env:      env,
+			Every:    t.every,
 		}
 		if splay := e.splay(t); splay > 0 {
 			job.Splay = units.ShowDuration(splay)

@@ -71,7 +71,9 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note) {
 }
 
 func (c *converter) addNote(e *entry, skipped bool, format string, args ...any) {
-	c.notes = append(c.notes, crontab.Note{Source: e.src.Name, Left: skipped, Text: e.name + ": " + fmt.Sprintf(format, args...)})
+	c.notes = append(c.notes, crontab.Note{
+		Source: e.src.Name, Left: skipped, Text: e.name + ": " + fmt.Sprintf(format, args...),
+	})
 }
 
 // readSource parses src and returns its schedule entries. It adds a note for each part that it skips.
@@ -80,7 +82,8 @@ func (c *converter) readSource(src *Source) (entries []*entry) {
 		c.notes = append(c.notes, crontab.Note{Source: src.Name, Left: true, Text: fmt.Sprintf(format, args...)})
 	}
 	if bytes.Contains(src.Text, []byte("{%")) || bytes.Contains(src.Text, []byte("{{")) {
-		noteSkipped("is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
+		noteSkipped(
+			"is a template: import the rendered result, with salt MINION schedule.list --out=json, or --minions")
 		return nil
 	}
 	var document map[string]any
@@ -103,7 +106,8 @@ func (c *converter) readSource(src *Source) (entries []*entry) {
 		schedule, ok := parseListResponse(document[minion])
 		if !ok {
 			if _, isState := document[minion].(map[string]any); isState {
-				noteSkipped("%s: has no schedule; for a state, import its result: salt MINION schedule.list --out=json", minion)
+				noteSkipped("%s: has no schedule; for a state, import its result: salt MINION schedule.list --out=json",
+					minion)
 				continue
 			}
 			noteSkipped("%s: has no schedule: %.80v", minion, document[minion])

@@ -41,7 +41,9 @@ func (c *converter) timings(e *entry) ([]timing, error) {
 		return []timing{t}, err
 	}
 	interval := time.Duration(0)
-	for unit, length := range map[string]time.Duration{"seconds": time.Second, "minutes": time.Minute, "hours": time.Hour, "days": 24 * time.Hour} {
+	for unit, length := range map[string]time.Duration{
+		"seconds": time.Second, "minutes": time.Minute, "hours": time.Hour, "days": 24 * time.Hour,
+	} {
 		if v, present := e.fields[unit]; present {
 			n, ok := toNumber(v)
 			if !ok || n < 0 || n > 1e6 {
@@ -84,7 +86,8 @@ func (c *converter) intervalTiming(e *entry, interval time.Duration) (timing, er
 	}
 	nearest := nearestRegularInterval(interval)
 	if nearest != interval {
-		c.addNote(e, false, "ran every %s; the closest regular schedule runs every %s", units.ShowDuration(interval), units.ShowDuration(nearest))
+		c.addNote(e, false, "ran every %s; the closest regular schedule runs every %s",
+			units.ShowDuration(interval), units.ShowDuration(nearest))
 	}
 	hour := "*"
 	if !allDay {
@@ -119,7 +122,8 @@ func nearestRegularInterval(interval time.Duration) (best time.Duration) {
 	}{{time.Second, 60}, {time.Minute, 60}, {time.Hour, 24}} {
 		for n := 1; n < unit.perCycle; n++ {
 			d := time.Duration(n) * unit.length
-			if distance := math.Abs(math.Log(float64(d) / float64(interval))); unit.perCycle%n == 0 && distance < bestDistance {
+			if distance := math.Abs(math.Log(float64(d) / float64(interval))); unit.perCycle%n == 0 &&
+				distance < bestDistance {
 				best, bestDistance = d, distance
 			}
 		}
@@ -166,7 +170,8 @@ func (c *converter) allowedHours(e *entry) (hours []int, allDay bool, err error)
 		from, fromOK := parseTimeOfDay(fmt.Sprint(span["start"]))
 		to, toOK := parseTimeOfDay(fmt.Sprint(span["end"]))
 		if !fromOK || !toOK || from >= to {
-			return nil, false, fmt.Errorf("%s from %v to %v is not a daily time range: see spctl maintenance on --from", key, span["start"], span["end"])
+			return nil, false, fmt.Errorf("%s from %v to %v is not a daily time range: see spctl maintenance on --from",
+				key, span["start"], span["end"])
 		}
 		outside := key == "skip_during_range"
 		if invert, _ := span["invert"].(bool); invert {
@@ -237,7 +242,9 @@ func whenTimings(v any) (timings []timing, err error) {
 		if key[1] >= 0 {
 			dow = strings.ToLower(time.Weekday(key[1]).String()[:3])
 		}
-		timings = append(timings, timing{expr: fmt.Sprintf("%d %s * * %s", key[0], formatRanges(slices.Compact(hours[key])), dow)})
+		timings = append(timings, timing{
+			expr: fmt.Sprintf("%d %s * * %s", key[0], formatRanges(slices.Compact(hours[key])), dow),
+		})
 	}
 	return timings, nil
 }
@@ -248,7 +255,8 @@ func parseWhen(text string) (day int, at time.Duration, err error) {
 	day = -1
 	if len(words) > 1 {
 		for d := time.Sunday; d <= time.Saturday; d++ {
-			if w := strings.ToLower(strings.TrimSuffix(words[0], ",")); len(w) >= 3 && strings.HasPrefix(strings.ToLower(d.String()), w) {
+			if w := strings.ToLower(strings.TrimSuffix(words[0], ",")); len(w) >= 3 &&
+				strings.HasPrefix(strings.ToLower(d.String()), w) {
 				day = int(d)
 				words = words[1:]
 				break
@@ -287,9 +295,12 @@ func parseTimeOfDay(text string) (time.Duration, bool) {
 
 // onceTiming converts the value of "once", a date with a time, to a schedule that is due only at that time.
 func onceTiming(text string) (t timing, err error) {
-	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04:05 +0000 UTC"} {
+	for _, layout := range []string{
+		"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04:05 +0000 UTC",
+	} {
 		if at, err := time.Parse(layout, text); err == nil {
-			t.expr = fmt.Sprintf("%d %d %d %d %d * %d", at.Second(), at.Minute(), at.Hour(), at.Day(), at.Month(), at.Year())
+			t.expr = fmt.Sprintf("%d %d %d %d %d * %d",
+				at.Second(), at.Minute(), at.Hour(), at.Day(), at.Month(), at.Year())
 			return t, nil
 		}
 	}

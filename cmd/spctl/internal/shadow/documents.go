@@ -29,7 +29,9 @@ const (
 )
 
 // kindByMsgType maps the msg_type of each relevant document to its Kind. Other documents are not requested.
-var kindByMsgType = map[string]Kind{"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": Empty}
+var kindByMsgType = map[string]Kind{
+	"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": Empty,
+}
 
 // searchPage is one page of a scrolling search's results.
 type searchPage struct {
@@ -51,29 +53,37 @@ type searchPage struct {
 func ReadDocuments(ctx context.Context, server Server, since time.Time) (*Records, error) {
 	types := slices.Sorted(maps.Keys(kindByMsgType))
 	query := map[string]any{
-		"size": pageSize, "sort": []string{"_doc"}, "_source": []string{"job_name", "job_instance", "@timestamp", "msg_type"},
+		"size":    pageSize,
+		"sort":    []string{"_doc"},
+		"_source": []string{"job_name", "job_instance", "@timestamp", "msg_type"},
 		"query": map[string]any{"bool": map[string]any{"filter": []any{
-			map[string]any{"range": map[string]any{"@timestamp": map[string]any{"gte": since.UTC().Format(time.RFC3339)}}},
+			map[string]any{
+				"range": map[string]any{"@timestamp": map[string]any{"gte": since.UTC().Format(time.RFC3339)}},
+			},
 			map[string]any{"terms": map[string]any{"msg_type": types}},
 		}}},
 	}
-	page, err := server.request(ctx, http.MethodPost, "/"+url.PathEscape(server.Index)+"-*/_search?scroll=1m&ignore_unavailable=true", query)
+	page, err := server.request(ctx, http.MethodPost,
+		"/"+url.PathEscape(server.Index)+"-*/_search?scroll=1m&ignore_unavailable=true", query)
 	records := &Records{}
 	for err == nil && len(page.Hits.Hits) > 0 {
 		for i := range page.Hits.Hits {
 			doc := &page.Hits.Hits[i].Source
 			records.add(doc.Job, Entry{Kind: kindByMsgType[doc.Type], Run: doc.Run, At: doc.At})
 		}
-		page, err = server.request(ctx, http.MethodPost, "/_search/scroll", map[string]any{"scroll": "1m", "scroll_id": page.ScrollID})
+		page, err = server.request(ctx, http.MethodPost, "/_search/scroll",
+			map[string]any{"scroll": "1m", "scroll_id": page.ScrollID})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read the old documents: %w", err)
 	}
 	if page.ScrollID != "" {
-		_, _ = server.request(ctx, http.MethodDelete, "/_search/scroll", map[string]any{"scroll_id": page.ScrollID}) //nolint:errcheck // it ends by itself
+		_, _ = server.request(ctx, http.MethodDelete, "/_search/scroll",
+			map[string]any{"scroll_id": page.ScrollID}) //nolint:errcheck // it ends by itself
 	}
 	if len(records.Jobs) == 0 {
-		return nil, fmt.Errorf("the indices %s-* have no documents since %s", server.Index, since.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("the indices %s-* have no documents since %s",
+			server.Index, since.UTC().Format(time.RFC3339))
 	}
 	records.sort()
 	return records, nil
@@ -85,7 +95,8 @@ func (s *Server) request(ctx context.Context, method, path string, body any) (*s
 	if err != nil {
 		return nil, err
 	}
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path, bytes.NewReader(reqBody))
+	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.Address, "/")+path,
+		bytes.NewReader(reqBody))
 	if err != nil {
 		return nil, errors.New("the address can't be used") // omit err, which may contain the password
 	}

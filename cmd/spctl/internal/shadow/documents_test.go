@@ -23,22 +23,28 @@ func TestReadDocuments(t *testing.T) {
 				{"_source":{"job_name":"j","job_instance":"j_2","@timestamp":"2026-12-22T12:01:00.051234+00:00","msg_type":"start"}},
 				{"_source":{"job_name":"j","job_instance":"j_1","@timestamp":"2026-12-22T12:00:00.051234+00:00","msg_type":"start"}}]}}`
 		case len(requests) == 2 && strings.Contains(string(body), `"scroll_id":"1"`):
-			response = `{"_scroll_id":"2","hits":{"hits":[{"_source":{"job_name":"j","job_instance":"j_1","@timestamp":"2026-12-22T12:00:01+00:00","msg_type":"machine_start"}}]}}`
+			response = `{"_scroll_id":"2","hits":{"hits":[{"_source":{"job_name":"j","job_instance":"j_1",` +
+				`"@timestamp":"2026-12-22T12:00:01+00:00","msg_type":"machine_start"}}]}}`
 		}
 		_, _ = io.WriteString(w, response)
 	}))
 	defer server.Close()
-	records, err := ReadDocuments(t.Context(), Server{Address: server.URL, Index: "old", Client: server.Client()}, noon.Add(-time.Hour))
+	records, err := ReadDocuments(t.Context(), Server{Address: server.URL, Index: "old", Client: server.Client()},
+		noon.Add(-time.Hour))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := records.Jobs["j"]; len(got) != 3 || got[0].Run != "j_1" || got[1].Kind != Launched || got[2].Kind != Started {
+	if got := records.Jobs["j"]; len(got) != 3 || got[0].Run != "j_1" || got[1].Kind != Launched ||
+		got[2].Kind != Started {
 		t.Errorf("%+v", got)
 	}
-	if got := strings.Join(requests, ", "); got != "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll" {
+	if got := strings.Join(requests,
+		", "); got != "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll" {
 		t.Error(got)
 	}
-	_, err = ReadDocuments(t.Context(), Server{Address: strings.Replace(server.URL, "://", "://user:secret@", 1), Index: "refuse", Client: server.Client()}, noon)
+	_, err = ReadDocuments(t.Context(), Server{
+		Address: strings.Replace(server.URL, "://", "://user:secret@", 1), Index: "refuse", Client: server.Client(),
+	}, noon)
 	if err == nil || !strings.Contains(err.Error(), "answers 403") || strings.Contains(err.Error(), "secret") {
 		t.Error(err)
 	}

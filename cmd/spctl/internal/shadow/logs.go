@@ -100,7 +100,8 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
 	if !isHeader {
 		run, hasPrefix := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
 		run, hasSuffix := strings.CutSuffix(run, " !!!!!!")
-		return Entry{Kind: Empty, Run: run, At: lastTime}, hasPrefix && hasSuffix && isRunID(job, run) && !lastTime.IsZero()
+		return Entry{Kind: Empty, Run: run, At: lastTime}, hasPrefix && hasSuffix && isRunID(job, run) &&
+			!lastTime.IsZero()
 	}
 	for _, form := range [...]struct {
 		prefix string

@@ -202,7 +202,8 @@ func assignEntries(ticks []tickRuns, entries []Entry) {
 func reassignLateRuns(ticks []tickRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
-		if len(tick.runs) > 1 && previous.Whose == Theirs && len(previous.runs) == 0 && !previous.overlapped && tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
+		if len(tick.runs) > 1 && previous.Whose == Theirs && len(previous.runs) == 0 && !previous.overlapped &&
+			tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
 			previous.runs, tick.runs = tick.runs[:1:1], tick.runs[1:]
 		}
 	}
@@ -229,13 +230,16 @@ func (r *Result) addFinding(f Finding) {
 func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *Options) {
 	report := func(what string, late time.Duration) {
 		dueAt := tick.dueTime().UTC()
-		r.addFinding(Finding{Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex})
+		r.addFinding(Finding{
+			Job: job, What: what, Times: 1, First: dueAt, Last: dueAt, Late: late.Seconds(), lastTickIndex: tickIndex,
+		})
 	}
 	for i, run := range tick.runs {
 		switch delay := run.startedAt.Sub(tick.dueTime()); {
 		case tick.Whose == Ours && delay <= duplicateWindow:
 			report(Both, 0)
-		case tick.Whose != Theirs || delay > maxStartDelay || (i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow):
+		case tick.Whose != Theirs || delay > maxStartDelay ||
+			(i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow):
 			report(Extra, delay)
 		case i > 0:
 			report(Twice, 0)

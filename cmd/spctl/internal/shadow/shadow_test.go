@@ -54,32 +54,69 @@ func TestCompare(t *testing.T) {
 		unknown  int
 		findings string // "<minute> <problem>", with a + for each repetition
 	}{
-		"all made":                               {due: ticksEveryMinute(3), entries: "0:0.1 start, 0:1 machine, 1:0.1 start, 2:0.1 start", made: 3},
-		"missed":                                 {due: ticksEveryMinute(3), entries: "0:0.1 start, 2:0.1 start", made: 2, findings: "1 missed"},
-		"late, as one of its machines was down":  {due: ticksEveryMinute(2), entries: "0:0.1 start, 0:20.2 machine, 1:0.1 start, 1:1 machine", made: 2, findings: "0 late"},
-		"late by more than its interval":         {due: ticksEveryMinute(3), entries: "0:0.1 start, 2:0.1 start, 2:5 start", made: 3, findings: "1 late"},
-		"one start in place of many":             {due: ticksEveryMinute(4), entries: "0:0.1 start, 3:30 start", made: 2, findings: "1 missed+, 3 late"},
-		"two daemons":                            {due: ticksEveryMinute(2), entries: "0:0.1 start, 0:0.2 start, 1:0.1 start", made: 2, findings: "0 twice"},
-		"the last run went on":                   {due: ticksEveryMinute(3), entries: "0:0.1 start, 1:0.1 overlap, 2:0.1 start", made: 2, skipped: 1},
-		"overlap that is allowed":                {due: ticksEveryMinute(2), entries: "0:0.1 start, 1:0.1 overlap, 1:0.2 start", made: 2},
-		"a person has started it":                {due: ticksEveryMinute(1), entries: "0:0.1 start, 45:0 start", made: 1, findings: "0 by hand"},
-		"missed, and started by a person later":  {due: ticksEveryMinute(1), entries: "45:0 start", findings: "0 by hand, 0 missed"},
-		"no machine answered":                    {due: ticksEveryMinute(1), entries: "0:0.1 start, 0:20 empty", made: 1, findings: "0 no machine"},
-		"its clock is half a second behind":      {due: ticksEveryMinute(2)[1:], entries: "0:59.5 start", made: 1},
-		"a maintenance was on here":              {due: []Due{{noon.Unix(), Nobody}}, entries: "0:0.1 start", findings: "0 by hand"},
-		"taken over, and still started there":    {due: []Due{{noon.Unix(), Ours}}, entries: "0:0.1 start", findings: "0 by both"},
-		"taken over":                             {due: append(ticksEveryMinute(1), Due{noon.Unix() + 60, Ours}), entries: "0:0.1 start", made: 1},
-		"it has stopped":                         {due: ticksEveryMinute(9), entries: "0:0.1 start", made: 1, unknown: 5, findings: "1 missed++"},
-		"what came before the first is no start": {due: ticksEveryMinute(2)[1:], entries: "0:0.1 start, 1:0.1 start", made: 1},
+		"all made": {
+			due: ticksEveryMinute(3), entries: "0:0.1 start, 0:1 machine, 1:0.1 start, 2:0.1 start", made: 3,
+		},
+		"missed": {
+			due: ticksEveryMinute(3), entries: "0:0.1 start, 2:0.1 start", made: 2, findings: "1 missed",
+		},
+		"late, as one of its machines was down": {
+			due:      ticksEveryMinute(2),
+			entries:  "0:0.1 start, 0:20.2 machine, 1:0.1 start, 1:1 machine",
+			made:     2,
+			findings: "0 late",
+		},
+		"late by more than its interval": {
+			due: ticksEveryMinute(3), entries: "0:0.1 start, 2:0.1 start, 2:5 start", made: 3, findings: "1 late",
+		},
+		"one start in place of many": {
+			due: ticksEveryMinute(4), entries: "0:0.1 start, 3:30 start", made: 2, findings: "1 missed+, 3 late",
+		},
+		"two daemons": {
+			due: ticksEveryMinute(2), entries: "0:0.1 start, 0:0.2 start, 1:0.1 start", made: 2, findings: "0 twice",
+		},
+		"the last run went on": {
+			due: ticksEveryMinute(3), entries: "0:0.1 start, 1:0.1 overlap, 2:0.1 start", made: 2, skipped: 1,
+		},
+		"overlap that is allowed": {
+			due: ticksEveryMinute(2), entries: "0:0.1 start, 1:0.1 overlap, 1:0.2 start", made: 2,
+		},
+		"a person has started it": {
+			due: ticksEveryMinute(1), entries: "0:0.1 start, 45:0 start", made: 1, findings: "0 by hand",
+		},
+		"missed, and started by a person later": {
+			due: ticksEveryMinute(1), entries: "45:0 start", findings: "0 by hand, 0 missed",
+		},
+		"no machine answered": {
+			due: ticksEveryMinute(1), entries: "0:0.1 start, 0:20 empty", made: 1, findings: "0 no machine",
+		},
+		"its clock is half a second behind": {due: ticksEveryMinute(2)[1:], entries: "0:59.5 start", made: 1},
+		"a maintenance was on here": {
+			due: []Due{{noon.Unix(), Nobody}}, entries: "0:0.1 start", findings: "0 by hand",
+		},
+		"taken over, and still started there": {
+			due: []Due{{noon.Unix(), Ours}}, entries: "0:0.1 start", findings: "0 by both",
+		},
+		"taken over": {
+			due: append(ticksEveryMinute(1), Due{noon.Unix() + 60, Ours}), entries: "0:0.1 start", made: 1,
+		},
+		"it has stopped": {
+			due: ticksEveryMinute(9), entries: "0:0.1 start", made: 1, unknown: 5, findings: "1 missed++",
+		},
+		"what came before the first is no start": {
+			due: ticksEveryMinute(2)[1:], entries: "0:0.1 start, 1:0.1 start", made: 1,
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			opts := Options{Until: noon.Add(time.Hour), End: noon.Add(3 * time.Minute), Late: 10 * time.Second}
 			result := Compare("j", tc.due, parseEntries(t, tc.entries), opts)
 			var got []string
 			for _, f := range result.Findings {
-				got = append(got, fmt.Sprintf("%d %s", int(f.First.Sub(noon).Minutes()), f.What)+strings.Repeat("+", f.Times-1))
+				got = append(got,
+					fmt.Sprintf("%d %s", int(f.First.Sub(noon).Minutes()), f.What)+strings.Repeat("+", f.Times-1))
 			}
-			if s := strings.Join(got, ", "); s != tc.findings || result.Made != tc.made || result.Overlapped != tc.skipped || result.Unknown != tc.unknown {
+			if s := strings.Join(got, ", "); s != tc.findings || result.Made != tc.made ||
+				result.Overlapped != tc.skipped || result.Unknown != tc.unknown {
 				t.Errorf("%q, made %d, skipped %d, unknown %d", s, result.Made, result.Overlapped, result.Unknown)
 			}
 		})
@@ -107,8 +144,11 @@ func TestReadLogs(t *testing.T) {
 ###### Finished a at b_1766404800 at 2026-12-22 12:00:03.051234+00:00 ################
 ###### Overlap detected on a at b_1766404800 at 2026-12-22 12:01:00.051234+00:00 ################
 `)
-	write("a at b.log.1", "###### Starting a at b_1766401200 at 2026-12-22 11:00:00+00:00 ################\n!!!!!! No targets matched for a at b_1766401200 !!!!!!\n"+
-		"###### Starting a at b_1766397600 at 2026-12-22 10:00:00+00:00 ################") // out of order, and without a final newline
+	write("a at b.log.1",
+		"###### Starting a at b_1766401200 at 2026-12-22 11:00:00+00:00 ################\n"+
+			"!!!!!! No targets matched for a at b_1766401200 !!!!!!\n"+
+			// out of order, and without a final newline
+			"###### Starting a at b_1766397600 at 2026-12-22 10:00:00+00:00 ################")
 	records, err := ReadLogs(dir, noon.Add(-90*time.Minute))
 	if err != nil {
 		t.Fatal(err)
@@ -121,10 +161,12 @@ func TestReadLogs(t *testing.T) {
 		"1 a at b_1766401200 11:00:00.000", "4 a at b_1766401200 11:00:00.000",
 		"1 a at b_1766404800 12:00:00.051", "2 a at b_1766404800 12:00:01.051", "3 a at b_1766404800 12:01:00.051",
 	}
-	if !slices.Equal(got, want) || len(records.Jobs) != 1 || !records.Last.Equal(noon.Add(time.Minute+51234*time.Microsecond)) {
+	if !slices.Equal(got, want) || len(records.Jobs) != 1 ||
+		!records.Last.Equal(noon.Add(time.Minute+51234*time.Microsecond)) {
 		t.Errorf("%q, last %s", got, records.Last)
 	}
-	if _, err := ReadLogs(filepath.Join(dir, "none"), noon); err == nil || !strings.Contains(err.Error(), "no such file") {
+	if _, err := ReadLogs(filepath.Join(dir, "none"), noon); err == nil ||
+		!strings.Contains(err.Error(), "no such file") {
 		t.Errorf("no directory: %v", err)
 	}
 	if _, err := ReadLogs(t.TempDir(), noon); err == nil || !strings.Contains(err.Error(), "has no job logs") {
