@@ -70,21 +70,21 @@ type Token struct {
 	Groups []string `cbor:"10,keyasint,omitempty" since:"29,a role that is bounded to groups"`
 }
 
-// Grant returns the token's role and groups as text, such as "operator:db,web".
-func (t *Token) Grant() string { return GrantText(t.Role, t.Groups) }
+// RoleSpec returns the token's role and groups as text, such as "operator:db,web".
+func (t *Token) RoleSpec() string { return FormatRoleSpec(t.Role, t.Groups) }
 
-// GrantText formats a role and its groups as text, such as "operator:db,web". If there are no groups, it returns only
+// FormatRoleSpec formats a role and its groups as text, such as "operator:db,web". If there are no groups, it returns only
 // the role's name.
-func GrantText(role Role, groups []string) string {
+func FormatRoleSpec(role Role, groups []string) string {
 	if len(groups) == 0 {
 		return role.String()
 	}
 	return role.String() + ":" + strings.Join(groups, ",")
 }
 
-// ParseGrant parses a role with an optional list of groups, such as "operator:db,web". Only the operator role may have
+// ParseRoleSpec parses a role with an optional list of groups, such as "operator:db,web". Only the operator role may have
 // groups.
-func ParseGrant(text string) (Role, []string, error) {
+func ParseRoleSpec(text string) (Role, []string, error) {
 	roleName, groupList, hasGroups := strings.Cut(text, ":")
 	role, ok := ParseRole(strings.TrimSpace(roleName))
 	switch {
@@ -122,8 +122,8 @@ func CheckGroups(groups []string) error {
 	return nil
 }
 
-// Good reports whether the token is usable at millis, which means that it is neither revoked nor expired.
-func (t *Token) Good(millis int64) bool {
+// ValidAt reports whether the token is usable at millis, which means that it is neither revoked nor expired.
+func (t *Token) ValidAt(millis int64) bool {
 	return t.RevokedMillis == 0 && (t.ExpiresMillis == 0 || millis < t.ExpiresMillis)
 }
 

@@ -39,11 +39,11 @@ const (
 	EventEpochBegun
 	EventTokenCreated
 	EventTokenRevoked
-	// EventKnownSet means that a user marked a job's failure as known.
-	EventKnownSet
-	// EventKnownLifted means that a job's failure is no longer marked as known, because a user removed the mark or the
+	// EventKnownFailureSet means that a user marked a job's failure as known.
+	EventKnownFailureSet
+	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark or the
 	// job succeeded.
-	EventKnownLifted
+	EventKnownFailureCleared
 	// EventRetryDropped means that the retry announced by a run's run-finished event was canceled. The run's failure is
 	// then final, unless [Event.State] is "ok".
 	EventRetryDropped
@@ -54,29 +54,29 @@ const (
 )
 
 var eventTypeNames = [...]string{
-	EventRunClaimed:         "run-claimed",
-	EventMachineStarted:     "machine-started",
-	EventMachineResult:      "machine-result",
-	EventRunFinished:        "run-finished",
-	EventOverlap:            "overlap",
-	EventNoTargets:          "no-targets",
-	EventLauncherError:      "launcher-error",
-	EventMachineMaintenance: "machine-maintenance",
-	EventSkipped:            "skipped",
-	EventWindowSet:          "window-set",
-	EventWindowLifted:       "window-lifted",
-	EventRunKilled:          "run-killed",
-	EventConfigApplied:      "config-applied",
-	EventSoftTimeout:        "soft-timeout",
-	EventNodeChanged:        "node-changed",
-	EventEpochBegun:         "epoch-begun",
-	EventTokenCreated:       "token-created",
-	EventTokenRevoked:       "token-revoked",
-	EventKnownSet:           "known-set",
-	EventKnownLifted:        "known-lifted",
-	EventRetryDropped:       "retry-dropped",
-	EventAlertRaised:        "alert-raised",
-	EventAlertEnded:         "alert-ended",
+	EventRunClaimed:          "run-claimed",
+	EventMachineStarted:      "machine-started",
+	EventMachineResult:       "machine-result",
+	EventRunFinished:         "run-finished",
+	EventOverlap:             "overlap",
+	EventNoTargets:           "no-targets",
+	EventLauncherError:       "launcher-error",
+	EventMachineMaintenance:  "machine-maintenance",
+	EventSkipped:             "skipped",
+	EventWindowSet:           "window-set",
+	EventWindowLifted:        "window-lifted",
+	EventRunKilled:           "run-killed",
+	EventConfigApplied:       "config-applied",
+	EventSoftTimeout:         "soft-timeout",
+	EventNodeChanged:         "node-changed",
+	EventEpochBegun:          "epoch-begun",
+	EventTokenCreated:        "token-created",
+	EventTokenRevoked:        "token-revoked",
+	EventKnownFailureSet:     "known-set",
+	EventKnownFailureCleared: "known-lifted",
+	EventRetryDropped:        "retry-dropped",
+	EventAlertRaised:         "alert-raised",
+	EventAlertEnded:          "alert-ended",
 }
 
 // String returns the event type's name as used in messages and the API.
@@ -214,9 +214,9 @@ func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, c
 // IsChannelReader reports whether the named reader delivers to a notification channel.
 func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReaderPrefix) }
 
-// Reader holds the cursor and status of a change feed reader, which delivers events to a destination such as a search
+// FeedReader holds the cursor and status of a change feed reader, which delivers events to a destination such as a search
 // server. It is replicated, so that a new leader continues from the same position.
-type Reader struct {
+type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.
 	Next uint64 `cbor:"2,keyasint"`
@@ -233,27 +233,27 @@ type Reader struct {
 	// RefusedMillis is the time when the destination last rejected an event.
 	RefusedMillis int64 `cbor:"9,keyasint,omitempty" since:"38,when a place refused something"`
 	// NotTold holds the sequence numbers of the most recently rejected events.
-	NotTold Numbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
+	NotTold RecentNumbers `cbor:"10,keyasint,omitempty" since:"38,what a place refused"`
 }
 
-// Numbers is a size-limited list of the most recently added numbers. Each number is followed by a space.
-type Numbers string
+// RecentNumbers is a size-limited list of the most recently added numbers. Each number is followed by a space.
+type RecentNumbers string
 
-// maxNumbersBytes is the maximum length of a [Numbers] string.
+// maxNumbersBytes is the maximum length of a [RecentNumbers] string.
 const maxNumbersBytes = 1000
 
 // With returns the list with number appended. It drops the oldest numbers if the list gets too long.
-func (n Numbers) With(number uint64) Numbers {
-	n += Numbers(strconv.FormatUint(number, 10) + " ")
+func (n RecentNumbers) With(number uint64) RecentNumbers {
+	n += RecentNumbers(strconv.FormatUint(number, 10) + " ")
 	for len(n) > maxNumbersBytes {
 		_, rest, _ := strings.Cut(string(n), " ")
-		n = Numbers(rest)
+		n = RecentNumbers(rest)
 	}
 	return n
 }
 
 // Has reports whether the list contains number.
-func (n Numbers) Has(number uint64) bool {
+func (n RecentNumbers) Has(number uint64) bool {
 	return strings.Contains(" "+string(n), " "+strconv.FormatUint(number, 10)+" ")
 }
 
@@ -266,7 +266,7 @@ const (
 )
 
 // JobProblems maps job names to problem descriptions. A reader that handles each job separately stores it as text in
-// [Reader.Problem].
+// [FeedReader.Problem].
 type JobProblems map[string]string
 
 // maxJobProblemsBytes is the maximum length of the text form of [JobProblems]. Readers don't store longer texts.

@@ -17,9 +17,9 @@ import (
 // MaxJobName is the maximum length of a job's name, in bytes.
 const MaxJobName = 128
 
-// OverlapSentence is the only value of allow_overlap that allows runs to overlap. It is inherited from the Python
+// AllowOverlapPhrase is the only value of allow_overlap that allows runs to overlap. It is inherited from the Python
 // Saltpeter.
-const OverlapSentence = "i know what i am doing!"
+const AllowOverlapPhrase = "i know what i am doing!"
 
 // Schedule specifies when a job is due. It holds the seven cron fields as the user wrote them, their time zone, and the
 // rule for combining day of month with day of week.
@@ -53,8 +53,8 @@ type Batch struct {
 	Percent bool `json:"percent,omitempty"`
 }
 
-// Of returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1 and n.
-func (b Batch) Of(n int) int {
+// SizeFor returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1 and n.
+func (b Batch) SizeFor(n int) int {
 	size := b.Size
 	if b.Percent {
 		size = (n*b.Size + 99) / 100
@@ -65,7 +65,7 @@ func (b Batch) Of(n int) int {
 	return max(size, 1)
 }
 
-// OverlapMachine is the value of [Job.Overlap] that skips only the machines on which the job's previous run is still
+// OverlapMachine is the value of [Job.AllowOverlap] that skips only the machines on which the job's previous run is still
 // active.
 const OverlapMachine = "machine"
 
@@ -77,8 +77,8 @@ const (
 	QueueReplace = "replace"
 )
 
-// Before returns the names of the jobs whose success triggers this job.
-func (j *Job) Before() []string {
+// Predecessors returns the names of the jobs whose success triggers this job.
+func (j *Job) Predecessors() []string {
 	if j.After != "" {
 		return []string{j.After}
 	}
@@ -125,7 +125,7 @@ type Job struct {
 	NumberOfTargets int    `json:"number_of_targets,omitempty"` // 0 = all matching machines
 	Batch           Batch  `json:"batch,omitzero"`
 	// Splay is the period over which the machines' start times are spread. If it is 0, all machines start at once. See
-	// [Job.Moment].
+	// [Job.SplayDelay].
 	Splay time.Duration `json:"splay,omitempty" since:"34,splay"`
 
 	// Unreachable is the largest share of machines that may be unreachable without counting as failed. With 0, every
@@ -134,7 +134,7 @@ type Job struct {
 	// Success is the share of counted machines that must succeed for the run to succeed. With 0, all must succeed.
 	Success Share `json:"success,omitempty" since:"29,success"`
 	// StopAfter is the number or share of failed machines at which no more batches are launched.
-	StopAfter Limit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
+	StopAfter MachineLimit `json:"stop_after_failures,omitzero" since:"34,stop_after_failures"`
 
 	Retry Retry `json:"retry,omitzero" since:"34,retry"`
 
@@ -192,7 +192,7 @@ type Job struct {
 
 	UseWrapper      bool   `json:"use_wrapper"`
 	Start           string `json:"start"`        // StartClaim or StartDirect
-	WrapperPath     string `json:"wrapper_path"` // see WrapperPlaces
+	WrapperPath     string `json:"wrapper_path"` // see WrapperSearchPaths
 	WrapperLogLevel string `json:"wrapper_loglevel"`
 	WrapperLogDir   string `json:"wrapper_logdir"`
 	ServerHost      string `json:"saltpeter_server_host,omitempty"`
@@ -301,9 +301,9 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperPlaces returns the two paths at which to look for a job's wrapper. The first is path itself. The second is the
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is path itself. The second is the
 // other standard location if path is a standard location, and otherwise path again.
-func WrapperPlaces(path string) (first, second string) {
+func WrapperSearchPaths(path string) (first, second string) {
 	switch path {
 	case WrapperPath:
 		return path, PackagedWrapperPath
@@ -313,9 +313,9 @@ func WrapperPlaces(path string) (first, second string) {
 	return path, path
 }
 
-// Moment returns how long after the launch machine starts the job. The delay is less than Splay, and is the same in
+// SplayDelay returns how long after the launch machine starts the job. The delay is less than Splay, and is the same in
 // every run.
-func (j *Job) Moment(machine string) time.Duration {
+func (j *Job) SplayDelay(machine string) time.Duration {
 	sum := sha256.Sum256([]byte(j.Name + "\x00" + machine))
 	delay, _ := bits.Mul64(binary.BigEndian.Uint64(sum[:]), uint64(max(j.Splay, 0)))
 	return time.Duration(delay) //nolint:gosec // less than Splay
@@ -333,8 +333,8 @@ type SplayProgress struct {
 // Share is a fraction of a run's machines, in hundredths of a percent.
 type Share uint16
 
-// Whole is a [Share] of 100%.
-const Whole Share = 100_00
+// FullShare is a [Share] of 100%.
+const FullShare Share = 100_00
 
 // ParseShare parses a percentage such as "2%" or "99.5%".
 func ParseShare(text string) (Share, error) {
@@ -345,7 +345,7 @@ func ParseShare(text string) (Share, error) {
 		return 0, fmt.Errorf("%q is not a percentage with at most two decimals", text)
 	}
 	n, err := strconv.ParseUint(integer+(decimals + "00")[:2], 10, 16)
-	if err != nil || integer == "" || n > uint64(Whole) {
+	if err != nil || integer == "" || n > uint64(FullShare) {
 		return 0, fmt.Errorf("%q is not between 0%% and 100%%", text)
 	}
 	return Share(n), nil
@@ -354,29 +354,29 @@ func ParseShare(text string) (Share, error) {
 // String formats the share as a percentage that [ParseShare] accepts.
 func (s Share) String() string { return strconv.FormatFloat(float64(s)/100, 'f', -1, 64) + "%" }
 
-// Of compares the ratio n/total with s, without rounding. The result is negative if the ratio is less than s, 0 if they
+// CompareRatio compares the ratio n/total with s, without rounding. The result is negative if the ratio is less than s, 0 if they
 // are equal, and positive if it is greater.
-func (s Share) Of(n, total int) int { return n*int(Whole) - int(s)*total }
+func (s Share) CompareRatio(n, total int) int { return n*int(FullShare) - int(s)*total }
 
-// Limit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.
-type Limit struct {
+// MachineLimit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.
+type MachineLimit struct {
 	Machines int   `json:"machines,omitempty"`
 	Share    Share `json:"share,omitempty"`
 }
 
 // Reached reports whether n out of total machines reach or exceed the limit.
-func (l Limit) Reached(n, total int) bool {
+func (l MachineLimit) Reached(n, total int) bool {
 	if n <= 0 {
 		return false
 	}
 	if l.Machines > 0 && n >= l.Machines {
 		return true
 	}
-	return l.Share > 0 && l.Share.Of(n, total) >= 0
+	return l.Share > 0 && l.Share.CompareRatio(n, total) >= 0
 }
 
 // String formats the limit as it is written in the configuration. It returns "" if there is no limit.
-func (l Limit) String() string {
+func (l MachineLimit) String() string {
 	switch {
 	case l.Share > 0:
 		return l.Share.String()

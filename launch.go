@@ -56,30 +56,30 @@ type Launch struct {
 	Variables map[string]string
 }
 
-// Unreached is the error from publishing a launch that reached only some machines. It maps each of the other machines
+// UnreachedError is the error from publishing a launch that reached only some machines. It maps each of the other machines
 // to the reason why it was not reached.
-type Unreached map[string]string
+type UnreachedError map[string]string
 
-func (u Unreached) Error() string { return fmt.Sprintf("%d machines are not reached", len(u)) }
+func (u UnreachedError) Error() string { return fmt.Sprintf("%d machines are not reached", len(u)) }
 
-// Unstarted is the error from publishing a launch when a wrapper can't be started on some machines. Retrying on those
+// UnstartedError is the error from publishing a launch when a wrapper can't be started on some machines. Retrying on those
 // machines would not help.
-type Unstarted struct {
+type UnstartedError struct {
 	// Why maps each machine that can't start a wrapper to the reason.
 	Why map[string]string
 	// Rest is the temporary error that prevented starts on other machines, or nil.
 	Rest error
 }
 
-func (u *Unstarted) Error() string {
+func (u *UnstartedError) Error() string {
 	if u.Rest != nil {
 		return u.Rest.Error()
 	}
 	return fmt.Sprintf("%d machines can't start a wrapper", len(u.Why))
 }
 
-// Returned is a machine's result for a command that ran without the wrapper.
-type Returned struct {
+// DirectResult is a machine's result for a command that ran without the wrapper.
+type DirectResult struct {
 	Machine string
 	Output  []byte
 	// LeftOut is the number of bytes after Output that were omitted because of the job's output limit.
@@ -94,8 +94,8 @@ type Returned struct {
 	Unmatched bool
 }
 
-// Resolved is a machine that a launcher matched with a target expression.
-type Resolved struct {
+// ResolvedMachine is a machine that a launcher matched with a target expression.
+type ResolvedMachine struct {
 	Machine string
 	Up      bool
 }

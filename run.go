@@ -82,12 +82,12 @@ func (c *Counts) Total() int {
 // Unfinished returns the number of targets that have no outcome yet.
 func (c *Counts) Unfinished() int { return int(c[Waiting] + c[Launched] + c[Granted] + c[Started]) }
 
-// LeftOut returns the number of skipped targets, which took no part in the run.
-func (c *Counts) LeftOut() int { return int(c[InMaintenance] + c[Overlapping] + c[Unmatched]) }
+// Skipped returns the number of skipped targets, which took no part in the run.
+func (c *Counts) Skipped() int { return int(c[InMaintenance] + c[Overlapping] + c[Unmatched]) }
 
 // Counted returns the number of targets that determine whether the run succeeds. These are the targets that have an
 // outcome and were not skipped.
-func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.LeftOut() }
+func (c *Counts) Counted() int { return c.Total() - c.Unfinished() - c.Skipped() }
 
 // NotAllOK reports whether any counted target has an outcome other than [OK].
 func (c *Counts) NotAllOK() bool { return c.Counted() > int(c[OK]) }
@@ -337,8 +337,8 @@ func (r *Run) TriedAgain() bool {
 	return r.Attempt != nil && (r.Attempt.RetryMillis != 0 || r.Attempt.Next != "")
 }
 
-// Tally returns the run's target counts, plus the machines whose outcome is final from earlier attempts.
-func (r *Run) Tally() Counts {
+// CumulativeCounts returns the run's target counts, plus the machines whose outcome is final from earlier attempts.
+func (r *Run) CumulativeCounts() Counts {
 	counts := r.Counts
 	if r.Attempt != nil {
 		for state, n := range r.Attempt.Before {

@@ -43,7 +43,7 @@ func TestBatchOf(t *testing.T) {
 		{Batch{}, 7, 7}, {Batch{Size: 3}, 7, 3}, {Batch{Size: 9}, 7, 7}, {Batch{Size: 10, Percent: true}, 7, 1},
 		{Batch{Size: 50, Percent: true}, 7, 4}, {Batch{Size: 100, Percent: true}, 7, 7}, {Batch{Size: 5}, 0, 0},
 	} {
-		if got := c.b.Of(c.n); got != c.want {
+		if got := c.b.SizeFor(c.n); got != c.want {
 			t.Errorf("%+v of %d: got %d, want %d", c.b, c.n, got, c.want)
 		}
 	}
@@ -67,7 +67,7 @@ func TestStateNamesRoundTrip(t *testing.T) {
 		if got, ok := ParseTargetState(s.String()); !ok || got != s {
 			t.Errorf("target state %d: %s is read as %d", s, s, got)
 		}
-		if s.Final() != (len(s.Nexts()) == 0) {
+		if s.Final() != (len(s.Successors()) == 0) {
 			t.Errorf("%s: final and still has states that follow", s)
 		}
 	}
@@ -136,7 +136,7 @@ func TestGrantLimitStaysBelowLostAfter(t *testing.T) {
 	for lostAfter, want := range map[time.Duration]time.Duration{
 		time.Minute: 20 * time.Second, time.Hour: 20 * time.Second, 6 * time.Second: 2 * time.Second,
 	} {
-		if got := GrantLimit(lostAfter); got != want {
+		if got := GrantTTL(lostAfter); got != want {
 			t.Errorf("lost after %s: got %s, want %s", lostAfter, got, want)
 		}
 	}
@@ -150,8 +150,8 @@ func TestParseGrant(t *testing.T) {
 		"operator:db":           "operator:db",
 		"operator: db, web ,db": "operator:db,web",
 	} {
-		role, groups, err := ParseGrant(text)
-		if got := GrantText(role, groups); err != nil || got != want {
+		role, groups, err := ParseRoleSpec(text)
+		if got := FormatRoleSpec(role, groups); err != nil || got != want {
 			t.Errorf("%q: %s, %v", text, got, err)
 		}
 	}
@@ -159,8 +159,8 @@ func TestParseGrant(t *testing.T) {
 		"", "root", "viewer:db", "admin:db", "operator:", "operator:db,,web", "operator:a\nb",
 		"operator:" + strings.Repeat("a", MaxJobName+1),
 	} {
-		if role, groups, err := ParseGrant(text); err == nil {
-			t.Errorf("%q is taken as %s", text, GrantText(role, groups))
+		if role, groups, err := ParseRoleSpec(text); err == nil {
+			t.Errorf("%q is taken as %s", text, FormatRoleSpec(role, groups))
 		}
 	}
 }
@@ -213,7 +213,7 @@ func TestMatchPatternIsFastWithManyStars(t *testing.T) {
 }
 
 func TestNumbersKeepsMostRecent(t *testing.T) {
-	var n Numbers
+	var n RecentNumbers
 	for i := range uint64(1000) {
 		n = n.With(i)
 	}
@@ -222,14 +222,14 @@ func TestNumbersKeepsMostRecent(t *testing.T) {
 			t.Errorf("%d: %t in %q", number, n.Has(number), n)
 		}
 	}
-	if Numbers("").Has(0) || len(n) > maxNumbersBytes {
+	if RecentNumbers("").Has(0) || len(n) > maxNumbersBytes {
 		t.Errorf("%d bytes", len(n))
 	}
 }
 
 func TestParseShare(t *testing.T) {
 	for text, want := range map[string]Share{
-		"0%": 0, "2%": 200, " 2 % ": 200, "99.5%": 9950, "0.25%": 25, "100%": Whole, "007%": 700,
+		"0%": 0, "2%": 200, " 2 % ": 200, "99.5%": 9950, "0.25%": 25, "100%": FullShare, "007%": 700,
 	} {
 		got, err := ParseShare(text)
 		if err != nil || got != want {
@@ -264,11 +264,11 @@ func TestShareOf(t *testing.T) {
 		{200, 81, 4000, true, false},
 		{9950, 199, 200, false, false},
 		{9950, 198, 200, false, true},
-		{Whole, 3, 3, false, false},
-		{Whole, 2, 3, false, true},
+		{FullShare, 3, 3, false, false},
+		{FullShare, 2, 3, false, true},
 		{200, 1_000_000, 1_000_000, true, false},
 	} {
-		if got := test.share.Of(test.n, test.total); (got > 0) != test.above || (got < 0) != test.below {
+		if got := test.share.CompareRatio(test.n, test.total); (got > 0) != test.above || (got < 0) != test.below {
 			t.Errorf("%d of %d against %s: %d", test.n, test.total, test.share, got)
 		}
 	}
@@ -281,7 +281,7 @@ func TestSplayDelayIsStableAndUniform(t *testing.T) {
 	shortest := job.Splay
 	longest := time.Duration(0)
 	for i := range 5000 {
-		delay := job.Moment(fmt.Sprintf("web-%04d", i))
+		delay := job.SplayDelay(fmt.Sprintf("web-%04d", i))
 		sum += delay
 		shortest = min(shortest, delay)
 		longest = max(longest, delay)
@@ -293,11 +293,11 @@ func TestSplayDelayIsStableAndUniform(t *testing.T) {
 		t.Errorf("from %s to %s, mean %s", shortest, longest, mean)
 	}
 	for machine, want := range map[string]string{"web-0001": "1m6.491s", "db07": "2m13.221s"} {
-		if got := job.Moment(machine).Round(time.Millisecond).String(); got != want {
+		if got := job.SplayDelay(machine).Round(time.Millisecond).String(); got != want {
 			t.Errorf("%s starts after %s, not %s", machine, got, want)
 		}
 	}
-	if got := (&Job{Name: "backup"}).Moment("db07"); got != 0 {
+	if got := (&Job{Name: "backup"}).SplayDelay("db07"); got != 0 {
 		t.Errorf("without splay after %s", got)
 	}
 }

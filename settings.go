@@ -133,8 +133,8 @@ type SlotUsage struct {
 	Machines int
 }
 
-// EveryJob is the name of the resource that all jobs use implicitly.
-const EveryJob = "*"
+// AllJobsResource is the name of the resource that all jobs use implicitly.
+const AllJobsResource = "*"
 
 // SaltAPI describes a salt-api server (rest_cherrypy) that provides access to a Salt master. It contains no secrets,
 // only the file or environment variable from which each node reads the password.
@@ -160,9 +160,9 @@ type SearchAccess struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// Waits reports whether standby wrappers are allowed. They require key-based identity, because a token is valid for
+// AllowsStandby reports whether standby wrappers are allowed. They require key-based identity, because a token is valid for
 // only one launch and does not identify a machine.
-func (s *Settings) Waits() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
+func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
 
 // SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
 // Commands must not inherit these variables.
@@ -202,31 +202,31 @@ func (s *Settings) Shadows(group string) bool {
 // history because of a lowered limit or a full disk.
 func (s *Settings) DeletionDelay() time.Duration { return cmp.Or(s.HistoryDelay, time.Hour) }
 
-// Sets reports whether the configuration files set the given key of saltpeter_config.
-func (s *Settings) Sets(key string) bool {
+// IsSet reports whether the configuration files set the given key of saltpeter_config.
+func (s *Settings) IsSet(key string) bool {
 	var written map[string]any
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// KeepingAMonth returns a copy of s with higher values for the history limits that the configuration files don't set.
+// WithMonthOfHistory returns a copy of s with higher values for the history limits that the configuration files don't set.
 // These values are part of fsm.Rules4, so that nodes delete the same runs even if their versions differ. Changing the
 // values requires new rules.
-func (s Settings) KeepingAMonth() Settings {
+func (s Settings) WithMonthOfHistory() Settings {
 	defaults := DefaultSettings()
-	if s.HistoryAge == defaults.HistoryAge && !s.Sets("history_age") {
+	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {
 		s.HistoryAge = 35 * 24 * time.Hour
 	}
-	if s.HistoryRuns == defaults.HistoryRuns && !s.Sets("history_runs") {
+	if s.HistoryRuns == defaults.HistoryRuns && !s.IsSet("history_runs") {
 		s.HistoryRuns = 60_000
 	}
-	if s.HistoryTargets == defaults.HistoryTargets && !s.Sets("history_targets") {
+	if s.HistoryTargets == defaults.HistoryTargets && !s.IsSet("history_targets") {
 		s.HistoryTargets = 50_000_000
 	}
 	return s
 }
 
 // DefaultSettings returns the settings that are committed for an empty configuration. The history limits are low enough
-// for every released version. The cluster raises them with [Settings.KeepingAMonth] once all nodes can pack their
+// for every released version. The cluster raises them with [Settings.WithMonthOfHistory] once all nodes can pack their
 // history.
 func DefaultSettings() Settings {
 	return Settings{

@@ -105,9 +105,11 @@ func (s TargetState) Valid() bool { return int(s) < len(targetStates) }
 // Final reports whether s is an outcome, as opposed to a state in progress.
 func (s TargetState) Final() bool { return s.Valid() && targetStates[s].final }
 
-// LeftOut reports whether s means that the machine was skipped. A skipped machine does not count toward the run's
+// IsSkipped reports whether s means that the machine was skipped. A skipped machine does not count toward the run's
 // outcome.
-func (s TargetState) LeftOut() bool { return s == InMaintenance || s == Overlapping || s == Unmatched }
+func (s TargetState) IsSkipped() bool {
+	return s == InMaintenance || s == Overlapping || s == Unmatched
+}
 
 // Code returns the exit code that is reported for the state. It returns 1 for [Failed], although a failed target has
 // the command's own exit code.
@@ -131,8 +133,8 @@ func (s TargetState) CanBecome(next TargetState) bool {
 	return false
 }
 
-// Nexts returns the states that a target may move to from s.
-func (s TargetState) Nexts() []TargetState {
+// Successors returns the states that a target may move to from s.
+func (s TargetState) Successors() []TargetState {
 	if !s.Valid() {
 		return nil
 	}
@@ -157,8 +159,8 @@ func ExecutionNonce(launch LaunchID) Nonce {
 	return n
 }
 
-// OfExecution reports whether n was returned by [ExecutionNonce].
-func (n Nonce) OfExecution() bool {
+// IsExecutionNonce reports whether n was returned by [ExecutionNonce].
+func (n Nonce) IsExecutionNonce() bool {
 	return string(n[:len(executionNoncePrefix)]) == executionNoncePrefix
 }
 

@@ -62,8 +62,8 @@ type GrantResponse struct {
 	Granted bool `cbor:"1,keyasint,omitempty"`
 	// Refusal is the reason why the request was rejected. The wrapper then exits with code 0 without running the
 	// command.
-	Refusal string `cbor:"2,keyasint,omitempty"`
-	Spec    *Spec  `cbor:"3,keyasint,omitempty"`
+	Refusal string       `cbor:"2,keyasint,omitempty"`
+	Spec    *CommandSpec `cbor:"3,keyasint,omitempty"`
 	// Kill reports that a kill has been committed, so the wrapper must decline to run the command.
 	Kill bool `cbor:"4,keyasint,omitempty"`
 	// After is set if the machine's splay delay is not over. Nothing was decided, and the wrapper must repeat its
@@ -71,8 +71,8 @@ type GrantResponse struct {
 	After time.Duration `cbor:"5,keyasint,omitempty"`
 }
 
-// Spec contains everything that a wrapper needs to run the command. It is sent with the grant.
-type Spec struct {
+// CommandSpec contains everything that a wrapper needs to run the command. It is sent with the grant.
+type CommandSpec struct {
 	Ref     TargetRef         `cbor:"1,keyasint" json:"-"`
 	Run     string            `cbor:"2,keyasint" json:"run"`
 	Job     string            `cbor:"3,keyasint" json:"job"`
@@ -90,8 +90,8 @@ type Spec struct {
 	LogDir          string        `cbor:"14,keyasint,omitempty" json:"log_dir,omitempty"`
 	LogLevel        string        `cbor:"15,keyasint,omitempty" json:"log_level,omitempty"`
 	Heartbeat       time.Duration `cbor:"16,keyasint" json:"heartbeat"`
-	// ExecWithin is the [GrantLimit] for the cluster's lost_after setting, with 0 meaning 20 seconds. Use
-	// [Spec.ExecLimit] to read it.
+	// ExecWithin is the [GrantTTL] for the cluster's lost_after setting, with 0 meaning 20 seconds. Use
+	// [CommandSpec.ExecLimit] to read it.
 	ExecWithin time.Duration `cbor:"17,keyasint,omitempty" json:"exec_within,omitempty"`
 	// Script holds the command if the job needs features that old wrappers lack, such as secrets or limits. Command is
 	// then [TooOldCommand], so that an old wrapper fails instead of ignoring those features.
@@ -120,19 +120,19 @@ const (
 )
 
 // TooOldCommand is the command that a wrapper runs if it is too old for a job. It prints an error and fails. See
-// [Spec.Script].
+// [CommandSpec.Script].
 const TooOldCommand = "echo 'sp_wrapper on this machine is too old for this job: nothing was run. Upgrade it.' >&2; " +
 	"exit 78"
 
 // MaxExecWithin is the maximum time between a grant request and the start of the command, regardless of lost_after.
 const MaxExecWithin = 20 * time.Second
 
-// GrantLimit returns how long after requesting a grant a wrapper may still start the command. The limit is a third of
+// GrantTTL returns how long after requesting a grant a wrapper may still start the command. The limit is a third of
 // lostAfter and at most [MaxExecWithin], so that no command starts after its target was recorded as lost.
-func GrantLimit(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
+func GrantTTL(lostAfter time.Duration) time.Duration { return min(MaxExecWithin, lostAfter/3) }
 
 // ExecLimit returns how long after requesting this grant the wrapper may still start the command.
-func (s *Spec) ExecLimit() time.Duration {
+func (s *CommandSpec) ExecLimit() time.Duration {
 	if s.ExecWithin > 0 {
 		return min(s.ExecWithin, MaxExecWithin)
 	}
@@ -162,8 +162,8 @@ type ResumeResponse struct {
 	// Next is the sequence number that the next update must have.
 	Next uint64 `cbor:"5,keyasint,omitempty"`
 	// Spec repeats the grant while the target is in state [Granted].
-	Spec *Spec `cbor:"6,keyasint,omitempty"`
-	Kill bool  `cbor:"7,keyasint,omitempty"`
+	Spec *CommandSpec `cbor:"6,keyasint,omitempty"`
+	Kill bool         `cbor:"7,keyasint,omitempty"`
 }
 
 // UpdateKind identifies the kind of an [Update].
@@ -207,9 +207,9 @@ const (
 // Upper limits for the Seq, Covers and Skipped fields of an [Update]. A correct wrapper never reaches them. They are
 // low enough that sums of these fields can't overflow.
 const (
-	MaxSeq     = 1 << 62
-	MaxCovers  = 1 << 32
-	MaxSkipped = 1 << 50 // bytes
+	MaxSeq      = 1 << 62
+	MaxSkipSpan = 1 << 32
+	MaxSkipped  = 1 << 50 // bytes
 )
 
 // Update is one message from a grant holder about its command. Updates that have a sequence number are accepted only in
@@ -272,8 +272,8 @@ type Gap struct {
 	NotRestored bool `json:"not_restored,omitempty"`
 }
 
-// Remark returns the placeholder text that is shown instead of the missing bytes.
-func (g Gap) Remark() string {
+// Placeholder returns the placeholder text that is shown instead of the missing bytes.
+func (g Gap) Placeholder() string {
 	if g.NotRestored {
 		return fmt.Sprintf("[%d bytes were not in the restored backup]", g.Bytes)
 	}

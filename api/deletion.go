@@ -19,7 +19,7 @@ func (d Deletion) String() string {
 		parts = append(parts, units.Count(d.Runs, "run"))
 	}
 	if d.Output > 0 {
-		parts = append(parts, units.RoundSize(d.Output)+" of output")
+		parts = append(parts, units.FormatRoundedSize(d.Output)+" of output")
 	}
 	if len(parts) == 0 {
 		return "nothing"

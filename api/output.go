@@ -44,7 +44,7 @@ func Stretches(text []byte, from int64, gaps []saltpeter.Gap, last bool) (parts 
 		inside := n >= 0 && n < int64(len(text))
 		atEndOfOutput := last && n == int64(len(text))
 		if inside || atEndOfOutput {
-			parts = append(parts, Stretch{text[:n:n], gap.Bytes, gap.Remark()})
+			parts = append(parts, Stretch{text[:n:n], gap.Bytes, gap.Placeholder()})
 			text = text[n:]
 			from = gap.Offset
 		}

@@ -23,7 +23,7 @@ func (a *App) saltMaster() (salt.Master, error) {
 	if m := a.opts.Seams.Salt; m != nil {
 		return m, nil
 	}
-	return salt.OnHost(&a.opts.Node, a.log)
+	return salt.FindLocalMaster(&a.opts.Node, a.log)
 }
 
 // launcherFor returns the launcher that settings select, or nil if that launcher is not available on this node.
@@ -38,7 +38,7 @@ func (a *App) launcherFor(settings *saltpeter.Settings) scheduler.Launcher {
 // fetchStandbys asks all nodes for their standby wrappers. It calls onUpdate with each response, possibly concurrently.
 func (a *App) fetchStandbys(ctx context.Context, onUpdate func(waiting.Update)) {
 	peer.AskAll(ctx, a.node.Members(), func(ctx context.Context, m cluster.Member) (struct{}, bool) {
-		update, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.WhoWaits, nil)
+		update, err := peer.Ask[waiting.Update](ctx, a.peers, m.ID, peer.ListStandbys, nil)
 		if err == nil { // older versions don't support this request
 			onUpdate(update)
 		}
@@ -48,6 +48,6 @@ func (a *App) fetchStandbys(ctx context.Context, onUpdate func(waiting.Update)) 
 
 // notifyWrapperConnected notifies the scheduler and the Salt client that a launched wrapper has made contact.
 func (a *App) notifyWrapperConnected(info saltpeter.WrapperInfo) {
-	a.scheduler.Came(info)
-	a.salt.Client.WrapperCame(info.Launch, info.Machine)
+	a.scheduler.WrapperConnected(info)
+	a.salt.Client.WrapperConnected(info.Launch, info.Machine)
 }

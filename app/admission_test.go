@@ -34,15 +34,15 @@ func TestRemoveDeletesNodeRecord(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := nodeRecordIDs(leader); len(got) != 2 || leader.roster.About(removed).ID != "" {
+		if got := nodeRecordIDs(leader); len(got) != 2 || leader.roster.Lookup(removed).ID != "" {
 			t.Errorf("after the removal: records of %q", got)
 		}
 		actor := saltpeter.Actor{Name: "x"}
 		cmd := &fsm.SetNode{Node: fsm.NodeRecord{ID: "x", Name: "n-x"}}
-		if _, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, actor, cmd); err != nil {
+		if _, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, actor, cmd); err != nil {
 			t.Fatal(err)
 		}
-		if leader.roster.About("x").ID == "" {
+		if leader.roster.Lookup("x").ID == "" {
 			t.Fatal("no record to be forgotten")
 		}
 		time.Sleep(2 * housekeepingInterval)
@@ -78,15 +78,15 @@ func TestMemberRestoresItsNodeRecord(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		leader := tc.leader()
 		actor := saltpeter.Actor{Name: "x"}
-		_, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, actor, &fsm.ForgetNode{ID: "b"})
+		_, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, actor, &fsm.ForgetNode{ID: "b"})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if leader.roster.About("b").ID != "" {
+		if leader.roster.Lookup("b").ID != "" {
 			t.Fatal("the record is there still")
 		}
 		time.Sleep(5 * time.Second)
-		if got := leader.roster.About("b"); got.Name != "n-b" || got.Commands != int(fsm.NewestCode) {
+		if got := leader.roster.Lookup("b"); got.Name != "n-b" || got.Commands != int(fsm.NewestCode) {
 			t.Errorf("%+v", got)
 		}
 	})

@@ -33,7 +33,7 @@ func (b apiBackend) Read(ctx context.Context, stale bool) (summary.View, error) 
 		}
 	}
 	view := b.state.View()
-	validFiles := b.files.Valid()
+	validFiles := b.files.LatestValid()
 	if b.membership.Standing != member.Waiting || validFiles == nil {
 		return view, nil
 	}
@@ -73,7 +73,7 @@ func (b apiBackend) Exec(
 	if err := b.checkLauncher(ctx, &req); err != nil {
 		return nil, err
 	}
-	if err := config.WrapperDefaults(b.state.View().Settings(), &def); err != nil {
+	if err := config.ApplyWrapperDefaults(b.state.View().Settings(), &def); err != nil {
 		return nil, err
 	}
 	encoded, err := def.Encode()
@@ -85,7 +85,7 @@ func (b apiBackend) Exec(
 
 // startRun commits cmd, which must start a run, through the leader and returns the new run.
 func (b apiBackend) startRun(ctx context.Context, actor saltpeter.Actor, cmd fsm.Command) (*saltpeter.Run, error) {
-	result, err := commit.AtLeader[fsm.RunStarted](ctx, b.peers, actor, cmd)
+	result, err := commit.ProposeViaLeader[fsm.RunStarted](ctx, b.peers, actor, cmd)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (b apiBackend) checkLauncher(ctx context.Context, req *saltpeter.StartReque
 	view := b.state.View()
 	_, known := view.Job(req.Job)
 	isUnknownJob := !known && req.Job != saltpeter.ExecJob // the state machine has a better error for that
-	if isUnknownJob || view.HasStart(req.Key) || b.launcherFor(view.Settings()) != nil {
+	if isUnknownJob || view.HasIdempotencyKey(req.Key) || b.launcherFor(view.Settings()) != nil {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "not started: %s", salt.NoMaster).WithHint(salt.NoMasterHint)
@@ -127,7 +127,7 @@ func (b apiBackend) checkLauncher(ctx context.Context, req *saltpeter.StartReque
 // different timestamp, so the retry looks like a second kill of a finished run and is rejected. In that case Kill
 // reports the result that the earlier attempt would have returned.
 func (b apiBackend) Kill(ctx context.Context, actor saltpeter.Actor, run uint64, machines []string) (int, error) {
-	result, retried, err := commit.AtLeaderAgain[fsm.KillTaken](ctx, b.peers, actor,
+	result, retried, err := commit.ProposeViaLeaderWithRetryFlag[fsm.KillResult](ctx, b.peers, actor,
 		&fsm.Kill{Run: run, Machines: machines})
 	if retried && saltpeter.CodeOf(err) == saltpeter.CodeConflict && b.peers.Barrier(ctx) == nil {
 		if count, wasKilled := countKilled(b.state.View(), run, machines); wasKilled {
@@ -155,36 +155,36 @@ func countKilled(view *fsm.View, run uint64, machines []string) (count int, wasK
 func (b apiBackend) SetWindow(
 	ctx context.Context, actor saltpeter.Actor, w saltpeter.Window,
 ) (saltpeter.Window, error) {
-	result, err := commit.AtLeader[fsm.WindowTaken](ctx, b.peers, actor, &fsm.SetWindow{Window: w})
+	result, err := commit.ProposeViaLeader[fsm.SetWindowResult](ctx, b.peers, actor, &fsm.SetWindow{Window: w})
 	return result.Window, err
 }
 
 func (b apiBackend) SetWindows(
 	ctx context.Context, actor saltpeter.Actor, windows []saltpeter.Window,
 ) ([]saltpeter.Window, error) {
-	result, err := commit.AtLeader[fsm.WindowsTaken](ctx, b.peers, actor, &fsm.SetWindows{Windows: windows})
+	result, err := commit.ProposeViaLeader[fsm.SetWindowsResult](ctx, b.peers, actor, &fsm.SetWindows{Windows: windows})
 	return result.Windows, err
 }
 
 func (b apiBackend) LiftWindow(
 	ctx context.Context, actor saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 ) (int, error) {
-	result, err := commit.AtLeader[fsm.Lifted](ctx, b.peers, actor,
+	result, err := commit.ProposeViaLeader[fsm.LiftWindowResult](ctx, b.peers, actor,
 		&fsm.LiftWindow{Scope: scope, Name: name, Pause: pause})
 	return result.Count, err
 }
 
 func (b apiBackend) MarkKnown(ctx context.Context, actor saltpeter.Actor, job, remark string, off bool) error {
-	_, err := commit.AtLeader[fsm.Done](ctx, b.peers, actor, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
+	_, err := commit.ProposeViaLeader[fsm.Done](ctx, b.peers, actor, &fsm.MarkKnown{Job: job, Remark: remark, Off: off})
 	return err
 }
 
 func (b apiBackend) TestChannel(ctx context.Context, _ saltpeter.Actor, channel string) ([]api.ChannelTest, error) {
-	return documents.TestEverywhere(ctx, b.peers, b.roster.NameOf, channel), nil
+	return documents.TestChannelOnAllNodes(ctx, b.peers, b.roster.NameOf, channel), nil
 }
 
 func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltpeter.Token) (saltpeter.Token, error) {
-	result, err := commit.AtLeader[fsm.TokenTaken](ctx, b.peers, actor, &fsm.PutToken{Token: t})
+	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, &fsm.PutToken{Token: t})
 	return result.Token, err
 }
 
@@ -193,7 +193,7 @@ func (b apiBackend) PutToken(ctx context.Context, actor saltpeter.Actor, t saltp
 func (b apiBackend) RevokeToken(
 	ctx context.Context, actor saltpeter.Actor, hash saltpeter.Digest,
 ) (saltpeter.Token, error) {
-	result, err := commit.AtLeader[fsm.TokenTaken](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
+	result, err := commit.ProposeViaLeader[fsm.TokenResult](ctx, b.peers, actor, &fsm.RevokeToken{Hash: hash})
 	return result.Token, err
 }
 
@@ -242,7 +242,7 @@ func (b apiBackend) Status(context.Context) summary.NodeStatus { return b.status
 // Reload makes the leader read its configuration files, no matter which node receives the request. If this node is not
 // the leader, the result also reports whether its own files are invalid or differ from the active configuration.
 func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force bool) (api.FilesRead, error) {
-	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
+	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
 		files.ReloadRequest{Actor: actor, Force: force})
 	if err != nil || result.Node == b.roster.Name {
 		return result, err
@@ -256,7 +256,7 @@ func (b apiBackend) Reload(ctx context.Context, actor saltpeter.Actor, force boo
 		return result, err
 	case diff != nil:
 		result.Here = &api.OwnFiles{Node: b.roster.Name, Valid: true, ConfigChanges: *diff}
-	case b.files.Valid() == nil && !b.state.View().Revision().Pushed:
+	case b.files.LatestValid() == nil && !b.state.View().Revision().Pushed:
 		result.Here = &api.OwnFiles{Node: b.roster.Name}
 	}
 	return result, nil
@@ -272,7 +272,7 @@ func (b apiBackend) PushConfig(ctx context.Context, actor saltpeter.Actor, p api
 func (b apiBackend) UseFiles(
 	ctx context.Context, actor saltpeter.Actor, from uint64, dryRun bool,
 ) (api.FilesRead, error) {
-	result, _, err := peer.AskLeaderUntilKnown[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
+	result, _, err := peer.AskLeaderWithRetry[api.FilesRead](ctx, b.peers, peer.ReloadFiles,
 		files.ReloadRequest{Actor: actor, Source: true, DryRun: dryRun, From: from})
 	if err != nil {
 		return result, err

@@ -27,7 +27,7 @@ func TestKillSucceedsAfterLostResponse(t *testing.T) {
 			handler := c.Handler
 			c.Handler = func(ctx context.Context, kind byte, req any) (any, error) {
 				got, err := handler(ctx, kind, req)
-				if kind == peer.Change.Number && dropResponse.CompareAndSwap(true, false) {
+				if kind == peer.CommitCommand.Number && dropResponse.CompareAndSwap(true, false) {
 					return nil, cluster.ErrUnknown
 				}
 				return got, err

@@ -72,17 +72,17 @@ type App struct {
 	listeners listeners
 
 	// Components that run on every node.
-	membership    *member.Membership // this node's membership state
-	roster        commit.Roster      // the name, version and capabilities of each node
-	announcer     *member.Announcer  // publishes this node's entry in the roster
-	peers         *peer.Client       // sends requests to the leader and other nodes
-	handlers      peer.Handlers      // serves requests from other nodes
-	healthReports health.Reports     // collects health reports from the nodes
-	voters        health.Voters      // the other nodes that can become leader
-	files         *files.Files       // this node's configuration files
-	diskGuard     *health.DiskGuard  // keeps the data directory's disk from filling up
-	changes       *commit.Changes    // notifies components when the replicated state changes
-	changedRuns   *index.Touched     // tracks changed runs for the API's summaries
+	membership    *member.Membership   // this node's membership state
+	roster        commit.Roster        // the name, version and capabilities of each node
+	announcer     *member.Announcer    // publishes this node's entry in the roster
+	peers         *peer.Client         // sends requests to the leader and other nodes
+	handlers      peer.Handlers        // serves requests from other nodes
+	healthReports health.Reports       // collects health reports from the nodes
+	voters        health.Voters        // the other nodes that can become leader
+	files         *files.Files         // this node's configuration files
+	diskGuard     *health.DiskGuard    // keeps the data directory's disk from filling up
+	changes       *commit.Changes      // notifies components when the replicated state changes
+	changedRuns   *index.ChangeTracker // tracks changed runs for the API's summaries
 	segments      output.Segments
 	outputs       output.Store
 	scanner       *output.Scanner
@@ -101,7 +101,7 @@ type App struct {
 	clusterStandbys *waiting.LeaderRegistry // tracks which node each standby wrapper is connected to
 	admitter        *member.Admitter        // admits and removes members
 	clocks          *health.Clocks          // compares the nodes' clocks
-	claimStats      health.Claims           // measures the delay from tick to claim
+	claimStats      health.ClaimStats       // measures the delay from tick to claim
 
 	// Components that serve API requests. Requests about machines go to salt and doctor, through machineBackend.
 	apiBackend apiBackend
@@ -136,7 +136,7 @@ func New(opts Options) (*App, error) {
 		a.wallClock = time.Now
 	}
 	if opts.OwnsProcess {
-		gctune.Spare()
+		gctune.SetMinGrowth()
 	}
 	a.registry.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -161,7 +161,7 @@ func (a *App) open() error {
 		return fmt.Errorf("make data directory: %w", err)
 	}
 	a.diskGuard = health.NewDiskGuard(nodeCfg.DataDir, hooks.Room, a.log)
-	if err := errors.Join(backup.Tidy(nodeCfg.DataDir), a.diskGuard.ReleaseReserve()); err != nil {
+	if err := errors.Join(backup.RemoveTempFiles(nodeCfg.DataDir), a.diskGuard.ReleaseReserve()); err != nil {
 		return fmt.Errorf("tidy data directory: %w", err)
 	}
 	lookup := hooks.Lookup
@@ -190,23 +190,23 @@ func (a *App) open() error {
 	}
 	startup := a.newStartupServer()
 	defer startup.stop()
-	a.files = files.Open(nodeCfg, a.membership.Lone(), a.log.With("component", "config"),
+	a.files = files.Open(nodeCfg, a.membership.IsStandalone(), a.log.With("component", "config"),
 		func(percent int) { startup.percentRead.Store(int32(percent)) })
-	a.listenAddrs = config.Effective(*nodeCfg, a.files.StartSettings())
+	a.listenAddrs = config.ListenAddresses(*nodeCfg, a.files.StartSettings())
 	startup.moveTo(a.listenAddrs, a.files.StartSettings())
-	if err := a.listenAddrs.Check(a.membership.Lone()); err != nil {
+	if err := a.listenAddrs.Check(a.membership.IsStandalone()); err != nil {
 		return err
 	}
 
 	// Open the replicated state.
 	a.changes = commit.NewChanges()
-	a.changedRuns = index.NewTouched()
+	a.changedRuns = index.NewChangeTracker()
 	segmentFS := hooks.FS
 	if segmentFS == nil {
 		segmentFS = outlog.OS()
 	}
 	logOpts := outlog.Options{
-		Origin: a.membership.NodeID, Copies: a.membership.Standing == member.Several || len(a.opts.Peers) > 1,
+		Origin: a.membership.NodeID, PeersHaveCopies: a.membership.Standing == member.Clustered || len(a.opts.Peers) > 1,
 	}
 	fsmOpts := fsm.Options{
 		FS:      segmentFS,
@@ -221,7 +221,7 @@ func (a *App) open() error {
 		} else {
 			// Loading the history must not fill the disk. Otherwise the node would exit again before it could restore
 			// its disk reserve.
-			fsmOpts.Shelf.Room = a.diskGuard.Room
+			fsmOpts.Shelf.FreeSpace = a.diskGuard.Available
 		}
 	}
 	a.registry.MustRegister(newHistoryFileGauge(fsmOpts.Shelf))
@@ -229,11 +229,11 @@ func (a *App) open() error {
 		hooks.Machine(&fsmOpts)
 	}
 	a.state = fsm.New(fsmOpts)
-	a.compactor = output.NewCompactor(a.state, a.diskGuard.Tight)
+	a.compactor = output.NewCompactor(a.state, a.diskGuard.LowOnSpace)
 	a.roster = commit.Roster{ID: a.membership.NodeID, Name: nodeCfg.Name, State: a.state}
 	a.registry.MustRegister(stateCollector{a.state, a.files.Problems, &a.claimStats, a.wallClock})
 	a.opts.Timings.Slow = cmp.Or(a.opts.Timings.Slow, nodeCfg.RaftMultiplier)
-	a.diskGuard.ShortenLog(&a.opts.Timings)
+	a.diskGuard.LimitRaftLog(&a.opts.Timings)
 	var raftFSM raft.FSM = a.state
 	if hooks.FSM != nil {
 		raftFSM = hooks.FSM(a.state)
@@ -253,16 +253,18 @@ func (a *App) open() error {
 		PeerHandler: a.handlers.ServeNode,
 		SnapshotDue: a.compactor.SnapshotDue,
 		Elsewhere: func() []string {
-			return a.membership.Elsewhere(a.gossip)
+			return a.membership.AlternateAddresses(a.gossip)
 		},
-		Met:  a.membership.Met,
+		Met:  a.membership.RecordDuplicateCluster,
 		Idle: a.membership.Standing == member.Undecided,
-		Vet:  func(ctx context.Context, req cluster.JoinRequest) (string, error) { return a.admitter.Vet(ctx, req) },
+		Vet: func(ctx context.Context, req cluster.JoinRequest) (string, error) {
+			return a.admitter.ValidateJoin(ctx, req)
+		},
 		LogOf: func(id string) uint64 {
-			return max(a.roster.About(id).Log, a.healthReports.LogEnd(id))
+			return max(a.roster.Lookup(id).Log, a.healthReports.LastApplied(id))
 		},
 		NameOf:     a.roster.NameOf,
-		Program:    commit.EncodeProgram(),
+		Program:    commit.EncodeVersionInfo(),
 		Logger:     a.log,
 		Registerer: a.registry,
 	}
@@ -282,15 +284,15 @@ func (a *App) open() error {
 	case hooks.Gossip != nil:
 		a.gossip = hooks.Gossip
 	case hooks.Listen != nil:
-		a.gossip = member.Silent{}
+		a.gossip = member.NoGossip{}
 	default:
 		a.gossip = a.membership.OpenGossip(a.keyring.GossipKeys(), a.listenAddrs.Gossip, a.files.Digest, a.wallClock)
 	}
 
 	// Create the components that talk to other nodes and fetch the data that this node is missing.
-	a.peers = peer.NewClient(a.node, a.membership.Working)
+	a.peers = peer.NewClient(a.node, a.membership.CheckWorking)
 	a.healthReports = health.NewReports(a.peers, a.node, a.wallClock)
-	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithRoom(a.diskGuard.Room)
+	a.segments = output.NewSegments(a.state, a.peers, a.roster, a.log).WithSpaceLimit(a.diskGuard.Available)
 	a.scanner = output.NewScanner(a.state)
 	a.outputs = output.NewStore(a.state, a.peers, a.changes)
 	a.launchKeys = &ingest.LaunchKeys{
@@ -307,9 +309,9 @@ func (a *App) open() error {
 	if err != nil {
 		return err
 	}
-	a.announcer = &member.Announcer{Roster: a.roster, Peers: a.peers, Log: a.log, Facts: func() member.Facts {
-		return member.Facts{
-			Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.Over(), Salt: localMaster != nil,
+	a.announcer = &member.Announcer{Roster: a.roster, Peers: a.peers, Log: a.log, Facts: func() member.NodeInfo {
+		return member.NodeInfo{
+			Gateway: a.gateways.Own, Files: a.files.Digest(), Over: a.files.BaseDigest(), Salt: localMaster != nil,
 		}
 	}}
 	a.salt = salt.New(salt.Options{
@@ -321,19 +323,19 @@ func (a *App) open() error {
 		Cluster:   a.node,
 		Peers:     a.peers,
 		Term:      a.leaderTerm.Load,
-		URLs:      a.gateways.OfJob,
+		URLs:      a.gateways.URLsForJob,
 		Secrets:   a.launchKeys.Secrets,
-		PlayedKey: a.launchKeys.PlayedKey,
+		PlayedKey: a.launchKeys.LocalMachineKey,
 		Wall:      a.wallClock,
 		Log:       a.log,
 		Metrics:   a.registry,
 	})
 	a.localStandbys = waiting.NewLocalRegistry(waiting.LocalRegistryOptions{
 		Node:   a.membership.NodeID,
-		Wanted: func() bool { return a.state.View().Settings().Waits() },
+		Wanted: func() bool { return a.state.View().Settings().AllowsStandby() },
 		Log:    a.log.With("component", "waiting"),
 		Tell: func(ctx context.Context, update waiting.Update) (waiting.UpdateResponse, error) {
-			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.Waiting, update)
+			return peer.AskLeader[waiting.UpdateResponse](ctx, a.peers, peer.UpdateStandbys, update)
 		},
 	})
 
@@ -343,18 +345,18 @@ func (a *App) open() error {
 		proposer = hooks.Proposer(a.node)
 	}
 	a.committer = &commit.Committer{
-		Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Note,
+		Roster: a.roster, Members: a.node, Proposer: proposer, Wall: a.wallClock, Claimed: a.claimStats.Record,
 	}
 	a.voters = health.Voters{Reports: a.healthReports, Roster: a.roster}
 	a.clocks = &health.Clocks{Voters: a.voters, Log: a.log}
 	a.registry.MustRegister(health.Metrics{Disk: a.diskGuard, Clocks: a.clocks})
 	a.clusterStandbys = &waiting.LeaderRegistry{Ask: a.fetchStandbys, Log: a.log.With("component", "waiting"),
 		HandAt: func(ctx context.Context, node string, dispatch waiting.Dispatch) ([]uint32, error) {
-			return peer.Ask[[]uint32](ctx, a.peers, node, peer.HandOverLaunch, dispatch)
+			return peer.Ask[[]uint32](ctx, a.peers, node, peer.DispatchLaunch, dispatch)
 		},
-		Came: func(machines []string) { a.scheduler.Awaited(machines) },
+		Came: func(machines []string) { a.scheduler.StandbysConnected(machines) },
 		Stay: func() bool { return a.salt.Problem() != "" }}
-	var waiters scheduler.Waiters = a.clusterStandbys
+	var waiters scheduler.StandbyWrappers = a.clusterStandbys
 	if hooks.Waiters != nil {
 		waiters = hooks.Waiters(waiters)
 	}
@@ -368,10 +370,10 @@ func (a *App) open() error {
 		Barrier:   a.barrier,
 		Scheduler: a.scheduler,
 		Launched:  a.notifyWrapperConnected,
-		DiskShort: a.diskGuard.Short,
+		DiskShort: a.diskGuard.NearlyFull,
 	})
 	a.admitter = &member.Admitter{Membership: a.membership, Committer: a.committer, Roster: a.roster, Node: a.node,
-		KeepCopies: a.segments.KeepCopies, Wall: a.wallClock, Log: a.log}
+		KeepCopies: a.segments.CheckRemoval, Wall: a.wallClock, Log: a.log}
 
 	// Create the components that serve user requests.
 	a.apiBackend = apiBackend{a}
@@ -391,7 +393,7 @@ func (a *App) open() error {
 		State:     a.state,
 		Salt:      a.salt,
 		Peers:     a.peers,
-		URLs:      a.gateways.OfJob,
+		URLs:      a.gateways.URLsForJob,
 		Secrets:   a.launchKeys.Secrets,
 		Waits:     a.clusterStandbys.Waits,
 		Lookup:    lookup,
@@ -399,25 +401,25 @@ func (a *App) open() error {
 		Log:       a.log,
 		Leader:    func() (string, bool) { return a.node.LeaderID(), a.leaderTerm.Load() != 0 },
 		Nodes: func(ctx context.Context) api.Cluster {
-			status, _ := a.members.Look(ctx)
+			status, _ := a.members.Inspect(ctx)
 			return status
 		},
 	}
 	a.backups = &backup.Backups{
 		Dir:     nodeCfg.DataDir,
-		Serves:  a.membership.Serves(),
+		Serves:  a.membership.IsServing(),
 		State:   a.state,
 		Roster:  a.roster,
 		Peers:   a.peers,
 		Node:    a.node,
 		Applied: a.healthReports.Applied,
-		Room:    a.healthReports.Room,
-		OwnRoom: a.diskGuard.Room,
+		Room:    a.healthReports.AvailableSpace,
+		OwnRoom: a.diskGuard.Available,
 		Wall:    a.wallClock,
 		Log:     a.log,
 	}
 	a.backups.FileSettings = func() saltpeter.Settings {
-		if valid := a.files.Valid(); valid != nil {
+		if valid := a.files.LatestValid(); valid != nil {
 			return valid.Settings
 		}
 		return *a.state.View().Settings()
@@ -428,11 +430,11 @@ func (a *App) open() error {
 	if err := a.openAPI(); err != nil {
 		return err
 	}
-	if a.membership.Serves() {
+	if a.membership.IsServing() {
 		if a.listeners.wrapper, err = a.listenTCP("wrapper", a.listenAddrs.Wrapper); err != nil {
 			return fmt.Errorf("open wrapper port: %w", err)
 		}
-		localOnly := a.membership.Lone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
+		localOnly := a.membership.IsStandalone() && a.files.StartSettings().Launcher == saltpeter.LauncherLocal
 		a.gateways.Own = ingest.GatewayURL(nodeCfg, a.listeners.wrapper, localOnly)
 	}
 	return a.openGateway()
@@ -471,19 +473,19 @@ func (a *App) Run(ctx context.Context) error {
 	g.Go(func() error { return a.watchHalt(ctx) })
 	g.Go(func() error { return a.changes.Deliver(ctx, a.notifyComponents) })
 	g.Go(func() error { return a.files.Run(ctx) })
-	g.Go(func() error { return a.files.ReadWhen(ctx, a.opts.Reload) })
+	g.Go(func() error { return a.files.ReloadOnRequest(ctx, a.opts.Reload) })
 	g.Go(func() error { return a.membership.Run(ctx) })
 	g.Go(func() error { return a.diskGuard.Watch(ctx) })
 	if a.opts.OwnsProcess {
 		g.Go(func() error { return gctune.Run(ctx) })
 	}
 	g.Go(func() error { return a.gossip.Run(ctx) })
-	if a.membership.Serves() {
+	if a.membership.IsServing() {
 		g.Go(func() error { return a.catchUp(ctx) })
 		g.Go(func() error { return a.salt.Run(ctx) })
 		g.Go(func() error { return a.announcer.Run(ctx) })
 		g.Go(func() error { return a.gateways.Announce(ctx, a.gateway.SetURLs) })
-		g.Go(func() error { return a.launchKeys.Watch(ctx) })
+		g.Go(func() error { return a.launchKeys.CheckKeyFile(ctx) })
 		g.Go(func() error { return a.localStandbys.Run(ctx) })
 		g.Go(func() error { return a.segments.Fetch(ctx) })
 		g.Go(func() error { return a.newJobLogSink().Run(ctx) })
@@ -510,7 +512,7 @@ func (a *App) catchUp(ctx context.Context) error {
 	for {
 		if a.barrier(ctx) == nil {
 			a.caughtUp.Store(true)
-			return a.files.Follow(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
+			return a.files.TrackActive(ctx, func() *saltpeter.Revision { return a.state.View().Revision() })
 		}
 		if !sleep.For(ctx, 50*time.Millisecond) {
 			return nil

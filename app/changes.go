@@ -11,11 +11,11 @@ import (
 // entry.
 func (a *App) recordChange(change fsm.Change) {
 	if change.Empty {
-		a.changedRuns.Pass(change.Index)
+		a.changedRuns.Advance(change.Index)
 	} else {
-		a.changedRuns.Note(change.Index, change.Runs, change.Whole || change.Epoch)
+		a.changedRuns.Record(change.Index, change.Runs, change.Whole || change.Epoch)
 	}
-	a.changes.Note(change)
+	a.changes.Record(change)
 }
 
 // notifyComponents passes changes of the replicated state on to the components that react to them.
@@ -25,7 +25,7 @@ func (a *App) notifyComponents(change fsm.Change) {
 		a.gateway.Reset()
 	}
 	if change.Plan {
-		a.files.Applied()
+		a.files.NotifyApplied()
 		a.updateLogLevel()
 	}
 	if len(change.Runs) > 0 || change.Plan {

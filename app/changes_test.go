@@ -29,7 +29,7 @@ func TestLogLevelFollowsDebugSetting(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			node.Do(&fsm.ApplyConfig{ID: string(text), Last: true, Settings: text})
+			node.MustApply(&fsm.ApplyConfig{ID: string(text), Last: true, Settings: text})
 			synctest.Wait()
 			if got := node.app.opts.Level.Level() == slog.LevelDebug; got != debug {
 				t.Errorf("debug: %t, the log's level is %s", debug, node.app.opts.Level)

@@ -66,7 +66,7 @@ func withCustomCluster(t *testing.T, prepare, test func(tc *testCluster)) {
 		}
 		prepare(tc)
 		for i, name := range nodeNames {
-			tc.disks[name], tc.logs[name] = outlog.NewLossy(uint64(i)), cluster.NewMemory()
+			tc.disks[name], tc.logs[name] = outlog.NewCrashFS(uint64(i)), cluster.NewMemory()
 			tc.clockOffsets[name] = new(atomic.Int64)
 			for _, d := range []string{tc.configDir(name), tc.dataDir(name)} {
 				if err := os.MkdirAll(d, 0o700); err != nil {

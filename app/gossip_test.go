@@ -9,7 +9,7 @@ import (
 )
 
 // allGoneGossip is a fake gossip layer that reports every node as gone, with false details.
-type allGoneGossip struct{ member.Silent }
+type allGoneGossip struct{ member.NoGossip }
 
 func (allGoneGossip) Peers() []gossip.Peer {
 	var out []gossip.Peer

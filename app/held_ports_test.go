@@ -54,7 +54,7 @@ func TestAPIAcceptsConnectionsDuringRestart(t *testing.T) {
 	stop := make(chan struct{})
 	for name, c := range map[string]*http.Client{
 		"socket": socket,
-		"port":   newHTTPClient("tcp", config.Effective(node, config.Load(node.ConfigDir).Settings).API[0]),
+		"port":   newHTTPClient("tcp", config.ListenAddresses(node, config.Load(node.ConfigDir).Settings).API[0]),
 	} {
 		clients.Go(func() {
 			for n := 1; ; n++ {

@@ -17,7 +17,7 @@ type standaloneApp struct {
 
 func newStandaloneApp(t *testing.T) *standaloneApp {
 	a := &App{changes: commit.NewChanges()}
-	store := apptest.NewStore(t, a.changes.Note)
+	store := apptest.NewStore(t, a.changes.Record)
 	a.state = store.Store
 	a.committer = &commit.Committer{
 		Roster: commit.Roster{State: a.state}, Members: store, Proposer: store, Wall: time.Now,

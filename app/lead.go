@@ -21,7 +21,7 @@ const housekeepingInterval = 5 * time.Second
 
 // lead does the leader's work for one term. The cluster calls it after the term's first barrier has been applied.
 func (a *App) lead(ctx context.Context, term uint64) error {
-	if !a.membership.Serves() {
+	if !a.membership.IsServing() {
 		<-ctx.Done()
 		return nil
 	}
@@ -29,7 +29,7 @@ func (a *App) lead(ctx context.Context, term uint64) error {
 	a.leaderTerm.Store(term)
 	defer a.leaderTerm.Store(0)
 	// This check must come before the first claim.
-	if a.clocks.HandOnIfOff(ctx) {
+	if a.clocks.TransferIfSkewed(ctx) {
 		<-ctx.Done()
 		return nil
 	}
@@ -63,7 +63,7 @@ func (a *App) finishRecovery(ctx context.Context, leadership *commit.Leadership)
 			return err
 		}
 		// Give up the lost segments before any new output is written after them.
-		if err := a.segments.Losses().GiveUp(ctx, leadership); err != nil {
+		if err := a.segments.Losses().AbandonLost(ctx, leadership); err != nil {
 			return err
 		}
 		a.log.Warn("recovered: this node is the only member, maintenance is on", "index", a.state.AppliedIndex())
@@ -80,7 +80,7 @@ var errNewEpoch = errors.New("a new epoch began")
 // the restored state.
 func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, restored bool) error {
 	newEpoch := a.changes.NextEpoch()
-	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.Name(ctx, leadership)); err != nil {
+	if err := errors.Join(leadership.BeginNewestRules(ctx), a.launchKeys.RecordNewestKey(ctx, leadership)); err != nil {
 		return ignoreLeadershipLoss(ctx, err)
 	}
 	filesCluster := files.Cluster{
@@ -93,7 +93,7 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 	// Older versions don't know the reason that would be recorded for the skipped ticks.
 	if a.state.View().Follows(fsm.CodeRules3) {
 		filesCluster.Begins = true
-		a.files.Begin(ctx, filesCluster)
+		a.files.ActivateAtStartup(ctx, filesCluster)
 		filesCluster.Begins = false
 	}
 	g, ctx := errgroup.WithContext(ctx)
@@ -102,12 +102,12 @@ func (a *App) leadEpoch(ctx context.Context, leadership *commit.Leadership, rest
 	g.Go(func() error { return a.files.Lead(ctx, filesCluster, restored) })
 	g.Go(func() error { return a.runHousekeeping(ctx, leadership) })
 	g.Go(func() error { return a.clocks.Watch(ctx) })
-	g.Go(func() error { return a.diskGuard.HandOnIfShort(ctx, a.voters) })
+	g.Go(func() error { return a.diskGuard.TransferIfNearlyFull(ctx, a.voters) })
 	g.Go(func() error { return a.newDocumentWriters().Lead(ctx, leadership) })
 	g.Go(func() error {
-		watcher := alerts.Watch{
+		watcher := alerts.Watcher{
 			State:     a.state,
-			Cluster:   a.members.Look,
+			Cluster:   a.members.Inspect,
 			Salt:      a.salt.Problem,
 			Wall:      a.wallClock,
 			Retention: a.retentionWarnings,
@@ -139,19 +139,19 @@ func (a *App) runHousekeeping(ctx context.Context, leadership *commit.Leadership
 			return nil
 		case <-ticker.C:
 		}
-		a.healthReports.AskAll(ctx, a.node.Members())
+		a.healthReports.QueryAll(ctx, a.node.Members())
 		err := leadership.BeginNewestRules(ctx)
 		// Pack first, so that retention does not measure a run that is about to shrink.
-		if err == nil && !a.diskGuard.Short() {
+		if err == nil && !a.diskGuard.NearlyFull() {
 			err = packer.Pack(ctx, leadership)
 		}
 		err = errors.Join(
 			err,
 			retainer.retain(ctx),
 			a.compactor.Compact(ctx, leadership),
-			a.launchKeys.Name(ctx, leadership),
-			a.admitter.Forget(ctx, leadership.Env()),
-			losses.GiveUp(ctx, leadership),
+			a.launchKeys.RecordNewestKey(ctx, leadership),
+			a.admitter.ForgetFormerMembers(ctx, leadership.Env()),
+			losses.AbandonLost(ctx, leadership),
 		)
 		if err != nil {
 			return ignoreLeadershipLoss(ctx, err)

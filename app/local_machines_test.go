@@ -70,13 +70,13 @@ func TestSimulatedMachineIsVerifiedOnEveryNode(t *testing.T) {
 		}
 		transcript := []byte("transcript")
 		for _, host := range nodeNames {
-			_, key, ok := tc.nodes[host].launchKeys.PlayedKey(1, "local-1")
+			_, key, ok := tc.nodes[host].launchKeys.LocalMachineKey(1, "local-1")
 			if !ok {
 				t.Fatalf("%s has no key for a machine that it plays", host)
 			}
 			for _, node := range nodeNames {
 				verify := func(machine string) error {
-					proof := wire.ProveByFile(key, transcript)
+					proof := wire.SignWithFileKey(key, transcript)
 					return tc.nodes[node].identityVerifier().Verify(t.Context(), machine, proof, transcript)
 				}
 				if err := verify("local-1"); err != nil {

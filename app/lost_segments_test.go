@@ -10,7 +10,7 @@ import (
 // lostDiskManifest returns a manifest of output segments that no node in the cluster has.
 func lostDiskManifest(t *testing.T) outlog.Manifest {
 	t.Helper()
-	s, err := outlog.Open(outlog.NewLossy(9), "/gone", outlog.Options{SegmentBytes: 1000, Origin: "gone"}, nil)
+	s, err := outlog.Open(outlog.NewCrashFS(9), "/gone", outlog.Options{SegmentBytes: 1000, Origin: "gone"}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func TestSegmentsMissingOnAllNodesAreGivenUp(t *testing.T) {
 		markMissing(leader.membership.NodeID)
 		markMissing(others[0])
 		time.Sleep(time.Minute)
-		if !leader.outputs.Incomplete() || leader.state.View().NextLoss() != 1 {
+		if !leader.outputs.Incomplete() || leader.state.View().NextLossRound() != 1 {
 			t.Fatal("given up although one member may have it")
 		}
 		markMissing(others[1])
@@ -59,7 +59,7 @@ func TestSegmentsMissingOnAllNodesAreGivenUp(t *testing.T) {
 				t.Errorf("%s waits for output still", name)
 			}
 		}
-		if got := tc.leader().state.View().NextLoss(); got != 2 {
+		if got := tc.leader().state.View().NextLossRound(); got != 2 {
 			t.Errorf("the next round is %d", got)
 		}
 	})

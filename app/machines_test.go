@@ -17,7 +17,7 @@ import (
 )
 
 // fleetMaster adapts a master of a salttest.Fleet to run on a node's host.
-type fleetMaster struct{ *salttest.Fake }
+type fleetMaster struct{ *salttest.FakeMaster }
 
 func (m fleetMaster) Run(ctx context.Context) error { <-ctx.Done(); return nil }
 
@@ -25,13 +25,13 @@ func (m fleetMaster) Run(ctx context.Context) error { <-ctx.Done(); return nil }
 // masters.
 func withFleetCluster(
 	t *testing.T, hosts []string, settings string,
-	test func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake),
+	test func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster),
 ) {
 	t.Helper()
 	fleet := salttest.NewFleet("db07", "db19", "web-12")
-	masters := map[string]*salttest.Fake{}
+	masters := map[string]*salttest.FakeMaster{}
 	for _, name := range hosts {
-		masters[name] = fleet.Master("n-" + name)
+		masters[name] = fleet.NewMaster("n-" + name)
 	}
 	withCustomCluster(t, func(tc *testCluster) {
 		tc.adjustOptions = func(name string, o *Options) {
@@ -52,7 +52,7 @@ func machineBackendOf(a *App) machineBackend { return machineBackend{a.salt, a.d
 
 // Any node can diagnose machines, by forwarding the request to the leader.
 func TestDiagnoseOnAnyNode(t *testing.T) {
-	withFleetCluster(t, []string{"a", "b"}, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+	withFleetCluster(t, []string{"a", "b"}, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		for _, name := range nodeNames {
 			diagnosis, err := machineBackendOf(tc.nodes[name]).Diagnose(context.Background(), []string{"ghost"})
 			if err != nil || diagnosis.Healthy {
@@ -79,8 +79,8 @@ func machineNames(m *api.Matched) []string {
 
 // Launches queue up on the leader, so every node must report the leader's queue.
 func TestMastersReportsLeaderQueue(t *testing.T) {
-	withFleetCluster(t, []string{"a"}, "", func(tc *testCluster, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
-		masters["a"].Fail(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
+	withFleetCluster(t, []string{"a"}, "", func(tc *testCluster, _ *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+		masters["a"].InjectFault(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
 		ctx, cancel := context.WithCancel(context.Background())
 		var wg sync.WaitGroup
 		for range 10 { // two more than the limit of concurrent requests per master
@@ -102,8 +102,8 @@ func TestMastersReportsLeaderQueue(t *testing.T) {
 // master.
 func TestMatchOnAnyNode(t *testing.T) {
 	withFleetCluster(t, []string{"a", "b"}, "",
-		func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-			fleet.Change("db19", func(m *salttest.Minion) { m.Down = true })
+		func(tc *testCluster, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+			fleet.UpdateMinion("db19", func(m *salttest.Minion) { m.Down = true })
 			for _, name := range nodeNames {
 				backend := machineBackendOf(tc.nodes[name])
 				got, err := backend.Match(context.Background(), "glob", []string{"db*"}, false)
@@ -125,13 +125,13 @@ func TestMatchOnAnyNode(t *testing.T) {
 					t.Errorf("%s, unknown nodegroup: %v", name, err)
 				}
 			}
-			masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
+			masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrDenied})
 			got, err := machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"web*"}, false)
 			if err != nil || len(got.Failed) != 1 || !strings.HasPrefix(got.Failed[0], "n-a: ") ||
 				len(got.Machines) != 1 {
 				t.Errorf("one of two masters denies: %+v, %v", got, err)
 			}
-			masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+			masters["b"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 			_, err = machineBackendOf(tc.nodes["c"]).Match(context.Background(), "glob", []string{"*"}, false)
 			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
 				t.Errorf("no master answers: %v", err)
@@ -140,7 +140,7 @@ func TestMatchOnAnyNode(t *testing.T) {
 }
 
 func TestMatchWithoutMaster(t *testing.T) {
-	withFleetCluster(t, nil, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+	withFleetCluster(t, nil, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		_, err := machineBackendOf(tc.nodes["a"]).Match(context.Background(), "glob", []string{"*"}, false)
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable ||
 			!strings.Contains(err.Error(), "no node runs on a Salt master") {

@@ -55,7 +55,7 @@ func mustNew(t *testing.T, node config.Node) *App {
 
 // loopbackAddr returns a loopback address that only this process uses, so that tests in several checkouts can run at
 // the same time.
-var loopbackAddr = sync.OnceValue(func() string { return vnet.Loopback() + ".1" })
+var loopbackAddr = sync.OnceValue(func() string { return vnet.ReserveLoopbackSubnet() + ".1" })
 
 // unreachableAddr is an address on which no node listens.
 const unreachableAddr = "127.61.7.9:1"
@@ -103,8 +103,8 @@ func TestInitOnUnadmittedNode(t *testing.T) {
 	}
 	a.Close()
 	a = mustNew(t, node)
-	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Several ||
-		membership.Founds() || len(a.node.Members()) != 1 {
+	if membership := a.membership; membership.ClusterID != id || membership.Standing != member.Clustered ||
+		membership.IsFounder() || len(a.node.Members()) != 1 {
 		t.Fatalf("%+v, %+v", membership, a.node.Members())
 	}
 	again, err := a.membership.Init(t.Context(), true)
@@ -121,7 +121,7 @@ func TestInitRejectedOnNewlyAdmittedNode(t *testing.T) {
 	editIdentity(t, dir+"/data", func(id map[string]any) { id["cluster_id"], id["several"] = uuid.New(), true })
 	a.Close()
 	a = mustNew(t, node)
-	if a.membership.Standing != member.Several || len(a.node.Members()) != 0 {
+	if a.membership.Standing != member.Clustered || len(a.node.Members()) != 0 {
 		t.Fatalf("%+v, %+v", a.membership, a.node.Members())
 	}
 	if got, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
@@ -153,7 +153,7 @@ func TestRemovedNodeStaysRemoved(t *testing.T) {
 	editIdentity(t, dir+"/data", func(id map[string]any) { id["several"], id["removed"] = true, "by a test" })
 	a.Close()
 	a = mustNew(t, node)
-	if a.membership.Serves() || a.listeners.wrapper != nil {
+	if a.membership.IsServing() || a.listeners.wrapper != nil {
 		t.Fatal("a removed node serves wrappers")
 	}
 	if _, err := a.membership.Init(t.Context(), true); saltpeter.CodeOf(err) != saltpeter.CodeConflict {
@@ -171,7 +171,7 @@ func TestUnadmittedNodeCanBecomeStandalone(t *testing.T) {
 	unadmitted := mustNew(t, node)
 	unadmitted.Close()
 	a := mustNew(t, mustNodeConfig(t, dir, "--bind", loopbackAddr()))
-	if a.membership.Standing != member.Alone || a.membership.NodeID != unadmitted.membership.NodeID ||
+	if a.membership.Standing != member.Standalone || a.membership.NodeID != unadmitted.membership.NodeID ||
 		a.membership.ClusterID == "" {
 		t.Fatalf("%+v", a.membership)
 	}
@@ -186,7 +186,7 @@ func TestStandaloneNodeMayUseClusterPorts(t *testing.T) {
 		!strings.Contains(err.Error(), "wrappers and gossip would both listen on") {
 		t.Fatalf("init: %v", err)
 	}
-	if a.membership.Standing != member.Alone {
+	if a.membership.Standing != member.Standalone {
 		t.Errorf("%+v", a.membership)
 	}
 }
@@ -284,7 +284,7 @@ func TestJoinTriesAllAddressesOfName(t *testing.T) {
 	a.Close()
 	a, stop := startNode(t, Options{Node: first})
 	defer stop()
-	subnet := vnet.Loopback()
+	subnet := vnet.ReserveLoopbackSubnet()
 	secondAddr := subnet + ".2"
 	second := mustNodeConfig(t, dir, "--key-file", dir+"/key", "--bind", secondAddr, "--join", "sp.test",
 		"--data-dir", dir+"/second", "--socket", dir+"/s2", "--name", "n2")
@@ -312,9 +312,9 @@ func TestNewRejectsOutdatedDataDir(t *testing.T) {
 		leader, follower := tc.leader(), tc.followers()[0]
 		recordLogIndex := func(index uint64) {
 			t.Helper()
-			rec := leader.roster.About(follower)
+			rec := leader.roster.Lookup(follower)
 			rec.Log = index
-			_, err := commit.AtLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{},
+			_, err := commit.ProposeViaLeader[fsm.Done](tc.t.Context(), leader.peers, saltpeter.Actor{},
 				&fsm.SetNode{Node: rec})
 			if err != nil {
 				t.Fatal(err)

@@ -57,7 +57,7 @@ func newHistoryFileGauge(file *spill.File) prometheus.GaugeFunc {
 type stateCollector struct {
 	state      *fsm.Store
 	problems   func() []saltpeter.Problem // returns the problems in this node's configuration files
-	claimStats *health.Claims
+	claimStats *health.ClaimStats
 	wallClock  func() time.Time
 }
 
@@ -88,10 +88,10 @@ func (c stateCollector) Collect(out chan<- prometheus.Metric) {
 		}
 		return true
 	})
-	schedules := member.SchedulesOf(c.state.View(), c.wallClock())
+	schedules := member.SummarizeSchedules(c.state.View(), c.wallClock())
 	emit(missedTicksDesc, prometheus.GaugeValue, float64(schedules.Missed))
 	emit(unfinishedRunsDesc, prometheus.GaugeValue, float64(schedules.Running))
-	if _, claims, p99, isLeader := c.claimStats.Figures(); isLeader && claims > 0 {
+	if _, claims, p99, isLeader := c.claimStats.Stats(); isLeader && claims > 0 {
 		emit(firingLagDesc, prometheus.GaugeValue, float64(p99)/1000)
 	}
 	for _, reader := range c.state.View().Readers() {

@@ -19,11 +19,11 @@ func TestStateCollector(t *testing.T) {
 	problems := func() []saltpeter.Problem {
 		return []saltpeter.Problem{{Level: config.LevelError}, {Level: config.LevelWarning}}
 	}
-	node.Activate(apptest.Job("backup"), apptest.Job("idle"))
-	run := node.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "backup", Key: "k"}}).(fsm.RunStarted)
-	node.Do(&fsm.EndRun{Run: run.Run, State: saltpeter.RunNoTargets})
+	node.Activate(apptest.NewJob("backup"), apptest.NewJob("idle"))
+	run := node.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "backup", Key: "k"}}).(fsm.RunStarted)
+	node.MustApply(&fsm.EndRun{Run: run.Run, State: saltpeter.RunNoTargets})
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(stateCollector{node.app.state, problems, new(health.Claims), time.Now})
+	registry.MustRegister(stateCollector{node.app.state, problems, new(health.ClaimStats), time.Now})
 	got := gatherMetrics(t, registry)
 	end := time.Unix(int64(got["saltpeter_job_last_run_end_timestamp_seconds backup"]), 0)
 	if time.Since(end).Abs() > time.Minute {

@@ -64,7 +64,7 @@ type Hooks struct {
 	// Lookup replaces the host's DNS resolver.
 	Lookup func(ctx context.Context, host string) ([]string, error)
 	// Identity replaces the verification of machine identities.
-	Identity wsgateway.Identity
+	Identity wsgateway.IdentityVerifier
 	// Gossip replaces the gossip layer. If Gossip is nil and Listen is set, the node does not gossip.
 	Gossip member.Gossip
 	// Salt replaces the Salt master that would be detected on this host.
@@ -77,7 +77,7 @@ type Hooks struct {
 	Gateway  func(*wsgateway.Config)
 	Proposer func(Proposer) Proposer
 	Launcher func(scheduler.Launcher) scheduler.Launcher
-	Waiters  func(scheduler.Waiters) scheduler.Waiters
+	Waiters  func(scheduler.StandbyWrappers) scheduler.StandbyWrappers
 }
 
 // Proposer proposes commands to the Raft log on behalf of the leader.

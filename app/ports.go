@@ -55,19 +55,19 @@ func (a *App) openNodePort(cfg *cluster.Config) error {
 	switch a.membership.Standing {
 	case member.Removed:
 		cfg.Dial = func(context.Context, string) (net.Conn, error) { return nil, member.ErrRemoved }
-	case member.Waiting, member.Several:
+	case member.Waiting, member.Clustered:
 		advertise, err := a.membership.Advertise()
 		if err != nil {
 			return err
 		}
 		addr = a.listenAddrs.Node
 		cfg.Advertise = advertise
-		cfg.Wait = !a.membership.Founds()
+		cfg.Wait = !a.membership.IsFounder()
 	case member.Undecided:
 		// Listen if possible, so that the nodes it is about to join can learn that it is idle.
 		addr = a.listenAddrs.Node
 		required = false
-	case member.Alone:
+	case member.Standalone:
 		// A standalone node listens only if it has static peers.
 	}
 	if addr != "" {
@@ -177,7 +177,7 @@ func (a *App) openAPI() error {
 		Server:  a.api,
 		Node:    a.apiBackend,
 		Version: buildinfo.Version(),
-		Built:   buildinfo.Built(),
+		Built:   buildinfo.BuildTime(),
 		Log:     a.log.With("component", "pythonapi"),
 		Now:     a.wallClock,
 	})
@@ -185,18 +185,18 @@ func (a *App) openAPI() error {
 }
 
 // identityVerifier returns the verifier with which the gateway checks the identity of machines.
-func (a *App) identityVerifier() wsgateway.Identity {
+func (a *App) identityVerifier() wsgateway.IdentityVerifier {
 	if a.opts.Seams.Identity != nil {
 		return a.opts.Seams.Identity
 	}
 	localKeys := wsgateway.LocalMachineKeys{
-		Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalBase(&a.opts.Node), a.membership.ClusterID)),
+		Made: wsgateway.NewFileKeys(local.KeysDir(salt.LocalStateDir(&a.opts.Node), a.membership.ClusterID)),
 		Derived: func(machine string) []ed25519.PublicKey {
 			return a.keyring.MachineKeys(a.membership.ClusterID, machine)
 		},
 	}
 	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
-	return ingest.NewProofs(settings, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
+	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
 }
 
 func (a *App) openGateway() error {
@@ -208,11 +208,11 @@ func (a *App) openGateway() error {
 		Cluster:    a.membership.ClusterID,
 		Node:       a.opts.Node.Name,
 		TLS:        tls,
-		Leader:     ingest.Link{Peers: a.peers, Alive: a.resendKills},
+		Leader:     ingest.LeaderClient{Peers: a.peers, Alive: a.resendKills},
 		Contact:    a.node.LeaderContact,
 		Tokens:     a.launchKeys,
 		Identity:   a.identityVerifier(),
-		KeyMark:    a.salt.Client.KeyMark,
+		KeyMark:    a.salt.Client.KeyFingerprint,
 		Waiters:    a.localStandbys,
 		Log:        a.log,
 		Registerer: a.registry,

@@ -73,7 +73,7 @@ func TestPortChangeAppliesAfterRestart(t *testing.T) {
 		if got := leader.state.View().Settings().WrapperPort; got != 7777 {
 			t.Fatalf("the port in force is %d", got)
 		}
-		urls := leader.gateways.OfJob(&saltpeter.Job{ServerHost: "lb"})
+		urls := leader.gateways.URLsForJob(&saltpeter.Job{ServerHost: "lb"})
 		if !slices.Equal(urls[:3], []string{"wss://lb:8889", "wss://lb:8889", leader.gateways.Own}) {
 			t.Errorf("wrappers are told %q", urls)
 		}

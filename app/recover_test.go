@@ -82,14 +82,14 @@ func TestRecoveredNodeRejectsRequestsBeforeNewEpoch(t *testing.T) {
 	editIdentity(t, node.DataDir, func(id map[string]any) { id["recovered"] = true })
 	a, stop = startNode(t, opts)
 	defer stop()
-	if _, err := a.admitter.Vet(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
+	if _, err := a.admitter.ValidateJoin(t.Context(), cluster.JoinRequest{ID: "late", Name: "late"}); err == nil {
 		t.Error("another node is let in before the epoch")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 	defer cancel()
 	wrapperInfo := saltpeter.WrapperInfo{Launch: launch, Machine: "m1", BootID: "b"}
 	// Start blocks until there is a leader.
-	got, err := ingest.Link{Peers: a.peers, Alive: a.resendKills}.Start(ctx, saltpeter.GrantRequest{
+	got, err := ingest.LeaderClient{Peers: a.peers, Alive: a.resendKills}.Start(ctx, saltpeter.GrantRequest{
 		Sight: wrapperInfo, Ref: ref, Nonce: saltpeter.Nonce{9}, Ask: 1,
 	})
 	if err != nil || got.Granted {

@@ -45,19 +45,19 @@ func (r *retainer) planRound(ctx context.Context) fsm.Retain {
 	if !a.state.View().Follows(fsm.CodeRules3) {
 		return next
 	}
-	hosts := make(map[string]health.Host)
+	hosts := make(map[string]health.HostReport)
 	for id, host := range a.healthReports.Hosts(ctx, a.node.Members()) {
 		hosts[a.roster.NameOf(id)] = host
 	}
 	view := a.state.View()
 	disks := retention.Disks{
-		Hosts: hosts, Settings: *view.Settings(), Raise: view.OutputByDisk(), Stored: view.OutputBytes(),
-		Now: a.wallClock(), Doubt: next.Doubt,
+		Hosts: hosts, Settings: *view.Settings(), CanRaiseTotal: view.OutputByDisk(), StoredBytes: view.OutputBytes(),
+		Now: a.wallClock(), ClockSuspect: next.Doubt,
 	}
 	disks.Settings.OutputTotal, disks.Settings.FeedTotal = view.ActiveTotals()
 	r.diskLimit = disks.Limit(r.diskLimit)
 	next.Output = r.diskLimit.Bytes
-	_, next.Feed, _ = health.SmallestDisk(hosts, &disks.Settings, false)
+	_, next.Feed, _ = health.StorageLimits(hosts, &disks.Settings, false)
 	if view.Follows(fsm.CodeRules5) {
 		next.Disk = r.diskLimit
 	}

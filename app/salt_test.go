@@ -70,8 +70,8 @@ func (m *fakeMaster) published() []saltpeter.LaunchID {
 	return slices.Clone(m.publishedIDs)
 }
 
-func (m *fakeMaster) Resolve(context.Context, saltclient.Expression) (saltclient.Matched, error) {
-	return saltclient.Matched{Minions: []string{"m1"}}, m.downErr()
+func (m *fakeMaster) Resolve(context.Context, saltclient.Expression) (saltclient.MatchResult, error) {
+	return saltclient.MatchResult{Minions: []string{"m1"}}, m.downErr()
 }
 
 func (m *fakeMaster) Publish(_ context.Context, p *saltclient.Publication) ([]string, error) {

@@ -59,8 +59,8 @@ type chunkRequest struct {
 // fakeLauncher is a launcher that starts nothing, so that the test can act as the wrapper.
 type fakeLauncher struct{ scheduler.Launcher }
 
-func (fakeLauncher) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.Resolved, error) {
-	return []saltpeter.Resolved{{Machine: "m1", Up: true}}, nil
+func (fakeLauncher) Resolve(context.Context, saltpeter.Job, []string, bool) ([]saltpeter.ResolvedMachine, error) {
+	return []saltpeter.ResolvedMachine{{Machine: "m1", Up: true}}, nil
 }
 func (fakeLauncher) Certain() bool { return true }
 func (fakeLauncher) Publish(context.Context, *saltpeter.Launch, *saltpeter.Job, time.Duration) error {
@@ -98,7 +98,7 @@ func withCustomLateNode(t *testing.T, adjust func(*Options), test func(f *lateNo
 		f.activeRun, f.nextSeq = f.startRun("grows"), 1
 		f.writeOutput(f.activeRun, 1000)
 		time.Sleep(10 * time.Second) // wait until a snapshot is taken and the log is truncated
-		tc.disks[f.lateNode], tc.logs[f.lateNode] = outlog.NewLossy(9), cluster.NewMemory()
+		tc.disks[f.lateNode], tc.logs[f.lateNode] = outlog.NewCrashFS(9), cluster.NewMemory()
 		for _, name := range nodeNames {
 			if name != f.lateNode {
 				tc.net.SetDelay(name, f.lateNode, fixtureLatency)
@@ -453,7 +453,7 @@ func TestLateNodeResumesAfterCrash(t *testing.T) {
 func TestLateNodeRejectsOutputFromLaggingNode(t *testing.T) {
 	withLateNode(t, func(f *lateNodeFixture) {
 		// The late node never gets any segments.
-		f.beforeResponse = func(chunkRequest) error { return outlog.ErrNotHere }
+		f.beforeResponse = func(chunkRequest) error { return outlog.ErrSegmentsMissing }
 		leader := f.leader().membership.NodeID
 		f.start(f.lateNode)
 		time.Sleep(20 * time.Second)
@@ -490,7 +490,7 @@ func TestUnavailableSegmentDoesNotBlockOthers(t *testing.T) {
 	withLateNode(t, func(f *lateNodeFixture) {
 		f.beforeResponse = func(req chunkRequest) error {
 			if req.segment == 3 {
-				return outlog.ErrNotHere
+				return outlog.ErrSegmentsMissing
 			}
 			return nil
 		}
@@ -519,7 +519,7 @@ func TestRemoveKeepsLastCopyOfOutput(t *testing.T) {
 		blockFetches.Store(true)
 		f.beforeResponse = func(chunkRequest) error {
 			if blockFetches.Load() {
-				return outlog.ErrNotHere
+				return outlog.ErrSegmentsMissing
 			}
 			return nil
 		}

@@ -19,7 +19,7 @@ func (failingLog) StoreLogs([]*raft.Log) error { return errors.New("input/output
 
 // hangingGossip is a gossip layer that ignores cancellation and runs until release is closed.
 type hangingGossip struct {
-	member.Silent
+	member.NoGossip
 	release chan struct{}
 }
 

@@ -40,8 +40,8 @@ func (a *App) newStartupServer() *startupServer {
 		s.ports = nil
 	}
 	nodeCfg := &a.opts.Node
-	settings, hasRunBefore := files.Before(nodeCfg)
-	listen := config.Effective(*nodeCfg, settings)
+	settings, hasRunBefore := files.LastStartSettings(nodeCfg)
+	listen := config.ListenAddresses(*nodeCfg, settings)
 	if !hasRunBefore && nodeCfg.Source("port") == "default" {
 		listen.API = nil
 	}

@@ -50,7 +50,7 @@ func TestStartupServerRespondsDuringSlowStart(t *testing.T) {
 		})
 		close(unblock)
 		settings := config.Load(node.ConfigDir).Settings
-		port := newHTTPClient("tcp", config.Effective(node, settings).API[0])
+		port := newHTTPClient("tcp", config.ListenAddresses(node, settings).API[0])
 		waitFor(t, "it answers", func() bool {
 			socketStatus, _ := getHealth(socket)
 			portStatus, _ := getHealth(port)

@@ -29,10 +29,10 @@ func (a *App) status() summary.NodeStatus {
 		Problems: a.files.Problems(),
 		Launcher: a.salt.Problem(),
 	}
-	status.Leader = a.roster.About(raftStatus.LeaderID).Name
-	gossipPeers := member.Seen(a.gossip)
+	status.Leader = a.roster.Lookup(raftStatus.LeaderID).Name
+	gossipPeers := member.GossipPeersByID(a.gossip)
 	for _, m := range raftStatus.Members {
-		record := a.roster.About(m.ID)
+		record := a.roster.Lookup(m.ID)
 		status.Members = append(status.Members, api.Member{
 			Name:         record.Name,
 			ID:           m.ID,
@@ -87,43 +87,43 @@ func (a *App) clockFaults() (faults []string) {
 }
 
 // leaderReport returns the statistics that only the leader has, or nil if this node is not the leader.
-func (a *App) leaderReport() *health.Leading {
-	leadDuration, claims, p99, isLeader := a.claimStats.Figures()
+func (a *App) leaderReport() *health.LeaderStats {
+	leadDuration, claims, p99, isLeader := a.claimStats.Stats()
 	if !isLeader {
 		return nil
 	}
 	st := a.scheduler.Status()
-	return &health.Leading{
+	return &health.LeaderStats{
 		Millis: leadDuration.Milliseconds(), Next: st.NextTick, NextJob: st.NextJob, Claims: claims, Lag: p99,
 	}
 }
 
 // healthReport returns this node's health report. It is the handler for peer.Health requests.
-func (a *App) healthReport(struct{}) (health.Host, error) {
-	var report health.Host
+func (a *App) healthReport(struct{}) (health.HostReport, error) {
+	var report health.HostReport
 	report.DiskFree, report.DiskAll = a.diskGuard.Free()
-	report.Missing = a.segments.Lacking()
+	report.Missing = a.segments.MissingCount()
 	if store := a.state.Output(); store != nil {
 		usage := store.Usage()
 		storedBytes := usage.Live
 		if usage.Missing > 0 {
-			storedBytes = usage.Here
+			storedBytes = usage.Local
 		}
-		report.OutputRoom = a.diskGuard.OutputRoom(storedBytes+usage.Retired, a.state.SnapshotSize())
-		if err := store.Damaged(); err != nil {
+		report.OutputRoom = a.diskGuard.OutputCapacity(storedBytes+usage.Retired, a.state.SnapshotSize())
+		if err := store.CompactionErr(); err != nil {
 			report.Damaged = err.Error()
 		}
 	}
 	report.Errors = countErrors(a.files.Problems())
 	report.Faults = a.faults()
-	linkStats := a.node.Pace()
+	linkStats := a.node.LinkStats()
 	report.Slow = linkStats.Slow
 	report.Elections = linkStats.Elections
 	for _, trip := range linkStats.Trips {
 		report.Trip = max(report.Trip, trip.Milliseconds())
 	}
 	if a.gateway != nil {
-		report.Wrappers = a.gateway.Sessions().Sessions
+		report.Wrappers = a.gateway.Stats().Sessions
 	}
 	report.Leads, report.Zones = a.leaderReport(), zones.Version()
 	if a.api != nil { // nil while the node is still being opened

@@ -65,12 +65,12 @@ type runGenerator struct {
 // addRun records a complete run in which each machine prints its output and exits. One in a hundred fails.
 func (g *runGenerator) addRun(job string, machines ...string) {
 	g.runs++
-	num := g.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(g.runs)}}).(fsm.RunStarted).Run
-	g.Do(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
-	launch := g.Do(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
+	num := g.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(g.runs)}}).(fsm.RunStarted).Run
+	g.MustApply(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
+	launch := g.MustApply(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
 		ref := saltpeter.TargetRef{Run: num, Target: uint32(i)}
-		g.Do(&fsm.StartTarget{
+		g.MustApply(&fsm.StartTarget{
 			Ask: saltpeter.GrantRequest{
 				Ref:   ref,
 				Nonce: saltpeter.Nonce{1},
@@ -82,7 +82,7 @@ func (g *runGenerator) addRun(job string, machines ...string) {
 		if g.runs%100 == 0 || (len(machines) > 1 && i%100 == 0) {
 			code = 1
 		}
-		g.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
+		g.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
 			{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)},
 			{Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
 		}}}})
@@ -102,18 +102,18 @@ func cpuTime(b *testing.B) time.Duration {
 // BenchmarkSummaries measures the requests that the web pages make of a node with 5,000 jobs and 100,000 runs, one of
 // them on 10,000 machines. It also compares the cost of applying commands with and without the index.
 func BenchmarkSummaries(b *testing.B) {
-	changedRuns, tracking := index.NewTouched(), true
+	changedRuns, tracking := index.NewChangeTracker(), true
 	store := apptest.NewStore(b, func(ch fsm.Change) {
 		if tracking {
-			changedRuns.Note(ch.Index, ch.Runs, ch.Whole || ch.Epoch)
+			changedRuns.Record(ch.Index, ch.Runs, ch.Whole || ch.Epoch)
 		} else {
-			changedRuns.Pass(ch.Index)
+			changedRuns.Advance(ch.Index)
 		}
 	})
 	generator := &runGenerator{Store: store}
 	jobs := make([]*saltpeter.Job, 5000)
 	for i := range jobs {
-		jobs[i] = apptest.Job(fmt.Sprintf("job-%04d", i))
+		jobs[i] = apptest.NewJob(fmt.Sprintf("job-%04d", i))
 		jobs[i].Group, jobs[i].AllowOverlap = fmt.Sprint("group-", i%20), true
 	}
 	store.Activate(jobs...)
@@ -139,16 +139,16 @@ func BenchmarkSummaries(b *testing.B) {
 	}
 	generator.addRun("job-0000", fleet...)
 	// Mark everything as changed, as after a restart.
-	changedRuns.Note(store.AppliedIndex(), nil, true)
+	changedRuns.Record(store.AppliedIndex(), nil, true)
 	handler := srv.Handler(server.OriginSocket)
 	last, _ := store.View().Job("job-0000")
-	page, err := srv.Visit(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/ui/jobs", nil),
+	page, err := srv.AuthorizePage(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/ui/jobs", nil),
 		server.OriginSocket, server.NeedRead)
 	if err != nil {
 		b.Fatal(err)
 	}
 	start := time.Now()
-	state, err := page.Look(b.Context())
+	state, err := page.Summarizer(b.Context())
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -37,7 +37,7 @@ func measureAckRate(ctx context.Context, b *bench) error {
 // measureClusterAckRate is like measureAckRate, but uses three nodes, and the sessions connect to their gateways in
 // turn. The baseline is a bare prototype with three voters, where all sessions connect to the leader.
 func measureClusterAckRate(ctx context.Context, b *bench) error {
-	c, err := b.startCluster(ctx, "words", clusterNodes, ackRateConfig(), 1, rig.NodeSpec{Publish: rig.PublishTell})
+	c, err := b.startCluster(ctx, "words", clusterNodes, ackRateConfig(), 1, rig.NodeSpec{Publish: rig.PublishAsEvent})
 	if err != nil {
 		return err
 	}
@@ -59,18 +59,18 @@ func measureClusterAckRate(ctx context.Context, b *bench) error {
 // which take turns. It uses the median of the rounds, because in any single round other load on the host can delay one
 // percent of the chunks.
 func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
-	var rounds [2][]rig.Pushed
+	var rounds [2][]rig.PushStats
 	for range ackRounds {
 		for i, fleet := range []*rig.Proc{bareFleet, nodeFleet} {
-			var stats rig.Pushed
-			req := rig.Pace{For: ackRoundDuration, Every: time.Second / 5, Size: ackChunkSize}
-			if err := fleet.Ask("pace", req, &stats); err != nil {
+			var stats rig.PushStats
+			req := rig.PacedPushRequest{Duration: ackRoundDuration, Interval: time.Second / 5, ChunkSize: ackChunkSize}
+			if err := fleet.Call("pace", req, &stats); err != nil {
 				return err
 			}
 			rounds[i] = append(rounds[i], stats)
 		}
 	}
-	medianOf := func(stats []rig.Pushed, field func(rig.Pushed) time.Duration) time.Duration {
+	medianOf := func(stats []rig.PushStats, field func(rig.PushStats) time.Duration) time.Duration {
 		values := make([]time.Duration, len(stats))
 		for i, p := range stats {
 			values[i] = field(p)
@@ -78,13 +78,13 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 		slices.Sort(values)
 		return values[len(values)/2]
 	}
-	p50 := func(p rig.Pushed) time.Duration { return p.P50 }
-	p99 := func(p rig.Pushed) time.Duration { return p.P99 }
+	p50 := func(p rig.PushStats) time.Duration { return p.P50 }
+	p99 := func(p rig.PushStats) time.Duration { return p.P99 }
 	nodeP99 := medianOf(rounds[1], p99)
 	bareP99 := medianOf(rounds[0], p99)
 	b.table.add(row{
 		label: fmt.Sprintf("5 words a second of each session (%.0f/s): from word to ack, p99",
-			float64(rounds[1][0].Words)/ackRoundDuration.Seconds()),
+			float64(rounds[1][0].Chunks)/ackRoundDuration.Seconds()),
 		value:        formatDuration(nodeP99),
 		baseline:     formatDuration(bareP99),
 		budget:       "< 25 ms",
@@ -103,16 +103,16 @@ func (b *bench) compareAckLatency(nodeFleet, bareFleet *rig.Proc) error {
 func (b *bench) compareAckRate(system systemUnderTest, nodeFleet, bareFleet *rig.Proc) error {
 	stopProfile := system.startProfile("words")
 	var nodeRates, bareRates []float64
-	var last [2]rig.Pushed
+	var last [2]rig.PushStats
 	for range ackRounds {
 		for i, fleet := range []*rig.Proc{bareFleet, nodeFleet} {
-			req := rig.Push{For: ackRoundDuration, Size: ackChunkSize, Window: ackWindow}
-			if err := fleet.Ask("push", req, &last[i]); err != nil {
+			req := rig.PushRequest{Duration: ackRoundDuration, ChunkSize: ackChunkSize, Window: ackWindow}
+			if err := fleet.Call("push", req, &last[i]); err != nil {
 				return err
 			}
 		}
-		bareRates = append(bareRates, float64(last[0].Words)/ackRoundDuration.Seconds())
-		nodeRates = append(nodeRates, float64(last[1].Words)/ackRoundDuration.Seconds())
+		bareRates = append(bareRates, float64(last[0].Chunks)/ackRoundDuration.Seconds())
+		nodeRates = append(nodeRates, float64(last[1].Chunks)/ackRoundDuration.Seconds())
 	}
 	if err := stopProfile(); err != nil {
 		return err
@@ -145,7 +145,7 @@ func ackRateConfig() string {
 }
 
 func (b *bench) startNodeWithSessions(ctx context.Context) (*benchNode, *rig.Proc, error) {
-	n, err := b.startNode(ctx, "words", ackRateConfig(), 1, rig.PublishTell, 0)
+	n, err := b.startNode(ctx, "words", ackRateConfig(), 1, rig.PublishAsEvent, 0)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -164,7 +164,7 @@ func (b *bench) openGrantedSessions(ctx context.Context, system systemUnderTest)
 	if err != nil {
 		return nil, err
 	}
-	return fleet, fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, nil)
+	return fleet, fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, nil)
 }
 
 // openBareSessions starts a bare prototype with the given number of voters, and returns a fleet whose sessions are
@@ -181,7 +181,7 @@ func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, er
 		}
 		specs = append(specs, spec)
 	}
-	endpoints := make([]rig.BareReady, voters)
+	endpoints := make([]rig.BareEndpoint, voters)
 	procs := make([]*rig.Proc, voters)
 	for i, spec := range specs {
 		for k := range specs {
@@ -196,7 +196,7 @@ func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, er
 	}
 	for i := 0; ; i = (i + 1) % voters {
 		var isLeader bool
-		if err := procs[i].Ask("leads", nil, &isLeader); err != nil {
+		if err := procs[i].Call("leads", nil, &isLeader); err != nil {
 			return nil, err
 		}
 		if isLeader {
@@ -204,8 +204,8 @@ func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, er
 			if err != nil {
 				return nil, err
 			}
-			launch := rig.LaunchTold{Machines: machineNames(ackSessions)}
-			return fleet, fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, nil)
+			launch := rig.LaunchInfo{Machines: machineNames(ackSessions)}
+			return fleet, fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, nil)
 		}
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, err

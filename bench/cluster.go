@@ -23,7 +23,7 @@ type benchCluster struct {
 	bench    *bench
 	dir      string
 	spec     rig.NodeSpec
-	launches chan rig.LaunchTold
+	launches chan rig.LaunchInfo
 }
 
 // startCluster starts nodeCount nodes with the given configuration and forms a cluster of them. It waits until all
@@ -31,9 +31,9 @@ type benchCluster struct {
 func (b *bench) startCluster(
 	ctx context.Context, name string, nodeCount int, config string, jobs int, spec rig.NodeSpec,
 ) (*benchCluster, error) {
-	c := &benchCluster{bench: b, dir: filepath.Join(b.dir, name), launches: make(chan rig.LaunchTold, 1<<14)}
+	c := &benchCluster{bench: b, dir: filepath.Join(b.dir, name), launches: make(chan rig.LaunchInfo, 1<<14)}
 	c.spec = spec
-	c.spec.Shared = c.dir
+	c.spec.SharedDir = c.dir
 	for i := range 9 {
 		c.spec.Join = append(c.spec.Join, bindAddr(i))
 	}
@@ -70,7 +70,7 @@ func (b *bench) startCluster(
 // waitForJobs waits until every node has the given number of active jobs.
 func (c *benchCluster) waitForJobs(ctx context.Context, jobs int) error {
 	for _, n := range c.nodes {
-		hasJobs := func(s rig.State) bool { return s.Jobs == jobs }
+		hasJobs := func(s rig.NodeState) bool { return s.Jobs == jobs }
 		if err := n.waitForState(ctx, fmt.Sprintf("%d jobs in force", jobs), hasJobs); err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func (c *benchCluster) addNode(ctx context.Context) (*benchNode, error) {
 func (n *benchNode) newClient() (*client.Client, error) {
 	addr := "unix://" + n.Socket
 	// A standalone node is reached over TCP, on a port that the system chose, and not through a socket.
-	if n.spec.Shared == "" {
+	if n.spec.SharedDir == "" {
 		addr = "http://" + n.API
 	}
 	addrs, err := client.ParseAddrs(addr)
@@ -174,7 +174,7 @@ func (c *benchCluster) startInProcessFleets(machines, maxWrappers int) error {
 		return err
 	}
 	for _, n := range c.nodes {
-		if err := n.Ask("play", spec, nil); err != nil {
+		if err := n.Call("play", spec, nil); err != nil {
 			return n.withLogTail(err)
 		}
 	}
@@ -182,17 +182,17 @@ func (c *benchCluster) startInProcessFleets(machines, maxWrappers int) error {
 }
 
 // wrapperCounts returns the total counts of the wrappers that the nodes simulate.
-func (c *benchCluster) wrapperCounts() (sum rig.Lives, err error) {
+func (c *benchCluster) wrapperCounts() (sum rig.WrapperCounts, err error) {
 	for _, n := range c.nodes {
-		var counts rig.Lives
-		if err := n.Ask("lives", nil, &counts); err != nil {
+		var counts rig.WrapperCounts
+		if err := n.Call("lives", nil, &counts); err != nil {
 			return sum, n.withLogTail(err)
 		}
 		sum.Done += counts.Done
 		sum.Failed += counts.Failed
-		sum.Under += counts.Under
-		if counts.Trouble != "" {
-			sum.Trouble = counts.Trouble
+		sum.Active += counts.Active
+		if counts.FirstError != "" {
+			sum.FirstError = counts.FirstError
 		}
 	}
 	return sum, nil
@@ -201,37 +201,37 @@ func (c *benchCluster) wrapperCounts() (sum rig.Lives, err error) {
 // prepareFleet creates an accepted key for the machines, and returns the spec of a fleet that connects to all nodes in
 // turn.
 func (c *benchCluster) prepareFleet(machines, maxWrappers int) (rig.FleetSpec, error) {
-	spec := rig.FleetSpec{Lives: maxWrappers}
+	spec := rig.FleetSpec{MaxWrappers: maxWrappers}
 	for _, n := range c.nodes {
-		var info rig.NodeReady
-		if err := n.Ask("ready", nil, &info); err != nil {
+		var info rig.NodeInfo
+		if err := n.Call("ready", nil, &info); err != nil {
 			return spec, n.withLogTail(err)
 		}
 		spec.Addrs = append(spec.Addrs, info.Gateway)
 		spec.Cluster = info.Cluster
-		if !c.spec.Plain {
+		if !c.spec.DisableTLS {
 			spec.Pin = info.Pin
 		}
 	}
-	if err := c.nodes[0].Ask("accept", machines, &spec.Seed); err != nil {
+	if err := c.nodes[0].Call("accept", machines, &spec.Seed); err != nil {
 		return spec, c.nodes[0].withLogTail(err)
 	}
 	return spec, nil
 }
 
 // launchJob starts a manual run of a job on the leader and waits for its launch.
-func (c *benchCluster) launchJob(ctx context.Context, job string) (rig.LaunchTold, error) {
+func (c *benchCluster) launchJob(ctx context.Context, job string) (rig.LaunchInfo, error) {
 	leader, err := c.waitForLeader(ctx)
 	if err != nil {
-		return rig.LaunchTold{}, err
+		return rig.LaunchInfo{}, err
 	}
 	return leader.launchJob(ctx, job)
 }
 
 // claimsDuring returns the claims that were committed while f ran, regardless of which node was the leader.
-func (c *benchCluster) claimsDuring(f func() error) (total rig.Claims, err error) {
+func (c *benchCluster) claimsDuring(f func() error) (total rig.ClaimStats, err error) {
 	for _, n := range c.nodes {
-		if err := n.Ask("claims", nil, nil); err != nil {
+		if err := n.Call("claims", nil, nil); err != nil {
 			return total, n.withLogTail(err)
 		}
 	}
@@ -239,14 +239,14 @@ func (c *benchCluster) claimsDuring(f func() error) (total rig.Claims, err error
 		return total, err
 	}
 	for _, n := range c.nodes {
-		var claims rig.Claims
-		if err := n.Ask("claims", nil, &claims); err != nil {
+		var claims rig.ClaimStats
+		if err := n.Call("claims", nil, &claims); err != nil {
 			return total, n.withLogTail(err)
 		}
 		total.Runs += claims.Runs
 		total.Skips += claims.Skips
 		total.Others += claims.Others
-		total.Late = append(total.Late, claims.Late...)
+		total.CommitDelays = append(total.CommitDelays, claims.CommitDelays...)
 	}
 	return total, nil
 }
@@ -298,13 +298,13 @@ func (c *benchCluster) stop() error {
 }
 
 // forwardLaunches sends every launch to the fleet until ctx ends.
-func forwardLaunches(ctx context.Context, launches <-chan rig.LaunchTold, fleet *rig.Proc) {
+func forwardLaunches(ctx context.Context, launches <-chan rig.LaunchInfo, fleet *rig.Proc) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case launch := <-launches:
-			if fleet.Ask("live", launch, nil) != nil {
+			if fleet.Call("live", launch, nil) != nil {
 				return // the next request to the fleet will report the failure
 			}
 		}

@@ -28,13 +28,13 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	var config strings.Builder
 	settings := append([]string{"output_total: 4GiB", "history_runs: 100"}, longTimeouts...)
 	config.WriteString(baseConfig(outputTargets, settings...))
-	fmt.Fprintf(&config, "%s: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", rig.WritingJob)
+	fmt.Fprintf(&config, "%s: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n", rig.OutputJob)
 	for i := range joinRunsPerSecond {
 		fmt.Fprintf(&config, "tick-%03d: {schedule: '* * * * * *', targets: m-%d, command: 'true', %s}\n",
 			i, i, allowOverlap)
 	}
 	c, err := b.startCluster(ctx, "join", clusterNodes-1, config.String(), joinRunsPerSecond+1,
-		rig.NodeSpec{Publish: rig.PublishAnswer, Output: outputBytesPerTarget})
+		rig.NodeSpec{Publish: rig.PublishInstantResults, Output: outputBytesPerTarget})
 	if err != nil {
 		return err
 	}
@@ -90,8 +90,8 @@ func measureClusterJoin(ctx context.Context, b *bench) error {
 	b.table.add(row{
 		label: "  and afterwards", value: fmt.Sprint(mismatchesAfter), budget: "0", withinBudget: mismatchesAfter == 0,
 	})
-	p99 := percentile(duringJoin.Late, 99)
-	baselineP99 := percentile(baseline.Late, 99)
+	p99 := percentile(duringJoin.CommitDelays, 99)
+	baselineP99 := percentile(baseline.CommitDelays, 99)
 	b.table.add(row{
 		label:    fmt.Sprintf("  p99 lateness of %d claims meanwhile", duringJoin.Runs),
 		value:    formatDuration(p99),
@@ -109,7 +109,7 @@ func (c *benchCluster) writeOutput(ctx context.Context) (string, error) {
 		return "", err
 	}
 	start := time.Now()
-	if err := leader.Ask("start", rig.WritingJob, nil); err != nil {
+	if err := leader.Call("start", rig.OutputJob, nil); err != nil {
 		return "", leader.withLogTail(err)
 	}
 	api, err := leader.newClient()
@@ -118,7 +118,7 @@ func (c *benchCluster) writeOutput(ctx context.Context) (string, error) {
 	}
 	defer api.Close()
 	for {
-		runs, err := api.Runs(ctx, url.Values{"job": {rig.WritingJob}}, 1)
+		runs, err := api.Runs(ctx, url.Values{"job": {rig.OutputJob}}, 1)
 		if err != nil {
 			return "", err
 		}
@@ -147,7 +147,7 @@ func (n *benchNode) outputHashes(ctx context.Context, run string) (map[string]st
 	g.SetLimit(joinOutputReaders)
 	for i := range hashes {
 		g.Go(func() (err error) {
-			hashes[i], err = hashOutput(ctx, api, run, rig.Machine(i))
+			hashes[i], err = hashOutput(ctx, api, run, rig.MachineName(i))
 			return err
 		})
 	}
@@ -156,7 +156,7 @@ func (n *benchNode) outputHashes(ctx context.Context, run string) (map[string]st
 	}
 	byMachine := make(map[string]string, len(hashes))
 	for i, hash := range hashes {
-		byMachine[rig.Machine(i)] = hash
+		byMachine[rig.MachineName(i)] = hash
 	}
 	return byMachine, nil
 }

@@ -29,7 +29,7 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 		fmt.Fprintf(&config, "job-%04d: {schedule: '0 0 0 1 1 * 2099', targets: m-0, command: 'true'}\n", i)
 	}
 	c, err := b.startCluster(ctx, "pages", clusterNodes, config.String(), pagesJobs,
-		rig.NodeSpec{Publish: rig.PublishNobody})
+		rig.NodeSpec{Publish: rig.PublishNothing})
 	if err != nil {
 		return err
 	}
@@ -41,8 +41,8 @@ func measureClusterPages(ctx context.Context, b *bench) error {
 	if follower == leader {
 		follower = c.nodes[1]
 	}
-	var info rig.NodeReady
-	if err := follower.Ask("ready", nil, &info); err != nil {
+	var info rig.NodeInfo
+	if err := follower.Call("ready", nil, &info); err != nil {
 		return follower.withLogTail(err)
 	}
 	pageURL := "http://" + info.API + "/api/v1/jobs?limit=50&consistency="

@@ -34,7 +34,7 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 			i, i%runsMachines, allowOverlap)
 	}
 	c, err := b.startCluster(ctx, "runs", clusterNodes, config.String(), offered,
-		rig.NodeSpec{Publish: rig.PublishPlay, Plain: true})
+		rig.NodeSpec{Publish: rig.PublishInProcessFleet, DisableTLS: true})
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func measureClusterRuns(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d %.80s", counts.Failed, counts.Trouble)})
+	b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d %.80s", counts.Failed, counts.FirstError)})
 	unfinished, err := c.unfinishedRuns(ctx)
 	if err != nil {
 		return err

@@ -43,7 +43,7 @@ func measureDocuments(ctx context.Context, b *bench) error {
 	historySetting := fmt.Sprintf("history_targets: %d", runsHistoryTargets)
 	configWithout := baseConfig(runsMachines, historySetting) + jobs.String()
 	configWith := baseConfig(runsMachines, historySetting, "elasticsearch: "+server) + jobs.String()
-	n, err := b.startNode(ctx, "documents", configWithout, offered, rig.PublishAnswer, 0)
+	n, err := b.startNode(ctx, "documents", configWithout, offered, rig.PublishInstantResults, 0)
 	if err != nil {
 		return err
 	}
@@ -77,7 +77,7 @@ func measureDocuments(ctx context.Context, b *bench) error {
 	})
 	if receiver != nil {
 		var documents int64
-		if err := receiver.Ask("got", nil, &documents); err != nil {
+		if err := receiver.Call("got", nil, &documents); err != nil {
 			return err
 		}
 		b.table.add(row{label: "documents that it got", value: fmt.Sprint(documents)})
@@ -94,7 +94,7 @@ func (n *benchNode) replaceConfig(ctx context.Context, config string, readers in
 	}
 	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
-	hasReaders := func(s rig.State) bool { return s.Readers == readers }
+	hasReaders := func(s rig.NodeState) bool { return s.Readers == readers }
 	if err := n.waitForState(ctx, "the files to be active", hasReaders); err != nil {
 		return err
 	}

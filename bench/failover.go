@@ -48,7 +48,7 @@ func measureFailover(ctx context.Context, b *bench) error {
 	}
 	config := baseConfig(2) + "tick: {schedule: '* * * * * *', targets: m-0, command: 'true', " + allowOverlap + "}\n" +
 		"probe: {schedule: '0 0 1 1 *', targets: m-1, command: 'true', " + allowOverlap + "}\n"
-	c, err := b.startCluster(ctx, "failover", clusterNodes, config, 2, rig.NodeSpec{Publish: rig.PublishAnswer})
+	c, err := b.startCluster(ctx, "failover", clusterNodes, config, 2, rig.NodeSpec{Publish: rig.PublishInstantResults})
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (c *benchCluster) stopTrial(
 	errs := make([]error, len(followers)+1)
 	var wg sync.WaitGroup
 	for i, n := range followers {
-		wg.Go(func() { errs[i] = n.Ask("commits", commitProbeDuration, &commitsByNode[i]) })
+		wg.Go(func() { errs[i] = n.Call("commits", commitProbeDuration, &commitsByNode[i]) })
 	}
 	errs[len(followers)] = sleep(ctx, leaderStopDelay)
 	if err := leader.stop(); err != nil {

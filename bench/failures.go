@@ -93,11 +93,11 @@ func measureFailures(ctx context.Context, b *bench) error {
 
 // startFailingNode starts a node whose runs all fail.
 func (b *bench) startFailingNode(ctx context.Context, name, config string, jobs int) (*benchNode, error) {
-	n, err := b.startNode(ctx, name, config, jobs, rig.PublishAnswer, 0)
+	n, err := b.startNode(ctx, name, config, jobs, rig.PublishInstantResults, 0)
 	if err != nil {
 		return nil, err
 	}
-	return n, n.Ask("fail", 2, nil)
+	return n, n.Call("fail", 2, nil)
 }
 
 // cpuUsedDuring waits for duration and returns the CPU time that each node used meanwhile.
@@ -127,8 +127,8 @@ func cpuUsedDuring(ctx context.Context, nodes []*benchNode, duration time.Durati
 // it kills the nodes.
 func (b *bench) checkNotifications(ctx context.Context, nodes []*benchNode, receiver *rig.Proc, runs int) error {
 	for _, n := range nodes {
-		var claims rig.Claims
-		if err := n.Ask("claims", nil, &claims); err != nil {
+		var claims rig.ClaimStats
+		if err := n.Call("claims", nil, &claims); err != nil {
 			return err
 		}
 		b.table.add(row{
@@ -141,7 +141,7 @@ func (b *bench) checkNotifications(ctx context.Context, nodes []*benchNode, rece
 	}
 	var notified int64
 	for ctx.Err() == nil && notified < int64(runs) {
-		if err := receiver.Ask("told", nil, &notified); err != nil {
+		if err := receiver.Call("told", nil, &notified); err != nil {
 			return err
 		}
 		if err := sleep(ctx, 100*time.Millisecond); err != nil {

@@ -37,7 +37,7 @@ func measureFlood(ctx context.Context, b *bench) error {
 	config := baseConfig(1, "default_wrapper_path: "+wrapper,
 		"default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: '" + command + "'}\n"
-	n, err := b.startNode(ctx, "flood", config, 1, rig.PublishReally, 0)
+	n, err := b.startNode(ctx, "flood", config, 1, rig.PublishRealWrappers, 0)
 	if err != nil {
 		return err
 	}
@@ -78,10 +78,10 @@ func measureFlood(ctx context.Context, b *bench) error {
 		budget:       "≤ 64 KiB/s + ¼",
 		withinBudget: peakRate <= 1.25*floodThrottledRate,
 	})
-	complete := out.State == "ok" && out.Stored+out.LeftOut == floodGiB<<30
+	complete := out.State == "ok" && out.Stored+out.Truncated == floodGiB<<30
 	b.table.add(row{
 		label:        "  stored and left out together",
-		value:        fmt.Sprintf("%d bytes, %s", out.Stored+out.LeftOut, out.State),
+		value:        fmt.Sprintf("%d bytes, %s", out.Stored+out.Truncated, out.State),
 		budget:       "all",
 		withinBudget: complete,
 	})
@@ -98,15 +98,15 @@ func measureFlood(ctx context.Context, b *bench) error {
 // runFloodJob starts the job and waits for it to end. It returns the final output counts and the peak rate at which
 // output was stored, in bytes per second. The rate only covers the time from when half of the output limit was stored
 // until the command ended.
-func (n *benchNode) runFloodJob(ctx context.Context) (out rig.OutputOf, peakRate float64, err error) {
+func (n *benchNode) runFloodJob(ctx context.Context) (out rig.TargetOutput, peakRate float64, err error) {
 	var run uint64
-	if err := n.Ask("start", "job", &run); err != nil {
+	if err := n.Call("start", "job", &run); err != nil {
 		return out, 0, err
 	}
 	var samples []uint64 // stored bytes, sampled every second once half of the limit is reached
 	nextSample := time.Now()
 	for {
-		if err := n.Ask("output", run, &out); err != nil {
+		if err := n.Call("output", run, &out); err != nil {
 			return out, 0, err
 		}
 		if state, known := saltpeter.ParseTargetState(out.State); known && state.Final() {

@@ -44,14 +44,14 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 	for i := range m.jobs {
 		fmt.Fprintf(&config, "job-%05d: {schedule: never, targets: '*', command: 'true'}\n", i)
 	}
-	n, err := b.startNode(ctx, m.name, config.String(), m.jobs, rig.PublishAnswer, 0)
+	n, err := b.startNode(ctx, m.name, config.String(), m.jobs, rig.PublishInstantResults, 0)
 	if err != nil {
 		return err
 	}
 	if err := n.restoreMonth(ctx, m); err != nil {
 		return n.withLogTail(err)
 	}
-	elapsed, err := n.restart(ctx, func(s rig.State) bool { return s.Targets >= m.targets })
+	elapsed, err := n.restart(ctx, func(s rig.NodeState) bool { return s.Targets >= m.targets })
 	if err != nil {
 		return err
 	}
@@ -77,18 +77,18 @@ func (b *bench) measureMonth(ctx context.Context, m monthHistory, emptyRestartTi
 		budget:       "≤ " + formatMiB(float64(m.rssBudget)),
 		withinBudget: usage.RSS <= m.rssBudget,
 	})
-	b.table.add(row{label: "    anonymous", value: formatMiB(float64(usage.Anon))})
+	b.table.add(row{label: "    anonymous", value: formatMiB(float64(usage.AnonRSS))})
 	if usage, err = n.Usage(true); err != nil {
 		return err
 	}
 	b.table.add(row{label: "    heap in use", value: formatMiB(float64(usage.HeapInUse))})
 	b.table.add(row{
 		label:        "  a whole garbage collection",
-		value:        formatDuration(usage.Collection),
+		value:        formatDuration(usage.GCDuration),
 		budget:       "≤ 10 ms",
-		withinBudget: usage.Collection <= 10*time.Millisecond,
+		withinBudget: usage.GCDuration <= 10*time.Millisecond,
 	})
-	b.table.add(row{label: "    longest pause of one", value: formatDuration(usage.LongestPause)})
+	b.table.add(row{label: "    longest pause of one", value: formatDuration(usage.LongestGCPause)})
 	if err := n.addWebPageRows(ctx); err != nil {
 		return n.withLogTail(err)
 	}
@@ -122,15 +122,15 @@ func (n *benchNode) restoreMonth(ctx context.Context, m monthHistory) error {
 	}
 	// Make the log end with a thousand ordinary entries, as it normally does, instead of the parts of the backup.
 	for range 1100 {
-		if err := n.Ask("barrier", nil, nil); err != nil {
+		if err := n.Call("barrier", nil, nil); err != nil {
 			return err
 		}
 	}
-	var last rig.Snapshot
-	if err := n.Ask("snapshot", nil, nil); err != nil {
+	var last rig.SnapshotStats
+	if err := n.Call("snapshot", nil, nil); err != nil {
 		return err
 	}
-	err = n.waitForState(ctx, "a snapshot of the history", func(s rig.State) bool {
+	err = n.waitForState(ctx, "a snapshot of the history", func(s rig.NodeState) bool {
 		if len(s.Snapshots) > 0 {
 			last = s.Snapshots[len(s.Snapshots)-1]
 		}

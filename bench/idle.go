@@ -41,7 +41,7 @@ func measureIdle(ctx context.Context, b *bench) error {
 // on a loop device, because no other process affects that device's write counter.
 func measureClusterIdle(ctx context.Context, b *bench) error {
 	c, err := b.startCluster(ctx, "quiet", clusterNodes, baseConfig(1)+idleJobsConfig(1000), 1000,
-		rig.NodeSpec{Publish: rig.PublishNobody})
+		rig.NodeSpec{Publish: rig.PublishNothing})
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func idleJobsConfig(jobs int) string {
 // idleLoad starts a node with the given number of idle jobs and returns the fraction of a core that it uses.
 func (b *bench) idleLoad(ctx context.Context, jobs int, duration time.Duration) (float64, error) {
 	n, err := b.startNode(ctx, fmt.Sprintf("idle-%d", jobs), baseConfig(1)+idleJobsConfig(jobs), jobs,
-		rig.PublishNobody, 0)
+		rig.PublishNothing, 0)
 	if err != nil {
 		return 0, err
 	}

@@ -92,7 +92,7 @@ func run(args []string) int {
 		// Ctrl-C in the terminal is meant for the parent process. This process exits when the parent closes its
 		// standard input.
 		signal.Ignore(os.Interrupt)
-		if err := rig.Play(args[1], os.Stdin, os.Stdout); err != nil {
+		if err := rig.RunRole(args[1], os.Stdin, os.Stdout); err != nil {
 			fmt.Fprintln(os.Stderr, "error:", err)
 			return 1
 		}

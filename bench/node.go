@@ -25,7 +25,7 @@ const allowOverlap = "allow_overlap: i know what i am doing!"
 func baseConfig(machines int, extra ...string) string {
 	names := make([]string, machines)
 	for i := range names {
-		names[i] = rig.Machine(i)
+		names[i] = rig.MachineName(i)
 	}
 	if !slices.ContainsFunc(extra, func(l string) bool { return strings.HasPrefix(l, "default_wrapper_path:") }) {
 		extra = append(extra, "default_wrapper_path: /bin/true")
@@ -49,12 +49,12 @@ func (b *bench) startProcess(
 // benchNode is a node that runs in a child process and has its own directory.
 type benchNode struct {
 	*rig.Proc
-	rig.NodeReady
+	rig.NodeInfo
 	dir      string
 	spec     rig.NodeSpec
 	log      *os.File
 	bench    *bench
-	launches chan rig.LaunchTold // receives the node's launches in PublishTell mode
+	launches chan rig.LaunchInfo // receives the node's launches in PublishTell mode
 }
 
 // startNode starts a standalone node with the given configuration in a new directory. It waits until the node leads and
@@ -73,7 +73,7 @@ func (b *bench) startNode(
 		dir:      dir,
 		spec:     rig.NodeSpec{Dir: dir, Publish: publish, Output: outputBytes},
 		bench:    b,
-		launches: make(chan rig.LaunchTold, 1<<14),
+		launches: make(chan rig.LaunchInfo, 1<<14),
 	}
 	if err := n.start(ctx); err != nil {
 		return nil, err
@@ -81,7 +81,7 @@ func (b *bench) startNode(
 	ctx, cancel := context.WithTimeout(ctx, configLoadTimeout)
 	defer cancel()
 	return n, n.waitForState(ctx, "the jobs to be in force",
-		func(s rig.State) bool { return s.Serving && s.Jobs == jobs })
+		func(s rig.NodeState) bool { return s.Serving && s.Jobs == jobs })
 }
 
 // start starts the node's process. It can be called again after the process has exited.
@@ -90,12 +90,12 @@ func (n *benchNode) start(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	n.Proc, err = n.bench.startProcess(ctx, "node", n.spec, &n.NodeReady, n.handleEvent, n.log)
+	n.Proc, err = n.bench.startProcess(ctx, "node", n.spec, &n.NodeInfo, n.handleEvent, n.log)
 	return n.withLogTail(err)
 }
 
 func (n *benchNode) handleEvent(name string, body json.RawMessage) {
-	var launch rig.LaunchTold
+	var launch rig.LaunchInfo
 	if name != "launch" || json.Unmarshal(body, &launch) != nil {
 		return
 	}
@@ -117,13 +117,13 @@ func (n *benchNode) withLogTail(err error) error {
 	return fmt.Errorf("%w\n%s", err, text[max(0, len(text)-2000):])
 }
 
-func (n *benchNode) state() (s rig.State, err error) {
-	err = n.Ask("state", nil, &s)
+func (n *benchNode) state() (s rig.NodeState, err error) {
+	err = n.Call("state", nil, &s)
 	return s, n.withLogTail(err)
 }
 
 // waitForState polls the node until its state satisfies condition. The description is used in the error message.
-func (n *benchNode) waitForState(ctx context.Context, description string, condition func(rig.State) bool) error {
+func (n *benchNode) waitForState(ctx context.Context, description string, condition func(rig.NodeState) bool) error {
 	for {
 		s, err := n.state()
 		if err != nil {
@@ -139,9 +139,9 @@ func (n *benchNode) waitForState(ctx context.Context, description string, condit
 }
 
 // launchJob starts a manual run of a job and waits for its launch.
-func (n *benchNode) launchJob(ctx context.Context, job string) (rig.LaunchTold, error) {
-	if err := n.Ask("start", job, nil); err != nil {
-		return rig.LaunchTold{}, n.withLogTail(err)
+func (n *benchNode) launchJob(ctx context.Context, job string) (rig.LaunchInfo, error) {
+	if err := n.Call("start", job, nil); err != nil {
+		return rig.LaunchInfo{}, n.withLogTail(err)
 	}
 	for {
 		select {
@@ -150,7 +150,7 @@ func (n *benchNode) launchJob(ctx context.Context, job string) (rig.LaunchTold, 
 				return launch, nil
 			}
 		case <-ctx.Done():
-			return rig.LaunchTold{}, fmt.Errorf("wait for the launch of %s: %w", job, ctx.Err())
+			return rig.LaunchInfo{}, fmt.Errorf("wait for the launch of %s: %w", job, ctx.Err())
 		}
 	}
 }
@@ -160,12 +160,12 @@ func (n *benchNode) startProfile(name string) (stop func() error) {
 	if n.bench.profileDir == "" {
 		return func() error { return nil }
 	}
-	if err := n.Ask("profile", filepath.Join(n.bench.profileDir, name+".cpu"), nil); err != nil {
+	if err := n.Call("profile", filepath.Join(n.bench.profileDir, name+".cpu"), nil); err != nil {
 		return func() error { return err }
 	}
 	return func() error {
-		return errors.Join(n.Ask("profile", "", nil),
-			n.Ask("heap", filepath.Join(n.bench.profileDir, name+".heap"), nil))
+		return errors.Join(n.Call("profile", "", nil),
+			n.Call("heap", filepath.Join(n.bench.profileDir, name+".heap"), nil))
 	}
 }
 
@@ -175,16 +175,16 @@ func (n *benchNode) stop() error { return errors.Join(n.Stop(), n.log.Close()) }
 // m-(machines-1).
 func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error) {
 	var seed []byte
-	if err := n.Ask("accept", machines, &seed); err != nil {
+	if err := n.Call("accept", machines, &seed); err != nil {
 		return nil, n.withLogTail(err)
 	}
-	spec := rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, Lives: maxWrappers}
+	spec := rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, MaxWrappers: maxWrappers}
 	return n.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
 // startBareFleet starts a process of simulated wrappers that connect to a bare prototype server.
-func (b *bench) startBareFleet(ctx context.Context, server rig.BareReady) (*rig.Proc, error) {
-	spec := rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, Lives: runsMaxWrappers}
+func (b *bench) startBareFleet(ctx context.Context, server rig.BareEndpoint) (*rig.Proc, error) {
+	spec := rig.FleetSpec{Addrs: []string{server.Addr}, Pin: server.Pin, Bare: true, MaxWrappers: runsMaxWrappers}
 	return b.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 
@@ -192,7 +192,7 @@ func (b *bench) startBareFleet(ctx context.Context, server rig.BareReady) (*rig.
 func machineNames(n int) []string {
 	names := make([]string, n)
 	for i := range names {
-		names[i] = rig.Machine(i)
+		names[i] = rig.MachineName(i)
 	}
 	return names
 }

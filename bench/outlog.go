@@ -25,15 +25,15 @@ func measureOutlog(ctx context.Context, b *bench) error {
 	settings := append([]string{"output_total: 4GiB"}, longTimeouts...)
 	n, err := b.startNode(ctx, "outlog",
 		baseConfig(outputTargets, settings...)+"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n",
-		1, rig.PublishAnswer, outputBytesPerTarget)
+		1, rig.PublishInstantResults, outputBytesPerTarget)
 	if err != nil {
 		return err
 	}
 	start := time.Now()
-	if err := n.Ask("start", "job", nil); err != nil {
+	if err := n.Call("start", "job", nil); err != nil {
 		return n.withLogTail(err)
 	}
-	runFinished := func(s rig.State) bool { return s.Targets == outputTargets && s.Unfinished == 0 }
+	runFinished := func(s rig.NodeState) bool { return s.Targets == outputTargets && s.Unfinished == 0 }
 	if err := n.waitForState(ctx, "the output", runFinished); err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func measureOutlog(ctx context.Context, b *bench) error {
 	})
 	b.addSnapshotRows(state.Snapshots)
 	return b.addRestartRows(ctx, n, emptyRestartTime, formatMiB(float64(size))+" of output",
-		func(s rig.State) bool { return s.Targets == outputTargets })
+		func(s rig.NodeState) bool { return s.Targets == outputTargets })
 }
 
 // readAllFiles reads every file in dir and returns their total size and the time that reading took.

@@ -19,9 +19,9 @@ const (
 
 // systemUnderTest is a single node or a cluster that simulated wrappers can connect to.
 type systemUnderTest interface {
-	launchJob(ctx context.Context, job string) (rig.LaunchTold, error)
+	launchJob(ctx context.Context, job string) (rig.LaunchInfo, error)
 	startFleet(ctx context.Context, machines, maxWrappers int) (*rig.Proc, error)
-	claimsDuring(f func() error) (rig.Claims, error)
+	claimsDuring(f func() error) (rig.ClaimStats, error)
 	startProfile(name string) (stop func() error)
 	stop() error
 }
@@ -29,7 +29,7 @@ type systemUnderTest interface {
 // measurePush measures how late ticks are claimed while wrappers send output as fast as the node accepts it. The
 // baseline is the same node before the output starts.
 func measurePush(ctx context.Context, b *bench) error {
-	n, err := b.startNode(ctx, "push", pushConfig(), pushJobs+1, rig.PublishTell, 0)
+	n, err := b.startNode(ctx, "push", pushConfig(), pushJobs+1, rig.PublishAsEvent, 0)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func measurePush(ctx context.Context, b *bench) error {
 // measureClusterPush is like measurePush, but uses three nodes. The wrappers connect to their gateways in turn.
 func measureClusterPush(ctx context.Context, b *bench) error {
 	c, err := b.startCluster(ctx, "push", clusterNodes, pushConfig(), pushJobs+1,
-		rig.NodeSpec{Publish: rig.PublishTell})
+		rig.NodeSpec{Publish: rig.PublishAsEvent})
 	if err != nil {
 		return err
 	}
@@ -66,7 +66,7 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	if err != nil {
 		return err
 	}
-	if err := fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, nil); err != nil {
+	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, nil); err != nil {
 		return err
 	}
 	baseline, err := system.claimsDuring(func() error { return sleep(ctx, pushDuration/2) })
@@ -74,10 +74,10 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 		return err
 	}
 	stopProfile := system.startProfile("push")
-	var stats rig.Pushed
+	var stats rig.PushStats
 	start := time.Now()
 	duringPush, err := system.claimsDuring(func() error {
-		return fleet.Ask("push", rig.Push{For: pushDuration, Size: pushChunkSize, Window: pushWindow}, &stats)
+		return fleet.Call("push", rig.PushRequest{Duration: pushDuration, ChunkSize: pushChunkSize, Window: pushWindow}, &stats)
 	})
 	if err != nil {
 		return err
@@ -91,8 +91,8 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	b.table.add(row{
 		label: "  from word to ack, p50 / p99", value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99),
 	})
-	p99 := percentile(duringPush.Late, 99)
-	baselineP99 := percentile(baseline.Late, 99)
+	p99 := percentile(duringPush.CommitDelays, 99)
+	baselineP99 := percentile(baseline.CommitDelays, 99)
 	b.table.add(row{
 		label:        fmt.Sprintf("lateness of %d claims meanwhile, p99", duringPush.Runs),
 		value:        formatDuration(p99),
@@ -103,8 +103,8 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	})
 	b.table.add(row{
 		label: "  min / p50 / max",
-		value: formatDuration(percentile(duringPush.Late, 0)) + " / " +
-			formatDuration(percentile(duringPush.Late, 50)) + " / " + formatDuration(percentile(duringPush.Late, 100)),
+		value: formatDuration(percentile(duringPush.CommitDelays, 0)) + " / " +
+			formatDuration(percentile(duringPush.CommitDelays, 50)) + " / " + formatDuration(percentile(duringPush.CommitDelays, 100)),
 	})
 	want := int(time.Since(start).Seconds()-1) * pushJobs
 	b.table.add(row{
@@ -120,12 +120,12 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 }
 
 // claimsDuring returns the claims that the node committed while f ran.
-func (n *benchNode) claimsDuring(f func() error) (claims rig.Claims, err error) {
-	if err := n.Ask("claims", nil, nil); err != nil {
+func (n *benchNode) claimsDuring(f func() error) (claims rig.ClaimStats, err error) {
+	if err := n.Call("claims", nil, nil); err != nil {
 		return claims, n.withLogTail(err)
 	}
 	if err := f(); err != nil {
 		return claims, err
 	}
-	return claims, n.withLogTail(n.Ask("claims", nil, &claims))
+	return claims, n.withLogTail(n.Call("claims", nil, &claims))
 }

@@ -42,7 +42,7 @@ func measureReads(ctx context.Context, b *bench) error {
 		fmt.Fprintf(&config, "j-%02d: {schedule: '0 0 1 1 *', targets: m-0, command: 'true'}\n", i)
 	}
 	c, err := b.startCluster(ctx, "reads", clusterNodes, config.String(), readWorkers,
-		rig.NodeSpec{Publish: rig.PublishNobody})
+		rig.NodeSpec{Publish: rig.PublishNothing})
 	if err != nil {
 		return err
 	}

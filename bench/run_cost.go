@@ -76,19 +76,19 @@ func (b *bench) cpuPerRun(ctx context.Context, wrapper, setting string) (time.Du
 		"job: {schedule: never, targets: '*', command: 'true'}\n" +
 		// frequent enough to keep a standby wrapper
 		"often: {schedule: '*/5 * * * * *', targets: '*', command: 'true'}\n"
-	n, err := b.startNode(ctx, setting[len(setting)-4:], config, 2, rig.PublishReally, 0)
+	n, err := b.startNode(ctx, setting[len(setting)-4:], config, 2, rig.PublishRealWrappers, 0)
 	if err != nil {
 		return 0, err
 	}
-	warmedUp := func(s rig.State) bool { return s.Targets > 1 && s.Unfinished == 0 }
+	warmedUp := func(s rig.NodeState) bool { return s.Targets > 1 && s.Unfinished == 0 }
 	if err := n.waitForState(ctx, "a first run to end", warmedUp); err != nil {
 		return 0, err
 	}
 	for range costRuns {
-		if err := n.Ask("start", "job", nil); err != nil {
+		if err := n.Call("start", "job", nil); err != nil {
 			return 0, n.withLogTail(err)
 		}
-		allFinished := func(s rig.State) bool { return s.Unfinished == 0 }
+		allFinished := func(s rig.NodeState) bool { return s.Unfinished == 0 }
 		if err := n.waitForState(ctx, "the run to end", allFinished); err != nil {
 			return 0, err
 		}
@@ -103,7 +103,7 @@ func (b *bench) cpuPerRun(ctx context.Context, wrapper, setting string) (time.Du
 	}
 	stopErr := n.stop()
 	cpu, err := b.reapWrappers(ctx, n.dir)
-	return (cpu + nodeUsage.Children) / time.Duration(state.Targets), errors.Join(err, stopErr)
+	return (cpu + nodeUsage.ChildCPU) / time.Duration(state.Targets), errors.Join(err, stopErr)
 }
 
 // reapWrappers terminates the wrappers of a stopped node and returns the CPU time that they and their commands used.

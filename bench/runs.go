@@ -36,7 +36,7 @@ func measureRuns(ctx context.Context, b *bench) error {
 		return err
 	}
 	for _, mode := range []struct{ name, publish string }{
-		{"through the gateway", rig.PublishTell}, {"answered in the process", rig.PublishAnswer},
+		{"through the gateway", rig.PublishAsEvent}, {"answered in the process", rig.PublishInstantResults},
 	} {
 		slices, unfinished, err := b.sampleRuns(ctx, mode.publish)
 		if err != nil {
@@ -52,7 +52,7 @@ func measureRuns(ctx context.Context, b *bench) error {
 			budget:       "≥ 1000/s",
 			withinBudget: last.runsPerSecond >= 0.99*runsOffered,
 		}
-		if mode.publish == rig.PublishTell {
+		if mode.publish == rig.PublishAsEvent {
 			r.baseline = formatRate(acceptRate) + " (TLS accepts alone)"
 			r.ratio = last.runsPerSecond / acceptRate
 		}
@@ -88,7 +88,7 @@ func measureRuns(ctx context.Context, b *bench) error {
 // bareAcceptRate returns how many TLS connections per second the bare WebSocket server accepts, with its clients on the
 // same host.
 func (b *bench) bareAcceptRate(ctx context.Context) (float64, error) {
-	var endpoint rig.BareReady
+	var endpoint rig.BareEndpoint
 	server, err := b.startProcess(ctx, "bare-ws", nil, &endpoint, nil, nil)
 	if err != nil {
 		return 0, err
@@ -99,12 +99,12 @@ func (b *bench) bareAcceptRate(ctx context.Context) (float64, error) {
 	}
 	const count = 4000
 	start := time.Now()
-	if err := fleet.Ask("live", rig.LaunchTold{Machines: machineNames(count)}, nil); err != nil {
+	if err := fleet.Call("live", rig.LaunchInfo{Machines: machineNames(count)}, nil); err != nil {
 		return 0, err
 	}
-	counts := rig.Lives{Under: 1} // poll at least once
-	for counts.Under > 0 {
-		if err := fleet.Ask("lives", nil, &counts); err != nil {
+	counts := rig.WrapperCounts{Active: 1} // poll at least once
+	for counts.Active > 0 {
+		if err := fleet.Call("lives", nil, &counts); err != nil {
 			return 0, err
 		}
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
@@ -154,12 +154,12 @@ func (b *bench) sampleRuns(ctx context.Context, publish string) (slices []timeSl
 	if err != nil {
 		return nil, 0, err
 	}
-	var counts rig.Lives
-	if err := fleet.Ask("lives", nil, &counts); err != nil {
+	var counts rig.WrapperCounts
+	if err := fleet.Call("lives", nil, &counts); err != nil {
 		return nil, 0, err
 	}
 	if counts.Failed > 0 {
-		b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d: %.80s", counts.Failed, counts.Trouble)})
+		b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d: %.80s", counts.Failed, counts.FirstError)})
 	}
 	// Kill the processes, because runs that are still in progress no longer matter.
 	return slices, state.Unfinished, errors.Join(n.Kill(), fleet.Kill(), n.log.Close())
@@ -169,7 +169,7 @@ func (b *bench) sampleRuns(ctx context.Context, publish string) (slices []timeSl
 type statsSource interface {
 	unfinishedRuns(ctx context.Context) (int, error)
 	usage() (rig.Usage, error)
-	claimsDuring(f func() error) (rig.Claims, error)
+	claimsDuring(f func() error) (rig.ClaimStats, error)
 }
 
 // measureSlice waits for duration and returns the statistics for that interval.
@@ -198,7 +198,7 @@ func measureSlice(ctx context.Context, source statsSource, duration time.Duratio
 	seconds := time.Since(start).Seconds()
 	return timeSlice{
 		runsPerSecond: float64(claims.Runs-unfinishedAfter+unfinishedBefore) / seconds,
-		p99Lateness:   percentile(claims.Late, 99),
+		p99Lateness:   percentile(claims.CommitDelays, 99),
 		cores:         (usageAfter.CPU - usageBefore.CPU).Seconds() / seconds,
 		rss:           usageAfter.RSS,
 	}, nil

@@ -28,16 +28,16 @@ func measureSearch(ctx context.Context, b *bench) error {
 	for i := range searchBackgroundJobs {
 		fmt.Fprintf(&config, "tick-%d: {schedule: '* * * * * *', targets: m-0, command: 'true', %s}\n", i, allowOverlap)
 	}
-	n, err := b.startNode(ctx, "search", config.String(), searchBackgroundJobs+1, rig.PublishAnswer,
+	n, err := b.startNode(ctx, "search", config.String(), searchBackgroundJobs+1, rig.PublishInstantResults,
 		outputBytesPerTarget)
 	if err != nil {
 		return err
 	}
 	for range searchRuns {
-		if err := n.Ask("start", "job", nil); err != nil {
+		if err := n.Call("start", "job", nil); err != nil {
 			return n.withLogTail(err)
 		}
-		if err := n.waitForState(ctx, "the output", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
+		if err := n.waitForState(ctx, "the output", func(s rig.NodeState) bool { return s.Unfinished == 0 }); err != nil {
 			return err
 		}
 	}
@@ -57,8 +57,8 @@ func measureSearch(ctx context.Context, b *bench) error {
 	stopProfile := n.startProfile("search")
 	duringSearch, err := n.claimsDuring(func() error {
 		for _, query := range []string{
-			"q=" + rig.RareWord, "ignore_case=true&q=" + strings.ToUpper(rig.RareWord),
-			"regexp=true&q=" + url.QueryEscape(rig.RareWord+` \w+`),
+			"q=" + rig.SearchTerm, "ignore_case=true&q=" + strings.ToUpper(rig.SearchTerm),
+			"regexp=true&q=" + url.QueryEscape(rig.SearchTerm+` \w+`),
 		} {
 			if err := b.addSearchRows(ctx, apiClient, query, readTime); err != nil {
 				return err
@@ -69,8 +69,8 @@ func measureSearch(ctx context.Context, b *bench) error {
 	if err != nil {
 		return n.withLogTail(err)
 	}
-	p99 := percentile(duringSearch.Late, 99)
-	baselineP99 := percentile(baseline.Late, 99)
+	p99 := percentile(duringSearch.CommitDelays, 99)
+	baselineP99 := percentile(baseline.CommitDelays, 99)
 	b.table.add(row{
 		label:    "p99 lateness of claims meanwhile",
 		value:    formatDuration(p99),

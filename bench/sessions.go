@@ -81,7 +81,7 @@ func formatRate(v float64) string { return fmt.Sprintf("%.0f/s", v) }
 func (b *bench) nodeSessionCost(ctx context.Context) (cost sessionCost, err error) {
 	config := baseConfig(sessionCount, longTimeouts...) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true'}\n"
-	n, err := b.startNode(ctx, "sessions", config, 1, rig.PublishTell, 0)
+	n, err := b.startNode(ctx, "sessions", config, 1, rig.PublishAsEvent, 0)
 	if err != nil {
 		return cost, err
 	}
@@ -107,7 +107,7 @@ func (b *bench) nodeSessionCost(ctx context.Context) (cost sessionCost, err erro
 }
 
 func (b *bench) bareSessionCost(ctx context.Context) (cost sessionCost, err error) {
-	var endpoint rig.BareReady
+	var endpoint rig.BareEndpoint
 	server, err := b.startProcess(ctx, "bare-ws", nil, &endpoint, nil, nil)
 	if err != nil {
 		return cost, err
@@ -116,7 +116,7 @@ func (b *bench) bareSessionCost(ctx context.Context) (cost sessionCost, err erro
 	if err != nil {
 		return cost, err
 	}
-	if cost, err = measureSessionCost(server, fleet, rig.LaunchTold{Machines: machineNames(sessionCount)}); err != nil {
+	if cost, err = measureSessionCost(server, fleet, rig.LaunchInfo{Machines: machineNames(sessionCount)}); err != nil {
 		return cost, err
 	}
 	if err := fleet.Stop(); err != nil {
@@ -126,20 +126,20 @@ func (b *bench) bareSessionCost(ctx context.Context) (cost sessionCost, err erro
 }
 
 // measureSessionCost makes the fleet open its sessions and send output, and returns what that cost the server.
-func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchTold) (cost sessionCost, err error) {
+func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchInfo) (cost sessionCost, err error) {
 	before, err := server.Usage(true)
 	if err != nil {
 		return cost, err
 	}
 	var connectTime time.Duration
-	if err := fleet.Ask("win", rig.Win{LaunchTold: launch, Parallel: maxConcurrentDials}, &connectTime); err != nil {
+	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, &connectTime); err != nil {
 		return cost, err
 	}
 	afterConnect, err := server.Usage(false)
 	if err != nil {
 		return cost, err
 	}
-	if err := fleet.Ask("send", sessionKiB, nil); err != nil {
+	if err := fleet.Call("send", sessionKiB, nil); err != nil {
 		return cost, err
 	}
 	afterSend, err := server.Usage(false)
@@ -153,7 +153,7 @@ func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchTold) (cost se
 	sessions := len(launch.Machines)
 	heapGrowth := afterGC.HeapInUse + afterGC.StackInUse - before.HeapInUse - before.StackInUse
 	cost.heapBytes = float64(heapGrowth) / float64(sessions)
-	cost.anonBytes = float64(afterGC.Anon-before.Anon) / float64(sessions)
+	cost.anonBytes = float64(afterGC.AnonRSS-before.AnonRSS) / float64(sessions)
 	cost.acceptCPU = (afterConnect.CPU - before.CPU) / time.Duration(sessions)
 	cost.outputCPU = (afterSend.CPU - afterConnect.CPU) / time.Duration(sessions)
 	cost.acceptsPerSecond = float64(sessions) / connectTime.Seconds()

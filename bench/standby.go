@@ -21,7 +21,7 @@ func measureStandby(ctx context.Context, b *bench) error {
 	config := baseConfig(standbyMachines) +
 		fmt.Sprintf("all: {schedule: '* %d %d * * *', timezone: UTC, targets: '*', command: 'true', %s}\n",
 			firstTick.Minute(), firstTick.Hour(), allowOverlap)
-	n, err := b.startNode(ctx, "waiting", config, 1, rig.PublishWaits, 0)
+	n, err := b.startNode(ctx, "waiting", config, 1, rig.PublishStandby, 0)
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func measureStandby(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	if err := fleet.Ask("wait", standbyMachines, nil); err != nil {
+	if err := fleet.Call("wait", standbyMachines, nil); err != nil {
 		return n.withLogTail(err)
 	}
 	if time.Now().After(firstTick) {
@@ -49,7 +49,7 @@ func measureStandby(ctx context.Context, b *bench) error {
 	if err := sleep(ctx, standbySeconds*time.Second+time.Second); err != nil {
 		return err
 	}
-	if err := n.waitForState(ctx, "the runs to end", func(s rig.State) bool { return s.Unfinished == 0 }); err != nil {
+	if err := n.waitForState(ctx, "the runs to end", func(s rig.NodeState) bool { return s.Unfinished == 0 }); err != nil {
 		return err
 	}
 	after, err := n.Usage(false)
@@ -57,11 +57,11 @@ func measureStandby(ctx context.Context, b *bench) error {
 		return err
 	}
 	var fallbackLaunches int64
-	if err := n.Ask("unhanded", nil, &fallbackLaunches); err != nil {
+	if err := n.Call("unhanded", nil, &fallbackLaunches); err != nil {
 		return err
 	}
-	var stats rig.Taken
-	if err := fleet.Ask("taken", nil, &stats); err != nil {
+	var stats rig.StandbyStats
+	if err := fleet.Call("taken", nil, &stats); err != nil {
 		return err
 	}
 	const want = standbyMachines * standbySeconds
@@ -75,23 +75,23 @@ func measureStandby(ctx context.Context, b *bench) error {
 	})
 	b.table.add(row{
 		label:        "  doubled / brought by the launcher",
-		value:        fmt.Sprintf("%d / %d", stats.Doubled, fallbackLaunches),
+		value:        fmt.Sprintf("%d / %d", stats.Duplicates, fallbackLaunches),
 		budget:       "0 doubled",
-		withinBudget: stats.Doubled == 0,
+		withinBudget: stats.Duplicates == 0,
 	})
 	b.table.add(row{
 		label: "  from the second to the grant: p50 / p99 / last",
-		value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Last),
+		value: formatDuration(stats.P50) + " / " + formatDuration(stats.P99) + " / " + formatDuration(stats.Max),
 	})
 	b.table.add(row{
 		label: "  cores of the node", value: fmt.Sprintf("%.2f", (after.CPU-before.CPU).Seconds()/standbySeconds),
 	})
 	b.table.add(row{
 		label: "  memory of the node: all wait / at the end",
-		value: formatMiB(float64(idle.Anon)) + " / " + formatMiB(float64(after.Anon)),
+		value: formatMiB(float64(idle.AnonRSS)) + " / " + formatMiB(float64(after.AnonRSS)),
 	})
 	if stats.Failed > 0 {
-		b.table.add(row{label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.Trouble)})
+		b.table.add(row{label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.FirstError)})
 	}
 	return errors.Join(fleet.Stop(), n.stop())
 }

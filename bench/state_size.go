@@ -22,18 +22,18 @@ func measureLargeState(ctx context.Context, b *bench) error {
 	}
 	config := baseConfig(largeStateMachines, longTimeouts...) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'true', " + allowOverlap + "}\n"
-	n, err := b.startNode(ctx, "record", config, 1, rig.PublishAnswer, 0)
+	n, err := b.startNode(ctx, "record", config, 1, rig.PublishInstantResults, 0)
 	if err != nil {
 		return err
 	}
 	stopProfile := n.startProfile("record")
 	start := time.Now()
 	for i := range largeStateRuns {
-		if err := n.Ask("start", "job", nil); err != nil {
+		if err := n.Call("start", "job", nil); err != nil {
 			return n.withLogTail(err)
 		}
 		err := n.waitForState(ctx, "the run's end",
-			func(s rig.State) bool { return s.Targets >= (i+1)*largeStateMachines && s.Unfinished == 0 })
+			func(s rig.NodeState) bool { return s.Targets >= (i+1)*largeStateMachines && s.Unfinished == 0 })
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,7 @@ func measureLargeState(ctx context.Context, b *bench) error {
 	if err != nil {
 		return err
 	}
-	peakRSS, err := rig.StatusOf(n.PID(), "VmHWM")
+	peakRSS, err := rig.ReadStatusBytes(n.PID(), "VmHWM")
 	if err != nil {
 		return err
 	}
@@ -59,18 +59,18 @@ func measureLargeState(ctx context.Context, b *bench) error {
 	b.table.add(row{label: "  RSS, peak", value: formatMiB(float64(peakRSS))})
 	b.addSnapshotRows(state.Snapshots)
 	return b.addRestartRows(ctx, n, emptyRestartTime, "1,000,000 targets",
-		func(s rig.State) bool { return s.Targets == largeStateRuns*largeStateMachines })
+		func(s rig.NodeState) bool { return s.Targets == largeStateRuns*largeStateMachines })
 }
 
 func (b *bench) addMemoryRows(when string, u rig.Usage) {
 	b.table.add(row{
 		label: "RSS " + when, value: formatMiB(float64(u.RSS)), budget: "< 300 MiB", withinBudget: u.RSS < 300<<20,
 	})
-	b.table.add(row{label: "  anonymous, the rest being the mapped log", value: formatMiB(float64(u.Anon))})
+	b.table.add(row{label: "  anonymous, the rest being the mapped log", value: formatMiB(float64(u.AnonRSS))})
 	b.table.add(row{label: "  heap in use", value: formatMiB(float64(u.HeapInUse))})
 }
 
-func (b *bench) addSnapshotRows(snapshots []rig.Snapshot) {
+func (b *bench) addSnapshotRows(snapshots []rig.SnapshotStats) {
 	if len(snapshots) == 0 {
 		b.table.add(row{label: "snapshot", value: "none was taken", budget: "< 5 ms", withinBudget: false})
 		return
@@ -96,7 +96,7 @@ func (b *bench) addSnapshotRows(snapshots []rig.Snapshot) {
 // it stops the node.
 func (b *bench) addRestartRows(
 	ctx context.Context, n *benchNode, emptyRestartTime time.Duration, description string,
-	isRestored func(rig.State) bool,
+	isRestored func(rig.NodeState) bool,
 ) error {
 	var slowest time.Duration
 	for range 2 {
@@ -124,7 +124,7 @@ func (b *bench) addRestartRows(
 
 // restart kills the node and starts it again. It returns the time until the node leads and isRestored accepts its
 // state.
-func (n *benchNode) restart(ctx context.Context, isRestored func(rig.State) bool) (time.Duration, error) {
+func (n *benchNode) restart(ctx context.Context, isRestored func(rig.NodeState) bool) (time.Duration, error) {
 	if err := n.Kill(); err != nil {
 		return 0, err
 	}
@@ -135,17 +135,17 @@ func (n *benchNode) restart(ctx context.Context, isRestored func(rig.State) bool
 	if err := n.start(ctx); err != nil {
 		return 0, err
 	}
-	err := n.waitForState(ctx, "the record to be back", func(s rig.State) bool { return s.Serving && isRestored(s) })
+	err := n.waitForState(ctx, "the record to be back", func(s rig.NodeState) bool { return s.Serving && isRestored(s) })
 	return time.Since(start), err
 }
 
 // timeEmptyRestart returns the restart time of a node whose replicated state is empty.
 func (b *bench) timeEmptyRestart(ctx context.Context) (time.Duration, error) {
-	n, err := b.startNode(ctx, "empty", baseConfig(1), 0, rig.PublishNobody, 0)
+	n, err := b.startNode(ctx, "empty", baseConfig(1), 0, rig.PublishNothing, 0)
 	if err != nil {
 		return 0, err
 	}
-	elapsed, err := n.restart(ctx, func(rig.State) bool { return true })
+	elapsed, err := n.restart(ctx, func(rig.NodeState) bool { return true })
 	if err != nil {
 		return 0, err
 	}

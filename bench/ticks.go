@@ -37,8 +37,8 @@ func measureTicks(ctx context.Context, b *bench) error {
 			return fmt.Errorf("%d ticks were claimed, %d skipped, %d else, of %d",
 				claims.Runs, claims.Skips, claims.Others, want)
 		}
-		earliest := percentile(claims.Early, 0)
-		lateness := claims.Late
+		earliest := percentile(claims.ProposalDelays, 0)
+		lateness := claims.CommitDelays
 		b.table.add(row{
 			label:        label + ", earliest proposal",
 			value:        formatDuration(earliest),
@@ -62,7 +62,7 @@ func measureTicks(ctx context.Context, b *bench) error {
 			for _, command := range claims.Commands {
 				b.table.add(row{
 					label:    "    a command",
-					value:    formatDuration(command.Began) + " – " + formatDuration(command.Done),
+					value:    formatDuration(command.Proposed) + " – " + formatDuration(command.Committed),
 					baseline: formatKiB(float64(command.Size)),
 				})
 			}
@@ -74,7 +74,7 @@ func measureTicks(ctx context.Context, b *bench) error {
 
 // collectTickClaims runs a node on which the given number of jobs are all due in the same second, ticksRounds times. It
 // returns the node's claims.
-func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.Claims, err error) {
+func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.ClaimStats, err error) {
 	intervalSeconds := int(ticksRoundInterval / time.Second)
 	var due []string
 	// Leave enough time for the configuration to become active before the first tick.
@@ -83,7 +83,7 @@ func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.Cla
 		due = append(due, firstTick.Add(time.Duration(i*intervalSeconds)*time.Second).UTC().Format("5 4 15 2 1"))
 	}
 	n, err := b.startNode(ctx, fmt.Sprintf("ticks-%d", jobs),
-		baseConfig(1, "silence_to_ping: 2s", "ping_timeout: 1s")+tickJobsConfig(jobs, due), jobs, rig.PublishNobody, 0)
+		baseConfig(1, "silence_to_ping: 2s", "ping_timeout: 1s")+tickJobsConfig(jobs, due), jobs, rig.PublishNothing, 0)
 	if err != nil {
 		return claims, err
 	}
@@ -95,7 +95,7 @@ func (b *bench) collectTickClaims(ctx context.Context, jobs int) (claims rig.Cla
 	if err := sleep(ctx, time.Until(endAt)); err != nil {
 		return claims, err
 	}
-	if err := n.Ask("claims", nil, &claims); err != nil {
+	if err := n.Call("claims", nil, &claims); err != nil {
 		return claims, n.withLogTail(err)
 	}
 	if err := stopProfile(); err != nil {
@@ -137,12 +137,12 @@ func joinKeys(set map[string]bool) string {
 
 // bareCommitTime returns how long bare Raft takes to commit entries of the same sizes as commands, one after another.
 // The result is the median over the rounds.
-func (b *bench) bareCommitTime(name string, commands []rig.Command) (time.Duration, error) {
+func (b *bench) bareCommitTime(name string, commands []rig.ClaimCommand) (time.Duration, error) {
 	dir := filepath.Join(b.dir, name)
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return 0, err
 	}
-	voter, err := rig.OpenRaft(rig.BareSpec{Dir: dir})
+	voter, err := rig.OpenBareVoter(rig.BareSpec{Dir: dir})
 	if err != nil {
 		return 0, err
 	}

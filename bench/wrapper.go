@@ -111,14 +111,14 @@ func (b *bench) timeWrapperStart(
 	}()
 	cmd := exec.CommandContext(ctx, wrapper, "launch",
 		"--id", saltpeter.LaunchIDAt(start).String(),
-		"--machine", rig.Machine(i),
+		"--machine", rig.MachineName(i),
 		"--cluster", "00000000-0000-4000-8000-000000000000",
 		"--urls", "wss://"+ln.Addr().String(),
 		"--token", "none",
 		"--pin", hex.EncodeToString(make([]byte, 32)),
 		"--window", "100ms",
 		"--identity", "token",
-		"--state", filepath.Join(b.dir, "state", rig.Machine(i)))
+		"--state", filepath.Join(b.dir, "state", rig.MachineName(i)))
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return 0, 0, fmt.Errorf("start the wrapper: %w: %s", err, out)
 	}
@@ -146,17 +146,17 @@ func (b *bench) addWrapperMemoryRow(ctx context.Context, wrapper string) error {
 	config := baseConfig(1, "default_wrapper_path: "+wrapper,
 		"default_wrapper_logdir: "+filepath.Join(b.dir, "wrapper-log")) +
 		"job: {schedule: '0 0 0 1 1 * 2099', targets: '*', command: 'seq 100000; sleep 5'}\n"
-	n, err := b.startNode(ctx, "wrapper", config, 1, rig.PublishReally, 0)
+	n, err := b.startNode(ctx, "wrapper", config, 1, rig.PublishRealWrappers, 0)
 	if err != nil {
 		return err
 	}
 	var run uint64
-	if err := n.Ask("start", "job", &run); err != nil {
+	if err := n.Call("start", "job", &run); err != nil {
 		return n.withLogTail(err)
 	}
-	var out rig.OutputOf
+	var out rig.TargetOutput
 	for out.Stored < 400_000 { // most of the output of seq
-		if err := n.Ask("output", run, &out); err != nil {
+		if err := n.Call("output", run, &out); err != nil {
 			return n.withLogTail(err)
 		}
 		if err := sleep(ctx, 20*time.Millisecond); err != nil {
@@ -169,7 +169,7 @@ func (b *bench) addWrapperMemoryRow(ctx context.Context, wrapper string) error {
 		if err != nil || !strings.HasPrefix(string(cmdline), "sp_wrapper\x00") {
 			continue
 		}
-		rss, err := rig.StatusOf(pid, "VmHWM")
+		rss, err := rig.ReadStatusBytes(pid, "VmHWM")
 		if err != nil {
 			return err
 		}
@@ -182,7 +182,7 @@ func (b *bench) addWrapperMemoryRow(ctx context.Context, wrapper string) error {
 		withinBudget: peakRSS > 0 && peakRSS < wrapperRSSBudget,
 	})
 	for out.State != "ok" {
-		if err := n.Ask("output", run, &out); err != nil {
+		if err := n.Call("output", run, &out); err != nil {
 			return n.withLogTail(err)
 		}
 		if err := sleep(ctx, 20*time.Millisecond); err != nil {

@@ -48,12 +48,12 @@ type AddressStatus string
 
 // The results of an address check.
 const (
-	// PlaceKnown means that the member responds at the address that the checking node already has for it.
-	PlaceKnown AddressStatus = "known"
-	// PlaceFree means that the member responds at its new address and not at the old one, so the move can be confirmed.
-	PlaceFree AddressStatus = "free"
-	// PlaceTaken means that the checking node has confirmed and saved the member's new address.
-	PlaceTaken AddressStatus = "taken"
+	// AddressKnown means that the member responds at the address that the checking node already has for it.
+	AddressKnown AddressStatus = "known"
+	// AddressFree means that the member responds at its new address and not at the old one, so the move can be confirmed.
+	AddressFree AddressStatus = "free"
+	// AddressConfirmed means that the checking node has confirmed and saved the member's new address.
+	AddressConfirmed AddressStatus = "taken"
 )
 
 // addressState tracks whether the other members recognize this node at its current address.
@@ -143,8 +143,8 @@ func (n *Node) Insist(ctx context.Context) (reason string) {
 
 // addressPoll holds the responses of the other voters to a check of this node's address.
 type addressPoll struct {
-	responses map[string]Verdict // by voter ID
-	voters    int                // number of voters, including this node
+	responses map[string]JoinResponse // by voter ID
+	voters    int                     // number of voters, including this node
 }
 
 // approvals returns the number of voters that have confirmed this node's address or are willing to.
@@ -225,13 +225,13 @@ func (n *Node) checkOwnAddress(ctx context.Context) {
 	poll := n.pollVoters(ctx, false)
 	for _, resp := range poll.responses {
 		switch {
-		case resp.Place == PlaceKnown && resp.At == n.configuredAddr(n.cfg.ID):
+		case resp.Place == AddressKnown && resp.At == n.configuredAddr(n.cfg.ID):
 			// The voter reached this process at the configured address, and only one process can respond there.
 			confirmed = true
 		case resp.Instance == "" && n.addrState.reached.Load():
 			// Older versions dial only the configured address, so that is where this node was reached.
 			confirmed = true
-		case resp.Place == PlaceFree:
+		case resp.Place == AddressFree:
 			moved = true
 			// Unless this node's log is ahead, the voter has the more recent address for this node.
 			confirmed = confirmed && n.isLogAheadOf(resp)
@@ -306,7 +306,7 @@ func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
 	ctx, cancel := context.WithTimeout(ctx, 3*n.identifyTimeout())
 	defer cancel()
 	others := n.otherVoters()
-	poll := addressPoll{responses: map[string]Verdict{}, voters: len(others) + 1}
+	poll := addressPoll{responses: map[string]JoinResponse{}, voters: len(others) + 1}
 	var group sync.WaitGroup
 	var mu sync.Mutex // guards poll.responses
 	query := func(id, addr string) {
@@ -345,7 +345,7 @@ func (n *Node) pollVoters(ctx context.Context, confirm bool) addressPoll {
 		}
 	}
 	group.Wait()
-	maps.DeleteFunc(poll.responses, func(id string, _ Verdict) bool {
+	maps.DeleteFunc(poll.responses, func(id string, _ JoinResponse) bool {
 		return !slices.ContainsFunc(others, func(m Member) bool { return m.ID == id })
 	})
 	return poll
@@ -356,7 +356,7 @@ func (n *Node) identifyTimeout() time.Duration { return identifyTimeoutFactor * 
 
 // isLogAheadOf reports whether this node's log is more up to date than the responder's. If so, its Raft configuration
 // is also at least as recent.
-func (n *Node) isLogAheadOf(resp Verdict) bool {
+func (n *Node) isLogAheadOf(resp JoinResponse) bool {
 	term := n.lastLogTerm()
 	return term > resp.LastTerm || (term == resp.LastTerm && n.raft.LastIndex() > resp.Last)
 }

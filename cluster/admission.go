@@ -47,16 +47,16 @@ const (
 	Refused Outcome = "refused"
 	// Removed means that the node has a log of this cluster but is no longer a member.
 	Removed Outcome = "removed"
-	// Later means that no leader could decide, so the node should retry.
-	Later Outcome = "later"
+	// RetryLater means that no leader could decide, so the node should retry.
+	RetryLater Outcome = "later"
 	// Outdated means that the node's log has lost entries that it once had. See [Node.Outdated].
 	Outdated Outcome = "outdated"
 	// Copied means that another process with the same ID responds at the member's address.
 	Copied Outcome = "copied"
 )
 
-// Verdict is the response to a JoinRequest.
-type Verdict struct {
+// JoinResponse is the response to a JoinRequest.
+type JoinResponse struct {
 	Outcome   Outcome
 	ClusterID string // the responder's cluster; empty if it has none
 	Reason    string // human-readable explanation; empty if admitted
@@ -90,7 +90,7 @@ const joinTimeout = 10 * time.Second
 // it was removed.
 //
 // An error means that there was no response. It wraps keys.ErrPeer if the other node has a different cluster key.
-func (n *Node) RequestJoin(ctx context.Context, addr string) (Verdict, error) {
+func (n *Node) RequestJoin(ctx context.Context, addr string) (JoinResponse, error) {
 	resp, err := n.sendJoinRequest(ctx, "", addr, JoinRequest{})
 	if err == nil {
 		n.saveMembershipHint(resp)
@@ -99,7 +99,7 @@ func (n *Node) RequestJoin(ctx context.Context, addr string) (Verdict, error) {
 }
 
 // Who returns the identity and cluster of the node at addr. It has no effect on the membership.
-func (n *Node) Who(ctx context.Context, addr string) (Verdict, error) {
+func (n *Node) Who(ctx context.Context, addr string) (JoinResponse, error) {
 	return n.sendJoinRequest(ctx, "", addr, JoinRequest{Returns: true})
 }
 
@@ -122,7 +122,7 @@ func (n *Node) Outdated(ctx context.Context) (reason, original string) {
 		return "", ""
 	}
 	others := slices.DeleteFunc(n.Members(), func(m Member) bool { return m.Self })
-	resp, _ := firstAccepted(ctx, others, func(ctx context.Context, m Member) (Verdict, bool) {
+	resp, _ := firstAccepted(ctx, others, func(ctx context.Context, m Member) (JoinResponse, bool) {
 		resp, err := n.sendJoinRequest(ctx, m.ID, m.Addr, JoinRequest{Returns: true})
 		return resp, err == nil && resp.Outcome == Outdated
 	})
@@ -154,12 +154,12 @@ func firstAccepted[T any](
 
 // sendJoinRequest fills in this node's details and sends req to the node at addr. If wantID is not empty, only the node
 // with that ID may respond.
-func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req JoinRequest) (Verdict, error) {
+func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req JoinRequest) (JoinResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	conn, err := n.port.connect(ctx, connKindJoin, wantID, addr)
 	if err != nil {
-		return Verdict{}, err
+		return JoinResponse{}, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -172,23 +172,23 @@ func (n *Node) sendJoinRequest(ctx context.Context, wantID, addr string, req Joi
 	req.Program = n.cfg.Program
 	payload, err := json.Marshal(req)
 	if err != nil {
-		return Verdict{}, fmt.Errorf("encode application: %w", err)
+		return JoinResponse{}, fmt.Errorf("encode application: %w", err)
 	}
 	f := frame{typ: frameJoin, payload: payload}
 	if _, err := conn.Write(f.appendTo(nil)); err != nil {
-		return Verdict{}, fmt.Errorf("apply at %s: %w", addr, err)
+		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
 	respFrame, err := readFrame(bufio.NewReader(conn))
 	if err != nil {
-		return Verdict{}, fmt.Errorf("apply at %s: %w", addr, err)
+		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
 	body, err := decodeResponse(respFrame.payload)
 	if err != nil {
-		return Verdict{}, fmt.Errorf("apply at %s: %w", addr, err)
+		return JoinResponse{}, fmt.Errorf("apply at %s: %w", addr, err)
 	}
-	var resp Verdict
+	var resp JoinResponse
 	if err := json.Unmarshal(body, &resp); err != nil {
-		return Verdict{}, fmt.Errorf("decode verdict of %s: %w", addr, err)
+		return JoinResponse{}, fmt.Errorf("decode verdict of %s: %w", addr, err)
 	}
 	return resp, nil
 }
@@ -227,8 +227,8 @@ func (n *Node) serveJoinConn(ctx context.Context, conn net.Conn, id string) erro
 
 // handleJoinQuery responds to a JoinRequest that has Returns set. It checks whether the sender's log has lost entries
 // that it is known to have had. If req.Where is set, it also checks the sender's address.
-func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) Verdict {
-	resp := n.withIdentity(Verdict{Outcome: Admitted})
+func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) JoinResponse {
+	resp := n.withIdentity(JoinResponse{Outcome: Admitted})
 	if req.ClusterID != n.cfg.ClusterID || req.ClusterID == "" {
 		return resp
 	}
@@ -251,7 +251,7 @@ func (n *Node) handleJoinQuery(ctx context.Context, req JoinRequest) Verdict {
 }
 
 // withIdentity returns resp with the fields that describe this node filled in.
-func (n *Node) withIdentity(resp Verdict) Verdict {
+func (n *Node) withIdentity(resp JoinResponse) JoinResponse {
 	resp.ClusterID = n.cfg.ClusterID
 	resp.ID = n.cfg.ID
 	resp.Name = n.cfg.Name
@@ -261,11 +261,11 @@ func (n *Node) withIdentity(resp Verdict) Verdict {
 	return resp
 }
 
-// forwardJoin passes a join request to the leader, over at most one hop, and returns the encoded Verdict. If no leader
-// responds, the outcome is Later.
+// forwardJoin passes a join request to the leader, over at most one hop, and returns the encoded JoinResponse. If no leader
+// responds, the outcome is RetryLater.
 func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
 	retryLater := func(reason string) ([]byte, error) {
-		return json.Marshal(n.withIdentity(Verdict{Outcome: Later, Reason: reason}))
+		return json.Marshal(n.withIdentity(JoinResponse{Outcome: RetryLater, Reason: reason}))
 	}
 	if n.cfg.Idle {
 		return retryLater(n.cfg.Name + " ran alone and can't admit nodes")
@@ -283,7 +283,7 @@ func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
 	return encoded, nil
 }
 
-// handleJoin decides an encoded JoinRequest and returns the encoded Verdict. It fails unless this node is the leader.
+// handleJoin decides an encoded JoinRequest and returns the encoded JoinResponse. It fails unless this node is the leader.
 func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 	var req JoinRequest
 	if err := json.Unmarshal(payload, &req); err != nil {
@@ -313,24 +313,24 @@ func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 }
 
 // admit validates a join request and, if it is from an acceptable new node, adds that node as a non-voter.
-func (n *Node) admit(ctx context.Context, req JoinRequest) (Verdict, error) {
+func (n *Node) admit(ctx context.Context, req JoinRequest) (JoinResponse, error) {
 	resp := n.checkJoinRequest(req)
 	if resp.Outcome == "" && n.cfg.Vet != nil {
 		reason, err := n.cfg.Vet(ctx, req)
 		if err != nil {
-			return Verdict{}, err
+			return JoinResponse{}, err
 		}
 		if reason != "" {
-			resp = Verdict{Outcome: Refused, Reason: reason}
+			resp = JoinResponse{Outcome: Refused, Reason: reason}
 		}
 	}
 	if resp.Outcome == "" {
 		err := n.raft.AddNonvoter(raft.ServerID(req.ID), raft.ServerAddress(req.Addr), 0, n.cfg.Timings.RPC).Error()
 		if err != nil {
-			return Verdict{}, n.wrapMembershipErr(err)
+			return JoinResponse{}, n.wrapMembershipErr(err)
 		}
 		n.log.Info("node admitted", "node", req.Name, "id", req.ID, "addr", req.Addr)
-		return Verdict{Outcome: Admitted}, nil
+		return JoinResponse{Outcome: Admitted}, nil
 	}
 	if resp.Outcome == Refused {
 		n.log.Warn("node refused", "node", req.Name, "id", req.ID, "addr", req.Addr, "reason", resp.Reason)
@@ -340,9 +340,9 @@ func (n *Node) admit(ctx context.Context, req JoinRequest) (Verdict, error) {
 
 // checkJoinRequest compares req with the current members. An empty Outcome means that the node is new and does not
 // conflict with any member.
-func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
-	reject := func(format string, args ...any) Verdict {
-		return Verdict{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
+func (n *Node) checkJoinRequest(req JoinRequest) JoinResponse {
+	reject := func(format string, args ...any) JoinResponse {
+		return JoinResponse{Outcome: Refused, Reason: fmt.Sprintf(format, args...)}
 	}
 	if req.ClusterID != "" && req.ClusterID != n.cfg.ClusterID {
 		return reject("its data directory belongs to cluster %s, this is cluster %s: "+
@@ -355,7 +355,7 @@ func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
 				"remove it (%s), empty its data directory and let it join as a new node", n.displayName(m.ID))
 		case m.ID == req.ID && (m.Addr == req.Addr || n.addressBook.resolve(m.ID, m.Addr) == req.Addr):
 			// The member is at its configured address, or at a confirmed new one.
-			return Verdict{Outcome: Admitted}
+			return JoinResponse{Outcome: Admitted}
 		case m.ID == req.ID && req.ClusterID == "" && req.LastIndex == 0:
 			resp := reject("node id %s belongs to %s at %s", req.ID, n.displayName(m.ID), m.Addr)
 			// The node was cloned from another node before that one had joined.
@@ -376,9 +376,9 @@ func (n *Node) checkJoinRequest(req JoinRequest) Verdict {
 		}
 	}
 	if req.LastIndex > 0 {
-		return Verdict{Outcome: Removed, Reason: "to let it join again as a new node, empty its data directory"}
+		return JoinResponse{Outcome: Removed, Reason: "to let it join again as a new node, empty its data directory"}
 	}
-	return Verdict{}
+	return JoinResponse{}
 }
 
 // displayName returns the human-readable name of a member, or its ID if the name is unknown.

@@ -100,7 +100,7 @@ func TestJoinConcurrently(t *testing.T) {
 		defer tc.stopAll()
 		tc.startAll()
 		tc.waitForLeader()
-		done := make(chan Verdict)
+		done := make(chan JoinResponse)
 		for _, id := range []string{"b", "c", "d", "e"} {
 			go func() {
 				resp, _ := tc.nodes[id].RequestJoin(ctxCanceledAfter(5*time.Second), "a:8890")
@@ -126,7 +126,7 @@ func TestWaitingNodeDoesNotBootstrap(t *testing.T) {
 		tc.start("b")
 		tc.start("c")
 		resp, err := tc.nodes["b"].RequestJoin(ctxCanceledAfter(5*time.Second), "c:8890")
-		if err != nil || resp.Outcome != Later || resp.ClusterID != "" {
+		if err != nil || resp.Outcome != RetryLater || resp.ClusterID != "" {
 			t.Fatalf("%+v, %v", resp, err)
 		}
 		time.Sleep(time.Hour)
@@ -330,14 +330,14 @@ func TestMembershipHintIgnoresStaleResponses(t *testing.T) {
 		defer tc.stopAll()
 		tc.mustPropose(leader, "x")
 		n := tc.nodes[leader]
-		stale := Verdict{
+		stale := JoinResponse{
 			Outcome: Admitted, ClusterID: "test", Members: []string{"z"}, Term: n.lastLogTerm() - 1, Index: 1000,
 		}
 		current := stale
 		current.Term++
 		otherCluster := current
 		otherCluster.ClusterID = "other"
-		for _, resp := range []Verdict{stale, otherCluster} {
+		for _, resp := range []JoinResponse{stale, otherCluster} {
 			n.saveMembershipHint(resp)
 			if n.acceptsPeer("z") {
 				t.Errorf("%+v was believed", resp)

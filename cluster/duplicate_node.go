@@ -8,7 +8,7 @@ import (
 // checkMemberAddress handles JoinRequest.Where. It finds out which processes respond at the sender's known and
 // advertised addresses, and writes the result to resp. If req.Settle is set and the sender has really moved, it saves
 // the new address.
-func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Verdict) {
+func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *JoinResponse) {
 	configuredAddr := n.configuredAddr(req.ID)
 	if configuredAddr == "" {
 		return
@@ -22,14 +22,14 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Ve
 		n.addrState.forced.Store(true)
 	}
 	atKnownAddr, responded := n.identifyNode(ctx, req.ID, resp.At)
-	var atNewAddr Verdict
+	var atNewAddr JoinResponse
 	if req.Addr != resp.At {
 		atNewAddr, _ = n.identifyNode(ctx, "", req.Addr)
 	}
 	reachedAtNewAddr := atNewAddr.Instance == req.Instance
 	switch {
 	case atKnownAddr.Instance == req.Instance:
-		resp.Place = PlaceKnown
+		resp.Place = AddressKnown
 		// Both addresses lead to the same process, so the new one is an alias of the old one.
 		if reachedAtNewAddr {
 			n.confirmMove(req, resp)
@@ -42,10 +42,10 @@ func (n *Node) checkMemberAddress(ctx context.Context, req JoinRequest, resp *Ve
 	case !reachedAtNewAddr:
 		resp.Reason = fmt.Sprintf("%s does not reach it at %s", n.cfg.Name, req.Addr)
 	case req.Settle:
-		resp.Place = PlaceTaken
+		resp.Place = AddressConfirmed
 		n.confirmMove(req, resp)
 	default:
-		resp.Place = PlaceFree
+		resp.Place = AddressFree
 	}
 }
 
@@ -62,7 +62,7 @@ func (n *Node) findOriginal(ctx context.Context, req JoinRequest) string {
 }
 
 // confirmMove saves the sender's new address, which this node uses from now on. It reports a failure in resp.
-func (n *Node) confirmMove(req JoinRequest, resp *Verdict) {
+func (n *Node) confirmMove(req JoinRequest, resp *JoinResponse) {
 	if err := n.addressBook.recordMove(req.ID, req.Addr); err != nil {
 		resp.Place, resp.Reason = "", err.Error()
 		return
@@ -72,7 +72,7 @@ func (n *Node) confirmMove(req JoinRequest, resp *Verdict) {
 
 // identifyNode returns the identity of the node at addr, and reports whether it responded. If wantID is not empty, only
 // the node with that ID can respond.
-func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp Verdict, responded bool) {
+func (n *Node) identifyNode(ctx context.Context, wantID, addr string) (resp JoinResponse, responded bool) {
 	ctx, cancel := context.WithTimeout(ctx, n.identifyTimeout())
 	defer cancel()
 	resp, err := n.sendJoinRequest(ctx, wantID, addr, JoinRequest{Returns: true})

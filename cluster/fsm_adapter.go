@@ -19,15 +19,15 @@ type AppliedIndexer interface {
 	AppliedIndex() uint64
 }
 
-// Worker is an optional interface for a state machine that can take longer to apply an entry than the watchdog allows.
+// ProgressReporter is an optional interface for a state machine that can take longer to apply an entry than the watchdog allows.
 // Worked returns a counter that increases while such an entry is making progress.
-type Worker interface {
+type ProgressReporter interface {
 	Worked() uint64
 }
 
-// Sized is an optional interface for a state machine with large snapshots. SnapshotSize returns the size of the last
+// SnapshotSizer is an optional interface for a state machine with large snapshots. SnapshotSize returns the size of the last
 // snapshot in bytes.
-type Sized interface {
+type SnapshotSizer interface {
 	SnapshotSize() int64
 }
 
@@ -162,7 +162,7 @@ func (a *fsmAdapter) Restore(r io.ReadCloser) error {
 
 // madeProgress reports whether the state machine's Worked counter differs from *last, and updates *last.
 func (a *fsmAdapter) madeProgress(last *uint64) bool {
-	worker, ok := a.inner.(Worker)
+	worker, ok := a.inner.(ProgressReporter)
 	if !ok {
 		return false
 	}

@@ -61,8 +61,8 @@ type LinkStats struct {
 	Elections int
 }
 
-// Pace returns the round-trip times and recent elections that this node has observed.
-func (n *Node) Pace() LinkStats {
+// LinkStats returns the round-trip times and recent elections that this node has observed.
+func (n *Node) LinkStats() LinkStats {
 	stats := LinkStats{Slow: n.cfg.Timings.Slow}
 	n.transport.roundTrips.mu.Lock()
 	stats.Trips = maps.Clone(n.transport.roundTrips.byPeer)

@@ -30,11 +30,11 @@ func TestLeaderStabilityOnSlowLinks(t *testing.T) {
 					}
 				}
 				time.Sleep(30 * time.Second)
-				before := tc.nodes[leader].Pace().Elections
+				before := tc.nodes[leader].LinkStats().Elections
 				time.Sleep(5 * time.Minute)
 				maxElections, maxRTT := 0, time.Duration(0)
 				for _, id := range tc.ids {
-					stats := tc.nodes[id].Pace()
+					stats := tc.nodes[id].LinkStats()
 					maxElections = max(maxElections, stats.Elections)
 					for _, rtt := range stats.Trips {
 						maxRTT = max(maxRTT, rtt)

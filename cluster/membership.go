@@ -47,7 +47,7 @@ type membershipHint struct {
 
 // saveMembershipHint saves the member list from a successful join response. It ignores a response from a term older
 // than this node's last entry, which can come from a node that was left out when the cluster was recovered.
-func (n *Node) saveMembershipHint(resp Verdict) {
+func (n *Node) saveMembershipHint(resp JoinResponse) {
 	if resp.Outcome != Admitted || resp.ClusterID != n.cfg.ClusterID || resp.Term < n.lastLogTerm() {
 		return
 	}

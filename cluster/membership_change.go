@@ -177,9 +177,9 @@ func (n *Node) Alive(ctx context.Context) map[string]bool {
 	return alive
 }
 
-// CanLose returns how many more voters can fail without the cluster losing its majority. The result is negative if the
+// FailureTolerance returns how many more voters can fail without the cluster losing its majority. The result is negative if the
 // majority is already lost.
-func CanLose(members []Member, alive map[string]bool) int {
+func FailureTolerance(members []Member, alive map[string]bool) int {
 	voters, aliveVoters := 0, 0
 	for _, m := range members {
 		if m.Voter {
@@ -233,8 +233,8 @@ func (n *Node) checkRemoval(ctx context.Context, id string, force bool) error {
 		}
 	}
 	alive := n.Alive(ctx)
-	before := CanLose(members, alive)
-	after := CanLose(remaining, alive)
+	before := FailureTolerance(members, alive)
+	after := FailureTolerance(remaining, alive)
 	voters := 0
 	for _, m := range remaining {
 		if m.Voter {

@@ -29,7 +29,7 @@ func TestCanLose(t *testing.T) {
 		for _, id := range tt.up {
 			alive[string(id)] = true
 		}
-		if got := CanLose(tt.members, alive); got != tt.want {
+		if got := FailureTolerance(tt.members, alive); got != tt.want {
 			t.Errorf("%s: %d, want %d", name, got, tt.want)
 		}
 	}

@@ -427,7 +427,7 @@ func (n *Node) snapshotLoop(ctx context.Context) {
 func (n *Node) snapshotDue(since time.Duration) bool {
 	threshold := n.cfg.Timings.SnapshotBytes
 	// A threshold below the default is set to save space on a small disk, so don't raise it.
-	if sizer, ok := n.fsmAdapter.inner.(Sized); ok && threshold >= defaultSnapshotBytes {
+	if sizer, ok := n.fsmAdapter.inner.(SnapshotSizer); ok && threshold >= defaultSnapshotBytes {
 		// Use only half the snapshot's size, because a restart replays this many bytes.
 		threshold = max(threshold, sizer.SnapshotSize()/2)
 	}

@@ -71,7 +71,7 @@ func TestLocateFindsOwnJoinAddress(t *testing.T) {
 			if tt.bind != "" {
 				n.sources["bind"] = "--bind"
 			}
-			n.Locate(localAddrs, lookup)
+			n.DetectAdvertiseAddress(localAddrs, lookup)
 			got, err := n.AdvertiseNode(lookup)
 			if got != tt.want || (err == nil) != (tt.want != "") {
 				t.Fatalf("%q, %v", got, err)

@@ -35,7 +35,7 @@ func (l *loader) readCalendars(r *mapReader) calendars {
 	} else if ok {
 		sub := newMapReader(&l.report, f.val, r.keyPath(f.name))
 		for _, entry := range f.val.fields {
-			if _, err := cronexpr.ParseDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
+			if _, err := cronexpr.NormalizeDate(entry.name); err == nil || !namePattern.MatchString(entry.name) {
 				l.errorf(entry.key.pos(), sub.keyPath(entry.name), "write a name of letters, digits, - and _",
 					"%s is not a valid calendar name", printable(entry.name))
 				continue
@@ -104,9 +104,9 @@ func lastDayOf(day string) string {
 // readDay parses one item of a list of days. If the item is invalid, it reports an error whose hint ends with the
 // result of hintSuffix.
 func (r *mapReader) readDay(item field, text string, hintSuffix func() string) (string, bool) {
-	day, err := cronexpr.ParseDate(text)
+	day, err := cronexpr.NormalizeDate(text)
 	if err != nil {
-		r.fail(item, cronexpr.DateForms+hintSuffix(), "%v", err)
+		r.fail(item, cronexpr.DateHint+hintSuffix(), "%v", err)
 		return "", false
 	}
 	if warning := cronexpr.DateWarning(text, time.Now().UTC().Year()); warning != "" {
@@ -136,7 +136,7 @@ func (s *scheduleReader) readExcept() string {
 			size += len(days)
 		}
 		if size > maxEncodedSize {
-			s.fail(item, "use fewer calendars", "the job's calendars have more than %s", units.ShowSize(maxEncodedSize))
+			s.fail(item, "use fewer calendars", "the job's calendars have more than %s", units.FormatSize(maxEncodedSize))
 			return ""
 		}
 		out = append(out, text+"("+strings.Join(cal.days, ",")+")")

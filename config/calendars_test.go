@@ -44,7 +44,7 @@ func TestCalendarExcludesDaysFromSchedule(t *testing.T) {
 	if got := next.Format(time.DateOnly); got != "2026-12-25" {
 		t.Errorf("due on %s", got)
 	}
-	if got := s.Off(time.Date(2026, 12, 26, 0, 0, 0, 0, time.UTC)); got != "holidays" {
+	if got := s.SkipReason(time.Date(2026, 12, 26, 0, 0, 0, 0, time.UTC)); got != "holidays" {
 		t.Errorf("the 26th is off for %q", got)
 	}
 }

@@ -68,7 +68,7 @@ func (d *decoder) decode(n *yaml.Node, path string, depth int) decoded {
 	delete(d.inProgress, n)
 	if out.aliasedSize > maxAliasedBytes {
 		out = d.reject(n, path, "use fewer anchors", "expanding its aliases adds more than %s",
-			units.ShowSize(maxAliasedBytes))
+			units.FormatSize(maxAliasedBytes))
 	}
 	d.cache[n] = out
 	return out

@@ -26,7 +26,7 @@ const maxJobsInCycleMessage = 20
 func (l *loader) checkDependencies(jobs []*saltpeter.Job) {
 	predecessors := make(map[string][]string)
 	for _, job := range jobs {
-		for key, names := range map[string][]string{"after": job.Before(), "after_failure": {job.AfterFailure}} {
+		for key, names := range map[string][]string{"after": job.Predecessors(), "after_failure": {job.AfterFailure}} {
 			for _, name := range names {
 				if name == "" {
 					continue

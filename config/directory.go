@@ -179,7 +179,7 @@ func readFile(path string) ([]byte, error) {
 	defer f.Close()
 	data, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
 	if err == nil && len(data) > maxFileSize {
-		err = fmt.Errorf("more than %s", units.ShowSize(maxFileSize))
+		err = fmt.Errorf("more than %s", units.FormatSize(maxFileSize))
 	}
 	return data, err
 }

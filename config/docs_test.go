@@ -41,7 +41,7 @@ func TestDocsListEveryKeyAndDefault(t *testing.T) {
 		assertHasLine(jobs, fmt.Sprintf("| `%s` |", key))
 	}
 	settings := section("configuration.md", "Settings of the cluster")
-	defaults := reflect.ValueOf(saltpeter.DefaultSettings().KeepingAMonth())
+	defaults := reflect.ValueOf(saltpeter.DefaultSettings().WithMonthOfHistory())
 	for i := range defaults.NumField() {
 		key, _, _ := strings.Cut(defaults.Type().Field(i).Tag.Get("json"), ",")
 		value := defaultCell(defaults.Field(i).Interface())
@@ -89,9 +89,9 @@ func tableCell(text string) string {
 func defaultCell(v any) string {
 	switch v := v.(type) {
 	case time.Duration:
-		return tableCell(units.ShowDuration(v))
+		return tableCell(units.FormatDuration(v))
 	case int64:
-		return tableCell(units.ShowSize(v))
+		return tableCell(units.FormatSize(v))
 	case []string, []saltpeter.SaltAPI, saltpeter.SearchAccess, *saltpeter.OIDC, []saltpeter.Channel,
 		map[string]saltpeter.Resource:
 		return tableCell("")

@@ -129,7 +129,7 @@ func (r jobReader) checkShellCommand(f field) {
 		r.noteLegacy(f, "check that it does what you mean", "is run as it is written (%s)", change)
 	}
 	if failure, hidden := script.FindHiddenFailure(r.job.Command); hidden {
-		r.preexistingWarnf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.Fix(),
+		r.preexistingWarnf(f.pos(), r.keyPath(f.name), "run the pipe with "+failure.SuggestedCommand(),
 			"the run is ok even if %s fails: only the exit code of the pipe's last command counts", failure.Program)
 	}
 	if found := htmlEntityPattern.FindString(r.job.Command); found != "" {
@@ -185,7 +185,7 @@ func (r jobReader) readTimeoutsAndOutputLimit(s *settings) {
 	j.SoftTimeout = r.readDuration("soft_timeout", 0, 0, units.MaxDuration)
 	if f, ok := r.get("soft_timeout"); ok && j.Timeout > 0 && j.SoftTimeout >= j.Timeout {
 		r.warn(f, "make it shorter than the timeout", "is never reached: the timeout is %s",
-			units.ShowDuration(j.Timeout))
+			units.FormatDuration(j.Timeout))
 	}
 	j.KillGrace = r.readDuration("kill_grace", s.KillGrace, 0, maxKillGrace)
 	j.MisfireGrace = r.readDuration("misfire_grace", s.MisfireGrace, 0, maxMisfireGrace)
@@ -208,7 +208,7 @@ func (r jobReader) readTimeout() time.Duration {
 		return timeout
 	}
 	if hasHardTimeout {
-		effect := fmt.Sprintf("will kill after %s", units.ShowDuration(hardTimeout))
+		effect := fmt.Sprintf("will kill after %s", units.FormatDuration(hardTimeout))
 		if hardTimeout == 0 {
 			effect = "lets the command run without limit"
 		}
@@ -219,7 +219,7 @@ func (r jobReader) readTimeout() time.Duration {
 	return hardTimeout
 }
 
-// readOverlap reads lockfile, overlap, start_within and allow_overlap. Only the exact text of saltpeter.OverlapSentence
+// readOverlap reads lockfile, overlap, start_within and allow_overlap. Only the exact text of saltpeter.AllowOverlapPhrase
 // enables allow_overlap.
 func (r jobReader) readOverlap() {
 	r.job.Lockfile = r.readString("lockfile", "")
@@ -240,11 +240,11 @@ func (r jobReader) readOverlap() {
 		return
 	}
 	text := f.val.text
-	r.job.AllowOverlap = f.val.kind == kindString && text == saltpeter.OverlapSentence
+	r.job.AllowOverlap = f.val.kind == kindString && text == saltpeter.AllowOverlapPhrase
 	isFalse := f.val.kind == kindBool && !f.val.boolVal
 	meansOff := isFalse || text == "0" || text == ""
 	if !r.job.AllowOverlap && !meansOff {
-		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.OverlapSentence),
+		r.warn(f, fmt.Sprintf("write allow_overlap: '%s'", saltpeter.AllowOverlapPhrase),
 			"overlap stays off: the value must match the required sentence exactly")
 	}
 	if r.job.AllowOverlap && r.job.Queue != "" {
@@ -341,7 +341,7 @@ func (r jobReader) warnUnknownKey(f field) {
 	if intended != "" {
 		hint = "write " + intended + "? " + hint
 	} else if nearest := suggest.Nearest(f.name, jobKeys); len(nearest) > 0 {
-		hint = suggest.Question(f.name, jobKeys) + " " + hint
+		hint = suggest.DidYouMean(f.name, jobKeys) + " " + hint
 		intended = nearest[0]
 	}
 	message := f.name + " is not a key of a job"

@@ -19,14 +19,14 @@ type Listen struct {
 	Socket  string // path of the Unix socket
 }
 
-// Effective returns the addresses on which a node listens.
+// ListenAddresses returns the addresses on which a node listens.
 //
 // The node's own settings (flags, environment variables and the node file) override the cluster settings s. A specific
 // setting overrides a general one, so --websocket-host overrides --bind.
 //
 // The API always listens on loopback, and a --bind address in 127.0.0.0/8 selects which loopback address it uses. It
 // listens on other addresses only with -a or api_ws.
-func Effective(n Node, s saltpeter.Settings) Listen {
+func ListenAddresses(n Node, s saltpeter.Settings) Listen {
 	apiPort := s.APIPort
 	wrapperPort := s.WrapperPort
 	if n.isSet("port") {

@@ -59,24 +59,24 @@ type Counts struct {
 // OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
 
-// AddTarget adds a problem that the caller found with a job's targets. The problem points at the job's targets key.
-func (r *Result) AddTarget(job, level, message, hint string) {
+// AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's targets key.
+func (r *Result) AddTargetsProblem(job, level, message, hint string) {
 	r.addProblem(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
 }
 
-// AddMaintained adds a problem that the caller found with a machine listed in saltpeter_maintenance. The problem points
+// AddMaintenanceProblem adds a problem that the caller found with a machine listed in saltpeter_maintenance. The problem points
 // at that list item.
-func (r *Result) AddMaintained(machine, level, message, hint string) {
+func (r *Result) AddMaintenanceProblem(machine, level, message, hint string) {
 	r.addProblem(level, r.maintenancePos[machine], joinPath(maintenanceKey, "machines"), hint, message)
 }
 
-// AddCertificate adds a problem that the caller found with the API's TLS certificate.
-func (r *Result) AddCertificate(level, message, hint string) {
+// AddCertificateProblem adds a problem that the caller found with the API's TLS certificate.
+func (r *Result) AddCertificateProblem(level, message, hint string) {
 	r.addProblem(level, r.certPos, joinPath(configKey, "api_tls_cert"), hint, message)
 }
 
-// AddSettings adds a problem that the caller found with the history limits in saltpeter_config.
-func (r *Result) AddSettings(level, message, hint string) {
+// AddSettingsProblem adds a problem that the caller found with the history limits in saltpeter_config.
+func (r *Result) AddSettingsProblem(level, message, hint string) {
 	r.addProblem(level, r.settingsPos, configKey, hint, message)
 }
 
@@ -115,7 +115,7 @@ func Parse(files []File) *Result {
 		case !isConfigFile(f.Name) || strings.ContainsRune(f.Name, '/'):
 			addError(f.Name, "is not read: only *.yaml and *.ics files directly in the directory are", "")
 		case len(f.Data) > maxFileSize:
-			addError(f.Name, "has more than "+units.ShowSize(maxFileSize), "")
+			addError(f.Name, "has more than "+units.FormatSize(maxFileSize), "")
 		case i > 0 && files[i-1].Name == f.Name:
 			addError(f.Name, "appears twice", "")
 		}

@@ -155,9 +155,9 @@ func TestJobKeys(t *testing.T) {
 		{"overlap: machine", func(j *saltpeter.Job) bool { return j.Overlap == "machine" && j.MayOverlap() }},
 		{"overlap: job", func(j *saltpeter.Job) bool { return j.Overlap == "" }},
 		{"batch_size: 5\nstop_after_failures: 3",
-			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.Limit{Machines: 3} }},
+			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.MachineLimit{Machines: 3} }},
 		{"batch_size: 5\nstop_after_failures: 2.5%",
-			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.Limit{Share: 250} }},
+			func(j *saltpeter.Job) bool { return j.StopAfter == saltpeter.MachineLimit{Share: 250} }},
 		{"splay: 10m", func(j *saltpeter.Job) bool { return j.Splay == 10*time.Minute }},
 		{"retry: 2", func(j *saltpeter.Job) bool { return j.Retry == saltpeter.Retry{Times: 2, Delay: time.Minute} }},
 		{"retry: {times: 3, delay: 5m, lost: true}", func(j *saltpeter.Job) bool {

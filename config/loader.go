@@ -142,7 +142,7 @@ func (p *parsedFile) rejectMisspelledSection(f field) bool {
 	if !strings.HasPrefix(f.name, "saltpeter") {
 		return false
 	}
-	hint := cmp.Or(suggest.Question(f.name, sectionKeys), "known: "+strings.Join(sectionKeys, ", "))
+	hint := cmp.Or(suggest.DidYouMean(f.name, sectionKeys), "known: "+strings.Join(sectionKeys, ", "))
 	p.errorf(f.key.pos(), f.name, hint, "%s is neither a job nor a section", f.name)
 	return true
 }

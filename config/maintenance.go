@@ -44,7 +44,7 @@ func readMaintenance(rep *report, sections []field, known knownNames) (saltpeter
 		r.forEachUnknownKey(func(f field) {
 			reportf := r.errorf
 			hint := unknownKeyHint(f.name, maintenanceKeys)
-			if f.val.kind == kindString && suggest.Question(f.name, maintenanceKeys) == "" {
+			if f.val.kind == kindString && suggest.DidYouMean(f.name, maintenanceKeys) == "" {
 				// A string is probably just a note. Any other value is an error, because it was meant to put something
 				// under maintenance and would fail to.
 				reportf = r.warnf

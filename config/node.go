@@ -211,7 +211,7 @@ func envByFlag(environ []string, rep *report) map[string]string {
 			env[strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(name, envPrefix)), "_", "-")] = text
 			continue
 		}
-		if suggestion := suggest.Question(name, known); suggestion != "" {
+		if suggestion := suggest.DidYouMean(name, known); suggestion != "" {
 			rep.addProblem(saltpeter.Problem{
 				File: name, Level: LevelWarning, Message: "no setting has this name", Hint: suggestion,
 			})

@@ -235,7 +235,7 @@ func TestEffective(t *testing.T) {
 		if tt.set != nil {
 			tt.set(&s)
 		}
-		l := Effective(n, s)
+		l := ListenAddresses(n, s)
 		if err := l.Check(false); err != nil || problems != "" {
 			t.Errorf("%s: %v %s", tt.name, err, problems)
 		}
@@ -257,7 +257,7 @@ func TestEffectiveCollision(t *testing.T) {
 	} {
 		n, _ := readNode(t, strings.Fields(args), nil, "")
 		for alone, want := range map[bool]bool{true: collides.alone, false: collides.clustered} {
-			err := Effective(n, saltpeter.DefaultSettings()).Check(alone)
+			err := ListenAddresses(n, saltpeter.DefaultSettings()).Check(alone)
 			if (err != nil) != want || (want && saltpeter.CodeOf(err) != saltpeter.CodeConfig) {
 				t.Errorf("%s, alone %v: %v", args, alone, err)
 			}

@@ -311,7 +311,7 @@ func (r *mapReader) readChannelNames(f field, known []saltpeter.Channel) []strin
 		if slices.Contains(names, name) {
 			continue
 		}
-		hint := cmp.Or(suggest.Question(name, names), "known: "+strings.Join(names, ", "))
+		hint := cmp.Or(suggest.DidYouMean(name, names), "known: "+strings.Join(names, ", "))
 		r.fail(items[i], hint, "there is no channel %s in %s", printable(name), notifyKey)
 	}
 	return out

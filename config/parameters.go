@@ -55,7 +55,7 @@ func (r jobReader) readParameters() {
 			r.job.Parameters[param.name] = param.val.text
 		}
 	}
-	manualOnly := r.job.Schedule.Written == cronexpr.Never && len(r.job.Before()) == 0 && r.job.AfterFailure == ""
+	manualOnly := r.job.Schedule.Written == cronexpr.Never && len(r.job.Predecessors()) == 0 && r.job.AfterFailure == ""
 	for _, name := range slices.Sorted(maps.Keys(r.job.Parameters)) {
 		if _, hasDefault := r.job.Env[name]; !hasDefault && !manualOnly {
 			r.fail(f, "write its default: env: {"+name+": …}, or schedule: never",
@@ -63,7 +63,7 @@ func (r jobReader) readParameters() {
 		}
 	}
 	isParameter := func(name string) bool { return r.job.Parameters[name] != "" }
-	if name := script.Unquoted(r.job.Command, isParameter); name != "" {
+	if name := script.FindUnquotedVariable(r.job.Command, isParameter); name != "" {
 		command, _ := r.get("command")
 		r.warn(command, `write "$`+name+`"`,
 			"$%s is not quoted: the shell splits its value at spaces and expands * to file names", name)

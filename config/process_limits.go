@@ -44,7 +44,7 @@ func (r jobReader) readProcessLimits() {
 		}
 	}
 	sub.forEachUnknownKey(func(limit field) {
-		hint := cmp.Or(suggest.Question(limit.name, allLimits), "known: "+strings.Join(allLimits, ", "))
+		hint := cmp.Or(suggest.DidYouMean(limit.name, allLimits), "known: "+strings.Join(allLimits, ", "))
 		sub.errorf(limit.key.pos(), sub.keyPath(limit.name), hint, "%s is not a limit", printable(limit.name))
 	})
 }

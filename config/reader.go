@@ -231,7 +231,7 @@ func (r *mapReader) readDuration(key string, fallback, low, high time.Duration) 
 	case err != nil:
 		r.fail(f, units.DurationHint, "%v", err)
 	case d < low || d > high:
-		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.ShowDuration(low), units.ShowDuration(high)),
+		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.FormatDuration(low), units.FormatDuration(high)),
 			"%s is out of range", s)
 	default:
 		return d
@@ -256,7 +256,7 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 	case err != nil:
 		r.fail(f, units.SizeHint, "%v", err)
 	case n < low || n > high:
-		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.ShowSize(low), units.ShowSize(high)), "%s is out of range", s)
+		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)), "%s is out of range", s)
 	default:
 		return n
 	}
@@ -271,7 +271,7 @@ func (r *mapReader) readChoice(key string, choices ...string) string {
 	}
 	f, _ := r.get(key)
 	hint := "allowed: " + strings.Join(choices, ", ")
-	if suggestion := suggest.Question(s, choices); suggestion != "" {
+	if suggestion := suggest.DidYouMean(s, choices); suggestion != "" {
 		hint = suggestion + " " + hint
 	}
 	r.fail(f, hint, "%s is not a valid value", cmp.Or(f.val.describe(), s))

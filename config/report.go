@@ -44,7 +44,7 @@ func didYouMean[V any](r *report, name string, known map[string]V) string {
 	if r.suggestionCount > maxSuggestions {
 		return ""
 	}
-	return suggest.Question(name, slices.Collect(maps.Keys(known)))
+	return suggest.DidYouMean(name, slices.Collect(maps.Keys(known)))
 }
 
 // maxSuggestionCandidates is the maximum number of known names that didYouMeanInJob searches.
@@ -148,10 +148,10 @@ func (r *report) notef(pos position, path, hint, format string, args ...any) {
 	r.add(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// News returns the problems that a running node should report. It drops differences from the Python Saltpeter, which
+// CondenseProblems returns the problems that a running node should report. It drops differences from the Python Saltpeter, which
 // only a configuration check shows. Warnings and notes that differ only in position are merged into one that includes
 // their count.
-func News(problems []saltpeter.Problem) []saltpeter.Problem {
+func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 	condensed := []saltpeter.Problem{}
 	indexByKey := map[saltpeter.Problem]int{}
 	duplicates := map[int]int{}

@@ -20,7 +20,7 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 	r := loadYAML(b.String())
 	var got []string
 	errorCount := 0
-	for _, p := range News(r.Problems) {
+	for _, p := range CondenseProblems(r.Problems) {
 		if p.Level == LevelError {
 			errorCount++
 			continue
@@ -39,7 +39,7 @@ func TestRepeatedWarningsAreMerged(t *testing.T) {
 	if warnings := countLevel(r.Problems, LevelWarning); warnings != 2000 {
 		t.Errorf("a check finds %d warnings", warnings)
 	}
-	if empty := News([]saltpeter.Problem{}); empty == nil || len(empty) > 0 {
+	if empty := CondenseProblems([]saltpeter.Problem{}); empty == nil || len(empty) > 0 {
 		t.Errorf("of nothing: %v", empty)
 	}
 }

@@ -24,7 +24,7 @@ func (r settingsReader) readResources() {
 	r.settings.Resources = make(map[string]saltpeter.Resource, len(f.val.fields))
 	for _, entry := range f.val.fields {
 		path := r.keyPath("resources." + entry.name)
-		if entry.name != saltpeter.EveryJob && !namePattern.MatchString(entry.name) {
+		if entry.name != saltpeter.AllJobsResource && !namePattern.MatchString(entry.name) {
 			r.errorf(entry.key.pos(), path, "write letters, digits, - and _; or '*' for all jobs",
 				"%s is not a valid resource name", printable(entry.name))
 			continue
@@ -42,7 +42,7 @@ func (r settingsReader) readResources() {
 // readUses reads the uses key, which lists the resources that the job needs.
 func (r jobReader) readUses(s *settings) {
 	for _, name := range r.readStrings("uses", true) {
-		if _, ok := s.Resources[name]; ok && name != saltpeter.EveryJob {
+		if _, ok := s.Resources[name]; ok && name != saltpeter.AllJobsResource {
 			r.job.Uses = append(r.job.Uses, name)
 			continue
 		}

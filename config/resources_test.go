@@ -69,7 +69,7 @@ func TestAfterSeveralJobs(t *testing.T) {
 	job := func(name, keys string) string { return name + ": {command: c, targets: a, " + keys + "}\n" }
 	r := loadYAML(job("a", "schedule: never") + job("b", "schedule: never") + job("c", "after: [a, b]") +
 		job("d", "after_failure: a"))
-	if !r.OK() || !slices.Equal(mustFindJob(t, r, "c").Before(), []string{"a", "b"}) ||
+	if !r.OK() || !slices.Equal(mustFindJob(t, r, "c").Predecessors(), []string{"a", "b"}) ||
 		mustFindJob(t, r, "d").AfterFailure != "a" {
 		t.Error(r)
 	}

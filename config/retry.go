@@ -45,7 +45,7 @@ func (r jobReader) readRetry() {
 	if isDueWithin(&r.job.Schedule, retry.Delay) {
 		r.warn(f, "make the delay shorter",
 			"never happens: the job is due again after %s, and a new run replaces a pending retry",
-			units.ShowDuration(longestInterval(&r.job.Schedule)))
+			units.FormatDuration(longestInterval(&r.job.Schedule)))
 	}
 }
 
@@ -116,7 +116,7 @@ func (r jobReader) warnIfReplaceMayNotStart() {
 	case j.Splay > 0 && isDueWithin(&j.Schedule, j.Splay):
 		r.warn(f, "make splay shorter, or write overlap: wait",
 			"never starts on some machines: the next run replaces them during their splay delay")
-	case j.StopAfter != (saltpeter.Limit{}):
+	case j.StopAfter != (saltpeter.MachineLimit{}):
 		r.warn(f, "leave out stop_after_failures, or write overlap: wait",
 			"can kill commands without replacing them: stop_after_failures may end the new run early")
 	}
@@ -130,10 +130,10 @@ func (r jobReader) warnIfDelaysExceedStartWithin() {
 	}
 	if f, ok := r.get("retry"); ok && r.job.Retry.Delay >= limit {
 		r.warn(f, "make the delay shorter, or start_within longer",
-			"never happens: retries must also start within %s (start_within)", units.ShowDuration(limit))
+			"never happens: retries must also start within %s (start_within)", units.FormatDuration(limit))
 	}
 	if f, ok := r.get("splay"); ok && r.job.Splay >= limit {
 		r.warn(f, "make splay shorter, or start_within longer",
-			"can start machines later than %s: start_within doesn't limit this delay", units.ShowDuration(limit))
+			"can start machines later than %s: start_within doesn't limit this delay", units.FormatDuration(limit))
 	}
 }

@@ -31,9 +31,9 @@ func (r settingsReader) apiIsOnNetwork() bool {
 	return r.settings.APIWS && !isLoopback(r.settings.APIBind)
 }
 
-// Exposed returns warnings if this node's own settings open the API to the network while the cluster settings s allow
+// SecurityWarnings returns warnings if this node's own settings open the API to the network while the cluster settings s allow
 // access without a token.
-func (n *Node) Exposed(s saltpeter.Settings) []saltpeter.Problem {
+func (n *Node) SecurityWarnings(s saltpeter.Settings) []saltpeter.Problem {
 	opensAPI := n.isSet("api") && n.API
 	bindsLoopback := n.isSet("bind") && isLoopback(normalizeAddress(n.Bind))
 	// If the cluster settings open the API (s.APIWS), loading them has already produced a warning.

@@ -213,13 +213,13 @@ func (r settingsReader) readTimeouts() {
 	if s.LostAfter < 2*s.Heartbeat {
 		r.fail(r.firstPresent("lost_after", "heartbeat"), "make lost_after at least twice the heartbeat",
 			"lost_after is %s and heartbeat %s: one late heartbeat would mark a machine as lost",
-			units.ShowDuration(s.LostAfter), units.ShowDuration(s.Heartbeat))
+			units.FormatDuration(s.LostAfter), units.FormatDuration(s.Heartbeat))
 	}
 	if s.SilenceToPing+s.PingTimeout > s.StartWindow {
 		r.warn(r.firstPresent("start_window", "silence_to_ping", "ping_timeout"),
 			"make start_window at least silence_to_ping + ping_timeout",
 			"a silent machine's start window (%s) ends before its ping times out (%s)",
-			units.ShowDuration(s.StartWindow), units.ShowDuration(s.SilenceToPing+s.PingTimeout))
+			units.FormatDuration(s.StartWindow), units.FormatDuration(s.SilenceToPing+s.PingTimeout))
 	}
 }
 
@@ -245,7 +245,7 @@ func (r settingsReader) readStorageLimits() {
 	s.HistoryAge = r.readDuration("history_age", s.HistoryAge, time.Hour, units.MaxDuration)
 	if f, ok := r.get("history_age"); ok && s.HistoryAge < shortHistoryAge {
 		r.warn(f, "write days as 90d: m means minutes, and a bare number seconds",
-			"keeps runs for only %s", units.ShowDuration(s.HistoryAge))
+			"keeps runs for only %s", units.FormatDuration(s.HistoryAge))
 	}
 	s.HistoryDelay = r.readDuration("history_delay", 0, time.Second, maxHistoryDelay)
 	s.HistoryRuns = r.readInt("history_runs", s.HistoryRuns, 1, maxHistoryRuns)
@@ -255,7 +255,7 @@ func (r settingsReader) readStorageLimits() {
 	// One machine can store up to 1.5 times output_limit.
 	if maxPerMachine := s.OutputLimit / 2 * 3; s.OutputTotal < maxPerMachine {
 		r.fail(r.firstPresent("output_total", "output_limit"), "make output_total at least 1.5 times output_limit",
-			"output_total is %s: one machine may store %d bytes", units.ShowSize(s.OutputTotal), maxPerMachine)
+			"output_total is %s: one machine may store %d bytes", units.FormatSize(s.OutputTotal), maxPerMachine)
 	}
 }
 
@@ -372,7 +372,7 @@ func (r settingsReader) warnUnknownKey(f field) {
 // are only a few.
 func unknownKeyHint(name string, known []string) string {
 	known = slices.Sorted(slices.Values(known))
-	if suggestion := suggest.Question(name, known); suggestion != "" {
+	if suggestion := suggest.DidYouMean(name, known); suggestion != "" {
 		return suggestion
 	}
 	if len(known) <= 5 {

@@ -50,7 +50,7 @@ func (r jobReader) checkLocalTargets(s *settings) {
 		return
 	}
 	f, _ := r.get("targets")
-	if !slices.Contains(match.Types, r.job.TargetType) {
+	if !slices.Contains(match.TargetTypes, r.job.TargetType) {
 		f, _ = r.get("target_type")
 	}
 	r.fail(f, matchErr.Hint, "%s", matchErr.Message)

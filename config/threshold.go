@@ -14,7 +14,7 @@ type runThresholds struct{ unreachable, success saltpeter.Share }
 func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 	out := runThresholds{
 		unreachable: r.readPercentage("unreachable", fallback.unreachable,
-			map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.Whole}),
+			map[string]saltpeter.Share{"fail": 0, "ignore": saltpeter.FullShare}),
 		success: r.readPercentage("success", fallback.success, nil),
 	}
 	if f, ok := r.get("success"); ok && out.success == 0 {
@@ -22,7 +22,7 @@ func (r *mapReader) readThresholds(fallback runThresholds) runThresholds {
 			"is zero, so a run would succeed even if every machine failed")
 	}
 	// Store 100% as the zero value, so that the encoded job is the same as without the key.
-	if out.success == saltpeter.Whole {
+	if out.success == saltpeter.FullShare {
 		out.success = 0
 	}
 	return out

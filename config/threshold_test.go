@@ -11,7 +11,7 @@ func TestJobThresholds(t *testing.T) {
 	for keys, want := range map[string][2]saltpeter.Share{
 		"":                              {0, 0},
 		"unreachable: fail":             {0, 0},
-		"unreachable: Ignore":           {saltpeter.Whole, 0},
+		"unreachable: Ignore":           {saltpeter.FullShare, 0},
 		"unreachable: 2%\nsuccess: 95%": {200, 9500},
 		"unreachable: '0%'":             {0, 0},
 		"success: 99.5%":                {0, 9950},
@@ -43,7 +43,7 @@ func TestJobThresholds(t *testing.T) {
 func TestJobThresholdsInheritClusterDefaults(t *testing.T) {
 	config := "saltpeter_config: {unreachable: ignore, success: 90%}\n"
 	for keys, want := range map[string][2]saltpeter.Share{
-		"":                                 {saltpeter.Whole, 9000},
+		"":                                 {saltpeter.FullShare, 9000},
 		"unreachable: fail\nsuccess: 100%": {0, 0},
 		"unreachable: 5%":                  {500, 9000},
 	} {

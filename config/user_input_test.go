@@ -349,11 +349,11 @@ func TestSecurityWarnings(t *testing.T) {
 	}
 	n := Node{API: true, sources: map[string]string{"api": "--api"}}
 	s := saltpeter.DefaultSettings()
-	if got := n.Exposed(s); len(got) != 0 {
+	if got := n.SecurityWarnings(s); len(got) != 0 {
 		t.Errorf("with tokens: %v", got)
 	}
 	s.Auth, s.APIRead = "none", "open"
-	if got := n.Exposed(s); len(got) != 2 {
+	if got := n.SecurityWarnings(s); len(got) != 2 {
 		t.Errorf("without: %v", got)
 	}
 }

@@ -145,7 +145,7 @@ func (w *Watcher) load(force bool) *Result {
 // logNewProblems logs the problems that the previous result did not have.
 func (w *Watcher) logNewProblems(problems []saltpeter.Problem) {
 	current := make(map[saltpeter.Problem]bool, len(problems))
-	for _, p := range News(problems) {
+	for _, p := range CondenseProblems(problems) {
 		// Ignore the line and column, so that a problem that only moved is not logged again.
 		key := saltpeter.Problem{File: p.File, Path: p.Path, Message: p.Message}
 		current[key] = true

@@ -93,7 +93,7 @@ func (r *mapReader) readRoles() map[string]string {
 	out := make(map[string]string, len(f.val.fields))
 	for _, role := range f.val.fields {
 		text, ok := role.val.pythonStr()
-		if _, _, err := saltpeter.ParseGrant(text); !ok || err != nil {
+		if _, _, err := saltpeter.ParseRoleSpec(text); !ok || err != nil {
 			r.errorf(role.pos(), r.keyPath("roles")+"."+role.name, hint, "this is not a role")
 			continue
 		}

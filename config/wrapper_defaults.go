@@ -9,9 +9,9 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// WrapperDefaults sets the wrapper options of j to the defaults in the cluster settings s. It is meant for jobs that
+// ApplyWrapperDefaults sets the wrapper options of j to the defaults in the cluster settings s. It is meant for jobs that
 // are not defined in a file, such as those of spctl exec.
-func WrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
+func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 	var defaults struct {
 		Path     string `json:"default_wrapper_path"`
 		LogLevel string `json:"default_wrapper_loglevel"`

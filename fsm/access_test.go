@@ -19,31 +19,31 @@ func putToken(h *harness, name string, hash byte) any {
 
 func TestTokenCreationAndRevocation(t *testing.T) {
 	h := newHarness(t)
-	created := putToken(h, "ci", 1).(TokenTaken).Token
+	created := putToken(h, "ci", 1).(TokenResult).Token
 	if created.Actor != "tester" || created.Origin != "test" || created.CreatedMillis != h.now ||
 		created.RevokedMillis != 0 {
 		t.Fatalf("made %+v", created)
 	}
 	h.now += 1000
-	if again := putToken(h, "ci", 1).(TokenTaken).Token; !reflect.DeepEqual(again, created) {
+	if again := putToken(h, "ci", 1).(TokenResult).Token; !reflect.DeepEqual(again, created) {
 		t.Fatalf("the same command gave %+v", again)
 	}
 	mustReject(t, putToken(h, "ci", 2), saltpeter.CodeConflict)  // the name is already used
 	mustReject(t, putToken(h, "bot", 1), saltpeter.CodeConflict) // the secret belongs to another token
-	revoked := h.apply(&RevokeToken{Hash: created.Hash}).(TokenTaken).Token
-	if revoked.RevokedMillis != h.now || revoked.RevokedBy != "tester" || revoked.Good(h.now) {
+	revoked := h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token
+	if revoked.RevokedMillis != h.now || revoked.RevokedBy != "tester" || revoked.ValidAt(h.now) {
 		t.Fatalf("revoked %+v", revoked)
 	}
 	mustReject(t, putToken(h, "ci", 1), saltpeter.CodeConflict) // a delayed copy of the original command
 	if got, ok := h.store.View().Token(created.Hash); !ok || !reflect.DeepEqual(got, revoked) {
 		t.Fatalf("the record has %+v", got)
 	}
-	next := putToken(h, "ci", 3).(TokenTaken).Token
+	next := putToken(h, "ci", 3).(TokenResult).Token
 	// A delayed copy of the revocation must not affect the new token with the same name.
-	if !reflect.DeepEqual(h.apply(&RevokeToken{Hash: created.Hash}).(TokenTaken).Token, revoked) {
+	if !reflect.DeepEqual(h.apply(&RevokeToken{Hash: created.Hash}).(TokenResult).Token, revoked) {
 		t.Fatal("a token was revoked twice")
 	}
-	if got, _ := h.store.View().Token(next.Hash); !got.Good(h.now) {
+	if got, _ := h.store.View().Token(next.Hash); !got.ValidAt(h.now) {
 		t.Fatal("a late revocation ended the next token of that name")
 	}
 	mustReject(t, h.apply(&RevokeToken{Hash: saltpeter.Digest{9}}), saltpeter.CodeNotFound)
@@ -54,7 +54,7 @@ func TestTokenCreationAndRevocation(t *testing.T) {
 	if types[saltpeter.EventTokenCreated] != 2 || types[saltpeter.EventTokenRevoked] != 1 {
 		t.Errorf("events %v", types)
 	}
-	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))
+	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
 	if got, _ := store.View().Token(created.Hash); !reflect.DeepEqual(got, revoked) || len(store.View().Tokens()) != 2 {
 		t.Errorf("after a restart: %+v of %d", got, len(store.View().Tokens()))
 	}
@@ -115,7 +115,7 @@ func TestPutTokenRejectsInvalidTokens(t *testing.T) {
 	}
 	good.ExpiresMillis = h.now + 1
 	mustAccept(t, h.apply(&PutToken{Token: good}))
-	if got, _ := h.store.View().Token(good.Hash); !got.Good(h.now) || got.Good(h.now+1) {
+	if got, _ := h.store.View().Token(good.Hash); !got.ValidAt(h.now) || got.ValidAt(h.now+1) {
 		t.Errorf("expiry of %+v", got)
 	}
 }
@@ -150,7 +150,7 @@ func TestTokenLimits(t *testing.T) {
 
 func TestTokensSurviveNewEpoch(t *testing.T) {
 	h := newHarness(t)
-	created := putToken(h, "ci", 1).(TokenTaken).Token
+	created := putToken(h, "ci", 1).(TokenResult).Token
 	mustAccept(t, h.apply(&BeginEpoch{Epoch: 2, Reason: "restored"}))
 	if got, _ := h.store.View().Token(created.Hash); !reflect.DeepEqual(got, created) {
 		t.Fatalf("got %+v", got)
@@ -200,7 +200,7 @@ func TestLaunchKeyRotation(t *testing.T) {
 	stale := h.envelope()
 	stale.Term = h.term + 1
 	mustReject(t, h.applyWith(stale, &SetLaunchKey{Key: "other"}), saltpeter.CodeNoLeader)
-	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store))
+	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store))
 	if store.View().LaunchKey(longLaunch.ID) != "old" || store.View().NewestLaunchKey() != "new" {
 		t.Error("the snapshot lacks the keys")
 	}

@@ -37,7 +37,7 @@ func (a *applier) notifyFailure(j *job, r *run, alreadyFailed bool, event saltpe
 		j.FailureStreak++
 	}
 	if !a.s.failedOnlyUnderMaintenance(r, a.env.Millis) {
-		tally := r.Tally()
+		tally := r.CumulativeCounts()
 		event.OK = int(tally[saltpeter.OK])
 		event.Counted = tally.Counted() - r.Ignored
 		event.Code = j.FailureStreak
@@ -63,13 +63,13 @@ func runFailed(r *run) bool {
 
 // failedOnlyUnderMaintenance reports whether r failed only on machines that are under maintenance at millis.
 func (s *state) failedOnlyUnderMaintenance(r *run, millis int64) bool {
-	anyFailed, tally := false, r.Tally()
+	anyFailed, tally := false, r.CumulativeCounts()
 	// Some machines failed in an earlier attempt.
 	if tally.Counted()-int(tally[saltpeter.OK]) != r.Counts.Counted()-int(r.Counts[saltpeter.OK]) {
 		return false
 	}
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.LeftOut() {
+		if t := r.targetAt(i); t.State != saltpeter.OK && !t.State.IsSkipped() {
 			if s.windows.activeForMachine(t.machine.Value(), millis) == nil {
 				return false
 			}
@@ -174,7 +174,7 @@ func (a *applier) syncChannelReaders(settings *saltpeter.Settings) {
 	} else {
 		a.s.removeReader(saltpeter.ReaderHeartbeat)
 	}
-	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.Reader) bool {
+	a.s.Readers = slices.DeleteFunc(slices.Clone(a.s.Readers), func(r saltpeter.FeedReader) bool {
 		return saltpeter.IsChannelReader(r.Name) && !want[r.Name]
 	})
 }

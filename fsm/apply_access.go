@@ -21,7 +21,7 @@ func (c *PutToken) apply(a *applier) any {
 			return reject(saltpeter.CodeConflict, "this secret was already used for token %q; create a new one",
 				old.Name)
 		}
-		return TokenTaken{Token: old}
+		return TokenResult{Token: old}
 	}
 	if err := saltpeter.CheckTokenName(token.Name); err != nil {
 		return reject(saltpeter.CodeInvalid, "%v", err)
@@ -55,9 +55,9 @@ func (c *PutToken) apply(a *applier) any {
 	token.RevokedBy = ""
 	a.s.tokens.Set(string(token.Hash[:]), token)
 	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.Grant() + ")",
+		Type: saltpeter.EventTokenCreated, Actor: a.env.Actor, Text: token.Name + " (" + token.RoleSpec() + ")",
 	})
-	return TokenTaken{Token: token}
+	return TokenResult{Token: token}
 }
 
 func (c *RevokeToken) apply(a *applier) any {
@@ -66,16 +66,16 @@ func (c *RevokeToken) apply(a *applier) any {
 		return reject(saltpeter.CodeNotFound, "there is no such token")
 	}
 	if t.RevokedMillis != 0 {
-		return TokenTaken{Token: t}
+		return TokenResult{Token: t}
 	}
 	t.RevokedMillis = a.env.Millis
 	t.RevokedBy = sanitizeEventText(a.env.Actor)
 	a.s.tokens.Set(string(c.Hash[:]), t)
 	a.s.pruneRevokedTokens(c.Hash)
 	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.Grant() + ")",
+		Type: saltpeter.EventTokenRevoked, Actor: a.env.Actor, Text: t.Name + " (" + t.RoleSpec() + ")",
 	})
-	return TokenTaken{Token: t}
+	return TokenResult{Token: t}
 }
 
 // findTokenByName returns the unrevoked token with the given name. A scan is fast enough, because there are at most a
@@ -193,7 +193,7 @@ func (r *run) expectsLostResult() bool {
 		return false
 	}
 	for i := range r.numTargets() {
-		if t := r.targetAt(i); t.nonce != nil && !t.nonce.OfExecution() && !t.hasFlag(flagKilling) {
+		if t := r.targetAt(i); t.nonce != nil && !t.nonce.IsExecutionNonce() && !t.hasFlag(flagKilling) {
 			return true
 		}
 	}

@@ -70,7 +70,7 @@ func (c *PutDefinitions) apply(a *applier) any {
 func newDefinition(digest saltpeter.Digest, j *saltpeter.Job, encoded []byte) *definition {
 	def := &definition{digest: digest, job: j, encoded: encoded}
 	if !j.OneOff {
-		def.usesWithEveryJob = append(slices.Clone(j.Uses), saltpeter.EveryJob)
+		def.usesWithEveryJob = append(slices.Clone(j.Uses), saltpeter.AllJobsResource)
 	}
 	return def
 }

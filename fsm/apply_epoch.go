@@ -98,7 +98,7 @@ func (c *RestorePart) apply(a *applier) any {
 	}
 	switch {
 	case draft != nil && draft.id == c.ID && c.Part < draft.nextPart, c.ID == s.lastRestore.ID:
-		return PartTaken{Next: c.Part + 1} // this part was already received, or the restore is complete
+		return RestorePartResult{Next: c.Part + 1} // this part was already received, or the restore is complete
 	case c.Part == 0 && c.Epoch != 0 && c.Epoch != s.Epoch:
 		return reject(saltpeter.CodeConflict, "the cluster was restored or recovered during this restore").
 			withHint("check what was restored, then start again")
@@ -112,7 +112,7 @@ func (c *RestorePart) apply(a *applier) any {
 	updated.nextPart++
 	updated.lastPartMillis = a.env.Millis
 	switch c.Kind {
-	case backup.KindRecord:
+	case backup.KindSnapshot:
 		updated.stateChunks = append(updated.stateChunks, slices.Clone(c.Data))
 	case backup.KindOutput:
 		frames, err := backup.DecodeFrames(c.Data)
@@ -127,7 +127,7 @@ func (c *RestorePart) apply(a *applier) any {
 		return reject(saltpeter.CodeInvalid, "unknown part kind %d", c.Kind)
 	}
 	s.restoreDraft = &updated
-	return PartTaken{Next: updated.nextPart}
+	return RestorePartResult{Next: updated.nextPart}
 }
 
 // canStoreFrames reports whether all frames are within the limits of the output store.

@@ -136,7 +136,7 @@ func (a *applier) recordStarted(r *run, i uint32) {
 
 // canStoreChunk reports whether a chunk of output is within the limits of the output store.
 func canStoreChunk(update *saltpeter.Update) bool {
-	return update.Seq < saltpeter.MaxSeq && update.Covers <= saltpeter.MaxCovers &&
+	return update.Seq < saltpeter.MaxSeq && update.Covers <= saltpeter.MaxSkipSpan &&
 		update.Skipped <= saltpeter.MaxSkipped && len(update.Data) <= outlog.MaxData
 }
 
@@ -156,7 +156,7 @@ func (a *applier) recordOutput(r *run, i uint32, update *saltpeter.Update) {
 			AtMillis: update.AtMillis,
 			Skipped:  update.Skipped,
 		}
-	case !withinChunkLimit || t.StoredBytes+uint64(len(update.Data)) > MostStored(job):
+	case !withinChunkLimit || t.StoredBytes+uint64(len(update.Data)) > MaxStoredOutput(job):
 		frame = outlog.Frame{
 			Seq: update.Seq, Kind: outlog.Skip, AtMillis: update.AtMillis, Skipped: uint64(len(update.Data)),
 		}

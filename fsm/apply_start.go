@@ -36,7 +36,7 @@ func (c *StartTarget) apply(a *applier) any {
 	req := &c.Ask
 	r, reason := a.s.findRequestedRun(req.Ref, &req.Sight)
 	if r == nil {
-		return TargetAsked{Refusal: reason}
+		return GrantResult{Refusal: reason}
 	}
 	r = a.s.mutRun(r.Num)
 	a.detectSecondHost(r, req.Ref.Target, &req.Sight)
@@ -48,18 +48,18 @@ func (c *StartTarget) apply(a *applier) any {
 
 // grantResponse returns the response to a grant request for a target that is no longer in state Launched. It changes
 // nothing.
-func (t *target) grantResponse(nonce saltpeter.Nonce) TargetAsked {
+func (t *target) grantResponse(nonce saltpeter.Nonce) GrantResult {
 	switch {
-	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.OfExecution():
-		return TargetAsked{Granted: true, Kill: t.hasFlag(flagKilling)}
+	case t.State == saltpeter.Granted && t.nonce != nil && *t.nonce == nonce && !nonce.IsExecutionNonce():
+		return GrantResult{Granted: true, Kill: t.hasFlag(flagKilling)}
 	case t.State == saltpeter.Granted:
-		return TargetAsked{Refusal: rejectAlreadyGranted}
+		return GrantResult{Refusal: rejectAlreadyGranted}
 	case t.State == saltpeter.Started:
-		return TargetAsked{Refusal: rejectAlreadyStarted}
+		return GrantResult{Refusal: rejectAlreadyStarted}
 	case t.State == saltpeter.InMaintenance:
-		return TargetAsked{Refusal: rejectMaintenance}
+		return GrantResult{Refusal: rejectMaintenance}
 	default:
-		return TargetAsked{Refusal: "this target has ended: " + t.State.String()}
+		return GrantResult{Refusal: "this target has ended: " + t.State.String()}
 	}
 }
 
@@ -77,31 +77,31 @@ func (t *target) isSecondHost(wrapper *saltpeter.WrapperInfo) bool {
 		wrapper.BootID != t.host.Value().bootID
 }
 
-// Settled reports whether a StartTarget or RefuseLock command for this target would change nothing, because the target
+// DecidedGrant reports whether a StartTarget or RefuseLock command for this target would change nothing, because the target
 // is already decided. If so, result is what StartTarget would return. The result is only reliable after a barrier.
-func (v *View) Settled(
+func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
-) (result TargetAsked, decided bool) {
+) (result GrantResult, decided bool) {
 	r, reason := v.s.findRequestedRun(ref, wrapper)
 	if r == nil {
-		return TargetAsked{Refusal: reason}, true
+		return GrantResult{Refusal: reason}, true
 	}
 	t := r.targetAt(ref.Target)
 	if t.State == saltpeter.Launched || t.isSecondHost(wrapper) {
-		return TargetAsked{}, false
+		return GrantResult{}, false
 	}
 	return t.grantResponse(nonce), true
 }
 
 // grantStart grants the start to the requesting wrapper, unless the machine is under maintenance or the request is too
 // late. The target must be in state Launched, which implies that it has not been killed.
-func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) TargetAsked {
+func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) GrantResult {
 	i := req.Ref.Target
 	if w := a.s.windows.activeForMachine(req.Sight.Machine, a.env.Millis); w != nil {
 		state := a.s.stateForSkippedTarget(r, req.Sight.Machine, saltpeter.InMaintenance)
 		a.endTarget(r, i, targetResult{state: state, text: describeWindow(w)})
 		a.finishIfDone(r)
-		return TargetAsked{Refusal: rejectMaintenance}
+		return GrantResult{Refusal: rejectMaintenance}
 	}
 	if reason := a.s.lateGrantReason(r, a.env.Millis); reason != "" {
 		a.endTarget(r, i, targetResult{state: saltpeter.NotStarted, text: reason})
@@ -114,13 +114,13 @@ func (a *applier) grantStart(r *run, req *saltpeter.GrantRequest) TargetAsked {
 	t.GrantedMillis = a.env.Millis
 	t.host = unique.Make(hostInfo{bootID: req.Sight.BootID, host: req.Sight.Host, version: req.Sight.Version})
 	t.Text = req.Sight.Remark
-	return TargetAsked{Granted: true}
+	return GrantResult{Granted: true}
 }
 
 func (c *RefuseLock) apply(a *applier) any {
 	r, reason := a.s.findRequestedRun(c.Refusal.Ref, &c.Refusal.Sight)
 	if r == nil {
-		return TargetAsked{Refusal: reason}
+		return GrantResult{Refusal: reason}
 	}
 	r = a.s.mutRun(r.Num)
 	i := c.Refusal.Ref.Target

@@ -92,13 +92,13 @@ func (a *applier) selectTargets(r *run) {
 		}
 		seen[name] = true
 		t := a.newTarget(name, draft.Down[i])
-		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.LeftOut() {
+		if busyRunID := busy[t.machine]; busyRunID != "" && !t.State.IsSkipped() {
 			t.State = saltpeter.Overlapping
 			t.Code = 0
 			t.EndedMillis = a.env.Millis
 			t.Text = fmt.Sprintf(a.s.wording(machineBusyFormat), busyRunID)
 		}
-		if t.State.LeftOut() {
+		if t.State.IsSkipped() {
 			t.State = a.s.stateForSkippedTarget(r, name, t.State)
 			t.Code = int32(t.State.Code())
 		}
@@ -136,7 +136,7 @@ func (a *applier) selectTargets(r *run) {
 			targets = append(targets, t)
 		}
 	}
-	r.BatchSize = def.Batch.Of(r.Selected)
+	r.BatchSize = def.Batch.SizeFor(r.Selected)
 	if a.s.delaysLaunches(r) {
 		r.Splay = new(saltpeter.SplayProgress)
 		sortBySplay(targets, def, r.BatchSize)
@@ -233,7 +233,7 @@ func (a *applier) launchBatch(run uint64, batch int, grantNow bool) any {
 	}
 	picked := a.pickBatch(r)
 	if len(picked) == 0 {
-		allSkipped := r.Counts.LeftOut() == r.Counts.Total()
+		allSkipped := r.Counts.Skipped() == r.Counts.Total()
 		if r.Text == "" && batch == 0 && allSkipped && s.follows(CodeRules5) {
 			r.Text = "its machines came under maintenance while they waited"
 		}
@@ -406,7 +406,7 @@ func commandMayHaveRun(from saltpeter.TargetState) bool {
 // canEndWithoutWrapper reports whether the leader may assume that t timed out or was killed. That is only allowed for a
 // command that Salt runs directly, because no wrapper exists to end it and report the result.
 func canEndWithoutWrapper(t *target, to saltpeter.TargetState) bool {
-	if t.nonce == nil || !t.nonce.OfExecution() {
+	if t.nonce == nil || !t.nonce.IsExecutionNonce() {
 		return false
 	}
 	switch to {
@@ -498,8 +498,8 @@ func (a *applier) killedByThisCommand(t *target) bool {
 }
 
 // killTargets ends the given targets that have no grant yet, and flags the granted ones to be killed.
-func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillTaken {
-	var result KillTaken
+func (a *applier) killTargets(r *run, indexes []uint32, actor string) KillResult {
+	var result KillResult
 	for _, i := range indexes {
 		if t := r.targetAt(i); t.State == saltpeter.Waiting || t.State == saltpeter.Launched {
 			a.endTarget(r, i, targetResult{state: saltpeter.Killed, text: "killed before it was started, by " + actor})

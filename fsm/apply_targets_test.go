@@ -306,7 +306,7 @@ func TestKillSomeMachines(t *testing.T) {
 	mustReject(t, h.apply(&Kill{Run: 99}), saltpeter.CodeNotFound)
 	kill := &Kill{Run: r.Num, Machines: []string{"a", "b"}}
 	for range 2 {
-		if got := h.apply(kill); got != (KillTaken{Ended: 1, Pending: 1}) {
+		if got := h.apply(kill); got != (KillResult{Ended: 1, Pending: 1}) {
 			t.Fatalf("%+v", got)
 		}
 	}

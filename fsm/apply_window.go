@@ -37,10 +37,10 @@ func (c *SetWindow) apply(a *applier) any {
 	w.Actor = a.env.Actor
 	w, changed := a.s.setWindow(w)
 	if !changed {
-		return WindowTaken{Window: w}
+		return SetWindowResult{Window: w}
 	}
 	a.emitEvent(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: w.Actor, Text: describeWindow(&w)})
-	return WindowTaken{Window: w}
+	return SetWindowResult{Window: w}
 }
 
 // These limits on maintenance windows keep claims and grants cheap.
@@ -53,7 +53,7 @@ func (c *SetWindows) apply(a *applier) any {
 	if refusal := a.validateWindows(c.Windows); refusal != nil {
 		return refusal
 	}
-	result := WindowsTaken{Windows: make([]saltpeter.Window, len(c.Windows))}
+	result := SetWindowsResult{Windows: make([]saltpeter.Window, len(c.Windows))}
 	for i, w := range c.Windows {
 		w.Planned = w.Planned && w.FromMillis > a.env.Millis
 		if !w.Planned {
@@ -158,7 +158,7 @@ func (c *LiftWindow) apply(a *applier) any {
 	}
 	match := saltpeter.Window{Scope: c.Scope, Name: c.Name, Pause: c.Pause}
 	anyEnded, count := a.s.cancelWindows(match, a.env.Millis)
-	result := Lifted{Count: count}
+	result := LiftWindowResult{Count: count}
 	match.File = true
 	for _, w := range a.s.windows.forScope(c.Scope, c.Name) {
 		if sameScopeAndKind(w, &match) && isWindowActive(w, a.env.Millis) {

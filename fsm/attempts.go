@@ -65,7 +65,7 @@ func (a *applier) orderMachinesForRetry(r *run, draft *targetDraft, retryLost bo
 				penalty[t.machine.Value()] = -1 << 40
 			case t.State == saltpeter.Lost, t.State == saltpeter.Unreachable:
 				penalty[t.machine.Value()] += penaltyUnreachable
-			case t.State.Final() && !t.State.LeftOut():
+			case t.State.Final() && !t.State.IsSkipped():
 				penalty[t.machine.Value()] += penaltyFailed
 			}
 		}
@@ -123,7 +123,7 @@ func (a *applier) noRetryReason(j *job, r *run, retry *saltpeter.Retry) string {
 	if r.retryNumber() >= retry.Times {
 		return fmt.Sprintf(a.s.wording(retryLimitFormat), formatTimes(retry.Times))
 	}
-	if r.Tally()[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
+	if r.CumulativeCounts()[saltpeter.Killed] > 0 && a.s.follows(CodeRules5) {
 		return "killed machines are not retried"
 	}
 	return a.s.wording(noMachineToRetryText)

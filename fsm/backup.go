@@ -14,9 +14,9 @@ import (
 // WriteBackup writes the current replicated state to w, including output if about.Output is set. It fills in the fields
 // of about that describe the state. Output that retention deletes during the call is omitted.
 //
-// It returns outlog.ErrNotHere if this node lacks output segments, ErrHalted if the Store has halted, or an error from
+// It returns outlog.ErrSegmentsMissing if this node lacks output segments, ErrHalted if the Store has halted, or an error from
 // w.
-func (st *Store) WriteBackup(w io.Writer, about backup.About) (backup.Totals, error) {
+func (st *Store) WriteBackup(w io.Writer, about backup.Metadata) (backup.Totals, error) {
 	st.mu.Lock()
 	s := st.state.freeze()
 	output := st.output
@@ -47,7 +47,7 @@ func (st *Store) WriteBackup(w io.Writer, about backup.About) (backup.Totals, er
 // writeOutput writes the output of all targets in s to the backup.
 func writeOutput(w *backup.Writer, s *state, store *outlog.Store) (err error) {
 	if len(store.Missing()) > 0 {
-		return outlog.ErrNotHere
+		return outlog.ErrSegmentsMissing
 	}
 	s.runs.Scan(func(r *run) bool {
 		if r.PackedBytes > 0 {
@@ -70,7 +70,7 @@ func writePackedOutput(w *backup.Writer, r *run, store *outlog.Store) error {
 	if err := writeFrames(w, r, outlog.PackKey(r.outputStoreKey()), outlog.LastPart+1, store.PackedFrames); err != nil {
 		return err
 	}
-	unpacked, err := store.LooseTargets(r.outputStoreKey())
+	unpacked, err := store.UnpackedTargets(r.outputStoreKey())
 	for ; len(unpacked) > 0 && unpacked[0] < r.numTargets() && err == nil; unpacked = unpacked[1:] {
 		err = writeTargetOutput(w, r, unpacked[0], store.PackedFrames)
 	}
@@ -96,7 +96,7 @@ func writeFrames(w *backup.Writer, r *run, key outlog.Key, endSeq uint64, read f
 		if f.Seq >= endSeq {
 			return false
 		}
-		writeErr = w.Frame(backup.Frame{
+		writeErr = w.WriteFrame(backup.Frame{
 			Run:      r.Num,
 			Target:   key.Target,
 			Seq:      f.Seq,

@@ -354,7 +354,7 @@ func restoreFromFile(b *testing.B, name string, targets int) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
+	store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Shelf: must(spill.Open(name + ".shelf"))})
 	if err := store.Restore(f); err != nil {
 		b.Fatal(err)
 	}

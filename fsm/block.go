@@ -118,7 +118,7 @@ func (bb *blockBuilder) addRow(numOffset, flags uint8, targetCount int, large *p
 	}
 	bb.rows = append(bb.rows, rowRef{
 		endOffset: uint32(len(bb.data)),
-		checksum:  spill.Sum(bb.data[bb.rowStart(len(bb.rows)):]),
+		checksum:  spill.PartChecksum(bb.data[bb.rowStart(len(bb.rows)):]),
 		numOffset: numOffset,
 		flags:     flags,
 	})
@@ -164,7 +164,7 @@ func (bb *blockBuilder) finish(file *spill.File, symbols []hashedSymbol, old *bl
 		}
 		var hosts column.Column
 		if _, ok := hosts.Read(row.targets, row.targetCount); ok {
-			hosts.Tally(row.targetCount, func(host uint64, _ int) { b.machines.add(hostSymbols[host].hash) })
+			hosts.CountValues(row.targetCount, func(host uint64, _ int) { b.machines.add(hostSymbols[host].hash) })
 		}
 	}
 	return &b
@@ -237,7 +237,7 @@ func (b *block) rowStart(i int) int {
 // readRun reads and decodes row i.
 func (b *block) readRun(i int) *run {
 	var row packedRow
-	row.parse(b.spilled.Part(b.rowStart(i), int(b.rows[i].endOffset), b.rows[i].checksum))
+	row.parse(b.spilled.ReadRange(b.rowStart(i), int(b.rows[i].endOffset), b.rows[i].checksum))
 	return b.decodeRun(i, &row)
 }
 
@@ -258,7 +258,7 @@ func (b *block) decodeRun(i int, row *packedRow) *run {
 // eachRow calls yield for each live row, oldest first. It returns false if yield stopped the iteration.
 func (b *block) eachRow(yield func(int, *packedRow) bool) bool {
 	var row packedRow
-	data := b.spilled.All()
+	data := b.spilled.Bytes()
 	for i, ref := range b.rows {
 		if b.isLive(i) && row.parse(data[b.rowStart(i):ref.endOffset]) && !yield(i, &row) {
 			return false
@@ -282,7 +282,7 @@ func (b *block) eachRowReverse(wanted func(rowRef) bool, yield func(int, *packed
 			continue
 		}
 		if data == nil {
-			data = b.spilled.All()
+			data = b.spilled.Bytes()
 		}
 		row.parse(data[b.rowStart(i):ref.endOffset])
 		if !yield(i, &row) {

@@ -12,19 +12,19 @@ type Capabilities struct {
 	Snapshot int `cbor:"3,keyasint,omitempty" json:"snapshot"` // version of the snapshot format
 }
 
-// Known returns the capabilities of this binary.
-func Known() Capabilities {
+// LocalCapabilities returns the capabilities of this binary.
+func LocalCapabilities() Capabilities {
 	return Capabilities{Commands: int(maxSupportedCode), Envelope: commandVersion, Snapshot: snapshotVersion}
 }
 
-// Covers reports whether a node with these capabilities can apply a log that uses commands up to code.
-func (c Capabilities) Covers(code Code) bool {
+// Supports reports whether a node with these capabilities can apply a log that uses commands up to code.
+func (c Capabilities) Supports(code Code) bool {
 	return max(c.Commands, int(BaseCode)) >= int(code) && max(c.Envelope, 1) >= commandVersion &&
 		max(c.Snapshot, 1) >= snapshotVersion
 }
 
-// Knowledge returns the capabilities that the node has reported.
-func (n *NodeRecord) Knowledge() Capabilities {
+// Capabilities returns the capabilities that the node has reported.
+func (n *NodeRecord) Capabilities() Capabilities {
 	return Capabilities{Commands: n.Commands, Envelope: n.Envelope, Snapshot: n.Snapshot}
 }
 

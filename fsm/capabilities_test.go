@@ -11,7 +11,7 @@ import (
 
 func TestReadSnapshotRejectsNewerVersion(t *testing.T) {
 	h := newHarness(t)
-	if got := h.store.View().Used(); got != BaseCode {
+	if got := h.store.View().HighestUsedCode(); got != BaseCode {
 		t.Fatalf("used %d", got)
 	}
 	h.store.state.HighestCode = maxSupportedCode
@@ -48,14 +48,14 @@ func TestRestoreHaltsOnBackupFromNewerVersion(t *testing.T) {
 }
 
 func TestCapabilitiesCovers(t *testing.T) {
-	if caps := Known(); !caps.Covers(maxSupportedCode) || caps.Covers(maxSupportedCode+1) {
+	if caps := LocalCapabilities(); !caps.Supports(maxSupportedCode) || caps.Supports(maxSupportedCode+1) {
 		t.Errorf("%+v", caps)
 	}
-	if caps := (Capabilities{}); !caps.Covers(BaseCode) || caps.Covers(BaseCode+1) {
+	if caps := (Capabilities{}); !caps.Supports(BaseCode) || caps.Supports(BaseCode+1) {
 		t.Error("who says nothing knows the base")
 	}
 	rec := NodeRecord{Commands: 33, Envelope: 1, Snapshot: 1}
-	if caps := rec.Knowledge(); !caps.Covers(33) || caps.Covers(34) {
+	if caps := rec.Capabilities(); !caps.Supports(33) || caps.Supports(34) {
 		t.Errorf("%+v", caps)
 	}
 }

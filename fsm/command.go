@@ -329,7 +329,7 @@ type ForgetNode struct {
 }
 
 // LoseSegments declares that segments of output or of the change feed are lost, because no node has them. Rounds are
-// numbered (see View.NextLoss), so a repeated proposal has no effect.
+// numbered (see View.NextLossRound), so a repeated proposal has no effect.
 type LoseSegments struct {
 	Round    uint64        `cbor:"1,keyasint"`
 	Feed     bool          `cbor:"2,keyasint,omitempty"`

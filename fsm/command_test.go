@@ -117,7 +117,7 @@ func goldenCommands() []Command {
 			Off: saltpeter.FileMaintenance{Jobs: []string{"j"}},
 		},
 		&MoveReader{
-			Reader: saltpeter.Reader{
+			Reader: saltpeter.FeedReader{
 				Name: "n", Next: 5, Millis: 1, Refused: 2, Refusal: "r", Dropped: 3, Problem: "p", Since: 4,
 			},
 		},

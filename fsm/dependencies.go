@@ -22,7 +22,7 @@ func (s *state) buildDependents() dependents {
 		if def == nil {
 			continue
 		}
-		for _, dependency := range def.job.Before() {
+		for _, dependency := range def.job.Predecessors() {
 			index.onSuccess[dependency] = append(index.onSuccess[dependency], jd.Name)
 		}
 		if dependency := def.job.AfterFailure; dependency != "" {

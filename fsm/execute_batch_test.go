@@ -43,7 +43,7 @@ func TestExecuteBatchGrantsItsTargets(t *testing.T) {
 	forged := newGrantRequest(launch, 0, 1)
 	for _, nonce := range []saltpeter.Nonce{{1}, saltpeter.ExecutionNonce(launch.ID)} {
 		forged.Nonce = nonce
-		if h.apply(&StartTarget{Ask: forged}).(TargetAsked).Granted {
+		if h.apply(&StartTarget{Ask: forged}).(GrantResult).Granted {
 			t.Errorf("%x was granted", nonce)
 		}
 	}

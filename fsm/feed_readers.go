@@ -17,7 +17,7 @@ const (
 // MoveReader records the cursor of a change feed reader. A cursor behind the stored one is ignored, so the command is
 // safe to repeat. If Reader.Next is 0, the reader is removed.
 type MoveReader struct {
-	Reader saltpeter.Reader `cbor:"1,keyasint"`
+	Reader saltpeter.FeedReader `cbor:"1,keyasint"`
 }
 
 // Code implements [Command].
@@ -53,7 +53,7 @@ func (c *MoveReader) apply(a *applier) any {
 
 // findReader returns the index of the named reader in the sorted list, or the index at which it would be inserted.
 func (s *state) findReader(name string) (int, bool) {
-	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.Reader, name string) int {
+	return slices.BinarySearchFunc(s.Readers, name, func(r saltpeter.FeedReader, name string) int {
 		return strings.Compare(r.Name, name)
 	})
 }
@@ -87,9 +87,9 @@ func (a *applier) syncSearchReaders(old, current *saltpeter.Settings) {
 func (s *state) addReader(name string, millis int64) {
 	if i, exists := s.findReader(name); !exists {
 		s.Readers = slices.Insert(slices.Clone(s.Readers), i,
-			saltpeter.Reader{Name: name, Next: s.FeedNext, Millis: millis})
+			saltpeter.FeedReader{Name: name, Next: s.FeedNext, Millis: millis})
 	}
 }
 
 // Readers returns the change feed readers with their cursors, sorted by name. The caller must not modify the slice.
-func (v *View) Readers() []saltpeter.Reader { return v.s.Readers }
+func (v *View) Readers() []saltpeter.FeedReader { return v.s.Readers }

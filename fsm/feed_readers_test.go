@@ -18,7 +18,7 @@ func (h *harness) readerCursor(name string) uint64 {
 func TestMoveReaderNeverMovesBackward(t *testing.T) {
 	h := newHarness(t)
 	move := func(name string, next uint64) any {
-		return h.applyAsLeader(&MoveReader{Reader: saltpeter.Reader{Name: name, Next: next}})
+		return h.applyAsLeader(&MoveReader{Reader: saltpeter.FeedReader{Name: name, Next: next}})
 	}
 	mustAccept(t, move("b", 5))
 	mustAccept(t, move("a", 7))
@@ -59,7 +59,7 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 		t.Errorf("readers: %v", h.store.View().Readers())
 	}
 	mustAccept(t,
-		h.applyAsLeader(&MoveReader{Reader: saltpeter.Reader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1}}))
+		h.applyAsLeader(&MoveReader{Reader: saltpeter.FeedReader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1}}))
 	h.restore("r", parts)
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
 		t.Errorf("after a restore it stands at %d, not %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)

@@ -193,7 +193,7 @@ func (a *applier) finishRun(r *run, state saltpeter.RunState) {
 		a.emitRunEvent(r, saltpeter.Event{Type: saltpeter.EventNoTargets, Text: r.Text})
 	}
 	a.markChanged(r.Num)
-	tally := r.Tally()
+	tally := r.CumulativeCounts()
 	event := saltpeter.Event{Type: saltpeter.EventRunFinished, State: state.String(), Text: r.Text,
 		Code: boolToInt(state != saltpeter.RunOK), OK: int(tally[saltpeter.OK]), Counted: tally.Counted() - r.Ignored}
 	if r.awaitsRetry() {

@@ -97,8 +97,8 @@ func TestPutTokenAllowsGroupsOnlyForOperators(t *testing.T) {
 		Token: saltpeter.Token{
 			Name: "x", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"},
 		},
-	}).(TokenTaken).Token
-	if got.Grant() != "operator:db" {
-		t.Error(got.Grant())
+	}).(TokenResult).Token
+	if got.RoleSpec() != "operator:db" {
+		t.Error(got.RoleSpec())
 	}
 }

@@ -32,7 +32,7 @@ type harness struct {
 // newHarness returns a harness with an empty in-memory store, in which no Rules command has been applied.
 func newHarness(t testing.TB) *harness {
 	h := &harness{t: t, term: 1, now: t0 * 1000}
-	h.store = New(Options{FS: outlog.NewLossy(1), Dir: "/d"})
+	h.store = New(Options{FS: outlog.NewCrashFS(1), Dir: "/d"})
 	h.store.state.runs.packingConfig = eagerPacking
 	t.Cleanup(func() {
 		if err := h.store.Close(); err != nil {
@@ -139,9 +139,9 @@ func (h *harness) launchRun(name string, tick int64, machines ...string) (*saltp
 
 // requestGrant requests the grant for a target, as a wrapper with the given nonce would. target is an index in
 // launch.Targets.
-func (h *harness) requestGrant(launch *saltpeter.Launch, target int, nonce byte) TargetAsked {
+func (h *harness) requestGrant(launch *saltpeter.Launch, target int, nonce byte) GrantResult {
 	h.t.Helper()
-	return h.apply(&StartTarget{Ask: newGrantRequest(launch, target, nonce)}).(TargetAsked)
+	return h.apply(&StartTarget{Ask: newGrantRequest(launch, target, nonce)}).(GrantResult)
 }
 
 func newGrantRequest(launch *saltpeter.Launch, target int, nonce byte) saltpeter.GrantRequest {

@@ -76,7 +76,7 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 		"covers all numbers": {Kind: saltpeter.UpdateSkip, Seq: 1, Covers: math.MaxUint64},
 		"skips all bytes":    {Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: math.MaxUint64},
 		"too large":          {Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, outlog.MaxData+1)},
-		"covers too many":    {Kind: saltpeter.UpdateSkip, Seq: 1, Covers: saltpeter.MaxCovers + 1},
+		"covers too many":    {Kind: saltpeter.UpdateSkip, Seq: 1, Covers: saltpeter.MaxSkipSpan + 1},
 		"skips too many":     {Kind: saltpeter.UpdateSkip, Seq: 1, Skipped: saltpeter.MaxSkipped + 1},
 	}
 	for name, update := range tests {
@@ -91,16 +91,16 @@ func TestReportIgnoresOutOfRangeUpdates(t *testing.T) {
 			for _, valid := range []saltpeter.Update{
 				// Covers is ignored here, because it only applies to UpdateSkip.
 				{Kind: saltpeter.UpdateOutput, Seq: 1, Covers: 5, Data: []byte("x")},
-				{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: saltpeter.MaxCovers, Skipped: saltpeter.MaxSkipped},
+				{Kind: saltpeter.UpdateSkip, Seq: 2, Covers: saltpeter.MaxSkipSpan, Skipped: saltpeter.MaxSkipped},
 			} {
 				h.report(targetRef(launch, 0), 1, valid)
 			}
-			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+saltpeter.MaxCovers ||
+			if got := h.target(targetRef(launch, 0)); got.NextSeq != 2+saltpeter.MaxSkipSpan ||
 				got.LeftOut != saltpeter.MaxSkipped || got.Stored != 1 {
 				t.Fatalf("%+v", got)
 			}
 			resp := h.report(targetRef(launch, 0), 1, saltpeter.Update{
-				Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxCovers, Code: math.MaxInt64, Signal: 300,
+				Kind: saltpeter.UpdateResult, Seq: 2 + saltpeter.MaxSkipSpan, Code: math.MaxInt64, Signal: 300,
 			})
 			if got := h.target(targetRef(launch, 0)); !resp.Done || got.Code != math.MaxInt32 || got.Signal != 255 ||
 				got.State != saltpeter.Failed {
@@ -129,7 +129,7 @@ func TestMalformedEntryHaltsStore(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			var changed int
-			store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(Change) { changed++ }})
+			store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(Change) { changed++ }})
 			got, _ := store.Apply(&raft.Log{Index: 1, Data: test.data}).(error)
 			if !errors.Is(got, test.want) || !errors.Is(got, ErrHalted) || !errors.Is(store.Err(), ErrHalted) {
 				t.Fatalf("got %v", got)

@@ -257,7 +257,7 @@ func checkRun(t testingT, r *run, job *saltpeter.Job) {
 
 // isAssumedTimeoutOrKill reports whether a target without a wrapper is assumed to have timed out or been killed.
 func isAssumedTimeoutOrKill(tgt *target) bool {
-	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.OfExecution() &&
+	return tgt.hasFlag(flagAssumed) && tgt.nonce != nil && tgt.nonce.IsExecutionNonce() &&
 		(tgt.State == saltpeter.TimedOut || tgt.State == saltpeter.Killed)
 }
 
@@ -452,7 +452,7 @@ func (c *transitionChecker) checkTarget(t testingT, ref saltpeter.TargetRef, cur
 // isReachableState reports whether a target can get from one state to the other in any number of allowed transitions.
 func isReachableState(from, to saltpeter.TargetState) bool {
 	return from == to ||
-		slices.ContainsFunc(from.Nexts(), func(s saltpeter.TargetState) bool { return isReachableState(s, to) })
+		slices.ContainsFunc(from.Successors(), func(s saltpeter.TargetState) bool { return isReachableState(s, to) })
 }
 
 // checkOutput checks that the output store holds exactly the output that was accepted for each target.

@@ -46,8 +46,8 @@ func TestKnownFailureLastsUntilNextSuccess(t *testing.T) {
 	for _, e := range h.events() {
 		eventCounts[e.Type]++
 	}
-	if h.jobStatus("j").Known != nil || eventCounts[saltpeter.EventKnownSet] != 2 ||
-		eventCounts[saltpeter.EventKnownLifted] != 2 {
+	if h.jobStatus("j").Known != nil || eventCounts[saltpeter.EventKnownFailureSet] != 2 ||
+		eventCounts[saltpeter.EventKnownFailureCleared] != 2 {
 		t.Errorf("%+v, %v", h.jobStatus("j").Known, eventCounts)
 	}
 }

@@ -144,8 +144,8 @@ func (a *applier) raiseLateAlert(j *job, r *run, text string) {
 	})
 }
 
-// Late returns the runs that need a lateness alert at millis. It stops searching once it has found limit runs.
-func (v *View) Late(millis int64, limit int) (runs []uint64) {
+// LateRuns returns the runs that need a lateness alert at millis. It stops searching once it has found limit runs.
+func (v *View) LateRuns(millis int64, limit int) (runs []uint64) {
 	collect := func(num uint64) bool {
 		if r, ok := v.s.runs.Get(num); ok && v.s.needsLateAlert(r, millis) {
 			runs = append(runs, num)

@@ -15,7 +15,7 @@ func TestMarkLateRaisesOneAlert(t *testing.T) {
 	j.FinishWithin, j.Retry = time.Hour, saltpeter.Retry{Times: 1, Delay: 2 * time.Hour}
 	h.configure(saltpeter.DefaultSettings(), j)
 	r, launch := h.launchRun("j", h.now/1000+1, "m")
-	lateRuns := func() []uint64 { return h.store.View().Late(h.now, 9) }
+	lateRuns := func() []uint64 { return h.store.View().LateRuns(h.now, 9) }
 	h.now = r.Tick*1000 + 3599_000
 	if got := lateRuns(); len(got) != 0 {
 		t.Fatalf("late before its time: %v", got)
@@ -48,7 +48,7 @@ func TestRunThatFinishesLateRaisesAlert(t *testing.T) {
 		r, launch := h.launchRun("j", h.now/1000+1, "m")
 		h.now = r.Tick*1000 + durationMillis
 		if leaderChecks {
-			mustAccept(t, h.applyAsLeader(&MarkLate{Runs: h.store.View().Late(h.now, 9)}))
+			mustAccept(t, h.applyAsLeader(&MarkLate{Runs: h.store.View().LateRuns(h.now, 9)}))
 			h.now += 1000
 		}
 		h.endTargets(launch, 0)

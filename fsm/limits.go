@@ -48,9 +48,9 @@ func (s *state) maxUnpackedMachines() int {
 	return s.limits.Targets
 }
 
-// MostStored returns the maximum bytes of output that are stored for one machine in one run of job. A correct wrapper
+// MaxStoredOutput returns the maximum bytes of output that are stored for one machine in one run of job. A correct wrapper
 // sends at most 1.5 times the job's output_limit.
-func MostStored(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
+func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
 // maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. A
 // correct wrapper stays below it, because each chunk has at least one byte and truncation adds only a few chunks.

@@ -39,7 +39,7 @@ func (s *state) canEndByReboot(t *target) bool {
 	if !s.follows(CodeRules3) || !mayBeRunning || t.hasFlag(flagReconnected) || t.hasFlag(flagTwoHosts) {
 		return false
 	}
-	return t.nonce != nil && !t.nonce.OfExecution() && t.host.Value().bootID != ""
+	return t.nonce != nil && !t.nonce.IsExecutionNonce() && t.host.Value().bootID != ""
 }
 
 // endRebootedTarget ends target i because its machine rebooted. If the target has an assumed result, that result is

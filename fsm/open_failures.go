@@ -89,7 +89,7 @@ const notMatchedText = "not matched by the job's targets"
 
 // isFailure reports whether the target has ended with a result that counts as a failure.
 func (t *target) isFailure() bool {
-	return t.State.Final() && t.State != saltpeter.OK && !t.State.LeftOut() && t.Text != notMatchedText
+	return t.State.Final() && t.State != saltpeter.OK && !t.State.IsSkipped() && t.Text != notMatchedText
 }
 
 // recordTargetResult updates the job's open failures as soon as t has a result. It does not wait for r to finish,
@@ -315,7 +315,7 @@ func (s *state) isWholeRunUnresolved(j *job) bool {
 // hasRecovered reports whether the finished run r leaves j with no confirmed open failures, and r's own success
 // contributed to that.
 func (a *applier) hasRecovered(j *job, r *run) bool {
-	tally := r.Tally()
+	tally := r.CumulativeCounts()
 	// A partly failed run counts too, because other runs may have cleared its failures.
 	succeeded := r.State == saltpeter.RunOK || (r.State == saltpeter.RunFailed && tally[saltpeter.OK] > 0)
 	return succeeded && !a.changingEpoch && !r.TriedAgain() && !a.s.hasConfirmedFailure(j.Name, 0)

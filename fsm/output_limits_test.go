@@ -51,7 +51,7 @@ func TestOutputChunksHaveBoundedStorage(t *testing.T) {
 				t.Errorf("%d pieces of %d bytes: next %d, %d stored, %d left out",
 					sent, size, resp.Next, got.Stored, got.LeftOut)
 			}
-			maxGrowth := int64(maxStoredChunks(job)*45 + MostStored(job))
+			maxGrowth := int64(maxStoredChunks(job)*45 + MaxStoredOutput(job))
 			if growth := h.outputBytesOnDisk() - before; growth > maxGrowth {
 				t.Errorf("the store grew by %d bytes, more than %d", growth, maxGrowth)
 			}
@@ -114,15 +114,15 @@ func TestChunkOverheadCountsTowardOutputTotal(t *testing.T) {
 	}
 }
 
-// View.Settled returns the same result as a StartTarget command would. It declines to answer if the command would
+// View.DecidedGrant returns the same result as a StartTarget command would. It declines to answer if the command would
 // change the state.
 func TestSettledMatchesStartTarget(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	_, launch := h.launchRun("j", t0+1, "m")
-	settled := func(nonce byte) (TargetAsked, bool) {
+	settled := func(nonce byte) (GrantResult, bool) {
 		request := newGrantRequest(launch, 0, nonce)
-		return h.store.View().Settled(request.Ref, &request.Sight, request.Nonce)
+		return h.store.View().DecidedGrant(request.Ref, &request.Sight, request.Nonce)
 	}
 	if _, ok := settled(1); ok {
 		t.Fatal("a start that can be granted is settled")
@@ -145,11 +145,11 @@ func TestSettledMatchesStartTarget(t *testing.T) {
 	}
 	other := newGrantRequest(launch, 0, 2)
 	other.Sight.BootID = "another"
-	if _, ok := h.store.View().Settled(other.Ref, &other.Sight, other.Nonce); ok {
+	if _, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); ok {
 		t.Error("nobody notes a second host")
 	}
 	other.Sight.Machine = "n"
-	if got, ok := h.store.View().Settled(other.Ref, &other.Sight, other.Nonce); !ok ||
+	if got, ok := h.store.View().DecidedGrant(other.Ref, &other.Sight, other.Nonce); !ok ||
 		got.Refusal != rejectUnknownLaunch {
 		t.Errorf("another machine: %+v", got)
 	}

@@ -186,8 +186,8 @@ func (a *applier) stopAfterFailures(r *run) {
 	counts := &r.Counts
 	failed := counts.Counted() - int(counts[saltpeter.OK]) - r.DownAtStart
 	unreachable := int(counts[saltpeter.Unreachable]) - r.DownAtStart
-	total := counts.Total() - counts.LeftOut()
-	if def.Unreachable.Of(int(counts[saltpeter.Unreachable]), total) <= 0 {
+	total := counts.Total() - counts.Skipped()
+	if def.Unreachable.CompareRatio(int(counts[saltpeter.Unreachable]), total) <= 0 {
 		failed -= unreachable
 	}
 	if !def.StopAfter.Reached(failed, total) {

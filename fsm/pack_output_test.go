@@ -176,7 +176,7 @@ func TestPackedOutput(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newPackFixture(t, c.total)
 			c.steps(f)
-			loaded := storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, f.store))
+			loaded := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, f.store))
 			if loaded.state.outputBytes != f.store.state.outputBytes ||
 				loaded.SnapshotSize() != f.store.SnapshotSize() || loaded.SnapshotSize() == 0 {
 				t.Errorf("a snapshot of %d bytes counts %d bytes of output, want %d and %d",

@@ -103,7 +103,7 @@ func appendTargets(b []byte, r *run, table *stringTable) []byte {
 			mask |= min(v, 1) << col
 		}
 	}
-	b = binary.AppendUvarint(column.AppendEven(b, cells[columnCount*n:]), mask&^(1<<columnCount))
+	b = binary.AppendUvarint(column.AppendFixedWidth(b, cells[columnCount*n:]), mask&^(1<<columnCount))
 	for col := range columnCount {
 		if mask>>col&1 != 0 {
 			b = column.Append(b, cells[col*n:][:n])
@@ -124,12 +124,12 @@ func appendRenumberedTargets(b, packed []byte, n int, from []hashedSymbol, to *s
 	hosts := append(buf[:0], make([]uint64, n)...)
 	col.Fill(hosts, 0)
 	to.renumber(hosts, from)
-	return append(column.AppendEven(b, hosts), tail...)
+	return append(column.AppendFixedWidth(b, hosts), tail...)
 }
 
 func (p *packedTargets) bytes() []byte {
 	if p.spilled != nil {
-		return p.spilled.All()
+		return p.spilled.Bytes()
 	}
 	return p.inline
 }
@@ -213,7 +213,7 @@ func (p *packedTargets) columns() *targetColumns {
 			return c
 		}
 	}
-	c := must(parseColumns(p.spilled.All(), p.count))
+	c := must(parseColumns(p.spilled.Bytes(), p.count))
 	p.largeCache.Store(new(weak.Make(c)))
 	return c
 }
@@ -322,20 +322,20 @@ func (r *run) validatePackedTargets(packed []byte, symbolCount int) error {
 		return err
 	}
 	texts := uint64(len(c.texts) + 1)
-	if !c.hosts.Below(n, uint64(symbolCount)) ||
-		!c.cols[colBatch].Below(n, uint64(len(r.Batches)+1)) ||
-		!c.cols[colText].Below(n, texts) ||
-		!c.cols[colNonce].Below(n, texts) ||
-		!c.cols[colState].Below(n, uint64(len(r.Counts))) {
+	if !c.hosts.AllBelow(n, uint64(symbolCount)) ||
+		!c.cols[colBatch].AllBelow(n, uint64(len(r.Batches)+1)) ||
+		!c.cols[colText].AllBelow(n, texts) ||
+		!c.cols[colNonce].AllBelow(n, texts) ||
+		!c.cols[colState].AllBelow(n, uint64(len(r.Counts))) {
 		return errMalformedPacked
 	}
 	var counts saltpeter.Counts
 	assumed, stored := 0, uint64(0)
-	c.cols[colState].Tally(n, func(state uint64, count int) { counts[state] += uint32(count) })
-	c.cols[colFlags].Tally(n, func(flags uint64, count int) {
+	c.cols[colState].CountValues(n, func(state uint64, count int) { counts[state] += uint32(count) })
+	c.cols[colFlags].CountValues(n, func(flags uint64, count int) {
 		assumed += count * boolToInt(targetFlags(flags)&flagAssumed != 0)
 	})
-	c.cols[colStored].Tally(n, func(bytes uint64, count int) { stored += bytes * uint64(count) })
+	c.cols[colStored].CountValues(n, func(bytes uint64, count int) { stored += bytes * uint64(count) })
 	if counts != r.Counts || assumed != r.assumedCount || stored != r.storedBytes {
 		return errors.New("its counts don't match its targets")
 	}

@@ -193,7 +193,7 @@ func (r *run) splayedBatches() int64 {
 }
 
 func (s *state) missedDeadlineText(r *run) string {
-	within := units.ShowDuration(s.deadlineDefinition(r).StartWithin)
+	within := units.FormatDuration(s.deadlineDefinition(r).StartWithin)
 	if s.follows(CodeRules5) && r.Tick != 0 && r.ClaimedMillis >= s.startDeadline(r) {
 		return fmt.Sprintf("no leader was ready to start it within %s (start_within)", within)
 	}
@@ -247,6 +247,6 @@ func (s *state) lateGrantReason(r *run, millis int64) string {
 	if !s.follows(CodeRules5) || limit == 0 || millis <= limit+launchGraceMillis {
 		return ""
 	}
-	within := units.ShowDuration(s.deadlineDefinition(r).StartWithin)
+	within := units.FormatDuration(s.deadlineDefinition(r).StartWithin)
 	return fmt.Sprintf("the machine did not reach a leader within %s (start_within)", within)
 }

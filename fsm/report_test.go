@@ -164,7 +164,7 @@ func TestReconnectedTargetCanBeKilled(t *testing.T) {
 			t.Fatalf("%+v", r)
 		}
 	}
-	if got := h.apply(&Kill{Run: ref.Run}); got != (KillTaken{Pending: 1}) || !h.target(ref).Killing {
+	if got := h.apply(&Kill{Run: ref.Run}); got != (KillResult{Pending: 1}) || !h.target(ref).Killing {
 		t.Fatalf("a machine that is back can't be killed: %+v", got)
 	}
 	if resp := h.report(ref, 1); !resp.Kill {
@@ -220,12 +220,12 @@ func TestMismatchedGrantRequestsAreRejected(t *testing.T) {
 	for name, corrupt := range tests {
 		request := newGrantRequest(launch, 0, 1)
 		corrupt(&request)
-		if got := h.apply(&StartTarget{Ask: request}).(TargetAsked); got.Granted || got.Refusal == "" {
+		if got := h.apply(&StartTarget{Ask: request}).(GrantResult); got.Granted || got.Refusal == "" {
 			t.Errorf("%s: %+v", name, got)
 		}
 		got, ok := h.apply(&RefuseLock{
 			Refusal: saltpeter.LockRefusal{Sight: request.Sight, Ref: request.Ref},
-		}).(TargetAsked)
+		}).(GrantResult)
 		if !ok || got.Refusal == "" {
 			t.Errorf("%s: a lock's refusal was taken", name)
 		}

@@ -61,7 +61,7 @@ func (s *state) resourcesOf(r *run) []string {
 	}
 	def := s.definition(r.Digest)
 	uses := def.job.Uses
-	if _, limitsEveryJob := limits[saltpeter.EveryJob]; limitsEveryJob {
+	if _, limitsEveryJob := limits[saltpeter.AllJobsResource]; limitsEveryJob {
 		uses = def.usesWithEveryJob
 	}
 	if !s.follows(CodeRules5) {

@@ -30,7 +30,7 @@ type launchedTarget struct {
 
 func newFakeLeader(t *testing.T, seed uint64, rules Command) *fakeLeader {
 	ld := &fakeLeader{harness: newHarness(t), rnd: rand.New(rand.NewPCG(seed, 7)), changedRuns: make(map[uint64]bool)}
-	ld.store = New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(ch Change) {
+	ld.store = New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(ch Change) {
 		for _, num := range ch.Runs {
 			ld.changedRuns[num] = true
 		}
@@ -110,7 +110,7 @@ func TestWaitingRunsEventuallyGetSlots(t *testing.T) {
 		settings := saltpeter.DefaultSettings()
 		settings.Resources = maps.Clone(limits)
 		if seed%3 == 0 {
-			settings.Resources[saltpeter.EveryJob] = saltpeter.Resource{Most: 4}
+			settings.Resources[saltpeter.AllJobsResource] = saltpeter.Resource{Most: 4}
 		}
 		var jobs []*saltpeter.Job
 		for i := range 8 {

@@ -30,7 +30,7 @@ func (h *harness) takeBackup(withOutput bool) []RestorePart {
 func backupParts(t testingT, store *Store, withOutput bool) (parts []RestorePart) {
 	t.Helper()
 	var b bytes.Buffer
-	if _, err := store.WriteBackup(&b, backup.About{Output: withOutput}); err != nil {
+	if _, err := store.WriteBackup(&b, backup.Metadata{Output: withOutput}); err != nil {
 		t.Fatalf("save: %v", err)
 	}
 	_, totals, err := backup.Read(&b, func(k backup.Kind, body []byte) error {
@@ -48,7 +48,7 @@ func (h *harness) restore(id string, parts []RestorePart) any {
 	h.t.Helper()
 	for _, p := range parts {
 		p.ID = id
-		if got := h.apply(&p); got != (PartTaken{Next: p.Part + 1}) {
+		if got := h.apply(&p); got != (RestorePartResult{Next: p.Part + 1}) {
 			h.t.Fatalf("part %d: %+v", p.Part, got)
 		}
 	}
@@ -244,7 +244,7 @@ func TestRestoreRejectsInvalidAndForeignBackups(t *testing.T) {
 		}
 	}
 	mustReject(t, h.apply(&Restore{ID: "x", Parts: 1}), saltpeter.CodeConflict)
-	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindRecord}), saltpeter.CodeConflict)
+	mustReject(t, h.apply(&RestorePart{ID: "x", Part: 1, Kind: backup.KindSnapshot}), saltpeter.CodeConflict)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindEnd}), saltpeter.CodeInvalid)
 	mustReject(t, h.apply(&RestorePart{ID: "x", Kind: backup.KindOutput, Data: []byte("nonsense")}),
 		saltpeter.CodeInvalid)
@@ -350,7 +350,7 @@ func TestRestorePartsSurviveSnapshot(t *testing.T) {
 		p.ID = "r1"
 		mustAccept(t, h.apply(&p))
 	}
-	fs := outlog.NewLossy(1)
+	fs := outlog.NewCrashFS(1)
 	replica := &harness{
 		t: t, index: h.index, term: 1, now: h.now, store: storeFromSnapshot(t, fs, "/d", snapshotBytes(t, h.store)),
 	}

@@ -44,8 +44,8 @@ type BatchLaunched struct {
 	Launch *saltpeter.Launch
 }
 
-// TargetAsked is the result of StartTarget. It holds either the grant or the reason why it was denied.
-type TargetAsked struct {
+// GrantResult is the result of StartTarget. It holds either the grant or the reason why it was denied.
+type GrantResult struct {
 	Granted bool
 	Kill    bool
 	Refusal string
@@ -56,30 +56,30 @@ type Reported struct {
 	Answers []saltpeter.ReportResponse
 }
 
-// KillTaken is the result of Kill. Ended counts the targets that ended immediately, and Pending those whose commands
+// KillResult is the result of Kill. Ended counts the targets that ended immediately, and Pending those whose commands
 // still have to be killed.
-type KillTaken struct {
+type KillResult struct {
 	Ended   int
 	Pending int
 }
 
-// WindowTaken is the result of SetWindow.
-type WindowTaken struct {
+// SetWindowResult is the result of SetWindow.
+type SetWindowResult struct {
 	Window saltpeter.Window
 }
 
-// WindowsTaken is the result of SetWindows. It has the windows as they were stored, in the order of the request.
-type WindowsTaken struct {
+// SetWindowsResult is the result of SetWindows. It has the windows as they were stored, in the order of the request.
+type SetWindowsResult struct {
 	Windows []saltpeter.Window
 }
 
-// TokenTaken is the result of PutToken and RevokeToken. It has the token as it is now stored.
-type TokenTaken struct {
+// TokenResult is the result of PutToken and RevokeToken. It has the token as it is now stored.
+type TokenResult struct {
 	Token saltpeter.Token
 }
 
-// Lifted is the result of LiftWindow.
-type Lifted struct {
+// LiftWindowResult is the result of LiftWindow.
+type LiftWindowResult struct {
 	Count int
 	File  bool // a window from the configuration files with this scope and name is still active
 }
@@ -91,8 +91,8 @@ type Retained struct {
 	More          bool // the limits are still exceeded, so another round is needed
 }
 
-// PartTaken is the result of RestorePart.
-type PartTaken struct {
+// RestorePartResult is the result of RestorePart.
+type RestorePartResult struct {
 	Next int // number of the next part to send
 }
 

@@ -45,8 +45,8 @@ func (l retentionLimits) isLowerThan(other retentionLimits) bool { return l.atLe
 func (s *state) limitsOf(settings saltpeter.Settings) retentionLimits {
 	byDisk := false
 	if s.follows(CodeRules4) {
-		settings = settings.KeepingAMonth()
-		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.Sets("output_total")
+		settings = settings.WithMonthOfHistory()
+		byDisk = settings.OutputTotal == saltpeter.DefaultSettings().OutputTotal && !settings.IsSet("output_total")
 	}
 	return retentionLimits{
 		AgeMillis: settings.HistoryAge.Milliseconds(), Runs: settings.HistoryRuns, Targets: settings.HistoryTargets,

@@ -178,7 +178,7 @@ func TestPreviewBackupUsesLimitsThatBecomeActive(t *testing.T) {
 		}))
 		var chunks [][]byte
 		for _, part := range h.takeBackup(false) {
-			if part.Kind == backup.KindRecord {
+			if part.Kind == backup.KindSnapshot {
 				chunks = append(chunks, part.Data)
 			}
 		}

@@ -63,7 +63,7 @@ func TestNewFieldsHaveSinceTags(t *testing.T) {
 			field := typ.Field(i)
 			inArray = inArray || strings.Contains(field.Tag.Get("cbor"), "toarray")
 			line := fmt.Sprintf("%s.%s", typ, field.Name)
-			code, name := since.Tag(field)
+			code, name := since.ParseTag(field)
 			if code > 0 {
 				line += fmt.Sprint(" ", code)
 			}

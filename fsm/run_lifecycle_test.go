@@ -213,7 +213,7 @@ func TestMaintenanceBlocksScheduledAndManualRuns(t *testing.T) {
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
 	h.now = (t0 + 20) * 1000
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(Lifted); got.Count != 1 {
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeGroup, Name: "g"}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("lifted %+v", got)
 	}
 	// The tick is within the window, but is decided after it.
@@ -304,7 +304,7 @@ func TestKillWholeRun(t *testing.T) {
 	h.requestGrant(launch, 0, 1)
 	h.requestGrant(launch, 1, 2)
 	h.report(targetRef(launch, 1), 2, saltpeter.Update{Kind: saltpeter.UpdateStarted})
-	if got := h.apply(&Kill{Run: r.Num}).(KillTaken); got != (KillTaken{Ended: 1, Pending: 2}) {
+	if got := h.apply(&Kill{Run: r.Num}).(KillResult); got != (KillResult{Ended: 1, Pending: 2}) {
 		t.Fatalf("%+v", got)
 	}
 	if h.requestGrant(launch, 2, 3).Granted {

@@ -16,7 +16,7 @@ type runOutcome struct {
 
 // computeOutcome returns the outcome of r according to the job's thresholds. All targets must have ended.
 func (r *run) computeOutcome(job *saltpeter.Job) runOutcome {
-	tally := r.Tally()
+	tally := r.CumulativeCounts()
 	counted := tally.Counted()
 	succeeded := int(tally[saltpeter.OK])
 	outcome := runOutcome{state: saltpeter.RunFailed}
@@ -49,7 +49,7 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 		return runOutcome{state: saltpeter.RunFailed, text: "no machine was reached"}
 	}
 	outcome := runOutcome{state: saltpeter.RunOK}
-	if job.Unreachable.Of(unreachable, counted) <= 0 {
+	if job.Unreachable.CompareRatio(unreachable, counted) <= 0 {
 		outcome.ignored = unreachable
 	}
 	if succeeded < counted {
@@ -66,9 +66,9 @@ func outcomeByThresholds(job *saltpeter.Job, succeeded, unreachable, counted int
 	}
 	needed := job.Success
 	if needed == 0 {
-		needed = saltpeter.Whole
+		needed = saltpeter.FullShare
 	}
-	if needed.Of(succeeded, counted-outcome.ignored) < 0 {
+	if needed.CompareRatio(succeeded, counted-outcome.ignored) < 0 {
 		outcome.state = saltpeter.RunFailed
 		outcome.text += fmt.Sprintf("; %s needed", needed)
 	}

@@ -25,23 +25,23 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 			saltpeter.RunFailed, 0, "",
 		},
 		"ignored": {
-			saltpeter.Whole, 0, counts{ok: 3, unreachable: 7},
+			saltpeter.FullShare, 0, counts{ok: 3, unreachable: 7},
 			saltpeter.RunOK, 7, "3 of 10 machines ok, 7 unreachable (not counted)",
 		},
 		"ignored, but one failed": {
-			saltpeter.Whole, 0, counts{ok: 3, unreachable: 7, failed: 1},
+			saltpeter.FullShare, 0, counts{ok: 3, unreachable: 7, failed: 1},
 			saltpeter.RunFailed, 7, "3 of 11 machines ok, 7 unreachable (not counted); 100% needed",
 		},
 		"all are dead": {
-			saltpeter.Whole, 0, counts{unreachable: 7},
+			saltpeter.FullShare, 0, counts{unreachable: 7},
 			saltpeter.RunFailed, 0, "no machine was reached",
 		},
 		"all that are not under maintenance": {
-			saltpeter.Whole, 100, counts{unreachable: 1, maintenance: 9},
+			saltpeter.FullShare, 100, counts{unreachable: 1, maintenance: 9},
 			saltpeter.RunFailed, 0, "no machine was reached",
 		},
 		"all are under maintenance": {
-			saltpeter.Whole, 0, counts{maintenance: 9},
+			saltpeter.FullShare, 0, counts{maintenance: 9},
 			saltpeter.RunNoTargets, 0, "",
 		},
 		"exactly the share": {
@@ -77,7 +77,7 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 			saltpeter.RunOK, 0, "",
 		},
 		"lost ones may have run": {
-			saltpeter.Whole, 0, counts{ok: 3, saltpeter.Lost: 1},
+			saltpeter.FullShare, 0, counts{ok: 3, saltpeter.Lost: 1},
 			saltpeter.RunFailed, 0, "3 of 4 machines ok; 100% needed",
 		},
 		"a few are killed": {
@@ -107,7 +107,7 @@ func TestComputeOutcomeAppliesThresholds(t *testing.T) {
 func TestLateResultRecomputesOutcome(t *testing.T) {
 	h := newHarness(t)
 	job := testJob("j")
-	job.Success, job.Unreachable = 6000, saltpeter.Whole
+	job.Success, job.Unreachable = 6000, saltpeter.FullShare
 	h.configure(saltpeter.DefaultSettings(), job)
 	r, launch := h.launchRun("j", t0+1, "a", "b", "c")
 	for i := range 2 {

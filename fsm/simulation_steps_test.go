@@ -366,7 +366,7 @@ func (sim *simulation) changeWindows() {
 // moveReader moves a change feed reader forward or backward, or removes it.
 func (sim *simulation) moveReader() {
 	sim.apply(&MoveReader{
-		Reader: saltpeter.Reader{
+		Reader: saltpeter.FeedReader{
 			Name:    pick(sim, "reader", "a", "b"),
 			Next:    uint64(sim.intn(50, "next")),
 			Refused: uint64(sim.intn(3, "refused")),
@@ -472,7 +472,7 @@ func (sim *simulation) applyRareCommand() {
 	case 6:
 		sim.apply(&SetLaunchKey{Key: pick(sim, "key", "k1", "k2", "")})
 	default:
-		if from, to, ok := sim.primary.store.Output().HalfDead(); ok {
+		if from, to, ok := sim.primary.store.Output().NextCompaction(); ok {
 			sim.apply(&CompactOutput{From: from, To: to})
 		} else {
 			sim.apply(&CompactOutput{From: uint64(sim.intn(3, "from")), To: uint64(sim.intn(3, "to"))})
@@ -487,7 +487,7 @@ func (sim *simulation) packOutput() {
 	if !store.View().Follows(CodeRules4) {
 		return
 	}
-	nums, _ := store.View().ToPack(0, 0, math.MaxInt)
+	nums, _ := store.View().RunsToPack(0, 0, math.MaxInt)
 	sim.apply(&PackOutput{})
 	for _, num := range nums {
 		whole, _, err := store.PackParts(num)

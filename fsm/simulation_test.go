@@ -23,7 +23,7 @@ type replica struct {
 }
 
 func newReplica(p packingConfig) *replica {
-	r := &replica{fs: outlog.NewLossy(1)}
+	r := &replica{fs: outlog.NewCrashFS(1)}
 	r.store = New(replicaOptions(r.fs))
 	r.store.state.runs.packingConfig = p
 	return r
@@ -225,7 +225,7 @@ func (sim *simulation) snapshotStep() {
 				len(sim.entriesSinceSnapshot))
 		}
 	case 2:
-		sim.joined = restoreReplica(sim.t, outlog.NewLossy(1), sim.primary.snapshot(sim.t))
+		sim.joined = restoreReplica(sim.t, outlog.NewCrashFS(1), sim.primary.snapshot(sim.t))
 	}
 }
 
@@ -370,7 +370,7 @@ func (sim *simulation) configure() {
 		if name == "c" {
 			j.NumberOfTargets, j.Batch = 3, saltpeter.Batch{Size: 1}
 			j.Overlap = pick(sim, "overlap", "", saltpeter.OverlapMachine)
-			j.StopAfter = pick(sim, "stop", saltpeter.Limit{}, saltpeter.Limit{Machines: 1})
+			j.StopAfter = pick(sim, "stop", saltpeter.MachineLimit{}, saltpeter.MachineLimit{Machines: 1})
 		}
 		if name != "c" {
 			j.Retry = pick(sim, "retry", saltpeter.Retry{}, saltpeter.Retry{Times: 1},
@@ -380,7 +380,7 @@ func (sim *simulation) configure() {
 			j.After = "a"
 		}
 		if name == "a" {
-			j.Unreachable = pick(sim, "unreachable", 0, 3000, saltpeter.Whole)
+			j.Unreachable = pick(sim, "unreachable", 0, 3000, saltpeter.FullShare)
 			j.Success = pick(sim, "success", saltpeter.Share(0), 5000)
 		}
 		if name != "b" && sim.primary.store.View().Follows(CodeRules2) {

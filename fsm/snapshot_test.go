@@ -126,7 +126,7 @@ func TestInconsistentSnapshotsAreRejected(t *testing.T) {
 func TestStoreRestoreCallsChanged(t *testing.T) {
 	h := newHarnessWithAllRecords(t)
 	var changes []Change
-	store := New(Options{FS: outlog.NewLossy(1), Dir: "/d", Changed: func(c Change) { changes = append(changes, c) }})
+	store := New(Options{FS: outlog.NewCrashFS(1), Dir: "/d", Changed: func(c Change) { changes = append(changes, c) }})
 	empty := store.View()
 	if err := store.Restore(io.NopCloser(bytes.NewReader(snapshotBytes(t, h.store)))); err != nil {
 		t.Fatal(err)
@@ -205,7 +205,7 @@ func TestSnapshotVersion1Loads(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store := storeFromSnapshot(t, outlog.NewLossy(1), "/d", b)
+	store := storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", b)
 	checkConsistent(t, store.state)
 	checkVersion1Contents(t, store.View())
 	if s := store.state; s.configDraft == nil || s.configDraft.ID != "half" || len(s.configDraft.Jobs) != 1 ||
@@ -297,11 +297,11 @@ func TestGrantHolderSurvivesSnapshot(t *testing.T) {
 		index: h.index,
 		term:  1,
 		now:   h.now,
-		store: storeFromSnapshot(t, outlog.NewLossy(1), "/d", snapshotBytes(t, h.store)),
+		store: storeFromSnapshot(t, outlog.NewCrashFS(1), "/d", snapshotBytes(t, h.store)),
 	}
 	for _, node := range []*harness{h, restarted} {
 		if node.requestGrant(launch, 1, 2).Granted ||
-			node.requestGrant(launch, 1, 1) != (TargetAsked{Granted: true, Kill: true}) {
+			node.requestGrant(launch, 1, 1) != (GrantResult{Granted: true, Kill: true}) {
 			t.Fatal("another is the winner, or the kill is forgotten")
 		}
 		if node.report(targetRef(launch, 0), 2).Refused == "" ||
@@ -349,7 +349,7 @@ func newHarnessWithAllFields(t testing.TB) *harness {
 	h.store.state.DroppedEarly = 1
 	h.store.state.LastRetain.Retained = Retained{Runs: 1, Targets: 1, Early: 1, More: true}
 	h.store.state.overfullJobs.Set("a", struct{}{})
-	h.store.state.Readers = []saltpeter.Reader{{Name: "search", Next: 1}}
+	h.store.state.Readers = []saltpeter.FeedReader{{Name: "search", Next: 1}}
 	h.store.state.revision.Maintenance.Global, h.store.state.revision.Pushed = true, true
 	mustAccept(t,
 		h.apply(&PutToken{Token: saltpeter.Token{Name: "ci", Role: saltpeter.RoleViewer, Hash: saltpeter.Digest{1}}}))

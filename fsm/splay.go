@@ -25,7 +25,7 @@ func sortBySplay(targets []target, def *saltpeter.Job, batchSize int) {
 	delays := make(map[string]int64, len(targets))
 	for _, t := range targets {
 		if !t.State.Final() {
-			delays[t.machine.Value()] = def.Moment(t.machine.Value()).Milliseconds()
+			delays[t.machine.Value()] = def.SplayDelay(t.machine.Value()).Milliseconds()
 		}
 	}
 	for batch := range slices.Chunk(targets[:len(delays)], max(batchSize, 1)) {
@@ -73,7 +73,7 @@ func (a *applier) advanceSplay(r *run) {
 			splay.BatchEnd = min(splay.BatchEnd+uint32(max(r.BatchSize, 1)), r.numTargets())
 		}
 		t := r.targetAt(splay.Due)
-		due := splay.BeganMillis + def.Moment(t.machine.Value()).Milliseconds()
+		due := splay.BeganMillis + def.SplayDelay(t.machine.Value()).Milliseconds()
 		if t.State == saltpeter.Waiting && due > a.env.Millis {
 			splay.NextMillis = due
 		} else {

@@ -51,7 +51,7 @@ func TestSplayDelaysCountFromStartOfBatch(t *testing.T) {
 			for range batch {
 				launch := h.launchWhenDue(run)
 				machine := launch.Machines[0]
-				got, want := h.now-batchStart, job.Moment(machine).Milliseconds()
+				got, want := h.now-batchStart, job.SplayDelay(machine).Milliseconds()
 				if got != want || !slices.Contains(batch, machine) {
 					t.Errorf("%s was launched %d ms into the batch %q, want %d", machine, got, batch, want)
 				}

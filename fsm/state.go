@@ -93,7 +93,7 @@ type header struct {
 	// in limited steps, and is 0 before the first round.
 	RetentionClock int64 `cbor:"28,keyasint,omitempty"`
 	// Readers lists the change feed readers, sorted by name.
-	Readers []saltpeter.Reader `cbor:"29,keyasint,omitempty"`
+	Readers []saltpeter.FeedReader `cbor:"29,keyasint,omitempty"`
 	// AlertEvents lists the recent alert events, newest last. Views share it, so existing elements must not be
 	// modified.
 	AlertEvents   []saltpeter.Event `cbor:"30,keyasint,omitempty"`
@@ -109,7 +109,7 @@ type definition struct {
 	job              *saltpeter.Job
 	encoded          []byte
 	refs             int      // number of active jobs and retained runs that refer to it
-	usesWithEveryJob []string // job.Uses plus the resource saltpeter.EveryJob; nil for a one-off job
+	usesWithEveryJob []string // job.Uses plus the resource saltpeter.AllJobsResource; nil for a one-off job
 }
 
 // job is the state of one job name. It outlives the job's removal from the configuration, and Active is then false.

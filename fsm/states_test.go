@@ -12,7 +12,7 @@ import (
 
 // TestStatesDoc checks that the tables in docs/states.md match the code. Run it with -update to regenerate them.
 func TestStatesDoc(t *testing.T) {
-	manual.Keep(t, "../docs/states.md", "go test ./fsm -update",
+	manual.CheckTables(t, "../docs/states.md", "go test ./fsm -update",
 		map[string]string{"runs": runTable(), "targets": targetTable(), "silence": silenceTable()})
 }
 
@@ -36,7 +36,7 @@ func targetTable() string {
 		if s == saltpeter.Failed {
 			code = "the command's"
 		}
-		fmt.Fprintf(&out, "| %s | %s | %s | %s |\n", s, yesOrBlank(s.Final()), code, joinStates(s.Nexts()))
+		fmt.Fprintf(&out, "| %s | %s | %s | %s |\n", s, yesOrBlank(s.Final()), code, joinStates(s.Successors()))
 	}
 	return out.String()
 }
@@ -78,10 +78,10 @@ func joinStates(states []saltpeter.TargetState) string {
 // TestTargetStateTransitions checks the properties that the table of target states must always have.
 func TestTargetStateTransitions(t *testing.T) {
 	for _, s := range saltpeter.TargetStates() {
-		if s.Final() != (len(s.Nexts()) == 0) {
-			t.Errorf("%s: final %t, followed by %v", s, s.Final(), s.Nexts())
+		if s.Final() != (len(s.Successors()) == 0) {
+			t.Errorf("%s: final %t, followed by %v", s, s.Final(), s.Successors())
 		}
-		for _, next := range s.Nexts() {
+		for _, next := range s.Successors() {
 			if !s.CanBecome(next) || next <= s {
 				t.Errorf("%s may not become %s", s, next)
 			}

@@ -247,10 +247,10 @@ func (e *storeEffects) dropKey(k outlog.Key)    { e.haltOnError(e.output.Drop(k)
 func (e *storeEffects) compact(from, to uint64) { e.haltOnError(e.output.Compact(from, to)) }
 func (e *storeEffects) markSegmentsLost(feed bool, lost []outlog.SegmentInfo) {
 	if feed {
-		e.haltOnError(e.feed.Lose(lost))
+		e.haltOnError(e.feed.DiscardLost(lost))
 		return
 	}
-	e.haltOnError(e.output.Lose(lost))
+	e.haltOnError(e.output.DiscardLost(lost))
 }
 func (e *storeEffects) trimFeed(limit int64) { e.haltOnError(e.feed.Trim(limit)) }
 func (e *storeEffects) appendEvent(seq uint64, b []byte, limit int64) {

@@ -143,8 +143,8 @@ func (v *View) Runs(before uint64, yield func(*saltpeter.Run) bool) {
 	})
 }
 
-// HasStart reports whether a manual run was started with this idempotency key.
-func (v *View) HasStart(key string) bool {
+// HasIdempotencyKey reports whether a manual run was started with this idempotency key.
+func (v *View) HasIdempotencyKey(key string) bool {
 	_, ok := v.s.startKeys.Get(key)
 	return ok
 }
@@ -198,11 +198,11 @@ func (v *View) TargetCount() int { return v.s.targetCount }
 // NextRetain returns the Round for the next Retain command.
 func (v *View) NextRetain() uint64 { return v.s.LastRetain.Round + 1 }
 
-// NextLoss returns the Round for the next LoseSegments command.
-func (v *View) NextLoss() uint64 { return v.s.LastLossRound + 1 }
+// NextLossRound returns the Round for the next LoseSegments command.
+func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
-// Used returns the highest command code that was ever applied, and at least BaseCode. Every member must support it.
-func (v *View) Used() Code { return max(v.s.HighestCode, BaseCode) }
+// HighestUsedCode returns the highest command code that was ever applied, and at least BaseCode. Every member must support it.
+func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }
 
 // DroppedEarly returns how many runs were deleted early because a hard limit on the totals was exceeded.
 func (v *View) DroppedEarly() uint64 { return v.s.DroppedEarly }

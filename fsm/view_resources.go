@@ -77,7 +77,7 @@ func (v *View) WaitsFor(num uint64) string {
 			continue
 		}
 		part := name
-		if name == saltpeter.EveryJob {
+		if name == saltpeter.AllJobsResource {
 			part = "the limit for all jobs"
 		}
 		if ahead := v.s.countAhead(r, name, v.s.queueMachine(r, name), maxReportedAhead); ahead > 0 {

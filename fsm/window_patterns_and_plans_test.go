@@ -48,7 +48,7 @@ func TestWindowPatternCoversNewNames(t *testing.T) {
 			t.Errorf("machine %d is %s, want %s", i, got, want)
 		}
 	}
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(Lifted); got.Count != 1 ||
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeMachine, Name: "web-*"}).(LiftWindowResult); got.Count != 1 ||
 		h.store.View().KeptFrom("web-new", h.now) != "" {
 		t.Errorf("lifted %+v", got)
 	}
@@ -90,7 +90,7 @@ func TestCanceledPlannedWindowHasNoEffect(t *testing.T) {
 		Scope: saltpeter.ScopeAll, Planned: true, FromMillis: (t0 + 60) * 1000,
 	})))
 	h.now = (t0 + 12) * 1000
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(Lifted); got.Count != 1 {
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("%+v", got)
 	}
 	h.now += 500

@@ -27,7 +27,7 @@ func TestWindowTakesEffectAtCommit(t *testing.T) {
 		t.Fatal("granted under maintenance")
 	}
 	mustReject(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}), saltpeter.CodeConflict)
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(Lifted); got.Count != 1 {
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}).(LiftWindowResult); got.Count != 1 {
 		t.Fatalf("lifted %+v", got)
 	}
 	mustAccept(t, h.apply(&StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}))
@@ -157,25 +157,25 @@ func TestSetWindowAndLiftWindowAreIdempotent(t *testing.T) {
 	h := newHarness(t)
 	h.configure(saltpeter.DefaultSettings(), testJob("j"))
 	setWindow := &SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "m", Reason: "RAM"}}
-	first := h.apply(setWindow).(WindowTaken)
+	first := h.apply(setWindow).(SetWindowResult)
 	h.now += 5000
 	if again := h.apply(setWindow); again != first {
 		t.Fatalf("%+v, first %+v", again, first)
 	}
 	setWindow.Window.UntilMillis = h.now + 1000
-	longer := h.apply(setWindow).(WindowTaken).Window
+	longer := h.apply(setWindow).(SetWindowResult).Window
 	if longer.FromMillis != first.Window.FromMillis || len(h.store.View().Windows()) != 1 || longer.Actor != "tester" {
 		t.Fatalf("%+v", h.store.View().Windows())
 	}
 	cancel := &LiftWindow{Scope: saltpeter.ScopeMachine, Name: "m"}
-	if got := h.apply(cancel); got != (Lifted{Count: 1}) {
+	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
 		t.Fatalf("%+v", got)
 	}
-	if got := h.apply(cancel); got != (Lifted{Count: 1}) {
+	if got := h.apply(cancel); got != (LiftWindowResult{Count: 1}) {
 		t.Fatalf("the same command again: %+v", got)
 	}
 	h.now++
-	if got := h.apply(cancel); got != (Lifted{}) {
+	if got := h.apply(cancel); got != (LiftWindowResult{}) {
 		t.Fatalf("a later one: %+v", got)
 	}
 	count := make(map[saltpeter.EventType]int)
@@ -222,7 +222,7 @@ func TestWindowsFromConfigurationFiles(t *testing.T) {
 		return names
 	}
 	applyFiles(saltpeter.FileMaintenance{Global: true, Machines: []string{"a", "b", "b"}})
-	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}); got != (Lifted{File: true}) {
+	if got := h.apply(&LiftWindow{Scope: saltpeter.ScopeAll}); got != (LiftWindowResult{File: true}) {
 		t.Fatalf("a window of the files was lifted: %+v", got)
 	}
 	h.apply(&SetWindow{Window: saltpeter.Window{Scope: saltpeter.ScopeMachine, Name: "a"}})

@@ -187,8 +187,8 @@ func TestSubscriptionStreamsOutputOfEachRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", nil)
 	finished := n.AddRun("backup", n.Now().Add(-time.Hour), "web-1", "web-2")
-	n.Print(finished.Num, 0, []byte("old 😀 one\n"))
-	n.Finish(finished.Num, 0, 0, 0)
+	n.AppendOutput(finished.Num, 0, []byte("old 😀 one\n"))
+	n.FinishTarget(finished.Num, 0, 0, 0)
 	u := connectOldUI(t, startServer(t, n), nil)
 	u.send("nonsense")
 	u.send(`{"subscribe": 5, "ack": true}`)
@@ -196,13 +196,13 @@ func TestSubscriptionStreamsOutputOfEachRun(t *testing.T) {
 	u.waitFor("output of a run that is over", func() bool { return u.output("web-1") == "old 😀 one\n" })
 
 	r := n.AddRun("backup", n.Now(), "web-1", "web-2")
-	n.Begin(r.Num, 0)
-	n.Print(r.Num, 0, []byte("caf\xc3"))
+	n.StartTarget(r.Num, 0)
+	n.AppendOutput(r.Num, 0, []byte("caf\xc3"))
 	u.waitFor("a new run in place of the old one", func() bool { return u.output("web-1") == "caf" })
-	n.Print(r.Num, 0, []byte("\xa9 😀\n"+strings.Repeat("x", 200_000)))
-	n.Print(r.Num, 1, []byte("row 1 dele"))
-	n.LeaveOut(r.Num, 1, 148)
-	n.Print(r.Num, 1, []byte("9 deleted\n"))
+	n.AppendOutput(r.Num, 0, []byte("\xa9 😀\n"+strings.Repeat("x", 200_000)))
+	n.AppendOutput(r.Num, 1, []byte("row 1 dele"))
+	n.AddOutputGap(r.Num, 1, 148)
+	n.AppendOutput(r.Num, 1, []byte("9 deleted\n"))
 	u.waitFor("everything once", func() bool {
 		return u.output("web-1") == "café 😀\n"+strings.Repeat("x", 200_000) &&
 			u.output("web-2") == "row 1 dele\n[148 bytes left out]\n9 deleted\n"
@@ -227,17 +227,17 @@ func TestSubscriptionKeepsFirstLinesOfNewRun(t *testing.T) {
 	u.waitFor("a status without runs", func() bool { u.strict = true; return u.running != nil && u.details != nil })
 	for i := range 3 {
 		r := n.AddRun("count", n.Now().Add(time.Duration(i)*time.Minute), "a", "b")
-		n.Begin(r.Num, 0)
-		n.Print(r.Num, 0, []byte("first\n"))
+		n.StartTarget(r.Num, 0)
+		n.AppendOutput(r.Num, 0, []byte("first\n"))
 		u.waitFor("the first line", func() bool { return len(u.running[r.ID]) == 2 && u.output("a") == "first\n" })
 		u.waitFor("when a machine that waits began", func() bool {
 			results, _ := u.details["results"].(map[string]any)
 			waiting, _ := results["b"].(map[string]any)
 			return waiting != nil && waiting["starttime"] != ""
 		})
-		n.Print(r.Num, 0, []byte("last\n"))
-		n.Finish(r.Num, 0, saltpeter.OK, 0)
-		n.Finish(r.Num, 1, saltpeter.OK, 0)
+		n.AppendOutput(r.Num, 0, []byte("last\n"))
+		n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
+		n.FinishTarget(r.Num, 1, saltpeter.OK, 0)
 		u.waitFor("the last line", func() bool { return u.output("a") == "first\nlast\n" && len(u.running[r.ID]) == 0 })
 	}
 	if len(u.errs) > 0 {
@@ -265,8 +265,8 @@ func TestWebSocketSupportsVersion31(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("backup", nil)
 	r := n.AddRun("backup", n.Now().Add(-time.Minute), "web-1")
-	n.Print(r.Num, 0, []byte("hello"))
-	n.Finish(r.Num, 0, 0, 0)
+	n.AppendOutput(r.Num, 0, []byte("hello"))
+	n.FinishTarget(r.Num, 0, 0, 0)
 	u := connectOldUI(t, startServer(t, n), nil)
 	u.send(`{"subscribe": "backup"}`)
 	u.waitFor("the output in one piece", func() bool {

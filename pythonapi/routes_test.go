@@ -74,7 +74,7 @@ func TestRoutesUseLegacyFormat(t *testing.T) {
 		t.Errorf("nothing runs: %d %s", code, text)
 	}
 	r := n.AddRun("backup", n.Now(), "web-1", "web-2")
-	n.Print(r.Num, 0, []byte("hello"))
+	n.AppendOutput(r.Num, 0, []byte("hello"))
 	for _, tc := range []struct {
 		method, path, body string
 		code               int

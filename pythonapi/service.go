@@ -103,7 +103,7 @@ func (s *service) callRoute(w http.ResponseWriter, r *http.Request, origin serve
 		w.Header().Set("Allow", rt.method)
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid, "%s requires the method %s", r.URL.Path, rt.method)
 	}
-	pageReq, err := s.Server.Visit(w, r, origin, rt.need)
+	pageReq, err := s.Server.AuthorizePage(w, r, origin, rt.need)
 	if err != nil {
 		return nil, err
 	}

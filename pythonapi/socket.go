@@ -55,7 +55,7 @@ type request struct {
 // serveWebSocket serves /ws. It accepts pages from the same host name on any port, because the old UI's example nginx
 // configuration forwards the host without its port.
 func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin server.Origin) {
-	pageReq, err := s.Server.Visit(w, r, origin, server.NeedRead)
+	pageReq, err := s.Server.AuthorizePage(w, r, origin, server.NeedRead)
 	if err == nil && !isSameHost(r) {
 		err = saltpeter.Errorf(saltpeter.CodeForbidden, "a page of another host may not connect here")
 	}
@@ -63,7 +63,7 @@ func (s *service) serveWebSocket(w http.ResponseWriter, r *http.Request, origin 
 		s.sendError(w, err)
 		return
 	}
-	release, err := pageReq.Stream()
+	release, err := pageReq.BeginStream()
 	if err != nil {
 		s.sendError(w, err)
 		return
@@ -183,7 +183,7 @@ func (c *connection) hasPendingUpdates() bool {
 
 // sendUpdates sends all changes to the configuration, the status and the subscribed jobs.
 func (c *connection) sendUpdates(ctx context.Context) error {
-	if c.pageReq.Ended() {
+	if c.pageReq.TokenInvalidated() {
 		return errConnectionDone // the user's token is no longer valid
 	}
 	view, err := c.Node.Read(ctx, true)

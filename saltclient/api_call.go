@@ -45,7 +45,7 @@ func (a *API) httpClient() (*http.Client, error) {
 			IdleConnTimeout:        idleConnTimeout,
 			MaxIdleConnsPerHost:    8,
 			TLSHandshakeTimeout:    a.opts.Limit,
-			MaxResponseHeaderBytes: bounded.MaxHeader,
+			MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
 			TLSClientConfig: &tls.Config{
 				RootCAs:            pool,
 				InsecureSkipVerify: a.opts.Insecure, //nolint:gosec // only if the operator has configured it
@@ -150,7 +150,7 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 		if !connected.Load() { // without a connection, the request can't have arrived
 			unknownOutcomeErr = ErrUnreachable
 		}
-		return fmt.Errorf("%w: %w", unknownOutcomeErr, bounded.Error(err))
+		return fmt.Errorf("%w: %w", unknownOutcomeErr, bounded.ShortenError(err))
 	}
 	defer func() { _ = resp.Body.Close() }()
 	respBody, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes+1))
@@ -158,7 +158,7 @@ func (a *API) post(ctx context.Context, path, token string, body, result any, un
 	case resp.StatusCode != http.StatusOK:
 		return newStatusError(resp, respBody, unknownOutcomeErr)
 	case err != nil:
-		return fmt.Errorf("%w: read answer: %w", unknownOutcomeErr, bounded.Error(err))
+		return fmt.Errorf("%w: read answer: %w", unknownOutcomeErr, bounded.ShortenError(err))
 	case len(respBody) > maxResponseBytes:
 		return fmt.Errorf("%w: the answer is longer than %d bytes", unknownOutcomeErr, maxResponseBytes)
 	}

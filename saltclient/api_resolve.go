@@ -18,24 +18,24 @@ import (
 // none match. So Resolve picks one of the returned minions and calls cache.grains for "e and that minion". If that
 // finds nothing, either e matches nothing or Salt can't evaluate e. A call for "e or that minion" distinguishes the two
 // cases, because it finds the minion only if e is valid.
-func (a *API) Resolve(ctx context.Context, e Expression) (Matched, error) {
+func (a *API) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	if err := e.validateForAPI(); err != nil {
-		return Matched{}, err
+		return MatchResult{}, err
 	}
 	found, err := a.cachedMinions(ctx, "cache.mine", e)
 	switch {
 	case err != nil:
-		return Matched{}, err
+		return MatchResult{}, err
 	case e.Type == "list":
 		return splitListMatch(e.Text, found), nil
 	case len(found) == 0, e.Type == "glob" && e.Text[0] == "*":
-		return Matched{Minions: found}, nil
+		return MatchResult{Minions: found}, nil
 	}
 	sample := slices.IndexFunc(found, func(id string) bool { return isPlainWord(id) && !strings.Contains(id, ",") })
 	term, ok := asCompoundTerm(e)
 	if sample < 0 || !ok {
 		found, err = a.cachedMinions(ctx, "cache.grains", e)
-		return Matched{Minions: found}, err
+		return MatchResult{Minions: found}, err
 	}
 	return a.confirmMatch(ctx, e, term, found, found[sample])
 }
@@ -44,37 +44,37 @@ func (a *API) Resolve(ctx context.Context, e Expression) (Matched, error) {
 // ErrExpression if Salt can't evaluate e. term is e in compound syntax.
 func (a *API) confirmMatch(
 	ctx context.Context, e Expression, term string, found []string, sample string,
-) (Matched, error) {
+) (MatchResult, error) {
 	intersection := Expression{Type: "compound", Text: []string{"( " + term + " ) and L@" + sample}}
 	ids, err := a.cachedMinions(ctx, "cache.grains", intersection)
 	if err != nil {
-		return Matched{}, err
+		return MatchResult{}, err
 	}
 	if slices.Contains(ids, sample) {
-		return Matched{Minions: found}, nil
+		return MatchResult{Minions: found}, nil
 	}
 	union := Expression{Type: "compound", Text: []string{"( " + term + " ) or L@" + sample}}
 	ids, err = a.cachedMinions(ctx, "cache.grains", union)
 	if err != nil {
-		return Matched{}, err
+		return MatchResult{}, err
 	}
 	if !slices.Contains(ids, sample) {
-		return Matched{}, fmt.Errorf(
+		return MatchResult{}, fmt.Errorf(
 			"%w: %s %q is malformed, or needs a nodegroup or module that the master doesn't have",
 			ErrExpression, e.Type, e.Text[0])
 	}
-	return Matched{}, nil
+	return MatchResult{}, nil
 }
 
 // splitListMatch splits the IDs of a list target into found and missing minions. If found contains an ID that is not in
 // list, nothing matched and cache.mine returned all minions.
-func splitListMatch(list, found []string) Matched {
+func splitListMatch(list, found []string) MatchResult {
 	ids := sortUnique(slices.Clone(list))
 	if slices.ContainsFunc(found, func(id string) bool { _, ok := slices.BinarySearch(ids, id); return !ok }) {
-		return Matched{Missing: ids}
+		return MatchResult{Missing: ids}
 	}
 	missing := slices.DeleteFunc(ids, func(id string) bool { _, ok := slices.BinarySearch(found, id); return ok })
-	return Matched{Minions: found, Missing: missing}
+	return MatchResult{Minions: found, Missing: missing}
 }
 
 // validateForAPI rejects invalid expressions that Salt would silently treat as matching no minion.

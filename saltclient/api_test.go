@@ -219,23 +219,23 @@ func TestAPIResolve(t *testing.T) {
 	a := newFakeSaltAPI(t).newClient(APIOptions{})
 	for _, c := range []struct {
 		expr        Expression
-		want        Matched
+		want        MatchResult
 		wantInvalid bool
 		explain     string
 	}{
-		{expr: newExpr("glob", "*"), want: Matched{Minions: []string{"a", "b", "c"}}},
-		{expr: newExpr("grain", "role:web"), want: Matched{Minions: []string{"a", "b"}}},
-		{expr: newExpr("nodegroup", "all"), want: Matched{Minions: []string{"a", "b", "c"}}, explain: "really all"},
+		{expr: newExpr("glob", "*"), want: MatchResult{Minions: []string{"a", "b", "c"}}},
+		{expr: newExpr("grain", "role:web"), want: MatchResult{Minions: []string{"a", "b"}}},
+		{expr: newExpr("nodegroup", "all"), want: MatchResult{Minions: []string{"a", "b", "c"}}, explain: "really all"},
 		{expr: newExpr("grain", "role:no"), explain: "cache.mine gives all where nothing matches"},
 		{expr: newExpr("nodegroup", "nope"), wantInvalid: true},
 		{expr: newExpr("compound", "G@x and ("), wantInvalid: true},
-		{expr: newExpr("grain", "has space"), want: Matched{Minions: []string{"c"}}},
+		{expr: newExpr("grain", "has space"), want: MatchResult{Minions: []string{"c"}}},
 		{expr: newExpr("grain", "no such"), explain: "no word of a compound expression"},
 		{expr: newExpr("pillar_exact", "a:b"), wantInvalid: true},
 		{expr: newExpr("ipcidr", "10.0.0/8"), wantInvalid: true},
 		{expr: listExpr(), wantInvalid: true},
-		{expr: listExpr("a", "x", "b"), want: Matched{Minions: []string{"a", "b"}, Missing: []string{"x"}}},
-		{expr: listExpr("x", "y"), want: Matched{Missing: []string{"x", "y"}}},
+		{expr: listExpr("a", "x", "b"), want: MatchResult{Minions: []string{"a", "b"}, Missing: []string{"x"}}},
+		{expr: listExpr("x", "y"), want: MatchResult{Missing: []string{"x", "y"}}},
 	} {
 		got, err := a.Resolve(t.Context(), c.expr)
 		if errors.Is(err, ErrExpression) != c.wantInvalid || (err != nil) != c.wantInvalid {

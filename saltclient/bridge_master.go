@@ -29,8 +29,8 @@ var bridgeErrorClasses = map[string]error{
 }
 
 // Resolve returns the minions that e matches according to the master's caches.
-func (b *Bridge) Resolve(ctx context.Context, e Expression) (Matched, error) {
-	var matched Matched
+func (b *Bridge) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
+	var matched MatchResult
 	if err := e.validate(); err != nil {
 		return matched, err
 	}

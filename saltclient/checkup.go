@@ -15,8 +15,8 @@ const (
 	ExitUnusable = 126
 )
 
-// Checkup holds the parameters of "sp_wrapper check", which tests the wrapper on a minion.
-type Checkup struct {
+// WrapperCheck holds the parameters of "sp_wrapper check", which tests the wrapper on a minion.
+type WrapperCheck struct {
 	Wrapper  string // path of the wrapper on the machine
 	Cluster  string // cluster UUID
 	Identity string // the active wrapper_identity
@@ -27,7 +27,7 @@ type Checkup struct {
 
 // Publication returns the publication that runs the check. The caller must set its ID and target. As with a launch, the
 // command is the same for all minions and contains no secret.
-func (c *Checkup) Publication() (Publication, error) {
+func (c *WrapperCheck) Publication() (Publication, error) {
 	payload := launchPayload{cluster: c.Cluster, pin: c.Pin, urls: c.URLs, wrapperPath: c.Wrapper, identity: c.Identity}
 	if err := payload.validateCommon(); err != nil {
 		return Publication{}, err

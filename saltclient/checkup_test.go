@@ -8,8 +8,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-func newTestCheckup() *Checkup {
-	return &Checkup{
+func newTestCheckup() *WrapperCheck {
+	return &WrapperCheck{
 		Wrapper:  "/opt/sp wrapper",
 		Cluster:  "0b7e5c1e",
 		Identity: saltpeter.IdentitySaltKey,
@@ -37,13 +37,13 @@ func TestCheckupCommand(t *testing.T) {
 }
 
 func TestCheckupRejectsInvalidValues(t *testing.T) {
-	for name, invalidate := range map[string]func(*Checkup){
-		"template in the path": func(c *Checkup) { c.Wrapper = "/opt/{{ x }}" },
-		"relative path":        func(c *Checkup) { c.Wrapper = "sp_wrapper" },
-		"no gateway":           func(c *Checkup) { c.URLs = nil },
-		"blank in a gateway":   func(c *Checkup) { c.URLs = []string{"wss://a b"} },
-		"no pin":               func(c *Checkup) { c.Pin = "" },
-		"quote in the cluster": func(c *Checkup) { c.Cluster = "'" },
+	for name, invalidate := range map[string]func(*WrapperCheck){
+		"template in the path": func(c *WrapperCheck) { c.Wrapper = "/opt/{{ x }}" },
+		"relative path":        func(c *WrapperCheck) { c.Wrapper = "sp_wrapper" },
+		"no gateway":           func(c *WrapperCheck) { c.URLs = nil },
+		"blank in a gateway":   func(c *WrapperCheck) { c.URLs = []string{"wss://a b"} },
+		"no pin":               func(c *WrapperCheck) { c.Pin = "" },
+		"quote in the cluster": func(c *WrapperCheck) { c.Cluster = "'" },
 	} {
 		c := newTestCheckup()
 		invalidate(c)

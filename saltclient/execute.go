@@ -114,7 +114,7 @@ func (m *Masters) executeOnMaster(
 	queryCtx, cancel := context.WithDeadline(ctx, p.Deadline)
 	defer cancel()
 	known, err := queryMaster(queryCtx, c, min(callTimeout, timeout),
-		func(ctx context.Context, master Master) (Matched, error) {
+		func(ctx context.Context, master Master) (MatchResult, error) {
 			return master.Resolve(ctx, Expression{Type: "list", Text: machines})
 		})
 	if err != nil {
@@ -154,7 +154,7 @@ func notPublished(err error) bool {
 // masters. If several masters have a return from the same machine, the first response wins.
 func (m *Masters) Returned(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job,
-) ([]saltpeter.Returned, error) {
+) ([]saltpeter.DirectResult, error) {
 	conns := m.rankedConnections()
 	if len(conns) == 0 {
 		return nil, errNoMaster
@@ -177,7 +177,7 @@ func (m *Masters) Returned(
 	if len(errs) == len(conns) {
 		return nil, errors.Join(errs...)
 	}
-	var out []saltpeter.Returned
+	var out []saltpeter.DirectResult
 	for _, machine := range launch.Machines {
 		if r, ok := byMinion[machine]; ok {
 			out = append(out, r.toReturned())
@@ -190,13 +190,13 @@ func (m *Masters) Returned(
 // the full text.
 const maxRejectionTextBytes = 200
 
-// toReturned converts the return of a command that ran without the wrapper to a saltpeter.Returned.
-func (r Return) toReturned() saltpeter.Returned {
-	out := saltpeter.Returned{
+// toReturned converts the return of a command that ran without the wrapper to a saltpeter.DirectResult.
+func (r Return) toReturned() saltpeter.DirectResult {
+	out := saltpeter.DirectResult{
 		Machine: r.Minion, Code: r.Code, TimedOut: r.TimedOut, Output: []byte(r.Stdout + r.Stderr), LeftOut: r.LeftOut,
 	}
 	if r.isUnmatched() {
-		return saltpeter.Returned{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
+		return saltpeter.DirectResult{Machine: r.Minion, Declined: true, Unmatched: true, Text: r.errorText()}
 	}
 	if r.Refused != "" {
 		line, _, _ := strings.Cut(r.Refused, "\n")
@@ -243,5 +243,5 @@ func (m *Masters) queryJob(
 		return nil, errNoQueryID
 	}
 	kwargs := map[string]any{"jid": launchID.String()}
-	return m.Ask(ctx, Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs}, machines)
+	return m.QueryMinions(ctx, Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs}, machines)
 }

@@ -19,7 +19,7 @@ import (
 )
 
 // newExecutingMasters returns Masters for the given fakes, configured to run jobs without the wrapper.
-func newExecutingMasters(fakes ...*salttest.Fake) *saltclient.Masters {
+func newExecutingMasters(fakes ...*salttest.FakeMaster) *saltclient.Masters {
 	lastID := saltpeter.LaunchID(0)
 	return saltclient.NewMasters(saltclient.Options{Logger: slog.New(slog.DiscardHandler),
 		QuestionID: func([]string) saltpeter.LaunchID { lastID++; return lastID },
@@ -51,16 +51,16 @@ func TestExecuteAtMostOnce(t *testing.T) {
 			Ops: []string{"publish"}, Err: saltclient.ErrOutcomeUnknown, Delivered: true,
 		}, 2, 0},
 		"hangs, there": {salttest.Fault{Ops: []string{"publish"}, Hang: true, Delivered: true}, 2, 0},
-		"empty, there": {salttest.Fault{Ops: []string{"publish"}, Empty: true, Delivered: true}, 2, 0},
-		"empty, gone":  {salttest.Fault{Ops: []string{"publish"}, Empty: true}, 0, 0},
+		"empty, there": {salttest.Fault{Ops: []string{"publish"}, EmptyResponse: true, Delivered: true}, 2, 0},
+		"empty, gone":  {salttest.Fault{Ops: []string{"publish"}, EmptyResponse: true}, 0, 0},
 		// The publish misses its deadline, so the loop below overrides the expected counts.
-		"slow": {salttest.Fault{Ops: []string{"publish"}, After: 3 * time.Second}, 2, 0},
+		"slow": {salttest.Fault{Ops: []string{"publish"}, Delay: 3 * time.Second}, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				fleet := salttest.NewFleet("a", "b")
-				one, two := fleet.Master("one"), fleet.Master("two")
-				one.Fail(c.fault)
+				one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
+				one.InjectFault(c.fault)
 				launch := &saltpeter.Launch{
 					ID: 7_000_000_000_000_000, Job: "j", RunID: "j_1", Machines: []string{"a", "b", "ghost"},
 				}
@@ -75,7 +75,7 @@ func TestExecuteAtMostOnce(t *testing.T) {
 				}
 				outcomeUnknown := strings.Contains(name, "gone") || strings.Contains(name, "there")
 				// Minions may have forgotten the job ID, and would then run the command again.
-				if n := two.Calls("publish"); outcomeUnknown && n > 0 {
+				if n := two.CallCount("publish"); outcomeUnknown && n > 0 {
 					t.Errorf("%d publishes by the second master", n)
 				}
 				executions := fleet.Executions(launch.ID)
@@ -92,7 +92,7 @@ func TestExecuteAtMostOnce(t *testing.T) {
 func TestExecuteOverRateLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a")
-		one := fleet.Master("one")
+		one := fleet.NewMaster("one")
 		m := newExecutingMasters(one)
 		var wg sync.WaitGroup
 		var late atomic.Int64
@@ -106,8 +106,8 @@ func TestExecuteOverRateLimit(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n := int(late.Load()); n < 400 || n+one.Calls("publish") != 1000 || time.Since(start) > 2*time.Second {
-			t.Errorf("%d were too late, %d published, after %s", n, one.Calls("publish"), time.Since(start))
+		if n := int(late.Load()); n < 400 || n+one.CallCount("publish") != 1000 || time.Since(start) > 2*time.Second {
+			t.Errorf("%d were too late, %d published, after %s", n, one.CallCount("publish"), time.Since(start))
 		}
 		if s := m.States()[0]; s.Failing != "" {
 			t.Errorf("the master, which is well, is said to fail: %s", s.Failing)
@@ -119,7 +119,7 @@ func TestExecutePublication(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a")
 		var got saltclient.Publication
-		fleet.Does(func(_ string, p *saltclient.Publication) saltclient.Return {
+		fleet.OnExecute(func(_ string, p *saltclient.Publication) saltclient.Return {
 			got = *p
 			return saltclient.Return{Success: true}
 		})
@@ -136,7 +136,7 @@ func TestExecutePublication(t *testing.T) {
 		job.Env["COLOR"] = "blue"
 		job.Env["SIZE"] = "1"
 		launch.Variables = map[string]string{"SIZE": "2", "SP_AFTER": "a_1"}
-		unreached, err := newExecutingMasters(fleet.Master("m")).Execute(t.Context(), launch, job, deadline)
+		unreached, err := newExecutingMasters(fleet.NewMaster("m")).Execute(t.Context(), launch, job, deadline)
 		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
@@ -168,7 +168,7 @@ func TestExecutePublication(t *testing.T) {
 func TestReturned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b", "c", "d")
-		fleet.Does(func(minion string, _ *saltclient.Publication) saltclient.Return {
+		fleet.OnExecute(func(minion string, _ *saltclient.Publication) saltclient.Return {
 			return map[string]saltclient.Return{
 				"a": {Success: true, Stdout: "hi\n"},
 				"b": {Code: 7, Stdout: "no\n"},
@@ -176,15 +176,15 @@ func TestReturned(t *testing.T) {
 				"d": {Refused: "ERROR: User 'x' is not available\nmore"},
 			}[minion]
 		})
-		fleet.Change("b", func(m *salttest.Minion) { m.Masters, m.Doubled = []string{"two"}, true })
-		one, two := fleet.Master("one"), fleet.Master("two")
+		fleet.UpdateMinion("b", func(m *salttest.Minion) { m.Masters, m.DuplicateReplies = []string{"two"}, true })
+		one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
 		launch := &saltpeter.Launch{ID: 9, Machines: []string{"a", "b", "c", "d"}}
 		m := newExecutingMasters(one, two)
 		unreached, err := m.Execute(t.Context(), launch, &saltpeter.Job{}, time.Now().Add(time.Second))
 		if len(unreached) > 0 || err != nil {
 			t.Fatal(unreached, err)
 		}
-		want := []saltpeter.Returned{
+		want := []saltpeter.DirectResult{
 			{Machine: "a", Output: []byte("hi\n")},
 			{Machine: "c", Output: []byte("Timed out"), Code: 1, TimedOut: true},
 			{
@@ -196,13 +196,13 @@ func TestReturned(t *testing.T) {
 		}
 		// b listens only to the second master, but Masters does not know that. Execute never publishes twice, so b has
 		// no return.
-		two.Fail(salttest.Fault{Hang: true})
+		two.InjectFault(salttest.Fault{Hang: true})
 		start := time.Now()
 		got, err := m.Returned(t.Context(), launch, &saltpeter.Job{})
 		if err != nil || fmt.Sprint(got) != fmt.Sprint(want) || time.Since(start) > time.Second {
 			t.Errorf("%s: %v\n got %v\nwant %v", time.Since(start), err, got, want)
 		}
-		one.Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if _, err := m.Returned(t.Context(), launch, &saltpeter.Job{}); err == nil {
 			t.Error("no master could tell, and it is no error")
 		}
@@ -213,14 +213,14 @@ func TestRunningAndStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b", "c", "d")
 		var calls []string
-		fleet.Does(func(minion string, p *saltclient.Publication) saltclient.Return {
+		fleet.OnExecute(func(minion string, p *saltclient.Publication) saltclient.Return {
 			if minion == "a" {
 				calls = append(calls, fmt.Sprint(p.Function, p.Kwargs))
 			}
 			return saltclient.Return{Success: true, Stdout: map[string]string{"a": `{"pid": 5}`, "b": "{}"}[minion]}
 		})
-		fleet.Change("c", func(m *salttest.Minion) { m.Down = true })
-		one := fleet.Master("one")
+		fleet.UpdateMinion("c", func(m *salttest.Minion) { m.Down = true })
+		one := fleet.NewMaster("one")
 		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
 		got, err := m.Running(timeoutContext(t, 3*time.Second), launch, []string{"a", "b", "c", "d"})
 		if err != nil || !slices.Equal(got, []string{"a"}) {
@@ -236,7 +236,7 @@ func TestRunningAndStop(t *testing.T) {
 		if !slices.Equal(calls, want) {
 			t.Errorf("asked %v, want %v", calls, want)
 		}
-		one.Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+		one.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if _, err := m.Running(timeoutContext(t, time.Second), launch, []string{"a"}); err == nil {
 			t.Error("nobody could be asked, and it is no error")
 		}
@@ -248,15 +248,15 @@ func TestRunningAndStop(t *testing.T) {
 func TestRunningAndStopWithSeveralLists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet()
-		fleet.Does(func(string, *saltclient.Publication) saltclient.Return {
+		fleet.OnExecute(func(string, *saltclient.Publication) saltclient.Return {
 			return saltclient.Return{Stdout: `{"pid": 5}`}
 		})
 		all := make([]string, 450)
 		for i := range all {
 			all[i] = fmt.Sprintf("m%03d", i)
-			fleet.Change(all[i], func(m *salttest.Minion) { m.Down = i == 0 })
+			fleet.UpdateMinion(all[i], func(m *salttest.Minion) { m.Down = i == 0 })
 		}
-		one := fleet.Master("one")
+		one := fleet.NewMaster("one")
 		m, launch := newExecutingMasters(one), &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
 		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err != nil ||
 			!slices.Equal(got, all[1:]) {
@@ -266,7 +266,7 @@ func TestRunningAndStopWithSeveralLists(t *testing.T) {
 			len(fleet.Executions(2)) != len(all)-1 {
 			t.Errorf("%d were told to end it, %v", len(fleet.Executions(2)), err)
 		}
-		one.Fail(salttest.Fault{Ops: []string{"publish"}, Calls: 1, Err: saltclient.ErrUnreachable})
+		one.InjectFault(salttest.Fault{Ops: []string{"publish"}, Calls: 1, Err: saltclient.ErrUnreachable})
 		if got, err := m.Running(timeoutContext(t, 15*time.Second), launch, all); err == nil {
 			t.Errorf("one list could not be asked, and it is no error: %d run it", len(got))
 		}

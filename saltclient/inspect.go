@@ -23,7 +23,7 @@ const (
 	maxReturnPollInterval = 2 * time.Second
 )
 
-// maxReplyBytes limits the output that Ask fetches from each machine. A wrapper's report on 64 gateways needs a quarter
+// maxReplyBytes limits the output that QueryMinions fetches from each machine. A wrapper's report on 64 gateways needs a quarter
 // of it.
 const maxReplyBytes = 64 << 10
 
@@ -35,9 +35,9 @@ type MinionMatch struct {
 	Masters []string
 }
 
-// Look returns the machines that e matches, sorted by name, each with the masters that match it. It contacts no minion.
+// MatchMinions returns the machines that e matches, sorted by name, each with the masters that match it. It contacts no minion.
 // masterErrs holds the errors of the masters that failed. err is set only if no master responded or ctx is done.
-func (m *Masters) Look(ctx context.Context, e Expression) (matches []MinionMatch, masterErrs []error, err error) {
+func (m *Masters) MatchMinions(ctx context.Context, e Expression) (matches []MinionMatch, masterErrs []error, err error) {
 	conns := m.rankedConnections()
 	if len(conns) == 0 {
 		return nil, nil, errNoMaster
@@ -69,10 +69,10 @@ func (m *Masters) Look(ctx context.Context, e Expression) (matches []MinionMatch
 	return matches, masterErrs, nil
 }
 
-// Examine runs a health check on every master and returns the masters' states. It also makes the queries that launches
+// DiagnoseMasters runs a health check on every master and returns the masters' states. It also makes the queries that launches
 // need, because a healthy master may still deny them. If checkKeys is true, it reads a key as well, because wrappers
 // can't prove their identity unless keys are readable.
-func (m *Masters) Examine(ctx context.Context, checkKeys bool) []MasterState {
+func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterState {
 	m.checkHealth(ctx)
 	states := m.States()
 	checkPermissions := func(ctx context.Context, master Master) (struct{}, error) {
@@ -95,9 +95,9 @@ func (m *Masters) Examine(ctx context.Context, checkKeys bool) []MasterState {
 	return states
 }
 
-// Accepted returns the accepted keys of machines, indexed by machine and then by master name. masterErrs holds the
+// AcceptedKeys returns the accepted keys of machines, indexed by machine and then by master name. masterErrs holds the
 // errors of the masters that failed. A missing key is not an error.
-func (m *Masters) Accepted(
+func (m *Masters) AcceptedKeys(
 	ctx context.Context, machines []string,
 ) (keys map[string]map[string][]byte, masterErrs []error) {
 	keys = make(map[string]map[string][]byte, len(machines))
@@ -122,7 +122,7 @@ func (m *Masters) Accepted(
 // wrapper for a launch, as far as the masters have received them.
 func (m *Masters) Refused(
 	ctx context.Context, launch saltpeter.LaunchID, machines []string,
-) (failures []saltpeter.Returned) {
+) (failures []saltpeter.DirectResult) {
 	reported := make(map[string]bool)
 	addFailure := func(r *Return) {
 		if r == nil || reported[r.Minion] {
@@ -132,7 +132,7 @@ func (m *Masters) Refused(
 			return
 		}
 		reported[r.Minion] = true
-		failures = append(failures, saltpeter.Returned{
+		failures = append(failures, saltpeter.DirectResult{
 			Machine:   r.Minion,
 			Declined:  true,
 			Unmatched: r.isUnmatched(),
@@ -175,16 +175,16 @@ func (m *Masters) forEachConnection(f func(*connection)) {
 	wg.Wait()
 }
 
-// Reply is a machine's return from Masters.Ask.
+// Reply is a machine's return from Masters.QueryMinions.
 type Reply struct {
 	Return
 	After time.Duration // time from the request until a poll found the return
 }
 
-// Ask publishes p to machines and returns their replies by machine, once all have replied or ctx is done. It publishes
+// QueryMinions publishes p to machines and returns their replies by machine, once all have replied or ctx is done. It publishes
 // through every master, because machines may listen to different ones, and a minion runs a duplicate job only once. An
 // error means that p could not be published to some of the machines.
-func (m *Masters) Ask(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
+func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
 	p.Output = maxReplyBytes
 	lists := slices.Collect(slices.Chunk(machines, maxListSize))
 	collector := returnCollector{
@@ -200,10 +200,10 @@ func (m *Masters) Ask(ctx context.Context, p Publication, machines []string) (ma
 	return collector.replies, nil
 }
 
-// errNoMasterAccepted is returned by Ask when no master accepted the publication for some of the machines.
+// errNoMasterAccepted is returned by QueryMinions when no master accepted the publication for some of the machines.
 var errNoMasterAccepted = errors.New("no master accepted the request")
 
-// returnCollector publishes a query through several masters and collects the returns for one call to Ask.
+// returnCollector publishes a query through several masters and collects the returns for one call to QueryMinions.
 type returnCollector struct {
 	ctx         context.Context //nolint:containedctx // scoped to one call; canceled once all machines have returned
 	cancel      context.CancelFunc

@@ -16,7 +16,7 @@ import (
 )
 
 // newMasters returns Masters for the given fakes.
-func newMasters(fakes ...*salttest.Fake) *saltclient.Masters {
+func newMasters(fakes ...*salttest.FakeMaster) *saltclient.Masters {
 	return saltclient.NewMasters(saltclient.Options{
 		Logger: slog.New(slog.DiscardHandler),
 		Masters: func() []saltclient.Master {
@@ -32,10 +32,10 @@ func newMasters(fakes ...*salttest.Fake) *saltclient.Masters {
 func TestMatchMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b")
-		one, two := fleet.Master("one"), fleet.Master("two")
+		one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
 		m := newMasters(one, two)
 		list := saltclient.Expression{Type: "list", Text: []string{"b", "a", "ghost"}}
-		matches, masterErrs, err := m.Look(t.Context(), list)
+		matches, masterErrs, err := m.MatchMinions(t.Context(), list)
 		both := []string{"one", "two"}
 		want := []saltclient.MinionMatch{
 			{Machine: "a", Masters: both}, {Machine: "b", Masters: both}, {Machine: "ghost"},
@@ -44,25 +44,25 @@ func TestMatchMinions(t *testing.T) {
 			t.Errorf("%+v, %v, %v", matches, masterErrs, err)
 		}
 
-		two.Fail(salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrDenied})
-		matches, masterErrs, err = m.Look(t.Context(), list)
+		two.InjectFault(salttest.Fault{Ops: []string{"resolve"}, Err: saltclient.ErrDenied})
+		matches, masterErrs, err = m.MatchMinions(t.Context(), list)
 		if err != nil || len(masterErrs) != 1 || !errors.Is(masterErrs[0], saltclient.ErrDenied) ||
 			!slices.Equal(matches[0].Masters, []string{"one"}) {
 			t.Errorf("one master denies it: %+v, %v, %v", matches, masterErrs, err)
 		}
-		two.Heal()
-		two.Fail(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
+		two.ClearFaults()
+		two.InjectFault(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
 		start := time.Now()
-		if matches, masterErrs, err = m.Look(t.Context(), list); err != nil || len(masterErrs) != 1 ||
+		if matches, masterErrs, err = m.MatchMinions(t.Context(), list); err != nil || len(masterErrs) != 1 ||
 			len(matches) != 3 || time.Since(start) > 3*time.Second {
 			t.Errorf("one master hangs: %+v, %v, %v after %s", matches, masterErrs, err, time.Since(start))
 		}
-		two.Heal()
-		_, _, err = m.Look(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}})
+		two.ClearFaults()
+		_, _, err = m.MatchMinions(t.Context(), saltclient.Expression{Type: "nodegroup", Text: []string{"none"}})
 		if !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("unknown nodegroup: %v", err)
 		}
-		if _, _, err = newMasters().Look(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
+		if _, _, err = newMasters().MatchMinions(t.Context(), list); !errors.Is(err, saltclient.ErrUnreachable) {
 			t.Errorf("no master: %v", err)
 		}
 	})
@@ -71,13 +71,13 @@ func TestMatchMinions(t *testing.T) {
 func TestAcceptedKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a")
-		one := fleet.Master("one")
-		two := fleet.Master("two")
-		three := fleet.Master("three")
+		one := fleet.NewMaster("one")
+		two := fleet.NewMaster("two")
+		three := fleet.NewMaster("three")
 		m := newMasters(one, two, three)
-		two.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrNoKey})
-		three.Fail(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrUnreachable})
-		keys, masterErrs := m.Accepted(t.Context(), []string{"a", "ghost"})
+		two.InjectFault(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrNoKey})
+		three.InjectFault(salttest.Fault{Ops: []string{"key"}, Err: saltclient.ErrUnreachable})
+		keys, masterErrs := m.AcceptedKeys(t.Context(), []string{"a", "ghost"})
 		if len(keys) != 1 || len(keys["a"]) != 1 || len(keys["a"]["one"]) == 0 || len(masterErrs) != 1 ||
 			!errors.Is(masterErrs[0], saltclient.ErrUnreachable) {
 			t.Errorf("%v, %v", keys, masterErrs)
@@ -89,22 +89,22 @@ func TestAcceptedKeys(t *testing.T) {
 func TestQueryMinions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("a", "b", "c", "down")
-		fleet.Change("a", func(m *salttest.Minion) { m.Masters = []string{"one"} })
-		fleet.Change("b", func(m *salttest.Minion) { m.Masters, m.Delay = []string{"two"}, 3*time.Second })
-		fleet.Change("down", func(m *salttest.Minion) { m.Down = true })
-		fleet.Does(func(minion string, p *saltclient.Publication) saltclient.Return {
+		fleet.UpdateMinion("a", func(m *salttest.Minion) { m.Masters = []string{"one"} })
+		fleet.UpdateMinion("b", func(m *salttest.Minion) { m.Masters, m.Delay = []string{"two"}, 3*time.Second })
+		fleet.UpdateMinion("down", func(m *salttest.Minion) { m.Down = true })
+		fleet.OnExecute(func(minion string, p *saltclient.Publication) saltclient.Return {
 			return saltclient.Return{Minion: minion, Success: true, Stdout: p.Function}
 		})
-		one := fleet.Master("one")
-		two := fleet.Master("two")
-		dead := fleet.Master("dead")
-		dead.Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+		one := fleet.NewMaster("one")
+		two := fleet.NewMaster("two")
+		dead := fleet.NewMaster("dead")
+		dead.InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		m := newMasters(one, two, dead)
 		query := func(id saltpeter.LaunchID, machines ...string) (map[string]saltclient.Reply, time.Duration, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 			defer cancel()
 			start := time.Now()
-			got, err := m.Ask(ctx, saltclient.Publication{ID: id, Function: "f"}, machines)
+			got, err := m.QueryMinions(ctx, saltclient.Publication{ID: id, Function: "f"}, machines)
 			return got, time.Since(start), err
 		}
 		got, elapsed, err := query(1, "a", "b", "c")
@@ -120,8 +120,8 @@ func TestQueryMinions(t *testing.T) {
 		if got, elapsed, err = query(2, "a", "down"); err != nil || len(got) != 1 || elapsed < 20*time.Second {
 			t.Errorf("one is down: %v after %s, %v", got, elapsed, err)
 		}
-		one.Fail(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
-		two.Fail(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
+		one.InjectFault(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
+		two.InjectFault(salttest.Fault{Ops: []string{"publish"}, Err: saltclient.ErrDenied})
 		if _, elapsed, err = query(3, "a"); !errors.Is(err, saltclient.ErrDenied) || elapsed > time.Second {
 			t.Errorf("nobody may: %v after %s", err, elapsed)
 		}

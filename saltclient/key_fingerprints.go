@@ -96,9 +96,9 @@ func (c *connection) fingerprintOf(machine string) (fingerprint string, deleted 
 	return c.fingerprints.KeyFingerprints.Marks[machine], c.fingerprints.deleted[machine]
 }
 
-// KeyMark returns a string that changes when a master replaces or deletes the machine's accepted key. It uses the most
+// KeyFingerprint returns a string that changes when a master replaces or deletes the machine's accepted key. It uses the most
 // recently polled fingerprints and makes no request.
-func (m *Masters) KeyMark(machine string) string {
+func (m *Masters) KeyFingerprint(machine string) string {
 	var fingerprints []string
 	for _, c := range m.allConnections() {
 		if fingerprint, _ := c.fingerprintOf(machine); fingerprint != "" {
@@ -108,9 +108,9 @@ func (m *Masters) KeyMark(machine string) string {
 	return strings.Join(fingerprints, " ")
 }
 
-// SameKey returns the other machines that have the same accepted key as machine, sorted. This happens when a minion is
+// MachinesWithSameKey returns the other machines that have the same accepted key as machine, sorted. This happens when a minion is
 // renamed, because it keeps its key.
-func (m *Masters) SameKey(machine string) (others []string) {
+func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	for _, c := range m.allConnections() {
 		c.mu.Lock()
 		fingerprints := c.fingerprints.KeyFingerprints.Marks // never modified, so it can be read without the lock

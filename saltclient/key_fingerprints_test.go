@@ -52,15 +52,15 @@ func TestWatchKeysDetectsDeletedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := runWithFingerprintMasters(t, nil)
 		time.Sleep(fingerprintPollInterval)
-		before, other := m.KeyMark("m1"), m.KeyMark("m2")
+		before, other := m.KeyFingerprint("m1"), m.KeyFingerprint("m2")
 		b.update(func(s *fingerprintMaster) { s.err = ErrUnreachable })
 		time.Sleep(2 * fingerprintPollInterval)
-		if m.KeyMark("m1") != before || before == "" {
+		if m.KeyFingerprint("m1") != before || before == "" {
 			t.Error("the silence of a master changes a key")
 		}
 		a.update(func(s *fingerprintMaster) { s.keys = []string{"m2"} })
 		time.Sleep(2 * fingerprintPollInterval)
-		if m.KeyMark("m1") == before || m.KeyMark("m2") != other {
+		if m.KeyFingerprint("m1") == before || m.KeyFingerprint("m2") != other {
 			t.Error("a deleted key is not missed, or another one is")
 		}
 		isDeleted := func(machine string) (found bool) {
@@ -81,9 +81,9 @@ func TestMachinesWithSameKey(t *testing.T) {
 	for i, c := range m.allConnections() {
 		c.fingerprints.KeyFingerprints.Marks = map[string]string{"old": "k", "new": []string{"k", "other"}[i], "x": "y"}
 	}
-	assertStrings(t, "same key", m.SameKey("old"), "new")
-	assertStrings(t, "same key", m.SameKey("x"))
-	assertStrings(t, "same key", m.SameKey("unknown"))
+	assertStrings(t, "same key", m.MachinesWithSameKey("old"), "new")
+	assertStrings(t, "same key", m.MachinesWithSameKey("x"))
+	assertStrings(t, "same key", m.MachinesWithSameKey("unknown"))
 }
 
 // A run must not keep waiting for the old name of a renamed machine.
@@ -106,11 +106,11 @@ func TestPublishReportsRenamedMinion(t *testing.T) {
 			t.Errorf("%v", renamed)
 		}
 		m.history.recordPing([]string{"m1", "m3"}, nil)
-		m.WrapperCame(7, "m2")
+		m.WrapperConnected(7, "m2")
 		if renamed := publish(); len(renamed) != 1 || renamed["m1"] == "" {
 			t.Errorf("%v", renamed)
 		}
-		m.WrapperCame(7, "m1") // m1 is up after all
+		m.WrapperConnected(7, "m1") // m1 is up after all
 		if renamed := publish(); renamed != nil {
 			t.Errorf("%v", renamed)
 		}

@@ -26,9 +26,9 @@ type keyStatusReader interface {
 	Standings(ctx context.Context, minions []string) (map[string]KeyStatus, error)
 }
 
-// Standings returns the nonzero KeyStatus of machines, indexed by machine and then by master name. It is meant for
+// KeyStatuses returns the nonzero KeyStatus of machines, indexed by machine and then by master name. It is meant for
 // diagnostics. Masters that don't support the query, fail or time out are omitted, and are not marked as failing.
-func (m *Masters) Standings(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
+func (m *Masters) KeyStatuses(ctx context.Context, machines []string) map[string]map[string]KeyStatus {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var mu sync.Mutex // guards out

@@ -21,9 +21,9 @@ const (
 	maxPathBytes        = 4096 // limit for the wrapper's path
 )
 
-// StateOption is the minion configuration option that sets the directory for the wrappers' state, including their
+// StateDirOption is the minion configuration option that sets the directory for the wrappers' state, including their
 // locks. It is meant for hosts with several minions, which would otherwise share the locks in the default directory.
-const StateOption = "sp_wrapper_state"
+const StateDirOption = "sp_wrapper_state"
 
 // Starter builds the publications that start wrappers. All minions of a launch receive the same publication, and each
 // fills in its own ID and key directory.
@@ -39,7 +39,7 @@ type Starter struct {
 }
 
 // startScript is a shell script that executes the wrapper at $0, or at the other standard path (see
-// saltpeter.WrapperPlaces). If it finds no executable wrapper, it prints the cause and the fix. Without this check,
+// saltpeter.WrapperSearchPaths). If it finds no executable wrapper, it prints the cause and the fix. Without this check,
 // some versions of Salt would return the minion's whole environment, which would end up in the job cache.
 const startScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 
@@ -50,22 +50,22 @@ const findWrapperScript = `u() { [ -f "$w" ] && [ -x "$w" ]; }; u || case $w in 
 	saltpeter.PackagedWrapperPath + `) w=` + saltpeter.WrapperPath + `;; esac; ` +
 	`u || { [ -e "$0" ] && w=$0; s="salt MINION state.apply saltpeter.wrapper"; ` +
 	`[ -e "$w" ] || { echo "sp_wrapper is not at $0: $s" >&2; exit 127; }; ` +
-	`[ -d "$w" ] && echo "$w ` + IsDirectory + `: remove it, then $s" >&2 || ` +
-	`echo "$w ` + NoProgram + `: $s" >&2; exit 126; }; `
+	`[ -d "$w" ] && echo "$w ` + MsgIsDirectory + `: remove it, then $s" >&2 || ` +
+	`echo "$w ` + MsgNotExecutable + `: $s" >&2; exit 126; }; `
 
 // These messages accompany ExitUnusable when the start script, rather than the operating system, rejects the wrapper's
 // path.
 const (
-	IsDirectory = "is a directory"
-	NoProgram   = "has no mode that lets it be executed"
+	MsgIsDirectory   = "is a directory"
+	MsgNotExecutable = "has no mode that lets it be executed"
 )
 
 // Each minion renders these Jinja templates with its own configuration.
 const (
 	machineTemplate   = `{{ opts['id'] | string | quote }}`
 	keyPathTemplate   = `{{ (opts['pki_dir'] ~ '/minion.pem') | quote }}`
-	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateOption + `'] | string | quote) ` +
-		`if opts.get('` + StateOption + `') else '' }}`
+	stateFlagTemplate = `{{ (' --state ' ~ opts['` + StateDirOption + `'] | string | quote) ` +
+		`if opts.get('` + StateDirOption + `') else '' }}`
 )
 
 // errInvalidLaunch is wrapped by every error about an invalid launch payload.

@@ -122,7 +122,7 @@ func renderOnMinions(t *testing.T, templates []string, opts []map[string]any) (o
 	pythons := []string{"python3", "/usr/bin/python3"} // .ci/needs installs jinja2 for the system Python
 	i := slices.IndexFunc(pythons, func(p string) bool { return exec.Command(p, "-c", "import jinja2").Run() == nil })
 	if i < 0 {
-		testenv.Missing(t, "python3 with jinja2")
+		testenv.SkipOrFail(t, "python3 with jinja2")
 	}
 	in, err := json.Marshal(map[string]any{"texts": templates, "opts": opts})
 	if err != nil {
@@ -221,7 +221,7 @@ func TestStartScript(t *testing.T) {
 // the wrapper at the other.
 func TestStartScriptTriesBothStandardPaths(t *testing.T) {
 	for _, path := range []string{saltpeter.WrapperPath, saltpeter.PackagedWrapperPath, "/opt/sp_wrapper"} {
-		first, second := saltpeter.WrapperPlaces(path)
+		first, second := saltpeter.WrapperSearchPaths(path)
 		for _, actualPath := range []string{first, second} {
 			root := t.TempDir()
 			err := errors.Join(
@@ -363,7 +363,7 @@ func TestLaunchOmitsJobDetails(t *testing.T) {
 // The command that starts a standby wrapper contains neither a launch ID nor a token.
 func TestStandbyCommand(t *testing.T) {
 	s, job := newTestStarter(), &saltpeter.Job{WrapperPath: "/opt/my wrapper"}
-	p, err := s.Waiting(job, 3*time.Second)
+	p, err := s.StandbyPublication(job, 3*time.Second)
 	want := "/bin/sh -c '" + startScript + "' '/opt/my wrapper' wait --machine {{ opts['id'] | string | quote }}" +
 		" --cluster 0b7e5c1e-5d5c-4f0e-9a37-1c2f6d1f0a11 --urls 'wss://10.0.0.1:8889,wss://[fe80::1]:8889' --pin ab12" +
 		" --identity salt-key --key {{ (opts['pki_dir'] ~ '/minion.pem') | quote }}" +
@@ -373,12 +373,12 @@ func TestStandbyCommand(t *testing.T) {
 		t.Errorf("%v, got %+v\nwant %s", err, p, want)
 	}
 	s.Module = true
-	if p, err = s.Waiting(job, time.Second); err != nil || p.Function != "saltpeter.wait" ||
+	if p, err = s.StandbyPublication(job, time.Second); err != nil || p.Function != "saltpeter.wait" ||
 		p.Kwargs["place"] != job.WrapperPath || p.Kwargs["token"] != nil {
 		t.Errorf("%v, %+v", err, p)
 	}
 	s.Identity = func() string { return saltpeter.IdentityToken }
-	if _, err := s.Waiting(job, time.Second); !errors.Is(err, errInvalidLaunch) {
+	if _, err := s.StandbyPublication(job, time.Second); !errors.Is(err, errInvalidLaunch) {
 		t.Errorf("with wrapper_identity token: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ type Master interface {
 	Name() string
 	// Resolve returns the minions that e matches according to the master's caches. It contacts no minion, so the result
 	// includes minions that are down. An empty result without an error means that nothing matches.
-	Resolve(ctx context.Context, e Expression) (Matched, error)
+	Resolve(ctx context.Context, e Expression) (MatchResult, error)
 	// Publish sends a job under p.ID, and returns the minions that the master expects to run it. Publishing the same ID
 	// again does not run the job again, as long as the minion remembers the ID.
 	Publish(ctx context.Context, p *Publication) (minions []string, err error)
@@ -56,8 +56,8 @@ func expressionOf(job *saltpeter.Job) Expression {
 	return Expression{Type: job.TargetType, Text: job.Targets}
 }
 
-// Matched is the result of resolving an Expression.
-type Matched struct {
+// MatchResult is the result of resolving an Expression.
+type MatchResult struct {
 	Minions []string // sorted
 	Missing []string // IDs in a list target that have no accepted key; sorted
 }

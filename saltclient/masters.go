@@ -126,8 +126,8 @@ func (m *Masters) States() []MasterState {
 	return states
 }
 
-// Some reports whether at least one master is configured, whether or not it works.
-func (m *Masters) Some() bool { return len(m.opts.Masters()) > 0 }
+// HasMasters reports whether at least one master is configured, whether or not it works.
+func (m *Masters) HasMasters() bool { return len(m.opts.Masters()) > 0 }
 
 // allConnections returns a connection for each current master, in order of preference. It discards the connections of
 // masters that were removed.
@@ -169,7 +169,7 @@ var errNoMaster = fmt.Errorf("%w: no Salt master is known: no node runs on one, 
 // pings the machines only if needUp is true.
 func (m *Masters) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	found, err := m.match(ctx, expressionOf(&job))
 	if err != nil {
 		return nil, err
@@ -186,9 +186,9 @@ func (m *Masters) Resolve(
 			return nil, err
 		}
 	}
-	resolved := make([]saltpeter.Resolved, len(machines))
+	resolved := make([]saltpeter.ResolvedMachine, len(machines))
 	for i, id := range machines {
-		resolved[i] = saltpeter.Resolved{Machine: id, Up: up[id]}
+		resolved[i] = saltpeter.ResolvedMachine{Machine: id, Up: up[id]}
 	}
 	return resolved, nil
 }

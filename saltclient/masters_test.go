@@ -69,14 +69,14 @@ func (s *stubMaster) setError(err error) { s.mu.Lock(); s.err = err; s.mu.Unlock
 
 func (s *stubMaster) setHangs(on bool) { s.mu.Lock(); s.hangs = on; s.mu.Unlock() }
 
-func (s *stubMaster) Resolve(ctx context.Context, e Expression) (Matched, error) {
+func (s *stubMaster) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	if err := s.simulateCall(ctx, "resolve %s", e.Type); err != nil {
-		return Matched{}, err
+		return MatchResult{}, err
 	}
 	if e.Type != "list" {
-		return Matched{Minions: slices.Clone(s.keys)}, nil
+		return MatchResult{Minions: slices.Clone(s.keys)}, nil
 	}
-	var m Matched
+	var m MatchResult
 	for _, id := range e.Text {
 		if slices.Contains(s.keys, id) {
 			m.Minions = append(m.Minions, id)
@@ -97,9 +97,9 @@ func (s *stubMaster) Publish(ctx context.Context, p *Publication) ([]string, err
 	if err := s.simulateCall(ctx, "publish %s", text); err != nil {
 		return nil, err
 	}
-	m := Matched{Minions: s.keys}
+	m := MatchResult{Minions: s.keys}
 	if p.Target.Type == "list" {
-		m = Matched{}
+		m = MatchResult{}
 		for _, id := range p.Target.Text {
 			if slices.Contains(s.keys, id) {
 				m.Minions = append(m.Minions, id)
@@ -175,7 +175,7 @@ func newStubMasters(limits Limits, stubs ...*stubMaster) *Masters {
 		Limits: limits, Logger: slog.New(slog.DiscardHandler),
 	})
 	for _, s := range stubs {
-		s.onWrapperConnected = m.WrapperCame
+		s.onWrapperConnected = m.WrapperConnected
 	}
 	return m
 }
@@ -345,7 +345,7 @@ func TestMastersFailWithoutMaster(t *testing.T) {
 			t.Errorf("without a master: %v", err)
 		}
 	}
-	if m.Some() {
+	if m.HasMasters() {
 		t.Error("there is none")
 	}
 }
@@ -432,7 +432,7 @@ func TestPublishReportsUnreachedMachines(t *testing.T) {
 	a.keys = []string{"m1"}
 	b.setError(fmt.Errorf("%w: it is\nbeing restarted", ErrUnreachable))
 	err := m.Publish(t.Context(), newLaunch(1, "m1", "m2"), webJob, time.Minute)
-	var unreached saltpeter.Unreached
+	var unreached saltpeter.UnreachedError
 	if !errors.As(err, &unreached) || len(unreached) != 1 ||
 		unreached["m2"] != "b: salt master can't be reached: it is being restarted" {
 		t.Errorf("%v: %q", err, unreached)
@@ -489,8 +489,8 @@ func TestPublishMovesWaitingLaunchesOffHungMaster(t *testing.T) {
 // fileBackedMaster is a stub master whose Resolve always succeeds, as if it read files that outlast the master.
 type fileBackedMaster struct{ *stubMaster }
 
-func (c fileBackedMaster) Resolve(context.Context, Expression) (Matched, error) {
-	return Matched{Minions: c.keys}, nil
+func (c fileBackedMaster) Resolve(context.Context, Expression) (MatchResult, error) {
+	return MatchResult{Minions: c.keys}, nil
 }
 
 // Every launch is resolved before it is published. A successful Resolve must not cause a dead master to be tried first
@@ -554,8 +554,8 @@ func TestPublishLearnsPreferredMaster(t *testing.T) {
 		publish(1, "m2", "m3") // retry the machines whose wrappers did not connect
 		assertStrings(t, "a again", a.drainCalls())
 		assertStrings(t, "b", b.drainCalls(), "publish list m2,m3")
-		m.WrapperCame(1, "m2")
-		m.WrapperCame(1, "m3")
+		m.WrapperConnected(1, "m2")
+		m.WrapperConnected(1, "m3")
 
 		publish(2, "m1", "m2", "m3")
 		assertStrings(t, "a later", a.drainCalls(), "publish list m1")
@@ -751,7 +751,7 @@ func TestResolveAssumesUpWhenMasterFails(t *testing.T) {
 // slowResolveMaster is a stub master that is slow in Resolve only.
 type slowResolveMaster struct{ *stubMaster }
 
-func (s slowResolveMaster) Resolve(ctx context.Context, e Expression) (Matched, error) {
+func (s slowResolveMaster) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	sleep.For(ctx, matchTimeout*3/4)
 	return s.stubMaster.Resolve(ctx, e)
 }
@@ -781,7 +781,7 @@ func TestResolveCountsRecentWrapperAsUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := newTwoStubMasters()
 		a.connected, b.connected = []string{"m1"}, nil
-		m.WrapperCame(1, "m2")
+		m.WrapperConnected(1, "m2")
 		time.Sleep(pingIdleTimeout / 2)
 		for _, want := range []bool{true, false} {
 			job := saltpeter.Job{TargetType: "list", Targets: []string{"m1", "m2"}}

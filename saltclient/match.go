@@ -52,7 +52,7 @@ func (m combinedMatch) onWorkingMasters() map[string]bool {
 // match returns the minions that e matches on any master. Concurrent calls for the same expression share one result.
 func (m *Masters) match(ctx context.Context, e Expression) (combinedMatch, error) {
 	// A run includes every listed ID, even one without a key, so no master needs to be queried.
-	if e.Type == "list" && m.Some() {
+	if e.Type == "list" && m.HasMasters() {
 		found := combinedMatch{all: sortUnique(slices.Clone(e.Text)), byConn: make(map[*connection][]string)}
 		for _, c := range m.allConnections() { // any master may have their keys
 			found.byConn[c] = found.all
@@ -102,7 +102,7 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	for _, reply := range replies {
 		found.byConn[reply.conn] = reply.value.Minions
 	}
-	isRejection := func(reply masterReply[Matched]) bool { return errors.Is(reply.err, ErrExpression) }
+	isRejection := func(reply masterReply[MatchResult]) bool { return errors.Is(reply.err, ErrExpression) }
 	if len(replies) > 0 {
 		// Ignore masters that reject the expression: a nodegroup may be defined on only some of them.
 		failures = slices.DeleteFunc(failures, isRejection)
@@ -116,7 +116,7 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	// An empty match is an error if a master failed, because that master might match some machines.
 	if len(found.all) == 0 {
 		err := joinReplyErrors(failures)
-		onlyRejections := !slices.ContainsFunc(failures, func(f masterReply[Matched]) bool { return !isRejection(f) })
+		onlyRejections := !slices.ContainsFunc(failures, func(f masterReply[MatchResult]) bool { return !isRejection(f) })
 		if err != nil && onlyRejections {
 			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
 		}
@@ -129,9 +129,9 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 // collectMatches resolves e on all connections concurrently, and separates the successful replies from the failures.
 func collectMatches(
 	ctx context.Context, connections []*connection, grace time.Duration, e Expression,
-	resolve func(*connection, context.Context, Expression) (Matched, error),
-) (replies, failures []masterReply[Matched], err error) {
-	call := func(ctx context.Context, c *connection) (Matched, error) { return resolve(c, ctx, e) }
+	resolve func(*connection, context.Context, Expression) (MatchResult, error),
+) (replies, failures []masterReply[MatchResult], err error) {
+	call := func(ctx context.Context, c *connection) (MatchResult, error) { return resolve(c, ctx, e) }
 	for _, reply := range fanOut(ctx, connections, grace, call) {
 		if reply.err != nil {
 			failures = append(failures, reply)
@@ -146,16 +146,16 @@ func collectMatches(
 }
 
 // resolve returns the minions that e matches on this master.
-func (c *connection) resolve(ctx context.Context, e Expression) (Matched, error) {
-	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (Matched, error) {
+func (c *connection) resolve(ctx context.Context, e Expression) (MatchResult, error) {
+	return queryMaster(ctx, c, matchTimeout, func(ctx context.Context, m Master) (MatchResult, error) {
 		return m.Resolve(ctx, e)
 	})
 }
 
 // resolveAndCache is like resolve, but also stores the result in c.lastMatches. The request continues after its callers
 // stop waiting, so that the result of a slow master is available for the next run.
-func (c *connection) resolveAndCache(ctx context.Context, e Expression) (Matched, error) {
-	return matchShared(ctx, &c.matchGroup, e, func(ctx context.Context, e Expression, key string) (Matched, error) {
+func (c *connection) resolveAndCache(ctx context.Context, e Expression) (MatchResult, error) {
+	return matchShared(ctx, &c.matchGroup, e, func(ctx context.Context, e Expression, key string) (MatchResult, error) {
 		found, err := c.resolve(ctx, e)
 		// An expression that a master rejects matches no minion on that master.
 		if err == nil || errors.Is(err, ErrExpression) {
@@ -166,7 +166,7 @@ func (c *connection) resolveAndCache(ctx context.Context, e Expression) (Matched
 	})
 }
 
-func joinReplyErrors(failures []masterReply[Matched]) error {
+func joinReplyErrors(failures []masterReply[MatchResult]) error {
 	errs := make([]error, len(failures))
 	for i, failure := range failures {
 		errs[i] = failure.err
@@ -179,14 +179,14 @@ func joinReplyErrors(failures []masterReply[Matched]) error {
 // the other masters after the first response. It is longer if a working master has never responded for this expression.
 func planMatch(
 	conns []*connection, key string,
-) (toQuery []*connection, skipped []masterReply[Matched], grace time.Duration) {
+) (toQuery []*connection, skipped []masterReply[MatchResult], grace time.Duration) {
 	grace = matchGrace
 	anyWorking := conns[0].failureRank() == 0
 	for _, c := range conns {
 		last, cached := c.lastMatches.lookup(key)
 		err := c.state().Err
 		if err != nil && cached && anyWorking {
-			skipped = append(skipped, masterReply[Matched]{conn: c, err: err})
+			skipped = append(skipped, masterReply[MatchResult]{conn: c, err: err})
 			continue
 		}
 		toQuery = append(toQuery, c)

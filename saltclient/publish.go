@@ -14,8 +14,8 @@ import (
 // that is down, or that listens to another master, misses the launch.
 func (m *Masters) Certain() bool { return false }
 
-// WrapperCame records that the wrapper of a launch has connected from machine.
-func (m *Masters) WrapperCame(id saltpeter.LaunchID, machine string) {
+// WrapperConnected records that the wrapper of a launch has connected from machine.
+func (m *Masters) WrapperConnected(id saltpeter.LaunchID, machine string) {
 	m.history.recordWrapperConnected(id, machine)
 }
 
@@ -54,13 +54,13 @@ func (m *Masters) publishAll(ctx context.Context, p *Publication, launch *saltpe
 	return newUnreachedError(remaining, errs)
 }
 
-// newUnreachedError returns a saltpeter.Unreached error for machines that no working master knows, with errs as the
+// newUnreachedError returns a saltpeter.UnreachedError error for machines that no working master knows, with errs as the
 // reason. The scheduler then publishes to these machines again. The result is nil if machines is empty.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil
 	}
-	reasons := make(saltpeter.Unreached, len(machines))
+	reasons := make(saltpeter.UnreachedError, len(machines))
 	text := summarizeError(errors.Join(errs...).Error())
 	for _, id := range machines {
 		reasons[id] = text

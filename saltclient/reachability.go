@@ -66,9 +66,9 @@ func (m *Masters) runProbes(ctx context.Context) {
 	}
 }
 
-// Listen probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so a
+// ProbeMinions probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so a
 // single probe without a reply marks a master as Silent.
-func (m *Masters) Listen(ctx context.Context) []MasterState {
+func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *connection) { c.probeMinions(ctx) })
 	conns := m.allConnections()
 	states := make([]MasterState, len(conns))

@@ -16,7 +16,7 @@ import (
 // Remote is a Master that forwards calls to another node's master over the cluster connection.
 type Remote struct {
 	Node string // name of the other node
-	// Ask sends a request to the other node, which handles it with Serve, and returns the response. Its error must wrap
+	// Ask sends a request to the other node, which handles it with ServeRemote, and returns the response. Its error must wrap
 	// ErrOutcomeUnknown if the request may have arrived.
 	Ask func(ctx context.Context, request []byte) ([]byte, error)
 	// Term returns the term in which this node is the leader, or 0 if it is not. Only the leader may publish, and the
@@ -115,9 +115,9 @@ func (e *remoteError) Unwrap() error { return e.class }
 func (r *Remote) Name() string { return r.Node }
 
 // Resolve implements Master.
-func (r *Remote) Resolve(ctx context.Context, e Expression) (Matched, error) {
+func (r *Remote) Resolve(ctx context.Context, e Expression) (MatchResult, error) {
 	resp, err := r.roundTrip(ctx, &remoteRequest{Kind: kindResolve, Target: e})
-	return Matched{Minions: resp.Minions, Missing: resp.Missing}, err
+	return MatchResult{Minions: resp.Minions, Missing: resp.Missing}, err
 }
 
 // Publish implements Master.
@@ -221,9 +221,9 @@ func (r *Remote) roundTrip(ctx context.Context, req *remoteRequest) (remoteRespo
 	return resp, remoteErr
 }
 
-// Serve executes another node's request on master and returns the encoded response. newestTerm is the newest term that
+// ServeRemote executes another node's request on master and returns the encoded response. newestTerm is the newest term that
 // this node knows. Serve rejects a publish from the leader of an older term.
-func Serve(ctx context.Context, master Master, newestTerm uint64, payload []byte) ([]byte, error) {
+func ServeRemote(ctx context.Context, master Master, newestTerm uint64, payload []byte) ([]byte, error) {
 	var req remoteRequest
 	if err := cborDecoder.Unmarshal(payload, &req); err != nil {
 		return nil, fmt.Errorf("decode request: %w", err)
@@ -249,7 +249,7 @@ func (req *remoteRequest) execute(
 ) (err error) {
 	switch req.Kind {
 	case kindResolve:
-		var matched Matched
+		var matched MatchResult
 		matched, err = master.Resolve(ctx, req.Target)
 		resp.Minions = matched.Minions
 		resp.Missing = matched.Missing

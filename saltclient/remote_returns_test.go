@@ -50,7 +50,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 		if requests == 5 && linkErr != nil {
 			return nil, linkErr
 		}
-		b, err := Serve(ctx, master, 1, request)
+		b, err := ServeRemote(ctx, master, 1, request)
 		if len(b) > 1<<20 {
 			t.Errorf("an answer of %d bytes", len(b))
 		}
@@ -69,7 +69,7 @@ func TestRemoteReturnsPaging(t *testing.T) {
 			master.returns = slices.DeleteFunc(slices.Clone(master.returns),
 				func(r Return) bool { return r.Minion == "m007" })
 		}()
-		return Serve(ctx, master, 1, request)
+		return ServeRemote(ctx, master, 1, request)
 	}}
 	if got, err = evicting.Returns(t.Context(), 1, all, 1<<20); err != nil || !slices.Equal(got, master.returns) {
 		t.Errorf("one that is forgotten between two answers is not given in part: %d returns, %v", len(got), err)
@@ -88,7 +88,7 @@ func TestReturnedOverSlowLink(t *testing.T) {
 			if !sleep.For(ctx, 100*time.Millisecond) {
 				return nil, ctx.Err()
 			}
-			return Serve(ctx, master, 1, request)
+			return ServeRemote(ctx, master, 1, request)
 		}}
 		m := newStubMasters(Limits{})
 		m.opts.Masters = func() []Master { return []Master{&stubMaster{name: "a"}, slow} }

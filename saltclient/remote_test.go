@@ -37,7 +37,7 @@ func newRemote(master *recordingMaster, newestTerm uint64) *Remote {
 		Node: "n2",
 		Term: func() uint64 { return 5 },
 		Ask: func(ctx context.Context, request []byte) ([]byte, error) {
-			return Serve(ctx, master, newestTerm, request)
+			return ServeRemote(ctx, master, newestTerm, request)
 		},
 	}
 }
@@ -50,7 +50,7 @@ func TestRemoteForwardsResultsAndErrors(t *testing.T) {
 		r := newRemote(master, 5)
 		ctx := t.Context()
 		matched, err := r.Resolve(ctx, Expression{Type: "list", Text: []string{"m2", "m9"}})
-		if err != nil || !reflect.DeepEqual(matched, Matched{Minions: []string{"m2"}, Missing: []string{"m9"}}) {
+		if err != nil || !reflect.DeepEqual(matched, MatchResult{Minions: []string{"m2"}, Missing: []string{"m9"}}) {
 			t.Errorf("resolve: %+v, %v", matched, err)
 		}
 		p := &Publication{
@@ -161,7 +161,7 @@ func TestRemotePublishDeadline(t *testing.T) {
 					if err != nil {
 						return nil, err
 					}
-					return Serve(ctx, master, 5, b)
+					return ServeRemote(ctx, master, 5, b)
 				},
 			}
 			_, err := r.Publish(t.Context(), &Publication{
@@ -220,7 +220,7 @@ func TestRemoteTransportErrors(t *testing.T) {
 		}
 	}
 	for _, b := range [][]byte{nil, {0xff}, []byte("{}")} {
-		if _, err := Serve(t.Context(), &recordingMaster{}, 1, b); err == nil {
+		if _, err := ServeRemote(t.Context(), &recordingMaster{}, 1, b); err == nil {
 			t.Errorf("served %x", b)
 		}
 	}

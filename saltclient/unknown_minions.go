@@ -8,7 +8,7 @@ import (
 
 // unknownMinionsError is returned by a publish that succeeded except for machines that will never start a wrapper, so
 // the run need not wait for them. Either no master has their key, or they are old names of renamed minions. It maps
-// each machine to the reason, and implements scheduler.Unknown.
+// each machine to the reason, and implements scheduler.UnknownMachinesError.
 type unknownMinionsError map[string]string
 
 func (e unknownMinionsError) Error() string {
@@ -31,7 +31,7 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 		if !m.history.missedPingSince(id, since) {
 			continue
 		}
-		for _, newName := range m.SameKey(id) {
+		for _, newName := range m.MachinesWithSameKey(id) {
 			if m.history.seenSince(newName, since) {
 				renamed[id] = id + " does not answer, and " + newName +
 					" has the same key: if the minion was renamed, delete its old key: salt-key -d " + shellQuote(id)
@@ -47,7 +47,7 @@ func (m *Masters) checkRenamedMinions(machines []string) error {
 // checkMissingKeys returns an unknownMinionsError if all masters confirm that they have no key for some of machines.
 // The caller passes the machines of a list target that no master listed as recipients.
 func (m *Masters) checkMissingKeys(ctx context.Context, machines []string) error {
-	matches, masterErrs, err := m.Look(ctx, Expression{Type: "list", Text: machines})
+	matches, masterErrs, err := m.MatchMinions(ctx, Expression{Type: "list", Text: machines})
 	if err != nil || len(masterErrs) > 0 {
 		return nil //nolint:nilerr // a master that did not respond may have the keys
 	}

@@ -30,10 +30,10 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	fleet, want := salttest.NewFleet(), []string{}
 	for i := range matched {
 		want = append(want, fmt.Sprintf("db%03d", i))
-		fleet.Change(want[i], func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
+		fleet.UpdateMinion(want[i], func(m *salttest.Minion) { m.Grains = map[string]string{"role": "db"} })
 	}
-	fleet.Change("web", func(m *salttest.Minion) { m.Unknown = []string{"two"} })
-	one, two := fleet.Master("one"), fleet.Master("two")
+	fleet.UpdateMinion("web", func(m *salttest.Minion) { m.UncachedOn = []string{"two"} })
+	one, two := fleet.NewMaster("one"), fleet.NewMaster("two")
 	starter := saltclient.Starter{
 		Cluster:  "c",
 		Module:   module,
@@ -57,7 +57,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 		job := *job
 		job.NumberOfTargets = wanted
 		found, err := m.Resolve(t.Context(), job, nil, true)
-		down := slices.DeleteFunc(found, func(r saltpeter.Resolved) bool { return r.Up })
+		down := slices.DeleteFunc(found, func(r saltpeter.ResolvedMachine) bool { return r.Up })
 		if err != nil || len(down) != matched+1-wantUp {
 			t.Errorf("%d of them: %v are down, %v", wanted, down, err)
 		}
@@ -97,7 +97,7 @@ func checkOnlyMatchedMinionsStart(t *testing.T, matched int, module bool) {
 	}
 	assertExecutions(launch.ID)
 	returned, err := m.Returned(t.Context(), launch, job)
-	i := slices.IndexFunc(returned, func(r saltpeter.Returned) bool { return r.Machine == "web" })
+	i := slices.IndexFunc(returned, func(r saltpeter.DirectResult) bool { return r.Machine == "web" })
 	if err != nil || i < 0 || !returned[i].Declined || !returned[i].Unmatched || returned[i].Text == "" {
 		t.Errorf("what came back of web: %d of %d, %v", i, len(returned), err)
 	}

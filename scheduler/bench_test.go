@@ -173,9 +173,9 @@ func newGrantedRunDriver(t testing.TB, n int) (r *runDriver, lookups *int) {
 	m.putJob(newTestJob("j"), time.Now().Unix())
 	num := m.createRun(m.jobs["j"], 0, "manual")
 	state := memoryState{m, 1}
-	found := make([]saltpeter.Resolved, n)
+	found := make([]saltpeter.ResolvedMachine, n)
 	for i, name := range machineNames(n) {
-		found[i] = saltpeter.Resolved{Machine: name, Up: true}
+		found[i] = saltpeter.ResolvedMachine{Machine: name, Up: true}
 	}
 	if err := state.SetTargets(t.Context(), num, found); err != nil {
 		t.Fatal(err)
@@ -229,7 +229,7 @@ func driveTenThousandRuns(b *testing.B) {
 	ctx, cancel := context.WithCancel(b.Context())
 	defer cancel()
 	launcher.onPublish = func(l *saltpeter.Launch) {
-		s.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
+		s.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: "a"})
 		for _, state := range []saltpeter.TargetState{saltpeter.Granted, saltpeter.Started, saltpeter.OK} {
 			m.setTargetState(l.Run, "a", state)
 		}

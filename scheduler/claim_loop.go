@@ -16,7 +16,7 @@ const (
 
 // configRequest is a request to the claim loop to activate a configuration. The result is sent on done.
 type configRequest struct {
-	candidate Candidate
+	candidate PendingConfig
 	done      chan error // capacity 1
 }
 
@@ -53,7 +53,7 @@ func newClaimLoop(l *leadership, p *planner) *claimLoop {
 }
 
 // submitConfig passes a configuration to the loop, and waits for the result of activating it.
-func (c *claimLoop) submitConfig(ctx context.Context, candidate Candidate) error {
+func (c *claimLoop) submitConfig(ctx context.Context, candidate PendingConfig) error {
 	request := configRequest{candidate: candidate, done: make(chan error, 1)}
 	select {
 	case c.configRequests <- request:

@@ -64,7 +64,7 @@ func (c *clockMonitor) sample() clockReading {
 }
 
 // trustedNow returns the wall clock's time and whether the clock has jumped. After a jump, it blocks until the clock is
-// trusted again. It returns [ErrClockApart] if the clock keeps disagreeing with the majority.
+// trusted again. It returns [ErrClockSkew] if the clock keeps disagreeing with the majority.
 func (c *clockMonitor) trustedNow(ctx context.Context) (now time.Time, jumped bool, err error) {
 	reading := c.sample()
 	if reading.driftSince(c.lastTrusted).Abs() > maxDrift {
@@ -117,7 +117,7 @@ func (c *clockMonitor) waitUntilTrusted(ctx context.Context, previous clockReadi
 }
 
 // checkSkew compares the wall clock with the other nodes once, and reports whether it can be trusted. It returns
-// [ErrClockApart] if the clocks have disagreed for clockSettleDelay.
+// [ErrClockSkew] if the clocks have disagreed for clockSettleDelay.
 func (c *clockMonitor) checkSkew(ctx context.Context, check *skewCheck) (trusted bool, err error) {
 	offset, alone, err := c.compareWithMajority(ctx)
 	switch {
@@ -136,7 +136,7 @@ func (c *clockMonitor) checkSkew(ctx context.Context, check *skewCheck) (trusted
 		check.skewedSince = time.Now()
 	}
 	if time.Since(check.skewedSince) >= clockSettleDelay {
-		return false, fmt.Errorf("%w: by %s", ErrClockApart, offset)
+		return false, fmt.Errorf("%w: by %s", ErrClockSkew, offset)
 	}
 	return false, nil
 }

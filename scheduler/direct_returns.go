@@ -55,7 +55,7 @@ func (d *directRun) reportReturns(ctx context.Context, unconfirmed []saltpeter.T
 	if err != nil {
 		return // the next poll tries again
 	}
-	byMachine := make(map[string]*saltpeter.Returned, len(returns))
+	byMachine := make(map[string]*saltpeter.DirectResult, len(returns))
 	for i := range returns {
 		byMachine[returns[i].Machine] = &returns[i]
 	}
@@ -71,7 +71,7 @@ func (d *directRun) reportReturns(ctx context.Context, unconfirmed []saltpeter.T
 // reportsFromReturn splits a machine's result into reports, omitting the updates that are already in the replicated
 // state. The same result always produces the same sequence numbers, so a new leader can continue where the previous
 // leader stopped.
-func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.Returned) (reports []saltpeter.Report) {
+func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.DirectResult) (reports []saltpeter.Report) {
 	if ret.Declined {
 		declined := saltpeter.Update{Kind: saltpeter.UpdateDeclined, Text: ret.Text}
 		if ret.Unmatched {
@@ -91,7 +91,7 @@ func (d *directRun) reportsFromReturn(t *saltpeter.Target, ret *saltpeter.Return
 
 // updatesFromReturn converts a machine's result into the updates that a grant holder would send. For output beyond
 // limit, only the length is recorded.
-func updatesFromReturn(ret *saltpeter.Returned, limit int64) (updates []saltpeter.Update) {
+func updatesFromReturn(ret *saltpeter.DirectResult, limit int64) (updates []saltpeter.Update) {
 	seq := uint64(1)
 	output := ret.Output[:min(int64(len(ret.Output)), max(limit, 0))]
 	omitted := len(ret.Output) - len(output) + ret.LeftOut

@@ -23,7 +23,7 @@ type DirectLauncher interface {
 	) (unreached []string, err error)
 	// Returned returns the results that have arrived from the launch's machines so far. Output beyond the job's limit
 	// may be omitted.
-	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.Returned, error)
+	Returned(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job) ([]saltpeter.DirectResult, error)
 	// Running returns the machines that report that they are still running the command. An error means that no machine
 	// could be queried.
 	Running(ctx context.Context, launch *saltpeter.Launch, machines []string) ([]string, error)
@@ -150,7 +150,7 @@ func (r *runDriver) adoptDirectRun(ctx context.Context, run *saltpeter.Run, job 
 	view := r.leader.state.View()
 	for _, i := range newest.Targets {
 		t, ok := view.Target(saltpeter.TargetRef{Run: run.Num, Target: i})
-		if ok && t.Won && t.Nonce.OfExecution() {
+		if ok && t.Won && t.Nonce.IsExecutionNonce() {
 			launch.Machines = append(launch.Machines, t.Machine)
 			launch.Targets = append(launch.Targets, i)
 		}

@@ -26,7 +26,7 @@ type fakeLauncher struct {
 	calls        int  // number of calls so far
 	onPublish    func(*saltpeter.Launch)
 
-	returned map[saltpeter.LaunchID][]saltpeter.Returned
+	returned map[saltpeter.LaunchID][]saltpeter.DirectResult
 	running  map[string]bool   // machines that report that the command is running
 	refusals map[string]string // each machine's reason for not starting a wrapper
 }
@@ -34,7 +34,7 @@ type fakeLauncher struct {
 // Refused implements LaunchErrorSource.
 func (f *fakeLauncher) Refused(
 	_ context.Context, id saltpeter.LaunchID, machines []string,
-) (refusals []saltpeter.Returned) {
+) (refusals []saltpeter.DirectResult) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.refusals != nil {
@@ -42,7 +42,7 @@ func (f *fakeLauncher) Refused(
 	}
 	for _, name := range machines {
 		if text := f.refusals[name]; text != "" {
-			refusals = append(refusals, saltpeter.Returned{
+			refusals = append(refusals, saltpeter.DirectResult{
 				Machine: name, Text: text, Unmatched: strings.HasPrefix(text, "its own data"),
 			})
 		}
@@ -72,7 +72,7 @@ func (f *fakeLauncher) Execute(
 
 func (f *fakeLauncher) Returned(
 	_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job,
-) ([]saltpeter.Returned, error) {
+) ([]saltpeter.DirectResult, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return slices.Clone(f.returned[launch.ID]), nil
@@ -126,7 +126,7 @@ func (f *fakeLauncher) injectFault(ctx context.Context, fault *string) error {
 
 func (f *fakeLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) (matched []saltpeter.Resolved, err error) {
+) (matched []saltpeter.ResolvedMachine, err error) {
 	if err := f.injectFault(ctx, &f.resolveFault); err != nil {
 		f.model.logf("resolve %s: error", job.Name)
 		return nil, err
@@ -135,7 +135,7 @@ func (f *fakeLauncher) Resolve(
 	defer f.mu.Unlock()
 	for _, name := range f.machines {
 		if len(subset) == 0 || slices.Contains(subset, name) {
-			matched = append(matched, saltpeter.Resolved{Machine: name, Up: needUp && !f.down[name]})
+			matched = append(matched, saltpeter.ResolvedMachine{Machine: name, Up: needUp && !f.down[name]})
 		}
 	}
 	return matched, nil
@@ -156,7 +156,7 @@ func (f *fakeLauncher) Publish(
 		if len(launch.Machines) == 1 { // no machine was reached
 			return errors.New(reason)
 		}
-		return saltpeter.Unreached{name: reason}
+		return saltpeter.UnreachedError{name: reason}
 	}
 	if err != nil {
 		f.model.logf("publish %d to %s: error", launch.ID, names)
@@ -172,7 +172,7 @@ func (f *fakeLauncher) Publish(
 	return nil
 }
 
-// unknownMachinesError implements Unknown.
+// unknownMachinesError implements UnknownMachinesError.
 type unknownMachinesError map[string]string
 
 func (e unknownMachinesError) Error() string              { return "strangers" }

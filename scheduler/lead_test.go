@@ -105,7 +105,7 @@ func TestClaimErrorEndsLeadership(t *testing.T) {
 		// These calls must be harmless while the node is not leading.
 		h.sched.Changed([]uint64{1}, true)
 		h.sched.Contact(saltpeter.TargetRef{Run: 1})
-		h.sched.Came(saltpeter.WrapperInfo{Launch: 1, Machine: "a"})
+		h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: 1, Machine: "a"})
 	})
 }
 
@@ -148,7 +148,7 @@ type concurrencyCountingLauncher struct {
 
 func (c *concurrencyCountingLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	if current := c.current.Add(1); current > c.peak.Load() {
 		c.peak.Store(current)
 	}
@@ -374,7 +374,7 @@ func TestPublishLimitsPendingLaunchesPerMachine(t *testing.T) {
 			if connected < maxPendingLaunches { // the wrappers of later launches never connect
 				connected++
 				time.AfterFunc(time.Second, func() {
-					h.sched.Came(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]})
+					h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: l.ID, Machine: l.Machines[0]})
 				})
 			}
 		}
@@ -417,7 +417,7 @@ func TestRepublishSkipsBusyMachines(t *testing.T) {
 		h.model.putJob(newTestJob("j"), time.Now().Unix())
 		h.lead()
 		time.Sleep(64 * time.Second)
-		h.sched.Came(saltpeter.WrapperInfo{Launch: 99, Machine: "a"})
+		h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: 99, Machine: "a"})
 		time.Sleep(12 * time.Second)
 		synctest.Wait()
 		if want := []string{"[a b] true", "[b] false", "[a b] true"}; !slices.Equal(published, want) {

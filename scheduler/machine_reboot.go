@@ -129,7 +129,7 @@ func (r *rebootDetector) updateSuspects(view View, now time.Duration) map[uint64
 	}
 	maxSilence := func(num uint64) time.Duration {
 		if run, ok := view.Run(num); ok {
-			return max(saltpeter.GrantLimit(run.LostAfter()), 3*run.Heartbeat())
+			return max(saltpeter.GrantTTL(run.LostAfter()), 3*run.Heartbeat())
 		}
 		return 0
 	}

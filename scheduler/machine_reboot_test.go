@@ -35,11 +35,11 @@ func TestRebootEndsSilentTarget(t *testing.T) {
 					info := saltpeter.WrapperInfo{Launch: l.ID, Machine: "a", BootID: "old"}
 					if !startedAt.IsZero() {
 						info.BootID = c.bootID
-						h.sched.Came(info)
+						h.sched.WrapperConnected(info)
 						return
 					}
 					startedAt = time.Now()
-					h.sched.Came(info)
+					h.sched.WrapperConnected(info)
 					h.model.setTargetState(l.Run, "a", saltpeter.Granted)
 					h.model.setTargetState(l.Run, "a", saltpeter.Started)
 					h.model.applyExternal(func() ([]uint64, bool) {

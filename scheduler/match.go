@@ -26,7 +26,7 @@ const (
 // of the job's last run, provided that some of them have a standby wrapper.
 func (r *runDriver) matchMachines(
 	ctx context.Context, settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job, needUp bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	if run.Tick == 0 || len(run.Machines) > 0 {
 		return r.leader.queryLauncher(ctx, settings, job, run.Machines, needUp)
 	}
@@ -51,10 +51,10 @@ func (r *runDriver) matchMachines(
 // allHaveStandby reports whether every matched machine has a standby wrapper for job, which proves that the machines
 // are up. It returns false if the machines must check their own grains or pillar.
 func (r *runDriver) allHaveStandby(
-	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.Resolved,
+	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) bool {
 	prestarter, wrapperPath := r.leader.prestarterFor(settings, job)
-	lacksStandby := func(m saltpeter.Resolved) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) }
+	lacksStandby := func(m saltpeter.ResolvedMachine) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) }
 	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
 }
 
@@ -74,18 +74,18 @@ func recentRun(view View, run *saltpeter.Run) *saltpeter.Run {
 // lacks machines that were added since, so it is used only for maxFallbackAge.
 func (r *runDriver) lastRunMachines(
 	settings *saltpeter.Settings, run *saltpeter.Run, job *saltpeter.Job,
-) []saltpeter.Resolved {
+) []saltpeter.ResolvedMachine {
 	view := r.leader.state.View()
 	last := recentRun(view, run)
 	_, wrapperPath := r.leader.prestarterFor(settings, job)
 	if wrapperPath == "" || last == nil || len(last.Machines) > 0 || job.NumberOfTargets > 0 {
 		return nil
 	}
-	var matched []saltpeter.Resolved
+	var matched []saltpeter.ResolvedMachine
 	anyStandby := false
 	view.TargetsOf(last.Num, 0, func(t saltpeter.Target) bool {
 		if t.State != saltpeter.Unmatched {
-			matched = append(matched, saltpeter.Resolved{Machine: t.Machine, Up: true})
+			matched = append(matched, saltpeter.ResolvedMachine{Machine: t.Machine, Up: true})
 			anyStandby = anyStandby || r.leader.options.Waiters.Waits(t.Machine, wrapperPath)
 		}
 		return true
@@ -100,7 +100,7 @@ func (r *runDriver) lastRunMachines(
 // time for a retry.
 func (l *leadership) queryLauncher(
 	ctx context.Context, settings *saltpeter.Settings, job *saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	launcher := l.launcherFor(settings)
 	if launcher == nil {
 		return nil, errNoLauncher
@@ -131,9 +131,9 @@ func (l *leadership) queryLauncher(
 
 // normalizeMachines removes duplicates, because a machine can appear in a run only once. Unless needUp is set, it also
 // marks all machines as up.
-func normalizeMachines(matched []saltpeter.Resolved, needUp bool) []saltpeter.Resolved {
+func normalizeMachines(matched []saltpeter.ResolvedMachine, needUp bool) []saltpeter.ResolvedMachine {
 	seen := make(map[string]bool, len(matched))
-	unique := make([]saltpeter.Resolved, 0, len(matched))
+	unique := make([]saltpeter.ResolvedMachine, 0, len(matched))
 	for _, m := range matched {
 		if !seen[m.Machine] {
 			seen[m.Machine] = true

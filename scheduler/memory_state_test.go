@@ -89,7 +89,7 @@ func (m *model) createRun(j *modelJob, tick int64, cause string) uint64 {
 	return num
 }
 
-func (s memoryState) ApplyConfig(_ context.Context, c Candidate, now time.Time) error {
+func (s memoryState) ApplyConfig(_ context.Context, c PendingConfig, now time.Time) error {
 	return s.model.apply(s.term, "config", func() ([]uint64, bool) {
 		s.model.revision++
 		s.model.logfLocked("config %d as of %s", s.model.revision, now.UTC().Format("15:04:05.000"))
@@ -102,7 +102,7 @@ func (s memoryState) ApplyConfig(_ context.Context, c Candidate, now time.Time) 
 	})
 }
 
-func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpeter.Resolved) error {
+func (s memoryState) SetTargets(_ context.Context, num uint64, machines []saltpeter.ResolvedMachine) error {
 	return s.model.apply(s.term, "targets", func() ([]uint64, bool) {
 		run := s.model.runs[num]
 		if run.State != saltpeter.RunClaimed {
@@ -180,7 +180,7 @@ func (s memoryState) launch(num uint64, batch int, granted bool) (launch *saltpe
 		}
 		for i := range run.targets {
 			t := &run.targets[i]
-			if t.State != saltpeter.Waiting || len(launch.Targets) == job.Batch.Of(len(run.targets)) {
+			if t.State != saltpeter.Waiting || len(launch.Targets) == job.Batch.SizeFor(len(run.targets)) {
 				continue
 			}
 			if s.model.maintenance[t.Machine] {

@@ -62,7 +62,7 @@ type upcomingTick struct {
 
 // matchEntry caches the machines that one target expression matches.
 type matchEntry struct {
-	machines     []saltpeter.Resolved
+	machines     []saltpeter.ResolvedMachine
 	resolvedAt   time.Time // start of the last successful query; zero if there was none
 	lastQueryAt  time.Time // start of the most recent query
 	querying     bool
@@ -198,7 +198,7 @@ func (p *prefetcher) runTask(ctx context.Context, key string, task *prefetchTask
 // cached result will still be fresh at due, or another query is in progress.
 func (p *prefetcher) resolveTargets(
 	ctx context.Context, key string, job *saltpeter.Job, due time.Time,
-) (matched []saltpeter.Resolved, ok bool) {
+) (matched []saltpeter.ResolvedMachine, ok bool) {
 	p.mu.Lock()
 	entry := p.matches[key]
 	if entry == nil {
@@ -238,8 +238,8 @@ func (p *prefetcher) resolveTargets(
 // confirmOnMinions returns the matched machines whose own grains or pillar match the job's targets. It queries the
 // machines again if their last confirmation is too old.
 func (p *prefetcher) confirmOnMinions(
-	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.Resolved,
-) (result []saltpeter.Resolved) {
+	ctx context.Context, prestarter Prestarter, key string, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
+) (result []saltpeter.ResolvedMachine) {
 	p.mu.Lock()
 	entry := p.matches[key]
 	stale := entry != nil && time.Since(entry.confirmedAt) > confirmRefreshAge
@@ -329,7 +329,7 @@ func (p *prefetcher) prune() {
 
 // cachedTargets returns the machines that job matches, if the cached result is fresh. Otherwise, unresponsive reports
 // whether the prefetch was attempted and the launcher did not respond.
-func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.Resolved, ok, unresponsive bool) {
+func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.ResolvedMachine, ok, unresponsive bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	entry := p.matches[expressionKey(job)]
@@ -347,7 +347,7 @@ func (p *prefetcher) cachedTargets(job *saltpeter.Job) (matched []saltpeter.Reso
 
 // prestartWrappers starts a standby wrapper on each matched machine that has none and is not under maintenance.
 func (p *prefetcher) prestartWrappers(
-	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.Resolved,
+	ctx context.Context, job *saltpeter.Job, wrapperPath string, matched []saltpeter.ResolvedMachine,
 ) {
 	view := p.leader.state.View()
 	prestarter, currentPath := p.leader.prestarterFor(view.Settings(), job)

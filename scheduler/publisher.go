@@ -90,7 +90,7 @@ func (p *publisher) publishWithRetry(ctx context.Context, part *saltpeter.Launch
 			// Machines that were reached only now get as many repeats as the others.
 			repeated = 0
 		}
-		_, partial := errors.AsType[saltpeter.Unreached](err)
+		_, partial := errors.AsType[saltpeter.UnreachedError](err)
 		reachedAny := err == nil || partial
 		isLast := certain || repeated == len(republishFactors)
 		switch {
@@ -129,11 +129,11 @@ func (p *publisher) publishOnce(
 	callCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	err = launcher.Publish(callCtx, launch, p.job, settings.StartWindow)
-	if unstarted, ok := errors.AsType[*saltpeter.Unstarted](err); ok {
+	if unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err); ok {
 		leader.silence.recordFailures(launch.ID, saltpeter.NotStarted, unstarted.Why, leader.clock.now())
 		err = unstarted.Rest
 	}
-	if unknown, ok := errors.AsType[Unknown](err); ok {
+	if unknown, ok := errors.AsType[UnknownMachinesError](err); ok {
 		leader.silence.recordFailures(launch.ID, saltpeter.Unreachable, unknown.Unknown(), leader.clock.now())
 		err = nil
 	}

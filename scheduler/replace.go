@@ -15,7 +15,7 @@ import (
 // For jobs that were deleted or rescheduled, Replace records the ticks that are due as skipped. For all other jobs,
 // Lead catches up on those ticks with the new definition.
 func (s *Scheduler) Replace(
-	ctx context.Context, term uint64, candidate Candidate, newSchedule func(job string) (saltpeter.Schedule, bool),
+	ctx context.Context, term uint64, candidate PendingConfig, newSchedule func(job string) (saltpeter.Schedule, bool),
 ) error {
 	state := s.options.State(term)
 	now := s.options.Wall()

@@ -85,7 +85,7 @@ func TestReplaceEndsRunsOfDeletedJobs(t *testing.T) {
 			if name == "claimed" {
 				continue
 			}
-			machines := []saltpeter.Resolved{{Machine: "a", Up: true}, {Machine: "b", Up: true}}
+			machines := []saltpeter.ResolvedMachine{{Machine: "a", Up: true}, {Machine: "b", Up: true}}
 			if err := state.SetTargets(t.Context(), runs[name], machines); err != nil {
 				t.Fatal(err)
 			}

@@ -42,7 +42,7 @@ func (r *runDriver) setSplayDeadlines(batch *watchedBatch, job *saltpeter.Job) {
 	for _, launched := range run.Batches {
 		if launched.Launch == batch.launch {
 			elapsed := r.leader.options.Wall().Sub(time.UnixMilli(launched.Millis))
-			remainingDelay := func(machine string) time.Duration { return job.Moment(machine) - elapsed }
+			remainingDelay := func(machine string) time.Duration { return job.SplayDelay(machine) - elapsed }
 			r.leader.silence.setSplayDelays(batch, r.leader.clock.now(), remainingDelay)
 		}
 	}

@@ -60,12 +60,12 @@ func mayEndEarly(job *saltpeter.Job) bool {
 }
 
 // sortByNameOrder sorts machines into the order in which they appear in names.
-func sortByNameOrder(machines []saltpeter.Resolved, names []string) {
+func sortByNameOrder(machines []saltpeter.ResolvedMachine, names []string) {
 	position := make(map[string]int, len(names))
 	for i, name := range names {
 		position[name] = i
 	}
-	slices.SortStableFunc(machines, func(a, b saltpeter.Resolved) int {
+	slices.SortStableFunc(machines, func(a, b saltpeter.ResolvedMachine) int {
 		return position[a.Machine] - position[b.Machine]
 	})
 }

@@ -60,9 +60,9 @@ type ReplicatedState interface {
 	// Claim proposes the claims, and returns one result for each in the same order.
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
 	// ApplyConfig activates a configuration as of now. All ticks up to now must have been claimed, and no later ticks.
-	ApplyConfig(ctx context.Context, candidate Candidate, now time.Time) error
+	ApplyConfig(ctx context.Context, candidate PendingConfig, now time.Time) error
 	// SetTargets records the run's machines in the order in which they were selected. The first complete list wins.
-	SetTargets(ctx context.Context, run uint64, machines []saltpeter.Resolved) error
+	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
 	// LaunchBatch launches the batch with the given zero-based number. Calling it again for the same batch returns the
 	// same launch. It returns nil if the batch has no machines left to launch.
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
@@ -86,11 +86,11 @@ type Launcher interface {
 	// Resolve returns the machines that the job's target expression matches, limited to subset unless that is empty.
 	// The Up field must be accurate only if needUp is set. An empty result without an error means that no machine
 	// matches. An invalid expression causes an error with CodeInvalid.
-	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.Resolved, error)
+	Resolve(ctx context.Context, job saltpeter.Job, subset []string, needUp bool) ([]saltpeter.ResolvedMachine, error)
 	// Publish starts wrappers on the launch's machines under the launch's ID, and passes them the start window. It may
 	// be called again with the same ID and fewer machines.
 	//
-	// It returns a [saltpeter.Unreached] error if it reached only some machines, and a [saltpeter.Unstarted] error if
+	// It returns a [saltpeter.UnreachedError] error if it reached only some machines, and a [saltpeter.UnstartedError] error if
 	// some machines certainly can't start a wrapper.
 	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
 	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, Publish
@@ -102,9 +102,9 @@ type Launcher interface {
 	Ping(ctx context.Context, machines []string) (answered []string, err error)
 }
 
-// Unknown is the error from a Publish that succeeded except on machines that the launcher does not know. Those machines
+// UnknownMachinesError is the error from a Publish that succeeded except on machines that the launcher does not know. Those machines
 // can never be reached.
-type Unknown interface {
+type UnknownMachinesError interface {
 	error
 	// Unknown maps each unknown machine to an explanation.
 	Unknown() map[string]string
@@ -121,7 +121,7 @@ type StreamingPinger interface {
 type LaunchErrorSource interface {
 	// Refused returns the responses of the machines that did not start a wrapper for launch. The Text field of each
 	// response holds the reason.
-	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.Returned
+	Refused(ctx context.Context, launch saltpeter.LaunchID, machines []string) []saltpeter.DirectResult
 }
 
 // BatchLauncher is implemented by launchers that can combine launches that are published at the same time.
@@ -137,9 +137,9 @@ type Clocks interface {
 	Agreed(ctx context.Context) (offset time.Duration, alone bool, err error)
 }
 
-// Candidate is a configuration that is waiting to be activated. It is opaque to the scheduler, and only the
+// PendingConfig is a configuration that is waiting to be activated. It is opaque to the scheduler, and only the
 // [ReplicatedState] interprets it.
-type Candidate any
+type PendingConfig any
 
 // Options configures a [Scheduler]. State, Launcher and Clocks are required.
 type Options struct {
@@ -150,7 +150,7 @@ type Options struct {
 	Launcher func(*saltpeter.Settings) Launcher
 	// Waiters provides the standby wrappers, and may be nil. It is used only if the launcher is a [Prestarter] and the
 	// settings allow standby wrappers.
-	Waiters Waiters
+	Waiters StandbyWrappers
 	Clocks  Clocks
 	// Wall returns the time on this node's wall clock. It defaults to time.Now.
 	Wall   func() time.Time
@@ -161,9 +161,9 @@ type Options struct {
 var (
 	// ErrNotLeading means that this node is not the leader, or lost leadership before the request completed.
 	ErrNotLeading = &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "this node does not lead"}
-	// ErrClockApart means that the leadership ended because this node's wall clock kept disagreeing with a majority of
+	// ErrClockSkew means that the leadership ended because this node's wall clock kept disagreeing with a majority of
 	// nodes.
-	ErrClockApart = errors.New("wall clock keeps disagreeing with the majority of nodes")
+	ErrClockSkew = errors.New("wall clock keeps disagreeing with the majority of nodes")
 )
 
 // Scheduler does the leader's work during each term in which this node leads. Its methods are safe for concurrent use
@@ -214,9 +214,9 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	}
 }
 
-// Came records that a wrapper for a launch connected from a machine. If a different, silent wrapper holds the grant,
+// WrapperConnected records that a wrapper for a launch connected from a machine. If a different, silent wrapper holds the grant,
 // the connection is not a sign of life for the target, and only shows whether the machine rebooted.
-func (s *Scheduler) Came(info saltpeter.WrapperInfo) {
+func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
 	if l != nil && !l.reboots.recordWrapper(&info) {
 		l.silence.recordConnect(info.Launch, info.Machine, l.clock.now())
@@ -230,15 +230,15 @@ func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	return l != nil && l.reboots.isSuspect(ref)
 }
 
-// Awaited notifies the scheduler that standby wrappers have connected from the given machines. It does not block.
-func (s *Scheduler) Awaited(machines []string) {
+// StandbysConnected notifies the scheduler that standby wrappers have connected from the given machines. It does not block.
+func (s *Scheduler) StandbysConnected(machines []string) {
 	if l := s.current.Load(); l != nil {
 		l.newStandbys.add(machines)
 	}
 }
 
 // Apply activates a configuration after all ticks up to the current time have been claimed, and waits for the result.
-func (s *Scheduler) Apply(ctx context.Context, candidate Candidate) error {
+func (s *Scheduler) Apply(ctx context.Context, candidate PendingConfig) error {
 	l := s.current.Load()
 	if l == nil {
 		return ErrNotLeading

@@ -302,7 +302,7 @@ func (t *silenceTracker) pruneMachineLocked(m *watchedMachine) {
 func (t *silenceTracker) recordPublish(
 	batch *watchedBatch, part *saltpeter.Launch, now time.Duration, err error,
 ) (reachedAny bool) {
-	unreached, partial := errors.AsType[saltpeter.Unreached](err)
+	unreached, partial := errors.AsType[saltpeter.UnreachedError](err)
 	var inPart map[uint32]bool // nil means all targets
 	if part != nil && len(part.Targets) < len(batch.targets) {
 		inPart = make(map[uint32]bool, len(part.Targets))

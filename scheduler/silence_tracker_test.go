@@ -144,7 +144,7 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	tracker.recordConnect(sent[0].launch, "a", 2*time.Second)
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
-	tracker.recordRefusals(sent[1].launch, []saltpeter.Returned{{Machine: "a", Text: "no such file"}}, 2*time.Second)
+	tracker.recordRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}}, 2*time.Second)
 	assertAdmit(queued, 2*time.Second, true)
 	last := launch(53, "a")
 	assertAdmit(last, 2*time.Second, false)
@@ -204,8 +204,8 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 		nextCheck      time.Duration
 	}{
 		{errors.New("first"), never, "first", time.Minute},
-		{saltpeter.Unreached{"a": "second"}, never, "second", time.Minute},
-		{saltpeter.Unreached{"b": "third"}, 2 * time.Second, "", 2 * time.Second},
+		{saltpeter.UnreachedError{"a": "second"}, never, "second", time.Minute},
+		{saltpeter.UnreachedError{"b": "third"}, 2 * time.Second, "", 2 * time.Second},
 		{errors.New("fourth"), 2 * time.Second, "", 2 * time.Second},
 	} {
 		changed := tracker.recordPublish(b, nil, time.Duration(i)*time.Second, c.err)
@@ -359,7 +359,7 @@ func TestBusyTargets(t *testing.T) {
 	}
 	tracker, b = newTrackerWithBatch("a")
 	b.launch = launchIDAt(0)
-	tracker.recordPublish(b, nil, 0, saltpeter.Unreached{"a": "its master fails"})
+	tracker.recordPublish(b, nil, 0, saltpeter.UnreachedError{"a": "its master fails"})
 	tracker.recordConnect(launchIDAt(0)-1, "a", time.Second)
 	if busy := tracker.busyTargets(b, time.Second); len(busy) > 0 {
 		t.Errorf("it is busy and has not got this launch: %v", busy)

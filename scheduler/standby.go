@@ -10,10 +10,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// Waiters provides access to the standby wrappers, which are connected to any node and wait for launches. A standby
+// StandbyWrappers provides access to the standby wrappers, which are connected to any node and wait for launches. A standby
 // wrapper must still request the grant for each launch. Dispatching to it only saves the time that the launcher would
 // take.
-type Waiters interface {
+type StandbyWrappers interface {
 	// Waits reports whether machine has a standby wrapper that accepts the launches for place. See [Prestarter.Place].
 	Waits(machine, place string) bool
 	// Hand dispatches launch to the standby wrappers on its machines. It returns the indexes of the targets that it
@@ -44,7 +44,7 @@ const standbyRequestTimeout = time.Second
 // nil and "" if job can't use standby wrappers.
 func (l *leadership) prestarterFor(settings *saltpeter.Settings, job *saltpeter.Job) (Prestarter, string) {
 	// Standby wrappers only get launches that start immediately, so jobs with a splay can't use them.
-	if l.options.Waiters == nil || !settings.Waits() || !job.UseWrapper || job.Splay > 0 {
+	if l.options.Waiters == nil || !settings.AllowsStandby() || !job.UseWrapper || job.Splay > 0 {
 		return nil, ""
 	}
 	prestarter, ok := l.launcherFor(settings).(Prestarter)

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// fakeStandbys implements Waiters with simulated standby wrappers.
+// fakeStandbys implements StandbyWrappers with simulated standby wrappers.
 type fakeStandbys struct {
 	harness *harness
 	mu      sync.Mutex
@@ -45,7 +45,7 @@ func (f *fakeStandbys) Hand(
 		if responsive {
 			ref := saltpeter.TargetRef{Run: run.Ref.Run, Target: launch.Targets[i]}
 			go func() {
-				f.harness.sched.Came(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
+				f.harness.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
 				f.harness.sched.Contact(ref)
 				f.harness.completeTarget(run.Ref.Run, name)
 			}()
@@ -90,7 +90,7 @@ func newStandbyHarness(t *testing.T, connected map[string]bool) (*harness, *fake
 	h.launcher.uncertain = true
 	h.launcher.onPublish = func(launch *saltpeter.Launch) {
 		for _, name := range launch.Machines {
-			h.sched.Came(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
+			h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: name})
 			go h.completeTarget(launch.Run, name)
 		}
 	}
@@ -215,7 +215,7 @@ func TestNewLeaderUsesLastRunWhenGrainsAreUnconfirmed(t *testing.T) {
 			h.targetByGrain()
 			// Machine a reports that its grains don't match.
 			h.launcher.onPublish = func(launch *saltpeter.Launch) {
-				h.sched.Came(saltpeter.WrapperInfo{Launch: launch.ID, Machine: "a"})
+				h.sched.WrapperConnected(saltpeter.WrapperInfo{Launch: launch.ID, Machine: "a"})
 				go h.model.setTargetState(launch.Run, "a", saltpeter.Unmatched)
 			}
 			h.lead()
@@ -300,7 +300,7 @@ func TestPendingLaunchIsDispatchedToNewStandby(t *testing.T) {
 		standbys.mu.Lock()
 		standbys.connected["b"] = true
 		standbys.mu.Unlock()
-		h.sched.Awaited([]string{"b", "a", "c"})
+		h.sched.StandbysConnected([]string{"b", "a", "c"})
 		time.Sleep(time.Second)
 		if got := drainLogLines(h, "hand"); got != "+60 hand 10 to a\n+65 hand 10 to b" {
 			t.Error(got)

@@ -92,7 +92,7 @@ func (b *batch) writeRecords(ctx context.Context, events eventRange) (next uint6
 			err = file.endRecord()
 		}
 		switch {
-		case errors.Is(err, ErrNotYet) && !file.midRecord:
+		case errors.Is(err, ErrOutputPending) && !file.midRecord:
 			file.buf = file.buf[:recordStart]
 			return e.Seq, err, nil
 		case err != nil:

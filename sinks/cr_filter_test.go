@@ -60,7 +60,7 @@ func TestCRFilter(t *testing.T) {
 		if got := referenceFilter(text); got != want {
 			t.Errorf("reference(%q) = %q, want %q", text, got, want)
 		}
-		if got := LastSegments(text); got != want {
+		if got := ApplyCarriageReturns(text); got != want {
 			t.Errorf("LastSegments(%q) = %q, want %q", text, got, want)
 		}
 		for splitAt := range len(text) + 1 {
@@ -82,7 +82,7 @@ func FuzzCRFilter(f *testing.F) {
 		if got := filterInChunks(text, int64(limit), chunkSizes); got != want {
 			t.Errorf("filter(%q, %d, %v) = %q, want %q", text, limit, chunkSizes, got, want)
 		}
-		if got := LastSegments(text); got != want {
+		if got := ApplyCarriageReturns(text); got != want {
 			t.Errorf("LastSegments(%q) = %q, want %q", text, got, want)
 		}
 	})

@@ -113,7 +113,7 @@ func TestLogFilesWaitForPendingOutput(t *testing.T) {
 		n, l := setUpLogFiles(t)
 		ref := saltpeter.TargetRef{Run: 1}
 		text := strings.Repeat("0123456789\n", size/10)
-		n.outputs[ref], n.readErrs[ref] = text[:size/2], ErrNotYet
+		n.outputs[ref], n.readErrs[ref] = text[:size/2], ErrOutputPending
 		result := saltpeter.Event{
 			Type:    saltpeter.EventMachineResult,
 			Job:     "a",
@@ -126,7 +126,7 @@ func TestLogFilesWaitForPendingOutput(t *testing.T) {
 		}
 		n.add(claimedEvent("a"), result, finishedEvent("a"))
 		for range 3 {
-			if more, err := l.step(t.Context()); !errors.Is(err, ErrNotYet) || more {
+			if more, err := l.step(t.Context()); !errors.Is(err, ErrOutputPending) || more {
 				t.Fatalf("step: %v, %v", more, err)
 			}
 		}

@@ -46,13 +46,13 @@ func (r *Renderer) writeOutput(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	if len(gaps) > 0 && gaps[0].Dropped && e.LeftOut < gaps[0].Bytes { // the output was dropped after the event
 		dropped := gaps[0]
 		dropped.Bytes = e.Stored + e.LeftOut
-		return true, r.write([]byte(dropped.Remark()))
+		return true, r.write([]byte(dropped.Placeholder()))
 	}
 	gaps = gapsAtEvent(gaps, e.LeftOut)
 	if err == nil {
 		err = r.filterOutput(gaps, int64(e.Stored))
 	}
-	if err == nil || r.writeErr != nil || errors.Is(err, ErrNotYet) || ctx.Err() != nil {
+	if err == nil || r.writeErr != nil || errors.Is(err, ErrOutputPending) || ctx.Err() != nil {
 		return true, err
 	}
 	return true, r.writeReadError(err, r.filter.offset > 0 || len(gaps) > 0)
@@ -75,8 +75,8 @@ func (r *Renderer) writeReadError(readErr error, hasOutput bool) error {
 	if err := r.filter.flush(); r.writeErr != nil {
 		return err
 	}
-	text := "output can't be read: " + LastSegments(readErr.Error())
-	if errors.Is(readErr, ErrGone) {
+	text := "output can't be read: " + ApplyCarriageReturns(readErr.Error())
+	if errors.Is(readErr, ErrOutputGone) {
 		text = "output is gone: the limits of the history have dropped this run"
 	}
 	if hasOutput {
@@ -98,7 +98,7 @@ func (r *Renderer) filterOutput(gaps []saltpeter.Gap, stored int64) error {
 			err = r.filter.flush()
 		}
 		if err == nil {
-			err = r.write(fmt.Appendf(nil, "\n%s\n", g.Remark()))
+			err = r.write(fmt.Appendf(nil, "\n%s\n", g.Placeholder()))
 		}
 		if err != nil {
 			return err

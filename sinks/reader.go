@@ -48,8 +48,8 @@ func (r *Record) ID(cluster string) string {
 	return base64.RawURLEncoding.EncodeToString(h.Sum(nil))
 }
 
-// Records is the part of the change feed that a Reader needs.
-type Records interface {
+// RecordFeed is the part of the change feed that a Reader needs.
+type RecordFeed interface {
 	// Records calls yield for each event from sequence number from on, until yield returns false. If that event was
 	// dropped, it starts with the oldest remaining event. Record.Stored is valid only during the call to yield.
 	Records(from uint64, yield func(Record) bool) error
@@ -57,14 +57,14 @@ type Records interface {
 	Moved() <-chan struct{}
 }
 
-// Marks stores the cursors of Readers in the replicated state.
-type Marks interface {
+// CursorStore stores the cursors of Readers in the replicated state.
+type CursorStore interface {
 	// Mark returns the cursor of the named reader. Its Next is 0 if the reader has no cursor yet.
-	Mark(name string) saltpeter.Reader
+	Mark(name string) saltpeter.FeedReader
 	// Begin returns the sequence number of the feed's next event, where a new reader starts.
 	Begin() uint64
 	// Move saves a reader's cursor.
-	Move(ctx context.Context, r saltpeter.Reader) error
+	Move(ctx context.Context, r saltpeter.FeedReader) error
 }
 
 // Destination receives events from a Reader.
@@ -80,11 +80,11 @@ type Destination interface {
 type BackgroundWorker interface {
 	// Keep does the background work that is due, and returns the status of the remaining work. The Reader calls it
 	// between deliveries, and after the delay that the previous call requested.
-	Keep(ctx context.Context, reporter StatusReporter) Kept
+	Keep(ctx context.Context, reporter StatusReporter) WorkStatus
 }
 
-// Kept describes the work that a BackgroundWorker still has pending.
-type Kept struct {
+// WorkStatus describes the work that a BackgroundWorker still has pending.
+type WorkStatus struct {
 	// Again is the delay until Keep should be called again. If it is 0, Keep is called after the next event.
 	Again time.Duration
 	// Oldest is the sequence number of the oldest pending event, or 0 if there is none. The next leader resumes there.
@@ -107,9 +107,9 @@ type StatusReporter struct {
 type Reader struct {
 	// Name identifies the reader's cursor in the replicated state.
 	Name string
-	Feed Records
+	Feed RecordFeed
 	// Marks loads and saves the reader's cursor.
-	Marks Marks
+	Marks CursorStore
 	// Place is the destination that receives the events.
 	Place Destination
 	Log   *slog.Logger
@@ -117,8 +117,8 @@ type Reader struct {
 	// it is 0, events are delivered as they arrive.
 	Every time.Duration
 
-	cursor           saltpeter.Reader
-	saved            saltpeter.Reader
+	cursor           saltpeter.FeedReader
+	saved            saltpeter.FeedReader
 	savedAt          time.Time // time of the last save
 	oldestPending    uint64    // first event that a BackgroundWorker still has pending, or 0
 	hasWorkerProblem bool      // the BackgroundWorker's last status had a problem
@@ -182,7 +182,7 @@ func (r *Reader) Run(ctx context.Context) error {
 // the delay that the worker requested. resolved is true if the worker's pending events or its problem have just gone
 // away.
 func (r *Reader) doBackgroundWork(ctx context.Context, delivered bool) (delay time.Duration, resolved bool) {
-	var status Kept
+	var status WorkStatus
 	if worker, ok := r.Place.(BackgroundWorker); ok {
 		status = worker.Keep(ctx, r.newReporter(ctx))
 	}
@@ -239,7 +239,7 @@ func (r *Reader) initCursor(ctx context.Context) error {
 			r.saved, r.savedAt = r.cursor, time.Now()
 			return nil
 		}
-		err := r.Marks.Move(ctx, saltpeter.Reader{Name: r.Name, Next: r.Marks.Begin()})
+		err := r.Marks.Move(ctx, saltpeter.FeedReader{Name: r.Name, Next: r.Marks.Begin()})
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -284,7 +284,7 @@ func (r *Reader) readBatch() (events []Record, next, dropped uint64, err error) 
 
 // resumeCursor returns the cursor from which the next leader must resume. It does not pass any event that a
 // BackgroundWorker still has pending.
-func (r *Reader) resumeCursor() saltpeter.Reader {
+func (r *Reader) resumeCursor() saltpeter.FeedReader {
 	resume := r.cursor
 	if r.oldestPending != 0 {
 		resume.Next = min(resume.Next, r.oldestPending)

@@ -18,7 +18,7 @@ type fakeReaderEnv struct {
 	mu            sync.Mutex
 	events        []Record
 	moved         chan struct{}
-	cursor        saltpeter.Reader
+	cursor        saltpeter.FeedReader
 	movesToReject int // simulates a node whose version is too old for Move
 
 	delivered []uint64
@@ -53,7 +53,7 @@ func (env *fakeReaderEnv) Moved() <-chan struct{} {
 	return env.moved
 }
 
-func (env *fakeReaderEnv) Mark(string) saltpeter.Reader {
+func (env *fakeReaderEnv) Mark(string) saltpeter.FeedReader {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	return env.cursor
@@ -61,7 +61,7 @@ func (env *fakeReaderEnv) Mark(string) saltpeter.Reader {
 
 func (env *fakeReaderEnv) Begin() uint64 { return 1 }
 
-func (env *fakeReaderEnv) Move(_ context.Context, r saltpeter.Reader) error {
+func (env *fakeReaderEnv) Move(_ context.Context, r saltpeter.FeedReader) error {
 	env.mu.Lock()
 	defer env.mu.Unlock()
 	env.movesToReject--
@@ -142,11 +142,11 @@ type postponingDestination struct {
 	until time.Time
 }
 
-func (d *postponingDestination) Keep(context.Context, StatusReporter) Kept {
+func (d *postponingDestination) Keep(context.Context, StatusReporter) WorkStatus {
 	if wait := time.Until(d.until); wait > 0 {
-		return Kept{Again: wait, Oldest: 2, Problem: "2 waits"}
+		return WorkStatus{Again: wait, Oldest: 2, Problem: "2 waits"}
 	}
-	return Kept{}
+	return WorkStatus{}
 }
 
 // A pending event does not delay other events. It only holds back the replicated cursor, so that the next leader starts
@@ -154,7 +154,7 @@ func (d *postponingDestination) Keep(context.Context, StatusReporter) Kept {
 func TestReaderHoldsCursorAtPendingEvent(t *testing.T) {
 	for _, every := range []time.Duration{0, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
-			env := &fakeReaderEnv{moved: make(chan struct{}), cursor: saltpeter.Reader{Name: "r", Next: 1}}
+			env := &fakeReaderEnv{moved: make(chan struct{}), cursor: saltpeter.FeedReader{Name: "r", Next: 1}}
 			env.add(1, 2, 3)
 			ctx, cancel := context.WithCancel(t.Context())
 			done := make(chan error, 1)

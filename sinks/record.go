@@ -41,7 +41,7 @@ func formatTimestamp(millis int64) string {
 	return time.UnixMilli(millis).UTC().Format("2006-01-02 15:04:05.000000-07:00")
 }
 
-// writeRecord writes the record for one event to w. It returns w's error, ErrNotYet or ctx's error.
+// writeRecord writes the record for one event to w. It returns w's error, ErrOutputPending or ctx's error.
 func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	timestamp := formatTimestamp(e.Millis)
 	var err error
@@ -56,7 +56,7 @@ func (r *Renderer) writeRecord(ctx context.Context, w io.Writer, e *saltpeter.Ev
 		_, err = fmt.Fprintf(w, "!!!!!! No targets matched for %s !!!!!!\n", e.Run)
 	case saltpeter.EventLauncherError:
 		_, err = fmt.Fprintf(w, "!!!!!! SALT-MASTER ERROR during test.ping for %s at %s !!!!!!\n%s\n",
-			e.Run, timestamp, LastSegments(e.Text))
+			e.Run, timestamp, ApplyCarriageReturns(e.Text))
 	case saltpeter.EventSoftTimeout:
 		_, err = fmt.Fprintf(w, "!!!!!! Soft timeout of %s on %s at %s !!!!!!\n", e.Run, e.Machine, timestamp)
 	case saltpeter.EventRunFinished:
@@ -83,17 +83,17 @@ func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	if err != nil {
 		return err
 	}
-	if err := r.Body(ctx, w, e); err != nil {
+	if err := r.WriteResultBody(ctx, w, e); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(w, "\n####### END %s from %s at %s #########\n", e.Machine, e.Run, timestamp)
 	return err
 }
 
-// Body writes the body of a machine's result to w. The body is the output, without text that carriage returns
-// overwrite, followed by the reason if the command did not exit by itself. It returns w's error, ErrNotYet or ctx's
+// WriteResultBody writes the body of a machine's result to w. The body is the output, without text that carriage returns
+// overwrite, followed by the reason if the command did not exit by itself. It returns w's error, ErrOutputPending or ctx's
 // error.
-func (r *Renderer) Body(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
+func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	switch {
 	case e.Type == saltpeter.EventMachineMaintenance:
 		_, err := io.WriteString(w, textMaintenance)
@@ -112,7 +112,7 @@ func (r *Renderer) Body(ctx context.Context, w io.Writer, e *saltpeter.Event) er
 
 // exitNote returns the note that follows the output. It explains why the command ended, if it did not exit by itself.
 func exitNote(e *saltpeter.Event, hasOutput bool) string {
-	text := LastSegments(e.Text)
+	text := ApplyCarriageReturns(e.Text)
 	switch e.State {
 	case saltpeter.Killed.String():
 		return bracketedLine(text, textKilled)

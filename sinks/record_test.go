@@ -162,8 +162,8 @@ func TestResultRecordOutput(t *testing.T) {
 			"m\n[1 bytes left out]\n\n[2 bytes left out]\nid"},
 		{"gap after a long beginning", long + "tail", []saltpeter.Gap{{Offset: int64(len(long)), Bytes: 9}}, nil,
 			long + "\n[9 bytes left out]\ntail"},
-		{"gone", "", nil, ErrGone, "[output is gone: the limits of the history have dropped this run]"},
-		{"gone meanwhile", "ab\rcd", nil, ErrGone,
+		{"gone", "", nil, ErrOutputGone, "[output is gone: the limits of the history have dropped this run]"},
+		{"gone meanwhile", "ab\rcd", nil, ErrOutputGone,
 			"cd\n[output is gone: the limits of the history have dropped this run]\n"},
 		{"unreadable", "ab\n", nil, errors.New("bad disk"), "ab\n\n[output can't be read: bad disk]\n"},
 	}

@@ -7,11 +7,11 @@ import (
 )
 
 var (
-	// ErrGone means that retention has dropped the run and its output.
-	ErrGone = errors.New("output gone")
-	// ErrNotYet means that this node does not have the output yet. The node received a snapshot and is still fetching
+	// ErrOutputGone means that retention has dropped the run and its output.
+	ErrOutputGone = errors.New("output gone")
+	// ErrOutputPending means that this node does not have the output yet. The node received a snapshot and is still fetching
 	// the output from other nodes.
-	ErrNotYet = errors.New("output not on this node yet")
+	ErrOutputPending = errors.New("output not on this node yet")
 )
 
 // Feed is the part of the change feed that LogFiles needs. After a restart, the feed may be shorter than before until
@@ -26,7 +26,7 @@ type Feed interface {
 	Moved() <-chan struct{}
 }
 
-// Outputs reads stored command output. Its methods return ErrGone, ErrNotYet or a disk error.
+// Outputs reads stored command output. Its methods return ErrOutputGone, ErrOutputPending or a disk error.
 type Outputs interface {
 	// Output reads a target's output from offset off, like io.ReaderAt. It returns io.EOF at the end, which is at
 	// offset 0 for a target that exists in the replicated state but never stored any output.

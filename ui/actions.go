@@ -92,7 +92,7 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 	switch choice {
 	case "failed":
 		parent = r.PostFormValue("parent")
-		if machines, err = pageReq.Failed(ctx, parent); err != nil {
+		if machines, err = pageReq.FailedMachines(ctx, parent); err != nil {
 			return "", err
 		}
 		if len(machines) == 0 {
@@ -100,9 +100,9 @@ func startJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 		}
 	case "alike":
 		parent = r.PostFormValue("parent")
-		state, err := pageReq.Look(ctx)
+		state, err := pageReq.Summarizer(ctx)
 		if err == nil {
-			machines, err = state.Alike(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
+			machines, err = state.MachinesInSameGroup(ctx, parent, r.PostFormValue("like"), r.PostFormValue("q"))
 		}
 		if err != nil {
 			return "", err
@@ -133,7 +133,7 @@ func idempotencyKey(pageReq *server.PageRequest, r *http.Request, job string) st
 	if key == "" {
 		return ""
 	}
-	sum := sha256.Sum256([]byte(key + "\n" + pageReq.Who().Name + "\n" + job))
+	sum := sha256.Sum256([]byte(key + "\n" + pageReq.Caller().Name + "\n" + job))
 	return "ui-" + hex.EncodeToString(sum[:])
 }
 
@@ -172,7 +172,7 @@ func pauseJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request)
 
 func resumeJob(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	job := r.PathValue("job")
-	_, err := pageReq.LiftWindow(ctx, "job", job, true)
+	_, err := pageReq.EndWindow(ctx, "job", job, true)
 	return "/ui/jobs/" + pathEscape(job), err
 }
 
@@ -183,7 +183,7 @@ func markKnown(ctx context.Context, pageReq *server.PageRequest, r *http.Request
 
 // readFormEndTime returns the end time from a maintenance or pause form. Zero means "until a user ends it".
 func readFormEndTime(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (api.Time, error) {
-	state, err := pageReq.Look(ctx)
+	state, err := pageReq.Summarizer(ctx)
 	if err != nil {
 		return 0, err
 	}

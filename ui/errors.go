@@ -18,7 +18,7 @@ func (u *UI) authorized(
 	need server.Need, handle func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error,
 ) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		pageReq, err := u.apiServer.Visit(w, r, u.origin, need)
+		pageReq, err := u.apiServer.AuthorizePage(w, r, u.origin, need)
 		if err == nil {
 			err = handle(w, r, pageReq)
 		}

@@ -120,7 +120,7 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 	holder := f.addRun("backup_databases", f.ago(time.Minute), "s")
 	run := f.addRun("rotate_certs", f.ago(time.Minute), "ww")
 	f.Configure(func(s *saltpeter.Settings) { s.Resources = map[string]saltpeter.Resource{"oracle": {Most: 1}} })
-	f.Wait(run, holder, "oracle")
+	f.BlockOnResource(run, holder, "oracle")
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `waits for <a href="/ui/resources">oracle (1 before it)</a>`,
 		"See which runs hold resources")
@@ -130,7 +130,7 @@ func TestPagesShowRunsWaitingForResource(t *testing.T) {
 		"The waiting machines will not start")
 	assertPageContains(t, h, "/ui/resources", "<h1>1 run is waiting for a resource</h1>", "1 of 1 place in use",
 		`href="/ui/runs/`+holder.ID, `href="/ui/runs/`+run.ID)
-	f.Target(run.Num, 0, func(m *saltpeter.Target) { m.State = saltpeter.Started })
+	f.UpdateTarget(run.Num, 0, func(m *saltpeter.Target) { m.State = saltpeter.Started })
 	h = newHandler(t, f)
 	assertPageContains(t, h, "/ui/", `1 machine waits for <a href="/ui/resources">oracle`)
 	assertPageContains(t, h, "/ui/runs/"+run.ID, "<h1>Running on 1 of 2 machines</h1>",
@@ -196,8 +196,8 @@ func TestPagesShowExecRuns(t *testing.T) {
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", "uptime &lt;now&gt;")
 	assertPageContains(t, h, "/ui/jobs", `<a href="/ui/jobs/exec">Single commands</a>`)
-	f.Target(r.Num, 0, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli() })
-	f.Target(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
+	f.UpdateTarget(r.Num, 0, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli() })
+	f.UpdateTarget(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
 	h = newHandler(t, f)
 	assertPageContains(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711",
 		"1 of 2 machines ok")

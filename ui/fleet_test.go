@@ -37,13 +37,13 @@ func newSampleFleet() *fakeFleet {
 		}
 	})
 	f.SetReaders(
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
-		saltpeter.Reader{
+		saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("chat"), Problem: "chat.example.org answers 500: <b>"},
+		saltpeter.FeedReader{
 			Name:    saltpeter.ReaderHeartbeat,
 			Problem: saltpeter.JobProblems{"backup_databases": "hc-ping.com answers: not found"}.String(),
 		},
 	)
-	f.Alert([]saltpeter.JobAlert{
+	f.SetAlerts([]saltpeter.JobAlert{
 		{
 			Job:   "backup_databases",
 			Group: "db",
@@ -107,7 +107,7 @@ func (f *fakeFleet) addRun(
 		edit(r)
 	}
 	for i, outcome := range outcomes {
-		f.Target(r.Num, i, func(t *saltpeter.Target) {
+		f.UpdateTarget(r.Num, i, func(t *saltpeter.Target) {
 			t.State = states[outcome]
 			if t.State.Final() {
 				t.EndedMillis = started.Add(time.Minute).UnixMilli()

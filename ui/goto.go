@@ -56,8 +56,8 @@ func buildGoToPage(ctx context.Context, p *page) (string, any, error) {
 		return "", nil, err
 	}
 	for _, pageHit := range pageHits {
-		words := summary.WordsOf(data.Query)
-		if words.In(pageHit.Text) || (len(data.Query) > 2 && words.In(pageHit.Text+" "+pageHit.Detail)) {
+		words := summary.ParseSearchTerms(data.Query)
+		if words.Match(pageHit.Text) || (len(data.Query) > 2 && words.Match(pageHit.Text+" "+pageHit.Detail)) {
 			data.Hits = append(data.Hits, pageHit)
 		}
 	}
@@ -111,7 +111,7 @@ func (p *page) actionHits(names *api.Names, verb string) (hits []goToHit) {
 		add("resume", j.Paused && p.MayOnGroup("maintenance", j.Group), j.Name, "", jobURL+"#resume")
 	}
 	for _, m := range names.Machines {
-		allowed := p.May("maintenance") && p.pageReq.Who().Groups == nil
+		allowed := p.May("maintenance") && p.pageReq.Caller().Groups == nil
 		add("maintenance", allowed, "for "+m, "", buildURL("/ui/maintenance", "scope", "machine", "name", m))
 	}
 	return hits

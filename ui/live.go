@@ -72,7 +72,7 @@ func serveLiveStream(w http.ResponseWriter, r *http.Request, pageReq *server.Pag
 	if err := s.openOutputs(r); err != nil {
 		return err
 	}
-	release, err := pageReq.Stream()
+	release, err := pageReq.BeginStream()
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (s *liveStream) openOutputs(r *http.Request) error {
 		out := &followedOutput{id: fields[0], offset: offset, renderer: ansiRenderer{parseStyle(fields[4])}}
 		// Skip an output that can't be opened now, for example because its node is down, so that the others still work.
 		// The browser requests it again.
-		state, err := s.pageReq.Look(r.Context())
+		state, err := s.pageReq.Summarizer(r.Context())
 		if err == nil {
 			out.stored, err = state.Output(r.Context(), fields[1], fields[2])
 		}
@@ -197,7 +197,7 @@ func (s *liveStream) wait(r *http.Request) bool {
 		}
 	}
 	chosen, _, _ := reflect.Select(cases)
-	return chosen > 1 && !s.pageReq.Ended()
+	return chosen > 1 && !s.pageReq.TokenInvalidated()
 }
 
 func recvCase[T any](c <-chan T) reflect.SelectCase {

@@ -35,8 +35,8 @@ func (u *UI) ssoURL(ctx context.Context, back string) string {
 func (u *UI) showLogin(w http.ResponseWriter, r *http.Request) {
 	back := safeRedirectURL(r.URL.Query().Get("back"))
 	data := &loginData{BackURL: back, SSOURL: u.ssoURL(r.Context(), back)}
-	if pageReq, err := u.apiServer.Visit(w, r, u.origin, server.NeedRead); err == nil {
-		if who := pageReq.Who(); who.Role != "" {
+	if pageReq, err := u.apiServer.AuthorizePage(w, r, u.origin, server.NeedRead); err == nil {
+		if who := pageReq.Caller(); who.Role != "" {
 			data.Who = &who
 		}
 	}

@@ -43,7 +43,7 @@ func buildMachinesPage(ctx context.Context, p *page) (string, any, error) {
 		}
 		data.Selected = &m
 		if p.r.Method == http.MethodPost {
-			if data.Checks, err = p.pageReq.Doctor(ctx, name); err != nil {
+			if data.Checks, err = p.pageReq.DiagnoseMachine(ctx, name); err != nil {
 				return "", nil, err
 			}
 			data.Diagnosed = true

@@ -230,7 +230,7 @@ func beginMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.
 }
 
 func endMaintenance(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
-	_, err := pageReq.LiftWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"),
+	_, err := pageReq.EndWindow(ctx, r.PostFormValue("scope"), r.PostFormValue("name"),
 		r.PostFormValue("pause") == "true")
 	return "/ui/maintenance", err
 }

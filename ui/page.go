@@ -130,13 +130,13 @@ func permissionFor(action string) server.Need {
 
 // MayOnGroup is like May, for the jobs of one group. A user's role may be limited to certain groups.
 func (p *page) MayOnGroup(action, group string) bool {
-	groups := p.pageReq.Who().Groups
+	groups := p.pageReq.Caller().Groups
 	return p.May(action) && (groups == nil || slices.Contains(groups, group))
 }
 
 // DenyReason explains why the user may not perform action.
 func (p *page) DenyReason(action string) string {
-	who := p.pageReq.Who()
+	who := p.pageReq.Caller()
 	switch {
 	case p.Frame.Leader == "":
 		return "Not possible without a leader."
@@ -167,7 +167,7 @@ const (
 
 // renderFresh renders the view from the current state, instead of the cached state that pages share.
 func (p *page) renderFresh(build pageBuilder) (v *view, err error) {
-	if p.state, err = p.pageReq.Look(p.r.Context()); err != nil {
+	if p.state, err = p.pageReq.Summarizer(p.r.Context()); err != nil {
 		return nil, err
 	}
 	return p.render(p.r.Context(), build)

@@ -17,7 +17,7 @@ import (
 // addSuccessfulRun adds a run that succeeded on two machines and took the given length of time.
 func (f *fakeFleet) addSuccessfulRun(job string, ago, length time.Duration) {
 	r := f.addRun(job, f.ago(ago), "oo")
-	f.Edit(r.Num, func(r *saltpeter.Run) {
+	f.UpdateRun(r.Num, func(r *saltpeter.Run) {
 		r.StartedMillis, r.EndedMillis = f.ago(ago).UnixMilli(), f.ago(ago-length).UnixMilli()
 	})
 }
@@ -169,7 +169,7 @@ func TestJobPageShowsTrend(t *testing.T) {
 	}
 	for hours := 4; hours > 0; hours-- {
 		r := f.addRun("j", f.ago(time.Duration(hours)*time.Hour), strings.Repeat("x", 200))
-		f.Print(r.Num, 0, fmt.Appendf(nil, "locked by process %d\n", 4710+hours))
+		f.AppendOutput(r.Num, 0, fmt.Appendf(nil, "locked by process %d\n", 4710+hours))
 	}
 	assertPageContains(t, newHandler(t, f), "/ui/jobs/j", "Takes 11 min, a month ago 3 min.", "Slower than before",
 		"Sun 07:05 <small>24 h ago", "failed 4 times</span> in a row",

@@ -183,7 +183,7 @@ func buildRunListPage(ctx context.Context, p *page) (string, any, error) {
 	if err != nil {
 		return "", nil, err
 	}
-	if cursor := p.pageReq.Cursor(data.End); cursor != "" {
+	if cursor := p.pageReq.SearchCursor(data.End); cursor != "" {
 		data.OlderURL = data.URLWith("cursor", cursor, "long", data.Get("long"))
 		if len(data.Runs) < maxRunsPerPage && !data.HasAny("long") {
 			data.LongSearchURL = data.URLWith("cursor", data.Get("cursor"), "long", "1")
@@ -202,7 +202,7 @@ func (r *runListData) parseSearch(p *page) (summary.Search, error) {
 	if relative {
 		query.Set("since", formatTimestamp(api.TimeOf(p.now.Add(-ago))))
 	}
-	search, err := p.pageReq.Search(query)
+	search, err := p.pageReq.ParseSearch(query)
 	search.IgnoreCase = true
 	search.Limit = maxRunsPerPage
 	search.Lines = 1

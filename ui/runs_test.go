@@ -28,7 +28,7 @@ func assertOmits(t *testing.T, page string, texts ...string) {
 func (f *fakeFleet) addRunWithOutput(job string, ago time.Duration, outcomes string, outputs ...string) *saltpeter.Run {
 	r := f.addRun(job, f.ago(ago), outcomes)
 	for i, text := range outputs {
-		f.Print(r.Num, i, []byte(text))
+		f.AppendOutput(r.Num, i, []byte(text))
 	}
 	return r
 }
@@ -58,7 +58,7 @@ func TestRunListSearchesAndGroupsOutput(t *testing.T) {
 	f := newBackupFleet()
 	f.addRunWithOutput("backup", 72*time.Hour, "xo", "Timeout waiting for lock 17\n", "fine\n")
 	f.addRunWithOutput("backup", 2*time.Hour, "ox", "fine\n", "Timeout waiting for lock 4711\n")
-	f.Edit(f.addRunWithOutput("sync", time.Hour, "x", "<img> i/o timeout\n").Num,
+	f.UpdateRun(f.addRunWithOutput("sync", time.Hour, "x", "<img> i/o timeout\n").Num,
 		func(r *saltpeter.Run) { r.Group = "web" })
 	f.addRun("sync", f.ago(time.Minute), "s", func(r *saltpeter.Run) {
 		r.Cause, r.Actor = saltpeter.CauseManual, "mira"
@@ -118,7 +118,7 @@ func TestPaginationListsEachRunOnce(t *testing.T) {
 			r.KilledBy = "ben"
 			r.KilledMillis = r.ClaimedMillis + int64(i%3)*60_000
 		})
-		f.Print(r.Num, 0, []byte("begun\n"))
+		f.AppendOutput(r.Num, 0, []byte("begun\n"))
 	}
 	h := newHandler(t, f)
 	for path, wantCount := range map[string]int{
@@ -161,7 +161,7 @@ func TestActivityPageListsUserActions(t *testing.T) {
 		UntilMillis: millisAgo(-time.Hour),
 		Actor:       "ada",
 	})
-	f.Emit(
+	f.AddEvents(
 		saltpeter.Event{
 			Millis: millisAgo(99 * time.Hour),
 			Type:   saltpeter.EventWindowSet,
@@ -311,7 +311,7 @@ func TestPagesReportMissingOutput(t *testing.T) {
 	restored := f.addRunWithOutput("backup", 2*time.Hour, "xx", "checksum mismatch\n", "early\n")
 	f.DropOutput(deleted.Num, false)
 	f.DropOutput(restored.Num, true)
-	f.Print(restored.Num, 1, []byte("sent after the restore\n"))
+	f.AppendOutput(restored.Num, 1, []byte("sent after the restore\n"))
 	h := newHandler(t, f)
 	for _, query := range []string{"q=mismatch", "q=mismatch&view=list", "view=messages&machine=web-001"} {
 		page := assertPageContains(t, h, "/ui/runs?long=1&"+query, "Nothing found in the output that is still stored",

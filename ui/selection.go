@@ -103,7 +103,7 @@ func (p *page) blockedReason(j *api.JobSummary, isRerun bool) string {
 func rerunSelectedJobs(ctx context.Context, pageReq *server.PageRequest, r *http.Request) (string, error) {
 	var runs []string
 	err := forEachSelectedJob(r, "started", func(job string) error {
-		run, err := pageReq.StartAgain(ctx, job, idempotencyKey(pageReq, r, job), r.PostFormValue("note"))
+		run, err := pageReq.RerunFailed(ctx, job, idempotencyKey(pageReq, r, job), r.PostFormValue("note"))
 		runs = append(runs, run.ID)
 		return err
 	})

@@ -28,7 +28,7 @@ func parseEndTime(text string, now time.Time, zone *time.Location) (api.Time, er
 	var end time.Time
 	if length, err := units.ParseDuration(text); err == nil {
 		end = now.Add(length)
-	} else if moment, err := units.ParseMoment(text, now, zone); err == nil {
+	} else if moment, err := units.ParseTimeSpec(text, now, zone); err == nil {
 		end = moment.After(now)
 	} else {
 		return 0, saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).WithHint(hint)
@@ -43,7 +43,7 @@ func parseEndTime(text string, now time.Time, zone *time.Location) (api.Time, er
 // the current night if it has begun. An empty from means now, and an empty to means one hour after the start.
 func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err error) {
 	from = cmp.Or(from, p.now.Truncate(time.Minute).Format(time.RFC3339))
-	first, err := units.ParseMoment(from, p.now, p.zone)
+	first, err := units.ParseTimeSpec(from, p.now, p.zone)
 	if err != nil {
 		return begin, end, invalidParamError("from", from, "a time such as 02:00 or sat 22:00")
 	}
@@ -51,11 +51,11 @@ func (p *page) parseFuturePeriod(from, to string) (begin, end time.Time, err err
 		begin = first.After(p.now).In(p.zone)
 		return begin, begin.Add(time.Hour), nil
 	}
-	last, err := units.ParseMoment(to, p.now, cmp.Or(first.Zone(), p.zone))
+	last, err := units.ParseTimeSpec(to, p.now, cmp.Or(first.Zone(), p.zone))
 	if err != nil {
 		return begin, end, invalidParamError("to", to, "a time such as 03:00 or sun 06:00")
 	}
-	begin, end = units.Span(first, last, p.now)
+	begin, end = units.ResolveRange(first, last, p.now)
 	return begin.In(p.zone), end.In(p.zone), nil
 }
 

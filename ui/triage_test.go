@@ -25,7 +25,7 @@ func (f *fakeFleet) addFailedRun(job string, ago time.Duration, outcomes, line s
 	r := f.addRun(job, f.ago(ago), outcomes)
 	for i, c := range outcomes {
 		if c == 'x' {
-			f.Print(r.Num, i, []byte(strings.ReplaceAll(line, "#", fmt.Sprint(i+1))+"\n"))
+			f.AppendOutput(r.Num, i, []byte(strings.ReplaceAll(line, "#", fmt.Sprint(i+1))+"\n"))
 		}
 	}
 	return r
@@ -206,7 +206,7 @@ func TestMachinesPageListsIsolatedFailuresFirst(t *testing.T) {
 	assertPageContains(t, h, "/ui/machines?q=004", "The only matching machine answers")
 	assertPageContains(t, h, "/ui/machines?group=other", "No run in group other has failed")
 
-	f.Target(f.addRun("load", f.ago(time.Minute), "oooo").Num, 1,
+	f.UpdateTarget(f.addRun("load", f.ago(time.Minute), "oooo").Num, 1,
 		func(m *saltpeter.Target) { m.State = saltpeter.Lost })
 	assertPageContains(t, newHandler(t, f), "/ui/machines", "<h1>1 of 4 machines does not answer</h1>",
 		`No answer from <a href="/ui/machines?machine=web-002">`, "Silent 1")

@@ -111,7 +111,7 @@ func TestPagesEscapeUntrustedText(t *testing.T) {
 		f := newSampleFleet()
 		f.AddJob(evil, nil)
 		r := f.addRun(evil, f.ago(time.Hour), "x")
-		f.Print(r.Num, 0, []byte(evil+"\n"))
+		f.AppendOutput(r.Num, 0, []byte(evil+"\n"))
 		h, run := newHandler(t, f), "/ui/runs/"+pathEscape(r.ID)
 		for _, path := range []string{
 			"/ui/", "/ui/jobs", "/ui/jobs/" + pathEscape(evil), run, "/ui/timeline", "/ui/tonight", "/ui/notifications",
@@ -379,7 +379,7 @@ func newLargeFleet() *fakeFleet {
 		f.AddJob(name, nil)
 		f.addRun(name, f.ago(time.Hour), "o")
 	}
-	f.Print(2, 1, []byte(strings.Repeat("a line of output that is not very long\n", 100_000)))
+	f.AppendOutput(2, 1, []byte(strings.Repeat("a line of output that is not very long\n", 100_000)))
 	return f
 }
 

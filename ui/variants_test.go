@@ -29,7 +29,7 @@ func TestJobPageRendersEveryState(t *testing.T) {
 			j.Job.Retry = saltpeter.Retry{Times: 2, Delay: 5 * time.Minute}
 		},
 		"no further batch starts": func(_ *fakeFleet, j *saltpeter.JobStatus) {
-			j.Job.StopAfter = saltpeter.Limit{Machines: 5}
+			j.Job.StopAfter = saltpeter.MachineLimit{Machines: 5}
 			j.Job.Splay = 10 * time.Minute
 			j.Job.Overlap = saltpeter.OverlapMachine
 		},
@@ -109,12 +109,12 @@ func TestRunPageRendersEveryState(t *testing.T) {
 	for want, addRun := range map[string]func(*fakeFleet) *saltpeter.Run{
 		"No machine matched": func(f *fakeFleet) *saltpeter.Run {
 			r := f.addRun("backup", f.ago(time.Hour), "")
-			f.End(r.Num, saltpeter.RunNoTargets, "nothing matched")
+			f.EndRun(r.Num, saltpeter.RunNoTargets, "nothing matched")
 			return r
 		},
 		"It could not be started": func(f *fakeFleet) *saltpeter.Run {
 			r := f.addRun("backup", f.ago(time.Hour), "")
-			f.End(r.Num, saltpeter.RunLaunchFailed, "no master answers")
+			f.EndRun(r.Num, saltpeter.RunLaunchFailed, "no master answers")
 			return r
 		},
 		"Killed by ops": func(f *fakeFleet) *saltpeter.Run {

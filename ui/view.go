@@ -239,11 +239,11 @@ func (s *snapshot) viewFor(
 func (u *UI) cachedPageHandler(build pageBuilder) http.Handler {
 	handle := func(w http.ResponseWriter, r *http.Request, pageReq *server.PageRequest) error {
 		p := newPage(r, pageReq)
-		who := pageReq.Who()
+		who := pageReq.Caller()
 		groups := strings.Join(who.Groups, "\x00")
 		key := strings.Join([]string{p.RequestURI, who.Role, groups, p.zone.String()}, "\x00\x00")
 		var v *view
-		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Look)
+		snap, err := u.snapshots.get(r.Context(), minStateIndex(r), pageReq.Summarizer)
 		if err == nil {
 			p.state = snap.value
 			v, err = snap.viewFor(r.Context(), key, func(ctx context.Context) (*view, error) {
@@ -341,7 +341,7 @@ func (u *UI) sendDocument(w http.ResponseWriter, r *http.Request, p *page, v *vi
 		ETag:         v.etag,
 		Index:        v.index,
 		AssetVersion: assetVersion,
-		Who:          p.pageReq.Who(),
+		Who:          p.pageReq.Caller(),
 		Frame:        v.frame,
 		OtherNodes:   linksToOtherNodes(r, &v.frame),
 	})

@@ -49,7 +49,7 @@ func runCheck(args []string, version string, streams Streams) error {
 		return err
 	}
 	program, _ := os.Executable() // only for display
-	checkup := wire.Checkup{
+	checkup := wire.CheckReport{
 		Version:  version,
 		Program:  program,
 		Protocol: wire.Version,
@@ -62,8 +62,8 @@ func runCheck(args []string, version string, streams Streams) error {
 	if f.state != "" {
 		checkup.State = checkState(f.state)
 	}
-	if dir := os.Getenv(wire.LogsVariable); dir != "" {
-		checkup.Logs = &wire.StateCheck{Path: dir}
+	if dir := os.Getenv(wire.LogDirEnv); dir != "" {
+		checkup.Logs = &wire.DirCheck{Path: dir}
 		// A real run also creates the directory.
 		if err := errors.Join(os.MkdirAll(dir, 0o755), checkWritable(dir)); err != nil {
 			checkup.Logs.Error = err.Error()
@@ -79,7 +79,7 @@ func runCheck(args []string, version string, streams Streams) error {
 }
 
 // printCheckup writes the results to out, either one per line or as JSON.
-func printCheckup(checkup *wire.Checkup, asJSON bool, out io.Writer) error {
+func printCheckup(checkup *wire.CheckReport, asJSON bool, out io.Writer) error {
 	if asJSON {
 		return json.NewEncoder(out).Encode(checkup)
 	}
@@ -132,8 +132,8 @@ func checkKey(path string) *wire.KeyCheck {
 }
 
 // checkState creates the state directory as a launch does, and checks that it is writable.
-func checkState(dir string) *wire.StateCheck {
-	result := &wire.StateCheck{Path: dir}
+func checkState(dir string) *wire.DirCheck {
+	result := &wire.DirCheck{Path: dir}
 	if err := fileutil.MakeStateDir(fileutil.WrapperProgram, dir); err != nil {
 		result.Error = err.Error()
 		return result
@@ -183,7 +183,7 @@ func checkGateway(ctx context.Context, dialer Dialer, gateway, cluster string) w
 		result.Detail = unwrapURLError(attempt.err).Error()
 		result.Result = classifyDialError(attempt.err)
 		if otherCluster {
-			result.Result = wire.DialCluster
+			result.Result = wire.DialOtherCluster
 		}
 	}
 	result.Millis = time.Since(start).Milliseconds()
@@ -201,11 +201,11 @@ func unwrapURLError(err error) error {
 // classifyDialError returns the result constant, such as wire.DialTimeout, that describes err.
 func classifyDialError(err error) string {
 	if dnsErr, ok := errors.AsType[*net.DNSError](err); ok && dnsErr.IsNotFound {
-		return wire.DialHost
+		return wire.DialUnknownHost
 	}
 	switch {
 	case errors.Is(err, keys.ErrPeer):
-		return wire.DialPin
+		return wire.DialPinMismatch
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return wire.DialRefused
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded),

@@ -18,7 +18,7 @@ import (
 )
 
 // runCheckCommand runs `sp_wrapper check --json` in this process.
-func runCheckCommand(t *testing.T, args ...string) (code int, got wire.Checkup, stderr string) {
+func runCheckCommand(t *testing.T, args ...string) (code int, got wire.CheckReport, stderr string) {
 	t.Helper()
 	var out, errBuf bytes.Buffer
 	code = Main(append([]string{"sp_wrapper", "check", "--json"}, args...), "1.2.3",
@@ -71,8 +71,8 @@ func TestCheckGateways(t *testing.T) {
 		"one of two is off": {closedURL + "," + gateway.url, pin, testCluster, 0,
 			[]string{wire.DialRefused, wire.DialOK}},
 		"nothing listens": {closedURL, pin, testCluster, 1, []string{wire.DialRefused}},
-		"other pin":       {gateway.url, otherPin, testCluster, 1, []string{wire.DialPin}},
-		"other cluster":   {gateway.url, pin, "someone else", 1, []string{wire.DialCluster}},
+		"other pin":       {gateway.url, otherPin, testCluster, 1, []string{wire.DialPinMismatch}},
+		"other cluster":   {gateway.url, pin, "someone else", 1, []string{wire.DialOtherCluster}},
 		"other path":      {gateway.url + "/nothing", pin, testCluster, 1, []string{wire.DialFailed}},
 	}
 	for name, tt := range tests {
@@ -109,7 +109,7 @@ func TestCheckSilentGateway(t *testing.T) {
 
 func TestCheckUnknownHost(t *testing.T) {
 	err := &net.OpError{Op: "dial", Err: &net.DNSError{Err: "no such host", Name: "nosuch.example", IsNotFound: true}}
-	if got := classifyDialError(err); got != wire.DialHost {
+	if got := classifyDialError(err); got != wire.DialUnknownHost {
 		t.Error(got)
 	}
 }
@@ -172,8 +172,8 @@ func TestCheckRejectsBadArguments(t *testing.T) {
 
 func TestPrintCheckupAsText(t *testing.T) {
 	var out bytes.Buffer
-	err := printCheckup(&wire.Checkup{
-		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.StateCheck{Path: "/s", Error: "no space"},
+	err := printCheckup(&wire.CheckReport{
+		Version: "1.2.3", Key: &wire.KeyCheck{Path: "/k"}, State: &wire.DirCheck{Path: "/s", Error: "no space"},
 		Gateways: []wire.DialCheck{
 			{URL: "wss://a", Result: wire.DialOK, Millis: 12},
 			{URL: "wss://b", Result: wire.DialRefused, Detail: "connection refused", Millis: 1},
@@ -199,7 +199,7 @@ func TestCheckLogDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, writable := range map[string]bool{"logs": true, "file": false, "file/below": false} {
-		t.Setenv(wire.LogsVariable, filepath.Join(dir, name))
+		t.Setenv(wire.LogDirEnv, filepath.Join(dir, name))
 		code, got, stderr := runCheckCommand(t, args...)
 		if code != 0 || got.Logs == nil || got.Logs.Path != filepath.Join(dir, name) ||
 			(got.Logs.Error == "") != writable {

@@ -54,7 +54,7 @@ const usage = `usage: sp_wrapper launch --id ID --machine MACHINE --cluster UUID
 
 // Main runs sp_wrapper and returns its exit code, 0 or 1. The code does not reflect a command's result, which is
 // reported only to the cluster. Test builds can pass compose to wrap the session's dependencies; otherwise it is nil.
-func Main(args []string, version string, streams Streams, compose func(Parts) Parts) int {
+func Main(args []string, version string, streams Streams, compose func(Dependencies) Dependencies) int {
 	if len(args) < 2 {
 		fmt.Fprint(streams.Err, usage)
 		return exitFailed
@@ -149,7 +149,7 @@ func detach(opts *Options, args []string, version string, streams Streams) error
 
 // runDetached is the main function of the detached process. It runs a Session with the real dependencies.
 func runDetached(
-	args []string, version string, parse func([]string) (*Options, error), compose func(Parts) Parts,
+	args []string, version string, parse func([]string) (*Options, error), compose func(Dependencies) Dependencies,
 ) error {
 	// Parse before changing the directory, because paths may be relative.
 	opts, err := parse(args)
@@ -185,7 +185,7 @@ func runDetached(
 	// Cache addresses on disk, so that a DNS outage doesn't delay the start.
 	dnsCache := dnscache.Open(filepath.Join(opts.State, "names.json"), nil)
 	defer dnsCache.Close()
-	parts := Parts{
+	parts := Dependencies{
 		Dialer:     newDialer(opts.Pin).withDNSCache(dnsCache),
 		Locker:     runfiles.NewFileLocker(opts.LockDir, opts.LockGuard, journal),
 		Journal:    journal,
@@ -200,7 +200,7 @@ func runDetached(
 	if compose != nil {
 		parts = compose(parts)
 	}
-	session := NewSession(opts, parts, About{BootID: currentBootID, Host: host, Build: version}, log)
+	session := NewSession(opts, parts, HostInfo{BootID: currentBootID, Host: host, Build: version}, log)
 	if err := session.Run(ctx); err != nil {
 		return fmt.Errorf("run session: %w", err)
 	}

@@ -77,7 +77,7 @@ type testMachine struct {
 	env      []string
 }
 
-func newTestMachine(t testing.TB, tags string, specs ...saltpeter.Spec) *testMachine {
+func newTestMachine(t testing.TB, tags string, specs ...saltpeter.CommandSpec) *testMachine {
 	t.Helper()
 	gateway := newTestGateway(t, newFakeState(specs...))
 	dir := t.TempDir()

@@ -11,7 +11,7 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// protocolClient implements contract.Wrappers by sending protocol messages to a fake node. It has one connection for
+// protocolClient implements contract.WrapperBackend by sending protocol messages to a fake node. It has one connection for
 // each wrapper.
 type protocolClient struct {
 	net   fakeNet
@@ -19,7 +19,7 @@ type protocolClient struct {
 }
 
 func secretForNonce(nonce saltpeter.Nonce) []byte {
-	for _, secret := range contract.Secrets {
+	for _, secret := range contract.WrapperSecrets {
 		if sha256.Sum256(secret) == nonce {
 			return secret
 		}
@@ -138,7 +138,7 @@ func (c protocolClient) Report(ctx context.Context, reports []saltpeter.Report) 
 }
 
 func TestFakeNodeSatisfiesContract(t *testing.T) {
-	contract.TestWrappers(t, true, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
+	contract.TestWrappers(t, true, func(t *testing.T) (contract.WrapperBackend, saltpeter.GrantRequest) {
 		client := protocolClient{
 			net: fakeNet{"wss://a": &fakeNode{state: newFakeState(defaultSpec())}}, links: map[saltpeter.Nonce]Link{},
 		}

@@ -22,7 +22,7 @@ func TestDialOrderPutsPreferredURLFirst(t *testing.T) {
 	}
 	second := map[string]bool{}
 	for range 200 {
-		s := NewSession(opts, Parts{}, About{}, nil)
+		s := NewSession(opts, Dependencies{}, HostInfo{}, nil)
 		urls, _ := s.dialOrder()
 		if urls[0] != preferred {
 			t.Fatalf("dialed first: %s", urls[0])

@@ -73,12 +73,12 @@ type chunk struct {
 // its own. If its context is canceled, it kills the command. Only tests cancel a session while a command is running.
 type execution struct {
 	target   *target
-	spec     *saltpeter.Spec
+	spec     *saltpeter.CommandSpec
 	entry    Entry         // start fills in PID and Start
 	deadline time.Duration // latest CLOCK_BOOTTIME at which the command may start
 	journal  Journal
 	executor Executor
-	minion   Minion // nil if unknown
+	minion   MinionTracker // nil if unknown
 	events   chan<- event
 	chunks   chan<- chunk
 	kills    chan time.Duration // the grace period of a kill request; capacity 1

@@ -39,8 +39,8 @@ type executionHarness struct {
 // fake processes.
 const slowHostTimeout = 25 * time.Second
 
-func newSpec(command string) *saltpeter.Spec {
-	return &saltpeter.Spec{
+func newSpec(command string) *saltpeter.CommandSpec {
+	return &saltpeter.CommandSpec{
 		Run:             "job_1",
 		Job:             "job",
 		Machine:         "m1",
@@ -59,7 +59,7 @@ func newTestExecutor(extraArgs ...string) *spawn.LocalExecutor {
 
 // startTestExecution starts an execution in the background. It keeps about the first MiB of output, and only counts the
 // rest.
-func startTestExecution(t *testing.T, spec *saltpeter.Spec, executor Executor) *executionHarness {
+func startTestExecution(t *testing.T, spec *saltpeter.CommandSpec, executor Executor) *executionHarness {
 	t.Helper()
 	stateDir := t.TempDir()
 	events, chunks := make(chan event), make(chan chunk)
@@ -123,7 +123,7 @@ func (h *executionHarness) wait(t *testing.T) *executionResult {
 	}
 }
 
-func runTestExecution(t *testing.T, spec *saltpeter.Spec) *executionResult {
+func runTestExecution(t *testing.T, spec *saltpeter.CommandSpec) *executionResult {
 	t.Helper()
 	return startTestExecution(t, spec, newTestExecutor()).wait(t)
 }
@@ -180,14 +180,14 @@ func TestExecutionDeclinesInvalidSpec(t *testing.T) {
 	command := "touch " + marker
 	tests := []struct {
 		name string
-		spec func(*saltpeter.Spec)
+		spec func(*saltpeter.CommandSpec)
 		want string
 	}{
-		{"no such directory", func(s *saltpeter.Spec) { s.Cwd = "/no/such/dir" }, "no such file or directory"},
-		{"directory is a file", func(s *saltpeter.Spec) { s.Cwd = "/etc/passwd" }, "not a directory"},
-		{"no such user", func(s *saltpeter.Spec) { s.User = "nobody-of-that-name" }, "unknown user"},
-		{"malformed user", func(s *saltpeter.Spec) { s.User = "a:b" }, "malformed"},
-		{"too long a command", func(s *saltpeter.Spec) { s.Command += strings.Repeat(" ", 300<<10) },
+		{"no such directory", func(s *saltpeter.CommandSpec) { s.Cwd = "/no/such/dir" }, "no such file or directory"},
+		{"directory is a file", func(s *saltpeter.CommandSpec) { s.Cwd = "/etc/passwd" }, "not a directory"},
+		{"no such user", func(s *saltpeter.CommandSpec) { s.User = "nobody-of-that-name" }, "unknown user"},
+		{"malformed user", func(s *saltpeter.CommandSpec) { s.User = "a:b" }, "malformed"},
+		{"too long a command", func(s *saltpeter.CommandSpec) { s.Command += strings.Repeat(" ", 300<<10) },
 			"argument list too long"},
 	}
 	for _, tt := range tests {
@@ -402,7 +402,7 @@ type gatedExecutor struct {
 	proceed chan struct{}
 }
 
-func (e *gatedExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
+func (e *gatedExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
 	<-e.proceed
 	return e.Executor.Prepare(ctx, spec)
 }

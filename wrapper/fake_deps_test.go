@@ -18,7 +18,7 @@ type fakeExecutor struct {
 	boot   func() time.Duration
 }
 
-func (e *fakeExecutor) Prepare(context.Context, *saltpeter.Spec) (Process, error) {
+func (e *fakeExecutor) Prepare(context.Context, *saltpeter.CommandSpec) (Process, error) {
 	p := &fakeProcess{executor: e, exited: make(chan struct{}), signals: make(chan syscall.Signal, 8)}
 	p.reader, p.writer = io.Pipe()
 	e.mu.Lock()

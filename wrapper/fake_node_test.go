@@ -29,7 +29,7 @@ type fakeState struct {
 // fakeTarget is one target in a fakeState.
 type fakeTarget struct {
 	entry      wire.RunEntry
-	spec       saltpeter.Spec
+	spec       saltpeter.CommandSpec
 	state      saltpeter.TargetState
 	nonce      [32]byte
 	nextSeq    uint64
@@ -49,7 +49,7 @@ type outputGap struct {
 	size   uint64
 }
 
-func newFakeState(specs ...saltpeter.Spec) *fakeState {
+func newFakeState(specs ...saltpeter.CommandSpec) *fakeState {
 	state := &fakeState{}
 	for i, spec := range specs {
 		state.targets = append(state.targets, &fakeTarget{

@@ -23,8 +23,8 @@ type sessionFixture struct {
 	done          chan error
 }
 
-func defaultSpec() saltpeter.Spec {
-	return saltpeter.Spec{
+func defaultSpec() saltpeter.CommandSpec {
+	return saltpeter.CommandSpec{
 		Run:             "job_1",
 		Job:             "job",
 		Machine:         "m1",
@@ -38,11 +38,11 @@ func defaultSpec() saltpeter.Spec {
 // newSessionFixture returns a fixture with the given number of nodes, named a, b, c and so on. script runs instead of
 // each command.
 func newSessionFixture(
-	t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.Spec,
+	t *testing.T, nodes int, script func(p *fakeProcess) int, specs ...saltpeter.CommandSpec,
 ) *sessionFixture {
 	t.Helper()
 	if len(specs) == 0 {
-		specs = []saltpeter.Spec{defaultSpec()}
+		specs = []saltpeter.CommandSpec{defaultSpec()}
 	}
 	f := &sessionFixture{state: newFakeState(specs...), net: fakeNet{}, done: make(chan error, 1)}
 	opts := &Options{
@@ -59,10 +59,10 @@ func newSessionFixture(
 	f.journal = &fakeJournal{entries: map[saltpeter.TargetRef]Entry{}}
 	f.locker = &fakeLocker{held: &f.heldLocks}
 	dir := t.TempDir()
-	f.Session = NewSession(opts, Parts{
+	f.Session = NewSession(opts, Dependencies{
 		Dialer: f.net, Locker: f.locker, Journal: f.journal, Executor: f.executor, Boot: boot,
 		Temp: func() (*os.File, error) { return createUnlinkedTemp(dir) },
-	}, About{BootID: "boot", Host: "host", Build: "test"}, discardLogger(t))
+	}, HostInfo{BootID: "boot", Host: "host", Build: "test"}, discardLogger(t))
 	return f
 }
 

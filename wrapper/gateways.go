@@ -10,17 +10,17 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// Gateways is a list of gateway URLs that the wrappers on one machine share. All nodes may get new addresses while a
+// GatewayCache is a list of gateway URLs that the wrappers on one machine share. All nodes may get new addresses while a
 // command is running. Its wrapper then can't reach any node, but it can learn the new addresses from a wrapper that was
 // launched later.
-type Gateways interface {
+type GatewayCache interface {
 	// Note stores the URLs of all gateways, as reported by a node or a new launch.
 	Note(urls []string)
 	// Known returns the URLs that were stored last.
 	Known() []string
 }
 
-// gatewaysFile implements Gateways with the path of a file that has one URL per line. Read and write errors are
+// gatewaysFile implements GatewayCache with the path of a file that has one URL per line. Read and write errors are
 // ignored, because a wrapper also works without the list.
 type gatewaysFile string
 
@@ -28,7 +28,7 @@ func newGatewaysFile(stateDir string) gatewaysFile {
 	return gatewaysFile(filepath.Join(stateDir, "gateways"))
 }
 
-// Note implements Gateways.
+// Note implements GatewayCache.
 func (f gatewaysFile) Note(urls []string) {
 	text := []byte(strings.Join(slices.Sorted(slices.Values(urls)), "\n") + "\n")
 	if old, err := os.ReadFile(string(f)); err != nil || !bytes.Equal(old, text) {
@@ -36,7 +36,7 @@ func (f gatewaysFile) Note(urls []string) {
 	}
 }
 
-// Known implements Gateways.
+// Known implements GatewayCache.
 func (f gatewaysFile) Known() []string {
 	text, err := os.ReadFile(string(f))
 	if err != nil {

@@ -127,7 +127,7 @@ func loadFileKey(block *pem.Block) (prover, error) {
 	if !ok {
 		return nil, fmt.Errorf("holds a %T (allowed: Ed25519)", key)
 	}
-	return func(transcript []byte) (*wire.Proof, error) { return wire.ProveByFile(private, transcript), nil }, nil
+	return func(transcript []byte) (*wire.Proof, error) { return wire.SignWithFileKey(private, transcript), nil }, nil
 }
 
 func loadSaltKey(block *pem.Block) (prover, error) {
@@ -135,7 +135,7 @@ func loadSaltKey(block *pem.Block) (prover, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(transcript []byte) (*wire.Proof, error) { return wire.ProveBySalt(private, transcript) }, nil
+	return func(transcript []byte) (*wire.Proof, error) { return wire.SignWithSaltKey(private, transcript) }, nil
 }
 
 // parseSaltKey parses a minion's private key. Depending on its version, Salt writes the key as PKCS #1 or PKCS #8.

@@ -79,10 +79,10 @@ func TestLoadIdentitySaltKey(t *testing.T) {
 		}
 		proof, err := prove([]byte("transcript"))
 		if err != nil || proof.Kind != wire.ProofSaltKey ||
-			!wire.VerifyBySalt(&key.PublicKey, []byte("transcript"), proof.Signature) {
+			!wire.VerifySaltSignature(&key.PublicKey, []byte("transcript"), proof.Signature) {
 			t.Errorf("%s: proof %+v, %v", name, proof, err)
 		}
-		if wire.VerifyBySalt(&key.PublicKey, []byte("transcripT"), proof.Signature) {
+		if wire.VerifySaltSignature(&key.PublicKey, []byte("transcripT"), proof.Signature) {
 			t.Errorf("%s: the proof is for another transcript too", name)
 		}
 	}

@@ -37,7 +37,7 @@ type jobLog struct {
 }
 
 // newJobLog returns the log that spec configures, or nil if logging is off.
-func newJobLog(writer *jobLogWriter, spec *saltpeter.Spec) *jobLog {
+func newJobLog(writer *jobLogWriter, spec *saltpeter.CommandSpec) *jobLog {
 	if spec.LogDir == "" || silentLevels[spec.LogLevel] {
 		return nil
 	}

@@ -60,7 +60,7 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 	var exporter []byte
 	transport := &http.Transport{
 		DisableKeepAlives:      true,
-		MaxResponseHeaderBytes: bounded.MaxHeader,
+		MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
 		DialTLSContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, keyingMaterial, err := d.handshake(ctx, network, addr)
 			exporter = keyingMaterial
@@ -72,9 +72,9 @@ func (d *webSocketDialer) Dial(ctx context.Context, url string) (Link, error) {
 		CompressionMode: websocket.CompressionDisabled,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("dial gateway: %w", bounded.Error(err))
+		return nil, fmt.Errorf("dial gateway: %w", bounded.ShortenError(err))
 	}
-	conn.SetReadLimit(wire.MaxToWrapper)
+	conn.SetReadLimit(wire.MaxBytesToWrapper)
 	return &webSocketLink{conn: conn, exporter: exporter}, nil
 }
 

@@ -72,7 +72,7 @@ func (g *testGateway) serve(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		return
 	}
-	conn.SetReadLimit(wire.MaxToGateway)
+	conn.SetReadLimit(wire.MaxBytesToGateway)
 	g.wg.Add(1)
 	defer g.wg.Done()
 	defer conn.CloseNow()

@@ -19,10 +19,10 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// Minion detects that a Salt minion was renamed, using state that all of its wrappers share. An operator may rename a
+// MinionTracker detects that a Salt minion was renamed, using state that all of its wrappers share. An operator may rename a
 // minion while its wrappers are on standby or running commands. The nodes then know one machine under two names, and
 // Salt reaches only the new one.
-type Minion interface {
+type MinionTracker interface {
 	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
 	Renamed() string
 	// Begin records that a run's command is about to start. If the command was already started under another name of
@@ -43,7 +43,7 @@ const (
 	runSlotCount = 1024
 )
 
-// minionFiles implements Minion with files that the minion's wrappers share.
+// minionFiles implements MinionTracker with files that the minion's wrappers share.
 //
 // It identifies the minion by its key file, because hosts may share a host name or be clones of one image, and one host
 // may have several minions. If the files can't be read or written, each name counts as a separate machine.
@@ -53,8 +53,8 @@ type minionFiles struct {
 	name    string
 }
 
-// newMinion returns the Minion for a wrapper, or nil if the wrapper has no Salt key.
-func newMinion(o *Options) Minion {
+// newMinion returns the MinionTracker for a wrapper, or nil if the wrapper has no Salt key.
+func newMinion(o *Options) MinionTracker {
 	if o.SaltKey == "" {
 		return nil
 	}
@@ -145,7 +145,7 @@ func (m *minionFiles) recordName(byMinion bool) {
 	}
 }
 
-// Renamed implements Minion.
+// Renamed implements MinionTracker.
 func (m *minionFiles) Renamed() string {
 	history, _ := m.readNameHistory()
 	if current := history.currentName(); current != m.name && !history.Shared {
@@ -154,10 +154,10 @@ func (m *minionFiles) Renamed() string {
 	return ""
 }
 
-// Begin implements Minion.
+// Begin implements MinionTracker.
 func (m *minionFiles) Begin(run string) string { return m.lookupRun(run, true) }
 
-// Began implements Minion.
+// Began implements MinionTracker.
 func (m *minionFiles) Began(run string) string { return m.lookupRun(run, false) }
 
 // lookupRun returns the minion's other name under which run was started, or "" if there is none. In that case it

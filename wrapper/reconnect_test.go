@@ -183,7 +183,7 @@ func TestSessionSwitchesNodeOnRepeatedGrant(t *testing.T) {
 // After a disconnect, every run of the launch is resumed, and their updates don't get mixed up.
 func TestSessionResumesAllRunsAfterDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var specs []saltpeter.Spec
+		var specs []saltpeter.CommandSpec
 		for i := range 8 {
 			spec := defaultSpec()
 			spec.Job = fmt.Sprintf("job%d", i)

@@ -38,8 +38,8 @@ const (
 	defaultRetryDelay        = 500 * time.Millisecond
 )
 
-// Parts holds the dependencies of a Session.
-type Parts struct {
+// Dependencies holds the dependencies of a Session.
+type Dependencies struct {
 	Dialer   Dialer
 	Locker   Locker
 	Journal  Journal
@@ -52,16 +52,16 @@ type Parts struct {
 	// command. Stop may be nil.
 	Stop <-chan os.Signal
 	// Gateways shares gateway URLs between the wrappers on this machine. It may be nil.
-	Gateways Gateways
+	Gateways GatewayCache
 	// Succession starts the next standby wrapper. If it is nil, a standby wrapper never hands over.
 	Succession Handover
 	// Minion tracks the name of the Salt minion that started the wrapper. It is nil if there is no minion, or it is
 	// unknown.
-	Minion Minion
+	Minion MinionTracker
 }
 
-// About describes the wrapper and its host to the gateway.
-type About struct {
+// HostInfo describes the wrapper and its host to the gateway.
+type HostInfo struct {
 	BootID string
 	Host   string
 	Build  string
@@ -71,8 +71,8 @@ type About struct {
 // serves a single launch. A standby wrapper's session accepts its machine's launches as they arrive.
 type Session struct {
 	opts          *Options
-	deps          Parts
-	hostInfo      About
+	deps          Dependencies
+	hostInfo      HostInfo
 	log           *slog.Logger
 	secret        [sha256.Size]byte
 	nonce         [sha256.Size]byte
@@ -111,7 +111,7 @@ type Session struct {
 }
 
 // NewSession returns a session with a new random secret.
-func NewSession(opts *Options, deps Parts, hostInfo About, log *slog.Logger) *Session {
+func NewSession(opts *Options, deps Dependencies, hostInfo HostInfo, log *slog.Logger) *Session {
 	s := &Session{
 		opts:              opts,
 		deps:              deps,

@@ -516,7 +516,7 @@ func TestSessionDeclinesHungStart(t *testing.T) {
 // hangingExecutor returns processes whose Exec hangs until they are killed, as if in chdir(2).
 type hangingExecutor struct{ *fakeExecutor }
 
-func (e hangingExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
+func (e hangingExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
 	p, err := e.fakeExecutor.Prepare(ctx, spec)
 	return hangingProcess{p.(*fakeProcess)}, err
 }

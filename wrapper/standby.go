@@ -94,7 +94,7 @@ func (s *Session) waitMessage(l *link) *wire.Message {
 	msg.Place = s.opts.Place
 	msg.SinceMS = s.standby.startBootTime.Milliseconds()
 	msg.Done = !l.registered
-	s.addProof(msg, wire.WaitTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
+	s.addProof(msg, wire.StandbyTranscript(s.opts.Cluster, s.opts.Machine, l.challenge.Challenge, l.Exporter()))
 	return msg
 }
 

@@ -51,8 +51,8 @@ type target struct {
 	granted         bool   // a grant was received, even if it was not usable
 	releaseLock     func() // nil unless the job's lock is held
 
-	spec         *saltpeter.Spec // from the grant
-	deadline     time.Duration   // latest CLOCK_BOOTTIME at which the command may start
+	spec         *saltpeter.CommandSpec // from the grant
+	deadline     time.Duration          // latest CLOCK_BOOTTIME at which the command may start
 	execution    *execution
 	log          *jobLog
 	startedAt    time.Time

@@ -60,7 +60,7 @@ func (s *Session) nextStatusUpdate(conn *targetConn) *outbound {
 	case t.softTimedOut && !conn.softTimeoutSent:
 		conn.softTimeoutSent = true
 		atMS := uint64(t.spec.SoftTimeout.Milliseconds())
-		return targetMessage(conn, wire.Message{Type: wire.TypeSoft, AtMillis: atMS})
+		return targetMessage(conn, wire.Message{Type: wire.TypeSoftTimeout, AtMillis: atMS})
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func TestSessionSurvivesLeaderOutage(t *testing.T) {
 			c.send(&wire.Message{Type: wire.TypeBeat, N: 1})
 			c.expectMessage(wire.TypeBeat)
 		}
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 32 || s.QueuedBytes != 32*(32<<10+updateOverhead) {
+		if s := gw.gateway.Stats(); s.QueuedUpdates != 32 || s.QueuedBytes != 32*(32<<10+updateOverhead) {
 			t.Fatalf("stats %+v", s)
 		}
 		if calls := leader.callCount("report"); calls > 60*2*1000/100+20 {
@@ -42,7 +42,7 @@ func TestSessionSurvivesLeaderOutage(t *testing.T) {
 			t.Fatalf("record has %d bytes", got)
 		}
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
+		if s := gw.gateway.Stats(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
 			gw.gateway.batcher.readyUpdates.Load() != 0 || gw.gateway.batcher.readyBytes.Load() != 0 {
 			t.Fatalf("left behind: %+v", s)
 		}
@@ -83,7 +83,7 @@ func TestClosedSessionReportsUpdatesOnce(t *testing.T) {
 		synctest.Wait()
 		calls := leader.callCount("report")
 		time.Sleep(time.Minute)
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
+		if s := gw.gateway.Stats(); s.QueuedUpdates != 0 || s.QueuedBytes != 0 ||
 			leader.callCount("report") != calls {
 			t.Fatalf("still tried: %+v", s)
 		}
@@ -114,12 +114,12 @@ func TestBackpressureBlocksOnlyOneSession(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 11 {
+		if s := gw.gateway.Stats(); s.QueuedUpdates != 11 {
 			t.Fatalf("stats %+v", s)
 		}
 		quiet.sendOutput(1, "x")
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s.QueuedUpdates != 12 {
+		if s := gw.gateway.Stats(); s.QueuedUpdates != 12 {
 			t.Fatalf("a session that is held back holds up another: %+v", s)
 		}
 		close(release)
@@ -149,7 +149,7 @@ func TestBackpressureTimeoutClosesSession(t *testing.T) {
 					t.Fatalf("closed after %v", elapsed)
 				}
 				time.Sleep(time.Second)
-				if s := gw.gateway.Sessions(); s.QueuedBytes != 0 ||
+				if s := gw.gateway.Stats(); s.QueuedBytes != 0 ||
 					!gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
 					t.Fatalf("left behind: %+v", s)
 				}
@@ -203,7 +203,7 @@ func TestNonReadingPeerIsDisconnected(t *testing.T) {
 			t.Fatalf("100 updates took %v", elapsed)
 		}
 		time.Sleep(11 * time.Second)
-		if s := gw.gateway.Sessions(); s.Sessions != 1 {
+		if s := gw.gateway.Stats(); s.Sessions != 1 {
 			t.Fatalf("stats %+v", s)
 		}
 	})

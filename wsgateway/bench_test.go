@@ -40,7 +40,7 @@ func (l *benchLeader) Hello(context.Context, saltpeter.WrapperInfo) ([]saltpeter
 
 func (l *benchLeader) Start(_ context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	return saltpeter.GrantResponse{
-		Granted: true, Spec: &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
+		Granted: true, Spec: &saltpeter.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
 	}, nil
 }
 
@@ -139,7 +139,7 @@ func handleBareEcho(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer ws.CloseNow()
-	ws.SetReadLimit(wire.MaxToGateway)
+	ws.SetReadLimit(wire.MaxBytesToGateway)
 	ctx := context.Background()
 	for {
 		kind, msg, err := ws.Read(ctx)

@@ -34,12 +34,12 @@ type Leader interface {
 	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
 }
 
-// Contact returns the time since this node last had contact with the leader. known is false if it never had any.
-type Contact func() (age time.Duration, known bool)
+// LeaderContactFunc returns the time since this node last had contact with the leader. known is false if it never had any.
+type LeaderContactFunc func() (age time.Duration, known bool)
 
-// Tokens checks start tokens. Verify returns nil if the token is valid for the launch, and an error that wraps
+// TokenVerifier checks start tokens. Verify returns nil if the token is valid for the launch, and an error that wraps
 // ErrTokenUnchecked if it cannot decide yet. Any other error is a final rejection.
-type Tokens interface {
+type TokenVerifier interface {
 	Verify(ctx context.Context, launch saltpeter.LaunchID, token string) error
 }
 
@@ -47,13 +47,13 @@ type Tokens interface {
 // of date.
 var ErrTokenUnchecked = errors.New("start token can't be checked")
 
-// Identity checks a machine's proof, which is a signature over a wire.Transcript. Verify returns nil, or an error that
+// IdentityVerifier checks a machine's proof, which is a signature over a wire.Transcript. Verify returns nil, or an error that
 // wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like ErrIdentityUnavailable.
-type Identity interface {
+type IdentityVerifier interface {
 	Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error
 }
 
-// Errors returned by Identity.Verify.
+// Errors returned by IdentityVerifier.Verify.
 var (
 	// ErrIdentityRefused means that the machine did not make the proof. The rejection is final.
 	ErrIdentityRefused = errors.New("identity refused")
@@ -78,14 +78,14 @@ type Config struct {
 	TLS *tls.Config // nil disables TLS, for tests
 
 	Leader   Leader
-	Contact  Contact
-	Tokens   Tokens
-	Identity Identity
+	Contact  LeaderContactFunc
+	Tokens   TokenVerifier
+	Identity IdentityVerifier
 	// KeyMark returns a fingerprint that changes when the machine's accepted key changes. It must not query a Salt
 	// master. KeyMark is nil if no fingerprints are available.
 	KeyMark func(machine string) string
 	// Waiters tracks the standby wrappers on this node. If it is nil, standby wrappers are rejected.
-	Waiters Waiters
+	Waiters StandbyRegistry
 
 	Limits     Limits
 	Log        *slog.Logger          // nil discards logs

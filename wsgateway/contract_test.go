@@ -8,7 +8,7 @@ import (
 )
 
 func TestFakeLeaderSatisfiesContract(t *testing.T) {
-	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
+	contract.TestWrappers(t, false, func(t *testing.T) (contract.WrapperBackend, saltpeter.GrantRequest) {
 		leader := newFakeLeaderWithTarget(t)
 		leader.setAllowGaps(true)
 		return leader, saltpeter.GrantRequest{

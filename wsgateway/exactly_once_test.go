@@ -69,7 +69,7 @@ func testExactlyOnceWithSeed(t *testing.T, seed uint64) {
 	}
 	time.Sleep(10 * time.Second)
 	for _, gw := range gateways {
-		if s := gw.gateway.Sessions(); s != (Stats{}) {
+		if s := gw.gateway.Stats(); s != (Stats{}) {
 			t.Errorf("left behind: %+v", s)
 		}
 	}

@@ -158,7 +158,7 @@ func (l *fakeLeader) applyStart(req saltpeter.GrantRequest) saltpeter.GrantRespo
 	return saltpeter.GrantResponse{
 		Granted: true,
 		Kill:    target.kill,
-		Spec:    &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
+		Spec:    &saltpeter.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"},
 	}
 }
 
@@ -178,7 +178,7 @@ func (l *fakeLeader) Resume(_ context.Context, req saltpeter.ResumeRequest) (sal
 		resp.Next = target.next
 		resp.Kill = target.kill
 		if target.state == saltpeter.Granted {
-			resp.Spec = &saltpeter.Spec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
+			resp.Spec = &saltpeter.CommandSpec{Ref: req.Ref, Run: "job_1", Job: "job", Command: "true"}
 		}
 	}
 	return resp, nil

@@ -17,7 +17,7 @@ import (
 // one PEM file ("PUBLIC KEY", PKIX), named by wire.KeyFileName. FileKeys is for the machines that this host simulates.
 type FileKeys struct{ dir string }
 
-// NewFileKeys returns an Identity that uses the keys in dir. The files are read on demand.
+// NewFileKeys returns an IdentityVerifier that uses the keys in dir. The files are read on demand.
 func NewFileKeys(dir string) FileKeys { return FileKeys{dir: dir} }
 
 // Verify checks the machine's signature. If the key cannot be read, it returns ErrIdentityUnavailable, because another
@@ -58,7 +58,7 @@ func (k FileKeys) readKey(machine string) (ed25519.PublicKey, error) {
 	return key, nil
 }
 
-// AnyMachine is an Identity that trusts every machine's claimed name. It is for clusters with the setting
+// AnyMachine is an IdentityVerifier that trusts every machine's claimed name. It is for clusters with the setting
 // "wrapper_identity: token", where only the start token is checked.
 type AnyMachine struct{}
 

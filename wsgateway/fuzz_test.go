@@ -53,7 +53,7 @@ func FuzzSession(f *testing.F) {
 			time.Sleep(time.Second)
 			c.disconnect()
 			time.Sleep(time.Minute)
-			if s := gw.gateway.Sessions(); s != (Stats{}) || gw.gateway.batcher.readyUpdates.Load() != 0 ||
+			if s := gw.gateway.Stats(); s != (Stats{}) || gw.gateway.batcher.readyUpdates.Load() != 0 ||
 				!gw.gateway.queueBudget.TryAcquire(gw.gateway.limits.QueuedBytes) {
 				t.Fatalf("left behind: %+v", s)
 			}

@@ -195,8 +195,8 @@ type Stats struct {
 	QueuedBytes   int64 // size of those updates, measured as for Limits.BatchBytes
 }
 
-// Sessions returns the gateway's current load.
-func (g *Gateway) Sessions() Stats {
+// Stats returns the gateway's current load.
+func (g *Gateway) Stats() Stats {
 	g.mu.Lock()
 	targets := len(g.targets)
 	g.mu.Unlock()
@@ -268,7 +268,7 @@ func (g *Gateway) detachLocked(target *targetSession) {
 // logRateLimited logs a message about a misbehaving machine. The rate is limited per machine, so that one machine
 // cannot drown out the others.
 func (g *Gateway) logRateLimited(level slog.Level, machine, text string, args ...any) {
-	suppressed, ok := g.logLimiter.Take(machine)
+	suppressed, ok := g.logLimiter.Allow(machine)
 	if suppressed > 0 {
 		args = append(args, "not_logged", suppressed)
 	}

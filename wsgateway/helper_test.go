@@ -155,7 +155,7 @@ func dialWS(ctx context.Context, base string, hc *http.Client) (*websocket.Conn,
 		}
 		return nil, err
 	}
-	ws.SetReadLimit(wire.MaxToWrapper)
+	ws.SetReadLimit(wire.MaxBytesToWrapper)
 	return ws, nil
 }
 

@@ -55,7 +55,7 @@ func TestHandshakeLimit(t *testing.T) {
 			defer c.Close()
 		}
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s.Handshakes != 2 {
+		if s := gw.gateway.Stats(); s.Handshakes != 2 {
 			t.Fatalf("stats %+v", s)
 		}
 		start := time.Now()
@@ -94,7 +94,7 @@ func TestUpgradeRejectsInvalidRequests(t *testing.T) {
 		}
 		time.Sleep(time.Second) // net/http delays closing a connection that has unread headers
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s != (Stats{}) {
+		if s := gw.gateway.Stats(); s != (Stats{}) {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})
@@ -254,7 +254,7 @@ func TestPlainHTTPFreesHandshakeSlot(t *testing.T) {
 				}
 				time.Sleep(2 * gw.gateway.limits.Handshake)
 				synctest.Wait()
-				if s := gw.gateway.Sessions(); s.Handshakes != 0 {
+				if s := gw.gateway.Stats(); s.Handshakes != 0 {
 					t.Errorf("%+v: no wrapper gets in", s)
 				}
 			})

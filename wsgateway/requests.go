@@ -49,7 +49,7 @@ func (s *session) handleMessage(ctx context.Context, msg *wire.Message) error {
 			return err
 		}
 		return s.handleHeartbeat(msg)
-	case wire.TypeStarted, wire.TypeResult, wire.TypeDeclined, wire.TypeRemark, wire.TypeSoft:
+	case wire.TypeStarted, wire.TypeResult, wire.TypeDeclined, wire.TypeRemark, wire.TypeSoftTimeout:
 		return s.handleControlUpdate(ctx, msg)
 	case wire.TypeHello:
 		handler = s.handleHello

@@ -19,11 +19,11 @@ const (
 	maxKeyBits     = 16384 // larger keys would only waste CPU time
 )
 
-// ReadKeys returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are read
+// SaltKeySource returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are read
 // only as the caller consumes them. Cached keys may come first, provided that the currently accepted keys follow. An
 // error in the sequence represents a key that this node cannot get but another node might, because no master has
 // accepted a key or a master does not respond.
-type ReadKeys func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
+type SaltKeySource func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
 
 const (
 	// keyCacheTTL is how long a key that verified a machine's proof stays valid while no master responds.
@@ -37,7 +37,7 @@ const (
 // While no master responds, SaltKeys falls back to the key that last verified the machine. Otherwise an outage of the
 // masters would also disable the standby wrappers.
 type SaltKeys struct {
-	read ReadKeys
+	read SaltKeySource
 
 	mu    sync.Mutex // guards cache
 	cache map[string]cachedKey
@@ -48,12 +48,12 @@ type cachedKey struct {
 	verifiedAt time.Time
 }
 
-// NewSaltKeys returns an Identity that gets the accepted keys from read.
-func NewSaltKeys(read ReadKeys) *SaltKeys {
+// NewSaltKeys returns an IdentityVerifier that gets the accepted keys from read.
+func NewSaltKeys(read SaltKeySource) *SaltKeys {
 	return &SaltKeys{read: read, cache: make(map[string]cachedKey)}
 }
 
-// Verify implements Identity.
+// Verify implements IdentityVerifier.
 func (k *SaltKeys) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
 	if proof == nil || proof.Kind != wire.ProofSaltKey {
 		return fmt.Errorf("verify %q: %w: want a proof of kind %s", machine, ErrIdentityRefused, wire.ProofSaltKey)
@@ -119,7 +119,7 @@ func verifySignature(keyPEM, transcript, signature []byte) error {
 	if err != nil {
 		return err
 	}
-	if !wire.VerifyBySalt(key, transcript, signature) {
+	if !wire.VerifySaltSignature(key, transcript, signature) {
 		return fmt.Errorf("%w: the signature is not by the key that the master has accepted", ErrIdentityRefused)
 	}
 	return nil

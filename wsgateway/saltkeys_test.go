@@ -53,8 +53,8 @@ func (m *fakeMaster) readKey(_ context.Context, machine string) ([]byte, error) 
 	return text, nil
 }
 
-// keysFromMasters returns a ReadKeys that queries the masters in order, until the caller stops iterating.
-func keysFromMasters(masters ...*fakeMaster) ReadKeys {
+// keysFromMasters returns a SaltKeySource that queries the masters in order, until the caller stops iterating.
+func keysFromMasters(masters ...*fakeMaster) SaltKeySource {
 	return func(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
 			for _, m := range masters {
@@ -106,7 +106,7 @@ func helloParts() transcriptParts {
 
 func mustSignProof(t testing.TB, key *rsa.PrivateKey, transcript []byte) *wire.Proof {
 	t.Helper()
-	p, err := wire.ProveBySalt(key, transcript)
+	p, err := wire.SignWithSaltKey(key, transcript)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -166,7 +166,7 @@ func TestSaltKeys(t *testing.T) {
 		"another kind": {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = wire.ProofFileKey }),
 			ErrIdentityRefused},
 		"unknown kind":           {"web-1", modifiedProof(func(p *wire.Proof) { p.Kind = "" }), ErrIdentityRefused},
-		"a key of its own":       {"web-1", wire.ProveByFile(edPrivate, transcript), ErrIdentityRefused},
+		"a key of its own":       {"web-1", wire.SignWithFileKey(edPrivate, transcript), ErrIdentityRefused},
 		"small key":              {"small", mustSignProof(t, small, transcript), ErrIdentityRefused},
 		"a curve":                {"curve", ownProof, ErrIdentityRefused},
 		"Ed25519":                {"edward", ownProof, ErrIdentityRefused},
@@ -260,7 +260,7 @@ func FuzzSaltKeys(f *testing.F) {
 		case parseErr == nil && key.N.BitLen() < wire.MinSaltKeyBits:
 			t.Fatalf("a key of %d bits is taken", key.N.BitLen())
 		case err == nil && key.Equal(&keys[0].PublicKey) &&
-			!wire.VerifyBySalt(&keys[0].PublicKey, transcript, signature):
+			!wire.VerifySaltSignature(&keys[0].PublicKey, transcript, signature):
 			t.Fatal("a signature of no key is taken")
 		case err != nil && !errors.Is(err, ErrIdentityRefused) && !errors.Is(err, ErrIdentityUnavailable):
 			t.Fatal(err)
@@ -288,7 +288,7 @@ func TestSaltKeysUsesCacheWhileMastersAreDown(t *testing.T) {
 		m := newFakeMaster(t)
 		k := NewSaltKeys(keysFromMasters(m))
 		transcript := []byte("transcript")
-		proof, err := wire.ProveBySalt(minionKeys()[0], transcript)
+		proof, err := wire.SignWithSaltKey(minionKeys()[0], transcript)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -150,7 +150,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	launch(minionKeys()[0], "thief")
 	keyWasRead := func() bool { master.mu.Lock(); defer master.mu.Unlock(); return master.reads > 0 }
 	waitForCondition(t, "the proof to be looked at", keyWasRead)
-	waitForCondition(t, "the refused wrapper's end", func() bool { return gw.gateway.Sessions() == (Stats{}) })
+	waitForCondition(t, "the refused wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
 	if leader.callCount("hello") != 0 {
 		t.Fatal("another key than the accepted one was taken")
 	}
@@ -164,7 +164,7 @@ func TestWrapperAuthenticatesWithSaltKey(t *testing.T) {
 	if got := leader.targets[testRef].result; got.Kind != saltpeter.UpdateResult || got.Code != 0 {
 		t.Errorf("result %+v", got)
 	}
-	waitForCondition(t, "the wrapper's end", func() bool { return gw.gateway.Sessions() == (Stats{}) })
+	waitForCondition(t, "the wrapper's end", func() bool { return gw.gateway.Stats() == (Stats{}) })
 }
 
 // unprivilegedHome returns a temporary home directory for a wrapper and the user to run it as, or nil for the current

@@ -222,7 +222,7 @@ func (s *session) resetAuthDeadline() error {
 // markAuthenticated removes the limits that apply to unauthenticated peers.
 func (s *session) markAuthenticated() {
 	s.authenticated = true
-	s.ws.SetReadLimit(wire.MaxToGateway)
+	s.ws.SetReadLimit(wire.MaxBytesToGateway)
 }
 
 // prepareRead blocks while the session has too many uncommitted updates, and then extends the read deadline.

@@ -254,7 +254,7 @@ func TestIdleSessionTimesOut(t *testing.T) {
 			t.Fatalf("closed after %v", elapsed)
 		}
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s != (Stats{}) {
+		if s := gw.gateway.Stats(); s != (Stats{}) {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})
@@ -495,7 +495,7 @@ func TestResumeSupersedesOlderSession(t *testing.T) {
 		if m := second.expectMessage(wire.TypeKill); m.GraceMS != 1000 {
 			t.Fatalf("kill %+v", m)
 		}
-		if s := gw.gateway.Sessions(); s.Targets != 1 || s.Sessions != 1 {
+		if s := gw.gateway.Stats(); s.Targets != 1 || s.Sessions != 1 {
 			t.Fatalf("stats %+v", s)
 		}
 	})
@@ -663,7 +663,7 @@ func TestStopClosesSessions(t *testing.T) {
 		}
 		c.expectClosed(websocket.StatusGoingAway)
 		unauthenticated.expectClosed(websocket.StatusGoingAway)
-		if s := gw.gateway.Sessions(); s != (Stats{}) {
+		if s := gw.gateway.Stats(); s != (Stats{}) {
 			t.Fatalf("left behind: %+v", s)
 		}
 	})

@@ -12,20 +12,20 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Waiters tracks the standby wrappers that are connected to this node.
-type Waiters interface {
+// StandbyRegistry tracks the standby wrappers that are connected to this node.
+type StandbyRegistry interface {
 	// Wanted reports whether standby wrappers are enabled.
 	Wanted() bool
 	// Stay reports whether standby wrappers should keep running even if they receive no launches.
 	Stay() bool
 	// Came is called when a standby wrapper has proved its identity and is ready for launches.
-	Came(w Waiter)
+	Came(w StandbyWrapper)
 	// Gone is called when a standby wrapper stops accepting launches. It always follows the call to Came for w.
-	Gone(w Waiter)
+	Gone(w StandbyWrapper)
 }
 
-// Waiter is a connected standby wrapper, which waits for launches.
-type Waiter interface {
+// StandbyWrapper is a connected standby wrapper, which waits for launches.
+type StandbyWrapper interface {
 	// Sight returns the information that the wrapper sent about itself.
 	Sight() saltpeter.StandbyInfo
 	// Launch sends the runs of a launch to the wrapper. It returns false if the wrapper definitely did not receive
@@ -101,7 +101,7 @@ func (s *session) handleWait(ctx context.Context, msg *wire.Message) error {
 	}
 	standby.keyFingerprint.Store(standby.currentFingerprint())
 	if ok, err := s.verifyIdentity(ctx, msg, func(exporter []byte) []byte {
-		standby.transcript = wire.WaitTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], exporter)
+		standby.transcript = wire.StandbyTranscript(s.gateway.cfg.Cluster, msg.Machine, s.challenge[:], exporter)
 		return standby.transcript
 	}); err != nil || !ok {
 		return err
@@ -140,10 +140,10 @@ func parseWait(msg *wire.Message) (*saltpeter.StandbyInfo, error) {
 	}, nil
 }
 
-// Sight implements Waiter.
+// Sight implements StandbyWrapper.
 func (sb *standbySession) Sight() saltpeter.StandbyInfo { return sb.info }
 
-// Launch implements Waiter.
+// Launch implements StandbyWrapper.
 func (sb *standbySession) Launch(id saltpeter.LaunchID, runs []saltpeter.LaunchedRun) bool {
 	if sb.keyRevoked.Load() || time.Since(sb.startedAt)-time.Duration(sb.lastSeen.Load()) > maxStandbySilence {
 		return false

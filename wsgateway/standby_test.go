@@ -16,23 +16,23 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// fakeRegistry implements Waiters and records the registered standby wrappers.
+// fakeRegistry implements StandbyRegistry and records the registered standby wrappers.
 type fakeRegistry struct {
 	mu       sync.Mutex
 	disabled bool
-	wrappers []Waiter
+	wrappers []StandbyWrapper
 	removed  int
 }
 
 func (f *fakeRegistry) Wanted() bool { f.mu.Lock(); defer f.mu.Unlock(); return !f.disabled }
 func (f *fakeRegistry) Stay() bool   { return true }
-func (f *fakeRegistry) Came(wrapper Waiter) {
+func (f *fakeRegistry) Came(wrapper StandbyWrapper) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.wrappers = append(f.wrappers, wrapper)
 }
 
-func (f *fakeRegistry) Gone(wrapper Waiter) {
+func (f *fakeRegistry) Gone(wrapper StandbyWrapper) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.removed++
@@ -169,7 +169,7 @@ func TestStandbyServesManyLaunches(t *testing.T) {
 			c.send(&wire.Message{Type: wire.TypeResult, Run: round * runsPerRound, Seq: 1})
 		}
 		synctest.Wait()
-		if s := gw.gateway.Sessions(); s.Targets > 2*runsPerRound {
+		if s := gw.gateway.Stats(); s.Targets > 2*runsPerRound {
 			t.Errorf("%d runs that are over are still known", s.Targets)
 		}
 		if target := leader.targets[saltpeter.TargetRef{Run: 7, Target: 1}]; target == nil || !target.done {
@@ -252,7 +252,7 @@ func TestStandbyLockedWithoutStart(t *testing.T) {
 	})
 }
 
-// fakeIdentity is an Identity that counts its calls and returns an error that the test can change.
+// fakeIdentity is an IdentityVerifier that counts its calls and returns an error that the test can change.
 type fakeIdentity struct {
 	mu    sync.Mutex
 	err   error

@@ -18,7 +18,7 @@ import (
 type keyringTokens struct{ ring *keys.Keyring }
 
 func (r keyringTokens) Verify(_ context.Context, launch saltpeter.LaunchID, token string) error {
-	return r.ring.VerifyStart(token, 1, clusterID, launch.String())
+	return r.ring.VerifyStartToken(token, 1, clusterID, launch.String())
 }
 
 // tlsGateway is a gateway on loopback that is configured like a real node's, with a wrapper CA derived from the cluster

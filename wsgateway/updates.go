@@ -24,7 +24,7 @@ const (
 // handleFrame handles a binary frame, which is either a chunk of output or a range of skipped output.
 func (s *session) handleFrame(ctx context.Context, data []byte) error {
 	frame, err := wire.ParseFrame(data)
-	if err != nil || frame.Seq > saltpeter.MaxSeq || frame.Covers > saltpeter.MaxCovers {
+	if err != nil || frame.Seq > saltpeter.MaxSeq || frame.Covers > saltpeter.MaxSkipSpan {
 		return newMalformedError("frame is not understood")
 	}
 	update := saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: frame.Seq, AtMillis: frame.AtMillis, Data: frame.Data}
@@ -63,7 +63,7 @@ func (s *session) handleControlUpdate(ctx context.Context, msg *wire.Message) er
 		update.Cause = cause
 	case wire.TypeRemark:
 		update.Kind = saltpeter.UpdateRemark
-	case wire.TypeSoft:
+	case wire.TypeSoftTimeout:
 		update.Kind = saltpeter.UpdateSoftTimeout
 	case wire.TypeResult:
 		cause, ok := endCauses[msg.Cause]

@@ -289,7 +289,7 @@ func TestUpdatesRequireGrant(t *testing.T) {
 		"started":     {Type: wire.TypeStarted},
 		"result":      {Type: wire.TypeResult, Seq: 1},
 		"remark":      {Type: wire.TypeRemark, Text: "x"},
-		"soft":        {Type: wire.TypeSoft},
+		"soft":        {Type: wire.TypeSoftTimeout},
 		"another run": {Type: wire.TypeStarted, Run: 1},
 		"far run":     {Type: wire.TypeStarted, Run: 1 << 40},
 		"challenge":   {Type: wire.TypeChallenge},
@@ -332,7 +332,7 @@ func TestMalformedMessageClosesSession(t *testing.T) {
 			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameOutput, Seq: saltpeter.MaxSeq + 1}),
 			websocket.StatusInvalidFramePayloadData},
 		"covers too much": {websocket.MessageBinary,
-			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: saltpeter.MaxCovers + 1}),
+			wire.AppendFrame(nil, &wire.Frame{Kind: wire.FrameSkip, Seq: 1, Covers: saltpeter.MaxSkipSpan + 1}),
 			websocket.StatusInvalidFramePayloadData},
 		"code": {websocket.MessageText, []byte(`{"type":"result","seq":1,"code":256}`),
 			websocket.StatusInvalidFramePayloadData},
@@ -343,7 +343,7 @@ func TestMalformedMessageClosesSession(t *testing.T) {
 		"long text": {websocket.MessageText,
 			[]byte(`{"type":"remark","text":"` + strings.Repeat("x", maxTextLen+1) + `"}`),
 			websocket.StatusInvalidFramePayloadData},
-		"too big": {websocket.MessageBinary, make([]byte, wire.MaxToGateway+1), websocket.StatusMessageTooBig},
+		"too big": {websocket.MessageBinary, make([]byte, wire.MaxBytesToGateway+1), websocket.StatusMessageTooBig},
 	} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(t *testing.T) {

@@ -21,7 +21,7 @@ func (s *session) send(msg *wire.Message) error {
 // sendLocked is like send, but the caller must hold s.mu.
 func (s *session) sendLocked(msg *wire.Message) error {
 	data, err := wire.Encode(msg)
-	if err != nil || len(data) > wire.MaxToWrapper {
+	if err != nil || len(data) > wire.MaxBytesToWrapper {
 		s.gateway.log.Error("message can't be sent", "type", string(msg.Type), "bytes", len(data), "err", err)
 		return newViolationError("an answer can't be sent")
 	}

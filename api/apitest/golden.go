@@ -10,9 +10,9 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// Golden fails the test if got differs from the file testdata/name. With the -update flag, it writes got to that file
+// AssertGolden fails the test if got differs from the file testdata/name. With the -update flag, it writes got to that file
 // instead.
-func Golden(t *testing.T, name string, got []byte) {
+func AssertGolden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	if *update {

@@ -48,7 +48,7 @@ type fakeState struct {
 	resources   []saltpeter.ResourceUse
 	waitReasons map[uint64]string // keyed by run number
 
-	readers      []saltpeter.Reader
+	readers      []saltpeter.FeedReader
 	alerts       []saltpeter.JobAlert
 	alertEvents  []saltpeter.Event
 	droppedEarly uint64
@@ -118,8 +118,8 @@ func (n *Node) Configure(f func(*saltpeter.Settings)) {
 	n.updateState(func(state *fakeState) { f(&state.settings) })
 }
 
-// Forget removes the configuration, so that the node looks as if it had just started.
-func (n *Node) Forget() {
+// ClearConfig removes the configuration, so that the node looks as if it had just started.
+func (n *Node) ClearConfig() {
 	n.updateState(func(state *fakeState) {
 		state.settings = saltpeter.DefaultSettings()
 		state.revision = saltpeter.Revision{}
@@ -133,8 +133,8 @@ func (n *Node) SetStatus(f func(*summary.NodeStatus)) {
 	f(&n.status)
 }
 
-// Fail makes consistent reads and all writes fail with err. A nil err restores normal operation.
-func (n *Node) Fail(err error) {
+// InjectError makes consistent reads and all writes fail with err. A nil err restores normal operation.
+func (n *Node) InjectError(err error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.injectedErr = err
@@ -181,12 +181,12 @@ func (n *Node) AddWindow(w saltpeter.Window) {
 }
 
 // SetReaders sets the delivery progress of the change feed's destinations.
-func (n *Node) SetReaders(readers ...saltpeter.Reader) {
+func (n *Node) SetReaders(readers ...saltpeter.FeedReader) {
 	n.updateState(func(state *fakeState) { state.readers = readers })
 }
 
-// Alert sets the open alerts, and the recent events that users are notified about.
-func (n *Node) Alert(alerts []saltpeter.JobAlert, events ...saltpeter.Event) {
+// SetAlerts sets the open alerts, and the recent events that users are notified about.
+func (n *Node) SetAlerts(alerts []saltpeter.JobAlert, events ...saltpeter.Event) {
 	n.updateState(func(state *fakeState) {
 		state.alerts = alerts
 		state.alertEvents = events
@@ -229,8 +229,8 @@ func (s *fakeState) addTargets(run *saltpeter.Run, machines []string) {
 	}
 }
 
-// Draw adds machines to the claimed run with number num.
-func (n *Node) Draw(num uint64, machines ...string) {
+// AddTargets adds machines to the claimed run with number num.
+func (n *Node) AddTargets(num uint64, machines ...string) {
 	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) { state.addTargets(run, machines) })
 }
 
@@ -245,8 +245,8 @@ func (n *Node) updateRun(num uint64, f func(*fakeState, *saltpeter.Run)) {
 	})
 }
 
-// Target applies f to the target at index in run num, and then updates the run's counts and state.
-func (n *Node) Target(num uint64, index int, f func(*saltpeter.Target)) {
+// UpdateTarget applies f to the target at index in run num, and then updates the run's counts and state.
+func (n *Node) UpdateTarget(num uint64, index int, f func(*saltpeter.Target)) {
 	n.updateRun(num, func(state *fakeState, run *saltpeter.Run) {
 		f(&state.targets[num][index])
 		run.Counts = saltpeter.Counts{}
@@ -272,13 +272,13 @@ func (n *Node) Target(num uint64, index int, f func(*saltpeter.Target)) {
 	})
 }
 
-// Edit applies f to the run with number num.
-func (n *Node) Edit(num uint64, f func(*saltpeter.Run)) {
+// UpdateRun applies f to the run with number num.
+func (n *Node) UpdateRun(num uint64, f func(*saltpeter.Run)) {
 	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) { f(run) })
 }
 
-// End finishes a run that has no machines, with the given state and text.
-func (n *Node) End(num uint64, state saltpeter.RunState, text string) {
+// EndRun finishes a run that has no machines, with the given state and text.
+func (n *Node) EndRun(num uint64, state saltpeter.RunState, text string) {
 	n.updateRun(num, func(_ *fakeState, run *saltpeter.Run) {
 		run.State = state
 		run.Text = text
@@ -286,18 +286,18 @@ func (n *Node) End(num uint64, state saltpeter.RunState, text string) {
 	})
 }
 
-// Print appends data to the output of the target at index in run num.
-func (n *Node) Print(num uint64, index int, data []byte) {
-	n.Target(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
+// AppendOutput appends data to the output of the target at index in run num.
+func (n *Node) AppendOutput(num uint64, index int, data []byte) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.Stored += uint64(len(data)) })
 	n.updateState(func(state *fakeState) {
 		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
 		out.data = append(out.data, data...)
 	})
 }
 
-// LeaveOut records a gap of the given size at the current end of a target's output.
-func (n *Node) LeaveOut(num uint64, index int, bytes uint64) {
-	n.Target(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
+// AddOutputGap records a gap of the given size at the current end of a target's output.
+func (n *Node) AddOutputGap(num uint64, index int, bytes uint64) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) { t.LeftOut += bytes })
 	n.updateState(func(state *fakeState) {
 		out := state.outputs[saltpeter.TargetRef{Run: num, Target: uint32(index)}]
 		out.gaps = append(out.gaps, saltpeter.Gap{Offset: int64(len(out.data)), Bytes: bytes})
@@ -308,14 +308,14 @@ func (n *Node) LeaveOut(num uint64, index int, bytes uint64) {
 // without output instead.
 func (n *Node) DropOutput(num uint64, notRestored bool) {
 	var machines int
-	n.Edit(num, func(r *saltpeter.Run) {
+	n.UpdateRun(num, func(r *saltpeter.Run) {
 		r.OutputDropped = true
 		r.OutputNotRestored = notRestored
 		machines = r.Counts.Total()
 	})
 	for index := range machines {
 		gap := saltpeter.Gap{Dropped: true, NotRestored: notRestored}
-		n.Target(num, index, func(t *saltpeter.Target) {
+		n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 			t.LeftOut += t.Stored
 			t.Stored = 0
 			gap.Bytes = t.LeftOut
@@ -330,8 +330,8 @@ func (n *Node) DropOutput(num uint64, notRestored bool) {
 	}
 }
 
-// Emit appends events to the change feed and assigns their numbers.
-func (n *Node) Emit(events ...saltpeter.Event) {
+// AddEvents appends events to the change feed and assigns their numbers.
+func (n *Node) AddEvents(events ...saltpeter.Event) {
 	n.updateState(func(state *fakeState) {
 		for _, e := range events {
 			e.Seq = uint64(len(state.events)) + 1

@@ -99,7 +99,7 @@ func SampleNode() *Node {
 			Removed:     2,
 		},
 	}
-	n.Emit(
+	n.AddEvents(
 		saltpeter.Event{
 			Millis: fromNow(-5 * time.Hour).UnixMilli(),
 			Type:   saltpeter.EventRunClaimed,
@@ -156,12 +156,12 @@ func (n *Node) addSampleRuns() {
 	old := n.AddRun("backup_databases", fromNow(-29*time.Hour), "db07")
 	n.finishTarget(old.Num, 0, saltpeter.OK, 0, fromNow(-29*time.Hour), time.Minute)
 	failed := n.AddRun("backup_databases", fromNow(-5*time.Hour), "db07", "db19", "db33")
-	n.Print(failed.Num, 0, []byte("dumping users\ndone\n"))
-	n.Print(failed.Num, 1, []byte("tar: No space left on device\n"))
-	n.LeaveOut(failed.Num, 1, 3<<20)
+	n.AppendOutput(failed.Num, 0, []byte("dumping users\ndone\n"))
+	n.AppendOutput(failed.Num, 1, []byte("tar: No space left on device\n"))
+	n.AddOutputGap(failed.Num, 1, 3<<20)
 	n.finishTarget(failed.Num, 0, saltpeter.OK, 0, fromNow(-5*time.Hour), 42*time.Second)
 	n.finishTarget(failed.Num, 1, saltpeter.Failed, 28, fromNow(-5*time.Hour), 11*time.Second)
-	n.Target(failed.Num, 2, func(t *saltpeter.Target) {
+	n.UpdateTarget(failed.Num, 2, func(t *saltpeter.Target) {
 		t.State = saltpeter.Unreachable
 		t.Code = 255
 		t.Text = "no answer in 20 s"
@@ -169,12 +169,12 @@ func (n *Node) addSampleRuns() {
 		t.EndedMillis = fromNow(-5*time.Hour + 20*time.Second).UnixMilli()
 	})
 	noTargets := n.AddRun("rotate_certs", fromNow(-2*time.Hour))
-	n.End(noTargets.Num, saltpeter.RunNoTargets, "nothing matched")
+	n.EndRun(noTargets.Num, saltpeter.RunNoTargets, "nothing matched")
 	binary := n.AddRun("cache/warm ☃ 100%", fromNow(-10*time.Second), "web/1 ü%2F")
-	n.Print(binary.Num, 0, []byte{0, 0xff, '\n', 0x1b})
+	n.AppendOutput(binary.Num, 0, []byte{0, 0xff, '\n', 0x1b})
 	n.finishTarget(binary.Num, 0, saltpeter.OK, 0, fromNow(-10*time.Second), 3*time.Second)
 	running := n.AddRun("cache/warm ☃ 100%", fromNow(-5*time.Second), "web/1 ü%2F", "web2")
-	n.Target(running.Num, 0, func(t *saltpeter.Target) {
+	n.UpdateTarget(running.Num, 0, func(t *saltpeter.Target) {
 		t.State = saltpeter.Started
 		t.Launch = saltpeter.LaunchIDAt(fromNow(-5 * time.Second))
 		t.LaunchedMillis = fromNow(-5 * time.Second).UnixMilli()
@@ -184,14 +184,14 @@ func (n *Node) addSampleRuns() {
 		t.BootID = "b00t"
 		t.WrapperVersion = "0.1.0"
 	})
-	n.Print(running.Num, 0, []byte("warming\n"))
+	n.AppendOutput(running.Num, 0, []byte("warming\n"))
 }
 
 // finishTarget sets a confirmed result on a target that was launched at from and ended after duration.
 func (n *Node) finishTarget(
 	num uint64, index int, state saltpeter.TargetState, code int, from time.Time, duration time.Duration,
 ) {
-	n.Target(num, index, func(t *saltpeter.Target) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 		t.State = state
 		t.Code = code
 		t.LaunchedMillis = from.UnixMilli()
@@ -200,18 +200,18 @@ func (n *Node) finishTarget(
 	})
 }
 
-// Finish sets a confirmed result on the target at index in run num, with the current time as its end.
-func (n *Node) Finish(num uint64, index int, state saltpeter.TargetState, code int) {
-	n.Target(num, index, func(t *saltpeter.Target) {
+// FinishTarget sets a confirmed result on the target at index in run num, with the current time as its end.
+func (n *Node) FinishTarget(num uint64, index int, state saltpeter.TargetState, code int) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 		t.State = state
 		t.Code = code
 		t.EndedMillis = fixedNow.UnixMilli()
 	})
 }
 
-// Begin marks the command of the target at index in run num as started at the current time.
-func (n *Node) Begin(num uint64, index int) {
-	n.Target(num, index, func(t *saltpeter.Target) {
+// StartTarget marks the command of the target at index in run num as started at the current time.
+func (n *Node) StartTarget(num uint64, index int) {
+	n.UpdateTarget(num, index, func(t *saltpeter.Target) {
 		t.State = saltpeter.Started
 		t.LaunchedMillis = fixedNow.UnixMilli()
 		t.StartedMillis = fixedNow.UnixMilli()

@@ -9,15 +9,15 @@ import (
 
 // Scan implements server.Node. It reports every line as printed two seconds after its command started.
 func (n *Node) Scan(ctx context.Context, s *grep.Scan) (int, error) {
-	for run := s.Highest; s.Passed(run) && run > 0 && ctx.Err() == nil; run-- {
-		if run < s.Lowest || !s.Wants(run) {
+	for run := s.MaxRun; s.OnProgress(run) && run > 0 && ctx.Err() == nil; run-- {
+		if run < s.MinRun || !s.WantsRun(run) {
 			continue
 		}
 		for _, out := range n.outputsOf(run) {
 			for line := range bytes.Lines(out.Text) {
 				out.Text = bytes.TrimSuffix(line, []byte("\n"))
-				if s.Lines.May(line) && s.Lines.Match(out.Text) {
-					s.Found(out)
+				if s.Matcher.May(line) && s.Matcher.Match(out.Text) {
+					s.OnMatch(out)
 				}
 				out.Order[1]++
 			}

@@ -28,7 +28,7 @@ func (v *snapshot) Epoch() uint64                      { return v.epoch }
 func (v *snapshot) Settings() *saltpeter.Settings      { return &v.settings }
 func (v *snapshot) Revision() *saltpeter.Revision      { return &v.revision }
 func (v *snapshot) History() []saltpeter.PastRevision  { return v.history }
-func (v *snapshot) Readers() []saltpeter.Reader        { return v.readers }
+func (v *snapshot) Readers() []saltpeter.FeedReader    { return v.readers }
 func (v *snapshot) Told() []saltpeter.Event            { return v.alertEvents }
 func (v *snapshot) DroppedEarly() uint64               { return v.droppedEarly }
 func (v *snapshot) JobCount() int                      { return len(v.jobs) }

@@ -107,8 +107,8 @@ func (n *Node) Start(_ context.Context, actor saltpeter.Actor, req saltpeter.Sta
 	return run, err
 }
 
-// Wait makes run wait for a resource whose only slot is held by the run holder.
-func (n *Node) Wait(run *saltpeter.Run, holder *saltpeter.Run, resource string) {
+// BlockOnResource makes run wait for a resource whose only slot is held by the run holder.
+func (n *Node) BlockOnResource(run *saltpeter.Run, holder *saltpeter.Run, resource string) {
 	n.updateState(func(state *fakeState) {
 		state.waitReasons = map[uint64]string{run.Num: resource + " (1 before it)"}
 		state.resources = []saltpeter.ResourceUse{{
@@ -163,7 +163,7 @@ func (n *Node) Kill(_ context.Context, actor saltpeter.Actor, num uint64, machin
 		run.KilledMillis = fixedNow.UnixMilli()
 	})
 	for _, i := range indexes {
-		n.Target(num, i, func(t *saltpeter.Target) {
+		n.UpdateTarget(num, i, func(t *saltpeter.Target) {
 			t.Killing = true
 			if t.State == saltpeter.Waiting {
 				t.State = saltpeter.Killed

@@ -132,7 +132,7 @@ func newTransport(a Addr, cfg Config) *http.Transport {
 		IdleConnTimeout:     time.Minute,
 		DisableCompression:  true,
 
-		MaxResponseHeaderBytes: bounded.MaxHeader,
+		MaxResponseHeaderBytes: bounded.MaxHeaderBytes,
 	}
 	if a.Socket != "" {
 		t.DialContext = func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -112,7 +112,7 @@ func TestRequestDoesNotEscapeHTML(t *testing.T) {
 // A client that allows stale reads gets them while there is no leader, except when it waits for changes.
 func TestStaleReadsWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	var calls atomic.Int64
 	addr := startServer(t, n, interceptFirst(&calls, 0, nil))
 	if _, err := newClient(t, addr).Jobs(t.Context(), nil, 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
@@ -131,7 +131,7 @@ func TestStaleReadsWithoutLeader(t *testing.T) {
 	if _, _, err := c.WaitRun(t.Context(), run, "", 0); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		t.Errorf("a run that is followed: %v", err)
 	}
-	n.Fail(nil)
+	n.InjectError(nil)
 	if _, _, err := c.WaitRun(t.Context(), run, "", 0); err != nil || c.Stale() {
 		t.Errorf("with a leader again: stale %v, %v", c.Stale(), err)
 	}
@@ -379,8 +379,8 @@ func TestOutputResumesBrokenStream(t *testing.T) {
 		n.AddJob("j", nil)
 		run := n.AddRun("j", n.Now(), "m/☃")
 		want := bytes.Repeat([]byte("0123456789\x00\xff"), 30_000)
-		n.Print(run.Num, 0, want)
-		n.Finish(run.Num, 0, saltpeter.OK, 0)
+		n.AppendOutput(run.Num, 0, want)
+		n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 		var calls atomic.Int64
 		addr := startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000))
 		var got bytes.Buffer
@@ -401,8 +401,8 @@ func TestPiecesResumesBrokenStream(t *testing.T) {
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	want := strings.Repeat("0123456789\n", 30_000)
-	n.Print(run.Num, 0, []byte(want))
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.AppendOutput(run.Num, 0, []byte(want))
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	var calls atomic.Int64
 	c := newClient(t, startServer(t, n, truncateResponses(&calls, 0, 1, 7, 70_000, 3, 200_000)))
 	var got strings.Builder

@@ -16,11 +16,11 @@ import (
 func TestEventsResumesAndReportsGap(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
 		claimed := func(id string) saltpeter.Event { return saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: id} }
-		n.Emit(claimed("a"), claimed("b"))
-		time.AfterFunc(time.Minute, func() { n.Emit(claimed("c")) })
+		n.AddEvents(claimed("a"), claimed("b"))
+		time.AfterFunc(time.Minute, func() { n.AddEvents(claimed("c")) })
 		time.AfterFunc(2*time.Minute, func() { // the node ends the stream
 			n.BeginEpoch()
-			n.Emit(claimed("d"))
+			n.AddEvents(claimed("d"))
 		})
 		stopErr := errors.New("enough")
 		var got []string
@@ -44,10 +44,10 @@ func TestEventsResumesAndReportsGap(t *testing.T) {
 // A client that follows only new events, and is cut off before the first one, resumes from where it started.
 func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, fakeNet *fakeNetwork, n *apitest.Node, c *client.Client) {
-		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "old"})
+		n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "old"})
 		time.AfterFunc(time.Second, func() {
 			fakeNet.disconnect("a:1")
-			n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "missed"})
+			n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "missed"})
 		})
 		stopErr := errors.New("enough")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -65,7 +65,7 @@ func TestEventsResumesBeforeFirstEvent(t *testing.T) {
 
 func TestEventsReturnsAtEndOfFeedUnlessFollowing(t *testing.T) {
 	runWithFakeNetwork(t, newNodeWithRun, func(t *testing.T, _ *fakeNetwork, n *apitest.Node, c *client.Client) {
-		n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"},
+		n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed, Run: "a"},
 			saltpeter.Event{Type: saltpeter.EventSkipped, Job: "j"})
 		seen := 0
 		err := c.Events(t.Context(), client.EventsAfter{Since: "0", Topics: []string{"skips"}},

@@ -18,7 +18,7 @@ import (
 func TestSearchResumesBrokenStream(t *testing.T) {
 	n := apitest.New()
 	for i := range 3 {
-		n.Print(n.AddRun("j", n.Now().Add(time.Duration(i-9)*time.Minute), "m").Num, 0, []byte("timeout\n"))
+		n.AppendOutput(n.AddRun("j", n.Now().Add(time.Duration(i-9)*time.Minute), "m").Num, 0, []byte("timeout\n"))
 	}
 	addrs, err := client.ParseAddrs(startServer(t, n, func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -127,7 +127,7 @@ func newNodeWithRun() *apitest.Node {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	n.AddRun("j", n.Now(), "m")
-	n.Begin(1, 0)
+	n.StartTarget(1, 0)
 	return n
 }
 
@@ -145,11 +145,11 @@ func TestOutputFollowsIdleCommand(t *testing.T) {
 			time.Second, 29 * time.Second, 31 * time.Second, 3 * time.Hour, 0, time.Minute,
 		} {
 			time.Sleep(silence)
-			n.Print(1, 0, []byte(silence.String()+"\n"))
+			n.AppendOutput(1, 0, []byte(silence.String()+"\n"))
 			want.WriteString(silence.String() + "\n")
 		}
 		time.Sleep(25 * time.Minute)
-		n.Finish(1, 0, saltpeter.OK, 0)
+		n.FinishTarget(1, 0, saltpeter.OK, 0)
 		if err := <-done; err != nil || got.String() != want.String() {
 			t.Errorf("got %q, want %q, error %v", &got, &want, err)
 		}
@@ -170,8 +170,8 @@ func TestServerKeepsIdleStreamsOpen(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer resp.Body.Close()
-		n.Print(1, 0, []byte("a"))
-		time.AfterFunc(3*time.Hour, func() { n.Finish(1, 0, saltpeter.OK, 0) })
+		n.AppendOutput(1, 0, []byte("a"))
+		time.AfterFunc(3*time.Hour, func() { n.FinishTarget(1, 0, saltpeter.OK, 0) })
 		got, err := io.ReadAll(resp.Body)
 		if err != nil || string(got) != "a" || resp.Trailer.Get("X-Saltpeter-Output-Final") != "true" {
 			t.Errorf("got %q, trailer %v, %v", got, resp.Trailer, err)
@@ -238,7 +238,7 @@ func TestWaitRunOutlastsResponseTimeout(t *testing.T) {
 		if err != nil || same != tag || time.Since(before) != 30*time.Second {
 			t.Errorf("nothing changed: %v after %v", err, time.Since(before))
 		}
-		time.AfterFunc(20*time.Second, func() { n.Finish(1, 0, saltpeter.OK, 0) })
+		time.AfterFunc(20*time.Second, func() { n.FinishTarget(1, 0, saltpeter.OK, 0) })
 		a, changed, err := c.WaitRun(t.Context(), runID, tag, 30*time.Second)
 		if err != nil || changed == tag || a.Value.State != "ok" {
 			t.Errorf("changed: %+v, %v", a.Value, err)

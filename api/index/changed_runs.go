@@ -5,8 +5,8 @@ import "sync"
 // maxChangedRuns limits how many changed runs are tracked individually. Beyond it, everything counts as changed.
 const maxChangedRuns = 100_000
 
-// Touched collects the runs that log entries have changed, until an Index consumes them.
-type Touched struct {
+// ChangeTracker collects the runs that log entries have changed, until an Index consumes them.
+type ChangeTracker struct {
 	mu         sync.Mutex // guards what follows
 	advanced   *sync.Cond
 	index      uint64        // index of the newest entry seen
@@ -16,16 +16,16 @@ type Touched struct {
 	all        bool
 }
 
-// NewTouched returns a Touched in which everything counts as changed, as it must after startup.
-func NewTouched() *Touched {
-	t := &Touched{runs: map[uint64]struct{}{}, all: true}
+// NewChangeTracker returns a ChangeTracker in which everything counts as changed, as it must after startup.
+func NewChangeTracker() *ChangeTracker {
+	t := &ChangeTracker{runs: map[uint64]struct{}{}, all: true}
 	t.advanced = sync.NewCond(&t.mu)
 	return t
 }
 
-// Note records the runs that one entry changed. If all is set, any run may have changed. It must be called for every
+// Record records the runs that one entry changed. If all is set, any run may have changed. It must be called for every
 // entry, in order, after the entry is applied. Its cost is proportional to len(runs).
-func (t *Touched) Note(index uint64, runs []uint64, all bool) {
+func (t *ChangeTracker) Record(index uint64, runs []uint64, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, num := range runs {
@@ -44,16 +44,16 @@ func (t *Touched) Note(index uint64, runs []uint64, all bool) {
 	}
 }
 
-// Pass is like Note for an entry that changed nothing, such as the barrier of a read.
-func (t *Touched) Pass(index uint64) {
+// Advance is like Record for an entry that changed nothing, such as the barrier of a read.
+func (t *ChangeTracker) Advance(index uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.index = max(t.index, index)
 	t.advanced.Broadcast()
 }
 
-// Last returns the index of the newest entry that changed something, and a channel that is closed at the next change.
-func (t *Touched) Last() (index uint64, next <-chan struct{}) {
+// LastChange returns the index of the newest entry that changed something, and a channel that is closed at the next change.
+func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.changed == nil {
@@ -64,7 +64,7 @@ func (t *Touched) Last() (index uint64, next <-chan struct{}) {
 
 // takeChanges returns and clears the changes since the last call. It first waits until the entry with the given index
 // is recorded, because a view can be visible shortly before that happens.
-func (t *Touched) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
+func (t *ChangeTracker) takeChanges(index uint64) (runs map[uint64]struct{}, all bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for t.index < index {

@@ -36,7 +36,7 @@ type Result struct {
 }
 
 // Fleet calls yield for every machine that took part in a retained run, in no particular order. The Machine is valid
-// only during the call. After startup, machines that last ran long ago are missing until Keep has loaded the whole
+// only during the call. After startup, machines that last ran long ago are missing until RefreshLoop has loaded the whole
 // history.
 func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
@@ -178,7 +178,7 @@ func (m *Machine) recordResult(r *saltpeter.Run, t *saltpeter.Target) {
 
 // IsFailure reports whether a machine's outcome counts as a failure.
 func IsFailure(s saltpeter.TargetState) bool {
-	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.LeftOut()
+	return s.Final() && s != saltpeter.OK && s != saltpeter.Killed && !s.IsSkipped()
 }
 
 // lastSeenMillis returns the time of the last message that the machine itself sent for t. An assumed result does not

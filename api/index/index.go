@@ -2,7 +2,7 @@
 // started per minute, and each machine's recent results. Every node derives them locally. They are not part of
 // snapshots, and no decision depends on them.
 //
-// The code that applies the log only records the changed runs in a [Touched]. An [Index] updates its summaries when
+// The code that applies the log only records the changed runs in a [ChangeTracker]. An [Index] updates its summaries when
 // they are read. The cost depends on what has changed since the last read, not on the number of jobs, runs or machines.
 //
 // The package starts no goroutines.
@@ -28,7 +28,7 @@ type View interface {
 
 // Index holds the summaries of one node.
 type Index struct {
-	tracker  *Touched
+	tracker  *ChangeTracker
 	readView func(context.Context) (View, error) // returns the current replicated state
 
 	mu           sync.Mutex // guards the following fields; held while summaries are built
@@ -50,7 +50,7 @@ type changeSet struct {
 
 // New returns an Index over the state that readView returns. If tracker is nil, every change of the state invalidates
 // all summaries.
-func New(tracker *Touched, readView func(context.Context) (View, error)) *Index {
+func New(tracker *ChangeTracker, readView func(context.Context) (View, error)) *Index {
 	return &Index{tracker: tracker, readView: readView, jobs: map[string]*Job{}, fleetChanges: changeSet{all: true}}
 }
 
@@ -111,15 +111,15 @@ const maxRecent = 20
 
 // Job summarizes a job's recent runs.
 type Job struct {
-	Recent []Start // most recent runs, oldest first
+	Recent []RecentRun // most recent runs, oldest first
 	// InARow is the length of the current streak: the number of consecutive finished runs that all failed, or all did
 	// not fail. Counting stops at MaxInARow.
 	InARow int
 	Usual  time.Duration // median duration of recent successful runs; 0 if unknown
 }
 
-// Start is the part of a run that a job's summary stores.
-type Start struct {
+// RecentRun is the part of a run that a job's summary stores.
+type RecentRun struct {
 	ID    string
 	At    int64 // scheduled time, or else claim time, in Unix ms
 	Took  int64 // duration in ms; 0 until the run is finished

@@ -134,17 +134,17 @@ func TestIncrementalUpdateMatchesRebuild(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		r := &fakeView{targets: map[uint64][]saltpeter.Target{}}
 		view := func(context.Context) (View, error) { return r, nil }
-		tracker := NewTouched()
+		tracker := NewChangeTracker()
 		incremental := New(tracker, view)
 		now := baseMillis
 		for range 300 {
 			now += int64(rnd.IntN(40_000))
 			r.index++
 			if rnd.IntN(5) == 0 {
-				tracker.Pass(r.index)
+				tracker.Advance(r.index)
 				continue
 			}
-			tracker.Note(r.index, []uint64{r.mutateRandomRun(rnd, now)}, false)
+			tracker.Record(r.index, []uint64{r.mutateRandomRun(rnd, now)}, false)
 			if rnd.IntN(4) > 0 {
 				continue
 			}
@@ -170,10 +170,10 @@ func TestIncrementalUpdateMatchesRebuild(t *testing.T) {
 // The index must not outgrow the replicated state.
 func TestIndexDropsMachinesOfDeletedRuns(t *testing.T) {
 	r := &fakeView{index: 1, targets: map[uint64][]saltpeter.Target{}}
-	tracker := NewTouched()
+	tracker := NewChangeTracker()
 	x := New(tracker, func(context.Context) (View, error) { return r, nil })
 	rnd := rand.New(rand.NewPCG(1, 1))
-	tracker.Note(1, []uint64{r.mutateRandomRun(rnd, baseMillis)}, false)
+	tracker.Record(1, []uint64{r.mutateRandomRun(rnd, baseMillis)}, false)
 	if n := len(mustReadIndex(t, x, r, baseMillis).Fleet); n == 0 {
 		t.Fatal("no machine")
 	}

@@ -25,7 +25,7 @@ func summarizeJob(view View, name string) *Job {
 			case job.InARow == 0:
 				lastState = r.State
 				job.InARow = 1
-			case Failed(r.State) != Failed(lastState):
+			case IsRunFailure(r.State) != IsRunFailure(lastState):
 				streakEnded = true
 			default:
 				job.InARow++
@@ -39,22 +39,22 @@ func summarizeJob(view View, name string) *Job {
 	return job
 }
 
-func toRecentRun(r *saltpeter.Run) Start {
-	s := Start{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State}
+func toRecentRun(r *saltpeter.Run) RecentRun {
+	s := RecentRun{ID: r.ID, At: cmp.Or(r.Tick*1000, r.ClaimedMillis), State: r.State}
 	if r.State.Final() {
-		s.Took = r.EndedMillis - Began(r)
+		s.Took = r.EndedMillis - RunStartMillis(r)
 	}
 	return s
 }
 
-// Failed reports whether a run in state s counts as failed. A run that a user killed, or that matched no machine, does
+// IsRunFailure reports whether a run in state s counts as failed. A run that a user killed, or that matched no machine, does
 // not.
-func Failed(s saltpeter.RunState) bool {
+func IsRunFailure(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
 }
 
 // medianDuration returns the median duration of the successful runs, or 0 if there are none.
-func medianDuration(runs []Start) time.Duration {
+func medianDuration(runs []RecentRun) time.Duration {
 	var durations []int64
 	for _, r := range runs {
 		if r.State == saltpeter.RunOK {
@@ -68,6 +68,6 @@ func medianDuration(runs []Start) time.Duration {
 	return time.Duration(durations[len(durations)/2]) * time.Millisecond
 }
 
-// Began returns the time when a run's first machine was launched, or else when the run was claimed, in Unix
+// RunStartMillis returns the time when a run's first machine was launched, or else when the run was claimed, in Unix
 // milliseconds.
-func Began(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }
+func RunStartMillis(r *saltpeter.Run) int64 { return cmp.Or(r.StartedMillis, r.ClaimedMillis) }

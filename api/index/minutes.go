@@ -125,7 +125,7 @@ func (m *minuteCounter) updateRun(r *saltpeter.Run) {
 }
 
 func (m *minuteCounter) updateOutcome(entry *countedRun, r *saltpeter.Run) {
-	if failed := Failed(r.State); failed != entry.failed {
+	if failed := IsRunFailure(r.State); failed != entry.failed {
 		m.addToCount(entry, -1)
 		entry.failed = failed
 		m.addToCount(entry, 1)

@@ -11,9 +11,9 @@ const refreshInterval = 5 * time.Second
 // loadStepDelay is the pause between two steps of loading the history after startup.
 const loadStepDelay = 500 * time.Millisecond
 
-// Keep updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not have
+// RefreshLoop updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not have
 // to wait for a large update.
-func (x *Index) Keep(ctx context.Context) error {
+func (x *Index) RefreshLoop(ctx context.Context) error {
 	ticker := time.NewTicker(refreshInterval)
 	defer ticker.Stop()
 	var nextStep <-chan time.Time
@@ -31,7 +31,7 @@ func (x *Index) Keep(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
-		last, _ := x.tracker.Last()
+		last, _ := x.tracker.LastChange()
 		if last == refreshedIndex {
 			continue
 		}

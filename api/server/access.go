@@ -150,7 +150,7 @@ func (c *call) authenticate(view summary.View) (principal, error) {
 	if view.Settings().Auth == "none" { // the token only supplies the caller's name
 		caller.role = saltpeter.RoleAdmin
 		caller.authMethod = "auth: none"
-		if token, ok := findToken(view, hash); ok && err == nil && token.Good(c.srv.cfg.Now().UnixMilli()) {
+		if token, ok := findToken(view, hash); ok && err == nil && token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
 			caller.name = token.Name
 		}
 		return caller, nil
@@ -197,7 +197,7 @@ func (c *call) lookupToken(
 		return saltpeter.Token{}, parseErr
 	}
 	token, ok := findToken(view, hash)
-	if !ok && c.srv.authFailures.Wait(limitKey) == 0 {
+	if !ok && c.srv.authFailures.Delay(limitKey) == 0 {
 		fresh, err := c.readAfterBarrier()
 		if err != nil && !c.srv.cfg.Node.Contact().Working {
 			return token, c.notMemberError()
@@ -222,7 +222,7 @@ func (c *call) checkTokenValid(token *saltpeter.Token) error {
 	case token.RevokedMillis != 0:
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s was revoked at %s",
 			token.Name, formatMillis(token.RevokedMillis)).WithHint("%s", c.tokenHint())
-	case !token.Good(c.srv.cfg.Now().UnixMilli()):
+	case !token.ValidAt(c.srv.cfg.Now().UnixMilli()):
 		return saltpeter.Errorf(saltpeter.CodeUnauthenticated, "token %s expired at %s",
 			token.Name, formatMillis(token.ExpiresMillis)).WithHint("%s", c.tokenHint())
 	default:

@@ -250,7 +250,7 @@ func FuzzAuthorization(f *testing.F) {
 func TestAccessWithoutLeader(t *testing.T) {
 	n, tokens := newNodeWithTokens(t)
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for _, test := range []struct {
 		cred, request string
@@ -284,11 +284,11 @@ func TestRateLimits(t *testing.T) {
 		resp.Header.Get("Retry-After") == "0" {
 		t.Errorf("%d after %d tries, %+v", code, tries, p)
 	}
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
 	for code, tries = 503, 0; code == 503 && tries < 20; tries++ { // the limiter may have refilled in the meantime
 		code = doRequest(h, "GET", "/api/v1/jobs", "", "Authorization: Bearer "+tokens["unknown"]).StatusCode
 	}
-	n.Fail(nil)
+	n.InjectError(nil)
 	if code != 429 {
 		t.Errorf("the leader is still asked about guesses: %d", code)
 	}
@@ -596,7 +596,7 @@ func (n leaderLosingNode) LiftWindow(
 	ctx context.Context, by saltpeter.Actor, scope saltpeter.Scope, name string, pause bool,
 ) (int, error) {
 	lifted, err := n.Node.LiftWindow(ctx, by, scope, name, pause)
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	return lifted, err
 }
 

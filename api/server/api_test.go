@@ -139,7 +139,7 @@ func TestGoldenResponses(t *testing.T) {
 			}
 			got := fmt.Sprintf("%s /api/v1/%s %s\n%d %s\n%s",
 				test.method, test.path, test.body, resp.StatusCode, resp.Header.Get("Content-Type"), pretty.Bytes())
-			apitest.Golden(t, test.name+".golden", []byte(got))
+			apitest.AssertGolden(t, test.name+".golden", []byte(got))
 		})
 	}
 }
@@ -189,7 +189,7 @@ func TestErrorCodesMapToStatuses(t *testing.T) {
 	}
 	for _, code := range codes {
 		n := apitest.SampleNode()
-		n.Fail(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
+		n.InjectError(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
 		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
 		p := mustReadProblem(t, resp)
 		if resp.StatusCode != want[code] {
@@ -249,7 +249,7 @@ func TestHandlerPanicIsReported(t *testing.T) {
 // first.
 func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 	n := apitest.SampleNode()
-	n.Fail(saltpeter.Errorf(saltpeter.CodeTimeout, "it went wrong"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeTimeout, "it went wrong"))
 	h := newServer(t, n).Handler(server.OriginSocket)
 	for _, test := range []struct {
 		method, path, header string
@@ -276,7 +276,7 @@ func TestTimeoutIsRetryableOnlyIfIdempotent(t *testing.T) {
 
 func TestInternalErrorHidesDetails(t *testing.T) {
 	n := apitest.SampleNode()
-	n.Fail(fmt.Errorf("open /var/lib/secret: %w", io.ErrUnexpectedEOF))
+	n.InjectError(fmt.Errorf("open /var/lib/secret: %w", io.ErrUnexpectedEOF))
 	resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET", "/api/v1/jobs", "")
 	raw := mustReadBody(t, resp)
 	if resp.StatusCode != 500 || bytes.Contains(raw, []byte("secret")) {
@@ -482,7 +482,7 @@ func TestIdempotencyKey(t *testing.T) {
 
 func TestReadConsistencyWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	h := newServer(t, n).Handler(server.OriginSocket)
 	resp := doRequest(h, "GET", "/api/v1/jobs", "")
 	if resp.StatusCode != 503 || resp.Header.Get("X-Saltpeter-Known-Leader") != "false" {

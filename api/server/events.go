@@ -95,7 +95,7 @@ func (f topicFilter) matches(e *saltpeter.Event) bool {
 func topicOf(t saltpeter.EventType) string {
 	switch t {
 	case saltpeter.EventRunClaimed, saltpeter.EventRunFinished, saltpeter.EventRunKilled, saltpeter.EventNoTargets,
-		saltpeter.EventLauncherError, saltpeter.EventKnownSet, saltpeter.EventKnownLifted,
+		saltpeter.EventLauncherError, saltpeter.EventKnownFailureSet, saltpeter.EventKnownFailureCleared,
 		saltpeter.EventRetryDropped:
 		return "runs"
 	case saltpeter.EventMachineStarted, saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance,

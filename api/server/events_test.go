@@ -50,8 +50,8 @@ func readEventIDs(t *testing.T, body io.Reader) string {
 
 func TestEventsFilterByTopic(t *testing.T) {
 	n := apitest.New()
-	n.Emit(sampleEvents()...)
-	n.Emit(saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: `c, "d"`},
+	n.AddEvents(sampleEvents()...)
+	n.AddEvents(saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: `c, "d"`},
 		saltpeter.Event{Type: saltpeter.EventNodeChanged, Job: "10%"})
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for query, want := range map[string]string{
@@ -77,7 +77,7 @@ func TestEventsFilterByTopic(t *testing.T) {
 
 func TestEventsIncludeRequestID(t *testing.T) {
 	n := apitest.New()
-	n.Emit(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"},
+	n.AddEvents(saltpeter.Event{Type: saltpeter.EventWindowSet, Actor: "mira", Request: "r-1"},
 		saltpeter.Event{Type: saltpeter.EventSkipped})
 	body, err := io.ReadAll(doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
 		"/api/v1/events?follow=false&since=0", "").Body)
@@ -89,7 +89,7 @@ func TestEventsIncludeRequestID(t *testing.T) {
 
 func TestEventsResumeAfterID(t *testing.T) {
 	n := apitest.New()
-	n.Emit(sampleEvents()...)
+	n.AddEvents(sampleEvents()...)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	check := func(since, want string) {
 		t.Helper()
@@ -106,7 +106,7 @@ func TestEventsResumeAfterID(t *testing.T) {
 	check("1-4", "1-5 1-6 1-7")
 	check("0", "1-5 1-6 1-7")
 	n.BeginEpoch()
-	n.Emit(sampleEvents()[:2]...)
+	n.AddEvents(sampleEvents()[:2]...)
 	check("1-5", "gap 2-1 2-2")
 }
 
@@ -125,7 +125,7 @@ func TestEventsRejectInvalidParameters(t *testing.T) {
 // Without an ID, the stream delivers only new events, and it ends when a new epoch begins.
 func TestEventsStreamUntilNewEpoch(t *testing.T) {
 	n := apitest.New()
-	n.Emit(sampleEvents()...)
+	n.AddEvents(sampleEvents()...)
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
 	defer srv.Close()
 	lines := bufio.NewScanner(mustGet(t, srv.URL+"/api/v1/events?topics=runs").Body)
@@ -141,7 +141,7 @@ func TestEventsStreamUntilNewEpoch(t *testing.T) {
 		t.Fatal(lines.Err())
 	}
 	for _, want := range []string{"1-7", "1-8", "1-10"} { // the first ID is the start position
-		n.Emit(sampleEvents()[:2]...)
+		n.AddEvents(sampleEvents()[:2]...)
 		if got := next(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
@@ -188,7 +188,7 @@ func TestEventStreamSendsPositionWithKeepAlive(t *testing.T) {
 		group.Go(func() {
 			time.Sleep(time.Second / 2)
 			for range 40 {
-				n.Emit(saltpeter.Event{Type: saltpeter.EventRunClaimed})
+				n.AddEvents(saltpeter.Event{Type: saltpeter.EventRunClaimed})
 				time.Sleep(time.Second)
 			}
 			r.Close()
@@ -220,9 +220,9 @@ func TestOutputEventsResume(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
-	n.Begin(run.Num, 0)
-	n.Print(run.Num, 0, []byte("hello\n\xff"))
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.StartTarget(run.Num, 0)
+	n.AppendOutput(run.Num, 0, []byte("hello\n\xff"))
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	path := "/api/v1/runs/" + run.ID + "/machines/m/output?format=sse"
 	for last, want := range map[string]string{"": "7 7", "6": "7 7", "7": "7"} {

@@ -78,7 +78,7 @@ func TestOutputTail(t *testing.T) {
 		n := apitest.New()
 		n.AddJob("j", nil)
 		r := n.AddRun("j", n.Now(), "m")
-		n.Print(r.Num, 0, []byte(test.out))
+		n.AppendOutput(r.Num, 0, []byte(test.out))
 		resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), "GET",
 			"/api/v1/runs/"+r.ID+"/machines/m/output?format=raw&tail="+test.lines, "")
 		if got := string(mustReadBody(t, resp)); got != test.want {

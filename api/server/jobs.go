@@ -31,7 +31,7 @@ func (c *call) listJobs() error {
 			return true
 		})
 		summarizer := c.srv.summaries.At(view)
-		next, err := summarizer.Next(c.r.Context(), jobs)
+		next, err := summarizer.NextStartTimes(c.r.Context(), jobs)
 		if err != nil {
 			return nil, err
 		}
@@ -58,7 +58,7 @@ func (c *call) getJob() error {
 			return nil, err
 		}
 		summarizer := c.srv.summaries.At(view)
-		next, err := summarizer.Next(c.r.Context(), []*saltpeter.JobStatus{&job})
+		next, err := summarizer.NextStartTimes(c.r.Context(), []*saltpeter.JobStatus{&job})
 		if err != nil {
 			return nil, err
 		}

@@ -88,7 +88,7 @@ func newRejectionLog(log *slog.Logger) *rejectionLog {
 }
 
 func (r *rejectionLog) record(ctx context.Context, c *call, err error) {
-	dropped, ok := r.limiter.Take("")
+	dropped, ok := r.limiter.Allow("")
 	if !ok {
 		return
 	}

@@ -100,7 +100,7 @@ func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oid
 	// The provider retains the context to fetch keys later, so the context must outlive the request.
 	provider, err := oidc.NewProvider(oidc.ClientContext(context.WithoutCancel(ctx), client), settings.Issuer)
 	if err != nil {
-		err = bounded.Error(err)
+		err = bounded.ShortenError(err)
 		return nil, nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "single sign-on at %s failed: %w",
 			settings.Issuer, err).
 			WithHint("sign in with a token, and see oidc in saltpeter_config")
@@ -118,7 +118,7 @@ func (p *providerCache) get(ctx context.Context, settings *saltpeter.OIDC) (*oid
 
 func newProviderClient(settings *saltpeter.OIDC) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxResponseHeaderBytes = bounded.MaxHeader
+	transport.MaxResponseHeaderBytes = bounded.MaxHeaderBytes
 	client := &http.Client{Timeout: providerTimeout, Transport: bounded.Transport(transport, maxProviderResponse)}
 	if settings.CAFile == "" {
 		return client, nil
@@ -181,7 +181,7 @@ func (s *Server) signOnHandler(origin Origin) http.Handler {
 }
 
 func (c *call) beginSignOn(settings *saltpeter.OIDC) error {
-	if wait := c.srv.authFailures.Wait("addr " + addrLimitKey(c.r.RemoteAddr)); wait > 0 {
+	if wait := c.srv.authFailures.Delay("addr " + addrLimitKey(c.r.RemoteAddr)); wait > 0 {
 		return rateLimitError(wait, "too many failed sign-ins from this address")
 	}
 	next := safeRedirectPath(c.r.URL.Query().Get("next"))
@@ -279,7 +279,7 @@ func (c *call) finishSignOn(settings *saltpeter.OIDC) error {
 	}
 	if errorCode := query.Get("error"); errorCode != "" {
 		return saltpeter.Errorf(saltpeter.CodeForbidden, "the provider refused the sign-in: %s",
-			plain.Line(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
+			plain.SingleLine(cmp.Or(query.Get("error_description"), errorCode), maxShownText))
 	}
 	claims, err := c.exchangeCode(settings, &state, query.Get("code"))
 	if err != nil {
@@ -318,7 +318,7 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 	ctx := oidc.ClientContext(c.r.Context(), client)
 	token, err := cfg.Exchange(ctx, code, oauth2.VerifierOption(state.Verifier))
 	if err != nil {
-		err = bounded.Error(err)
+		err = bounded.ShortenError(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider rejected the code: %w", err).
 			WithHint("sign in again: %s", signOnPath)
 	}
@@ -326,7 +326,7 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 	idVerifier := provider.Verifier(&oidc.Config{ClientID: settings.ClientID, Now: c.srv.cfg.Now})
 	idToken, err := idVerifier.Verify(ctx, rawIDToken)
 	if err != nil {
-		err = bounded.Error(err)
+		err = bounded.ShortenError(err)
 		return nil, saltpeter.Errorf(saltpeter.CodeForbidden, "the provider's answer can't be verified: %w", err)
 	}
 	if idToken.Nonce != state.Nonce {
@@ -335,7 +335,7 @@ func (c *call) exchangeCode(settings *saltpeter.OIDC, state *signInState, code s
 	}
 	claims := map[string]any{}
 	if err := idToken.Claims(&claims); err != nil {
-		return nil, fmt.Errorf("read claims: %w", bounded.Error(err))
+		return nil, fmt.Errorf("read claims: %w", bounded.ShortenError(err))
 	}
 	// Some providers return these claims only from the UserInfo endpoint.
 	if findClaim(claims, settings.GroupsClaim) == nil || findClaim(claims, settings.NameClaim) == nil {
@@ -420,10 +420,10 @@ func (c *call) startSession(settings *saltpeter.OIDC, claims map[string]any, nex
 	setCookie(c.w, c.r, secret, sessionLifetime)
 	maxRole, maxAllowedGroups := roleForGroups(settings.Roles, slices.Collect(maps.Keys(settings.Roles)))
 	if withheldErr != nil && c.srv.cfg.ProblemPage != nil &&
-		saltpeter.GrantText(maxRole, maxAllowedGroups) != token.Grant() {
+		saltpeter.FormatRoleSpec(maxRole, maxAllowedGroups) != token.RoleSpec() {
 		problem := api.NewProblem(withheldErr)
 		problem.Status = http.StatusOK
-		problem.Title = "You are signed in, but only with the role " + token.Grant()
+		problem.Title = "You are signed in, but only with the role " + token.RoleSpec()
 		c.srv.cfg.ProblemPage(c.w, c.r, problem)
 		return nil
 	}
@@ -461,7 +461,7 @@ func noRoleError(settings *saltpeter.OIDC, groups []string, name string) error {
 		shown += fmt.Sprintf(" and %d more", more)
 	}
 	return saltpeter.Errorf(saltpeter.CodeForbidden, "no group of %s may use this cluster; the provider sent these: %s",
-		name, plain.Line(shown, maxShownText)).
+		name, plain.SingleLine(shown, maxShownText)).
 		WithHint("an admin maps groups to roles with oidc: {roles: …} in saltpeter_config")
 }
 
@@ -506,7 +506,7 @@ func roleForGroups(roles map[string]string, groups []string) (role saltpeter.Rol
 		if group != "*" && !slices.Contains(groups, group) && !slices.Contains(groups, "/"+group) {
 			continue
 		}
-		groupRole, granted, err := saltpeter.ParseGrant(roles[group])
+		groupRole, granted, err := saltpeter.ParseRoleSpec(roles[group])
 		switch {
 		case err != nil || groupRole < role:
 			continue

@@ -31,8 +31,8 @@ func (p *PageRequest) Start(ctx context.Context, req saltpeter.StartRequest) (ap
 	return summary.RunOf(r), nil
 }
 
-// Failed returns the machines on which a run failed.
-func (p *PageRequest) Failed(ctx context.Context, run string) ([]string, error) {
+// FailedMachines returns the machines on which a run failed.
+func (p *PageRequest) FailedMachines(ctx context.Context, run string) ([]string, error) {
 	view, err := p.withContext(ctx).readView()
 	if err != nil {
 		return nil, err
@@ -44,8 +44,8 @@ func (p *PageRequest) Failed(ctx context.Context, run string) ([]string, error) 
 	return summary.FailedOn(view, r), nil
 }
 
-// StartAgain starts a failing job on the machines where it is failing, with the parameters of its last failed run.
-func (p *PageRequest) StartAgain(ctx context.Context, job, key, note string) (api.Run, error) {
+// RerunFailed starts a failing job on the machines where it is failing, with the parameters of its last failed run.
+func (p *PageRequest) RerunFailed(ctx context.Context, job, key, note string) (api.Run, error) {
 	view, err := p.withContext(ctx).readView()
 	if err != nil {
 		return api.Run{}, err
@@ -74,8 +74,8 @@ func (p *PageRequest) SetWindow(
 		api.MaintenanceBody{PauseBody: api.PauseBody{Reason: reason, Until: until}, Forever: until == 0})
 }
 
-// LiftWindow ends a maintenance window or pause that SetWindow started.
-func (p *PageRequest) LiftWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
+// EndWindow ends a maintenance window or pause that SetWindow started.
+func (p *PageRequest) EndWindow(ctx context.Context, scope, name string, pause bool) (api.Lifted, error) {
 	parsedScope, ok := saltpeter.ParseScope(scope)
 	if !ok {
 		return api.Lifted{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
@@ -107,8 +107,8 @@ func (p *PageRequest) TransferLeader(ctx context.Context, to string) (api.Transf
 	return p.c.srv.cfg.Cluster.Transfer(ctx, p.c.actor, to)
 }
 
-// Doctor checks for problems in reaching a machine.
-func (p *PageRequest) Doctor(ctx context.Context, machine string) ([]api.Check, error) {
+// DiagnoseMachine checks for problems in reaching a machine.
+func (p *PageRequest) DiagnoseMachine(ctx context.Context, machine string) ([]api.Check, error) {
 	if p.c.srv.cfg.Machines == nil {
 		return nil, saltpeter.Errorf(saltpeter.CodeUnavailable, "this node can't start commands on machines")
 	}
@@ -139,7 +139,7 @@ func (p *PageRequest) Impact(ctx context.Context, scope, name string, until api.
 	if !ok {
 		return api.Impact{}, saltpeter.Errorf(saltpeter.CodeInvalid, "there is no scope %q", scope)
 	}
-	summarizer, err := p.Look(ctx)
+	summarizer, err := p.Summarizer(ctx)
 	if err != nil {
 		return api.Impact{}, err
 	}

@@ -21,14 +21,14 @@ func (p *PageRequest) withParams(query url.Values) *call {
 	return p.c
 }
 
-// Search parses query as the parameters of GET /api/v1/search.
-func (p *PageRequest) Search(query url.Values) (summary.Search, error) {
+// ParseSearch parses query as the parameters of GET /api/v1/search.
+func (p *PageRequest) ParseSearch(query url.Values) (summary.Search, error) {
 	search := p.withParams(query).parseSearch()
 	return search, p.c.paramErr
 }
 
-// Cursor returns the cursor that continues a search, or "" if the search is complete.
-func (p *PageRequest) Cursor(end api.SearchEnd) string {
+// SearchCursor returns the cursor that continues a search, or "" if the search is complete.
+func (p *PageRequest) SearchCursor(end api.SearchEnd) string {
 	setSearchCursor(&end)
 	return end.NextCursor
 }

@@ -14,11 +14,11 @@ import (
 // offers the page the same operations as the API.
 type PageRequest struct {
 	c          *call
-	summarizer *summary.Summarizer // set by the first call of Look
+	summarizer *summary.Summarizer // set by the first call of Summarizer
 }
 
-// Visit authenticates and authorizes a request for a page. Its errors are suitable for api.NewProblem.
-func (s *Server) Visit(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*PageRequest, error) {
+// AuthorizePage authenticates and authorizes a request for a page. Its errors are suitable for api.NewProblem.
+func (s *Server) AuthorizePage(w http.ResponseWriter, r *http.Request, origin Origin, need Need) (*PageRequest, error) {
 	c := s.newCall(w, r, origin)
 	if err := c.authorize(need); err != nil {
 		return nil, err
@@ -26,12 +26,12 @@ func (s *Server) Visit(w http.ResponseWriter, r *http.Request, origin Origin, ne
 	return &PageRequest{c: c}, nil
 }
 
-// Who returns the caller's identity.
-func (p *PageRequest) Who() api.Who {
+// Caller returns the caller's identity.
+func (p *PageRequest) Caller() api.Who {
 	caller := p.c.caller
 	out := api.Who{Name: caller.name, How: caller.authMethod, Groups: caller.groups}
 	if caller.role != 0 {
-		out.Role = saltpeter.GrantText(caller.role, caller.groups)
+		out.Role = saltpeter.FormatRoleSpec(caller.role, caller.groups)
 	}
 	return out
 }
@@ -42,9 +42,9 @@ func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permission
 // pageReadTimeout is how long a page waits for a leader before it shows this node's own state.
 const pageReadTimeout = 500 * time.Millisecond
 
-// Look returns the request's Summarizer. Every call returns the same one, so all summaries on a page show the same
+// Summarizer returns the request's Summarizer. Every call returns the same one, so all summaries on a page show the same
 // state.
-func (p *PageRequest) Look(ctx context.Context) (*summary.Summarizer, error) {
+func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, error) {
 	if p.summarizer != nil {
 		return p.summarizer, nil
 	}
@@ -69,12 +69,12 @@ func (p *PageRequest) Look(ctx context.Context) (*summary.Summarizer, error) {
 	return p.summarizer, nil
 }
 
-// Stream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call
+// BeginStream reserves a stream slot and removes the deadlines that are meant for short responses. The caller must call
 // release to free the slot.
-func (p *PageRequest) Stream() (release func(), err error) { return p.c.beginStream() }
+func (p *PageRequest) BeginStream() (release func(), err error) { return p.c.beginStream() }
 
-// Ended reports whether a live page must stop streaming because its token is no longer valid.
-func (p *PageRequest) Ended() bool { return p.c.tokenInvalidated() }
+// TokenInvalidated reports whether a live page must stop streaming because its token is no longer valid.
+func (p *PageRequest) TokenInvalidated() bool { return p.c.tokenInvalidated() }
 
 // Stopping returns a channel that is closed when the server begins to shut down.
 func (p *PageRequest) Stopping() <-chan struct{} { return p.c.stopping() }
@@ -82,7 +82,7 @@ func (p *PageRequest) Stopping() <-chan struct{} { return p.c.stopping() }
 // Index returns the index of the last entry that changed this node's replicated state. It is cheap to call.
 func (p *PageRequest) Index() uint64 {
 	if p.c.srv.cfg.Touched != nil {
-		last, _ := p.c.srv.cfg.Touched.Last()
+		last, _ := p.c.srv.cfg.Touched.LastChange()
 		return last
 	}
 	view, err := p.c.srv.cfg.Node.Read(p.c.r.Context(), true)

@@ -22,6 +22,6 @@ func (c *call) explainSchedule() error {
 	case body.DayMatch != "" && body.DayMatch != "or" && body.DayMatch != "and":
 		return fieldError("day_match", "is not a valid choice", "and, or")
 	}
-	texts := cronexpr.Texts{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
+	texts := cronexpr.Definition{Expr: body.Expr, Zone: body.Timezone, Match: body.DayMatch}
 	return c.respond(http.StatusOK, cronexpr.Explain(texts, body.After.Time(), body.N))
 }

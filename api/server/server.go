@@ -74,7 +74,7 @@ type Config struct {
 	ShowProblem func(saltpeter.Problem) string
 	// Touched tracks which runs change, so that summaries are updated incrementally. If it is nil, they are rebuilt
 	// after every change.
-	Touched *index.Touched
+	Touched *index.ChangeTracker
 	// MaxStreams limits the number of concurrent streaming requests. Admins have a separate limit of the same size. The
 	// default is 512.
 	MaxStreams int
@@ -148,7 +148,7 @@ func (s *Server) Mount(pattern string, newHandler func(Origin) http.Handler) {
 }
 
 // KeepSummaries refreshes the data behind the summaries until ctx ends. Config.Touched must be set.
-func (s *Server) KeepSummaries(ctx context.Context) error { return s.summaries.Keep(ctx) }
+func (s *Server) KeepSummaries(ctx context.Context) error { return s.summaries.RefreshIndex(ctx) }
 
 // Serve serves requests on ln until ctx ends. It then ends streams immediately and allows other requests 5 seconds to
 // finish. It closes ln, and returns nil if it stopped because ctx ended.

@@ -50,13 +50,13 @@ func (c *call) evictTokens(user string) error {
 	now := c.srv.cfg.Now().UnixMilli()
 	userExcess := 1 - maxSessionsPerUser
 	for i := range active {
-		if token := &active[i]; user != "" && isSession(token) && token.Good(now) && sessionUser(token) == user {
+		if token := &active[i]; user != "" && isSession(token) && token.ValidAt(now) && sessionUser(token) == user {
 			userExcess++
 		}
 	}
 	slices.SortStableFunc(active, func(a, b saltpeter.Token) int {
-		if a.Good(now) != b.Good(now) {
-			if b.Good(now) {
+		if a.ValidAt(now) != b.ValidAt(now) {
+			if b.ValidAt(now) {
 				return -1
 			}
 			return 1
@@ -68,7 +68,7 @@ func (c *call) evictTokens(user string) error {
 	for i := range active {
 		token := &active[i]
 		isSessionToken := isSession(token)
-		valid := token.Good(now)
+		valid := token.ValidAt(now)
 		overUserLimit := userExcess > 0 && isSessionToken && valid && sessionUser(token) == user
 		expiredSession := isSessionToken && !valid
 		overTotalLimit := totalExcess > 0 && (isSessionToken || !valid)
@@ -116,7 +116,7 @@ func (c *call) endSession(keep saltpeter.Digest) error {
 	if !ok {
 		return err
 	}
-	if !isSession(&token) || !token.Good(c.srv.cfg.Now().UnixMilli()) {
+	if !isSession(&token) || !token.ValidAt(c.srv.cfg.Now().UnixMilli()) {
 		return nil
 	}
 	if err == nil {

@@ -14,7 +14,7 @@ import (
 func TestStatusReportsBlockedSearchServer(t *testing.T) {
 	n := apitest.New()
 	n.Configure(func(s *saltpeter.Settings) { s.Elasticsearch, s.Opensearch = "http://es", "http://os" })
-	n.SetReaders(saltpeter.Reader{Name: saltpeter.ReaderOpensearch, Next: 1})
+	n.SetReaders(saltpeter.FeedReader{Name: saltpeter.ReaderOpensearch, Next: 1})
 	resp := doRequest(newServer(t, n).Handler(server.OriginNetwork), http.MethodGet, "/api/v1/status", "")
 	text := string(mustReadBody(t, resp))
 	if !strings.Contains(text, `"problem":"every node has to be upgraded first"`) ||

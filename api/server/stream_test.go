@@ -50,7 +50,7 @@ func TestFollowOutput(t *testing.T) {
 	run := n.AddRun("j", n.Now(), "m")
 	srv := httptest.NewServer(newServer(t, n).Handler(server.OriginNetwork))
 	defer srv.Close()
-	n.Begin(run.Num, 0)
+	n.StartTarget(run.Num, 0)
 	resp := mustGet(t, srv.URL+"/api/v1/runs/"+run.ID+"/machines/m/output?format=raw&follow&offset=2")
 	if got := resp.Header.Get("Content-Type"); got != "application/octet-stream" {
 		t.Errorf("content type = %q", got)
@@ -58,7 +58,7 @@ func TestFollowOutput(t *testing.T) {
 	var want, got []byte
 	for i := range 20 {
 		chunk := bytes.Repeat([]byte{byte(i), 0xff, '\n'}, 1+i*5000)
-		n.Print(run.Num, 0, chunk)
+		n.AppendOutput(run.Num, 0, chunk)
 		want = append(want, chunk...)
 		buf := make([]byte, len(want)-2-len(got))
 		if _, err := io.ReadFull(resp.Body, buf); err != nil {
@@ -66,8 +66,8 @@ func TestFollowOutput(t *testing.T) {
 		}
 		got = append(got, buf...)
 	}
-	n.Print(run.Num, 0, []byte("end"))
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.AppendOutput(run.Num, 0, []byte("end"))
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	rest, err := io.ReadAll(resp.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -86,7 +86,7 @@ func TestFollowOutputWithLimit(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
-	n.Print(run.Num, 0, make([]byte, 100))
+	n.AppendOutput(run.Num, 0, make([]byte, 100))
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	path := "/api/v1/runs/" + run.ID + "/machines/m/output?format=raw&follow"
 	final := func(query string) string {
@@ -97,7 +97,7 @@ func TestFollowOutputWithLimit(t *testing.T) {
 	if got := final("&limit=100"); got != "false" {
 		t.Errorf("all that is there of a command that runs: final %s", got)
 	}
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	for query, want := range map[string]string{
 		"&limit=20":           "false",
 		"&offset=70&limit=20": "false",
@@ -116,7 +116,7 @@ func TestRawOutput(t *testing.T) {
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
 	all := bytes.Repeat([]byte("0123456789abcdef\x00\xfe"), 20_000)
-	n.Print(run.Num, 0, all)
+	n.AppendOutput(run.Num, 0, all)
 	h := newServer(t, n).Handler(server.OriginNetwork)
 	for _, test := range []struct {
 		query    string
@@ -158,7 +158,7 @@ func TestStreamLimit(t *testing.T) {
 	if p := mustReadProblem(t, mustGet(t, url)); p.Code != saltpeter.CodeTooMany {
 		t.Errorf("second stream: %+v", p)
 	}
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if _, err := io.ReadAll(first.Body); err != nil {
 		t.Fatal(err)
 	}
@@ -194,7 +194,7 @@ func TestLongPollRun(t *testing.T) {
 			time.Sleep(5 * time.Second)
 			n.AddJob("other", nil) // does not change the run
 			time.Sleep(5 * time.Second)
-			n.Begin(run.Num, 0)
+			n.StartTarget(run.Num, 0)
 		}()
 		if resp, elapsed := wait(); resp.StatusCode != 200 || elapsed < 10*time.Second || elapsed > 11*time.Second {
 			t.Errorf("changed after 10 s: %d after %v", resp.StatusCode, elapsed)
@@ -318,7 +318,7 @@ func TestAccessWithoutToken(t *testing.T) {
 // A node that has just started does not know its access settings yet.
 func TestAccessBeforeConfiguration(t *testing.T) {
 	n := apitest.New()
-	n.Forget()
+	n.ClearConfig()
 	s := newServer(t, n)
 	p := mustReadProblem(t, doRequest(s.Handler(server.OriginNetwork), "GET", "/api/v1/jobs", ""))
 	if p.Code != saltpeter.CodeUnavailable || !p.Retryable {
@@ -406,7 +406,7 @@ func TestSpecialCharactersInNames(t *testing.T) {
 	for _, name := range names {
 		n.AddJob(name, nil)
 		run := n.AddRun(name, n.Now(), name)
-		n.Print(run.Num, 0, []byte(name))
+		n.AppendOutput(run.Num, 0, []byte(name))
 		base := srv.URL + "/api/v1/runs/" + api.PathEscape(run.ID) + "/machines/" + api.PathEscape(name)
 		if resp := mustGet(t, base+"/output?format=raw"); resp.StatusCode != 200 ||
 			string(mustReadBody(t, resp)) != name {

@@ -16,12 +16,12 @@ import (
 const maxTokenLifetime = 10 * 365 * 24 * time.Hour
 
 func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
-	out := api.Token{Name: t.Name, Role: t.Grant(), State: "active", Created: api.Time(t.CreatedMillis), Actor: t.Actor,
+	out := api.Token{Name: t.Name, Role: t.RoleSpec(), State: "active", Created: api.Time(t.CreatedMillis), Actor: t.Actor,
 		Origin: t.Origin, Expires: api.Time(t.ExpiresMillis), Revoked: api.Time(t.RevokedMillis)}
 	switch {
 	case t.RevokedMillis != 0:
 		out.State = "revoked"
-	case !t.Good(now.UnixMilli()):
+	case !t.ValidAt(now.UnixMilli()):
 		out.State = "expired"
 	}
 	return out
@@ -30,7 +30,7 @@ func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
 func (c *call) whoami() error {
 	return c.respond(http.StatusOK, api.Whoami{
 		Name: c.actor.Name,
-		Role: saltpeter.GrantText(c.caller.role, c.caller.groups),
+		Role: saltpeter.FormatRoleSpec(c.caller.role, c.caller.groups),
 		How:  c.caller.authMethod,
 		From: c.actor.Origin,
 	})
@@ -56,7 +56,7 @@ func (c *call) createToken(body api.TokenBody) error {
 	}
 	token := saltpeter.Token{Name: body.Name}
 	var err error
-	if token.Role, token.Groups, err = saltpeter.ParseGrant(body.Role); err != nil {
+	if token.Role, token.Groups, err = saltpeter.ParseRoleSpec(body.Role); err != nil {
 		return fieldError("role", err.Error(),
 			"such as viewer, operator, admin, or operator:db,web for the jobs of two groups")
 	}

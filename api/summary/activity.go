@@ -251,10 +251,10 @@ func (c *activityCollector) addKnownFailures(events []saltpeter.Event) {
 			Time: api.Time(e.Millis), Kind: api.ActionKnown, Person: e.Actor, Subject: e.Job, Job: e.Job,
 		}
 		switch {
-		case e.Type == saltpeter.EventKnownSet:
+		case e.Type == saltpeter.EventKnownFailureSet:
 			action.Verb = "noted a known failure of"
 			action.Note = e.Text
-		case e.Type == saltpeter.EventKnownLifted && e.Actor != "": // without an actor, a success cleared it
+		case e.Type == saltpeter.EventKnownFailureCleared && e.Actor != "": // without an actor, a success cleared it
 			action.Verb = "cleared the known failure of"
 		default:
 			continue
@@ -271,7 +271,7 @@ func (c *activityCollector) addTokens() {
 			Person:  t.Actor,
 			Verb:    "created token",
 			Subject: t.Name,
-			Note:    "role " + t.Grant(),
+			Note:    "role " + t.RoleSpec(),
 			Until:   api.Time(t.ExpiresMillis),
 		}, "")
 		c.add(api.Action{

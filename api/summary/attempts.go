@@ -37,7 +37,7 @@ func addAttempts(detail *api.RunDetail, attempts []*saltpeter.Run, usual time.Du
 		return
 	}
 	last := attempts[len(attempts)-1]
-	counts := last.Tally()
+	counts := last.CumulativeCounts()
 	if n := counts.Counted() + counts.Unfinished() - last.Ignored; n > 0 {
 		detail.Together = &api.Together{Machines: n, OK: int(counts[saltpeter.OK])}
 	}

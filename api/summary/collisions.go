@@ -52,7 +52,7 @@ func (f *forecast) addCollisions(out *api.Plan, jobs []plannedJob, starts []*pla
 		if len(settings.Resources) == 0 {
 			continue
 		}
-		startsByResource[saltpeter.EveryJob] = append(startsByResource[saltpeter.EveryJob], start)
+		startsByResource[saltpeter.AllJobsResource] = append(startsByResource[saltpeter.AllJobsResource], start)
 		for _, name := range start.job.Job.Uses {
 			startsByResource[name] = append(startsByResource[name], start)
 		}
@@ -111,7 +111,7 @@ func (c *collision) toAPI() api.Collision {
 func (s *plannedStart) effectiveEnd() int64 { return max(s.end, s.at+1000) }
 
 // slotsNeeded returns the number of machines on which the job runs at the same time. Each needs a resource slot.
-func (s *plannedStart) slotsNeeded() int { return s.job.Job.Batch.Of(max(s.job.machineCount, 1)) }
+func (s *plannedStart) slotsNeeded() int { return s.job.Job.Batch.SizeFor(max(s.job.machineCount, 1)) }
 
 // findSlotShortages finds the times at which several runs together need more slots than a resource has. It reports the
 // peak of each period in which the resource is continuously in use. runs must be sorted by start time.

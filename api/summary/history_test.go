@@ -33,7 +33,7 @@ func addFinishedRun(n *apitest.Node, job string, ago time.Duration, machines []s
 		if slices.Contains(failed, m) {
 			state = saltpeter.Failed
 		}
-		n.Finish(r.Num, i, state, state.Code())
+		n.FinishTarget(r.Num, i, state, state.Code())
 	}
 	return r.Num
 }
@@ -42,11 +42,11 @@ func TestRunQuerySelectsRuns(t *testing.T) {
 	n := apitest.New()
 	addFinishedRun(n, "db1", 5*time.Hour, []string{"a", "b"}, "b")
 	addFinishedRun(n, "db[1]", 4*time.Hour, []string{"a", "c"}, "a")
-	n.Edit(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) {
+	n.UpdateRun(addFinishedRun(n, "web", 3*time.Hour, []string{"b"}), func(r *saltpeter.Run) {
 		r.Cause = saltpeter.CauseManual
 		r.Actor = "ben"
 	})
-	n.Edit(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) {
+	n.UpdateRun(addFinishedRun(n, "web", 2*time.Hour, []string{"c"}), func(r *saltpeter.Run) {
 		r.KilledBy = "ben"
 		r.Group = "front"
 	})
@@ -165,7 +165,7 @@ func TestJobTrendDetectsSlowdown(t *testing.T) {
 		n.AddJob("j", nil)
 		last := ""
 		for ago := tc.first; ago >= tc.last; ago -= tc.every {
-			n.Edit(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *saltpeter.Run) {
+			n.UpdateRun(n.AddRun("j", n.Now().Add(-ago)).Num, func(r *saltpeter.Run) {
 				r.State = saltpeter.RunOK
 				r.EndedMillis = r.ClaimedMillis + tc.duration(ago).Milliseconds()
 				last = r.ID

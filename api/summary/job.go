@@ -80,7 +80,7 @@ func JobOf(status *saltpeter.JobStatus, now time.Time, next api.Time) api.Job {
 	schedule := cronexpr.Of(&job.Schedule)
 	_, due := schedule.Next(now)
 	out.Schedule.Except = schedule.Except()
-	out.Schedule.Words = describeTriggers(job, schedule.Words(), due)
+	out.Schedule.Words = describeTriggers(job, schedule.Description(), due)
 	out.Never = !due
 	out.Next = next
 	return out
@@ -116,7 +116,7 @@ func describeTriggers(j *saltpeter.Job, schedule string, due bool) string {
 	if due {
 		parts = append(parts, schedule)
 	}
-	if predecessors := j.Before(); len(predecessors) > 0 {
+	if predecessors := j.Predecessors(); len(predecessors) > 0 {
 		parts = append(parts, "after "+strings.Join(predecessors, " and "))
 	}
 	if j.AfterFailure != "" {
@@ -137,7 +137,7 @@ func formatBatch(b saltpeter.Batch) string {
 }
 
 func formatUnreachable(s saltpeter.Share) string {
-	if s == saltpeter.Whole {
+	if s == saltpeter.FullShare {
 		return "ignore"
 	}
 	return formatShare(s)
@@ -207,7 +207,7 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 		InARow:      j.history.InARow,
 		UsualMillis: j.history.Usual.Milliseconds(),
 		Next:        j.nextStart,
-		Words:       describeTriggers(j.Job, cronexpr.Of(&j.Job.Schedule).Words(), isDue),
+		Words:       describeTriggers(j.Job, cronexpr.Of(&j.Job.Schedule).Description(), isDue),
 		Timezone:    cmp.Or(j.Job.Schedule.Timezone, "UTC"),
 		Expr:        formatSchedule(&j.Job.Schedule),
 		Targets:     j.machineCount,
@@ -215,7 +215,7 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 	}
 	if r := j.LastEnd; r != nil {
 		last := basicRunSummary(r, j.history.Usual)
-		if lastLines != nil && index.Failed(r.State) {
+		if lastLines != nil && index.IsRunFailure(r.State) {
 			last.First = lastLines.firstFailure(r)
 		}
 		out.State = last.State
@@ -226,7 +226,7 @@ func (s *Summarizer) summarizeJob(j *jobInfo, lastLines *lastLineReader) api.Job
 	if isFailing(&j.JobStatus) && j.Failures > 0 {
 		out.InARow = min(j.Failures, index.MaxInARow)
 		// The Failures count restarts after a restore, so the streak in the history may be longer.
-		if n := len(j.history.Recent); n > 0 && index.Failed(j.history.Recent[n-1].State) {
+		if n := len(j.history.Recent); n > 0 && index.IsRunFailure(j.history.Recent[n-1].State) {
 			out.InARow = max(out.InARow, j.history.InARow)
 		}
 	}
@@ -248,7 +248,7 @@ func windowOrNil(w *saltpeter.Window, now time.Time) *api.Window {
 }
 
 // recentStarts merges runs and skips into one list of the latest maxRecentStarts starts, oldest first.
-func recentStarts(runs []index.Start, skips []saltpeter.Skip) []api.Start {
+func recentStarts(runs []index.RecentRun, skips []saltpeter.Skip) []api.Start {
 	starts := make([]api.Start, 0, maxRecentStarts)
 	for _, r := range runs {
 		starts = append(starts, api.Start{At: api.Time(r.At), State: r.State.String(), Run: r.ID, Millis: r.Took})

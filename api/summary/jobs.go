@@ -65,7 +65,7 @@ func (s *Summarizer) filterStatesOf(j *jobInfo) (states []string) {
 		"running": j.LastRun != nil && !j.LastRun.State.Final(),
 		"paused":  pause != nil,
 		"skipped": s.lastStartWasSkipped(j),
-		"hand":    s.isNeverDue(j) && len(j.Job.Before()) == 0 && j.Job.AfterFailure == "",
+		"hand":    s.isNeverDue(j) && len(j.Job.Predecessors()) == 0 && j.Job.AfterFailure == "",
 	} {
 		if applies {
 			states = append(states, state)
@@ -189,8 +189,8 @@ func (s *Summarizer) daysOff(schedule *saltpeter.Schedule) (days []api.DayOff) {
 	year, month, today := s.Now.In(zone).Date()
 	for i := 0; i <= 366 && len(days) < maxUpcoming; i++ {
 		day := time.Date(year, month, today+i, 12, 0, 0, 0, zone)
-		off := cronexpr.DayOff{Day: day.Format(time.DateOnly), For: parsed.Off(day)}
-		if off.For != "" && !off.Rhythm() {
+		off := cronexpr.SkippedDay{Day: day.Format(time.DateOnly), For: parsed.SkipReason(day)}
+		if off.For != "" && !off.SkippedByEvery() {
 			days = append(days, api.DayOff(off))
 		}
 	}
@@ -231,7 +231,7 @@ func (s *Summarizer) summarizeFailingMachines(j *jobInfo, lastLines *lastLineRea
 		machine := api.FailingMachine{Machine: name, State: saltpeter.Failed.String(), Of: len(runs)}
 		for _, r := range runs {
 			target, ok := s.View.FindTarget(r.Num, name)
-			if !ok || target.State.LeftOut() {
+			if !ok || target.State.IsSkipped() {
 				continue // the machine took no part in this run
 			}
 			if !targetFailed(&target) {

@@ -128,8 +128,8 @@ func (s *Summarizer) machinesMatching(word string, fleet []string) *machineSet {
 // searchableText returns the lowercase text that job searches are matched against.
 func searchableText(j *jobInfo) string {
 	parts := slices.Concat([]string{
-		j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Words(), j.Job.AfterFailure, j.Job.Command,
-	}, j.Job.Before(), j.Job.Targets)
+		j.Job.Name, j.Job.Group, cronexpr.Of(&j.Job.Schedule).Description(), j.Job.AfterFailure, j.Job.Command,
+	}, j.Job.Predecessors(), j.Job.Targets)
 	if j.LastEnd != nil {
 		parts = append(parts, j.LastEnd.State.String())
 	}

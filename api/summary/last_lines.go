@@ -132,7 +132,7 @@ func summarizeTail(data []byte, t *saltpeter.Target) outputTail {
 	var normalized []byte
 	lines := strings.Split(strings.TrimSpace(cmp.Or(text, string(data))), "\n")
 	for _, line := range lines[max(len(lines)-comparedLines, 0):] {
-		normalized = append(grep.Message(normalized, line, t.Machine), '\n')
+		normalized = append(grep.AppendNormalized(normalized, line, t.Machine), '\n')
 	}
 	tail := outputTail{normalizedDigest: saltpeter.DigestOf(normalized), lastLine: lastNonBlankLine(string(data))}
 	if t.State == saltpeter.OK {
@@ -151,7 +151,7 @@ func lastNonBlankLine(text string) string {
 }
 
 // sanitizeLine converts text to a single printable line of at most maxLineBytes.
-func sanitizeLine(text string) string { return plain.Line(text, maxLineBytes) }
+func sanitizeLine(text string) string { return plain.SingleLine(text, maxLineBytes) }
 
 // tailCache caches the ends of outputs, and the position of the first failed machine in each run.
 type tailCache struct {

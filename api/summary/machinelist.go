@@ -145,7 +145,7 @@ func (s *Summarizer) summarizeMachine(m *index.Machine, nodeVersion string, rank
 			out.State = machineUnreachable
 		case r.State == saltpeter.Lost:
 			out.State = machineSilent
-		case r.State.Final() && !r.State.LeftOut() && r.State != saltpeter.NotStarted, r.State == saltpeter.Started:
+		case r.State.Final() && !r.State.IsSkipped() && r.State != saltpeter.NotStarted, r.State == saltpeter.Started:
 			out.State = machineResponding
 		}
 	}

@@ -143,7 +143,7 @@ func (c *coverage) matchNames(names []string, noun string, onMatch func(string))
 		text := fmt.Sprintf("no %s is named %s", noun, w.Name)
 		if w.Pattern {
 			text = fmt.Sprintf("no %s matches %s", noun, w.Name)
-		} else if suggestion := suggest.Question(w.Name, names); suggestion != "" {
+		} else if suggestion := suggest.DidYouMean(w.Name, names); suggestion != "" {
 			text += "; " + suggestion
 		}
 		warnings = append(warnings, text)

@@ -191,7 +191,7 @@ func newMessageGroups(search *Search, oldest *saltpeter.Run, now int64) *message
 
 // addLine adds line to the messages of its run. It reports whether the line started a new message in that run.
 func (g *messageGroups) addLine(messages *runMessages, line api.FoundLine) bool {
-	g.keyBuf = grep.Message(g.keyBuf[:0], line.Line, line.Machine)
+	g.keyBuf = grep.AppendNormalized(g.keyBuf[:0], line.Line, line.Machine)
 	if len(g.keyBuf) == 0 {
 		// Machines that printed nothing are grouped by their state and exit code.
 		g.keyBuf = fmt.Appendf(g.keyBuf, "\n%s %d", line.State, line.Code)
@@ -235,7 +235,7 @@ func (g *messageGroups) addRun(r *saltpeter.Run, messages *runMessages) {
 			continue
 		}
 		if group == nil {
-			pattern := string(grep.Message(nil, msg.lastLine.Line, msg.lastLine.Machine))
+			pattern := string(grep.AppendNormalized(nil, msg.lastLine.Line, msg.lastLine.Machine))
 			group = &messageGroup{
 				Message: api.Message{Pattern: pattern, First: msg.firstTime, Chart: make([]int, len(g.out.Chart))},
 			}

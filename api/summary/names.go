@@ -19,17 +19,17 @@ const (
 	maxCommandBytes = 100
 )
 
-// Typed holds the lowercase words of a user's search text. They match in any order and in any case.
-type Typed []string
+// SearchTerms holds the lowercase words of a user's search text. They match in any order and in any case.
+type SearchTerms []string
 
-// WordsOf splits text into lowercase words. It keeps only the first maxQueryWords.
-func WordsOf(text string) Typed {
+// ParseSearchTerms splits text into lowercase words. It keeps only the first maxQueryWords.
+func ParseSearchTerms(text string) SearchTerms {
 	words := strings.Fields(strings.ToLower(text))
 	return words[:min(len(words), maxQueryWords)]
 }
 
-// In reports whether text contains all the words, ignoring case.
-func (words Typed) In(text string) bool {
+// Match reports whether text contains all the words, ignoring case.
+func (words SearchTerms) Match(text string) bool {
 	text = strings.ToLower(text)
 	return !slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(text, word) })
 }
@@ -52,7 +52,7 @@ func (b *bestMatches) add(rank int, name string) {
 }
 
 // rank returns 0 if name begins with the first word, and 1 otherwise, so that prefix matches sort first.
-func (words Typed) rank(name string) int {
+func (words SearchTerms) rank(name string) int {
 	return boolToInt(len(words) > 0 && !strings.HasPrefix(strings.ToLower(name), words[0]))
 }
 
@@ -60,7 +60,7 @@ func (words Typed) rank(name string) int {
 // runs.
 func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) {
 	out := api.Names{Jobs: []api.NamedJob{}, Machines: []string{}, Runs: []api.RunSummary{}}
-	words := WordsOf(text)
+	words := ParseSearchTerms(text)
 	addRun := func(r *saltpeter.Run) bool {
 		if r != nil &&
 			!slices.ContainsFunc(out.Runs, func(existing api.RunSummary) bool { return existing.ID == r.ID }) {
@@ -71,15 +71,15 @@ func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) 
 	if r, ok := s.View.RunByID(strings.TrimSpace(text)); ok {
 		addRun(r)
 	}
-	s.View.Unfinished(func(r *saltpeter.Run) bool { return !words.In(r.Job) || addRun(r) })
+	s.View.Unfinished(func(r *saltpeter.Run) bool { return !words.Match(r.Job) || addRun(r) })
 	if len(words) == 0 {
 		return out, nil
 	}
 	var jobs, machines bestMatches
 	s.View.Jobs("", func(j saltpeter.JobStatus) bool {
-		if words.In(j.Job.Name) {
+		if words.Match(j.Job.Name) {
 			jobs.add(words.rank(j.Job.Name), j.Job.Name)
-		} else if (len(jobs) < maxNameMatches || jobs[maxNameMatches-1].rank > 1) && words.In(j.Job.Command) {
+		} else if (len(jobs) < maxNameMatches || jobs[maxNameMatches-1].rank > 1) && words.Match(j.Job.Command) {
 			jobs.add(2, j.Job.Name)
 		}
 		return true
@@ -89,7 +89,7 @@ func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) 
 		out.Jobs = append(out.Jobs, api.NamedJob{
 			Name:    j.Job.Name,
 			Group:   j.Job.Group,
-			Command: plain.Line(j.Job.Command, maxCommandBytes),
+			Command: plain.SingleLine(j.Job.Command, maxCommandBytes),
 			Paused:  j.Paused != nil,
 		})
 		if i == 0 {
@@ -97,7 +97,7 @@ func (s *Summarizer) Names(ctx context.Context, text string) (api.Names, error) 
 		}
 	}
 	err := s.service.index.Fleet(ctx, s.View.Index(), func(m *index.Machine) {
-		if words.In(m.Name) {
+		if words.Match(m.Name) {
 			machines.add(words.rank(m.Name), m.Name)
 		}
 	})

@@ -48,7 +48,7 @@ func (s *Summarizer) NewLines(ctx context.Context, run, machine string) (api.New
 	}
 	out.Run = successRun.ID
 	out.Machine = successTarget.Machine
-	out.Started = api.Time(index.Began(successRun))
+	out.Started = api.Time(index.RunStartMillis(successRun))
 	out.Cut = target.Stored > uint64(len(output)) || successTarget.Stored > uint64(len(successOutput))
 	seen := map[string]bool{"": true}
 	for _, message := range linesWithMessages(successOutput, &successTarget) {
@@ -76,7 +76,7 @@ func linesWithMessages(tail []byte, t *saltpeter.Target) iter.Seq2[string, strin
 		var message []byte
 		for line := range strings.Lines(text) {
 			line = lastNonBlankLine(line)
-			message = grep.Message(message[:0], line, t.Machine)
+			message = grep.AppendNormalized(message[:0], line, t.Machine)
 			if !yield(line, string(message)) {
 				return
 			}

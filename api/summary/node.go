@@ -52,7 +52,7 @@ type View interface {
 	WaitsFor(run uint64) string
 	Windows() []saltpeter.Window
 	// Readers returns the delivery progress of each destination of the change feed.
-	Readers() []saltpeter.Reader
+	Readers() []saltpeter.FeedReader
 	// Alerts calls yield for each open alert: first those about the cluster, then those about jobs.
 	Alerts(yield func(saltpeter.JobAlert) bool)
 	// Told returns the latest events that raised or ended an alert, newest last. Their delivery may still be pending.

@@ -79,7 +79,7 @@ func newProcessedCheck(v View) func(channel string, e *saltpeter.Event) bool {
 
 // wasAbandoned reports whether the notification for e will never be delivered to channel.
 func wasAbandoned(v View, channel string, e *saltpeter.Event) bool {
-	return slices.ContainsFunc(v.Readers(), func(r saltpeter.Reader) bool {
+	return slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool {
 		return r.Name == saltpeter.ReaderOfChannel(channel) && r.NotTold.Has(e.Seq)
 	})
 }

@@ -133,7 +133,7 @@ func (s *Summarizer) recentlyRecovered(j *jobInfo) bool {
 		return false
 	}
 	r, ok := s.View.Run(j.LastFail)
-	return ok && index.Failed(r.State) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
+	return ok && index.IsRunFailure(r.State) && !r.TriedAgain() && r.EndedMillis >= s.Now.Add(-recentPeriod).UnixMilli()
 }
 
 // nextStarts returns the earliest upcoming starts of jobs. It omits the jobs that are due every few minutes, and

@@ -185,7 +185,7 @@ func (f *forecast) planJob(job *plannedJob) {
 	}
 	starts = slices.Grow(starts, len(ticks))
 	if r := job.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
-		starts = append(starts, plannedStart{at: min(index.Began(r), f.summarizer.Now.UnixMilli()-1), running: true})
+		starts = append(starts, plannedStart{at: min(index.RunStartMillis(r), f.summarizer.Now.UnixMilli()-1), running: true})
 	}
 	for _, at := range ticks {
 		starts = append(starts, plannedStart{at: at})
@@ -259,7 +259,7 @@ func (f *forecast) planFrequent(
 func (f *forecast) triggeredStarts(j *plannedJob, windows []*saltpeter.Window) (starts []plannedStart) {
 	var predecessors []*plannedJob
 	readyAt := int64(0) // when all frequent predecessors have run once
-	for _, name := range j.Job.Before() {
+	for _, name := range j.Job.Predecessors() {
 		predecessor := f.jobs[name]
 		if predecessor == nil {
 			return nil
@@ -354,7 +354,7 @@ func (j *plannedJob) addToTotals(out *api.Plan) {
 		_, scheduled := schedule.NextUnix(j.firstStart/1000 - 1)
 		out.Frequent = append(out.Frequent, api.FrequentJob{
 			Planned:     j.plannedAt(j.firstStart),
-			Words:       describeTriggers(j.Job, schedule.Words(), scheduled),
+			Words:       describeTriggers(j.Job, schedule.Description(), scheduled),
 			UsualMillis: j.history.Usual.Milliseconds(),
 		})
 	}

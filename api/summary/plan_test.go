@@ -29,7 +29,7 @@ func addDailyJob(
 			configure(s.Job)
 		}
 	})
-	n.Edit(addFinishedRun(n, name, day, strings.Fields(machines)), func(r *saltpeter.Run) {
+	n.UpdateRun(addFinishedRun(n, name, day, strings.Fields(machines)), func(r *saltpeter.Run) {
 		r.StartedMillis = r.ClaimedMillis
 		r.EndedMillis = r.ClaimedMillis + duration.Milliseconds()
 	})

@@ -109,7 +109,7 @@ func (q *RunQuery) selectsOnlyUnsuccessful() bool {
 		return false
 	}
 	return !slices.ContainsFunc(saltpeter.TargetStates(), func(s saltpeter.TargetState) bool {
-		isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.LeftOut()
+		isNeutralOrOK := s == saltpeter.OK || !s.Final() || s.IsSkipped()
 		return q.Outcome(s) && isNeutralOrOK
 	})
 }

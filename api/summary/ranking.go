@@ -96,7 +96,7 @@ func (c *failureCounter) beginRun(r *saltpeter.Run) {
 		job = int32(len(c.jobIDs))
 		c.jobIDs[r.Job] = job
 	}
-	others := r.Counts.Total() - r.Counts.LeftOut() - 1
+	others := r.Counts.Total() - r.Counts.Skipped() - 1
 	c.currentJob = job
 	c.currentIsolated = int32(boolToInt(others > 0 && 10*int(r.Counts[saltpeter.OK]) >= 9*others))
 	c.runs = append(c.runs, failedRun{r.ID, r.Job, api.Time(r.ClaimedMillis)})

@@ -84,7 +84,7 @@ type runScanner[T any] struct {
 	// keepAlive is called whenever the scan yields its worker slot, and reports whether to continue.
 	keepAlive func(before uint64) bool
 
-	grep.Lines
+	grep.LineMatcher
 	limiter  searchLimiter
 	matcher  *runMatcher
 	deadline time.Time // zero if there is no time limit
@@ -117,14 +117,14 @@ var errStopped = errors.New("the search was stopped")
 
 // scan searches the output of the runs in scope. The caller must hold a worker slot of the searchLimiter.
 func (s *runScanner[T]) scan(
-	ctx context.Context, summarizer *Summarizer, search *Search, scope searchScope, lines grep.Lines,
+	ctx context.Context, summarizer *Summarizer, search *Search, scope searchScope, lines grep.LineMatcher,
 ) (api.SearchEnd, error) {
 	oldest, newest := scope.oldest, scope.newest
 	scanCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	s.deadline = scope.deadline
 	s.cancel = cancel
-	s.Lines = lines
+	s.LineMatcher = lines
 	s.limiter = summarizer.service.searchLimiter
 	s.matcher = search.newMatcher(summarizer.View)
 	s.rejected = map[uint64]bool{}
@@ -135,12 +135,12 @@ func (s *runScanner[T]) scan(
 		s.floor = oldest.Num
 		s.deferrals = 0
 		damaged, err := summarizer.service.Node.Scan(scanCtx, &grep.Scan{
-			Lines:   s,
-			Lowest:  s.floor,
-			Highest: s.before - 1,
-			Wants:   s.wantsRun,
-			Found:   s.handleLine,
-			Passed:  s.emitCompleted,
+			Matcher:    s,
+			MinRun:     s.floor,
+			MaxRun:     s.before - 1,
+			WantsRun:   s.wantsRun,
+			OnMatch:    s.handleLine,
+			OnProgress: s.emitCompleted,
 		})
 		if err != nil && !errors.Is(context.Cause(scanCtx), errStopped) {
 			return api.SearchEnd{}, err
@@ -154,7 +154,7 @@ func (s *runScanner[T]) scan(
 	return end, nil
 }
 
-// May implements [grep.Lines]. It also yields the worker slot after every bytesPerTurn bytes.
+// May implements [grep.LineMatcher]. It also yields the worker slot after every bytesPerTurn bytes.
 func (s *runScanner[T]) May(lines []byte) bool {
 	s.turnBytes += len(lines)
 	if s.turnBytes >= bytesPerTurn {
@@ -164,7 +164,7 @@ func (s *runScanner[T]) May(lines []byte) bool {
 			s.cancel(errStopped)
 		}
 	}
-	return !s.stopped && s.Lines.May(lines)
+	return !s.stopped && s.LineMatcher.May(lines)
 }
 
 // checkShouldStop sets s.stopped if the search is out of time or keepAlive returns false.

@@ -20,8 +20,8 @@ func newNodeWithMissingOutput() *apitest.Node {
 			job, machine = "dump", "db-1"
 		}
 		r := n.AddRun(job, n.Now().Add(time.Duration(i-6)*time.Hour), machine)
-		n.Print(r.Num, 0, []byte("giving up\n"))
-		n.Finish(r.Num, 0, saltpeter.Failed, 1)
+		n.AppendOutput(r.Num, 0, []byte("giving up\n"))
+		n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
 	}
 	for num, notRestored := range map[uint64]bool{1: true, 2: true, 3: false, 5: false} {
 		n.DropOutput(num, notRestored)
@@ -94,13 +94,13 @@ func TestSearchCountsJobsWithShorterHistory(t *testing.T) {
 func TestMessagesDistinguishesMissingFromEmptyOutput(t *testing.T) {
 	n := apitest.New()
 	dropped := n.AddRun("sync", n.Now().Add(-2*time.Hour), "loud", "silent")
-	n.Print(dropped.Num, 0, []byte("giving up\n"))
-	n.Finish(dropped.Num, 0, saltpeter.Failed, 1)
-	n.Finish(dropped.Num, 1, saltpeter.Failed, 2)
+	n.AppendOutput(dropped.Num, 0, []byte("giving up\n"))
+	n.FinishTarget(dropped.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(dropped.Num, 1, saltpeter.Failed, 2)
 	n.DropOutput(dropped.Num, false)
 	unmarked := n.AddRun("sync", n.Now().Add(-time.Hour), "loud")
-	n.LeaveOut(unmarked.Num, 0, 10)
-	n.Finish(unmarked.Num, 0, saltpeter.Failed, 1)
+	n.AddOutputGap(unmarked.Num, 0, 10)
+	n.FinishTarget(unmarked.Num, 0, saltpeter.Failed, 1)
 	got, err := newSearchSummarizer(t, n).Messages(t.Context(), summary.Search{})
 	if err != nil || len(got.Items) != 1 || got.Items[0].Examples[0].Machine != "silent" {
 		t.Fatalf("%+v, %v", got, err)

@@ -46,8 +46,8 @@ func newNodeWithFailures() (*apitest.Node, *saltpeter.Run) {
 			} else if i < 8 {
 				text, code = "", 2
 			}
-			n.Print(r.Num, i, []byte(text))
-			n.Finish(r.Num, i, saltpeter.Failed, code)
+			n.AppendOutput(r.Num, i, []byte(text))
+			n.FinishTarget(r.Num, i, saltpeter.Failed, code)
 		}
 	}
 	return n, r
@@ -98,14 +98,14 @@ type singleFileNode struct {
 
 func (n *singleFileNode) Scan(_ context.Context, s *grep.Scan) (int, error) {
 	n.scans++
-	for run := s.Lowest; run <= s.Highest; run++ {
-		for i := 0; i < n.lines && s.Wants(run); i++ {
-			s.Found(grep.Line{
+	for run := s.MinRun; run <= s.MaxRun; run++ {
+		for i := 0; i < n.lines && s.WantsRun(run); i++ {
+			s.OnMatch(grep.Line{
 				Ref: saltpeter.TargetRef{Run: run}, Order: [2]uint64{0, uint64(i)}, Text: fmt.Append(nil, "line ", i),
 			})
 		}
 	}
-	s.Passed(0)
+	s.OnProgress(0)
 	return 0, nil
 }
 

@@ -68,7 +68,7 @@ func missingReaders(v View) (out []api.Reader) {
 		{saltpeter.ReaderElasticsearch, settings.Elasticsearch}, {saltpeter.ReaderOpensearch, settings.Opensearch},
 	} {
 		if server.address != "" &&
-			!slices.ContainsFunc(v.Readers(), func(r saltpeter.Reader) bool { return r.Name == server.name }) {
+			!slices.ContainsFunc(v.Readers(), func(r saltpeter.FeedReader) bool { return r.Name == server.name }) {
 			out = append(out, api.Reader{Name: server.name, Problem: "every node has to be upgraded first"})
 		}
 	}

@@ -17,7 +17,7 @@ type Config struct {
 	Node     Node
 	Launcher Matcher // nil if the node starts no jobs
 	// Touched tracks which runs have changed. If it is nil, all cached summaries are rebuilt after every change.
-	Touched *index.Touched
+	Touched *index.ChangeTracker
 	Now     func() time.Time
 	// Show formats a configuration problem as several lines of text that include the offending line. If it is nil,
 	// [saltpeter.Problem.String] is used.
@@ -50,8 +50,8 @@ func New(cfg Config) *Service {
 	}
 }
 
-// Keep updates the index that summaries are built from, until ctx is done. It requires [Config.Touched].
-func (s *Service) Keep(ctx context.Context) error { return s.index.Keep(ctx) }
+// RefreshIndex updates the index that summaries are built from, until ctx is done. It requires [Config.Touched].
+func (s *Service) RefreshIndex(ctx context.Context) error { return s.index.RefreshLoop(ctx) }
 
 // Matcher queries the launcher for the machines that match a target expression.
 type Matcher interface {
@@ -84,12 +84,12 @@ func (s *Service) At(v View) *Summarizer {
 
 // isFailing reports whether a job has failed on some machine, or as a whole, and has not succeeded there since.
 func isFailing(j *saltpeter.JobStatus) bool {
-	return j.LastEnd != nil && (index.Failed(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
+	return j.LastEnd != nil && (index.IsRunFailure(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
 }
 
-// Next returns the time of each job's next start, or 0 for a job without one. It is for callers that have only the
+// NextStartTimes returns the time of each job's next start, or 0 for a job without one. It is for callers that have only the
 // jobs' status, and no summaries.
-func (s *Summarizer) Next(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
+func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
 	names := make([]string, len(jobs))
 	for i, j := range jobs {
 		names[i] = j.Job.Name
@@ -112,7 +112,7 @@ func (s *Summarizer) nextStartOf(j *saltpeter.JobStatus, usual time.Duration) ap
 	r := j.LastRun
 	hasUnfinishedFullRun := r != nil && !r.State.Final() && len(r.Machines) == 0
 	if hasUnfinishedFullRun && j.Active > 0 && !j.Job.MayOverlap() && usual > 0 {
-		after = max(after, (index.Began(r)+usual.Milliseconds())/1000)
+		after = max(after, (index.RunStartMillis(r)+usual.Milliseconds())/1000)
 	}
 	next, due := nextUnblockedTick(cronexpr.Of(&j.Job.Schedule), s.windows.forJob(j.Job.Name, j.Job.Group), after)
 	if !due {

@@ -120,13 +120,13 @@ func (s *Summarizer) collectLanes(
 		switch {
 		case !r.State.Final():
 			spans = &lane.spans.running
-		case index.Failed(r.State):
+		case index.IsRunFailure(r.State):
 			spans = &lane.spans.failed
 			lane.failedRuns = append(lane.failedRuns, r.Num)
 			lane.lastProblem = max(lane.lastProblem, r.ClaimedMillis)
 		}
 		span := api.Span{
-			From: max(api.Time(index.Began(r)), api.TimeOf(from)),
+			From: max(api.Time(index.RunStartMillis(r)), api.TimeOf(from)),
 			To:   cmp.Or(api.Time(r.EndedMillis), api.TimeOf(s.Now)),
 			N:    1,
 		}
@@ -333,7 +333,9 @@ func newFailureEvent(r *saltpeter.Run, lastLines *lastLineReader) (e api.Timelin
 
 // failureMessage returns a normalized message that is equal for failures that differ only in numbers and the machine
 // name.
-func failureMessage(f *api.FirstFailure) string { return string(grep.Message(nil, f.Line, f.Machine)) }
+func failureMessage(f *api.FirstFailure) string {
+	return string(grep.AppendNormalized(nil, f.Line, f.Machine))
+}
 
 // SameFailure reports whether two runs failed in the same way.
 func SameFailure(a, b *api.FirstFailure) bool {

@@ -70,7 +70,7 @@ func (s *Summarizer) sampleDurations(f saltpeter.RunFilter, r *saltpeter.Run) (s
 			break
 		}
 		if len(r.Machines) == 0 { // a run on only some of the job's machines may be much shorter
-			samples = append(samples, max(r.EndedMillis-index.Began(r), 1))
+			samples = append(samples, max(r.EndedMillis-index.RunStartMillis(r), 1))
 		}
 		if len(samples) >= consecutiveSamples {
 			f.UntilMillis = r.ClaimedMillis - time.Hour.Milliseconds()

@@ -88,7 +88,7 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 	if streakStart >= since {
 		return &triagedJob{jobInfo: j, sinceMillis: streakStart}
 	}
-	earlier := newestRunBelow(s.View, saltpeter.RunFilter{Job: j.Job.Name, UntilMillis: since, State: index.Failed}, 0)
+	earlier := newestRunBelow(s.View, saltpeter.RunFilter{Job: j.Job.Name, UntilMillis: since, State: index.IsRunFailure}, 0)
 	if earlier == nil || earlier.Num >= j.LastEnd.Num || failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
 		return nil
 	}
@@ -123,7 +123,7 @@ func (s *Summarizer) failingSince(j *jobInfo, limit int64) int64 {
 			// A run on only some machines ends the streak only if it fixed all the machines that failed before it.
 			fixedMachines += len(r.Machines)
 			foundSuccess = len(r.Machines) == 0
-		case !index.Failed(r.State):
+		case !index.IsRunFailure(r.State):
 			// A run that neither failed nor succeeded does not affect the streak.
 		case fixedMachines > 0 && fixedMachines >= failedMachineCount(r):
 			foundSuccess = true
@@ -178,7 +178,7 @@ func WhereFailing(v View, job string) (run string, machines []string, err error)
 func (job *triagedJob) readMessages(lastLines *lastLineReader, maxMachines int) {
 	byKey := map[string]*countedMessage{}
 	add := func(machine, state, line string) *countedMessage {
-		key := string(grep.Message(nil, line, machine))
+		key := string(grep.AppendNormalized(nil, line, machine))
 		m := byKey[state+"\n"+key]
 		if m == nil {
 			m = &countedMessage{api.MachineLine{Line: line, State: state, Machine: machine}, key}

@@ -1,7 +1,7 @@
 // Package alerts detects the conditions that only the leader can see and that users must be notified of: late runs and
 // problems of the cluster.
 //
-// While this node is the leader, a [Watch] checks for these conditions every few seconds and proposes what it finds.
+// While this node is the leader, a [Watcher] checks for these conditions every few seconds and proposes what it finds.
 // The replicated state (package fsm) decides whether an alert is new, so a leader change does not repeat notifications.
 //
 // The package starts no goroutines.
@@ -36,11 +36,11 @@ const (
 	maxWindowAlerts = 20
 )
 
-// Watch periodically checks for conditions that users must be notified of. All fields except Retention are required.
-type Watch struct {
+// Watcher periodically checks for conditions that users must be notified of. All fields except Retention are required.
+type Watcher struct {
 	State *fsm.Store
 	// Cluster queries the members. It returns the cluster's status and each member's health report by node ID.
-	Cluster func(ctx context.Context) (api.Cluster, map[string]health.Host)
+	Cluster func(ctx context.Context) (api.Cluster, map[string]health.HostReport)
 	// Salt returns the reason why no machine can be reached, or "" if some can.
 	Salt func() string
 	Wall func() time.Time
@@ -58,14 +58,14 @@ type alertKey struct {
 }
 
 // Lead runs the periodic checks until ctx is done. If a proposal fails, the next check repeats it.
-func (w *Watch) Lead(ctx context.Context, proposer commit.Term) error {
+func (w *Watcher) Lead(ctx context.Context, proposer commit.TermProposer) error {
 	w.pendingSince = map[alertKey]time.Time{}
 	for sleep.For(ctx, checkInterval) {
 		view := w.State.View()
 		if !view.Follows(fsm.CodeRules2) {
 			continue
 		}
-		if late := view.Late(w.Wall().UnixMilli(), maxLateRuns); len(late) > 0 {
+		if late := view.LateRuns(w.Wall().UnixMilli(), maxLateRuns); len(late) > 0 {
 			_, _ = proposer.Propose(ctx, cluster.Low, &fsm.MarkLate{Runs: late})
 		}
 		active := activeClusterAlerts(view)
@@ -95,7 +95,7 @@ func activeClusterAlerts(view *fsm.View) (alerts []saltpeter.Alert) {
 // nextAlerts returns the cluster alerts that should be active now, in the order that the replicated state uses. A new
 // problem is included once it has lasted for debounceDelay, and an active alert is dropped once its problem has been
 // gone for that long. Maintenance alerts change immediately, and history alerts are raised immediately.
-func (w *Watch) nextAlerts(ctx context.Context, view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
+func (w *Watcher) nextAlerts(ctx context.Context, view *fsm.View, active []saltpeter.Alert) []saltpeter.Alert {
 	var detected []saltpeter.Alert
 	if len(view.Settings().Notify) > 0 {
 		detected = append(w.detectProblems(ctx), forgottenWindowAlerts(view, w.Wall())...)
@@ -137,7 +137,7 @@ func containsAlert(alerts []saltpeter.Alert, a saltpeter.Alert) bool {
 }
 
 // detectProblems returns an alert for each current problem with the nodes, the Salt connection or retention.
-func (w *Watch) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
+func (w *Watcher) detectProblems(ctx context.Context) (alerts []saltpeter.Alert) {
 	status, hosts := w.Cluster(ctx)
 	var configErrors, certProblems []string
 	for i := range status.Members {

@@ -22,24 +22,24 @@ func TestDetectProblems(t *testing.T) {
 		return api.ClusterMember{Member: api.Member{ID: id, Name: "sp-" + id}, State: state}
 	}
 	var cl api.Cluster
-	var hosts map[string]health.Host
+	var hosts map[string]health.HostReport
 	saltProblem := ""
-	w := Watch{
-		Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return cl, hosts },
+	w := Watcher{
+		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return cl, hosts },
 		Salt:    func() string { return saltProblem },
 	}
 	for _, test := range []struct {
 		voters, canLose int
-		hosts           map[string]health.Host
+		hosts           map[string]health.HostReport
 		saltProblem     string
 		kind            saltpeter.AlertKind
 		text            string
 	}{
 		{3, 1, nil, "", "", ""},
 		{2, 0, nil, "", "", ""},
-		{3, 1, map[string]health.Host{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate,
+		{3, 1, map[string]health.HostReport{"2": {Certificate: "it expired"}}, "", saltpeter.AlertCertificate,
 			"The API certificate needs renewing on sp-2 (it expired)"},
-		{3, 1, map[string]health.Host{"1": {Errors: 1}, "2": {Errors: 2}}, "", saltpeter.AlertConfig,
+		{3, 1, map[string]health.HostReport{"1": {Errors: 1}, "2": {Errors: 2}}, "", saltpeter.AlertConfig,
 			"The configuration files have errors, so changes to them are not active. Affected nodes: sp-1 (1 error), " +
 				"sp-2 (2 errors)"},
 		{3, 0, nil, "", saltpeter.AlertQuorum, "The cluster can't lose another of its 3 nodes: sp-3 does not answer"},
@@ -61,14 +61,14 @@ func TestDetectProblems(t *testing.T) {
 	}
 }
 
-// storeProposer is a commit.Term that applies commands directly to a store.
+// storeProposer is a commit.TermProposer that applies commands directly to a store.
 type storeProposer struct{ store *apptest.Store }
 
 func (p storeProposer) Propose(_ context.Context, _ cluster.Priority, c fsm.Command) (any, error) {
-	return p.store.Do(c), nil
+	return p.store.MustApply(c), nil
 }
 
-// startWatch runs a Watch in the background, on a new store with the given jobs and a notification channel. Call stop
+// startWatch runs a Watcher in the background, on a new store with the given jobs and a notification channel. Call stop
 // to end it.
 func startWatch(t *testing.T, saltProblem func() string, jobs ...*saltpeter.Job) (store *apptest.Store, stop func()) {
 	store = apptest.NewStore(t, nil)
@@ -79,11 +79,11 @@ func startWatch(t *testing.T, saltProblem func() string, jobs ...*saltpeter.Job)
 	if err != nil {
 		t.Fatal(err)
 	}
-	store.Do(&fsm.Rules2{})
-	store.Do(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
-	w := Watch{
+	store.MustApply(&fsm.Rules2{})
+	store.MustApply(&fsm.ApplyConfig{ID: "2", Last: true, Jobs: store.View().Revision().Jobs, Settings: encoded})
+	w := Watcher{
 		State: store.Store, Wall: time.Now, Salt: saltProblem,
-		Cluster: func(context.Context) (api.Cluster, map[string]health.Host) { return api.Cluster{}, nil },
+		Cluster: func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	go w.Lead(ctx, storeProposer{store})
@@ -124,14 +124,14 @@ func TestWatchDebouncesAlerts(t *testing.T) {
 // A run is reported when it is late, and a maintenance window without an end time after one day.
 func TestWatchReportsLateRunAndForgottenWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		j := apptest.Job("j")
+		j := apptest.NewJob("j")
 		j.Notify, j.FinishWithin = []string{"ops"}, time.Hour
 		store, stop := startWatch(t, func() string { return "" }, j)
 		defer stop()
-		store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
 		now := time.Now()
 		for name, until := range map[string]int64{"db": 0, "web": now.Add(48 * time.Hour).UnixMilli()} {
-			store.Do(&fsm.SetWindow{
+			store.MustApply(&fsm.SetWindow{
 				Window: saltpeter.Window{
 					Scope:       saltpeter.ScopeGroup,
 					Name:        name,
@@ -175,9 +175,9 @@ func TestHistoryAlertIsRaisedImmediately(t *testing.T) {
 		noProblem := func() string { return "" }
 		store, stop := startWatch(t, noProblem)
 		stop()
-		w := Watch{
+		w := Watcher{
 			Wall: time.Now, Salt: noProblem,
-			Cluster:   func(context.Context) (api.Cluster, map[string]health.Host) { return api.Cluster{}, nil },
+			Cluster:   func(context.Context) (api.Cluster, map[string]health.HostReport) { return api.Cluster{}, nil },
 			Retention: func() []saltpeter.Alert { return []saltpeter.Alert{{Kind: saltpeter.AlertHistory}} },
 		}
 		if got := w.nextAlerts(t.Context(), store.View(), nil); len(got) != 1 {

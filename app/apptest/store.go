@@ -28,12 +28,12 @@ type Store struct {
 // NewStore returns a Store that is closed when the test ends. If changed is not nil, it is called with the changes of
 // each applied command.
 func NewStore(t testing.TB, changed func(fsm.Change)) *Store {
-	return NewStoreWith(t, fsm.Options{Changed: changed})
+	return NewStoreWithOptions(t, fsm.Options{Changed: changed})
 }
 
-// NewStoreWith is like NewStore, but takes custom options. The store's files are always kept in memory.
-func NewStoreWith(t testing.TB, opts fsm.Options) *Store {
-	opts.FS, opts.Dir = outlog.NewLossy(1), "/d"
+// NewStoreWithOptions is like NewStore, but takes custom options. The store's files are always kept in memory.
+func NewStoreWithOptions(t testing.TB, opts fsm.Options) *Store {
+	opts.FS, opts.Dir = outlog.NewCrashFS(1), "/d"
 	s := &Store{t: t, Store: fsm.New(opts)}
 	t.Cleanup(func() {
 		if err := s.Close(); err != nil {
@@ -43,8 +43,8 @@ func NewStoreWith(t testing.TB, opts fsm.Options) *Store {
 	return s
 }
 
-// Do applies cmd and returns its result. It fails the test if the command is rejected.
-func (s *Store) Do(cmd fsm.Command) any {
+// MustApply applies cmd and returns its result. It fails the test if the command is rejected.
+func (s *Store) MustApply(cmd fsm.Command) any {
 	s.t.Helper()
 	result := s.apply(cmd)
 	if rejection, rejected := result.(*fsm.Refusal); rejected {
@@ -85,8 +85,8 @@ func (s *Store) Members() []cluster.Member { return nil }
 // HoldMembers calls f with an empty list of members.
 func (s *Store) HoldMembers(_ context.Context, f func([]cluster.Member) error) error { return f(nil) }
 
-// Job returns a job that runs on all machines at the start of every minute.
-func Job(name string) *saltpeter.Job {
+// NewJob returns a job that runs on all machines at the start of every minute.
+func NewJob(name string) *saltpeter.Job {
 	return &saltpeter.Job{
 		Name:        name,
 		Targets:     []string{"*"},
@@ -107,7 +107,7 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		s.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
+		s.MustApply(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
 		conf.Jobs = append(conf.Jobs, saltpeter.JobDigest{Name: j.Name, Digest: saltpeter.DigestOf(enc)})
 	}
 	settings, err := json.Marshal(saltpeter.DefaultSettings())
@@ -115,18 +115,18 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 		s.t.Fatal(err)
 	}
 	conf.Settings = settings
-	s.Do(conf)
+	s.MustApply(conf)
 }
 
-// Grant starts a manual run of job on machine "m", gives the grant to a wrapper with nonce 1, and returns the target.
+// StartGrantedRun starts a manual run of job on machine "m", gives the grant to a wrapper with nonce 1, and returns the target.
 // It must be the store's first run.
-func (s *Store) Grant(job string) saltpeter.TargetRef {
+func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
-	s.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
-	s.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
-	launch := s.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
+	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})
+	s.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+	launch := s.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 	ref := saltpeter.TargetRef{Run: 1}
-	s.Do(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
+	s.MustApply(&fsm.StartTarget{Ask: saltpeter.GrantRequest{Ref: ref, Nonce: saltpeter.Nonce{1}, Ask: 1,
 		Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m", BootID: "b"}}})
 	return ref
 }

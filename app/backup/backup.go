@@ -63,9 +63,9 @@ type Backups struct {
 	FileSettings func() saltpeter.Settings
 }
 
-// Tidy removes the temporary files that a crash during a restore left in dir. A node must call it before any other use
+// RemoveTempFiles removes the temporary files that a crash during a restore left in dir. A node must call it before any other use
 // of its disk, because those files may have filled the disk.
-func Tidy(dir string) error {
+func RemoveTempFiles(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, spoolPattern))
 	for _, name := range names {
 		err = errors.Join(err, os.Remove(name))
@@ -84,14 +84,14 @@ func (b *Backups) Save(ctx context.Context, w io.Writer, opts api.SaveOptions) e
 			return err
 		}
 	}
-	_, err := b.State.WriteBackup(w, backupfile.About{
+	_, err := b.State.WriteBackup(w, backupfile.Metadata{
 		Term:    b.Node.Status().Term,
 		Created: b.Wall().UnixMilli(),
 		Node:    b.Roster.Name,
 		Program: buildinfo.Version(),
 		Output:  opts.Output,
 	})
-	if errors.Is(err, outlog.ErrNotHere) {
+	if errors.Is(err, outlog.ErrSegmentsMissing) {
 		return saltpeter.Errorf(saltpeter.CodeUnavailable, "this node has not fetched all output yet").
 			WithHint("ask another node, or save without output")
 	}
@@ -157,7 +157,7 @@ func (b *Backups) Restore(
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
-	err = commit.Lagging(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, commit.CommandName(newestCode))
+	err = commit.CheckMembersSupport(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, commit.CommandName(newestCode))
 	if err != nil {
 		return result, err
 	}
@@ -186,10 +186,10 @@ func (b *Backups) Restore(
 // to check. It commits nothing.
 func receiveBackup(
 	r io.Reader, file io.Writer, check func([][]byte) error,
-) (backupfile.About, backupfile.Totals, error) {
+) (backupfile.Metadata, backupfile.Totals, error) {
 	var stateParts [][]byte
 	about, totals, err := backupfile.Read(io.TeeReader(r, file), func(kind backupfile.Kind, body []byte) error {
-		if kind == backupfile.KindRecord {
+		if kind == backupfile.KindSnapshot {
 			stateParts = append(stateParts, append([]byte(nil), body...))
 		}
 		return nil
@@ -204,10 +204,10 @@ func receiveBackup(
 	case errors.Is(err, errDiskFull):
 		err = saltpeter.Errorf(saltpeter.CodeConflict, "%w", err).
 			WithHint("make room on this node, or ask another; nothing was changed")
-	case errors.Is(err, backupfile.ErrNewer), errors.Is(err, fsm.ErrNewer):
+	case errors.Is(err, backupfile.ErrNewerFormat), errors.Is(err, fsm.ErrNewer):
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
-	case errors.Is(err, backupfile.ErrForeign), errors.Is(err, backupfile.ErrDamaged), errors.Is(err, fsm.ErrSnapshot):
+	case errors.Is(err, backupfile.ErrNotBackup), errors.Is(err, backupfile.ErrDamaged), errors.Is(err, fsm.ErrSnapshot):
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
 	default:
@@ -227,7 +227,7 @@ func (b *Backups) commitRestore(
 	}
 	part := 0
 	_, _, err := backupfile.Read(file, func(kind backupfile.Kind, body []byte) error {
-		_, err := commit.AtLeader[fsm.PartTaken](ctx, b.Peers, actor, &fsm.RestorePart{
+		_, err := commit.ProposeViaLeader[fsm.RestorePartResult](ctx, b.Peers, actor, &fsm.RestorePart{
 			ID: final.ID, Part: part, Kind: kind, Data: body, Epoch: epoch,
 		})
 		part++
@@ -236,7 +236,7 @@ func (b *Backups) commitRestore(
 	if err != nil {
 		return fsm.Restored{}, err
 	}
-	return commit.AtLeader[fsm.Restored](ctx, b.Peers, actor, &final)
+	return commit.ProposeViaLeader[fsm.Restored](ctx, b.Peers, actor, &final)
 }
 
 // waitForApplied waits up to applyTimeout until all responding members have applied the entry at index. It returns the

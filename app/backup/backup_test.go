@@ -50,7 +50,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 	n := &fakeNode{Store: apptest.NewStore(t, nil), freeSpace: map[string]uint64{"a": 1 << 30, "b": 1 << 30}}
 	roster := commit.Roster{ID: "a", Name: "n-a", State: n.Store.Store}
 	c := &commit.Committer{Roster: roster, Members: n, Proposer: n, Wall: time.Now}
-	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{peer.Change: peer.AsLeader(c.Answer)}, nil)
+	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{peer.CommitCommand: peer.NewLeaderHandler(c.HandleRequest)}, nil)
 	n.Backups = &Backups{
 		Dir:     t.TempDir(),
 		Serves:  true,
@@ -64,15 +64,15 @@ func newFakeNode(t *testing.T) *fakeNode {
 		Wall:    time.Now,
 		Log:     slog.New(slog.DiscardHandler),
 	}
-	n.Do(&fsm.InitCluster{ClusterID: "c"})
+	n.MustApply(&fsm.InitCluster{ClusterID: "c"})
 	return n
 }
 
 // setPeerVersion records that the other member supports commands up to newestCode.
 func (n *fakeNode) setPeerVersion(newestCode int) {
-	n.Do(&fsm.SetNode{
+	n.MustApply(&fsm.SetNode{
 		Node: fsm.NodeRecord{
-			ID: "b", Name: "n-b", Commands: newestCode, Envelope: fsm.Known().Envelope, Snapshot: fsm.Known().Snapshot,
+			ID: "b", Name: "n-b", Commands: newestCode, Envelope: fsm.LocalCapabilities().Envelope, Snapshot: fsm.LocalCapabilities().Snapshot,
 		},
 	})
 }
@@ -82,7 +82,7 @@ func (n *fakeNode) setPeerVersion(newestCode int) {
 func TestRestoreRejectedWhileMemberIsTooOld(t *testing.T) {
 	n := newFakeNode(t)
 	n.setPeerVersion(int(fsm.NewestCode))
-	n.Do(&fsm.PutToken{
+	n.MustApply(&fsm.PutToken{
 		Token: saltpeter.Token{Name: "ann", Role: saltpeter.RoleViewer, Hash: saltpeter.DigestOf([]byte("x"))},
 	})
 	actor := saltpeter.Actor{Name: "ann"}
@@ -135,7 +135,7 @@ func TestLeftoverRestoreFilesAreRemoved(t *testing.T) {
 	if err := os.WriteFile(leftover, []byte("x"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := Tidy(dir); err != nil {
+	if err := RemoveTempFiles(dir); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(leftover); !os.IsNotExist(err) {
@@ -146,11 +146,11 @@ func TestLeftoverRestoreFilesAreRemoved(t *testing.T) {
 func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 	const size = 50_000
 	n, empty := newFakeNode(t), newFakeNode(t)
-	n.Activate(apptest.Job("j"))
+	n.Activate(apptest.NewJob("j"))
 	updates := []saltpeter.Update{
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, size)}, {Kind: saltpeter.UpdateResult, Seq: 2},
 	}
-	n.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: n.Grant("j"), Nonce: saltpeter.Nonce{1}, Updates: updates}}})
+	n.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: n.StartGrantedRun("j"), Nonce: saltpeter.Nonce{1}, Updates: updates}}})
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)
@@ -173,10 +173,10 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 func TestRestoreDryRunEstimatesWithFileSettings(t *testing.T) {
 	n := newFakeNode(t)
 	n.setPeerVersion(int(fsm.NewestCode))
-	n.Activate(apptest.Job("j"))
+	n.Activate(apptest.NewJob("j"))
 	for _, key := range []string{"a", "b", "c"} {
-		started := n.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}})
-		n.Do(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
+		started := n.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}})
+		n.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {

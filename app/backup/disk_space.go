@@ -55,13 +55,13 @@ func (b *Backups) checkDiskSpace(ctx context.Context, file *os.File) error {
 	for _, id := range slices.Sorted(maps.Keys(freeByNode)) {
 		if freeByNode[id] < need {
 			shortages = append(shortages,
-				fmt.Sprintf("%s has %s", b.Roster.NameOf(id), units.ShowSize(int64(freeByNode[id]))))
+				fmt.Sprintf("%s has %s", b.Roster.NameOf(id), units.FormatSize(int64(freeByNode[id]))))
 		}
 	}
 	if len(shortages) == 0 {
 		return nil
 	}
 	return saltpeter.Errorf(saltpeter.CodeConflict, "this restore needs about %s on each node: %s",
-		units.ShowSize(int64(need)), strings.Join(shortages, ", ")).
+		units.FormatSize(int64(need)), strings.Join(shortages, ", ")).
 		WithHint("make room there; nothing was changed")
 }

@@ -21,34 +21,34 @@ import (
 // back to an older command if there is one, or try again after the upgrade.
 var ErrTooOld = errors.New("a member's program is too old")
 
-// Program describes the version and capabilities of a node's binary.
-type Program struct {
+// VersionInfo describes the version and capabilities of a node's binary.
+type VersionInfo struct {
 	Version string           `cbor:"1,keyasint,omitempty"`
 	Knows   fsm.Capabilities `cbor:"2,keyasint,omitzero"`
 }
 
-// OwnProgram returns the version and capabilities of this node's binary.
-func OwnProgram() Program {
-	return Program{Version: buildinfo.Version(), Knows: fsm.Known()}
+// LocalVersionInfo returns the version and capabilities of this node's binary.
+func LocalVersionInfo() VersionInfo {
+	return VersionInfo{Version: buildinfo.Version(), Knows: fsm.LocalCapabilities()}
 }
 
-// EncodeProgram returns OwnProgram in the encoding that a joining node sends.
-func EncodeProgram() []byte {
-	b, _ := cbor.Marshal(OwnProgram()) // encoding three numbers and a string can't fail
+// EncodeVersionInfo returns LocalVersionInfo in the encoding that a joining node sends.
+func EncodeVersionInfo() []byte {
+	b, _ := cbor.Marshal(LocalVersionInfo()) // encoding three numbers and a string can't fail
 	return b
 }
 
-// DecodeProgram decodes the data that a joining node sent. For invalid data it returns the zero value, which has only
+// DecodeVersionInfo decodes the data that a joining node sent. For invalid data it returns the zero value, which has only
 // the base capabilities.
-func DecodeProgram(b []byte) (p Program) {
+func DecodeVersionInfo(b []byte) (p VersionInfo) {
 	if cbor.Unmarshal(b, &p) != nil {
-		return Program{}
+		return VersionInfo{}
 	}
 	return p
 }
 
 // Record returns a node record with the given ID and name, and with p's version and capabilities.
-func (p Program) Record(id, name string) fsm.NodeRecord {
+func (p VersionInfo) Record(id, name string) fsm.NodeRecord {
 	return fsm.NodeRecord{
 		ID:       id,
 		Name:     name,
@@ -59,10 +59,10 @@ func (p Program) Record(id, name string) fsm.NodeRecord {
 	}
 }
 
-// Vet returns the reason why a node with version p can't become a member, or "" if it can. A version that does not
+// CheckVersion returns the reason why a node with version p can't become a member, or "" if it can. A version that does not
 // support all commands used so far would halt on the log.
-func (c *Committer) Vet(p Program) (reason string) {
-	if used := c.view().Used(); !p.Knows.Covers(used) {
+func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
+	if used := c.view().HighestUsedCode(); !p.Knows.Supports(used) {
 		return fmt.Sprintf(
 			"its program (version %s) is older than what this cluster uses: it supports command codes up to %d, "+
 				"but the log contains code %d; upgrade it to version %s or newer",
@@ -72,44 +72,44 @@ func (c *Committer) Vet(p Program) (reason string) {
 }
 
 // proposeFirstUse commits a command that this cluster has never used, provided that all members support it. Non-voters
-// are checked too, because they apply the same log. No member can join during the call, and afterwards Vet rejects
+// are checked too, because they apply the same log. No member can join during the call, and afterwards CheckVersion rejects
 // nodes that don't support the command.
 func (c *Committer) proposeFirstUse(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
 	// A build can be restricted to fewer commands than its source defines.
-	if !fsm.Known().Covers(cmd.Code()) {
+	if !fsm.LocalCapabilities().Supports(cmd.Code()) {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(cmd.Code()))
 	}
 	err = c.Members.HoldMembers(ctx, func(members []cluster.Member) error {
-		result, err = c.ProposeTo(ctx, members, prio, env, cmd)
+		result, err = c.ProposeWithMembers(ctx, members, prio, env, cmd)
 		return err
 	})
 	return result, err
 }
 
-// ProposeTo is like Propose, for use inside a HoldMembers callback. members is the list that the callback received.
-func (c *Committer) ProposeTo(
+// ProposeWithMembers is like Propose, for use inside a HoldMembers callback. members is the list that the callback received.
+func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
-	if cmd.Code() > c.view().Used() {
-		if err := Lagging(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code())); err != nil {
+	if cmd.Code() > c.view().HighestUsedCode() {
+		if err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code())); err != nil {
 			return nil, err
 		}
 	}
 	return c.commit(ctx, prio, env, cmd)
 }
 
-// Lagging returns an error that wraps ErrTooOld if a member other than self does not support the command with the given
+// CheckMembersSupport returns an error that wraps ErrTooOld if a member other than self does not support the command with the given
 // code. feature describes the command, or the feature introduced with it, in the message. A member without a node
 // record is assumed to support only the commands up to fsm.BaseCode.
-func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string) error {
+func CheckMembersSupport(members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string) error {
 	for _, m := range members {
 		record := fsm.NodeRecord{Name: m.ID}
 		if i := slices.IndexFunc(records, func(n fsm.NodeRecord) bool { return n.ID == m.ID }); i >= 0 {
 			record = records[i]
 		}
-		if m.ID != self && !record.Knowledge().Covers(code) {
+		if m.ID != self && !record.Capabilities().Supports(code) {
 			return newTooOldError(record.Name, record.Version, feature)
 		}
 	}

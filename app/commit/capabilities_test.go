@@ -36,7 +36,7 @@ func TestNewCommandRequiresSupportOnAllMembers(t *testing.T) {
 		}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			err := Lagging(members, test.records, "1", fsm.Code(next), "a thing")
+			err := CheckMembersSupport(members, test.records, "1", fsm.Code(next), "a thing")
 			if test.want == "" {
 				if err != nil {
 					t.Fatal(err)
@@ -64,12 +64,12 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 }
 
 func TestVersionInfoRoundTrip(t *testing.T) {
-	if got := DecodeProgram(EncodeProgram()); got != OwnProgram() || got.Knows != fsm.Known() {
+	if got := DecodeVersionInfo(EncodeVersionInfo()); got != LocalVersionInfo() || got.Knows != fsm.LocalCapabilities() {
 		t.Errorf("%+v", got)
 	}
 	for _, b := range [][]byte{nil, {}, []byte("garbage"), {0xa1, 0x01}} {
-		if got := DecodeProgram(b); got != (Program{}) || !got.Knows.Covers(fsm.BaseCode) ||
-			got.Knows.Covers(fsm.BaseCode+1) {
+		if got := DecodeVersionInfo(b); got != (VersionInfo{}) || !got.Knows.Supports(fsm.BaseCode) ||
+			got.Knows.Supports(fsm.BaseCode+1) {
 			t.Errorf("%q: %+v", b, got)
 		}
 	}

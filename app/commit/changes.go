@@ -24,8 +24,8 @@ func NewChanges() *Changes {
 	return &Changes{wake: make(chan struct{}, 1), nextChange: make(chan struct{}), nextEpoch: make(chan struct{})}
 }
 
-// Note adds change to the pending changes. Raft's apply goroutine calls it after every entry.
-func (c *Changes) Note(change fsm.Change) {
+// Record adds change to the pending changes. Raft's apply goroutine calls it after every entry.
+func (c *Changes) Record(change fsm.Change) {
 	c.mu.Lock()
 	c.pending.Runs = append(c.pending.Runs, change.Runs...)
 	c.pending.Kills = append(c.pending.Kills, change.Kills...)

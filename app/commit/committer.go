@@ -47,7 +47,7 @@ func (c *Committer) Propose(
 	if err := c.activateRulesFor(ctx, env, cmd); err != nil {
 		return nil, err
 	}
-	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().Used() {
+	if cmd.Code() > fsm.BaseCode && cmd.Code() > c.view().HighestUsedCode() {
 		return c.proposeFirstUse(ctx, prio, env, cmd)
 	}
 	return c.commit(ctx, prio, env, cmd)

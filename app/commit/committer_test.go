@@ -94,7 +94,7 @@ func TestRequestWireFormat(t *testing.T) {
 		t.Fatal(err)
 	}
 	store := apptest.NewStore(t, nil)
-	if _, err := newTestCommitter(store, store).Answer(t.Context(), got); !errors.Is(err, ErrTooOld) {
+	if _, err := newTestCommitter(store, store).HandleRequest(t.Context(), got); !errors.Is(err, ErrTooOld) {
 		t.Errorf("a command of a newer program: %v", err)
 	}
 }

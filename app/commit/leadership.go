@@ -14,9 +14,9 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// Term proposes commands within one leader term. Components that run only on the leader write through it. [Leadership]
+// TermProposer proposes commands within one leader term. Components that run only on the leader write through it. [Leadership]
 // implements it.
-type Term interface {
+type TermProposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error)
 }
 
@@ -109,9 +109,9 @@ func (l *Leadership) Retry(ctx context.Context, runs []uint64) error {
 }
 
 // SetTargets commits the machines of a run, in several parts if necessary.
-func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.Resolved) error {
+func (l *Leadership) SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error {
 	attempt := uuid.New()
-	parts := Split(machines, func(m saltpeter.Resolved) int { return len(m.Machine) + 8 })
+	parts := Split(machines, func(m saltpeter.ResolvedMachine) int { return len(m.Machine) + 8 })
 	for i, part := range parts {
 		cmd := &fsm.SetTargets{Run: run, Attempt: attempt, Part: i, Last: i == len(parts)-1}
 		for k, m := range part {

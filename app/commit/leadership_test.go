@@ -69,7 +69,7 @@ func TestClaimKeepsTicksOfOneJobInOrder(t *testing.T) {
 	names := make([]string, len(jobs))
 	for i := range jobs {
 		names[i] = fmt.Sprintf("%s%05d", prefix, i)
-		jobs[i] = apptest.Job(names[i])
+		jobs[i] = apptest.NewJob(names[i])
 		jobs[i].AllowOverlap = true
 	}
 	for _, test := range []struct {
@@ -119,7 +119,7 @@ func TestApplyConfigWithTenThousandJobs(t *testing.T) {
 		files := &config.Result{Settings: saltpeter.DefaultSettings(), Digest: "files"}
 		files.Maintenance.Global = true
 		for i := range size {
-			files.Jobs = append(files.Jobs, apptest.Job(fmt.Sprintf("maintenance-of-something-%05d", i)))
+			files.Jobs = append(files.Jobs, apptest.NewJob(fmt.Sprintf("maintenance-of-something-%05d", i)))
 			files.Maintenance.Machines = append(files.Maintenance.Machines,
 				fmt.Sprintf("web-%05d.site-1.example.com", i))
 		}

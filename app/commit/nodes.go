@@ -8,8 +8,8 @@ type Roster struct {
 	State    *fsm.Store
 }
 
-// About returns the record of the node with the given ID, or the zero record if the node is unknown.
-func (r Roster) About(id string) fsm.NodeRecord {
+// Lookup returns the record of the node with the given ID, or the zero record if the node is unknown.
+func (r Roster) Lookup(id string) fsm.NodeRecord {
 	for _, n := range r.State.View().Nodes() {
 		if n.ID == id {
 			return n
@@ -23,5 +23,5 @@ func (r Roster) NameOf(id string) string {
 	if id == r.ID {
 		return r.Name
 	}
-	return r.About(id).Name
+	return r.Lookup(id).Name
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// LastPart is the final part of a configuration that a user pushed through any node. Committing it activates the
+// FinishPushRequest is the final part of a configuration that a user pushed through any node. Committing it activates the
 // configuration. The scheduler's Apply accepts it in the same way as a Revision.
-type LastPart struct {
+type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`
 }
@@ -38,23 +38,23 @@ func Push(ctx context.Context, c *peer.Client, actor saltpeter.Actor, view *fsm.
 		return err
 	}
 	for _, cmd := range missing {
-		if _, err := AtLeader[fsm.Done](ctx, c, actor, cmd); err != nil {
+		if _, err := ProposeViaLeader[fsm.Done](ctx, c, actor, cmd); err != nil {
 			return err
 		}
 	}
 	for _, part := range staged {
-		if _, err := AtLeader[fsm.Done](ctx, c, actor, part); err != nil {
+		if _, err := ProposeViaLeader[fsm.Done](ctx, c, actor, part); err != nil {
 			return err
 		}
 	}
-	_, _, err = peer.AskLeaderUntilKnown[fsm.Done](ctx, c, peer.FinishPush, LastPart{By: actor, Part: last})
+	_, _, err = peer.AskLeaderWithRetry[fsm.Done](ctx, c, peer.FinishPush, FinishPushRequest{By: actor, Part: last})
 	return err
 }
 
 // FinishPush returns the leader's handler for the last part of a push. If this node has not started leading yet or has
 // already stopped, the handler returns cluster.ErrNotLeader, so that the request is retried on the next leader.
-func FinishPush(s *scheduler.Scheduler) func(context.Context, LastPart) (fsm.Done, error) {
-	return func(ctx context.Context, req LastPart) (fsm.Done, error) {
+func FinishPush(s *scheduler.Scheduler) func(context.Context, FinishPushRequest) (fsm.Done, error) {
+	return func(ctx context.Context, req FinishPushRequest) (fsm.Done, error) {
 		err := s.Apply(ctx, &req)
 		if err != nil && saltpeter.CodeOf(err) == saltpeter.CodeNoLeader {
 			err = fmt.Errorf("%w: %s", cluster.ErrNotLeader, err.Error())
@@ -64,7 +64,7 @@ func FinishPush(s *scheduler.Scheduler) func(context.Context, LastPart) (fsm.Don
 }
 
 // finishPush commits the last part of a push on behalf of the user who pushed it.
-func (l *Leadership) finishPush(ctx context.Context, req *LastPart, now time.Time) error {
+func (l *Leadership) finishPush(ctx context.Context, req *FinishPushRequest, now time.Time) error {
 	if req.Part == nil {
 		return errors.New("a push without its last part")
 	}

@@ -52,28 +52,28 @@ func (r *Request) UnmarshalCBOR(b []byte) error {
 	return err
 }
 
-// AtLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are suitable for
+// ProposeViaLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are suitable for
 // users.
-func AtLeader[Result any](
+func ProposeViaLeader[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, err error) {
-	res, _, err = AtLeaderAgain[Result](ctx, c, actor, cmd)
+	res, _, err = ProposeViaLeaderWithRetryFlag[Result](ctx, c, actor, cmd)
 	return res, err
 }
 
-// AtLeaderAgain is like AtLeader, but also reports whether the request was retried. It is for commands that may be
+// ProposeViaLeaderWithRetryFlag is like ProposeViaLeader, but also reports whether the request was retried. It is for commands that may be
 // rejected because an earlier attempt was committed.
-func AtLeaderAgain[Result any](
+func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {
 	if err := requestRules(ctx, c, actor, cmd); err != nil {
 		return res, false, err
 	}
-	return peer.AskLeaderUntilKnown[Result](ctx, c, peer.Change, Request{actor: actor, command: cmd})
+	return peer.AskLeaderWithRetry[Result](ctx, c, peer.CommitCommand, Request{actor: actor, command: cmd})
 }
 
-// Answer handles a Request on the leader. It commits the command and returns the state machine's result.
-func (c *Committer) Answer(ctx context.Context, req Request) (any, error) {
+// HandleRequest handles a Request on the leader. It commits the command and returns the state machine's result.
+func (c *Committer) HandleRequest(ctx context.Context, req Request) (any, error) {
 	cmd := req.command
 	if cmd == nil {
 		return nil, newTooOldError(c.Roster.Name, buildinfo.Version(), CommandName(req.unknownCode))

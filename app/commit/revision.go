@@ -22,12 +22,12 @@ type Revision struct {
 	By     string // the user who requested the activation of a node's files, if any
 }
 
-// ApplyConfig activates a configuration as of now. c must be a *Revision or a *LastPart.
-func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.Candidate, now time.Time) error {
+// ApplyConfig activates a configuration as of now. c must be a *Revision or a *FinishPushRequest.
+func (l *Leadership) ApplyConfig(ctx context.Context, c scheduler.PendingConfig, now time.Time) error {
 	switch c := c.(type) {
 	case *Revision:
 		return l.applyRevision(ctx, c, now)
-	case *LastPart:
+	case *FinishPushRequest:
 		return l.finishPush(ctx, c, now)
 	default:
 		return fmt.Errorf("apply configuration of type %T", c)

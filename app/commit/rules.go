@@ -17,11 +17,11 @@ import (
 // activateRulesFor activates the version of the state machine's rules that the fields set in value require. If a member
 // does not support those rules yet, it returns an error that names the feature and the member.
 func (c *Committer) activateRulesFor(ctx context.Context, env fsm.Envelope, value any) error {
-	newest, feature := since.Newest(value)
-	if fsm.Code(newest) <= c.view().Used() {
+	newest, feature := since.NewestField(value)
+	if fsm.Code(newest) <= c.view().HighestUsedCode() {
 		return nil
 	}
-	if err := Lagging(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest), feature); err != nil {
+	if err := CheckMembersSupport(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest), feature); err != nil {
 		return err
 	}
 	_, err := c.proposeFirstUse(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))
@@ -33,14 +33,14 @@ func (c *Committer) activateRulesFor(ctx context.Context, env fsm.Envelope, valu
 func requestRules(ctx context.Context, c *peer.Client, actor saltpeter.Actor, values ...any) error {
 	newest, feature := 0, ""
 	for _, v := range values {
-		if code, name := since.Newest(v); code > newest {
+		if code, name := since.NewestField(v); code > newest {
 			newest, feature = code, name
 		}
 	}
 	if newest == 0 {
 		return nil
 	}
-	_, err := AtLeader[fsm.Done](ctx, c, actor, fsm.RulesOf(fsm.Code(newest)))
+	_, err := ProposeViaLeader[fsm.Done](ctx, c, actor, fsm.RulesOf(fsm.Code(newest)))
 	if e, ok := errors.AsType[*saltpeter.Error](err); ok {
 		wrapped := *e
 		wrapped.Message = feature + ": " + e.Message
@@ -57,8 +57,8 @@ func (l *Leadership) BeginNewestRules(ctx context.Context) error {
 		if view.Follows(rules.Code()) {
 			return nil
 		}
-		if !fsm.Known().Covers(rules.Code()) ||
-			Lagging(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
+		if !fsm.LocalCapabilities().Supports(rules.Code()) ||
+			CheckMembersSupport(members, view.Nodes(), l.committer.Roster.ID, rules.Code(), "") != nil {
 			// Not an error: these rules are activated after the older member is upgraded.
 			continue
 		}

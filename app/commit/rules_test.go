@@ -40,9 +40,9 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 	other := fsm.NodeRecord{
 		ID: "2", Name: "sp-2", Version: "1.0", Commands: int(fsm.CodeExecuteBatch), Envelope: 1, Snapshot: 1,
 	}
-	store.Do(&fsm.SetNode{Node: other})
+	store.MustApply(&fsm.SetNode{Node: other})
 	leadership := c.Leadership(1)
-	files := &config.Result{Jobs: []*saltpeter.Job{{Name: "plain"}, {Name: "fleet", Unreachable: saltpeter.Whole}}}
+	files := &config.Result{Jobs: []*saltpeter.Job{{Name: "plain"}, {Name: "fleet", Unreachable: saltpeter.FullShare}}}
 	token := &fsm.PutToken{
 		Token: saltpeter.Token{
 			Name: "dba", Role: saltpeter.RoleOperator, Hash: saltpeter.Digest{1}, Groups: []string{"db"},
@@ -71,13 +71,13 @@ func TestNewFeaturesRequireSupportOnAllMembers(t *testing.T) {
 		}
 	}
 	other.Commands = int(fsm.CodeMarkKnown)
-	store.Do(&fsm.SetNode{Node: other})
+	store.MustApply(&fsm.SetNode{Node: other})
 	if filesErr, tokenErr := tryFeatures(); filesErr != nil || tokenErr != nil ||
 		!store.View().Follows(fsm.CodeRules1) || store.View().Follows(fsm.CodeRules2) {
 		t.Errorf("after the upgrade to a version that knows the first of the new rules: %v, %v", filesErr, tokenErr)
 	}
 	other.Commands = int(fsm.NewestCode)
-	store.Do(&fsm.SetNode{Node: other})
+	store.MustApply(&fsm.SetNode{Node: other})
 	if err := leadership.BeginNewestRules(t.Context()); err != nil || !store.View().Follows(fsm.CodeRules2) {
 		t.Errorf("after the last upgrade: %v", err)
 	}
@@ -95,7 +95,7 @@ func TestRetryAndNotifyKeysRequireSupportOnAllMembers(t *testing.T) {
 	}).Leadership(1)
 	const channel = "saltpeter_notify: {ops: {webhook: 'http://127.0.0.1:9'}}\n"
 	for _, released := range []fsm.Code{fsm.BaseCode, fsm.CodeRules2 - 1} {
-		store.Do(&fsm.SetNode{
+		store.MustApply(&fsm.SetNode{
 			Node: fsm.NodeRecord{
 				ID: "2", Name: "sp-2", Version: "1.0", Commands: int(released), Envelope: 1, Snapshot: 1,
 			},
@@ -159,7 +159,7 @@ func TestRules3KeysRequireSupportOnAllMembers(t *testing.T) {
 		Proposer: store,
 		Wall:     time.Now,
 	}).Leadership(1)
-	store.Do(&fsm.SetNode{
+	store.MustApply(&fsm.SetNode{
 		Node: fsm.NodeRecord{
 			ID: "2", Name: "sp-2", Version: "1.0", Commands: int(fsm.CodeRules3) - 1, Envelope: 1, Snapshot: 1,
 		},

@@ -35,7 +35,7 @@ func (d *Doctor) runLocalCheckups(ctx context.Context, checkups []localCheckup, 
 				var pin string
 				_, pin, c.err = d.Secrets(saltpeter.LaunchIDAt(d.Wall()))
 				if c.err == nil {
-					c.out, c.err = d.Salt.CheckPlayed(ctx, c.path, c.machine, urls, pin)
+					c.out, c.err = d.Salt.CheckLocalWrapper(ctx, c.path, c.machine, urls, pin)
 				}
 			})
 		}
@@ -57,7 +57,7 @@ func (d *Doctor) checkLocalWrappers(ctx context.Context, f *findings, paths, url
 			f.Add(api.LevelFail, "wrapper", "", "", "%v", c.err)
 			continue
 		}
-		d.newLocalChecker(f, c, "").checkVersion(new(wire.Checkup))
+		d.newLocalChecker(f, c, "").checkVersion(new(wire.CheckReport))
 	}
 }
 

@@ -191,10 +191,10 @@ func (c *machineChecker) checkWrapperRan() bool {
 	case m.Reply.Code == saltclient.ExitMissing:
 		c.add(api.LevelFail, "wrapper", "install with: "+c.installHint(),
 			"minion %s answered ping but sp_wrapper is missing (exit 127)", m.ID)
-	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.IsDirectory):
+	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgIsDirectory):
 		c.add(api.LevelFail, "wrapper", "remove it there, then: "+c.installHint(), "%s on %s is a directory",
 			c.wrapperPath, m.ID)
-	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.NoProgram):
+	case m.Reply.Code == saltclient.ExitUnusable && strings.Contains(m.Reply.Stderr, saltclient.MsgNotExecutable):
 		c.add(api.LevelFail, "wrapper", c.installHint(), "%s on %s has no mode that lets it be executed",
 			c.wrapperPath, m.ID)
 	case m.Reply.Code == saltclient.ExitUnusable:
@@ -218,7 +218,7 @@ func excerpt(text string) string {
 
 // checkVersion decodes the wrapper's self-check into checkup and checks the wrapper's version. It reports whether the
 // self-check could be decoded.
-func (c *machineChecker) checkVersion(checkup *wire.Checkup) bool {
+func (c *machineChecker) checkVersion(checkup *wire.CheckReport) bool {
 	if err := json.Unmarshal([]byte(c.machine.Reply.Stdout), checkup); err != nil || checkup.Version == "" {
 		c.add(api.LevelFail, "wrapper", "it is older than this node: "+c.installHint(),
 			"%s on %s can't check itself (exit %d): %s", c.wrapperPath, c.machine.ID, c.machine.Reply.Code,
@@ -242,7 +242,7 @@ func (c *machineChecker) checkVersion(checkup *wire.Checkup) bool {
 
 // checkWrapper turns the wrapper's self-check into checks of its version, key, directories, gateways and clock.
 func (c *machineChecker) checkWrapper() {
-	var checkup wire.Checkup
+	var checkup wire.CheckReport
 	if !c.checkVersion(&checkup) {
 		return
 	}
@@ -305,14 +305,14 @@ func keyMatchesDigest(pemKey, digest []byte) bool {
 
 // dialHints maps each way in which dialing a gateway can fail to advice for the user.
 var dialHints = map[string]string{
-	wire.DialHost: "the machine can't resolve the node's name: give the node an address that it can resolve " +
+	wire.DialUnknownHost: "the machine can't resolve the node's name: give the node an address that it can resolve " +
 		"(--advertise, saltpeter_server_host)",
 	wire.DialRefused: "is the node up, and does its wrapper port (8889) listen on that address?",
 	wire.DialTimeout: "check that the machine can reach the node's wrapper port (8889): firewall, routes, " +
 		"or a node that hangs",
-	wire.DialPin:     "a node with another key file, or of another cluster, answers at that address",
-	wire.DialCluster: "a node of another cluster answers at that address",
-	wire.DialFailed:  "something other than a Saltpeter node may be listening there",
+	wire.DialPinMismatch:  "a node with another key file, or of another cluster, answers at that address",
+	wire.DialOtherCluster: "a node of another cluster answers at that address",
+	wire.DialFailed:       "something other than a Saltpeter node may be listening there",
 }
 
 // checkGateways checks which nodes the machine can reach. One node is enough to start commands, but failover needs all

@@ -138,7 +138,7 @@ func (f *findings) checkNodeClocks(status *api.Cluster) {
 	countBefore := len(f.Findings)
 	for i := range status.Members {
 		if m := &status.Members[i]; m.ClockMillis != nil {
-			f.Clock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
+			f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
 		}
 	}
 	if len(f.Findings) == countBefore {

@@ -81,7 +81,7 @@ func (d *Doctor) runClusterChecks(ctx context.Context, f *findings) {
 	settings := d.State.View().Settings()
 	usesSalt := settings.Launcher == saltpeter.LauncherSalt
 	if usesSalt {
-		states := d.Salt.Client.Examine(ctx, settings.WrapperIdentity != saltpeter.IdentityToken)
+		states := d.Salt.Client.DiagnoseMasters(ctx, settings.WrapperIdentity != saltpeter.IdentityToken)
 		// Only the leader knows through which masters the minions respond.
 		for _, m := range d.Salt.Masters(ctx) {
 			if i := slices.IndexFunc(states, func(s saltclient.MasterState) bool { return s.Name == m.Name }); i >= 0 {

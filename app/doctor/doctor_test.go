@@ -46,7 +46,7 @@ func assertHasPrefixes(t *testing.T, lines []string, prefixes ...string) {
 // fakeWrappers simulates the wrappers' replies to self-check requests.
 type fakeWrappers struct {
 	mu         sync.Mutex // guards the fields below
-	modify     map[string]func(*wire.Checkup)
+	modify     map[string]func(*wire.CheckReport)
 	rawReplies map[string]saltclient.Return
 	commands   map[saltpeter.LaunchID]string // commands received, by request ID
 }
@@ -59,12 +59,12 @@ func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclien
 		r.Minion = minion
 		return r
 	}
-	checkup := wire.Checkup{
+	checkup := wire.CheckReport{
 		Version:  buildinfo.Version(),
 		Protocol: wire.Version,
 		Millis:   time.Now().UnixMilli(),
 		Key:      &wire.KeyCheck{Path: "/etc/salt/pki/minion/minion.pem", Public: acceptedDigest(minion)},
-		State:    &wire.StateCheck{Path: "/s"},
+		State:    &wire.DirCheck{Path: "/s"},
 		Gateways: []wire.DialCheck{{URL: "wss://a", Result: wire.DialOK}, {URL: "wss://b", Result: wire.DialOK}},
 	}
 	if modify := w.modify[minion]; modify != nil {
@@ -80,7 +80,7 @@ func (w *fakeWrappers) reply(minion string, p *saltclient.Publication) saltclien
 // acceptedDigest returns the digest of the key that the fake masters have accepted for a minion.
 func acceptedDigest(minion string) []byte {
 	fleet := salttest.NewFleet(minion)
-	text, err := fleet.Master("m").Key(context.Background(), minion)
+	text, err := fleet.NewMaster("m").Key(context.Background(), minion)
 	if err != nil {
 		return nil
 	}
@@ -90,22 +90,22 @@ func acceptedDigest(minion string) []byte {
 }
 
 func TestDiagnoseMachines(t *testing.T) {
-	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.Fake) {
+	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		for _, id := range []string{
 			"old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey", "state", "cutoff", "half", "clock",
 		} {
-			fleet.Change(id, func(*salttest.Minion) {})
+			fleet.UpdateMinion(id, func(*salttest.Minion) {})
 		}
-		fleet.Change("db19", func(m *salttest.Minion) { m.Down = true })
-		fleet.Change("anew", func(m *salttest.Minion) { m.Down, m.Stands.Denied = true, true })
-		fleet.Change("new-1", func(m *salttest.Minion) { m.NoKey, m.Stands.Pending = true, true })
-		fleet.Change("unloved", func(m *salttest.Minion) { m.NoKey, m.Stands.Rejected = true, true })
-		fleet.Change("blank", func(m *salttest.Minion) { m.Stands.Blank = true })
-		fleet.Change("waits", func(m *salttest.Minion) { m.Down = true })
+		fleet.UpdateMinion("db19", func(m *salttest.Minion) { m.Down = true })
+		fleet.UpdateMinion("anew", func(m *salttest.Minion) { m.Down, m.KeyStatus.Denied = true, true })
+		fleet.UpdateMinion("new-1", func(m *salttest.Minion) { m.NoKey, m.KeyStatus.Pending = true, true })
+		fleet.UpdateMinion("unloved", func(m *salttest.Minion) { m.NoKey, m.KeyStatus.Rejected = true, true })
+		fleet.UpdateMinion("blank", func(m *salttest.Minion) { m.KeyStatus.Blank = true })
+		fleet.UpdateMinion("waits", func(m *salttest.Minion) { m.Down = true })
 		// This minion is connected only to the other master.
-		fleet.Change("elsewhere", func(m *salttest.Minion) { m.Unknown = []string{"n-a"} })
+		fleet.UpdateMinion("elsewhere", func(m *salttest.Minion) { m.UncachedOn = []string{"n-a"} })
 		for _, id := range []string{"folder", "mode", "logs"} {
-			fleet.Change(id, func(*salttest.Minion) {})
+			fleet.UpdateMinion(id, func(*salttest.Minion) {})
 		}
 		wrappers := &fakeWrappers{commands: map[saltpeter.LaunchID]string{}, rawReplies: map[string]saltclient.Return{
 			"web-12": {Code: 127, Stderr: "sp_wrapper is not at /usr/local/bin/sp_wrapper"},
@@ -118,22 +118,22 @@ func TestDiagnoseMachines(t *testing.T) {
 				Code:    1,
 				Refused: "ERROR: Unable to run command '['/bin/sh', " + strings.Repeat("x", 200) + " SECRET=canary",
 			},
-		}, modify: map[string]func(*wire.Checkup){
-			"proto": func(u *wire.Checkup) { u.Protocol++ },
-			"nokey": func(u *wire.Checkup) {
+		}, modify: map[string]func(*wire.CheckReport){
+			"proto": func(u *wire.CheckReport) { u.Protocol++ },
+			"nokey": func(u *wire.CheckReport) {
 				u.Key.Public, u.Key.Error = nil, "/k can't be read by user salt (uid 7): permission denied"
 			},
-			"otherkey": func(u *wire.Checkup) { u.Key.Public = make([]byte, 32) },
-			"logs":     func(u *wire.Checkup) { u.Logs = &wire.StateCheck{Path: "/l", Error: "permission denied"} },
-			"state":    func(u *wire.Checkup) { u.State.Error = "read-only file system" },
-			"cutoff": func(u *wire.Checkup) {
+			"otherkey": func(u *wire.CheckReport) { u.Key.Public = make([]byte, 32) },
+			"logs":     func(u *wire.CheckReport) { u.Logs = &wire.DirCheck{Path: "/l", Error: "permission denied"} },
+			"state":    func(u *wire.CheckReport) { u.State.Error = "read-only file system" },
+			"cutoff": func(u *wire.CheckReport) {
 				u.Gateways[0] = wire.DialCheck{URL: "wss://a", Result: wire.DialTimeout, Millis: 6000}
-				u.Gateways[1] = wire.DialCheck{URL: "wss://b", Result: wire.DialPin}
+				u.Gateways[1] = wire.DialCheck{URL: "wss://b", Result: wire.DialPinMismatch}
 			},
-			"half":  func(u *wire.Checkup) { u.Gateways[1].Result = wire.DialRefused },
-			"clock": func(u *wire.Checkup) { u.Millis -= 90_000; u.Version = "0.0.1" },
+			"half":  func(u *wire.CheckReport) { u.Gateways[1].Result = wire.DialRefused },
+			"clock": func(u *wire.CheckReport) { u.Millis -= 90_000; u.Version = "0.0.1" },
 		}}
-		fleet.Does(wrappers.reply)
+		fleet.OnExecute(wrappers.reply)
 		all := []string{
 			"db07", "db19", "ghost", "web-12", "old", "noexec", "odd's", "refuses", "proto", "nokey", "otherkey",
 			"state", "cutoff", "half", "clock", "anew", "new-1", "unloved", "blank", "elsewhere", "folder", "mode",
@@ -229,9 +229,9 @@ func TestDiagnoseMachines(t *testing.T) {
 
 func TestDiagnoseMasters(t *testing.T) {
 	runWithFleet(t, []string{"a", "b"}, useTokenIdentity,
-		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
 			for i := range 600 {
-				fleet.Change(fmt.Sprintf("m%03d", i), func(*salttest.Minion) {})
+				fleet.UpdateMinion(fmt.Sprintf("m%03d", i), func(*salttest.Minion) {})
 			}
 			masters["a"].SetHealth(saltclient.Health{Version: "3008.1", Filtered: true, Notes: "job_cache is off"})
 			diagnose := func(machines ...string) *api.Health {
@@ -255,9 +255,9 @@ func TestDiagnoseMasters(t *testing.T) {
 			assertHasPrefixes(t, checkLines(diagnose(), ""),
 				"warn master: n-a: version and zmq_filtering are unknown with this login: check on the master: "+
 					"salt --version")
-			masters["a"].Fail(salttest.Fault{Err: saltclient.ErrDenied})
+			masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrDenied})
 			assertHasPrefixes(t, checkLines(diagnose(), ""), "warn master: n-a: denied by Salt: the node must run as")
-			masters["b"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+			masters["b"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 			h = diagnose("db07")
 			assertHasPrefixes(t, checkLines(h, ""), "fail master: n-a: denied by Salt",
 				"fail master: n-b: salt master can't be reached")
@@ -270,14 +270,14 @@ func TestDiagnoseMasters(t *testing.T) {
 
 // One of two masters hangs. The diagnosis must still finish in time for all machines, using the other master.
 func TestDiagnoseManyMachinesWithHungMaster(t *testing.T) {
-	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
-		fleet.Does((&fakeWrappers{commands: map[saltpeter.LaunchID]string{}}).reply)
+	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+		fleet.OnExecute((&fakeWrappers{commands: map[saltpeter.LaunchID]string{}}).reply)
 		var all []string
 		for i := range 100 {
 			all = append(all, fmt.Sprintf("m%02d", i))
-			fleet.Change(all[i], func(*salttest.Minion) {})
+			fleet.UpdateMinion(all[i], func(*salttest.Minion) {})
 		}
-		masters["b"].Fail(salttest.Fault{Hang: true})
+		masters["b"].InjectFault(salttest.Fault{Hang: true})
 		h, err := d.Diagnose(context.Background(), all)
 		if err != nil {
 			t.Fatal(err)
@@ -294,11 +294,11 @@ func TestDiagnoseManyMachinesWithHungMaster(t *testing.T) {
 
 // The API user may publish but not call runners, so targets can't be resolved and replies can't be read.
 func TestDiagnoseMissingRunnerPermission(t *testing.T) {
-	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
+	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
 		denied := fmt.Errorf("%w: Client disabled: 'runner'", saltclient.ErrDenied)
 		for _, ops := range [][]string{{"resolve", "ping"}, {"returns", "ping"}} {
-			masters["a"].Heal()
-			masters["a"].Fail(salttest.Fault{Ops: ops, Err: denied})
+			masters["a"].ClearFaults()
+			masters["a"].InjectFault(salttest.Fault{Ops: ops, Err: denied})
 			h, err := d.Diagnose(context.Background(), []string{"db07"})
 			if err != nil || h.Healthy {
 				t.Errorf("healthy %v, %v", h.Healthy, err)
@@ -318,8 +318,8 @@ func TestDiagnoseMissingRunnerPermission(t *testing.T) {
 func TestDiagnoseMissingKeyPermission(t *testing.T) {
 	for identity, healthy := range map[string]bool{"salt-key": false, "token": true} {
 		runWithFleet(t, []string{"a"}, func(s *saltpeter.Settings) { s.WrapperIdentity = identity },
-			func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.Fake) {
-				masters["a"].Fail(salttest.Fault{
+			func(d *Doctor, _ *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+				masters["a"].InjectFault(salttest.Fault{
 					Ops: []string{"key"}, Err: fmt.Errorf("%w: key.print", saltclient.ErrDenied),
 				})
 				h, err := d.Diagnose(context.Background(), nil)
@@ -335,7 +335,7 @@ func TestDiagnoseMissingKeyPermission(t *testing.T) {
 }
 
 func TestDiagnoseWithoutMaster(t *testing.T) {
-	runWithFleet(t, nil, nil, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+	runWithFleet(t, nil, nil, func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 		h, err := d.Diagnose(context.Background(), []string{"db07"})
 		if err != nil || h.Healthy {
 			t.Fatalf("%+v, %v", h, err)
@@ -347,7 +347,7 @@ func TestDiagnoseWithoutMaster(t *testing.T) {
 
 func TestDiagnoseSimulatedMachines(t *testing.T) {
 	runWithFleet(t, nil, func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherLocal },
-		func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.Fake) {
+		func(d *Doctor, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
 			simulated := saltpeter.DefaultLocalMinions()[0]
 			h, err := d.Diagnose(context.Background(), []string{simulated, "ghost"})
 			if err != nil {
@@ -404,16 +404,16 @@ func TestCheckGatewayURLs(t *testing.T) {
 
 // DiagnoseFleet checks a large fleet in batches and returns only the problems.
 func TestDiagnoseFleet(t *testing.T) {
-	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.Fake) {
+	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
 		wrappers := &fakeWrappers{
 			commands:   map[saltpeter.LaunchID]string{},
 			rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}},
 		}
-		fleet.Does(wrappers.reply)
+		fleet.OnExecute(wrappers.reply)
 		for i := range 1200 {
-			fleet.Change(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
+			fleet.UpdateMinion(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
 		}
-		fleet.Change("web-12", func(m *salttest.Minion) { m.Down = true })
+		fleet.UpdateMinion("web-12", func(m *salttest.Minion) { m.Down = true })
 		checked := 0
 		batches := 0
 		after := ""
@@ -439,7 +439,7 @@ func TestDiagnoseFleet(t *testing.T) {
 			!slices.Equal(unhealthy, want) {
 			t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)
 		}
-		masters["a"].Fail(salttest.Fault{Err: saltclient.ErrUnreachable})
+		masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
 		if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {
 			t.Errorf("without a master: %+v, %v", got, err)
 		}

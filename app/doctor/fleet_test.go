@@ -26,7 +26,7 @@ import (
 // diagnosis.
 type fakeCluster struct {
 	ids     []string
-	masters map[string]*salttest.Fake
+	masters map[string]*salttest.FakeMaster
 }
 
 func (c *fakeCluster) Call(context.Context, cluster.Priority, byte, any, func() ([]byte, error)) (any, error) {
@@ -34,7 +34,7 @@ func (c *fakeCluster) Call(context.Context, cluster.Priority, byte, any, func() 
 }
 
 func (c *fakeCluster) Ask(ctx context.Context, id string, _ cluster.Priority, _ byte, payload []byte) ([]byte, error) {
-	return saltclient.Serve(ctx, c.masters[id], 1, payload)
+	return saltclient.ServeRemote(ctx, c.masters[id], 1, payload)
 }
 
 func (c *fakeCluster) Barrier(context.Context) (uint64, error) { return 1, nil }
@@ -48,7 +48,7 @@ func (c *fakeCluster) Members() (list []cluster.Member) {
 }
 
 // localMaster is the Salt master on the host of the node that runs the diagnosis.
-type localMaster struct{ *salttest.Fake }
+type localMaster struct{ *salttest.FakeMaster }
 
 func (localMaster) Run(ctx context.Context) error {
 	<-ctx.Done()
@@ -63,16 +63,16 @@ func useTokenIdentity(s *saltpeter.Settings) { s.WrapperIdentity = saltpeter.Ide
 // master. If configure is not nil, it modifies the settings before they become active.
 func runWithFleet(
 	t *testing.T, hosts []string, configure func(*saltpeter.Settings),
-	test func(*Doctor, *salttest.Fleet, map[string]*salttest.Fake),
+	test func(*Doctor, *salttest.Fleet, map[string]*salttest.FakeMaster),
 ) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		fleet := salttest.NewFleet("db07", "db19", "web-12")
-		nodes := &fakeCluster{ids: hosts, masters: map[string]*salttest.Fake{}}
+		nodes := &fakeCluster{ids: hosts, masters: map[string]*salttest.FakeMaster{}}
 		store := apptest.NewStore(t, nil)
 		for _, id := range hosts {
-			nodes.masters[id] = fleet.Master("n-" + id)
-			store.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})
+			nodes.masters[id] = fleet.NewMaster("n-" + id)
+			store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "n-" + id, Salt: true}})
 		}
 		settings := saltpeter.DefaultSettings()
 		settings.Launcher = saltpeter.LauncherSalt
@@ -83,7 +83,7 @@ func runWithFleet(
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.Do(&fsm.ApplyConfig{ID: "1", Last: true, Settings: text})
+		store.MustApply(&fsm.ApplyConfig{ID: "1", Last: true, Settings: text})
 
 		peers, log := peer.NewClient(nodes, func() error { return nil }), slog.New(slog.DiscardHandler)
 		urls := func(*saltpeter.Job) []string { return []string{"wss://10.0.0.1:8889"} }

@@ -16,35 +16,35 @@ import (
 // leader is known, this node checks them through the masters that it can reach itself.
 func (d *Doctor) diagnoseOnLeader(ctx context.Context, machines []string) ([]api.Check, error) {
 	if id, self := d.Leader(); self || id == "" {
-		return d.LookAtMachines(ctx, machines)
+		return d.DiagnoseMachines(ctx, machines)
 	}
 	checks, err := peer.AskLeader[[]api.Check](ctx, d.Peers, peer.DiagnoseMinion, machines)
-	return checks, peer.Explain(err, false)
+	return checks, peer.ToUserError(err, false)
 }
 
-// LookAtMachines checks the given machines from this node, in steps. It pings only the machines that have an accepted
+// DiagnoseMachines checks the given machines from this node, in steps. It pings only the machines that have an accepted
 // key, and runs the wrapper's self-check only on those that respond to the ping.
-func (d *Doctor) LookAtMachines(ctx context.Context, machines []string) ([]api.Check, error) {
+func (d *Doctor) DiagnoseMachines(ctx context.Context, machines []string) ([]api.Check, error) {
 	var f findings
 	settings := d.State.View().Settings()
 	if settings.Launcher == saltpeter.LauncherLocal {
 		d.checkSimulatedMachines(ctx, &f, machines)
 		return f.Findings, nil
 	}
-	if !d.Salt.Client.Some() {
+	if !d.Salt.Client.HasMasters() {
 		return nil, nil // the cluster-wide checks report that there is no master
 	}
-	keys, keyErrs := d.Salt.Client.Accepted(ctx, machines)
+	keys, keyErrs := d.Salt.Client.AcceptedKeys(ctx, machines)
 	accepted := slices.DeleteFunc(slices.Clone(machines), func(id string) bool { return len(keys[id]) == 0 })
 	var keyStatus map[string]map[string]saltclient.KeyStatus
 	var wg sync.WaitGroup
-	wg.Go(func() { keyStatus = d.Salt.Client.Standings(ctx, machines) })
+	wg.Go(func() { keyStatus = d.Salt.Client.KeyStatuses(ctx, machines) })
 	up, pingErr := d.pingMachines(ctx, accepted)
 	wg.Wait()
 	requestedAt, path := d.Wall(), ""
 	var masters []saltclient.MasterState
 	if len(up) == 0 && len(accepted) > 0 && pingErr == nil {
-		masters = d.Salt.Client.Listen(ctx) // no machine responded, which may be a master's fault
+		masters = d.Salt.Client.ProbeMinions(ctx) // no machine responded, which may be a master's fault
 	}
 	wrapperPaths, _ := d.wrappersInUse()
 	var replies map[string]saltclient.Reply
@@ -67,7 +67,7 @@ func (d *Doctor) LookAtMachines(ctx context.Context, machines []string) ([]api.C
 			m.Reply = &reply
 		}
 		if !m.Up {
-			m.SameKey, m.SilentMaster = d.Salt.Client.SameKey(id), findSilentMaster(keys[id], masters)
+			m.SameKey, m.SilentMaster = d.Salt.Client.MachinesWithSameKey(id), findSilentMaster(keys[id], masters)
 		}
 		f.checkMachine(m, path, requestedAt, settings.WrapperIdentity != saltpeter.IdentityToken)
 	}
@@ -109,20 +109,20 @@ func (d *Doctor) requestCheckups(
 	if err != nil {
 		return path, nil, err
 	}
-	checkup := saltclient.Checkup{
+	checkup := saltclient.WrapperCheck{
 		Wrapper: path, Cluster: d.ClusterID, Identity: settings.WrapperIdentity, Pin: pin, URLs: urls,
 	}
 	if dir := d.mostUsedLogDir(); dir != "" {
-		checkup.Env = map[string]any{wire.LogsVariable: dir}
+		checkup.Env = map[string]any{wire.LogDirEnv: dir}
 	}
 	publication, err := checkup.Publication()
 	if err != nil {
 		return path, nil, err
 	}
-	publication.ID = d.Salt.QuestionID(machines)
+	publication.ID = d.Salt.NewQueryID(machines)
 	ctx, cancel := context.WithTimeout(ctx, checkupTimeout)
 	defer cancel()
-	replies, err := d.Salt.Client.Ask(ctx, publication, machines)
+	replies, err := d.Salt.Client.QueryMinions(ctx, publication, machines)
 	if err != nil && ctx.Err() == nil {
 		d.Log.Info("no master accepted the request", "err", err)
 	}

@@ -31,7 +31,7 @@ func newSearchServer(target searchConfig) (search.Server, error) {
 // does not follow redirects, because they could send the password to another server.
 func newHTTPClient(access *saltpeter.SearchAccess) (*http.Client, error) {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.MaxResponseHeaderBytes = bounded.MaxHeader
+	transport.MaxResponseHeaderBytes = bounded.MaxHeaderBytes
 	transport.OnProxyConnectResponse = checkProxyResponse
 	transport.TLSClientConfig = &tls.Config{
 		MinVersion:         tls.VersionTLS12,

@@ -18,8 +18,8 @@ import (
 // testMessageTimeout limits sending a test message. It is shorter than the time that clients wait for the response.
 const testMessageTimeout = 20 * time.Second
 
-// TestEverywhere asks every member to send a test message to a channel, and returns the results sorted by node name.
-func TestEverywhere(
+// TestChannelOnAllNodes asks every member to send a test message to a channel, and returns the results sorted by node name.
+func TestChannelOnAllNodes(
 	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
 ) []api.ChannelTest {
 	results := peer.AskAllWithin(ctx, testMessageTimeout, peers.Members(),
@@ -51,8 +51,8 @@ func requestTestMessage(ctx context.Context, peers *peer.Client, m cluster.Membe
 	return problem
 }
 
-// AnswerTest handles a peer.TestChannel request by sending a test message from this node.
-func (w *Writers) AnswerTest(ctx context.Context, payload []byte) ([]byte, error) {
+// HandleChannelTest handles a peer.TestChannel request by sending a test message from this node.
+func (w *Writers) HandleChannelTest(ctx context.Context, payload []byte) ([]byte, error) {
 	var name string
 	if err := cbor.Unmarshal(payload, &name); err != nil {
 		return nil, fmt.Errorf("decode request: %w", err)
@@ -74,7 +74,7 @@ func (w *Writers) sendTestMessage(ctx context.Context, name string) error {
 		if err != nil {
 			return err
 		}
-		return sender.Send(ctx, w.newComposer().Test(w.Node, name))
+		return sender.Send(ctx, w.newComposer().TestMessage(w.Node, name))
 	}
 	return fmt.Errorf("there is no channel %s", name)
 }

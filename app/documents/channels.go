@@ -31,7 +31,7 @@ func channelForReader(settings *saltpeter.Settings, reader string) destinationCo
 	return nil
 }
 
-func (channelConfig) minInterval() time.Duration { return notify.Every }
+func (channelConfig) minInterval() time.Duration { return notify.MinInterval }
 
 func (c channelConfig) open(w *Writers) (sinks.Destination, error) {
 	var channel saltpeter.Channel
@@ -106,7 +106,7 @@ func (w *Writers) activeAlerts(channel string) (records []sinks.Record) {
 			Code:   int(alert.Millis / 1000),
 		}
 		if run, ok := view.RunByID(alert.Run); ok && alert.Kind == saltpeter.AlertFailed {
-			tally := run.Tally()
+			tally := run.CumulativeCounts()
 			event.Ref.Run = run.Num
 			event.OK = int(tally[saltpeter.OK])
 			event.Counted = tally.Counted() - run.Ignored
@@ -196,7 +196,7 @@ func (w *Writers) newComposer() *notify.Composer {
 	}
 }
 
-// runDetails implements notify.Runs. It looks up a run's failed targets and retry count in the replicated state.
+// runDetails implements notify.RunHistory. It looks up a run's failed targets and retry count in the replicated state.
 type runDetails struct{ state *fsm.Store }
 
 func (d runDetails) Retries(run uint64) int {

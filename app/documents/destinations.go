@@ -34,7 +34,7 @@ var builtinDestinations = map[string]func(s *saltpeter.Settings) destinationConf
 func (w *Writers) destination(name string) destinationConfig {
 	settings := w.State.View().Settings()
 	if name == saltpeter.ReaderHeartbeat &&
-		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.Reader) bool { return r.Name == name }) {
+		!slices.ContainsFunc(w.State.View().Readers(), func(r saltpeter.FeedReader) bool { return r.Name == name }) {
 		return nil // no job has a heartbeat_url
 	}
 	if configOf := builtinDestinations[name]; configOf != nil {

@@ -31,7 +31,7 @@ type Writers struct {
 	Cluster string // cluster ID
 	Node    string // this node's name
 	State   *fsm.Store
-	Feed    sinks.Records
+	Feed    sinks.RecordFeed
 	Outputs sinks.Outputs
 	// Page returns the web UI URL of a run. If run is empty it returns the job's URL, and if job is also empty, the
 	// home page. It returns "" if users can't reach the web UI.
@@ -40,7 +40,7 @@ type Writers struct {
 }
 
 // Lead delivers events to every configured destination until ctx ends.
-func (w *Writers) Lead(ctx context.Context, term commit.Term) error {
+func (w *Writers) Lead(ctx context.Context, term commit.TermProposer) error {
 	g, ctx := errgroup.WithContext(ctx)
 	var running sync.Map // set of the names of the running readers
 	for {
@@ -65,7 +65,7 @@ func (w *Writers) Lead(ctx context.Context, term commit.Term) error {
 }
 
 // runReader delivers events to one destination until its settings change or ctx ends.
-func (w *Writers) runReader(ctx context.Context, term commit.Term, name string, dest destinationConfig) {
+func (w *Writers) runReader(ctx context.Context, term commit.TermProposer, name string, dest destinationConfig) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	sink, err := dest.open(w)
@@ -92,24 +92,24 @@ func (w *Writers) waitForChange(ctx context.Context, name string, dest destinati
 	}
 }
 
-// cursorStore implements sinks.Marks. It keeps the readers' cursors in the replicated state.
+// cursorStore implements sinks.CursorStore. It keeps the readers' cursors in the replicated state.
 type cursorStore struct {
 	state *fsm.Store
-	term  commit.Term
+	term  commit.TermProposer
 }
 
-func (c cursorStore) Mark(name string) saltpeter.Reader {
+func (c cursorStore) Mark(name string) saltpeter.FeedReader {
 	for _, r := range c.state.View().Readers() {
 		if r.Name == name {
 			return r
 		}
 	}
-	return saltpeter.Reader{Name: name}
+	return saltpeter.FeedReader{Name: name}
 }
 
 func (c cursorStore) Begin() uint64 { return c.state.View().FeedNext() }
 
-func (c cursorStore) Move(ctx context.Context, r saltpeter.Reader) error {
+func (c cursorStore) Move(ctx context.Context, r saltpeter.FeedReader) error {
 	if !c.state.View().Follows(fsm.CodeRules3) {
 		r.RefusedMillis, r.NotTold = 0, ""
 	}

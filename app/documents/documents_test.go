@@ -73,14 +73,14 @@ func newFakeSearchServer(t *testing.T) (address string, runs <-chan string) {
 // After the settings change, new events go to the newly configured destination.
 func TestLeadFollowsDestinationChanges(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	store.Do(fsm.NewestRules())
-	job := apptest.Job("j")
+	store.MustApply(fsm.NewestRules())
+	job := apptest.NewJob("j")
 	job.AllowOverlap = true
 	enc, err := job.Encode()
 	if err != nil {
 		t.Fatal(err)
 	}
-	store.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
+	store.MustApply(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
 	setServer := func(id, server string) {
 		s := saltpeter.DefaultSettings()
 		s.Opensearch = server
@@ -88,12 +88,12 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.Do(&fsm.ApplyConfig{
+		store.MustApply(&fsm.ApplyConfig{
 			ID: id, Last: true, Settings: b, Jobs: []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}},
 		})
 	}
 	startRun := func(key string) string {
-		return store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
+		return store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
 	}
 	proposed := make(proposalQueue)
 	w := &Writers{
@@ -120,7 +120,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 		for {
 			select {
 			case c := <-proposed:
-				store.Do(c)
+				store.MustApply(c)
 			case run = <-firstRuns:
 				return run, false
 			case run = <-secondRuns:
@@ -155,7 +155,7 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 // A configured channel is notified once for each change, even across leader changes.
 func TestLeadNotifiesChannelOnce(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	store.Do(fsm.NewestRules())
+	store.MustApply(fsm.NewestRules())
 	got := make(chan string, 16)
 	s := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var message struct{ Title string }
@@ -165,7 +165,7 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		got <- message.Title
 	}))
 	t.Cleanup(s.Close)
-	job := apptest.Job("j")
+	job := apptest.NewJob("j")
 	job.Notify = []string{"ops"}
 	enc, err := job.Encode()
 	if err != nil {
@@ -177,15 +177,15 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	store.Do(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
-	store.Do(&fsm.ApplyConfig{
+	store.MustApply(&fsm.PutDefinitions{Encoded: [][]byte{enc}})
+	store.MustApply(&fsm.ApplyConfig{
 		ID:       "1",
 		Last:     true,
 		Settings: settings,
 		Jobs:     []saltpeter.JobDigest{{Name: "j", Digest: saltpeter.DigestOf(enc)}},
 	})
-	run := store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
-	store.Do(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
+	run := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}}).(fsm.RunStarted)
+	store.MustApply(&fsm.EndRun{Run: run.Run, State: saltpeter.RunLaunchFailed, Text: "Salt is away"})
 
 	proposed := make(proposalQueue)
 	w := &Writers{
@@ -205,12 +205,12 @@ func TestLeadNotifiesChannelOnce(t *testing.T) {
 		if title := <-got; title != want {
 			t.Errorf("told %q, want %q", title, want)
 		}
-		store.Do(<-proposed) // apply the cursor update
+		store.MustApply(<-proposed) // apply the cursor update
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		store.Do(&fsm.ApplyConfig{ID: "2", Last: true, Settings: settings})
+		store.MustApply(&fsm.ApplyConfig{ID: "2", Last: true, Settings: settings})
 	}
 	if err := w.sendTestMessage(t.Context(), "ops"); err != nil || <-got != "Test of ops from node n" {
 		t.Errorf("test: %v", err)

@@ -36,7 +36,7 @@ func (c Cluster) Have(digest, activeDigest string) Holders {
 	members, count := c.Members(), 0
 	out := Holders{Came: !c.Roster.State.View().Follows(fsm.CodeRules2)}
 	for _, m := range members {
-		record := c.Roster.About(m.ID)
+		record := c.Roster.Lookup(m.ID)
 		if m.Self || record.Files == digest {
 			count++
 			out.Came = out.Came || (!m.Self && record.FilesOver == activeDigest)

@@ -18,7 +18,7 @@ func TestActivateStoresDefinitionsFirst(t *testing.T) {
 	committer := &commit.Committer{
 		Roster: commit.Roster{State: store.Store}, Members: store, Proposer: store, Wall: time.Now,
 	}
-	job := apptest.Job("j")
+	job := apptest.NewJob("j")
 	leader := Cluster{
 		Leadership: committer.Leadership(1),
 		Roster:     commit.Roster{State: store.Store},

@@ -50,7 +50,7 @@ type Files struct {
 	applied chan struct{} // signaled when a configuration becomes active; capacity 1
 
 	openedAt    time.Time
-	beginCalled bool // not locked, because calls to Begin never overlap
+	beginCalled bool // not locked, because calls to ActivateAtStartup never overlap
 
 	// stateMu guards the fields below. It is held for a whole update of the persisted state, so that no update is lost.
 	stateMu        sync.Mutex
@@ -59,9 +59,9 @@ type Files struct {
 	lastComparison comparison
 }
 
-// Before returns the settings that the node saved during its previous run, from its files or from a push. It returns
+// LastStartSettings returns the settings that the node saved during its previous run, from its files or from a push. It returns
 // false if there are none.
-func Before(n *config.Node) (saltpeter.Settings, bool) {
+func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))
 	return settings, err == nil && json.Unmarshal(text, &settings) == nil
@@ -90,7 +90,7 @@ func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(perce
 		// Keep the previous ports, because the wrappers of running commands reconnect to them.
 		f.startSettings = saved
 	}
-	for _, p := range n.Exposed(f.startSettings) {
+	for _, p := range n.SecurityWarnings(f.startSettings) {
 		log.Warn("configuration", "problem", p.String())
 	}
 	return f
@@ -99,8 +99,8 @@ func Open(n *config.Node, standalone bool, log *slog.Logger, progress func(perce
 // Run watches the files for changes until ctx ends.
 func (f *Files) Run(ctx context.Context) error { return f.watcher.Run(ctx) }
 
-// ReadWhen rereads the files each time it receives from requests, until ctx ends.
-func (f *Files) ReadWhen(ctx context.Context, requests <-chan struct{}) error {
+// ReloadOnRequest rereads the files each time it receives from requests, until ctx ends.
+func (f *Files) ReloadOnRequest(ctx context.Context, requests <-chan struct{}) error {
 	for {
 		select {
 		case <-requests:
@@ -161,8 +161,8 @@ func (f *Files) current() (*config.Result, <-chan struct{}) {
 // StartSettings returns the settings that this node started with, which determine its ports.
 func (f *Files) StartSettings() saltpeter.Settings { return f.startSettings }
 
-// Valid returns the latest files, or nil if they have errors.
-func (f *Files) Valid() *config.Result {
+// LatestValid returns the latest files, or nil if they have errors.
+func (f *Files) LatestValid() *config.Result {
 	if r, _ := f.current(); r.OK() {
 		return r
 	}
@@ -212,7 +212,7 @@ func (f *Files) Problems() []saltpeter.Problem {
 			Hint:    "add a file such as hello.yaml: it becomes active within seconds",
 		})
 	}
-	out = append(out, f.node.Exposed(f.latest.Settings)...)
+	out = append(out, f.node.SecurityWarnings(f.latest.Settings)...)
 	if f.activateErr != nil {
 		out = append(out, f.activationProblem())
 	}
@@ -230,7 +230,7 @@ func (f *Files) Problems() []saltpeter.Problem {
 
 // fileProblems returns the problems found in the files themselves, without their source lines.
 func (f *Files) fileProblems() []saltpeter.Problem {
-	out := config.News(f.latest.Problems)
+	out := config.CondenseProblems(f.latest.Problems)
 	for i := range out {
 		out[i].Source = ""
 	}
@@ -248,7 +248,7 @@ func (f *Files) problemsAfterPush() (out []saltpeter.Problem) {
 			out[i].Level = config.LevelWarning
 		}
 	}
-	return append(append(out, f.restartProblems(f.pushed.Settings)...), f.node.Exposed(f.pushed.Settings)...)
+	return append(append(out, f.restartProblems(f.pushed.Settings)...), f.node.SecurityWarnings(f.pushed.Settings)...)
 }
 
 // activationProblem describes why the leader's valid files are not active.
@@ -280,8 +280,8 @@ func (f *Files) isFreshInstall() bool {
 // restarting. The node keeps its current addresses until it restarts.
 func (f *Files) restartProblems(settings saltpeter.Settings) []saltpeter.Problem {
 	p := saltpeter.Problem{File: f.node.ConfigDir, Level: config.LevelWarning}
-	current := config.Effective(*f.node, f.startSettings)
-	afterRestart := config.Effective(*f.node, settings)
+	current := config.ListenAddresses(*f.node, f.startSettings)
+	afterRestart := config.ListenAddresses(*f.node, settings)
 	err := afterRestart.Check(f.standalone)
 	switch {
 	case err != nil:

@@ -27,7 +27,7 @@ func startWithFiles(t *testing.T, dir string, files map[string]string) string {
 		}
 	}
 	n := &config.Node{ConfigDir: filepath.Join(dir, "config"), DataDir: dir, NodePort: 1, GossipPort: 2}
-	return config.Effective(*n, Open(n, true, slog.New(slog.DiscardHandler), nil).StartSettings()).Wrapper
+	return config.ListenAddresses(*n, Open(n, true, slog.New(slog.DiscardHandler), nil).StartSettings()).Wrapper
 }
 
 // A node that starts with broken files keeps its previous ports, so that the wrappers of running commands can

@@ -75,17 +75,17 @@ func (in intent) merge(request intent) intent {
 }
 
 const (
-	// startupWindow is how long after a node starts Begin may still activate its files, which may have changed while
+	// startupWindow is how long after a node starts ActivateAtStartup may still activate its files, which may have changed while
 	// all nodes were down.
 	startupWindow = time.Minute
-	// startupAgreementTimeout is how long Begin waits for other nodes to announce the same files. No job starts during
+	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to announce the same files. No job starts during
 	// that time.
 	startupAgreementTimeout = 2 * time.Second
 )
 
-// Begin activates files that changed while all nodes were down. It must run before the scheduler catches up on missed
+// ActivateAtStartup activates files that changed while all nodes were down. It must run before the scheduler catches up on missed
 // ticks, so that a job that was deleted in the meantime does not start.
-func (f *Files) Begin(ctx context.Context, leader Leadership) {
+func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	if f.beginCalled || time.Since(f.openedAt) > startupWindow {
 		return
 	}
@@ -222,7 +222,7 @@ func (f *Files) checkReplace(leader Leadership, c *comparison, pending intent) e
 		return nil
 	}
 	holders := leader.Have(digest, activeDigest)
-	if holders.All && (holders.Came || f.Over() == activeDigest) {
+	if holders.All && (holders.Came || f.BaseDigest() == activeDigest) {
 		return nil
 	}
 	if holders.Most && c.reverted.Empty() && !leader.Known(digest) {

@@ -503,7 +503,7 @@ func TestFilesAreRereadOnRequest(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
 		ctx, cancel := context.WithCancel(n.t.Context())
 		requests, done := make(chan struct{}), make(chan error)
-		go func() { done <- n.ReadWhen(ctx, requests) }()
+		go func() { done <- n.ReloadOnRequest(ctx, requests) }()
 		for _, text := range []string{"j: [", "j: {schedule: never, targets: m1, command: 'true'}\n"} {
 			before, start := n.Digest(), time.Now()
 			n.writeText(text)
@@ -551,12 +551,12 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 	runWithNode(t, func(n *testNode) {
 		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
 		leader.addRevision("before", false, "deleted", "j")
-		n.Begin(n.t.Context(), leader)
+		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != n.Digest() {
 			t.Error("the files are not active")
 		}
 		leader.addRevision("later", false, "j")
-		n.Begin(n.t.Context(), leader)
+		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != "later" {
 			t.Error("another leadership changed what is active")
 		}
@@ -565,7 +565,7 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		leader := &fakeLeadership{}
 		leader.addRevision("before", false, "deleted", "j")
 		start := time.Now()
-		n.Begin(n.t.Context(), leader)
+		n.ActivateAtStartup(n.t.Context(), leader)
 		if elapsed := time.Since(start); leader.Active().FilesDigest != "before" || elapsed < startupAgreementTimeout ||
 			elapsed > 2*startupAgreementTimeout {
 			t.Errorf("files that other nodes don't have: %s is active after %s", leader.Active().FilesDigest, elapsed)
@@ -575,7 +575,7 @@ func TestStartupActivatesFilesChangedWhileDown(t *testing.T) {
 		time.Sleep(2 * startupWindow)
 		leader := &fakeLeadership{holders: Holders{All: true, Most: true, Came: true}}
 		leader.addRevision("before", false, "deleted", "j")
-		n.Begin(n.t.Context(), leader)
+		n.ActivateAtStartup(n.t.Context(), leader)
 		if leader.Active().FilesDigest != "before" {
 			t.Error("a node that has run for long changed what is active")
 		}

@@ -48,8 +48,8 @@ func (f *Files) loadState() {
 	f.stateMissing = err != nil
 }
 
-// Follow compares the files with the active configuration whenever either changes, until ctx ends.
-func (f *Files) Follow(ctx context.Context, active func() *saltpeter.Revision) error {
+// TrackActive compares the files with the active configuration whenever either changes, until ctx ends.
+func (f *Files) TrackActive(ctx context.Context, active func() *saltpeter.Revision) error {
 	for {
 		_, filesChanged := f.current()
 		f.compareWith(active())
@@ -62,8 +62,8 @@ func (f *Files) Follow(ctx context.Context, active func() *saltpeter.Revision) e
 	}
 }
 
-// Applied notifies [Files.Follow] that a configuration has become active.
-func (f *Files) Applied() {
+// NotifyApplied notifies [Files.TrackActive] that a configuration has become active.
+func (f *Files) NotifyApplied() {
 	sleep.Wake(f.applied)
 }
 
@@ -157,8 +157,8 @@ func (f *Files) saveState() {
 	}
 }
 
-// Over returns the digest of the files that were active when this node's files last changed.
-func (f *Files) Over() string {
+// BaseDigest returns the digest of the files that were active when this node's files last changed.
+func (f *Files) BaseDigest() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.baseDigest

@@ -12,16 +12,16 @@ import (
 )
 
 const (
-	// ClockLead is the maximum clock skew with which a node may be the leader.
-	ClockLead = 5 * time.Second
-	// DiskFail is the percentage of the data directory's file system that must be free to pass the disk check.
-	DiskFail            = 3
+	// MaxClockSkew is the maximum clock skew with which a node may be the leader.
+	MaxClockSkew = 5 * time.Second
+	// MinFreeDiskPercent is the percentage of the data directory's file system that must be free to pass the disk check.
+	MinFreeDiskPercent  = 3
 	warnFreeDiskPercent = 10
 	warnLagEntries      = 1000
 )
 
-// Host is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
-type Host struct {
+// HostReport is a node's report on its own health. Its CBOR keys are numbers, so that later versions can add fields.
+type HostReport struct {
 	// DiskFree and DiskAll are the free and total bytes of the data directory's file system.
 	DiskFree uint64 `cbor:"1,keyasint"`
 	DiskAll  uint64 `cbor:"2,keyasint"`
@@ -34,7 +34,7 @@ type Host struct {
 	// Wrappers is the number of wrapper connections.
 	Wrappers int `cbor:"6,keyasint,omitempty"`
 	// Leads is set only by the leader.
-	Leads *Leading `cbor:"7,keyasint,omitempty"`
+	Leads *LeaderStats `cbor:"7,keyasint,omitempty"`
 	// Damaged describes the segments that can't be read and that no other node has a copy of.
 	Damaged string `cbor:"8,keyasint,omitempty"`
 	// Zones is the version of the node's time zone data. It is empty for older versions, which use the host's data.
@@ -57,8 +57,8 @@ type Host struct {
 	NoTLS bool `cbor:"15,keyasint,omitempty"`
 }
 
-// Leading is the part of a health report that only the leader can provide.
-type Leading struct {
+// LeaderStats is the part of a health report that only the leader can provide.
+type LeaderStats struct {
 	Millis  int64  `cbor:"1,keyasint"`           // how long the node has been the leader
 	Next    int64  `cbor:"2,keyasint,omitempty"` // next tick, or 0 if there is none
 	NextJob string `cbor:"3,keyasint,omitempty"`
@@ -68,7 +68,7 @@ type Leading struct {
 
 // CheckCluster turns the members' reports into checks, the most severe first. The duplicates argument lists the other
 // clusters that use the same key, as a map from a node's address to its cluster ID.
-func CheckCluster(status *api.Cluster, reports map[string]Host, duplicates map[string]string) api.Health {
+func CheckCluster(status *api.Cluster, reports map[string]HostReport, duplicates map[string]string) api.Health {
 	var f Findings
 	if status.Forming != "" {
 		f.Add(api.LevelFail, "member", "", "", "this node is not a working member: %s", status.Forming)
@@ -170,7 +170,7 @@ func (f *Findings) checkMember(m, leader *api.ClusterMember) {
 		f.Add(api.LevelWarn, "lag", m.Name, "its disk or network may be slow", "%d entries behind the leader", *m.Lag)
 	}
 	if m.ClockMillis != nil {
-		f.Clock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
+		f.CheckClock(m.Name, time.Duration(*m.ClockMillis)*time.Millisecond)
 	}
 	if leader == nil || m.Leader {
 		return
@@ -210,13 +210,13 @@ func (f *Findings) addPushedConfig(status *api.Cluster) {
 	f.Add(api.LevelOK, "files", "", "to use them again: spctl config source files", "%s", text)
 }
 
-// Clock appends a warning or a failure if a node's clock differs too much from the leader's.
-func (f *Findings) Clock(node string, skew time.Duration) {
+// CheckClock appends a warning or a failure if a node's clock differs too much from the leader's.
+func (f *Findings) CheckClock(node string, skew time.Duration) {
 	const hint = "check NTP on it and on the leader"
 	switch {
-	case skew.Abs() > ClockLead:
+	case skew.Abs() > MaxClockSkew:
 		f.Add(api.LevelFail, "clock", node, hint,
-			"%s off the leader's (a node more than %s off the median does not lead)", skew, ClockLead)
+			"%s off the leader's (a node more than %s off the median does not lead)", skew, MaxClockSkew)
 	case skew.Abs() > api.ClockShown:
 		f.Add(api.LevelWarn, "clock", node, hint, "%s off the leader's (limit %s)", skew, api.ClockShown)
 	}
@@ -233,14 +233,14 @@ func (f *Findings) checkTimeZones(node, nodeZones, leaderZones string) {
 }
 
 // checkHost adds a check for each problem in a node's own report.
-func (f *Findings) checkHost(node string, report *Host) {
+func (f *Findings) checkHost(node string, report *HostReport) {
 	if len(report.Faults) > 0 {
 		f.Add(api.LevelFail, "node", node, "see its log", "%s", strings.Join(report.Faults, "; "))
 	}
 	if report.DiskAll > 0 {
 		freePercent := 100 * report.DiskFree / report.DiskAll
 		switch {
-		case freePercent < DiskFail:
+		case freePercent < MinFreeDiskPercent:
 			f.Add(api.LevelFail, "disk", node,
 				"free some space before the node stops; Saltpeter deletes its old output itself",
 				"%d %% of its disk is free", freePercent)

@@ -7,10 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/api"
 )
 
-func newHealthyCluster() (*api.Cluster, map[string]Host) {
+func newHealthyCluster() (*api.Cluster, map[string]HostReport) {
 	lag, clock := int64(3), int64(20)
 	status := &api.Cluster{Leader: "n1", Term: 4, Voters: 3, CanLose: 1, ConfigDigest: "d"}
-	reports := map[string]Host{}
+	reports := map[string]HostReport{}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		m := api.ClusterMember{
 			Member: api.Member{Name: name, ID: name, Voter: true, Version: "1.0", ConfigDigest: "d"},
@@ -25,59 +25,59 @@ func newHealthyCluster() (*api.Cluster, map[string]Host) {
 			m.ClockMillis = &clock
 		}
 		status.Members = append(status.Members, m)
-		reports[name] = Host{DiskFree: 50, DiskAll: 100, Zones: "2025c"}
+		reports[name] = HostReport{DiskFree: 50, DiskAll: 100, Zones: "2025c"}
 	}
 	return status, reports
 }
 
 func TestCheckCluster(t *testing.T) {
 	tests := map[string]struct {
-		modify func(*api.Cluster, map[string]Host)
+		modify func(*api.Cluster, map[string]HostReport)
 		level  string
 		want   string // "check/node/part of the text"
 	}{
-		"well": {func(*api.Cluster, map[string]Host) {}, api.LevelOK, ""},
-		"no leader": {func(c *api.Cluster, _ map[string]Host) { c.Leader = "" }, api.LevelFail,
+		"well": {func(*api.Cluster, map[string]HostReport) {}, api.LevelOK, ""},
+		"no leader": {func(c *api.Cluster, _ map[string]HostReport) { c.Leader = "" }, api.LevelFail,
 			"leader//no leader"},
-		"none may fail": {func(c *api.Cluster, _ map[string]Host) { c.CanLose = 0 }, api.LevelWarn,
+		"none may fail": {func(c *api.Cluster, _ map[string]HostReport) { c.CanLose = 0 }, api.LevelWarn,
 			"quorum//any of its 3 voters"},
-		"down": {func(c *api.Cluster, _ map[string]Host) { c.Members[2].State = "unreachable" }, api.LevelFail,
+		"down": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[2].State = "unreachable" }, api.LevelFail,
 			"member/n3/does not answer"},
-		"no vote": {func(c *api.Cluster, _ map[string]Host) { c.Members[2].Voter = false }, api.LevelWarn,
+		"no vote": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[2].Voter = false }, api.LevelWarn,
 			"member/n3/does not vote"},
-		"behind": {func(c *api.Cluster, _ map[string]Host) { *c.Members[2].Lag = 5000 }, api.LevelWarn,
+		"behind": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[2].Lag = 5000 }, api.LevelWarn,
 			"lag/n2/5000"},
-		"clock shown": {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = -1500 }, api.LevelWarn,
+		"clock shown": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[1].ClockMillis = -1500 }, api.LevelWarn,
 			"clock/n2/-1.5s off"},
-		"clock": {func(c *api.Cluster, _ map[string]Host) { *c.Members[1].ClockMillis = 5100 }, api.LevelFail,
+		"clock": {func(c *api.Cluster, _ map[string]HostReport) { *c.Members[1].ClockMillis = 5100 }, api.LevelFail,
 			"clock/n2/5.1s off"},
-		"version": {func(c *api.Cluster, _ map[string]Host) { c.Members[1].Version = "0.9" }, api.LevelWarn,
+		"version": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[1].Version = "0.9" }, api.LevelWarn,
 			"version/n2/runs 0.9"},
-		"files differ": {func(c *api.Cluster, _ map[string]Host) { c.Members[1].ConfigDigest = "e" }, api.LevelWarn,
+		"files differ": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[1].ConfigDigest = "e" }, api.LevelWarn,
 			"files/n2/differ from the active configuration"},
-		"older leads": {func(c *api.Cluster, _ map[string]Host) { c.Members[0].ConfigDigest = "e" }, api.LevelWarn,
+		"older leads": {func(c *api.Cluster, _ map[string]HostReport) { c.Members[0].ConfigDigest = "e" }, api.LevelWarn,
 			"files/n1/differ from the active configuration"},
-		"disk": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 9, DiskAll: 100} },
+		"disk": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{DiskFree: 9, DiskAll: 100} },
 			api.LevelWarn, "disk/n3/9 %"},
-		"disk full": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{DiskFree: 2, DiskAll: 100} },
+		"disk full": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{DiskFree: 2, DiskAll: 100} },
 			api.LevelFail, "disk/n3/2 %"},
-		"damaged": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Damaged: "segment 7"} },
+		"damaged": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Damaged: "segment 7"} },
 			api.LevelWarn, "segments/n2/segment 7"},
-		"segments": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Missing: 4} }, api.LevelWarn,
+		"segments": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Missing: 4} }, api.LevelWarn,
 			"segments/n2/lacks 4"},
-		"broken files": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Errors: 1} }, api.LevelWarn,
+		"broken files": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Errors: 1} }, api.LevelWarn,
 			"files/n2/1 error"},
-		"certificate": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Certificate: "expires"} },
+		"certificate": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Certificate: "expires"} },
 			api.LevelWarn, "certificate/n2/API: expires"},
-		"no TLS": {func(_ *api.Cluster, r map[string]Host) {
-			r["n2"] = Host{Certificate: "expired", NoTLS: true}
+		"no TLS": {func(_ *api.Cluster, r map[string]HostReport) {
+			r["n2"] = HostReport{Certificate: "expired", NoTLS: true}
 		}, api.LevelFail, "certificate/n2/API: expired"},
-		"other zones": {func(_ *api.Cluster, r map[string]Host) { r["n2"] = Host{Zones: "2024a"} }, api.LevelWarn,
+		"other zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n2"] = HostReport{Zones: "2024a"} }, api.LevelWarn,
 			"zones/n2/of 2024a, the leader that of 2025c"},
-		"host's zones": {func(_ *api.Cluster, r map[string]Host) { r["n3"] = Host{} }, api.LevelWarn,
+		"host's zones": {func(_ *api.Cluster, r map[string]HostReport) { r["n3"] = HostReport{} }, api.LevelWarn,
 			"zones/n3/of its host"},
-		"faults": {func(_ *api.Cluster, r map[string]Host) {
-			r["n1"] = Host{Faults: []string{"store failed"}}
+		"faults": {func(_ *api.Cluster, r map[string]HostReport) {
+			r["n1"] = HostReport{Faults: []string{"store failed"}}
 		}, api.LevelFail, "node/n1/store failed"},
 	}
 	for name, test := range tests {

@@ -11,29 +11,29 @@ import (
 // maxClaimSamples is the number of recent claims whose lag the leader keeps.
 const maxClaimSamples = 1000
 
-// Claims tracks how long this node has been the leader, and how late its recent claims were.
-type Claims struct {
+// ClaimStats tracks how long this node has been the leader, and how late its recent claims were.
+type ClaimStats struct {
 	mu          sync.Mutex // guards the fields below
 	leaderSince time.Time  // zero if this node is not the leader
 	lagMillis   []int64    // oldest first
 }
 
 // Begin records that this node became the leader, and resets the statistics.
-func (c *Claims) Begin() {
+func (c *ClaimStats) Begin() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaderSince, c.lagMillis = time.Now(), nil
 }
 
 // End records that this node is no longer the leader.
-func (c *Claims) End() {
+func (c *ClaimStats) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.leaderSince = time.Time{}
 }
 
-// Note records how long after its tick each run was claimed. Skipped ticks are not counted.
-func (c *Claims) Note(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
+// Record records how long after its tick each run was claimed. Skipped ticks are not counted.
+func (c *ClaimStats) Record(claimedMillis int64, claims []saltpeter.Claim, results []saltpeter.ClaimResult) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range min(len(claims), len(results)) {
@@ -44,9 +44,9 @@ func (c *Claims) Note(claimedMillis int64, claims []saltpeter.Claim, results []s
 	c.lagMillis = c.lagMillis[max(len(c.lagMillis)-maxClaimSamples, 0):]
 }
 
-// Figures returns how long this node has been the leader, the number of recorded claims, and the 99th percentile of
+// Stats returns how long this node has been the leader, the number of recorded claims, and the 99th percentile of
 // their lag in milliseconds. All results are zero if this node is not the leader.
-func (c *Claims) Figures() (leaderFor time.Duration, claims int, p99 int64, isLeader bool) {
+func (c *ClaimStats) Stats() (leaderFor time.Duration, claims int, p99 int64, isLeader bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.leaderSince.IsZero() {

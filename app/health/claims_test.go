@@ -10,20 +10,20 @@ import (
 
 func TestClaimLagStats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var stats Claims
-		if _, _, _, isLeader := stats.Figures(); isLeader {
+		var stats ClaimStats
+		if _, _, _, isLeader := stats.Stats(); isLeader {
 			t.Error("it leads before it does")
 		}
 		stats.Begin()
 		claim := func(lag int64, run uint64) {
-			stats.Note(50_000+lag, []saltpeter.Claim{{Tick: 50}}, []saltpeter.ClaimResult{{Run: run}})
+			stats.Record(50_000+lag, []saltpeter.Claim{{Tick: 50}}, []saltpeter.ClaimResult{{Run: run}})
 		}
 		claim(99_999, 0) // a skipped tick is not counted
 		for lag := range int64(200) {
 			claim(lag, 1)
 		}
 		time.Sleep(time.Minute)
-		if leaderFor, n, p99, isLeader := stats.Figures(); leaderFor != time.Minute || n != 200 ||
+		if leaderFor, n, p99, isLeader := stats.Stats(); leaderFor != time.Minute || n != 200 ||
 			p99 != 197 || !isLeader {
 			t.Errorf("%s, %d claims, p99 %d, %v", leaderFor, n, p99, isLeader)
 		}
@@ -32,15 +32,15 @@ func TestClaimLagStats(t *testing.T) {
 			claim(7, 1)
 		}
 		claim(-300, 1)
-		if _, n, p99, _ := stats.Figures(); n != maxClaimSamples || p99 != 7 {
+		if _, n, p99, _ := stats.Stats(); n != maxClaimSamples || p99 != 7 {
 			t.Errorf("%d claims, p99 %d", n, p99)
 		}
 		stats.End()
-		if _, _, _, isLeader := stats.Figures(); isLeader {
+		if _, _, _, isLeader := stats.Stats(); isLeader {
 			t.Error("it leads afterwards")
 		}
 		stats.Begin()
-		if _, n, _, _ := stats.Figures(); n != 0 {
+		if _, n, _, _ := stats.Stats(); n != 0 {
 			t.Errorf("%d claims of another leadership", n)
 		}
 	})

@@ -84,7 +84,7 @@ func medianOf(offsets []time.Duration) time.Duration {
 func (c *Clocks) queryOffsets(
 	ctx context.Context, others []cluster.Member, enough func(map[string]time.Duration) bool,
 ) map[string]time.Duration {
-	ctx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
@@ -94,7 +94,7 @@ func (c *Clocks) queryOffsets(
 	}
 	responses := make(chan response, len(others))
 	for _, m := range others {
-		wg.Go(func() { responses <- response{m.ID, c.Voters.Reports.Ask(ctx, m)} })
+		wg.Go(func() { responses <- response{m.ID, c.Voters.Reports.Query(ctx, m)} })
 	}
 	offsets := map[string]time.Duration{}
 	var deadline <-chan time.Time
@@ -130,12 +130,12 @@ func offsetFromMedian(offsets []time.Duration, voters int) (time.Duration, error
 	median := medianOf(offsets)
 	near := 0
 	for _, offset := range offsets {
-		if (offset - median).Abs() <= ClockLead {
+		if (offset - median).Abs() <= MaxClockSkew {
 			near++
 		}
 	}
 	if near <= voters/2 {
-		return 0, fmt.Errorf("%w: %d of %d clocks are within %s of their median", errNoAgreement, near, n, ClockLead)
+		return 0, fmt.Errorf("%w: %d of %d clocks are within %s of their median", errNoAgreement, near, n, MaxClockSkew)
 	}
 	return -median, nil
 }
@@ -159,7 +159,7 @@ func evaluateSkew(others map[string]time.Duration, voters int) skewResult {
 		return skewResult{skewed: true}
 	case err != nil:
 		return skewResult{noQuorum: true}
-	case ahead.Abs() <= ClockLead:
+	case ahead.Abs() <= MaxClockSkew:
 		return skewResult{}
 	}
 	// Pick the voter with the best clock. The voter with the longest log may have a wrong clock too.
@@ -177,7 +177,7 @@ func (c *Clocks) measureSkew(ctx context.Context) skewResult {
 	majorityAgrees := func(offsets map[string]time.Duration) bool {
 		near := 1
 		for _, offset := range offsets {
-			if offset.Abs() <= ClockLead {
+			if offset.Abs() <= MaxClockSkew {
 				near++
 			}
 		}
@@ -190,10 +190,10 @@ func (c *Clocks) measureSkew(ctx context.Context) skewResult {
 	return evaluateSkew(offsets, voters)
 }
 
-// HandOnIfOff compares clocks before a new leader makes any decision, and transfers leadership if this node's clock is
+// TransferIfSkewed compares clocks before a new leader makes any decision, and transfers leadership if this node's clock is
 // too far off. It reports whether it transferred leadership. If no majority responds or agrees, it waits for at most
 // takeoverTimeout, because otherwise no job would ever start.
-func (c *Clocks) HandOnIfOff(ctx context.Context) (transferred bool) {
+func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
 	result := c.measureSkew(ctx)
 	start := time.Now()
 	for result.inconclusive() && time.Since(start) < takeoverTimeout && sleep.For(ctx, takeoverPollInterval) {

@@ -31,7 +31,7 @@ const (
 	// maxReserveBytes is the size of the reserve file on a large disk. It is enough for a snapshot and for hours of
 	// claims, starts and results.
 	maxReserveBytes = 64 << 20
-	// minFreeForOutput is how many bytes must be free for output to be accepted. On a small disk, DiskFail percent is
+	// minFreeForOutput is how many bytes must be free for output to be accepted. On a small disk, MinFreeDiskPercent percent is
 	// enough.
 	minFreeForOutput = 4 * maxReserveBytes
 )
@@ -53,11 +53,11 @@ func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger
 	return &DiskGuard{dir: dir, stat: stat, log: log}
 }
 
-// Short reports whether the disk is so full that output must not be accepted.
-func (g *DiskGuard) Short() bool { return g.nearlyFull.Load() }
+// NearlyFull reports whether the disk is so full that output must not be accepted.
+func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 
-// Tight reports whether free space is below its target, in which case reclaimable space should be released immediately.
-func (g *DiskGuard) Tight() bool { return g.lowOnSpace.Load() }
+// LowOnSpace reports whether free space is below its target, in which case reclaimable space should be released immediately.
+func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
 // Problem returns a message if this node is the leader, its disk is nearly full, and no other node can take over.
 // Otherwise it returns "".
@@ -81,9 +81,9 @@ func (g *DiskGuard) Free() (free, total uint64) {
 	return disk.Bavail * uint64(disk.Bsize), (disk.Blocks - disk.Bfree + disk.Bavail) * uint64(disk.Bsize)
 }
 
-// Room returns how many more bytes can be stored before the disk is nearly full. It returns math.MaxUint64 if the
+// Available returns how many more bytes can be stored before the disk is nearly full. It returns math.MaxUint64 if the
 // disk's size is unknown.
-func (g *DiskGuard) Room() uint64 {
+func (g *DiskGuard) Available() uint64 {
 	free, total := g.Free()
 	if total == 0 {
 		return math.MaxUint64
@@ -94,7 +94,7 @@ func (g *DiskGuard) Room() uint64 {
 func (g *DiskGuard) reserveFile() string { return filepath.Join(g.dir, "reserve") }
 
 // minFreeBytes returns how many bytes must be free on a disk of the given size for output to be accepted.
-func minFreeBytes(total uint64) uint64 { return min(minFreeForOutput, total*DiskFail/100) }
+func minFreeBytes(total uint64) uint64 { return min(minFreeForOutput, total*MinFreeDiskPercent/100) }
 
 // hasAmpleSpace reports whether there is enough free space to create the reserve file and still accept output for a
 // while.
@@ -114,10 +114,10 @@ func targetFreeBytes(total uint64) uint64 {
 // the disk.
 const minOutputBytes = 16 << 20
 
-// OutputRoom returns how many bytes of output the disk can hold in total, or 0 if its size is unknown. The outputBytes
+// OutputCapacity returns how many bytes of output the disk can hold in total, or 0 if its size is unknown. The outputBytes
 // argument is the space that output uses now. OutputRoom leaves snapshotBytes free for the next snapshot, which is
 // written while the older ones still exist.
-func (g *DiskGuard) OutputRoom(outputBytes, snapshotBytes int64) uint64 {
+func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
 	free, total := g.Free()
 	if total == 0 {
 		return 0
@@ -134,10 +134,10 @@ const (
 	maxAutoOutputBytes = 8 << 30
 )
 
-// SmallestDisk returns output_total and feed_total adjusted to the nodes' disks. A result of 0 means that the setting
+// StorageLimits returns output_total and feed_total adjusted to the nodes' disks. A result of 0 means that the setting
 // applies unchanged. It also returns the node whose lack of space lowers output_total the most, if any. Large disks
 // raise output_total only if raise is set.
-func SmallestDisk(hosts map[string]Host, settings *saltpeter.Settings, raise bool) (output, feed int64, node string) {
+func StorageLimits(hosts map[string]HostReport, settings *saltpeter.Settings, raise bool) (output, feed int64, node string) {
 	outputLimit, feedLimit := uint64(settings.OutputTotal), uint64(settings.FeedTotal) //nolint:gosec // never negative
 	// Start at the maximum, so that no stored output is deleted just because no node responded.
 	autoOutput := uint64(maxAutoOutputBytes)
@@ -168,9 +168,9 @@ func SmallestDisk(hosts map[string]Host, settings *saltpeter.Settings, raise boo
 // minFeedBytes is how many bytes of events are kept even on the smallest disk.
 const minFeedBytes = 32 << 20
 
-// ShortenLog adjusts timings so that a small disk keeps fewer Raft log entries. The log file never shrinks, and each
+// LimitRaftLog adjusts timings so that a small disk keeps fewer Raft log entries. The log file never shrinks, and each
 // entry can take up to 256 KiB.
-func (g *DiskGuard) ShortenLog(timings *cluster.Timings) {
+func (g *DiskGuard) LimitRaftLog(timings *cluster.Timings) {
 	_, total := g.Free()
 	if total == 0 || total >= 4<<30 || timings.TrailingLogs != 0 || timings.SnapshotBytes != 0 {
 		return
@@ -239,9 +239,9 @@ func (g *DiskGuard) createReserve(size int64) {
 const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
 	"output waits on the machines, and commands that printed something are not recorded as ended"
 
-// HandOnIfShort runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter with free
+// TransferIfNearlyFull runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter with free
 // space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
-func (g *DiskGuard) HandOnIfShort(ctx context.Context, voters Voters) error {
+func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
 	defer g.noSuccessor.Store(false)
 	for sleep.For(ctx, diskCheckInterval) {
 		if !g.nearlyFull.Load() {

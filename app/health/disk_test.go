@@ -59,8 +59,8 @@ func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 			free.Store(tt.free)
 			time.Sleep(2 * diskCheckInterval)
 			synctest.Wait()
-			if g.Short() != tt.wantNearlyFull {
-				t.Errorf("%d bytes are free: short is %t", tt.free, g.Short())
+			if g.NearlyFull() != tt.wantNearlyFull {
+				t.Errorf("%d bytes are free: short is %t", tt.free, g.NearlyFull())
 			}
 		}
 	})
@@ -69,23 +69,23 @@ func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	settings := saltpeter.DefaultSettings()
-	host := func(free, total uint64) Host {
+	host := func(free, total uint64) HostReport {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
-		return Host{DiskFree: free, DiskAll: total, OutputRoom: g.OutputRoom(0, 100*mib)}
+		return HostReport{DiskFree: free, DiskAll: total, OutputRoom: g.OutputCapacity(0, 100*mib)}
 	}
 	for name, tt := range map[string]struct {
-		hosts  map[string]Host
+		hosts  map[string]HostReport
 		output int64 // 0 means that the setting is unchanged
 		node   string
 	}{
-		"very large":          {map[string]Host{"a": host(900*gib, 1024*gib)}, 8 * gib, ""},
-		"the smallest counts": {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(45*gib, 50*gib)}, 5 * gib, ""},
-		"not large":           {map[string]Host{"a": host(9*gib, 10*gib)}, 0, ""},
-		"large, and filled":   {map[string]Host{"a": host(4*gib, 1024*gib)}, 4*gib - 512*mib - 100*mib, "a"},
-		"of unknown size":     {map[string]Host{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 8 * gib, ""},
+		"very large":          {map[string]HostReport{"a": host(900*gib, 1024*gib)}, 8 * gib, ""},
+		"the smallest counts": {map[string]HostReport{"a": host(900*gib, 1024*gib), "b": host(45*gib, 50*gib)}, 5 * gib, ""},
+		"not large":           {map[string]HostReport{"a": host(9*gib, 10*gib)}, 0, ""},
+		"large, and filled":   {map[string]HostReport{"a": host(4*gib, 1024*gib)}, 4*gib - 512*mib - 100*mib, "a"},
+		"of unknown size":     {map[string]HostReport{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 8 * gib, ""},
 		"nobody answers":      {nil, 8 * gib, ""},
 	} {
-		if output, _, node := SmallestDisk(tt.hosts, &settings, true); output != tt.output || node != tt.node {
+		if output, _, node := StorageLimits(tt.hosts, &settings, true); output != tt.output || node != tt.node {
 			t.Errorf("%s: %d MiB of output, by %q", name, output/mib, node)
 		}
 	}
@@ -96,27 +96,27 @@ func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 func TestStorageLimitsLoweredBySmallestDisk(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	settings := saltpeter.DefaultSettings() // 2 GiB of output, 256 MiB of events
-	host := func(free, total uint64, outputBytes int64) Host {
+	host := func(free, total uint64, outputBytes int64) HostReport {
 		g := NewDiskGuard("/nowhere", func() (uint64, uint64) { return free, total }, slog.New(slog.DiscardHandler))
-		return Host{DiskFree: free, DiskAll: total, OutputRoom: g.OutputRoom(outputBytes, 0)}
+		return HostReport{DiskFree: free, DiskAll: total, OutputRoom: g.OutputCapacity(outputBytes, 0)}
 	}
 	for name, tt := range map[string]struct {
-		hosts        map[string]Host
+		hosts        map[string]HostReport
 		output, feed int64 // limits in MiB; 0 means that the setting is unchanged
 		node         string
 	}{
-		"large":             {map[string]Host{"a": host(900*gib, 1024*gib, gib)}, 0, 0, ""},
-		"large, and filled": {map[string]Host{"a": host(2*gib, 1024*gib, gib)}, 0, 0, ""},
-		"large, and full":   {map[string]Host{"a": host(300*mib, 1024*gib, gib)}, 812, 0, "a"},
-		"one is small": {map[string]Host{
+		"large":             {map[string]HostReport{"a": host(900*gib, 1024*gib, gib)}, 0, 0, ""},
+		"large, and filled": {map[string]HostReport{"a": host(2*gib, 1024*gib, gib)}, 0, 0, ""},
+		"large, and full":   {map[string]HostReport{"a": host(300*mib, 1024*gib, gib)}, 812, 0, "a"},
+		"one is small": {map[string]HostReport{
 			"a": host(900*gib, 1024*gib, 0), "b": host(450*mib, 500*mib, 0), "c": host(2*gib, 2*gib, 0),
 		}, 372, 32, "b"},
-		"it holds output":    {map[string]Host{"b": host(50*mib, 500*mib, 300*mib)}, 272, 32, "b"},
-		"it has grown":       {map[string]Host{"b": host(7*gib, 8*gib, 300*mib)}, 0, 0, ""},
-		"full of other data": {map[string]Host{"b": host(0, 500*mib, mib)}, 16, 32, "b"},
+		"it holds output":    {map[string]HostReport{"b": host(50*mib, 500*mib, 300*mib)}, 272, 32, "b"},
+		"it has grown":       {map[string]HostReport{"b": host(7*gib, 8*gib, 300*mib)}, 0, 0, ""},
+		"full of other data": {map[string]HostReport{"b": host(0, 500*mib, mib)}, 16, 32, "b"},
 		"nobody answers":     {nil, 0, 0, ""},
 	} {
-		output, feed, node := SmallestDisk(tt.hosts, &settings, false)
+		output, feed, node := StorageLimits(tt.hosts, &settings, false)
 		if output/mib != tt.output || feed/mib != tt.feed || node != tt.node {
 			t.Errorf("%s: %d MiB of output, %d MiB of events, by %q", name, output/mib, feed/mib, node)
 		}

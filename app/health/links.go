@@ -17,7 +17,7 @@ const (
 
 // checkLinks warns if the network between the nodes is too slow for Raft's timeouts. The signs are long round trips and
 // frequent leader changes.
-func (f *Findings) checkLinks(reports map[string]Host) {
+func (f *Findings) checkLinks(reports map[string]HostReport) {
 	roundTrip := int64(0)
 	multiplier := maxRaftMultiplier
 	elections := 0

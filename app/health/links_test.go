@@ -11,18 +11,18 @@ import (
 // warning disappears once the multiplier is high enough.
 func TestCheckLinksSuggestsMultiplier(t *testing.T) {
 	for name, test := range map[string]struct {
-		host Host
+		host HostReport
 		want string // part of the hint; empty if no warning is expected
 	}{
-		"two sites":        {Host{Trip: 100, Elections: 2}, ""},
-		"another part":     {Host{Trip: 250, Elections: 1}, "raft_multiplier: 3"},
-		"it is set":        {Host{Trip: 250, Slow: 3, Elections: 3}, ""},
-		"not enough":       {Host{Trip: 700, Slow: 3}, "raft_multiplier: 7"},
-		"leaders flap":     {Host{Trip: 5, Elections: 40}, "raft_multiplier: 2"},
-		"an older program": {Host{}, ""},
+		"two sites":        {HostReport{Trip: 100, Elections: 2}, ""},
+		"another part":     {HostReport{Trip: 250, Elections: 1}, "raft_multiplier: 3"},
+		"it is set":        {HostReport{Trip: 250, Slow: 3, Elections: 3}, ""},
+		"not enough":       {HostReport{Trip: 700, Slow: 3}, "raft_multiplier: 7"},
+		"leaders flap":     {HostReport{Trip: 5, Elections: 40}, "raft_multiplier: 2"},
+		"an older program": {HostReport{}, ""},
 	} {
 		var f Findings
-		f.checkLinks(map[string]Host{"a": {Slow: test.host.Slow}, "b": test.host})
+		f.checkLinks(map[string]HostReport{"a": {Slow: test.host.Slow}, "b": test.host})
 		warned := len(f) == 1 && f[0].Level == api.LevelWarn && strings.Contains(f[0].Hint, test.want)
 		if (test.want == "" && len(f) > 0) || (test.want != "" && !warned) {
 			t.Errorf("%s: %+v", name, f)

@@ -16,7 +16,7 @@ var (
 )
 
 // Metrics is a Prometheus collector that measures this node's disk and clock at each scrape. Comparing the clocks takes
-// at most peer.AnswerLimit.
+// at most peer.StatusTimeout.
 type Metrics struct {
 	Disk   *DiskGuard
 	Clocks *Clocks

@@ -39,8 +39,8 @@ type appliedIndexes struct {
 	byNodeID map[string]uint64
 }
 
-// LogEnd returns the index of the last log entry that a node is known to have, or 0 if none is known.
-func (r Reports) LogEnd(id string) uint64 {
+// LastApplied returns the index of the last log entry that a node is known to have, or 0 if none is known.
+func (r Reports) LastApplied(id string) uint64 {
 	r.applied.mu.Lock()
 	defer r.applied.mu.Unlock()
 	return r.applied.byNodeID[id]
@@ -71,20 +71,20 @@ type Report struct {
 	Ahead time.Duration // how far the member's wall clock is ahead of this node's
 }
 
-// AskAll requests the status of the members concurrently, and returns the reports by node ID.
-func (r Reports) AskAll(ctx context.Context, members []cluster.Member) map[string]Report {
+// QueryAll requests the status of the members concurrently, and returns the reports by node ID.
+func (r Reports) QueryAll(ctx context.Context, members []cluster.Member) map[string]Report {
 	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Report, bool) {
-		return r.Ask(ctx, m), true
+		return r.Query(ctx, m), true
 	})
 }
 
-// Ask requests one member's status. It measures the clock offset against the midpoint between request and response. It
-// discards a response that took longer than peer.AnswerLimit, as happens when this process was suspended.
-func (r Reports) Ask(ctx context.Context, m cluster.Member) (report Report) {
+// Query requests one member's status. It measures the clock offset against the midpoint between request and response. It
+// discards a response that took longer than peer.StatusTimeout, as happens when this process was suspended.
+func (r Reports) Query(ctx context.Context, m cluster.Member) (report Report) {
 	wallStart, start := r.wall(), time.Now()
 	status, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
 	elapsed := time.Since(start)
-	if err != nil || elapsed > peer.AnswerLimit {
+	if err != nil || elapsed > peer.StatusTimeout {
 		return Report{Key: errors.Is(err, keys.ErrOtherKey)}
 	}
 	r.applied.mu.Lock()
@@ -97,16 +97,16 @@ func (r Reports) Ask(ctx context.Context, m cluster.Member) (report Report) {
 
 // Hosts requests the members' health reports concurrently, and returns them by node ID. Members that don't respond are
 // omitted.
-func (r Reports) Hosts(ctx context.Context, members []cluster.Member) map[string]Host {
-	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (Host, bool) {
-		host, err := peer.Ask[Host](ctx, r.peers, m.ID, peer.Health, nil)
+func (r Reports) Hosts(ctx context.Context, members []cluster.Member) map[string]HostReport {
+	return peer.AskAll(ctx, members, func(ctx context.Context, m cluster.Member) (HostReport, bool) {
+		host, err := peer.Ask[HostReport](ctx, r.peers, m.ID, peer.Health, nil)
 		return host, err == nil
 	})
 }
 
-// Room returns how many more bytes each member can store before its disk is nearly full, by node ID. Members that don't
+// AvailableSpace returns how many more bytes each member can store before its disk is nearly full, by node ID. Members that don't
 // respond are omitted.
-func (r Reports) Room(ctx context.Context) map[string]uint64 {
+func (r Reports) AvailableSpace(ctx context.Context) map[string]uint64 {
 	out := map[string]uint64{}
 	for id, host := range r.Hosts(ctx, r.node.Members()) {
 		if host.DiskAll > 0 {
@@ -119,7 +119,7 @@ func (r Reports) Room(ctx context.Context) map[string]uint64 {
 // Applied returns each member's applied log index, by node ID. Members that don't respond are omitted.
 func (r Reports) Applied(ctx context.Context) map[string]uint64 {
 	return peer.AskAll(ctx, r.node.Members(), func(ctx context.Context, m cluster.Member) (uint64, bool) {
-		report := r.Ask(ctx, m)
+		report := r.Query(ctx, m)
 		return report.Applied, report.OK
 	})
 }

@@ -82,7 +82,7 @@ func TestClockCheckAtTakeover(t *testing.T) {
 					Voters: Voters{Reports: NewReports(peers, &fake, time.Now), Roster: roster},
 					Log:    slog.New(slog.DiscardHandler),
 				}
-				transferred := clocks.HandOnIfOff(t.Context())
+				transferred := clocks.TransferIfSkewed(t.Context())
 				if fake.newLeader != tt.newLeader || transferred != (tt.newLeader != "") ||
 					time.Since(fake.start) != tt.wantDelay || (clocks.Problem() != "") != tt.wantProblem {
 					t.Errorf("handed to %q after %v, problem %q",

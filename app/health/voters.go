@@ -33,7 +33,7 @@ func (v Voters) transferTo(ctx context.Context, id string) error {
 // whose clock is off, because they would transfer leadership back.
 func (v Voters) pickByFreeSpace(ctx context.Context) (id string) {
 	others := v.others()
-	reports := v.Reports.AskAll(ctx, others)
+	reports := v.Reports.QueryAll(ctx, others)
 	offsets := []time.Duration{0} // this node's own offset
 	for _, report := range reports {
 		if report.OK {
@@ -47,7 +47,7 @@ func (v Voters) pickByFreeSpace(ctx context.Context) (id string) {
 	maxFree := uint64(0)
 	for otherID, host := range v.Reports.Hosts(ctx, others) {
 		report := reports[otherID]
-		if report.OK && (report.Ahead+ahead).Abs() <= ClockLead && hasAmpleSpace(host.DiskFree, host.DiskAll) &&
+		if report.OK && (report.Ahead+ahead).Abs() <= MaxClockSkew && hasAmpleSpace(host.DiskFree, host.DiskAll) &&
 			host.DiskFree > maxFree {
 			id, maxFree = otherID, host.DiskFree
 		}

@@ -10,12 +10,12 @@ import (
 )
 
 func TestLeaderSatisfiesContract(t *testing.T) {
-	contract.TestWrappers(t, false, func(t *testing.T) (contract.Wrappers, saltpeter.GrantRequest) {
+	contract.TestWrappers(t, false, func(t *testing.T) (contract.WrapperBackend, saltpeter.GrantRequest) {
 		store, leader := newTestLeader(t, nil)
-		store.Activate(apptest.Job("j"))
-		store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
-		store.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
-		launch := store.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
+		store.Activate(apptest.NewJob("j"))
+		store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+		store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+		launch := store.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch
 		return leader, saltpeter.GrantRequest{
 			Ref: saltpeter.TargetRef{Run: 1}, Sight: saltpeter.WrapperInfo{Launch: launch.ID, Machine: "m"},
 		}

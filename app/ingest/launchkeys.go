@@ -41,17 +41,17 @@ type LaunchKeys struct {
 	Log     *slog.Logger
 }
 
-// Name records in the replicated state that new launches use the newest key of this leader, which is the first in its
+// RecordNewestKey records in the replicated state that new launches use the newest key of this leader, which is the first in its
 // key file. Any node that publishes such a launch, even after a change of leader, uses that key. Until a key is
 // recorded, and while any member's version is too old to record one, launches use the first key of the node that
 // publishes them.
-func (k *LaunchKeys) Name(ctx context.Context, lead *commit.Leadership) error {
-	if k.State.View().NewestLaunchKey() == k.Keyring.Newest() {
+func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadership) error {
+	if k.State.View().NewestLaunchKey() == k.Keyring.NewestID() {
 		return nil
 	}
 	proposeCtx, cancel := context.WithTimeout(ctx, setLaunchKeyTimeout)
 	defer cancel()
-	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.Newest()})
+	_, err := lead.Propose(proposeCtx, cluster.Normal, &fsm.SetLaunchKey{Key: k.Keyring.NewestID()})
 	timedOut := proposeCtx.Err() != nil && ctx.Err() == nil
 	if errors.Is(err, commit.ErrTooOld) || timedOut {
 		k.Log.Debug("launch key not recorded yet, will retry", "err", err)
@@ -65,7 +65,7 @@ func (k *LaunchKeys) Name(ctx context.Context, lead *commit.Leadership) error {
 func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err error) {
 	view := k.State.View()
 	key := view.LaunchKey(id)
-	token, caPin, ok := k.Keyring.Launch(key, view.Epoch(), k.Cluster, id.String())
+	token, caPin, ok := k.Keyring.LaunchCredentials(key, view.Epoch(), k.Cluster, id.String())
 	if !ok {
 		return "", "", saltpeter.Errorf(saltpeter.CodeConfig,
 			"launch %s was made under the key %s, which %s does not list", id, key, k.Path)
@@ -73,24 +73,24 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	return token, caPin.String(), nil
 }
 
-// PlayedKey returns the key with which a simulated machine proves its identity in a launch, and the key's name. All
+// LocalMachineKey returns the key with which a simulated machine proves its identity in a launch, and the key's name. All
 // nodes derive the same key. ok is false while any member runs a version that does not support derived keys.
-func (k *LaunchKeys) PlayedKey(
+func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
 ) (name string, key ed25519.PrivateKey, ok bool) {
 	view := k.State.View()
 	if !view.Follows(fsm.CodeRules2) {
 		return "", nil, false
 	}
-	name = cmp.Or(view.LaunchKey(launch), k.Keyring.Newest())
+	name = cmp.Or(view.LaunchKey(launch), k.Keyring.NewestID())
 	key, ok = k.Keyring.MachineKey(name, k.Cluster, machine)
 	return name, key, ok
 }
 
-// Watch returns an error, which stops the node, if the key file lacks a key that unfinished runs need. The wrappers of
+// CheckKeyFile returns an error, which stops the node, if the key file lacks a key that unfinished runs need. The wrappers of
 // those runs could not connect to this node's gateway. Watch first waits for a barrier, because a snapshot alone may be
 // too old to show which runs are unfinished.
-func (k *LaunchKeys) Watch(ctx context.Context) error {
+func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	for {
 		if err := k.Barrier(ctx); err == nil {
 			return k.checkKeysInUse()
@@ -104,7 +104,7 @@ func (k *LaunchKeys) Watch(ctx context.Context) error {
 // checkKeysInUse returns an error if runs need a key that the keyring does not list.
 func (k *LaunchKeys) checkKeysInUse() error {
 	for key, runs := range k.State.View().KeysInUse(k.Wall().UnixMilli()) {
-		if k.Keyring.Lists(key) { // Lists also returns true for the empty key
+		if k.Keyring.HasKey(key) { // Lists also returns true for the empty key
 			continue
 		}
 		var runIDs []string
@@ -140,5 +140,5 @@ func (k *LaunchKeys) Verify(ctx context.Context, launch saltpeter.LaunchID, toke
 }
 
 func (k *LaunchKeys) verifyLocally(launch saltpeter.LaunchID, token string) error {
-	return k.Keyring.VerifyStart(token, k.State.View().Epoch(), k.Cluster, launch.String())
+	return k.Keyring.VerifyStartToken(token, k.State.View().Epoch(), k.Cluster, launch.String())
 }

@@ -75,7 +75,7 @@ func (l *Leader) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltp
 		}
 		var delay time.Duration
 		if run.Splay == nil { // if run.Splay is set, the splay delay has already passed before the launch
-			delay = max(l.remainingDelay(&target, job.Moment(target.Machine)), 0)
+			delay = max(l.remainingDelay(&target, job.SplayDelay(target.Machine)), 0)
 		}
 		runs = append(runs, saltpeter.LaunchedRun{
 			Ref:          target.Ref,
@@ -127,7 +127,7 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 		if err != nil {
 			return saltpeter.GrantResponse{}, err
 		}
-		outcome = result.(fsm.TargetAsked)
+		outcome = result.(fsm.GrantResult)
 	}
 	resp := saltpeter.GrantResponse{Granted: outcome.Granted, Refusal: outcome.Refusal, Kill: outcome.Kill}
 	if outcome.Granted {
@@ -144,19 +144,19 @@ func (l *Leader) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpet
 // different wrapper is rejected at once, so that it is not recorded as a second host with the same name.
 func (l *Leader) checkAlreadyDecided(
 	ctx context.Context, ref saltpeter.TargetRef, info *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
-) (outcome fsm.TargetAsked, decided bool, err error) {
+) (outcome fsm.GrantResult, decided bool, err error) {
 	target, _ := l.options.State.View().Target(ref)
 	if l.options.Scheduler.Doubts(ref) && target.Nonce != nonce {
-		return fsm.TargetAsked{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
+		return fsm.GrantResult{Refusal: "another wrapper was granted this start, and is silent"}, true, nil
 	}
-	_, decided = l.options.State.View().Settled(ref, info, nonce)
+	_, decided = l.options.State.View().DecidedGrant(ref, info, nonce)
 	if !decided {
-		return fsm.TargetAsked{}, false, nil
+		return fsm.GrantResult{}, false, nil
 	}
 	if err := l.sharedBarrier(ctx); err != nil {
-		return fsm.TargetAsked{}, true, err
+		return fsm.GrantResult{}, true, err
 	}
-	outcome, decided = l.options.State.View().Settled(ref, info, nonce)
+	outcome, decided = l.options.State.View().DecidedGrant(ref, info, nonce)
 	return outcome, decided, nil
 }
 
@@ -177,7 +177,7 @@ func (l *Leader) remainingSplay(target *saltpeter.Target) time.Duration {
 	if !ok || target.State != saltpeter.Launched || job.Splay == 0 || run.Splay != nil {
 		return 0
 	}
-	delay := job.Moment(target.Machine)
+	delay := job.SplayDelay(target.Machine)
 	if job.Splay > maxOldWrapperDelay {
 		delay = time.Duration(delay.Seconds() / job.Splay.Seconds() * float64(maxOldWrapperDelay))
 	}
@@ -186,7 +186,7 @@ func (l *Leader) remainingSplay(target *saltpeter.Target) time.Duration {
 
 // buildSpec returns everything that a wrapper needs to run a target's command, or nil if the replicated state no longer
 // has the run.
-func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.Spec {
+func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.CommandSpec {
 	view := l.options.State.View()
 	run, job, ok := lookupRunAndJob(view, ref)
 	if !ok {
@@ -196,7 +196,7 @@ func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.Spec {
 	if !ok {
 		return nil
 	}
-	spec := &saltpeter.Spec{
+	spec := &saltpeter.CommandSpec{
 		Ref:             ref,
 		Run:             run.ID,
 		Job:             run.Job,
@@ -213,7 +213,7 @@ func (l *Leader) buildSpec(ref saltpeter.TargetRef) *saltpeter.Spec {
 		LogDir:          job.WrapperLogDir,
 		LogLevel:        job.WrapperLogLevel,
 		Heartbeat:       run.Heartbeat(),
-		ExecWithin:      saltpeter.GrantLimit(run.LostAfter()),
+		ExecWithin:      saltpeter.GrantTTL(run.LostAfter()),
 		Secrets:         job.Secrets,
 		Limits:          job.Limits,
 	}

@@ -41,10 +41,10 @@ func newTestLeader(t *testing.T, diskShort func() bool) (*apptest.Store, *Leader
 // its silence is measured against the run's values.
 func TestSpecUsesTimingsOfRun(t *testing.T) {
 	store, leader := newTestLeader(t, nil)
-	store.Activate(apptest.Job("j"))
-	ref := store.Grant("j")
+	store.Activate(apptest.NewJob("j"))
+	ref := store.StartGrantedRun("j")
 	jobs := store.View().Revision().Jobs
-	store.Do(&fsm.ApplyConfig{
+	store.MustApply(&fsm.ApplyConfig{
 		ID: "2", Last: true, Jobs: jobs, Settings: []byte(`{"heartbeat":1000000000,"lost_after":3000000000}`),
 	})
 	if got := store.View().Settings().LostAfter; got != 3*time.Second {
@@ -65,8 +65,8 @@ func TestSpecUsesTimingsOfRun(t *testing.T) {
 func TestReportDefersOutputWhenDiskIsLow(t *testing.T) {
 	diskShort := true
 	store, leader := newTestLeader(t, func() bool { return diskShort })
-	store.Activate(apptest.Job("j"))
-	ref := store.Grant("j")
+	store.Activate(apptest.NewJob("j"))
+	ref := store.StartGrantedRun("j")
 	updates := []saltpeter.Update{
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("x")},
 		{Kind: saltpeter.UpdateRemark, Text: "said once"},

@@ -7,40 +7,40 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 )
 
-// Link implements wsgateway.Leader by forwarding each call to the cluster's leader.
-type Link struct {
+// LeaderClient implements wsgateway.Leader by forwarding each call to the cluster's leader.
+type LeaderClient struct {
 	Peers *peer.Client
 	Alive func([]saltpeter.TargetRef) // called with the targets whose heartbeats this node forwards
 }
 
 // Hello asks the leader which runs of a launch are meant for a machine.
-func (l Link) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
+func (l LeaderClient) Hello(ctx context.Context, info saltpeter.WrapperInfo) ([]saltpeter.LaunchedRun, error) {
 	return peer.AskLeader[[]saltpeter.LaunchedRun](ctx, l.Peers, peer.Hello, info)
 }
 
 // Start asks the leader for a grant.
-func (l Link) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
+func (l LeaderClient) Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error) {
 	return peer.AskLeader[saltpeter.GrantResponse](ctx, l.Peers, peer.Start, req)
 }
 
 // Resume asks the leader for the state of a reconnected wrapper's target.
-func (l Link) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
+func (l LeaderClient) Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error) {
 	return peer.AskLeader[saltpeter.ResumeResponse](ctx, l.Peers, peer.Resume, req)
 }
 
 // Report forwards the updates of grant holders to the leader.
-func (l Link) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
+func (l LeaderClient) Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error) {
 	return peer.AskLeader[[]saltpeter.ReportResponse](ctx, l.Peers, peer.Report, reports)
 }
 
 // Lock notifies the leader that another run holds a job's lock.
-func (l Link) Lock(ctx context.Context, refusal saltpeter.LockRefusal) error {
+func (l LeaderClient) Lock(ctx context.Context, refusal saltpeter.LockRefusal) error {
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.RefuseLock, refusal)
 	return err
 }
 
 // Heard notifies l.Alive and the leader of the targets that sent heartbeats.
-func (l Link) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
+func (l LeaderClient) Heard(ctx context.Context, refs []saltpeter.TargetRef) error {
 	l.Alive(refs)
 	_, err := peer.AskLeader[struct{}](ctx, l.Peers, peer.Heartbeats, refs)
 	return err

@@ -9,7 +9,7 @@ import (
 
 // The rate limit for small chunks of output.
 //
-// The state machine limits the bytes stored per machine and run (fsm.MostStored), but a broken or hostile machine could
+// The state machine limits the bytes stored per machine and run (fsm.MaxStoredOutput), but a broken or hostile machine could
 // still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten chunks
 // per second, even while catching up, because it merges the small chunks that are waiting.
 const (
@@ -35,7 +35,7 @@ func (l *Leader) admitReport(view *fsm.View, report *saltpeter.Report) (result a
 		return admission{} // the state machine would reject all updates
 	}
 	maxStored := maxStoredBytes(view, report.Ref)
-	allowance := l.chunkLimiter.Room(report.Ref)
+	allowance := l.chunkLimiter.Available(report.Ref)
 	nextSeq := target.NextSeq
 	for _, update := range report.Updates {
 		if update.Seq != 0 && result.deferred {
@@ -79,7 +79,7 @@ func chunkCost(update *saltpeter.Update, nextSeq uint64) int {
 
 func maxStoredBytes(view *fsm.View, ref saltpeter.TargetRef) uint64 {
 	if _, job, ok := lookupRunAndJob(view, ref); ok {
-		return fsm.MostStored(job)
+		return fsm.MaxStoredOutput(job)
 	}
 	return 0
 }

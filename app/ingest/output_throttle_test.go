@@ -18,8 +18,8 @@ import (
 func TestReportThrottlesSmallChunks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, leader := newTestLeader(t, nil)
-		store.Activate(apptest.Job("j"))
-		ref := store.Grant("j")
+		store.Activate(apptest.NewJob("j"))
+		ref := store.StartGrantedRun("j")
 		send := func() (next uint64, later bool) {
 			target, _ := store.View().Target(ref)
 			var updates []saltpeter.Update
@@ -59,10 +59,10 @@ func TestReportThrottlesSmallChunks(t *testing.T) {
 func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, leader := newTestLeader(t, nil)
-		job := apptest.Job("j")
+		job := apptest.NewJob("j")
 		job.OutputLimit = 8 << 20
 		store.Activate(job)
-		ref := store.Grant("j")
+		ref := store.StartGrantedRun("j")
 		seq := uint64(1)
 		sendOutput := func(data []byte) {
 			updates := []saltpeter.Update{{Kind: saltpeter.UpdateOutput, Seq: seq, Data: data}}
@@ -87,10 +87,10 @@ func TestReportDoesNotThrottleNormalOutput(t *testing.T) {
 // Output beyond the storage limit is not written to the Raft log.
 func TestReportSkipsOutputBeyondStorageLimit(t *testing.T) {
 	store, leader := newTestLeader(t, nil)
-	job := apptest.Job("j")
+	job := apptest.NewJob("j")
 	job.OutputLimit = 100
 	store.Activate(job)
-	report := saltpeter.Report{Ref: store.Grant("j"), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
+	report := saltpeter.Report{Ref: store.StartGrantedRun("j"), Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: bytes.Repeat([]byte("a"), 250)},
 		{Kind: saltpeter.UpdateOutput, Seq: 2, Data: bytes.Repeat([]byte("b"), 60_000)},
 		{Kind: saltpeter.UpdateOutput, Seq: 3, Data: []byte("c")}}}
@@ -118,8 +118,8 @@ func (nopScheduler) Doubts(saltpeter.TargetRef) bool { return false }
 func TestNoOpRequestsShareBarriers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, _ := newTestLeader(t, nil)
-		store.Activate(apptest.Job("j"))
-		ref := store.Grant("j")
+		store.Activate(apptest.NewJob("j"))
+		ref := store.StartGrantedRun("j")
 		var barriers atomic.Int32
 		_, leader := newTestLeader(t, nil)
 		// With a nil Committer, any attempt to propose an entry panics.

@@ -10,26 +10,26 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// Proofs verifies machine identities with the method that the active settings require, whichever kind of proof a
+// ProofVerifier verifies machine identities with the method that the active settings require, whichever kind of proof a
 // wrapper offers.
-type Proofs struct {
+type ProofVerifier struct {
 	settings func() *saltpeter.Settings
 	barrier  func(context.Context) error // blocks until this node has caught up with the leader
 
-	fileKeys, saltKeys wsgateway.Identity
+	fileKeys, saltKeys wsgateway.IdentityVerifier
 }
 
-// NewProofs returns a Proofs. settings returns the active settings, and barrier blocks until this node has caught up
+// NewProofVerifier returns a ProofVerifier. settings returns the active settings, and barrier blocks until this node has caught up
 // with the leader. fileKeys verifies simulated machines, and saltKeys verifies Salt minions.
-func NewProofs(
-	settings func() *saltpeter.Settings, barrier func(context.Context) error, fileKeys, saltKeys wsgateway.Identity,
-) *Proofs {
-	return &Proofs{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
+func NewProofVerifier(
+	settings func() *saltpeter.Settings, barrier func(context.Context) error, fileKeys, saltKeys wsgateway.IdentityVerifier,
+) *ProofVerifier {
+	return &ProofVerifier{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
 }
 
-// Verify implements wsgateway.Identity. A rejection is final for the wrapper, so Verify waits for a barrier and checks
+// Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify waits for a barrier and checks
 // again before it rejects a proof. Until then, this node's settings may predate the launch or lack some Salt masters.
-func (p *Proofs) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
+func (p *ProofVerifier) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
 	err := p.activeVerifier().Verify(ctx, machine, proof, transcript)
 	if !errors.Is(err, wsgateway.ErrIdentityRefused) {
 		return err
@@ -43,7 +43,7 @@ func (p *Proofs) Verify(ctx context.Context, machine string, proof *wire.Proof, 
 
 // activeVerifier returns the verifier that the active settings require. Simulated machines have key files instead of
 // Salt keys.
-func (p *Proofs) activeVerifier() wsgateway.Identity {
+func (p *ProofVerifier) activeVerifier() wsgateway.IdentityVerifier {
 	settings := p.settings()
 	switch {
 	case settings.WrapperIdentity == saltpeter.IdentityToken:

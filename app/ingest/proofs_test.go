@@ -10,7 +10,7 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// fakeIdentity is a wsgateway.Identity that accepts every proof whose Kind equals its value.
+// fakeIdentity is a wsgateway.IdentityVerifier that accepts every proof whose Kind equals its value.
 type fakeIdentity string
 
 func (k fakeIdentity) Verify(_ context.Context, _ string, proof *wire.Proof, _ []byte) error {
@@ -20,8 +20,8 @@ func (k fakeIdentity) Verify(_ context.Context, _ string, proof *wire.Proof, _ [
 	return nil
 }
 
-func newTestProofs(settings *saltpeter.Settings, barrier func(context.Context) error) *Proofs {
-	return NewProofs(func() *saltpeter.Settings { return settings }, barrier, fakeIdentity(wire.ProofFileKey),
+func newTestProofs(settings *saltpeter.Settings, barrier func(context.Context) error) *ProofVerifier {
+	return NewProofVerifier(func() *saltpeter.Settings { return settings }, barrier, fakeIdentity(wire.ProofFileKey),
 		fakeIdentity(wire.ProofSaltKey))
 }
 

@@ -16,17 +16,17 @@ func TestSplayDelaysGrant(t *testing.T) {
 	for _, splay := range []time.Duration{10 * time.Minute, 6 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			store, leader := newTestLeader(t, nil)
-			job := apptest.Job("j")
+			job := apptest.NewJob("j")
 			job.Splay = splay
 			store.Activate(job)
-			store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
-			store.Do(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
+			store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: "k"}})
+			store.MustApply(&fsm.SetTargets{Run: 1, Attempt: "1", Last: true, Machines: []string{"m"}})
 			info := saltpeter.WrapperInfo{
-				Launch: store.Do(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch.ID, Machine: "m",
+				Launch: store.MustApply(&fsm.LaunchBatch{Run: 1}).(fsm.BatchLaunched).Launch.ID, Machine: "m",
 			}
 			time.Sleep(time.Second)
 			runs, err := leader.Hello(t.Context(), info)
-			want := job.Moment("m").Truncate(time.Millisecond) - time.Second
+			want := job.SplayDelay("m").Truncate(time.Millisecond) - time.Second
 			if err != nil || runs[0].After.Truncate(time.Millisecond) != want ||
 				runs[0].StartWindow != runs[0].After+time.Minute {
 				t.Fatalf("%+v, %v, want %s", runs, err, want)

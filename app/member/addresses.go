@@ -17,7 +17,7 @@ func (m *Membership) Advertise() (string, error) {
 		defer cancel()
 		addrs, err := m.opts.Lookup(ctx, host)
 		// The name was valid when this node became a member, so a DNS outage must not stop the node.
-		if err != nil && m.Standing == Several {
+		if err != nil && m.Standing == Clustered {
 			return skipLookup(host)
 		}
 		return addrs, err

@@ -29,7 +29,7 @@ func (o *Overview) Init(ctx context.Context, by saltpeter.Actor, force bool) (ap
 // Moved records a user's confirmation that no other node is running with a copy of this node's data directory. The
 // cluster then accepts this node's new address.
 func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, error) {
-	if o.Membership.Standing != Several {
+	if o.Membership.Standing != Clustered {
 		return api.Member{}, saltpeter.Errorf(saltpeter.CodeConflict,
 			"this node is not a member of a cluster of several nodes")
 	}
@@ -43,7 +43,7 @@ func (o *Overview) Moved(ctx context.Context, by saltpeter.Actor) (api.Member, e
 
 // Remove asks the leader to remove a member, specified by name or ID.
 func (o *Overview) Remove(ctx context.Context, by saltpeter.Actor, node string, force bool) (api.Removed, error) {
-	resp, repeated, err := peer.AskLeaderUntilKnown[Answer](ctx, o.Peers, peer.RemoveMember,
+	resp, repeated, err := peer.AskLeaderWithRetry[Response](ctx, o.Peers, peer.RemoveMember,
 		Request{By: by, Node: node, Force: force})
 	if repeated && saltpeter.CodeOf(err) == saltpeter.CodeNotFound {
 		return api.Removed{Name: node}, nil
@@ -64,11 +64,11 @@ func (o *Overview) Transfer(ctx context.Context, by saltpeter.Actor, node string
 	start := time.Now()
 	before := o.Membership.node.Status()
 	if before.LeaderID == "" {
-		return api.Transferred{}, peer.NoLeader(errors.New("no leader is known"))
+		return api.Transferred{}, peer.NoLeaderError(errors.New("no leader is known"))
 	}
-	resp, err := peer.AskLeader[Answer](ctx, o.Peers, peer.HandOver, Request{By: by, Node: node})
+	resp, err := peer.AskLeader[Response](ctx, o.Peers, peer.TransferLeadership, Request{By: by, Node: node})
 	if err != nil && !errors.Is(err, cluster.ErrUnknown) {
-		return api.Transferred{}, peer.Explain(err, false)
+		return api.Transferred{}, peer.ToUserError(err, false)
 	}
 	out := api.Transferred{From: o.Roster.NameOf(before.LeaderID)}
 	// The requested node is already the leader.
@@ -84,7 +84,7 @@ func (o *Overview) Transfer(ctx context.Context, by saltpeter.Actor, node string
 			return out, nil
 		}
 		if !sleep.For(ctx, 5*time.Millisecond) {
-			return out, peer.InDoubt(ctx.Err())
+			return out, peer.OutcomeUnknownError(ctx.Err())
 		}
 	}
 }

@@ -46,22 +46,22 @@ func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []strin
 	return ids
 }
 
-// Forget deletes the records of nodes that are not members. These are nodes that were removed, were lost with a
+// ForgetFormerMembers deletes the records of nodes that are not members. These are nodes that were removed, were lost with a
 // majority, or asked to join and were not admitted.
 //
 // It compares the records with the members, instead of relying on the removal to delete them, so that a crash can't
 // leave one behind. Membership changes are blocked meanwhile, because a joining node's record is written just before it
 // becomes a member. The records are kept while any member's version is too old to delete them.
-func (a *Admitter) Forget(ctx context.Context, env fsm.Envelope) error {
+func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) error {
 	if len(nonMemberIDs(a.Node.Members(), a.Roster.State.View().Nodes())) == 0 {
 		return nil
 	}
-	if !fsm.Known().Covers(fsm.CodeForgetNode) {
+	if !fsm.LocalCapabilities().Supports(fsm.CodeForgetNode) {
 		return nil
 	}
 	err := a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
 		for _, id := range nonMemberIDs(members, a.Roster.State.View().Nodes()) {
-			if _, err := a.Committer.ProposeTo(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
+			if _, err := a.Committer.ProposeWithMembers(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
 				return err
 			}
 			a.Log.Info("removed the record of a former member", "node", id)
@@ -75,10 +75,10 @@ func (a *Admitter) Forget(ctx context.Context, env fsm.Envelope) error {
 	return err
 }
 
-// Vet validates a joining node's name and version, which package cluster knows nothing about. It returns the reason for
+// ValidateJoin validates a joining node's name and version, which package cluster knows nothing about. It returns the reason for
 // rejecting the node, or "" to admit it. It also records both, so that the name is reserved and the node's capabilities
 // apply as soon as it is a member.
-func (a *Admitter) Vet(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
+func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
 	if a.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")
 	}
@@ -88,8 +88,8 @@ func (a *Admitter) Vet(ctx context.Context, req cluster.JoinRequest) (reason str
 				req.Name, m.Addr), nil
 		}
 	}
-	program := commit.DecodeProgram(req.Program)
-	if reason := a.Committer.Vet(program); reason != "" {
+	program := commit.DecodeVersionInfo(req.Program)
+	if reason := a.Committer.CheckVersion(program); reason != "" {
 		return reason, nil
 	}
 	env := fsm.Envelope{Millis: a.Wall().UnixMilli(), Actor: req.Name, Origin: "node " + req.Name}
@@ -105,8 +105,8 @@ type Request struct {
 	Force bool
 }
 
-// Answer is the leader's response to a [Request].
-type Answer struct {
+// Response is the leader's response to a [Request].
+type Response struct {
 	_        struct{} `cbor:",toarray"`
 	ID, Name string
 	Left     int // number of voters that remain after a removal
@@ -128,22 +128,22 @@ func (a *Admitter) findMember(nameOrID string) (cluster.Member, error) {
 }
 
 // Remove handles [Overview.Remove] on the leader.
-func (a *Admitter) Remove(ctx context.Context, req Request) (Answer, error) {
+func (a *Admitter) Remove(ctx context.Context, req Request) (Response, error) {
 	m, err := a.findMember(req.Node)
 	if err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	name := a.Roster.NameOf(m.ID)
 	if err := a.KeepCopies(ctx, m, req.Force); err != nil {
-		return Answer{}, err
+		return Response{}, err
 	}
 	if err := a.Node.Remove(ctx, m.ID, req.Force); err != nil {
-		return Answer{}, toUserError(err)
+		return Response{}, toUserError(err)
 	}
 	a.Log.Info("member removed", "node", name, "actor", req.By.Name)
-	out := Answer{ID: m.ID, Name: name, Term: a.Node.Status().Term}
+	out := Response{ID: m.ID, Name: name, Term: a.Node.Status().Term}
 	// If this fails, the leader's housekeeping tries again.
-	if err := a.Forget(ctx, a.Committer.LeaderEnv(out.Term)); err != nil {
+	if err := a.ForgetFormerMembers(ctx, a.Committer.LeaderEnv(out.Term)); err != nil {
 		a.Log.Debug("removed node not forgotten yet", "node", name, "err", err)
 	}
 	for _, m := range a.Node.Members() {
@@ -154,19 +154,19 @@ func (a *Admitter) Remove(ctx context.Context, req Request) (Answer, error) {
 	return out, nil
 }
 
-// HandOver handles [Overview.Transfer] on the leader.
-func (a *Admitter) HandOver(ctx context.Context, req Request) (Answer, error) {
+// TransferLeadership handles [Overview.Transfer] on the leader.
+func (a *Admitter) TransferLeadership(ctx context.Context, req Request) (Response, error) {
 	var successor cluster.Member
 	if req.Node != "" {
 		var err error
 		if successor, err = a.findMember(req.Node); err != nil {
-			return Answer{}, err
+			return Response{}, err
 		}
 		if successor.Self {
-			return Answer{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
+			return Response{ID: successor.ID, Name: a.Roster.Name, Term: a.Node.Status().Term}, nil
 		}
 		if !successor.Voter {
-			return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
+			return Response{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s has no vote yet", req.Node)
 		}
 	}
 	err := a.Node.TransferTo(ctx, successor.ID)
@@ -175,14 +175,14 @@ func (a *Admitter) HandOver(ctx context.Context, req Request) (Answer, error) {
 		if !a.Node.Alive(ctx)[successor.ID] {
 			reason = "does not answer"
 		}
-		return Answer{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).
+		return Response{}, saltpeter.Errorf(saltpeter.CodeConflict, "%s %s", a.Roster.NameOf(successor.ID), reason).
 			WithHint("name another node, or name none to let the cluster choose")
 	}
 	if err != nil {
-		return Answer{}, toUserError(err)
+		return Response{}, toUserError(err)
 	}
 	a.Log.Info("leadership transferred on request", "actor", req.By.Name)
-	return Answer{}, nil
+	return Response{}, nil
 }
 
 // toUserError converts a rejection from package cluster into an error for users. It returns other errors unchanged.

@@ -44,8 +44,8 @@ func TestAdmitterRejectsDuplicateName(t *testing.T) {
 		{"2", "sp-2", ""}, // a retry after a lost response
 		{"3", "sp-3", ""},
 	} {
-		reason, err := admitter.Vet(t.Context(), cluster.JoinRequest{
-			ID: req.id, Name: req.name, Program: commit.EncodeProgram(),
+		reason, err := admitter.ValidateJoin(t.Context(), cluster.JoinRequest{
+			ID: req.id, Name: req.name, Program: commit.EncodeVersionInfo(),
 		})
 		if err != nil || (reason == "") != (req.takenBy == "") || !strings.Contains(reason, req.takenBy) {
 			t.Errorf("%s as %s: %q, %v; the name is that of %q", req.id, req.name, reason, err, req.takenBy)
@@ -63,7 +63,7 @@ func TestAdmitterRejectsDuplicateName(t *testing.T) {
 func TestAdmitterTransfersLeadership(t *testing.T) {
 	store := apptest.NewStore(t, nil)
 	for _, id := range []string{"2", "3"} {
-		store.Do(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "sp-" + id}})
+		store.MustApply(&fsm.SetNode{Node: fsm.NodeRecord{ID: id, Name: "sp-" + id}})
 	}
 	node := &fakeLeader{
 		members: []cluster.Member{{ID: "1", Voter: true, Self: true}, {ID: "2", Voter: true}, {ID: "3"}},
@@ -90,7 +90,7 @@ func TestAdmitterTransfersLeadership(t *testing.T) {
 		{"", cluster.ErrNoSuccessor, false, "no follower can take over leadership"},
 	} {
 		node.transferErr, node.alive = test.transferErr, map[string]bool{"2": test.alive}
-		_, err := admitter.HandOver(t.Context(), Request{Node: test.to})
+		_, err := admitter.TransferLeadership(t.Context(), Request{Node: test.to})
 		if got := fmt.Sprint(err); (err == nil && test.want != "") ||
 			(err != nil && (test.want == "" || !strings.Contains(got, test.want))) {
 			t.Errorf("to %q: %s, want %q", test.to, got, test.want)

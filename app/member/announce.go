@@ -20,8 +20,8 @@ const (
 	announceTimeout = 10 * time.Second
 )
 
-// Facts is the information that a node announces in addition to its name and version.
-type Facts struct {
+// NodeInfo is the information that a node announces in addition to its name and version.
+type NodeInfo struct {
 	Gateway string // URL at which wrappers reach the node; empty if it has no gateway
 	Files   string // digest of the node's configuration files
 	Over    string // digest of the files that were active when the node's files last changed
@@ -32,7 +32,7 @@ type Facts struct {
 type Announcer struct {
 	Roster commit.Roster
 	Peers  *peer.Client
-	Facts  func() Facts
+	Facts  func() NodeInfo
 	Log    *slog.Logger
 
 	agedLogIndex atomic.Uint64 // an index that has been in this node's log for at least minLogAge
@@ -40,7 +40,7 @@ type Announcer struct {
 
 // Self returns this node's up-to-date node record, as it should appear in the replicated state.
 func (a *Announcer) Self() fsm.NodeRecord {
-	self := commit.OwnProgram().Record(a.Roster.ID, a.Roster.Name)
+	self := commit.LocalVersionInfo().Record(a.Roster.ID, a.Roster.Name)
 	facts := a.Facts()
 	self.Gateway = facts.Gateway
 	self.Files = facts.Files
@@ -49,7 +49,7 @@ func (a *Announcer) Self() fsm.NodeRecord {
 	if a.Roster.State.View().Follows(fsm.CodeRules2) {
 		self.FilesOver = facts.Over
 	}
-	self.Log = max(a.agedLogIndex.Load(), a.Roster.About(self.ID).Log)
+	self.Log = max(a.agedLogIndex.Load(), a.Roster.Lookup(self.ID).Log)
 	return self
 }
 
@@ -58,10 +58,10 @@ func (a *Announcer) Run(ctx context.Context) error {
 	var tracker agedIndexTracker
 	for {
 		a.agedLogIndex.Store(tracker.update(time.Now(), a.Roster.State.AppliedIndex()))
-		if self := a.Self(); a.Roster.About(self.ID) != self {
+		if self := a.Self(); a.Roster.Lookup(self.ID) != self {
 			by := saltpeter.Actor{Name: self.Name, Origin: "node " + self.Name}
 			callCtx, cancel := context.WithTimeout(ctx, announceTimeout)
-			_, err := commit.AtLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
+			_, err := commit.ProposeViaLeader[fsm.Done](callCtx, a.Peers, by, &fsm.SetNode{Node: self})
 			cancel()
 			if err != nil && ctx.Err() == nil {
 				a.Log.Debug("failed to update this node's record, will retry", "err", err)

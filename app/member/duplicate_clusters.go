@@ -86,10 +86,10 @@ func (m *Membership) addressFaults() []string {
 	return nil
 }
 
-// Met records that a node of a duplicate cluster sent a request to this node.
-func (m *Membership) Met(req cluster.JoinRequest) {
+// RecordDuplicateCluster records that a node of a duplicate cluster sent a request to this node.
+func (m *Membership) RecordDuplicateCluster(req cluster.JoinRequest) {
 	// Ignore a node that ran alone and is now configured to join. It has no address and is idle.
-	if m.Standing == Several && req.Addr != req.ID {
+	if m.Standing == Clustered && req.Addr != req.ID {
 		m.duplicates.add(req.Addr, req.ClusterID)
 	}
 }
@@ -117,7 +117,7 @@ func (m *Membership) scanForDuplicates(ctx context.Context) {
 
 // nodeResponse is the result of a join or identification request to one address.
 type nodeResponse struct {
-	cluster.Verdict
+	cluster.JoinResponse
 	err error
 }
 

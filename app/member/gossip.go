@@ -17,24 +17,24 @@ type Gossip interface {
 	Close() error
 }
 
-// Silent is a [Gossip] that does nothing and knows no peers.
-type Silent struct{}
+// NoGossip is a [Gossip] that does nothing and knows no peers.
+type NoGossip struct{}
 
 // Run returns immediately.
-func (Silent) Run(context.Context) error { return nil }
+func (NoGossip) Run(context.Context) error { return nil }
 
 // Peers returns nil.
-func (Silent) Peers() []gossip.Peer { return nil }
+func (NoGossip) Peers() []gossip.Peer { return nil }
 
 // Close does nothing.
-func (Silent) Close() error { return nil }
+func (NoGossip) Close() error { return nil }
 
 // OpenGossip opens the gossip port if this node is in a multi-node cluster. The filesDigest function returns the digest
 // of the node's configuration files. If the port can't be opened, the node runs without gossip, because nothing depends
 // on it.
 func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func() string, wall func() time.Time) Gossip {
-	if m.Standing != Several {
-		return Silent{}
+	if m.Standing != Clustered {
+		return NoGossip{}
 	}
 	advertise, err := m.Advertise()
 	if err == nil {
@@ -53,7 +53,7 @@ func (m *Membership) OpenGossip(keys [][]byte, listen string, filesDigest func()
 		}
 	}
 	m.opts.Log.Warn("gossip is unavailable: cluster status will not show which nodes see each other", "err", err)
-	return Silent{}
+	return NoGossip{}
 }
 
 // memberHosts returns the last known host of each member, by node ID.
@@ -79,9 +79,9 @@ func (m *Membership) joinHosts() (hosts []string) {
 	return hosts
 }
 
-// Elsewhere returns the join addresses and the addresses known from gossip. Members may be found there if they are no
+// AlternateAddresses returns the join addresses and the addresses known from gossip. Members may be found there if they are no
 // longer at their recorded addresses. Any node that responds still has to prove its identity.
-func (m *Membership) Elsewhere(g Gossip) []string {
+func (m *Membership) AlternateAddresses(g Gossip) []string {
 	out := m.joinAddresses(context.Background())
 	if g == nil {
 		return out

@@ -40,15 +40,15 @@ type MemberState int
 
 // The possible member states.
 const (
-	// Alone is a single-node cluster whose node port is closed.
-	Alone MemberState = iota
+	// Standalone is a single-node cluster whose node port is closed.
+	Standalone MemberState = iota
 	// Undecided is a node that ran alone and is now configured to join others. It stays idle, because the others may
 	// run the same jobs.
 	Undecided
 	// Waiting is a node that is asking to be admitted. It never forms a cluster on its own.
 	Waiting
-	// Several is a member of a cluster that may have several nodes. Its node port is open.
-	Several
+	// Clustered is a member of a cluster that may have several nodes. Its node port is open.
+	Clustered
 	// Removed is a former member.
 	Removed
 )
@@ -60,9 +60,9 @@ func (id *identity) state() MemberState {
 	case id.ClusterID == "":
 		return Waiting
 	case id.Several:
-		return Several
+		return Clustered
 	default:
-		return Alone
+		return Standalone
 	}
 }
 

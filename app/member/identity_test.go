@@ -35,9 +35,9 @@ func TestIdentityState(t *testing.T) {
 		id   identity
 		want MemberState
 	}{
-		"as before there were clusters": {identity{NodeID: "n", ClusterID: "c"}, Alone},
+		"as before there were clusters": {identity{NodeID: "n", ClusterID: "c"}, Standalone},
 		"to be admitted":                {identity{NodeID: "n"}, Waiting},
-		"a member":                      {identity{NodeID: "n", ClusterID: "c", Several: true, Log: true}, Several},
+		"a member":                      {identity{NodeID: "n", ClusterID: "c", Several: true, Log: true}, Clustered},
 		"removed":                       {identity{NodeID: "n", ClusterID: "c", Several: true, Removed: "x"}, Removed},
 	}
 	for name, tt := range tests {

@@ -18,7 +18,7 @@ func (m *Membership) Init(ctx context.Context, force bool) (clusterID string, er
 		return "", saltpeter.Errorf(saltpeter.CodeConflict, "%w", ErrRemoved).
 			WithHint("empty its data directory to reuse it")
 	}
-	if m.Standing == Several || m.opts.Static {
+	if m.Standing == Clustered || m.opts.Static {
 		return m.identity().ClusterID, m.checkOnlyMember()
 	}
 	if err := m.checkNoExistingCluster(ctx); err != nil && !force {

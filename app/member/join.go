@@ -43,7 +43,7 @@ func (m *Membership) joinUntilAdmitted(ctx context.Context) error {
 		if verdict.NewID && m.Standing == Waiting {
 			return m.renewID(reason)
 		}
-		if (verdict.Outcome == cluster.Later || verdict.Outcome == outcomeKeyMismatch) && m.Standing == Undecided {
+		if (verdict.Outcome == cluster.RetryLater || verdict.Outcome == outcomeKeyMismatch) && m.Standing == Undecided {
 			reason = "this node ran alone and is now set to join others, so it is idle: run spctl cluster init to " +
 				"start a cluster with its data, or empty its data directory to let it join"
 		}
@@ -70,7 +70,7 @@ func (m *Membership) renewID(reason string) error {
 
 // requestJoin sends one join request to every other node concurrently. It stops early if a node admits this one or
 // reports that it was removed. It returns the deciding response and a description for users.
-func (m *Membership) requestJoin(ctx context.Context) (verdict cluster.Verdict, reason string) {
+func (m *Membership) requestJoin(ctx context.Context) (verdict cluster.JoinResponse, reason string) {
 	// Resolve the addresses first, so that a slow DNS server does not use up the requests' timeout.
 	addrs := m.Addresses(ctx)
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
@@ -91,8 +91,8 @@ func (m *Membership) requestJoin(ctx context.Context) (verdict cluster.Verdict, 
 }
 
 // summarizeResponses returns the deciding response to a round of join requests. If none is decisive, it returns
-// cluster.Later with a message that lists all responses.
-func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse) (cluster.Verdict, string) {
+// cluster.RetryLater with a message that lists all responses.
+func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse) (cluster.JoinResponse, string) {
 	var messages []string
 	var rejection *nodeResponse
 	for i, resp := range responses {
@@ -108,22 +108,22 @@ func (m *Membership) summarizeResponses(addrs []string, responses []nodeResponse
 			rejection = &responses[i]
 			rejection.Reason = fmt.Sprintf("refused by %s: %s", addrs[i], resp.Reason)
 		case resp.Outcome == cluster.Admitted, resp.Outcome == cluster.Removed:
-			return resp.Verdict, resp.Reason
+			return resp.JoinResponse, resp.Reason
 		default:
 			messages = append(messages, fmt.Sprintf("%s: %s", addrs[i], resp.Reason))
 		}
 	}
 	if rejection != nil {
-		return rejection.Verdict, rejection.Reason
+		return rejection.JoinResponse, rejection.Reason
 	}
 	keyMayMatch := func(r nodeResponse) bool { return !errors.Is(r.err, keys.ErrOtherKey) }
 	if len(addrs) > 0 && !slices.ContainsFunc(responses, keyMayMatch) {
-		return cluster.Verdict{Outcome: outcomeKeyMismatch},
+		return cluster.JoinResponse{Outcome: outcomeKeyMismatch},
 			"all other nodes have a different key: copy the key file from one of them, and restart this node"
 	}
 	reason := "not part of a cluster yet: run spctl cluster init on one node"
 	if len(messages) > 0 {
 		reason = "waiting to be admitted: " + strings.Join(messages, "; ") + " (once, on one node: spctl cluster init)"
 	}
-	return cluster.Verdict{Outcome: cluster.Later}, reason
+	return cluster.JoinResponse{Outcome: cluster.RetryLater}, reason
 }

@@ -22,7 +22,7 @@ func KeyPath(n *config.Node) string {
 func (m *Membership) LoadKeys() (*keys.Keyring, error) {
 	n := m.opts.Node
 	path := KeyPath(n)
-	if n.KeyFile == "" && m.Lone() {
+	if n.KeyFile == "" && m.IsStandalone() {
 		keyring, err := keys.LoadOrCreate(path)
 		if err != nil {
 			return nil, fmt.Errorf("read this node's key: %w", err)

@@ -31,8 +31,8 @@ type Cluster interface {
 	Members() []cluster.Member
 	Status() cluster.Status
 	Outdated(ctx context.Context) (reason, original string)
-	RequestJoin(ctx context.Context, addr string) (cluster.Verdict, error)
-	Who(ctx context.Context, addr string) (cluster.Verdict, error)
+	RequestJoin(ctx context.Context, addr string) (cluster.JoinResponse, error)
+	Who(ctx context.Context, addr string) (cluster.JoinResponse, error)
 	Instance() string
 	Insist(ctx context.Context) (reason string)
 }
@@ -74,7 +74,7 @@ func Open(opts Options) (*Membership, error) {
 	join := len(opts.Node.Join) > 0
 	id, err := loadIdentity(opts.Node.DataDir, opts.NodeID, opts.ClusterID, join)
 	state := id.state()
-	if state == Alone && join {
+	if state == Standalone && join {
 		state = Undecided
 	}
 	return &Membership{
@@ -121,7 +121,7 @@ func (m *Membership) maintain(ctx context.Context) error {
 	switch m.Standing {
 	case Waiting, Undecided:
 		return m.joinUntilAdmitted(ctx)
-	case Several:
+	case Clustered:
 		return m.watchMembership(ctx)
 	case Removed:
 		m.setProblem(ErrRemoved.Error() + ": " + m.identity().Removed)
@@ -171,19 +171,19 @@ func (m *Membership) updateAndRestart(update func(*identity) error) error {
 // Until it starts, the node serves no requests and admits no members.
 func (m *Membership) Recovering() bool { return m.identity().Recovered }
 
-// Founds reports whether this node has to write the first entry of its cluster's log.
-func (m *Membership) Founds() bool { return m.identity().Found }
+// IsFounder reports whether this node has to write the first entry of its cluster's log.
+func (m *Membership) IsFounder() bool { return m.identity().Found }
 
-// Serves reports whether this node works as a member. Only then does it have wrappers, logs and a meaningful replicated
+// IsServing reports whether this node works as a member. Only then does it have wrappers, logs and a meaningful replicated
 // state.
-func (m *Membership) Serves() bool { return m.Standing == Alone || m.Standing == Several }
+func (m *Membership) IsServing() bool { return m.Standing == Standalone || m.Standing == Clustered }
 
-// Lone reports whether this node is standalone, meaning that no other node connects to it.
-func (m *Membership) Lone() bool { return m.Standing == Alone || m.Standing == Undecided }
+// IsStandalone reports whether this node is standalone, meaning that no other node connects to it.
+func (m *Membership) IsStandalone() bool { return m.Standing == Standalone || m.Standing == Undecided }
 
-// Working returns nil if this node is a working member, and otherwise an error that explains why it is not.
-func (m *Membership) Working() error {
-	if reason := m.Problem(); reason != "" || !m.Serves() {
+// CheckWorking returns nil if this node is a working member, and otherwise an error that explains why it is not.
+func (m *Membership) CheckWorking() error {
+	if reason := m.Problem(); reason != "" || !m.IsServing() {
 		return errors.New(cmp.Or(reason, errNotMember.Error()))
 	}
 	return nil
@@ -208,7 +208,7 @@ func (m *Membership) setProblem(reason string) bool {
 // recordLogExists records in node.json that this node has a Raft log, once it has one. It returns an error if the node
 // had a log and lost it, because the node would then vote without knowing what it has acknowledged.
 func (m *Membership) recordLogExists() error {
-	if m.Standing != Several {
+	if m.Standing != Clustered {
 		return nil
 	}
 	hasLog := m.node.Status().LastIndex > 0
@@ -227,7 +227,7 @@ func (m *Membership) recordLogExists() error {
 // checkLogNotOutdated returns an error if the other members report that this node's data directory is an older copy.
 // Such a node would vote without knowing what it has acknowledged.
 func (m *Membership) checkLogNotOutdated() error {
-	ctx, cancel := context.WithTimeout(context.Background(), peer.AnswerLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), peer.StatusTimeout)
 	defer cancel()
 	reason, originalAddr := m.node.Outdated(ctx)
 	switch {

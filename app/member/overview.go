@@ -37,11 +37,11 @@ type Overview struct {
 
 // Cluster queries every member and returns the cluster's status, including a summary of the schedules.
 func (o *Overview) Cluster(ctx context.Context) (api.Cluster, error) {
-	status, hosts := o.Look(ctx)
+	status, hosts := o.Inspect(ctx)
 	if len(status.Members) == 0 {
 		return status, nil
 	}
-	status.Schedules = SchedulesOf(o.Roster.State.View(), o.Wall())
+	status.Schedules = SummarizeSchedules(o.Roster.State.View(), o.Wall())
 	for i := range status.Members {
 		if host, ok := hosts[status.Members[i].ID]; ok && status.Members[i].Leader && host.Leads != nil {
 			addLeaderStats(&status, host.Leads)
@@ -50,34 +50,34 @@ func (o *Overview) Cluster(ctx context.Context) (api.Cluster, error) {
 	return status, nil
 }
 
-// Look queries every member, and returns the cluster's status and the members' health reports. It omits the summary of
-// the schedules, because that requires visiting every job and the leader calls Look every few seconds.
-func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Host) {
+// Inspect queries every member, and returns the cluster's status and the members' health reports. It omits the summary of
+// the schedules, because that requires visiting every job and the leader calls Inspect every few seconds.
+func (o *Overview) Inspect(ctx context.Context) (api.Cluster, map[string]health.HostReport) {
 	out := api.Cluster{ID: o.Membership.ClusterID, Members: []api.ClusterMember{}, Forming: o.Membership.Problem()}
-	if !o.Membership.Serves() {
+	if !o.Membership.IsServing() {
 		return out, nil
 	}
 	// A node that has just started may not know the other members' names yet, so it catches up first. Without a leader,
 	// it reports what it knows.
 	// The leader is already up to date, and a barrier would only add a log entry.
 	if !o.Membership.node.Status().Serving {
-		barrierCtx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
+		barrierCtx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 		_ = o.Peers.Barrier(barrierCtx)
 		cancel()
 	}
 	nodeStatus := o.Membership.node.Status()
 	out.Term = nodeStatus.Term
-	var hosts map[string]health.Host
+	var hosts map[string]health.HostReport
 	var wg sync.WaitGroup
 	wg.Go(func() { hosts = o.Reports.Hosts(ctx, nodeStatus.Members) })
-	reports := o.Reports.AskAll(ctx, nodeStatus.Members)
-	gossipPeers := Seen(o.Gossip)
+	reports := o.Reports.QueryAll(ctx, nodeStatus.Members)
+	gossipPeers := GossipPeersByID(o.Gossip)
 	wg.Wait()
 	alive := map[string]bool{}
 	out.Faults = o.Membership.Faults()
 	out.Healthy = nodeStatus.LeaderID != "" && len(out.Faults) == 0
 	for _, m := range nodeStatus.Members {
-		member := memberStatus(m, o.Roster.About(m.ID), reports[m.ID], reports[nodeStatus.LeaderID],
+		member := memberStatus(m, o.Roster.Lookup(m.ID), reports[m.ID], reports[nodeStatus.LeaderID],
 			m.ID == nodeStatus.LeaderID)
 		if gossipPeer, ok := gossipPeers[m.ID]; ok {
 			addGossip(&member, gossipPeer)
@@ -98,7 +98,7 @@ func (o *Overview) Look(ctx context.Context) (api.Cluster, map[string]health.Hos
 		out.Members = append(out.Members, member)
 	}
 	slices.SortFunc(out.Members, func(x, y api.ClusterMember) int { return strings.Compare(x.Name, y.Name) })
-	out.CanLose = max(cluster.CanLose(nodeStatus.Members, alive), 0)
+	out.CanLose = max(cluster.FailureTolerance(nodeStatus.Members, alive), 0)
 	view := o.Roster.State.View()
 	out.ConfigDigest, out.ConfigSource = view.Revision().FilesDigest, api.SourceOf(view.Revision())
 	return out, hosts
@@ -152,8 +152,8 @@ func addGossip(out *api.ClusterMember, p gossip.Peer) {
 	}
 }
 
-// Seen returns the peers that are known through gossip, by node ID.
-func Seen(g Gossip) map[string]gossip.Peer {
+// GossipPeersByID returns the peers that are known through gossip, by node ID.
+func GossipPeersByID(g Gossip) map[string]gossip.Peer {
 	out := map[string]gossip.Peer{}
 	for _, p := range g.Peers() {
 		out[p.ID] = p
@@ -161,8 +161,8 @@ func Seen(g Gossip) map[string]gossip.Peer {
 	return out
 }
 
-// SchedulesOf counts the jobs, the unfinished runs and the ticks that were missed in the last 24 hours.
-func SchedulesOf(view *fsm.View, now time.Time) *api.Schedules {
+// SummarizeSchedules counts the jobs, the unfinished runs and the ticks that were missed in the last 24 hours.
+func SummarizeSchedules(view *fsm.View, now time.Time) *api.Schedules {
 	out := &api.Schedules{Jobs: view.JobCount(), Running: view.UnfinishedCount()}
 	since := now.Unix() - 24*3600
 	view.Jobs("", func(job saltpeter.JobStatus) bool {
@@ -177,7 +177,7 @@ func SchedulesOf(view *fsm.View, now time.Time) *api.Schedules {
 }
 
 // addLeaderStats adds the statistics that only the leader reports to the cluster's status.
-func addLeaderStats(out *api.Cluster, stats *health.Leading) {
+func addLeaderStats(out *api.Cluster, stats *health.LeaderStats) {
 	out.LedMillis = &stats.Millis
 	if stats.Next != 0 {
 		next := api.Time(stats.Next * 1000)
@@ -190,7 +190,7 @@ func addLeaderStats(out *api.Cluster, stats *health.Leading) {
 }
 
 // addHostReport adds a member's wrapper count and disk usage to its status.
-func addHostReport(out *api.ClusterMember, host *health.Host) {
+func addHostReport(out *api.ClusterMember, host *health.HostReport) {
 	out.Wrappers = &host.Wrappers
 	if host.DiskAll > 0 {
 		used := int(100 - 100*host.DiskFree/host.DiskAll)
@@ -200,15 +200,15 @@ func addHostReport(out *api.ClusterMember, host *health.Host) {
 
 // Health checks the cluster and all its members.
 func (o *Overview) Health(ctx context.Context) (api.Health, error) {
-	if o.Membership.Standing == Several {
+	if o.Membership.Standing == Clustered {
 		o.Membership.scanForDuplicates(ctx)
 	}
-	status, reports := o.Look(ctx)
+	status, reports := o.Inspect(ctx)
 	// Omit the faults about duplicate clusters, because CheckCluster reports those in more detail.
 	status.Faults = o.Membership.addressFaults()
 	findings := health.Findings(health.CheckCluster(&status, reports, o.Membership.DuplicateClusters()).Checks)
 	if o.Masters != nil {
-		findings.Masters(o.Masters(ctx))
+		findings.AddMasters(o.Masters(ctx))
 	}
 	if o.Retention != nil {
 		for _, w := range o.Retention() {

@@ -16,9 +16,9 @@ type Recovery struct {
 	Pending bool // the node was already recovered, but has not started its new epoch yet
 }
 
-// InspectLost returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant for
+// InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant for
 // users are of type *saltpeter.Error.
-func InspectLost(n config.Node) (Recovery, error) {
+func InspectRecovery(n config.Node) (Recovery, error) {
 	id, raftDir, err := loadRecoverable(n)
 	if err != nil {
 		return Recovery{}, err
@@ -65,7 +65,7 @@ func loadRecoverable(n config.Node) (identity, string, error) {
 	case id.state() == Removed:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict, "%w: %s", ErrRemoved, id.Removed).
 			WithHint("recover a node that was not removed from the cluster")
-	case id.state() != Several:
+	case id.state() != Clustered:
 		return id, "", saltpeter.Errorf(saltpeter.CodeConflict,
 			"this node is not a member of a cluster of several nodes: there is nothing to recover")
 	}

@@ -52,9 +52,9 @@ func (c Compactor) Compact(ctx context.Context, leader Leadership) error {
 			}
 			continue
 		}
-		from, to, ok := store.HalfDead()
+		from, to, ok := store.NextCompaction()
 		if !ok {
-			from, to, ok = store.KeepsDrops()
+			from, to, ok = store.NextDropCleanup()
 			if !ok {
 				return nil
 			}

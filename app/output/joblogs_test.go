@@ -28,12 +28,12 @@ type testNode struct {
 
 func newTestNode(t *testing.T) *testNode {
 	changes := commit.NewChanges()
-	return &testNode{apptest.NewStore(t, changes.Note), t, changes}
+	return &testNode{apptest.NewStore(t, changes.Record), t, changes}
 }
 
 func (n *testNode) report(ref saltpeter.TargetRef, updates ...saltpeter.Update) {
 	n.t.Helper()
-	n.Do(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}}})
+	n.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: updates}}})
 }
 
 // startJobLogs starts writing job logs into dir. It returns a function that waits for the writer and returns the log of
@@ -67,13 +67,13 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 		defer synctest.Wait()
 		defer cancel()
 		n := newTestNode(t)
-		n.Activate(apptest.Job("slow"))
-		ref := n.Grant("slow")
+		n.Activate(apptest.NewJob("slow"))
+		ref := n.StartGrantedRun("slow")
 		readFast := n.startJobLogs(ctx, filepath.Join(dir, "fast"))
 		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\rBEGIN\n")},
 			saltpeter.Update{Kind: saltpeter.UpdateSkip, Seq: 2, Skipped: 7})
 		readFast()
-		n.Do(&fsm.EndTargets{
+		n.MustApply(&fsm.EndTargets{
 			Run: 1, Ends: []saltpeter.TargetEnd{{From: saltpeter.Started, State: saltpeter.Lost, Text: "silent"}},
 		})
 		early := readFast()
@@ -98,7 +98,7 @@ func TestJobLogsIndependentOfWriteTime(t *testing.T) {
 func (n *testNode) backupParts() (parts []fsm.RestorePart) {
 	n.t.Helper()
 	var b bytes.Buffer
-	if _, err := n.Store.WriteBackup(&b, backup.About{Output: true}); err != nil {
+	if _, err := n.Store.WriteBackup(&b, backup.Metadata{Output: true}); err != nil {
 		n.t.Fatal(err)
 	}
 	_, _, err := backup.Read(&b, func(k backup.Kind, body []byte) error {
@@ -120,8 +120,8 @@ func TestJobLogsAfterRestore(t *testing.T) {
 		defer synctest.Wait()
 		defer cancel()
 		n := newTestNode(t)
-		n.Activate(apptest.Job("slow"))
-		ref := n.Grant("slow")
+		n.Activate(apptest.NewJob("slow"))
+		ref := n.StartGrantedRun("slow")
 		readLog := n.startJobLogs(ctx, dir)
 		n.report(ref, saltpeter.Update{Kind: saltpeter.UpdateOutput, Seq: 1, Data: []byte("begin\n")})
 		parts := n.backupParts()
@@ -129,9 +129,9 @@ func TestJobLogsAfterRestore(t *testing.T) {
 			saltpeter.Update{Kind: saltpeter.UpdateResult, Seq: 3})
 		before := readLog()
 		for i := range parts {
-			n.Do(&parts[i])
+			n.MustApply(&parts[i])
 		}
-		n.Do(&fsm.Restore{ID: "r", Parts: len(parts)})
+		n.MustApply(&fsm.Restore{ID: "r", Parts: len(parts)})
 		after := readLog()
 		appended, ok := strings.CutPrefix(after, before)
 		if !ok || strings.Count(before, "**** Exit Code 0 ******\nbegin\nend\n") != 1 {

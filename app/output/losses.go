@@ -31,9 +31,9 @@ type missingResponse struct {
 	Segments []fsm.LostSegment `cbor:"1,keyasint,omitempty"`
 }
 
-// AnswerMissing handles a peer.MissingSegments request.
-func (s Segments) AnswerMissing(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.AsNode(s.listMissing)(ctx, payload)
+// HandleMissing handles a peer.MissingSegments request.
+func (s Segments) HandleMissing(ctx context.Context, payload []byte) ([]byte, error) {
+	return peer.NewNodeHandler(s.listMissing)(ctx, payload)
 }
 
 // listMissing returns the segments that this node lacks. Segments that it does not know of yet are not missing, because
@@ -42,7 +42,7 @@ func (s Segments) listMissing(req missingRequest) (missingResponse, error) {
 	var out missingResponse
 	store := s.storeFor(req.Feed)
 	if store == nil {
-		return out, outlog.ErrNotHere
+		return out, outlog.ErrSegmentsMissing
 	}
 	for _, segment := range store.Missing() {
 		out.Segments = append(out.Segments, toLostSegment(segment))
@@ -59,8 +59,8 @@ type Leadership interface {
 	Propose(ctx context.Context, prio cluster.Priority, c fsm.Command) (any, error)
 }
 
-// Losses tracks the segments that the leader has found missing on all members.
-type Losses struct {
+// LossTracker tracks the segments that the leader has found missing on all members.
+type LossTracker struct {
 	segments Segments
 	// missingRounds counts the consecutive checks in which each segment was missing. The outer key is true for the
 	// change feed and false for output.
@@ -68,14 +68,14 @@ type Losses struct {
 }
 
 // Losses returns a new tracker of lost segments, for use during one leader term.
-func (s Segments) Losses() *Losses { return &Losses{s, map[bool]map[fsm.LostSegment]int{}} }
+func (s Segments) Losses() *LossTracker { return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}} }
 
-// GiveUp checks once which segments all members lack, and proposes abandoning those that have been missing for enough
+// AbandonLost checks once which segments all members lack, and proposes abandoning those that have been missing for enough
 // checks. A member that does not respond, or is too old for the request, is assumed to have every segment.
-func (l *Losses) GiveUp(ctx context.Context, leader Leadership) error {
+func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
 	s := l.segments
 	for _, feed := range []bool{false, true} {
-		missingOnAll := s.findMissingOnAll(ctx, feed, append([]string{s.roster.ID}, s.peers.Others()...))
+		missingOnAll := s.findMissingOnAll(ctx, feed, append([]string{s.roster.ID}, s.peers.OtherNodeIDs()...))
 		counts := map[fsm.LostSegment]int{}
 		var lost []fsm.LostSegment
 		for _, segment := range missingOnAll {
@@ -89,7 +89,7 @@ func (l *Losses) GiveUp(ctx context.Context, leader Leadership) error {
 			continue
 		}
 		cmd := &fsm.LoseSegments{
-			Round: s.state.View().NextLoss(), Feed: feed, Segments: lost[:min(len(lost), maxLostPerCommand)],
+			Round: s.state.View().NextLossRound(), Feed: feed, Segments: lost[:min(len(lost), maxLostPerCommand)],
 		}
 		_, err := leader.Propose(ctx, cluster.Normal, cmd)
 		if errors.Is(err, commit.ErrTooOld) {
@@ -129,10 +129,10 @@ func (s Segments) findMissingOnAll(ctx context.Context, feed bool, ids []string)
 	return missingOnAll
 }
 
-// KeepCopies returns an error if the leaving member has the only copy of a segment, because the other members have yet
+// CheckRemoval returns an error if the leaving member has the only copy of a segment, because the other members have yet
 // to fetch it. If the member does not respond, and so may never return, force allows the removal and that output is
 // lost.
-func (s Segments) KeepCopies(ctx context.Context, leaving cluster.Member, force bool) error {
+func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
 	var remaining []string
 	for _, m := range s.peers.Members() {
 		if m.ID != leaving.ID {

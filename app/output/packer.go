@@ -62,10 +62,10 @@ func (p *Packer) Pack(ctx context.Context, leader Leadership) error {
 	if !view.Follows(fsm.CodeRules4) || store == nil || !store.Complete() {
 		return nil
 	}
-	newRuns, _ := view.ToPack(p.nextRun, 0, math.MaxInt)
+	newRuns, _ := view.RunsToPack(p.nextRun, 0, math.MaxInt)
 	p.newQueue, p.nextRun = append(p.newQueue, newRuns...), view.NextRun()
 	if len(p.oldQueue) == 0 && p.oldRunsBelow > 0 {
-		p.oldQueue, p.oldRunsBelow = view.ToPack(0, p.oldRunsBelow, maxOldRunsPerRound)
+		p.oldQueue, p.oldRunsBelow = view.RunsToPack(0, p.oldRunsBelow, maxOldRunsPerRound)
 	}
 	var retry []uint64
 	err := p.packQueue(ctx, leader, &p.oldQueue, &retry, maxPackOldDuration)
@@ -88,7 +88,7 @@ func (p *Packer) packQueue(ctx context.Context, leader Leadership, queue, retry 
 		run := (*queue)[0]
 		parts, wait, err := p.state.PackParts(run)
 		switch {
-		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrNotHere):
+		case wait || len(parts) > 0 || errors.Is(err, outlog.ErrSegmentsMissing):
 			// Even a packed run is checked again, because late output can invalidate its parts.
 			*retry = append(*retry, run)
 		case err != nil && !errors.Is(err, outlog.ErrNoOutput):

@@ -38,16 +38,16 @@ func outputOf(target int) string { return fmt.Sprintf("%3000d\n", target) }
 func (n *testNode) startRunWithOutput(machines int) (refs []saltpeter.TargetRef) {
 	n.t.Helper()
 	run := n.View().NextRun()
-	n.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "slow", Key: fmt.Sprint(run)}})
+	n.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "slow", Key: fmt.Sprint(run)}})
 	targets := &fsm.SetTargets{Run: run, Attempt: "1", Last: true}
 	for i := range machines {
 		targets.Machines = append(targets.Machines, fmt.Sprint("m", i))
 	}
-	n.Do(targets)
-	launch := n.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
+	n.MustApply(targets)
+	launch := n.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	for i, machine := range targets.Machines {
 		ref := saltpeter.TargetRef{Run: run, Target: uint32(i)}
-		n.Do(&fsm.StartTarget{
+		n.MustApply(&fsm.StartTarget{
 			Ask: saltpeter.GrantRequest{
 				Ref:   ref,
 				Nonce: saltpeter.Nonce{1},
@@ -68,7 +68,7 @@ func (n *testNode) finishTargets(refs []saltpeter.TargetRef) {
 }
 
 func (n *testNode) markLost(ref saltpeter.TargetRef) {
-	n.Do(&fsm.EndTargets{
+	n.MustApply(&fsm.EndTargets{
 		Run: ref.Run, Ends: []saltpeter.TargetEnd{{Target: ref.Target, From: saltpeter.Started, State: saltpeter.Lost}},
 	})
 }
@@ -94,7 +94,7 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 	// The clock in the bubble does not advance, so no round runs out of time.
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNode(t)
-		job := apptest.Job("slow")
+		job := apptest.NewJob("slow")
 		job.AllowOverlap = true
 		n.Activate(job)
 		// The first run's pack needs more than one log entry.
@@ -108,7 +108,7 @@ func TestPackerPacksOldAndNewRuns(t *testing.T) {
 			}
 		}
 		packAndAssertKeys(125) // nothing is packed while older members may not support packs
-		n.Do(&fsm.Rules4{})
+		n.MustApply(&fsm.Rules4{})
 		packAndAssertKeys(6)
 		fresh := n.startRunWithOutput(3)
 		n.finishTargets(fresh)
@@ -138,12 +138,12 @@ func TestReaderReportsDroppedOutput(t *testing.T) {
 		defer synctest.Wait()
 		defer cancel()
 		n := newTestNode(t)
-		n.Activate(apptest.Job("slow"))
-		n.Do(&fsm.Rules4{})
+		n.Activate(apptest.NewJob("slow"))
+		n.MustApply(&fsm.Rules4{})
 		refs := n.startRunWithOutput(2)
 		n.finishTargets(refs[:1])
 		n.markLost(refs[1])
-		n.Do(&fsm.Retain{Output: 1})
+		n.MustApply(&fsm.Retain{Output: 1})
 		n.reportLate(refs[1])
 		gap := saltpeter.Gap{Bytes: uint64(len(outputOf(0))), Dropped: true}
 		n.assertOutput(refs[0], "", gap)

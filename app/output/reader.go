@@ -28,15 +28,15 @@ type outputChunk struct {
 	Gaps  []saltpeter.Gap
 }
 
-// AnswerOutput handles a peer.Output request.
-func (s Store) AnswerOutput(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.AsNode(s.readChunk)(ctx, payload)
+// HandleOutput handles a peer.Output request.
+func (s Store) HandleOutput(ctx context.Context, payload []byte) ([]byte, error) {
+	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
 
 // readChunk reads a chunk of output for another node that lacks it.
 func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	if s.Incomplete() {
-		return outputChunk{}, outlog.ErrNotHere
+		return outputChunk{}, outlog.ErrSegmentsMissing
 	}
 	output := localOutput{s, req.Ref}
 	chunk := outputChunk{
@@ -48,7 +48,7 @@ func (s Store) readChunk(req outputRequest) (outputChunk, error) {
 	}
 	// A snapshot was installed during the read.
 	if s.Incomplete() {
-		return outputChunk{}, outlog.ErrNotHere
+		return outputChunk{}, outlog.ErrSegmentsMissing
 	}
 	chunk.Data = chunk.Data[:n]
 	return chunk, nil
@@ -86,7 +86,7 @@ func (s Store) Open(ctx context.Context, ref saltpeter.TargetRef) (*Reader, erro
 
 // fetchChunk requests a chunk from the node that responded last, and then from the other nodes until one responds.
 func (r *Reader) fetchChunk(off int64, size int) (outputChunk, error) {
-	ids := r.store.peers.Others()
+	ids := r.store.peers.OtherNodeIDs()
 	if i := slices.Index(ids, r.lastPeer); i > 0 {
 		ids[0], ids[i] = ids[i], ids[0]
 	}
@@ -137,7 +137,7 @@ func (r *Reader) fetchChunkFrom(id string, off int64, size int) (outputChunk, er
 func (r *Reader) ReadAt(p []byte, off int64) (int, error) {
 	if !r.store.Incomplete() {
 		// A snapshot may be installed at any time, after which this node lacks segments again.
-		if n, err := r.localOutput.ReadAt(p, off); !errors.Is(err, outlog.ErrNotHere) {
+		if n, err := r.localOutput.ReadAt(p, off); !errors.Is(err, outlog.ErrSegmentsMissing) {
 			return n, err
 		}
 	}

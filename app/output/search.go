@@ -35,20 +35,20 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 	view := s.state.View()
 	store := s.state.Output()
 	if store == nil {
-		scan.Passed(0)
+		scan.OnProgress(0)
 		return 0, nil
 	}
 	if !store.Complete() {
-		return 0, toSearchError(outlog.ErrNotHere)
+		return 0, toSearchError(outlog.ErrSegmentsMissing)
 	}
 	keys, err := s.buildKeyIndex(ctx, view, store, scan)
-	if err != nil || !scan.Passed(scan.Highest) {
+	if err != nil || !scan.OnProgress(scan.MaxRun) {
 		return 0, toSearchError(err)
 	}
 	var remaining []uint64 // for each unread segment, the newest run that it may contain
 	shouldContinue := true
 	stats, err := store.Search(ctx, &outlog.Query{
-		Lines: scan.Lines,
+		Lines: scan.Matcher,
 		Segment: func(low, high uint64) bool {
 			newest := keys.newestRunIn(keyRange{low, high}, scan)
 			if newest > 0 {
@@ -58,14 +58,14 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 		},
 		Run: func(key uint64) bool {
 			run := keys.restored.runForKey(key)
-			return scan.Lowest <= run && run <= scan.Highest && scan.Wants(run)
+			return scan.MinRun <= run && run <= scan.MaxRun && scan.WantsRun(run)
 		},
 		Found: func(line outlog.Line) {
 			ref := saltpeter.TargetRef{Run: keys.restored.runForKey(line.Key.Run), Target: line.Key.Target}
-			scan.Found(grep.Line{
+			scan.OnMatch(grep.Line{
 				Ref:      ref,
 				AtMillis: int64(line.AtMillis),
-				Order:    [2]uint64{line.Segment, uint64(line.Place)},
+				Order:    [2]uint64{line.Segment, uint64(line.Position)},
 				Text:     line.Text,
 			})
 		},
@@ -73,7 +73,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 			// Don't stop after the last segment, because lines whose beginning was unreadable may still follow.
 			if len(remaining) > 1 {
 				remaining = remaining[1:]
-				shouldContinue = s.state.View().Epoch() == view.Epoch() && scan.Passed(slices.Max(remaining))
+				shouldContinue = s.state.View().Epoch() == view.Epoch() && scan.OnProgress(slices.Max(remaining))
 			}
 			return shouldContinue
 		},
@@ -82,7 +82,7 @@ func (s *Scanner) Scan(ctx context.Context, scan *grep.Scan) (unreadable int, er
 		err = outlog.ErrStale
 	}
 	if err == nil && shouldContinue {
-		scan.Passed(0)
+		scan.OnProgress(0)
 	}
 	return stats.Unread, toSearchError(err)
 }
@@ -91,7 +91,7 @@ func toSearchError(err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, outlog.ErrNotHere):
+	case errors.Is(err, outlog.ErrSegmentsMissing):
 		return saltpeter.Errorf(saltpeter.CodeUnavailable,
 			"this node can't search yet: it is still fetching output from the others").
 			WithHint("try again, or ask another node")
@@ -119,10 +119,10 @@ func (s *Scanner) buildKeyIndex(
 	var mixed []keyRange
 	var highest uint64
 	_, err := store.Search(ctx, &outlog.Query{
-		Lines: scan.Lines,
+		Lines: scan.Matcher,
 		Segment: func(low, high uint64) bool {
 			hasRestored = hasRestored || high >= fsm.RestoredKey
-			if low > scan.Highest || high < fsm.RestoredKey {
+			if low > scan.MaxRun || high < fsm.RestoredKey {
 				return false
 			}
 			mixed = append(mixed, keyRange{low, high})
@@ -150,11 +150,11 @@ func (s *Scanner) buildKeyIndex(
 
 // newestRunIn returns the newest run within the scan's range that a segment may contain, or 0 if there is none.
 func (k keyIndex) newestRunIn(segment keyRange, scan *grep.Scan) (newest uint64) {
-	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.Highest && high >= scan.Lowest {
-		newest = min(high, scan.Highest)
+	if high := cmp.Or(k.mixed[segment], segment.high); segment.low <= scan.MaxRun && high >= scan.MinRun {
+		newest = min(high, scan.MaxRun)
 	}
 	for _, r := range k.restored[k.restored.lowerBound(segment.low):k.restored.lowerBound(segment.high+1)] {
-		if scan.Lowest <= r.num && r.num <= scan.Highest {
+		if scan.MinRun <= r.num && r.num <= scan.MaxRun {
 			newest = max(newest, r.num)
 		}
 	}

@@ -35,8 +35,8 @@ func (s *searchNode) Scan(ctx context.Context, scan *grep.Scan) (int, error) {
 }
 
 func newSearchNode(t *testing.T) *searchNode {
-	n := &testNode{Store: apptest.NewStoreWith(t, fsm.Options{Output: outlog.Options{SegmentBytes: 4 << 10}}), t: t}
-	a, b := apptest.Job("a"), apptest.Job("b")
+	n := &testNode{Store: apptest.NewStoreWithOptions(t, fsm.Options{Output: outlog.Options{SegmentBytes: 4 << 10}}), t: t}
+	a, b := apptest.NewJob("a"), apptest.NewJob("b")
 	a.AllowOverlap, b.AllowOverlap = true, true
 	n.Activate(a, b)
 	return &searchNode{
@@ -54,13 +54,13 @@ func (s *searchNode) summarizer() *summary.Summarizer {
 // startRun starts a run on the machines m0 and m1.
 func (s *searchNode) startRun(job string) (refs []saltpeter.TargetRef) {
 	s.runs++
-	s.node.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(s.runs)}})
+	s.node.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(s.runs)}})
 	var run uint64
 	s.node.View().Runs(0, func(r *saltpeter.Run) bool { run = r.Num; return false })
-	s.node.Do(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
-	launch := s.node.Do(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
+	s.node.MustApply(&fsm.SetTargets{Run: run, Attempt: "1", Last: true, Machines: []string{"m0", "m1"}})
+	launch := s.node.MustApply(&fsm.LaunchBatch{Run: run}).(fsm.BatchLaunched).Launch
 	s.node.View().TargetsOf(run, 0, func(t saltpeter.Target) bool {
-		s.node.Do(&fsm.StartTarget{
+		s.node.MustApply(&fsm.StartTarget{
 			Ask: saltpeter.GrantRequest{
 				Ref:   t.Ref,
 				Nonce: saltpeter.Nonce{1},
@@ -126,10 +126,10 @@ func TestSearchFindsAllPrintedLines(t *testing.T) {
 	s := newSearchNode(t)
 	parts := old.node.backupParts()
 	for i := range parts {
-		s.node.Do(&parts[i])
+		s.node.MustApply(&parts[i])
 	}
-	s.node.Do(&fsm.Restore{ID: "r", Parts: len(parts)})
-	s.node.Do(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
+	s.node.MustApply(&fsm.Restore{ID: "r", Parts: len(parts)})
+	s.node.MustApply(&fsm.LiftWindow{Scope: saltpeter.ScopeAll})
 	s.printed, s.runs = old.printed, old.runs
 	s.simulateRuns(rnd, 100)
 	if key, _ := s.node.View().OutputKey(saltpeter.TargetRef{Run: 50}); key.Run == 50 &&

@@ -56,16 +56,16 @@ func NewSegments(state *fsm.Store, peers *peer.Client, roster commit.Roster, log
 	return Segments{state: state, peers: peers, roster: roster, log: log}
 }
 
-// WithRoom returns a copy of s that postpones fetching instead of filling the disk. The available function returns how
+// WithSpaceLimit returns a copy of s that postpones fetching instead of filling the disk. The available function returns how
 // many more bytes may be stored.
-func (s Segments) WithRoom(available func() uint64) Segments {
+func (s Segments) WithSpaceLimit(available func() uint64) Segments {
 	s.available = available
 	return s
 }
 
-// Lacking returns the number of segments that this node is waiting for. A store that has all its segments but can't
+// MissingCount returns the number of segments that this node is waiting for. A store that has all its segments but can't
 // read them counts as one.
-func (s Segments) Lacking() (n int) {
+func (s Segments) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.storeFor(feed); store != nil && !store.Complete() {
 			n += max(len(store.Missing()), 1)
@@ -76,7 +76,7 @@ func (s Segments) Lacking() (n int) {
 
 // storeFor returns the change feed's store if feed is set, and otherwise the output store. It returns nil before the
 // first log entry is applied.
-func (s Segments) storeFor(feed bool) outlog.Segments {
+func (s Segments) storeFor(feed bool) outlog.SegmentStore {
 	if feed {
 		if f := s.state.Feed(); f != nil {
 			return f
@@ -87,18 +87,18 @@ func (s Segments) storeFor(feed bool) outlog.Segments {
 	return nil
 }
 
-// AnswerSegment handles a peer.Segment request.
-func (s Segments) AnswerSegment(ctx context.Context, payload []byte) ([]byte, error) {
-	return peer.AsNode(s.readChunk)(ctx, payload)
+// HandleSegment handles a peer.Segment request.
+func (s Segments) HandleSegment(ctx context.Context, payload []byte) ([]byte, error) {
+	return peer.NewNodeHandler(s.readChunk)(ctx, payload)
 }
 
 func (s Segments) readChunk(req segmentRequest) (segmentChunk, error) {
 	store := s.storeFor(req.Feed)
 	if store == nil {
-		return segmentChunk{}, outlog.ErrNotHere
+		return segmentChunk{}, outlog.ErrSegmentsMissing
 	}
 	if req.Off == 0 {
-		if err := store.Vouch(req.No); err != nil {
+		if err := store.Verify(req.No); err != nil {
 			return segmentChunk{}, err
 		}
 	}
@@ -135,7 +135,7 @@ func (s Segments) Fetch(ctx context.Context) error {
 
 // fetchMissing makes one attempt to fetch every missing segment, trying each node in turn. It reports whether it made
 // progress or nothing is missing.
-func (s Segments) fetchMissing(ctx context.Context, store outlog.Segments, feed bool) bool {
+func (s Segments) fetchMissing(ctx context.Context, store outlog.SegmentStore, feed bool) bool {
 	if store == nil {
 		return true
 	}
@@ -167,9 +167,9 @@ func (s Segments) fetchMissing(ctx context.Context, store outlog.Segments, feed 
 	return remaining < len(missing)
 }
 
-func (s Segments) fetchSegment(ctx context.Context, store outlog.Segments, feed bool, want outlog.SegmentInfo) error {
+func (s Segments) fetchSegment(ctx context.Context, store outlog.SegmentStore, feed bool, want outlog.SegmentInfo) error {
 	errs := []error{}
-	for _, id := range s.peers.Others() {
+	for _, id := range s.peers.OtherNodeIDs() {
 		stream := &segmentStream{ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: feed, No: want.No}}
 		err := stream.fetchChunk()
 		// Leave half of the available space for new output.

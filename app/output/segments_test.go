@@ -20,7 +20,7 @@ import (
 
 // unreadableStore is a store that has all segments, but whose first Reindex calls fail.
 type unreadableStore struct {
-	outlog.Segments
+	outlog.SegmentStore
 	failuresLeft int
 }
 
@@ -74,8 +74,8 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	var ref saltpeter.TargetRef
 	text := bytes.Repeat([]byte("0123456789"), 50_000) // more than one chunk
 	for _, n := range []*testNode{complete, incomplete} {
-		n.Activate(apptest.Job("j"))
-		ref = n.Grant("j")
+		n.Activate(apptest.NewJob("j"))
+		ref = n.StartGrantedRun("j")
 	}
 	for i := range 5 {
 		complete.report(ref, saltpeter.Update{
@@ -88,9 +88,9 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	}
 	peerSegments := Segments{state: complete.Store.Store}
 	peers := peer.NewClient(twoNodeCluster{peer.NewHandlers(nil, map[peer.Kind]peer.Handler{
-		peer.Output:          NewStore(complete.Store.Store, nil, complete.changes).AnswerOutput,
-		peer.Segment:         peerSegments.AnswerSegment,
-		peer.MissingSegments: peerSegments.AnswerMissing,
+		peer.Output:          NewStore(complete.Store.Store, nil, complete.changes).HandleOutput,
+		peer.Segment:         peerSegments.HandleSegment,
+		peer.MissingSegments: peerSegments.HandleMissing,
 	})}, func() error { return nil })
 	s := NewStore(incomplete.Store.Store, peers, incomplete.changes)
 	assertReadable := func() {
@@ -109,8 +109,8 @@ func TestStoreReadsFromPeerUntilFetched(t *testing.T) {
 	}
 	assertReadable()
 	segments := NewSegments(incomplete.Store.Store, peers, commit.Roster{}, slog.New(slog.DiscardHandler))
-	if !segments.fetchMissing(t.Context(), localStore, false) || s.Incomplete() || segments.Lacking() != 0 {
-		t.Fatalf("%d segments are lacking still", segments.Lacking())
+	if !segments.fetchMissing(t.Context(), localStore, false) || s.Incomplete() || segments.MissingCount() != 0 {
+		t.Fatalf("%d segments are lacking still", segments.MissingCount())
 	}
 	assertReadable()
 }

@@ -136,15 +136,15 @@ func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	return gaps, s.toSinkError(ref, err)
 }
 
-// toSinkError returns sinks.ErrNotYet if this node has not fetched the segments yet, and sinks.ErrGone if retention has
+// toSinkError returns sinks.ErrOutputPending if this node has not fetched the segments yet, and sinks.ErrOutputGone if retention has
 // already deleted the target. Otherwise it returns err.
 func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 	switch {
-	case errors.Is(err, outlog.ErrNotHere):
-		return sinks.ErrNotYet
+	case errors.Is(err, outlog.ErrSegmentsMissing):
+		return sinks.ErrOutputPending
 	case err == nil || errors.Is(err, io.EOF):
 		if _, ok := s.state.View().Target(ref); !ok {
-			return sinks.ErrGone
+			return sinks.ErrOutputGone
 		}
 	}
 	return err

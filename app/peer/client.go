@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// AnswerLimit is how long a node may take to respond to a status request.
-	AnswerLimit = time.Second
+	// StatusTimeout is how long a node may take to respond to a status request.
+	StatusTimeout = time.Second
 	// requestTimeout is how long Ask waits for a node, so that the caller can try another one.
 	requestTimeout = 5 * time.Second
 	// retryDelay is how long to wait before repeating a request after an unknown outcome.
@@ -68,10 +68,10 @@ func AskLeader[Resp any](ctx context.Context, c *Client, kind LeaderKind, req an
 	return resp, nil
 }
 
-// AskLeaderUntilKnown sends req to the leader, and repeats it while the outcome is unknown and ctx is not done. The
+// AskLeaderWithRetry sends req to the leader, and repeats it while the outcome is unknown and ctx is not done. The
 // request must be idempotent. retried reports whether an earlier attempt may have been handled. Errors are suitable for
 // users.
-func AskLeaderUntilKnown[Resp any](
+func AskLeaderWithRetry[Resp any](
 	ctx context.Context, c *Client, kind LeaderKind, req any,
 ) (resp Resp, retried bool, err error) {
 	if ctx, err = c.limitLeaderWait(ctx); err != nil {
@@ -80,7 +80,7 @@ func AskLeaderUntilKnown[Resp any](
 	for {
 		resp, err = AskLeader[Resp](ctx, c, kind, req)
 		if !errors.Is(err, cluster.ErrUnknown) || !sleep.For(ctx, retryDelay) {
-			return resp, retried, Explain(err, retried)
+			return resp, retried, ToUserError(err, retried)
 		}
 		retried = true
 	}
@@ -105,7 +105,7 @@ func (c *Client) Barrier(ctx context.Context) error {
 		return err
 	}
 	if _, err := c.cluster.Barrier(ctx); err != nil {
-		return NoLeader(err)
+		return NoLeaderError(err)
 	}
 	return nil
 }
@@ -137,9 +137,9 @@ func (c *Client) AskBytes(ctx context.Context, id string, kind Kind, payload []b
 // Members returns all members, including this node.
 func (c *Client) Members() []cluster.Member { return c.cluster.Members() }
 
-// Others returns the IDs of the other members. The leader comes first, because it is the least likely to be missing
+// OtherNodeIDs returns the IDs of the other members. The leader comes first, because it is the least likely to be missing
 // data.
-func (c *Client) Others() []string {
+func (c *Client) OtherNodeIDs() []string {
 	var ids []string
 	for _, m := range c.cluster.Members() {
 		if m.Self {
@@ -154,12 +154,12 @@ func (c *Client) Others() []string {
 	return ids
 }
 
-// AskAll runs call concurrently for each member, with a timeout of AnswerLimit. It returns the responses for which call
+// AskAll runs call concurrently for each member, with a timeout of StatusTimeout. It returns the responses for which call
 // reported ok, by node ID.
 func AskAll[T any](
 	ctx context.Context, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool),
 ) map[string]T {
-	return AskAllWithin(ctx, AnswerLimit, members, call)
+	return AskAllWithin(ctx, StatusTimeout, members, call)
 }
 
 // AskAllWithin is like AskAll with a custom timeout.

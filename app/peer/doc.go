@@ -5,6 +5,6 @@
 // goroutines only in [AskAll] and [AskAllWithin], which wait for them.
 //
 // A request to the leader with an unknown outcome may have been handled, or may still be handled later. A caller may
-// repeat the request only if it is idempotent (see [AskLeaderUntilKnown]). Otherwise the caller must tell the user that
-// the outcome is unknown (see [Explain]).
+// repeat the request only if it is idempotent (see [AskLeaderWithRetry]). Otherwise the caller must tell the user that
+// the outcome is unknown (see [ToUserError]).
 package peer

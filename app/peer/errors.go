@@ -7,33 +7,33 @@ import (
 	"github.com/syscollective/saltpeter/cluster"
 )
 
-// NoLeader returns the user-facing error for a request that no leader accepted.
-func NoLeader(err error) error {
+// NoLeaderError returns the user-facing error for a request that no leader accepted.
+func NoLeaderError(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeNoLeader, Message: "no leader answered in time", Err: err,
 		Hint: "runs in progress continue; nothing new starts until a majority of the nodes is up"}
 }
 
-// InDoubt returns the user-facing error for a request that may have been handled, or may still be handled later. The
+// OutcomeUnknownError returns the user-facing error for a request that may have been handled, or may still be handled later. The
 // error has no hint, because the API adds one.
-func InDoubt(err error) error {
+func OutcomeUnknownError(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
-// Explain converts a cluster error into a user-facing error. It covers a missing leader, a node that is shutting down,
+// ToUserError converts a cluster error into a user-facing error. It covers a missing leader, a node that is shutting down,
 // an unknown outcome and a request that is too large for a log entry, and returns other errors unchanged. retried means
 // that an earlier attempt may have been handled.
-func Explain(err error, retried bool) error {
+func ToUserError(err error, retried bool) error {
 	closed := errors.Is(err, cluster.ErrClosed)
 	leaderless := errors.Is(err, cluster.ErrNotLeader)
 	switch {
 	case errors.Is(err, cluster.ErrUnknown), retried && (closed || leaderless):
-		return InDoubt(err)
+		return OutcomeUnknownError(err)
 	case closed:
 		return &saltpeter.Error{
 			Code: saltpeter.CodeUnavailable, Message: "this node is shutting down", Err: err, Hint: "ask another node",
 		}
 	case leaderless:
-		return NoLeader(err)
+		return NoLeaderError(err)
 	case errors.Is(err, cluster.ErrTooLarge):
 		return &saltpeter.Error{
 			Code: saltpeter.CodeTooLarge, Message: "the request is too large for one log entry", Err: err,

@@ -68,9 +68,9 @@ type leaderResponse struct {
 	localBody any
 }
 
-// AsLeader adapts a typed function to a LeaderHandler. A *saltpeter.Error from f is sent to the caller inside the
+// NewLeaderHandler adapts a typed function to a LeaderHandler. A *saltpeter.Error from f is sent to the caller inside the
 // response. Any other error means that the request may be retried.
-func AsLeader[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
+func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
 	return func(ctx context.Context, in any) (any, error) {
 		req, err := convertTo[Req](in)
 		if err != nil {
@@ -116,8 +116,8 @@ func convertTo[T any](v any) (out T, err error) {
 	return out, cbor.Unmarshal(payload, &out)
 }
 
-// AsNode adapts a typed function to a Handler. Errors from f are returned unchanged.
-func AsNode[Req, Resp any](f func(Req) (Resp, error)) Handler {
+// NewNodeHandler adapts a typed function to a Handler. Errors from f are returned unchanged.
+func NewNodeHandler[Req, Resp any](f func(Req) (Resp, error)) Handler {
 	return func(_ context.Context, payload []byte) ([]byte, error) {
 		var req Req
 		if err := cbor.Unmarshal(payload, &req); err != nil {

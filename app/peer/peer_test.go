@@ -55,15 +55,15 @@ func alwaysMember() error { return nil }
 // Nodes of different versions exchange these numbers, so they must not change.
 func TestKindNumbersAreStable(t *testing.T) {
 	for i, k := range []LeaderKind{
-		Hello, Start, Resume, Report, RefuseLock, Heartbeats, Change, RemoveMember, HandOver, DiagnoseMinion,
-		ReloadFiles, Waiting, FinishPush,
+		Hello, Start, Resume, Report, RefuseLock, Heartbeats, CommitCommand, RemoveMember, TransferLeadership, DiagnoseMinion,
+		ReloadFiles, UpdateStandbys, FinishPush,
 	} {
 		if int(k.Number) != i+1 {
 			t.Errorf("kind %d of the leader is %+v", i+1, k)
 		}
 	}
 	for i, k := range []Kind{
-		Segment, Output, Status, Health, MissingSegments, Salt, SaltMasters, WhoWaits, HandOverLaunch, TestChannel,
+		Segment, Output, Status, Health, MissingSegments, Salt, SaltMasters, ListStandbys, DispatchLaunch, TestChannel,
 	} {
 		if int(k.Number) != i+1 {
 			t.Errorf("kind %d is %+v", i+1, k)
@@ -77,7 +77,7 @@ func TestAskLeaderResponses(t *testing.T) {
 	userErr := &saltpeter.Error{Code: saltpeter.CodeConflict, Message: "no room", Hint: "make some", Err: io.EOF}
 	otherErr := errors.New("broken")
 	newHandler := func(err error) LeaderHandler {
-		return AsLeader(func(_ context.Context, n int) (int, error) { return 2 * n, err })
+		return NewLeaderHandler(func(_ context.Context, n int) (int, error) { return 2 * n, err })
 	}
 	for _, remote := range []bool{true, false} {
 		fake := &fakeCluster{
@@ -118,11 +118,11 @@ func TestAskLeaderSkipsEncodingOnLeader(t *testing.T) {
 	fake := &fakeCluster{}
 	c := NewClient(fake, alwaysMember)
 	fake.handlers = NewHandlers(map[LeaderKind]LeaderHandler{
-		Hello: AsLeader(func(ctx context.Context, o unencodable) (unencodable, error) {
+		Hello: NewLeaderHandler(func(ctx context.Context, o unencodable) (unencodable, error) {
 			got, err := AskLeader[unencodable](ctx, c, Start, unencodable{o.n + 1})
 			return unencodable{10 * got.n}, err
 		}),
-		Start: AsLeader(func(_ context.Context, o unencodable) (unencodable, error) {
+		Start: NewLeaderHandler(func(_ context.Context, o unencodable) (unencodable, error) {
 			return unencodable{o.n + 1}, nil
 		}),
 	}, nil)
@@ -162,10 +162,10 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 			fake := &fakeCluster{
 				callErrs: slices.Clone(test.callErrs),
 				handlers: NewHandlers(map[LeaderKind]LeaderHandler{
-					Change: AsLeader(func(context.Context, int) (int, error) { return 7, nil }),
+					CommitCommand: NewLeaderHandler(func(context.Context, int) (int, error) { return 7, nil }),
 				}, nil),
 			}
-			got, retried, err := AskLeaderUntilKnown[int](t.Context(), NewClient(fake, alwaysMember), Change, 1)
+			got, retried, err := AskLeaderWithRetry[int](t.Context(), NewClient(fake, alwaysMember), CommitCommand, 1)
 			ok := err == nil && got == 7
 			if test.wantCode != "" {
 				ok = saltpeter.CodeOf(err) == test.wantCode
@@ -180,7 +180,7 @@ func TestRetryReportsUnknownOutcome(t *testing.T) {
 func TestNonMemberDoesNotWaitForLeader(t *testing.T) {
 	fake := &fakeCluster{}
 	c := NewClient(fake, func() error { return errors.New("it waits to be admitted") })
-	_, _, err := AskLeaderUntilKnown[int](t.Context(), c, Change, 1)
+	_, _, err := AskLeaderWithRetry[int](t.Context(), c, CommitCommand, 1)
 	for name, err := range map[string]error{"change": err, "barrier": c.Barrier(t.Context())} {
 		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable || err.Error() != "it waits to be admitted" ||
 			fake.handled > 0 {
@@ -194,7 +194,7 @@ func TestNonMemberDoesNotWaitForLeader(t *testing.T) {
 
 func TestOtherNodesStartWithLeader(t *testing.T) {
 	fake := &fakeCluster{members: []cluster.Member{{ID: "a", Self: true}, {ID: "b"}, {ID: "c", Leader: true}}}
-	if got := NewClient(fake, alwaysMember).Others(); !slices.Equal(got, []string{"c", "b"}) {
+	if got := NewClient(fake, alwaysMember).OtherNodeIDs(); !slices.Equal(got, []string{"c", "b"}) {
 		t.Errorf("got %v", got)
 	}
 }

@@ -38,7 +38,7 @@ type Cluster interface {
 type Options struct {
 	Node      *config.Node
 	ClusterID string
-	Own       Master // the Salt master on this host, or nil; see OnHost
+	Own       Master // the Salt master on this host, or nil; see FindLocalMaster
 	State     *fsm.Store
 	// Changed returns a channel that is closed on the next change of State.
 	Changed func() <-chan struct{}
@@ -71,7 +71,7 @@ func New(opts Options) *Connections {
 		Publication: c.launchPublication,
 		Waiting:     c.standbyPublication,
 		Together:    func() bool { return c.opts.State.View().Settings().SaltLaunch != saltpeter.SaltLaunchModule },
-		QuestionID:  c.QuestionID,
+		QuestionID:  c.NewQueryID,
 		Leads:       func() bool { return c.opts.Term() != 0 },
 		Logger:      opts.Log.With("component", "saltclient"),
 		Registerer:  opts.Metrics,
@@ -117,7 +117,7 @@ const (
 		"or set launcher: local in saltpeter_config to simulate the machines on this host"
 )
 
-// Keys yields the public keys that the masters have accepted for a machine. See wsgateway.ReadKeys.
+// Keys yields the public keys that the masters have accepted for a machine. See wsgateway.SaltKeySource.
 func (c *Connections) Keys(ctx context.Context, machine string) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for key, err := range c.Client.Keys(ctx, machine) {
@@ -210,7 +210,7 @@ func (c *Connections) launchPublication(
 
 // standbyPublication returns the Salt publication that starts standby wrappers for a job.
 func (c *Connections) standbyPublication(job *saltpeter.Job, spread time.Duration) (*saltclient.Publication, error) {
-	return c.newStarter().Waiting(job, spread)
+	return c.newStarter().StandbyPublication(job, spread)
 }
 
 func (c *Connections) newStarter() *saltclient.Starter {
@@ -224,15 +224,15 @@ func (c *Connections) newStarter() *saltclient.Starter {
 	}
 }
 
-// QuestionID returns a random ID for a publication that is not a launch, such as a ping.
+// NewQueryID returns a random ID for a publication that is not a launch, such as a ping.
 //
 // A minion ignores an ID that it has already seen, so the ID must never equal that of a future launch. The state
 // machine assigns launch IDs as max(last + 1, the leader's time). They always increase, and a new one is never an hour
-// in the past unless a leader's clock was off by that much. So QuestionID picks a time between one and two hours ago.
+// in the past unless a leader's clock was off by that much. So NewQueryID picks a time between one and two hours ago.
 //
 // A collision with a past launch would only cost the response to this query. Even so, IDs that the replicated state
 // lists for any of the machines are skipped.
-func (c *Connections) QuestionID(machines []string) saltpeter.LaunchID {
+func (c *Connections) NewQueryID(machines []string) saltpeter.LaunchID {
 	v := c.opts.State.View()
 	for {
 		id := saltpeter.LaunchIDAt(c.opts.Wall().Add(-time.Hour - rand.N(time.Hour)))

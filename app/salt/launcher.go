@@ -15,7 +15,7 @@ func (c *Connections) Launcher(settings *saltpeter.Settings) scheduler.Launcher 
 	switch {
 	case settings.Launcher == saltpeter.LauncherLocal:
 		return c.localLauncherFor(settings)
-	case c.Client.Some():
+	case c.Client.HasMasters():
 		return saltLauncher{c.Client}
 	default:
 		return nil
@@ -41,7 +41,7 @@ type cachedLauncher struct {
 
 func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Launcher {
 	return local.New(local.Options{
-		Base:     LocalBase(c.opts.Node),
+		Base:     LocalStateDir(c.opts.Node),
 		Cluster:  c.opts.ClusterID,
 		URLs:     c.opts.URLs,
 		Secrets:  c.opts.Secrets,
@@ -52,9 +52,9 @@ func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Laun
 	})
 }
 
-// CheckPlayed runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine on
+// CheckLocalWrapper runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine on
 // this host. See local.Launcher.Check.
-func (c *Connections) CheckPlayed(
+func (c *Connections) CheckLocalWrapper(
 	ctx context.Context, path, machine string, urls []string, pin string,
 ) ([]byte, error) {
 	return c.localLauncherFor(c.opts.State.View().Settings()).Check(ctx, path, machine, urls, pin)
@@ -68,8 +68,8 @@ func LocalMachines(settings *saltpeter.Settings) []string {
 	return settings.LocalMinions
 }
 
-// LocalBase returns the directory that holds the state of the simulated machines on this host.
-func LocalBase(n *config.Node) string {
+// LocalStateDir returns the directory that holds the state of the simulated machines on this host.
+func LocalStateDir(n *config.Node) string {
 	if n.LocalState != "" {
 		return n.LocalState
 	}
@@ -87,7 +87,7 @@ var errDirectStartUnsupported = saltpeter.Errorf(saltpeter.CodeInvalid,
 // because they need the wrapper of the Python Saltpeter.
 func (l saltLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	if job.UseWrapper && job.Start == saltpeter.StartDirect {
 		return nil, errDirectStartUnsupported
 	}

@@ -22,8 +22,8 @@ type Master interface {
 	Run(ctx context.Context) error
 }
 
-// OnHost returns a bridge to the Salt master on this host, or nil if there is none.
-func OnHost(n *config.Node, log *slog.Logger) (Master, error) {
+// FindLocalMaster returns a bridge to the Salt master on this host, or nil if there is none.
+func FindLocalMaster(n *config.Node, log *slog.Logger) (Master, error) {
 	if n.SaltConfig == "" {
 		return nil, nil
 	}
@@ -46,7 +46,7 @@ func (c *Connections) listMasters() []saltclient.Master {
 	if c.opts.Own != nil {
 		masters = append(masters, c.opts.Own)
 	}
-	others := c.opts.Peers.Others()
+	others := c.opts.Peers.OtherNodeIDs()
 	view := c.opts.State.View()
 	masters = append(masters, c.endpoints.update(view.Settings().SaltAPI)...)
 	for _, n := range view.Nodes() {
@@ -75,5 +75,5 @@ func (c *Connections) Serve(ctx context.Context, request []byte) ([]byte, error)
 	if c.opts.Own == nil {
 		return nil, errors.New("this node does not run on a Salt master")
 	}
-	return saltclient.Serve(ctx, c.opts.Own, c.opts.Cluster.Status().Term, request)
+	return saltclient.ServeRemote(ctx, c.opts.Own, c.opts.Cluster.Status().Term, request)
 }

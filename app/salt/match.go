@@ -25,7 +25,7 @@ func (c *Connections) Masters(ctx context.Context) []api.SaltMaster {
 		return nil
 	}
 	masters := c.Status()
-	ctx, cancel := context.WithTimeout(ctx, peer.AnswerLimit)
+	ctx, cancel := context.WithTimeout(ctx, peer.StatusTimeout)
 	defer cancel()
 	leaderMasters, _ := peer.Ask[[]api.SaltMaster](ctx, c.opts.Peers, c.opts.Cluster.Status().LeaderID,
 		peer.SaltMasters, nil)
@@ -57,7 +57,7 @@ func (c *Connections) Match(ctx context.Context, targetType string, targets []st
 	}
 	var err error
 	if settings.Launcher == saltpeter.LauncherLocal {
-		var found []saltpeter.Resolved
+		var found []saltpeter.ResolvedMachine
 		found, err = launcher.Resolve(ctx, saltpeter.Job{TargetType: targetType, Targets: targets}, nil, false)
 		addLocalMatches(&result, found)
 	} else {
@@ -103,7 +103,7 @@ func pingMachines(ctx context.Context, launcher scheduler.Launcher, machines []s
 
 // addLocalMatches adds the local launcher's matches to result. A listed machine that this host does not simulate is
 // resolved as down, and added as unknown.
-func addLocalMatches(result *api.Matched, found []saltpeter.Resolved) {
+func addLocalMatches(result *api.Matched, found []saltpeter.ResolvedMachine) {
 	for _, f := range found {
 		result.Machines = append(result.Machines, api.MatchedMachine{Machine: f.Machine, Known: f.Up})
 	}
@@ -112,7 +112,7 @@ func addLocalMatches(result *api.Matched, found []saltpeter.Resolved) {
 
 // addSaltMatches asks the masters to match the expression in result, and adds the matching machines to result.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, failed, err := c.Client.Look(ctx, saltclient.Expression{Type: result.TargetType, Text: result.Targets})
+	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.Expression{Type: result.TargetType, Text: result.Targets})
 	switch {
 	case errors.Is(err, saltclient.ErrExpression):
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s",

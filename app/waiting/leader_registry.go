@@ -25,7 +25,7 @@ const (
 type LeaderRegistry struct {
 	// Ask requests the list of standby wrappers from every node, and calls onUpdate as each response arrives.
 	Ask func(ctx context.Context, onUpdate func(Update))
-	// HandAt delivers a launch to the standby wrappers on a node. See LocalRegistry.Hand.
+	// HandAt delivers a launch to the standby wrappers on a node. See LocalRegistry.Deliver.
 	HandAt func(ctx context.Context, node string, dispatch Dispatch) ([]uint32, error)
 	// Came is called with the machines on which a standby wrapper has connected.
 	Came func(machines []string)
@@ -83,8 +83,8 @@ func (r *LeaderRegistry) Lead(ctx context.Context) error {
 	return nil
 }
 
-// Hear applies an update from a node's LocalRegistry and returns the leader's response.
-func (r *LeaderRegistry) Hear(_ context.Context, update Update) (UpdateResponse, error) {
+// HandleUpdate applies an update from a node's LocalRegistry and returns the leader's response.
+func (r *LeaderRegistry) HandleUpdate(_ context.Context, update Update) (UpdateResponse, error) {
 	return UpdateResponse{Again: !r.applyAndNotify(&update), Stay: r.Stay()}, nil
 }
 
@@ -181,7 +181,7 @@ func (r *LeaderRegistry) removeWrapper(node string, state *nodeState, id uint64)
 	}
 }
 
-// Waits implements scheduler.Waiters. It reports whether machine has a standby wrapper for the given place.
+// Waits implements scheduler.StandbyWrappers. It reports whether machine has a standby wrapper for the given place.
 func (r *LeaderRegistry) Waits(machine, place string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -203,7 +203,7 @@ func newestPerHost(entries []standbyEntry) []standbyEntry {
 	return newest
 }
 
-// Hand implements scheduler.Waiters. It sends a launch to the standby wrappers on its machines, and returns the targets
+// Hand implements scheduler.StandbyWrappers. It sends a launch to the standby wrappers on its machines, and returns the targets
 // that definitely did not receive it.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,

@@ -47,8 +47,8 @@ type LocalRegistry struct {
 	stay        atomic.Bool
 
 	mu       sync.Mutex // guards the fields below
-	ids      map[wsgateway.Waiter]uint64
-	wrappers map[uint64]wsgateway.Waiter
+	ids      map[wsgateway.StandbyWrapper]uint64
+	wrappers map[uint64]wsgateway.StandbyWrapper
 	// unacked maps a wrapper's ID to the number of its latest change, if the leader may not know that change yet.
 	unacked map[uint64]uint64
 	// lastChange is the number of the latest change. A wrapper's ID is the number of the change that added it.
@@ -66,20 +66,20 @@ func NewLocalRegistry(options LocalRegistryOptions) *LocalRegistry {
 		incarnation:     rand.Uint64(),
 		wake:            make(chan struct{}, 1),
 		needsFullUpdate: true,
-		ids:             make(map[wsgateway.Waiter]uint64),
-		wrappers:        make(map[uint64]wsgateway.Waiter),
+		ids:             make(map[wsgateway.StandbyWrapper]uint64),
+		wrappers:        make(map[uint64]wsgateway.StandbyWrapper),
 		unacked:         make(map[uint64]uint64),
 	}
 }
 
-// Wanted implements wsgateway.Waiters. It reports whether standby wrappers are enabled.
+// Wanted implements wsgateway.StandbyRegistry. It reports whether standby wrappers are enabled.
 func (r *LocalRegistry) Wanted() bool { return r.options.Wanted() }
 
-// Stay implements wsgateway.Waiters. It reports whether idle standby wrappers should keep running.
+// Stay implements wsgateway.StandbyRegistry. It reports whether idle standby wrappers should keep running.
 func (r *LocalRegistry) Stay() bool { return r.stay.Load() && r.options.Wanted() }
 
-// Came implements wsgateway.Waiters. It registers a standby wrapper.
-func (r *LocalRegistry) Came(w wsgateway.Waiter) {
+// Came implements wsgateway.StandbyRegistry. It registers a standby wrapper.
+func (r *LocalRegistry) Came(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	r.lastChange++
 	id := r.lastChange
@@ -90,8 +90,8 @@ func (r *LocalRegistry) Came(w wsgateway.Waiter) {
 	sleep.Wake(r.wake)
 }
 
-// Gone implements wsgateway.Waiters. It unregisters a standby wrapper.
-func (r *LocalRegistry) Gone(w wsgateway.Waiter) {
+// Gone implements wsgateway.StandbyRegistry. It unregisters a standby wrapper.
+func (r *LocalRegistry) Gone(w wsgateway.StandbyWrapper) {
 	r.mu.Lock()
 	id := r.ids[w]
 	delete(r.ids, w)
@@ -102,8 +102,8 @@ func (r *LocalRegistry) Gone(w wsgateway.Waiter) {
 	sleep.Wake(r.wake)
 }
 
-// All returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
-func (r *LocalRegistry) All(struct{}) (Update, error) {
+// FullUpdate returns an update that lists all standby wrappers on this node. A new leader requests it from every node.
+func (r *LocalRegistry) FullUpdate(struct{}) (Update, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.fullUpdateLocked(), nil
@@ -199,9 +199,9 @@ func (r *LocalRegistry) syncWithLeader(ctx context.Context) {
 	}
 }
 
-// Hand sends a launch to standby wrappers on this node. It returns the targets whose wrappers definitely did not
+// Deliver sends a launch to standby wrappers on this node. It returns the targets whose wrappers definitely did not
 // receive it.
-func (r *LocalRegistry) Hand(dispatch Dispatch) (missed []uint32, err error) {
+func (r *LocalRegistry) Deliver(dispatch Dispatch) (missed []uint32, err error) {
 	run := dispatch.Run
 	for i, id := range dispatch.IDs[:min(len(dispatch.IDs), len(dispatch.Targets))] {
 		r.mu.Lock()

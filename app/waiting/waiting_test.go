@@ -83,7 +83,7 @@ func (c *fakeCluster) newRegistry(name string) *LocalRegistry {
 			if leader == nil || partitioned {
 				return UpdateResponse{}, errPartitioned
 			}
-			return leader.Hear(ctx, update)
+			return leader.HandleUpdate(ctx, update)
 		},
 	})
 }
@@ -105,7 +105,7 @@ func (c *fakeCluster) electLeader() *LeaderRegistry {
 	r := &LeaderRegistry{Log: slog.New(slog.DiscardHandler), Stay: func() bool { return true },
 		Ask: func(ctx context.Context, onUpdate func(Update)) {
 			for name, registry := range c.registries {
-				if update, _ := registry.All(struct{}{}); !c.isPartitioned(name) {
+				if update, _ := registry.FullUpdate(struct{}{}); !c.isPartitioned(name) {
 					onUpdate(update)
 				}
 			}
@@ -115,7 +115,7 @@ func (c *fakeCluster) electLeader() *LeaderRegistry {
 				<-ctx.Done()
 				return nil, ctx.Err()
 			}
-			return c.registries[node].Hand(h)
+			return c.registries[node].Deliver(h)
 		},
 		Came: func(machines []string) { c.mu.Lock(); c.connected = append(c.connected, machines...); c.mu.Unlock() },
 	}

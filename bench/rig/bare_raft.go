@@ -20,14 +20,14 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// Raft is a bare Raft voter, with a log on disk and a state machine that does nothing.
-type Raft struct {
+// BareVoter is a bare BareVoter voter, with a log on disk and a state machine that does nothing.
+type BareVoter struct {
 	raft      *raft.Raft
 	store     *raftboltdb.BoltStore
 	transport *raft.NetworkTransport // nil for a single voter, which uses no network
 }
 
-// noopFSM is a Raft state machine that does nothing. It also serves as its own snapshot.
+// noopFSM is a BareVoter state machine that does nothing. It also serves as its own snapshot.
 type noopFSM struct{}
 
 func (noopFSM) Apply(*raft.Log) any                 { return nil }
@@ -36,21 +36,21 @@ func (noopFSM) Restore(rc io.ReadCloser) error      { return rc.Close() }
 func (noopFSM) Persist(s raft.SnapshotSink) error   { return s.Close() }
 func (noopFSM) Release()                            {}
 
-// BareSpec configures a bare Raft voter.
+// BareSpec configures a bare BareVoter voter.
 type BareSpec struct {
 	Dir    string   // must exist and be empty
 	Self   string   // host:port of this voter's transport
 	Voters []string // addresses of all voters; empty for a single voter without a network
 }
 
-// OpenRaft starts a bare Raft voter. If it is the only voter, it is the leader when this function returns.
-func OpenRaft(spec BareSpec) (*Raft, error) {
+// OpenBareVoter starts a bare BareVoter voter. If it is the only voter, it is the leader when this function returns.
+func OpenBareVoter(spec BareSpec) (*BareVoter, error) {
 	store, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(spec.Dir, "bare.db"),
 		BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
 	if err != nil {
 		return nil, err
 	}
-	r := &Raft{store: store}
+	r := &BareVoter{store: store}
 	transport, voters, err := r.openTransport(spec)
 	if err != nil {
 		return nil, errors.Join(err, r.Close())
@@ -77,7 +77,7 @@ func OpenRaft(spec BareSpec) (*Raft, error) {
 	}
 }
 
-func (r *Raft) openTransport(spec BareSpec) (raft.Transport, []raft.Server, error) {
+func (r *BareVoter) openTransport(spec BareSpec) (raft.Transport, []raft.Server, error) {
 	if len(spec.Voters) == 0 {
 		addr, transport := raft.NewInmemTransport("bare")
 		return transport, []raft.Server{{ID: raft.ServerID(addr), Address: addr}}, nil
@@ -93,14 +93,14 @@ func (r *Raft) openTransport(spec BareSpec) (raft.Transport, []raft.Server, erro
 	return transport, voters, err
 }
 
-// Leads reports whether the voter believes that it is the leader.
-func (r *Raft) Leads() bool { return r.raft.State() == raft.Leader }
+// IsLeader reports whether the voter believes that it is the leader.
+func (r *BareVoter) IsLeader() bool { return r.raft.State() == raft.Leader }
 
 // Commit appends one entry to the log and waits until it is committed.
-func (r *Raft) Commit(entry []byte) error { return r.raft.Apply(entry, 0).Error() }
+func (r *BareVoter) Commit(entry []byte) error { return r.raft.Apply(entry, 0).Error() }
 
 // Close shuts the voter down and closes its log.
-func (r *Raft) Close() error {
+func (r *BareVoter) Close() error {
 	var errs []error
 	if r.raft != nil {
 		errs = append(errs, r.raft.Shutdown().Error())
@@ -112,11 +112,11 @@ func (r *Raft) Close() error {
 }
 
 // bareRaftRole is the role of a bare prototype of a node, without a state machine. It batches the output chunks that
-// arrive over WebSockets into Raft entries, and acknowledges them cumulatively after the commit. An entry holds up to
+// arrive over WebSockets into BareVoter entries, and acknowledges them cumulatively after the commit. An entry holds up to
 // 1,024 chunks or 256 KiB, and two entries can be in flight.
 type bareRaftRole struct {
 	bareServer
-	voter *Raft
+	voter *BareVoter
 
 	mu            sync.Mutex
 	pending       []byte
@@ -130,7 +130,7 @@ type bareRaftRole struct {
 	loops        sync.WaitGroup
 }
 
-// proposal is a Raft entry in flight, together with the acks to send once it is committed.
+// proposal is a BareVoter entry in flight, together with the acks to send once it is committed.
 type proposal struct {
 	future raft.ApplyFuture
 	acks   map[*bareConn]uint64
@@ -157,7 +157,7 @@ func (b *bareRaftRole) setUp(raw json.RawMessage, _ emitFunc) (any, error) {
 		return nil, err
 	}
 	var err error
-	if b.voter, err = OpenRaft(spec); err != nil {
+	if b.voter, err = OpenBareVoter(spec); err != nil {
 		return nil, err
 	}
 	b.pendingAcks = make(map[*bareConn]uint64)
@@ -268,7 +268,7 @@ func (c *bareConn) writeAcks() {
 
 func (b *bareRaftRole) handlers() map[string]handler {
 	handlers := commonHandlers()
-	handlers["leads"] = func(json.RawMessage) (any, error) { return b.voter.Leads(), nil }
+	handlers["leads"] = func(json.RawMessage) (any, error) { return b.voter.IsLeader(), nil }
 	return handlers
 }
 

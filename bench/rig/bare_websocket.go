@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// BareReady holds the address and certificate pin of a bare prototype server.
-type BareReady struct{ Addr, Pin string }
+// BareEndpoint holds the address and certificate pin of a bare prototype server.
+type BareEndpoint struct{ Addr, Pin string }
 
 // bareServer is a WebSocket server that uses coder/websocket as its documentation shows, with the same kind of TLS
 // certificate as the gateway.
@@ -29,18 +29,18 @@ type bareServer struct {
 	conns  map[*websocket.Conn]bool
 }
 
-func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareReady, error) {
+func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareEndpoint, error) {
 	keyring, err := keys.NewKeyring(keys.Generate())
 	if err != nil {
-		return BareReady{}, err
+		return BareEndpoint{}, err
 	}
 	conf, err := keyring.WrapperTLS()
 	if err != nil {
-		return BareReady{}, err
+		return BareEndpoint{}, err
 	}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
-		return BareReady{}, err
+		return BareEndpoint{}, err
 	}
 	b.srv = &http.Server{
 		ReadHeaderTimeout: time.Minute,
@@ -50,13 +50,13 @@ func (b *bareServer) serve(handle func(ws *websocket.Conn)) (BareReady, error) {
 				return
 			}
 			defer b.track(ws)()
-			ws.SetReadLimit(wire.MaxToGateway)
+			ws.SetReadLimit(wire.MaxBytesToGateway)
 			handle(ws)
 		}),
 	}
 	b.conns = make(map[*websocket.Conn]bool)
 	b.wg.Go(func() { _ = b.srv.Serve(tls.NewListener(ln, conf)) }) // returns when the server is closed
-	return BareReady{Addr: ln.Addr().String(), Pin: keyring.Pin().String()}, nil
+	return BareEndpoint{Addr: ln.Addr().String(), Pin: keyring.Pin().String()}, nil
 }
 
 // track registers a connection so that close can close it, because http.Server no longer tracks a connection after the

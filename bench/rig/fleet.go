@@ -21,7 +21,7 @@ type FleetSpec struct {
 	Pin, Cluster string   // an empty Pin disables TLS
 	Seed         []byte   // seed of the Ed25519 key that all machines share
 	Bare         bool     // the server is a bare prototype, so no grants are requested
-	Lives        int      // limit on concurrent short-lived wrappers
+	MaxWrappers  int      // limit on concurrent short-lived wrappers
 }
 
 // fleet is the role of a process that simulates many wrappers.
@@ -72,7 +72,7 @@ func (f *fleet) configure(spec FleetSpec) (err error) {
 	if !f.spec.Bare {
 		f.key = ed25519.NewKeyFromSeed(f.spec.Seed)
 	}
-	f.slots = make(chan struct{}, max(f.spec.Lives, 1))
+	f.slots = make(chan struct{}, max(f.spec.MaxWrappers, 1))
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	return nil
 }
@@ -90,14 +90,14 @@ func (f *fleet) handlers() map[string]handler {
 	return handlers
 }
 
-// Win asks a fleet to open one session for each machine of a launch. Each session obtains its grant and then stays
+// OpenSessionsRequest asks a fleet to open one session for each machine of a launch. Each session obtains its grant and then stays
 // open.
-type Win struct {
-	LaunchTold
+type OpenSessionsRequest struct {
+	LaunchInfo
 	Parallel int
 }
 
-func (f *fleet) openSessions(req Win) (any, error) {
+func (f *fleet) openSessions(req OpenSessionsRequest) (any, error) {
 	start := time.Now()
 	sessions := make([]*session, len(req.Machines))
 	g, ctx := errgroup.WithContext(f.ctx)
@@ -112,7 +112,7 @@ func (f *fleet) openSessions(req Win) (any, error) {
 			if f.spec.Bare {
 				return nil
 			}
-			if err := conn.obtainGrant(f.credentialsFor(&req.LaunchTold, machine)); err != nil {
+			if err := conn.obtainGrant(f.credentialsFor(&req.LaunchInfo, machine)); err != nil {
 				return fmt.Errorf("win on %s: %w", machine, err)
 			}
 			return nil
@@ -132,7 +132,7 @@ func (f *fleet) nextGateway() string {
 	return f.spec.Addrs[f.dialCount.Add(1)%uint64(len(f.spec.Addrs))]
 }
 
-func (f *fleet) credentialsFor(launch *LaunchTold, machine string) *credentials {
+func (f *fleet) credentialsFor(launch *LaunchInfo, machine string) *credentials {
 	return &credentials{
 		cluster: f.spec.Cluster, launch: launch.Launch, token: launch.Token, machine: machine, key: f.key,
 	}
@@ -201,29 +201,29 @@ func (f *fleet) sendOutput(kib int) (any, error) {
 	return time.Since(start), err
 }
 
-// Push asks a fleet to send output on every session, as fast as the window of unacknowledged chunks allows.
-type Push struct {
-	For          time.Duration
-	Size, Window int
+// PushRequest asks a fleet to send output on every session, as fast as the window of unacknowledged chunks allows.
+type PushRequest struct {
+	Duration          time.Duration
+	ChunkSize, Window int
 }
 
-// Pushed holds the throughput and ack latency that a fleet measured while sending output.
-type Pushed struct {
-	Words, Bytes uint64 // acknowledged before the time was up
-	P50, P99     time.Duration
+// PushStats holds the throughput and ack latency that a fleet measured while sending output.
+type PushStats struct {
+	Chunks, Bytes uint64 // acknowledged before the time was up
+	P50, P99      time.Duration
 }
 
-func (f *fleet) push(req Push) (any, error) {
+func (f *fleet) push(req PushRequest) (any, error) {
 	var mu sync.Mutex
 	var chunks atomic.Uint64
 	var latencies []time.Duration
-	deadline := time.Now().Add(req.For)
+	deadline := time.Now().Add(req.Duration)
 	var g errgroup.Group
 	for _, s := range f.sessions {
 		g.Go(func() error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			acked, sample, err := s.push(deadline, req.Size, req.Window)
+			acked, sample, err := s.push(deadline, req.ChunkSize, req.Window)
 			chunks.Add(acked)
 			mu.Lock()
 			defer mu.Unlock()
@@ -232,28 +232,28 @@ func (f *fleet) push(req Push) (any, error) {
 		})
 	}
 	err := g.Wait()
-	stats := summarizeLatencies(latencies, req.Size)
-	return Pushed{Words: chunks.Load(), Bytes: chunks.Load() * uint64(req.Size), P50: stats.P50, P99: stats.P99}, err
+	stats := summarizeLatencies(latencies, req.ChunkSize)
+	return PushStats{Chunks: chunks.Load(), Bytes: chunks.Load() * uint64(req.ChunkSize), P50: stats.P50, P99: stats.P99}, err
 }
 
-// Pace asks a fleet to send one output chunk on every session at a fixed interval.
-type Pace struct {
-	For, Every time.Duration
-	Size       int
+// PacedPushRequest asks a fleet to send one output chunk on every session at a fixed interval.
+type PacedPushRequest struct {
+	Duration, Interval time.Duration
+	ChunkSize          int
 }
 
-func (f *fleet) pushPaced(req Pace) (any, error) {
+func (f *fleet) pushPaced(req PacedPushRequest) (any, error) {
 	var mu sync.Mutex
 	var latencies []time.Duration
-	deadline := time.Now().Add(req.For)
+	deadline := time.Now().Add(req.Duration)
 	var g errgroup.Group
 	for i, s := range f.sessions {
 		g.Go(func() error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			// Spread the sessions evenly over the interval.
-			time.Sleep(req.Every * time.Duration(i) / time.Duration(len(f.sessions)))
-			sample, err := s.pushPaced(deadline, req.Every, req.Size)
+			time.Sleep(req.Interval * time.Duration(i) / time.Duration(len(f.sessions)))
+			sample, err := s.pushPaced(deadline, req.Interval, req.ChunkSize)
 			mu.Lock()
 			defer mu.Unlock()
 			latencies = append(latencies, sample...)
@@ -261,12 +261,12 @@ func (f *fleet) pushPaced(req Pace) (any, error) {
 		})
 	}
 	err := g.Wait()
-	return summarizeLatencies(latencies, req.Size), err
+	return summarizeLatencies(latencies, req.ChunkSize), err
 }
 
 // summarizeLatencies computes statistics from the ack latencies, one for each chunk. It sorts latencies in place.
-func summarizeLatencies(latencies []time.Duration, chunkSize int) Pushed {
-	stats := Pushed{Words: uint64(len(latencies)), Bytes: uint64(len(latencies) * chunkSize)}
+func summarizeLatencies(latencies []time.Duration, chunkSize int) PushStats {
+	stats := PushStats{Chunks: uint64(len(latencies)), Bytes: uint64(len(latencies) * chunkSize)}
 	if len(latencies) > 0 {
 		slices.Sort(latencies)
 		stats.P50 = latencies[len(latencies)/2]
@@ -275,26 +275,26 @@ func summarizeLatencies(latencies []time.Duration, chunkSize int) Pushed {
 	return stats
 }
 
-// Lives counts the short-lived wrappers of a fleet that have finished, have failed, or are still active.
-type Lives struct {
-	Done, Failed, Under int64
-	Trouble             string // text of the first error
+// WrapperCounts counts the short-lived wrappers of a fleet that have finished, have failed, or are still active.
+type WrapperCounts struct {
+	Done, Failed, Active int64
+	FirstError           string // text of the first error
 }
 
-func (f *fleet) wrapperCounts() (counts Lives) {
+func (f *fleet) wrapperCounts() (counts WrapperCounts) {
 	if f == nil {
 		return counts
 	}
-	counts = Lives{Done: f.finished.Load(), Failed: f.failed.Load(), Under: f.active.Load()}
+	counts = WrapperCounts{Done: f.finished.Load(), Failed: f.failed.Load(), Active: f.active.Load()}
 	if text := f.firstError.Load(); text != nil {
-		counts.Trouble = *text
+		counts.FirstError = *text
 	}
 	return counts
 }
 
 // startWrappers starts a short-lived simulated wrapper for each machine of a launch. It does not wait for the wrappers
 // to finish.
-func (f *fleet) startWrappers(launch LaunchTold) (any, error) {
+func (f *fleet) startWrappers(launch LaunchInfo) (any, error) {
 	for _, machine := range launch.Machines {
 		f.active.Add(1)
 		f.wg.Go(func() {

@@ -32,13 +32,13 @@ type fakeLauncher struct {
 
 func (l fakeLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *saltpeter.Job, _ time.Duration) error {
 	switch l.node.spec.Publish {
-	case PublishTell:
+	case PublishAsEvent:
 		info, err := l.node.launchInfo(launch)
 		if err != nil {
 			return err
 		}
 		l.node.emit("launch", info)
-	case PublishPlay:
+	case PublishInProcessFleet:
 		info, err := l.node.launchInfo(launch)
 		if err != nil {
 			return err
@@ -47,7 +47,7 @@ func (l fakeLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *sa
 			_, err = f.startWrappers(info)
 		}
 		return err
-	case PublishAnswer:
+	case PublishInstantResults:
 		// Use the node's context, because the one passed to Publish ends as soon as every machine has its grant.
 		l.node.running.Go(func() {
 			if err := l.node.completeLaunch(l.node.ctx, launch); err != nil && l.node.ctx.Err() == nil {
@@ -59,14 +59,14 @@ func (l fakeLauncher) Publish(_ context.Context, launch *saltpeter.Launch, _ *sa
 }
 
 // launchInfo returns the parts of a launch that a wrapper needs, including its start token.
-func (n *nodeRole) launchInfo(launch *saltpeter.Launch) (LaunchTold, error) {
+func (n *nodeRole) launchInfo(launch *saltpeter.Launch) (LaunchInfo, error) {
 	id := launch.ID.String()
 	clusterID, err := n.clusterID()
 	if err != nil {
-		return LaunchTold{}, err
+		return LaunchInfo{}, err
 	}
 	token := n.keyring.StartToken(n.store.Load().View().Epoch(), clusterID, id)
-	return LaunchTold{Job: launch.Job, Launch: id, Token: token, Machines: launch.Machines}, nil
+	return LaunchInfo{Job: launch.Job, Launch: id, Token: token, Machines: launch.Machines}, nil
 }
 
 // startInProcessFleet creates a fleet in the node's own process to simulate the wrappers of later launches. All of its
@@ -115,8 +115,8 @@ func (n *nodeRole) commitGrant(ctx context.Context, launch *saltpeter.Launch, i 
 	if err != nil {
 		return err
 	}
-	if !res.(fsm.TargetAsked).Granted {
-		return fmt.Errorf("start of %+v refused: %s", ref, res.(fsm.TargetAsked).Refusal)
+	if !res.(fsm.GrantResult).Granted {
+		return fmt.Errorf("start of %+v refused: %s", ref, res.(fsm.GrantResult).Refusal)
 	}
 	return nil
 }
@@ -130,7 +130,7 @@ func nonceFor(ref saltpeter.TargetRef) saltpeter.Nonce {
 // gateway's.
 func (n *nodeRole) commitResults(ctx context.Context, launch *saltpeter.Launch) error {
 	outputBytes := 0
-	if launch.Job == WritingJob {
+	if launch.Job == OutputJob {
 		outputBytes = n.spec.Output
 	}
 	var batch []saltpeter.Report
@@ -212,21 +212,21 @@ func (n *nodeRole) acceptMachineKey(machines int) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	dir := local.KeysDir(filepath.Join(cmp.Or(n.spec.Shared, n.spec.Dir), "machines"), clusterID)
+	dir := local.KeysDir(filepath.Join(cmp.Or(n.spec.SharedDir, n.spec.Dir), "machines"), clusterID)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
-	first := filepath.Join(dir, Machine(0)+".pub.pem")
+	first := filepath.Join(dir, MachineName(0)+".pub.pem")
 	if err := os.WriteFile(first, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}), 0o600); err != nil {
 		return nil, err
 	}
 	for i := 1; i < machines; i++ {
-		if err := os.Link(first, filepath.Join(dir, Machine(i)+".pub.pem")); err != nil {
+		if err := os.Link(first, filepath.Join(dir, MachineName(i)+".pub.pem")); err != nil {
 			return nil, err
 		}
 	}
 	return private.Seed(), nil
 }
 
-// Machine returns the name of the i-th simulated machine.
-func Machine(i int) string { return fmt.Sprintf("m-%d", i) }
+// MachineName returns the name of the i-th simulated machine.
+func MachineName(i int) string { return fmt.Sprintf("m-%d", i) }

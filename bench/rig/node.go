@@ -29,39 +29,39 @@ import (
 
 // These are the publish modes, which determine how a node carries out its launches.
 const (
-	// PublishReally starts real wrappers with the local launcher.
-	PublishReally = "really"
-	// PublishTell sends every launch to the parent process as a "launch" event.
-	PublishTell = "tell"
-	// PublishNobody starts nothing, so no machine ever responds.
-	PublishNobody = "nobody"
-	// PublishAnswer makes the node's own process commit every grant and result immediately.
-	PublishAnswer = "answer"
-	// PublishWaits expects a fleet to simulate a standby wrapper on every machine.
-	PublishWaits = "waits"
-	// PublishPlay simulates the wrappers in the node's own process. They connect to the gateways of all nodes in turn.
-	PublishPlay = "play"
+	// PublishRealWrappers starts real wrappers with the local launcher.
+	PublishRealWrappers = "really"
+	// PublishAsEvent sends every launch to the parent process as a "launch" event.
+	PublishAsEvent = "tell"
+	// PublishNothing starts nothing, so no machine ever responds.
+	PublishNothing = "nobody"
+	// PublishInstantResults makes the node's own process commit every grant and result immediately.
+	PublishInstantResults = "answer"
+	// PublishStandby expects a fleet to simulate a standby wrapper on every machine.
+	PublishStandby = "waits"
+	// PublishInProcessFleet simulates the wrappers in the node's own process. They connect to the gateways of all nodes in turn.
+	PublishInProcessFleet = "play"
 )
 
-// WritingJob is the name of the job whose targets report output in PublishAnswer mode.
-const WritingJob = "job"
+// OutputJob is the name of the job whose targets report output in PublishInstantResults mode.
+const OutputJob = "job"
 
 // NodeSpec configures a node. A standalone node reads its configuration from Dir/config, and a cluster member from
 // Shared/config.
 type NodeSpec struct {
 	Dir     string
 	Publish string
-	Output  int // bytes that each target of WritingJob reports in PublishAnswer mode
+	Output  int // bytes that each target of OutputJob reports in PublishInstantResults mode
 
 	// The remaining fields apply to cluster members.
-	Shared string   // directory with the shared config, key and machines; empty for a standalone node
-	Bind   string   // the node's IP address; it listens on the default ports
-	Join   []string // addresses of all nodes
-	Plain  bool     // the gateway serves wrappers without TLS
+	SharedDir  string   // directory with the shared config, key and machines; empty for a standalone node
+	Bind       string   // the node's IP address; it listens on the default ports
+	Join       []string // addresses of all nodes
+	DisableTLS bool     // the gateway serves wrappers without TLS
 }
 
-// NodeReady holds the addresses and identity that a running node reports to the parent process.
-type NodeReady struct {
+// NodeInfo holds the addresses and identity that a running node reports to the parent process.
+type NodeInfo struct {
 	Gateway string // host:port
 	API     string
 	Cluster string
@@ -69,8 +69,8 @@ type NodeReady struct {
 	Socket  string // path of the API's unix socket
 }
 
-// LaunchTold describes a launch to the simulated wrappers that carry it out.
-type LaunchTold struct {
+// LaunchInfo describes a launch to the simulated wrappers that carry it out.
+type LaunchInfo struct {
 	Job, Launch, Token string
 	Machines           []string
 }
@@ -93,12 +93,12 @@ type nodeRole struct {
 	cancel         context.CancelFunc
 	running        sync.WaitGroup
 	serveErr       error
-	inProcessFleet atomic.Pointer[fleet] // used in PublishPlay mode
-	// fallbackLaunches counts, in PublishWaits mode, the machines whose launch went to the launcher instead of a
+	inProcessFleet atomic.Pointer[fleet] // used in PublishInProcessFleet mode
+	// fallbackLaunches counts, in PublishStandby mode, the machines whose launch went to the launcher instead of a
 	// standby wrapper.
 	fallbackLaunches  atomic.Int64
 	snapshotRequested atomic.Bool
-	exitCode          atomic.Int64 // reported for every command in PublishAnswer mode
+	exitCode          atomic.Int64 // reported for every command in PublishInstantResults mode
 }
 
 func (n *nodeRole) setUp(raw json.RawMessage, emit emitFunc) (any, error) {
@@ -149,7 +149,7 @@ func (n *nodeRole) serve(opts app.Options) error {
 // members share.
 func (n *nodeRole) nodeSettings() (config.Node, error) {
 	dir := n.spec.Dir
-	shared := cmp.Or(n.spec.Shared, n.spec.Dir)
+	shared := cmp.Or(n.spec.SharedDir, n.spec.Dir)
 	args := []string{
 		"-c", filepath.Join(shared, "config"),
 		"-l", filepath.Join(dir, "log"),
@@ -159,7 +159,7 @@ func (n *nodeRole) nodeSettings() (config.Node, error) {
 		"--bind", cmp.Or(n.spec.Bind, "127.0.0.1"),
 		"--name", filepath.Base(dir),
 	}
-	if n.spec.Shared != "" {
+	if n.spec.SharedDir != "" {
 		args = append(args, "--key-file", filepath.Join(shared, "key"), "--join", strings.Join(n.spec.Join, ","))
 	}
 	return config.NodeFromArgs(args...)
@@ -168,13 +168,13 @@ func (n *nodeRole) nodeSettings() (config.Node, error) {
 func (n *nodeRole) socketPath() string { return filepath.Join(n.spec.Dir, "sock") }
 
 // info returns the node's addresses and identity. The cluster ID is empty until a cluster has been formed.
-func (n *nodeRole) info() (NodeReady, error) {
+func (n *nodeRole) info() (NodeInfo, error) {
 	id, err := n.clusterID()
 	if err != nil {
-		return NodeReady{}, err
+		return NodeInfo{}, err
 	}
-	info := NodeReady{Cluster: id, Pin: n.keyring.Pin().String(), Socket: n.socketPath()}
-	if n.spec.Shared != "" {
+	info := NodeInfo{Cluster: id, Pin: n.keyring.Pin().String(), Socket: n.socketPath()}
+	if n.spec.SharedDir != "" {
 		info.Gateway = n.spec.Bind + ":8889"
 		info.API = n.spec.Bind + ":8888"
 	} else {
@@ -225,7 +225,7 @@ func (n *nodeRole) hooks() app.Hooks {
 			return &recordingProposer{Proposer: p, recorder: &n.claims}
 		},
 	}
-	if n.spec.Shared == "" {
+	if n.spec.SharedDir == "" {
 		hooks.Listen = func(name, _ string) (net.Listener, error) {
 			ln, err := net.Listen("tcp", "127.0.0.1:0")
 			if err == nil {
@@ -234,13 +234,13 @@ func (n *nodeRole) hooks() app.Hooks {
 			return ln, err
 		}
 	}
-	if n.spec.Plain {
+	if n.spec.DisableTLS {
 		hooks.Gateway = func(c *wsgateway.Config) { c.TLS = nil }
 	}
-	if n.spec.Publish != PublishReally {
+	if n.spec.Publish != PublishRealWrappers {
 		hooks.Launcher = func(l scheduler.Launcher) scheduler.Launcher {
 			fake := fakeLauncher{Launcher: l, node: n}
-			if n.spec.Publish == PublishWaits {
+			if n.spec.Publish == PublishStandby {
 				return standbyLauncher{fake}
 			}
 			return fake
@@ -249,17 +249,17 @@ func (n *nodeRole) hooks() app.Hooks {
 	return hooks
 }
 
-// State summarizes a node's replicated state and Raft log.
-type State struct {
+// NodeState summarizes a node's replicated state and BareVoter log.
+type NodeState struct {
 	Serving    bool // the node is doing the leader's work
 	Jobs       int
 	Unfinished int
 	Targets    int
 	LogBytes   int64 // total size of the entries stored since the process started
 	LogEntries int64
-	Snapshots  []Snapshot // snapshots taken since the process started
-	Readers    int        // change feed readers, such as search servers
-	Behind     uint64     // events not yet read, summed over all readers
+	Snapshots  []SnapshotStats // snapshots taken since the process started
+	Readers    int             // change feed readers, such as search servers
+	Behind     uint64          // events not yet read, summed over all readers
 }
 
 func (n *nodeRole) handlers() map[string]handler {
@@ -269,14 +269,14 @@ func (n *nodeRole) handlers() map[string]handler {
 		store := n.store.Load()
 		clusterNode := n.clusterNode.Load()
 		if store == nil || clusterNode == nil {
-			return State{}, nil // the node is still waiting for a cluster
+			return NodeState{}, nil // the node is still waiting for a cluster
 		}
 		view := store.View()
 		backlog := uint64(0)
 		for _, r := range view.Readers() {
 			backlog += view.FeedNext() - r.Next
 		}
-		return State{
+		return NodeState{
 			Readers:    len(view.Readers()),
 			Behind:     backlog,
 			Serving:    clusterNode.Status().Serving,
@@ -344,18 +344,18 @@ func (n *nodeRole) envelope() fsm.Envelope {
 	return fsm.Envelope{Millis: time.Now().UnixMilli(), Actor: "bench", Origin: "bench"}
 }
 
-// OutputOf holds the state of a run's first target, and how many bytes of its output were stored and truncated.
-type OutputOf struct {
-	State           string
-	Stored, LeftOut uint64
+// TargetOutput holds the state of a run's first target, and how many bytes of its output were stored and truncated.
+type TargetOutput struct {
+	State             string
+	Stored, Truncated uint64
 }
 
 func (n *nodeRole) targetOutput(run uint64) (any, error) {
 	t, ok := n.store.Load().View().Target(saltpeter.TargetRef{Run: run})
 	if !ok {
-		return OutputOf{}, nil // the run's targets are not resolved yet
+		return TargetOutput{}, nil // the run's targets are not resolved yet
 	}
-	return OutputOf{State: t.State.String(), Stored: t.Stored, LeftOut: t.LeftOut}, nil
+	return TargetOutput{State: t.State.String(), Stored: t.Stored, Truncated: t.LeftOut}, nil
 }
 
 func (n *nodeRole) tearDown() error {

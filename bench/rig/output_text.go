@@ -7,8 +7,8 @@ import (
 	"sync"
 )
 
-// RareWord is a word that appears exactly once in each machine's output of WritingJob.
-const RareWord = "quarantined"
+// SearchTerm is a word that appears exactly once in each machine's output of OutputJob.
+const SearchTerm = "quarantined"
 
 // logLines returns 8 MiB of realistic log lines, each with its own timestamp and random numbers.
 var logLines = sync.OnceValue(func() []byte {
@@ -27,11 +27,11 @@ var logLines = sync.OnceValue(func() []byte {
 })
 
 // randomChunk returns size bytes of output from a random position in logLines. A machine's first chunk begins with
-// RareWord.
+// SearchTerm.
 func randomChunk(size int, isFirst bool) []byte {
 	text := logLines()
 	text = text[rand.IntN(len(text)-size):][:size]
-	if line := RareWord + " after 30 s\n"; isFirst && size > len(line) {
+	if line := SearchTerm + " after 30 s\n"; isFirst && size > len(line) {
 		return append([]byte(line), text[len(line):]...)
 	}
 	return text

@@ -65,7 +65,7 @@ func Start(
 	}
 	p := &Proc{cmd: cmd, stdin: stdin, responses: make(chan response, 1), exited: make(chan struct{})}
 	go p.readLoop(stdout, onEvent)
-	if err := p.Ask("begin", spec, ready); err != nil {
+	if err := p.Call("begin", spec, ready); err != nil {
 		return nil, errors.Join(fmt.Errorf("begin %s: %w", role, err), p.Kill())
 	}
 	return p, nil
@@ -97,9 +97,9 @@ func (p *Proc) readLoop(stdout io.Reader, onEvent func(string, json.RawMessage))
 	p.exitStatus = p.cmd.ProcessState.String()
 }
 
-// Ask sends a request to the process and waits for the response. It decodes the response into result, unless result is
+// Call sends a request to the process and waits for the response. It decodes the response into result, unless result is
 // nil.
-func (p *Proc) Ask(op string, arg, result any) error {
+func (p *Proc) Call(op string, arg, result any) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	body, err := json.Marshal(arg)

@@ -51,20 +51,20 @@ func (p *recordingProposer) Propose(
 	return res, err
 }
 
-// Claims describes the claims that a node has committed since the previous "claims" request.
-type Claims struct {
+// ClaimStats describes the claims that a node has committed since the previous "claims" request.
+type ClaimStats struct {
 	Runs, Skips, Others int
 	// For each claimed run, these are the times from its tick until its claim was committed, and until its claim was
 	// proposed.
-	Late, Early []time.Duration
-	Commands    []Command
+	CommitDelays, ProposalDelays []time.Duration
+	Commands                     []ClaimCommand
 }
 
-// Command describes one command that claims runs. It holds the size in bytes, and the times from the tick of the first
+// ClaimCommand describes one command that claims runs. It holds the size in bytes, and the times from the tick of the first
 // claim until the command was proposed and committed.
-type Command struct {
-	Size        int
-	Began, Done time.Duration
+type ClaimCommand struct {
+	Size                int
+	Proposed, Committed time.Duration
 }
 
 // drain returns statistics for the recorded claims and resets the recorder.
@@ -73,7 +73,7 @@ func (r *claimRecorder) drain() (any, error) {
 	records := r.records
 	r.records = nil
 	r.mu.Unlock()
-	var stats Claims
+	var stats ClaimStats
 	for _, record := range records {
 		_, cmd, err := fsm.Decode(record.cmd)
 		if err != nil {
@@ -87,21 +87,21 @@ func (r *claimRecorder) drain() (any, error) {
 			continue
 		}
 		tick := time.Unix(claims[0].Tick, 0)
-		stats.Commands = append(stats.Commands, Command{
+		stats.Commands = append(stats.Commands, ClaimCommand{
 			len(record.cmd), record.proposedAt.Sub(tick), record.committedAt.Sub(tick),
 		})
 		for i, result := range record.results {
 			stats.countOutcome(result.Outcome)
 			if result.Outcome == saltpeter.ClaimRun {
-				stats.Late = append(stats.Late, record.committedAt.Sub(time.Unix(claims[i].Tick, 0)))
-				stats.Early = append(stats.Early, record.proposedAt.Sub(time.Unix(claims[i].Tick, 0)))
+				stats.CommitDelays = append(stats.CommitDelays, record.committedAt.Sub(time.Unix(claims[i].Tick, 0)))
+				stats.ProposalDelays = append(stats.ProposalDelays, record.proposedAt.Sub(time.Unix(claims[i].Tick, 0)))
 			}
 		}
 	}
 	return stats, nil
 }
 
-func (c *Claims) countOutcome(o saltpeter.ClaimOutcome) {
+func (c *ClaimStats) countOutcome(o saltpeter.ClaimOutcome) {
 	switch o {
 	case saltpeter.ClaimRun:
 		c.Runs++
@@ -112,7 +112,7 @@ func (c *Claims) countOutcome(o saltpeter.ClaimOutcome) {
 	}
 }
 
-// logCounter counts the bytes and entries that are stored in the Raft log.
+// logCounter counts the bytes and entries that are stored in the BareVoter log.
 type logCounter struct{ bytes, entries atomic.Int64 }
 
 type countingLogStore struct {
@@ -130,8 +130,8 @@ func (l *countingLogStore) StoreLogs(entries []*raft.Log) error {
 	return l.LogStore.StoreLogs(entries)
 }
 
-// Snapshot describes one Raft snapshot: how long it blocked applying entries, and how long it took to write.
-type Snapshot struct {
+// SnapshotStats describes one BareVoter snapshot: how long it blocked applying entries, and how long it took to write.
+type SnapshotStats struct {
 	Pause, Write time.Duration
 	Bytes        int64
 	Targets      int // targets in the replicated state at that time
@@ -139,13 +139,13 @@ type Snapshot struct {
 
 type snapshotRecorder struct {
 	mu        sync.Mutex
-	snapshots []Snapshot
+	snapshots []SnapshotStats
 }
 
-func (r *snapshotRecorder) list() []Snapshot {
+func (r *snapshotRecorder) list() []SnapshotStats {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return append([]Snapshot(nil), r.snapshots...)
+	return append([]SnapshotStats(nil), r.snapshots...)
 }
 
 // recordingFSM wraps the state machine and records statistics for its snapshots.
@@ -161,12 +161,12 @@ func (m *recordingFSM) Snapshot() (raft.FSMSnapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &recordingSnapshot{s, Snapshot{Pause: pause, Targets: m.View().TargetCount()}, m.recorder}, nil
+	return &recordingSnapshot{s, SnapshotStats{Pause: pause, Targets: m.View().TargetCount()}, m.recorder}, nil
 }
 
 type recordingSnapshot struct {
 	raft.FSMSnapshot
-	stats    Snapshot
+	stats    SnapshotStats
 	recorder *snapshotRecorder
 }
 

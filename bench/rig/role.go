@@ -35,8 +35,8 @@ func roles() map[string]role {
 	}
 }
 
-// Play runs the named role in this process. It reads requests from in and writes responses to out, until in ends.
-func Play(name string, in io.Reader, out io.Writer) error {
+// RunRole runs the named role in this process. It reads requests from in and writes responses to out, until in ends.
+func RunRole(name string, in io.Reader, out io.Writer) error {
 	r, ok := roles()[name]
 	if !ok {
 		return fmt.Errorf("unknown role %q", name)

@@ -74,12 +74,12 @@ type standbyRun struct {
 	tick         int64
 }
 
-// Taken summarizes the runs that a fleet's standby wrappers started.
-type Taken struct {
-	Starts, Doubled int
-	P50, P99, Last  time.Duration // time from the tick to the grant
-	Failed          int64
-	Trouble         string
+// StandbyStats summarizes the runs that a fleet's standby wrappers started.
+type StandbyStats struct {
+	Starts, Duplicates int
+	P50, P99, Max      time.Duration // time from the tick to the grant
+	Failed             int64
+	FirstError         string
 }
 
 // startStandbys connects a standby wrapper for each of the machines m-0 to m-(machines-1).
@@ -89,7 +89,7 @@ func (f *fleet) startStandbys(machines int) (any, error) {
 	g.SetLimit(maxStandbyDials)
 	for i := range f.standbys {
 		g.Go(func() (err error) {
-			f.standbys[i], err = f.connectStandby(ctx, Machine(i))
+			f.standbys[i], err = f.connectStandby(ctx, MachineName(i))
 			return err
 		})
 	}
@@ -135,7 +135,7 @@ func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWra
 		Proof: &wire.Proof{
 			Kind:      wire.ProofFileKey,
 			Key:       wire.Bytes(f.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(f.key, wire.WaitTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter)),
+			Signature: ed25519.Sign(f.key, wire.StandbyTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter)),
 		},
 	}, wire.TypeRuns)
 }
@@ -258,21 +258,21 @@ func (f *fleet) stopStandbys() (any, error) {
 		_ = w.conn.Close() // makes readLoop return
 	}
 	f.wg.Wait()
-	var stats Taken
+	var stats StandbyStats
 	var delays []time.Duration
 	for _, w := range f.standbys {
 		stats.Starts += len(w.started)
-		stats.Doubled += w.duplicateGrants
+		stats.Duplicates += w.duplicateGrants
 		delays = append(delays, w.grantDelays...)
 	}
 	if len(delays) > 0 {
 		slices.Sort(delays)
 		stats.P50 = delays[len(delays)/2]
 		stats.P99 = delays[len(delays)*99/100]
-		stats.Last = delays[len(delays)-1]
+		stats.Max = delays[len(delays)-1]
 	}
 	counts := f.wrapperCounts()
 	stats.Failed = counts.Failed
-	stats.Trouble = counts.Trouble
+	stats.FirstError = counts.FirstError
 	return stats, nil
 }

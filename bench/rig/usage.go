@@ -16,15 +16,15 @@ import (
 // Usage holds the CPU and memory use of a process.
 type Usage struct {
 	CPU        time.Duration // user and system time since the process started
-	Children   time.Duration // user and system time of the children that it waited for
+	ChildCPU   time.Duration // user and system time of the children that it waited for
 	RSS        int64         // resident bytes
-	Anon       int64         // resident bytes not backed by a file, which excludes the mapped Raft log
+	AnonRSS    int64         // resident bytes not backed by a file, which excludes the mapped BareVoter log
 	HeapInUse  uint64        // measured after garbage collection, if that was requested
 	StackInUse uint64
 	Goroutines int
 
-	Collection   time.Duration // median of three full garbage collections, if they were requested
-	LongestPause time.Duration // longest of the last 256 garbage collection pauses
+	GCDuration     time.Duration // median of three full garbage collections, if they were requested
+	LongestGCPause time.Duration // longest of the last 256 garbage collection pauses
 }
 
 // readUsage returns the Usage of this process. If runGC is set, it collects garbage first.
@@ -40,11 +40,11 @@ func readUsage(runGC bool) (any, error) {
 	var memStats runtime.MemStats
 	runtime.ReadMemStats(&memStats)
 	u := Usage{
-		HeapInUse:    memStats.HeapInuse,
-		StackInUse:   memStats.StackInuse,
-		Goroutines:   runtime.NumGoroutine(),
-		Collection:   collections[1],
-		LongestPause: time.Duration(slices.Max(memStats.PauseNs[:])),
+		HeapInUse:      memStats.HeapInuse,
+		StackInUse:     memStats.StackInuse,
+		Goroutines:     runtime.NumGoroutine(),
+		GCDuration:     collections[1],
+		LongestGCPause: time.Duration(slices.Max(memStats.PauseNs[:])),
 	}
 	var rusage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &rusage); err != nil {
@@ -54,17 +54,17 @@ func readUsage(runGC bool) (any, error) {
 	if err := syscall.Getrusage(syscall.RUSAGE_CHILDREN, &rusage); err != nil {
 		return nil, err
 	}
-	u.Children = time.Duration(rusage.Utime.Nano() + rusage.Stime.Nano())
+	u.ChildCPU = time.Duration(rusage.Utime.Nano() + rusage.Stime.Nano())
 	var err error
-	if u.RSS, err = StatusOf(os.Getpid(), "VmRSS"); err != nil {
+	if u.RSS, err = ReadStatusBytes(os.Getpid(), "VmRSS"); err != nil {
 		return nil, err
 	}
-	u.Anon, err = StatusOf(os.Getpid(), "RssAnon")
+	u.AnonRSS, err = ReadStatusBytes(os.Getpid(), "RssAnon")
 	return u, err
 }
 
-// StatusOf returns a size field of /proc/PID/status, such as VmRSS, in bytes.
-func StatusOf(pid int, field string) (int64, error) {
+// ReadStatusBytes returns a size field of /proc/PID/status, such as VmRSS, in bytes.
+func ReadStatusBytes(pid int, field string) (int64, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
@@ -109,6 +109,6 @@ func commonHandlers() map[string]handler {
 
 // Usage returns the CPU and memory use of the process. If runGC is set, the process collects garbage first.
 func (p *Proc) Usage(runGC bool) (u Usage, err error) {
-	err = p.Ask("usage", runGC, &u)
+	err = p.Call("usage", runGC, &u)
 	return u, err
 }

@@ -92,7 +92,7 @@ func (c *wrapperConn) read() (*wire.Message, error) {
 	if err != nil {
 		return nil, err
 	}
-	if header.Length > wire.MaxToWrapper {
+	if header.Length > wire.MaxBytesToWrapper {
 		return nil, fmt.Errorf("%w: a frame of %d bytes", errProtocol, header.Length)
 	}
 	payload := make([]byte, header.Length)

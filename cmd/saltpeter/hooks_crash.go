@@ -8,4 +8,4 @@ import (
 )
 
 // installTestHooks wraps the node's components with crash points.
-func installTestHooks(o *app.Options) error { return seams.Compose(o) }
+func installTestHooks(o *app.Options) error { return seams.Install(o) }

@@ -143,7 +143,7 @@ func serve(node config.Node) error {
 func resolveAdvertiseAddr(node *config.Node) {
 	cache := dnscache.Open(filepath.Join(node.DataDir, "names.json"), nil)
 	defer cache.Close()
-	node.Locate(interfaceAddrs(), func(host string) ([]string, error) {
+	node.DetectAdvertiseAddress(interfaceAddrs(), func(host string) ([]string, error) {
 		return cache.Addresses(context.Background(), host)
 	})
 }

@@ -41,7 +41,7 @@ func runRecover(args []string) int {
 }
 
 func confirmAndRecover(node config.Node, assumeYes, dryRun bool) error {
-	info, err := member.InspectLost(node)
+	info, err := member.InspectRecovery(node)
 	if err != nil {
 		return err
 	}

@@ -4,4 +4,4 @@ package main
 
 import "github.com/syscollective/saltpeter/integration/crash/wrapperseams"
 
-func init() { compose = wrapperseams.Compose }
+func init() { compose = wrapperseams.Install }

@@ -10,7 +10,7 @@ import (
 )
 
 // compose wraps the session's dependencies in builds with the crashpoints tag. It is nil in release builds.
-var compose func(wrapper.Parts) wrapper.Parts
+var compose func(wrapper.Dependencies) wrapper.Dependencies
 
 func main() {
 	os.Exit(wrapper.Main(os.Args, buildinfo.Version(), wrapper.Streams{Out: os.Stdout, Err: os.Stderr}, compose))

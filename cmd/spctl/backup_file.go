@@ -23,7 +23,7 @@ type saveFlags struct{ withOutput, stale, force bool }
 
 // checkedBackup describes a backup that was read to the end and verified.
 type checkedBackup struct {
-	about  backup.About
+	about  backup.Metadata
 	totals backup.Totals
 	bytes  uint64
 }

@@ -153,7 +153,7 @@ func TestClusterCommands(t *testing.T) {
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }

@@ -65,7 +65,7 @@ func (c *cli) checkCertificate(result *config.Result) {
 	}
 	level := map[string]string{api.LevelWarn: config.LevelWarning, api.LevelFail: config.LevelError}
 	if status := files.Check(c.now()); status.Level != "" {
-		result.AddCertificate(level[status.Level], status.Problem, api.CertificateHint)
+		result.AddCertificateProblem(level[status.Level], status.Problem, api.CertificateHint)
 	}
 }
 

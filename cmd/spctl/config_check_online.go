@@ -87,7 +87,7 @@ func (c *cli) checkDeletion(ctx context.Context, dir string, result *config.Resu
 		return
 	}
 	if changes := dryRun.Value.Changes; changes != nil && changes.Deletes != (api.Deletion{}) {
-		result.AddSettings(config.LevelWarning, deletionText(changes.Deletes), "check their numbers and units")
+		result.AddSettingsProblem(config.LevelWarning, deletionText(changes.Deletes), "check their numbers and units")
 	}
 }
 
@@ -110,8 +110,8 @@ func checkMaintenanceMachines(ctx context.Context, cl *client.Client, result *co
 		if slices.ContainsFunc(fleet, matches) {
 			continue
 		}
-		result.AddMaintained(name, config.LevelWarning, "no known machine is called "+name,
-			suggest.Question(name, fleet))
+		result.AddMaintenanceProblem(name, config.LevelWarning, "no known machine is called "+name,
+			suggest.DidYouMean(name, fleet))
 	}
 	return nil
 }
@@ -136,7 +136,7 @@ func (m *matchResult) addProblems(result *config.Result, job string) {
 		if e.Code == saltpeter.CodeTooLarge {
 			level = config.LevelNote // the list is too long to check in one request
 		}
-		result.AddTarget(job, level, e.Message, e.Hint)
+		result.AddTargetsProblem(job, level, e.Message, e.Hint)
 		return
 	}
 	var unknown []string
@@ -147,13 +147,13 @@ func (m *matchResult) addProblems(result *config.Result, job string) {
 	}
 	switch {
 	case len(m.matched.Machines) == 0:
-		result.AddTarget(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
+		result.AddTargetsProblem(job, config.LevelWarning, "matches no machine now", "a run would end as no-targets")
 	case len(unknown) > maxUnknownNamed:
-		result.AddTarget(job, config.LevelWarning,
+		result.AddTargetsProblem(job, config.LevelWarning,
 			fmt.Sprintf("%s and %d more: %s", strings.Join(unknown[:maxUnknownNamed], ", "),
 				len(unknown)-maxUnknownNamed, unknownMachineText(m.matched.Launcher)), "")
 	case len(unknown) > 0:
-		result.AddTarget(job, config.LevelWarning,
+		result.AddTargetsProblem(job, config.LevelWarning,
 			strings.Join(unknown, ", ")+": "+unknownMachineText(m.matched.Launcher), "")
 	}
 }

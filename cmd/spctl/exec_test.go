@@ -63,7 +63,7 @@ func TestWaitingRunsAndResourcesAreShown(t *testing.T) {
 	n.AddJob("report", nil)
 	holder := n.AddRun("report", n.Now().Add(-time.Minute), "a")
 	waiting := n.AddRun("report", n.Now(), "b", "c")
-	n.Wait(waiting, holder, "oracle")
+	n.BlockOnResource(waiting, holder, "oracle")
 	addr := serve(t, n)
 	_, out, errs := runSpctl(t.Context(), n, addr, nil, "resources")
 	if !strings.Contains(out, "1 of 1  "+waiting.ID+"  2         waiting") {

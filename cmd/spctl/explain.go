@@ -24,7 +24,7 @@ const maxExplainedTicks = 1000
 
 // explainFlags holds the flags of spctl jobs explain.
 type explainFlags struct {
-	cronexpr.Texts
+	cronexpr.Definition
 	after    string
 	job      string
 	filesDir string // directory with configuration files that are not active yet
@@ -45,7 +45,7 @@ func (c *cli) explainCommand() *cobra.Command {
 		Args: exactArgs(),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.hasExpr = cmd.Flags().Changed("expr")
-			if f.job != "" && !f.hasExpr && f.Texts != (cronexpr.Texts{}) {
+			if f.job != "" && !f.hasExpr && f.Definition != (cronexpr.Definition{}) {
 				c.stderr("%s --timezone, --day-match, --every and --except are ignored with --job; "+
 					"to try a change, use --files DIR\n", c.colorize(yellow, "warning:"))
 			}
@@ -105,7 +105,7 @@ func (c *cli) explainFiles(name string, f explainFlags) error {
 	if c.wantsJSONOrYAML() {
 		return c.printValue(explanation)
 	}
-	f.Zone, f.triggers = schedule.Timezone, describeTriggers(result.Jobs[i].Before(), result.Jobs[i].AfterFailure)
+	f.Zone, f.triggers = schedule.Timezone, describeTriggers(result.Jobs[i].Predecessors(), result.Jobs[i].AfterFailure)
 	return c.showExplanation(f, &explanation)
 }
 
@@ -188,7 +188,7 @@ func (c *cli) explainExpr(f explainFlags) error {
 	if err != nil {
 		return err
 	}
-	explanation := cronexpr.Explain(f.Texts, after, f.count)
+	explanation := cronexpr.Explain(f.Definition, after, f.count)
 	if c.wantsJSONOrYAML() {
 		return exitUnless(c.printValue(explanation), explanation.Valid, exitInvalidConfig)
 	}
@@ -282,7 +282,7 @@ func (c *cli) showExplanation(f explainFlags, explanation *cronexpr.Explanation)
 }
 
 // showDaysOff prints the excluded days. Consecutive days with the same reason share a line.
-func (c *cli) showDaysOff(days []cronexpr.DayOff, zoneSuffix string) {
+func (c *cli) showDaysOff(days []cronexpr.SkippedDay, zoneSuffix string) {
 	for len(days) > 0 {
 		n := 1
 		for n < len(days) && days[n].For == days[0].For && isNextDay(days[n-1].Day, days[n].Day) {
@@ -292,7 +292,7 @@ func (c *cli) showDaysOff(days []cronexpr.DayOff, zoneSuffix string) {
 		if n > 1 {
 			span += ".." + days[n-1].Day
 		}
-		if !days[0].Rhythm() {
+		if !days[0].SkippedByEvery() {
 			c.stdout("not on %s%s: %s\n", span, zoneSuffix, printable(days[0].For))
 		}
 		days = days[n:]

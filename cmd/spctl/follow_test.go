@@ -48,18 +48,18 @@ func TestStartFollow(t *testing.T) {
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
 	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶ j_1795417500 by anonymous\n") })
-	n.Draw(1, "db07", "db19")
+	n.AddTargets(1, "db07", "db19")
 	waitFor(t, "waiting", func() bool { return strings.Contains(r.errs.String(), "db19  waiting\n") })
-	n.Begin(1, 0)
-	n.Begin(1, 1)
-	n.Print(1, 0, []byte("one\ntw"))
+	n.StartTarget(1, 0)
+	n.StartTarget(1, 1)
+	n.AppendOutput(1, 0, []byte("one\ntw"))
 	waitFor(t, "a first line", func() bool { return r.out.String() == "db07 │ one\n" })
-	n.Print(1, 0, []byte("o\nlast"))
+	n.AppendOutput(1, 0, []byte("o\nlast"))
 	waitFor(t, "a second line", func() bool { return r.out.String() == "db07 │ one\ndb07 │ two\n" })
-	n.Finish(1, 0, saltpeter.OK, 0)
+	n.FinishTarget(1, 0, saltpeter.OK, 0)
 	waitFor(t, "db07's end", func() bool { return strings.Contains(r.errs.String(), "db07  ✓ ok") })
-	n.Print(1, 1, []byte("disk full\n"))
-	n.Finish(1, 1, saltpeter.Failed, 28)
+	n.AppendOutput(1, 1, []byte("disk full\n"))
+	n.FinishTarget(1, 1, saltpeter.Failed, 28)
 	if code := <-r.code; code != exitFailed {
 		t.Errorf("exit %d, want %d", code, exitFailed)
 	}
@@ -85,9 +85,9 @@ func TestStartFollowSucceeds(t *testing.T) {
 			num = 2
 		}
 		waitFor(t, "the run", func() bool { return len(n.Actors()) == int(num) })
-		n.Begin(num, 0)
-		n.Print(num, 0, []byte("a\x00b")) // a single machine's output is printed unchanged
-		n.Finish(num, 0, saltpeter.OK, 0)
+		n.StartTarget(num, 0)
+		n.AppendOutput(num, 0, []byte("a\x00b")) // a single machine's output is printed unchanged
+		n.FinishTarget(num, 0, saltpeter.OK, 0)
 		if code := <-r.code; code != 0 {
 			t.Errorf("%s: exit %d, %s", format, code, &r.errs)
 		}
@@ -129,7 +129,7 @@ func TestStartFollowWithoutMachines(t *testing.T) {
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "--follow")
 	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "▶") })
-	n.End(1, saltpeter.RunNoTargets, "nothing matched")
+	n.EndRun(1, saltpeter.RunNoTargets, "nothing matched")
 	if code := <-r.code; code != exitFailed ||
 		!strings.Contains(r.errs.String(), "✗ no-targets — nothing matched in 0.0s\n") {
 		t.Errorf("exit %d\n%s", code, &r.errs)
@@ -143,7 +143,7 @@ func TestStartFollowInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	r := startSpctl(ctx, n, serve(t, n), "start", "j j", "-f", "-m", "m")
 	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
-	n.Begin(1, 0)
+	n.StartTarget(1, 0)
 	waitFor(t, "the start", func() bool { return strings.Contains(r.errs.String(), "m  started") })
 	cancel()
 	if code := <-r.code; code != exitInterrupted || !strings.HasSuffix(r.errs.String(),
@@ -159,10 +159,10 @@ func TestFollowEndsWhileLostMachineRuns(t *testing.T) {
 	addr := serve(t, n)
 	r := startSpctl(t.Context(), n, addr, "start", "j", "-f", "-m", "m")
 	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
-	n.Begin(1, 0)
-	n.Print(1, 0, []byte("one\n"))
+	n.StartTarget(1, 0)
+	n.AppendOutput(1, 0, []byte("one\n"))
 	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
-	n.Target(1, 0, func(t *saltpeter.Target) {
+	n.UpdateTarget(1, 0, func(t *saltpeter.Target) {
 		t.State = saltpeter.Lost
 		t.Code = 253
 		t.Presumed = true
@@ -195,8 +195,8 @@ func TestLogsBeforeFirstRun(t *testing.T) {
 	waitFor(t, "that it waits",
 		func() bool { return strings.Contains(r.errs.String(), "job long has not run yet: waiting") })
 	run := n.AddRun("long", n.Now(), "m")
-	n.Print(run.Num, 0, []byte("one\n"))
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.AppendOutput(run.Num, 0, []byte("one\n"))
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\n" {
 		t.Errorf("exit %d, %q\n%s", code, &r.out, &r.errs)
 	}
@@ -207,13 +207,13 @@ func TestLogsFollowEndsWithSelectedMachine(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "quick", "slow")
-	n.Begin(run.Num, 0)
-	n.Begin(run.Num, 1)
+	n.StartTarget(run.Num, 0)
+	n.StartTarget(run.Num, 1)
 	r := startSpctl(t.Context(), n, serve(t, n), "logs", run.ID, "-f", "-m", "quick", "--raw", "--timeout", "20s")
-	n.Print(run.Num, 0, []byte("one\n"))
+	n.AppendOutput(run.Num, 0, []byte("one\n"))
 	waitFor(t, "output", func() bool { return r.out.String() == "one\n" })
-	n.Print(run.Num, 0, []byte("two\n"))
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.AppendOutput(run.Num, 0, []byte("two\n"))
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "one\ntwo\n" {
 		t.Errorf("exit %d, %q, %s", code, &r.out, &r.errs)
 	}
@@ -234,7 +234,7 @@ func TestLogsRaw(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
-	n.Begin(run.Num, 0)
+	n.StartTarget(run.Num, 0)
 	addr := serve(t, n)
 	followed := startSpctl(t.Context(), n, addr, "logs", run.ID, "-f", "--raw")
 	source := rand.NewChaCha8([32]byte{7})
@@ -243,9 +243,9 @@ func TestLogsRaw(t *testing.T) {
 		chunk := make([]byte, 1+want.Len()%30_011)
 		source.Read(chunk)
 		want.Write(chunk)
-		n.Print(run.Num, 0, chunk)
+		n.AppendOutput(run.Num, 0, chunk)
 	}
-	n.Finish(run.Num, 0, saltpeter.Failed, 1)
+	n.FinishTarget(run.Num, 0, saltpeter.Failed, 1)
 	if code := <-followed.code; code != 0 {
 		t.Errorf("logs -f of a run that failed: exit %d, %s", code, &followed.errs)
 	}
@@ -270,15 +270,15 @@ func TestLogsJSON(t *testing.T) {
 		"bytes": strings.Repeat("\xff\x00\n", 50_000), "text": strings.Repeat("é\n", 50_000), "silent": "",
 	}
 	for i, machine := range []string{"bytes", "text"} {
-		n.Begin(run.Num, i)
-		n.Print(run.Num, i, []byte(want[machine][:100_000]))
+		n.StartTarget(run.Num, i)
+		n.AppendOutput(run.Num, i, []byte(want[machine][:100_000]))
 		waitFor(t, "the first pieces of "+machine, func() bool {
 			return len(joinChunks(t, followed.out.String(), machine)) == 100_000
 		})
-		n.Print(run.Num, i, []byte(want[machine][100_000:]))
-		n.Finish(run.Num, i, saltpeter.OK, 0)
+		n.AppendOutput(run.Num, i, []byte(want[machine][100_000:]))
+		n.FinishTarget(run.Num, i, saltpeter.OK, 0)
 	}
-	n.Finish(run.Num, 2, saltpeter.Unreachable, 255)
+	n.FinishTarget(run.Num, 2, saltpeter.Unreachable, 255)
 	if code := <-followed.code; code != 0 {
 		t.Errorf("exit %d, %s", code, &followed.errs)
 	}
@@ -329,11 +329,11 @@ func TestFollowManyMachines(t *testing.T) {
 	run := n.AddRun("j", n.Now(), names...)
 	r := startSpctl(t.Context(), n, serve(t, n), "logs", run.ID, "-f")
 	for i := range machines {
-		n.Begin(run.Num, i)
+		n.StartTarget(run.Num, i)
 		for j := range lines {
-			n.Print(run.Num, i, fmt.Appendf(nil, "line %d\n", j))
+			n.AppendOutput(run.Num, i, fmt.Appendf(nil, "line %d\n", j))
 		}
-		n.Finish(run.Num, i, saltpeter.OK, 0)
+		n.FinishTarget(run.Num, i, saltpeter.OK, 0)
 	}
 	if code := <-r.code; code != 0 {
 		t.Fatalf("exit %d, %s", code, &r.errs)
@@ -364,16 +364,16 @@ func TestFollowReportsFailuresWhenStreamsAreFull(t *testing.T) {
 	for i := range maxLiveStreams + 20 {
 		names = append(names, fmt.Sprintf("m%02d", i))
 	}
-	n.Draw(1, names...)
+	n.AddTargets(1, names...)
 	for i := range maxLiveStreams {
-		n.Begin(1, i)
+		n.StartTarget(1, i)
 	}
 	waitFor(t, "the first have started",
 		func() bool { return strings.Count(r.errs.String(), "started") == maxLiveStreams })
 	for i := maxLiveStreams; i < len(names); i++ {
-		n.Begin(1, i)
-		n.Print(1, i, []byte("broken\n"))
-		n.Finish(1, i, saltpeter.Failed, 3)
+		n.StartTarget(1, i)
+		n.AppendOutput(1, i, []byte("broken\n"))
+		n.FinishTarget(1, i, saltpeter.Failed, 3)
 	}
 	waitFor(t, "the failures", func() bool {
 		return strings.Count(r.errs.String(), "✗ failed 3") == 20 && strings.Count(r.out.String(), "broken\n") == 20
@@ -388,12 +388,12 @@ func TestFollowRetriesWithoutLeader(t *testing.T) {
 	n.AddJob("j", nil)
 	r := startSpctl(t.Context(), n, serve(t, n), "start", "j", "-f", "-m", "m")
 	waitFor(t, "the run", func() bool { return strings.Contains(r.errs.String(), "m  waiting") })
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
-	n.Begin(1, 0)
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.StartTarget(1, 0)
 	waitFor(t, "the notice", func() bool { return strings.Contains(r.errs.String(), "! no leader; trying again\n") })
-	n.Fail(nil)
-	n.Print(1, 0, []byte("there\n"))
-	n.Finish(1, 0, saltpeter.OK, 0)
+	n.InjectError(nil)
+	n.AppendOutput(1, 0, []byte("there\n"))
+	n.FinishTarget(1, 0, saltpeter.OK, 0)
 	if code := <-r.code; code != 0 || r.out.String() != "there\n" {
 		t.Errorf("exit %d, %q\n%s", code, &r.out, &r.errs)
 	}
@@ -404,8 +404,8 @@ func TestFollowPrintsResultAfterOutput(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	run := n.AddRun("j", n.Now(), "m")
-	n.Print(run.Num, 0, bytes.Repeat([]byte("line\n"), 50_000))
-	n.Finish(run.Num, 0, saltpeter.OK, 0)
+	n.AppendOutput(run.Num, 0, bytes.Repeat([]byte("line\n"), 50_000))
+	n.FinishTarget(run.Num, 0, saltpeter.OK, 0)
 	var both syncBuffer
 	c := &cli{
 		environment: environment{out: &both, errOut: &both, now: n.Now, getenv: func(string) string { return "" }},

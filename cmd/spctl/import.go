@@ -185,11 +185,11 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 		if err != nil {
 			return nil, fmt.Errorf("find %s: %w", p, err)
 		}
-		src := crontab.Source{Name: p, Path: abs, Machine: machine, InPlace: isDir || crontab.InPlace(abs)}
+		src := crontab.Source{Name: p, Path: abs, Machine: machine, InCronDir: isDir || crontab.InCronDir(abs)}
 		info, err := os.Stat(p)
 		switch {
 		case err == nil && info.IsDir():
-			src.Directory = true
+			src.IsDir = true
 		case err == nil || !isDir:
 			if src.Text, err = os.ReadFile(p); err != nil {
 				return nil, fmt.Errorf("read crontab: %w", err)
@@ -197,12 +197,12 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 		default: // a dangling symbolic link
 			continue
 		}
-		if st, ok := info.Sys().(*syscall.Stat_t); ok && crontab.InPlace(abs) {
+		if st, ok := info.Sys().(*syscall.Stat_t); ok && crontab.InCronDir(abs) {
 			owner := strconv.Itoa(int(st.Uid))
 			if u, err := user.LookupId(owner); err == nil {
 				owner = u.Username
 			}
-			src.Attributes = &crontab.Attributes{Owner: owner, Mode: st.Mode & 0o7777, Links: int(st.Nlink)}
+			src.Attributes = &crontab.FileAttributes{Owner: owner, Mode: st.Mode & 0o7777, Links: int(st.Nlink)}
 		}
 		sources = append(sources, src)
 	}
@@ -210,7 +210,7 @@ func readCrontabs(machine, path string) ([]crontab.Source, error) {
 }
 
 func (c *cli) importCrontabs(im *crontabImport, sources []crontab.Source) error {
-	im.Taken = im.existingJobNames()
+	im.ReservedNames = im.existingJobNames()
 	jobs, notes := crontab.Convert(sources, im.Options)
 	if err := c.writeJobs(im.outputDir, jobs); err != nil {
 		return err
@@ -233,7 +233,7 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 	}
 	texts := map[string][]byte{}
 	for path, fileJobs := range files {
-		text, err := crontab.YAML(fileJobs)
+		text, err := crontab.EncodeYAML(fileJobs)
 		if err != nil {
 			return err
 		}
@@ -260,13 +260,13 @@ func (c *cli) writeJobs(dir string, jobs []crontab.Job) error {
 // number of entries that were not converted.
 func (c *cli) reportNotes(notes []crontab.Note) (omitted int) {
 	for _, n := range notes {
-		if n.Left {
+		if n.Skipped {
 			omitted++
 			c.stderr("%s %s\n", c.colorize(red, "left out:"), printable(n.String()))
 		}
 	}
 	for _, n := range notes {
-		if !n.Left {
+		if !n.Skipped {
 			c.stderr("%s %s\n", c.colorize(yellow, "note:"), printable(n.String()))
 		}
 	}
@@ -278,7 +278,7 @@ func (c *cli) reportImport(sources []crontab.Source, jobs []crontab.Job, notes [
 	omitted := c.reportNotes(notes)
 	omittedFiles := 0
 	for _, n := range notes {
-		if n.Left && n.Line == 0 {
+		if n.Skipped && n.Line == 0 {
 			omitted--
 			omittedFiles++
 		}

@@ -137,7 +137,7 @@ func (im *crontabImport) fetchFromMinions(ctx context.Context) ([]crontab.Source
 // parseScriptOutput parses the output of describeHostScript or collectCrontabsScript from one machine.
 func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCrontabs, err error) {
 	hasZone := false
-	var attributes *crontab.Attributes // from the last "stat" line, for the next file
+	var attributes *crontab.FileAttributes // from the last "stat" line, for the next file
 	result.host = &crontab.Host{}
 	for line := range strings.Lines(text) {
 		fields := strings.Fields(line)
@@ -153,9 +153,9 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 		case "variables":
 			result.host.Variables = fields[1:]
 		case "limits":
-			result.host.Limited = fields[1:]
+			result.host.LimitedUsers = fields[1:]
 		case "stat":
-			attributes = &crontab.Attributes{}
+			attributes = &crontab.FileAttributes{}
 			_, err := fmt.Sscanf(line, "stat %o %d %s", &attributes.Mode, &attributes.Links, &attributes.Owner)
 			if err != nil {
 				attributes = nil
@@ -180,7 +180,7 @@ func (im *crontabImport) parseScriptOutput(machine, text string) (result hostCro
 				Machine:    machine,
 				Zone:       result.zone,
 				Text:       content,
-				InPlace:    true,
+				InCronDir:  true,
 				Attributes: attributes,
 				Host:       result.host,
 			})

@@ -87,7 +87,7 @@ func (im *saltImport) readSources(cmd *cobra.Command, args []string) (sources []
 }
 
 func (c *cli) importSalt(im *saltImport, sources []saltschedule.Source) error {
-	im.Taken, im.Today = im.existingJobNames(), c.now()
+	im.ReservedNames, im.Today = im.existingJobNames(), c.now()
 	jobs, notes := saltschedule.Convert(sources, im.Options)
 	if err := c.writeJobs(im.outputDir, jobs); err != nil {
 		return err

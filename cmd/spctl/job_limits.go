@@ -28,9 +28,9 @@ func formatLimit(name string, value int64) string {
 	case saltpeter.LimitCPUs:
 		return strconv.FormatFloat(float64(value)/1000, 'f', -1, 64)
 	case "cpu":
-		return units.ShowDuration(time.Duration(value) * time.Second)
+		return units.FormatDuration(time.Duration(value) * time.Second)
 	case "nofile", "nproc", "sigpending":
 		return strconv.FormatInt(value, 10)
 	}
-	return units.ShowSize(value)
+	return units.FormatSize(value)
 }

@@ -204,12 +204,12 @@ func (c *cli) showJob(j *api.Job, trend *api.Trend) {
 	}
 	timeout := "none"
 	if j.Timeout > 0 {
-		timeout = units.ShowDuration(time.Duration(j.Timeout * float64(time.Second)))
+		timeout = units.FormatDuration(time.Duration(j.Timeout * float64(time.Second)))
 	}
 	retry := ""
 	if r := j.Retry; r != nil {
 		retry = fmt.Sprintf("%s where it failed, %s later",
-			formatRetryCount(r.Times), units.ShowDuration(time.Duration(r.Delay*float64(time.Second))))
+			formatRetryCount(r.Times), units.FormatDuration(time.Duration(r.Delay*float64(time.Second))))
 		if r.Lost {
 			retry += "; also where it may still be running"
 		}
@@ -279,7 +279,7 @@ func waitPolicyLine(j *api.Job) string {
 		parts = append(parts, "for the previous run to be killed")
 	}
 	if j.StartWithin > 0 {
-		parts = append(parts, "at most "+units.ShowDuration(time.Duration(j.StartWithin*float64(time.Second))))
+		parts = append(parts, "at most "+units.FormatDuration(time.Duration(j.StartWithin*float64(time.Second))))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -298,7 +298,7 @@ func notifyLine(j *api.Job) string {
 		line += fmt.Sprintf(" · after %s in a row", units.Count(j.NotifyAfter, "failure"))
 	}
 	if j.FinishWithin > 0 {
-		line += " · if it is not done within " + units.ShowDuration(time.Duration(j.FinishWithin*float64(time.Second)))
+		line += " · if it is not done within " + units.FormatDuration(time.Duration(j.FinishWithin*float64(time.Second)))
 	}
 	return line
 }
@@ -313,7 +313,7 @@ func targetsLine(j *api.Job) string {
 		line += " · " + j.Batch + " at a time"
 	}
 	if j.Splay > 0 {
-		line += " · spread over " + units.ShowDuration(time.Duration(j.Splay*float64(time.Second)))
+		line += " · spread over " + units.FormatDuration(time.Duration(j.Splay*float64(time.Second)))
 	}
 	if j.StopAfter != "" {
 		line += " · stops after failures: " + j.StopAfter

@@ -199,7 +199,7 @@ func mayHaveStarted(m api.Machine) bool {
 // isFailure reports whether m has a final state other than ok and was not skipped.
 func isFailure(m *api.Machine) bool {
 	s, ok := saltpeter.ParseTargetState(m.State)
-	return ok && s.Final() && s != saltpeter.OK && !s.LeftOut()
+	return ok && s.Final() && s != saltpeter.OK && !s.IsSkipped()
 }
 
 func rawNeedsOneMachineError(machines []api.Machine) error {

@@ -180,7 +180,7 @@ func (c *cli) parsePlan(f planFlags) (client.Plan, error) {
 		return plan, usageErrorf("the maintenance needs exactly one duration or end").
 			WithHint("give --for 2h or --forever, or --until 06:00")
 	}
-	var from, until units.Moment
+	var from, until units.TimeSpec
 	zone := c.zone.location
 	if f.from != "" {
 		if from, err = c.parseMoment("--from", f.from, zone); err != nil {
@@ -196,7 +196,7 @@ func (c *cli) parsePlan(f planFlags) (client.Plan, error) {
 		plan.Until = until.After(c.now())
 	}
 	if f.from != "" && f.until != "" {
-		plan.From, plan.Until = units.Span(from, until, c.now())
+		plan.From, plan.Until = units.ResolveRange(from, until, c.now())
 	}
 	plan.For = duration
 	if !plan.From.After(c.now()) {

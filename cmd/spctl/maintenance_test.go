@@ -12,8 +12,8 @@ func TestMaintenanceAnnouncesDroppedRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("report", nil)
 	holder, waiting := n.AddRun("backup", n.Now(), "db-1"), n.AddRun("report", n.Now(), "db-1")
-	n.Edit(waiting.Num, func(r *saltpeter.Run) { r.StartedMillis = 0 })
-	n.Wait(waiting, holder, "oracle")
+	n.UpdateRun(waiting.Num, func(r *saltpeter.Run) { r.StartedMillis = 0 })
+	n.BlockOnResource(waiting, holder, "oracle")
 	code, _, errs := runSpctl(t.Context(), n, serve(t, n), nil, "maintenance", "on", "--job", "report", "--for", "1h")
 	if code != 0 || !strings.Contains(errs, "1 waiting run will be dropped") || strings.Contains(errs, "continues") {
 		t.Errorf("exit %d: %s", code, errs)

@@ -20,7 +20,7 @@ func newNotifyingNode() *apitest.Node {
 		}
 	})
 	n.SetReaders(
-		saltpeter.Reader{
+		saltpeter.FeedReader{
 			Name:    saltpeter.ReaderOfChannel("chat"),
 			Next:    5,
 			Problem: "hooks.slack.com does not answer: EOF",
@@ -30,10 +30,10 @@ func newNotifyingNode() *apitest.Node {
 			NotTold: "3 4 ",
 			Dropped: 1,
 		},
-		saltpeter.Reader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30},
+		saltpeter.FeedReader{Name: saltpeter.ReaderOfChannel("ops"), Next: 30},
 	)
 	both := []string{"chat", "ops"}
-	n.Alert([]saltpeter.JobAlert{
+	n.SetAlerts([]saltpeter.JobAlert{
 		{
 			Alert: saltpeter.Alert{
 				Kind: saltpeter.AlertFailed, Run: failedRun, Millis: at(4 * time.Hour), Channels: both,
@@ -85,15 +85,15 @@ func TestNotifyScreens(t *testing.T) {
 			t.Parallel()
 			n := newNotifyingNode()
 			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
-			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 	failing := newNotifyingNode()
 	failing.SetReaders(
-		saltpeter.Reader{
+		saltpeter.FeedReader{
 			Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
 		},
-		saltpeter.Reader{
+		saltpeter.FeedReader{
 			Name:          saltpeter.ReaderOfChannel("ops"),
 			Next:          30,
 			Refused:       1,
@@ -106,10 +106,10 @@ func TestNotifyScreens(t *testing.T) {
 		t.Errorf("%s%s", out, errs)
 	}
 	failing.SetReaders(
-		saltpeter.Reader{
+		saltpeter.FeedReader{
 			Name: saltpeter.ReaderOfChannel("chat"), Next: 5, Problem: "hooks.slack.com does not answer: EOF", Since: 1,
 		},
-		saltpeter.Reader{
+		saltpeter.FeedReader{
 			Name:          saltpeter.ReaderOfChannel("ops"),
 			Next:          30,
 			Refused:       1,

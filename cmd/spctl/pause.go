@@ -61,7 +61,7 @@ func (c *cli) windowPeriod(w *api.Window) string {
 	if w.Until == 0 {
 		return from + "until it is lifted"
 	}
-	return from + "until " + c.formatTime(w.Until) + " (" + units.ShowSpan(w.Until.Time().Sub(begin)) + ")"
+	return from + "until " + c.formatTime(w.Until) + " (" + units.FormatRoundedDuration(w.Until.Time().Sub(begin)) + ")"
 }
 
 // parseDurationFlag parses the value of a duration flag. It returns 0 if text is empty.

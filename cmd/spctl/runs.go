@@ -266,7 +266,7 @@ func (c *cli) showMachines(machines []api.Machine) {
 // isSkipped reports whether a machine in the given state took no part in the run.
 func isSkipped(state string) bool {
 	s, ok := saltpeter.ParseTargetState(state)
-	return ok && s.LeftOut()
+	return ok && s.IsSkipped()
 }
 
 func machineStateCell(m *api.Machine) cell {

@@ -15,8 +15,8 @@ func TestMissingOutputReportsReason(t *testing.T) {
 	var ids []string
 	for i := range 4 {
 		r := n.AddRun("sync", n.Now().Add(time.Duration(i-5)*time.Hour), "web-1")
-		n.Print(r.Num, 0, []byte("giving up\n"))
-		n.Finish(r.Num, 0, saltpeter.Failed, 1)
+		n.AppendOutput(r.Num, 0, []byte("giving up\n"))
+		n.FinishTarget(r.Num, 0, saltpeter.Failed, 1)
 		if i < 3 {
 			n.DropOutput(r.Num, i == 0)
 		}

@@ -122,7 +122,7 @@ func (c *cli) readOldRecords(ctx context.Context, opts *shadowOptions) (*shadow.
 			opts.documents = u.String()
 		}
 	}
-	return shadow.ReadDocuments(ctx, shadow.Server{
+	return shadow.ReadDocuments(ctx, shadow.SearchServer{
 		Address: opts.documents, Index: opts.index, Client: http.DefaultClient,
 	}, opts.from)
 }
@@ -142,10 +142,10 @@ func (c *cli) compareStarts(
 		Last:    api.TimeOf(records.Last),
 	}
 	compareOpts := shadow.Options{
-		Until: c.now().Add(-time.Minute),
-		Begin: records.First,
-		End:   records.Last.Add(-5 * time.Second),
-		Late:  opts.lateThreshold,
+		Until:     c.now().Add(-time.Minute),
+		Begin:     records.First,
+		End:       records.Last.Add(-5 * time.Second),
+		LateAfter: opts.lateThreshold,
 	}
 	for _, job := range due.names {
 		result := shadow.Compare(job, due.byJob[job], records.Jobs[job], compareOpts)
@@ -153,12 +153,12 @@ func (c *cli) compareStarts(
 			continue
 		}
 		comparison.due += result.Due
-		comparison.made += result.Made
+		comparison.made += result.Started
 		comparison.After += result.Unknown
 		comparison.Jobs = append(comparison.Jobs, jobComparison{
 			Job:      job,
 			Due:      result.Due,
-			Made:     result.Made,
+			Made:     result.Started,
 			Skipped:  result.Overlapped,
 			Findings: append([]shadow.Finding{}, result.Findings...),
 			result:   result,
@@ -190,9 +190,9 @@ func (c *cli) showShadow(comparison *shadowComparison) {
 		line += fmt.Sprintf(" and skipped %d because the previous run was still running", skipped)
 	}
 	c.stdoutUnlessQuiet("%s.\n%d missed, %d late, %d made twice\n",
-		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Twice])
+		line, counts[shadow.Missed], counts[shadow.Late], counts[shadow.Duplicate])
 	c.showFindings(comparison)
-	if n := counts[shadow.Both]; n > 0 {
+	if n := counts[shadow.StartedByBoth]; n > 0 {
 		c.stderrUnlessQuiet("%s\n", c.colorize(red, fmt.Sprintf(
 			"! both schedulers made %s: remove the files of the groups you took over from the other scheduler",
 			units.Count(n, "start"))))
@@ -220,11 +220,11 @@ func (c *cli) showFindings(comparison *shadowComparison) {
 		}
 		all = append(all, j.Findings...)
 		maxDelay := "-"
-		if d := j.result.Latest(); d > 0 {
+		if d := j.result.MaxDelay(); d > 0 {
 			maxDelay = formatRoughDuration(d)
 		}
 		jobs.addRow(j.Job, j.Due, j.Made, j.Skipped, j.result.Count(shadow.Missed), j.result.Count(shadow.Late),
-			maxDelay, j.result.Count(shadow.Twice))
+			maxDelay, j.result.Count(shadow.Duplicate))
 	}
 	if len(all) == 0 {
 		return

@@ -18,7 +18,7 @@ import (
 // dueTimes records when each job was due, and which scheduler was responsible for each start.
 type dueTimes struct {
 	names           []string // all job names, sorted
-	byJob           map[string][]shadow.Due
+	byJob           map[string][]shadow.Tick
 	comparableAfter map[string]int64 // Unix time by job; until then, the job had a different schedule
 }
 
@@ -40,7 +40,7 @@ func fetchDueTimes(
 	if err != nil {
 		return nil, err
 	}
-	times := &dueTimes{byJob: map[string][]shadow.Due{}, comparableAfter: map[string]int64{}}
+	times := &dueTimes{byJob: map[string][]shadow.Tick{}, comparableAfter: map[string]int64{}}
 	schedules := map[string]*cronexpr.Schedule{}
 	for i := range jobs.Items {
 		j := &jobs.Items[i]
@@ -56,17 +56,17 @@ func fetchDueTimes(
 		r := &runs.Items[i]
 		claimedAt[r.ID] = r.Claimed
 		if r.Scheduled != 0 {
-			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.Due{
-				At: r.Scheduled.Time().Unix(), Whose: shadow.Ours,
+			times.byJob[r.Job] = append(times.byJob[r.Job], shadow.Tick{
+				At: r.Scheduled.Time().Unix(), Owner: shadow.OwnerCluster,
 			})
 		}
 	}
 	for job, due := range times.byJob {
-		due = slices.DeleteFunc(due, func(at shadow.Due) bool { return at.At <= times.comparableAfter[job] })
-		slices.SortFunc(due, func(a, b shadow.Due) int { return cmp.Compare(a.At, b.At) })
+		due = slices.DeleteFunc(due, func(at shadow.Tick) bool { return at.At <= times.comparableAfter[job] })
+		slices.SortFunc(due, func(a, b shadow.Tick) int { return cmp.Compare(a.At, b.At) })
 		times.byJob[job] = due
 	}
-	records.Drop(func(job string, e *shadow.Entry) bool {
+	records.DeleteFunc(func(job string, e *shadow.Entry) bool {
 		if e.At.Unix() <= times.comparableAfter[job] {
 			return true
 		}
@@ -106,12 +106,12 @@ func (d *dueTimes) addSkipSeries(s *api.JobSkip, schedule *cronexpr.Schedule, si
 		d.comparableAfter[s.Job] = max(d.comparableAfter[s.Job], last)
 		return
 	}
-	owner := shadow.Nobody
+	owner := shadow.OwnerNone
 	if s.Reason == saltpeter.SkipShadow.String() {
-		owner = shadow.Theirs
+		owner = shadow.OwnerPython
 	}
 	for at, ok := schedule.NextUnix(max(first, since) - 1); ok && at <= last; at, ok = schedule.NextUnix(at) {
-		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.Due{At: at, Whose: owner})
+		d.byJob[s.Job] = append(d.byJob[s.Job], shadow.Tick{At: at, Owner: owner})
 	}
 }
 

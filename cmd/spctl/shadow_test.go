@@ -61,7 +61,7 @@ func TestShadowReport(t *testing.T) {
 		args := []string{"shadow", "report", "--old-logs", dir, "-o", format}
 		code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
 		args[3] = "DIR"
-		apitest.Golden(t, "shadow-"+format+".golden", transcript(code, out, errs, args))
+		apitest.AssertGolden(t, "shadow-"+format+".golden", transcript(code, out, errs, args))
 	}
 	for name, args := range map[string][]string{
 		"at least one of the flags":       {},

@@ -72,9 +72,9 @@ func fileError(verb, path string, err error) error {
 
 // backupInfo describes a backup in JSON output.
 type backupInfo struct {
-	File   string        `json:"file"`
-	Backup backup.About  `json:"backup"`
-	Totals backup.Totals `json:"totals"`
+	File   string          `json:"file"`
+	Backup backup.Metadata `json:"backup"`
+	Totals backup.Totals   `json:"totals"`
 }
 
 func (c *cli) showBackup(prefix string, b checkedBackup) {
@@ -107,10 +107,10 @@ func backupReadError(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, backup.ErrForeign):
+	case errors.Is(err, backup.ErrNotBackup):
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s is %w", path, err).
 			WithHint("backups are made by: spctl snapshot save FILE")
-	case errors.Is(err, backup.ErrNewer):
+	case errors.Is(err, backup.ErrNewerFormat):
 		return saltpeter.Errorf(saltpeter.CodeInvalid, "%s: %w", path, err).
 			WithHint("use the spctl and the nodes of the version that saved it")
 	case errors.Is(err, backup.ErrDamaged):
@@ -158,7 +158,7 @@ func (c *cli) snapshotRestoreCommand() *cobra.Command {
 type restoreFlags struct{ yes, dryRun, foreign bool }
 
 func (c *cli) restoreBackup(
-	ctx context.Context, cl *client.Client, file *os.File, about backup.About, flags restoreFlags,
+	ctx context.Context, cl *client.Client, file *os.File, about backup.Metadata, flags restoreFlags,
 ) error {
 	preview, err := sendBackup(ctx, cl, file, true, flags.foreign)
 	if err != nil {

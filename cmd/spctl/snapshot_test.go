@@ -21,7 +21,7 @@ import (
 func newFakeBackupServer(t *testing.T) (addr string, data []byte, received *bytes.Buffer) {
 	t.Helper()
 	var b bytes.Buffer
-	w := backup.NewWriter(&b, backup.About{Cluster: "c", Node: "n1"})
+	w := backup.NewWriter(&b, backup.Metadata{Cluster: "c", Node: "n1"})
 	if _, err := w.Write(bytes.Repeat([]byte("state"), 50_000)); err != nil {
 		t.Fatal(err)
 	}

@@ -319,7 +319,7 @@ func TestScreens(t *testing.T) {
 			if test.name == "version" {
 				out = regexp.MustCompile(`"version":"devel[^"]*"`).ReplaceAllString(out, `"version":"BUILD"`)
 			}
-			apitest.Golden(t, test.name+".golden", transcript(code, out, errs, test.args))
+			apitest.AssertGolden(t, test.name+".golden", transcript(code, out, errs, test.args))
 		})
 	}
 }
@@ -348,7 +348,7 @@ func TestExitCodes(t *testing.T) {
 		t.Run(string(code), func(t *testing.T) {
 			t.Parallel()
 			n := apitest.SampleNode()
-			n.Fail(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
+			n.InjectError(saltpeter.Errorf(code, "it went wrong").WithHint("mend it"))
 			addr := serve(t, n)
 			got, out, errs := runSpctl(t.Context(), n, addr, nil, "config", "reload")
 			if got != exit || out != "" || errs != "error: it went wrong\n  mend it\n" {
@@ -368,7 +368,7 @@ func TestExitCodes(t *testing.T) {
 func TestStartTimeoutPrintsRetryCommand(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("a b", nil)
-	n.Fail(saltpeter.Errorf(saltpeter.CodeTimeout, "no word of it"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeTimeout, "no word of it"))
 	addr := serve(t, n)
 	code, _, errs := runSpctl(t.Context(), n, addr, nil, "start", "a b", "-m", "x,y", "--note", "why not")
 	key := generatedKey.FindString(errs)
@@ -437,9 +437,9 @@ func TestCommandsWithoutLeader(t *testing.T) {
 					api.Member{Name: "sp-3", ID: "3", Address: "10.0.1.13:8890", Voter: true, Seen: "alive"},
 					api.Member{Name: "sp-4", ID: "4", Address: "10.0.1.14:8890"})
 			})
-			n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
+			n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader answered in time"))
 			code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, args...)
-			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
@@ -447,7 +447,7 @@ func TestCommandsWithoutLeader(t *testing.T) {
 func TestStatusFailsWithoutLeader(t *testing.T) {
 	n := apitest.SampleNode()
 	n.SetStatus(func(s *summary.NodeStatus) { s.Leader = "" })
-	n.Fail(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
+	n.InjectError(saltpeter.Errorf(saltpeter.CodeNoLeader, "no leader"))
 	code, out, _ := runSpctl(t.Context(), n, serve(t, n), nil, "status")
 	if code != exitFailed || !strings.Contains(out, "no leader") ||
 		!strings.Contains(out, "! this is the node's local view") {
@@ -466,7 +466,7 @@ func TestStatusOfJoiningNode(t *testing.T) {
 		s.Launcher = "no Salt connection"
 	})
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "status")
-	apitest.Golden(t, "status-waiting.golden", transcript(code, out, errs, []string{"status"}))
+	apitest.AssertGolden(t, "status-waiting.golden", transcript(code, out, errs, []string{"status"}))
 }
 
 // spctl jobs must mention a maintenance window that covers a job, because the next scheduled time alone is misleading.
@@ -511,7 +511,7 @@ func TestMaintenanceOff(t *testing.T) {
 	}
 	args := []string{"maintenance", "off"}
 	code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
-	apitest.Golden(t, "maintenance-off-bare.golden", transcript(code, out, errs, args))
+	apitest.AssertGolden(t, "maintenance-off-bare.golden", transcript(code, out, errs, args))
 }
 
 // A reload of invalid files prints the errors that keep them from being activated, and exits with exitInvalidConfig.

@@ -168,7 +168,7 @@ func TestTargetsCommand(t *testing.T) {
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
@@ -293,7 +293,7 @@ func TestDoctorCommand(t *testing.T) {
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }
@@ -303,7 +303,7 @@ func TestStatusShowsSaltMasters(t *testing.T) {
 	n.Configure(func(s *saltpeter.Settings) { s.Launcher = saltpeter.LauncherSalt })
 	for name, args := range map[string][]string{"status-salt": {"status"}, "cluster-salt": {"cluster", "status"}} {
 		code, out, errs := runSpctl(t.Context(), n, addr, nil, args...)
-		apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+		apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 	}
 }
 
@@ -334,7 +334,7 @@ func TestConfigCheckOnline(t *testing.T) {
 			if code != tt.code {
 				t.Errorf("exit code %d, want %d", code, tt.code)
 			}
-			apitest.Golden(t, name+".golden", transcript(code, out, errs, args))
+			apitest.AssertGolden(t, name+".golden", transcript(code, out, errs, args))
 		})
 	}
 }

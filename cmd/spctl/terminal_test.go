@@ -61,7 +61,7 @@ func TestLogsSanitizesOutputOnTerminal(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("j", nil)
 	r := n.AddRun("j", n.Now(), "a", "b")
-	n.Print(r.Num, 0, []byte(printed))
+	n.AppendOutput(r.Num, 0, []byte(printed))
 	_, out, _ := runOnTerminal(t, n, "", "logs", r.ID)
 	if want := "a │ 100%\na │ \x1b[31mred\x1b[0m\na │ not red\n"; out != want {
 		t.Errorf("got %q, want %q", out, want)

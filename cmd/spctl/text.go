@@ -78,7 +78,7 @@ func joinNonEmpty(sep string, parts ...string) string {
 }
 
 // shellQuote returns name as a single printable shell word, quoted if necessary.
-func shellQuote(name string) string { return plaintext.Word(printable(name)) }
+func shellQuote(name string) string { return plaintext.ShellQuote(printable(name)) }
 
 // cell is a table cell's text and color.
 type cell struct{ text, color string }
@@ -283,7 +283,7 @@ func (c *cli) relativeTime(t api.Time) string {
 	}
 	d := c.now().Sub(t.Time())
 	if d < 0 {
-		return "in " + units.ShowSpan(-d)
+		return "in " + units.FormatRoundedDuration(-d)
 	}
 	return formatRoughDuration(d) + " ago"
 }
@@ -300,4 +300,4 @@ func (c *cli) formatElapsed(from, to api.Time) string {
 	}
 }
 
-func formatSize(n uint64) string { return units.RoundSize(n) }
+func formatSize(n uint64) string { return units.FormatRoundedSize(n) }

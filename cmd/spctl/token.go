@@ -88,7 +88,7 @@ func (c *cli) tokenCreateCommand() *cobra.Command {
 		Short: "Create a token and print it; it is shown only once",
 		Args:  exactArgs("NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if _, _, err := saltpeter.ParseGrant(role); err != nil {
+			if _, _, err := saltpeter.ParseRoleSpec(role); err != nil {
 				return usageErrorf("--role %v", err).
 					WithHint("viewer reads; operator also starts, kills, pauses and sets maintenance; " +
 						"admin may do everything;\n" +

@@ -375,7 +375,7 @@ func (c *cli) describeRun(detail *api.RunDetail) []string {
 		}
 		text := fmt.Sprintf("  %s on %s: %s", state, units.Count(group.Count, "machine"), names)
 		lines = append(lines, joinNonEmpty(" — ", text, group.Line))
-		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.LeftOut() {
+		if s, ok := saltpeter.ParseTargetState(group.State); ok && s.Final() && !s.IsSkipped() {
 			failedCount += group.Count
 			waitedTooLong = waitedTooLong || strings.Contains(group.Line, "(start_within)")
 			if s == saltpeter.Unreachable || (s == saltpeter.NotStarted && !isWrapperReason(group.Line)) {

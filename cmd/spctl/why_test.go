@@ -15,7 +15,7 @@ func TestWhyShowsBlockingRun(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.Finish(run.Num, 0, saltpeter.Unreachable, 255)
+	n.FinishTarget(run.Num, 0, saltpeter.Unreachable, 255)
 	n.AddSkips("sync", saltpeter.Skip{
 		Reason: saltpeter.SkipOverlap, First: n.Now().Unix(), Last: n.Now().Unix(), Count: 1, Detail: run.ID,
 	})
@@ -71,10 +71,10 @@ func TestOpenFailureShownAfterSuccessElsewhere(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", func(j *saltpeter.JobStatus) { j.FailsOn = []string{"web2"} })
 	failed := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.Finish(failed.Num, 0, saltpeter.OK, 0)
-	n.Finish(failed.Num, 1, saltpeter.Failed, 3)
+	n.FinishTarget(failed.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(failed.Num, 1, saltpeter.Failed, 3)
 	healthy := n.AddRun("sync", n.Now().Add(-time.Minute), "web1")
-	n.Finish(healthy.Num, 0, saltpeter.OK, 0)
+	n.FinishTarget(healthy.Num, 0, saltpeter.OK, 0)
 	addr := serve(t, n)
 	for command, want := range map[string]string{
 		"jobs":      "ok 1/1, failed on web2",
@@ -97,8 +97,8 @@ func TestLogsWhenNoMachineStarted(t *testing.T) {
 	n := apitest.New()
 	n.AddJob("sync", nil)
 	run := n.AddRun("sync", n.Now().Add(-time.Hour), "web1", "web2")
-	n.Finish(run.Num, 0, saltpeter.Unreachable, 255)
-	n.Finish(run.Num, 1, saltpeter.NotStarted, 254)
+	n.FinishTarget(run.Num, 0, saltpeter.Unreachable, 255)
+	n.FinishTarget(run.Num, 1, saltpeter.NotStarted, 254)
 	code, out, errs := runSpctl(t.Context(), n, serve(t, n), nil, "logs", "sync")
 	if code != 0 || out != "" || !strings.HasSuffix(errs, "started on none of these machines; see: spctl why sync\n") {
 		t.Errorf("exit %d\n%s%s", code, out, errs)
@@ -113,13 +113,13 @@ func TestCommandsFindOldRuns(t *testing.T) {
 	for ago := 30; ago >= 0; ago-- {
 		r := n.AddRun("dump", today.AddDate(0, 0, -ago), "db1")
 		if ago != 20 {
-			n.Finish(r.Num, 0, saltpeter.OK, 0)
+			n.FinishTarget(r.Num, 0, saltpeter.OK, 0)
 			continue
 		}
 		old = r
-		n.Finish(r.Num, 0, saltpeter.Failed, 3)
+		n.FinishTarget(r.Num, 0, saltpeter.Failed, 3)
 		// The run started late, and its output has been deleted.
-		n.Edit(r.Num, func(r *saltpeter.Run) { r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true })
+		n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true })
 	}
 	addr, day := serve(t, n), today.AddDate(0, 0, -20).Format(time.DateOnly)
 	for want, args := range map[string][]string{

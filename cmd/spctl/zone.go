@@ -62,10 +62,10 @@ func (c *cli) formatShortTime(t api.Time) string {
 }
 
 // parseMoment parses the value of a time flag, such as "tomorrow 06:00".
-func (c *cli) parseMoment(flag, text string, zone *time.Location) (units.Moment, error) {
-	m, err := units.ParseMoment(text, c.now(), zone)
+func (c *cli) parseMoment(flag, text string, zone *time.Location) (units.TimeSpec, error) {
+	m, err := units.ParseTimeSpec(text, c.now(), zone)
 	if err != nil {
-		return m, usageErrorf("%s: %w", flag, err).WithHint(units.MomentHint)
+		return m, usageErrorf("%s: %w", flag, err).WithHint(units.TimeSpecHint)
 	}
 	return m, nil
 }
@@ -99,7 +99,7 @@ func (c *cli) parsePastTime(flag, text string, before time.Time) (time.Time, err
 	if d, err := units.ParseDuration(text); err == nil && d > 0 {
 		return c.now().Add(-d), nil
 	}
-	m, err := units.ParseMoment(text, c.now(), cmp.Or(c.zone.location, time.UTC))
+	m, err := units.ParseTimeSpec(text, c.now(), cmp.Or(c.zone.location, time.UTC))
 	if err != nil {
 		return before, usageErrorf("%s %q is neither a duration nor a time", flag, text).
 			WithHint("for example 2h, 3d, 22:00, yesterday 18:00 or 2026-12-24 22:00")

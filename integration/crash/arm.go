@@ -45,8 +45,8 @@ func crashEnv(n *rig.Node) []string {
 
 func nodeID(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i+1) }
 
-func nodeCrashLogPath(n *rig.Node) string       { return filepath.Join(n.C.Dir, n.Name+".crash") }
-func nodeArmPath(n *rig.Node) string            { return filepath.Join(n.C.Dir, n.Name+".arm") }
+func nodeCrashLogPath(n *rig.Node) string       { return filepath.Join(n.Cluster.Dir, n.Name+".crash") }
+func nodeArmPath(n *rig.Node) string            { return filepath.Join(n.Cluster.Dir, n.Name+".arm") }
 func wrapperArmPath(c *rig.Cluster) string      { return filepath.Join(c.Dir, "wrapper.arm") }
 func clockPath(c *rig.Cluster) string           { return filepath.Join(c.Dir, "clock") }
 func armedWrappersPath(c *rig.Cluster) string   { return filepath.Join(c.Dir, "wrapper.armed") }
@@ -54,7 +54,7 @@ func wrapperCrashLogPath(c *rig.Cluster) string { return filepath.Join(c.Dir, "w
 
 // collectEvidence reads the replicated state, the execution logs and the list of wrappers that were armed to be killed.
 func collectEvidence(
-	ctx context.Context, c *rig.Cluster, history *rig.History, finalWindow *rig.Span,
+	ctx context.Context, c *rig.Cluster, history *rig.History, finalWindow *rig.MaintenanceWindow,
 ) (rig.Evidence, error) {
 	e, err := c.Collect(ctx, history, finalWindow)
 	if err == nil {
@@ -122,7 +122,7 @@ func readHits(path string) []crashHit {
 // readKilledWrappers adds to e the wrappers that were armed to be killed. Ordinary wrappers are identified by launch
 // and machine, and standby wrappers by machine and time.
 func readKilledWrappers(e *rig.Evidence, path string) error {
-	e.Crashed = make(map[rig.Key]bool)
+	e.KilledWrappers = make(map[rig.TargetKey]bool)
 	data, err := os.ReadFile(path)
 	if err != nil && !os.IsNotExist(err) {
 		return err
@@ -132,7 +132,7 @@ func readKilledWrappers(e *rig.Evidence, path string) error {
 		if len(fields) == 0 || !strings.HasSuffix(fields[0], ":kill") {
 			continue
 		}
-		var key rig.Key
+		var key rig.TargetKey
 		for i := 1; i+1 < len(fields); i++ {
 			switch fields[i] {
 			case "--id":
@@ -144,11 +144,11 @@ func readKilledWrappers(e *rig.Evidence, path string) error {
 				if err != nil {
 					return err
 				}
-				e.WaitingCrashed = append(e.WaitingCrashed, rig.Crash{Machine: key.Machine, At: time.Unix(0, at)})
+				e.KilledStandbyWrappers = append(e.KilledStandbyWrappers, rig.StandbyCrash{Machine: key.Machine, At: time.Unix(0, at)})
 			}
 		}
 		if key.Instance != "" {
-			e.Crashed[key] = true
+			e.KilledWrappers[key] = true
 		}
 	}
 	return nil

@@ -17,15 +17,15 @@ import (
 
 // Case is one test case. It names a crash point, the action to take there and the kind of cluster.
 type Case struct {
-	Point  string
-	Action string // "kill" or "stop"
-	Nodes  int
-	Waits  bool // whether the cluster uses standby wrappers
+	Point   string
+	Action  string // "kill" or "stop"
+	Nodes   int
+	Standby bool // whether the cluster uses standby wrappers
 }
 
 func (c Case) String() string {
 	text := fmt.Sprintf("%s:%s:%d", c.Point, c.Action, c.Nodes)
-	if c.Waits {
+	if c.Standby {
 		text += ":waits"
 	}
 	return text
@@ -37,7 +37,7 @@ type Result struct {
 	Hits       int
 	Violations []string
 	Dir        string // directory with the chain's data, or "" if it was deleted
-	Took       time.Duration
+	Elapsed    time.Duration
 }
 
 const (
@@ -92,10 +92,10 @@ func (s *Sweep) runChain(
 		jobs = outputLossWorkload()
 	}
 	for _, job := range jobs {
-		job.Every *= max(s.Pace, 1)
+		job.Every *= max(s.Slowdown, 1)
 	}
 	cluster, err := newCrashCluster(dir, s.Bin, cases[0].Nodes, jobs,
-		timingConfig+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Waits))
+		timingConfig+fmt.Sprintf("  waiting_wrappers: %t\n", cases[0].Standby))
 	if err == nil {
 		err = appendSecondKey(cluster)
 	}
@@ -106,20 +106,20 @@ func (s *Sweep) runChain(
 		return markChainBroken(results, dir, err, results)
 	}
 	if !firstTrigger.needsOwnChain() {
-		cluster.Single = rig.SingleCommand()
+		cluster.ExecJob = rig.NewExecJob()
 	}
 	cluster.Env = append(cluster.Env, "SP_SNAPSHOT_LOGS=120", "SP_SEGMENT_BYTES=131072", "SP_CLOCK="+clockPath(cluster))
 	if firstTrigger == byOutputLoss {
 		cluster.Env = append(cluster.Env, "SP_FED=1")
 	}
 	ch := &chain{cluster: cluster, history: rig.NewHistory(), rand: rng, logf: logf}
-	ch.operator = &rig.Operator{C: cluster, H: ch.history, P: "k", NoMaintenance: firstTrigger.needsOwnChain()}
-	ch.bulkOperator = &rig.Operator{C: cluster, H: ch.history, P: "f"}
+	ch.operator = &rig.Operator{Cluster: cluster, History: ch.history, KeyPrefix: "k", NoMaintenance: firstTrigger.needsOwnChain()}
+	ch.bulkOperator = &rig.Operator{Cluster: cluster, History: ch.history, KeyPrefix: "f"}
 	violations, err := ch.run(ctx, results)
 	cluster.Kill()
 	if err != nil {
 		return markChainBroken(results[max(0, len(ch.caseStarts)-1):], dir,
-			fmt.Errorf("%w%s", err, cluster.LastWords()), results)
+			fmt.Errorf("%w%s", err, cluster.LogTails()), results)
 	}
 	ch.attributeViolations(results, violations)
 	for i := range results {
@@ -157,11 +157,11 @@ func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, er
 	if err := start(ctx); err != nil {
 		return nil, err
 	}
-	ch.history.Seen = time.Now()
+	ch.history.JobsActiveAt = time.Now()
 	operatorCtx, stopOperator := context.WithCancel(ctx)
 	defer stopOperator()
 	var operatorGroup errgroup.Group
-	operatorGroup.Go(func() error { return ch.operator.Use(operatorCtx) })
+	operatorGroup.Go(func() error { return ch.operator.RunActions(operatorCtx) })
 	resumeCtx, stopResuming := context.WithCancel(ctx)
 	defer stopResuming()
 	var resumeGroup errgroup.Group
@@ -170,12 +170,12 @@ func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, er
 	for i := range results {
 		ch.caseStarts = append(ch.caseStarts, time.Now())
 		hits, err := ch.runCase(ctx, results[i].Case)
-		results[i].Hits, results[i].Took = hits, time.Since(ch.caseStarts[i])
+		results[i].Hits, results[i].Elapsed = hits, time.Since(ch.caseStarts[i])
 		if err != nil {
 			caseErr = fmt.Errorf("%s: %w", results[i].Case, err)
 			break
 		}
-		ch.logf("%-36s hits %d, %.1f s", results[i].Case, hits, results[i].Took.Seconds())
+		ch.logf("%-36s hits %d, %.1f s", results[i].Case, hits, results[i].Elapsed.Seconds())
 	}
 	stopOperator()
 	err := errors.Join(caseErr, operatorGroup.Wait(), ch.background.Wait())
@@ -194,12 +194,12 @@ func (ch *chain) run(ctx context.Context, results []Result) ([]rig.Violation, er
 // drainAndCheck prevents new runs, waits for the active runs to finish, stops the nodes and returns all violations.
 func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 	// Until then, the replicated state contains future timestamps from the skewed clock.
-	time.Sleep(time.Until(ch.history.AfterClocks()))
-	if ch.history.Removed() {
+	time.Sleep(time.Until(ch.history.ClockSkewEnd()))
+	if ch.history.HasRemovals() {
 		// If a removed node's entry has reappeared, the leader notices it within this time.
 		time.Sleep(housekeepingDelay)
 	}
-	finalWindow, err := ch.operator.Finish(ctx, 90*time.Second)
+	finalWindow, err := ch.operator.Drain(ctx, 90*time.Second)
 	if err != nil {
 		return nil, err
 	}
@@ -207,23 +207,23 @@ func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 	if err != nil {
 		return nil, err
 	}
-	evidence.Add(&ch.earlyEvidence)
-	ch.missingBytes = evidence.Lacking()
+	evidence.Merge(&ch.earlyEvidence)
+	ch.missingBytes = evidence.MissingBytes()
 	violations := rig.Check(evidence)
-	ch.logf("checked: %s; %d violations", evidence.Size(), len(violations))
+	ch.logf("checked: %s; %d violations", evidence.Summary(), len(violations))
 	for _, v := range violations {
-		ch.logf("violation: %s", v.Say())
+		ch.logf("violation: %s", v.Summary())
 	}
 	if err := ch.cluster.StopAll(); err != nil {
 		violations = append(violations, rig.Violation{Promise: "end", At: time.Now(), Text: err.Error()})
 	}
-	return append(violations, slices.DeleteFunc(ch.cluster.Complaints(), ch.isExpectedLogError)...), nil
+	return append(violations, slices.DeleteFunc(ch.cluster.LogErrors(), ch.isExpectedLogError)...), nil
 }
 
 // isExpectedLogError reports whether a logged error is explained by the test itself, which skewed the clocks or deleted
 // output.
 func (ch *chain) isExpectedLogError(v rig.Violation) bool {
-	clocksSkewed := !ch.history.AfterClocks().IsZero()
+	clocksSkewed := !ch.history.ClockSkewEnd().IsZero()
 	outputLost := ch.history.HasLostOutput()
 	return (clocksSkewed &&
 		(strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks are in the future"))) ||
@@ -242,7 +242,7 @@ func (ch *chain) attributeViolations(results []Result, violations []rig.Violatio
 		for i > 0 && v.At.Before(ch.caseStarts[i]) {
 			i--
 		}
-		results[i].Violations = append(results[i].Violations, v.Say())
+		results[i].Violations = append(results[i].Violations, v.Summary())
 	}
 }
 

@@ -93,13 +93,13 @@ func TestSweepSample(t *testing.T) {
 	t.Parallel()
 	cases := Sample(60)
 	sweep := Sweep{
-		Dir:    newTestDir(t),
-		Cases:  cases,
-		Seed:   1,
-		Length: (len(cases) + 1) / 2,
-		Side:   2,
-		Log:    testLogWriter{t},
-		Bin:    mustBuild(t),
+		Dir:         newTestDir(t),
+		Cases:       cases,
+		Seed:        1,
+		ChainLength: (len(cases) + 1) / 2,
+		Parallel:    2,
+		Log:         testLogWriter{t},
+		Bin:         mustBuild(t),
 	}
 	results, err := sweep.Run(t.Context())
 	if err != nil {

@@ -43,13 +43,13 @@ func (ch *chain) rotateKeys(ctx context.Context, setting string, hitNodes func()
 		return err
 	}
 	from := time.Now()
-	defer func() { ch.history.Down(from, time.Now()) }()
+	defer func() { ch.history.RecordNodeOutage(from, time.Now()) }()
 	for _, n := range otherNodes(ch.cluster, leader[0]) {
 		if err := ch.restartThenArm(ctx, n, setting); err != nil || len(hitNodes()) > 0 { // the leader may have changed
 			return err
 		}
 	}
-	if err := leader[0].End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader[0].Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	if len(ch.cluster.Nodes) == 1 {
@@ -77,14 +77,14 @@ func swapKeys(c *rig.Cluster) error {
 
 // restartThenArm kills and restarts a node, and arms it once it knows a leader.
 func (ch *chain) restartThenArm(ctx context.Context, n *rig.Node, setting string) error {
-	if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	if err := n.Start(); err != nil {
 		return err
 	}
 	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
-		func() error { return n.Knows(ctx) }); err != nil {
+		func() error { return n.CheckKnowsLeader(ctx) }); err != nil {
 		return err
 	}
 	return armNode(n, setting)
@@ -111,13 +111,13 @@ func (ch *chain) restoreBackup(ctx context.Context, p crashPoint, setting string
 	if err != nil {
 		return err
 	}
-	epoch, err := ch.operator.Save(ctx, ch.rand.IntN(2) == 0)
+	epoch, err := ch.operator.SaveBackup(ctx, ch.rand.IntN(2) == 0)
 	if err != nil {
 		return err
 	}
 	time.Sleep(1500 * time.Millisecond)
-	release := ch.operator.Hold()
-	err = ch.cluster.Finished(ctx, &ch.earlyEvidence)
+	release := ch.operator.Pause()
+	err = ch.cluster.CollectFinished(ctx, &ch.earlyEvidence)
 	for _, n := range nodesToArm {
 		err = errors.Join(err, armNode(n, setting))
 	}
@@ -128,7 +128,7 @@ func (ch *chain) restoreBackup(ctx context.Context, p crashPoint, setting string
 	ch.pendingEpoch = epoch
 	ch.background.Go(func() error {
 		defer release()
-		return ch.operator.Restore(ctx, epoch)
+		return ch.operator.RestoreBackup(ctx, epoch)
 	})
 	return nil
 }
@@ -137,12 +137,12 @@ func (ch *chain) restoreBackup(ctx context.Context, p crashPoint, setting string
 // can be recovered.
 func (ch *chain) formByJoining(ctx context.Context) error {
 	for _, n := range ch.cluster.Nodes {
-		n.Args, n.Env = ch.cluster.Joins(), crashEnv(n)
+		n.Args, n.Env = ch.cluster.JoinArgs(), crashEnv(n)
 		if err := n.Start(); err != nil {
 			return err
 		}
 	}
-	return ch.cluster.Begun(ctx)
+	return ch.cluster.Bootstrap(ctx)
 }
 
 // recoverFromLostMajority kills the followers and then the leader, and recovers the leader's data directory as a
@@ -158,10 +158,10 @@ func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, da
 	}
 	leader := selected[0]
 	time.Sleep(5 * time.Second) // so that some runs are unfinished at the kill
-	release := ch.operator.Hold()
-	epoch, err := ch.operator.Lose(func() (err error) {
+	release := ch.operator.Pause()
+	epoch, err := ch.operator.LoseMajority(func() (err error) {
 		for _, n := range append(otherNodes(ch.cluster, leader), leader) {
-			err = errors.Join(err, n.End(syscall.SIGKILL, 10*time.Second))
+			err = errors.Join(err, n.Stop(syscall.SIGKILL, 10*time.Second))
 		}
 		return err
 	})
@@ -176,7 +176,7 @@ func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, da
 		ch.cluster.Nodes = []*rig.Node{leader}
 		err = leader.Start("SP_CRASHPOINT=" + setting)
 	}
-	ch.history.Down(from, time.Now())
+	ch.history.RecordNodeOutage(from, time.Now())
 	if err != nil {
 		release()
 		return err
@@ -184,14 +184,14 @@ func (ch *chain) recoverFromLostMajority(ctx context.Context, setting string, da
 	ch.pendingEpoch = epoch
 	ch.background.Go(func() error {
 		defer release()
-		return ch.operator.Recovered(ctx, epoch)
+		return ch.operator.WaitForRecovery(ctx, epoch)
 	})
 	return nil
 }
 
 // runRecoverCommand runs "saltpeter recover" on the data directory of a stopped node.
 func runRecoverCommand(ctx context.Context, n *rig.Node) error {
-	cmd := exec.CommandContext(ctx, n.C.Bin.Node, "recover", "-y", "--data-dir", filepath.Join(n.Dir, "data"))
+	cmd := exec.CommandContext(ctx, n.Cluster.Bin.Node, "recover", "-y", "--data-dir", filepath.Join(n.Dir, "data"))
 	if out, err := cmd.CombinedOutput(); err != nil || !bytes.Contains(out, []byte("Recovered.")) {
 		return fmt.Errorf("recover %s: %w\n%s", n.Name, err, out)
 	}
@@ -209,5 +209,5 @@ func (ch *chain) finishPendingEpoch(ctx context.Context) error {
 	if err := ch.background.Wait(); err != nil {
 		return err
 	}
-	return ch.operator.Leave(ctx, epoch)
+	return ch.operator.EndEpochMaintenance(ctx, epoch)
 }

@@ -40,7 +40,7 @@ func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) e
 	}
 	from := time.Now()
 	for _, n := range ch.cluster.Nodes {
-		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 			return err
 		}
 	}
@@ -57,7 +57,7 @@ func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) e
 		time.Sleep(lossDetectionDelay)
 		err = errors.Join(err, n.Start())
 	}
-	ch.history.Down(from, time.Now())
+	ch.history.RecordNodeOutage(from, time.Now())
 	return err
 }
 
@@ -71,7 +71,7 @@ func (ch *chain) startThenArm(ctx context.Context, nodes []*rig.Node, p crashPoi
 	}
 	for _, n := range nodes {
 		if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
-			func() error { return n.Knows(ctx) }); err != nil {
+			func() error { return n.CheckKnowsLeader(ctx) }); err != nil {
 			return err
 		}
 	}
@@ -132,7 +132,7 @@ func (ch *chain) deleteChosenSegments(segments []string) error {
 func (ch *chain) recordLostSegment(n *rig.Node, name string) error {
 	data, err := os.ReadFile(filepath.Join(segmentDir(n), name+".seg"))
 	if err == nil {
-		ch.history.NoteLostOutput(data)
+		ch.history.RecordLostOutput(data)
 	}
 	return err
 }
@@ -155,7 +155,7 @@ func (ch *chain) waitForReadableOutput(ctx context.Context) error {
 		}
 		for _, run := range runs {
 			if run.Ended != nil {
-				return ch.cluster.Everywhere(ctx, "/runs/"+url.PathEscape(run.ID)+"/machines/m1/output?format=raw")
+				return ch.cluster.GetOnAllNodes(ctx, "/runs/"+url.PathEscape(run.ID)+"/machines/m1/output?format=raw")
 			}
 		}
 		return errors.New("no run has ended")

@@ -30,33 +30,33 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	t.Helper()
 	jobs := []*rig.Job{
 		{
-			Name:     "ends-within",
-			Targets:  rig.MachineNames(1, 20),
-			Machines: 20,
-			Bytes:    300_000,
-			Seconds:  float64(seconds) * 0.6,
-			Overlap:  true,
+			Name:         "ends-within",
+			Targets:      rig.MachineNames(1, 20),
+			Machines:     20,
+			OutputBytes:  300_000,
+			Seconds:      float64(seconds) * 0.6,
+			AllowOverlap: true,
 		},
 		{
-			Name:     "goes-on",
-			Targets:  rig.MachineNames(21, 40),
-			Machines: 20,
-			Bytes:    300_000,
-			Seconds:  float64(seconds) * 1.2,
-			Overlap:  true,
+			Name:         "goes-on",
+			Targets:      rig.MachineNames(21, 40),
+			Machines:     20,
+			OutputBytes:  300_000,
+			Seconds:      float64(seconds) * 1.2,
+			AllowOverlap: true,
 		},
-		{Name: "scheduled", Every: 10, Targets: "m1", Machines: 1, Bytes: 10, Overlap: true, Grace: 20},
+		{Name: "scheduled", Every: 10, Targets: "m1", Machines: 1, OutputBytes: 10, AllowOverlap: true, Grace: 20},
 	}
 	cluster, history := newTestCluster(t, nodeCount, jobs, "")
-	cluster.Played = 40
+	cluster.MachineCount = 40
 	if err := cluster.WriteConfig(); err != nil {
 		t.Fatal(err)
 	}
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	history.Seen = time.Now()
-	operator := &rig.Operator{C: cluster, H: history, P: "k"}
+	history.JobsActiveAt = time.Now()
+	operator := &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"}
 	for _, job := range jobs[:2] {
 		if id, err := operator.StartManualRun(t.Context(), job.Name); err != nil || id == "" {
 			t.Fatalf("start %s: %q, %v", job.Name, id, err)
@@ -80,7 +80,7 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	}
 	from := time.Now()
 	for _, n := range cluster.Nodes {
-		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -88,7 +88,7 @@ func runOutageTest(t *testing.T, nodeCount, seconds int) {
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	history.Down(from, time.Now())
+	history.RecordNodeOutage(from, time.Now())
 	evidence := drainAndCheck(t, cluster, history, operator)
 	succeeded := 0
 	for _, targets := range evidence.Targets {
@@ -114,13 +114,13 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	seconds := envSeconds(t, "SP_WRAPPER_STOP", 23)
 	// grant.after is omitted, because there the command may start before the reading goroutine stops the process.
 	points := []string{"grant.before", "journal.before", "journal.after", "exec.before"}
-	jobs := []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true}}
+	jobs := []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true}}
 	cluster, history := newTestCluster(t, 1, jobs, "  lost_after: 21\n")
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	history.Seen = time.Now()
-	operator := &rig.Operator{C: cluster, H: history, P: "k"}
+	history.JobsActiveAt = time.Now()
+	operator := &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"}
 	var ids []string
 	for i, point := range points {
 		if err := os.WriteFile(wrapperArmPath(cluster), []byte(point+":stop"), 0o644); err != nil {
@@ -155,7 +155,7 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	for _, id := range ids {
 		waitForTargetState(t, cluster, id, "not-started")
 	}
-	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end", cluster.OnlyNodes); err != nil {
+	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end", cluster.CheckOnlyNodesRunning); err != nil {
 		t.Error(err)
 	}
 	if executions, err := rig.ReadExecutions(cluster.ExecutionLogDir()); err != nil || len(executions) > 0 {

@@ -20,7 +20,7 @@ import (
 func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 	t.Parallel()
 	cluster, history := newTestCluster(t, 1, []*rig.Job{
-		{Name: "tick", Every: 10, Targets: "m1", Machines: 1, Bytes: 10, Overlap: true},
+		{Name: "tick", Every: 10, Targets: "m1", Machines: 1, OutputBytes: 10, AllowOverlap: true},
 	}, "")
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	operator := &rig.Operator{C: cluster, H: history, P: "k"}
+	operator := &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"}
 	id, err := operator.StartManualRun(t.Context(), "random")
 	if err != nil || id == "" {
 		t.Fatalf("start: %q, %v", id, err)
@@ -55,7 +55,7 @@ func TestRandomOutputSurvivesTwoKills(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := cluster.Nodes[0].End(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := cluster.Nodes[0].Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 			t.Fatal(err)
 		}
 		if err := cluster.Nodes[0].Start(); err != nil {

@@ -36,11 +36,11 @@ func (ch *chain) removeFollower(ctx context.Context, p crashPoint, setting strin
 			return err
 		}
 	}
-	if err := victim.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := victim.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	ch.removedNode = victim
-	ch.background.Go(func() error { return ch.operator.Remove(ctx, victim) })
+	ch.background.Go(func() error { return ch.operator.RemoveNode(ctx, victim) })
 	return nil
 }
 
@@ -56,16 +56,16 @@ func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 		return err
 	}
 	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to be forgotten",
-		func() error { return ch.operator.Forgotten(ctx, n) }); err != nil {
+		func() error { return ch.operator.CheckForgotten(ctx, n) }); err != nil {
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join(n.Dir, "data")); err != nil {
 		return err
 	}
-	ch.operator.Rejoins()
+	ch.operator.RecordRejoin()
 	if err := n.Start(); err != nil {
 		return err
 	}
 	return rig.WaitFor(ctx, time.Minute, n.Name+" to be a member again",
-		func() error { return ch.cluster.Healthy(ctx) })
+		func() error { return ch.cluster.CheckHealthy(ctx) })
 }

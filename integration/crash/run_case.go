@@ -53,7 +53,7 @@ func (ch *chain) waitForRecovery(ctx context.Context) error {
 		return err
 	})
 	time.Sleep(time.Second + time.Duration(ch.rand.IntN(1000))*time.Millisecond)
-	return errors.Join(err, ch.cluster.AllUp())
+	return errors.Join(err, ch.cluster.CheckAllAlive())
 }
 
 // crashWrapper writes the wrappers' arm file repeatedly, until a wrapper hits the case's point or hitTimeout expires.
@@ -146,7 +146,7 @@ func (ch *chain) restartOrResume(ctx context.Context, nodes []*rig.Node, action 
 		time.Sleep(time.Duration(ch.rand.IntN(1000)) * time.Millisecond)
 		for _, n := range nodes {
 			select {
-			case <-n.Gone:
+			case <-n.Exited:
 			case <-time.After(10 * time.Second):
 				return fmt.Errorf("%s was to be killed and lives", n.Name)
 			}
@@ -159,7 +159,7 @@ func (ch *chain) restartOrResume(ctx context.Context, nodes []*rig.Node, action 
 		_, err := ch.cluster.Leader(ctx)
 		return err
 	})
-	ch.history.Down(from, time.Now())
+	ch.history.RecordNodeOutage(from, time.Now())
 	return err
 }
 
@@ -196,7 +196,7 @@ func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string
 	}
 	switch p.trigger {
 	case byConfigEdit:
-		ch.cluster.Edition++
+		ch.cluster.EditVersion++
 		return ch.cluster.WriteConfig()
 	case byRetention:
 		return ch.setOutputTotal(reducedOutputTotal)
@@ -205,11 +205,11 @@ func (ch *chain) armAndTrigger(ctx context.Context, p crashPoint, setting string
 	case byMaintenance:
 		go func() {
 			// Pause the operator's own actions, which could otherwise end this window or have theirs ended.
-			defer ch.operator.Hold()()
-			_ = ch.operator.MaintainFor(ctx, 7)
+			defer ch.operator.Pause()()
+			_ = ch.operator.RunShortMaintenance(ctx, 7)
 		}()
 	case byToken:
-		go func() { _ = ch.operator.PassToken(ctx) }()
+		go func() { _ = ch.operator.CreateAndRevokeToken(ctx) }()
 	case byReconnect:
 		return ch.restartOtherNode(nodesToArm[0])
 	}
@@ -265,13 +265,13 @@ func (ch *chain) restartLeaderArmed(ctx context.Context, setting string, hitNode
 	if len(hitNodes()) > 0 {
 		return nil
 	}
-	if err := victim.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := victim.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	if err := victim.Start("SP_CRASHPOINT=" + setting); err != nil {
 		return err
 	}
-	ch.history.Down(from, time.Now())
+	ch.history.RecordNodeOutage(from, time.Now())
 	return nil
 }
 
@@ -282,7 +282,7 @@ func (ch *chain) restartOtherNode(armed *rig.Node) error {
 		if n == armed {
 			continue
 		}
-		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 			return err
 		}
 		if err := n.Start(); err != nil {
@@ -290,6 +290,6 @@ func (ch *chain) restartOtherNode(armed *rig.Node) error {
 		}
 		break
 	}
-	ch.history.Down(from, time.Now())
+	ch.history.RecordNodeOutage(from, time.Now())
 	return nil
 }

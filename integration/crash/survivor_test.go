@@ -25,11 +25,11 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 	t.Cleanup(cluster.Kill)
 	cluster.Env = append(cluster.Env, "SP_SNAPSHOT_LOGS=120", "SP_SEGMENT_BYTES=65536", "SP_FED=1")
 	ch := &chain{cluster: cluster, history: rig.NewHistory(), rand: rand.New(rand.NewPCG(1, 7)), logf: t.Logf}
-	ch.operator = &rig.Operator{C: cluster, H: ch.history, P: "k", NoMaintenance: true}
+	ch.operator = &rig.Operator{Cluster: cluster, History: ch.history, KeyPrefix: "k", NoMaintenance: true}
 	if err := ch.formByJoining(ctx); err != nil {
 		t.Fatal(err)
 	}
-	ch.history.Seen = time.Now()
+	ch.history.JobsActiveAt = time.Now()
 	var segments []string
 	err = rig.WaitFor(ctx, time.Minute, "two segments that snapshots name", func() (err error) {
 		segments, err = ch.pickOldSegments()
@@ -62,10 +62,10 @@ func TestRecoverSurvivorWithMissingOutput(t *testing.T) {
 	time.Sleep(2 * time.Second) // let the jobs run again
 	violations, err := ch.drainAndCheck(ctx)
 	if err != nil {
-		t.Fatalf("%v%s", err, cluster.LastWords())
+		t.Fatalf("%v%s", err, cluster.LogTails())
 	}
 	for _, v := range violations {
-		t.Error(v.Say())
+		t.Error(v.Summary())
 	}
 	if len(originalNodes) != 3 || len(cluster.Nodes) != 1 || ch.missingBytes == 0 {
 		t.Errorf("%d of %d nodes are left, %d bytes of output are said to be lacking",

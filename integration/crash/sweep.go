@@ -20,14 +20,14 @@ import (
 
 // Sweep is a list of cases, with the options for running them.
 type Sweep struct {
-	Dir    string // holds one directory for each chain
-	Cases  []Case
-	Seed   uint64
-	Length int // maximum number of cases in a chain
-	Side   int // number of chains that run at the same time
-	Log    io.Writer
-	Bin    rig.Binaries // built by Run if empty
-	Pace   int          // multiplies each job's interval; 0 means 1
+	Dir         string // holds one directory for each chain
+	Cases       []Case
+	Seed        uint64
+	ChainLength int // maximum number of cases in a chain
+	Parallel    int // number of chains that run at the same time
+	Log         io.Writer
+	Bin         rig.Binaries // built by Run if empty
+	Slowdown    int          // multiplies each job's interval; 0 means 1
 	// Prepare, if set, is called for each cluster before it starts. It can replace the simulated machines with real
 	// ones, for example.
 	Prepare func(*rig.Cluster) error
@@ -98,7 +98,7 @@ func (s *Sweep) Run(ctx context.Context) ([]Result, error) {
 	results := make([][]Result, len(chains))
 	var logMu sync.Mutex
 	group := new(errgroup.Group)
-	group.SetLimit(s.Side)
+	group.SetLimit(s.Parallel)
 	for i, cases := range chains {
 		group.Go(func() error {
 			logf := func(format string, args ...any) {
@@ -128,7 +128,7 @@ func (s *Sweep) splitIntoChains() [][]Case {
 	byKind := make(map[clusterKind][]Case)
 	for _, c := range s.Cases {
 		kind := clusterKind{nodes: c.Nodes}
-		if c.Waits {
+		if c.Standby {
 			kind.standby = 1
 		}
 		if t := c.trigger(); t.needsOwnChain() {
@@ -140,7 +140,7 @@ func (s *Sweep) splitIntoChains() [][]Case {
 	for _, kind := range slices.SortedFunc(maps.Keys(byKind), func(a, b clusterKind) int {
 		return cmp.Or(a.nodes-b.nodes, int(a.trigger-b.trigger), a.standby-b.standby)
 	}) {
-		cases, maxLength := byKind[kind], s.Length
+		cases, maxLength := byKind[kind], s.ChainLength
 		if kind.trigger == byRecovery {
 			maxLength = 1
 		}
@@ -163,7 +163,7 @@ func Report(w io.Writer, results []Result, seed uint64) (failed int) {
 	})
 	hits, violations := 0, 0
 	for _, result := range sorted {
-		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Waits,
+		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Standby,
 			result.Hits, len(result.Violations))
 		hits = hits + result.Hits
 		violations = violations + len(result.Violations)

@@ -76,8 +76,8 @@ func readTrace(t *testing.T, path string) []traceEvent {
 // traceJobs returns jobs that start often and do little work.
 func traceJobs() []*rig.Job {
 	return []*rig.Job{
-		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: rig.JobManual, Targets: "m2", Machines: 1, Bytes: 10, Overlap: true},
+		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
+		{Name: rig.JobManual, Targets: "m2", Machines: 1, OutputBytes: 10, AllowOverlap: true},
 	}
 }
 
@@ -95,23 +95,23 @@ func newTestCluster(t *testing.T, nodeCount int, jobs []*rig.Job, extraConfig st
 // drainAndCheck prevents new runs, waits for the active runs to finish, and fails the test for each violation.
 func drainAndCheck(t *testing.T, cluster *rig.Cluster, history *rig.History, operator *rig.Operator) rig.Evidence {
 	t.Helper()
-	finalWindow, err := operator.Maintain(t.Context(), "all", "")
+	finalWindow, err := operator.StartMaintenance(t.Context(), "all", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cluster.Rest(t.Context(), 2*time.Minute); err != nil {
+	if err := cluster.WaitIdle(t.Context(), 2*time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end", cluster.OnlyNodes); err != nil {
+	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end", cluster.CheckOnlyNodesRunning); err != nil {
 		t.Error(err)
 	}
 	evidence, err := collectEvidence(t.Context(), cluster, history, finalWindow)
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("checked: %s", evidence.Size())
+	t.Logf("checked: %s", evidence.Summary())
 	for _, v := range rig.Check(evidence) {
-		t.Error(v.Say())
+		t.Error(v.Summary())
 	}
 	return evidence
 }
@@ -125,14 +125,14 @@ func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	trace := filepath.Join(cluster.Dir, "trace")
 	cluster.Env = []string{"SP_CRASHMARKS=1"}
 	node := cluster.Nodes[0]
-	node.Wrap = []string{
+	node.ParentCommand = []string{
 		"strace", "-f", "-qq", "-s", "100", "-e", "trace=fdatasync,fsync,write", "-e", "signal=none", "-b", "execve",
 		"-o", trace,
 	}
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	history.Seen = time.Now()
+	history.JobsActiveAt = time.Now()
 	err := rig.WaitFor(t.Context(), 5*time.Minute, "five grants", func() error {
 		granted := make(map[string]bool)
 		for _, event := range readTrace(t, trace) {
@@ -148,7 +148,7 @@ func TestSyncBetweenClaimAndGrant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	drainAndCheck(t, cluster, history, &rig.Operator{C: cluster, H: history, P: "k"})
+	drainAndCheck(t, cluster, history, &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"})
 	assertGrantsFollowSyncs(t, readTrace(t, trace))
 }
 
@@ -203,8 +203,8 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	history.Seen = time.Now()
-	operator := &rig.Operator{C: cluster, H: history, P: "k"}
+	history.JobsActiveAt = time.Now()
+	operator := &rig.Operator{Cluster: cluster, History: history, KeyPrefix: "k"}
 	ctx, stop := context.WithCancel(t.Context())
 	requestsDone := make(chan struct{})
 	go func() {
@@ -225,10 +225,10 @@ func TestFailedSyncStopsNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	select {
-	case <-node.Gone:
+	case <-node.Exited:
 	case <-time.After(30 * time.Second):
 		t.Error("the node goes on though every sync fails")
-		_ = node.End(syscall.SIGKILL, 10*time.Second)
+		_ = node.Stop(syscall.SIGKILL, 10*time.Second)
 	}
 	// strace also traces the wrappers that the node started. They outlive the node, so strace does not exit by itself.
 	_ = strace.Process.Signal(syscall.SIGTERM)
@@ -242,9 +242,9 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	if err := cluster.StartAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	history.Down(from, time.Now())
+	history.RecordNodeOutage(from, time.Now())
 	drainAndCheck(t, cluster, history, operator)
-	if len(history.Started) == 0 {
+	if len(history.StartedRuns) == 0 {
 		t.Error("nothing was acknowledged before")
 	}
 }

@@ -24,7 +24,7 @@ const (
 // meantime.
 func (ch *chain) setOutputTotal(bytes int) error {
 	ch.cluster.OutputTotal = bytes
-	ch.cluster.Edition++
+	ch.cluster.EditVersion++
 	return ch.cluster.WriteConfig()
 }
 
@@ -79,7 +79,7 @@ func (ch *chain) writeBulkOutput(ctx context.Context) error {
 			return err
 		}
 	}
-	return ch.cluster.Finished(ctx, &ch.earlyEvidence)
+	return ch.cluster.CollectFinished(ctx, &ch.earlyEvidence)
 }
 
 // skewClocks sets all clocks ahead until future ticks are claimed, and then sets them back with the point armed. This
@@ -104,7 +104,7 @@ func (ch *chain) skewClocks(ctx context.Context, p crashPoint, setting string) e
 		}
 	}
 	err = errors.Join(err, ch.setClockOffset(0, setting))
-	ch.history.ClocksAhead(from, time.Now(), ahead)
+	ch.history.RecordClockSkew(from, time.Now(), ahead)
 	return err
 }
 
@@ -129,7 +129,7 @@ func (ch *chain) setClockOffset(ahead time.Duration, setting string) error {
 	isSingleNode := len(ch.cluster.Nodes) == 1
 	from := time.Now()
 	if isSingleNode {
-		if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+		if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 			return err
 		}
 	}
@@ -140,7 +140,7 @@ func (ch *chain) setClockOffset(ahead time.Duration, setting string) error {
 	}
 	if err == nil && isSingleNode {
 		err = n.Start("SP_CRASHPOINT=" + setting)
-		ch.history.Down(from, time.Now())
+		ch.history.RecordNodeOutage(from, time.Now())
 	}
 	return err
 }

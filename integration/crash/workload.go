@@ -16,11 +16,11 @@ const (
 // makes all ticks in between due at once.
 func clockWorkload() []*rig.Job {
 	return []*rig.Job{
-		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, Bytes: 3000, Seconds: 2.5},
-		{Name: "nograce", Every: 5, Targets: "m3", Machines: 1, Bytes: 10, Overlap: true, NoGrace: true},
-		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
-		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
+		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
+		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, OutputBytes: 3000, Seconds: 2.5},
+		{Name: "nograce", Every: 5, Targets: "m3", Machines: 1, OutputBytes: 10, AllowOverlap: true, NoGrace: true},
+		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, OutputBytes: 2000, Seconds: 0.5, AllowOverlap: true},
+		{Name: rig.JobLong, Targets: "m2", Machines: 1, OutputBytes: 400, Seconds: 300, AllowOverlap: true},
 	}
 }
 
@@ -28,22 +28,22 @@ func clockWorkload() []*rig.Job {
 // a run that a restore discards can't be killed.
 func epochWorkload() []*rig.Job {
 	return []*rig.Job{
-		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, Bytes: 3000, Seconds: 2.5},
-		{Name: "chatty", Every: 5, Targets: "m2", Machines: 1, Bytes: 150_000, Seconds: 1.5, Code: 3, Overlap: true},
-		{Name: "nograce", Every: 3, Targets: "m3", Machines: 1, Bytes: 10, Overlap: true, NoGrace: true},
+		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
+		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, OutputBytes: 3000, Seconds: 2.5},
+		{Name: "chatty", Every: 5, Targets: "m2", Machines: 1, OutputBytes: 150_000, Seconds: 1.5, ExitCode: 3, AllowOverlap: true},
+		{Name: "nograce", Every: 3, Targets: "m3", Machines: 1, OutputBytes: 10, AllowOverlap: true, NoGrace: true},
 		{
-			Name:     "batched",
-			Every:    6,
-			Targets:  "m1,m2,m3",
-			Machines: 3,
-			Bytes:    700,
-			Seconds:  0.2,
-			Batch:    1,
-			Overlap:  true,
+			Name:         "batched",
+			Every:        6,
+			Targets:      "m1,m2,m3",
+			Machines:     3,
+			OutputBytes:  700,
+			Seconds:      0.2,
+			BatchSize:    1,
+			AllowOverlap: true,
 		},
-		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
-		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 3, Overlap: true},
+		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, OutputBytes: 2000, Seconds: 0.5, AllowOverlap: true},
+		{Name: rig.JobLong, Targets: "m2", Machines: 1, OutputBytes: 400, Seconds: 3, AllowOverlap: true},
 	}
 }
 
@@ -52,7 +52,7 @@ func epochWorkload() []*rig.Job {
 func outputLossWorkload() []*rig.Job {
 	jobs := epochWorkload()
 	for _, job := range jobs {
-		job.Bytes = max(job.Bytes, 400)
+		job.OutputBytes = max(job.OutputBytes, 400)
 	}
 	return jobs
 }
@@ -62,42 +62,42 @@ func outputLossWorkload() []*rig.Job {
 // they need less than one core.
 func defaultWorkload(rng *rand.Rand) []*rig.Job {
 	return []*rig.Job{
-		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, Bytes: 3000 + rng.IntN(3000), Seconds: 2.5},
-		{Name: "chatty", Every: 5, Targets: "m2", Machines: 1, Bytes: 150_000, Seconds: 1.5, Code: 3, Overlap: true},
-		{Name: "nograce", Every: 3, Targets: "m3", Machines: 1, Bytes: 10, Overlap: true, NoGrace: true},
-		{Name: "edited", Every: 3, Targets: "m2", Machines: 1, Bytes: 500, Overlap: true, Edited: true},
+		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
+		{Name: "slow", Every: 2, Targets: "m1,m2", Machines: 2, OutputBytes: 3000 + rng.IntN(3000), Seconds: 2.5},
+		{Name: "chatty", Every: 5, Targets: "m2", Machines: 1, OutputBytes: 150_000, Seconds: 1.5, ExitCode: 3, AllowOverlap: true},
+		{Name: "nograce", Every: 3, Targets: "m3", Machines: 1, OutputBytes: 10, AllowOverlap: true, NoGrace: true},
+		{Name: "edited", Every: 3, Targets: "m2", Machines: 1, OutputBytes: 500, AllowOverlap: true, Edited: true},
 		{
-			Name:     "batched",
-			Every:    6,
-			Targets:  "m1,m2,m3",
-			Machines: 3,
-			Bytes:    700,
-			Seconds:  0.2,
-			Batch:    1,
-			Overlap:  true,
+			Name:         "batched",
+			Every:        6,
+			Targets:      "m1,m2,m3",
+			Machines:     3,
+			OutputBytes:  700,
+			Seconds:      0.2,
+			BatchSize:    1,
+			AllowOverlap: true,
 		},
-		{Name: "again", Every: 20, Targets: "m1,m3", Machines: 2, Bytes: 60, Code: 3, Retries: 2},
+		{Name: "again", Every: 20, Targets: "m1,m3", Machines: 2, OutputBytes: 60, ExitCode: 3, Retries: 2},
 		{
-			Name:      "careful",
-			Every:     20,
-			Targets:   "m1,m2,m3",
-			Machines:  3,
-			Bytes:     40,
-			Code:      3,
-			Batch:     1,
-			StopAfter: 2,
-			Retries:   1,
+			Name:        "careful",
+			Every:       20,
+			Targets:     "m1,m2,m3",
+			Machines:    3,
+			OutputBytes: 40,
+			ExitCode:    3,
+			BatchSize:   1,
+			StopAfter:   2,
+			Retries:     1,
 		},
-		{Name: "uneven", Every: 6, Targets: "m2,m3", Machines: 2, Bytes: 40, Seconds: 8, Slow: "m3", ByMachine: true},
-		{Name: "next", After: "slow", Targets: "m3", Machines: 1, Bytes: 80},
-		{Name: "spread", Every: 12, Targets: "m1,m2,m3", Machines: 3, Bytes: 40, Splay: 6},
-		{Name: "hold", Every: 10, Targets: "m3", Machines: 1, Bytes: 50, Seconds: 8, Lockfile: "shared.lock"},
-		{Name: "want", Every: 10, Targets: "m3", Machines: 1, Bytes: 50, Seconds: 8, Lockfile: "shared.lock"},
-		{Name: "nobody", Every: 4, Type: "glob", Targets: "elsewhere*", Overlap: true},
-		{Name: "late", Every: 15, Targets: "m3", Machines: 1, Bytes: 100, Seconds: 10, Timeout: 1, Overlap: true},
-		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
-		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 15, Overlap: true},
-		{Name: jobBulk, Targets: "m3", Machines: 1, Bytes: 240_000, Overlap: true},
+		{Name: "uneven", Every: 6, Targets: "m2,m3", Machines: 2, OutputBytes: 40, Seconds: 8, SlowMachine: "m3", OverlapByMachine: true},
+		{Name: "next", After: "slow", Targets: "m3", Machines: 1, OutputBytes: 80},
+		{Name: "spread", Every: 12, Targets: "m1,m2,m3", Machines: 3, OutputBytes: 40, Splay: 6},
+		{Name: "hold", Every: 10, Targets: "m3", Machines: 1, OutputBytes: 50, Seconds: 8, Lockfile: "shared.lock"},
+		{Name: "want", Every: 10, Targets: "m3", Machines: 1, OutputBytes: 50, Seconds: 8, Lockfile: "shared.lock"},
+		{Name: "nobody", Every: 4, TargetType: "glob", Targets: "elsewhere*", AllowOverlap: true},
+		{Name: "late", Every: 15, Targets: "m3", Machines: 1, OutputBytes: 100, Seconds: 10, Timeout: 1, AllowOverlap: true},
+		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, OutputBytes: 2000, Seconds: 0.5, AllowOverlap: true},
+		{Name: rig.JobLong, Targets: "m2", Machines: 1, OutputBytes: 400, Seconds: 15, AllowOverlap: true},
+		{Name: jobBulk, Targets: "m3", Machines: 1, OutputBytes: 240_000, AllowOverlap: true},
 	}
 }

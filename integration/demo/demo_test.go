@@ -116,7 +116,7 @@ func TestDemoInterruptWithoutMajority(t *testing.T) {
 
 func TestDemoPortInUse(t *testing.T) {
 	t.Parallel()
-	subnet := vnet.Loopback()
+	subnet := vnet.ReserveLoopbackSubnet()
 	for _, port := range []string{"8888", "8889", "8890"} {
 		ln, err := net.Listen("tcp", subnet+".2:"+port)
 		if err != nil {

@@ -116,7 +116,7 @@ type demo struct {
 	dir string
 }
 
-func startDemo(t *testing.T) *demo { return startDemoOn(t, vnet.Loopback()) }
+func startDemo(t *testing.T) *demo { return startDemoOn(t, vnet.ReserveLoopbackSubnet()) }
 
 func startDemoOn(t *testing.T, subnet string) *demo {
 	t.Helper()

@@ -14,33 +14,33 @@ import (
 
 func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
 	ctx := t.Context()
-	job := &rig.Job{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Seconds: 1.5, Overlap: true}
+	job := &rig.Job{Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, Seconds: 1.5, AllowOverlap: true}
 	cluster := startCluster(t, job)
 	history := rig.NewHistory()
-	history.Seen = time.Now()
-	waitForStarts(t, cluster, history.Seen, 3)
+	history.JobsActiveAt = time.Now()
+	waitForStarts(t, cluster, history.JobsActiveAt, 3)
 
 	// Each command outlasts the next tick, so one is always running when the leader dies.
 	leader, err := cluster.Leader(ctx)
 	must(t, err)
-	must(t, leader.End(syscall.SIGKILL, 10*time.Second))
+	must(t, leader.Stop(syscall.SIGKILL, 10*time.Second))
 	lastTick := waitForStarts(t, cluster, time.Now(), 3)
 	must(t, leader.Start())
-	must(t, cluster.AllWork(ctx))
+	must(t, cluster.WaitHealthy(ctx))
 
-	operator := &rig.Operator{C: cluster, H: history}
-	maintenance, err := operator.Maintain(ctx, "all", "")
+	operator := &rig.Operator{Cluster: cluster, History: history}
+	maintenance, err := operator.StartMaintenance(ctx, "all", "")
 	must(t, err)
-	must(t, cluster.Rest(ctx, time.Minute))
+	must(t, cluster.WaitIdle(ctx, time.Minute))
 	evidence, err := cluster.Collect(ctx, history, maintenance)
 	must(t, err)
-	for _, violation := range append(rig.Check(evidence), cluster.Complaints()...) {
-		t.Error(violation.Say())
+	for _, violation := range append(rig.Check(evidence), cluster.LogErrors()...) {
+		t.Error(violation.Summary())
 	}
 
 	// The checker accepts a tick that didn't start, if a valid reason is recorded. Here every tick must have run.
 	starts := startsByTick(t, cluster)
-	for tick := history.Seen.Unix() + 1; tick <= lastTick; tick++ {
+	for tick := history.JobsActiveAt.Unix() + 1; tick <= lastTick; tick++ {
 		if starts[tick] != 1 {
 			t.Errorf("the command for %s started %d times, want 1", time.Unix(tick, 0), starts[tick])
 		}
@@ -60,14 +60,14 @@ func startCluster(t *testing.T, job *rig.Job) *rig.Cluster {
 	t.Cleanup(func() {
 		cluster.Kill()
 		if t.Failed() {
-			t.Log(cluster.LastWords())
+			t.Log(cluster.LogTails())
 		}
 	})
 	for _, node := range cluster.Nodes {
-		node.Args = cluster.Joins()
+		node.Args = cluster.JoinArgs()
 		must(t, node.Start())
 	}
-	must(t, cluster.Begun(t.Context()))
+	must(t, cluster.Bootstrap(t.Context()))
 	return cluster
 }
 
@@ -98,7 +98,7 @@ func startsByTick(t *testing.T, cluster *rig.Cluster) map[int64]int {
 	must(t, err)
 	starts := map[int64]int{}
 	for _, run := range runs {
-		starts[run.Scheduled.Unix()] += len(executions[rig.Key{Instance: run.ID, Machine: "m1"}])
+		starts[run.Scheduled.Unix()] += len(executions[rig.TargetKey{Instance: run.ID, Machine: "m1"}])
 	}
 	return starts
 }

@@ -44,7 +44,7 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	job := &rig.Job{Name: "fail", Every: 2, Targets: "m1", Machines: 1, Code: 1}
+	job := &rig.Job{Name: "fail", Every: 2, Targets: "m1", Machines: 1, ExitCode: 1}
 	cluster, err := rig.NewCluster(t.TempDir(), bin, 1, []*rig.Job{job},
 		fmt.Sprintf("  notify: [am]\nsaltpeter_notify:\n  am: {alertmanager: 'http://%s'}\n", address))
 	if err != nil {
@@ -67,7 +67,7 @@ func TestAlertmanagerFiresAndResolves(t *testing.T) {
 		}
 	}
 	expectNotification("firing")
-	job.Code = 0
+	job.ExitCode = 0
 	if err := cluster.WriteConfig(); err != nil {
 		t.Fatal(err)
 	}

@@ -320,7 +320,7 @@ func TestNodeWithRolledBackDiskExits(t *testing.T) {
 	tc.startNode(i)
 	n := tc.nodes[i]
 	select {
-	case <-n.proc.Gone:
+	case <-n.proc.Exited:
 	case <-time.After(20 * time.Second):
 		t.Fatal("it goes on")
 	}

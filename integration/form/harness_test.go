@@ -144,8 +144,8 @@ func (tc *testCluster) stopNode(i int, sig syscall.Signal) {
 	n := tc.nodes[i]
 	delete(tc.nodes, i)
 	n.Close()
-	if err := n.proc.End(sig, waitTimeout); err != nil {
-		tc.t.Error(err, n.proc.End(syscall.SIGKILL, 10*time.Second))
+	if err := n.proc.Stop(sig, waitTimeout); err != nil {
+		tc.t.Error(err, n.proc.Stop(syscall.SIGKILL, 10*time.Second))
 	}
 	if code := n.proc.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
 		tc.t.Errorf("n%d ended with %d", i, code)

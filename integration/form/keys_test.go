@@ -133,7 +133,7 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
 	n := tc.nodes[i]
 	select {
-	case <-n.proc.Gone:
+	case <-n.proc.Exited:
 	case <-time.After(15 * time.Second):
 		tc.t.Fatalf("n%d works without a key that it needs", i)
 	}

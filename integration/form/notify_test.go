@@ -46,7 +46,7 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 	}))
 	t.Cleanup(receiver.Close)
 	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, []*rig.Job{
-		{Name: "fail", Every: 1, Targets: "m1", Machines: 1, Code: 1},
+		{Name: "fail", Every: 1, Targets: "m1", Machines: 1, ExitCode: 1},
 	},
 		fmt.Sprintf("  notify: [ops]\nsaltpeter_notify:\n  ops: {webhook: '%s'}\n", receiver.URL))
 	if err != nil {
@@ -54,12 +54,12 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 	}
 	t.Cleanup(cluster.Kill)
 	for _, n := range cluster.Nodes {
-		n.Args = cluster.Joins()
+		n.Args = cluster.JoinArgs()
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := cluster.Begun(t.Context()); err != nil {
+	if err := cluster.Bootstrap(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	firstID := ""
@@ -83,7 +83,7 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		}
 		leader, err := cluster.Leader(t.Context())
 		if err == nil {
-			err = leader.End(syscall.SIGKILL, 10*time.Second)
+			err = leader.Stop(syscall.SIGKILL, 10*time.Second)
 		}
 		respond <- false
 		if err == nil {

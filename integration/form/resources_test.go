@@ -52,7 +52,7 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 			4+i, commandLog)
 	}
 	tc.writeExtraConfig(jobs)
-	tc.Played = 6
+	tc.MachineCount = 6
 	if err := tc.WriteConfig(); err != nil {
 		t.Fatal(err)
 	}

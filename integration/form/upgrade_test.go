@@ -121,7 +121,7 @@ func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
 	tc.startNode(3, tc.addr(1))
 	n := tc.nodes[3]
 	select {
-	case <-n.proc.Gone:
+	case <-n.proc.Exited:
 	case <-time.After(30 * time.Second):
 		tc.t.Fatal("the older program goes on with a log that it does not know")
 	}

@@ -62,7 +62,7 @@ func TestFloodDoesNotAffectOtherMachines(t *testing.T) {
 		}
 	}
 	out, err := cmd.CombinedOutput()
-	rig.KillLeft(dir)
+	rig.KillLeftovers(dir)
 	t.Logf("%s", out)
 	if err != nil {
 		t.Fatalf("%v; what is left is in %s", err, dir)
@@ -85,8 +85,8 @@ func startCluster(t *testing.T, dir string) *rig.Cluster {
 		TestCommand: binaries + "/testcommand",
 	}
 	jobs := []*rig.Job{
-		{Name: "tick", Every: 1, Targets: "m2", Machines: 2, Bytes: 100, Overlap: true},
-		{Name: "bad", Targets: "m1", Machines: 2, Overlap: true},
+		{Name: "tick", Every: 1, Targets: "m2", Machines: 2, OutputBytes: 100, AllowOverlap: true},
+		{Name: "bad", Targets: "m1", Machines: 2, AllowOverlap: true},
 	}
 	cluster, err := rig.NewCluster(dir, bin, 3, jobs,
 		fmt.Sprintf("  output_limit: %d\n  output_total: 16MiB\n  feed_total: 32MiB\n", outputLimit))
@@ -110,7 +110,7 @@ func startCluster(t *testing.T, dir string) *rig.Cluster {
 		if err := syscall.Mount("tmpfs", node.Dir, "tmpfs", 0, fmt.Sprint("size=", diskSize)); err != nil {
 			t.Fatalf("mount a small disk: %v", err)
 		}
-		node.Args = cluster.Joins()
+		node.Args = cluster.JoinArgs()
 		if err := node.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -130,7 +130,7 @@ func startCluster(t *testing.T, dir string) *rig.Cluster {
 			}
 		}
 	})
-	if err := cluster.Begun(t.Context()); err != nil {
+	if err := cluster.Bootstrap(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return cluster
@@ -183,7 +183,7 @@ func runFloodTest(t *testing.T, dir string) {
 
 // startHostileRuns starts numHostileRuns runs on m1, and returns a hostile wrapper that holds the grant for each.
 func startHostileRuns(t *testing.T, cluster *rig.Cluster) (wrappers []*hostileWrapper) {
-	operator := &rig.Operator{C: cluster, H: rig.NewHistory(), P: "h"}
+	operator := &rig.Operator{Cluster: cluster, History: rig.NewHistory(), KeyPrefix: "h"}
 	for range numHostileRuns {
 		if id, err := operator.StartManualRun(t.Context(), "bad"); err != nil || id == "" {
 			t.Fatalf("start %q: %v", id, err)

@@ -102,7 +102,7 @@ func (w *hostileWrapper) dial(ctx context.Context, url string) (*gatewayConn, er
 		return nil, err
 	}
 	w.connections.Add(1)
-	c.SetReadLimit(wire.MaxToWrapper)
+	c.SetReadLimit(wire.MaxBytesToWrapper)
 	challenge, err := c.receive(ctx)
 	if err != nil {
 		return nil, errors.Join(err, c.CloseNow())
@@ -179,7 +179,7 @@ func (c *gatewayConn) newHello() (*wire.Message, error) {
 		Nonce:   nonce[:],
 		Token:   w.token,
 		Text:    strings.Repeat("r", 4000),
-		Proof: wire.ProveByFile(w.key,
+		Proof: wire.SignWithFileKey(w.key,
 			wire.Transcript(w.clusterID, w.launchID, w.machine, nonce[:], c.challenge, exporter)),
 	}, nil
 }
@@ -293,7 +293,7 @@ func (w *hostileWrapper) floodRepeatedMessages(ctx context.Context, c *gatewayCo
 			{Type: wire.TypeStart, Ask: i},
 			{Type: wire.TypeStarted, PID: 1},
 			{Type: wire.TypeRemark, Text: text},
-			{Type: wire.TypeSoft, Text: text},
+			{Type: wire.TypeSoftTimeout, Text: text},
 		} {
 			if err := c.send(ctx, msg); err != nil {
 				return err

@@ -87,7 +87,7 @@ func (c *testCluster) addHost(n *rig.Node, addr string) *Host {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	n.Addr, n.Enter = addr, h.Enter()
+	n.Addr, n.ExecPrefix = addr, h.CommandPrefix()
 	if c.clients[n], err = client.New(client.Config{
 		Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/%s.sock", c.Dir, n.Name)}},
 	}); err != nil {
@@ -106,7 +106,7 @@ func (c *testCluster) cleanup() {
 	}
 	c.network.Close()
 	if c.t.Failed() {
-		c.t.Logf("data is kept in %s%s", c.Dir, c.LastWords())
+		c.t.Logf("data is kept in %s%s", c.Dir, c.LogTails())
 		return
 	}
 	if err := os.RemoveAll(c.Dir); err != nil {
@@ -128,7 +128,7 @@ func (c *testCluster) stopNodes(sig syscall.Signal, nodes ...*rig.Node) {
 	c.t.Helper()
 	var group errgroup.Group
 	for _, n := range nodes {
-		group.Go(func() error { return n.End(sig, time.Minute) })
+		group.Go(func() error { return n.Stop(sig, time.Minute) })
 	}
 	if err := group.Wait(); err != nil {
 		c.t.Fatal(err)
@@ -183,7 +183,7 @@ func (c *testCluster) init(n *rig.Node, force bool) {
 // waitUntilHealthy waits until all nodes are healthy, and returns how long that took.
 func (c *testCluster) waitUntilHealthy() (elapsed time.Duration) {
 	c.t.Helper()
-	return c.waitFor("all nodes to work", c.Healthy)
+	return c.waitFor("all nodes to work", c.CheckHealthy)
 }
 
 func (c *testCluster) waitForLeader() (leader *rig.Node) {

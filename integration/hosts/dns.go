@@ -23,8 +23,8 @@ type NameServer struct {
 	down    bool
 }
 
-// ServeNames starts a DNS server on port 53 of h. The caller must close it.
-func (s *Switch) ServeNames(h *Host) (*NameServer, error) {
+// StartNameServer starts a DNS server on port 53 of h. The caller must close it.
+func (s *Switch) StartNameServer(h *Host) (*NameServer, error) {
 	n := &NameServer{addr: s.Addr(h), done: make(chan struct{}), records: map[string][]string{}}
 	err := h.Do(func() (err error) {
 		n.conn, err = net.ListenPacket("udp4", ":53")
@@ -44,8 +44,8 @@ func (n *NameServer) Set(name string, addrs ...string) {
 	n.records[name+"."] = addrs
 }
 
-// Away simulates an outage of the server's host. While down is true, the server ignores all queries.
-func (n *NameServer) Away(down bool) {
+// SetDown simulates an outage of the server's host. While down is true, the server ignores all queries.
+func (n *NameServer) SetDown(down bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.down = down
@@ -111,9 +111,9 @@ func (n *NameServer) buildReply(query []byte) []byte {
 	return reply
 }
 
-// By returns a command prefix that runs a program on h, like [Namespace.Enter], and makes the program resolve names
+// CommandPrefix returns a command prefix that runs a program on h, like [Namespace.CommandPrefix], and makes the program resolve names
 // only through this server. It writes replacements for /etc/resolv.conf and /etc/hosts into dir.
-func (n *NameServer) By(h *Host, dir string) ([]string, error) {
+func (n *NameServer) CommandPrefix(h *Host, dir string) ([]string, error) {
 	resolvFile := filepath.Join(dir, "resolv.conf")
 	hostsFile := filepath.Join(dir, "hosts")
 	for path, text := range map[string]string{
@@ -124,5 +124,5 @@ func (n *NameServer) By(h *Host, dir string) ([]string, error) {
 		}
 	}
 	const script = `mount --bind "$0" /etc/resolv.conf && mount --bind "$1" /etc/hosts && shift && exec "$@"`
-	return append(h.Enter(), "unshare", "-m", "sh", "-c", script, resolvFile, hostsFile), nil
+	return append(h.CommandPrefix(), "unshare", "-m", "sh", "-c", script, resolvFile, hostsFile), nil
 }

@@ -38,21 +38,21 @@ func newDNSCluster(t *testing.T, numNamedNodes int) *dnsCluster {
 		numNamedNodes: numNamedNodes,
 		history:       rig.NewHistory(),
 		testCluster: newTestCluster(t, []*rig.Job{
-			{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-			{Name: blockingJob, Targets: "m1", Machines: 1, Bytes: 5000, Until: "open", Overlap: true},
-			{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
-			{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
+			{Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
+			{Name: blockingJob, Targets: "m1", Machines: 1, OutputBytes: 5000, UntilFile: "open", AllowOverlap: true},
+			{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, OutputBytes: 2000, Seconds: 0.5, AllowOverlap: true},
+			{Name: rig.JobLong, Targets: "m2", Machines: 1, OutputBytes: 400, Seconds: 300, AllowOverlap: true},
 		}),
 	}
 	dnsHost, err := cluster.network.Add("10.98.0.53")
 	if err == nil {
-		cluster.nameServer, err = cluster.network.ServeNames(dnsHost)
+		cluster.nameServer, err = cluster.network.StartNameServer(dnsHost)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, n := range cluster.Nodes {
-		if n.Enter, err = cluster.nameServer.By(cluster.hosts[i], cluster.Dir); err != nil {
+		if n.ExecPrefix, err = cluster.nameServer.CommandPrefix(cluster.hosts[i], cluster.Dir); err != nil {
 			t.Fatal(err)
 		}
 		n.Args = []string{"--join", joinName}
@@ -87,16 +87,16 @@ func TestClusterSurvivesDNSOutage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cluster := newDNSCluster(t, numNamedNodes)
 			cluster.formCluster()
-			operator := &rig.Operator{C: cluster.Cluster, H: cluster.history, P: "k"}
+			operator := &rig.Operator{Cluster: cluster.Cluster, History: cluster.history, KeyPrefix: "k"}
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			var operatorGroup errgroup.Group
-			operatorGroup.Go(func() error { return operator.Use(ctx) })
+			operatorGroup.Go(func() error { return operator.RunActions(ctx) })
 			if id, err := operator.StartManualRun(ctx, blockingJob); err != nil || id == "" {
 				t.Fatalf("start what lasts through all this: %q, %v", id, err)
 			}
 			cluster.waitFor("it to run", func(context.Context) error {
-				n, err := cluster.Running(blockingJob)
+				n, err := cluster.CountRunning(blockingJob)
 				if err == nil && n == 0 {
 					err = fmt.Errorf("it doesn't")
 				}
@@ -130,7 +130,7 @@ func (c *dnsCluster) formCluster() {
 	c.init(c.Nodes[0], false)
 	c.t.Logf("three nodes %s after the cluster began", c.waitUntilHealthy())
 	c.waitFor("the jobs", c.WaitForJobs)
-	c.history.Seen = time.Now()
+	c.history.JobsActiveAt = time.Now()
 	for _, n := range c.Nodes[1:] {
 		if _, err := c.clients[n].InitCluster(c.t.Context()); err == nil {
 			c.t.Errorf("a second cluster begins on %s", n.Name)
@@ -142,7 +142,7 @@ func (c *dnsCluster) formCluster() {
 func (c *dnsCluster) restartLeaderWithoutDNS() {
 	c.t.Helper()
 	leader, start := c.waitForLeader(), time.Now()
-	c.nameServer.Away(true)
+	c.nameServer.SetDown(true)
 	c.stopNodes(syscall.SIGKILL, leader)
 	c.waitFor("another leader", func(ctx context.Context) error {
 		_, err := c.Leader(ctx)
@@ -151,7 +151,7 @@ func (c *dnsCluster) restartLeaderWithoutDNS() {
 	c.t.Logf("another leader %s after the death of %s, without a name server", time.Since(start), leader.Name)
 	c.startNodes(leader)
 	c.t.Logf("it works again %s after its start", c.waitUntilHealthy())
-	c.history.Down(start, time.Now())
+	c.history.RecordNodeOutage(start, time.Now())
 }
 
 // moveAllNodes moves all nodes to new addresses while the name server is down, and then restores the name server.
@@ -176,16 +176,16 @@ func (c *dnsCluster) moveAllNodes() {
 	})
 	c.t.Logf("all say so after %s", time.Since(start))
 	c.updateDNSRecords()
-	c.nameServer.Away(false)
+	c.nameServer.SetDown(false)
 	c.t.Logf("all work at their new addresses %s after the name server was back", c.waitUntilHealthy())
-	c.history.Down(start, time.Now())
+	c.history.RecordNodeOutage(start, time.Now())
 }
 
 // stopAndVerify ends all runs and compares the replicated state with the commands' execution logs. It then stops the
 // nodes and checks their logs.
 func (c *dnsCluster) stopAndVerify(operator *rig.Operator) {
 	c.t.Helper()
-	end, err := operator.Finish(c.t.Context(), time.Minute)
+	end, err := operator.Drain(c.t.Context(), time.Minute)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -193,14 +193,14 @@ func (c *dnsCluster) stopAndVerify(operator *rig.Operator) {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	c.t.Log(evidence.Size())
+	c.t.Log(evidence.Summary())
 	for _, violation := range rig.Check(evidence) {
-		c.t.Error(violation.Say())
+		c.t.Error(violation.Summary())
 	}
 	if err := c.StopAll(); err != nil {
 		c.t.Error(err)
 	}
-	for _, violation := range c.Complaints() {
-		c.t.Error(violation.Say())
+	for _, violation := range c.LogErrors() {
+		c.t.Error(violation.Summary())
 	}
 }

@@ -18,10 +18,10 @@ import (
 func newClusterWithoutDNS(t *testing.T) *testCluster {
 	t.Helper()
 	cluster := newTestCluster(t, []*rig.Job{
-		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
+		{Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
 	})
 	for _, node := range cluster.Nodes {
-		node.Args = cluster.Joins()
+		node.Args = cluster.JoinArgs()
 	}
 	return cluster
 }
@@ -31,20 +31,20 @@ func newClusterWithoutDNS(t *testing.T) *testCluster {
 func TestDuplicateClustersAreReported(t *testing.T) {
 	cluster := newClusterWithoutDNS(t)
 	isolated, start := cluster.Nodes[2], time.Now()
-	cluster.network.Cut(cluster.hosts[2], true)
+	cluster.network.SetDisconnected(cluster.hosts[2], true)
 	cluster.startNodes(cluster.Nodes...)
 	cluster.init(cluster.Nodes[0], true)
 	cluster.init(isolated, true)
 	for _, node := range []*rig.Node{cluster.Nodes[0], isolated} {
 		cluster.waitFor(node.Name+" to lead", func(ctx context.Context) error {
-			if !node.Leads(ctx) {
+			if !node.IsLeader(ctx) {
 				return fmt.Errorf("it doesn't")
 			}
 			return nil
 		})
 	}
 	t.Logf("two clusters after %s", time.Since(start))
-	cluster.network.Cut(cluster.hosts[2], false)
+	cluster.network.SetDisconnected(cluster.hosts[2], false)
 	cluster.waitForStatusText(cluster.Nodes[0], "the node at "+isolated.Addr+":8890 belongs to cluster")
 	cluster.waitForStatusText(isolated, "belongs to cluster")
 	t.Logf("both say so after %s", time.Since(start))
@@ -69,25 +69,25 @@ func TestCopiedNodeStaysOutOfCluster(t *testing.T) {
 	if original == leader {
 		original = cluster.Nodes[1]
 	}
-	clone := cluster.Another()
+	clone := cluster.NewExtraNode()
 	if err := os.CopyFS(clone.Dir, os.DirFS(original.Dir)); err != nil {
 		cluster.t.Fatal(err)
 	}
 	cluster.addHost(clone, "10.98.0.4")
-	clone.Args = cluster.Joins()
+	clone.Args = cluster.JoinArgs()
 	cluster.startNodes(clone)
 	defer cluster.stopNodes(syscall.SIGKILL, clone)
 	cluster.waitForStatusText(clone, "runs with the same data directory")
 	cluster.stopNodes(syscall.SIGKILL, leader)
 	cluster.waitFor("another leader", func(ctx context.Context) error {
-		if clone.Leads(ctx) {
+		if clone.IsLeader(ctx) {
 			cluster.t.Fatal("the copy leads")
 		}
 		_, err := cluster.Leader(ctx)
 		return err
 	})
 	for deadline := time.Now().Add(time.Second); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		if clone.Leads(cluster.t.Context()) {
+		if clone.IsLeader(cluster.t.Context()) {
 			cluster.t.Fatal("the copy leads beside another")
 		}
 	}

@@ -54,7 +54,7 @@ func (c *testCluster) waitForStableLeader(duration time.Duration) {
 
 // setRoundTripTime sets the round-trip time between every pair of hosts.
 func (c *testCluster) setRoundTripTime(rtt time.Duration) {
-	c.network.Delay(func(_, _ *Host) time.Duration { return rtt / 2 })
+	c.network.SetDelay(func(_, _ *Host) time.Duration { return rtt / 2 })
 }
 
 // Three distant nodes, such as two sites and a witness, must keep a stable leader with a round-trip time of 100 ms. At

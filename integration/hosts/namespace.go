@@ -38,14 +38,14 @@ func (n *Namespace) Pid() int { return n.holder.Process.Pid }
 
 func (n *Namespace) path() string { return fmt.Sprintf("/proc/%d/ns/net", n.Pid()) }
 
-// Enter returns a command prefix that runs a program in the namespace.
-func (n *Namespace) Enter() []string { return []string{"nsenter", "--net=" + n.path(), "--"} }
+// CommandPrefix returns a command prefix that runs a program in the namespace.
+func (n *Namespace) CommandPrefix() []string { return []string{"nsenter", "--net=" + n.path(), "--"} }
 
 // Run runs command lines in the namespace and stops at the first failure. Each line is split at whitespace, so
 // arguments can't contain spaces.
 func (n *Namespace) Run(lines ...string) error {
 	for _, line := range lines {
-		if err := Run(strings.Join(n.Enter(), " ") + " " + line); err != nil {
+		if err := Run(strings.Join(n.CommandPrefix(), " ") + " " + line); err != nil {
 			return err
 		}
 	}

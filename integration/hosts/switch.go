@@ -113,16 +113,16 @@ func (s *Switch) Addr(h *Host) string {
 	return h.addr.String()
 }
 
-// Cut disconnects h from the switch, or reconnects it if disconnected is false.
-func (s *Switch) Cut(h *Host, disconnected bool) {
+// SetDisconnected disconnects h from the switch, or reconnects it if disconnected is false.
+func (s *Switch) SetDisconnected(h *Host, disconnected bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	h.disconnected = disconnected
 }
 
-// Delay sets the function that returns the one-way delay between two hosts. The switch calls f with its lock held, so f
+// SetDelay sets the function that returns the one-way delay between two hosts. The switch calls f with its lock held, so f
 // must not call the switch.
-func (s *Switch) Delay(f func(from, to *Host) time.Duration) {
+func (s *Switch) SetDelay(f func(from, to *Host) time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.delay = f

@@ -12,29 +12,29 @@ import (
 type Evidence struct {
 	jobs        []*Job
 	history     *History
-	finalWindow *Span // the maintenance window that ended the test
+	finalWindow *MaintenanceWindow // the maintenance window that ended the test
 	runs        []Run
 	Targets     map[string][]Target     // by run ID
 	skips       map[string][]skipSeries // by job name
-	output      map[Key][]byte
-	executions  map[Key][]Execution
-	// Crashed holds the wrappers that were armed to be killed. Key.Instance is the launch ID here, not the run ID.
-	Crashed map[Key]bool
-	// WaitingCrashed lists the standby wrappers that were killed. Such a kill affects every launch that the wrapper had
+	output      map[TargetKey][]byte
+	executions  map[TargetKey][]Execution
+	// KilledWrappers holds the wrappers that were armed to be killed. Key.Instance is the launch ID here, not the run ID.
+	KilledWrappers map[TargetKey]bool
+	// KilledStandbyWrappers lists the standby wrappers that were killed. Such a kill affects every launch that the wrapper had
 	// accepted.
-	WaitingCrashed []Crash
+	KilledStandbyWrappers []StandbyCrash
 
 	// nodeEvents holds the node events in each node's change feed, by node name. It is only collected if a member was
 	// removed.
 	nodeEvents map[string][]nodeEvent
 	// deletedBytes is the number of bytes of each output that the test deleted from all nodes.
-	deletedBytes map[Key]int
+	deletedBytes map[TargetKey]int
 	// gapBytes is the number of bytes that the API reports as missing, for each output in deletedBytes.
-	gapBytes map[Key]int
+	gapBytes map[TargetKey]int
 }
 
-// Size returns a one-line summary of the number of ticks, runs, executions and output bytes in the evidence.
-func (e *Evidence) Size() string {
+// Summary returns a one-line summary of the number of ticks, runs, executions and output bytes in the evidence.
+func (e *Evidence) Summary() string {
 	executions := 0
 	outputBytes := 0
 	ticks := 0
@@ -51,7 +51,7 @@ func (e *Evidence) Size() string {
 		}
 	}
 	for _, job := range e.jobs {
-		for second := e.history.Seen.Unix() + 1; second < e.finalWindow.startSent.Unix(); second++ {
+		for second := e.history.JobsActiveAt.Unix() + 1; second < e.finalWindow.startSent.Unix(); second++ {
 			if job.isDue(second) {
 				ticks++
 			}
@@ -60,14 +60,14 @@ func (e *Evidence) Size() string {
 	summary := fmt.Sprintf("%d ticks, %d runs, %d executions, %d KiB of output, machines %v",
 		ticks, len(e.runs), executions, outputBytes>>10, states)
 	if len(e.gapBytes) > 0 {
-		summary += fmt.Sprintf(", %d KiB lacking in %d outputs", e.Lacking()>>10, len(e.gapBytes))
+		summary += fmt.Sprintf(", %d KiB lacking in %d outputs", e.MissingBytes()>>10, len(e.gapBytes))
 	}
 	return summary
 }
 
-// Lacking returns the total number of bytes that the API reports as missing from the outputs that the test damaged on
+// MissingBytes returns the total number of bytes that the API reports as missing from the outputs that the test damaged on
 // all nodes.
-func (e *Evidence) Lacking() (n int) {
+func (e *Evidence) MissingBytes() (n int) {
 	for _, gap := range e.gapBytes {
 		n += gap
 	}
@@ -81,8 +81,8 @@ type Violation struct {
 	Text    string
 }
 
-// Say formats the violation as one line.
-func (v Violation) Say() string {
+// Summary formats the violation as one line.
+func (v Violation) Summary() string {
 	return fmt.Sprintf("%s %s %s", v.Promise, v.At.UTC().Format("15:04:05.000"), v.Text)
 }
 
@@ -104,13 +104,13 @@ func Check(e Evidence) []Violation {
 	for _, job := range e.jobs {
 		c.jobsByName[job.Name] = job
 	}
-	recorded := make(map[Key]bool)
+	recorded := make(map[TargetKey]bool)
 	for i := range e.runs {
 		run := &e.runs[i]
 		c.restoredRuns[run.ID] = c.mayBeRestoredUnfinished(run)
 		c.checkRun(run)
 		for _, target := range e.Targets[run.ID] {
-			recorded[Key{run.ID, target.Machine}] = true
+			recorded[TargetKey{run.ID, target.Machine}] = true
 		}
 	}
 	for key, executions := range e.executions {
@@ -128,7 +128,7 @@ func Check(e Evidence) []Violation {
 		c.checkRetries(job)
 		c.checkDependentRuns(job)
 		c.checkStopAfterFailures(job)
-		if !job.Overlap {
+		if !job.AllowOverlap {
 			c.checkOverlaps(job)
 		}
 	}
@@ -192,13 +192,13 @@ func (c *checker) claimedDuringMaintenance(run *Run) bool {
 }
 
 // coversJob reports whether the maintenance window applies to the job on all of its machines.
-func (w *Span) coversJob(job string) bool {
+func (w *MaintenanceWindow) coversJob(job string) bool {
 	return w.scope == "all" || (w.scope == "job" && w.name == job)
 }
 
 // checkTarget compares the recorded state of a target with its machine's execution log.
 func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
-	key := Key{run.ID, target.Machine}
+	key := TargetKey{run.ID, target.Machine}
 	at := *run.Claimed
 	executions := c.executions[key]
 	reportTarget := func(promise, format string, args ...any) {
@@ -278,11 +278,11 @@ func (c *checker) checkNotStarted(
 	case target.State == "unreachable" && c.minionMayHaveBeenDown(target.Machine, run):
 	case c.mayBeRestoredUnfinished(run):
 		// The launch token belonged to an earlier epoch.
-	case target.State == "not-started" && !job.Overlap && c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run):
+	case target.State == "not-started" && !job.AllowOverlap && c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run):
 	case target.State == "not-started" && c.stoppedAfterFailures(job, run, target):
 	case target.State == "not-started" && c.retryHadToSkip(run, target):
 	case target.State == "not-started" && job.Lockfile != "":
-	case target.State == "not-started" && !job.Overlap && c.anyWrapperWasKilled(job.Name, target.Machine):
+	case target.State == "not-started" && !job.AllowOverlap && c.anyWrapperWasKilled(job.Name, target.Machine):
 		// A command whose wrapper was killed still holds the job's lock.
 	default:
 		reportTarget("start", "nothing kept it from starting")
@@ -302,7 +302,7 @@ func (c *checker) mayHaveHadMaintenance(machine string, run *Run) bool {
 
 // hadMaintenanceThroughout reports whether the machine was certainly under maintenance during the whole interval.
 func (c *checker) hadMaintenanceThroughout(machine string, from, to time.Time) bool {
-	return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
+	return slices.ContainsFunc(c.history.windows, func(w *MaintenanceWindow) bool {
 		return w.scope == "machine" && w.name == machine && w.mustBeActiveAt(from) && w.mustBeActiveAt(to)
 	})
 }
@@ -322,8 +322,8 @@ func maxTime(a, b time.Time) time.Time {
 	return b
 }
 
-// Crash records where and when a standby wrapper was killed.
-type Crash struct {
+// StandbyCrash records where and when a standby wrapper was killed.
+type StandbyCrash struct {
 	Machine string
 	At      time.Time
 }
@@ -331,8 +331,8 @@ type Crash struct {
 // wrapperWasKilled reports whether the target's wrapper was armed to be killed, or a standby wrapper on its machine was
 // killed during run.
 func (c *checker) wrapperWasKilled(run *Run, target *Target) bool {
-	return c.Crashed[Key{target.Launch, target.Machine}] ||
-		slices.ContainsFunc(c.WaitingCrashed, func(crash Crash) bool {
+	return c.KilledWrappers[TargetKey{target.Launch, target.Machine}] ||
+		slices.ContainsFunc(c.KilledStandbyWrappers, func(crash StandbyCrash) bool {
 			return crash.Machine == target.Machine && run.Claimed != nil && crash.At.After(*run.Claimed) &&
 				crash.At.Before(run.endedOr(time.Now()))
 		})
@@ -356,9 +356,9 @@ func (c *checker) anyWrapperWasKilled(job, machine string) bool {
 // checkOutput compares the stored output with the bytes that the command writes. If wantComplete is false, the command
 // may have been cut off, so a prefix is enough.
 func (c *checker) checkOutput(
-	reportTarget func(promise, format string, args ...any), key Key, job *Job, target *Target, wantComplete bool,
+	reportTarget func(promise, format string, args ...any), key TargetKey, job *Job, target *Target, wantComplete bool,
 ) {
-	want := Output(key.Instance, key.Machine, job.Bytes)
+	want := ExpectedOutput(key.Instance, key.Machine, job.OutputBytes)
 	got := c.output[key]
 	switch {
 	case c.gapBytes[key] > 0 && (target.LeftOut == 0 || c.restoredRuns[key.Instance]):

@@ -27,7 +27,7 @@ func (c *checker) checkTicks(job *Job) {
 		return
 	}
 	skips := c.skipReasonsByTick(job)
-	for tick := c.history.Seen.Unix() + 1; tick < c.finalWindow.startSent.Unix(); tick++ {
+	for tick := c.history.JobsActiveAt.Unix() + 1; tick < c.finalWindow.startSent.Unix(); tick++ {
 		if !job.isDue(tick) {
 			continue
 		}
@@ -84,7 +84,7 @@ func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 
 // jobHadMaintenance reports whether the job was certainly under maintenance at the given time.
 func (c *checker) jobHadMaintenance(job string, at time.Time) bool {
-	return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
+	return slices.ContainsFunc(c.history.windows, func(w *MaintenanceWindow) bool {
 		return w.coversJob(job) && w.mustBeActiveAt(at)
 	})
 }
@@ -93,10 +93,10 @@ func (c *checker) jobHadMaintenance(job string, at time.Time) bool {
 func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool {
 	switch reason {
 	case "overlap":
-		return !job.Overlap && !job.ByMachine
+		return !job.AllowOverlap && !job.OverlapByMachine
 	case "maintenance":
 		// A window must cover the tick, or the time at which the tick was decided.
-		return slices.ContainsFunc(c.history.windows, func(w *Span) bool {
+		return slices.ContainsFunc(c.history.windows, func(w *MaintenanceWindow) bool {
 			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) &&
 				(w.endAcked.IsZero() || w.endAcked.After(at))
 		})
@@ -106,7 +106,7 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 		if c.history.skewAt(at) > 0 {
 			return true
 		}
-		if !job.Overlap && slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
+		if !job.AllowOverlap && slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
 			return d.from.Before(at.Add(maxClaimDelay)) && d.to.Add(outageSlack).After(at)
 		}) {
 			return true
@@ -160,7 +160,7 @@ func (c *checker) checkManualRuns() {
 			}
 		}
 	}
-	for key, id := range c.history.Started {
+	for key, id := range c.history.StartedRuns {
 		if len(byKey[key]) == 0 && c.mayBeDiscarded(c.history.startedAt[key], 0) {
 			continue
 		}

@@ -54,7 +54,7 @@ func (c *checker) checkOverlapSkip(
 	blockerIndex := slices.IndexFunc(c.runs, func(o Run) bool {
 		return o.ID == blockerID && o.Job == run.Job && blockerID != run.ID
 	})
-	if job.Overlap || blockerIndex < 0 {
+	if job.AllowOverlap || blockerIndex < 0 {
 		reportTarget("overlap", "no other run is named that goes on there")
 		return
 	}
@@ -62,7 +62,7 @@ func (c *checker) checkOverlapSkip(
 		if other.Machine != target.Machine {
 			continue
 		}
-		executions := c.executions[Key{blockerID, target.Machine}]
+		executions := c.executions[TargetKey{blockerID, target.Machine}]
 		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) ||
 			time.Unix(0, executions[0].end.unixNano).Add(outageSlack).After(*run.Claimed) {
 			return

@@ -19,14 +19,14 @@ func intPtr(n int) *int { return &n }
 // validEvidence returns evidence without violations. Job a is due at second 10 (a successful run), 20 (skipped for
 // overlap) and 30 (a failed run). Job b has a manual run that was killed, and a run that lost a wrapper.
 func validEvidence() Evidence {
-	jobA := &Job{Name: "a", Every: 10, Machines: 1, Bytes: 20, Code: 0}
-	jobB := &Job{Name: "b", Machines: 2, Bytes: 5, Overlap: true}
+	jobA := &Job{Name: "a", Every: 10, Machines: 1, OutputBytes: 20, ExitCode: 0}
+	jobB := &Job{Name: "b", Machines: 2, OutputBytes: 5, AllowOverlap: true}
 	history := NewHistory()
-	history.Seen = *atSecond(5)
-	history.Started["key"] = "b_1"
+	history.JobsActiveAt = *atSecond(5)
+	history.StartedRuns["key"] = "b_1"
 	history.killedRuns["b_1"] = true
-	finalWindow := &Span{scope: "all", startSent: *atSecond(35), startAcked: *atSecond(36)}
-	history.windows = []*Span{finalWindow}
+	finalWindow := &MaintenanceWindow{scope: "all", startSent: *atSecond(35), startAcked: *atSecond(36)}
+	history.windows = []*MaintenanceWindow{finalWindow}
 	e := Evidence{
 		jobs: []*Job{jobA, jobB}, history: history, finalWindow: finalWindow,
 		runs: []Run{
@@ -46,16 +46,16 @@ func validEvidence() Evidence {
 		skips: map[string][]skipSeries{
 			"a": {{Reason: "overlap", First: *atSecond(20), Last: *atSecond(20), Count: 1}},
 		},
-		output:     map[Key][]byte{},
-		executions: map[Key][]Execution{},
-		Crashed:    map[Key]bool{{"L4", "m1"}: true},
+		output:         map[TargetKey][]byte{},
+		executions:     map[TargetKey][]Execution{},
+		KilledWrappers: map[TargetKey]bool{{"L4", "m1"}: true},
 	}
 	addExecution := func(id, machine string, job *Job, from, to float64, code int) {
-		key := Key{id, machine}
+		key := TargetKey{id, machine}
 		execution := Execution{
 			Start: logLine{Job: job.Name, instance: id, machine: machine, unixNano: atSecond(from).UnixNano()},
 		}
-		e.output[key] = Output(id, machine, job.Bytes)
+		e.output[key] = ExpectedOutput(id, machine, job.OutputBytes)
 		if to > 0 {
 			execution.end = &logLine{Job: job.Name, unixNano: atSecond(to).UnixNano(), code: code}
 		} else {
@@ -79,7 +79,7 @@ func TestCheckAcceptsValidEvidence(t *testing.T) {
 
 // Each kind of corrupted evidence must be detected and attributed to the promise that it breaks.
 func TestCheckReportsViolations(t *testing.T) {
-	key := Key{"a_10", "m1"}
+	key := TargetKey{"a_10", "m1"}
 	tests := []struct {
 		name, promise string
 		corrupt       func(e *Evidence)
@@ -88,7 +88,7 @@ func TestCheckReportsViolations(t *testing.T) {
 			e.executions[key] = append(e.executions[key], e.executions[key][0])
 		}},
 		{"an execution that the replicated state lacks", "G4",
-			func(e *Evidence) { e.executions[Key{"x", "m1"}] = e.executions[key] }},
+			func(e *Evidence) { e.executions[TargetKey{"x", "m1"}] = e.executions[key] }},
 		{"a tick without run or skip", "G2", func(e *Evidence) { e.skips = nil }},
 		{"a tick with run and skip", "G2",
 			func(e *Evidence) { e.skips["a"][0].First, e.skips["a"][0].Count = *atSecond(10), 2 }},
@@ -97,13 +97,13 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"a missed tick without an outage", "G2", func(e *Evidence) { e.skips["a"][0].Reason = "missed" }},
 		{"a skip for maintenance without one", "G2",
 			func(e *Evidence) { e.history.windows, e.skips["a"][0].Reason = nil, "maintenance" }},
-		{"an overlap skip of a job that may overlap", "G2", func(e *Evidence) { e.jobs[0].Overlap = true }},
+		{"an overlap skip of a job that may overlap", "G2", func(e *Evidence) { e.jobs[0].AllowOverlap = true }},
 		{"a run at a second that is not due", "G2", func(e *Evidence) { e.runs[0].Scheduled = atSecond(11) }},
 		{"a start before the tick", "G2",
 			func(e *Evidence) { e.executions[key][0].Start.unixNano = atSecond(9.9).UnixNano() }},
 		{"a lost byte", "G3", func(e *Evidence) { e.output[key] = e.output[key][:19] }},
 		{"a doubled byte", "G3", func(e *Evidence) { e.output[key] = append(e.output[key], 0) }},
-		{"a wrong byte of a lost command", "G3", func(e *Evidence) { e.output[Key{"b_2", "m1"}][0] ^= 1 }},
+		{"a wrong byte of a lost command", "G3", func(e *Evidence) { e.output[TargetKey{"b_2", "m1"}][0] ^= 1 }},
 		{"ok without an end", "G4", func(e *Evidence) { e.executions[key][0].end = nil }},
 		{"ok though it failed", "G4", func(e *Evidence) { e.executions[key][0].end.code = 1 }},
 		{"another code", "G4", func(e *Evidence) { e.Targets["a_30"][0].Code = intPtr(4) }},
@@ -114,18 +114,18 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"unreachable while another machine's minion was away", "start", func(e *Evidence) {
 			delete(e.executions, key)
 			e.Targets["a_10"][0].State = "unreachable"
-			e.history.Away("m2", *atSecond(9), *atSecond(11))
+			e.history.RecordMinionOutage("m2", *atSecond(9), *atSecond(11))
 		}},
 		{"unreachable long after the minion was away", "start", func(e *Evidence) {
 			delete(e.executions, key)
 			e.Targets["a_10"][0].State = "unreachable"
-			e.history.Away("m1", atSecond(9).Add(-time.Minute), atSecond(8).Add(-outageSlack))
+			e.history.RecordMinionOutage("m1", atSecond(9).Add(-time.Minute), atSecond(8).Add(-outageSlack))
 		}},
-		{"lost for no reason", "G4", func(e *Evidence) { e.Crashed = nil }},
+		{"lost for no reason", "G4", func(e *Evidence) { e.KilledWrappers = nil }},
 		{"killed by nobody", "G8", func(e *Evidence) { e.history.killedRuns = nil }},
-		{"a command that never ended", "G8", func(e *Evidence) { e.executions[Key{"b_2", "m1"}][0].end = nil }},
+		{"a command that never ended", "G8", func(e *Evidence) { e.executions[TargetKey{"b_2", "m1"}][0].end = nil }},
 		{"an acknowledged start without a run", "G4", func(e *Evidence) { e.runs[2].Key = "" }},
-		{"an acknowledged start with another run", "G4", func(e *Evidence) { e.history.Started["key"] = "b_2" }},
+		{"an acknowledged start with another run", "G4", func(e *Evidence) { e.history.StartedRuns["key"] = "b_2" }},
 		{"two runs for one start", "G4", func(e *Evidence) { e.runs[3].Key = "key" }},
 		{"a refused start with a run", "G4", func(e *Evidence) { e.history.rejectedKeys["key"] = true }},
 		{"a run that is unfinished", "end", func(e *Evidence) { e.runs[0].State = "running" }},
@@ -133,12 +133,12 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"a machine that is missing", "G4", func(e *Evidence) { e.Targets["b_2"] = e.Targets["b_2"][:1] }},
 		{"a claim under maintenance", "G5", func(e *Evidence) { e.runs[3].Claimed = atSecond(37) }},
 		{"a tick's run within a maintenance", "G5", func(e *Evidence) {
-			e.history.windows = append(e.history.windows, &Span{
+			e.history.windows = append(e.history.windows, &MaintenanceWindow{
 				scope: "job", name: "a", startSent: *atSecond(8), startAcked: *atSecond(9),
 			})
 		}},
 		{"a start on a machine under maintenance", "G5", func(e *Evidence) {
-			e.history.windows = append(e.history.windows, &Span{
+			e.history.windows = append(e.history.windows, &MaintenanceWindow{
 				scope:      "machine",
 				name:       "m1",
 				startSent:  *atSecond(8),
@@ -156,7 +156,7 @@ func TestCheckReportsViolations(t *testing.T) {
 		{"a success that starts nothing", "after", func(e *Evidence) { e.jobs[1].After = "a" }},
 		{"a machine that has its turn after too many failures", "stop", func(e *Evidence) {
 			e.jobs[1].StopAfter = 1
-			e.executions[Key{"b_2", "m1"}][0].end.code, e.executions[Key{"b_2", "m2"}][0].end.code = 1, 1
+			e.executions[TargetKey{"b_2", "m1"}][0].end.code, e.executions[TargetKey{"b_2", "m2"}][0].end.code = 1, 1
 		}},
 		{"no turn without a failure", "start", func(e *Evidence) {
 			delete(e.executions, key)
@@ -165,15 +165,15 @@ func TestCheckReportsViolations(t *testing.T) {
 			e.Targets["a_10"][0].Text = "(stop_after_failures: 2)"
 		}},
 		{"a machine that is left out for a run that is over", "overlap", func(e *Evidence) {
-			delete(e.executions, Key{"a_30", "m1"})
-			e.jobs[0].ByMachine, e.Targets["a_30"][0] = true, Target{
+			delete(e.executions, TargetKey{"a_30", "m1"})
+			e.jobs[0].OverlapByMachine, e.Targets["a_30"][0] = true, Target{
 				Machine: "m1", State: "overlap", Text: "a_10 still goes on here",
 			}
 			e.executions[key][0].end.unixNano = atSecond(30).Add(-outageSlack - time.Second).UnixNano()
 		}},
 		{"a machine that is left out for no run", "overlap", func(e *Evidence) {
-			delete(e.executions, Key{"a_30", "m1"})
-			e.jobs[0].ByMachine, e.Targets["a_30"][0] = true, Target{Machine: "m1", State: "overlap"}
+			delete(e.executions, TargetKey{"a_30", "m1"})
+			e.jobs[0].OverlapByMachine, e.Targets["a_30"][0] = true, Target{Machine: "m1", State: "overlap"}
 		}},
 		{"one command of a job during another", "overlap",
 			func(e *Evidence) { e.executions[key][0].end.unixNano = atSecond(30.5).UnixNano() }},
@@ -207,7 +207,7 @@ func TestExecutionLogRejectsMalformedLines(t *testing.T) {
 			t.Errorf("%q is taken as %+v", bad, l)
 		}
 	}
-	executions := map[Key][]Execution{}
+	executions := map[TargetKey][]Execution{}
 	if err := addLogLine(executions, logLine{instance: "a_1", machine: "m1", pid: 1, isEnd: true}); err == nil {
 		t.Error("an end without a start is taken")
 	}
@@ -216,7 +216,7 @@ func TestExecutionLogRejectsMalformedLines(t *testing.T) {
 func TestCheckAcceptsRetryThatSkipsMachine(t *testing.T) {
 	for text, isValid := range map[string]bool{"the next start came first: a_30": true, "no reason": false} {
 		e := validEvidence()
-		delete(e.executions, Key{"a_10", "m1"})
+		delete(e.executions, TargetKey{"a_10", "m1"})
 		e.runs[0].Cause = "retry"
 		e.Targets["a_10"][0] = Target{Machine: "m1", State: "not-started", Text: text}
 		violations := Check(e)

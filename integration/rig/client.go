@@ -201,16 +201,16 @@ func List[T any](ctx context.Context, c *Cluster, path string) ([]T, error) {
 // Leader returns the first node that reports itself as the leader.
 func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	for _, n := range c.Nodes {
-		if n.Leads(ctx) {
+		if n.IsLeader(ctx) {
 			return n, nil
 		}
 	}
 	return nil, errors.New("no leader")
 }
 
-// Leads reports whether the node considers itself the leader. It returns false if the node does not respond within two
+// IsLeader reports whether the node considers itself the leader. It returns false if the node does not respond within two
 // seconds.
-func (n *Node) Leads(ctx context.Context) bool {
+func (n *Node) IsLeader(ctx context.Context) bool {
 	if !n.Alive() {
 		return false
 	}
@@ -222,8 +222,8 @@ func (n *Node) Leads(ctx context.Context) bool {
 		status.Cluster.Leader == n.Name
 }
 
-// Knows returns an error unless the node responds and knows a leader.
-func (n *Node) Knows(ctx context.Context) error {
+// CheckKnowsLeader returns an error unless the node responds and knows a leader.
+func (n *Node) CheckKnowsLeader(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	var status nodeStatus
@@ -245,8 +245,8 @@ func (n *Node) Init(ctx context.Context) error {
 	})
 }
 
-// Healthy returns an error unless every node reports a healthy cluster that has a leader and in which all nodes vote.
-func (c *Cluster) Healthy(ctx context.Context) error {
+// CheckHealthy returns an error unless every node reports a healthy cluster that has a leader and in which all nodes vote.
+func (c *Cluster) CheckHealthy(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		b, err := n.request(ctx, http.MethodGet, "/cluster", nil, nil)

@@ -11,16 +11,16 @@ type clockSkew struct {
 // end returns a time after the last tick that the skewed clock can have decided.
 func (s *clockSkew) end() time.Time { return s.to.Add(s.ahead + 2*time.Second) }
 
-// ClocksAhead records a period during which the nodes' wall clocks were ahead.
-func (h *History) ClocksAhead(from, to time.Time, ahead time.Duration) {
+// RecordClockSkew records a period during which the nodes' wall clocks were ahead.
+func (h *History) RecordClockSkew(from, to time.Time, ahead time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.clockSkews = append(h.clockSkews, clockSkew{from, to, ahead})
 }
 
-// AfterClocks returns the time by which all ticks and timestamps that came from a skewed clock are in the past. It
+// ClockSkewEnd returns the time by which all ticks and timestamps that came from a skewed clock are in the past. It
 // returns the zero time if the clocks were never skewed.
-func (h *History) AfterClocks() (end time.Time) {
+func (h *History) ClockSkewEnd() (end time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, skew := range h.clockSkews {

@@ -24,31 +24,31 @@ type Cluster struct {
 	Env    []string
 	Nodes  []*Node
 	jobs   []*Job
-	// Single describes the command that the operator runs without a job, as spctl exec does. Nil means none.
-	Single      *Job
-	Wrapper     string // path of the wrapper that machines run
-	extraConfig string // lines appended to the saltpeter_config section
-	Played      int    // number of simulated machines, named m1, m2, …
-	Salt        bool   // use real Salt minions named m1, m2, … instead
+	// ExecJob describes the command that the operator runs without a job, as spctl exec does. Nil means none.
+	ExecJob      *Job
+	Wrapper      string // path of the wrapper that machines run
+	extraConfig  string // lines appended to the saltpeter_config section
+	MachineCount int    // number of simulated machines, named m1, m2, …
+	UseSalt      bool   // use real UseSalt minions named m1, m2, … instead
 
 	nextNode    atomic.Uint32 // round-robin counter that picks the node for a request
-	Edition     int           // version number in the command of jobs that set Edited
+	EditVersion int           // version number in the command of jobs that set Edited
 	OutputTotal int           // output_total in bytes, or 0 for the default
 }
 
 // NewCluster creates the cluster's directories, key and configuration in dir. It does not start any process.
 func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfig string) (*Cluster, error) {
 	c := &Cluster{
-		Subnet:      vnet.Loopback(),
-		Dir:         dir,
-		Bin:         bin,
-		jobs:        jobs,
-		extraConfig: extraConfig,
-		Played:      3,
-		Wrapper:     bin.Wrapper,
+		Subnet:       vnet.ReserveLoopbackSubnet(),
+		Dir:          dir,
+		Bin:          bin,
+		jobs:         jobs,
+		extraConfig:  extraConfig,
+		MachineCount: 3,
+		Wrapper:      bin.Wrapper,
 	}
 	for _, job := range jobs {
-		c.Played = max(c.Played, job.Machines)
+		c.MachineCount = max(c.MachineCount, job.Machines)
 	}
 	for i := range nodeCount {
 		c.Nodes = append(c.Nodes, newNode(c, i))
@@ -68,8 +68,8 @@ func NewCluster(dir string, bin Binaries, nodeCount int, jobs []*Job, extraConfi
 	return c, c.WriteConfig()
 }
 
-// Another returns an additional node that has not been started. It does not add the node to c.Nodes.
-func (c *Cluster) Another() *Node { return newNode(c, len(c.Nodes)) }
+// NewExtraNode returns an additional node that has not been started. It does not add the node to c.Nodes.
+func (c *Cluster) NewExtraNode() *Node { return newNode(c, len(c.Nodes)) }
 
 func (c *Cluster) configDir() string { return filepath.Join(c.Dir, "config") }
 
@@ -87,19 +87,19 @@ func (c *Cluster) WriteConfig() error {
 
 // WriteConfig writes the node's own configuration file. It does nothing if the node uses the shared one.
 func (n *Node) WriteConfig() error {
-	if !n.Own {
+	if !n.HasOwnConfig {
 		return nil
 	}
 	if err := os.MkdirAll(n.configDir(), 0o755); err != nil {
 		return err
 	}
-	return n.C.writeConfigTo(n.configDir())
+	return n.Cluster.writeConfigTo(n.configDir())
 }
 
 func (c *Cluster) writeConfigTo(dir string) error {
 	var b strings.Builder
-	launcher := "local\n  local_minions: [" + MachineNames(1, c.Played) + "]"
-	if c.Salt {
+	launcher := "local\n  local_minions: [" + MachineNames(1, c.MachineCount) + "]"
+	if c.UseSalt {
 		launcher = "salt"
 	}
 	fmt.Fprintf(&b, `saltpeter_config:
@@ -143,8 +143,8 @@ func (c *Cluster) StartAll(ctx context.Context) error {
 	return c.WaitForJobs(ctx)
 }
 
-// Joins returns the command-line arguments that make a node join the other nodes.
-func (c *Cluster) Joins() []string {
+// JoinArgs returns the command-line arguments that make a node join the other nodes.
+func (c *Cluster) JoinArgs() []string {
 	var addrs []string
 	for _, n := range c.Nodes {
 		addrs = append(addrs, n.Addr+":8890")
@@ -152,21 +152,21 @@ func (c *Cluster) Joins() []string {
 	return []string{"--join", strings.Join(addrs, ",")}
 }
 
-// Begun initializes the cluster on the first node, and waits until the cluster is healthy and the jobs are active. The
-// nodes must already be running with the arguments from Joins.
-func (c *Cluster) Begun(ctx context.Context) error {
+// Bootstrap initializes the cluster on the first node, and waits until the cluster is healthy and the jobs are active. The
+// nodes must already be running with the arguments from JoinArgs.
+func (c *Cluster) Bootstrap(ctx context.Context) error {
 	if err := c.Nodes[0].Init(ctx); err != nil {
 		return err
 	}
-	if err := c.AllWork(ctx); err != nil {
+	if err := c.WaitHealthy(ctx); err != nil {
 		return err
 	}
 	return c.WaitForJobs(ctx)
 }
 
-// AllWork waits until every node is healthy and there is a leader.
-func (c *Cluster) AllWork(ctx context.Context) error {
-	return WaitFor(ctx, time.Minute, "all nodes to work", func() error { return c.Healthy(ctx) })
+// WaitHealthy waits until every node is healthy and there is a leader.
+func (c *Cluster) WaitHealthy(ctx context.Context) error {
+	return WaitFor(ctx, time.Minute, "all nodes to work", func() error { return c.CheckHealthy(ctx) })
 }
 
 // WaitForJobs waits until all jobs are active.
@@ -190,8 +190,8 @@ func (c *Cluster) StopAll() error {
 		if !n.Alive() {
 			continue
 		}
-		if err := n.End(syscall.SIGTERM, 30*time.Second); err != nil {
-			errs = append(errs, err, n.End(syscall.SIGKILL, 10*time.Second))
+		if err := n.Stop(syscall.SIGTERM, 30*time.Second); err != nil {
+			errs = append(errs, err, n.Stop(syscall.SIGKILL, 10*time.Second))
 			continue
 		}
 		if code := n.Proc.ProcessState.ExitCode(); code != 0 {
@@ -204,13 +204,13 @@ func (c *Cluster) StopAll() error {
 // Kill sends SIGKILL to all of the cluster's processes, including wrappers and commands, whatever their state.
 func (c *Cluster) Kill() {
 	for _, n := range c.Nodes {
-		_ = n.End(syscall.SIGKILL, 10*time.Second)
+		_ = n.Stop(syscall.SIGKILL, 10*time.Second)
 	}
-	KillLeft(c.Dir)
+	KillLeftovers(c.Dir)
 }
 
-// KillLeft kills all processes that belong to the cluster in dir.
-func KillLeft(dir string) {
+// KillLeftovers kills all processes that belong to the cluster in dir.
+func KillLeftovers(dir string) {
 	// A process may start a child just before it is killed. The next round finds that child.
 	for range 50 {
 		pids := findProcesses(dir)

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Rest waits until all runs have finished.
-func (c *Cluster) Rest(ctx context.Context, timeout time.Duration) error {
+// WaitIdle waits until all runs have finished.
+func (c *Cluster) WaitIdle(ctx context.Context, timeout time.Duration) error {
 	return WaitFor(ctx, timeout, "everything to come to rest", func() error {
 		b, err := c.requestAnyNode(ctx, http.MethodGet, "/runs?state=unfinished&limit=5", nil, nil)
 		if err != nil {
@@ -33,17 +33,17 @@ func (c *Cluster) Rest(ctx context.Context, timeout time.Duration) error {
 }
 
 // Collect reads the replicated state and the execution logs. finalWindow is the maintenance window that ended the test.
-func (c *Cluster) Collect(ctx context.Context, history *History, finalWindow *Span) (Evidence, error) {
+func (c *Cluster) Collect(ctx context.Context, history *History, finalWindow *MaintenanceWindow) (Evidence, error) {
 	e := Evidence{
 		jobs:        c.jobs,
 		history:     history,
 		finalWindow: finalWindow,
 		Targets:     map[string][]Target{},
 		skips:       map[string][]skipSeries{},
-		output:      map[Key][]byte{},
+		output:      map[TargetKey][]byte{},
 	}
-	if c.Single != nil {
-		e.jobs = append(slices.Clip(e.jobs), c.Single)
+	if c.ExecJob != nil {
+		e.jobs = append(slices.Clip(e.jobs), c.ExecJob)
 	}
 	var err error
 	if e.executions, err = ReadExecutions(c.ExecutionLogDir()); err != nil {
@@ -60,9 +60,9 @@ func (c *Cluster) Collect(ctx context.Context, history *History, finalWindow *Sp
 	return e, errors.Join(c.collectTargets(ctx, &e), c.collectGaps(ctx, &e), c.collectNodeEvents(ctx, &e))
 }
 
-// Finished reads the finished runs, with their targets and output, and merges them into the given evidence.
-func (c *Cluster) Finished(ctx context.Context, into *Evidence) error {
-	current := Evidence{Targets: map[string][]Target{}, output: map[Key][]byte{}}
+// CollectFinished reads the finished runs, with their targets and output, and merges them into the given evidence.
+func (c *Cluster) CollectFinished(ctx context.Context, into *Evidence) error {
+	current := Evidence{Targets: map[string][]Target{}, output: map[TargetKey][]byte{}}
 	runs, err := List[Run](ctx, c, "/runs")
 	if err != nil {
 		return err
@@ -75,13 +75,13 @@ func (c *Cluster) Finished(ctx context.Context, into *Evidence) error {
 	if err := c.collectTargets(ctx, &current); err != nil {
 		return err
 	}
-	current.Add(into)
+	current.Merge(into)
 	*into = current
 	return nil
 }
 
-// Add copies the runs that e does not have from other, with their targets and output.
-func (e *Evidence) Add(other *Evidence) {
+// Merge copies the runs that e does not have from other, with their targets and output.
+func (e *Evidence) Merge(other *Evidence) {
 	known := make(map[string]bool)
 	for _, run := range e.runs {
 		known[run.ID] = true
@@ -93,7 +93,7 @@ func (e *Evidence) Add(other *Evidence) {
 		e.runs = append(e.runs, run)
 		e.Targets[run.ID] = other.Targets[run.ID]
 		for _, t := range e.Targets[run.ID] {
-			k := Key{run.ID, t.Machine}
+			k := TargetKey{run.ID, t.Machine}
 			e.output[k] = other.output[k]
 		}
 	}
@@ -102,7 +102,7 @@ func (e *Evidence) Add(other *Evidence) {
 // collectTargets reads the targets and output of all runs in e. It spreads the requests over all nodes.
 func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 	targets := make([][]Target, len(e.runs))
-	outputs := make([]map[Key][]byte, len(e.runs))
+	outputs := make([]map[TargetKey][]byte, len(e.runs))
 	var nextNode atomic.Uint32
 	read := func(path string) ([]byte, error) {
 		n := c.Nodes[int(nextNode.Add(1))%len(c.Nodes)]
@@ -122,9 +122,9 @@ func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 				return err
 			}
 			targets[i] = targetPage.Items
-			outputs[i] = map[Key][]byte{}
+			outputs[i] = map[TargetKey][]byte{}
 			for _, target := range targetPage.Items {
-				if outputs[i][Key{e.runs[i].ID, target.Machine}], err = read(
+				if outputs[i][TargetKey{e.runs[i].ID, target.Machine}], err = read(
 					path + "/" + target.Machine + "/output?format=raw"); err != nil {
 					return err
 				}

@@ -18,9 +18,9 @@ type revision struct {
 	Digest string    `json:"digest"`
 }
 
-// TurnedBack returns a violation for each configuration that became active again after another had replaced it, and the
+// FindRevertedConfigs returns a violation for each configuration that became active again after another had replaced it, and the
 // total number of revisions. Use it only in tests that never restore earlier files, so that any revert is a bug.
-func (c *Cluster) TurnedBack(ctx context.Context) (violations []Violation, revisions int, err error) {
+func (c *Cluster) FindRevertedConfigs(ctx context.Context) (violations []Violation, revisions int, err error) {
 	list, err := List[revision](ctx, c, "/config/history")
 	if err != nil {
 		return nil, 0, err
@@ -40,11 +40,11 @@ func (c *Cluster) TurnedBack(ctx context.Context) (violations []Violation, revis
 	return violations, len(list), nil
 }
 
-// ErrNotActive means that the active definition of a job is not the expected one.
-var ErrNotActive = errors.New("another definition is active")
+// ErrWrongDefinition means that the active definition of a job is not the expected one.
+var ErrWrongDefinition = errors.New("another definition is active")
 
-// Active returns an error unless the job's active definition has the given version. The job must set Edited.
-func (c *Cluster) Active(ctx context.Context, job string, version int) error {
+// CheckActiveVersion returns an error unless the job's active definition has the given version. The job must set Edited.
+func (c *Cluster) CheckActiveVersion(ctx context.Context, job string, version int) error {
 	var definition struct {
 		Command string `json:"command"`
 	}
@@ -52,15 +52,15 @@ func (c *Cluster) Active(ctx context.Context, job string, version int) error {
 		return err
 	}
 	if want := fmt.Sprintf("edition-%d", version); !strings.HasSuffix(definition.Command, want) {
-		return fmt.Errorf("%w: %q, not %s", ErrNotActive, definition.Command, want)
+		return fmt.Errorf("%w: %q, not %s", ErrWrongDefinition, definition.Command, want)
 	}
 	return nil
 }
 
-// TransferTo transfers leadership to n, retrying until n is the leader.
-func (c *Cluster) TransferTo(ctx context.Context, n *Node) error {
+// TransferLeadership transfers leadership to n, retrying until n is the leader.
+func (c *Cluster) TransferLeadership(ctx context.Context, n *Node) error {
 	return WaitFor(ctx, 40*time.Second, n.Name+" to lead", func() error {
-		if n.Leads(ctx) {
+		if n.IsLeader(ctx) {
 			return nil
 		}
 		_, err := c.requestAnyNode(ctx, http.MethodPost, "/cluster/transfer-leader",
@@ -69,8 +69,8 @@ func (c *Cluster) TransferTo(ctx context.Context, n *Node) error {
 	})
 }
 
-// Says returns an error unless the node's status response contains text.
-func (n *Node) Says(ctx context.Context, text string) error {
+// CheckStatusContains returns an error unless the node's status response contains text.
+func (n *Node) CheckStatusContains(ctx context.Context, text string) error {
 	b, err := n.request(ctx, http.MethodGet, "/status", nil, nil)
 	if err == nil && !strings.Contains(string(b), text) {
 		err = fmt.Errorf("%s does not say %q", n.Name, text)

@@ -26,31 +26,31 @@ type Epoch struct {
 	// runsBefore lists the runs that existed just before the restore was requested.
 	runsBefore []Run
 	backup     []byte
-	window     *Span
+	window     *MaintenanceWindow
 }
 
-// Save takes a backup, and returns the Epoch that Restore needs to restore it.
-func (o *Operator) Save(ctx context.Context, withOutput bool) (*Epoch, error) {
+// SaveBackup takes a backup, and returns the Epoch that RestoreBackup needs to restore it.
+func (o *Operator) SaveBackup(ctx context.Context, withOutput bool) (*Epoch, error) {
 	e := &Epoch{captureStart: time.Now(), discardsChanges: true}
 	var err error
-	e.backup, err = o.C.requestWithRetry(ctx, http.MethodGet, fmt.Sprintf("/snapshot?output=%t", withOutput), nil, nil)
+	e.backup, err = o.Cluster.requestWithRetry(ctx, http.MethodGet, fmt.Sprintf("/snapshot?output=%t", withOutput), nil, nil)
 	e.captureEnd = time.Now()
 	return e, err
 }
 
-// Lose calls kill, which must stop all nodes. It returns an Epoch that discards no changes, to be passed to Recovered.
-func (o *Operator) Lose(kill func() error) (*Epoch, error) {
+// LoseMajority calls kill, which must stop all nodes. It returns an Epoch that discards no changes, to be passed to WaitForRecovery.
+func (o *Operator) LoseMajority(kill func() error) (*Epoch, error) {
 	e := &Epoch{captureStart: time.Now()}
 	err := kill()
 	e.captureEnd = time.Now()
 	return e, err
 }
 
-// Restore restores the epoch's backup, retrying until any node acknowledges it. Each request waits long enough for a
+// RestoreBackup restores the epoch's backup, retrying until any node acknowledges it. Each request waits long enough for a
 // paused node to resume. Otherwise a half-finished restore could continue after another was acknowledged.
-func (o *Operator) Restore(ctx context.Context, e *Epoch) error {
+func (o *Operator) RestoreBackup(ctx context.Context, e *Epoch) error {
 	var err error
-	if e.runsBefore, err = List[Run](ctx, o.C, "/runs"); err != nil {
+	if e.runsBefore, err = List[Run](ctx, o.Cluster, "/runs"); err != nil {
 		return err
 	}
 	return o.enterEpoch(ctx, e, func(n *Node) error {
@@ -59,14 +59,14 @@ func (o *Operator) Restore(ctx context.Context, e *Epoch) error {
 	})
 }
 
-// Recovered waits until a node reports the cluster-wide maintenance window that begins a new epoch.
-func (o *Operator) Recovered(ctx context.Context, e *Epoch) error {
+// WaitForRecovery waits until a node reports the cluster-wide maintenance window that begins a new epoch.
+func (o *Operator) WaitForRecovery(ctx context.Context, e *Epoch) error {
 	return o.enterEpoch(ctx, e, func(*Node) error {
 		var page page[struct {
 			Scope  string `json:"scope"`
 			Active bool   `json:"active"`
 		}]
-		if err := o.C.Get(ctx, "/maintenance", &page); err != nil {
+		if err := o.Cluster.Get(ctx, "/maintenance", &page); err != nil {
 			return err
 		}
 		for _, w := range page.Items {
@@ -82,13 +82,13 @@ func (o *Operator) Recovered(ctx context.Context, e *Epoch) error {
 // turn, until a call succeeds.
 func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *Node) error) error {
 	e.activateSent = time.Now()
-	e.window = &Span{scope: "all", startSent: e.activateSent, startUnconfirmed: true}
-	o.H.mu.Lock()
-	o.H.epochs = append(o.H.epochs, e)
-	o.H.windows = append(o.H.windows, e.window)
-	o.H.mu.Unlock()
+	e.window = &MaintenanceWindow{scope: "all", startSent: e.activateSent, startUnconfirmed: true}
+	o.History.mu.Lock()
+	o.History.epochs = append(o.History.epochs, e)
+	o.History.windows = append(o.History.windows, e.window)
+	o.History.mu.Unlock()
 	err := WaitFor(ctx, time.Minute, "the new epoch", func() error {
-		n := o.C.Nodes[int(o.C.nextNode.Add(1))%len(o.C.Nodes)]
+		n := o.Cluster.Nodes[int(o.Cluster.nextNode.Add(1))%len(o.Cluster.Nodes)]
 		if !n.Alive() {
 			return fmt.Errorf("%s is down", n.Name)
 		}
@@ -100,9 +100,9 @@ func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *No
 	return err
 }
 
-// Leave ends the epoch's maintenance window. It first waits a few seconds, so that the checker can verify that nothing
+// EndEpochMaintenance ends the epoch's maintenance window. It first waits a few seconds, so that the checker can verify that nothing
 // starts during the window.
-func (o *Operator) Leave(ctx context.Context, e *Epoch) error {
+func (o *Operator) EndEpochMaintenance(ctx context.Context, e *Epoch) error {
 	time.Sleep(time.Until(e.activateAcked.Add(epochSlack + time.Second)))
 	return o.endMaintenance(ctx, e.window)
 }

@@ -17,7 +17,7 @@ func evidenceWithRestore() Evidence {
 		activateSent:    *atSecond(16),
 		activateAcked:   *atSecond(17),
 		discardsChanges: true,
-		window: &Span{
+		window: &MaintenanceWindow{
 			scope:      "all",
 			startSent:  *atSecond(16),
 			startAcked: *atSecond(17),
@@ -27,21 +27,21 @@ func evidenceWithRestore() Evidence {
 	}}
 	e.history.windows = append(e.history.windows, e.history.epochs[0].window)
 	e.Targets["b_2"][1] = Target{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4", LeftOut: 2, Back: true}
-	e.output[Key{"b_2", "m2"}] = e.output[Key{"b_2", "m2"}][2:]
+	e.output[TargetKey{"b_2", "m2"}] = e.output[TargetKey{"b_2", "m2"}][2:]
 	e.Targets["b_2"][0] = Target{
 		Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Text: restoredText, Launch: "L4",
 	}
-	e.Crashed = nil
-	e.executions[Key{"b_2", "m1"}][0].end = &logLine{Job: "b", unixNano: atSecond(18).UnixNano()}
+	e.KilledWrappers = nil
+	e.executions[TargetKey{"b_2", "m1"}][0].end = &logLine{Job: "b", unixNano: atSecond(18).UnixNano()}
 	addUnrecordedExecution(&e, 15)
-	e.history.Started["forgotten"], e.history.startedAt["forgotten"] = "b_9", *atSecond(15)
+	e.history.StartedRuns["forgotten"], e.history.startedAt["forgotten"] = "b_9", *atSecond(15)
 	return e
 }
 
 // addUnrecordedExecution adds an execution that is missing from the replicated state.
 func addUnrecordedExecution(e *Evidence, at float64) {
 	end := &logLine{Job: "b", unixNano: atSecond(at + 0.1).UnixNano()}
-	e.executions[Key{"b_9", "m1"}] = []Execution{
+	e.executions[TargetKey{"b_9", "m1"}] = []Execution{
 		{Start: logLine{Job: "b", instance: "b_9", machine: "m1", unixNano: atSecond(at).UnixNano()}, end: end},
 	}
 }
@@ -69,7 +69,7 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 		{"an unknown execution where nothing is forgotten", "G4",
 			func(e *Evidence) { e.history.epochs[0].discardsChanges = false }},
 		{"a second start of a forgotten run", "G1", func(e *Evidence) {
-			k := Key{"b_9", "m1"}
+			k := TargetKey{"b_9", "m1"}
 			e.executions[k] = append(e.executions[k], e.executions[k][0])
 		}},
 		{"a start in its maintenance", "G5", func(e *Evidence) { addUnrecordedExecution(e, 21) }},
@@ -86,7 +86,7 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 		{"lost by a restore before", "G4", func(e *Evidence) { e.runs[3].Claimed = atSecond(15) }},
 		{"too much left out", "G3", func(e *Evidence) { e.Targets["b_2"][1].LeftOut = 3 }},
 		{"too little left out", "G3", func(e *Evidence) { e.Targets["b_2"][1].LeftOut = 1 }},
-		{"a wrong byte beside what is left out", "G3", func(e *Evidence) { e.output[Key{"b_2", "m2"}][0] ^= 1 }},
+		{"a wrong byte beside what is left out", "G3", func(e *Evidence) { e.output[TargetKey{"b_2", "m2"}][0] ^= 1 }},
 		{"left out though it was over", "G3", func(e *Evidence) { e.runs[3].Ended = atSecond(14.2) }},
 	}
 	for _, tt := range tests {
@@ -108,7 +108,7 @@ func TestLockHeldFromEarlierEpoch(t *testing.T) {
 	if c.lockHeldFromEarlierEpoch("b", "m1", laterRun) {
 		t.Error("the forgotten run was over")
 	}
-	e.executions[Key{"b_9", "m1"}][0].end = &logLine{unixNano: atSecond(18).Add(time.Millisecond).UnixNano()}
+	e.executions[TargetKey{"b_9", "m1"}][0].end = &logLine{unixNano: atSecond(18).Add(time.Millisecond).UnixNano()}
 	if !c.lockHeldFromEarlierEpoch("b", "m1", laterRun) || c.lockHeldFromEarlierEpoch("b", "m2", laterRun) ||
 		c.lockHeldFromEarlierEpoch("a", "m2", laterRun) {
 		t.Error("the forgotten run held the lock of b on m1")

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// Output returns the bytes that the test command writes. They are pseudorandom, and depend only on the arguments.
-func Output(instance, machine string, size int) []byte {
+// ExpectedOutput returns the bytes that the test command writes. They are pseudorandom, and depend only on the arguments.
+func ExpectedOutput(instance, machine string, size int) []byte {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %s", instance, machine)
 	r := rand.New(rand.NewPCG(h.Sum64(), 1))
@@ -47,17 +47,17 @@ func (e Execution) Times() (start, end time.Time) {
 	return time.Unix(0, e.Start.unixNano), end
 }
 
-// Key identifies one machine in one run. Each key may be executed at most once. Instance is the run's ID.
-type Key struct{ Instance, Machine string }
+// TargetKey identifies one machine in one run. Each key may be executed at most once. Instance is the run's ID.
+type TargetKey struct{ Instance, Machine string }
 
 // ReadExecutions returns all executions in the logs in dir. A malformed line is an error, because each line is written
 // with a single call and then synced.
-func ReadExecutions(dir string) (map[Key][]Execution, error) {
+func ReadExecutions(dir string) (map[TargetKey][]Execution, error) {
 	files, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	executions := make(map[Key][]Execution)
+	executions := make(map[TargetKey][]Execution)
 	for _, file := range files {
 		data, err := os.ReadFile(filepath.Join(dir, file.Name()))
 		if err != nil {
@@ -89,8 +89,8 @@ func parseLogLine(text string) (line logLine, err error) {
 }
 
 // addLogLine adds a start line as a new execution, or attaches an end line to the execution with the same PID.
-func addLogLine(executions map[Key][]Execution, line logLine) error {
-	key := Key{line.instance, line.machine}
+func addLogLine(executions map[TargetKey][]Execution, line logLine) error {
+	key := TargetKey{line.instance, line.machine}
 	if !line.isEnd {
 		executions[key] = append(executions[key], Execution{Start: line})
 		return nil
@@ -104,9 +104,9 @@ func addLogLine(executions map[Key][]Execution, line logLine) error {
 	return fmt.Errorf("an end without a start: %+v", line)
 }
 
-// Running returns the number of the job's commands that have started but not ended, according to the execution logs. It
+// CountRunning returns the number of the job's commands that have started but not ended, according to the execution logs. It
 // only looks at line prefixes, because tests poll it while the cluster needs the same cores.
-func (c *Cluster) Running(job string) (n int, err error) {
+func (c *Cluster) CountRunning(job string) (n int, err error) {
 	files, err := os.ReadDir(c.ExecutionLogDir())
 	for _, file := range files {
 		data, err := os.ReadFile(filepath.Join(c.ExecutionLogDir(), file.Name()))
@@ -125,8 +125,8 @@ func (c *Cluster) Running(job string) (n int, err error) {
 	return n, err
 }
 
-// Ended returns the number of the job's commands that ended between from and to, according to the execution logs.
-func (e *Evidence) Ended(job string, from, to time.Time) (n int) {
+// CountEnded returns the number of the job's commands that ended between from and to, according to the execution logs.
+func (e *Evidence) CountEnded(job string, from, to time.Time) (n int) {
 	for _, executions := range e.executions {
 		for _, x := range executions {
 			if x.Start.Job == job && x.end != nil && x.end.unixNano >= from.UnixNano() &&
@@ -138,8 +138,8 @@ func (e *Evidence) Ended(job string, from, to time.Time) (n int) {
 	return n
 }
 
-// Pause returns the longest interval between from and to in which no command started, according to the execution logs.
-func (e *Evidence) Pause(from, to time.Time) (start, end time.Time) {
+// LongestPause returns the longest interval between from and to in which no command started, according to the execution logs.
+func (e *Evidence) LongestPause(from, to time.Time) (start, end time.Time) {
 	starts := []int64{from.UnixNano(), to.UnixNano()}
 	for _, executions := range e.executions {
 		for _, x := range executions {

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// Span is a maintenance window from the operator's point of view. Each request took effect at some time between being
+// MaintenanceWindow is a maintenance window from the operator's point of view. Each request took effect at some time between being
 // sent and being acknowledged.
-type Span struct {
+type MaintenanceWindow struct {
 	scope, name           string
 	startSent, startAcked time.Time
 	endSent, endAcked     time.Time // zero if the window was not ended
@@ -22,12 +22,12 @@ type Span struct {
 }
 
 // mayBeActiveAt reports whether the window may have been active at the given time.
-func (w *Span) mayBeActiveAt(at time.Time) bool {
+func (w *MaintenanceWindow) mayBeActiveAt(at time.Time) bool {
 	return !at.Before(w.startSent) && (w.endAcked.IsZero() || at.Before(w.endAcked))
 }
 
 // mustBeActiveAt reports whether the window was certainly active at the given time.
-func (w *Span) mustBeActiveAt(at time.Time) bool {
+func (w *MaintenanceWindow) mustBeActiveAt(at time.Time) bool {
 	return !w.startUnconfirmed && !at.Before(w.startAcked) && (w.endSent.IsZero() || at.Before(w.endSent))
 }
 
@@ -35,9 +35,9 @@ func (w *Span) mustBeActiveAt(at time.Time) bool {
 // replicated state agrees with it.
 type History struct {
 	mu            sync.Mutex
-	Seen          time.Time // time by which all jobs were active
-	windows       []*Span
-	Started       map[string]string // IDs of acknowledged manual runs, by idempotency key
+	JobsActiveAt  time.Time // time by which all jobs were active
+	windows       []*MaintenanceWindow
+	StartedRuns   map[string]string // IDs of acknowledged manual runs, by idempotency key
 	rejectedKeys  map[string]bool   // idempotency keys of rejected manual runs
 	killedRuns    map[string]bool   // IDs of runs for which a kill request was sent
 	nodeOutages   []outage
@@ -65,7 +65,7 @@ type staleRead struct {
 // NewHistory returns an empty History.
 func NewHistory() *History {
 	return &History{
-		Started:       map[string]string{},
+		StartedRuns:   map[string]string{},
 		rejectedKeys:  map[string]bool{},
 		killedRuns:    map[string]bool{},
 		minionOutages: map[string][]outage{},
@@ -73,16 +73,16 @@ func NewHistory() *History {
 	}
 }
 
-// Down records a period during which a node was not working.
-func (h *History) Down(from, to time.Time) {
+// RecordNodeOutage records a period during which a node was not working.
+func (h *History) RecordNodeOutage(from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.nodeOutages = append(h.nodeOutages, outage{from, to})
 }
 
-// Away records a period during which a machine's minion was down. The period must begin before the minion was stopped,
+// RecordMinionOutage records a period during which a machine's minion was down. The period must begin before the minion was stopped,
 // and last until it was restarted.
-func (h *History) Away(machine string, from, to time.Time) {
+func (h *History) RecordMinionOutage(machine string, from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.minionOutages[machine] = append(h.minionOutages[machine], outage{from, to})
@@ -91,16 +91,16 @@ func (h *History) Away(machine string, from, to time.Time) {
 // Operator simulates a user who works with the cluster while faults are injected. It records its requests in the
 // History.
 type Operator struct {
-	C        *Cluster
-	H        *History
+	Cluster  *Cluster
+	History  *History
 	keyCount int // number of idempotency keys generated so far
-	// P is the prefix of the operator's idempotency keys and token names.
-	P string
+	// KeyPrefix is the prefix of the operator's idempotency keys and token names.
+	KeyPrefix string
 
-	// NoMaintenance prevents Use from starting maintenance windows.
+	// NoMaintenance prevents RunActions from starting maintenance windows.
 	NoMaintenance bool
 
-	actionMu sync.Mutex // held during each action of Use
+	actionMu sync.Mutex // held during each action of RunActions
 }
 
 // StartManualRun starts a run of the job and reads it back from one of the nodes. It returns the run's ID, or "" if the
@@ -109,11 +109,11 @@ func (o *Operator) StartManualRun(ctx context.Context, job string) (string, erro
 	return o.startRun(ctx, "/jobs/"+job+"/runs", map[string]any{"note": "by hand"})
 }
 
-// RunSingle runs the command in Cluster.Single without a job, as spctl exec does.
-func (o *Operator) RunSingle(ctx context.Context) error {
-	job := o.C.Single
+// RunExecJob runs the command in Cluster.ExecJob without a job, as spctl exec does.
+func (o *Operator) RunExecJob(ctx context.Context) error {
+	job := o.Cluster.ExecJob
 	_, err := o.startRun(ctx, "/exec", map[string]any{
-		"command":     job.command(o.C, fmt.Sprintf("%g", job.Seconds)),
+		"command":     job.command(o.Cluster, fmt.Sprintf("%g", job.Seconds)),
 		"targets":     strings.Split(job.Targets, ","),
 		"target_type": "list",
 	})
@@ -123,7 +123,7 @@ func (o *Operator) RunSingle(ctx context.Context) error {
 // readBack requests an acknowledged run from one of the nodes. The node may fail to respond, but a "not found" response
 // is recorded as a stale read.
 func (o *Operator) readBack(ctx context.Context, id string) {
-	n := o.C.Nodes[int(o.C.nextNode.Add(1))%len(o.C.Nodes)]
+	n := o.Cluster.Nodes[int(o.Cluster.nextNode.Add(1))%len(o.Cluster.Nodes)]
 	if !n.Alive() {
 		return
 	}
@@ -131,14 +131,14 @@ func (o *Operator) readBack(ctx context.Context, id string) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	_, err := n.request(ctx, http.MethodGet, "/runs/"+url.PathEscape(id), nil, nil)
-	o.H.mu.Lock()
-	defer o.H.mu.Unlock()
+	o.History.mu.Lock()
+	defer o.History.mu.Unlock()
 	var statusErr *statusError
 	switch {
 	case err == nil:
-		o.H.freshReads++
+		o.History.freshReads++
 	case errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound:
-		o.H.staleReads = append(o.H.staleReads, staleRead{requestedAt, id, n.Name})
+		o.History.staleReads = append(o.History.staleReads, staleRead{requestedAt, id, n.Name})
 	}
 }
 
@@ -155,12 +155,12 @@ func (o *Operator) startRun(ctx context.Context, path string, body map[string]an
 // and no error if the request was rejected.
 func (o *Operator) requestRun(ctx context.Context, path string, body map[string]any) (string, error) {
 	o.keyCount++
-	key := fmt.Sprintf("%s-%d", o.P, o.keyCount)
-	respBody, err := o.C.requestWithRetry(ctx, http.MethodPost, path, body, http.Header{"Idempotency-Key": {key}})
-	o.H.mu.Lock()
-	defer o.H.mu.Unlock()
+	key := fmt.Sprintf("%s-%d", o.KeyPrefix, o.keyCount)
+	respBody, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, path, body, http.Header{"Idempotency-Key": {key}})
+	o.History.mu.Lock()
+	defer o.History.mu.Unlock()
 	if isRejection(err) {
-		o.H.rejectedKeys[key] = true
+		o.History.rejectedKeys[key] = true
 		return "", nil
 	}
 	if err != nil {
@@ -170,17 +170,17 @@ func (o *Operator) requestRun(ctx context.Context, path string, body map[string]
 	if err := json.Unmarshal(respBody, &run); err != nil {
 		return "", err
 	}
-	o.H.Started[key] = run.ID
-	o.H.startedAt[key] = time.Now()
+	o.History.StartedRuns[key] = run.ID
+	o.History.startedAt[key] = time.Now()
 	return run.ID, nil
 }
 
 // Kill kills a run. It is not an error if the run has already ended.
 func (o *Operator) Kill(ctx context.Context, id string) error {
-	o.H.mu.Lock()
-	o.H.killedRuns[id] = true
-	o.H.mu.Unlock()
-	_, err := o.C.requestWithRetry(ctx, http.MethodPost, "/runs/"+url.PathEscape(id)+"/kill", nil, nil)
+	o.History.mu.Lock()
+	o.History.killedRuns[id] = true
+	o.History.mu.Unlock()
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, "/runs/"+url.PathEscape(id)+"/kill", nil, nil)
 	if isRejection(err) {
 		return nil // the run has already ended
 	}
@@ -194,53 +194,53 @@ func windowPath(scope, name string) string {
 	return "/maintenance/" + scope + "/" + name
 }
 
-// Maintain starts a maintenance window that has no end time. The scope is "all", "job" or "machine".
-func (o *Operator) Maintain(ctx context.Context, scope, name string) (*Span, error) {
-	window := &Span{scope: scope, name: name, startSent: time.Now()}
-	o.H.mu.Lock()
-	o.H.windows = append(o.H.windows, window)
-	o.H.mu.Unlock()
-	_, err := o.C.requestWithRetry(ctx, http.MethodPut, windowPath(scope, name),
+// StartMaintenance starts a maintenance window that has no end time. The scope is "all", "job" or "machine".
+func (o *Operator) StartMaintenance(ctx context.Context, scope, name string) (*MaintenanceWindow, error) {
+	window := &MaintenanceWindow{scope: scope, name: name, startSent: time.Now()}
+	o.History.mu.Lock()
+	o.History.windows = append(o.History.windows, window)
+	o.History.mu.Unlock()
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPut, windowPath(scope, name),
 		map[string]any{"forever": true, "reason": "test"}, nil)
 	window.startAcked = time.Now()
 	window.startUnconfirmed = err != nil
 	return window, err
 }
 
-func (o *Operator) endMaintenance(ctx context.Context, window *Span) error {
+func (o *Operator) endMaintenance(ctx context.Context, window *MaintenanceWindow) error {
 	window.endSent = time.Now()
-	_, err := o.C.requestWithRetry(ctx, http.MethodDelete, windowPath(window.scope, window.name), nil, nil)
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodDelete, windowPath(window.scope, window.name), nil, nil)
 	if err == nil {
 		window.endAcked = time.Now()
 	}
 	return err
 }
 
-// Finish starts a cluster-wide maintenance window, kills the runs of JobLong, which could take minutes, and waits until
+// Drain starts a cluster-wide maintenance window, kills the runs of JobLong, which could take minutes, and waits until
 // all runs, commands and wrappers have ended. It returns the window.
-func (o *Operator) Finish(ctx context.Context, timeout time.Duration) (*Span, error) {
-	finalWindow, err := o.Maintain(ctx, "all", "")
+func (o *Operator) Drain(ctx context.Context, timeout time.Duration) (*MaintenanceWindow, error) {
+	finalWindow, err := o.StartMaintenance(ctx, "all", "")
 	if err != nil {
 		return nil, err
 	}
-	runs, err := List[Run](ctx, o.C, "/jobs/"+JobLong+"/runs")
+	runs, err := List[Run](ctx, o.Cluster, "/jobs/"+JobLong+"/runs")
 	for _, run := range runs {
 		if run.State == "claimed" || run.State == "running" {
 			err = errors.Join(err, o.Kill(ctx, run.ID))
 		}
 	}
 	if err == nil {
-		err = errors.Join(o.C.Rest(ctx, timeout), o.C.AllUp())
+		err = errors.Join(o.Cluster.WaitIdle(ctx, timeout), o.Cluster.CheckAllAlive())
 	}
 	if err != nil {
 		return nil, err
 	}
 	// A command whose wrapper was killed runs for at most fifteen seconds.
-	return finalWindow, WaitFor(ctx, 20*time.Second, "commands and wrappers to end", o.C.OnlyNodes)
+	return finalWindow, WaitFor(ctx, 20*time.Second, "commands and wrappers to end", o.Cluster.CheckOnlyNodesRunning)
 }
 
-// Use performs a user action every 1.5 seconds until ctx is done. It returns the errors of all actions that failed.
-func (o *Operator) Use(ctx context.Context) error {
+// RunActions performs a user action every 1.5 seconds until ctx is done. It returns the errors of all actions that failed.
+func (o *Operator) RunActions(ctx context.Context) error {
 	var errs []error
 	recordErr := func(err error) {
 		if err != nil && ctx.Err() == nil {
@@ -274,30 +274,30 @@ func (o *Operator) runAction(ctx context.Context, turn int) error {
 		if o.NoMaintenance {
 			return nil
 		}
-		return o.MaintainFor(ctx, turn)
+		return o.RunShortMaintenance(ctx, turn)
 	default:
-		if turn%4 == 2 && o.C.Single != nil {
-			return o.RunSingle(ctx)
+		if turn%4 == 2 && o.Cluster.ExecJob != nil {
+			return o.RunExecJob(ctx)
 		}
 		_, err := o.StartManualRun(ctx, JobManual)
 		return err
 	}
 }
 
-// Hold waits for the current action of Use to finish, and blocks further actions until release is called.
-func (o *Operator) Hold() (release func()) {
+// Pause waits for the current action of RunActions to finish, and blocks further actions until release is called.
+func (o *Operator) Pause() (release func()) {
 	o.actionMu.Lock()
 	return o.actionMu.Unlock
 }
 
-// MaintainFor sets a short maintenance window on a job or a machine, chosen by turn. It ends the window even if ctx is
+// RunShortMaintenance sets a short maintenance window on a job or a machine, chosen by turn. It ends the window even if ctx is
 // canceled in the meantime.
-func (o *Operator) MaintainFor(ctx context.Context, turn int) error {
+func (o *Operator) RunShortMaintenance(ctx context.Context, turn int) error {
 	scope, name := "job", "tick"
 	if turn%8 == 7 {
 		scope, name = "machine", "m3"
 	}
-	window, err := o.Maintain(ctx, scope, name)
+	window, err := o.StartMaintenance(ctx, scope, name)
 	if err != nil {
 		return err
 	}
@@ -305,13 +305,13 @@ func (o *Operator) MaintainFor(ctx context.Context, turn int) error {
 	return o.endMaintenance(context.WithoutCancel(ctx), window)
 }
 
-// PassToken creates an API token and revokes it.
-func (o *Operator) PassToken(ctx context.Context) error {
-	name := fmt.Sprintf("%s-%d", o.P, time.Now().UnixNano())
-	_, err := o.C.requestWithRetry(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"},
+// CreateAndRevokeToken creates an API token and revokes it.
+func (o *Operator) CreateAndRevokeToken(ctx context.Context) error {
+	name := fmt.Sprintf("%s-%d", o.KeyPrefix, time.Now().UnixNano())
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"},
 		nil)
 	if err == nil || isRejection(err) { // an earlier attempt may have created the token
-		_, err = o.C.requestWithRetry(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)
+		_, err = o.Cluster.requestWithRetry(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)
 	}
 	return err
 }

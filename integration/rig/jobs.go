@@ -12,34 +12,34 @@ import (
 type Job struct {
 	Name string
 	// Every makes the job due at each second of the minute that is a multiple of it. Zero means never.
-	Every    int
-	Targets  string
-	Type     string // target_type, or "" for list
-	Machines int    // number of machines that Targets matches
-	Bytes    int
-	Seconds  float64
-	// Until names a file in the cluster's directory. If it is set, commands ignore Seconds and end within a second
+	Every       int
+	Targets     string
+	TargetType  string // target_type, or "" for list
+	Machines    int    // number of machines that Targets matches
+	OutputBytes int
+	Seconds     float64
+	// UntilFile names a file in the cluster's directory. If it is set, commands ignore Seconds and end within a second
 	// after that file is created.
-	Until    string
-	Code     int
-	Overlap  bool
-	Lockfile string
-	Grace    int // misfire_grace in seconds, or 0 for 60
-	NoGrace  bool
-	Timeout  int
-	Batch    int
-	Retries  int // maximum number of retries, each one second after the failure
-	// StopAfter is the number of failed machines after which a run starts no further machines. It requires a Batch of
+	UntilFile    string
+	ExitCode     int
+	AllowOverlap bool
+	Lockfile     string
+	Grace        int // misfire_grace in seconds, or 0 for 60
+	NoGrace      bool
+	Timeout      int
+	BatchSize    int
+	Retries      int // maximum number of retries, each one second after the failure
+	// StopAfter is the number of failed machines after which a run starts no further machines. It requires a BatchSize of
 	// 1.
 	StopAfter int
-	// ByMachine skips the machines on which the previous run is still running, and starts on the others.
-	ByMachine bool
+	// OverlapByMachine skips the machines on which the previous run is still running, and starts on the others.
+	OverlapByMachine bool
 	// Slow, if set, is the only machine on which commands last for Seconds. On the others they take 0.1 seconds.
-	Slow  string
-	Splay int // seconds over which the starts on the machines are spread
+	SlowMachine string
+	Splay       int // seconds over which the starts on the machines are spread
 	// After, if set, replaces the schedule. The job then starts whenever the named job succeeds.
 	After string
-	// Edited adds Cluster.Edition to the command, so that a test can change the job's definition.
+	// Edited adds Cluster.EditVersion to the command, so that a test can change the job's definition.
 	Edited bool
 }
 
@@ -61,7 +61,7 @@ func (j *Job) misfireGrace() int64 {
 
 func (j *Job) toYAML(c *Cluster) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%s:\n  targets: %q\n  target_type: %s\n", j.Name, j.Targets, cmp.Or(j.Type, "list"))
+	fmt.Fprintf(&b, "\n%s:\n  targets: %q\n  target_type: %s\n", j.Name, j.Targets, cmp.Or(j.TargetType, "list"))
 	switch {
 	case j.After != "":
 		fmt.Fprintf(&b, "  after: %s\n", j.After)
@@ -76,20 +76,20 @@ func (j *Job) toYAML(c *Cluster) string {
 	}
 	versionArg := ""
 	if j.Edited {
-		versionArg = fmt.Sprintf(" edition-%d", c.Edition)
+		versionArg = fmt.Sprintf(" edition-%d", c.EditVersion)
 	}
 	duration := fmt.Sprintf("%g", j.Seconds)
-	if j.Until != "" {
-		duration = "@" + filepath.Join(c.Dir, j.Until)
+	if j.UntilFile != "" {
+		duration = "@" + filepath.Join(c.Dir, j.UntilFile)
 	}
-	if j.Slow != "" {
-		duration = fmt.Sprintf(`$([ "$SP_MACHINE_ID" = %s ] && echo %s || echo 0.1)`, j.Slow, duration)
+	if j.SlowMachine != "" {
+		duration = fmt.Sprintf(`$([ "$SP_MACHINE_ID" = %s ] && echo %s || echo 0.1)`, j.SlowMachine, duration)
 	}
 	fmt.Fprintf(&b, "  command: %s%s\n", j.command(c, duration), versionArg)
-	if j.Overlap {
+	if j.AllowOverlap {
 		b.WriteString("  allow_overlap: 'i know what i am doing!'\n")
 	}
-	if j.ByMachine {
+	if j.OverlapByMachine {
 		b.WriteString("  overlap: machine\n")
 	}
 	if j.StopAfter > 0 {
@@ -110,21 +110,21 @@ func (j *Job) toYAML(c *Cluster) string {
 	if j.Retries > 0 {
 		fmt.Fprintf(&b, "  retry: {times: %d, delay: 1s}\n", j.Retries)
 	}
-	if j.Batch > 0 {
-		fmt.Fprintf(&b, "  batch_size: %d\n", j.Batch)
+	if j.BatchSize > 0 {
+		fmt.Fprintf(&b, "  batch_size: %d\n", j.BatchSize)
 	}
 	return b.String()
 }
 
 // command returns the job's command line. duration is the SECONDS or @FILE argument of testcommand.
 func (j *Job) command(c *Cluster, duration string) string {
-	return fmt.Sprintf("exec %s %s %d %s %d", c.Bin.TestCommand, c.ExecutionLogDir(), j.Bytes, duration, j.Code)
+	return fmt.Sprintf("exec %s %s %d %s %d", c.Bin.TestCommand, c.ExecutionLogDir(), j.OutputBytes, duration, j.ExitCode)
 }
 
-// SingleCommand describes a command that the operator runs on two machines without a job. The product stores such runs
+// NewExecJob describes a command that the operator runs on two machines without a job. The product stores such runs
 // under the job name "exec".
-func SingleCommand() *Job {
-	return &Job{Name: "exec", Targets: "m1,m2", Machines: 2, Bytes: 900, Seconds: 0.5, Overlap: true}
+func NewExecJob() *Job {
+	return &Job{Name: "exec", Targets: "m1,m2", Machines: 2, OutputBytes: 900, Seconds: 0.5, AllowOverlap: true}
 }
 
 // Names of the jobs that the Operator starts.

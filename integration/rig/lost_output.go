@@ -22,8 +22,8 @@ type lostFile struct {
 // fingerprintLen is the number of consecutive bytes that are enough to identify a position in an output.
 const fingerprintLen = 8
 
-// NoteLostOutput records the contents of an output file that the test deletes from all nodes.
-func (h *History) NoteLostOutput(data []byte) {
+// RecordLostOutput records the contents of an output file that the test deletes from all nodes.
+func (h *History) RecordLostOutput(data []byte) {
 	file := &lostFile{deletedAt: time.Now(), data: data, offsets: make(map[uint64]int, len(data))}
 	for i := range max(0, len(data)-fingerprintLen+1) {
 		file.offsets[binary.LittleEndian.Uint64(data[i:])] = i
@@ -56,10 +56,10 @@ func (f *lostFile) countContained(output []byte) (n int) {
 
 // countDeletedBytes returns the number of bytes of a target's output that the test deleted from all nodes. size is the
 // length of the complete output.
-func (e *Evidence) countDeletedBytes(run *Run, key Key, size int) (n int) {
+func (e *Evidence) countDeletedBytes(run *Run, key TargetKey, size int) (n int) {
 	for _, file := range e.history.lostFiles {
 		if !run.Claimed.After(file.deletedAt) {
-			n += file.countContained(Output(key.Instance, key.Machine, size))
+			n += file.countContained(ExpectedOutput(key.Instance, key.Machine, size))
 		}
 	}
 	return n
@@ -72,14 +72,14 @@ func (c *Cluster) collectGaps(ctx context.Context, e *Evidence) error {
 	}
 	sizes := make(map[string]int)
 	for _, job := range e.jobs {
-		sizes[job.Name] = job.Bytes
+		sizes[job.Name] = job.OutputBytes
 	}
-	e.deletedBytes = make(map[Key]int)
-	e.gapBytes = make(map[Key]int)
+	e.deletedBytes = make(map[TargetKey]int)
+	e.gapBytes = make(map[TargetKey]int)
 	for i := range e.runs {
 		run := &e.runs[i]
 		for _, target := range e.Targets[run.ID] {
-			key := Key{run.ID, target.Machine}
+			key := TargetKey{run.ID, target.Machine}
 			if deleted := e.countDeletedBytes(run, key, sizes[run.Job]); deleted > 0 {
 				e.deletedBytes[key] = deleted
 				var err error
@@ -93,7 +93,7 @@ func (c *Cluster) collectGaps(ctx context.Context, e *Evidence) error {
 }
 
 // fetchGapBytes returns the number of bytes that the API reports as missing from a target's output.
-func (c *Cluster) fetchGapBytes(ctx context.Context, key Key) (n int, err error) {
+func (c *Cluster) fetchGapBytes(ctx context.Context, key TargetKey) (n int, err error) {
 	var chunk struct {
 		Gaps []struct {
 			Bytes int `json:"bytes"`

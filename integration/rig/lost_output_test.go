@@ -10,38 +10,38 @@ import (
 // from all nodes.
 func evidenceWithLostOutput() Evidence {
 	e := validEvidence()
-	key := Key{"a_10", "m1"}
-	complete := Output("a_10", "m1", 20)
-	e.history.NoteLostOutput(slices.Concat([]byte("head"), complete[5:15], []byte("head of another")))
+	key := TargetKey{"a_10", "m1"}
+	complete := ExpectedOutput("a_10", "m1", 20)
+	e.history.RecordLostOutput(slices.Concat([]byte("head"), complete[5:15], []byte("head of another")))
 	e.history.lostFiles[0].deletedAt = *atSecond(26)
-	e.deletedBytes = map[Key]int{key: e.countDeletedBytes(&e.runs[0], key, 20)}
-	e.gapBytes = map[Key]int{key: 10}
+	e.deletedBytes = map[TargetKey]int{key: e.countDeletedBytes(&e.runs[0], key, 20)}
+	e.gapBytes = map[TargetKey]int{key: 10}
 	e.output[key] = slices.Concat(complete[:5], complete[15:])
 	return e
 }
 
 func TestCheckAcceptsGapsFromDeletedOutput(t *testing.T) {
 	e := evidenceWithLostOutput()
-	e.jobs[0].Bytes = 20
-	if n := e.deletedBytes[Key{"a_10", "m1"}]; n != 10 {
+	e.jobs[0].OutputBytes = 20
+	if n := e.deletedBytes[TargetKey{"a_10", "m1"}]; n != 10 {
 		t.Fatalf("%d bytes were taken", n)
 	}
-	e.output[Key{"a_10", "m1"}] = Output("a_10", "m1", 20)[:10]
+	e.output[TargetKey{"a_10", "m1"}] = ExpectedOutput("a_10", "m1", 20)[:10]
 	e.history.lostFiles = nil
-	e.history.NoteLostOutput(Output("a_10", "m1", 20)[10:])
+	e.history.RecordLostOutput(ExpectedOutput("a_10", "m1", 20)[10:])
 	if violations := Check(e); len(violations) > 0 {
 		t.Errorf("found %v", violations)
 	}
 	laterRun := Run{Claimed: atSecond(27)}
 	e.history.lostFiles[0].deletedAt = *atSecond(26)
-	if n := e.countDeletedBytes(&laterRun, Key{"a_10", "m1"}, 20); n != 0 {
+	if n := e.countDeletedBytes(&laterRun, TargetKey{"a_10", "m1"}, 20); n != 0 {
 		t.Errorf("%d bytes of a run that was claimed later", n)
 	}
 }
 
 // Output may be missing only if the test deleted it and the API reports the gap.
 func TestCheckReportsUnexplainedGaps(t *testing.T) {
-	key := Key{"a_10", "m1"}
+	key := TargetKey{"a_10", "m1"}
 	tests := []struct {
 		name    string
 		corrupt func(e *Evidence)

@@ -36,12 +36,12 @@ const (
 	eventsPath = "/events?since=0&follow=false&topics=cluster"
 )
 
-// Remove removes a dead node from the cluster by force, retrying until it succeeds.
-func (o *Operator) Remove(ctx context.Context, n *Node) error {
-	o.H.mu.Lock()
-	o.H.removals = append(o.H.removals, &removal{name: n.Name, sentAt: time.Now()})
-	o.H.mu.Unlock()
-	_, err := o.C.requestWithRetry(ctx, http.MethodDelete, "/cluster/members/"+n.Name+"?force=true", nil, nil)
+// RemoveNode removes a dead node from the cluster by force, retrying until it succeeds.
+func (o *Operator) RemoveNode(ctx context.Context, n *Node) error {
+	o.History.mu.Lock()
+	o.History.removals = append(o.History.removals, &removal{name: n.Name, sentAt: time.Now()})
+	o.History.mu.Unlock()
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodDelete, "/cluster/members/"+n.Name+"?force=true", nil, nil)
 	var statusErr *statusError
 	if errors.As(err, &statusErr) && statusErr.code == http.StatusNotFound {
 		return nil // an earlier attempt removed the node
@@ -49,20 +49,20 @@ func (o *Operator) Remove(ctx context.Context, n *Node) error {
 	return err
 }
 
-// Forgotten returns an error unless the change feed reports that n's entry was deleted, in which case it records the
+// CheckForgotten returns an error unless the change feed reports that n's entry was deleted, in which case it records the
 // time. n must be the most recently removed node.
-func (o *Operator) Forgotten(ctx context.Context, n *Node) error {
+func (o *Operator) CheckForgotten(ctx context.Context, n *Node) error {
 	var events []nodeEvent
-	body, err := o.C.requestAnyNode(ctx, http.MethodGet, eventsPath, nil, nil)
+	body, err := o.Cluster.requestAnyNode(ctx, http.MethodGet, eventsPath, nil, nil)
 	if err == nil {
 		events, err = parseNodeEvents(body)
 	}
 	if err != nil {
 		return err
 	}
-	o.H.mu.Lock()
-	defer o.H.mu.Unlock()
-	last := o.H.removals[len(o.H.removals)-1]
+	o.History.mu.Lock()
+	defer o.History.mu.Unlock()
+	last := o.History.removals[len(o.History.removals)-1]
 	for _, event := range events {
 		if event.Text == nodeForgottenText && event.Actor == n.Name &&
 			!event.Time.Before(last.sentAt.Add(-eventTimeSlack)) {
@@ -73,18 +73,18 @@ func (o *Operator) Forgotten(ctx context.Context, n *Node) error {
 	return errors.New("the feed does not say so")
 }
 
-// Removed reports whether the operator removed any member.
-func (h *History) Removed() bool {
+// HasRemovals reports whether the operator removed any member.
+func (h *History) HasRemovals() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.removals) > 0
 }
 
-// Rejoins records that a new node is being started to replace the most recently removed one.
-func (o *Operator) Rejoins() {
-	o.H.mu.Lock()
-	defer o.H.mu.Unlock()
-	o.H.removals[len(o.H.removals)-1].replacedAt = time.Now()
+// RecordRejoin records that a new node is being started to replace the most recently removed one.
+func (o *Operator) RecordRejoin() {
+	o.History.mu.Lock()
+	defer o.History.mu.Unlock()
+	o.History.removals[len(o.History.removals)-1].replacedAt = time.Now()
 }
 
 // parseNodeEvents returns the node-changed events in a stream of server-sent events.
@@ -168,8 +168,8 @@ func (r *removal) nameUnusedAt(at time.Time) bool {
 		(r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack)))
 }
 
-// Everywhere requests path from every node, and returns an error unless all requests succeed.
-func (c *Cluster) Everywhere(ctx context.Context, path string) error {
+// GetOnAllNodes requests path from every node, and returns an error unless all requests succeed.
+func (c *Cluster) GetOnAllNodes(ctx context.Context, path string) error {
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithTimeout(ctx, 6*time.Second)
 		_, err := n.request(ctx, http.MethodGet, path, nil, nil)

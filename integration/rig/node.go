@@ -19,24 +19,24 @@ import (
 
 // Node is one saltpeter process with its settings. It can be started and stopped repeatedly.
 type Node struct {
-	C      *Cluster
-	Name   string
-	Addr   string       // a loopback address, unless the test sets another before Start
-	Env    []string     // added to the cluster's environment
-	Args   []string     // added to the arguments that every node gets
-	Dir    string       // holds the data directory and the job logs
-	Own    bool         // use a private configuration directory instead of the shared one
-	Bin    string       // if set, replaces the cluster's saltpeter binary
-	client *http.Client // connects to the node's Unix socket
+	Cluster      *Cluster
+	Name         string
+	Addr         string       // a loopback address, unless the test sets another before Start
+	Env          []string     // added to the cluster's environment
+	Args         []string     // added to the arguments that every node gets
+	Dir          string       // holds the data directory and the job logs
+	HasOwnConfig bool         // use a private configuration directory instead of the shared one
+	Bin          string       // if set, replaces the cluster's saltpeter binary
+	client       *http.Client // connects to the node's Unix socket
 
-	Proc  *exec.Cmd
-	Gone  chan struct{} // closed when Proc has exited
-	Wrap  []string      // a command that runs the node as its child, such as strace
-	Enter []string      // a command that replaces itself with the node, such as nsenter
+	Proc          *exec.Cmd
+	Exited        chan struct{} // closed when Proc has exited
+	ParentCommand []string      // a command that runs the node as its child, such as strace
+	ExecPrefix    []string      // a command that replaces itself with the node, such as nsenter
 }
 
 func newNode(c *Cluster, i int) *Node {
-	n := &Node{C: c, Name: fmt.Sprintf("n%d", i+1), Addr: fmt.Sprintf("%s.%d", c.Subnet, i+1)}
+	n := &Node{Cluster: c, Name: fmt.Sprintf("n%d", i+1), Addr: fmt.Sprintf("%s.%d", c.Subnet, i+1)}
 	n.Dir = filepath.Join(c.Dir, n.Name)
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", n.socketPath())
@@ -48,14 +48,14 @@ func newNode(c *Cluster, i int) *Node {
 }
 
 func (n *Node) configDir() string {
-	if n.Own {
-		return filepath.Join(n.C.Dir, n.Name+".config")
+	if n.HasOwnConfig {
+		return filepath.Join(n.Cluster.Dir, n.Name+".config")
 	}
-	return n.C.configDir()
+	return n.Cluster.configDir()
 }
 
-func (n *Node) socketPath() string { return filepath.Join(n.C.Dir, n.Name+".sock") }
-func (n *Node) logPath() string    { return filepath.Join(n.C.Dir, n.Name+".log") }
+func (n *Node) socketPath() string { return filepath.Join(n.Cluster.Dir, n.Name+".sock") }
+func (n *Node) logPath() string    { return filepath.Join(n.Cluster.Dir, n.Name+".log") }
 
 // Start starts the node's process. env is added to the environment of the cluster and the node.
 func (n *Node) Start(env ...string) error {
@@ -64,19 +64,19 @@ func (n *Node) Start(env ...string) error {
 		return err
 	}
 	defer logFile.Close()
-	args := slices.Concat(n.Wrap, n.Enter, []string{cmp.Or(n.Bin, n.C.Bin.Node),
+	args := slices.Concat(n.ParentCommand, n.ExecPrefix, []string{cmp.Or(n.Bin, n.Cluster.Bin.Node),
 		"-c", n.configDir(), "-l", filepath.Join(n.Dir, "log"), "--data-dir", filepath.Join(n.Dir, "data"),
-		"--local-state", filepath.Join(n.C.Dir, "machines"), "--socket", n.socketPath(), "--bind", n.Addr,
-		"-p", "8888", "-w", "8889", "--name", n.Name, "--key-file", filepath.Join(n.C.Dir, "key")}, n.Args)
+		"--local-state", filepath.Join(n.Cluster.Dir, "machines"), "--socket", n.socketPath(), "--bind", n.Addr,
+		"-p", "8888", "-w", "8889", "--name", n.Name, "--key-file", filepath.Join(n.Cluster.Dir, "key")}, n.Args)
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Env = slices.Concat(os.Environ(), n.C.Env, n.Env, env)
+	cmd.Env = slices.Concat(os.Environ(), n.Cluster.Env, n.Env, env)
 	cmd.Stdout, cmd.Stderr = logFile, logFile
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start %s: %w", n.Name, err)
 	}
 	exited := make(chan struct{})
-	n.Proc, n.Gone = cmd, exited
+	n.Proc, n.Exited = cmd, exited
 	go func() {
 		_ = cmd.Wait() // the exit status is in cmd.ProcessState
 		close(exited)
@@ -84,10 +84,10 @@ func (n *Node) Start(env ...string) error {
 	return nil
 }
 
-// Pid returns the process ID of the node itself. If Wrap is set, that is the child of the started process, or 0 if
+// Pid returns the process ID of the node itself. If ParentCommand is set, that is the child of the started process, or 0 if
 // there is no child.
 func (n *Node) Pid() int {
-	if len(n.Wrap) == 0 {
+	if len(n.ParentCommand) == 0 {
 		return n.Proc.Process.Pid
 	}
 	children, err := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", n.Proc.Process.Pid, n.Proc.Process.Pid))
@@ -102,7 +102,7 @@ func (n *Node) Pid() int {
 	return 0
 }
 
-// Signal sends a signal to the node itself, not to the command in Wrap.
+// Signal sends a signal to the node itself, not to the command in ParentCommand.
 func (n *Node) Signal(sig syscall.Signal) error {
 	if pid := n.Pid(); pid > 0 {
 		return syscall.Kill(pid, sig)
@@ -116,15 +116,15 @@ func (n *Node) Alive() bool {
 		return false
 	}
 	select {
-	case <-n.Gone:
+	case <-n.Exited:
 		return false
 	default:
 		return true
 	}
 }
 
-// End sends sig to the node, resumes it in case it is paused, and waits for it to exit.
-func (n *Node) End(sig syscall.Signal, timeout time.Duration) error {
+// Stop sends sig to the node, resumes it in case it is paused, and waits for it to exit.
+func (n *Node) Stop(sig syscall.Signal, timeout time.Duration) error {
 	if !n.Alive() {
 		return nil
 	}
@@ -133,7 +133,7 @@ func (n *Node) End(sig syscall.Signal, timeout time.Duration) error {
 	}
 	_ = n.Signal(syscall.SIGCONT)
 	select {
-	case <-n.Gone:
+	case <-n.Exited:
 		return nil
 	case <-time.After(timeout):
 		return fmt.Errorf("%s did not end within %s of %v", n.Name, timeout, sig)

@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// AllUp returns an error if any node's process has exited.
-func (c *Cluster) AllUp() error {
+// CheckAllAlive returns an error if any node's process has exited.
+func (c *Cluster) CheckAllAlive() error {
 	for _, n := range c.Nodes {
 		if !n.Alive() {
 			return fmt.Errorf("%s ended by itself: %s", n.Name, n.Proc.ProcessState)
@@ -20,8 +20,8 @@ func (c *Cluster) AllUp() error {
 	return nil
 }
 
-// OnlyNodes returns an error if the cluster has any process other than its nodes and idle standby wrappers.
-func (c *Cluster) OnlyNodes() error {
+// CheckOnlyNodesRunning returns an error if the cluster has any process other than its nodes and idle standby wrappers.
+func (c *Cluster) CheckOnlyNodesRunning() error {
 	nodePIDs := make(map[int]bool)
 	for _, n := range c.Nodes {
 		if n.Alive() {
@@ -55,9 +55,9 @@ func isIdleStandbyWrapper(pid int) bool {
 	return err == nil
 }
 
-// Complaints returns a violation for each panic, data race or error in the nodes' logs. The time of a violation is the
+// LogErrors returns a violation for each panic, data race or error in the nodes' logs. The time of a violation is the
 // most recent timestamp in the log up to that line.
-func (c *Cluster) Complaints() []Violation {
+func (c *Cluster) LogErrors() []Violation {
 	var violations []Violation
 	for _, n := range c.Nodes {
 		log, err := os.ReadFile(n.logPath())
@@ -81,8 +81,8 @@ func (c *Cluster) Complaints() []Violation {
 	return violations
 }
 
-// LastWords returns the end of each node's log. If a node panicked, it returns the start of the last panic instead.
-func (c *Cluster) LastWords() string {
+// LogTails returns the end of each node's log. If a node panicked, it returns the start of the last panic instead.
+func (c *Cluster) LogTails() string {
 	var b strings.Builder
 	for _, n := range c.Nodes {
 		text, err := os.ReadFile(n.logPath())

@@ -40,27 +40,27 @@ type testEnv struct {
 // job's Machines field is the number of minions that it matches.
 func allTargetTypeJobs() []*rig.Job {
 	jobs := []*rig.Job{
-		{Name: "glob", Type: "glob", Targets: "m*", Machines: 6},
-		{Name: "pcre", Type: "pcre", Targets: "m[1-4]", Machines: 4},
-		{Name: "list", Type: "list", Targets: "m2,m5", Machines: 2},
-		{Name: "grain", Type: "grain", Targets: "role:web", Machines: 3},
-		{Name: "grain_pcre", Type: "grain_pcre", Targets: "n:[1-2]$", Machines: 2},
-		{Name: "pillar", Type: "pillar", Targets: "tier:front", Machines: 3},
-		{Name: "pillar_pcre", Type: "pillar_pcre", Targets: "rigid:m[3-4]", Machines: 2},
-		{Name: "nodegroup", Type: "nodegroup", Targets: "first", Machines: 2},
-		{Name: "compound", Type: "compound", Targets: "G@role:web and not m1 or L@m6", Machines: 3},
-		{Name: "ipcidr", Type: "ipcidr", Targets: "127.0.0.0/8", Machines: 6},
+		{Name: "glob", TargetType: "glob", Targets: "m*", Machines: 6},
+		{Name: "pcre", TargetType: "pcre", Targets: "m[1-4]", Machines: 4},
+		{Name: "list", TargetType: "list", Targets: "m2,m5", Machines: 2},
+		{Name: "grain", TargetType: "grain", Targets: "role:web", Machines: 3},
+		{Name: "grain_pcre", TargetType: "grain_pcre", Targets: "n:[1-2]$", Machines: 2},
+		{Name: "pillar", TargetType: "pillar", Targets: "tier:front", Machines: 3},
+		{Name: "pillar_pcre", TargetType: "pillar_pcre", Targets: "rigid:m[3-4]", Machines: 2},
+		{Name: "nodegroup", TargetType: "nodegroup", Targets: "first", Machines: 2},
+		{Name: "compound", TargetType: "compound", Targets: "G@role:web and not m1 or L@m6", Machines: 3},
+		{Name: "ipcidr", TargetType: "ipcidr", Targets: "127.0.0.0/8", Machines: 6},
 	}
 	for _, j := range jobs {
 		j.Every = 15
-		j.Bytes = 2000
+		j.OutputBytes = 2000
 		j.Seconds = 0.3
 	}
 	return append(jobs,
-		&rig.Job{Name: "steady", Targets: "m1", Machines: 1, Every: 2, Bytes: 500},
-		&rig.Job{Name: "long", Targets: "m4,m5", Machines: 2, Every: 20, Bytes: 20_000, Seconds: 12, Code: 3},
-		&rig.Job{Name: "batches", Type: "glob", Targets: "m[123]", Machines: 3, Every: 30, Bytes: 100, Batch: 1},
-		&rig.Job{Name: rig.JobManual, Targets: "m1,m6", Machines: 2, Bytes: 300},
+		&rig.Job{Name: "steady", Targets: "m1", Machines: 1, Every: 2, OutputBytes: 500},
+		&rig.Job{Name: "long", Targets: "m4,m5", Machines: 2, Every: 20, OutputBytes: 20_000, Seconds: 12, ExitCode: 3},
+		&rig.Job{Name: "batches", TargetType: "glob", Targets: "m[123]", Machines: 3, Every: 30, OutputBytes: 100, BatchSize: 1},
+		&rig.Job{Name: rig.JobManual, Targets: "m1,m6", Machines: 2, OutputBytes: 300},
 	)
 }
 
@@ -91,7 +91,7 @@ func newTestEnv(t *testing.T, jobs []*rig.Job, options ...func(*saltrig.Options)
 	env.must(err)
 	env.cluster, err = rig.NewCluster(dir, bin, 3, jobs, "")
 	env.must(err)
-	env.cluster.Played, env.cluster.Salt = numMinions, true
+	env.cluster.MachineCount, env.cluster.UseSalt = numMinions, true
 	env.must(env.cluster.WriteConfig())
 	if saltOptions.API {
 		env.must(env.writeSaltAPIConfig())
@@ -101,12 +101,12 @@ func newTestEnv(t *testing.T, jobs []*rig.Job, options ...func(*saltrig.Options)
 	env.ctx, cancel = context.WithTimeout(context.Background(), 30*time.Minute)
 	t.Cleanup(cancel)
 	for i, node := range env.cluster.Nodes {
-		node.Args = append(env.cluster.Joins(), saltArgs(env.cluster, env.salt, i)...)
+		node.Args = append(env.cluster.JoinArgs(), saltArgs(env.cluster, env.salt, i)...)
 		env.must(node.Start())
 	}
-	env.operator = &rig.Operator{C: env.cluster, H: env.history, P: "salt", NoMaintenance: true}
-	env.must(env.cluster.Begun(env.ctx))
-	env.history.Seen = time.Now()
+	env.operator = &rig.Operator{Cluster: env.cluster, History: env.history, KeyPrefix: "salt", NoMaintenance: true}
+	env.must(env.cluster.Bootstrap(env.ctx))
+	env.history.JobsActiveAt = time.Now()
 	env.startTime = time.Now()
 	return env
 }
@@ -147,13 +147,13 @@ func (e *testEnv) runPhase(name string, duration time.Duration, injectFault func
 // stopAndVerify ends all runs, compares the machines' execution logs with the replicated state, and stops the nodes.
 func (e *testEnv) stopAndVerify() {
 	e.t.Helper()
-	end, err := e.operator.Finish(e.ctx, 2*time.Minute)
+	end, err := e.operator.Drain(e.ctx, 2*time.Minute)
 	e.must(err)
 	evidence, err := e.cluster.Collect(e.ctx, e.history, end)
 	e.must(err)
-	e.t.Log(evidence.Size())
+	e.t.Log(evidence.Summary())
 	for _, violation := range rig.Check(evidence) {
-		e.t.Error(violation.Say())
+		e.t.Error(violation.Summary())
 	}
 	e.must(e.cluster.StopAll())
 }
@@ -168,15 +168,15 @@ func (e *testEnv) leader() *rig.Node {
 // killAndRestart kills a node, starts it again after downtime, and waits until all nodes are healthy.
 func (e *testEnv) killAndRestart(n *rig.Node, downtime time.Duration) error {
 	from := time.Now()
-	if err := n.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := n.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	time.Sleep(downtime)
 	if err := n.Start(); err != nil {
 		return err
 	}
-	err := e.cluster.AllWork(e.ctx)
-	e.history.Down(from, time.Now())
+	err := e.cluster.WaitHealthy(e.ctx)
+	e.history.RecordNodeOutage(from, time.Now())
 	return err
 }
 
@@ -278,7 +278,7 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 	env.runPhase("a minion is restarted", 25*time.Second, func() error {
 		from := time.Now()
 		err := errors.Join(env.salt.Kill("mn01"), env.salt.Start("mn01"))
-		env.history.Away("m1", from, time.Now())
+		env.history.RecordMinionOutage("m1", from, time.Now())
 		return err
 	})
 	env.stopAndVerify()

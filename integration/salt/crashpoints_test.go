@@ -37,14 +37,14 @@ func TestCrashPointsOnSalt(t *testing.T) {
 		t.Fatal(err)
 	}
 	sweep := crash.Sweep{
-		Dir:    dir,
-		Seed:   1,
-		Length: len(launchCrashPoints),
-		Side:   1,
-		Pace:   3,
-		Log:    t.Output(),
+		Dir:         dir,
+		Seed:        1,
+		ChainLength: len(launchCrashPoints),
+		Parallel:    1,
+		Slowdown:    3,
+		Log:         t.Output(),
 		Prepare: func(c *rig.Cluster) error {
-			c.Salt = true
+			c.UseSalt = true
 			for i, n := range c.Nodes {
 				n.Args = append(n.Args, saltArgs(c, saltRig, i)...)
 			}

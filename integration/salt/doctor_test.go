@@ -33,7 +33,7 @@ func TestDoctorDiagnosesCommonProblems(t *testing.T) {
 		pendingDir := filepath.Join(master.PKI, "minions_pre")
 		env.must(errors.Join(os.MkdirAll(pendingDir, 0o700),
 			os.Rename(filepath.Join(master.PKI, "minions", "m4"), filepath.Join(pendingDir, "m4"))))
-		env.must(master.Forget("m5"))
+		env.must(master.DeleteCachedData("m5"))
 	}
 	findings := env.runDoctor("m1", "m2", "m3", "m4", "m5", "ghost")
 	env.assertFindings(findings, "m1", "")

@@ -69,7 +69,7 @@ func (e *testEnv) measureStartDelay(downMachine, name string) (delay time.Durati
 	e.must(err)
 	var lastStart, lastEnd time.Time
 	for _, target := range run.Machines {
-		executed := executions[rig.Key{Instance: run.ID, Machine: target.Machine}]
+		executed := executions[rig.TargetKey{Instance: run.ID, Machine: target.Machine}]
 		wantExecutions, wantCode := 1, 0
 		if target.Machine == downMachine {
 			wantExecutions, wantCode = 0, 255

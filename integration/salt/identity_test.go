@@ -197,7 +197,7 @@ func (p *pendingLaunch) connect(url string) *wrapperConn {
 		&websocket.DialOptions{HTTPClient: client}) //nolint:bodyclose // the library's
 	p.must(err)
 	p.t.Cleanup(func() { c.ws.CloseNow() }) //nolint:errcheck // may be closed
-	c.ws.SetReadLimit(wire.MaxToWrapper)
+	c.ws.SetReadLimit(wire.MaxBytesToWrapper)
 	c.challenge = c.mustReceive()
 	return c
 }
@@ -232,7 +232,7 @@ func (p *pendingLaunch) newHello(c *wrapperConn) *wire.Message {
 
 func (p *pendingLaunch) mustProve(key *rsa.PrivateKey, transcript []byte) *wire.Proof {
 	p.t.Helper()
-	proof, err := wire.ProveBySalt(key, transcript)
+	proof, err := wire.SignWithSaltKey(key, transcript)
 	p.must(err)
 	return proof
 }

@@ -36,11 +36,11 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 		}
 	}
 	env := newTestEnv(t, []*rig.Job{
-		{Name: "steady", Type: "glob", Targets: "m1", Machines: 1, Every: 2, Bytes: 500},
-		{Name: "all", Type: "glob", Targets: "m*", Machines: 6, Every: 15, Bytes: 2000, Seconds: 0.3},
-		{Name: "grain", Type: "grain", Targets: "role:web", Machines: 3, Every: 15, Bytes: 2000, Seconds: 0.3},
-		{Name: "long", Targets: "m4,m5", Machines: 2, Every: 20, Bytes: 20_000, Seconds: 12, Code: 3},
-		{Name: rig.JobManual, Targets: "m1,m6", Machines: 2, Bytes: 300},
+		{Name: "steady", TargetType: "glob", Targets: "m1", Machines: 1, Every: 2, OutputBytes: 500},
+		{Name: "all", TargetType: "glob", Targets: "m*", Machines: 6, Every: 15, OutputBytes: 2000, Seconds: 0.3},
+		{Name: "grain", TargetType: "grain", Targets: "role:web", Machines: 3, Every: 15, OutputBytes: 2000, Seconds: 0.3},
+		{Name: "long", Targets: "m4,m5", Machines: 2, Every: 20, OutputBytes: 20_000, Seconds: 12, ExitCode: 3},
+		{Name: rig.JobManual, Targets: "m1,m6", Machines: 2, OutputBytes: 300},
 	})
 	env.setStandbyWrappers(true)
 	env.runPhase("all well", 45*time.Second, nil)

@@ -23,7 +23,7 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		o.MasterOpts = map[string]any{"nodegroups": map[string]string{"db": "G@role:db"}}
 	})
 	for _, master := range env.salt.Masters {
-		env.must(master.Mistake("m2", "m1"))
+		env.must(master.CopyCachedData("m2", "m1"))
 	}
 	executionLog, jobs := filepath.Join(env.cluster.Dir, "ran"), map[string]map[string]any{}
 	for targetType, targets := range map[string]string{

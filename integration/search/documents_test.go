@@ -26,7 +26,7 @@ type document struct {
 
 // fetchDocuments returns all documents in the indices named prefix-*.
 func (s *Server) fetchDocuments(ctx context.Context, prefix string) ([]document, error) {
-	if err := s.Ask(ctx, http.MethodPost, "/"+prefix+"-*/_refresh", nil, nil); err != nil {
+	if err := s.Request(ctx, http.MethodPost, "/"+prefix+"-*/_refresh", nil, nil); err != nil {
 		return nil, err
 	}
 	var all []document
@@ -41,7 +41,7 @@ func (s *Server) fetchDocuments(ctx context.Context, prefix string) ([]document,
 				} `json:"hits"`
 			} `json:"hits"`
 		}
-		if err := s.Ask(ctx, http.MethodPost, path, query, &page); err != nil {
+		if err := s.Request(ctx, http.MethodPost, path, query, &page); err != nil {
 			return nil, err
 		}
 		if len(page.Hits.Hits) == 0 {

@@ -15,8 +15,8 @@ import (
 	"strings"
 )
 
-// Servers lists the servers that the test runs against, which are the newest release of each supported major version.
-var Servers = []string{"elasticsearch-7.17.29", "elasticsearch-8.19.5", "opensearch-2.19.3", "opensearch-3.4.0"}
+// SupportedServers lists the servers that the test runs against, which are the newest release of each supported major version.
+var SupportedServers = []string{"elasticsearch-7.17.29", "elasticsearch-8.19.5", "opensearch-2.19.3", "opensearch-3.4.0"}
 
 // javaVersionRanges holds the oldest and newest Java version that each major server version runs on. A newest version
 // of 0 means that there is no upper limit.
@@ -49,7 +49,7 @@ func homeDirs(name string) (home, javaHome string, err error) {
 	majorVersion, _, _ := strings.Cut(name, ".")
 	javaRange, known := javaVersionRanges[majorVersion]
 	if !known {
-		return "", "", fmt.Errorf("%s is no server that is known here: %s", name, strings.Join(Servers, ", "))
+		return "", "", fmt.Errorf("%s is no server that is known here: %s", name, strings.Join(SupportedServers, ", "))
 	}
 	javaHome, err = findJava(javaRange[0], javaRange[1])
 	return filepath.Join(dir, name), javaHome, err

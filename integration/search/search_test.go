@@ -61,7 +61,7 @@ func TestDocumentsAreStoredExactlyOnce(t *testing.T) {
 	case "":
 		t.Skip("needs real search servers: make integration-search")
 	case "all":
-		names = Servers
+		names = SupportedServers
 	}
 	runs, err := strconv.Atoi(os.Getenv("SEARCH_RUNS"))
 	if err != nil {
@@ -115,7 +115,7 @@ func newTestEnv(t *testing.T, bin rig.Binaries, serverName string) *testEnv {
 		t.Fatal(err)
 	}
 	for _, n := range env.cluster.Nodes {
-		n.Args = env.cluster.Joins()
+		n.Args = env.cluster.JoinArgs()
 	}
 	return env
 }
@@ -156,7 +156,7 @@ func (e *testEnv) runWithFaults(runs int) {
 	for _, n := range e.cluster.Nodes {
 		e.must(n.Start())
 	}
-	e.must(e.cluster.Begun(ctx))
+	e.must(e.cluster.Bootstrap(ctx))
 	jobNames, err := writeJobs(e.cluster.Dir)
 	e.must(err)
 	for i, fault := range []struct {
@@ -179,9 +179,9 @@ func (e *testEnv) runWithFaults(runs int) {
 	}
 	e.must(e.waitForRuns(ctx, runs))
 	e.logf("%d runs", runs)
-	operator := &rig.Operator{C: e.cluster, H: rig.NewHistory(), P: "k"}
-	_, err = operator.Maintain(ctx, "all", "")
-	e.must(errors.Join(err, e.cluster.Rest(ctx, 5*time.Minute)))
+	operator := &rig.Operator{Cluster: e.cluster, History: rig.NewHistory(), KeyPrefix: "k"}
+	_, err = operator.StartMaintenance(ctx, "all", "")
+	e.must(errors.Join(err, e.cluster.WaitIdle(ctx, 5*time.Minute)))
 	e.must(rig.WaitFor(ctx, 5*time.Minute, "all documents to be written", e.caughtUpCheck(ctx)))
 	wantCount, wantText, err := expectedDocuments(ctx, e.cluster, jobNames)
 	e.must(err)
@@ -238,7 +238,7 @@ func (e *testEnv) killLeader(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := leader.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		return err
 	}
 	time.Sleep(time.Second)
@@ -277,11 +277,11 @@ func (e *testEnv) enableFault(_ context.Context, fault interface{ Store(bool) },
 
 func (e *testEnv) closeIndex(ctx context.Context) error {
 	index := "/saltpeter-" + time.Now().UTC().Format("2006.01.02")
-	if err := e.server.Ask(ctx, http.MethodPost, index+"/_close", nil, nil); err != nil {
+	if err := e.server.Request(ctx, http.MethodPost, index+"/_close", nil, nil); err != nil {
 		return err
 	}
 	time.Sleep(8 * time.Second)
-	return e.server.Ask(ctx, http.MethodPost, index+"/_open", nil, nil)
+	return e.server.Request(ctx, http.MethodPost, index+"/_open", nil, nil)
 }
 
 // fillDisk fills the server's disk until the server rejects documents, kills the leader, and then frees the space.
@@ -295,7 +295,7 @@ func (e *testEnv) fillDisk(ctx context.Context) error {
 	readOnlyCheck := func(want bool) func() error {
 		return func() error {
 			var indices map[string]struct{ Settings map[string]string }
-			err := e.server.Ask(ctx, http.MethodGet, "/saltpeter-*/_settings?flat_settings=true", nil, &indices)
+			err := e.server.Request(ctx, http.MethodGet, "/saltpeter-*/_settings?flat_settings=true", nil, &indices)
 			for index, s := range indices {
 				if readOnly := s.Settings["index.blocks.read_only_allow_delete"] == "true"; readOnly != want {
 					return fmt.Errorf("%s: read-only is %v", index, readOnly)

@@ -185,7 +185,7 @@ func (s *Server) waitUntilReady(ctx context.Context, timeout time.Duration) erro
 	defer cancel()
 	for {
 		var health struct{ Status string }
-		err := s.Ask(ctx, http.MethodGet, "/_cluster/health", nil, &health)
+		err := s.Request(ctx, http.MethodGet, "/_cluster/health", nil, &health)
 		if err == nil && (health.Status == "green" || health.Status == "yellow") {
 			return nil
 		}
@@ -220,9 +220,9 @@ func (s *Server) Stop() error {
 	return fmt.Errorf("%s does not end", s.Name)
 }
 
-// Ask sends a request with body encoded as JSON, and decodes the response into out. Both body and out may be nil. Any
+// Request sends a request with body encoded as JSON, and decodes the response into out. Both body and out may be nil. Any
 // status other than 200 is an error.
-func (s *Server) Ask(ctx context.Context, method, path string, body, out any) error {
+func (s *Server) Request(ctx context.Context, method, path string, body, out any) error {
 	var reqBody io.Reader
 	if body != nil {
 		text, err := json.Marshal(body)

@@ -27,14 +27,14 @@ type window struct {
 func (m *windowModel) apply(cmd fsm.Command, result any, millis int64) {
 	switch c := cmd.(type) {
 	case *fsm.SetWindow:
-		if _, accepted := result.(fsm.WindowTaken); accepted {
+		if _, accepted := result.(fsm.SetWindowResult); accepted {
 			m.remove(c.Window.Scope, c.Window.Name, c.Window.Pause, false)
 			m.windows = append(m.windows, &window{
 				c.Window.Scope, c.Window.Name, c.Window.Pause, false, millis, c.Window.UntilMillis,
 			})
 		}
 	case *fsm.LiftWindow:
-		if _, accepted := result.(fsm.Lifted); accepted {
+		if _, accepted := result.(fsm.LiftWindowResult); accepted {
 			m.remove(c.Scope, c.Name, c.Pause, false)
 		}
 	case *fsm.ApplyConfig:
@@ -135,7 +135,7 @@ func (w *world) checkMaintenance(log []*committedEntry) {
 			case *fsm.LaunchBatch:
 				w.checkLaunchMaintenance(model, launched, entry, i)
 			case *fsm.StartTarget:
-				if r, ok := entry.results[i].(fsm.TargetAsked); ok && r.Granted && !granted[c.Ask.Ref] {
+				if r, ok := entry.results[i].(fsm.GrantResult); ok && r.Granted && !granted[c.Ask.Ref] {
 					granted[c.Ask.Ref] = true
 					if win := model.findForMachine(c.Ask.Sight.Machine, millis); win != nil {
 						w.history.failf("G5", "run %d on %s was granted at %d under %+v",

@@ -108,7 +108,7 @@ func (w *world) checkSplay() {
 			w.history.countEvent("spread-limited")
 			from = target.claimedAt
 		}
-		due := from.Add((&saltpeter.Job{Name: exec.spec.Job, Splay: splay}).Moment(exec.machine))
+		due := from.Add((&saltpeter.Job{Name: exec.spec.Job, Splay: splay}).SplayDelay(exec.machine))
 		// Allow for the clock skew between two leaders.
 		if early := due.Sub(exec.startedAt); early > 2*w.plan.maxClockOffset+10*time.Millisecond {
 			w.history.failf("splay", "%s on %s started %s before its moment", exec.run, exec.machine, early)
@@ -161,7 +161,7 @@ func (w *world) checkResults() {
 				recorded.State) {
 				fail("it was never executed")
 			}
-		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.LeftOut():
+		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.IsSkipped():
 			fail("it was executed")
 		case recorded.State == saltpeter.Lost:
 			if !exec.orphaned && exec.endedBy != "power" {

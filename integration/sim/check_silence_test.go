@@ -80,7 +80,7 @@ func (w *world) checkSilenceDuration(
 	}
 	// The machine rebooted.
 	if newState == saltpeter.Failed {
-		minSilence = saltpeter.GrantLimit(minSilence)
+		minSilence = saltpeter.GrantTTL(minSilence)
 	}
 	if elapsed := entry.appliedAt.Sub(termStart); elapsed < minSilence {
 		w.history.failf("G4", "run %d.%d became %s at %d, %s after the leadership began",

@@ -27,7 +27,7 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 			case t.Replaced, t.State == saltpeter.Killed:
 				// A kill counts as a failure, even if the machine was not launched yet.
 				maybeFailed++
-			case t.State != saltpeter.OK && !t.State.LeftOut() && t.LaunchedMillis != 0:
+			case t.State != saltpeter.OK && !t.State.IsSkipped() && t.LaunchedMillis != 0:
 				failed++
 			}
 			return true

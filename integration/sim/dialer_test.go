@@ -48,7 +48,7 @@ func (d dialer) Dial(ctx context.Context, url string) (wrapper.Link, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial gateway: %w", err)
 	}
-	conn.SetReadLimit(wire.MaxToWrapper)
+	conn.SetReadLimit(wire.MaxBytesToWrapper)
 	l := &link{wrapper: d.wrapper, conn: conn, exporter: exporter, targets: map[int]saltpeter.TargetRef{}}
 	d.wrapper.mu.Lock()
 	d.wrapper.links = append(d.wrapper.links, l)

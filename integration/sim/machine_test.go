@@ -218,10 +218,10 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	for _, n := range w.launchNodes {
 		opts.URLs = append(opts.URLs, "wss://"+n.addr("8889")+"/v1/wrapper")
 	}
-	session := wrapper.NewSession(opts, wrapper.Parts{
+	session := wrapper.NewSession(opts, wrapper.Dependencies{
 		Dialer: dialer{p}, Locker: locker{p}, Journal: journal{p}, Executor: executor{p}, Boot: m.bootTime,
 		Temp: func() (*os.File, error) { return nil, errors.New("no disk here") }, Succession: handover, Stop: p.stop,
-	}, wrapper.About{BootID: bootID, Host: m.name, Build: "sim"}, w.wrapperLogger(m.name, p.id))
+	}, wrapper.HostInfo{BootID: bootID, Host: m.name, Build: "sim"}, w.wrapperLogger(m.name, p.id))
 	w.wg.Go(func() {
 		defer cancel()
 		err := session.Run(ctx)

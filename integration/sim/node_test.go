@@ -80,7 +80,7 @@ func newNode(w *world, name string) *node {
 		name:          name,
 		lifecycleLock: make(chan struct{}, 1),
 		raftStorage:   cluster.NewMemory(),
-		disk:          outlog.NewLossy(w.seed + uint64(name[0])),
+		disk:          outlog.NewCrashFS(w.seed + uint64(name[0])),
 	}
 	n.configDir = filepath.Join(w.dir, name, "config")
 	n.dataDir = filepath.Join(w.dir, name, "data")
@@ -344,7 +344,7 @@ func (p recordingProposer) Propose(ctx context.Context, prio cluster.Priority, c
 // acceptAllIdentity accepts any identity that a machine claims. Identity verification has its own tests.
 type acceptAllIdentity struct{}
 
-// Verify implements wsgateway.Identity.
+// Verify implements wsgateway.IdentityVerifier.
 func (acceptAllIdentity) Verify(context.Context, string, *wire.Proof, []byte) error { return nil }
 
 func (w *world) logger(name string) *slog.Logger {

@@ -65,7 +65,7 @@ type execution struct {
 	code, signal       int
 	endedBy            string // for example "itself", "timeout or kill" or "power"
 	output             []byte
-	spec               *saltpeter.Spec
+	spec               *saltpeter.CommandSpec
 	orphaned           bool // the command's wrapper was killed
 	signals            []receivedSignal
 }
@@ -91,7 +91,7 @@ func (execLog *executionLog) add(e *execution) {
 type executor struct{ wrapper *wrapperProcess }
 
 // Prepare implements wrapper.Executor.
-func (x executor) Prepare(_ context.Context, spec *saltpeter.Spec) (wrapper.Process, error) {
+func (x executor) Prepare(_ context.Context, spec *saltpeter.CommandSpec) (wrapper.Process, error) {
 	m := x.wrapper.machine
 	m.gate.wait()
 	if x.wrapper.isKilled() {
@@ -121,7 +121,7 @@ func (x executor) Prepare(_ context.Context, spec *saltpeter.Spec) (wrapper.Proc
 // commandProcess is a simulated child process of a wrapper. It waits until Exec is called, and then runs the command.
 type commandProcess struct {
 	parent       *wrapperProcess
-	spec         *saltpeter.Spec
+	spec         *saltpeter.CommandSpec
 	script       commandScript
 	pid          int
 	outputReader *io.PipeReader

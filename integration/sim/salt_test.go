@@ -28,7 +28,7 @@ var errSalt = errors.New("salt: minions did not return")
 // Resolve implements scheduler.Launcher.
 func (s nodeLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, needUp bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	s.node.gate.wait()
 	faults := &s.w.plan.salt
 	if err := s.w.sleepContext(ctx, s.w.randDuration(faults.maxDelay)); err != nil {
@@ -39,10 +39,10 @@ func (s nodeLauncher) Resolve(
 		s.w.history.recordFault("salt-resolve-error", "%s", job.Name)
 		return nil, errSalt
 	}
-	var out []saltpeter.Resolved
+	var out []saltpeter.ResolvedMachine
 	for _, m := range s.w.machines {
 		if matchesTargets(&job, m.name) && (len(subset) == 0 || slices.Contains(subset, m.name)) {
-			out = append(out, saltpeter.Resolved{Machine: m.name, Up: !needUp || m.isUp()})
+			out = append(out, saltpeter.ResolvedMachine{Machine: m.name, Up: !needUp || m.isUp()})
 		}
 	}
 	return out, nil

@@ -32,7 +32,7 @@ func (t *stressTest) changeAddresses(ctx context.Context, result *faultResult, h
 	}
 	if len(hosts) == len(t.hosts) {
 		for _, h := range hosts {
-			h.Args = t.cluster.Joins()
+			h.Args = t.cluster.JoinArgs()
 		}
 	}
 	t.waitOutFault(ctx, result)
@@ -76,13 +76,13 @@ const minDivergedLeadTime = 3 * time.Second
 // configuration must not change, and the new leader must report that its files differ. Finally, all nodes get the
 // newest files.
 func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *host) error {
-	activeVersion := t.cluster.Edition
-	t.cluster.Edition++
+	activeVersion := t.cluster.EditVersion
+	t.cluster.EditVersion++
 	if err := h.WriteConfig(); err != nil {
 		return err
 	}
 	if result.onLeader {
-		activeVersion = t.cluster.Edition
+		activeVersion = t.cluster.EditVersion
 		if err := t.waitForActiveVersion(ctx, activeVersion); err != nil {
 			return err
 		}
@@ -91,9 +91,11 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 		}
 	} else {
 		err := rig.WaitFor(ctx, time.Minute, "a node that says how its files differ",
-			func() error { return h.Says(ctx, "this node's files differ from the active configuration") })
+			func() error {
+				return h.CheckStatusContains(ctx, "this node's files differ from the active configuration")
+			})
 		if err == nil {
-			err = t.cluster.TransferTo(ctx, h.Node)
+			err = t.cluster.TransferLeadership(ctx, h.Node)
 		}
 		if err != nil {
 			return err
@@ -111,12 +113,12 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 	if err := t.cluster.WriteConfig(); err != nil {
 		return err
 	}
-	return t.waitForActiveVersion(ctx, t.cluster.Edition)
+	return t.waitForActiveVersion(ctx, t.cluster.EditVersion)
 }
 
 func (t *stressTest) waitForActiveVersion(ctx context.Context, version int) error {
 	return rig.WaitFor(ctx, time.Minute, fmt.Sprintf("edition %d to be active", version),
-		func() error { return t.cluster.Active(ctx, jobEdited, version) })
+		func() error { return t.cluster.CheckActiveVersion(ctx, jobEdited, version) })
 }
 
 // checkVersionStaysActive waits for the leader to report that its files differ, and then checks that version stays
@@ -129,14 +131,14 @@ func (t *stressTest) checkVersionStaysActive(
 		if err != nil {
 			return err
 		}
-		return leader.Says(ctx, "this node is now the leader, and its files differ")
+		return leader.CheckStatusContains(ctx, "this node is now the leader, and its files differ")
 	})
 	if err != nil {
 		result.addViolation("%v", err)
 	}
 	for deadline := time.Now().Add(duration); time.Now().Before(deadline) &&
 		ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
-		if err := t.cluster.Active(ctx, jobEdited, version); errors.Is(err, rig.ErrNotActive) {
+		if err := t.cluster.CheckActiveVersion(ctx, jobEdited, version); errors.Is(err, rig.ErrWrongDefinition) {
 			result.addViolation("%v", err)
 			break
 		}

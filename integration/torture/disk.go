@@ -44,7 +44,7 @@ func newDisk(image, dir string, size int64) (*disk, error) {
 func (d *disk) freeze(duration time.Duration) error {
 	script := `fsfreeze -f . && echo frozen && sleep "$1"; fsfreeze -u .`
 	cmd := exec.Command("sh", "-c", script, "sh", fmt.Sprintf("%.1f", duration.Seconds()))
-	// The path must not appear in the arguments, or rig.KillLeft would kill the process before it thaws the disk.
+	// The path must not appear in the arguments, or rig.KillLeftovers would kill the process before it thaws the disk.
 	cmd.Dir = d.dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	stdout, err := cmd.StdoutPipe()

@@ -93,9 +93,9 @@ func (t *stressTest) restartNode(ctx context.Context, result *faultResult, h *ho
 // stopNode sends sig to a node and waits for it to exit. It records a violation if the node does not exit in time, or
 // exits with an error after SIGTERM.
 func (t *stressTest) stopNode(result *faultResult, h *host, sig syscall.Signal) error {
-	if err := h.End(sig, exitTimeout); err != nil {
+	if err := h.Stop(sig, exitTimeout); err != nil {
 		result.addViolation("%v", err)
-		if err := h.End(syscall.SIGKILL, exitTimeout); err != nil {
+		if err := h.Stop(syscall.SIGKILL, exitTimeout); err != nil {
 			return err
 		}
 	}
@@ -157,7 +157,7 @@ func (t *stressTest) failSyncs(ctx context.Context, result *faultResult, h *host
 // violation if the node exits with code 0, or if mustExit is set and the node keeps running.
 func restartIfExited(result *faultResult, h *host, timeout time.Duration, mustExit bool) error {
 	select {
-	case <-h.Gone:
+	case <-h.Exited:
 	case <-time.After(timeout):
 		if mustExit {
 			result.addViolation("%s lives on", h.Name)

@@ -73,7 +73,7 @@ func runOuter(ctx context.Context, opts options) error {
 	case <-ctx.Done():
 		err = stopInner(cmd.Process, exited)
 	}
-	rig.KillLeft(opts.dir)
+	rig.KillLeftovers(opts.dir)
 	removeCgroup(filepath.Base(opts.dir))
 	if err != nil && ctx.Err() == nil { // keep the data of a failed test
 		return fmt.Errorf("%w: %w", errInnerFailed, err)

@@ -31,7 +31,7 @@ func attributeViolations(results []*faultResult, violations []rig.Violation) {
 		for i > 0 && v.At.Before(results[i].from) {
 			i--
 		}
-		results[i].violations = append(results[i].violations, v.Say())
+		results[i].violations = append(results[i].violations, v.Summary())
 	}
 }
 

@@ -36,7 +36,7 @@ func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
 	if err != nil {
 		return nil, err
 	}
-	cluster.Played = machineCount(opts.jobs)
+	cluster.MachineCount = machineCount(opts.jobs)
 	t := &stressTest{
 		opts:      opts,
 		startedAt: time.Now(),
@@ -44,8 +44,8 @@ func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
 		history:   rig.NewHistory(),
 		rand:      rand.New(rand.NewPCG(opts.seed, 4)),
 	}
-	t.operator = &rig.Operator{C: cluster, H: t.history, P: "k"}
-	t.longRunOperator = &rig.Operator{C: cluster, H: t.history, P: "l"}
+	t.operator = &rig.Operator{Cluster: cluster, History: t.history, KeyPrefix: "k"}
+	t.longRunOperator = &rig.Operator{Cluster: cluster, History: t.history, KeyPrefix: "l"}
 	cluster.Wrapper = filepath.Join(opts.dir, "wrapper.sh")
 	if err := os.WriteFile(cluster.Wrapper, []byte(wrapperShimScript(bin.Wrapper)), 0o755); err != nil {
 		return nil, err
@@ -60,13 +60,13 @@ func (t *stressTest) logf(format string, args ...any) {
 // run starts the cluster, injects faults and checks the results.
 func (t *stressTest) run(ctx context.Context) ([]*faultResult, error) {
 	if err := t.startCluster(ctx); err != nil {
-		return nil, fmt.Errorf("%w%s", err, t.cluster.LastWords())
+		return nil, fmt.Errorf("%w%s", err, t.cluster.LogTails())
 	}
-	t.history.Seen = time.Now()
+	t.history.JobsActiveAt = time.Now()
 	operatorCtx, stopOperator := context.WithCancel(ctx)
 	defer stopOperator()
 	var group errgroup.Group
-	group.Go(func() error { return t.operator.Use(operatorCtx) })
+	group.Go(func() error { return t.operator.RunActions(operatorCtx) })
 	results, faultErr := t.runFaults(ctx)
 	stopOperator()
 	err := errors.Join(faultErr, group.Wait(), ctx.Err())
@@ -74,7 +74,7 @@ func (t *stressTest) run(ctx context.Context) ([]*faultResult, error) {
 		err = t.drainAndCheck(ctx, results)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w%s", err, t.cluster.LastWords())
+		return nil, fmt.Errorf("%w%s", err, t.cluster.LogTails())
 	}
 	return results, nil
 }
@@ -85,7 +85,7 @@ func (t *stressTest) startCluster(ctx context.Context) error {
 		return err
 	}
 	for i, n := range t.cluster.Nodes {
-		n.Addr, n.Own = nodeAddress(i), true
+		n.Addr, n.HasOwnConfig = nodeAddress(i), true
 	}
 	if err := t.cluster.WriteConfig(); err != nil {
 		return err
@@ -105,12 +105,12 @@ func (t *stressTest) startCluster(ctx context.Context) error {
 		if h.disk, err = newDisk(filepath.Join(t.opts.dir, n.Name+".ext4"), n.Dir, size); err != nil {
 			return err
 		}
-		n.Enter, n.Args = h.net.Enter(), t.cluster.Joins()
+		n.ExecPrefix, n.Args = h.net.CommandPrefix(), t.cluster.JoinArgs()
 		if err = n.Start(); err != nil {
 			return err
 		}
 	}
-	return t.cluster.Begun(ctx)
+	return t.cluster.Bootstrap(ctx)
 }
 
 // runFaults injects faults one after another, until the time is up and every kind has occurred at least once.
@@ -152,7 +152,7 @@ func (t *stressTest) runFault(ctx context.Context, result *faultResult) error {
 	}
 	err = rig.WaitFor(ctx, time.Minute, "three working nodes", func() error { return t.checkRecovered(ctx, result) })
 	result.to = time.Now()
-	t.history.Down(result.from, result.to)
+	t.history.RecordNodeOutage(result.from, result.to)
 	return err
 }
 
@@ -171,7 +171,7 @@ func (t *stressTest) checkRecovered(ctx context.Context, result *faultResult) er
 			return err
 		}
 	}
-	return t.cluster.Healthy(ctx)
+	return t.cluster.CheckHealthy(ctx)
 }
 
 // startLongRuns starts longRunCount runs of jobWait, and waits until their commands are running.
@@ -185,7 +185,7 @@ func (t *stressTest) startLongRuns(ctx context.Context) error {
 		}
 	}
 	return rig.WaitFor(ctx, time.Minute, "long runs", func() error {
-		n, err := t.cluster.Running(jobWait)
+		n, err := t.cluster.CountRunning(jobWait)
 		if err == nil && n < longRunCount {
 			err = fmt.Errorf("%d of %d", n, longRunCount)
 		}
@@ -215,7 +215,7 @@ func (t *stressTest) chooseVictim(ctx context.Context, f fault) (*host, error) {
 // drainAndCheck waits for all runs to finish, runs the checker, stops the nodes, and attributes the violations to the
 // faults.
 func (t *stressTest) drainAndCheck(ctx context.Context, results []*faultResult) error {
-	finalWindow, err := t.operator.Finish(ctx, 150*time.Second)
+	finalWindow, err := t.operator.Drain(ctx, 150*time.Second)
 	if err != nil {
 		return err
 	}
@@ -224,23 +224,23 @@ func (t *stressTest) drainAndCheck(ctx context.Context, results []*faultResult) 
 		return err
 	}
 	violations := rig.Check(evidence)
-	reverts, revisions, err := t.cluster.TurnedBack(ctx)
+	reverts, revisions, err := t.cluster.FindRevertedConfigs(ctx)
 	if err != nil {
 		return err
 	}
 	violations = append(violations, reverts...)
-	t.logf("checked: %s, %d revisions of the files; %d broken promises", evidence.Size(), revisions, len(violations))
+	t.logf("checked: %s, %d revisions of the files; %d broken promises", evidence.Summary(), revisions, len(violations))
 	for _, result := range results {
 		if result.onLeader {
-			from, to := evidence.Pause(result.from.Add(-time.Second), result.to)
+			from, to := evidence.LongestPause(result.from.Add(-time.Second), result.to)
 			result.longestPause = to.Sub(from)
-			result.endedInPause = evidence.Ended(jobWait, from, to)
+			result.endedInPause = evidence.CountEnded(jobWait, from, to)
 		}
 	}
 	if err := t.cluster.StopAll(); err != nil {
 		violations = append(violations, rig.Violation{Promise: "end", At: time.Now(), Text: err.Error()})
 	}
-	for _, v := range t.cluster.Complaints() {
+	for _, v := range t.cluster.LogErrors() {
 		if !isExpectedLogError(results, v) {
 			violations = append(violations, v)
 		}

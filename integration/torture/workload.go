@@ -28,28 +28,28 @@ const (
 func workload(jobsPerSecond int) []*rig.Job {
 	machine := func(i int) string { return fmt.Sprintf("m%d", i) }
 	jobs := []*rig.Job{
-		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, Bytes: 100, Overlap: true},
-		{Name: "no-grace", Every: 3, Targets: "m3", Machines: 1, Bytes: 10, Overlap: true, NoGrace: true},
-		{Name: "alone", Every: 5, Targets: "m2", Machines: 1, Bytes: 2000, Seconds: 3},
-		{Name: jobWait, Targets: "m4", Machines: 1, Bytes: 5000, Until: releaseFile, Overlap: true},
-		{Name: jobEdited, Every: 3, Targets: "m2", Machines: 1, Bytes: 100, Overlap: true, Edited: true},
-		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, Bytes: 2000, Seconds: 0.5, Overlap: true},
-		{Name: rig.JobLong, Targets: "m2", Machines: 1, Bytes: 400, Seconds: 300, Overlap: true},
+		{Name: jobTick, Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, AllowOverlap: true},
+		{Name: "no-grace", Every: 3, Targets: "m3", Machines: 1, OutputBytes: 10, AllowOverlap: true, NoGrace: true},
+		{Name: "alone", Every: 5, Targets: "m2", Machines: 1, OutputBytes: 2000, Seconds: 3},
+		{Name: jobWait, Targets: "m4", Machines: 1, OutputBytes: 5000, UntilFile: releaseFile, AllowOverlap: true},
+		{Name: jobEdited, Every: 3, Targets: "m2", Machines: 1, OutputBytes: 100, AllowOverlap: true, Edited: true},
+		{Name: rig.JobManual, Targets: "m1,m3", Machines: 2, OutputBytes: 2000, Seconds: 0.5, AllowOverlap: true},
+		{Name: rig.JobLong, Targets: "m2", Machines: 1, OutputBytes: 400, Seconds: 300, AllowOverlap: true},
 	}
 	for i := 2; i <= jobsPerSecond; i++ {
 		jobs = append(jobs, &rig.Job{
-			Name: fmt.Sprintf("every-%d", i), Every: 1, Targets: machine(i), Machines: 1, Bytes: 100, Overlap: true,
+			Name: fmt.Sprintf("every-%d", i), Every: 1, Targets: machine(i), Machines: 1, OutputBytes: 100, AllowOverlap: true,
 		})
 	}
 	for i := range outputJobCount {
 		jobs = append(jobs, &rig.Job{
-			Name:     fmt.Sprintf("push-%d", i+1),
-			Every:    5,
-			Targets:  machine(i + 5),
-			Machines: 1,
-			Bytes:    400_000,
-			Seconds:  5,
-			Overlap:  true,
+			Name:         fmt.Sprintf("push-%d", i+1),
+			Every:        5,
+			Targets:      machine(i + 5),
+			Machines:     1,
+			OutputBytes:  400_000,
+			Seconds:      5,
+			AllowOverlap: true,
 		})
 	}
 	return jobs

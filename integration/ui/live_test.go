@@ -36,7 +36,7 @@ func TestLiveOutputSurvivesLeaderChange(t *testing.T) {
 	page.navigate(nodeURL(follower, "/ui/runs/"+run))
 	page.waitForText("#out", "line 50\n")
 	eval[bool](page, "window.marked = true")
-	if err := leader.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := leader.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
 	page.waitForText("h1", "Ok on its only machine")
@@ -58,7 +58,7 @@ func TestLiveOutputThroughLoadBalancer(t *testing.T) {
 	page.waitForText("#out", "line 50\n")
 	eval[bool](page, "window.marked = true")
 	servingNode := proxy.busiestNode()
-	if err := servingNode.End(syscall.SIGKILL, 10*time.Second); err != nil {
+	if err := servingNode.Stop(syscall.SIGKILL, 10*time.Second); err != nil {
 		t.Fatal(err)
 	}
 	page.waitForText("h1", "Ok on its only machine")

@@ -129,7 +129,7 @@ func sharedCluster(t *testing.T) *rig.Cluster {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	if err := cachedCluster.AllWork(ctx); err != nil {
+	if err := cachedCluster.WaitHealthy(ctx); err != nil {
 		t.Fatal(err)
 	}
 	// Runs that the previous test killed may take a moment to end, and a job can't be started while it is running.
@@ -155,7 +155,7 @@ func initCluster(t *testing.T, c *rig.Cluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	for _, n := range c.Nodes {
-		n.Args = append(n.Args, c.Joins()...)
+		n.Args = append(n.Args, c.JoinArgs()...)
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}

@@ -23,8 +23,8 @@ const (
 	formatVersion = 1
 	// PartSize is the approximate number of bytes of snapshot or output in one part.
 	PartSize = 96 << 10
-	// MaxPart is the maximum size of a part, in bytes.
-	MaxPart      = 240 << 10
+	// MaxPartSize is the maximum size of a part, in bytes.
+	MaxPartSize  = 240 << 10
 	checksumSize = 32
 )
 
@@ -32,10 +32,10 @@ const (
 var (
 	// ErrDamaged is wrapped by every error about a truncated or modified file.
 	ErrDamaged = errors.New("the backup is damaged")
-	// ErrForeign means that the file is not a Saltpeter backup.
-	ErrForeign = errors.New("not a backup of saltpeter")
-	// ErrNewer means that the file's format is newer than this version supports.
-	ErrNewer = errors.New("the backup's format is newer than this program")
+	// ErrNotBackup means that the file is not a Saltpeter backup.
+	ErrNotBackup = errors.New("not a backup of saltpeter")
+	// ErrNewerFormat means that the file's format is newer than this version supports.
+	ErrNewerFormat = errors.New("the backup's format is newer than this program")
 )
 
 // Kind is the type of a part. The values are stored in backup files and the Raft log, so existing values must never
@@ -44,14 +44,14 @@ type Kind byte
 
 // The kinds of parts.
 const (
-	KindEnd    Kind = 0 // the totals
-	KindAbout  Kind = 1 // the description
-	KindRecord Kind = 2 // a chunk of the snapshot of the replicated state
-	KindOutput Kind = 3 // frames of output; see DecodeFrames
+	KindEnd      Kind = 0 // the totals
+	KindMetadata Kind = 1 // the description
+	KindSnapshot Kind = 2 // a chunk of the snapshot of the replicated state
+	KindOutput   Kind = 3 // frames of output; see DecodeFrames
 )
 
-// About describes a backup. Times are in Unix milliseconds.
-type About struct {
+// Metadata describes a backup. Times are in Unix milliseconds.
+type Metadata struct {
 	Cluster string `cbor:"1,keyasint" json:"cluster"`           // the cluster's UUID
 	Epoch   uint64 `cbor:"2,keyasint" json:"epoch"`             // the cluster's epoch
 	Index   uint64 `cbor:"3,keyasint" json:"index"`             // last Raft index in the snapshot
@@ -96,10 +96,10 @@ func DecodeFrames(body []byte) ([]Frame, error) {
 	return frames, nil
 }
 
-// decMode limits what malicious input can make the decoder allocate. A valid part has at most MaxPart bytes anyway.
+// decMode limits what malicious input can make the decoder allocate. A valid part has at most MaxPartSize bytes anyway.
 var decMode = mustDecMode(cbor.DecOptions{
 	DupMapKey:        cbor.DupMapKeyEnforcedAPF,
-	MaxArrayElements: MaxPart,
+	MaxArrayElements: MaxPartSize,
 	MaxMapPairs:      1 << 10,
 	MaxNestedLevels:  8,
 	UTF8:             cbor.UTF8DecodeInvalid,

@@ -14,7 +14,7 @@ import (
 
 var update = flag.Bool("update", false, "write testdata")
 
-var exampleMetadata = About{
+var exampleMetadata = Metadata{
 	Cluster: "c1",
 	Epoch:   2,
 	Index:   7,
@@ -34,11 +34,11 @@ func newSampleBackup(t testing.TB) []byte {
 	w := NewWriter(&b, exampleMetadata)
 	for seq := range uint64(5) {
 		frame := Frame{Run: 1, Target: 2, Seq: seq + 1, Data: bytes.Repeat([]byte{byte(seq)}, 40_000)}
-		if err := w.Frame(frame); err != nil {
+		if err := w.WriteFrame(frame); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := w.Frame(Frame{Run: 1, Target: 3, Seq: 9, Skip: true, Skipped: 77}); err != nil {
+	if err := w.WriteFrame(Frame{Run: 1, Target: 3, Seq: 9, Skip: true, Skipped: 77}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.Write(bytes.Repeat([]byte("record"), 50_000)); err != nil {
@@ -54,10 +54,10 @@ func TestRoundTrip(t *testing.T) {
 	var snapshot []byte
 	var frames []Frame
 	about, totals, err := Read(bytes.NewReader(newSampleBackup(t)), func(k Kind, body []byte) error {
-		if len(body) >= MaxPart {
+		if len(body) >= MaxPartSize {
 			t.Errorf("a part of %d bytes", len(body))
 		}
-		if k == KindRecord {
+		if k == KindSnapshot {
 			snapshot = append(snapshot, body...)
 			return nil
 		}
@@ -75,7 +75,7 @@ func TestRoundTrip(t *testing.T) {
 	if totals.Frames != 6 || totals.Output != 200_000 || totals.Record != 300_000 || len(totals.SHA256) != 64 {
 		t.Fatalf("%+v", totals)
 	}
-	if d, err := Describe(bytes.NewReader(newSampleBackup(t))); err != nil || d != exampleMetadata {
+	if d, err := ReadMetadata(bytes.NewReader(newSampleBackup(t))); err != nil || d != exampleMetadata {
 		t.Fatal(d, err)
 	}
 }
@@ -86,7 +86,7 @@ func TestReadDetectsDamage(t *testing.T) {
 	for n := 0; n < len(intact); n += 1 + n%977 {
 		for damage, b := range map[string][]byte{"cut": intact[:n], "flipped": flipBit(intact, n)} {
 			_, _, err := Read(bytes.NewReader(b), nil)
-			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrForeign) && !errors.Is(err, ErrNewer) {
+			if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrNotBackup) && !errors.Is(err, ErrNewerFormat) {
 				t.Fatalf("%s at %d: %v", damage, n, err)
 			}
 		}
@@ -96,11 +96,11 @@ func TestReadDetectsDamage(t *testing.T) {
 	}
 	newer := slices.Clone(intact)
 	newer[len(magic)] = formatVersion + 1
-	if _, _, err := Read(bytes.NewReader(newer), nil); !errors.Is(err, ErrNewer) {
+	if _, _, err := Read(bytes.NewReader(newer), nil); !errors.Is(err, ErrNewerFormat) {
 		t.Fatalf("newer: %v", err)
 	}
 	for _, b := range [][]byte{nil, []byte("saltpeter snapshot\n\x01"), make([]byte, 4096)} {
-		if _, _, err := Read(bytes.NewReader(b), nil); !errors.Is(err, ErrForeign) {
+		if _, _, err := Read(bytes.NewReader(b), nil); !errors.Is(err, ErrNotBackup) {
 			t.Fatalf("foreign: %v", err)
 		}
 	}
@@ -155,7 +155,7 @@ func TestReadOldFormats(t *testing.T) {
 func newSmallBackup(t testing.TB) []byte {
 	var b bytes.Buffer
 	w := NewWriter(&b, exampleMetadata)
-	_ = w.Frame(Frame{Run: 1, Target: 2, Seq: 1, Data: []byte("output")})
+	_ = w.WriteFrame(Frame{Run: 1, Target: 2, Seq: 1, Data: []byte("output")})
 	_, _ = w.Write([]byte("record"))
 	if _, err := w.Close(); err != nil {
 		t.Fatal(err)

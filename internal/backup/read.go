@@ -14,12 +14,12 @@ import (
 // Read reads and verifies a whole backup. It calls visit, unless that is nil, for each snapshot part and output part in
 // file order. The caller must not act on the parts until Read has returned without an error.
 //
-// The error wraps ErrForeign, ErrNewer or ErrDamaged, or comes from visit or src.
-func Read(src io.Reader, visit func(Kind, []byte) error) (About, Totals, error) {
+// The error wraps ErrNotBackup, ErrNewerFormat or ErrDamaged, or comes from visit or src.
+func Read(src io.Reader, visit func(Kind, []byte) error) (Metadata, Totals, error) {
 	r := &reader{src: bufio.NewReaderSize(src, 64<<10), checksum: sha256.New()}
 	about, err := r.readMetadata()
 	if err != nil {
-		return About{}, Totals{}, err
+		return Metadata{}, Totals{}, err
 	}
 	totals, err := r.readParts(visit)
 	if err != nil {
@@ -28,19 +28,19 @@ func Read(src io.Reader, visit func(Kind, []byte) error) (About, Totals, error) 
 	return about, totals, nil
 }
 
-// Describe reads only the description of a backup. It does not verify the rest of the file.
-func Describe(src io.Reader) (About, error) {
+// ReadMetadata reads only the description of a backup. It does not verify the rest of the file.
+func ReadMetadata(src io.Reader) (Metadata, error) {
 	r := &reader{src: bufio.NewReader(src), checksum: sha256.New()}
 	return r.readMetadata()
 }
 
 // readMetadata reads the header and the description at the start of a backup.
-func (r *reader) readMetadata() (about About, err error) {
+func (r *reader) readMetadata() (about Metadata, err error) {
 	if err := r.readHeader(); err != nil {
 		return about, err
 	}
 	kind, body, err := r.readPart()
-	if err == nil && kind != KindAbout {
+	if err == nil && kind != KindMetadata {
 		err = fmt.Errorf("%w: it has no description", ErrDamaged)
 	}
 	if err == nil {
@@ -70,13 +70,13 @@ func (r *reader) readHeader() error {
 		if err != nil && !isEOF(err) {
 			return err
 		}
-		return ErrForeign
+		return ErrNotBackup
 	case err != nil:
 		return fmt.Errorf("%w: it is cut short", ErrDamaged)
 	case header[len(magic)] == 0:
 		return fmt.Errorf("%w: format version 0", ErrDamaged)
 	case header[len(magic)] > formatVersion:
-		return fmt.Errorf("%w: version %d, known is %d", ErrNewer, header[len(magic)], formatVersion)
+		return fmt.Errorf("%w: version %d, known is %d", ErrNewerFormat, header[len(magic)], formatVersion)
 	}
 	r.checksum.Write(header)
 	return nil
@@ -108,7 +108,7 @@ func (r *reader) readPart() (Kind, []byte, error) {
 		return 0, nil, wrapDamaged(err)
 	case err != nil:
 		return 0, nil, wrapTruncated(err)
-	case n == 0 || n > MaxPart:
+	case n == 0 || n > MaxPartSize:
 		return 0, nil, fmt.Errorf("%w: a part of %d bytes", ErrDamaged, n)
 	}
 	if uint64(cap(r.buf)) < n {
@@ -136,7 +136,7 @@ func (r *reader) readParts(visit func(Kind, []byte) error) (Totals, error) {
 				return declared, err
 			}
 			return r.verifyTrailer(counted, declared)
-		case KindRecord:
+		case KindSnapshot:
 			counted.Record += uint64(len(body))
 		case KindOutput:
 			frames, err := DecodeFrames(body)

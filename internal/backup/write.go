@@ -26,12 +26,12 @@ type Writer struct {
 }
 
 // NewWriter starts a backup on dst by writing the header and the description.
-func NewWriter(dst io.Writer, about About) *Writer {
+func NewWriter(dst io.Writer, about Metadata) *Writer {
 	w := &Writer{dst: dst, checksum: sha256.New()}
 	w.buffered = bufio.NewWriterSize(io.MultiWriter(dst, w.checksum), 64<<10)
 	w.writeRaw([]byte(magic))
 	w.writeRaw([]byte{formatVersion})
-	w.encodePart(KindAbout, about)
+	w.encodePart(KindMetadata, about)
 	return w
 }
 
@@ -50,12 +50,12 @@ func (w *Writer) encodePart(kind Kind, v any) {
 }
 
 func (w *Writer) writePart(kind Kind, body []byte) {
-	if len(body)+1 > MaxPart && w.err == nil {
+	if len(body)+1 > MaxPartSize && w.err == nil {
 		w.err = fmt.Errorf("a part of kind %d has %d bytes", kind, len(body))
 	}
 	w.writeRaw(append(binary.AppendUvarint(nil, uint64(len(body))+1), byte(kind)))
 	w.writeRaw(body)
-	if kind == KindRecord || kind == KindOutput {
+	if kind == KindSnapshot || kind == KindOutput {
 		w.totals.Parts++
 	}
 }
@@ -76,15 +76,15 @@ func (w *Writer) Write(p []byte) (int, error) {
 
 func (w *Writer) flushSnapshot() {
 	if len(w.snapshotBuf) > 0 {
-		w.writePart(KindRecord, w.snapshotBuf)
+		w.writePart(KindSnapshot, w.snapshotBuf)
 		w.totals.Record += uint64(len(w.snapshotBuf))
 		w.snapshotBuf = w.snapshotBuf[:0]
 	}
 }
 
-// Frame appends a chunk of output, and copies f.Data. The frames of one target must be written in sequence order.
-func (w *Writer) Frame(f Frame) error {
-	if len(f.Data) > MaxPart-1<<10 { // too large for a Raft log entry
+// WriteFrame appends a chunk of output, and copies f.Data. The frames of one target must be written in sequence order.
+func (w *Writer) WriteFrame(f Frame) error {
+	if len(f.Data) > MaxPartSize-1<<10 { // too large for a Raft log entry
 		f.Skip = true
 		f.Skipped = uint64(len(f.Data))
 		f.Data = nil

@@ -53,8 +53,8 @@ func ReadAll(r io.Reader, limit int64) ([]byte, error) {
 	return io.ReadAll(&limitedReader{source: r, limit: limit})
 }
 
-// Conn returns a connection from which at most limit bytes can be read in total. Reads must not be concurrent.
-func Conn(c net.Conn, limit int64) net.Conn {
+// LimitConn returns a connection from which at most limit bytes can be read in total. Reads must not be concurrent.
+func LimitConn(c net.Conn, limit int64) net.Conn {
 	return &limitedConn{Conn: c, limited: limitedReader{source: c, limit: limit}}
 }
 
@@ -65,13 +65,13 @@ type limitedConn struct {
 
 func (c *limitedConn) Read(p []byte) (int, error) { return c.limited.Read(p) }
 
-// Error wraps an error that may quote another program's response, so that its message is one short line. It returns nil
+// ShortenError wraps an error that may quote another program's response, so that its message is one short line. It returns nil
 // if err is nil.
-func Error(err error) error {
+func ShortenError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &shortError{text: plain.Line(err.Error(), maxErrorBytes), cause: err}
+	return &shortError{text: plain.SingleLine(err.Error(), maxErrorBytes), cause: err}
 }
 
 type shortError struct {

@@ -65,11 +65,11 @@ func TestCombinedOutputKeepsTheEnd(t *testing.T) {
 }
 
 func TestErrorIsOneShortLine(t *testing.T) {
-	err := Error(fmt.Errorf("%w:\n\x1b[31m%s", io.EOF, strings.Repeat("x", 1<<20)))
+	err := ShortenError(fmt.Errorf("%w:\n\x1b[31m%s", io.EOF, strings.Repeat("x", 1<<20)))
 	if want := "EOF: " + strings.Repeat("x", maxErrorBytes-5) + "…"; err.Error() != want || !errors.Is(err, io.EOF) {
 		t.Errorf("%.400q", err)
 	}
-	if Error(nil) != nil {
+	if ShortenError(nil) != nil {
 		t.Error("nil became an error")
 	}
 }

@@ -5,8 +5,8 @@ import (
 	"net/http"
 )
 
-// MaxHeader is the value for http.Transport.MaxResponseHeaderBytes. The default is 10 MiB.
-const MaxHeader = 64 << 10
+// MaxHeaderBytes is the value for http.Transport.MaxResponseHeaderBytes. The default is 10 MiB.
+const MaxHeaderBytes = 64 << 10
 
 // Transport returns a transport whose response bodies fail with ErrTooLarge after limit bytes, counted after
 // decompression. It is for libraries that read whole responses.

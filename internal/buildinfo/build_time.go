@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// Built returns when the binary was built. That is the commit time of its sources if the build recorded it, and
+// BuildTime returns when the binary was built. That is the commit time of its sources if the build recorded it, and
 // otherwise the modification time of the executable. It returns the zero time if neither is known.
-func Built() time.Time {
+func BuildTime() time.Time {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, setting := range info.Settings {
 			if commitTime, err := time.Parse(time.RFC3339, setting.Value); setting.Key == "vcs.time" && err == nil {

@@ -36,8 +36,8 @@ func TestOfUsesAllScheduleFields(t *testing.T) {
 		if compiled.Err() == nil {
 			t.Errorf("%+v was compiled", bad)
 		}
-		if next, due := compiled.Next(time.Unix(0, 0)); due || compiled.Due(0) || compiled.Words() != "" {
-			t.Errorf("%+v is due at %v: %s", bad, next, compiled.Words())
+		if next, due := compiled.Next(time.Unix(0, 0)); due || compiled.Due(0) || compiled.Description() != "" {
+			t.Errorf("%+v is due at %v: %s", bad, next, compiled.Description())
 		}
 		if e := compiled.Explain(start, 1); e.Valid || len(e.Errors) == 0 {
 			t.Errorf("%+v is explained as %+v", bad, e)

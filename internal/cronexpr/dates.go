@@ -41,11 +41,11 @@ type annualDay struct {
 	nth int
 }
 
-// DateForms is the hint that shows users how to write dates.
-const DateForms = `examples: 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th thu nov`
+// DateHint is the hint that shows users how to write dates.
+const DateHint = `examples: 2026-12-24, 2026-12-28..2026-12-31, 25 dec or 4th thu nov`
 
-// ParseDate parses one item of a list of days and returns it in the canonical form that Dates uses.
-func ParseDate(text string) (string, error) {
+// NormalizeDate parses one item of a list of days and returns it in the canonical form that Dates uses.
+func NormalizeDate(text string) (string, error) {
 	it, err := parseDateItem(text)
 	if err != nil {
 		return "", err
@@ -125,9 +125,9 @@ func (d *Dates) addToAllDays(it dateItem) {
 	}
 }
 
-// On returns the name of the first list that contains the given day. If the day matches an item outside any named list,
+// NameOf returns the name of the first list that contains the given day. If the day matches an item outside any named list,
 // On returns the text of that item. It returns "" if nothing matches.
-func (d *Dates) On(year, month, day int) string {
+func (d *Dates) NameOf(year, month, day int) string {
 	epochDay := monthStartDay(year, month) + int64(day) - 1
 	for _, list := range d.lists {
 		if slices.ContainsFunc(list.packed, func(set *daySet) bool { return set.contains(epochDay) }) {
@@ -391,7 +391,7 @@ func (s *Schedule) compileDayFilter(items [7][]item, opts Options) (errs Errors)
 	}
 	if opts.Except != "" {
 		if s.filter.except, err = parseDatesCached(opts.Except); err != nil {
-			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateForms})
+			errs = append(errs, FieldError{Field: "except", Len: len(opts.Except), Msg: err.Error(), Hint: DateHint})
 		}
 	}
 	usesWorkdays := func(it item) bool { return it.kind == kindNearestWorkday || it.kind == kindLastWorkday }
@@ -416,9 +416,9 @@ func (s *Schedule) Except() []string {
 	return s.filter.except.Names()
 }
 
-// Off returns the reason why the schedule skips the day of at even though its fields match, such as "holidays" or
+// SkipReason returns the reason why the schedule skips the day of at even though its fields match, such as "holidays" or
 // "every 2 weeks from 2026-01-10". It returns "" if the fields do not match or the day is not skipped.
-func (s *Schedule) Off(at time.Time) string {
+func (s *Schedule) SkipReason(at time.Time) string {
 	if s.filter == nil {
 		return ""
 	}
@@ -432,20 +432,20 @@ func (s *Schedule) Off(at time.Time) string {
 		return s.filter.every.String()
 	}
 	if s.filter.except != nil {
-		return s.filter.except.On(year, int(month), day)
+		return s.filter.except.NameOf(year, int(month), day)
 	}
 	return ""
 }
 
 // skippedDaysBetween returns up to maxExplained skipped days between the times from and to.
-func (s *Schedule) skippedDaysBetween(from, to time.Time) (skipped []DayOff) {
+func (s *Schedule) skippedDaysBetween(from, to time.Time) (skipped []SkippedDay) {
 	if s.filter == nil {
 		return nil
 	}
 	last := to.In(s.loc)
 	for day := from.In(s.loc); len(skipped) < maxExplained && !day.After(last); day = day.AddDate(0, 0, 1) {
-		if reason := s.Off(day); reason != "" {
-			skipped = append(skipped, DayOff{day.Format(time.DateOnly), reason})
+		if reason := s.SkipReason(day); reason != "" {
+			skipped = append(skipped, SkippedDay{day.Format(time.DateOnly), reason})
 		}
 	}
 	return skipped

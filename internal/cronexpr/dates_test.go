@@ -111,12 +111,12 @@ func TestSkipReasonNamesCalendar(t *testing.T) {
 		"2026-02-07": "2026-02-07",
 		"2026-12-26": "holidays",
 	} {
-		if got := s.Off(mustParseTime(t, day+"T12:00:00Z")); got != want {
+		if got := s.SkipReason(mustParseTime(t, day+"T12:00:00Z")); got != want {
 			t.Errorf("on %s it says %q, want %q", day, got, want)
 		}
 	}
-	if want := "Sat 03:00, every 2 weeks from 2026-01-10, except holidays, 2026-02-07"; s.Words() != want {
-		t.Errorf("in words it is %q, want %q", s.Words(), want)
+	if want := "Sat 03:00, every 2 weeks from 2026-01-10, except holidays, 2026-02-07"; s.Description() != want {
+		t.Errorf("in words it is %q, want %q", s.Description(), want)
 	}
 }
 
@@ -222,9 +222,9 @@ func referenceDomMatches(day time.Time, dom string, excluded map[string]bool) bo
 }
 
 func TestExplainListsSkippedDays(t *testing.T) {
-	e := Explain(Texts{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"},
+	e := Explain(Definition{Expr: "0 3 * * sat", Every: "2 weeks from 2026-12-12", Except: "xmas(26 dec)"},
 		mustParseTime(t, "2026-12-12T12:00:00Z"), 1)
-	want := []DayOff{
+	want := []SkippedDay{
 		{"2026-12-19", "every 2 weeks from 2026-12-12"},
 		{"2026-12-26", "xmas"},
 		{"2027-01-02", "every 2 weeks from 2026-12-12"},

@@ -34,7 +34,7 @@ func TestFormatSpansPacksManyDays(t *testing.T) {
 	}
 	for day := range end {
 		at := dateFromEpochDay(day)
-		reason := s.filter.except.On(at.year, at.month, at.day)
+		reason := s.filter.except.NameOf(at.year, at.month, at.day)
 		if s.Due(day*daySeconds) == want[day] || (reason == "off") != want[day] {
 			t.Fatalf("%s: reason %q, want excluded %v", formatDate(day), reason, want[day])
 		}

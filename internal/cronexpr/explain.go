@@ -13,34 +13,34 @@ import (
 //	 "off":[{"day":"2025-12-25","for":"holidays"}],"warnings":[]}
 //	{"valid":false,"errors":[…]}
 type Explanation struct {
-	Valid    bool        `json:"valid"`
-	Never    bool        `json:"never"`    // the schedule is never due after the given time
-	Next     []time.Time `json:"next"`     // the next scheduled times, in UTC
-	Off      []DayOff    `json:"off"`      // days skipped by every or except, up to the last time in Next
-	Warnings []string    `json:"warnings"` // messages for the user
-	Errors   Errors      `json:"errors"`
+	Valid    bool         `json:"valid"`
+	Never    bool         `json:"never"`    // the schedule is never due after the given time
+	Next     []time.Time  `json:"next"`     // the next scheduled times, in UTC
+	Off      []SkippedDay `json:"off"`      // days skipped by every or except, up to the last time in Next
+	Warnings []string     `json:"warnings"` // messages for the user
+	Errors   Errors       `json:"errors"`
 }
 
-// DayOff is a day that matches a schedule's fields but is skipped because of Options.Every or Options.Except.
-type DayOff struct {
+// SkippedDay is a day that matches a schedule's fields but is skipped because of Options.Every or Options.Except.
+type SkippedDay struct {
 	Day string `json:"day"` // date in the schedule's time zone
 	// For is the reason: a calendar name, the excluded date, or a recurrence such as "every 2 weeks from 2026-01-10".
 	For string `json:"for"`
 }
 
-// Rhythm reports whether the day is skipped because of `every`, as most skipped days are.
-func (d DayOff) Rhythm() bool { return strings.HasPrefix(d.For, "every ") }
+// SkippedByEvery reports whether the day is skipped because of `every`, as most skipped days are.
+func (d SkippedDay) SkippedByEvery() bool { return strings.HasPrefix(d.For, "every ") }
 
-// Texts is a schedule as the user writes it. Zone is an IANA name, or "" for UTC. Match is "or" or "and", and may be
+// Definition is a schedule as the user writes it. Zone is an IANA name, or "" for UTC. Match is "or" or "and", and may be
 // empty if the expression is unambiguous.
-type Texts struct{ Expr, Zone, Match, Every, Except string }
+type Definition struct{ Expr, Zone, Match, Every, Except string }
 
 // maxExplained is the maximum number of times, and of skipped days, that an Explanation lists.
 const maxExplained = 1000
 
 // Explain parses t and lists the next n scheduled times after the given time. It lists at most 1,000 times, and fewer
 // if the schedule ends.
-func Explain(t Texts, after time.Time, n int) Explanation {
+func Explain(t Definition, after time.Time, n int) Explanation {
 	loc, zoneErr := LoadLocation(t.Zone)
 	_, s, err := Parse(t.Expr, Options{
 		Location: loc, Or: t.Match == "or", And: t.Match == "and", Every: t.Every, Except: t.Except,
@@ -94,11 +94,11 @@ func (e Explanation) MarshalJSON() ([]byte, error) {
 		}{false, e.Errors})
 	}
 	type valid struct {
-		Valid    bool        `json:"valid"`
-		Never    bool        `json:"never"`
-		Next     []time.Time `json:"next"`
-		Off      []DayOff    `json:"off,omitempty"`
-		Warnings []string    `json:"warnings"`
+		Valid    bool         `json:"valid"`
+		Never    bool         `json:"never"`
+		Next     []time.Time  `json:"next"`
+		Off      []SkippedDay `json:"off,omitempty"`
+		Warnings []string     `json:"warnings"`
 	}
 	return json.Marshal(valid{true, e.Never, e.Next, e.Off, e.Warnings})
 }

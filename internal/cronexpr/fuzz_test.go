@@ -41,7 +41,7 @@ func FuzzParse(f *testing.F) {
 		if next2, ok2 := recompiled.NextUnix(after); next2 != next || ok2 != ok {
 			t.Fatalf("%q: %d %v, compiled from its fields %d %v", expr, next, ok, next2, ok2)
 		}
-		if s.Words() == "" {
+		if s.Description() == "" {
 			t.Fatalf("%q: no words", expr)
 		}
 	})

@@ -155,7 +155,7 @@ func TestScheduleDescription(t *testing.T) {
 		{"0 0 0,12 * * * *", "", "0 0,12 * * *"},
 		{"0 0 0 13 * 5 *", "", "0 0 13 * 5"},
 	} {
-		if got := mustCompile(t, c.expr, Options{Location: mustLoadLocation(t, c.zone)}).Words(); got != c.want {
+		if got := mustCompile(t, c.expr, Options{Location: mustLoadLocation(t, c.zone)}).Description(); got != c.want {
 			t.Errorf("%q in %q: %q, want %q", c.expr, c.zone, got, c.want)
 		}
 	}
@@ -180,15 +180,15 @@ func TestExplainJSON(t *testing.T) {
 			`"message":"the step is larger than the field's maximum 59",` +
 			`"hint":"write \"0\", the only value that it could match"}]}`},
 	} {
-		got, err := json.Marshal(Explain(Texts{Expr: c.expr, Zone: c.zone}, after, c.n))
+		got, err := json.Marshal(Explain(Definition{Expr: c.expr, Zone: c.zone}, after, c.n))
 		if err != nil || string(got) != c.want {
 			t.Errorf("%q: %v\n got  %s\n want %s", c.expr, err, got, c.want)
 		}
 	}
-	if e := Explain(Texts{Expr: "0 99 * * *", Zone: "Mars/Olympus"}, after, 1); e.Valid || len(e.Errors) != 2 {
+	if e := Explain(Definition{Expr: "0 99 * * *", Zone: "Mars/Olympus"}, after, 1); e.Valid || len(e.Errors) != 2 {
 		t.Errorf("a bad expression in a bad zone: %+v, want both problems", e)
 	}
-	if e := Explain(Texts{Expr: "* * * * * *"}, after, 1e9); len(e.Next) != maxExplained {
+	if e := Explain(Definition{Expr: "* * * * * *"}, after, 1e9); len(e.Next) != maxExplained {
 		t.Errorf("%d instants, want %d", len(e.Next), maxExplained)
 	}
 }

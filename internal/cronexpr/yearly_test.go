@@ -17,7 +17,7 @@ func excludedSpans(t *testing.T, dates string, year int) string {
 	continues := false
 	for day := time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC); day.Year() == year; day = day.AddDate(0, 0, 1) {
 		excluded := !s.Due(day.Unix())
-		if reason := s.Off(day); (reason != "") != excluded {
+		if reason := s.SkipReason(day); (reason != "") != excluded {
 			t.Errorf("%s on %s: excluded %v, but the reason is %q", dates, day, excluded, reason)
 		}
 		if excluded && continues {

@@ -34,12 +34,12 @@ const (
 	maxHosts = 256
 )
 
-// Lookup returns the addresses of a host.
-type Lookup func(ctx context.Context, host string) ([]string, error)
+// LookupFunc returns the addresses of a host.
+type LookupFunc func(ctx context.Context, host string) ([]string, error)
 
 // Cache holds the last known addresses of other hosts. It is safe for concurrent use.
 type Cache struct {
-	lookup  Lookup
+	lookup  LookupFunc
 	file    string // where the cache is saved; "" disables saving
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -61,7 +61,7 @@ type hostEntry struct {
 
 // Open returns a Cache with the addresses saved in file, or an empty Cache if the file can't be read. A nil lookup
 // means the system's resolver. The caller must call Close.
-func Open(file string, lookup Lookup) *Cache {
+func Open(file string, lookup LookupFunc) *Cache {
 	if lookup == nil {
 		lookup = net.DefaultResolver.LookupHost
 	}

@@ -103,7 +103,7 @@ func TestLineNormalization(t *testing.T) {
 		"May fail: bad sda#, größe #": {"May fail: bad sda1, größe 3"},
 	} {
 		for _, line := range lines {
-			if got := string(Message([]byte("#"), line, "db-7.zrh")); got != "#"+want {
+			if got := string(AppendNormalized([]byte("#"), line, "db-7.zrh")); got != "#"+want {
 				t.Errorf("%q: got %q, want %q", line, got[1:], want)
 			}
 		}

@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Message appends a normalized form of line to dst, so that lines with the same message compare equal. Numbers, IDs,
+// AppendNormalized appends a normalized form of line to dst, so that lines with the same message compare equal. Numbers, IDs,
 // addresses and times become "#", the machine's own name becomes "<machine>", and white space is reduced to single
 // spaces.
-func Message(dst []byte, line, machine string) []byte {
+func AppendNormalized(dst []byte, line, machine string) []byte {
 	start := len(dst)
 	host, _, _ := strings.Cut(machine, ".")
 	if host == "" || isDigit(host[0]) { // the machine is named by an IP address

@@ -16,9 +16,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPattern is the maximum length of a search text, in bytes. When a very long line is searched in parts, the parts
+// MaxPatternBytes is the maximum length of a search text, in bytes. When a very long line is searched in parts, the parts
 // overlap by more than this.
-const MaxPattern = 1000
+const MaxPatternBytes = 1000
 
 // Pattern is a compiled search that matches lines. It is safe for concurrent use.
 type Pattern struct {
@@ -31,8 +31,8 @@ func Compile(text string, isRegexp, ignoreCase bool) (*Pattern, error) {
 	switch {
 	case text == "":
 		return nil, errors.New("the search text is empty")
-	case len(text) > MaxPattern:
-		return nil, fmt.Errorf("the search text has %d bytes, and the limit is %d", len(text), MaxPattern)
+	case len(text) > MaxPatternBytes:
+		return nil, fmt.Errorf("the search text has %d bytes, and the limit is %d", len(text), MaxPatternBytes)
 	case !utf8.ValidString(text):
 		return nil, errors.New("the search text is not valid UTF-8")
 	case strings.Contains(text, "\n"):
@@ -102,9 +102,9 @@ func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 		line = line[bytes.LastIndexByte(line[:matchAt], '\r')+1:]
 	}
 	if len(line) <= maxBytes {
-		return plain.Line(string(line), maxBytes)
+		return plain.SingleLine(string(line), maxBytes)
 	}
-	line = []byte(plain.WithoutEscapes(string(line)))
+	line = []byte(plain.StripEscapes(string(line)))
 	from, ellipsis := 0, ""
 	if matchAt := p.matchOffset(line); len(line) > maxBytes && matchAt > maxBytes/2 {
 		from, ellipsis = matchAt-maxBytes/4, "…"
@@ -112,5 +112,5 @@ func (p *Pattern) Excerpt(line []byte, maxBytes int) string {
 			from++
 		}
 	}
-	return ellipsis + plain.Line(string(line[from:min(from+2*maxBytes, len(line))]), maxBytes)
+	return ellipsis + plain.SingleLine(string(line[from:min(from+2*maxBytes, len(line))]), maxBytes)
 }

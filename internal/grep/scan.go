@@ -2,24 +2,24 @@ package grep
 
 import "github.com/syscollective/saltpeter"
 
-// Lines selects the lines that a Scan finds. Pattern implements it.
-type Lines interface {
+// LineMatcher selects the lines that a Scan finds. Pattern implements it.
+type LineMatcher interface {
 	May(lines []byte) bool
 	Match(line []byte) bool
 }
 
 // Scan describes one pass over stored output. Its callbacks all run on the goroutine that requested the scan.
 type Scan struct {
-	Lines Lines
-	// Lowest and Highest are the inclusive range of run numbers to read.
-	Lowest, Highest uint64
-	// Wants reports whether a run's output is still needed. It is called very often.
-	Wants func(run uint64) bool
-	// Found is called for each matching line, in no particular order.
-	Found func(Line)
-	// Passed is called once all lines of the runs with numbers above run have been found, and reports whether to
+	Matcher LineMatcher
+	// MinRun and MaxRun are the inclusive range of run numbers to read.
+	MinRun, MaxRun uint64
+	// WantsRun reports whether a run's output is still needed. It is called very often.
+	WantsRun func(run uint64) bool
+	// OnMatch is called for each matching line, in no particular order.
+	OnMatch func(Line)
+	// OnProgress is called once all lines of the runs with numbers above run have been found, and reports whether to
 	// continue. The first call happens when the scan is ready to start, and the last call has run 0.
-	Passed func(run uint64) bool
+	OnProgress func(run uint64) bool
 }
 
 // Line is a line of output that matched.

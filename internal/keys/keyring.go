@@ -147,12 +147,12 @@ func (r *Keyring) GossipKeys() [][]byte {
 	return keys
 }
 
-// Newest returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal the
+// NewestID returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal the
 // key.
-func (r *Keyring) Newest() string { return r.sets[0].id }
+func (r *Keyring) NewestID() string { return r.sets[0].id }
 
-// Lists reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
-func (r *Keyring) Lists(id string) bool {
+// HasKey reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
+func (r *Keyring) HasKey(id string) bool {
 	_, ok := r.findSet(id)
 	return ok
 }
@@ -167,9 +167,9 @@ func (r *Keyring) findSet(id string) (keySet, bool) {
 	return keySet{}, false
 }
 
-// Launch returns the credentials for a launch under the key with the given ID: a start token, and the pin of that key's
+// LaunchCredentials returns the credentials for a launch under the key with the given ID: a start token, and the pin of that key's
 // gateway CA. An empty ID selects the newest key. ok is false if the keyring does not have the key.
-func (r *Keyring) Launch(id string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
+func (r *Keyring) LaunchCredentials(id string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
 	ks, ok := r.findSet(id)
 	if !ok {
 		return "", Pin{}, false

@@ -212,7 +212,7 @@ func TestStartTokens(t *testing.T) {
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
-			err := tt.keyring.VerifyStart(tt.token, tt.epoch, tt.cluster, tt.launch)
+			err := tt.keyring.VerifyStartToken(tt.token, tt.epoch, tt.cluster, tt.launch)
 			if (tt.ok && err != nil) || (!tt.ok && !errors.Is(err, ErrToken)) {
 				t.Fatalf("VerifyStart: %v, want ok = %v", err, tt.ok)
 			}
@@ -225,20 +225,20 @@ func TestStartTokens(t *testing.T) {
 
 func TestLaunchSelectsKeyByID(t *testing.T) {
 	old, both := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1))
-	if both.Newest() == old.Newest() || !both.Lists(old.Newest()) || !both.Lists("") || old.Lists(both.Newest()) {
+	if both.NewestID() == old.NewestID() || !both.HasKey(old.NewestID()) || !both.HasKey("") || old.HasKey(both.NewestID()) {
 		t.Fatal("the rings don't know what they list")
 	}
-	token, pin, ok := both.Launch(old.Newest(), 4, "c", "l")
+	token, pin, ok := both.LaunchCredentials(old.NewestID(), 4, "c", "l")
 	if !ok || pin != old.Pin() || token != old.StartToken(4, "c", "l") {
 		t.Errorf("under the old key: %q, %s, %t", token, pin, ok)
 	}
-	for _, id := range []string{"", both.Newest()} {
-		token, pin, ok = both.Launch(id, 4, "c", "l")
+	for _, id := range []string{"", both.NewestID()} {
+		token, pin, ok = both.LaunchCredentials(id, 4, "c", "l")
 		if !ok || pin != both.Pin() || token != both.StartToken(4, "c", "l") {
 			t.Errorf("under %q: %q, %s, %t", id, token, pin, ok)
 		}
 	}
-	if token, _, ok := old.Launch(both.Newest(), 4, "c", "l"); ok || token != "" {
+	if token, _, ok := old.LaunchCredentials(both.NewestID(), 4, "c", "l"); ok || token != "" {
 		t.Error("a launch under a key that is not listed")
 	}
 }

@@ -21,11 +21,11 @@ func TestMachineKeys(t *testing.T) {
 	if !ok {
 		t.Fatal("no key")
 	}
-	same, ok := b.MachineKey(a.Newest(), "c", "m")
+	same, ok := b.MachineKey(a.NewestID(), "c", "m")
 	if !ok || !key.Equal(same) {
 		t.Error("another node has another key")
 	}
-	if _, ok := a.MachineKey(b.Newest(), "c", "m"); ok {
+	if _, ok := a.MachineKey(b.NewestID(), "c", "m"); ok {
 		t.Error("a key that is not listed")
 	}
 	public := b.MachineKeys("c", "m")

@@ -8,7 +8,7 @@ import (
 	"errors"
 )
 
-// ErrToken is returned by VerifyStart if no key in the keyring signed the token for the given epoch, cluster and
+// ErrToken is returned by VerifyStartToken if no key in the keyring signed the token for the given epoch, cluster and
 // launch.
 var ErrToken = errors.New("start token refused")
 
@@ -23,8 +23,8 @@ func (ks keySet) startToken(epoch uint64, cluster, launch string) string {
 	return base64.RawURLEncoding.EncodeToString(ks.tokenMAC(epoch, cluster, launch))
 }
 
-// VerifyStart checks a start token against all keys in the keyring. It returns nil or ErrToken.
-func (r *Keyring) VerifyStart(token string, epoch uint64, cluster, launch string) error {
+// VerifyStartToken checks a start token against all keys in the keyring. It returns nil or ErrToken.
+func (r *Keyring) VerifyStartToken(token string, epoch uint64, cluster, launch string) error {
 	// Check the length first, because the decoder ignores newlines.
 	if len(token) != base64.RawURLEncoding.EncodedLen(sha256.Size) {
 		return ErrToken

@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Types lists the target types that this package supports.
-var Types = []string{"glob", "list", "pcre"}
+// TargetTypes lists the target types that this package supports.
+var TargetTypes = []string{"glob", "list", "pcre"}
 
 // Machines returns the machines that a target expression selects, following Salt's rules. A glob must match the whole
 // ID of a simulated machine, and a pcre must match the beginning. A list may name any machine, simulated or not.
@@ -35,7 +35,7 @@ func Machines(simulated []string, targetType string, targets []string) ([]string
 	default:
 		return nil, saltpeter.Errorf(saltpeter.CodeInvalid,
 			"the local launcher can't match target_type %s", targetType).
-			WithHint("it knows %s; the others need Salt", strings.Join(Types, ", "))
+			WithHint("it knows %s; the others need Salt", strings.Join(TargetTypes, ", "))
 	}
 }
 

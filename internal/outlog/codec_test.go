@@ -67,13 +67,13 @@ func encodeManifest(t fataler, m Manifest) []byte {
 func decodeManifest(b []byte) (Manifest, error) {
 	var m Manifest
 	if err := cbor.Unmarshal(b, &m); err != nil {
-		return Manifest{}, fmt.Errorf("%w: %w", ErrManifest, err)
+		return Manifest{}, fmt.Errorf("%w: %w", ErrBadManifest, err)
 	}
 	return m, m.Validate()
 }
 
 func FuzzDecodeManifest(f *testing.F) {
-	s := mustOpen(f, NewLossy(1), testDir, testOpts, nil)
+	s := mustOpen(f, NewCrashFS(1), testDir, testOpts, nil)
 	appendUntilSegment(f, s, 4, 60, Key{1, 1}, Key{2, 1})
 	must(f, s.DropRun(1))
 	must(f, s.Compact(1, 2))
@@ -81,7 +81,7 @@ func FuzzDecodeManifest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := decodeManifest(b)
 		if err != nil {
-			assertErrorIs(t, err, ErrManifest)
+			assertErrorIs(t, err, ErrBadManifest)
 			return
 		}
 		if !bytes.Equal(encodeManifest(t, m), encodeManifest(t, roundTripManifest(t, m))) {
@@ -89,7 +89,7 @@ func FuzzDecodeManifest(f *testing.F) {
 		}
 		opts := testOpts
 		opts.Origin = m.Origin + "x"
-		disk := NewLossy(1)
+		disk := NewCrashFS(1)
 		reopened, err := Open(disk, testDir, opts, &m)
 		must(t, err)
 		must(t, reopened.Append(Key{1, 1}, Frame{Seq: 1, Kind: Data, Data: []byte("x")}))
@@ -97,7 +97,7 @@ func FuzzDecodeManifest(f *testing.F) {
 }
 
 func FuzzDecodeSummary(f *testing.F) {
-	s := mustOpen(f, NewLossy(1), testDir, testOpts, nil)
+	s := mustOpen(f, NewCrashFS(1), testDir, testOpts, nil)
 	appendUntilSegment(f, s, 2, 60, Key{1, 1}, Key{2, 1})
 	info := s.Manifest().Segments[0]
 	summary, err := s.loadSummary(s.viewOf(s.segs[0]))
@@ -139,7 +139,7 @@ func TestManifestValidate(t *testing.T) {
 	} {
 		m := validManifest()
 		corrupt(&m)
-		if err := m.Validate(); !errors.Is(err, ErrManifest) {
+		if err := m.Validate(); !errors.Is(err, ErrBadManifest) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

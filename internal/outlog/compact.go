@@ -8,12 +8,12 @@ import (
 	"slices"
 )
 
-// HalfDead returns the first range of segments that is worth passing to Compact. A range qualifies in two cases:
+// NextCompaction returns the first range of segments that is worth passing to Compact. A range qualifies in two cases:
 //   - Each of its segments is at least half dead. The range includes as many as compact into one segment.
 //   - The live frames of its segments together fit into half a segment.
 //
 // Compacting until no range is left keeps the store within twice the size of its live frames.
-func (s *Store) HalfDead() (from, to uint64, ok bool) {
+func (s *Store) NextCompaction() (from, to uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
@@ -35,11 +35,11 @@ func (s *Store) HalfDead() (from, to uint64, ok bool) {
 	return 0, 0, false
 }
 
-// KeepsDrops returns the oldest segment with dead frames, but only if the drop frames in sealed segments add up to more
+// NextDropCleanup returns the oldest segment with dead frames, but only if the drop frames in sealed segments add up to more
 // than one segment. Later drop frames must be kept for as long as that segment has dead frames.
 //
 // Compact the result once instead of looping until ok is false, because the next segment may then become the oldest.
-func (s *Store) KeepsDrops() (from, to uint64, ok bool) {
+func (s *Store) NextDropCleanup() (from, to uint64, ok bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
@@ -124,7 +124,7 @@ func (s *Store) countMergeable(sealed []*segment) int {
 // with the same segment, which is empty if no frame is left.
 //
 // A node that is missing segments records the result as missing too. So does a node with a corrupt source segment, if
-// Options.Copies is set. Without Options.Copies the node keeps the sources, and Damaged reports the error.
+// Options.PeersHaveCopies is set. Without Options.PeersHaveCopies the node keeps the sources, and CompactionErr reports the error.
 func (s *Store) Compact(from, to uint64) error {
 	if err := s.Failed(); err != nil {
 		return err
@@ -176,7 +176,7 @@ func (s *Store) abortCompaction(sources []*segment, out *segment, err error) err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.opts.Copies && isMissingOrCorrupt(err) {
+	if s.opts.PeersHaveCopies && isMissingOrCorrupt(err) {
 		missing := SegmentInfo{No: out.No, Last: out.Last, Gen: out.Gen, Unknown: true}
 		s.complete, s.index = false, nil
 		s.replaceSegmentsLocked(sources, &segment{SegmentInfo: missing, segmentStats: newSegmentStats()}, nil)
@@ -188,9 +188,9 @@ func (s *Store) abortCompaction(sources []*segment, out *segment, err error) err
 	return nil
 }
 
-// Damaged returns the errors that prevented compactions from reading their source segments, or nil. They are reported
+// CompactionErr returns the errors that prevented compactions from reading their source segments, or nil. They are reported
 // here because a replicated command must not fail for that reason.
-func (s *Store) Damaged() error {
+func (s *Store) CompactionErr() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	var errs []error

@@ -15,7 +15,7 @@ import (
 // (completely, partly or out of order), truncations and directory entries. CrashFS can also inject errors.
 //
 // It starts no goroutines and uses no clock, so it works in testing/synctest bubbles. The zero value is not usable. Use
-// NewLossy.
+// NewCrashFS.
 type CrashFS struct {
 	// mu guards the fields below and all files.
 	mu             sync.Mutex
@@ -63,8 +63,8 @@ type dirChange struct {
 	node *inode // nil if the name was removed
 }
 
-// NewLossy returns an empty CrashFS. The seed determines what each Crash loses.
-func NewLossy(seed uint64) *CrashFS {
+// NewCrashFS returns an empty CrashFS. The seed determines what each Crash loses.
+func NewCrashFS(seed uint64) *CrashFS {
 	return &CrashFS{
 		rand:    rand.New(rand.NewPCG(seed, 0)),
 		names:   make(map[string]*inode),

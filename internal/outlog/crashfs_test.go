@@ -30,7 +30,7 @@ func readCrashFile(t *testing.T, disk *CrashFS, name string) (string, bool) {
 func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 	seen := make(map[string]int)
 	for seed := range uint64(500) {
-		disk := NewLossy(seed)
+		disk := NewCrashFS(seed)
 		f, err := disk.Open("d/a", true)
 		must(t, err)
 		_, err = f.WriteAt([]byte("synced"), 0)
@@ -74,7 +74,7 @@ func TestCrashFSLosesOnlyUnsyncedData(t *testing.T) {
 func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
 	reappeared := 0
 	for seed := range uint64(50) {
-		disk := NewLossy(seed)
+		disk := NewCrashFS(seed)
 		_, err := disk.Open("d/a", true)
 		must(t, err)
 		must(t, disk.SyncDir("d"))
@@ -96,7 +96,7 @@ func TestCrashFSMayUndoUnsyncedRemove(t *testing.T) {
 // A store on a CrashFS needs no real time and leaves no goroutines behind.
 func TestStoreWorksInSynctestBubble(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, err := Open(NewLossy(1), testDir, testOpts, nil)
+		s, err := Open(NewCrashFS(1), testDir, testOpts, nil)
 		must(t, err)
 		done := make(chan error)
 		go func() {

@@ -14,22 +14,22 @@ var (
 	// ErrMismatch means that a segment listed in this node's own manifest is absent from the disk or has different
 	// contents.
 	ErrMismatch = errors.New("output segments differ from the manifest")
-	// ErrNotHere means that this node was restored from a snapshot and does not have all segments yet. The caller
+	// ErrSegmentsMissing means that this node was restored from a snapshot and does not have all segments yet. The caller
 	// should try another node.
-	ErrNotHere = errors.New("output not on this node yet")
+	ErrSegmentsMissing = errors.New("output not on this node yet")
 	// ErrNoOutput means that the key has no output, because none was appended or it was dropped.
 	ErrNoOutput = errors.New("no such output")
-	// ErrGone means that a Feed has dropped the requested segment.
-	ErrGone = errors.New("output segment gone")
+	// ErrSegmentDropped means that a Feed has dropped the requested segment.
+	ErrSegmentDropped = errors.New("output segment gone")
 	// ErrStale means that an argument is out of date, because the segment has since been compacted or the whole store
 	// has been restored.
 	ErrStale = errors.New("output segment superseded")
-	// ErrManifest means that a manifest is unreadable or inconsistent.
-	ErrManifest = errors.New("bad output manifest")
+	// ErrBadManifest means that a manifest is unreadable or inconsistent.
+	ErrBadManifest = errors.New("bad output manifest")
 	// ErrTooLarge means that a frame has more than MaxData bytes.
 	ErrTooLarge = errors.New("output frame too large")
-	// ErrKind means that a frame is neither Data nor Skip, or that it sets a field that its kind does not use.
-	ErrKind = errors.New("bad output frame kind")
+	// ErrBadKind means that a frame is neither Data nor Skip, or that it sets a field that its kind does not use.
+	ErrBadKind = errors.New("bad output frame kind")
 )
 
 var (

@@ -49,7 +49,7 @@ func assertFeed(t fataler, f *Feed, next uint64) {
 }
 
 func TestFeedDropsOldestSegments(t *testing.T) {
-	disk := NewLossy(1)
+	disk := NewCrashFS(1)
 	f := mustOpenFeed(t, disk, feedOpts, nil)
 	assertFeed(t, f, 1)
 	for seq := uint64(1); seq <= 200; seq++ {
@@ -75,8 +75,8 @@ func TestFeedDropsOldestSegments(t *testing.T) {
 // TestFeedSurvivesCrashes appends, takes snapshots and crashes, and compares the result with a feed that never crashed.
 func TestFeedSurvivesCrashes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		disk := NewLossy(rapid.Uint64().Draw(t, "seed"))
-		f, reference := mustOpenFeed(t, disk, feedOpts, nil), mustOpenFeed(t, NewLossy(0), feedOpts, nil)
+		disk := NewCrashFS(rapid.Uint64().Draw(t, "seed"))
+		f, reference := mustOpenFeed(t, disk, feedOpts, nil), mustOpenFeed(t, NewCrashFS(0), feedOpts, nil)
 		next := uint64(1)
 		var durable *Manifest
 		snapshotSeq := uint64(1)
@@ -117,20 +117,20 @@ func TestFeedSurvivesCrashes(t *testing.T) {
 // as it appends and drops records with segments missing. Reads must work once those segments are fetched or dropped.
 func TestFeedRestoredFromSnapshot(t *testing.T) {
 	for _, supply := range []bool{true, false} {
-		a := mustOpenFeed(t, NewLossy(0), feedOpts, nil)
+		a := mustOpenFeed(t, NewCrashFS(0), feedOpts, nil)
 		seq := uint64(1)
 		for ; seq < 100; seq++ {
 			must(t, a.Append(seq, feedRecord(seq), feedLimit))
 		}
 		opts := feedOpts
 		opts.Origin = "b"
-		b := mustOpenFeed(t, NewLossy(1), opts, nil)
+		b := mustOpenFeed(t, NewCrashFS(1), opts, nil)
 		must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 		missing := len(b.Missing())
 		if missing < 3 {
 			t.Fatalf("%d missing", missing)
 		}
-		assertErrorIs(t, b.Read(0, nil), ErrNotHere)
+		assertErrorIs(t, b.Read(0, nil), ErrSegmentsMissing)
 		for n := 0; len(b.Missing()) > 0; n++ {
 			must(t, a.Append(seq, feedRecord(seq), feedLimit))
 			must(t, b.Append(seq, feedRecord(seq), feedLimit))
@@ -150,9 +150,9 @@ func TestFeedRestoredFromSnapshot(t *testing.T) {
 			t.Fatalf("files differ: %v, %v", x, y)
 		}
 		_, err := a.Segment(1)
-		assertErrorIs(t, err, ErrGone)
+		assertErrorIs(t, err, ErrSegmentDropped)
 		_, err = a.Segment(1000)
-		assertErrorIs(t, err, ErrNotHere)
+		assertErrorIs(t, err, ErrSegmentsMissing)
 		must(t, b.Close())
 	}
 }

@@ -17,7 +17,7 @@ func mustReadStream(t *testing.T, s *Store, k Key) string {
 	return string(out)
 }
 
-// After Lose, both existing and newly appended output can be read. A node that had the segments ends up with the same
+// After DiscardLost, both existing and newly appended output can be read. A node that had the segments ends up with the same
 // segment list, and a restart changes nothing.
 func TestLoseEmptiesLostSegments(t *testing.T) {
 	a, b, disk, _ := newRestoredPair(t)
@@ -28,8 +28,8 @@ func TestLoseEmptiesLostSegments(t *testing.T) {
 	k := Key{9, 9}
 	for _, s := range []*Store{a, b} {
 		must(t, s.Append(k, Frame{Seq: 1, Kind: Data, Data: []byte("before ")})) // on b, the head has a hole
-		must(t, s.Lose(lost))
-		must(t, s.Lose(lost))
+		must(t, s.DiscardLost(lost))
+		must(t, s.DiscardLost(lost))
 		must(t, s.Append(k, Frame{Seq: 2, Kind: Data, Data: []byte("after")}))
 		if !s.Complete() || len(s.Missing()) > 0 {
 			t.Fatal("reads don't work")
@@ -70,8 +70,8 @@ func TestLoseKeepsOtherSegments(t *testing.T) {
 		t.Fatalf("%+v", lost)
 	}
 	for _, s := range []*Store{a, b} {
-		must(t, s.Lose([]SegmentInfo{{No: 77, Last: 77}, {No: 3, Last: 3, Gen: 9}}))
-		must(t, s.Lose(lost))
+		must(t, s.DiscardLost([]SegmentInfo{{No: 77, Last: 77}, {No: 3, Last: 3, Gen: 9}}))
+		must(t, s.DiscardLost(lost))
 	}
 	for _, k := range []Key{{1, 1}, {1, 2}} {
 		x, y := mustReadStream(t, a, k), mustReadStream(t, b, k)
@@ -98,22 +98,22 @@ func (s *sequentialReader) Read(p []byte) (int, error) {
 
 func TestFeedContinuesAfterLostSegments(t *testing.T) {
 	opts := testOpts
-	a := mustOpenFeed(t, NewLossy(1), opts, nil)
+	a := mustOpenFeed(t, NewCrashFS(1), opts, nil)
 	rec := make([]byte, 100)
 	for seq := uint64(1); seq <= 30; seq++ {
 		must(t, a.Append(seq, rec, 1<<20))
 	}
 	opts.Origin = "b"
-	b := mustOpenFeed(t, NewLossy(2), opts, nil)
+	b := mustOpenFeed(t, NewCrashFS(2), opts, nil)
 	must(t, b.Restore(a.Manifest()))
 	lost := b.Missing()
 	if len(lost) < 3 {
 		t.Fatalf("%d are missing", len(lost))
 	}
 	for _, f := range []*Feed{a, b} {
-		must(t, f.Lose(lost))
+		must(t, f.DiscardLost(lost))
 		must(t, f.Append(31, rec, 1<<20))
-		must(t, f.Lose(lost))
+		must(t, f.DiscardLost(lost))
 		if got := f.Bounds(); got != (Bounds{First: 31, Next: 32, Dropped: 30}) {
 			t.Errorf("%+v", got)
 		}

@@ -57,19 +57,19 @@ func (i SegmentInfo) sameAs(other SegmentInfo) bool {
 	return i.No == other.No && i.Last == other.Last && i.Gen == other.Gen
 }
 
-// Validate checks that m describes a valid Store or Feed. Its errors match ErrManifest.
+// Validate checks that m describes a valid Store or Feed. Its errors match ErrBadManifest.
 func (m Manifest) Validate() error {
 	if m.Version != manifestVersion {
-		return fmt.Errorf("%w: version %d is not known (known: %d)", ErrManifest, m.Version, manifestVersion)
+		return fmt.Errorf("%w: version %d is not known (known: %d)", ErrBadManifest, m.Version, manifestVersion)
 	}
 	if len(m.Segments) == 0 {
-		return fmt.Errorf("%w: no segment", ErrManifest)
+		return fmt.Errorf("%w: no segment", ErrBadManifest)
 	}
 	prevLast := uint64(0)
 	for i, info := range m.Segments {
 		isHead := i == len(m.Segments)-1
 		if err := info.validate(prevLast, isHead); err != nil {
-			return fmt.Errorf("%w: segment %d: %w", ErrManifest, info.No, err)
+			return fmt.Errorf("%w: segment %d: %w", ErrBadManifest, info.No, err)
 		}
 		prevLast = info.Last
 	}

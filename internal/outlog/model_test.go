@@ -184,7 +184,7 @@ func drawOp(t *rapid.T, m model, s *Store, allowDuplicate bool) writeOp {
 		o.from = rapid.Uint64Range(1, head).Draw(t, "from")
 		o.to = rapid.Uint64Range(o.from, head+1).Draw(t, "to")
 	case 4, 5, 6:
-		from, to, ok := s.HalfDead()
+		from, to, ok := s.NextCompaction()
 		if !ok {
 			return drawOp(t, m, s, allowDuplicate)
 		}
@@ -317,11 +317,11 @@ func (h *crashHarness) restart(t *rapid.T) {
 func TestStoreMatchesModelAcrossCrashes(t *testing.T) {
 	crashes, compactions := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
-		h := &crashHarness{disk: NewLossy(rapid.Uint64().Draw(t, "seed")), model: model{}}
+		h := &crashHarness{disk: NewCrashFS(rapid.Uint64().Draw(t, "seed")), model: model{}}
 		var err error
 		h.store, err = Open(h.disk, testDir, testOpts, nil)
 		must(t, err)
-		h.reference, err = Open(NewLossy(0), testDir, testOpts, nil)
+		h.reference, err = Open(NewCrashFS(0), testDir, testOpts, nil)
 		must(t, err)
 		t.Repeat(map[string]func(*rapid.T){
 			"do":       h.applyRandomOps,
@@ -352,11 +352,11 @@ func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 	supplied, unknown := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		m := model{}
-		a, err := Open(NewLossy(0), testDir, testOpts, nil)
+		a, err := Open(NewCrashFS(0), testDir, testOpts, nil)
 		must(t, err)
 		opts := testOpts
 		opts.Origin = "b"
-		disk := NewLossy(1)
+		disk := NewCrashFS(1)
 		b, err := Open(disk, testDir, opts, nil)
 		must(t, err)
 		applyOps := func(n int, stores ...*Store) []writeOp {
@@ -387,7 +387,7 @@ func TestStoreRestoredFromSnapshotCatchesUp(t *testing.T) {
 		for len(b.Missing()) > 0 {
 			want := b.Missing()[0]
 			_, err := b.ReadAt(Key{}, nil, 0)
-			assertErrorIs(t, err, ErrNotHere)
+			assertErrorIs(t, err, ErrSegmentsMissing)
 			if want.Unknown {
 				unknown++
 			}

@@ -45,7 +45,7 @@ func completesPack(k Key, seq uint64) bool { return k.Target == packTarget && se
 // Pack returns the outputs of run encoded as a pack, or nil if packing would save too little. It does not modify the
 // store. It returns the same errors as Frames.
 func (s *Store) Pack(run uint64) ([]byte, error) {
-	targets, err := s.LooseTargets(run)
+	targets, err := s.UnpackedTargets(run)
 	if err != nil || len(targets) < 2 {
 		return nil, err
 	}
@@ -254,13 +254,13 @@ func (p *pack) forEachFrame(output packedOutput, yield func(f Frame, from, to in
 	}
 }
 
-// LooseTargets returns the sorted targets of run that have frames outside a pack. The only possible error is
-// ErrNotHere.
-func (s *Store) LooseTargets(run uint64) ([]uint32, error) {
+// UnpackedTargets returns the sorted targets of run that have frames outside a pack. The only possible error is
+// ErrSegmentsMissing.
+func (s *Store) UnpackedTargets(run uint64) ([]uint32, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if !s.complete {
-		return nil, ErrNotHere
+		return nil, ErrSegmentsMissing
 	}
 	targets := s.index.unpackedTargets(run)
 	slices.Sort(targets)

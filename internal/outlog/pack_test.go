@@ -62,7 +62,7 @@ func (e suffixMatcher) May(lines []byte) bool {
 func (e suffixMatcher) Match(line []byte) bool { return bytes.HasSuffix(line, []byte(e)) }
 
 // mustSearchSorted returns the sorted results of a search. It calls afterSegment after each segment.
-func mustSearchSorted(t fataler, s *Store, lines Lines, afterSegment func()) (found []string) {
+func mustSearchSorted(t fataler, s *Store, lines LineMatcher, afterSegment func()) (found []string) {
 	t.Helper()
 	stats, err := s.Search(context.Background(), &Query{Lines: lines, Next: func() bool { afterSegment(); return true },
 		Found: func(l Line) { found = append(found, fmt.Sprintf("%v %d %s", l.Key, l.AtMillis, l.Text)) }})
@@ -79,10 +79,10 @@ func mustSearchSorted(t fataler, s *Store, lines Lines, afterSegment func()) (fo
 func TestPackedReadsMatchUnpacked(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		intn := func(n int) int { return rapid.IntRange(0, n-1).Draw(t, "n") }
-		disk, opts := NewLossy(1), Options{SegmentBytes: int64(100 + intn(900)), Origin: "a"}
+		disk, opts := NewCrashFS(1), Options{SegmentBytes: int64(100 + intn(900)), Origin: "a"}
 		s, err := Open(disk, testDir, opts, nil)
 		must(t, err)
-		unpacked, err := Open(NewLossy(1), testDir, Options{}, nil)
+		unpacked, err := Open(NewCrashFS(1), testDir, Options{}, nil)
 		must(t, err)
 		seqs, isPacked := map[Key]uint64{}, map[uint64]bool{}
 		pack := func(run uint64, complete bool) {
@@ -114,7 +114,7 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 			case step < 4:
 				pack(k.Run, step > 1)
 			case step < 7:
-				if from, to, ok := s.HalfDead(); ok {
+				if from, to, ok := s.NextCompaction(); ok {
 					must(t, s.Compact(from, to))
 				}
 			case step == 7:
@@ -144,7 +144,7 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 			}
 		}
 		pattern := rapid.StringMatching("[ab]{1,3}").Draw(t, "word")
-		for i, lines := range []Lines{suffixMatcher(pattern), substringMatcher(pattern), substringMatcher(pattern)} {
+		for i, lines := range []LineMatcher{suffixMatcher(pattern), substringMatcher(pattern), substringMatcher(pattern)} {
 			afterSegment := func() {
 				if i == 1 {
 					pack(1+rng.Uint64N(4), true)
@@ -182,7 +182,7 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 		"equal, and large":     {20, func(int) []byte { return make([]byte, 200_000) }, 200_200},
 		"different, and large": {20, padded(200_000), 0},
 	} {
-		s := mustOpen(t, NewLossy(1), testDir, Options{}, nil)
+		s := mustOpen(t, NewCrashFS(1), testDir, Options{}, nil)
 		appendRunOutput(t, s, 1, c.targets, c.text)
 		if size := packRun(t, s, 1); size > c.maxSize || (c.maxSize > 0 && s.Usage().Keys != 1) {
 			t.Errorf("%s: a pack of %d bytes, and %d keys", name, size, s.Usage().Keys)
@@ -198,7 +198,7 @@ func TestPackOnlyWhenWorthwhile(t *testing.T) {
 }
 
 func TestSearchDoesNotJoinLineToDroppedOutput(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
 	late := Key{1, 5}
 	must(t, s.Append(late, Frame{Kind: Data, Seq: 1, Data: []byte("dropped, no line feed")}))
 	must(t, s.DropRun(1))
@@ -216,7 +216,7 @@ func TestSearchDoesNotJoinLineToDroppedOutput(t *testing.T) {
 
 func TestReadAtDuringPacking(t *testing.T) {
 	const runs = 200
-	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 1 << 10}, nil)
 	for run := range uint64(runs) {
 		appendRunOutput(t, s, run, 3, func(int) []byte { return []byte("early ") })
 	}
@@ -232,7 +232,7 @@ func TestReadAtDuringPacking(t *testing.T) {
 		})
 		packRun(t, s, run)
 		must(t, s.Append(Key{run, 1}, Frame{Kind: Data, Seq: 2, Data: []byte("late")}))
-		if from, to, ok := s.HalfDead(); ok {
+		if from, to, ok := s.NextCompaction(); ok {
 			must(t, s.Compact(from, to))
 		}
 	}
@@ -243,7 +243,7 @@ func TestReadAtDuringPacking(t *testing.T) {
 // store.
 func TestCorruptPackIsIsolated(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		s, err := Open(NewLossy(1), testDir, Options{}, nil)
+		s, err := Open(NewCrashFS(1), testDir, Options{}, nil)
 		must(t, err)
 		appendRunOutput(t, s, 1, 3, func(i int) []byte { return fmt.Appendln(nil, "a", i%2) })
 		appendRunOutput(t, s, 2, 1, func(int) []byte { return []byte("whole\n") })

@@ -28,8 +28,8 @@ func (r *SegmentReader) Close() error {
 	return nil
 }
 
-// Segment opens the segment whose first number is no, to send it to a peer that is missing it. It returns ErrGone if a
-// feed has dropped the segment, and ErrStale if compaction has merged it into an earlier one. It returns ErrNotHere if
+// Segment opens the segment whose first number is no, to send it to a peer that is missing it. It returns ErrSegmentDropped if a
+// feed has dropped the segment, and ErrStale if compaction has merged it into an earlier one. It returns ErrSegmentsMissing if
 // this node is missing the segment too, or has not created it yet.
 func (s *Store) Segment(no uint64) (*SegmentReader, error) {
 	s.mu.RLock()
@@ -53,20 +53,20 @@ func (s *Store) viewByNumber(no uint64) (*segmentView, error) {
 	i := sort.Search(len(s.segs), func(i int) bool { return s.segs[i].Last >= no })
 	switch {
 	case i == len(s.segs):
-		return nil, ErrNotHere
+		return nil, ErrSegmentsMissing
 	case s.segs[i].No > no:
-		return nil, ErrGone
+		return nil, ErrSegmentDropped
 	case s.segs[i].No < no:
 		return nil, ErrStale
 	case s.segs[i].isMissing():
-		return nil, ErrNotHere
+		return nil, ErrSegmentsMissing
 	}
 	return s.viewOf(s.segs[i]), nil
 }
 
-// Vouch verifies a segment by reading it from disk, before it is sent to a peer. no is the segment's first number. If
-// the segment is damaged, Vouch marks it as missing and returns an error.
-func (s *Store) Vouch(no uint64) error {
+// Verify verifies a segment by reading it from disk, before it is sent to a peer. no is the segment's first number. If
+// the segment is damaged, Verify marks it as missing and returns an error.
+func (s *Store) Verify(no uint64) error {
 	s.mu.RLock()
 	v, err := s.viewByNumber(no)
 	seg := s.segs.find(no)
@@ -83,9 +83,9 @@ func (s *Store) Vouch(no uint64) error {
 	return nil
 }
 
-// Segments is the interface through which nodes exchange segments. Store implements it.
-type Segments interface {
-	Vouch(no uint64) error
+// SegmentStore is the interface through which nodes exchange segments. Store implements it.
+type SegmentStore interface {
+	Verify(no uint64) error
 	Segment(no uint64) (*SegmentReader, error)
 	Missing() []SegmentInfo
 	Supply(info SegmentInfo, r io.Reader) error
@@ -93,7 +93,7 @@ type Segments interface {
 	Reindex() error
 }
 
-// Missing returns the segments that this node has yet to fetch. While there are any, reads return ErrNotHere.
+// Missing returns the segments that this node has yet to fetch. While there are any, reads return ErrSegmentsMissing.
 func (s *Store) Missing() []SegmentInfo {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

@@ -14,11 +14,11 @@ import (
 // newRestoredPair returns a store a with four segments, and a store b on another node that was restored from a's
 // manifest. It also returns b's disk and a model of the output.
 func newRestoredPair(t *testing.T) (a, b *Store, disk *CrashFS, m model) {
-	a = mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	a = mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	m = appendUntilSegment(t, a, 4, 60, Key{1, 1}, Key{1, 2})
 	opts := testOpts
 	opts.Origin = "b"
-	disk = NewLossy(2)
+	disk = NewCrashFS(2)
 	b = mustOpen(t, disk, testDir, opts, nil)
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	return a, b, disk, m
@@ -73,14 +73,14 @@ func (errReader) Read([]byte) (int, error) { return 0, errBroken }
 func TestMissingSegmentsAreNotServed(t *testing.T) {
 	_, b, _, _ := newRestoredPair(t)
 	_, err := b.Segment(1)
-	assertErrorIs(t, err, ErrNotHere)
-	if _, _, ok := b.HalfDead(); ok {
+	assertErrorIs(t, err, ErrSegmentsMissing)
+	if _, _, ok := b.NextCompaction(); ok {
 		t.Error("proposes a compaction")
 	}
 	if _, ok := b.Stat(Key{1, 1}); ok {
 		t.Error("knows a key")
 	}
-	assertErrorIs(t, b.Frames(Key{1, 1}, 0, nil), ErrNotHere)
+	assertErrorIs(t, b.Frames(Key{1, 1}, 0, nil), ErrSegmentsMissing)
 }
 
 // Segments that were missing when this node took its own snapshot are still missing after a restart, which is not an
@@ -158,7 +158,7 @@ func TestReindexRecoversFromReadError(t *testing.T) {
 	a, _, _, m := newRestoredPair(t)
 	opts, armed := testOpts, new(atomic.Bool)
 	opts.Origin = "b"
-	b := mustOpen(t, failingFS{NewLossy(2), armed}, testDir, opts, nil)
+	b := mustOpen(t, failingFS{NewCrashFS(2), armed}, testDir, opts, nil)
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
 	toFetch := b.Missing()
 	for i, info := range toFetch {
@@ -178,7 +178,7 @@ func TestReindexRecoversFromReadError(t *testing.T) {
 
 // A segment that is compacted away during a read loses its file, but must not be marked as missing.
 func TestMarkMissingIgnoresCompactedSegment(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	m := appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	old := s.segs.find(1)
 	must(t, s.Compact(1, 2))
@@ -200,13 +200,13 @@ func TestRestoreKeepsSegmentsUnknownToPeer(t *testing.T) {
 	m.assertMatches(t, a)
 }
 
-// With Options.Copies, a node that cannot compact a damaged segment fetches the result instead. Other nodes can still
+// With Options.PeersHaveCopies, a node that cannot compact a damaged segment fetches the result instead. Other nodes can still
 // be restored from its manifest.
 func TestCompactFetchesResultOfDamagedSource(t *testing.T) {
 	opts := testOpts
-	opts.Copies = true
-	disk := NewLossy(1)
-	good, bad := mustOpen(t, NewLossy(3), testDir, opts, nil), mustOpen(t, disk, testDir, opts, nil)
+	opts.PeersHaveCopies = true
+	disk := NewCrashFS(1)
+	good, bad := mustOpen(t, NewCrashFS(3), testDir, opts, nil), mustOpen(t, disk, testDir, opts, nil)
 	m := appendUntilSegment(t, good, 4, 60, Key{1, 1}, Key{1, 2})
 	appendUntilSegment(t, bad, 4, 60, Key{1, 1}, Key{1, 2})
 	disk.Corrupt(segmentPath(bad.Manifest().Segments[0]), 30, 4)
@@ -214,7 +214,7 @@ func TestCompactFetchesResultOfDamagedSource(t *testing.T) {
 		must(t, s.Compact(1, 2))
 	}
 	opts.Origin = "fed"
-	restored := mustOpen(t, NewLossy(2), testDir, opts, nil)
+	restored := mustOpen(t, NewCrashFS(2), testDir, opts, nil)
 	must(t, restored.Restore(roundTripManifest(t, bad.Manifest())))
 	for _, s := range []*Store{bad, restored} {
 		for _, info := range s.Missing() {
@@ -229,8 +229,8 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 	must(t, fetchSegment(a, b, b.Missing()[0]))
 	damaged := a.Manifest().Segments[0]
 	a.fs.(*CrashFS).Corrupt(segmentPath(damaged), 30, 4)
-	assertErrorIs(t, a.Vouch(damaged.No), ErrCorrupt)
-	must(t, a.Vouch(damaged.No+1))
+	assertErrorIs(t, a.Verify(damaged.No), ErrCorrupt)
+	must(t, a.Verify(damaged.No+1))
 	if missing := a.Missing(); len(missing) != 1 || !missing[0].sameAs(damaged) {
 		t.Fatalf("missing %+v", missing)
 	}
@@ -240,10 +240,10 @@ func TestVerifyMarksDamagedSegmentMissing(t *testing.T) {
 
 // A node that has only fallen behind fetches just the segments that it does not have.
 func TestRestoreKeepsMatchingSegments(t *testing.T) {
-	a := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	a := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	opts := testOpts
 	opts.Origin = "b"
-	b := mustOpen(t, NewLossy(2), testDir, opts, nil)
+	b := mustOpen(t, NewCrashFS(2), testDir, opts, nil)
 	appendUntilSegment(t, b, 3, 60, Key{1, 1}, Key{1, 2})
 	m := appendUntilSegment(t, a, 5, 60, Key{1, 1}, Key{1, 2})
 	must(t, b.Restore(roundTripManifest(t, a.Manifest())))
@@ -259,8 +259,8 @@ func TestRestoreKeepsMatchingSegments(t *testing.T) {
 }
 
 func TestRestoreRejectsInvalidManifest(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	must(t, s.Append(Key{1, 1}, dataFrame(1, 1)))
-	assertErrorIs(t, s.Restore(Manifest{}), ErrManifest)
+	assertErrorIs(t, s.Restore(Manifest{}), ErrBadManifest)
 	must(t, s.Append(Key{1, 1}, dataFrame(2, 1)))
 }

@@ -24,7 +24,7 @@ type readPlan struct {
 // The caller must hold s.mu.
 func (s *Store) lookupEntry(k Key, wantPacked bool) (entry, error) {
 	if !s.complete {
-		return entry{}, ErrNotHere
+		return entry{}, ErrSegmentsMissing
 	}
 	if s.index.isPacked(k.Run) != wantPacked {
 		return entry{}, errPackChanged

@@ -56,7 +56,7 @@ func (s *Store) Stat(k Key) (st Stat, ok bool) {
 
 // Frames calls yield for each frame of k numbered fromSeq or higher, in order, until yield returns false. It sees the
 // frames that exist at the time of the call. A frame's Data is valid only during the call to yield. The error is
-// ErrNoOutput, ErrNotHere, a *CorruptError or a disk error.
+// ErrNoOutput, ErrSegmentsMissing, a *CorruptError or a disk error.
 func (s *Store) Frames(k Key, fromSeq uint64, yield func(Frame) bool) error {
 	more := true
 	visit := func(f Frame) bool {

@@ -9,13 +9,13 @@ import (
 // Restore may remove the files of a manifest that is being synced. That is not a disk failure, so the store must keep
 // working.
 func TestRestoreDuringSync(t *testing.T) {
-	peer := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	peer := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	appendUntilSegment(t, peer, 6, 60, Key{1, 1}, Key{1, 2})
 	peerManifest := roundTripManifest(t, peer.Manifest())
 	for round := range 30 {
 		opts := testOpts
 		opts.Origin = "b"
-		s := mustOpen(t, NewLossy(uint64(round)), testDir, opts, nil)
+		s := mustOpen(t, NewCrashFS(uint64(round)), testDir, opts, nil)
 		appendUntilSegment(t, s, 4, 50, Key{2, 1})
 		ownManifest := s.Manifest()
 		var wg sync.WaitGroup

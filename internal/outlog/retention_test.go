@@ -8,7 +8,7 @@ import (
 // later and a few never. Disk usage must stay close to the live size, the segment list must stay short, and compaction
 // work must be proportional to the bytes written.
 func TestCompactionKeepsStoreSmall(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, Options{SegmentBytes: 4 << 10}, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, Options{SegmentBytes: 4 << 10}, nil)
 	const runs = 20_000
 	written, rewritten := int64(0), int64(0)
 	for run := uint64(1); run <= runs; run++ {
@@ -24,9 +24,9 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 			}
 		}
 		for n := 0; ; n++ {
-			from, to, ok := s.HalfDead()
+			from, to, ok := s.NextCompaction()
 			if !ok {
-				from, to, ok = s.KeepsDrops()
+				from, to, ok = s.NextDropCleanup()
 			}
 			if !ok {
 				break
@@ -60,7 +60,7 @@ func TestCompactionKeepsStoreSmall(t *testing.T) {
 // A single compaction removes all completely dead segments without reading them. No compaction reads more than two
 // segments.
 func TestCompactSkipsReadingDeadSegments(t *testing.T) {
-	disk := NewLossy(1)
+	disk := NewCrashFS(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	appendUntilSegment(t, s, 50, 60, Key{1, 1}, Key{1, 2})
 	appendUntilSegment(t, s, 60, 60, Key{2, 1}, Key{2, 2})
@@ -69,14 +69,14 @@ func TestCompactSkipsReadingDeadSegments(t *testing.T) {
 	for _, seg := range s.Manifest().Segments[:49] {
 		disk.Corrupt(segmentPath(seg), seg.Bytes-1, 1)
 	}
-	from, to, ok := s.HalfDead()
+	from, to, ok := s.NextCompaction()
 	if !ok || from != 1 || to < 49 || to > 52 {
 		t.Fatalf("%d to %d, %v", from, to, ok)
 	}
 	must(t, s.Compact(from, to))
-	must(t, s.Damaged())
+	must(t, s.CompactionErr())
 	for steps := 0; ; steps++ {
-		from, to, ok := s.HalfDead()
+		from, to, ok := s.NextCompaction()
 		if !ok {
 			break
 		}

@@ -21,8 +21,8 @@ const (
 	bytesPerYield = 256 << 10
 )
 
-// Lines decides which lines a search matches.
-type Lines interface {
+// LineMatcher decides which lines a search matches.
+type LineMatcher interface {
 	// May reports whether a block of complete lines may contain a match. Match is called for the individual lines only
 	// if May returns true.
 	May(lines []byte) bool
@@ -34,13 +34,13 @@ type Line struct {
 	Key      Key
 	AtMillis uint64 // time of the frame in which the line starts
 	Segment  uint64
-	Place    int64 // position in the segment; later lines have higher values
+	Position int64 // position in the segment; later lines have higher values
 	Text     []byte
 }
 
 // Query describes a search through all stored output.
 type Query struct {
-	Lines Lines
+	Lines LineMatcher
 	// Segment reports whether to read a segment that has output of runs in the range minRun..maxRun. If it is nil, all
 	// segments are read.
 	Segment func(minRun, maxRun uint64) bool
@@ -52,8 +52,8 @@ type Query struct {
 	Next func() bool
 }
 
-// Searched describes how much a search has read.
-type Searched struct {
+// SearchStats describes how much a search has read.
+type SearchStats struct {
 	Bytes  int64
 	Unread int // number of segments that could not be read completely
 }
@@ -61,9 +61,9 @@ type Searched struct {
 // Search finds matching lines in the output that is stored at the time of the call, from the newest segment to the
 // oldest. It does not find dropped output, and holds no lock while it reads.
 //
-// It returns ErrNotHere while segments are missing, ErrStale if the store is restored during the search, and ctx.Err()
+// It returns ErrSegmentsMissing while segments are missing, ErrStale if the store is restored during the search, and ctx.Err()
 // if ctx is done.
-func (s *Store) Search(ctx context.Context, q *Query) (Searched, error) {
+func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 	sr := &searcher{
 		store:             s,
 		query:             q,
@@ -146,7 +146,7 @@ type searcher struct {
 	epoch       uint64
 	views       []*segmentView
 	pinnedViews int // number of views for which pinFiles has tried to open the file
-	stats       Searched
+	stats       SearchStats
 	// packedSince holds the first extent of each key that was packed after the search started. The search does not see
 	// those packs, so it still treats the keys' unpacked frames as live. Store.mu guards the map.
 	packedSince map[Key]extent
@@ -179,7 +179,7 @@ func (sr *searcher) checkStore() error {
 	case sr.store.epoch != sr.epoch:
 		return ErrStale
 	case !sr.store.complete:
-		return ErrNotHere
+		return ErrSegmentsMissing
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (sr *searcher) releaseFile(v *segmentView) {
 func (sr *searcher) searchSegment(ctx context.Context, v *segmentView) error {
 	defer sr.releaseFile(v)
 	if v.file == nil {
-		return ErrNotHere
+		return ErrSegmentsMissing
 	}
 	sr.seg = v.info.No
 	clear(sr.lineByKey)
@@ -276,7 +276,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 	}
 	end := bytes.LastIndexByte(text, '\n') + 1
 	if end > 0 && sr.query.Lines.May(text[:end]) {
-		sr.searchLines(Line{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Place: off, Text: text[:end]})
+		sr.searchLines(Line{Key: r.key, AtMillis: r.AtMillis, Segment: sr.seg, Position: off, Text: text[:end]})
 	}
 	if end == len(text) {
 		return
@@ -285,7 +285,7 @@ func (sr *searcher) searchFrame(r *record, off int64) {
 		last = sr.addLastLine(r.key)
 	}
 	last.AtMillis = r.AtMillis
-	last.Place = off + int64(end)
+	last.Position = off + int64(end)
 	sr.extendLine(last, text[end:])
 }
 
@@ -306,7 +306,7 @@ func (sr *searcher) lastLineBefore(r *record, off int64) *lastLine {
 	}
 	last := sr.addLastLine(r.key)
 	last.AtMillis = r.AtMillis
-	last.Place = off
+	last.Position = off
 	last.isContinuation = sr.isLive(r.key, sr.seg, 0)
 	return last
 }
@@ -369,7 +369,7 @@ func (sr *searcher) joinContinuations() {
 		i, inSegment := sr.lineByKey[k]
 		if inSegment && len(sr.lastLines[i].Text) > 0 {
 			// Dropped output must not become the beginning of a later line.
-			inSegment = sr.isLive(k, sr.seg, sr.lastLines[i].Place)
+			inSegment = sr.isLive(k, sr.seg, sr.lastLines[i].Position)
 		}
 		switch {
 		case !inSegment && sr.isLive(k, sr.seg, 0):
@@ -401,7 +401,7 @@ func (sr *searcher) searchLines(line Line) {
 			sr.reportIfLive(&line)
 		}
 		rest = rest[end+1:]
-		line.Place += int64(end) + 1
+		line.Position += int64(end) + 1
 	}
 }
 
@@ -411,7 +411,7 @@ func (sr *searcher) searchLine(line *Line) bool {
 }
 
 func (sr *searcher) reportIfLive(line *Line) bool {
-	live := sr.isLive(line.Key, line.Segment, line.Place)
+	live := sr.isLive(line.Key, line.Segment, line.Position)
 	if live {
 		sr.query.Found(*line)
 	}

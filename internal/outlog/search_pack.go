@@ -62,7 +62,7 @@ func (sr *searcher) packSize(k Key, off int64) int {
 // because their lines differ from the lines of their text.
 func (sr *searcher) searchPack(run uint64, b []byte, off int64) error {
 	textsStart, hasSkips, err := parsePackHeader(b, uint64(len(b)))
-	unpacked, targetsErr := sr.store.LooseTargets(run)
+	unpacked, targetsErr := sr.store.UnpackedTargets(run)
 	if err := errors.Join(err, targetsErr); err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ type Options struct {
 	Origin string
 	// MaxOpenFiles is the number of idle files that are kept open. The default is 64.
 	MaxOpenFiles int
-	// Copies means that other nodes have the same segments. A damaged segment is then marked as missing and fetched
+	// PeersHaveCopies means that other nodes have the same segments. A damaged segment is then marked as missing and fetched
 	// from them. Otherwise it is kept, because most of its frames can still be read.
-	Copies bool
+	PeersHaveCopies bool
 }
 
 const (
@@ -46,7 +46,7 @@ type Store struct {
 	// the writer never acquires them. filesMu is held by Restore, which removes files, and by Sync for each segment.
 	syncMu, supplyMu, filesMu sync.Mutex
 
-	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Vouch, Sync, Release and Search change
+	// mu guards the fields below. Apart from the writer, only Supply, Reindex, Verify, Sync, Release and Search change
 	// them.
 	mu       sync.RWMutex
 	segs     segmentList
@@ -72,7 +72,7 @@ func (s *Store) Append(k Key, f Frame) error {
 	validData := f.Kind == Data && f.Skipped == 0
 	validSkip := f.Kind == Skip && len(f.Data) == 0
 	if !validData && !validSkip {
-		return ErrKind
+		return ErrBadKind
 	}
 	if len(f.Data) > MaxData {
 		return ErrTooLarge
@@ -255,7 +255,7 @@ type Usage struct {
 	Live     int64 // size of the frames that can be read
 	Dead     int64 // size of the frames that were dropped
 	Total    int64 // size of all segments, including drop frames and missing segments
-	Here     int64 // the part of Total that is on this node's disk
+	Local    int64 // the part of Total that is on this node's disk
 	Retired  int64 // size of the files that are waiting for Release to delete them
 	Segments int
 	Missing  int // number of segments that are missing
@@ -272,7 +272,7 @@ func (s *Store) Usage() Usage {
 		if seg.isMissing() {
 			usage.Missing++
 		} else {
-			usage.Here += seg.Bytes
+			usage.Local += seg.Bytes
 		}
 		if s.complete {
 			live := s.index.liveBytes[uint32(seg.No)]

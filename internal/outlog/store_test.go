@@ -34,16 +34,16 @@ func appendUntilSegment(t testing.TB, s *Store, no uint64, n int, keys ...Key) m
 }
 
 func TestStoreRejectsInvalidArguments(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	k := Key{1, 1}
 	for name, c := range map[string]struct {
 		f    Frame
 		want error
 	}{
-		"no kind":         {Frame{Seq: 1, Data: []byte("x")}, ErrKind},
-		"drop kind":       {Frame{Seq: 1, Kind: kindDropKey}, ErrKind},
-		"skip with data":  {Frame{Seq: 1, Kind: Skip, Data: []byte("x")}, ErrKind},
-		"data with count": {Frame{Seq: 1, Kind: Data, Skipped: 1}, ErrKind},
+		"no kind":         {Frame{Seq: 1, Data: []byte("x")}, ErrBadKind},
+		"drop kind":       {Frame{Seq: 1, Kind: kindDropKey}, ErrBadKind},
+		"skip with data":  {Frame{Seq: 1, Kind: Skip, Data: []byte("x")}, ErrBadKind},
+		"data with count": {Frame{Seq: 1, Kind: Data, Skipped: 1}, ErrBadKind},
 		"too large":       {Frame{Seq: 1, Kind: Data, Data: make([]byte, MaxData+1)}, ErrTooLarge},
 	} {
 		if err := s.Append(k, c.f); !errors.Is(err, c.want) {
@@ -66,7 +66,7 @@ func TestStoreRejectsInvalidArguments(t *testing.T) {
 }
 
 func TestFramesStopsWhenYieldReturnsFalse(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, testOpts, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, testOpts, nil)
 	k := Key{1, 1}
 	appendUntilSegment(t, s, 4, 50, k)
 	var got []uint64
@@ -102,7 +102,7 @@ func TestOpenRejectsDamagedSegments(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			disk := NewLossy(1)
+			disk := NewCrashFS(1)
 			s := mustOpen(t, disk, testDir, testOpts, nil)
 			appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
 			must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
@@ -122,7 +122,7 @@ func TestOpenRejectsDamagedSegments(t *testing.T) {
 }
 
 func TestOpenIgnoresDamagedIndexFile(t *testing.T) {
-	disk := NewLossy(1)
+	disk := NewCrashFS(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	m := appendUntilSegment(t, s, 4, 50, Key{1, 1}, Key{1, 2})
 	snap := s.Manifest()
@@ -139,7 +139,7 @@ func TestOpenIgnoresDamagedIndexFile(t *testing.T) {
 // TestReadDetectsBitFlips flips a bit in each byte of a sealed segment. Reads must return the correct bytes or
 // ErrCorrupt.
 func TestReadDetectsBitFlips(t *testing.T) {
-	disk := NewLossy(1)
+	disk := NewCrashFS(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	keys := []Key{{1, 1}, {1, 2}, {3, 1}}
 	m := appendUntilSegment(t, s, 3, 60, keys...)
@@ -175,21 +175,21 @@ func TestReadDetectsBitFlips(t *testing.T) {
 // If no other node has a copy, compaction keeps a corrupt segment. Its intact frames stay readable, and it is not
 // proposed for compaction again.
 func TestCompactKeepsCorruptSegment(t *testing.T) {
-	disk := NewLossy(1)
+	disk := NewCrashFS(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	m := appendUntilSegment(t, s, 2, 60, Key{1, 2}, Key{1, 1}, Key{1, 3})
 	seg := s.Manifest().Segments[0]
 	must(t, s.Drop(Key{1, 1}, Key{1, 3}))
 	disk.Corrupt(segmentPath(seg), seg.Bytes-1, 1)
-	if _, _, ok := s.HalfDead(); !ok {
+	if _, _, ok := s.NextCompaction(); !ok {
 		t.Fatal("nothing to compact")
 	}
 	must(t, s.Compact(1, 1))
 	if s.Manifest().Segments[0].Gen != 0 {
 		t.Error("compacted")
 	}
-	assertErrorIs(t, s.Damaged(), ErrCorrupt)
-	if from, to, ok := s.HalfDead(); ok {
+	assertErrorIs(t, s.CompactionErr(), ErrCorrupt)
+	if from, to, ok := s.NextCompaction(); ok {
 		t.Errorf("proposed again: %d to %d", from, to)
 	}
 	got := make([]byte, 60)
@@ -201,7 +201,7 @@ func TestCompactKeepsCorruptSegment(t *testing.T) {
 }
 
 func TestSyncRejectsCorruptSegment(t *testing.T) {
-	disk := NewLossy(1)
+	disk := NewCrashFS(1)
 	s := mustOpen(t, disk, testDir, testOpts, nil)
 	appendUntilSegment(t, s, 3, 60, Key{1, 1})
 	m := s.Manifest()
@@ -245,7 +245,7 @@ func TestWriteFailuresArePermanent(t *testing.T) {
 			},
 		} {
 			t.Run(fmt.Sprintf("%s %v", name, cause), func(t *testing.T) {
-				disk := NewLossy(3)
+				disk := NewCrashFS(3)
 				s := mustOpen(t, disk, testDir, testOpts, nil)
 				m := appendUntilSegment(t, s, 3, 50, Key{1, 1}, Key{1, 2})
 				must(t, s.Append(Key{2, 1}, dataFrame(1, 100)))
@@ -338,7 +338,7 @@ func TestSegmentFilesAreDeterministic(t *testing.T) {
 			case roll < 95:
 				must(t, s.DropRun(k.Run))
 			default:
-				if from, to, ok := s.HalfDead(); ok {
+				if from, to, ok := s.NextCompaction(); ok {
 					must(t, s.Compact(from, to))
 				}
 			}
@@ -410,7 +410,7 @@ func TestConcurrentReadersAndWriter(t *testing.T) {
 			must(t, s.DropRun(2))
 		}
 		if i%50 == 0 {
-			if from, to, ok := s.HalfDead(); ok {
+			if from, to, ok := s.NextCompaction(); ok {
 				must(t, s.Compact(from, to))
 			}
 		}
@@ -465,7 +465,7 @@ func assertStampedReads(t *testing.T, s *Store, k Key, p []byte) {
 // Reading unflushed frames that are interleaved with other keys needs a frameChain. Building the chain reads the start
 // of the segment, which is already in the file.
 func TestFramesReadsUnflushedInterleavedFrames(t *testing.T) {
-	s := mustOpen(t, NewLossy(1), testDir, Options{}, nil)
+	s := mustOpen(t, NewCrashFS(1), testDir, Options{}, nil)
 	mixed, other := Key{1, 1}, Key{2, 1}
 	seq := uint64(0)
 	fill := func(bytes int) {

@@ -8,10 +8,10 @@ import (
 	"unicode/utf8"
 )
 
-// Line converts text to a single line without escape sequences or control characters. It truncates a line that is
+// SingleLine converts text to a single line without escape sequences or control characters. It truncates a line that is
 // longer than maxBytes, and appends an ellipsis.
-func Line(text string, maxBytes int) string {
-	text = strings.ToValidUTF8(WithoutEscapes(text), "\uFFFD")
+func SingleLine(text string, maxBytes int) string {
+	text = strings.ToValidUTF8(StripEscapes(text), "\uFFFD")
 	text = strings.TrimSpace(strings.Map(func(r rune) rune {
 		switch {
 		case unicode.IsSpace(r):
@@ -31,8 +31,8 @@ func Line(text string, maxBytes int) string {
 	return text[:cut] + "…"
 }
 
-// WithoutEscapes removes terminal escape sequences (ECMA-48), such as colors, from text.
-func WithoutEscapes(text string) string {
+// StripEscapes removes terminal escape sequences (ECMA-48), such as colors, from text.
+func StripEscapes(text string) string {
 	if !strings.Contains(text, "\x1b") {
 		return text
 	}
@@ -72,8 +72,8 @@ func skipEscape(s string) string {
 	return s[1:]
 }
 
-// Word quotes name, if necessary, for use as a single shell argument.
-func Word(name string) string {
+// ShellQuote quotes name, if necessary, for use as a single shell argument.
+func ShellQuote(name string) string {
 	needsQuotes := strings.ContainsFunc(name, func(r rune) bool {
 		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("-_.:/@%+=", r)
 	})

@@ -17,7 +17,7 @@ func TestLine(t *testing.T) {
 		{"0123456789äb", 11, "0123456789…"},
 		{"0123456789a", 11, "0123456789a"},
 	} {
-		if got := Line(test.text, test.maxBytes); got != test.want {
+		if got := SingleLine(test.text, test.maxBytes); got != test.want {
 			t.Errorf("%q gives %q, want %q", test.text, got, test.want)
 		}
 	}

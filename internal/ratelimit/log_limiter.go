@@ -18,9 +18,9 @@ func NewLogLimiter(interval time.Duration, burst int) *LogLimiter {
 	return &LogLimiter{limiter: New[string](interval, burst)}
 }
 
-// Take reports whether a line for key may be logged. If so, it also returns how many lines, for any key, were
+// Allow reports whether a line for key may be logged. If so, it also returns how many lines, for any key, were
 // suppressed since the last allowed line.
-func (l *LogLimiter) Take(key string) (suppressed int, ok bool) {
+func (l *LogLimiter) Allow(key string) (suppressed int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.limiter.Take(key) > 0 {

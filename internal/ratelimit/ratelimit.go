@@ -38,15 +38,15 @@ func (r *RateLimiter[K]) Take(key K) (wait time.Duration) {
 	return wait
 }
 
-// Wait returns the time until key has a token. It neither blocks nor consumes a token.
-func (r *RateLimiter[K]) Wait(key K) time.Duration {
+// Delay returns the time until key has a token. It neither blocks nor consumes a token.
+func (r *RateLimiter[K]) Delay(key K) time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.tokenDelay(r.fullTime(key))
 }
 
-// Room returns the number of tokens that key has now. The result is negative if Spend has overdrawn the bucket.
-func (r *RateLimiter[K]) Room(key K) int {
+// Available returns the number of tokens that key has now. The result is negative if Spend has overdrawn the bucket.
+func (r *RateLimiter[K]) Available(key K) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.burst - int((time.Until(r.fullTime(key))+r.interval-1)/r.interval)

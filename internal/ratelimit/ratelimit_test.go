@@ -32,7 +32,7 @@ func TestRateLimiterBurstAndRefill(t *testing.T) {
 		if got := drain("a"); got != 3 {
 			t.Fatalf("%d after an hour, want 3", got)
 		}
-		if limiter.Wait("c") != 0 || limiter.Wait("a") == 0 || drain("c") != 3 {
+		if limiter.Delay("c") != 0 || limiter.Delay("a") == 0 || drain("c") != 3 {
 			t.Fatal("looking takes something")
 		}
 	})
@@ -42,19 +42,19 @@ func TestRateLimiterBurstAndRefill(t *testing.T) {
 func TestRateLimiterSpendsSeveralTokens(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limiter := New[int](time.Second, 10)
-		if got := limiter.Room(1); got != 10 {
+		if got := limiter.Available(1); got != 10 {
 			t.Fatalf("room for %d, want 10", got)
 		}
 		limiter.Spend(1, 4)
-		if got := limiter.Room(1); got != 6 || limiter.Room(2) != 10 {
+		if got := limiter.Available(1); got != 6 || limiter.Available(2) != 10 {
 			t.Fatalf("room for %d after 4 of 10, want 6", got)
 		}
 		time.Sleep(1500 * time.Millisecond)
-		if got := limiter.Room(1); got != 7 {
+		if got := limiter.Available(1); got != 7 {
 			t.Fatalf("room for %d after 1.5 s, want 7", got)
 		}
 		limiter.Spend(1, 100) // overdraws the bucket, which delays later events
-		if got := limiter.Room(1); got > 0 || limiter.Take(1) == 0 {
+		if got := limiter.Available(1); got > 0 || limiter.Take(1) == 0 {
 			t.Fatalf("room for %d while in debt", got)
 		}
 	})
@@ -72,7 +72,7 @@ func TestRateLimiterForgetsIdleKeys(t *testing.T) {
 	if n := len(limiter.current) + len(limiter.previous); n > 2*maxKeys {
 		t.Errorf("%d are remembered", n)
 	}
-	if limiter.Wait(0) == 0 {
+	if limiter.Delay(0) == 0 {
 		t.Error("one that came all the time was forgotten")
 	}
 }
@@ -81,11 +81,11 @@ func TestLogLimiterCountsSuppressedLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, written := NewLogLimiter(time.Second, 20), 0
 		for range 1000 {
-			if _, ok := l.Take("a"); ok {
+			if _, ok := l.Allow("a"); ok {
 				written++
 			}
 		}
-		if suppressed, ok := l.Take("b"); written != 20 || !ok || suppressed != 980 {
+		if suppressed, ok := l.Allow("b"); written != 20 || !ok || suppressed != 980 {
 			t.Fatalf("%d lines; then %d were missing: %t", written, suppressed, ok)
 		}
 	})

@@ -27,13 +27,13 @@ var (
 		`^(?:(?:~|%h|\$\{?(?:HOME|PATH|USER|LOGNAME|PWD|TMPDIR)\}?)?(?:/[\w.+-]+)*/?(?::|$))+$`)
 )
 
-// Unexpanded looks for shell syntax in the value of an environment variable that no shell will expand. A $ may be a
+// FindUnexpanded looks for shell syntax in the value of an environment variable that no shell will expand. A $ may be a
 // literal, as in a password, so it reports only clear cases. isDefined reports whether a name is another variable of
 // the same job.
 //
 // found describes the syntax, and fix is a command prefix that sets the variable as intended. Both are empty if the
 // value has no such syntax.
-func Unexpanded(name, value string, isDefined func(name string) bool) (found, fix string) {
+func FindUnexpanded(name, value string, isDefined func(name string) bool) (found, fix string) {
 	for _, m := range variablePattern.FindAllStringSubmatch(value, -1) {
 		referenced := cmp.Or(m[1], m[2])
 		if found == "" && isKnownVariable(referenced, isDefined) {

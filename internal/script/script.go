@@ -14,13 +14,13 @@ const maxCommandLen = 32 << 10
 
 // HiddenFailure describes a pipeline that succeeds even if one of its programs fails.
 type HiddenFailure struct {
-	Program string // the program whose failure is hidden
-	Follows bool   // more commands follow, so the pipeline does not determine the script's exit code
+	Program          string // the program whose failure is hidden
+	HasLaterCommands bool   // more commands follow, so the pipeline does not determine the script's exit code
 }
 
-// Fix returns a bash invocation under which the hidden failure makes the script fail.
-func (h HiddenFailure) Fix() string {
-	if h.Follows {
+// SuggestedCommand returns a bash invocation under which the hidden failure makes the script fail.
+func (h HiddenFailure) SuggestedCommand() string {
+	if h.HasLaterCommands {
 		return "bash -e -o pipefail -c '…'"
 	}
 	return "bash -o pipefail -c '…'"
@@ -93,7 +93,7 @@ func (f *pipeFinder) visitStmt(stmt *syntax.Stmt, hasLaterCommands bool) {
 			f.visitAssignment(cmd, hasLaterCommands)
 		} else if inner, ok := innerScript(callArgs(cmd)); ok {
 			f.found, _ = FindHiddenFailure(inner)
-			f.found.Follows = f.found.Follows || hasLaterCommands
+			f.found.HasLaterCommands = f.found.HasLaterCommands || hasLaterCommands
 		}
 	case *syntax.Subshell:
 		f.visitStmts(cmd.Stmts, hasLaterCommands)

@@ -67,7 +67,7 @@ func TestFindHiddenFailure(t *testing.T) {
 	} {
 		h, _ := FindHiddenFailure(command)
 		got := h.Program
-		if h.Follows && got != "" {
+		if h.HasLaterCommands && got != "" {
 			got += ", and more follows"
 		}
 		if got != want {

@@ -11,9 +11,9 @@ import (
 	"sync"
 )
 
-// Newest returns the highest code among the tagged fields that are set in v, and that field's name. The code is 0 if
+// NewestField returns the highest code among the tagged fields that are set in v, and that field's name. The code is 0 if
 // all versions know every field that is set.
-func Newest(v any) (code int, name string) {
+func NewestField(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {
 		return 0, ""
@@ -73,7 +73,7 @@ func newStructScanFunc(t reflect.Type) scanFunc {
 	var scans []scanFunc
 	for i := range t.NumField() {
 		field := t.Field(i)
-		if code, name := Tag(field); code > 0 {
+		if code, name := ParseTag(field); code > 0 {
 			scans = append(scans, func(v reflect.Value, newest *taggedField) {
 				if code > newest.code && !v.Field(i).IsZero() {
 					*newest = taggedField{code, name}
@@ -94,8 +94,8 @@ func newStructScanFunc(t reflect.Type) scanFunc {
 	}
 }
 
-// Tag returns the code and name in a field's since tag. The code is 0 if the field has no such tag.
-func Tag(field reflect.StructField) (code int, name string) {
+// ParseTag returns the code and name in a field's since tag. The code is 0 if the field has no such tag.
+func ParseTag(field reflect.StructField) (code int, name string) {
 	number, name, _ := strings.Cut(field.Tag.Get("since"), ",")
 	code, _ = strconv.Atoi(number)
 	return code, name

@@ -24,7 +24,7 @@ import (
 // until the process exits.
 type File struct {
 	// Room, if set, returns how many more bytes may be written to the disk. Set it before the first Put.
-	Room func() uint64
+	FreeSpace func() uint64
 	// OnReadError, if set, is called when a read fails, because the reader may recover from the panic that follows.
 	// It runs in its own goroutine, so it may take locks that the reader holds. Set it before the first Put.
 	OnReadError func(error)
@@ -63,12 +63,12 @@ type Item struct {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Sum returns the checksum that Item.Part needs to verify a part of an item.
-func Sum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
+// PartChecksum returns the checksum that Item.ReadRange needs to verify a part of an item.
+func PartChecksum(part []byte) uint16 { return uint16(crc32.Checksum(part, castagnoli)) }
 
 // Put stores a copy of data. If the disk is full or the write fails, the copy stays on the heap.
 func (f *File) Put(data []byte) *Item {
-	if f != nil && (f.Room == nil || f.Room() >= uint64(len(data))) {
+	if f != nil && (f.FreeSpace == nil || f.FreeSpace() >= uint64(len(data))) {
 		region := f.allocate(slotSizeFor(len(data)))
 		if _, err := f.file.WriteAt(data, region.offset); err == nil {
 			item := &Item{spill: f, offset: region.offset, size: len(data), checksum: crc32.Checksum(data, castagnoli)}
@@ -80,21 +80,21 @@ func (f *File) Put(data []byte) *Item {
 	return &Item{heap: slices.Clone(data), size: len(data)}
 }
 
-// All returns the item's bytes, which the caller must not modify. Like Part, it panics if the disk fails or returns
+// Bytes returns the item's bytes, which the caller must not modify. Like ReadRange, it panics if the disk fails or returns
 // corrupted data. That is equivalent to losing memory, and the process can't continue.
-func (it *Item) All() []byte {
+func (it *Item) Bytes() []byte {
 	if it.spill == nil {
 		return it.heap
 	}
 	return it.read(0, it.size, func(b []byte) bool { return crc32.Checksum(b, castagnoli) == it.checksum })
 }
 
-// Part returns the item's bytes in the range [from, to). sum must be the result of Sum for those bytes.
-func (it *Item) Part(from, to int, sum uint16) []byte {
+// ReadRange returns the item's bytes in the range [from, to). sum must be the result of PartChecksum for those bytes.
+func (it *Item) ReadRange(from, to int, sum uint16) []byte {
 	if it.spill == nil {
 		return it.heap[from:to]
 	}
-	return it.read(from, to, func(b []byte) bool { return Sum(b) == sum })
+	return it.read(from, to, func(b []byte) bool { return PartChecksum(b) == sum })
 }
 
 func (it *Item) read(from, to int, isIntact func([]byte) bool) []byte {

@@ -31,7 +31,7 @@ func TestReadItemsFromFileAndHeap(t *testing.T) {
 		data := []byte("0123456789")
 		first, second := spill.Put(data), spill.Put(bytes.Repeat(data, 1000))
 		data[0] = 'x'
-		if got := string(first.All()) + string(second.Part(9995, 9998, Sum([]byte("567")))); got != "0123456789567" {
+		if got := string(first.Bytes()) + string(second.ReadRange(9995, 9998, PartChecksum([]byte("567")))); got != "0123456789567" {
 			t.Errorf("%s: %q", name, got)
 		}
 	}
@@ -44,7 +44,7 @@ func TestPutReusesSlotOfUnreachableItem(t *testing.T) {
 	end := spill.end
 	waitForFreeSlots(t, spill, 1)
 	spill.Put(make([]byte, 4990))
-	if spill.end != end || bytes.Count(kept.All(), []byte("k")) != 5000 {
+	if spill.end != end || bytes.Count(kept.Bytes(), []byte("k")) != 5000 {
 		t.Errorf("the file grew from %d to %d bytes, or the item that is kept has changed", end, spill.end)
 	}
 }
@@ -54,7 +54,7 @@ func TestReadPanicsOnCorruptedData(t *testing.T) {
 	item := spill.Put([]byte("0123456789"))
 	spill.file.WriteAt([]byte("x"), 3)
 	for name, read := range map[string]func(){
-		"all": func() { item.All() }, "part": func() { item.Part(2, 5, Sum([]byte("234"))) },
+		"all": func() { item.Bytes() }, "part": func() { item.ReadRange(2, 5, PartChecksum([]byte("234"))) },
 	} {
 		func() {
 			defer func() {
@@ -69,14 +69,14 @@ func TestReadPanicsOnCorruptedData(t *testing.T) {
 
 func TestPutUsesHeapWhileDiskIsFull(t *testing.T) {
 	spill, freeSpace := mustOpen(t), uint64(9999)
-	spill.Room = func() uint64 { return freeSpace }
+	spill.FreeSpace = func() uint64 { return freeSpace }
 	data := bytes.Repeat([]byte("x"), 10_000)
-	if item := spill.Put(data); spill.end != 0 || !bytes.Equal(item.All(), data) {
-		t.Errorf("without room: the file has %d bytes, the item %d", spill.end, len(item.All()))
+	if item := spill.Put(data); spill.end != 0 || !bytes.Equal(item.Bytes(), data) {
+		t.Errorf("without room: the file has %d bytes, the item %d", spill.end, len(item.Bytes()))
 	}
 	freeSpace++
-	if item := spill.Put(data); item.heap != nil || !bytes.Equal(item.All(), data) {
-		t.Errorf("with room: %d of %d bytes are in the heap", len(item.heap), len(item.All()))
+	if item := spill.Put(data); item.heap != nil || !bytes.Equal(item.Bytes(), data) {
+		t.Errorf("with room: %d of %d bytes are in the heap", len(item.heap), len(item.Bytes()))
 	}
 }
 
@@ -105,10 +105,10 @@ func TestUnreachableItemsReturnDiskSpace(t *testing.T) {
 				t.Errorf("%d of %d bytes are still allocated", remaining, full)
 			}
 			for i := 1; i < count; i += keepEvery {
-				if reused := spill.Put(content(i + 1)); !bytes.Equal(reused.All(), content(i+1)) {
+				if reused := spill.Put(content(i + 1)); !bytes.Equal(reused.Bytes(), content(i+1)) {
 					t.Errorf("item %d differs in a reused slot", i+1)
 				}
-				if !bytes.Equal(items[i].All(), content(i)) {
+				if !bytes.Equal(items[i].Bytes(), content(i)) {
 					t.Errorf("item %d has changed", i)
 				}
 			}

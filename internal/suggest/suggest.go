@@ -37,8 +37,8 @@ func Nearest(word string, names []string) (best []string) {
 	return best[:min(len(best), maxSuggestions)]
 }
 
-// Question returns "did you mean …?" with the names nearest to word, or "" if there are none.
-func Question(word string, names []string) string {
+// DidYouMean returns "did you mean …?" with the names nearest to word, or "" if there are none.
+func DidYouMean(word string, names []string) string {
 	suggestions := Nearest(word, names)
 	if len(suggestions) == 0 {
 		return ""

@@ -36,7 +36,7 @@ func TestNearest(t *testing.T) {
 			t.Errorf("%s: %q, want %q", word, got, want)
 		}
 	}
-	if got := Question("hm", []string{"hn", "ho", "hp", "hl"}); got != "did you mean hl, hn, ho?" {
+	if got := DidYouMean("hm", []string{"hn", "ho", "hp", "hl"}); got != "did you mean hl, hn, ho?" {
 		t.Error(got)
 	}
 }

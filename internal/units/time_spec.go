@@ -8,13 +8,13 @@ import (
 	"github.com/syscollective/saltpeter/internal/zones"
 )
 
-// MomentHint explains to users how to write a time.
-const MomentHint = `write it like 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00 or 2026-12-24T22:00:00Z; ` +
+// TimeSpecHint explains to users how to write a time.
+const TimeSpecHint = `write it like 22:00, tomorrow 06:00, sat 22:00, 2026-12-24 22:00 or 2026-12-24T22:00:00Z; ` +
 	`a zone may follow, as in 22:00 Europe/Zurich`
 
-// Moment is a time as a user specifies it. It is either a fixed time, or a time of day that recurs daily or on one
+// TimeSpec is a time as a user specifies it. It is either a fixed time, or a time of day that recurs daily or on one
 // weekday.
-type Moment struct {
+type TimeSpec struct {
 	fixedTime  time.Time // set only if periodDays is 0
 	timeOfDay  time.Duration
 	weekday    time.Weekday
@@ -22,16 +22,16 @@ type Moment struct {
 	zone       *time.Location
 }
 
-// ParseMoment parses a time in one of the forms that MomentHint lists. The time is in zone, unless text names another
+// ParseTimeSpec parses a time in one of the forms that TimeSpecHint lists. The time is in zone, unless text names another
 // zone.
-func ParseMoment(text string, now time.Time, zone *time.Location) (Moment, error) {
+func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	invalidErr := fmt.Errorf("%q is not a time", text)
 	if text == "" {
-		return Moment{}, invalidErr
+		return TimeSpec{}, invalidErr
 	}
 	if at, err := time.Parse(time.RFC3339, text); err == nil {
-		return Moment{fixedTime: at}, nil
+		return TimeSpec{fixedTime: at}, nil
 	}
 	if i := strings.LastIndexByte(text, ' '); i > 0 {
 		if namedZone, err := zones.Load(text[i+1:]); err == nil {
@@ -43,10 +43,10 @@ func ParseMoment(text string, now time.Time, zone *time.Location) (Moment, error
 	} {
 		if wall, err := time.Parse(layout, text); err == nil {
 			at, err := wallTimeIn(wall, zone)
-			return Moment{fixedTime: at, zone: zone}, err
+			return TimeSpec{fixedTime: at, zone: zone}, err
 		}
 	}
-	m := Moment{periodDays: 1, zone: zone}
+	m := TimeSpec{periodDays: 1, zone: zone}
 	dayName, clockText, hasBoth := strings.Cut(strings.ToLower(text), " ")
 	if !hasBoth && !strings.Contains(dayName, ":") {
 		clockText = "00:00"
@@ -66,7 +66,7 @@ func ParseMoment(text string, now time.Time, zone *time.Location) (Moment, error
 		return m, nil
 	case isRelativeDay:
 		at, err := wallTimeIn(calendarDate(now.In(zone)).AddDate(0, 0, dayOffset).Add(m.timeOfDay), zone)
-		return Moment{fixedTime: at, zone: zone}, err
+		return TimeSpec{fixedTime: at, zone: zone}, err
 	}
 	for day := time.Sunday; day <= time.Saturday; day++ {
 		if name := strings.ToLower(day.String()); dayName == name || dayName == name[:3] {
@@ -94,19 +94,19 @@ func wallTimeIn(wall time.Time, zone *time.Location) (time.Time, error) {
 }
 
 // Zone returns the time zone in which m was parsed, or nil if the text had its own UTC offset.
-func (m Moment) Zone() *time.Location { return m.zone }
+func (m TimeSpec) Zone() *time.Location { return m.zone }
 
-// Fixed reports whether m is a single point in time, as opposed to a recurring time.
-func (m Moment) Fixed() bool { return m.periodDays == 0 }
+// IsFixed reports whether m is a single point in time, as opposed to a recurring time.
+func (m TimeSpec) IsFixed() bool { return m.periodDays == 0 }
 
 // After returns the first occurrence of m after t. For a fixed time, it returns that time.
-func (m Moment) After(t time.Time) time.Time { return m.findOccurrence(t, +1) }
+func (m TimeSpec) After(t time.Time) time.Time { return m.findOccurrence(t, +1) }
 
 // Before returns the last occurrence of m at or before t. For a fixed time, it returns that time.
-func (m Moment) Before(t time.Time) time.Time { return m.findOccurrence(t, -1) }
+func (m TimeSpec) Before(t time.Time) time.Time { return m.findOccurrence(t, -1) }
 
-func (m Moment) findOccurrence(t time.Time, direction int) time.Time {
-	if m.Fixed() {
+func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
+	if m.IsFixed() {
 		return m.fixedTime
 	}
 	for day := calendarDate(t.In(m.zone)).AddDate(0, 0, -direction); ; day = day.AddDate(0, 0, direction) {
@@ -120,10 +120,10 @@ func (m Moment) findOccurrence(t time.Time, direction int) time.Time {
 	}
 }
 
-// Span resolves from and until to a time range. For recurring times, it returns the first range that has not ended yet.
+// ResolveRange resolves from and until to a time range. For recurring times, it returns the first range that has not ended yet.
 // For example, 22:00 to 06:00 is the current night, even after midnight.
-func Span(from, until Moment, now time.Time) (start, end time.Time) {
-	if from.Fixed() {
+func ResolveRange(from, until TimeSpec, now time.Time) (start, end time.Time) {
+	if from.IsFixed() {
 		start = from.After(now)
 		if now.After(start) {
 			return start, until.After(now)

@@ -28,15 +28,15 @@ func TestParseAndResolveTimeRange(t *testing.T) {
 	}
 	for _, test := range tests {
 		now, _ := time.ParseInLocation("2006-01-02 15:04", test.now, zurich)
-		from, err := ParseMoment(test.from, now, zurich)
+		from, err := ParseTimeSpec(test.from, now, zurich)
 		if err != nil {
 			t.Fatal(err)
 		}
-		until, err := ParseMoment(test.until, now, zurich)
+		until, err := ParseTimeSpec(test.until, now, zurich)
 		if err != nil {
 			t.Fatal(err)
 		}
-		begin, end := Span(from, until, now)
+		begin, end := ResolveRange(from, until, now)
 		gotBegin := begin.In(zurich).Format("2006-01-02 15:04")
 		gotEnd := end.In(zurich).Format("2006-01-02 15:04")
 		isEndWrong := gotEnd != test.end && test.begin != test.end
@@ -47,7 +47,7 @@ func TestParseAndResolveTimeRange(t *testing.T) {
 	for _, text := range []string{
 		"", "soon", "25:00", "22", "2026-13-01", "22:00 Mars/Olympus", "someday 22:00", "2027-03-28 02:30",
 	} {
-		if m, err := ParseMoment(text, time.Now(), zurich); err == nil {
+		if m, err := ParseTimeSpec(text, time.Now(), zurich); err == nil {
 			t.Errorf("%q: %+v", text, m)
 		}
 	}

@@ -132,9 +132,9 @@ var displayUnits = []struct {
 	name string
 }{{24 * time.Hour, "d"}, {time.Hour, "h"}, {time.Minute, "m"}, {time.Second, "s"}}
 
-// ShowDuration formats a duration exactly, in the form that users write. For example, 90s is "1m30s" and 36h is
+// FormatDuration formats a duration exactly, in the form that users write. For example, 90s is "1m30s" and 36h is
 // "1d12h".
-func ShowDuration(d time.Duration) string {
+func FormatDuration(d time.Duration) string {
 	if d == 0 {
 		return "0"
 	}
@@ -151,22 +151,22 @@ func ShowDuration(d time.Duration) string {
 	return b.String()
 }
 
-// ShowSpan formats a duration rounded to its two largest units. For example, 1h29m59s is "1h30m". A negative duration
+// FormatRoundedDuration formats a duration rounded to its two largest units. For example, 1h29m59s is "1h30m". A negative duration
 // is "0".
-func ShowSpan(d time.Duration) string {
+func FormatRoundedDuration(d time.Duration) string {
 	if d < 0 {
 		return "0"
 	}
 	for i, u := range displayUnits[:len(displayUnits)-1] {
 		if next := displayUnits[i+1].unit; d.Round(next) >= u.unit {
-			return ShowDuration(d.Round(next))
+			return FormatDuration(d.Round(next))
 		}
 	}
-	return ShowDuration(d.Round(time.Second))
+	return FormatDuration(d.Round(time.Second))
 }
 
-// RoundSize formats a measured size with one decimal, such as "8.6 MiB".
-func RoundSize[T int64 | uint64](n T) string {
+// FormatRoundedSize formats a measured size with one decimal, such as "8.6 MiB".
+func FormatRoundedSize[T int64 | uint64](n T) string {
 	switch {
 	case n < 1<<10:
 		return fmt.Sprintf("%d B", n)
@@ -179,8 +179,8 @@ func RoundSize[T int64 | uint64](n T) string {
 	}
 }
 
-// ShowSize formats a size exactly, in the largest unit that divides it, such as "64KiB".
-func ShowSize(n int64) string {
+// FormatSize formats a size exactly, in the largest unit that divides it, such as "64KiB".
+func FormatSize(n int64) string {
 	for _, u := range []struct {
 		unit int64
 		name string

@@ -57,11 +57,11 @@ func TestFormatDuration(t *testing.T) {
 		"250ms": "250ms",
 	} {
 		d, err := ParseDuration(text)
-		if got := ShowDuration(d); err != nil || got != want {
+		if got := FormatDuration(d); err != nil || got != want {
 			t.Errorf("%s: %s, %v; want %s", text, got, err, want)
 		}
-		if parsed, err := ParseDuration(ShowDuration(d)); err != nil || parsed != d {
-			t.Errorf("%s is shown as %s, which is %v, %v", text, ShowDuration(d), parsed, err)
+		if parsed, err := ParseDuration(FormatDuration(d)); err != nil || parsed != d {
+			t.Errorf("%s is shown as %s, which is %v, %v", text, FormatDuration(d), parsed, err)
 		}
 	}
 	for d, want := range map[time.Duration]string{
@@ -75,7 +75,7 @@ func TestFormatDuration(t *testing.T) {
 		12*time.Minute + 5*time.Second:    "12m5s",
 		-time.Second:                      "0",
 	} {
-		if got := ShowSpan(d); got != want {
+		if got := FormatRoundedDuration(d); got != want {
 			t.Errorf("%v is shown as %s, want %s", d, got, want)
 		}
 	}

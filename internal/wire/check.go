@@ -2,28 +2,28 @@ package wire
 
 // The values of DialCheck.Result, which describe the outcome when "sp_wrapper check" dials a gateway.
 const (
-	DialOK      = "ok"            // the gateway sent a challenge
-	DialHost    = "unknown-host"  // the host name does not resolve
-	DialRefused = "refused"       // nothing is listening at the address
-	DialTimeout = "timeout"       // no response: a firewall, a hung node or a wrong address
-	DialPin     = "pin-mismatch"  // the certificate is from another cluster, or another key of this cluster
-	DialCluster = "other-cluster" // the gateway has the right key but belongs to another cluster
-	DialFailed  = "failed"        // any other failure; see DialCheck.Detail
+	DialOK           = "ok"            // the gateway sent a challenge
+	DialUnknownHost  = "unknown-host"  // the host name does not resolve
+	DialRefused      = "refused"       // nothing is listening at the address
+	DialTimeout      = "timeout"       // no response: a firewall, a hung node or a wrong address
+	DialPinMismatch  = "pin-mismatch"  // the certificate is from another cluster, or another key of this cluster
+	DialOtherCluster = "other-cluster" // the gateway has the right key but belongs to another cluster
+	DialFailed       = "failed"        // any other failure; see DialCheck.Detail
 )
 
-// LogsVariable is the environment variable that passes the job log directory to "sp_wrapper check". It is not a flag
+// LogDirEnv is the environment variable that passes the job log directory to "sp_wrapper check". It is not a flag
 // because older wrappers would reject an unknown flag, whereas they ignore the variable.
-const LogsVariable = "SP_WRAPPER_LOGS"
+const LogDirEnv = "SP_WRAPPER_LOGS"
 
-// Checkup is the report that "sp_wrapper check --json" prints about its machine, as one JSON object on one line.
-type Checkup struct {
+// CheckReport is the report that "sp_wrapper check --json" prints about its machine, as one JSON object on one line.
+type CheckReport struct {
 	Version  string      `json:"version"`           // the wrapper's version
 	Program  string      `json:"program,omitempty"` // path of the wrapper binary
 	Protocol int         `json:"protocol"`          // protocol version that the wrapper uses
 	Millis   int64       `json:"ms"`                // the machine's wall clock, in Unix milliseconds
 	Key      *KeyCheck   `json:"key,omitempty"`
-	State    *StateCheck `json:"state,omitempty"`
-	Logs     *StateCheck `json:"logs,omitempty"` // the directory named by LogsVariable
+	State    *DirCheck   `json:"state,omitempty"`
+	Logs     *DirCheck   `json:"logs,omitempty"` // the directory named by LogDirEnv
 	Gateways []DialCheck `json:"gateways"`       // in the same order as --urls
 }
 
@@ -34,9 +34,9 @@ type KeyCheck struct {
 	Error  string `json:"error,omitempty"`  // why the key can't be used
 }
 
-// StateCheck is the result of checking a directory that wrappers write to: either the state directory (journal, spool
+// DirCheck is the result of checking a directory that wrappers write to: either the state directory (journal, spool
 // and locks) or the job log directory.
-type StateCheck struct {
+type DirCheck struct {
 	Path  string `json:"path"`
 	Error string `json:"error,omitempty"`
 }
@@ -51,7 +51,7 @@ type DialCheck struct {
 
 // OK reports whether a wrapper could work on the machine. Its key and state directory must be usable, and if any
 // gateways were dialed, at least one must be reachable.
-func (c *Checkup) OK() bool {
+func (c *CheckReport) OK() bool {
 	if c.Key != nil && c.Key.Error != "" {
 		return false
 	}

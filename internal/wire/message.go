@@ -24,9 +24,9 @@ const Path = "/v1/wrapper"
 // Size limits for one message, in bytes. The limit for messages to the wrapper is larger because a grant contains the
 // command and its environment.
 const (
-	MaxToGateway = 128 << 10
-	MaxToWrapper = 1 << 20
-	MaxOutput    = 64 << 10 // data in one binary frame
+	MaxBytesToGateway = 128 << 10
+	MaxBytesToWrapper = 1 << 20
+	MaxOutput         = 64 << 10 // data in one binary frame
 )
 
 // ErrMalformed is wrapped by every decoding error.
@@ -52,16 +52,16 @@ const (
 
 // Messages that the wrapper sends, in addition to TypeBeat.
 const (
-	TypeHello    Type = "hello"
-	TypeWait     Type = "wait" // registers a standby wrapper, or unregisters it if done is set
-	TypeStart    Type = "start"
-	TypeStarted  Type = "started"
-	TypeResult   Type = "result"
-	TypeDeclined Type = "declined"
-	TypeLocked   Type = "locked" // another run holds the job's lock on this machine
-	TypeResume   Type = "resume"
-	TypeRemark   Type = "remark"
-	TypeSoft     Type = "soft-timeout"
+	TypeHello       Type = "hello"
+	TypeWait        Type = "wait" // registers a standby wrapper, or unregisters it if done is set
+	TypeStart       Type = "start"
+	TypeStarted     Type = "started"
+	TypeResult      Type = "result"
+	TypeDeclined    Type = "declined"
+	TypeLocked      Type = "locked" // another run holds the job's lock on this machine
+	TypeResume      Type = "resume"
+	TypeRemark      Type = "remark"
+	TypeSoftTimeout Type = "soft-timeout"
 )
 
 // StateUnknown is the State of a resumed message when the leader, after a barrier, finds no such run.
@@ -116,9 +116,9 @@ type Message struct {
 
 	// Fields of start and grant. Ask numbers the wrapper's start requests, and a grant repeats the number of the
 	// request that it responds to.
-	Ask  uint32          `json:"ask,omitempty"`
-	Spec *saltpeter.Spec `json:"spec,omitempty"`
-	Kill bool            `json:"kill,omitempty"`
+	Ask  uint32                 `json:"ask,omitempty"`
+	Spec *saltpeter.CommandSpec `json:"spec,omitempty"`
+	Kill bool                   `json:"kill,omitempty"`
 
 	// Text is a human-readable explanation in refused, declined, locked, remark and retry.
 	Text string `json:"text,omitempty"`

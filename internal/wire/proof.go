@@ -34,17 +34,17 @@ type Proof struct {
 	Signature Bytes  `json:"signature"`
 }
 
-// ProveByFile signs a transcript with the key of a simulated machine.
-func ProveByFile(key ed25519.PrivateKey, transcript []byte) *Proof {
+// SignWithFileKey signs a transcript with the key of a simulated machine.
+func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *Proof {
 	return &Proof{
 		Kind: ProofFileKey, Key: Bytes(key.Public().(ed25519.PublicKey)), Signature: ed25519.Sign(key, transcript),
 	}
 }
 
-// ProveBySalt signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1 v1.5,
+// SignWithSaltKey signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1 v1.5,
 // so neither kind of signature can pass for the other. The transcript's label distinguishes the proof from anything
 // else that the key signs.
-func ProveBySalt(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
+func SignWithSaltKey(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
 	digest := sha256.Sum256(transcript)
 	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], pssOptions())
 	if err != nil {
@@ -53,8 +53,8 @@ func ProveBySalt(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
 	return &Proof{Kind: ProofSaltKey, Signature: signature}, nil
 }
 
-// VerifyBySalt reports whether signature is a valid signature of transcript by a minion's Salt key.
-func VerifyBySalt(key *rsa.PublicKey, transcript, signature []byte) bool {
+// VerifySaltSignature reports whether signature is a valid signature of transcript by a minion's Salt key.
+func VerifySaltSignature(key *rsa.PublicKey, transcript, signature []byte) bool {
 	digest := sha256.Sum256(transcript)
 	return rsa.VerifyPSS(key, crypto.SHA256, digest[:], signature, pssOptions()) == nil
 }

@@ -22,8 +22,8 @@ func Transcript(cluster, launch, machine string, nonce, challenge, exporter []by
 	)
 }
 
-// WaitTranscript is like Transcript, but for a standby wrapper, which has no launch or nonce yet.
-func WaitTranscript(cluster, machine string, challenge, exporter []byte) []byte {
+// StandbyTranscript is like Transcript, but for a standby wrapper, which has no launch or nonce yet.
+func StandbyTranscript(cluster, machine string, challenge, exporter []byte) []byte {
 	return joinWithLengths([]byte(waitLabel), []byte(cluster), []byte(machine), challenge, exporter)
 }
 

@@ -81,16 +81,16 @@ func DefaultBase() string { return fileutil.StateDir(fileutil.WrapperProgram) }
 // are reported as up. A list target can also name other machines; as with Salt, they are included and reported as down.
 func (l *Launcher) Resolve(
 	_ context.Context, job saltpeter.Job, subset []string, _ bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	machines, err := match.Machines(l.options.Machines(), job.TargetType, job.Targets)
 	if err != nil {
 		return nil, err
 	}
 	simulated := l.simulatedMachines()
-	var resolved []saltpeter.Resolved
+	var resolved []saltpeter.ResolvedMachine
 	for _, m := range machines {
 		if len(subset) == 0 || slices.Contains(subset, m) {
-			resolved = append(resolved, saltpeter.Resolved{Machine: m, Up: simulated[m]})
+			resolved = append(resolved, saltpeter.ResolvedMachine{Machine: m, Up: simulated[m]})
 		}
 	}
 	return resolved, nil
@@ -106,7 +106,7 @@ func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) 
 func (l *Launcher) Certain() bool { return true }
 
 // Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. The error
-// describes the first failure and counts the others. It is a *saltpeter.Unstarted if the wrapper binary is missing or
+// describes the first failure and counts the others. It is a *saltpeter.UnstartedError if the wrapper binary is missing or
 // cannot be executed.
 func (l *Launcher) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
@@ -130,7 +130,7 @@ func (l *Launcher) startOnSimulated(ctx context.Context, machines []string, star
 	if len(permanent) == 0 {
 		return summarizeErrors(transient)
 	}
-	return &saltpeter.Unstarted{Why: permanent, Rest: summarizeErrors(transient)}
+	return &saltpeter.UnstartedError{Why: permanent, Rest: summarizeErrors(transient)}
 }
 
 // reinstallDelay is how long the wrapper binary may be missing while a new version is being installed.
@@ -257,7 +257,7 @@ func (l *Launcher) wrapperCommand(ctx context.Context, path string, args []strin
 // findWrapper returns the location of a job's wrapper binary. If path is one of the two standard locations and does not
 // exist, it also tries the other one, and then the directory of the running executable.
 func findWrapper(path string) string {
-	first, second := saltpeter.WrapperPlaces(path)
+	first, second := saltpeter.WrapperSearchPaths(path)
 	candidates := []string{first, second}
 	if self, err := os.Executable(); err == nil && first != second {
 		candidates = append(candidates, filepath.Join(filepath.Dir(self), "sp_wrapper"))

@@ -215,7 +215,7 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 		dir: "can't be executed",
 	} {
 		err := l.Publish(t.Context(), launch, &saltpeter.Job{WrapperPath: path}, time.Minute)
-		unstarted, ok := errors.AsType[*saltpeter.Unstarted](err)
+		unstarted, ok := errors.AsType[*saltpeter.UnstartedError](err)
 		if !ok || unstarted.Rest != nil || len(unstarted.Why) != 2 || !strings.Contains(unstarted.Why["a"], want) {
 			t.Errorf("%s: %v %+v", path, err, unstarted)
 		}
@@ -225,7 +225,7 @@ func TestPublishReportsUnusableBinary(t *testing.T) {
 	}
 	failingJob := &saltpeter.Job{WrapperPath: writeFile("fails", "#!/bin/sh\nexit 1\n", 0o755)}
 	err := l.Publish(t.Context(), launch, failingJob, time.Minute)
-	if err == nil || errors.As(err, new(*saltpeter.Unstarted)) {
+	if err == nil || errors.As(err, new(*saltpeter.UnstartedError)) {
 		t.Errorf("one that fails may do better the next time: %v", err)
 	}
 }

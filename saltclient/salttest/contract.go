@@ -23,18 +23,18 @@ type Subject struct {
 	Up      []string // two or more running minions; IDs with special characters are encouraged
 	Down    string   // an accepted minion that is not running, or "" if there is none
 	Matches []Match  // valid expressions to test in addition to globs and lists
-	// Wrong lists further expressions that the master must reject.
-	Wrong []saltclient.Expression
-	// Count returns the function and arguments of a job whose executions can be counted.
-	Count func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
-	// Executions returns how many times each minion has run the Count job with the given ID.
+	// InvalidExpressions lists further expressions that the master must reject.
+	InvalidExpressions []saltclient.Expression
+	// CountedJob returns the function and arguments of a job whose executions can be counted.
+	CountedJob func(id saltpeter.LaunchID) (function string, kwargs map[string]any)
+	// Executions returns how many times each minion has run the CountedJob job with the given ID.
 	Executions func(t *testing.T, id saltpeter.LaunchID) map[string]int
-	// Fails returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. Refused returns a job
+	// FailingJob returns a job that prints "out" to stdout and "err" to stderr, and exits with code 7. Refused returns a job
 	// that Salt can't run. Either may be nil if the subject does not support it.
-	Fails, Refused func() (function string, kwargs map[string]any)
+	FailingJob, RejectedJob func() (function string, kwargs map[string]any)
 	// Faults lists the ways to break the master. After each one, the suite waits until the master is healthy again.
-	Faults   []SubjectFault
-	Patience time.Duration // how long to wait for an expected result
+	Faults  []SubjectFault
+	Timeout time.Duration // how long to wait for an expected result
 }
 
 // Match is an expression and the minions that it must match.
@@ -53,8 +53,8 @@ type SubjectFault struct {
 // reuses the same one.
 type Setup func(t *testing.T, check func(t *testing.T, s *Subject))
 
-// Contract tests the behavior that all users of a saltclient.Master rely on.
-func Contract(t *testing.T, setup Setup) {
+// RunContract tests the behavior that all users of a saltclient.Master rely on.
+func RunContract(t *testing.T, setup Setup) {
 	for _, c := range []struct {
 		name  string
 		check func(*testing.T, *Subject)
@@ -123,15 +123,15 @@ func (s *Subject) allMinions() []string {
 }
 
 func (s *Subject) timeoutContext(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), s.Patience)
+	ctx, cancel := context.WithTimeout(t.Context(), s.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// mustPublish publishes the Count job to e, and checks that the master lists want as the recipients.
+// mustPublish publishes the CountedJob job to e, and checks that the master lists want as the recipients.
 func (s *Subject) mustPublish(t *testing.T, id saltpeter.LaunchID, e saltclient.Expression, want ...string) {
 	t.Helper()
-	fun, kwargs := s.Count(id)
+	fun, kwargs := s.CountedJob(id)
 	got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
 		ID: id, Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
 	})
@@ -168,7 +168,7 @@ func (s *Subject) waitForExecutions(t *testing.T, id saltpeter.LaunchID, minions
 	for _, m := range minions {
 		want[m] = 1
 	}
-	deadline := time.Now().Add(s.Patience)
+	deadline := time.Now().Add(s.Timeout)
 	for {
 		got := s.Executions(t, id)
 		if maps.Equal(got, want) {
@@ -225,12 +225,12 @@ func checkNoMatch(t *testing.T, s *Subject) {
 func checkInvalidExpression(t *testing.T, s *Subject) {
 	invalid := append([]saltclient.Expression{
 		{Type: "glob"}, {Type: "glob", Text: []string{"a", "b"}}, {Type: "nonsense", Text: []string{"x"}},
-	}, s.Wrong...)
+	}, s.InvalidExpressions...)
 	for _, e := range invalid {
 		if got, err := s.Master.Resolve(s.timeoutContext(t), e); !errors.Is(err, saltclient.ErrExpression) {
 			t.Errorf("resolve %v: got %+v, %v", e, got, err)
 		}
-		fun, kwargs := s.Count(1)
+		fun, kwargs := s.CountedJob(1)
 		got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
 			ID: nextID(), Target: e, Function: fun, Kwargs: kwargs, Output: outputLimit,
 		})
@@ -281,7 +281,7 @@ func checkWiderList(t *testing.T, s *Subject) {
 
 func checkExpiredDeadline(t *testing.T, s *Subject) {
 	id, later := nextID(), nextID()
-	fun, kwargs := s.Count(id)
+	fun, kwargs := s.CountedJob(id)
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	p.Deadline = time.Now().Add(-time.Second)
 	_, err := s.Master.Publish(s.timeoutContext(t), p)
@@ -292,9 +292,9 @@ func checkExpiredDeadline(t *testing.T, s *Subject) {
 	s.mustPublish(t, later, listExpr(s.Up[0]), s.Up[0])
 	s.waitForExecutions(t, later, s.Up[0])
 	s.waitForExecutions(t, id)
-	fun, kwargs = s.Count(id)
+	fun, kwargs = s.CountedJob(id)
 	p = &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
-	p.Deadline = time.Now().Add(s.Patience)
+	p.Deadline = time.Now().Add(s.Timeout)
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Errorf("in time: %v", err)
 	}
@@ -306,11 +306,11 @@ func checkReturns(t *testing.T, s *Subject) {
 	if err != nil || len(got) > 0 {
 		t.Errorf("of an id that was never published: %+v, %v", got, err)
 	}
-	if s.Fails == nil {
+	if s.FailingJob == nil {
 		return
 	}
 	id := nextID()
-	fun, kwargs := s.Fails()
+	fun, kwargs := s.FailingJob()
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up...), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
@@ -336,11 +336,11 @@ func checkReturns(t *testing.T, s *Subject) {
 }
 
 func checkRejectedJob(t *testing.T, s *Subject) {
-	if s.Refused == nil {
+	if s.RejectedJob == nil {
 		return
 	}
 	id := nextID()
-	fun, kwargs := s.Refused()
+	fun, kwargs := s.RejectedJob()
 	p := &saltclient.Publication{ID: id, Target: listExpr(s.Up[0]), Function: fun, Kwargs: kwargs, Output: outputLimit}
 	if _, err := s.Master.Publish(s.timeoutContext(t), p); err != nil {
 		t.Fatal(err)
@@ -361,14 +361,14 @@ func (s *Subject) ping(t *testing.T, timeout time.Duration, minions ...string) (
 
 func checkPing(t *testing.T, s *Subject) {
 	start := time.Now()
-	up, err := s.ping(t, s.Patience, append(slices.Clone(s.Up), "nobody")...)
+	up, err := s.ping(t, s.Timeout, append(slices.Clone(s.Up), "nobody")...)
 	if err != nil || !equalUnordered(slices.Collect(maps.Keys(up)), s.Up) {
 		t.Errorf("got %v, %v", up, err)
 	}
-	if time.Since(start) >= s.Patience {
+	if time.Since(start) >= s.Timeout {
 		t.Error("it waited to the end though all had answered")
 	}
-	if up, err := s.ping(t, s.Patience); err != nil || len(up) > 0 {
+	if up, err := s.ping(t, s.Timeout); err != nil || len(up) > 0 {
 		t.Errorf("nobody: got %v, %v", up, err)
 	}
 }
@@ -393,13 +393,13 @@ func checkPingDownMinion(t *testing.T, s *Subject) {
 	if s.Down == "" {
 		return
 	}
-	timeout := s.Patience / 4
+	timeout := s.Timeout / 4
 	start := time.Now()
 	up, err := s.ping(t, timeout, s.Up[0], s.Down)
 	if err != nil || !up[s.Up[0]] || up[s.Down] {
 		t.Errorf("got %v, %v", up, err)
 	}
-	if elapsed := time.Since(start); elapsed < timeout || elapsed > timeout+s.Patience {
+	if elapsed := time.Since(start); elapsed < timeout || elapsed > timeout+s.Timeout {
 		t.Errorf("it took %s", elapsed)
 	}
 }
@@ -445,7 +445,7 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 		ids[i] = nextID()
 		wg.Go(func() {
 			m := s.Up[i%len(s.Up)]
-			fun, kwargs := s.Count(ids[i])
+			fun, kwargs := s.CountedJob(ids[i])
 			got, err := s.Master.Publish(s.timeoutContext(t), &saltclient.Publication{
 				ID: ids[i], Target: listExpr(m), Function: fun, Kwargs: kwargs, Output: outputLimit,
 			})
@@ -470,7 +470,7 @@ func checkConcurrentCalls(t *testing.T, s *Subject) {
 
 // masterCalls returns one call for each Master method that takes a context, by name.
 func (s *Subject) masterCalls(id saltpeter.LaunchID) map[string]func(context.Context) error {
-	fun, kwargs := s.Count(id)
+	fun, kwargs := s.CountedJob(id)
 	return map[string]func(context.Context) error{
 		"resolve": func(ctx context.Context) error { _, err := s.Master.Resolve(ctx, globExpr("*")); return err },
 		"publish": func(ctx context.Context) error {
@@ -511,7 +511,7 @@ func checkCanceledContext(t *testing.T, s *Subject) {
 // checkFaults checks that calls to a broken master fail in time, and that the master publishes again after it recovers.
 // Calls that are served from the master's files may still succeed during the fault.
 func checkFaults(t *testing.T, s *Subject) {
-	timeout := s.Patience / 4
+	timeout := s.Timeout / 4
 	for _, fault := range s.Faults {
 		fault.Begin(t)
 		for name, call := range s.masterCalls(nextID()) {
@@ -530,7 +530,7 @@ func checkFaults(t *testing.T, s *Subject) {
 			}
 		}
 		fault.End(t)
-		deadline := time.Now().Add(4 * s.Patience)
+		deadline := time.Now().Add(4 * s.Timeout)
 		for {
 			_, err := s.Master.Health(s.timeoutContext(t))
 			if err == nil {

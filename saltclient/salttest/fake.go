@@ -17,17 +17,17 @@ import (
 // Fault describes how calls to a fake master misbehave. The zero value has no effect.
 type Fault struct {
 	// Ops lists the affected calls: resolve, publish, ping, returns, key, standings or health. Nil means all.
-	Ops       []string
-	Calls     int           // number of calls to affect; 0 means all until Heal
-	After     time.Duration // how long each call takes
-	Hang      bool          // calls block until their context is done
-	Err       error         // error that the calls return
-	Delivered bool          // a publish is delivered even if it fails, hangs or has an empty response
-	Empty     bool          // a publish reports no matching minions, as an overloaded master does
+	Ops           []string
+	Calls         int           // number of calls to affect; 0 means all until ClearFaults
+	Delay         time.Duration // how long each call takes
+	Hang          bool          // calls block until their context is done
+	Err           error         // error that the calls return
+	Delivered     bool          // a publish is delivered even if it fails, hangs or has an empty response
+	EmptyResponse bool          // a publish reports no matching minions, as an overloaded master does
 }
 
-// Fake is a simulated Salt master for the minions of a Fleet.
-type Fake struct {
+// FakeMaster is a simulated Salt master for the minions of a Fleet.
+type FakeMaster struct {
 	name  string
 	fleet *Fleet
 
@@ -38,11 +38,11 @@ type Fake struct {
 	calls     map[string]int
 }
 
-var _ saltclient.Master = (*Fake)(nil)
+var _ saltclient.Master = (*FakeMaster)(nil)
 
-// Master returns a new fake master. All minions are connected to it, unless their Masters field excludes it.
-func (f *Fleet) Master(name string) *Fake {
-	return &Fake{
+// NewMaster returns a new fake master. All minions are connected to it, unless their Masters field excludes it.
+func (f *Fleet) NewMaster(name string) *FakeMaster {
+	return &FakeMaster{
 		name:   name,
 		fleet:  f,
 		health: saltclient.Health{Version: "3007.99", Took: time.Millisecond},
@@ -50,29 +50,29 @@ func (f *Fleet) Master(name string) *Fake {
 	}
 }
 
-// Fail injects a fault. Several faults can be active, and each call uses the first one that applies to it.
-func (m *Fake) Fail(fault Fault) {
+// InjectFault injects a fault. Several faults can be active, and each call uses the first one that applies to it.
+func (m *FakeMaster) InjectFault(fault Fault) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults = append(m.faults, &fault)
 }
 
-// Heal removes all faults.
-func (m *Fake) Heal() {
+// ClearFaults removes all faults.
+func (m *FakeMaster) ClearFaults() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.faults = nil
 }
 
 // SetHealth sets the result of Health, which fills in the number of minions itself.
-func (m *Fake) SetHealth(h saltclient.Health) {
+func (m *FakeMaster) SetHealth(h saltclient.Health) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.health = h
 }
 
-// Calls returns how many times op was called. The operations are listed at Fault.Ops.
-func (m *Fake) Calls(op string) int {
+// CallCount returns how many times op was called. The operations are listed at Fault.Ops.
+func (m *FakeMaster) CallCount(op string) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.calls[op]
@@ -80,7 +80,7 @@ func (m *Fake) Calls(op string) int {
 
 // applyFault applies the first matching fault, if any, to a call of op. It calls deliver first if the fault has
 // Delivered set.
-func (m *Fake) applyFault(ctx context.Context, op string, deliver func()) (Fault, error) {
+func (m *FakeMaster) applyFault(ctx context.Context, op string, deliver func()) (Fault, error) {
 	fault := m.nextFault(op)
 	if fault.Delivered && deliver != nil {
 		deliver()
@@ -89,11 +89,11 @@ func (m *Fake) applyFault(ctx context.Context, op string, deliver func()) (Fault
 	if op == "publish" {
 		timeoutErr = saltclient.ErrOutcomeUnknown
 	}
-	wait := time.After(fault.After)
+	wait := time.After(fault.Delay)
 	if fault.Hang {
 		wait = nil
 	}
-	if fault.Hang || fault.After > 0 {
+	if fault.Hang || fault.Delay > 0 {
 		select {
 		case <-wait:
 		case <-ctx.Done():
@@ -107,7 +107,7 @@ func (m *Fake) applyFault(ctx context.Context, op string, deliver func()) (Fault
 }
 
 // nextFault counts a call of op and returns the first fault that applies to it, or the zero Fault.
-func (m *Fake) nextFault(op string) Fault {
+func (m *FakeMaster) nextFault(op string) Fault {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.calls[op]++
@@ -127,13 +127,13 @@ func (m *Fake) nextFault(op string) Fault {
 }
 
 // Name returns the master's name.
-func (m *Fake) Name() string { return m.name }
+func (m *FakeMaster) Name() string { return m.name }
 
 // Resolve returns the minions that e matches. It supports glob, pcre, list, nodegroup, grain, pillar and compounds of
 // these.
-func (m *Fake) Resolve(ctx context.Context, e saltclient.Expression) (saltclient.Matched, error) {
+func (m *FakeMaster) Resolve(ctx context.Context, e saltclient.Expression) (saltclient.MatchResult, error) {
 	if _, err := m.applyFault(ctx, "resolve", nil); err != nil {
-		return saltclient.Matched{}, err
+		return saltclient.MatchResult{}, err
 	}
 	m.fleet.mu.Lock()
 	defer m.fleet.mu.Unlock()
@@ -141,8 +141,8 @@ func (m *Fake) Resolve(ctx context.Context, e saltclient.Expression) (saltclient
 }
 
 // match returns the minions that e matches according to this master. m.fleet.mu must be held.
-func (m *Fake) match(e saltclient.Expression) (saltclient.Matched, error) {
-	var out saltclient.Matched
+func (m *FakeMaster) match(e saltclient.Expression) (saltclient.MatchResult, error) {
+	var out saltclient.MatchResult
 	fleet := m.fleet
 	matches, err := fleet.matcher(e, m.name)
 	if err != nil {
@@ -205,7 +205,7 @@ func (f *Fleet) matcher(e saltclient.Expression, master string) (matchFunc, erro
 			if e.Type == "pillar" {
 				data = minion.Pillar
 			}
-			return data[key] == value || slices.Contains(minion.Unknown, master)
+			return data[key] == value || slices.Contains(minion.UncachedOn, master)
 		}, nil
 	}
 	return nil, fmt.Errorf("%w: %s %q", saltclient.ErrExpression, e.Type, text)
@@ -220,7 +220,7 @@ func regexpMatcher(pattern string) (matchFunc, error) {
 }
 
 // Publish runs p on the matching minions, except those that remember its job ID.
-func (m *Fake) Publish(ctx context.Context, p *saltclient.Publication) ([]string, error) {
+func (m *FakeMaster) Publish(ctx context.Context, p *saltclient.Publication) ([]string, error) {
 	publish := func() ([]string, error) {
 		m.fleet.mu.Lock()
 		defer m.fleet.mu.Unlock()
@@ -234,7 +234,7 @@ func (m *Fake) Publish(ctx context.Context, p *saltclient.Publication) ([]string
 	switch {
 	case err != nil:
 		return nil, err
-	case fault.Empty:
+	case fault.EmptyResponse:
 		return nil, nil
 	case !p.Deadline.IsZero() && time.Now().After(p.Deadline):
 		return nil, fmt.Errorf("%w: too old", saltclient.ErrUnreachable)
@@ -243,7 +243,7 @@ func (m *Fake) Publish(ctx context.Context, p *saltclient.Publication) ([]string
 }
 
 // Ping calls answered for each minion that replies, in the order of their delays.
-func (m *Fake) Ping(ctx context.Context, ping saltclient.Ping, answered func(minion string)) error {
+func (m *FakeMaster) Ping(ctx context.Context, ping saltclient.Ping, answered func(minion string)) error {
 	if _, err := m.applyFault(ctx, "ping", nil); err != nil {
 		return err
 	}
@@ -270,7 +270,7 @@ type pingReply struct {
 
 // pingReplies returns the replies to a ping in order of arrival. complete is true if every accepted minion in the ping
 // replies.
-func (m *Fake) pingReplies(ping saltclient.Ping) (replies []pingReply, complete bool) {
+func (m *FakeMaster) pingReplies(ping saltclient.Ping) (replies []pingReply, complete bool) {
 	m.mu.Lock()
 	m.pingCount++
 	jid := fmt.Sprintf("ping %s %d", m.name, m.pingCount)
@@ -289,7 +289,7 @@ func (m *Fake) pingReplies(ping saltclient.Ping) (replies []pingReply, complete 
 			continue
 		}
 		replies = append(replies, pingReply{id, minion.Delay})
-		if minion.Doubled {
+		if minion.DuplicateReplies {
 			replies = append(replies, pingReply{id, minion.Delay})
 		}
 	}
@@ -318,7 +318,7 @@ func pingContextError(ctx context.Context) error {
 }
 
 // Returns returns the results that have reached this master so far.
-func (m *Fake) Returns(
+func (m *FakeMaster) Returns(
 	ctx context.Context, id saltpeter.LaunchID, minions []string, _ int,
 ) ([]saltclient.Return, error) {
 	if _, err := m.applyFault(ctx, "returns", nil); err != nil {
@@ -337,7 +337,7 @@ func (m *Fake) Returns(
 }
 
 // Key returns a minion's accepted key.
-func (m *Fake) Key(ctx context.Context, minion string) ([]byte, error) {
+func (m *FakeMaster) Key(ctx context.Context, minion string) ([]byte, error) {
 	if _, err := m.applyFault(ctx, "key", nil); err != nil {
 		return nil, err
 	}
@@ -351,7 +351,7 @@ func (m *Fake) Key(ctx context.Context, minion string) ([]byte, error) {
 }
 
 // Health returns the value set by SetHealth, with the current number of accepted minions.
-func (m *Fake) Health(ctx context.Context) (saltclient.Health, error) {
+func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	if _, err := m.applyFault(ctx, "health", nil); err != nil {
 		return saltclient.Health{}, err
 	}
@@ -365,9 +365,9 @@ func (m *Fake) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the nonzero Stands field of each minion. It also sets Blank if the minion's Unknown field lists
+// Standings returns the nonzero KeyStatus field of each minion. It also sets Blank if the minion's UncachedOn field lists
 // this master.
-func (m *Fake) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
+func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if _, err := m.applyFault(ctx, "standings", nil); err != nil {
 		return nil, err
 	}
@@ -376,8 +376,8 @@ func (m *Fake) Standings(ctx context.Context, minions []string) (map[string]salt
 	out := make(map[string]saltclient.KeyStatus)
 	for _, id := range minions {
 		if minion := m.fleet.minions[id]; minion != nil {
-			status := minion.Stands
-			status.Blank = status.Blank || slices.Contains(minion.Unknown, m.name)
+			status := minion.KeyStatus
+			status.Blank = status.Blank || slices.Contains(minion.UncachedOn, m.name)
 			if status != (saltclient.KeyStatus{}) {
 				out[id] = status
 			}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestFakeContract(t *testing.T) {
-	Contract(t, func(t *testing.T, check func(*testing.T, *Subject)) {
+	RunContract(t, func(t *testing.T, check func(*testing.T, *Subject)) {
 		synctest.Test(t, func(t *testing.T) { check(t, newFakeSubject()) })
 	})
 }
@@ -20,12 +20,12 @@ func TestFakeContract(t *testing.T) {
 func newFakeSubject() *Subject {
 	oddID := "Büro 1,'x'$(y)"
 	fleet := NewFleet("a1", "a2", oddID, "down")
-	fleet.Change("down", func(m *Minion) { m.Down = true })
-	fleet.Change("a1", func(m *Minion) { m.Grains, m.Delay = map[string]string{"role": "web"}, time.Second })
-	fleet.Change("a2", func(m *Minion) { m.Pillar = map[string]string{"tier": "front"} })
-	fleet.Change("stranger", func(m *Minion) { m.NoKey = true })
-	fleet.Group("web", "a1", "down")
-	fleet.Does(func(minion string, p *saltclient.Publication) saltclient.Return {
+	fleet.UpdateMinion("down", func(m *Minion) { m.Down = true })
+	fleet.UpdateMinion("a1", func(m *Minion) { m.Grains, m.Delay = map[string]string{"role": "web"}, time.Second })
+	fleet.UpdateMinion("a2", func(m *Minion) { m.Pillar = map[string]string{"tier": "front"} })
+	fleet.UpdateMinion("stranger", func(m *Minion) { m.NoKey = true })
+	fleet.SetNodegroup("web", "a1", "down")
+	fleet.OnExecute(func(minion string, p *saltclient.Publication) saltclient.Return {
 		switch p.Function {
 		case "fails":
 			return saltclient.Return{Code: 7, Stdout: "out", Stderr: "err"}
@@ -34,15 +34,15 @@ func newFakeSubject() *Subject {
 		}
 		return saltclient.Return{Success: true}
 	})
-	m := fleet.Master("m1")
+	m := fleet.NewMaster("m1")
 	jobNamed := func(fun string) func() (string, map[string]any) {
 		return func() (string, map[string]any) { return fun, nil }
 	}
 	fault := func(name string, injected Fault) SubjectFault {
-		return SubjectFault{name, func(*testing.T) { m.Fail(injected) }, func(*testing.T) { m.Heal() }}
+		return SubjectFault{name, func(*testing.T) { m.InjectFault(injected) }, func(*testing.T) { m.ClearFaults() }}
 	}
 	return &Subject{
-		Master: m, Up: []string{"a1", "a2", oddID}, Down: "down", Patience: 20 * time.Second,
+		Master: m, Up: []string{"a1", "a2", oddID}, Down: "down", Timeout: 20 * time.Second,
 		Matches: []Match{
 			{saltclient.Expression{Type: "pcre", Text: []string{"a[12]|down"}}, []string{"a1", "a2", "down"}},
 			{saltclient.Expression{Type: "grain", Text: []string{"role:web"}}, []string{"a1"}},
@@ -50,14 +50,14 @@ func newFakeSubject() *Subject {
 			{saltclient.Expression{Type: "nodegroup", Text: []string{"web"}}, []string{"a1", "down"}},
 			{saltclient.Expression{Type: "compound", Text: []string{"a*"}}, []string{"a1", "a2"}},
 		},
-		Wrong: []saltclient.Expression{{Type: "nodegroup", Text: []string{"nope"}}, {Type: "pcre", Text: []string{"("}},
+		InvalidExpressions: []saltclient.Expression{{Type: "nodegroup", Text: []string{"nope"}}, {Type: "pcre", Text: []string{"("}},
 			{Type: "compound", Text: []string{"( and"}}, {Type: "range", Text: []string{"%x"}}},
-		Count:      func(saltpeter.LaunchID) (string, map[string]any) { return "count", nil },
+		CountedJob: func(saltpeter.LaunchID) (string, map[string]any) { return "count", nil },
 		Executions: func(_ *testing.T, id saltpeter.LaunchID) map[string]int { return fleet.Executions(id) },
-		Fails:      jobNamed("fails"), Refused: jobNamed("refused"),
+		FailingJob: jobNamed("fails"), RejectedJob: jobNamed("refused"),
 		Faults: []SubjectFault{
 			fault("dead", Fault{Err: saltclient.ErrUnreachable}), fault("hangs", Fault{Hang: true}),
-			fault("500 after 9 s", Fault{After: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown}),
+			fault("500 after 9 s", Fault{Delay: 9 * time.Second, Err: saltclient.ErrOutcomeUnknown}),
 		},
 	}
 }
@@ -69,8 +69,8 @@ func countedPublication(id saltpeter.LaunchID, minions ...string) *saltclient.Pu
 // Like real Salt, the fake runs a job ID again once the minion has forgotten it. Callers must cope with that.
 func TestFakeJobDeduplication(t *testing.T) {
 	fleet := NewFleet("a", "b")
-	m1, m2 := fleet.Master("m1"), fleet.Master("m2")
-	publish := func(m *Fake, id saltpeter.LaunchID, minions ...string) {
+	m1, m2 := fleet.NewMaster("m1"), fleet.NewMaster("m2")
+	publish := func(m *FakeMaster, id saltpeter.LaunchID, minions ...string) {
 		t.Helper()
 		if _, err := m.Publish(t.Context(), countedPublication(id, minions...)); err != nil {
 			t.Fatal(err)
@@ -96,7 +96,7 @@ func TestFakeJobDeduplication(t *testing.T) {
 	if got := fleet.Executions(1); got["b"] != 2 {
 		t.Errorf("after %d other jobs: %v", maxRecentJobs, got)
 	}
-	fleet.Change("b", func(m *Minion) { m.Masters = []string{"m2"} })
+	fleet.UpdateMinion("b", func(m *Minion) { m.Masters = []string{"m2"} })
 	publish(m1, 2, "b")
 	if got := fleet.Executions(2); len(got) != 0 {
 		t.Errorf("by a master that it isn't connected to: %v", got)
@@ -106,11 +106,11 @@ func TestFakeJobDeduplication(t *testing.T) {
 func TestFakeFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fleet := NewFleet("a", "b")
-		m := fleet.Master("m1")
-		m.Fail(Fault{
+		m := fleet.NewMaster("m1")
+		m.InjectFault(Fault{
 			Ops:       []string{"publish"},
 			Calls:     1,
-			After:     9 * time.Second,
+			Delay:     9 * time.Second,
 			Err:       saltclient.ErrOutcomeUnknown,
 			Delivered: true,
 		})
@@ -123,14 +123,14 @@ func TestFakeFaults(t *testing.T) {
 		if got, err := m.Publish(t.Context(), countedPublication(2, "a")); err != nil || len(got) != 1 {
 			t.Errorf("the call after: %v, %v", got, err)
 		}
-		m.Fail(Fault{Empty: true})
+		m.InjectFault(Fault{EmptyResponse: true})
 		if got, err := m.Publish(t.Context(), countedPublication(3, "a")); err != nil || len(got) != 0 ||
 			len(fleet.Executions(3)) != 0 {
 			t.Errorf("empty: %v, %v", got, err)
 		}
-		m.Heal()
-		fleet.Change("a", func(m *Minion) { m.Silent = true })
-		fleet.Change("b", func(m *Minion) { m.Doubled, m.Delay = true, 2*time.Second })
+		m.ClearFaults()
+		fleet.UpdateMinion("a", func(m *Minion) { m.Silent = true })
+		fleet.UpdateMinion("b", func(m *Minion) { m.DuplicateReplies, m.Delay = true, 2*time.Second })
 		if _, err := m.Publish(t.Context(), countedPublication(4, "a", "b")); err != nil {
 			t.Fatal(err)
 		}
@@ -149,8 +149,8 @@ func TestFakeFaults(t *testing.T) {
 		if err != nil || len(replies) != 2 {
 			t.Errorf("ping: %v, %v", replies, err)
 		}
-		if m.Calls("publish") != 4 || m.Calls("ping") != 1 {
-			t.Errorf("%d publishes, %d pings", m.Calls("publish"), m.Calls("ping"))
+		if m.CallCount("publish") != 4 || m.CallCount("ping") != 1 {
+			t.Errorf("%d publishes, %d pings", m.CallCount("publish"), m.CallCount("ping"))
 		}
 	})
 }

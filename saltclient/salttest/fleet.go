@@ -1,7 +1,7 @@
 // Package salttest provides a fake Salt for tests, including the faults observed in real Salt. It also provides
-// [Contract], the test suite that every saltclient.Master must pass: the fake, the bridge and the salt-api client.
+// [RunContract], the test suite that every saltclient.Master must pass: the fake, the bridge and the salt-api client.
 //
-// A [Fleet] is a set of minions. Each [Fake] is a master, and all masters share the minions as in an active-active Salt
+// A [Fleet] is a set of minions. Each [FakeMaster] is a master, and all masters share the minions as in an active-active Salt
 // setup. The fake starts no goroutines. A minion runs a job during Publish, and a delayed return becomes visible once
 // its time has come. Tests in a testing/synctest bubble are therefore deterministic.
 package salttest
@@ -29,18 +29,18 @@ const maxRecentJobs = 100
 
 // Minion configures the behavior of one simulated minion.
 type Minion struct {
-	Down    bool          // runs no jobs and never replies, but masters still list it
-	Silent  bool          // runs jobs but never replies
-	Delay   time.Duration // how long its replies take to arrive
-	Doubled bool          // sends each reply twice; the master stores only one copy of a return
-	Masters []string      // masters that it is connected to; nil means all
-	NoKey   bool          // its key is not accepted, so masters don't know it
-	Grains  map[string]string
-	Pillar  map[string]string
-	Stands  saltclient.KeyStatus // reported by all masters
-	// Unknown lists the masters that have no cached grains or pillar for this minion. On those masters, it matches
+	Down             bool          // runs no jobs and never replies, but masters still list it
+	Silent           bool          // runs jobs but never replies
+	Delay            time.Duration // how long its replies take to arrive
+	DuplicateReplies bool          // sends each reply twice; the master stores only one copy of a return
+	Masters          []string      // masters that it is connected to; nil means all
+	NoKey            bool          // its key is not accepted, so masters don't know it
+	Grains           map[string]string
+	Pillar           map[string]string
+	KeyStatus        saltclient.KeyStatus // reported by all masters
+	// UncachedOn lists the masters that have no cached grains or pillar for this minion. On those masters, it matches
 	// every grain and pillar target.
-	Unknown []string
+	UncachedOn []string
 
 	key        []byte
 	recentJobs []string // job IDs, oldest first
@@ -94,8 +94,8 @@ func publicKey(id string) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})
 }
 
-// Change calls change to modify a minion. It creates the minion if it does not exist.
-func (f *Fleet) Change(id string, change func(*Minion)) {
+// UpdateMinion calls change to modify a minion. It creates the minion if it does not exist.
+func (f *Fleet) UpdateMinion(id string, change func(*Minion)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.minions[id] == nil {
@@ -105,21 +105,21 @@ func (f *Fleet) Change(id string, change func(*Minion)) {
 }
 
 // Restart simulates a restart of a minion, which forgets the job IDs that it has seen.
-func (f *Fleet) Restart(id string) { f.Change(id, func(m *Minion) { m.recentJobs = nil }) }
+func (f *Fleet) Restart(id string) { f.UpdateMinion(id, func(m *Minion) { m.recentJobs = nil }) }
 
 // SetKey replaces a minion's accepted key with the PEM-encoded key.
-func (f *Fleet) SetKey(id string, key []byte) { f.Change(id, func(m *Minion) { m.key = key }) }
+func (f *Fleet) SetKey(id string, key []byte) { f.UpdateMinion(id, func(m *Minion) { m.key = key }) }
 
-// Group defines a nodegroup.
-func (f *Fleet) Group(name string, ids ...string) {
+// SetNodegroup defines a nodegroup.
+func (f *Fleet) SetNodegroup(name string, ids ...string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.groups[name] = slices.Clone(ids)
 }
 
-// Does sets the function that runs a job on a minion and produces its return. The function is called once per
+// OnExecute sets the function that runs a job on a minion and produces its return. The function is called once per
 // execution, and must not call the fleet's methods.
-func (f *Fleet) Does(execute func(minion string, p *saltclient.Publication) saltclient.Return) {
+func (f *Fleet) OnExecute(execute func(minion string, p *saltclient.Publication) saltclient.Return) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.execute = execute

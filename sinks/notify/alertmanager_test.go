@@ -59,7 +59,7 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 		got[0].Annotations["command"] == "" {
 		t.Errorf("%+v", got)
 	}
-	if err := alertmanager.Send(t.Context(), composer.Test("n", "am")); err == nil ||
+	if err := alertmanager.Send(t.Context(), composer.TestMessage("n", "am")); err == nil ||
 		!strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
 		t.Errorf("a test that nobody is told of: %v, %+v", err, got)
 	}
@@ -186,7 +186,7 @@ func TestHeartbeatsRetryFailedRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	slices.Sort(calls)
-	if status := h.Keep(t.Context(), reporter); status != (sinks.Kept{}) ||
+	if status := h.Keep(t.Context(), reporter); status != (sinks.WorkStatus{}) ||
 		!slices.Equal(calls, []string{"GET/a", "GET/a", "GET/b"}) {
 		t.Errorf("%+v, %v", status, calls)
 	}

@@ -11,8 +11,8 @@ import (
 
 // Intervals and limits of a Channel.
 const (
-	// Every is the minimum time between two messages on one channel.
-	Every = 10 * time.Second
+	// MinInterval is the minimum time between two messages on one channel.
+	MinInterval = 10 * time.Second
 
 	repeatInterval = time.Minute
 
@@ -33,8 +33,8 @@ type Sender interface {
 	Send(ctx context.Context, m *Message) error
 }
 
-// Refusal is the error that a Sender returns when the receiver understood the request but rejected the message.
-type Refusal struct {
+// RejectionError is the error that a Sender returns when the receiver understood the request but rejected the message.
+type RejectionError struct {
 	Err error
 	// Content is true if the receiver rejected this message's content, and may accept a different message.
 	Content bool
@@ -42,10 +42,10 @@ type Refusal struct {
 	Wait time.Duration
 }
 
-func (r *Refusal) Error() string { return r.Err.Error() }
+func (r *RejectionError) Error() string { return r.Err.Error() }
 
 // Unwrap returns the underlying error.
-func (r *Refusal) Unwrap() error { return r.Err }
+func (r *RejectionError) Unwrap() error { return r.Err }
 
 // Channel is a sinks.Destination that sends notifications about alerts. Name, Sender and Composer are required.
 type Channel struct {
@@ -63,12 +63,12 @@ type Channel struct {
 
 // Keep implements sinks.BackgroundWorker. If Active is set, it repeats the open and recently resolved alerts once per
 // repeatInterval.
-func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.Kept {
+func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.WorkStatus {
 	if c.Active == nil {
-		return sinks.Kept{}
+		return sinks.WorkStatus{}
 	}
 	if wait := repeatInterval - time.Since(c.lastRepeat); wait > 0 {
-		return sinks.Kept{Again: wait}
+		return sinks.WorkStatus{Again: wait}
 	}
 	if c.lastRepeat.IsZero() {
 		c.resolved = append(c.Ended(), c.resolved...)
@@ -82,7 +82,7 @@ func (c *Channel) Keep(ctx context.Context, _ sinks.StatusReporter) sinks.Kept {
 		c.repeat(ctx, latestPerSubject(c.Composer.compose(events).Changes))
 	}
 	c.lastRepeat = time.Now()
-	return sinks.Kept{Again: repeatInterval}
+	return sinks.WorkStatus{Again: repeatInterval}
 }
 
 // repeat sends changes again. If the receiver rejects their content, it splits them, so that one rejected alert does

@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-// fakeHistory implements Runs and sinks.Outputs for run 7, which failed on db07 and db09.
+// fakeHistory implements RunHistory and sinks.Outputs for run 7, which failed on db07 and db09.
 type fakeHistory struct {
 	output string
 	gaps   []saltpeter.Gap
@@ -233,13 +233,13 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 			}
 		}
 		downErr := errors.New("it is down")
-		flaky := &scriptedSender{errs: []error{downErr, &Refusal{Err: downErr, Wait: 5 * time.Minute}, downErr, nil}}
+		flaky := &scriptedSender{errs: []error{downErr, &RejectionError{Err: downErr, Wait: 5 * time.Minute}, downErr, nil}}
 		mustDeliver(flaky, alertEvent(1, saltpeter.AlertFailed, false))
 		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second ||
 			flaky.times[2].Sub(flaky.times[1]) != 5*time.Minute || len(problems) != 3 || len(rejected) != 0 {
 			t.Errorf("tries at %v, problems %v", flaky.times, problems)
 		}
-		longWait := &scriptedSender{errs: []error{&Refusal{Err: downErr, Wait: 23 * time.Hour}, nil}}
+		longWait := &scriptedSender{errs: []error{&RejectionError{Err: downErr, Wait: 23 * time.Hour}, nil}}
 		mustDeliver(longWait, alertEvent(1, saltpeter.AlertFailed, false))
 		if pause := longWait.times[1].Sub(longWait.times[0]); pause != maxRequestedDelay {
 			t.Errorf("a receiver that asks for 23 hours is left alone for %s", pause)
@@ -282,7 +282,7 @@ func (s *selectiveSender) Send(_ context.Context, m *Message) error {
 // A message with rejected content is shortened, and is dropped if the receiver accepts only a notice. If the receiver
 // rejects everything, the problem is not the content, and the message is retried.
 func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
-	contentErr := &Refusal{Err: errors.New("answers 400"), Content: true}
+	contentErr := &RejectionError{Err: errors.New("answers 400"), Content: true}
 	rejectLongerThan := func(maxLen int, err error) func(*Message) error {
 		return func(m *Message) error {
 			if len(m.Text) > maxLen || strings.Contains(m.Text, "EICAR") {
@@ -301,7 +301,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 		"far too long": {func() func(*Message) error { return rejectLongerThan(200, contentErr) }, 40, 0, 0},
 		"a word in it": {func() func(*Message) error { return rejectLongerThan(1<<20, contentErr) }, 4, 0, 0},
 		"a word, and 500": {func() func(*Message) error {
-			return rejectLongerThan(1<<20, &Refusal{Err: errors.New("answers 500")})
+			return rejectLongerThan(1<<20, &RejectionError{Err: errors.New("answers 500")})
 		}, 5, 0, time.Minute},
 		"by its id": {func() func(*Message) error {
 			return func(m *Message) error {
@@ -316,7 +316,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 				if strings.HasSuffix(m.ID, "-refused") {
 					return nil
 				}
-				return &Refusal{Err: errors.New("answers 403")}
+				return &RejectionError{Err: errors.New("answers 403")}
 			}
 		}, maxSplits + 2, 40, time.Minute},
 		"busy between": {func() func(*Message) error {
@@ -324,7 +324,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 			return func(m *Message) error {
 				n++
 				if n%2 == 0 {
-					return &Refusal{Err: errors.New("answers 429"), Wait: time.Second}
+					return &RejectionError{Err: errors.New("answers 429"), Wait: time.Second}
 				}
 				return rejectLongerThan(1500, contentErr)(m)
 			}

@@ -30,8 +30,8 @@ const (
 	kindRejected saltpeter.AlertKind = "refused"
 )
 
-// Runs provides the details of a run that its event lacks. They are available while the run is in the history.
-type Runs interface {
+// RunHistory provides the details of a run that its event lacks. They are available while the run is in the history.
+type RunHistory interface {
 	// Wrong returns the first targets of a run that failed, up to limit.
 	Wrong(run uint64, limit int) []saltpeter.Target
 	// Retries returns the number of attempts that preceded this run for the same start of the job.
@@ -45,7 +45,7 @@ type Composer struct {
 	// Page returns the URL of a run's web page. It returns the job's page if run is empty, and the home page if both
 	// are empty. The result is "" if the web UI has no address that users could reach.
 	Page    func(job, run string) string
-	Runs    Runs
+	Runs    RunHistory
 	Outputs sinks.Outputs
 }
 
@@ -86,8 +86,8 @@ func (c *Composer) newMessage(changes []Change) *Message {
 	return m
 }
 
-// Test returns a message for testing a channel. It reports no real alert.
-func (c *Composer) Test(node, channel string) *Message {
+// TestMessage returns a message for testing a channel. It reports no real alert.
+func (c *Composer) TestMessage(node, channel string) *Message {
 	now := time.Now()
 	return c.newMessage([]Change{{
 		ID:      rand.Text(),
@@ -166,7 +166,7 @@ func (c *Composer) toChange(r *sinks.Record, detailed bool) Change {
 		Group:  e.Group,
 		Run:    e.Run,
 		Name:   e.Name,
-		Reason: plain.Line(e.Text, maxLineBytes),
+		Reason: plain.SingleLine(e.Text, maxLineBytes),
 		Link:   c.Page(e.Job, e.Run),
 	}
 	switch {
@@ -191,7 +191,7 @@ func formatTimeOfDay(seconds int64) string { return time.Unix(seconds, 0).UTC().
 
 func (c *Change) describeResolved(e *saltpeter.Event) {
 	c.Title = fmt.Sprintf("%s is ok again, after %s",
-		e.Job, units.ShowSpan(time.Duration(e.Millis-e.Since)*time.Millisecond))
+		e.Job, units.FormatRoundedDuration(time.Duration(e.Millis-e.Since)*time.Millisecond))
 	if e.Run == "" {
 		c.Title = e.Job + ": " + e.Text
 		c.Reason = ""
@@ -203,7 +203,7 @@ func (c *Change) describeResolved(e *saltpeter.Event) {
 func (c *Composer) describeFailure(change *Change, e *saltpeter.Event, detailed bool) {
 	change.Machines = e.Counted
 	change.Failed = e.Counted - e.OK
-	change.Command = "spctl why " + plain.Word(e.Job)
+	change.Command = "spctl why " + plain.ShellQuote(e.Job)
 	change.Retries = c.Runs.Retries(e.Ref.Run)
 	failures := c.Runs.Wrong(e.Ref.Run, maxNamedMachines)
 	for i := range failures {
@@ -243,14 +243,14 @@ func failureReason(t *saltpeter.Target) string {
 		text = fmt.Sprintf("%s: ended with code %d", t.Machine, t.Code)
 	}
 	if t.Text != "" {
-		text += ", " + plain.Line(t.Text, maxLineBytes)
+		text += ", " + plain.SingleLine(t.Text, maxLineBytes)
 	}
 	return text
 }
 
 func (c *Change) describeMissed(e *saltpeter.Event) {
 	c.Title = fmt.Sprintf("%s was not started at %s", e.Job, formatTimeOfDay(int64(e.Code)))
-	c.Command = "spctl why " + plain.Word(e.Job)
+	c.Command = "spctl why " + plain.ShellQuote(e.Job)
 	if e.Counted > 1 {
 		c.Title += fmt.Sprintf(", and %s after that", units.Count(e.Counted-1, "time"))
 	}
@@ -262,13 +262,13 @@ func (c *Change) describeMissed(e *saltpeter.Event) {
 
 func (c *Change) describeLate(e *saltpeter.Event) {
 	due := time.Unix(int64(e.Code), 0)
-	c.Command = "spctl why " + plain.Word(e.Job)
+	c.Command = "spctl why " + plain.ShellQuote(e.Job)
 	if e.Text != "" { // the run has finished by now
 		c.Title = e.Job + " " + c.Reason
 		c.Reason = "it was due at " + formatTimeOfDay(due.Unix())
 		return
 	}
-	overdue := units.ShowSpan(time.UnixMilli(e.Millis).Sub(due))
+	overdue := units.FormatRoundedDuration(time.UnixMilli(e.Millis).Sub(due))
 	c.Title = fmt.Sprintf("%s is not done %s after its time, %s", e.Job, overdue, formatTimeOfDay(due.Unix()))
 }
 
@@ -322,7 +322,7 @@ func (c *Composer) readOutput(t *saltpeter.Target, from int64, size uint64) stri
 	gaps, _ := c.Outputs.Gaps(t.Ref)
 	for _, g := range slices.Backward(gaps) {
 		if offset := g.Offset - from; offset >= 0 && offset <= int64(n) {
-			text = fmt.Sprintf("%s\n%s\n%s", text[:offset], g.Remark(), text[offset:])
+			text = fmt.Sprintf("%s\n%s\n%s", text[:offset], g.Placeholder(), text[offset:])
 		}
 	}
 	return text
@@ -347,8 +347,8 @@ func trimPartialLine(text string) string {
 
 // visibleLines returns the non-blank lines of command output, as a terminal would finally show them.
 func visibleLines(text string) (lines []string) {
-	for line := range strings.SplitSeq(sinks.LastSegments(plain.WithoutEscapes(text)), "\n") {
-		line = plain.Line(applyBackspaces(line), maxLineBytes)
+	for line := range strings.SplitSeq(sinks.ApplyCarriageReturns(plain.StripEscapes(text)), "\n") {
+		line = plain.SingleLine(applyBackspaces(line), maxLineBytes)
 		if line != "" {
 			lines = append(lines, line)
 		}

@@ -193,14 +193,14 @@ func (d *delivery) setParts(parts [][]sinks.Record) {
 
 // isContentRejection reports whether the receiver rejected this message, but may accept another.
 func isContentRejection(err error) bool {
-	rejection, ok := errors.AsType[*Refusal](err)
+	rejection, ok := errors.AsType[*RejectionError](err)
 	return ok && rejection.Content
 }
 
 // requestedDelay returns the retry delay that the receiver requested, capped at maxRequestedDelay, or 0 if there is
 // none.
 func requestedDelay(err error) time.Duration {
-	if rejection, ok := errors.AsType[*Refusal](err); ok {
+	if rejection, ok := errors.AsType[*RejectionError](err); ok {
 		return min(rejection.Wait, maxRequestedDelay)
 	}
 	return 0

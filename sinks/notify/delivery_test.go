@@ -13,7 +13,7 @@ import (
 	"github.com/syscollective/saltpeter/sinks"
 )
 
-var errFiltered = &Refusal{Err: errors.New("554 message content rejected"), Content: true}
+var errFiltered = &RejectionError{Err: errors.New("554 message content rejected"), Content: true}
 
 // failureEvents returns count failures of different jobs. The job names at the given indexes contain "EICAR".
 func failureEvents(count int, filtered ...uint64) []sinks.Record {
@@ -77,7 +77,7 @@ func TestDeliveryDropsOnlyRejectedChanges(t *testing.T) {
 		"first and last":         {7, []uint64{0, 6}, errFiltered, 1},
 		"all":                    {3, []uint64{0, 1, 2}, errFiltered, 1},
 		"beyond the short forms": {1000, []uint64{777}, errFiltered, 1},
-		"status 403":             {8, []uint64{2}, &Refusal{Err: errors.New("answers 403")}, 2},
+		"status 403":             {8, []uint64{2}, &RejectionError{Err: errors.New("answers 403")}, 2},
 		"connection reset":       {8, []uint64{2}, errors.New("connection reset"), 2},
 	} {
 		t.Run(name, func(t *testing.T) {

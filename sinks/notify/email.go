@@ -96,7 +96,7 @@ func undeliveredError(mails []*mail.Msg, recipients []string) error {
 	for i, msg := range mails {
 		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
 			reason, _, _ := strings.Cut(err.Error(), ", affected ") // the rest repeats the address and message ID
-			errs = append(errs, fmt.Errorf("not delivered to %s: %s", recipients[i], plain.Line(reason, maxLineBytes)))
+			errs = append(errs, fmt.Errorf("not delivered to %s: %s", recipients[i], plain.SingleLine(reason, maxLineBytes)))
 		}
 	}
 	if errs == nil {
@@ -142,8 +142,8 @@ func (e *Email) recordResults(id string, mails []*mail.Msg, recipients []string,
 	}
 	err = cmp.Or(err, errors.New("the mail server did not accept it"))
 	reason := strings.ReplaceAll(messageIDPattern.ReplaceAllString(err.Error(), ""), "\n", "; ")
-	rejection := &Refusal{
-		Err:     fmt.Errorf("%s: %s%s", e.Server, plain.Line(reason, 2*maxLineBytes), e.errorHint(err)),
+	rejection := &RejectionError{
+		Err:     fmt.Errorf("%s: %s%s", e.Server, plain.SingleLine(reason, 2*maxLineBytes), e.errorHint(err)),
 		Content: contentRejected && !delivered && !mustRetry,
 	}
 	if delivered || !sentContent { // the failure is unrelated to the message's content
@@ -228,7 +228,7 @@ func (e *Email) dial(ctx context.Context, network, address string, implicitTLS b
 	}
 	context.AfterFunc(ctx, func() { _ = raw.Close() })
 	// Apply the limit below TLS, because the library detects encryption by the type *tls.Conn.
-	conn := bounded.Conn(raw, maxReplyBytes)
+	conn := bounded.LimitConn(raw, maxReplyBytes)
 	if !implicitTLS || e.TLS == nil {
 		return conn, nil
 	}

@@ -78,7 +78,7 @@ func (h *Heartbeats) Bring(ctx context.Context, events []sinks.Record, reporter 
 
 // Keep implements sinks.BackgroundWorker. It sends the heartbeats that are due, and schedules retries for those that
 // fail.
-func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.Kept) {
+func (h *Heartbeats) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentHeartbeats)
 	now := time.Now()

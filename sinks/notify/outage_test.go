@@ -23,7 +23,7 @@ const maxOutageHeapBytes = 40 << 20
 // events on demand, so it uses no memory.
 type failureFeed struct {
 	start  time.Time
-	cursor saltpeter.Reader
+	cursor saltpeter.FeedReader
 }
 
 // The number of events that exist at the start, and the number added during the hour.
@@ -57,9 +57,9 @@ func (f *failureFeed) Moved() <-chan struct{} {
 	return moved
 }
 
-func (f *failureFeed) Mark(string) saltpeter.Reader                     { return f.cursor }
-func (f *failureFeed) Begin() uint64                                    { return 1 }
-func (f *failureFeed) Move(_ context.Context, r saltpeter.Reader) error { f.cursor = r; return nil }
+func (f *failureFeed) Mark(string) saltpeter.FeedReader                     { return f.cursor }
+func (f *failureFeed) Begin() uint64                                        { return 1 }
+func (f *failureFeed) Move(_ context.Context, r saltpeter.FeedReader) error { f.cursor = r; return nil }
 
 // outageSender is a Sender that fails until a given time. It measures the heap while it holds a message.
 type outageSender struct {
@@ -97,7 +97,7 @@ func heapInUse() uint64 {
 func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		before := heapInUse()
-		feed := &failureFeed{start: time.Now(), cursor: saltpeter.Reader{Name: "notify:ops", Next: 1}}
+		feed := &failureFeed{start: time.Now(), cursor: saltpeter.FeedReader{Name: "notify:ops", Next: 1}}
 		sender := &outageSender{until: time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Hour)
 		defer cancel()
@@ -106,7 +106,7 @@ func TestChannelBoundsMemoryDuringOutage(t *testing.T) {
 			Feed:  feed,
 			Marks: feed,
 			Place: &Channel{Name: "ops", Sender: sender, Composer: newTestComposer("x")},
-			Every: Every,
+			Every: MinInterval,
 			Log:   slog.New(slog.DiscardHandler),
 		}
 		if err := r.Run(ctx); err != nil {

@@ -140,7 +140,7 @@ func noResponseError(r *http.Request, err error) error {
 	if redacted := redactEcho(r, err.Error()); redacted != err.Error() {
 		err = errors.New(redacted)
 	}
-	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.Error(err), certificateHint(err))
+	return fmt.Errorf("%s does not answer: %w%s", r.URL.Host, bounded.ShortenError(err), certificateHint(err))
 }
 
 // certificateHint returns advice for an error about an untrusted certificate, and "" for other errors.
@@ -155,22 +155,22 @@ func certificateHint(err error) string {
 // otherwise.
 func checkResponse(req *http.Request, resp *http.Response, body []byte) error {
 	host := req.URL.Host
-	excerpt := plain.Line(redactEcho(req, string(body)), maxLineBytes)
+	excerpt := plain.SingleLine(redactEcho(req, string(body)), maxLineBytes)
 	switch resp.StatusCode / 100 {
 	case 2:
 		if reason := rejectionInBody(body, excerpt); reason != "" {
-			return &Refusal{Err: fmt.Errorf("%s answers: %s", host, reason), Content: true}
+			return &RejectionError{Err: fmt.Errorf("%s answers: %s", host, reason), Content: true}
 		}
 		return nil
 	case 3:
 		to := "elsewhere"
 		if location, err := resp.Location(); err == nil {
-			to = "to " + plain.Line(location.Host, maxLineBytes)
+			to = "to " + plain.SingleLine(location.Host, maxLineBytes)
 		}
 		return fmt.Errorf("%s answers %d and redirects %s: redirects are not followed; use the final address",
 			host, resp.StatusCode, to)
 	}
-	rejection := &Refusal{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, excerpt)}
+	rejection := &RejectionError{Err: fmt.Errorf("%s answers %d: %s", host, resp.StatusCode, excerpt)}
 	contentStatuses := []int{http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity}
 	rejection.Content = slices.Contains(contentStatuses, resp.StatusCode)
 	if seconds, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && seconds > 0 {

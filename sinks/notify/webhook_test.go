@@ -101,7 +101,7 @@ func TestWebhookErrorResponses(t *testing.T) {
 				len(err.Error()) > 400)) {
 			t.Errorf("%s: %v", path, err)
 		}
-		rejection, _ := errors.AsType[*Refusal](err)
+		rejection, _ := errors.AsType[*RejectionError](err)
 		if rejection != nil && (rejection.Content != (path == "/large") ||
 			rejection.Wait != map[string]time.Duration{"/busy": 2 * time.Minute}[path]) {
 			t.Errorf("%s: %+v", path, rejection)

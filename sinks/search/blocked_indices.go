@@ -44,7 +44,7 @@ func (w *Writer) postpone(item *bulkItem, reason string, reporter sinks.StatusRe
 }
 
 // Keep implements sinks.BackgroundWorker. It retries the documents of blocked indices once per blockedRetryInterval.
-func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.Kept) {
+func (w *Writer) Keep(ctx context.Context, reporter sinks.StatusReporter) (status sinks.WorkStatus) {
 	if len(w.blockedIndices) > 0 && time.Since(w.lastBlockedRetry) >= blockedRetryInterval {
 		for _, index := range slices.Sorted(maps.Keys(w.blockedIndices)) {
 			if err := w.retryIndex(ctx, index, reporter); err != nil && ctx.Err() == nil {

@@ -51,7 +51,7 @@ type History interface {
 	Took(e *saltpeter.Event) (cause string, elapsed time.Duration)
 }
 
-// newDocument builds the document for an event. It returns sinks.ErrNotYet or ctx's error.
+// newDocument builds the document for an event. It returns sinks.ErrOutputPending or ctx's error.
 func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document, error) {
 	doc := &document{
 		Job:     e.Job,
@@ -79,7 +79,7 @@ func (w *Writer) newDocument(ctx context.Context, e *saltpeter.Event) (*document
 	case saltpeter.EventMachineResult, saltpeter.EventMachineMaintenance:
 		doc.Code = e.Code
 		var out outputBuffer
-		if err := w.renderer.Body(ctx, &out, e); err != nil && !errors.Is(err, errDocumentFull) {
+		if err := w.renderer.WriteResultBody(ctx, &out, e); err != nil && !errors.Is(err, errDocumentFull) {
 			return nil, err
 		}
 		doc.Output = out.text()

@@ -73,11 +73,11 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]itemResult,
 	case status == http.StatusRequestEntityTooLarge:
 		return nil, errTooLarge
 	case status != http.StatusOK:
-		return nil, fmt.Errorf("the server answers %d: %s", status, plain.Line(errorReason(response), maxReasonBytes))
+		return nil, fmt.Errorf("the server answers %d: %s", status, plain.SingleLine(errorReason(response), maxReasonBytes))
 	}
 	var decoded struct{ Items []map[string]itemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {
-		excerpt := plain.Line(string(response[:min(len(response), maxErrorResponseBytes)]), maxReasonBytes)
+		excerpt := plain.SingleLine(string(response[:min(len(response), maxErrorResponseBytes)]), maxReasonBytes)
 		return nil, fmt.Errorf("the server's answer does not match the %d documents sent: %s", len(batch), excerpt)
 	}
 	results := make([]itemResult, len(batch))
@@ -130,7 +130,7 @@ func (s *Server) requestAt(
 	resp, err := s.Client.Do(req)
 	if err != nil {
 		err = cmp.Or(errors.Unwrap(err), err) // remove the URL that net/http adds
-		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.Error(err))
+		return 0, nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	defer resp.Body.Close()
 	var response []byte
@@ -141,7 +141,7 @@ func (s *Server) requestAt(
 		response, err = io.ReadAll(io.LimitReader(resp.Body, maxErrorResponseBytes))
 	}
 	if err != nil {
-		return 0, nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
+		return 0, nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	return resp.StatusCode, response, nil
 }
@@ -203,5 +203,5 @@ func (r *itemResult) reason() string {
 	if r.Error == nil {
 		return fmt.Sprintf("the server answers %d", r.Status)
 	}
-	return plain.Line(r.Error.Type+": "+r.Error.Reason, maxReasonBytes)
+	return plain.SingleLine(r.Error.Type+": "+r.Error.Reason, maxReasonBytes)
 }

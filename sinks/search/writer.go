@@ -59,7 +59,7 @@ func (w *Writer) Bring(ctx context.Context, events []sinks.Record, reporter sink
 		size := 0
 		for len(events) > 0 && len(batch) < maxBulkItems && size < maxBulkBytes {
 			item, err := w.newBulkItem(ctx, w.Server.Index, &events[0])
-			if errors.Is(err, sinks.ErrNotYet) {
+			if errors.Is(err, sinks.ErrOutputPending) {
 				reporter.Problem("output is not on this node yet")
 				if err = w.backOff(ctx); err == nil {
 					continue

@@ -144,7 +144,7 @@ func mustDeliver(t *testing.T, f *fakeServer, o fakeOutputs, events ...saltpeter
 	if err := w.Bring(ctx, feed, reporter); err != nil {
 		t.Fatal(err)
 	}
-	for work := w.Keep(ctx, reporter); work != (sinks.Kept{}); work = w.Keep(ctx, reporter) {
+	for work := w.Keep(ctx, reporter); work != (sinks.WorkStatus{}); work = w.Keep(ctx, reporter) {
 		problems = append(problems, work.Problem)
 		time.Sleep(work.Again)
 	}
@@ -267,7 +267,7 @@ func TestBlockedIndexDoesNotDelayOthers(t *testing.T) {
 			if len(f.docs) != 500 || work.Oldest != 1 || !reportsBlock || time.Since(start) != 0 {
 				t.Errorf("%d documents after %s, %+v", len(f.docs), time.Since(start), work)
 			}
-			for ; work != (sinks.Kept{}); work = w.Keep(t.Context(), reporter) {
+			for ; work != (sinks.WorkStatus{}); work = w.Keep(t.Context(), reporter) {
 				time.Sleep(time.Hour)
 			}
 			if len(f.docs)+rejected != 1000 || (rejected > 0) != (days > 7) {
@@ -315,7 +315,7 @@ func TestWriterReportsDocumentsDroppedFromFeed(t *testing.T) {
 		}
 		status, w.Feed = 201, feed[2:]
 		time.Sleep(blockedRetryInterval)
-		if work := w.Keep(t.Context(), reporter); work != (sinks.Kept{}) || len(f.docs) != 1 ||
+		if work := w.Keep(t.Context(), reporter); work != (sinks.WorkStatus{}) || len(f.docs) != 1 ||
 			!strings.HasPrefix(rejected, "1saltpeter-") || !strings.Contains(rejected, "feed_total") {
 			t.Errorf("%+v, %d documents, told %q", work, len(f.docs), rejected)
 		}

@@ -25,9 +25,9 @@ func growthPercent(liveBytes uint64) int {
 	return int(min(max(minGrowthBytes*100/max(liveBytes, 1), minGrowthPercent), maxGrowthPercent))
 }
 
-// Spare sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the amount
+// SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the amount
 // of data that the node will load is not known yet. It does nothing if GOGC is set.
-func Spare() {
+func SetMinGrowth() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(minGrowthPercent)
 	}
@@ -51,7 +51,7 @@ func Run(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
-			Spare()
+			SetMinGrowth()
 			return nil
 		case <-collected:
 		}

@@ -14,12 +14,12 @@ import (
 
 // Disks holds the inputs from which the leader computes the output limit.
 type Disks struct {
-	Hosts    map[string]health.Host // by node name; only the nodes that responded
-	Settings saltpeter.Settings     // with the currently active output_total and feed_total
-	Raise    bool                   // large disks may raise the limit above output_total
-	Stored   int64                  // bytes of stored output
-	Now      time.Time
-	Doubt    bool // the leader's clock may be wrong
+	Hosts         map[string]health.HostReport // by node name; only the nodes that responded
+	Settings      saltpeter.Settings           // with the currently active output_total and feed_total
+	CanRaiseTotal bool                         // large disks may raise the limit above output_total
+	StoredBytes   int64                        // bytes of stored output
+	Now           time.Time
+	ClockSuspect  bool // the leader's clock may be wrong
 }
 
 // nodeLimit is how much output one node's disk allows.
@@ -41,10 +41,10 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 		return fsm.DiskLimit{Bytes: current}
 	}
 	lowest := limits[0]
-	retained := min(d.Stored, current)
+	retained := min(d.StoredBytes, current)
 	if lowest.bytes >= retained {
 		next := fsm.DiskLimit{Bytes: lowest.bytes}
-		if lowest.isLowOnSpace && d.Stored > lowest.bytes/4*3 {
+		if lowest.isLowOnSpace && d.StoredBytes > lowest.bytes/4*3 {
 			next.Node = lowest.node
 		}
 		return next
@@ -61,7 +61,7 @@ func (d Disks) Limit(previous fsm.DiskLimit) fsm.DiskLimit {
 	// Lower the limit only to the highest value seen during the delay, so that a brief dip deletes nothing extra.
 	next.LowerTo = max(previous.LowerTo, majority)
 	next.SinceMillis = cmp.Or(previous.SinceMillis, d.Now.UnixMilli())
-	if !d.Doubt && d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay() {
+	if !d.ClockSuspect && d.Now.Sub(time.UnixMilli(next.SinceMillis)) >= d.Settings.DeletionDelay() {
 		next.Bytes = min(next.LowerTo, current)
 		next.LowerTo = 0
 		next.SinceMillis = 0
@@ -74,7 +74,7 @@ func (d Disks) nodeLimits() []nodeLimit {
 	var limits []nodeLimit
 	for name, host := range d.Hosts {
 		if host.DiskAll > 0 {
-			limit := d.limitOf(map[string]health.Host{name: host})
+			limit := d.limitOf(map[string]health.HostReport{name: host})
 			limit.node = name
 			limits = append(limits, limit)
 		}
@@ -85,7 +85,7 @@ func (d Disks) nodeLimits() []nodeLimit {
 	return limits
 }
 
-func (d Disks) limitOf(hosts map[string]health.Host) nodeLimit {
-	bytes, _, lowNode := health.SmallestDisk(hosts, &d.Settings, d.Raise)
+func (d Disks) limitOf(hosts map[string]health.HostReport) nodeLimit {
+	bytes, _, lowNode := health.StorageLimits(hosts, &d.Settings, d.CanRaiseTotal)
 	return nodeLimit{bytes: cmp.Or(bytes, d.Settings.OutputTotal), isLowOnSpace: lowNode != ""}
 }

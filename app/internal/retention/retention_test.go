@@ -61,11 +61,11 @@ func TestLimit(t *testing.T) {
 		var limit fsm.DiskLimit
 		for _, step := range steps {
 			d := Disks{
-				Hosts: map[string]health.Host{}, Settings: saltpeter.DefaultSettings(), Stored: step.stored * mib,
+				Hosts: map[string]health.HostReport{}, Settings: saltpeter.DefaultSettings(), StoredBytes: step.stored * mib,
 				Now: time.Unix(1e9, 0).Add(time.Duration(step.minute) * time.Minute),
 			}
 			for i, capacity := range step.capacities {
-				d.Hosts[fmt.Sprint("n", i)] = health.Host{OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34}
+				d.Hosts[fmt.Sprint("n", i)] = health.HostReport{OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34}
 			}
 			limit = d.Limit(limit)
 			if limit.Bytes != step.want*mib {
@@ -77,11 +77,11 @@ func TestLimit(t *testing.T) {
 
 func TestWarnings(t *testing.T) {
 	store := apptest.NewStore(t, nil)
-	store.Do(&fsm.Rules5{})
-	store.Activate(apptest.Job("j"))
+	store.MustApply(&fsm.Rules5{})
+	store.Activate(apptest.NewJob("j"))
 	for i := range 3 {
-		started := store.Do(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
-		store.Do(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
+		started := store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: fmt.Sprint(i)}})
+		store.MustApply(&fsm.Kill{Run: started.(fsm.RunStarted).Run})
 	}
 	var announcer Announcer
 	assertWarning := func(want string) {
@@ -104,7 +104,7 @@ func TestWarnings(t *testing.T) {
 		{fsm.DiskLimit{Bytes: 50 * mib, Node: "sp-3", LowerTo: mib, SinceMillis: 1}, "deleted at 1970-01-01 01:00 UTC"},
 		{fsm.DiskLimit{Bytes: 50 * mib}, ""},
 	} {
-		store.Do(&fsm.Retain{Disk: c.disk})
+		store.MustApply(&fsm.Retain{Disk: c.disk})
 		assertWarning(c.want)
 	}
 	for i, want := range []string{"will delete about 2 runs after", "will delete about 1 run after", ""} {
@@ -115,7 +115,7 @@ func TestWarnings(t *testing.T) {
 			t.Fatal(err)
 		}
 		jobs := store.View().Revision().Jobs
-		store.Do(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
+		store.MustApply(&fsm.ApplyConfig{ID: fmt.Sprint("c", i), Last: true, Jobs: jobs, Settings: encoded})
 		assertWarning(want)
 		due := time.UnixMilli(store.View().DelayEnds()).UTC().Format(time.RFC3339)
 		if got := announcer.Warnings(store.View()); want != "" && !strings.HasSuffix(got[0].Name, due) {

@@ -49,10 +49,10 @@ func (a *Announcer) Warnings(view *fsm.View) []saltpeter.Alert {
 	case disk.Allows != 0:
 		add("disk", "the disk of %s allows only %s of output, but %s is stored; until it has room, "+
 			"new output replaces the oldest on all nodes",
-			disk.Node, units.RoundSize(disk.Allows), units.RoundSize(view.OutputBytes()))
+			disk.Node, units.FormatRoundedSize(disk.Allows), units.FormatRoundedSize(view.OutputBytes()))
 	case disk.Node != "":
 		add("disk", "the disk of %s limits the output to %s on all nodes, and the oldest is deleted beyond that; "+
-			"free space there, or lower output_total", disk.Node, units.RoundSize(disk.Bytes))
+			"free space there, or lower output_total", disk.Node, units.FormatRoundedSize(disk.Bytes))
 	}
 	return warnings
 }

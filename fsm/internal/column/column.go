@@ -72,9 +72,9 @@ func Append(b []byte, values []uint64) []byte {
 	return encodingForAll(outliers).appendValues(b, outliers)
 }
 
-// AppendEven is like Append, but does not look for outliers and takes a third of the time. Use it for values that have
+// AppendFixedWidth is like Append, but does not look for outliers and takes a third of the time. Use it for values that have
 // none.
-func AppendEven(b []byte, values []uint64) []byte {
+func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
 	}
@@ -243,9 +243,9 @@ func (c *Column) Fill(dst []uint64, from int) {
 	}
 }
 
-// Tally passes the column's n numbers to yield in no particular order, each with a repeat count. The same value may be
+// CountValues passes the column's n numbers to yield in no particular order, each with a repeat count. The same value may be
 // passed more than once. A column of equal numbers needs only one call.
-func (c *Column) Tally(n int, yield func(value uint64, count int)) {
+func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
 			yield(c.outliers.values.at(k), 1)
@@ -289,12 +289,12 @@ func (c *Column) Find(n int, set uint64, yield func(position int)) {
 	}
 }
 
-// Below reports whether all n numbers of the column are less than limit. Usually the base and the width are enough to
+// AllBelow reports whether all n numbers of the column are less than limit. Usually the base and the width are enough to
 // decide that.
-func (c *Column) Below(n int, limit uint64) bool {
+func (c *Column) AllBelow(n int, limit uint64) bool {
 	below := true
 	if c.outliers != nil || c.base >= limit || c.width > maxPackedWidth || limit-c.base < 1<<c.width {
-		c.Tally(n, func(v uint64, _ int) { below = below && v < limit })
+		c.CountValues(n, func(v uint64, _ int) { below = below && v < limit })
 	}
 	return below
 }

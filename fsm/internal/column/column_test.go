@@ -13,7 +13,7 @@ func TestColumnRoundTrip(t *testing.T) {
 		near := rapid.Map(rapid.Uint64Range(0, spread), func(d uint64) uint64 { return base + d })
 		value := rapid.OneOf(near, near, near, near, rapid.Just[uint64](0), rapid.Uint64())
 		values := rapid.SliceOfN(value, 1, 300).Draw(t, "values")
-		encode := rapid.SampledFrom([]func([]byte, []uint64) []byte{Append, AppendEven}).Draw(t, "how")
+		encode := rapid.SampledFrom([]func([]byte, []uint64) []byte{Append, AppendFixedWidth}).Draw(t, "how")
 		var c Column
 		rest, ok := c.Read(append(encode(nil, values), "end"...), len(values))
 		if !ok || string(rest) != "end" {
@@ -25,7 +25,7 @@ func TestColumnRoundTrip(t *testing.T) {
 			}
 		}
 		var tallied []uint64
-		c.Tally(len(values), func(v uint64, count int) {
+		c.CountValues(len(values), func(v uint64, count int) {
 			tallied = append(tallied, slices.Repeat([]uint64{v}, count)...)
 		})
 		slices.Sort(tallied)
@@ -33,7 +33,7 @@ func TestColumnRoundTrip(t *testing.T) {
 			t.Fatalf("tallied %v", tallied)
 		}
 		maxValue := slices.Max(values)
-		if c.Below(len(values), maxValue) || (maxValue+1 > maxValue && !c.Below(len(values), maxValue+1)) {
+		if c.AllBelow(len(values), maxValue) || (maxValue+1 > maxValue && !c.AllBelow(len(values), maxValue+1)) {
 			t.Fatalf("the highest number is not %d", maxValue)
 		}
 		from := rapid.IntRange(0, len(values)-1).Draw(t, "from")

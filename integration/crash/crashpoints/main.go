@@ -21,8 +21,8 @@ func run() int {
 	sweep := crash.Sweep{Log: os.Stderr}
 	flags := flag.NewFlagSet("crashpoints", flag.ContinueOnError)
 	flags.Uint64Var(&sweep.Seed, "seed", uint64(time.Now().Unix()), "seed of the workload and of what is chosen")
-	flags.IntVar(&sweep.Length, "length", 10, "cases in one cluster, one after the other")
-	flags.IntVar(&sweep.Side, "side", 3, "clusters side by side")
+	flags.IntVar(&sweep.ChainLength, "length", 10, "cases in one cluster, one after the other")
+	flags.IntVar(&sweep.Parallel, "side", 3, "clusters side by side")
 	flags.StringVar(&sweep.Dir, "dir", "", "where data goes (default: a temporary directory)")
 	cases := flags.String("cases", "", "POINT:kill|stop:1|3[:waits],… (default: all)")
 	seconds := flags.Int("seconds", 0, "only a fixed selection of cases that takes about so long (0: all)")
@@ -42,8 +42,8 @@ func run() int {
 	defer stop()
 	if *seconds > 0 {
 		sweep.Cases = crash.Sample(*seconds)
-		sweep.Side = 2
-		sweep.Length = (len(sweep.Cases) + 1) / 2
+		sweep.Parallel = 2
+		sweep.ChainLength = (len(sweep.Cases) + 1) / 2
 	}
 	start := time.Now()
 	results, err := sweep.Run(ctx)

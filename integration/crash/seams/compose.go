@@ -21,8 +21,8 @@ import (
 	"github.com/syscollective/saltpeter/wsgateway"
 )
 
-// Compose installs crash points around the parts of a node, and applies the test settings from the environment.
-func Compose(opts *app.Options) error {
+// Install installs crash points around the parts of a node, and applies the test settings from the environment.
+func Install(opts *app.Options) error {
 	inj, err := newInjector(os.Getenv)
 	if err != nil {
 		return err
@@ -36,7 +36,7 @@ func Compose(opts *app.Options) error {
 	opts.Seams.FSM = func(m *fsm.Store) raft.FSM { return crashFSM{m, inj} }
 	opts.Seams.Proposer = func(p app.Proposer) app.Proposer { return crashProposer{p, inj} }
 	opts.Seams.Launcher = func(l scheduler.Launcher) scheduler.Launcher { return inj.wrapLauncher(l) }
-	opts.Seams.Waiters = func(w scheduler.Waiters) scheduler.Waiters { return crashWaiters{w, inj} }
+	opts.Seams.Waiters = func(w scheduler.StandbyWrappers) scheduler.StandbyWrappers { return crashWaiters{w, inj} }
 	opts.Seams.Cluster = func(cfg *cluster.Config) {
 		cfg.WrapLogStore = func(s raft.LogStore) raft.LogStore { return crashLogStore{s, inj} }
 		cfg.WrapStableStore = func(s raft.StableStore) raft.StableStore { return crashStableStore{s, inj} }
@@ -201,7 +201,7 @@ func (inj *injector) wrapLauncher(l scheduler.Launcher) scheduler.Launcher {
 
 // crashWaiters adds crash points around the dispatch of launches to standby wrappers.
 type crashWaiters struct {
-	scheduler.Waiters
+	scheduler.StandbyWrappers
 	injector *injector
 }
 
@@ -209,7 +209,7 @@ func (w crashWaiters) Hand(
 	ctx context.Context, wrapperPath string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) []uint32 {
 	w.injector.hit("hand.before")
-	undelivered := w.Waiters.Hand(ctx, wrapperPath, launch, run)
+	undelivered := w.StandbyWrappers.Hand(ctx, wrapperPath, launch, run)
 	w.injector.hit("hand.after")
 	return undelivered
 }
@@ -225,7 +225,7 @@ func (l crashLauncher) Publish(
 
 func (l crashLauncher) Resolve(
 	ctx context.Context, job saltpeter.Job, subset []string, up bool,
-) ([]saltpeter.Resolved, error) {
+) ([]saltpeter.ResolvedMachine, error) {
 	l.injector.hit("resolve.before")
 	machines, err := l.Launcher.Resolve(ctx, job, subset, up)
 	l.injector.hit("resolve.after")

@@ -33,8 +33,8 @@ import (
 	"github.com/syscollective/saltpeter/wrapper"
 )
 
-// Compose returns parts with crash points added to the dialer, the journal and the executor.
-func Compose(parts wrapper.Parts) wrapper.Parts {
+// Install returns parts with crash points added to the dialer, the journal and the executor.
+func Install(parts wrapper.Dependencies) wrapper.Dependencies {
 	inj := newInjector(os.Getenv("SP_CRASHPOINT"), os.Getenv("SP_CRASHLOG"))
 	inj.armPath = os.Getenv("SP_CRASHARM")
 	parts.Dialer = crashDialer{parts.Dialer, inj}
@@ -162,7 +162,7 @@ type crashExecutor struct {
 	injector *injector
 }
 
-func (e crashExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (wrapper.Process, error) {
+func (e crashExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (wrapper.Process, error) {
 	p, err := e.Executor.Prepare(ctx, spec)
 	if err != nil {
 		return nil, err

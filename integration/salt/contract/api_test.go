@@ -32,7 +32,7 @@ func TestAPIContract(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := newAPIClient(t, rig)
-	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) {
+	salttest.RunContract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) {
 		check(t, newSubject(rig, client))
 	})
 }

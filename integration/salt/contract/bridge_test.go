@@ -75,7 +75,7 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 		return salttest.SubjectFault{Name: name, Begin: onFirstMaster(begin), End: onFirstMaster(end)}
 	}
 	return &salttest.Subject{
-		Master: master, Up: up, Down: down, Patience: 20 * time.Second,
+		Master: master, Up: up, Down: down, Timeout: 20 * time.Second,
 		Matches: []salttest.Match{
 			{Expression: expression("pcre", "mn0[23]"), Minions: []string{"mn02", "mn03"}},
 			{Expression: expression("grain", "role:web"), Minions: everyNthID(0, 2)},
@@ -90,13 +90,13 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 			},
 			{Expression: expression("compound", "N@web and mn*"), Minions: everyNthID(2, 2)},
 		},
-		Wrong: []saltclient.Expression{
+		InvalidExpressions: []saltclient.Expression{
 			expression("nodegroup", "nope"), expression("compound", "( and"), expression("compound", "mn02 and"),
 			expression("compound", "N@nope"),
 			expression("range", "%x"), expression("pcre", "mn("), expression("pillar_exact", "tier:front"),
 			expression("ipcidr", "nonsense"),
 		},
-		Count: func(id saltpeter.LaunchID) (string, map[string]any) {
+		CountedJob: func(id saltpeter.LaunchID) (string, map[string]any) {
 			return runAll(fmt.Sprintf("echo ran >> {{ opts['root_dir'] }}/ran-%s", id))
 		},
 		Executions: func(t *testing.T, id saltpeter.LaunchID) map[string]int {
@@ -111,8 +111,8 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 			}
 			return counts
 		},
-		Fails: func() (string, map[string]any) { return runAll("echo out; echo err >&2; exit 7") },
-		Refused: func() (string, map[string]any) {
+		FailingJob: func() (string, map[string]any) { return runAll("echo out; echo err >&2; exit 7") },
+		RejectedJob: func() (string, map[string]any) {
 			return "cmd.run_all", map[string]any{"cmd": "id", "runas": "nosuchuser"}
 		},
 		Faults: []salttest.SubjectFault{
@@ -127,7 +127,7 @@ func TestBridgeContract(t *testing.T) {
 		t.Fatal(err)
 	}
 	bridge := startBridge(t, rig)
-	salttest.Contract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) {
+	salttest.RunContract(t, func(t *testing.T, check func(*testing.T, *salttest.Subject)) {
 		check(t, newSubject(rig, bridge))
 	})
 }
@@ -195,7 +195,7 @@ func TestBridgeMatchesThousands(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := master.Mistake("mn01", ids...); err != nil {
+	if err := master.CopyCachedData("mn01", ids...); err != nil {
 		t.Fatal(err)
 	}
 	bridge := startBridge(t, rig)

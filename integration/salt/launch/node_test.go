@@ -159,11 +159,11 @@ type testLauncher struct{ node *testNode }
 
 func (l testLauncher) Resolve(
 	_ context.Context, _ saltpeter.Job, subset []string, _ bool,
-) ([]saltpeter.Resolved, error) {
-	var out []saltpeter.Resolved
+) ([]saltpeter.ResolvedMachine, error) {
+	var out []saltpeter.ResolvedMachine
 	for _, id := range l.node.salt.IDs() {
 		if len(subset) == 0 || slices.Contains(subset, id) {
-			out = append(out, saltpeter.Resolved{Machine: id, Up: true})
+			out = append(out, saltpeter.ResolvedMachine{Machine: id, Up: true})
 		}
 	}
 	return out, nil
@@ -185,7 +185,7 @@ func (l testLauncher) Publish(
 	}
 	starter.Secrets = func(id saltpeter.LaunchID) (string, string, error) {
 		view := node.state.View()
-		token, pin, ok := node.keyring.Launch(view.LaunchKey(id), view.Epoch(), node.clusterID, id.String())
+		token, pin, ok := node.keyring.LaunchCredentials(view.LaunchKey(id), view.Epoch(), node.clusterID, id.String())
 		if !ok {
 			return "", "", errors.New("no such key")
 		}

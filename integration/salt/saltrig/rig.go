@@ -67,8 +67,8 @@ type Minion struct {
 // and 3007 use the first, and 3008 uses the other two.
 var minionCacheFiles = []string{"minions/%s/data.p", "grains/%s.p", "pillar/%s.p"}
 
-// Forget deletes a minion's grains and pillar from the master's cache.
-func (m Master) Forget(minion string) error {
+// DeleteCachedData deletes a minion's grains and pillar from the master's cache.
+func (m Master) DeleteCachedData(minion string) error {
 	for _, pathFormat := range minionCacheFiles {
 		if err := os.Remove(filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(pathFormat, minion))); err != nil &&
 			!errors.Is(err, os.ErrNotExist) {
@@ -78,9 +78,9 @@ func (m Master) Forget(minion string) error {
 	return nil
 }
 
-// Mistake copies a minion's grains and pillar in the master's cache to the minion IDs in others, so that the master has
+// CopyCachedData copies a minion's grains and pillar in the master's cache to the minion IDs in others, so that the master has
 // wrong data for them.
-func (m Master) Mistake(minion string, others ...string) error {
+func (m Master) CopyCachedData(minion string, others ...string) error {
 	copied := 0
 	for _, pathFormat := range minionCacheFiles {
 		pathFormat = filepath.Join(filepath.Dir(m.PKI), "cache", pathFormat)

@@ -25,7 +25,7 @@ func run(args []string) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if len(args) != 1 {
-		return fmt.Errorf("name a server: %s", strings.Join(search.Servers, ", "))
+		return fmt.Errorf("name a server: %s", strings.Join(search.SupportedServers, ", "))
 	}
 	dir, err := os.MkdirTemp("", "search-")
 	if err != nil {

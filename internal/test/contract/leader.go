@@ -14,7 +14,7 @@ import (
 // Leader is the interface through which the leader's scheduler changes the replicated state.
 type Leader interface {
 	Claim(ctx context.Context, claims []saltpeter.Claim) ([]saltpeter.ClaimResult, error)
-	SetTargets(ctx context.Context, run uint64, machines []saltpeter.Resolved) error
+	SetTargets(ctx context.Context, run uint64, machines []saltpeter.ResolvedMachine) error
 	LaunchBatch(ctx context.Context, run uint64, batch int) (*saltpeter.Launch, error)
 	EndTargets(ctx context.Context, run uint64, ends []saltpeter.TargetEnd) error
 	EndRun(ctx context.Context, run uint64, state saltpeter.RunState, text string) error
@@ -77,7 +77,7 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			})
 			return text
 		}
-		setTargets := func(run uint64, machines ...saltpeter.Resolved) string {
+		setTargets := func(run uint64, machines ...saltpeter.ResolvedMachine) string {
 			return describeRun(run, leader.SetTargets(t.Context(), run, machines))
 		}
 		var ids []saltpeter.LaunchID
@@ -111,10 +111,10 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			{claim(saltpeter.Claim{Tick: 59}), "decided 0"},
 
 			{launch(1, 0), "none"},
-			{setTargets(1, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"},
-				saltpeter.Resolved{Machine: "c", Up: true}, saltpeter.Resolved{Machine: "d", Up: true}),
+			{setTargets(1, saltpeter.ResolvedMachine{Machine: "a", Up: true}, saltpeter.ResolvedMachine{Machine: "b"},
+				saltpeter.ResolvedMachine{Machine: "c", Up: true}, saltpeter.ResolvedMachine{Machine: "d", Up: true}),
 				"running a:waiting c:waiting"},
-			{setTargets(1, saltpeter.Resolved{Machine: "e", Up: true}), "running a:waiting c:waiting"},
+			{setTargets(1, saltpeter.ResolvedMachine{Machine: "e", Up: true}), "running a:waiting c:waiting"},
 			{launch(1, 0), "a c"},
 			{launch(1, 0), "a c"},
 			{launch(1, 1), "conflict"}, // the first batch has not finished
@@ -130,10 +130,10 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			{describeRun(1, leader.EndRun(t.Context(), 1, saltpeter.RunNoTargets, "")),
 				"failed a:not-started c:unreachable"},
 
-			{setTargets(2, saltpeter.Resolved{Machine: "a", Up: true}, saltpeter.Resolved{Machine: "b"}),
+			{setTargets(2, saltpeter.ResolvedMachine{Machine: "a", Up: true}, saltpeter.ResolvedMachine{Machine: "b"}),
 				"running a:waiting b:unreachable"},
 			{describeRun(3, leader.EndRun(t.Context(), 3, saltpeter.RunNoTargets, "")), "no-targets"},
-			{setTargets(3, saltpeter.Resolved{Machine: "a", Up: true}), "no-targets"},
+			{setTargets(3, saltpeter.ResolvedMachine{Machine: "a", Up: true}), "no-targets"},
 		} {
 			if step.got != step.want {
 				t.Errorf("step %d: %q, want %q", i+1, step.got, step.want)

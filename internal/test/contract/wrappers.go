@@ -13,15 +13,15 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// Wrappers is the interface through which wrappers and gateways use the replicated state.
-type Wrappers interface {
+// WrapperBackend is the interface through which wrappers and gateways use the replicated state.
+type WrapperBackend interface {
 	Start(ctx context.Context, req saltpeter.GrantRequest) (saltpeter.GrantResponse, error)
 	Resume(ctx context.Context, req saltpeter.ResumeRequest) (saltpeter.ResumeResponse, error)
 	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
 }
 
-// Secrets holds the secrets of the two wrappers in TestWrappers. A wrapper's nonce is the SHA-256 hash of its secret.
-var Secrets = [2][]byte{[]byte("first"), []byte("second")}
+// WrapperSecrets holds the secrets of the two wrappers in TestWrappers. A wrapper's nonce is the SHA-256 hash of its secret.
+var WrapperSecrets = [2][]byte{[]byte("first"), []byte("second")}
 
 const (
 	actionStart = iota
@@ -101,12 +101,12 @@ var nonHolderScenario = []step{
 // must return a state with one launched target, and a grant request for that target. Set onlyHolderReports if a wrapper
 // without the grant has no way to send a report, which skips nonHolderScenario.
 func TestWrappers(
-	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (Wrappers, saltpeter.GrantRequest),
+	t *testing.T, onlyHolderReports bool, newBackend func(t *testing.T) (WrapperBackend, saltpeter.GrantRequest),
 ) {
 	runSteps := func(t *testing.T, steps []step) {
 		backend, req := newBackend(t)
 		for i, s := range steps {
-			req.Nonce = sha256.Sum256(Secrets[s.wrapper])
+			req.Nonce = sha256.Sum256(WrapperSecrets[s.wrapper])
 			req.Ask = uint32(i + 1)
 			if got := s.execute(t, backend, req); got != s.want {
 				t.Fatalf("step %d: %q, want %q", i+1, got, s.want)
@@ -122,7 +122,7 @@ func TestWrappers(
 }
 
 // execute makes the step's call and returns a summary of the response in the format of s.want.
-func (s *step) execute(t *testing.T, backend Wrappers, req saltpeter.GrantRequest) string {
+func (s *step) execute(t *testing.T, backend WrapperBackend, req saltpeter.GrantRequest) string {
 	t.Helper()
 	switch s.action {
 	case actionStart:

@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// Keep checks that file has each of the tables between the markers with that table's name. If the test runs with
+// CheckTables checks that file has each of the tables between the markers with that table's name. If the test runs with
 // -update, it rewrites the file instead. The command argument is the command that updates the file, which also appears
 // in the markers.
-func Keep(t testing.TB, file, command string, tables map[string]string) {
+func CheckTables(t testing.TB, file, command string, tables map[string]string) {
 	t.Helper()
 	update := flag.Lookup("update")
 	original, err := os.ReadFile(file)

@@ -13,9 +13,9 @@ import (
 // strict makes a missing requirement fail the test instead of skipping it. The build tag "system" sets it.
 var strict bool
 
-// Missing skips a test that can't run on this host, or fails it under the build tag "system". The requirement completes
+// SkipOrFail skips a test that can't run on this host, or fails it under the build tag "system". The requirement completes
 // the sentence "This test needs…".
-func Missing(t testing.TB, requirement string) {
+func SkipOrFail(t testing.TB, requirement string) {
 	t.Helper()
 	if strict {
 		t.Fatalf("this test needs %s", requirement)
@@ -27,7 +27,7 @@ func Missing(t testing.TB, requirement string) {
 func RequireRoot(t testing.TB) {
 	t.Helper()
 	if os.Geteuid() != 0 {
-		Missing(t, "root")
+		SkipOrFail(t, "root")
 	}
 }
 
@@ -40,6 +40,6 @@ func RequireProgram(t testing.TB, name string) string {
 			return path
 		}
 	}
-	Missing(t, "the program "+name)
+	SkipOrFail(t, "the program "+name)
 	return ""
 }

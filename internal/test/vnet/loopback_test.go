@@ -5,7 +5,7 @@ import "testing"
 func TestLoopbackSubnetsAreUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for range 100 {
-		subnet := Loopback()
+		subnet := ReserveLoopbackSubnet()
 		if seen[subnet] {
 			t.Fatalf("%s was given twice", subnet)
 		}

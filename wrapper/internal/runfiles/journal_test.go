@@ -75,7 +75,7 @@ func TestJournalOrphans(t *testing.T) {
 func TestLockAndJournalOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=64k,nr_inodes=32"); err != nil {
-		testenv.Missing(t, "permission to mount a file system: "+err.Error())
+		testenv.SkipOrFail(t, "permission to mount a file system: "+err.Error())
 	}
 	defer unix.Unmount(dir, unix.MNT_DETACH)
 	j := NewFileJournal(dir, "boot-1")

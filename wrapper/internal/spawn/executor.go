@@ -24,7 +24,7 @@ import (
 type Executor interface {
 	// Prepare starts a process that runs the spec's command only after [Process.Exec] is called. An error means that
 	// nothing was started. ctx applies to this call only, not to the process.
-	Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error)
+	Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error)
 }
 
 // Process is a command's process. Until Exec is called, it waits and does not run the command.
@@ -130,7 +130,7 @@ func NewLocalExecutor(ctx context.Context, launch, saltKeyPath string, log *slog
 func selfChildCommand() []string { return []string{"/proc/self/exe", "sp_wrapper", ChildMode} }
 
 // Prepare implements Executor.
-func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.Spec) (Process, error) {
+func (e *LocalExecutor) Prepare(ctx context.Context, spec *saltpeter.CommandSpec) (Process, error) {
 	if e.unitReady != nil {
 		select {
 		case <-e.unitReady:
@@ -242,7 +242,7 @@ func newOutputPipe() (reader, writer *os.File, err error) {
 
 // commandEnv returns the command's environment. Its sources are, from lowest to highest priority: base without the
 // wrapper's internal variables, the user's account, the variables that every job gets, and the job's own env.
-func commandEnv(base []string, spec *saltpeter.Spec, acct *account) []string {
+func commandEnv(base []string, spec *saltpeter.CommandSpec, acct *account) []string {
 	vars := make(map[string]string, len(base)+len(spec.Env)+10)
 	var order []string
 	set := func(name, value string) {

@@ -18,8 +18,8 @@ import (
 	"github.com/syscollective/saltpeter/wrapper/internal/procfs"
 )
 
-func newSpec(command string) *saltpeter.Spec {
-	return &saltpeter.Spec{Run: "job_1", Job: "job", Machine: "m1", Command: command}
+func newSpec(command string) *saltpeter.CommandSpec {
+	return &saltpeter.CommandSpec{Run: "job_1", Job: "job", Machine: "m1", Command: command}
 }
 
 // newTestExecutor returns an executor that starts this test binary as its child, and does not use ptrace.
@@ -29,7 +29,7 @@ func newTestExecutor() *LocalExecutor {
 
 // runAndReadOutput runs a command with executor, and returns its output. It returns an error if the command
 // does not start, or does not exit with code 0.
-func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.Spec) (string, error) {
+func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.CommandSpec) (string, error) {
 	t.Helper()
 	p, err := executor.Prepare(t.Context(), spec)
 	if err != nil {
@@ -52,7 +52,7 @@ func runAndReadOutput(t *testing.T, executor *LocalExecutor, spec *saltpeter.Spe
 }
 
 // mustRun is like runAndReadOutput, but fails the test on an error.
-func mustRun(t *testing.T, executor *LocalExecutor, spec *saltpeter.Spec) string {
+func mustRun(t *testing.T, executor *LocalExecutor, spec *saltpeter.CommandSpec) string {
 	t.Helper()
 	out, err := runAndReadOutput(t, executor, spec)
 	if err != nil {
@@ -143,7 +143,7 @@ func TestCommandRunsAsUser(t *testing.T) {
 	defer syscall.Setgroups(ownGroups)
 	nobody, err := user.Lookup("nobody")
 	if err != nil {
-		testenv.Missing(t, "the user nobody")
+		testenv.SkipOrFail(t, "the user nobody")
 	}
 	out := mustRun(t, newTestExecutor(), spec)
 	lines := strings.Split(out, "\n")

@@ -71,7 +71,7 @@ func setRlimits(pid int, rlimits []rlimit) error {
 // applyCgroupLimits moves a process into a new systemd unit that has the job's memory and cpus limits. It must be
 // called before the command starts running, so that the command's children belong to the unit too. It does nothing if
 // the job has neither limit.
-func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.Spec) error {
+func applyCgroupLimits(ctx context.Context, pid int, spec *saltpeter.CommandSpec) error {
 	var properties [][]string
 	if maxBytes, ok := spec.Limits[saltpeter.LimitMemory]; ok {
 		properties = append(properties,

@@ -16,7 +16,7 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 	if err := os.WriteFile(file, []byte("swordfish\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	spec := &saltpeter.Spec{
+	spec := &saltpeter.CommandSpec{
 		Command: saltpeter.TooOldCommand,
 		Script:  `ulimit -n; ulimit -c; test "$PASSWORD" = swordfish && echo "it is $PASSWORD"`,
 		Secrets: map[string]saltpeter.Secret{"PASSWORD": {File: file}},
@@ -33,7 +33,7 @@ func TestPrepareAppliesLimitsAndSecrets(t *testing.T) {
 			if _, err := os.Stat(systemdDir); err == nil && limit == saltpeter.LimitMemory {
 				continue
 			}
-			limited := &saltpeter.Spec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}
+			limited := &saltpeter.CommandSpec{Script: "echo ran", Limits: saltpeter.Limits{limit: 1 << 30}}
 			got, err := runAndReadOutput(t, executor, limited)
 			if err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s with limit %s: %q, %v", name, limit, got, err)

@@ -55,7 +55,7 @@ func TestPrepareAcceptsUnlimitedNofile(t *testing.T) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &own); err != nil {
 		t.Fatal(err)
 	}
-	spec := &saltpeter.Spec{Script: "ulimit -n", Limits: saltpeter.Limits{"nofile": saltpeter.Unlimited}}
+	spec := &saltpeter.CommandSpec{Script: "ulimit -n", Limits: saltpeter.Limits{"nofile": saltpeter.Unlimited}}
 	for _, usePtrace := range []bool{true, false} {
 		got, err := runAndReadOutput(t, &LocalExecutor{usePtrace: usePtrace, ChildCommand: selfChildCommand()}, spec)
 		if err != nil || (got != fmt.Sprintln(maxOpenFiles()) && got != fmt.Sprintln(own.Max)) {

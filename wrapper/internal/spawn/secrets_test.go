@@ -70,7 +70,7 @@ func TestReadSecretsFromFiles(t *testing.T) {
 func TestValidateVariableMatchesKernelLimit(t *testing.T) {
 	longest := strings.Repeat("x", maxVariableSize-len("KEY=\x00"))
 	for value, fits := range map[string]bool{longest: true, longest + "x": false} {
-		_, err := runAndReadOutput(t, newTestExecutor(), &saltpeter.Spec{
+		_, err := runAndReadOutput(t, newTestExecutor(), &saltpeter.CommandSpec{
 			Command: ":", Env: map[string]string{"KEY": value},
 		})
 		if checkErr := validateVariable("KEY", value); (err == nil) != fits || (checkErr == nil) != fits {

@@ -30,11 +30,11 @@ func executorsByMode() map[string]*LocalExecutor {
 // A command must see the same environment, user, limits and signal state with ptrace as with a child.
 func TestPtraceAndChildStartIdenticalCommands(t *testing.T) {
 	CloseExtraFilesOnExec() // as `sp_wrapper launch` does with its caller's files
-	for _, modify := range []func(*saltpeter.Spec){
-		func(*saltpeter.Spec) {},
-		func(s *saltpeter.Spec) { s.Cwd = "/usr" },
-		func(s *saltpeter.Spec) { s.Env = map[string]string{"HOME": "/nowhere", "X": "a\nb"} },
-		func(s *saltpeter.Spec) {
+	for _, modify := range []func(*saltpeter.CommandSpec){
+		func(*saltpeter.CommandSpec) {},
+		func(s *saltpeter.CommandSpec) { s.Cwd = "/usr" },
+		func(s *saltpeter.CommandSpec) { s.Env = map[string]string{"HOME": "/nowhere", "X": "a\nb"} },
+		func(s *saltpeter.CommandSpec) {
 			if os.Getuid() == 0 {
 				s.User = "nobody"
 			}
@@ -107,7 +107,7 @@ func TestSuspendedCommandRunsOnlyAfterExec(t *testing.T) {
 			}
 			defer p.Close()
 			if p.(*process).suspended == nil {
-				testenv.Missing(t, "permission to use ptrace")
+				testenv.SkipOrFail(t, "permission to use ptrace")
 			}
 			if stat, err := procfs.ReadStat(p.PID()); err != nil || stat.State != 't' || stat.StartTime != p.Start() {
 				t.Errorf("it is %+v, %v", stat, err)

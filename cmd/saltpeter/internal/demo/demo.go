@@ -32,17 +32,17 @@ var sampleJobs []byte
 
 // Options sets the addresses on which the demo's nodes listen.
 type Options struct {
-	Net                      string // first three octets of the nodes' IP addresses
-	API, Wrapper, Node, Goss int    // ports
+	Subnet                                     string // first three octets of the nodes' IP addresses
+	APIPort, WrapperPort, NodePort, GossipPort int    // ports
 }
 
 // AddFlags registers a flag for each option on fs, and sets the defaults.
 func (opts *Options) AddFlags(fs *pflag.FlagSet) {
-	fs.StringVar(&opts.Net, "net", "127.0.0", "the nodes listen on NET.1, NET.2 and NET.3")
-	fs.IntVar(&opts.API, "port", 8888, "HTTP API port")
-	fs.IntVar(&opts.Wrapper, "wrapper-port", 8889, "port for wrappers")
-	fs.IntVar(&opts.Node, "node-port", 8890, "port between nodes")
-	fs.IntVar(&opts.Goss, "gossip-port", 8891, "port for gossip")
+	fs.StringVar(&opts.Subnet, "net", "127.0.0", "the nodes listen on NET.1, NET.2 and NET.3")
+	fs.IntVar(&opts.APIPort, "port", 8888, "HTTP API port")
+	fs.IntVar(&opts.WrapperPort, "wrapper-port", 8889, "port for wrappers")
+	fs.IntVar(&opts.NodePort, "node-port", 8890, "port between nodes")
+	fs.IntVar(&opts.GossipPort, "gossip-port", 8891, "port for gossip")
 }
 
 // demo is the state of a running demo.
@@ -117,7 +117,7 @@ func runInterruptible(interrupts <-chan os.Signal, f func(context.Context) error
 	}
 }
 
-// prepare creates the API client, and the temporary directory with the configuration, cluster key and start script.
+// prepare creates the APIPort client, and the temporary directory with the configuration, cluster key and start script.
 func (d *demo) prepare() error {
 	executable, err := os.Executable()
 	if err != nil {
@@ -161,7 +161,7 @@ func (d *demo) path(format string, args ...any) string {
 
 // findWrapper returns the path of sp_wrapper. It looks in binDir first, then in the standard install locations.
 func findWrapper(binDir string) (string, error) {
-	first, second := saltpeter.WrapperPlaces(saltpeter.WrapperPath)
+	first, second := saltpeter.WrapperSearchPaths(saltpeter.WrapperPath)
 	for _, path := range []string{filepath.Join(binDir, "sp_wrapper"), first, second} {
 		if _, err := os.Stat(path); err == nil {
 			return path, nil
@@ -177,13 +177,13 @@ func findWrapper(binDir string) (string, error) {
 func (d *demo) startScript(executable string) string {
 	var join []string
 	for i := 1; i <= nodeCount; i++ {
-		join = append(join, fmt.Sprintf("%s.%d:%d", d.Net, i, d.Node))
+		join = append(join, fmt.Sprintf("%s.%d:%d", d.Subnet, i, d.NodePort))
 	}
 	return fmt.Sprintf(`#!/bin/sh
 exec $(command -v setsid) '%s' -c '%[2]s/config' --key-file '%[2]s/key' --join %[3]s --name "n$1" --bind "%[4]s.$1" --node-file '%[2]s/none.yaml' \
   --data-dir "%[2]s/n$1" --socket "%[2]s/n$1.sock" -l "%[2]s/log$1" --local-state '%[2]s/machines' \
   -p %[5]d -w %[6]d --node-port %[7]d --gossip-port %[8]d 2>> "%[2]s/n$1.log"
-`, executable, d.dir, strings.Join(join, ","), d.Net, d.API, d.Wrapper, d.Node, d.Goss)
+`, executable, d.dir, strings.Join(join, ","), d.Subnet, d.APIPort, d.WrapperPort, d.NodePort, d.GossipPort)
 }
 
 // startCluster starts the nodes, initializes the cluster and waits until it is ready. It then puts the sample job

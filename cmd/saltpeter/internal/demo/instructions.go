@@ -17,7 +17,7 @@ func (d *demo) printInstructions() {
 	}
 	var urls []string
 	for n := 1; n <= nodeCount; n++ {
-		urls = append(urls, fmt.Sprintf("http://%s.%d:%d", d.Net, n, d.API))
+		urls = append(urls, fmt.Sprintf("http://%s.%d:%d", d.Subnet, n, d.APIPort))
 	}
 	fmt.Fprintf(d.out, `
 Saltpeter runs on three nodes. Open %[1]s/ in a browser. API: %[1]s/api/v1/status and the same on %[8]s.2 and %[8]s.3.
@@ -41,5 +41,5 @@ In another terminal:
 
 Ctrl-C here kills the runs, then the nodes.
 `, urls[0], leader, d.processes[leader].Process.Pid, d.dir, strings.Join(urls, ","), d.binDir, strings.Repeat(" ",
-		20), d.Net)
+		20), d.Subnet)
 }

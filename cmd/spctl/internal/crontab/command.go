@@ -50,7 +50,7 @@ func (r *reader) convertCommand(e *entry, text string) bool {
 	if failure, hidden := script.FindHiddenFailure(e.command); hidden {
 		r.addNote(e.line, false,
 			"the job is ok even if %s fails: only the exit code of the pipe's last command counts; "+
-				"run the pipe with %s", failure.Program, failure.Fix())
+				"run the pipe with %s", failure.Program, failure.SuggestedCommand())
 	}
 	return true
 }

@@ -1,5 +1,5 @@
 // Package crontab parses crontabs the way cron does and converts them to Saltpeter jobs. [Convert] turns each [Source]
-// into [Job] and [Note] values, and [YAML] writes the jobs as a configuration file. The package reads no files and no
+// into [Job] and [Note] values, and [EncodeYAML] writes the jobs as a configuration file. The package reads no files and no
 // clock, and starts no goroutines.
 //
 // Each line that cron would run becomes a job that runs the same command at the same times as the same user. A line
@@ -26,13 +26,13 @@ type Source struct {
 	// Zone is the IANA name of the machine's time zone. Empty means UTC.
 	Zone string
 	Text []byte
-	// InPlace is true if the file is in a directory that cron reads, or in a copy of such a directory. Cron ignores
+	// InCronDir is true if the file is in a directory that cron reads, or in a copy of such a directory. Cron ignores
 	// some files there, such as backup copies.
-	InPlace bool
-	// Directory is true if the path is a directory and not a crontab.
-	Directory bool
+	InCronDir bool
+	// IsDir is true if the path is a directory and not a crontab.
+	IsDir bool
 	// Attributes holds the file's owner and permissions. It is nil if they are not meaningful, as for a copy.
-	Attributes *Attributes
+	Attributes *FileAttributes
 	// Host describes the cron setup of the file's machine. It is nil if the machine was not inspected.
 	Host *Host
 }
@@ -50,16 +50,16 @@ type Options struct {
 	// Cron is the cron implementation, Debian or Cronie. If it is empty, it is detected from the machine or from
 	// cronie-only syntax. Guess is the fallback if detection fails.
 	Cron, Guess string
-	// Taken lists job names that are already in use. New jobs get other names.
-	Taken []string
+	// ReservedNames lists job names that are already in use. New jobs get other names.
+	ReservedNames []string
 }
 
 // Note is a warning about the conversion, for the user who reviews the new jobs.
 type Note struct {
-	Source string `json:"source"`         // empty if the note applies to all sources
-	Line   int    `json:"line,omitempty"` // 0 if the note applies to the whole file
-	Left   bool   `json:"left_out"`       // the line or file was not converted to a job
-	Text   string `json:"text"`
+	Source  string `json:"source"`         // empty if the note applies to all sources
+	Line    int    `json:"line,omitempty"` // 0 if the note applies to the whole file
+	Skipped bool   `json:"left_out"`       // the line or file was not converted to a job
+	Text    string `json:"text"`
 }
 
 func (n Note) String() string {
@@ -113,7 +113,7 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 		entries = append(entries, r.entries...)
 		notes = append(notes, r.notes...)
 	}
-	jobs, mergeNotes := mergeEntries(entries, opts.Taken)
+	jobs, mergeNotes := mergeEntries(entries, opts.ReservedNames)
 	notes = append(notes, append(mergeNotes, pamNotes(entries)...)...)
 	slices.SortStableFunc(notes, func(a, b Note) int {
 		return cmp.Or(cmp.Compare(a.Source, b.Source), cmp.Compare(a.Line, b.Line))
@@ -124,7 +124,7 @@ func Convert(sources []Source, opts Options) (jobs []Job, notes []Note) {
 // read parses the crontab. If cron would ignore the file, read discards all entries and notes. It then adds one note
 // with the reason, unless the file had no jobs.
 func (r *reader) read() {
-	if r.src.Directory {
+	if r.src.IsDir {
 		r.addNote(0, true, "is a directory: name it to import what is in it")
 		return
 	}
@@ -160,7 +160,7 @@ func (r *reader) readText() {
 				r.comment = nil
 				break
 			}
-			if isLastLine := i == len(lines)-1; isLastLine && r.src.InPlace && r.flavor == Cronie {
+			if isLastLine := i == len(lines)-1; isLastLine && r.src.InCronDir && r.flavor == Cronie {
 				r.addNote(i+1, true, "has no final newline, so cron ignores it")
 				break
 			} else if isLastLine {
@@ -173,7 +173,7 @@ func (r *reader) readText() {
 }
 
 func (r *reader) addNote(line int, skipped bool, format string, args ...any) {
-	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Left: skipped, Text: fmt.Sprintf(format, args...)})
+	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Skipped: skipped, Text: fmt.Sprintf(format, args...)})
 }
 
 // readComment saves a comment line for the job below it. It skips commented-out jobs and the usual header that names

@@ -49,14 +49,14 @@ func TestConvert(t *testing.T) {
 
 func formatResult(t *testing.T, jobs []Job, notes []Note) string {
 	t.Helper()
-	text, err := YAML(jobs)
+	text, err := EncodeYAML(jobs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var b strings.Builder
 	b.Write(text)
 	for _, n := range notes {
-		fmt.Fprintf(&b, "--- left out: %t, %s\n", n.Left, n)
+		fmt.Fprintf(&b, "--- left out: %t, %s\n", n.Skipped, n)
 	}
 	return b.String()
 }
@@ -109,7 +109,7 @@ func TestConvertSkipsInvalidLines(t *testing.T) {
 		{"hello world", `bad minute "hello"`},
 	} {
 		jobs, notes := convertLines(t, Options{Personal: true}, "", tc.line)
-		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Left || notes[0].Line != 1 ||
+		if len(jobs) != 0 || len(notes) != 1 || !notes[0].Skipped || notes[0].Line != 1 ||
 			!strings.Contains(notes[0].Text, tc.want) {
 			t.Errorf("%s: %v, %v", tc.line, jobs, notes)
 		}
@@ -142,12 +142,12 @@ func TestConvertMergesIdenticalLines(t *testing.T) {
 			Name: machine + ":/etc/crontab", Path: "/etc/crontab", Machine: machine, Text: []byte(text),
 		})
 	}
-	jobs, notes := Convert(sources, Options{Taken: []string{"tidy"}})
+	jobs, notes := Convert(sources, Options{ReservedNames: []string{"tidy"}})
 	if len(jobs) != 2 || !slices.Equal(jobs[0].Machines, []string{"db-1", "web-1", "web-2"}) ||
 		jobs[0].Name == "tidy" || jobs[1].Name != "dump" {
 		t.Errorf("jobs: %+v", jobs)
 	}
-	if len(notes) != 1 || notes[0].Line != 3 || notes[0].Left {
+	if len(notes) != 1 || notes[0].Line != 3 || notes[0].Skipped {
 		t.Errorf("notes: %v", notes)
 	}
 }
@@ -222,46 +222,46 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 	const line = "0 3 * * * root /x\n"
 	for _, tc := range []struct {
 		path, text     string
-		attrs          Attributes
+		attrs          FileAttributes
 		debian, cronie string // part of the expected note, or empty if the file is read
 	}{
-		{"/etc/cron.d/backup", line, Attributes{}, "", ""},
-		{"/etc/crontab", line, Attributes{}, "", ""},
-		{"/srv/copy/cron.d/backup.sh", line, Attributes{}, "its name", ""},
-		{"/etc/cron.d/a.dpkg-old", line, Attributes{}, "its name", ""},
-		{"/etc/cron.d/a.rpmsave", line, Attributes{}, "its name", "its name"},
-		{"/etc/cron.d/a~", line, Attributes{}, "its name", "its name"},
-		{"/etc/cron.d/.a", line, Attributes{}, "its name", "its name"},
-		{"/etc/cron.d/a", line + "# end", Attributes{}, "newline", ""},
-		{"/etc/crontab", line + "0 4 * * * root /y", Attributes{}, "newline", "ignores it"},
-		{"/etc/cron.d/a", line, Attributes{"mira", 0o644, 1}, "belongs to mira", "belongs to mira"},
-		{"/etc/cron.d/a", line, Attributes{"root", 0o664, 1}, "write to it", "write to it"},
-		{"/etc/cron.d/a", line, Attributes{"root", 0o755, 1}, "", "its mode is 0755"},
-		{"/etc/cron.d/a", line, Attributes{"root", 0o644, 2}, "hard link", "hard link"},
-		{"/var/spool/cron/crontabs/john.doe", "0 3 * * * /x\n", Attributes{"john.doe", 0o600, 1}, "", ""},
-		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"mira", 0o644, 1}, "not 0600", ""},
-		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", Attributes{"kim", 0o600, 1}, "belongs to kim",
+		{"/etc/cron.d/backup", line, FileAttributes{}, "", ""},
+		{"/etc/crontab", line, FileAttributes{}, "", ""},
+		{"/srv/copy/cron.d/backup.sh", line, FileAttributes{}, "its name", ""},
+		{"/etc/cron.d/a.dpkg-old", line, FileAttributes{}, "its name", ""},
+		{"/etc/cron.d/a.rpmsave", line, FileAttributes{}, "its name", "its name"},
+		{"/etc/cron.d/a~", line, FileAttributes{}, "its name", "its name"},
+		{"/etc/cron.d/.a", line, FileAttributes{}, "its name", "its name"},
+		{"/etc/cron.d/a", line + "# end", FileAttributes{}, "newline", ""},
+		{"/etc/crontab", line + "0 4 * * * root /y", FileAttributes{}, "newline", "ignores it"},
+		{"/etc/cron.d/a", line, FileAttributes{"mira", 0o644, 1}, "belongs to mira", "belongs to mira"},
+		{"/etc/cron.d/a", line, FileAttributes{"root", 0o664, 1}, "write to it", "write to it"},
+		{"/etc/cron.d/a", line, FileAttributes{"root", 0o755, 1}, "", "its mode is 0755"},
+		{"/etc/cron.d/a", line, FileAttributes{"root", 0o644, 2}, "hard link", "hard link"},
+		{"/var/spool/cron/crontabs/john.doe", "0 3 * * * /x\n", FileAttributes{"john.doe", 0o600, 1}, "", ""},
+		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", FileAttributes{"mira", 0o644, 1}, "not 0600", ""},
+		{"/var/spool/cron/crontabs/mira", "0 3 * * * /x\n", FileAttributes{"kim", 0o600, 1}, "belongs to kim",
 			"belongs to kim"},
 	} {
 		for cron, want := range map[string]string{Debian: tc.debian, Cronie: tc.cronie} {
-			src := Source{Name: "tab", Path: tc.path, InPlace: true, Text: []byte(tc.text), Host: &Host{Cron: cron}}
+			src := Source{Name: "tab", Path: tc.path, InCronDir: true, Text: []byte(tc.text), Host: &Host{Cron: cron}}
 			if tc.attrs.Owner != "" {
 				src.Attributes = &tc.attrs
 			}
 			jobs, notes := Convert([]Source{src}, Options{Guess: cron})
 			wholeFileIgnored := want != "" && want != "ignores it"
 			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 ||
-				(want != "" && !(notes[0].Left && strings.Contains(notes[0].Text, want))) {
+				(want != "" && !(notes[0].Skipped && strings.Contains(notes[0].Text, want))) {
 				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q",
 					tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
 			}
 		}
 	}
 	_, notes := Convert([]Source{
-		{Name: "old", Path: "/etc/cron.d/old", Directory: true},
-		{Name: "x", Path: "/etc/cron.d/.placeholder", InPlace: true, Text: []byte("# nothing\n")},
+		{Name: "old", Path: "/etc/cron.d/old", IsDir: true},
+		{Name: "x", Path: "/etc/cron.d/.placeholder", InCronDir: true, Text: []byte("# nothing\n")},
 	}, Options{})
-	if len(notes) != 1 || !notes[0].Left || notes[0].Source != "old" {
+	if len(notes) != 1 || !notes[0].Skipped || notes[0].Source != "old" {
 		t.Errorf("a directory, and a file without jobs: %v", notes)
 	}
 }
@@ -330,21 +330,21 @@ func TestCutScheduleResolvesRandomTimes(t *testing.T) {
 	}
 	jobs, notes := Convert([]Source{
 		{
-			Name:    "tab",
-			Path:    "/etc/cron.d/a",
-			InPlace: true,
-			Text:    []byte("~ 4 * * * root /x\n0 4 * * * root -n /x\n"),
-			Host:    &Host{Cron: Debian},
+			Name:      "tab",
+			Path:      "/etc/cron.d/a",
+			InCronDir: true,
+			Text:      []byte("~ 4 * * * root /x\n0 4 * * * root -n /x\n"),
+			Host:      &Host{Cron: Debian},
 		},
 	}, Options{})
-	if len(jobs) != 0 || len(notes) != 2 || !notes[0].Left || !notes[1].Left {
+	if len(jobs) != 0 || len(notes) != 2 || !notes[0].Skipped || !notes[1].Skipped {
 		t.Errorf("Debian's cron ran none of these lines: %+v, %v", jobs, notes)
 	}
 }
 
 // Variables and limits that cron applied through PAM are reported, but only if the machine has any.
 func TestConvertReportsPAMSettings(t *testing.T) {
-	host := &Host{Variables: []string{"http_proxy", "LANG"}, Limited: []string{"www-data", "@staff"}}
+	host := &Host{Variables: []string{"http_proxy", "LANG"}, LimitedUsers: []string{"www-data", "@staff"}}
 	text := []byte("LANG=C\n* * * * * www-data /x\n* * * * * root /y\n")
 	_, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: host}}, Options{})
 	if len(notes) != 2 || !strings.Contains(notes[0].String(), "(http_proxy)") ||

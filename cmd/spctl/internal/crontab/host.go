@@ -11,13 +11,13 @@ import (
 type Host struct {
 	Cron      string   // Debian or Cronie
 	Variables []string // names of the variables in /etc/environment and /etc/default/locale
-	// Limited lists the domains in /etc/security/limits.conf: users, @groups, or * for all users except root.
-	Limited []string
+	// LimitedUsers lists the domains in /etc/security/limits.conf: users, @groups, or * for all users except root.
+	LimitedUsers []string
 }
 
 // mayLimit reports whether an entry in limits.conf may apply to user.
 func (h *Host) mayLimit(user string) bool {
-	return slices.ContainsFunc(h.Limited, func(domain string) bool {
+	return slices.ContainsFunc(h.LimitedUsers, func(domain string) bool {
 		return domain == user || (user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:"))
 	})
 }

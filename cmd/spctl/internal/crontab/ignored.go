@@ -14,15 +14,15 @@ const (
 	Cronie = "cronie" // used by Red Hat, SUSE and Arch
 )
 
-// Attributes is the file metadata that cron checks before it reads a crontab.
-type Attributes struct {
+// FileAttributes is the file metadata that cron checks before it reads a crontab.
+type FileAttributes struct {
 	Owner string
 	Mode  uint32 // permission bits
 	Links int
 }
 
-// InPlace reports whether file is /etc/crontab or is in a directory from which cron reads crontabs.
-func InPlace(file string) bool {
+// InCronDir reports whether file is /etc/crontab or is in a directory from which cron reads crontabs.
+func InCronDir(file string) bool {
 	dir, _ := path.Split(file)
 	return file == "/etc/crontab" || path.Clean(dir) == "/etc/cron.d" || slices.Contains(spoolDirs, path.Clean(dir))
 }
@@ -35,7 +35,7 @@ func (r *reader) ignoreReason() string {
 	dir, name := path.Split(r.src.Path)
 	isDebian := r.flavor == Debian
 	switch {
-	case !r.src.InPlace:
+	case !r.src.InCronDir:
 		return ""
 	case isDebian && r.hasUserColumn && path.Clean(dir) != "/etc" && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
@@ -78,7 +78,7 @@ func (r *reader) insecureReason() string {
 func (r *reader) detectFlavor(lines []string) {
 	r.flavor = r.opts.Cron
 	r.flavorCertain = true
-	if r.flavor == "" && InPlace(r.src.Path) && r.src.Host != nil {
+	if r.flavor == "" && InCronDir(r.src.Path) && r.src.Host != nil {
 		r.flavor = r.src.Host.Cron
 	}
 	if r.flavor != "" {

@@ -12,7 +12,7 @@ type Job struct {
 	Name     string
 	File     string // name of the output file, without an extension
 	Comment  []string
-	From     []string // positions of the source lines, such as "/etc/crontab:3"
+	Origins  []string // positions of the source lines, such as "/etc/crontab:3"
 	Schedule string
 	DayMatch string
 	Timezone string
@@ -42,12 +42,12 @@ func mergeEntries(entries []entry, reserved []string) (jobs []Job, notes []Note)
 			j := &jobs[jobIndex]
 			if slices.Contains(j.Machines, e.source.Machine) {
 				notes = append(notes, Note{
-					Source: e.source.Name, Line: e.line, Text: "says the same as " + j.From[0] + ": it is one job now",
+					Source: e.source.Name, Line: e.line, Text: "says the same as " + j.Origins[0] + ": it is one job now",
 				})
 				continue
 			}
 			j.Machines = append(j.Machines, e.source.Machine)
-			j.From = append(j.From, e.position())
+			j.Origins = append(j.Origins, e.position())
 			continue
 		}
 		index[key] = len(jobs)
@@ -66,7 +66,7 @@ func (e *entry) toJob() Job {
 	j := Job{
 		File:     outputFileName(e.source),
 		Comment:  e.comment,
-		From:     []string{e.position()},
+		Origins:  []string{e.position()},
 		Schedule: e.schedule.expr,
 		DayMatch: e.schedule.dayMatch,
 		Timezone: e.zone,

@@ -39,11 +39,11 @@ func (n usedNames) reserveFor(command string) string {
 		}
 		name += "-" + part
 	}
-	return Unique(n, name)
+	return ReserveUniqueName(n, name)
 }
 
-// Unique returns base, with a numeric suffix if that name is already taken. It adds the result to taken.
-func Unique(taken map[string]bool, base string) string {
+// ReserveUniqueName returns base, with a numeric suffix if that name is already taken. It adds the result to taken.
+func ReserveUniqueName(taken map[string]bool, base string) string {
 	name := base
 	for i := 2; taken[name]; i++ {
 		name = fmt.Sprintf("%s-%d", base, i)

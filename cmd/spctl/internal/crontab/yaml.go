@@ -8,8 +8,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// YAML encodes jobs as a configuration file. It quotes strings that YAML would otherwise parse as another type.
-func YAML(jobs []Job) ([]byte, error) {
+// EncodeYAML encodes jobs as a configuration file. It quotes strings that EncodeYAML would otherwise parse as another type.
+func EncodeYAML(jobs []Job) ([]byte, error) {
 	var out bytes.Buffer
 	for i := range jobs {
 		if i > 0 {
@@ -34,8 +34,8 @@ func YAML(jobs []Job) ([]byte, error) {
 // headComment returns the comment to write above the job. It has the job's source position, followed by the comments
 // above the original line.
 func (j *Job) headComment() string {
-	from := j.From[0]
-	if n := len(j.From) - 1; n > 0 {
+	from := j.Origins[0]
+	if n := len(j.Origins) - 1; n > 0 {
 		from += fmt.Sprintf(" and %d more", n)
 	}
 	lines := append([]string{"from " + from}, j.Comment...)

@@ -69,7 +69,7 @@ func (c *converter) convertEntry(e *entry) {
 		job := crontab.Job{
 			Name:     c.reserveName(e.name),
 			File:     "salt-schedule",
-			From:     []string{e.src.Name + ": " + e.name},
+			Origins:  []string{e.src.Name + ": " + e.name},
 			Schedule: t.expr,
 			DayMatch: t.dayMatch,
 			Timezone: e.src.Zone,
@@ -81,7 +81,7 @@ func (c *converter) convertEntry(e *entry) {
 			Every:    t.every,
 		}
 		if splay := e.splay(t); splay > 0 {
-			job.Splay = units.ShowDuration(splay)
+			job.Splay = units.FormatDuration(splay)
 		}
 		slices.Sort(job.Machines)
 		c.jobs = append(c.jobs, job)
@@ -96,5 +96,5 @@ func (c *converter) reserveName(saltName string) string {
 	if saltpeter.CheckJobName(base) != nil {
 		base = "salt-job"
 	}
-	return crontab.Unique(c.usedNames, base)
+	return crontab.ReserveUniqueName(c.usedNames, base)
 }

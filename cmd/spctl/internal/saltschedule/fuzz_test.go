@@ -39,7 +39,7 @@ func FuzzConvert(f *testing.F) {
 				t.Errorf("job %s: splay: %v", j.Name, err)
 			}
 		}
-		if _, err := crontab.YAML(jobs); err != nil {
+		if _, err := crontab.EncodeYAML(jobs); err != nil {
 			t.Error(err)
 		}
 	})

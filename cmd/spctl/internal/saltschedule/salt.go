@@ -34,8 +34,8 @@ type Source struct {
 
 // Options holds the conversion settings that can't be derived from the sources.
 type Options struct {
-	Today time.Time // start date for intervals of several days
-	Taken []string  // job names that are already in use
+	Today         time.Time // start date for intervals of several days
+	ReservedNames []string  // job names that are already in use
 }
 
 // entry is one job in a Salt schedule, with the machines that run it.
@@ -57,7 +57,7 @@ type converter struct {
 // Convert converts Salt schedules to jobs. Identical entries on several minions become one job.
 func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note) {
 	c := &converter{Options: opts, usedNames: make(map[string]bool)}
-	for _, name := range opts.Taken {
+	for _, name := range opts.ReservedNames {
 		c.usedNames[name] = true
 	}
 	var entries []*entry
@@ -72,14 +72,14 @@ func Convert(sources []Source, opts Options) ([]crontab.Job, []crontab.Note) {
 
 func (c *converter) addNote(e *entry, skipped bool, format string, args ...any) {
 	c.notes = append(c.notes, crontab.Note{
-		Source: e.src.Name, Left: skipped, Text: e.name + ": " + fmt.Sprintf(format, args...),
+		Source: e.src.Name, Skipped: skipped, Text: e.name + ": " + fmt.Sprintf(format, args...),
 	})
 }
 
 // readSource parses src and returns its schedule entries. It adds a note for each part that it skips.
 func (c *converter) readSource(src *Source) (entries []*entry) {
 	noteSkipped := func(format string, args ...any) {
-		c.notes = append(c.notes, crontab.Note{Source: src.Name, Left: true, Text: fmt.Sprintf(format, args...)})
+		c.notes = append(c.notes, crontab.Note{Source: src.Name, Skipped: true, Text: fmt.Sprintf(format, args...)})
 	}
 	if bytes.Contains(src.Text, []byte("{%")) || bytes.Contains(src.Text, []byte("{{")) {
 		noteSkipped(

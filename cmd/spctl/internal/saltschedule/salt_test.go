@@ -16,7 +16,7 @@ func convertPillar(t *testing.T, text string) (jobs, notes string) {
 	t.Helper()
 	jobList, noteList := Convert([]Source{{Name: "p.sls", Targets: "web-*", Text: []byte(text)}},
 		Options{Today: time.Date(2026, 12, 23, 0, 0, 0, 0, time.UTC)})
-	yaml, err := crontab.YAML(jobList)
+	yaml, err := crontab.EncodeYAML(jobList)
 	if err != nil {
 		t.Fatal(err)
 	}

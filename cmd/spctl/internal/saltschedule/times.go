@@ -87,7 +87,7 @@ func (c *converter) intervalTiming(e *entry, interval time.Duration) (timing, er
 	nearest := nearestRegularInterval(interval)
 	if nearest != interval {
 		c.addNote(e, false, "ran every %s; the closest regular schedule runs every %s",
-			units.ShowDuration(interval), units.ShowDuration(nearest))
+			units.FormatDuration(interval), units.FormatDuration(nearest))
 	}
 	hour := "*"
 	if !allDay {

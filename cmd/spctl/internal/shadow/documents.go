@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/bounded"
 )
 
-// Server is an Elasticsearch or OpenSearch server that stores the documents written by the Python Saltpeter.
-type Server struct {
+// SearchServer is an Elasticsearch or OpenSearch server that stores the documents written by the Python Saltpeter.
+type SearchServer struct {
 	Address string // URL, which may include a user name and password
 	Index   string // prefix of the index names
 	Client  *http.Client
@@ -29,8 +29,8 @@ const (
 )
 
 // kindByMsgType maps the msg_type of each relevant document to its Kind. Other documents are not requested.
-var kindByMsgType = map[string]Kind{
-	"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": Empty,
+var kindByMsgType = map[string]EntryKind{
+	"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": NoTargets,
 }
 
 // searchPage is one page of a scrolling search's results.
@@ -50,7 +50,7 @@ type searchPage struct {
 
 // ReadDocuments reads the Python Saltpeter's documents from the search server, starting at since. It returns an error
 // if there are none.
-func ReadDocuments(ctx context.Context, server Server, since time.Time) (*Records, error) {
+func ReadDocuments(ctx context.Context, server SearchServer, since time.Time) (*Records, error) {
 	types := slices.Sorted(maps.Keys(kindByMsgType))
 	query := map[string]any{
 		"size":    pageSize,
@@ -90,7 +90,7 @@ func ReadDocuments(ctx context.Context, server Server, since time.Time) (*Record
 }
 
 // request sends body to the server as JSON and decodes the response.
-func (s *Server) request(ctx context.Context, method, path string, body any) (*searchPage, error) {
+func (s *SearchServer) request(ctx context.Context, method, path string, body any) (*searchPage, error) {
 	reqBody, err := json.Marshal(body)
 	if err != nil {
 		return nil, err
@@ -106,19 +106,19 @@ func (s *Server) request(ctx context.Context, method, path string, body any) (*s
 		if inner := errors.Unwrap(err); inner != nil {
 			err = inner
 		}
-		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.Error(err))
+		return nil, fmt.Errorf("%s does not answer: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	defer resp.Body.Close()
 	respBody, err := bounded.ReadAll(resp.Body, maxResponseSize)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
+		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s answers %d: %.300s", req.URL.Host, resp.StatusCode, respBody)
 	}
 	page := new(searchPage)
 	if err := json.Unmarshal(respBody, page); err != nil {
-		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.Error(err))
+		return nil, fmt.Errorf("%s: %w", req.URL.Host, bounded.ShortenError(err))
 	}
 	return page, nil
 }

@@ -29,7 +29,7 @@ func TestReadDocuments(t *testing.T) {
 		_, _ = io.WriteString(w, response)
 	}))
 	defer server.Close()
-	records, err := ReadDocuments(t.Context(), Server{Address: server.URL, Index: "old", Client: server.Client()},
+	records, err := ReadDocuments(t.Context(), SearchServer{Address: server.URL, Index: "old", Client: server.Client()},
 		noon.Add(-time.Hour))
 	if err != nil {
 		t.Fatal(err)
@@ -42,7 +42,7 @@ func TestReadDocuments(t *testing.T) {
 		", "); got != "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll" {
 		t.Error(got)
 	}
-	_, err = ReadDocuments(t.Context(), Server{
+	_, err = ReadDocuments(t.Context(), SearchServer{
 		Address: strings.Replace(server.URL, "://", "://user:secret@", 1), Index: "refuse", Client: server.Client(),
 	}, noon)
 	if err == nil || !strings.Contains(err.Error(), "answers 403") || strings.Contains(err.Error(), "secret") {

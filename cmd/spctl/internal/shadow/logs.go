@@ -100,12 +100,12 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
 	if !isHeader {
 		run, hasPrefix := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
 		run, hasSuffix := strings.CutSuffix(run, " !!!!!!")
-		return Entry{Kind: Empty, Run: run, At: lastTime}, hasPrefix && hasSuffix && isRunID(job, run) &&
+		return Entry{Kind: NoTargets, Run: run, At: lastTime}, hasPrefix && hasSuffix && isRunID(job, run) &&
 			!lastTime.IsZero()
 	}
 	for _, form := range [...]struct {
 		prefix string
-		kind   Kind
+		kind   EntryKind
 	}{{"###### Starting ", Started}, {"###### Overlap detected on ", Overlapped}} {
 		rest, ok := strings.CutPrefix(string(text), form.prefix)
 		atIndex := strings.LastIndex(rest, " at ")

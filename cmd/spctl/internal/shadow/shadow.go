@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// Kind is the type of event that the Python Saltpeter logged.
-type Kind uint8
+// EntryKind is the type of event that the Python Saltpeter logged.
+type EntryKind uint8
 
 // The kinds of entries.
 const (
-	Started    Kind = iota + 1 // a run started
-	Launched                   // a run was launched on one machine
-	Overlapped                 // the previous run was still running at a scheduled time
-	Empty                      // the run reached no machine
+	Started    EntryKind = iota + 1 // a run started
+	Launched                        // a run was launched on one machine
+	Overlapped                      // the previous run was still running at a scheduled time
+	NoTargets                       // the run reached no machine
 )
 
 // Entry is one event that the Python Saltpeter logged for a job.
 type Entry struct {
-	Kind Kind
+	Kind EntryKind
 	Run  string // run ID, "<job>_<unix seconds>"; runs that start in the same second share it
 	At   time.Time
 }
@@ -63,20 +63,20 @@ func (r *Records) updateTimeRange() {
 	}
 }
 
-// Whose identifies the scheduler that was responsible for starting a job at a tick.
-type Whose uint8
+// Owner identifies the scheduler that was responsible for starting a job at a tick.
+type Owner uint8
 
 // The schedulers that can be responsible for a tick.
 const (
-	Theirs Whose = iota + 1 // the Python Saltpeter had to start the job
-	Ours                    // this cluster started the job
-	Nobody                  // the job was paused or under maintenance, or this cluster was down
+	OwnerPython  Owner = iota + 1 // the Python Saltpeter had to start the job
+	OwnerCluster                  // this cluster started the job
+	OwnerNone                     // the job was paused or under maintenance, or this cluster was down
 )
 
-// Due is a time at which a job was scheduled, with the scheduler that was responsible for starting it.
-type Due struct {
+// Tick is a time at which a job was scheduled, with the scheduler that was responsible for starting it.
+type Tick struct {
 	At    int64 // Unix seconds
-	Whose Whose
+	Owner Owner
 }
 
 // Options sets the time range and the tolerance of a comparison.
@@ -85,18 +85,18 @@ type Options struct {
 	Until time.Time
 	// Begin and End are the period that the records cover. Nothing is known about ticks outside it.
 	Begin, End time.Time
-	// Late is how long after its tick a run may start without being reported as late.
-	Late time.Duration
+	// LateAfter is how long after its tick a run may start without being reported as late.
+	LateAfter time.Duration
 }
 
 // The problems that a Finding can report.
 const (
-	Missed = "missed"     // no run was started
-	Late   = "late"       // the run's machines started long after the tick
-	Twice  = "twice"      // a second run was started for the same tick
-	Both   = "by both"    // this cluster started the job too
-	Extra  = "by hand"    // a run started when none was due
-	NoOne  = "no machine" // the run reached no machine
+	Missed        = "missed"     // no run was started
+	Late          = "late"       // the run's machines started long after the tick
+	Duplicate     = "twice"      // a second run was started for the same tick
+	StartedByBoth = "by both"    // this cluster started the job too
+	Manual        = "by hand"    // a run started when none was due
+	NoMachine     = "no machine" // the run reached no machine
 )
 
 // Finding is a problem with one tick of a job, or the same problem with several consecutive ticks.
@@ -116,7 +116,7 @@ type Finding struct {
 // Result summarizes how the Python Saltpeter handled the ticks of one job.
 type Result struct {
 	Due        int       // ticks at which it had to start the job
-	Made       int       // due ticks at which it did start the job
+	Started    int       // due ticks at which it did start the job
 	Overlapped int       // due ticks that it skipped because the previous run was still running
 	Unknown    int       // due ticks after the end of the records
 	Findings   []Finding // sorted by time
@@ -150,7 +150,7 @@ func (r *pythonRun) commandStartTime() time.Time {
 
 // tickRuns is a tick of a job together with the runs that the Python Saltpeter started for it.
 type tickRuns struct {
-	Due
+	Tick
 	runs       []*pythonRun
 	overlapped bool
 }
@@ -158,10 +158,10 @@ type tickRuns struct {
 func (t *tickRuns) dueTime() time.Time { return time.Unix(t.At, 0) }
 
 // Compare reports how the Python Saltpeter handled the ticks of one job. Both due and entries must be sorted by time.
-func Compare(job string, due []Due, entries []Entry, opts Options) Result {
+func Compare(job string, due []Tick, entries []Entry, opts Options) Result {
 	ticks := make([]tickRuns, len(due))
 	for i := range due {
-		ticks[i].Due = due[i]
+		ticks[i].Tick = due[i]
 	}
 	assignEntries(ticks, entries)
 	reassignLateRuns(ticks)
@@ -180,8 +180,8 @@ func assignEntries(ticks []tickRuns, entries []Entry) {
 	for _, e := range entries {
 		i := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(e.At.Add(maxClockSkew)) }) - 1
 		switch {
-		case (e.Kind == Launched || e.Kind == Empty) && lastRun != nil && lastRun.id == e.Run:
-			if e.Kind == Empty {
+		case (e.Kind == Launched || e.Kind == NoTargets) && lastRun != nil && lastRun.id == e.Run:
+			if e.Kind == NoTargets {
 				lastRun.noTargets = true
 			} else if lastRun.firstLaunchAt.IsZero() {
 				lastRun.firstLaunchAt = e.At
@@ -202,7 +202,7 @@ func assignEntries(ticks []tickRuns, entries []Entry) {
 func reassignLateRuns(ticks []tickRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
-		if len(tick.runs) > 1 && previous.Whose == Theirs && len(previous.runs) == 0 && !previous.overlapped &&
+		if len(tick.runs) > 1 && previous.Owner == OwnerPython && len(previous.runs) == 0 && !previous.overlapped &&
 			tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
 			previous.runs, tick.runs = tick.runs[:1:1], tick.runs[1:]
 		}
@@ -236,28 +236,28 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *O
 	}
 	for i, run := range tick.runs {
 		switch delay := run.startedAt.Sub(tick.dueTime()); {
-		case tick.Whose == Ours && delay <= duplicateWindow:
-			report(Both, 0)
-		case tick.Whose != Theirs || delay > maxStartDelay ||
+		case tick.Owner == OwnerCluster && delay <= duplicateWindow:
+			report(StartedByBoth, 0)
+		case tick.Owner != OwnerPython || delay > maxStartDelay ||
 			(i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow):
-			report(Extra, delay)
+			report(Manual, delay)
 		case i > 0:
-			report(Twice, 0)
+			report(Duplicate, 0)
 		}
 	}
-	if tick.Whose != Theirs {
+	if tick.Owner != OwnerPython {
 		return
 	}
 	r.Due++
 	switch started := len(tick.runs) > 0 && tick.runs[0].startedAt.Sub(tick.dueTime()) <= maxStartDelay; {
 	case started:
-		r.Made++
+		r.Started++
 		run := tick.runs[0]
-		if late := run.commandStartTime().Sub(tick.dueTime()); late > opts.Late {
+		if late := run.commandStartTime().Sub(tick.dueTime()); late > opts.LateAfter {
 			report(Late, late)
 		}
 		if run.noTargets {
-			report(NoOne, 0)
+			report(NoMachine, 0)
 		}
 	case tick.overlapped:
 		r.Overlapped++
@@ -278,8 +278,8 @@ func (r *Result) Count(what string) (n int) {
 	return n
 }
 
-// Latest returns the longest delay of any late run, or 0 if no run was late.
-func (r *Result) Latest() (longest time.Duration) {
+// MaxDelay returns the longest delay of any late run, or 0 if no run was late.
+func (r *Result) MaxDelay() (longest time.Duration) {
 	for i := range r.Findings {
 		if f := &r.Findings[i]; f.What == Late {
 			longest = max(longest, time.Duration(f.Late*float64(time.Second)))
@@ -288,9 +288,9 @@ func (r *Result) Latest() (longest time.Duration) {
 	return longest
 }
 
-// Drop removes the entries for which shouldDrop returns true. Callers use it for entries that can't be compared, and
+// DeleteFunc removes the entries for which shouldDrop returns true. Callers use it for entries that can't be compared, and
 // for entries that this cluster wrote to the same logs or indices.
-func (r *Records) Drop(shouldDrop func(job string, e *Entry) bool) {
+func (r *Records) DeleteFunc(shouldDrop func(job string, e *Entry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e Entry) bool { return shouldDrop(job, &e) })
 	}

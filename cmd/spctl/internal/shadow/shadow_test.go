@@ -14,9 +14,9 @@ import (
 var noon = time.Date(2026, 12, 22, 12, 0, 0, 0, time.UTC)
 
 // ticksEveryMinute returns n ticks for the Python Saltpeter, one minute apart and starting at noon.
-func ticksEveryMinute(n int) (due []Due) {
+func ticksEveryMinute(n int) (due []Tick) {
 	for i := range n {
-		due = append(due, Due{At: noon.Unix() + int64(i)*60, Whose: Theirs})
+		due = append(due, Tick{At: noon.Unix() + int64(i)*60, Owner: OwnerPython})
 	}
 	return due
 }
@@ -34,10 +34,10 @@ func parseEntries(t *testing.T, text string) (entries []Entry) {
 		if _, err := fmt.Sscanf(part, "%d:%f %s", &minute, &sec, &kindName); err != nil {
 			t.Fatalf("%q: %v", part, err)
 		}
-		kind := map[string]Kind{"start": Started, "machine": Launched, "overlap": Overlapped, "empty": Empty}[kindName]
+		kind := map[string]EntryKind{"start": Started, "machine": Launched, "overlap": Overlapped, "empty": NoTargets}[kindName]
 		at := noon.Add(time.Duration(minute)*time.Minute + time.Duration(sec*float64(time.Second)))
 		run := fmt.Sprintf("j_%d", at.Unix())
-		if kind == Launched || kind == Empty {
+		if kind == Launched || kind == NoTargets {
 			run = entries[len(entries)-1].Run
 		}
 		entries = append(entries, Entry{Kind: kind, Run: run, At: at})
@@ -47,7 +47,7 @@ func parseEntries(t *testing.T, text string) (entries []Entry) {
 
 func TestCompare(t *testing.T) {
 	for name, tc := range map[string]struct {
-		due      []Due
+		due      []Tick
 		entries  string
 		made     int
 		skipped  int
@@ -92,13 +92,13 @@ func TestCompare(t *testing.T) {
 		},
 		"its clock is half a second behind": {due: ticksEveryMinute(2)[1:], entries: "0:59.5 start", made: 1},
 		"a maintenance was on here": {
-			due: []Due{{noon.Unix(), Nobody}}, entries: "0:0.1 start", findings: "0 by hand",
+			due: []Tick{{noon.Unix(), OwnerNone}}, entries: "0:0.1 start", findings: "0 by hand",
 		},
 		"taken over, and still started there": {
-			due: []Due{{noon.Unix(), Ours}}, entries: "0:0.1 start", findings: "0 by both",
+			due: []Tick{{noon.Unix(), OwnerCluster}}, entries: "0:0.1 start", findings: "0 by both",
 		},
 		"taken over": {
-			due: append(ticksEveryMinute(1), Due{noon.Unix() + 60, Ours}), entries: "0:0.1 start", made: 1,
+			due: append(ticksEveryMinute(1), Tick{noon.Unix() + 60, OwnerCluster}), entries: "0:0.1 start", made: 1,
 		},
 		"it has stopped": {
 			due: ticksEveryMinute(9), entries: "0:0.1 start", made: 1, unknown: 5, findings: "1 missed++",
@@ -108,16 +108,16 @@ func TestCompare(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			opts := Options{Until: noon.Add(time.Hour), End: noon.Add(3 * time.Minute), Late: 10 * time.Second}
+			opts := Options{Until: noon.Add(time.Hour), End: noon.Add(3 * time.Minute), LateAfter: 10 * time.Second}
 			result := Compare("j", tc.due, parseEntries(t, tc.entries), opts)
 			var got []string
 			for _, f := range result.Findings {
 				got = append(got,
 					fmt.Sprintf("%d %s", int(f.First.Sub(noon).Minutes()), f.What)+strings.Repeat("+", f.Times-1))
 			}
-			if s := strings.Join(got, ", "); s != tc.findings || result.Made != tc.made ||
+			if s := strings.Join(got, ", "); s != tc.findings || result.Started != tc.made ||
 				result.Overlapped != tc.skipped || result.Unknown != tc.unknown {
-				t.Errorf("%q, made %d, skipped %d, unknown %d", s, result.Made, result.Overlapped, result.Unknown)
+				t.Errorf("%q, made %d, skipped %d, unknown %d", s, result.Started, result.Overlapped, result.Unknown)
 			}
 		})
 	}
