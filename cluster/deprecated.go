@@ -14,3 +14,52 @@ type Place = AddressStatus
 //
 // Deprecated: Use [LinkStats].
 type Pace = LinkStats
+
+// Later is the former name of [RetryLater].
+//
+// Deprecated: Use [RetryLater].
+const Later = RetryLater
+
+// Verdict is the former name of [JoinResponse].
+//
+// Deprecated: Use [JoinResponse].
+type Verdict = JoinResponse
+
+// CanLose is the former name of [FailureTolerance].
+//
+// Deprecated: Use [FailureTolerance].
+func CanLose(members []Member, alive map[string]bool) int {
+	return FailureTolerance(members, alive)
+}
+
+// Worker is the former name of [ProgressReporter].
+//
+// Deprecated: Use [ProgressReporter].
+type Worker = ProgressReporter
+
+// Sized is the former name of [SnapshotSizer].
+//
+// Deprecated: Use [SnapshotSizer].
+type Sized = SnapshotSizer
+
+// PlaceKnown is the former name of [AddressKnown].
+//
+// Deprecated: Use [AddressKnown].
+const PlaceKnown = AddressKnown
+
+// PlaceFree is the former name of [AddressFree].
+//
+// Deprecated: Use [AddressFree].
+const PlaceFree = AddressFree
+
+// PlaceTaken is the former name of [AddressConfirmed].
+//
+// Deprecated: Use [AddressConfirmed].
+const PlaceTaken = AddressConfirmed
+
+// Pace is the former name of [Node.LinkStats].
+//
+// Deprecated: Use [Node.LinkStats].
+func (n *Node) Pace() LinkStats {
+	return n.LinkStats()
+}

@@ -1,5 +1,7 @@
 package scheduler
 
+import "github.com/syscollective/saltpeter"
+
 // Summoner is the former name of [Prestarter].
 //
 // Deprecated: Use [Prestarter].
@@ -19,3 +21,37 @@ type PingTeller = StreamingPinger
 //
 // Deprecated: Use [LaunchErrorSource].
 type Informer = LaunchErrorSource
+
+// Unknown is the former name of [UnknownMachinesError].
+//
+// Deprecated: Use [UnknownMachinesError].
+type Unknown = UnknownMachinesError
+
+// Candidate is the former name of [PendingConfig].
+//
+// Deprecated: Use [PendingConfig].
+type Candidate = PendingConfig
+
+// ErrClockApart is the former name of [ErrClockSkew].
+//
+// Deprecated: Use [ErrClockSkew].
+var ErrClockApart = ErrClockSkew
+
+// Waiters is the former name of [StandbyWrappers].
+//
+// Deprecated: Use [StandbyWrappers].
+type Waiters = StandbyWrappers
+
+// Came is the former name of [Scheduler.WrapperConnected].
+//
+// Deprecated: Use [Scheduler.WrapperConnected].
+func (s *Scheduler) Came(info saltpeter.WrapperInfo) {
+	s.WrapperConnected(info)
+}
+
+// Awaited is the former name of [Scheduler.StandbysConnected].
+//
+// Deprecated: Use [Scheduler.StandbysConnected].
+func (s *Scheduler) Awaited(machines []string) {
+	s.StandbysConnected(machines)
+}

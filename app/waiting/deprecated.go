@@ -1,5 +1,7 @@
 package waiting
 
+import "context"
+
 // Desk is the former name of [LocalRegistry].
 //
 // Deprecated: Use [LocalRegistry].
@@ -36,3 +38,24 @@ type Heed = UpdateResponse
 //
 // Deprecated: Use [Dispatch].
 type Handing = Dispatch
+
+// All is the former name of [LocalRegistry.FullUpdate].
+//
+// Deprecated: Use [LocalRegistry.FullUpdate].
+func (r *LocalRegistry) All(struct{}) (Update, error) {
+	return r.FullUpdate()
+}
+
+// Hand is the former name of [LocalRegistry.Deliver].
+//
+// Deprecated: Use [LocalRegistry.Deliver].
+func (r *LocalRegistry) Hand(dispatch Dispatch) (missed []uint32, err error) {
+	return r.Deliver(dispatch)
+}
+
+// Hear is the former name of [LeaderRegistry.HandleUpdate].
+//
+// Deprecated: Use [LeaderRegistry.HandleUpdate].
+func (r *LeaderRegistry) Hear(arg0 context.Context, update Update) (UpdateResponse, error) {
+	return r.HandleUpdate(arg0, update)
+}

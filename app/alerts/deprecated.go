@@ -1,0 +1,6 @@
+package alerts
+
+// Watch is the former name of [Watcher].
+//
+// Deprecated: Use [Watcher].
+type Watch = Watcher

@@ -1,0 +1,108 @@
+package commit
+
+import (
+	"context"
+
+	"github.com/syscollective/saltpeter"
+	"github.com/syscollective/saltpeter/app/peer"
+	"github.com/syscollective/saltpeter/cluster"
+	"github.com/syscollective/saltpeter/fsm"
+)
+
+// Note is the former name of [Changes.Record].
+//
+// Deprecated: Use [Changes.Record].
+func (c *Changes) Note(change fsm.Change) {
+	c.Record(change)
+}
+
+// Term is the former name of [TermProposer].
+//
+// Deprecated: Use [TermProposer].
+type Term = TermProposer
+
+// Program is the former name of [VersionInfo].
+//
+// Deprecated: Use [VersionInfo].
+type Program = VersionInfo
+
+// OwnProgram is the former name of [LocalVersionInfo].
+//
+// Deprecated: Use [LocalVersionInfo].
+func OwnProgram() VersionInfo {
+	return LocalVersionInfo()
+}
+
+// EncodeProgram is the former name of [EncodeVersionInfo].
+//
+// Deprecated: Use [EncodeVersionInfo].
+func EncodeProgram() []byte {
+	return EncodeVersionInfo()
+}
+
+// DecodeProgram is the former name of [DecodeVersionInfo].
+//
+// Deprecated: Use [DecodeVersionInfo].
+func DecodeProgram(b []byte) (p VersionInfo) {
+	return DecodeVersionInfo(b)
+}
+
+// Vet is the former name of [Committer.CheckVersion].
+//
+// Deprecated: Use [Committer.CheckVersion].
+func (c *Committer) Vet(p VersionInfo) (reason string) {
+	return c.CheckVersion(p)
+}
+
+// ProposeTo is the former name of [Committer.ProposeWithMembers].
+//
+// Deprecated: Use [Committer.ProposeWithMembers].
+func (c *Committer) ProposeTo(
+	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
+) (any, error) {
+	return c.ProposeWithMembers(ctx, members, prio, env, cmd)
+}
+
+// Lagging is the former name of [CheckMembersSupport].
+//
+// Deprecated: Use [CheckMembersSupport].
+func Lagging(members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string) error {
+	return CheckMembersSupport(members, records, self, code, feature)
+}
+
+// LastPart is the former name of [FinishPushRequest].
+//
+// Deprecated: Use [FinishPushRequest].
+type LastPart = FinishPushRequest
+
+// AtLeader is the former name of [ProposeViaLeader].
+//
+// Deprecated: Use [ProposeViaLeader].
+func AtLeader[Result any](
+	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
+) (res Result, err error) {
+	return ProposeViaLeader(ctx, c, actor, cmd)
+}
+
+// AtLeaderAgain is the former name of [ProposeViaLeaderWithRetryFlag].
+//
+// Deprecated: Use [ProposeViaLeaderWithRetryFlag].
+func AtLeaderAgain[Result any](
+	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
+) (res Result, retried bool, err error) {
+	return ProposeViaLeaderWithRetryFlag(ctx, c, actor, cmd)
+}
+
+// Answer is the former name of [Committer.HandleRequest].
+//
+// Deprecated: Use [Committer.HandleRequest].
+func (c *Committer) Answer(ctx context.Context, req Request) (any, error) {
+	return c.HandleRequest(ctx, req)
+}
+
+// About is the former name of [Roster.Lookup].
+//
+// Deprecated: Use [Roster.Lookup].
+func (r Roster) About(id string) fsm.NodeRecord {
+	return r.Lookup(id)
+}

@@ -1,0 +1,24 @@
+package documents
+
+import (
+	"context"
+
+	"github.com/syscollective/saltpeter/api"
+	"github.com/syscollective/saltpeter/app/peer"
+)
+
+// TestEverywhere is the former name of [TestChannelOnAllNodes].
+//
+// Deprecated: Use [TestChannelOnAllNodes].
+func TestEverywhere(
+	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
+) []api.ChannelTest {
+	return TestChannelOnAllNodes(ctx, peers, nameOf, channel)
+}
+
+// AnswerTest is the former name of [Writers.HandleChannelTest].
+//
+// Deprecated: Use [Writers.HandleChannelTest].
+func (w *Writers) AnswerTest(ctx context.Context, payload []byte) ([]byte, error) {
+	return w.HandleChannelTest(ctx, payload)
+}
