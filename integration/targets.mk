@@ -124,4 +124,4 @@ bench-history: build #: measure a month of history, and a search in 2 GiB of out
 	go run ./bench $(BENCHFLAGS) history search
 
 bench-salt: #: measure starts on real Salt against LocalClient; VERSION_SALT=3008
-	@$(MAKE) --no-print-directory integration SALT_BENCH=1 RUN='TestThreeHundredJobs|TestSecondToCommand'
+	@$(MAKE) --no-print-directory integration SALT_BENCH=1 RUN='TestThreeHundredJobsInOneSecond|TestSecondToCommandLatency'

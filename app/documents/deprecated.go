@@ -7,10 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 )
 
-// TestEverywhere is the former name of [TestChannelOnAllNodes].
+// TestChannelOnAllNodes is the former name of [TestChannelOnAllNodes].
 //
 // Deprecated: Use [TestChannelOnAllNodes].
-func TestEverywhere(
+func TestChannelOnAllNodes(
 	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
 ) []api.ChannelTest {
 	return TestChannelOnAllNodes(ctx, peers, nameOf, channel)

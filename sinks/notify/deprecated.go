@@ -15,9 +15,9 @@ type Refusal = RejectionError
 // Deprecated: Use [RunHistory].
 type Runs = RunHistory
 
-// Test is the former name of [Composer.TestMessage].
+// Test is the former name of [Composer.TestLineNormalization].
 //
-// Deprecated: Use [Composer.TestMessage].
+// Deprecated: Use [Composer.TestLineNormalization].
 func (c *Composer) Test(node, channel string) *Message {
-	return c.TestMessage(node, channel)
+	return c.TestLineNormalization(node, channel)
 }
