@@ -73,8 +73,8 @@ type Token struct {
 // RoleSpec returns the token's role and groups as text, such as "operator:db,web".
 func (t *Token) RoleSpec() string { return FormatRoleSpec(t.Role, t.Groups) }
 
-// FormatRoleSpec formats a role and its groups as text, such as "operator:db,web". If there are no groups, it returns only
-// the role's name.
+// FormatRoleSpec formats a role and its groups as text, such as "operator:db,web". If there are no groups, it returns
+// only the role's name.
 func FormatRoleSpec(role Role, groups []string) string {
 	if len(groups) == 0 {
 		return role.String()
@@ -82,8 +82,8 @@ func FormatRoleSpec(role Role, groups []string) string {
 	return role.String() + ":" + strings.Join(groups, ",")
 }
 
-// ParseRoleSpec parses a role with an optional list of groups, such as "operator:db,web". Only the operator role may have
-// groups.
+// ParseRoleSpec parses a role with an optional list of groups, such as "operator:db,web". Only the operator role may
+// have groups.
 func ParseRoleSpec(text string) (Role, []string, error) {
 	roleName, groupList, hasGroups := strings.Cut(text, ":")
 	role, ok := ParseRole(strings.TrimSpace(roleName))

@@ -41,8 +41,8 @@ const (
 	EventTokenRevoked
 	// EventKnownFailureSet means that a user marked a job's failure as known.
 	EventKnownFailureSet
-	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark or the
-	// job succeeded.
+	// EventKnownFailureCleared means that a job's failure is no longer marked as known, because a user removed the mark
+	// or the job succeeded.
 	EventKnownFailureCleared
 	// EventRetryDropped means that the retry announced by a run's run-finished event was canceled. The run's failure is
 	// then final, unless [Event.State] is "ok".
@@ -214,8 +214,8 @@ func ChannelOfReader(reader string) string { return strings.TrimPrefix(reader, c
 // IsChannelReader reports whether the named reader delivers to a notification channel.
 func IsChannelReader(reader string) bool { return strings.HasPrefix(reader, channelReaderPrefix) }
 
-// FeedReader holds the cursor and status of a change feed reader, which delivers events to a destination such as a search
-// server. It is replicated, so that a new leader continues from the same position.
+// FeedReader holds the cursor and status of a change feed reader, which delivers events to a destination such as a
+// search server. It is replicated, so that a new leader continues from the same position.
 type FeedReader struct {
 	Name string `cbor:"1,keyasint"`
 	// Next is the sequence number of the first event that has not been delivered.

@@ -53,7 +53,8 @@ type Batch struct {
 	Percent bool `json:"percent,omitempty"`
 }
 
-// SizeFor returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1 and n.
+// SizeFor returns the batch size for a run on n machines. The size is n if there is no limit, and otherwise between 1
+// and n.
 func (b Batch) SizeFor(n int) int {
 	size := b.Size
 	if b.Percent {
@@ -65,8 +66,8 @@ func (b Batch) SizeFor(n int) int {
 	return max(size, 1)
 }
 
-// OverlapMachine is the value of [Job.AllowOverlap] that skips only the machines on which the job's previous run is still
-// active.
+// OverlapMachine is the value of [Job.AllowOverlap] that skips only the machines on which the job's previous run is
+// still active.
 const OverlapMachine = "machine"
 
 // The possible values of [Job.Queue], which apply when a job is due while its previous run is still active.
@@ -301,8 +302,8 @@ const (
 	PackagedWrapperPath = "/usr/bin/sp_wrapper"
 )
 
-// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is path itself. The second is the
-// other standard location if path is a standard location, and otherwise path again.
+// WrapperSearchPaths returns the two paths at which to look for a job's wrapper. The first is path itself. The second
+// is the other standard location if path is a standard location, and otherwise path again.
 func WrapperSearchPaths(path string) (first, second string) {
 	switch path {
 	case WrapperPath:
@@ -354,8 +355,8 @@ func ParseShare(text string) (Share, error) {
 // String formats the share as a percentage that [ParseShare] accepts.
 func (s Share) String() string { return strconv.FormatFloat(float64(s)/100, 'f', -1, 64) + "%" }
 
-// CompareRatio compares the ratio n/total with s, without rounding. The result is negative if the ratio is less than s, 0 if they
-// are equal, and positive if it is greater.
+// CompareRatio compares the ratio n/total with s, without rounding. The result is negative if the ratio is less than s,
+// 0 if they are equal, and positive if it is greater.
 func (s Share) CompareRatio(n, total int) int { return n*int(FullShare) - int(s)*total }
 
 // MachineLimit is a threshold, either as a number of machines or as a share of them. The zero value means no limit.

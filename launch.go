@@ -56,14 +56,14 @@ type Launch struct {
 	Variables map[string]string
 }
 
-// UnreachedError is the error from publishing a launch that reached only some machines. It maps each of the other machines
-// to the reason why it was not reached.
+// UnreachedError is the error from publishing a launch that reached only some machines. It maps each of the other
+// machines to the reason why it was not reached.
 type UnreachedError map[string]string
 
 func (u UnreachedError) Error() string { return fmt.Sprintf("%d machines are not reached", len(u)) }
 
-// UnstartedError is the error from publishing a launch when a wrapper can't be started on some machines. Retrying on those
-// machines would not help.
+// UnstartedError is the error from publishing a launch when a wrapper can't be started on some machines. Retrying on
+// those machines would not help.
 type UnstartedError struct {
 	// Why maps each machine that can't start a wrapper to the reason.
 	Why map[string]string

@@ -160,8 +160,8 @@ type SearchAccess struct {
 	Insecure     bool   `json:"insecure,omitempty"`
 }
 
-// AllowsStandby reports whether standby wrappers are allowed. They require key-based identity, because a token is valid for
-// only one launch and does not identify a machine.
+// AllowsStandby reports whether standby wrappers are allowed. They require key-based identity, because a token is valid
+// for only one launch and does not identify a machine.
 func (s *Settings) AllowsStandby() bool { return !s.NoneWaits && s.WrapperIdentity != IdentityToken }
 
 // SecretVariables returns the names of the nodes' environment variables that hold secrets under these settings.
@@ -208,9 +208,9 @@ func (s *Settings) IsSet(key string) bool {
 	return json.Unmarshal(s.Written, &written) == nil && written[key] != nil
 }
 
-// WithMonthOfHistory returns a copy of s with higher values for the history limits that the configuration files don't set.
-// These values are part of fsm.Rules4, so that nodes delete the same runs even if their versions differ. Changing the
-// values requires new rules.
+// WithMonthOfHistory returns a copy of s with higher values for the history limits that the configuration files don't
+// set. These values are part of fsm.Rules4, so that nodes delete the same runs even if their versions differ. Changing
+// the values requires new rules.
 func (s Settings) WithMonthOfHistory() Settings {
 	defaults := DefaultSettings()
 	if s.HistoryAge == defaults.HistoryAge && !s.IsSet("history_age") {

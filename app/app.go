@@ -206,7 +206,8 @@ func (a *App) open() error {
 		segmentFS = outlog.OS()
 	}
 	logOpts := outlog.Options{
-		Origin: a.membership.NodeID, PeersHaveCopies: a.membership.Standing == member.Clustered || len(a.opts.Peers) > 1,
+		Origin:          a.membership.NodeID,
+		PeersHaveCopies: a.membership.Standing == member.Clustered || len(a.opts.Peers) > 1,
 	}
 	fsmOpts := fsm.Options{
 		FS:      segmentFS,

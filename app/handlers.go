@@ -23,9 +23,11 @@ func (a *App) newHandlers() peer.Handlers {
 		peer.RemoveMember:       peer.NewLeaderHandler(a.admitter.Remove),
 		peer.TransferLeadership: peer.NewLeaderHandler(a.admitter.TransferLeadership),
 		peer.DiagnoseMinion:     peer.NewLeaderHandler(a.doctor.DiagnoseMachines),
-		peer.ReloadFiles:        peer.NewLeaderHandler(files.Pusher{Files: a.files, Peers: a.peers, State: a.state}.Reload),
-		peer.UpdateStandbys:     peer.NewLeaderHandler(a.clusterStandbys.HandleUpdate),
-		peer.FinishPush:         peer.NewLeaderHandler(commit.FinishPush(a.scheduler)),
+		peer.ReloadFiles: peer.NewLeaderHandler(files.Pusher{
+			Files: a.files, Peers: a.peers, State: a.state,
+		}.Reload),
+		peer.UpdateStandbys: peer.NewLeaderHandler(a.clusterStandbys.HandleUpdate),
+		peer.FinishPush:     peer.NewLeaderHandler(commit.FinishPush(a.scheduler)),
 	}, map[peer.Kind]peer.Handler{
 		peer.Segment:         a.segments.HandleSegment,
 		peer.Output:          a.outputs.HandleOutput,
@@ -36,7 +38,9 @@ func (a *App) newHandlers() peer.Handlers {
 		peer.DispatchLaunch:  peer.NewNodeHandler(a.localStandbys.Deliver),
 		peer.Salt:            a.salt.Serve,
 		peer.TestChannel:     a.newDocumentWriters().HandleChannelTest,
-		peer.SaltMasters:     peer.NewNodeHandler(func(struct{}) ([]api.SaltMaster, error) { return a.salt.Status(), nil }),
+		peer.SaltMasters: peer.NewNodeHandler(func(struct{}) ([]api.SaltMaster, error) {
+			return a.salt.Status(), nil
+		}),
 	})
 }
 

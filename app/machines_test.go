@@ -52,21 +52,22 @@ func machineBackendOf(a *App) machineBackend { return machineBackend{a.salt, a.d
 
 // Any node can diagnose machines, by forwarding the request to the leader.
 func TestDiagnoseOnAnyNode(t *testing.T) {
-	withFleetCluster(t, []string{"a", "b"}, "", func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
-		for _, name := range nodeNames {
-			diagnosis, err := machineBackendOf(tc.nodes[name]).Diagnose(context.Background(), []string{"ghost"})
-			if err != nil || diagnosis.Healthy {
-				t.Fatalf("%s: healthy %t, %v", name, diagnosis.Healthy, err)
+	withFleetCluster(t, []string{"a", "b"}, "",
+		func(tc *testCluster, _ *salttest.Fleet, _ map[string]*salttest.FakeMaster) {
+			for _, name := range nodeNames {
+				diagnosis, err := machineBackendOf(tc.nodes[name]).Diagnose(context.Background(), []string{"ghost"})
+				if err != nil || diagnosis.Healthy {
+					t.Fatalf("%s: healthy %t, %v", name, diagnosis.Healthy, err)
+				}
+				seen := map[string]bool{}
+				for _, c := range diagnosis.Checks {
+					seen[c.Level+" "+c.Check+" "+c.Machine] = true
+				}
+				if !seen["fail key ghost"] || !seen["ok clock "] || !seen["ok master "] {
+					t.Errorf("%s: %+v", name, diagnosis.Checks)
+				}
 			}
-			seen := map[string]bool{}
-			for _, c := range diagnosis.Checks {
-				seen[c.Level+" "+c.Check+" "+c.Machine] = true
-			}
-			if !seen["fail key ghost"] || !seen["ok clock "] || !seen["ok master "] {
-				t.Errorf("%s: %+v", name, diagnosis.Checks)
-			}
-		}
-	})
+		})
 }
 
 func machineNames(m *api.Matched) []string {
@@ -79,23 +80,24 @@ func machineNames(m *api.Matched) []string {
 
 // Launches queue up on the leader, so every node must report the leader's queue.
 func TestMastersReportsLeaderQueue(t *testing.T) {
-	withFleetCluster(t, []string{"a"}, "", func(tc *testCluster, _ *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
-		masters["a"].InjectFault(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
-		ctx, cancel := context.WithCancel(context.Background())
-		var wg sync.WaitGroup
-		for range 10 { // two more than the limit of concurrent requests per master
-			wg.Go(func() { _, _ = machineBackendOf(tc.leader()).Match(ctx, "glob", []string{"db*"}, false) })
-		}
-		time.Sleep(time.Second)
-		for _, name := range nodeNames {
-			got := machineBackendOf(tc.nodes[name]).Masters(context.Background())
-			if len(got) != 1 || got[0].Name != "n-a" || got[0].Waiting != 2 || got[0].InFlight != 8 {
-				t.Errorf("%s: %+v", name, got)
+	withFleetCluster(t, []string{"a"}, "",
+		func(tc *testCluster, _ *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+			masters["a"].InjectFault(salttest.Fault{Ops: []string{"resolve"}, Hang: true})
+			ctx, cancel := context.WithCancel(context.Background())
+			var wg sync.WaitGroup
+			for range 10 { // two more than the limit of concurrent requests per master
+				wg.Go(func() { _, _ = machineBackendOf(tc.leader()).Match(ctx, "glob", []string{"db*"}, false) })
 			}
-		}
-		cancel()
-		wg.Wait()
-	})
+			time.Sleep(time.Second)
+			for _, name := range nodeNames {
+				got := machineBackendOf(tc.nodes[name]).Masters(context.Background())
+				if len(got) != 1 || got[0].Name != "n-a" || got[0].Waiting != 2 || got[0].InFlight != 8 {
+					t.Errorf("%s: %+v", name, got)
+				}
+			}
+			cancel()
+			wg.Wait()
+		})
 }
 
 // Every node can report which machines an expression matches and through which masters, even if it does not run on a

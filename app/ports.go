@@ -196,7 +196,8 @@ func (a *App) identityVerifier() wsgateway.IdentityVerifier {
 		},
 	}
 	settings := func() *saltpeter.Settings { return a.state.View().Settings() }
-	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.barrier), localKeys, wsgateway.NewSaltKeys(a.salt.Keys))
+	return ingest.NewProofVerifier(settings, ingest.SharedBarrier(a.barrier), localKeys,
+		wsgateway.NewSaltKeys(a.salt.Keys))
 }
 
 func (a *App) openGateway() error {

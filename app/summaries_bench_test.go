@@ -65,7 +65,8 @@ type runGenerator struct {
 // addRun records a complete run in which each machine prints its output and exits. One in a hundred fails.
 func (g *runGenerator) addRun(job string, machines ...string) {
 	g.runs++
-	num := g.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(g.runs)}}).(fsm.RunStarted).Run
+	num := g.MustApply(
+		&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: fmt.Sprint(g.runs)}}).(fsm.RunStarted).Run
 	g.MustApply(&fsm.SetTargets{Run: num, Attempt: "1", Last: true, Machines: machines})
 	launch := g.MustApply(&fsm.LaunchBatch{Run: num}).(fsm.BatchLaunched).Launch
 	for i, machine := range machines {
@@ -82,10 +83,12 @@ func (g *runGenerator) addRun(job string, machines ...string) {
 		if g.runs%100 == 0 || (len(machines) > 1 && i%100 == 0) {
 			code = 1
 		}
-		g.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
-			{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)},
-			{Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
-		}}}})
+		g.MustApply(&fsm.Report{
+			Reports: []saltpeter.Report{{Ref: ref, Nonce: saltpeter.Nonce{1}, Updates: []saltpeter.Update{
+				{Kind: saltpeter.UpdateOutput, Seq: 1, Data: fmt.Appendf(nil, "looking\n%s said %d\n", machine, code)},
+				{Kind: saltpeter.UpdateResult, Seq: 2, Code: code},
+			}}},
+		})
 	}
 }
 

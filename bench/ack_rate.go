@@ -205,7 +205,8 @@ func (b *bench) openBareSessions(ctx context.Context, voters int) (*rig.Proc, er
 				return nil, err
 			}
 			launch := rig.LaunchInfo{Machines: machineNames(ackSessions)}
-			return fleet, fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, nil)
+			return fleet, fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials},
+				nil)
 		}
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return nil, err

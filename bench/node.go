@@ -178,7 +178,9 @@ func (n *benchNode) startFleet(ctx context.Context, machines, maxWrappers int) (
 	if err := n.Call("accept", machines, &seed); err != nil {
 		return nil, n.withLogTail(err)
 	}
-	spec := rig.FleetSpec{Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, MaxWrappers: maxWrappers}
+	spec := rig.FleetSpec{
+		Addrs: []string{n.Gateway}, Pin: n.Pin, Cluster: n.Cluster, Seed: seed, MaxWrappers: maxWrappers,
+	}
 	return n.bench.startProcess(ctx, "fleet", spec, nil, nil, os.Stderr)
 }
 

@@ -66,7 +66,8 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	if err != nil {
 		return err
 	}
-	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, nil); err != nil {
+	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials},
+		nil); err != nil {
 		return err
 	}
 	baseline, err := system.claimsDuring(func() error { return sleep(ctx, pushDuration/2) })
@@ -77,7 +78,9 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	var stats rig.PushStats
 	start := time.Now()
 	duringPush, err := system.claimsDuring(func() error {
-		return fleet.Call("push", rig.PushRequest{Duration: pushDuration, ChunkSize: pushChunkSize, Window: pushWindow}, &stats)
+		return fleet.Call("push", rig.PushRequest{
+			Duration: pushDuration, ChunkSize: pushChunkSize, Window: pushWindow,
+		}, &stats)
 	})
 	if err != nil {
 		return err
@@ -104,7 +107,8 @@ func (b *bench) runPush(ctx context.Context, system systemUnderTest) error {
 	b.table.add(row{
 		label: "  min / p50 / max",
 		value: formatDuration(percentile(duringPush.CommitDelays, 0)) + " / " +
-			formatDuration(percentile(duringPush.CommitDelays, 50)) + " / " + formatDuration(percentile(duringPush.CommitDelays, 100)),
+			formatDuration(percentile(duringPush.CommitDelays, 50)) + " / " +
+			formatDuration(percentile(duringPush.CommitDelays, 100)),
 	})
 	want := int(time.Since(start).Seconds()-1) * pushJobs
 	b.table.add(row{

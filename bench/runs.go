@@ -159,7 +159,9 @@ func (b *bench) sampleRuns(ctx context.Context, publish string) (slices []timeSl
 		return nil, 0, err
 	}
 	if counts.Failed > 0 {
-		b.table.add(row{label: "wrappers that failed", value: fmt.Sprintf("%d: %.80s", counts.Failed, counts.FirstError)})
+		b.table.add(row{
+			label: "wrappers that failed", value: fmt.Sprintf("%d: %.80s", counts.Failed, counts.FirstError),
+		})
 	}
 	// Kill the processes, because runs that are still in progress no longer matter.
 	return slices, state.Unfinished, errors.Join(n.Kill(), fleet.Kill(), n.log.Close())

@@ -37,7 +37,8 @@ func measureSearch(ctx context.Context, b *bench) error {
 		if err := n.Call("start", "job", nil); err != nil {
 			return n.withLogTail(err)
 		}
-		if err := n.waitForState(ctx, "the output", func(s rig.NodeState) bool { return s.Unfinished == 0 }); err != nil {
+		if err := n.waitForState(ctx, "the output",
+			func(s rig.NodeState) bool { return s.Unfinished == 0 }); err != nil {
 			return err
 		}
 	}

@@ -132,7 +132,8 @@ func measureSessionCost(server, fleet *rig.Proc, launch rig.LaunchInfo) (cost se
 		return cost, err
 	}
 	var connectTime time.Duration
-	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials}, &connectTime); err != nil {
+	if err := fleet.Call("win", rig.OpenSessionsRequest{LaunchInfo: launch, Parallel: maxConcurrentDials},
+		&connectTime); err != nil {
 		return cost, err
 	}
 	afterConnect, err := server.Usage(false)

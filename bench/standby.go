@@ -49,7 +49,8 @@ func measureStandby(ctx context.Context, b *bench) error {
 	if err := sleep(ctx, standbySeconds*time.Second+time.Second); err != nil {
 		return err
 	}
-	if err := n.waitForState(ctx, "the runs to end", func(s rig.NodeState) bool { return s.Unfinished == 0 }); err != nil {
+	if err := n.waitForState(ctx, "the runs to end",
+		func(s rig.NodeState) bool { return s.Unfinished == 0 }); err != nil {
 		return err
 	}
 	after, err := n.Usage(false)
@@ -91,7 +92,9 @@ func measureStandby(ctx context.Context, b *bench) error {
 		value: formatMiB(float64(idle.AnonRSS)) + " / " + formatMiB(float64(after.AnonRSS)),
 	})
 	if stats.Failed > 0 {
-		b.table.add(row{label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.FirstError)})
+		b.table.add(row{
+			label: "  wrappers that failed", value: fmt.Sprintf("%d: %.80s", stats.Failed, stats.FirstError),
+		})
 	}
 	return errors.Join(fleet.Stop(), n.stop())
 }

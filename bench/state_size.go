@@ -135,7 +135,8 @@ func (n *benchNode) restart(ctx context.Context, isRestored func(rig.NodeState) 
 	if err := n.start(ctx); err != nil {
 		return 0, err
 	}
-	err := n.waitForState(ctx, "the record to be back", func(s rig.NodeState) bool { return s.Serving && isRestored(s) })
+	err := n.waitForState(ctx, "the record to be back",
+		func(s rig.NodeState) bool { return s.Serving && isRestored(s) })
 	return time.Since(start), err
 }
 

@@ -50,7 +50,8 @@ type AddressStatus string
 const (
 	// AddressKnown means that the member responds at the address that the checking node already has for it.
 	AddressKnown AddressStatus = "known"
-	// AddressFree means that the member responds at its new address and not at the old one, so the move can be confirmed.
+	// AddressFree means that the member responds at its new address and not at the old one, so the move can be
+	// confirmed.
 	AddressFree AddressStatus = "free"
 	// AddressConfirmed means that the checking node has confirmed and saved the member's new address.
 	AddressConfirmed AddressStatus = "taken"

@@ -261,8 +261,8 @@ func (n *Node) withIdentity(resp JoinResponse) JoinResponse {
 	return resp
 }
 
-// forwardJoin passes a join request to the leader, over at most one hop, and returns the encoded JoinResponse. If no leader
-// responds, the outcome is RetryLater.
+// forwardJoin passes a join request to the leader, over at most one hop, and returns the encoded JoinResponse. If no
+// leader responds, the outcome is RetryLater.
 func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
 	retryLater := func(reason string) ([]byte, error) {
 		return json.Marshal(n.withIdentity(JoinResponse{Outcome: RetryLater, Reason: reason}))
@@ -283,7 +283,8 @@ func (n *Node) forwardJoin(ctx context.Context, f *frame) ([]byte, error) {
 	return encoded, nil
 }
 
-// handleJoin decides an encoded JoinRequest and returns the encoded JoinResponse. It fails unless this node is the leader.
+// handleJoin decides an encoded JoinRequest and returns the encoded JoinResponse. It fails unless this node is the
+// leader.
 func (n *Node) handleJoin(ctx context.Context, payload []byte) ([]byte, error) {
 	var req JoinRequest
 	if err := json.Unmarshal(payload, &req); err != nil {

@@ -19,14 +19,14 @@ type AppliedIndexer interface {
 	AppliedIndex() uint64
 }
 
-// ProgressReporter is an optional interface for a state machine that can take longer to apply an entry than the watchdog allows.
-// Worked returns a counter that increases while such an entry is making progress.
+// ProgressReporter is an optional interface for a state machine that can take longer to apply an entry than the
+// watchdog allows. Worked returns a counter that increases while such an entry is making progress.
 type ProgressReporter interface {
 	Worked() uint64
 }
 
-// SnapshotSizer is an optional interface for a state machine with large snapshots. SnapshotSize returns the size of the last
-// snapshot in bytes.
+// SnapshotSizer is an optional interface for a state machine with large snapshots. SnapshotSize returns the size of the
+// last snapshot in bytes.
 type SnapshotSizer interface {
 	SnapshotSize() int64
 }

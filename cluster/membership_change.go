@@ -177,8 +177,8 @@ func (n *Node) Alive(ctx context.Context) map[string]bool {
 	return alive
 }
 
-// FailureTolerance returns how many more voters can fail without the cluster losing its majority. The result is negative if the
-// majority is already lost.
+// FailureTolerance returns how many more voters can fail without the cluster losing its majority. The result is
+// negative if the majority is already lost.
 func FailureTolerance(members []Member, alive map[string]bool) int {
 	voters, aliveVoters := 0, 0
 	for _, m := range members {

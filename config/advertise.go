@@ -7,9 +7,9 @@ import (
 	"strconv"
 )
 
-// DetectAdvertiseAddress sets the advertised address if neither --advertise nor --bind determines it. It picks the --join entry that
-// refers to this host, so that all hosts can share one node file. localAddrs holds the addresses of this host's
-// interfaces.
+// DetectAdvertiseAddress sets the advertised address if neither --advertise nor --bind determines it. It picks the
+// --join entry that refers to this host, so that all hosts can share one node file. localAddrs holds the addresses of
+// this host's interfaces.
 func (n *Node) DetectAdvertiseAddress(localAddrs []netip.Addr, lookup func(host string) ([]string, error)) {
 	if n.AdvertiseHost() != "" {
 		return

@@ -136,7 +136,8 @@ func (s *scheduleReader) readExcept() string {
 			size += len(days)
 		}
 		if size > maxEncodedSize {
-			s.fail(item, "use fewer calendars", "the job's calendars have more than %s", units.FormatSize(maxEncodedSize))
+			s.fail(item, "use fewer calendars", "the job's calendars have more than %s",
+				units.FormatSize(maxEncodedSize))
 			return ""
 		}
 		out = append(out, text+"("+strings.Join(cal.days, ",")+")")

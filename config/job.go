@@ -219,8 +219,8 @@ func (r jobReader) readTimeout() time.Duration {
 	return hardTimeout
 }
 
-// readOverlap reads lockfile, overlap, start_within and allow_overlap. Only the exact text of saltpeter.AllowOverlapPhrase
-// enables allow_overlap.
+// readOverlap reads lockfile, overlap, start_within and allow_overlap. Only the exact text of
+// saltpeter.AllowOverlapPhrase enables allow_overlap.
 func (r jobReader) readOverlap() {
 	r.job.Lockfile = r.readString("lockfile", "")
 	if f, ok := r.get("lockfile"); ok && r.job.Lockfile != "" && !strings.HasPrefix(r.job.Lockfile, "/") {

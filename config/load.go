@@ -59,13 +59,14 @@ type Counts struct {
 // OK reports whether the configuration has no errors and can be activated.
 func (r *Result) OK() bool { return r.Counts.Errors == 0 }
 
-// AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's targets key.
+// AddTargetsProblem adds a problem that the caller found with a job's targets. The problem points at the job's targets
+// key.
 func (r *Result) AddTargetsProblem(job, level, message, hint string) {
 	r.addProblem(level, r.targetsPos[job], joinPath(job, "targets"), hint, message)
 }
 
-// AddMaintenanceProblem adds a problem that the caller found with a machine listed in saltpeter_maintenance. The problem points
-// at that list item.
+// AddMaintenanceProblem adds a problem that the caller found with a machine listed in saltpeter_maintenance. The
+// problem points at that list item.
 func (r *Result) AddMaintenanceProblem(machine, level, message, hint string) {
 	r.addProblem(level, r.maintenancePos[machine], joinPath(maintenanceKey, "machines"), hint, message)
 }

@@ -52,7 +52,8 @@ func (c *parseCache) load(files []File, problems []saltpeter.Problem) *Result {
 		failure.Message = fmt.Sprintf("internal error while reading the file: %v", panicValue)
 	case <-time.After(loadTimeout):
 		guard.abandoned.Store(true)
-		failure.Message = "reading the configuration was stopped in this file after " + units.FormatDuration(loadTimeout)
+		failure.Message = "reading the configuration was stopped in this file after " +
+			units.FormatDuration(loadTimeout)
 	}
 	// Discard the cache, because the failed load may have modified cached files or may still be doing so.
 	*c = parseCache{progress: c.progress}

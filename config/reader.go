@@ -256,7 +256,8 @@ func (r *mapReader) readSize(key string, fallback, low, high int64) int64 {
 	case err != nil:
 		r.fail(f, units.SizeHint, "%v", err)
 	case n < low || n > high:
-		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)), "%s is out of range", s)
+		r.fail(f, fmt.Sprintf("allowed: %s to %s", units.FormatSize(low), units.FormatSize(high)), "%s is out of range",
+			s)
 	default:
 		return n
 	}

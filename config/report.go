@@ -148,9 +148,9 @@ func (r *report) notef(pos position, path, hint, format string, args ...any) {
 	r.add(LevelNote, pos, path, hint, fmt.Sprintf(format, args...))
 }
 
-// CondenseProblems returns the problems that a running node should report. It drops differences from the Python Saltpeter, which
-// only a configuration check shows. Warnings and notes that differ only in position are merged into one that includes
-// their count.
+// CondenseProblems returns the problems that a running node should report. It drops differences from the Python
+// Saltpeter, which only a configuration check shows. Warnings and notes that differ only in position are merged into
+// one that includes their count.
 func CondenseProblems(problems []saltpeter.Problem) []saltpeter.Problem {
 	condensed := []saltpeter.Problem{}
 	indexByKey := map[saltpeter.Problem]int{}

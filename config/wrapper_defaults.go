@@ -9,8 +9,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// ApplyWrapperDefaults sets the wrapper options of j to the defaults in the cluster settings s. It is meant for jobs that
-// are not defined in a file, such as those of spctl exec.
+// ApplyWrapperDefaults sets the wrapper options of j to the defaults in the cluster settings s. It is meant for jobs
+// that are not defined in a file, such as those of spctl exec.
 func ApplyWrapperDefaults(s *saltpeter.Settings, j *saltpeter.Job) error {
 	var defaults struct {
 		Path     string `json:"default_wrapper_path"`

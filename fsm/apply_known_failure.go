@@ -31,7 +31,9 @@ func (c *MarkKnown) apply(a *applier) any {
 		return Done{}
 	}
 	j.KnownFailure = &saltpeter.KnownFailure{Remark: remark, Actor: actor, Millis: a.env.Millis}
-	a.emitEvent(saltpeter.Event{Type: saltpeter.EventKnownFailureSet, Job: j.Name, Group: j.Group, Actor: actor, Text: remark})
+	a.emitEvent(saltpeter.Event{
+		Type: saltpeter.EventKnownFailureSet, Job: j.Name, Group: j.Group, Actor: actor, Text: remark,
+	})
 	return Done{}
 }
 
@@ -42,7 +44,11 @@ func (a *applier) clearKnownFailure(j *job, actor string) {
 		return
 	}
 	a.emitEvent(saltpeter.Event{
-		Type: saltpeter.EventKnownFailureCleared, Job: j.Name, Group: j.Group, Actor: actor, Text: j.KnownFailure.Remark,
+		Type:  saltpeter.EventKnownFailureCleared,
+		Job:   j.Name,
+		Group: j.Group,
+		Actor: actor,
+		Text:  j.KnownFailure.Remark,
 	})
 	j.KnownFailure = nil
 }

@@ -77,8 +77,9 @@ func (t *target) isSecondHost(wrapper *saltpeter.WrapperInfo) bool {
 		wrapper.BootID != t.host.Value().bootID
 }
 
-// DecidedGrant reports whether a StartTarget or RefuseLock command for this target would change nothing, because the target
-// is already decided. If so, result is what StartTarget would return. The result is only reliable after a barrier.
+// DecidedGrant reports whether a StartTarget or RefuseLock command for this target would change nothing, because the
+// target is already decided. If so, result is what StartTarget would return. The result is only reliable after a
+// barrier.
 func (v *View) DecidedGrant(
 	ref saltpeter.TargetRef, wrapper *saltpeter.WrapperInfo, nonce saltpeter.Nonce,
 ) (result GrantResult, decided bool) {

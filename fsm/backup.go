@@ -14,8 +14,8 @@ import (
 // WriteBackup writes the current replicated state to w, including output if about.Output is set. It fills in the fields
 // of about that describe the state. Output that retention deletes during the call is omitted.
 //
-// It returns outlog.ErrSegmentsMissing if this node lacks output segments, ErrHalted if the Store has halted, or an error from
-// w.
+// It returns outlog.ErrSegmentsMissing if this node lacks output segments, ErrHalted if the Store has halted, or an
+// error from w.
 func (st *Store) WriteBackup(w io.Writer, about backup.Metadata) (backup.Totals, error) {
 	st.mu.Lock()
 	s := st.state.freeze()

@@ -59,7 +59,9 @@ func TestSearchServersHaveFeedReaders(t *testing.T) {
 		t.Errorf("readers: %v", h.store.View().Readers())
 	}
 	mustAccept(t,
-		h.applyAsLeader(&MoveReader{Reader: saltpeter.FeedReader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1}}))
+		h.applyAsLeader(&MoveReader{
+			Reader: saltpeter.FeedReader{Name: saltpeter.ReaderElasticsearch, Next: firstSeq + 1},
+		}))
 	h.restore("r", parts)
 	if h.readerCursor(saltpeter.ReaderElasticsearch) != firstSeq+1 {
 		t.Errorf("after a restore it stands at %d, not %d", h.readerCursor(saltpeter.ReaderElasticsearch), firstSeq+1)

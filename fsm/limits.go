@@ -48,8 +48,8 @@ func (s *state) maxUnpackedMachines() int {
 	return s.limits.Targets
 }
 
-// MaxStoredOutput returns the maximum bytes of output that are stored for one machine in one run of job. A correct wrapper
-// sends at most 1.5 times the job's output_limit.
+// MaxStoredOutput returns the maximum bytes of output that are stored for one machine in one run of job. A correct
+// wrapper sends at most 1.5 times the job's output_limit.
 func MaxStoredOutput(job *saltpeter.Job) uint64 { return 3 * uint64(job.OutputLimit) }
 
 // maxStoredChunks returns the maximum number of output chunks that are stored for one machine in one run of job. A

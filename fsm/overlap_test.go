@@ -114,12 +114,13 @@ func TestBatchesStopAfterFailures(t *testing.T) {
 		codes       []int
 		stops       bool
 	}{
-		"fewer fail":                   {saltpeter.MachineLimit{Machines: 2}, 0, []int{0, 1}, false},
-		"so many fail":                 {saltpeter.MachineLimit{Machines: 2}, 0, []int{1, asUnreachable}, true},
-		"exactly the share":            {saltpeter.MachineLimit{Share: 2500}, 0, []int{0, 1}, true},
-		"less than the share":          {saltpeter.MachineLimit{Share: 2600}, 0, []int{0, 1}, false},
-		"unreachable ones are ignored": {saltpeter.MachineLimit{Machines: 1}, saltpeter.FullShare, []int{0, asUnreachable}, false},
-		"no limit":                     {saltpeter.MachineLimit{}, 0, []int{1, 1}, false},
+		"fewer fail":          {saltpeter.MachineLimit{Machines: 2}, 0, []int{0, 1}, false},
+		"so many fail":        {saltpeter.MachineLimit{Machines: 2}, 0, []int{1, asUnreachable}, true},
+		"exactly the share":   {saltpeter.MachineLimit{Share: 2500}, 0, []int{0, 1}, true},
+		"less than the share": {saltpeter.MachineLimit{Share: 2600}, 0, []int{0, 1}, false},
+		"unreachable ones are ignored": {saltpeter.MachineLimit{Machines: 1}, saltpeter.FullShare,
+			[]int{0, asUnreachable}, false},
+		"no limit": {saltpeter.MachineLimit{}, 0, []int{1, 1}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := newHarness(t)

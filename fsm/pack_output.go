@@ -101,9 +101,9 @@ func (r *run) hasPackableOutput() bool {
 	return r.numTargets() > 1 && r.storedBytes > 0 && r.PackedBytes == 0 && !r.OutputDropped
 }
 
-// RunsToPack returns the runs whose output can be packed now or later, oldest first. It scans at most limit runs, newest
-// first, with numbers that are at least from and below before. A before of 0 means no upper bound. next is the value of
-// before that continues the scan, or 0 if the scan is complete.
+// RunsToPack returns the runs whose output can be packed now or later, oldest first. It scans at most limit runs,
+// newest first, with numbers that are at least from and below before. A before of 0 means no upper bound. next is the
+// value of before that continues the scan, or 0 if the scan is complete.
 func (v *View) RunsToPack(from, before uint64, limit int) (nums []uint64, next uint64) {
 	v.s.runs.descend(before-1, func(*block) bool { return true }, func(rowRef) bool { return true }, func(r *run) bool {
 		if r.Num < from {

@@ -201,7 +201,8 @@ func (v *View) NextRetain() uint64 { return v.s.LastRetain.Round + 1 }
 // NextLossRound returns the Round for the next LoseSegments command.
 func (v *View) NextLossRound() uint64 { return v.s.LastLossRound + 1 }
 
-// HighestUsedCode returns the highest command code that was ever applied, and at least BaseCode. Every member must support it.
+// HighestUsedCode returns the highest command code that was ever applied, and at least BaseCode. Every member must
+// support it.
 func (v *View) HighestUsedCode() Code { return max(v.s.HighestCode, BaseCode) }
 
 // DroppedEarly returns how many runs were deleted early because a hard limit on the totals was exceeded.

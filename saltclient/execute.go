@@ -243,5 +243,7 @@ func (m *Masters) queryJob(
 		return nil, errNoQueryID
 	}
 	kwargs := map[string]any{"jid": launchID.String()}
-	return m.QueryMinions(ctx, Publication{ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs}, machines)
+	return m.QueryMinions(ctx, Publication{
+		ID: m.opts.QuestionID(machines), Function: function, Kwargs: kwargs,
+	}, machines)
 }

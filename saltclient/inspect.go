@@ -23,8 +23,8 @@ const (
 	maxReturnPollInterval = 2 * time.Second
 )
 
-// maxReplyBytes limits the output that QueryMinions fetches from each machine. A wrapper's report on 64 gateways needs a quarter
-// of it.
+// maxReplyBytes limits the output that QueryMinions fetches from each machine. A wrapper's report on 64 gateways needs
+// a quarter of it.
 const maxReplyBytes = 64 << 10
 
 // MinionMatch is a machine that matches a target expression.
@@ -35,9 +35,12 @@ type MinionMatch struct {
 	Masters []string
 }
 
-// MatchMinions returns the machines that e matches, sorted by name, each with the masters that match it. It contacts no minion.
-// masterErrs holds the errors of the masters that failed. err is set only if no master responded or ctx is done.
-func (m *Masters) MatchMinions(ctx context.Context, e Expression) (matches []MinionMatch, masterErrs []error, err error) {
+// MatchMinions returns the machines that e matches, sorted by name, each with the masters that match it. It contacts no
+// minion. masterErrs holds the errors of the masters that failed. err is set only if no master responded or ctx is
+// done.
+func (m *Masters) MatchMinions(
+	ctx context.Context, e Expression,
+) (matches []MinionMatch, masterErrs []error, err error) {
 	conns := m.rankedConnections()
 	if len(conns) == 0 {
 		return nil, nil, errNoMaster
@@ -69,9 +72,9 @@ func (m *Masters) MatchMinions(ctx context.Context, e Expression) (matches []Min
 	return matches, masterErrs, nil
 }
 
-// DiagnoseMasters runs a health check on every master and returns the masters' states. It also makes the queries that launches
-// need, because a healthy master may still deny them. If checkKeys is true, it reads a key as well, because wrappers
-// can't prove their identity unless keys are readable.
+// DiagnoseMasters runs a health check on every master and returns the masters' states. It also makes the queries that
+// launches need, because a healthy master may still deny them. If checkKeys is true, it reads a key as well, because
+// wrappers can't prove their identity unless keys are readable.
 func (m *Masters) DiagnoseMasters(ctx context.Context, checkKeys bool) []MasterState {
 	m.checkHealth(ctx)
 	states := m.States()
@@ -181,9 +184,9 @@ type Reply struct {
 	After time.Duration // time from the request until a poll found the return
 }
 
-// QueryMinions publishes p to machines and returns their replies by machine, once all have replied or ctx is done. It publishes
-// through every master, because machines may listen to different ones, and a minion runs a duplicate job only once. An
-// error means that p could not be published to some of the machines.
+// QueryMinions publishes p to machines and returns their replies by machine, once all have replied or ctx is done. It
+// publishes through every master, because machines may listen to different ones, and a minion runs a duplicate job only
+// once. An error means that p could not be published to some of the machines.
 func (m *Masters) QueryMinions(ctx context.Context, p Publication, machines []string) (map[string]Reply, error) {
 	p.Output = maxReplyBytes
 	lists := slices.Collect(slices.Chunk(machines, maxListSize))

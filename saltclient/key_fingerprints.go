@@ -96,8 +96,8 @@ func (c *connection) fingerprintOf(machine string) (fingerprint string, deleted 
 	return c.fingerprints.KeyFingerprints.Marks[machine], c.fingerprints.deleted[machine]
 }
 
-// KeyFingerprint returns a string that changes when a master replaces or deletes the machine's accepted key. It uses the most
-// recently polled fingerprints and makes no request.
+// KeyFingerprint returns a string that changes when a master replaces or deletes the machine's accepted key. It uses
+// the most recently polled fingerprints and makes no request.
 func (m *Masters) KeyFingerprint(machine string) string {
 	var fingerprints []string
 	for _, c := range m.allConnections() {
@@ -108,8 +108,8 @@ func (m *Masters) KeyFingerprint(machine string) string {
 	return strings.Join(fingerprints, " ")
 }
 
-// MachinesWithSameKey returns the other machines that have the same accepted key as machine, sorted. This happens when a minion is
-// renamed, because it keeps its key.
+// MachinesWithSameKey returns the other machines that have the same accepted key as machine, sorted. This happens when
+// a minion is renamed, because it keeps its key.
 func (m *Masters) MachinesWithSameKey(machine string) (others []string) {
 	for _, c := range m.allConnections() {
 		c.mu.Lock()

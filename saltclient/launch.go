@@ -39,8 +39,8 @@ type Starter struct {
 }
 
 // startScript is a shell script that executes the wrapper at $0, or at the other standard path (see
-// saltpeter.WrapperSearchPaths). If it finds no executable wrapper, it prints the cause and the fix. Without this check,
-// some versions of Salt would return the minion's whole environment, which would end up in the job cache.
+// saltpeter.WrapperSearchPaths). If it finds no executable wrapper, it prints the cause and the fix. Without this
+// check, some versions of Salt would return the minion's whole environment, which would end up in the job cache.
 const startScript = `w=$0; ` + findWrapperScript + `exec "$w" "$@"`
 
 // findWrapperScript is a shell fragment that sets $w to an executable wrapper, or exits with an error message. $w must

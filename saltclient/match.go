@@ -116,7 +116,8 @@ func (m *Masters) matchOnAllMasters(ctx context.Context, e Expression, key strin
 	// An empty match is an error if a master failed, because that master might match some machines.
 	if len(found.all) == 0 {
 		err := joinReplyErrors(failures)
-		onlyRejections := !slices.ContainsFunc(failures, func(f masterReply[MatchResult]) bool { return !isRejection(f) })
+		onlyRejections := !slices.ContainsFunc(failures,
+			func(f masterReply[MatchResult]) bool { return !isRejection(f) })
 		if err != nil && onlyRejections {
 			err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err)
 		}

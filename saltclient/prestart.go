@@ -10,8 +10,8 @@ import (
 	"github.com/syscollective/saltpeter"
 )
 
-// StandbyPublication returns the publication that starts standby wrappers for a job. The caller must set its ID and target. It
-// contains no token, because a standby wrapper authenticates only with the machine's key.
+// StandbyPublication returns the publication that starts standby wrappers for a job. The caller must set its ID and
+// target. It contains no token, because a standby wrapper authenticates only with the machine's key.
 func (s *Starter) StandbyPublication(job *saltpeter.Job, spread time.Duration) (*Publication, error) {
 	if identity := s.Identity(); identity != saltpeter.IdentitySaltKey {
 		return nil, fmt.Errorf("%w: wrapper_identity %s does not support standby wrappers", errInvalidLaunch, identity)

@@ -54,8 +54,8 @@ func (m *Masters) publishAll(ctx context.Context, p *Publication, launch *saltpe
 	return newUnreachedError(remaining, errs)
 }
 
-// newUnreachedError returns a saltpeter.UnreachedError error for machines that no working master knows, with errs as the
-// reason. The scheduler then publishes to these machines again. The result is nil if machines is empty.
+// newUnreachedError returns a saltpeter.UnreachedError error for machines that no working master knows, with errs as
+// the reason. The scheduler then publishes to these machines again. The result is nil if machines is empty.
 func newUnreachedError(machines []string, errs []error) error {
 	if len(machines) == 0 {
 		return nil

@@ -66,8 +66,8 @@ func (m *Masters) runProbes(ctx context.Context) {
 	}
 }
 
-// ProbeMinions probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so a
-// single probe without a reply marks a master as Silent.
+// ProbeMinions probes the minions of all masters now, and returns the masters' states. It is meant for diagnostics, so
+// a single probe without a reply marks a master as Silent.
 func (m *Masters) ProbeMinions(ctx context.Context) []MasterState {
 	m.forEachConnection(func(c *connection) { c.probeMinions(ctx) })
 	conns := m.allConnections()

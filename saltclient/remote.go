@@ -16,8 +16,8 @@ import (
 // Remote is a Master that forwards calls to another node's master over the cluster connection.
 type Remote struct {
 	Node string // name of the other node
-	// Ask sends a request to the other node, which handles it with ServeRemote, and returns the response. Its error must wrap
-	// ErrOutcomeUnknown if the request may have arrived.
+	// Ask sends a request to the other node, which handles it with ServeRemote, and returns the response. Its error
+	// must wrap ErrOutcomeUnknown if the request may have arrived.
 	Ask func(ctx context.Context, request []byte) ([]byte, error)
 	// Term returns the term in which this node is the leader, or 0 if it is not. Only the leader may publish, and the
 	// other node rejects a publish if it knows of a newer term.
@@ -221,8 +221,8 @@ func (r *Remote) roundTrip(ctx context.Context, req *remoteRequest) (remoteRespo
 	return resp, remoteErr
 }
 
-// ServeRemote executes another node's request on master and returns the encoded response. newestTerm is the newest term that
-// this node knows. Serve rejects a publish from the leader of an older term.
+// ServeRemote executes another node's request on master and returns the encoded response. newestTerm is the newest term
+// that this node knows. Serve rejects a publish from the leader of an older term.
 func ServeRemote(ctx context.Context, master Master, newestTerm uint64, payload []byte) ([]byte, error) {
 	var req remoteRequest
 	if err := cborDecoder.Unmarshal(payload, &req); err != nil {

@@ -25,7 +25,9 @@ func (t *silenceTracker) unreportedByLaunch(selectTargets func() []*watchedTarge
 }
 
 // recordRefusals records the reasons that machines gave for not starting a wrapper for launch.
-func (t *silenceTracker) recordRefusals(launch saltpeter.LaunchID, refusals []saltpeter.DirectResult, now time.Duration) {
+func (t *silenceTracker) recordRefusals(
+	launch saltpeter.LaunchID, refusals []saltpeter.DirectResult, now time.Duration,
+) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range refusals {

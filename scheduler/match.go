@@ -54,7 +54,9 @@ func (r *runDriver) allHaveStandby(
 	settings *saltpeter.Settings, job *saltpeter.Job, matched []saltpeter.ResolvedMachine,
 ) bool {
 	prestarter, wrapperPath := r.leader.prestarterFor(settings, job)
-	lacksStandby := func(m saltpeter.ResolvedMachine) bool { return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath) }
+	lacksStandby := func(m saltpeter.ResolvedMachine) bool {
+		return !r.leader.options.Waiters.Waits(m.Machine, wrapperPath)
+	}
 	return wrapperPath != "" && !prestarter.Judged(job) && !slices.ContainsFunc(matched, lacksStandby)
 }
 

@@ -90,8 +90,8 @@ type Launcher interface {
 	// Publish starts wrappers on the launch's machines under the launch's ID, and passes them the start window. It may
 	// be called again with the same ID and fewer machines.
 	//
-	// It returns a [saltpeter.UnreachedError] error if it reached only some machines, and a [saltpeter.UnstartedError] error if
-	// some machines certainly can't start a wrapper.
+	// It returns a [saltpeter.UnreachedError] error if it reached only some machines, and a [saltpeter.UnstartedError]
+	// error if some machines certainly can't start a wrapper.
 	Publish(ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration) error
 	// Certain reports whether a successful Publish guarantees that every wrapper was started. If it does not, Publish
 	// is repeated for machines that stay silent, because they may have been briefly down or not reachable through the
@@ -102,8 +102,8 @@ type Launcher interface {
 	Ping(ctx context.Context, machines []string) (answered []string, err error)
 }
 
-// UnknownMachinesError is the error from a Publish that succeeded except on machines that the launcher does not know. Those machines
-// can never be reached.
+// UnknownMachinesError is the error from a Publish that succeeded except on machines that the launcher does not know.
+// Those machines can never be reached.
 type UnknownMachinesError interface {
 	error
 	// Unknown maps each unknown machine to an explanation.
@@ -214,8 +214,8 @@ func (s *Scheduler) Contact(ref saltpeter.TargetRef) {
 	}
 }
 
-// WrapperConnected records that a wrapper for a launch connected from a machine. If a different, silent wrapper holds the grant,
-// the connection is not a sign of life for the target, and only shows whether the machine rebooted.
+// WrapperConnected records that a wrapper for a launch connected from a machine. If a different, silent wrapper holds
+// the grant, the connection is not a sign of life for the target, and only shows whether the machine rebooted.
 func (s *Scheduler) WrapperConnected(info saltpeter.WrapperInfo) {
 	l := s.current.Load()
 	if l != nil && !l.reboots.recordWrapper(&info) {
@@ -230,7 +230,8 @@ func (s *Scheduler) Doubts(ref saltpeter.TargetRef) bool {
 	return l != nil && l.reboots.isSuspect(ref)
 }
 
-// StandbysConnected notifies the scheduler that standby wrappers have connected from the given machines. It does not block.
+// StandbysConnected notifies the scheduler that standby wrappers have connected from the given machines. It does not
+// block.
 func (s *Scheduler) StandbysConnected(machines []string) {
 	if l := s.current.Load(); l != nil {
 		l.newStandbys.add(machines)

@@ -144,7 +144,8 @@ func TestAdmitLimitsPendingLaunches(t *testing.T) {
 	tracker.recordConnect(sent[0].launch, "a", 2*time.Second)
 	// The launch for both machines is still pending too.
 	assertAdmit(queued, 2*time.Second, false)
-	tracker.recordRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}}, 2*time.Second)
+	tracker.recordRefusals(sent[1].launch, []saltpeter.DirectResult{{Machine: "a", Text: "no such file"}},
+		2*time.Second)
 	assertAdmit(queued, 2*time.Second, true)
 	last := launch(53, "a")
 	assertAdmit(last, 2*time.Second, false)

@@ -10,9 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/sleep"
 )
 
-// StandbyWrappers provides access to the standby wrappers, which are connected to any node and wait for launches. A standby
-// wrapper must still request the grant for each launch. Dispatching to it only saves the time that the launcher would
-// take.
+// StandbyWrappers provides access to the standby wrappers, which are connected to any node and wait for launches. A
+// standby wrapper must still request the grant for each launch. Dispatching to it only saves the time that the launcher
+// would take.
 type StandbyWrappers interface {
 	// Waits reports whether machine has a standby wrapper that accepts the launches for place. See [Prestarter.Place].
 	Waits(machine, place string) bool

@@ -8,8 +8,8 @@ import (
 // maxSegmentBytes is how much of a line segment is held in memory. A longer segment is read again when its line ends.
 const maxSegmentBytes = 64 << 10
 
-// ApplyCarriageReturns removes the text that carriage returns overwrite. Of each line, it keeps the last non-empty segment
-// between carriage returns. crFilter does the same for a stream.
+// ApplyCarriageReturns removes the text that carriage returns overwrite. Of each line, it keeps the last non-empty
+// segment between carriage returns. crFilter does the same for a stream.
 func ApplyCarriageReturns(text string) string {
 	if !strings.Contains(text, "\r") {
 		return text

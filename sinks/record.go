@@ -90,9 +90,9 @@ func (r *Renderer) writeResult(ctx context.Context, w io.Writer, e *saltpeter.Ev
 	return err
 }
 
-// WriteResultBody writes the body of a machine's result to w. The body is the output, without text that carriage returns
-// overwrite, followed by the reason if the command did not exit by itself. It returns w's error, ErrOutputPending or ctx's
-// error.
+// WriteResultBody writes the body of a machine's result to w. The body is the output, without text that carriage
+// returns overwrite, followed by the reason if the command did not exit by itself. It returns w's error,
+// ErrOutputPending or ctx's error.
 func (r *Renderer) WriteResultBody(ctx context.Context, w io.Writer, e *saltpeter.Event) error {
 	switch {
 	case e.Type == saltpeter.EventMachineMaintenance:

@@ -9,8 +9,8 @@ import (
 var (
 	// ErrOutputGone means that retention has dropped the run and its output.
 	ErrOutputGone = errors.New("output gone")
-	// ErrOutputPending means that this node does not have the output yet. The node received a snapshot and is still fetching
-	// the output from other nodes.
+	// ErrOutputPending means that this node does not have the output yet. The node received a snapshot and is still
+	// fetching the output from other nodes.
 	ErrOutputPending = errors.New("output not on this node yet")
 )
 

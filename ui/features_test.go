@@ -196,7 +196,9 @@ func TestPagesShowExecRuns(t *testing.T) {
 	h := newHandler(t, f)
 	assertPageContains(t, h, "/ui/", "uptime &lt;now&gt;")
 	assertPageContains(t, h, "/ui/jobs", `<a href="/ui/jobs/exec">Single commands</a>`)
-	f.UpdateTarget(r.Num, 0, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli() })
+	f.UpdateTarget(r.Num, 0, func(m *saltpeter.Target) {
+		m.State, m.EndedMillis = saltpeter.Failed, f.Now().UnixMilli()
+	})
 	f.UpdateTarget(r.Num, 1, func(m *saltpeter.Target) { m.State, m.EndedMillis = saltpeter.OK, f.Now().UnixMilli() })
 	h = newHandler(t, f)
 	assertPageContains(t, h, "/ui/jobs/exec", "uptime &lt;now&gt;", "started by mira", "ticket 4711",

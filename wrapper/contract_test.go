@@ -11,8 +11,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/wire"
 )
 
-// protocolClient implements contract.WrapperBackend by sending protocol messages to a fake node. It has one connection for
-// each wrapper.
+// protocolClient implements contract.WrapperBackend by sending protocol messages to a fake node. It has one connection
+// for each wrapper.
 type protocolClient struct {
 	net   fakeNet
 	links map[saltpeter.Nonce]Link

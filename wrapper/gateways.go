@@ -10,9 +10,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// GatewayCache is a list of gateway URLs that the wrappers on one machine share. All nodes may get new addresses while a
-// command is running. Its wrapper then can't reach any node, but it can learn the new addresses from a wrapper that was
-// launched later.
+// GatewayCache is a list of gateway URLs that the wrappers on one machine share. All nodes may get new addresses while
+// a command is running. Its wrapper then can't reach any node, but it can learn the new addresses from a wrapper that
+// was launched later.
 type GatewayCache interface {
 	// Note stores the URLs of all gateways, as reported by a node or a new launch.
 	Note(urls []string)

@@ -19,9 +19,9 @@ import (
 	"github.com/syscollective/saltpeter/internal/fileutil"
 )
 
-// MinionTracker detects that a Salt minion was renamed, using state that all of its wrappers share. An operator may rename a
-// minion while its wrappers are on standby or running commands. The nodes then know one machine under two names, and
-// Salt reaches only the new one.
+// MinionTracker detects that a Salt minion was renamed, using state that all of its wrappers share. An operator may
+// rename a minion while its wrappers are on standby or running commands. The nodes then know one machine under two
+// names, and Salt reaches only the new one.
 type MinionTracker interface {
 	// Renamed returns the minion's new name, or "" if the minion last started a wrapper under this wrapper's name.
 	Renamed() string

@@ -60,7 +60,9 @@ func TestSuperviseKeepsExitBeforeLateTimeout(t *testing.T) {
 					stopped:     make(chan struct{}),
 				}
 				e := &execution{
-					spec:  &saltpeter.CommandSpec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
+					spec: &saltpeter.CommandSpec{
+						Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true,
+					},
 					kills: make(chan time.Duration, 1),
 				}
 				if tt.kill {
@@ -122,7 +124,9 @@ func TestSuperviseKeepsExitWithSlowReader(t *testing.T) {
 				p.fakeProcess = &fakeProcess{exited: make(chan struct{})}
 				chunks := make(chan chunk)
 				e := &execution{
-					spec:   &saltpeter.CommandSpec{Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true},
+					spec: &saltpeter.CommandSpec{
+						Timeout: 2 * time.Second, KillGrace: time.Second, WaitForChildren: true,
+					},
 					kills:  make(chan time.Duration, 1),
 					chunks: chunks,
 				}

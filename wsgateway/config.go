@@ -34,7 +34,8 @@ type Leader interface {
 	Heard(ctx context.Context, refs []saltpeter.TargetRef) error
 }
 
-// LeaderContactFunc returns the time since this node last had contact with the leader. known is false if it never had any.
+// LeaderContactFunc returns the time since this node last had contact with the leader. known is false if it never had
+// any.
 type LeaderContactFunc func() (age time.Duration, known bool)
 
 // TokenVerifier checks start tokens. Verify returns nil if the token is valid for the launch, and an error that wraps
@@ -47,8 +48,9 @@ type TokenVerifier interface {
 // of date.
 var ErrTokenUnchecked = errors.New("start token can't be checked")
 
-// IdentityVerifier checks a machine's proof, which is a signature over a wire.Transcript. Verify returns nil, or an error that
-// wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like ErrIdentityUnavailable.
+// IdentityVerifier checks a machine's proof, which is a signature over a wire.Transcript. Verify returns nil, or an
+// error that wraps ErrIdentityRefused or ErrIdentityUnavailable. Any other error is treated like
+// ErrIdentityUnavailable.
 type IdentityVerifier interface {
 	Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error
 }

@@ -19,9 +19,9 @@ const (
 	maxKeyBits     = 16384 // larger keys would only waste CPU time
 )
 
-// SaltKeySource returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are read
-// only as the caller consumes them. Cached keys may come first, provided that the currently accepted keys follow. An
-// error in the sequence represents a key that this node cannot get but another node might, because no master has
+// SaltKeySource returns an iterator over the PEM public keys that Salt masters have accepted for a minion. Keys are
+// read only as the caller consumes them. Cached keys may come first, provided that the currently accepted keys follow.
+// An error in the sequence represents a key that this node cannot get but another node might, because no master has
 // accepted a key or a master does not respond.
 type SaltKeySource func(ctx context.Context, machine string) iter.Seq2[[]byte, error]
 

@@ -10,8 +10,8 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files anew")
 
-// AssertGolden fails the test if got differs from the file testdata/name. With the -update flag, it writes got to that file
-// instead.
+// AssertGolden fails the test if got differs from the file testdata/name. With the -update flag, it writes got to that
+// file instead.
 func AssertGolden(t *testing.T, name string, got []byte) {
 	t.Helper()
 	path := filepath.Join("testdata", name)

@@ -52,7 +52,8 @@ func (t *ChangeTracker) Advance(index uint64) {
 	t.advanced.Broadcast()
 }
 
-// LastChange returns the index of the newest entry that changed something, and a channel that is closed at the next change.
+// LastChange returns the index of the newest entry that changed something, and a channel that is closed at the next
+// change.
 func (t *ChangeTracker) LastChange() (index uint64, next <-chan struct{}) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

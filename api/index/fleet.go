@@ -36,8 +36,8 @@ type Result struct {
 }
 
 // Fleet calls yield for every machine that took part in a retained run, in no particular order. The Machine is valid
-// only during the call. After startup, machines that last ran long ago are missing until RefreshLoop has loaded the whole
-// history.
+// only during the call. After startup, machines that last ran long ago are missing until RefreshLoop has loaded the
+// whole history.
 func (x *Index) Fleet(ctx context.Context, index uint64, yield func(*Machine)) error {
 	x.fleetMu.Lock()
 	defer x.fleetMu.Unlock()

@@ -2,8 +2,9 @@
 // started per minute, and each machine's recent results. Every node derives them locally. They are not part of
 // snapshots, and no decision depends on them.
 //
-// The code that applies the log only records the changed runs in a [ChangeTracker]. An [Index] updates its summaries when
-// they are read. The cost depends on what has changed since the last read, not on the number of jobs, runs or machines.
+// The code that applies the log only records the changed runs in a [ChangeTracker]. An [Index] updates its summaries
+// when they are read. The cost depends on what has changed since the last read, not on the number of jobs, runs or
+// machines.
 //
 // The package starts no goroutines.
 package index

@@ -47,8 +47,8 @@ func toRecentRun(r *saltpeter.Run) RecentRun {
 	return s
 }
 
-// IsRunFailure reports whether a run in state s counts as failed. A run that a user killed, or that matched no machine, does
-// not.
+// IsRunFailure reports whether a run in state s counts as failed. A run that a user killed, or that matched no machine,
+// does not.
 func IsRunFailure(s saltpeter.RunState) bool {
 	return s == saltpeter.RunFailed || s == saltpeter.RunLaunchFailed
 }

@@ -11,8 +11,8 @@ const refreshInterval = 5 * time.Second
 // loadStepDelay is the pause between two steps of loading the history after startup.
 const loadStepDelay = 500 * time.Millisecond
 
-// RefreshLoop updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not have
-// to wait for a large update.
+// RefreshLoop updates the summaries periodically until ctx ends, so that the first reader after a quiet period does not
+// have to wait for a large update.
 func (x *Index) RefreshLoop(ctx context.Context) error {
 	ticker := time.NewTicker(refreshInterval)
 	defer ticker.Stop()

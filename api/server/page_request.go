@@ -42,8 +42,8 @@ func (p *PageRequest) May(need Need) bool { return p.c.caller.role >= permission
 // pageReadTimeout is how long a page waits for a leader before it shows this node's own state.
 const pageReadTimeout = 500 * time.Millisecond
 
-// Summarizer returns the request's Summarizer. Every call returns the same one, so all summaries on a page show the same
-// state.
+// Summarizer returns the request's Summarizer. Every call returns the same one, so all summaries on a page show the
+// same state.
 func (p *PageRequest) Summarizer(ctx context.Context) (*summary.Summarizer, error) {
 	if p.summarizer != nil {
 		return p.summarizer, nil

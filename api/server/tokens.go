@@ -16,8 +16,16 @@ import (
 const maxTokenLifetime = 10 * 365 * 24 * time.Hour
 
 func toAPIToken(t *saltpeter.Token, now time.Time) api.Token {
-	out := api.Token{Name: t.Name, Role: t.RoleSpec(), State: "active", Created: api.Time(t.CreatedMillis), Actor: t.Actor,
-		Origin: t.Origin, Expires: api.Time(t.ExpiresMillis), Revoked: api.Time(t.RevokedMillis)}
+	out := api.Token{
+		Name:    t.Name,
+		Role:    t.RoleSpec(),
+		State:   "active",
+		Created: api.Time(t.CreatedMillis),
+		Actor:   t.Actor,
+		Origin:  t.Origin,
+		Expires: api.Time(t.ExpiresMillis),
+		Revoked: api.Time(t.RevokedMillis),
+	}
 	switch {
 	case t.RevokedMillis != 0:
 		out.State = "revoked"

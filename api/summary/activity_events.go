@@ -86,7 +86,8 @@ func (c *eventChunk) read(feed Feed, begin, end uint64) error {
 			c.firstMillis = e.Millis
 		}
 		switch e.Type {
-		case saltpeter.EventWindowSet, saltpeter.EventWindowLifted, saltpeter.EventKnownFailureSet, saltpeter.EventKnownFailureCleared:
+		case saltpeter.EventWindowSet, saltpeter.EventWindowLifted, saltpeter.EventKnownFailureSet,
+			saltpeter.EventKnownFailureCleared:
 			c.events = append(c.events, e)
 		}
 		return true

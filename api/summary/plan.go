@@ -185,7 +185,9 @@ func (f *forecast) planJob(job *plannedJob) {
 	}
 	starts = slices.Grow(starts, len(ticks))
 	if r := job.LastRun; r != nil && !r.State.Final() && len(r.Machines) == 0 {
-		starts = append(starts, plannedStart{at: min(index.RunStartMillis(r), f.summarizer.Now.UnixMilli()-1), running: true})
+		starts = append(starts, plannedStart{
+			at: min(index.RunStartMillis(r), f.summarizer.Now.UnixMilli()-1), running: true,
+		})
 	}
 	for _, at := range ticks {
 		starts = append(starts, plannedStart{at: at})

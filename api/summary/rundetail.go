@@ -73,8 +73,8 @@ func (s *Summarizer) Run(ctx context.Context, id, query string) (api.RunDetail, 
 	return out, nil
 }
 
-// MachinesInSameGroup returns the names of all machines of a run that are in the same group as machine, which must have failed or
-// been killed. query has the same meaning as in [Summarizer.Run].
+// MachinesInSameGroup returns the names of all machines of a run that are in the same group as machine, which must have
+// failed or been killed. query has the same meaning as in [Summarizer.Run].
 func (s *Summarizer) MachinesInSameGroup(ctx context.Context, id, machine, query string) ([]string, error) {
 	r, err := FindRun(s.View, id)
 	if err != nil {
@@ -179,7 +179,8 @@ func (g *machineGrouper) keyOf(t *saltpeter.Target) groupKey {
 		key.outputRead = ok
 		g.unread += boolToInt(!ok)
 		if t.Text != "" && t.State.Final() { // machines that ended for different reasons belong in different groups
-			key.normalizedDigest = saltpeter.DigestOf(grep.AppendNormalized(tail.normalizedDigest[:], t.Text, t.Machine))
+			key.normalizedDigest = saltpeter.DigestOf(
+				grep.AppendNormalized(tail.normalizedDigest[:], t.Text, t.Machine))
 		}
 	}
 	return key

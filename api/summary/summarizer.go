@@ -87,8 +87,8 @@ func isFailing(j *saltpeter.JobStatus) bool {
 	return j.LastEnd != nil && (index.IsRunFailure(j.LastEnd.State) || len(failingMachineNames(j)) > 0)
 }
 
-// NextStartTimes returns the time of each job's next start, or 0 for a job without one. It is for callers that have only the
-// jobs' status, and no summaries.
+// NextStartTimes returns the time of each job's next start, or 0 for a job without one. It is for callers that have
+// only the jobs' status, and no summaries.
 func (s *Summarizer) NextStartTimes(ctx context.Context, jobs []*saltpeter.JobStatus) ([]api.Time, error) {
 	names := make([]string, len(jobs))
 	for i, j := range jobs {

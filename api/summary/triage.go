@@ -88,7 +88,9 @@ func (s *Summarizer) detectNewFailure(j *jobInfo, since int64) *triagedJob {
 	if streakStart >= since {
 		return &triagedJob{jobInfo: j, sinceMillis: streakStart}
 	}
-	earlier := newestRunBelow(s.View, saltpeter.RunFilter{Job: j.Job.Name, UntilMillis: since, State: index.IsRunFailure}, 0)
+	earlier := newestRunBelow(s.View, saltpeter.RunFilter{
+		Job: j.Job.Name, UntilMillis: since, State: index.IsRunFailure,
+	}, 0)
 	if earlier == nil || earlier.Num >= j.LastEnd.Num || failedMachineCount(j.LastEnd) < 2*failedMachineCount(earlier) {
 		return nil
 	}

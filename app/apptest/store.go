@@ -118,8 +118,8 @@ func (s *Store) Activate(jobs ...*saltpeter.Job) {
 	s.MustApply(conf)
 }
 
-// StartGrantedRun starts a manual run of job on machine "m", gives the grant to a wrapper with nonce 1, and returns the target.
-// It must be the store's first run.
+// StartGrantedRun starts a manual run of job on machine "m", gives the grant to a wrapper with nonce 1, and returns the
+// target. It must be the store's first run.
 func (s *Store) StartGrantedRun(job string) saltpeter.TargetRef {
 	s.t.Helper()
 	s.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: job, Key: "k"}})

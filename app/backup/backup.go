@@ -63,8 +63,8 @@ type Backups struct {
 	FileSettings func() saltpeter.Settings
 }
 
-// RemoveTempFiles removes the temporary files that a crash during a restore left in dir. A node must call it before any other use
-// of its disk, because those files may have filled the disk.
+// RemoveTempFiles removes the temporary files that a crash during a restore left in dir. A node must call it before any
+// other use of its disk, because those files may have filled the disk.
 func RemoveTempFiles(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, spoolPattern))
 	for _, name := range names {
@@ -157,7 +157,8 @@ func (b *Backups) Restore(
 			WithHint("use --foreign if this cluster replaces one that was lost")
 	}
 	// A member that does not support the backup's commands would halt when it applies the restore.
-	err = commit.CheckMembersSupport(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode, commit.CommandName(newestCode))
+	err = commit.CheckMembersSupport(b.Node.Members(), view.Nodes(), b.Roster.ID, newestCode,
+		commit.CommandName(newestCode))
 	if err != nil {
 		return result, err
 	}
@@ -207,7 +208,8 @@ func receiveBackup(
 	case errors.Is(err, backupfile.ErrNewerFormat), errors.Is(err, fsm.ErrNewer):
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("it was saved by version %s, this is %s: upgrade first", about.Program, buildinfo.Version())
-	case errors.Is(err, backupfile.ErrNotBackup), errors.Is(err, backupfile.ErrDamaged), errors.Is(err, fsm.ErrSnapshot):
+	case errors.Is(err, backupfile.ErrNotBackup), errors.Is(err, backupfile.ErrDamaged),
+		errors.Is(err, fsm.ErrSnapshot):
 		err = saltpeter.Errorf(saltpeter.CodeInvalid, "%w", err).
 			WithHint("nothing was changed; check the file with: spctl snapshot inspect FILE")
 	default:

@@ -50,7 +50,9 @@ func newFakeNode(t *testing.T) *fakeNode {
 	n := &fakeNode{Store: apptest.NewStore(t, nil), freeSpace: map[string]uint64{"a": 1 << 30, "b": 1 << 30}}
 	roster := commit.Roster{ID: "a", Name: "n-a", State: n.Store.Store}
 	c := &commit.Committer{Roster: roster, Members: n, Proposer: n, Wall: time.Now}
-	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{peer.CommitCommand: peer.NewLeaderHandler(c.HandleRequest)}, nil)
+	n.handlers = peer.NewHandlers(map[peer.LeaderKind]peer.LeaderHandler{
+		peer.CommitCommand: peer.NewLeaderHandler(c.HandleRequest),
+	}, nil)
 	n.Backups = &Backups{
 		Dir:     t.TempDir(),
 		Serves:  true,
@@ -72,7 +74,11 @@ func newFakeNode(t *testing.T) *fakeNode {
 func (n *fakeNode) setPeerVersion(newestCode int) {
 	n.MustApply(&fsm.SetNode{
 		Node: fsm.NodeRecord{
-			ID: "b", Name: "n-b", Commands: newestCode, Envelope: fsm.LocalCapabilities().Envelope, Snapshot: fsm.LocalCapabilities().Snapshot,
+			ID:       "b",
+			Name:     "n-b",
+			Commands: newestCode,
+			Envelope: fsm.LocalCapabilities().Envelope,
+			Snapshot: fsm.LocalCapabilities().Snapshot,
 		},
 	})
 }
@@ -150,7 +156,9 @@ func TestRestoreDryRunCountsOnlyOutputThatExists(t *testing.T) {
 	updates := []saltpeter.Update{
 		{Kind: saltpeter.UpdateOutput, Seq: 1, Data: make([]byte, size)}, {Kind: saltpeter.UpdateResult, Seq: 2},
 	}
-	n.MustApply(&fsm.Report{Reports: []saltpeter.Report{{Ref: n.StartGrantedRun("j"), Nonce: saltpeter.Nonce{1}, Updates: updates}}})
+	n.MustApply(&fsm.Report{
+		Reports: []saltpeter.Report{{Ref: n.StartGrantedRun("j"), Nonce: saltpeter.Nonce{1}, Updates: updates}},
+	})
 	var saved bytes.Buffer
 	if err := n.Save(t.Context(), &saved, api.SaveOptions{}); err != nil {
 		t.Fatal(err)

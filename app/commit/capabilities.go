@@ -38,8 +38,8 @@ func EncodeVersionInfo() []byte {
 	return b
 }
 
-// DecodeVersionInfo decodes the data that a joining node sent. For invalid data it returns the zero value, which has only
-// the base capabilities.
+// DecodeVersionInfo decodes the data that a joining node sent. For invalid data it returns the zero value, which has
+// only the base capabilities.
 func DecodeVersionInfo(b []byte) (p VersionInfo) {
 	if cbor.Unmarshal(b, &p) != nil {
 		return VersionInfo{}
@@ -59,8 +59,8 @@ func (p VersionInfo) Record(id, name string) fsm.NodeRecord {
 	}
 }
 
-// CheckVersion returns the reason why a node with version p can't become a member, or "" if it can. A version that does not
-// support all commands used so far would halt on the log.
+// CheckVersion returns the reason why a node with version p can't become a member, or "" if it can. A version that does
+// not support all commands used so far would halt on the log.
 func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
 	if used := c.view().HighestUsedCode(); !p.Knows.Supports(used) {
 		return fmt.Sprintf(
@@ -72,8 +72,8 @@ func (c *Committer) CheckVersion(p VersionInfo) (reason string) {
 }
 
 // proposeFirstUse commits a command that this cluster has never used, provided that all members support it. Non-voters
-// are checked too, because they apply the same log. No member can join during the call, and afterwards CheckVersion rejects
-// nodes that don't support the command.
+// are checked too, because they apply the same log. No member can join during the call, and afterwards CheckVersion
+// rejects nodes that don't support the command.
 func (c *Committer) proposeFirstUse(
 	ctx context.Context, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (result any, err error) {
@@ -88,22 +88,26 @@ func (c *Committer) proposeFirstUse(
 	return result, err
 }
 
-// ProposeWithMembers is like Propose, for use inside a HoldMembers callback. members is the list that the callback received.
+// ProposeWithMembers is like Propose, for use inside a HoldMembers callback. members is the list that the callback
+// received.
 func (c *Committer) ProposeWithMembers(
 	ctx context.Context, members []cluster.Member, prio cluster.Priority, env fsm.Envelope, cmd fsm.Command,
 ) (any, error) {
 	if cmd.Code() > c.view().HighestUsedCode() {
-		if err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(), CommandName(cmd.Code())); err != nil {
+		if err := CheckMembersSupport(members, c.view().Nodes(), c.Roster.ID, cmd.Code(),
+			CommandName(cmd.Code())); err != nil {
 			return nil, err
 		}
 	}
 	return c.commit(ctx, prio, env, cmd)
 }
 
-// CheckMembersSupport returns an error that wraps ErrTooOld if a member other than self does not support the command with the given
-// code. feature describes the command, or the feature introduced with it, in the message. A member without a node
-// record is assumed to support only the commands up to fsm.BaseCode.
-func CheckMembersSupport(members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string) error {
+// CheckMembersSupport returns an error that wraps ErrTooOld if a member other than self does not support the command
+// with the given code. feature describes the command, or the feature introduced with it, in the message. A member
+// without a node record is assumed to support only the commands up to fsm.BaseCode.
+func CheckMembersSupport(
+	members []cluster.Member, records []fsm.NodeRecord, self string, code fsm.Code, feature string,
+) error {
 	for _, m := range members {
 		record := fsm.NodeRecord{Name: m.ID}
 		if i := slices.IndexFunc(records, func(n fsm.NodeRecord) bool { return n.ID == m.ID }); i >= 0 {

@@ -64,7 +64,8 @@ func TestTooOldErrorIsDocumented(t *testing.T) {
 }
 
 func TestVersionInfoRoundTrip(t *testing.T) {
-	if got := DecodeVersionInfo(EncodeVersionInfo()); got != LocalVersionInfo() || got.Knows != fsm.LocalCapabilities() {
+	if got := DecodeVersionInfo(EncodeVersionInfo()); got != LocalVersionInfo() ||
+		got.Knows != fsm.LocalCapabilities() {
 		t.Errorf("%+v", got)
 	}
 	for _, b := range [][]byte{nil, {}, []byte("garbage"), {0xa1, 0x01}} {

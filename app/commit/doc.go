@@ -1,5 +1,6 @@
 // Package commit writes to the replicated state. A [Committer] proposes commands while this node is the leader.
-// [ProposeViaLeader] sends a command to the leader from any node. [Leadership] is the scheduler's write access for one term.
+// [ProposeViaLeader] sends a command to the leader from any node. [Leadership] is the scheduler's write access for one
+// term.
 //
 // A command with an unknown outcome is proposed again, byte for byte, until its context is done, so every command must
 // be idempotent. Commands that the leader issues on its own are fenced by its term. Commands from wrappers and users

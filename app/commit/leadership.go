@@ -14,8 +14,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// TermProposer proposes commands within one leader term. Components that run only on the leader write through it. [Leadership]
-// implements it.
+// TermProposer proposes commands within one leader term. Components that run only on the leader write through it.
+// [Leadership] implements it.
 type TermProposer interface {
 	Propose(ctx context.Context, prio cluster.Priority, cmd fsm.Command) (any, error)
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/syscollective/saltpeter/scheduler"
 )
 
-// FinishPushRequest is the final part of a configuration that a user pushed through any node. Committing it activates the
-// configuration. The scheduler's Apply accepts it in the same way as a Revision.
+// FinishPushRequest is the final part of a configuration that a user pushed through any node. Committing it activates
+// the configuration. The scheduler's Apply accepts it in the same way as a Revision.
 type FinishPushRequest struct {
 	By   saltpeter.Actor  `cbor:"1,keyasint"`
 	Part *fsm.ApplyConfig `cbor:"2,keyasint"`

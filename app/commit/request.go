@@ -52,8 +52,8 @@ func (r *Request) UnmarshalCBOR(b []byte) error {
 	return err
 }
 
-// ProposeViaLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are suitable for
-// users.
+// ProposeViaLeader commits cmd through the leader, from any node, and returns the command's result. Its errors are
+// suitable for users.
 func ProposeViaLeader[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, err error) {
@@ -61,8 +61,8 @@ func ProposeViaLeader[Result any](
 	return res, err
 }
 
-// ProposeViaLeaderWithRetryFlag is like ProposeViaLeader, but also reports whether the request was retried. It is for commands that may be
-// rejected because an earlier attempt was committed.
+// ProposeViaLeaderWithRetryFlag is like ProposeViaLeader, but also reports whether the request was retried. It is for
+// commands that may be rejected because an earlier attempt was committed.
 func ProposeViaLeaderWithRetryFlag[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {

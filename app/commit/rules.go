@@ -21,7 +21,8 @@ func (c *Committer) activateRulesFor(ctx context.Context, env fsm.Envelope, valu
 	if fsm.Code(newest) <= c.view().HighestUsedCode() {
 		return nil
 	}
-	if err := CheckMembersSupport(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest), feature); err != nil {
+	if err := CheckMembersSupport(c.Members.Members(), c.view().Nodes(), c.Roster.ID, fsm.Code(newest),
+		feature); err != nil {
 		return err
 	}
 	_, err := c.proposeFirstUse(ctx, cluster.Normal, env, fsm.RulesOf(fsm.Code(newest)))

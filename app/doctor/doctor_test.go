@@ -270,26 +270,27 @@ func TestDiagnoseMasters(t *testing.T) {
 
 // One of two masters hangs. The diagnosis must still finish in time for all machines, using the other master.
 func TestDiagnoseManyMachinesWithHungMaster(t *testing.T) {
-	runWithFleet(t, []string{"a", "b"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
-		fleet.OnExecute((&fakeWrappers{commands: map[saltpeter.LaunchID]string{}}).reply)
-		var all []string
-		for i := range 100 {
-			all = append(all, fmt.Sprintf("m%02d", i))
-			fleet.UpdateMinion(all[i], func(*salttest.Minion) {})
-		}
-		masters["b"].InjectFault(salttest.Fault{Hang: true})
-		h, err := d.Diagnose(context.Background(), all)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, id := range all {
-			for _, line := range checkLines(&h, id) {
-				if !strings.HasPrefix(line, "ok ") {
-					t.Errorf("%s: %s", id, line)
+	runWithFleet(t, []string{"a", "b"}, nil,
+		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+			fleet.OnExecute((&fakeWrappers{commands: map[saltpeter.LaunchID]string{}}).reply)
+			var all []string
+			for i := range 100 {
+				all = append(all, fmt.Sprintf("m%02d", i))
+				fleet.UpdateMinion(all[i], func(*salttest.Minion) {})
+			}
+			masters["b"].InjectFault(salttest.Fault{Hang: true})
+			h, err := d.Diagnose(context.Background(), all)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, id := range all {
+				for _, line := range checkLines(&h, id) {
+					if !strings.HasPrefix(line, "ok ") {
+						t.Errorf("%s: %s", id, line)
+					}
 				}
 			}
-		}
-	})
+		})
 }
 
 // The API user may publish but not call runners, so targets can't be resolved and replies can't be read.
@@ -404,48 +405,49 @@ func TestCheckGatewayURLs(t *testing.T) {
 
 // DiagnoseFleet checks a large fleet in batches and returns only the problems.
 func TestDiagnoseFleet(t *testing.T) {
-	runWithFleet(t, []string{"a"}, nil, func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
-		wrappers := &fakeWrappers{
-			commands:   map[saltpeter.LaunchID]string{},
-			rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}},
-		}
-		fleet.OnExecute(wrappers.reply)
-		for i := range 1200 {
-			fleet.UpdateMinion(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
-		}
-		fleet.UpdateMinion("web-12", func(m *salttest.Minion) { m.Down = true })
-		checked := 0
-		batches := 0
-		after := ""
-		var unhealthy []string
-		for more := true; more; more = after != "" {
-			got, err := d.DiagnoseFleet(context.Background(), after)
-			if err != nil || got.Total != 1203 {
-				t.Fatalf("%+v, %v", got, err)
+	runWithFleet(t, []string{"a"}, nil,
+		func(d *Doctor, fleet *salttest.Fleet, masters map[string]*salttest.FakeMaster) {
+			wrappers := &fakeWrappers{
+				commands:   map[saltpeter.LaunchID]string{},
+				rawReplies: map[string]saltclient.Return{"m0003": {Code: 127}, "m0999": {Code: 127}},
 			}
-			for _, check := range got.Checks {
-				if check.Level == api.LevelOK {
-					t.Errorf("it tells what is well: %+v", check)
-				}
-				if check.Machine != "" {
-					unhealthy = append(unhealthy, check.Machine)
-				}
+			fleet.OnExecute(wrappers.reply)
+			for i := range 1200 {
+				fleet.UpdateMinion(fmt.Sprintf("m%04d", i), func(*salttest.Minion) {})
 			}
-			checked = checked + got.Machines
-			batches = batches + 1
-			after = got.Next
-		}
-		if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 ||
-			!slices.Equal(unhealthy, want) {
-			t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)
-		}
-		masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
-		if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {
-			t.Errorf("without a master: %+v, %v", got, err)
-		}
-		got, err := d.DiagnoseFleet(context.Background(), "m0003")
-		if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
-			t.Errorf("in the middle: %+v, %v", got, err)
-		}
-	})
+			fleet.UpdateMinion("web-12", func(m *salttest.Minion) { m.Down = true })
+			checked := 0
+			batches := 0
+			after := ""
+			var unhealthy []string
+			for more := true; more; more = after != "" {
+				got, err := d.DiagnoseFleet(context.Background(), after)
+				if err != nil || got.Total != 1203 {
+					t.Fatalf("%+v, %v", got, err)
+				}
+				for _, check := range got.Checks {
+					if check.Level == api.LevelOK {
+						t.Errorf("it tells what is well: %+v", check)
+					}
+					if check.Machine != "" {
+						unhealthy = append(unhealthy, check.Machine)
+					}
+				}
+				checked = checked + got.Machines
+				batches = batches + 1
+				after = got.Next
+			}
+			if want := []string{"m0003", "m0999", "web-12"}; checked != 1203 || batches != 3 ||
+				!slices.Equal(unhealthy, want) {
+				t.Errorf("looked at %d in %d parts: %q, want %q", checked, batches, unhealthy, want)
+			}
+			masters["a"].InjectFault(salttest.Fault{Err: saltclient.ErrUnreachable})
+			if got, err := d.DiagnoseFleet(context.Background(), ""); err != nil || got.Healthy || got.Machines > 0 {
+				t.Errorf("without a master: %+v, %v", got, err)
+			}
+			got, err := d.DiagnoseFleet(context.Background(), "m0003")
+			if saltpeter.CodeOf(err) != saltpeter.CodeUnavailable {
+				t.Errorf("in the middle: %+v, %v", got, err)
+			}
+		})
 }

@@ -18,7 +18,8 @@ import (
 // testMessageTimeout limits sending a test message. It is shorter than the time that clients wait for the response.
 const testMessageTimeout = 20 * time.Second
 
-// TestChannelOnAllNodes asks every member to send a test message to a channel, and returns the results sorted by node name.
+// TestChannelOnAllNodes asks every member to send a test message to a channel, and returns the results sorted by node
+// name.
 func TestChannelOnAllNodes(
 	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
 ) []api.ChannelTest {

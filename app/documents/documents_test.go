@@ -93,7 +93,8 @@ func TestLeadFollowsDestinationChanges(t *testing.T) {
 		})
 	}
 	startRun := func(key string) string {
-		return store.MustApply(&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
+		return store.MustApply(
+			&fsm.StartRun{Request: saltpeter.StartRequest{Job: "j", Key: key}}).(fsm.RunStarted).RunID
 	}
 	proposed := make(proposalQueue)
 	w := &Writers{

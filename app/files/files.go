@@ -59,8 +59,8 @@ type Files struct {
 	lastComparison comparison
 }
 
-// LastStartSettings returns the settings that the node saved during its previous run, from its files or from a push. It returns
-// false if there are none.
+// LastStartSettings returns the settings that the node saved during its previous run, from its files or from a push. It
+// returns false if there are none.
 func LastStartSettings(n *config.Node) (saltpeter.Settings, bool) {
 	settings := saltpeter.DefaultSettings()
 	text, err := os.ReadFile(filepath.Join(n.DataDir, settingsFile))

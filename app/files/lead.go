@@ -75,16 +75,16 @@ func (in intent) merge(request intent) intent {
 }
 
 const (
-	// startupWindow is how long after a node starts ActivateAtStartup may still activate its files, which may have changed while
-	// all nodes were down.
+	// startupWindow is how long after a node starts ActivateAtStartup may still activate its files, which may have
+	// changed while all nodes were down.
 	startupWindow = time.Minute
-	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to announce the same files. No job starts during
-	// that time.
+	// startupAgreementTimeout is how long ActivateAtStartup waits for other nodes to announce the same files. No job
+	// starts during that time.
 	startupAgreementTimeout = 2 * time.Second
 )
 
-// ActivateAtStartup activates files that changed while all nodes were down. It must run before the scheduler catches up on missed
-// ticks, so that a job that was deleted in the meantime does not start.
+// ActivateAtStartup activates files that changed while all nodes were down. It must run before the scheduler catches up
+// on missed ticks, so that a job that was deleted in the meantime does not start.
 func (f *Files) ActivateAtStartup(ctx context.Context, leader Leadership) {
 	if f.beginCalled || time.Since(f.openedAt) > startupWindow {
 		return

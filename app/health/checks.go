@@ -14,7 +14,8 @@ import (
 const (
 	// MaxClockSkew is the maximum clock skew with which a node may be the leader.
 	MaxClockSkew = 5 * time.Second
-	// MinFreeDiskPercent is the percentage of the data directory's file system that must be free to pass the disk check.
+	// MinFreeDiskPercent is the percentage of the data directory's file system that must be free to pass the disk
+	// check.
 	MinFreeDiskPercent  = 3
 	warnFreeDiskPercent = 10
 	warnLagEntries      = 1000

@@ -190,9 +190,9 @@ func (c *Clocks) measureSkew(ctx context.Context) skewResult {
 	return evaluateSkew(offsets, voters)
 }
 
-// TransferIfSkewed compares clocks before a new leader makes any decision, and transfers leadership if this node's clock is
-// too far off. It reports whether it transferred leadership. If no majority responds or agrees, it waits for at most
-// takeoverTimeout, because otherwise no job would ever start.
+// TransferIfSkewed compares clocks before a new leader makes any decision, and transfers leadership if this node's
+// clock is too far off. It reports whether it transferred leadership. If no majority responds or agrees, it waits for
+// at most takeoverTimeout, because otherwise no job would ever start.
 func (c *Clocks) TransferIfSkewed(ctx context.Context) (transferred bool) {
 	result := c.measureSkew(ctx)
 	start := time.Now()

@@ -73,7 +73,9 @@ func (g *DiskGuard) OutputRoom(outputBytes, snapshotBytes int64) uint64 {
 // SmallestDisk is the former name of [StorageLimits].
 //
 // Deprecated: Use [StorageLimits].
-func SmallestDisk(hosts map[string]HostReport, settings *saltpeter.Settings, raise bool) (output, feed int64, node string) {
+func SmallestDisk(
+	hosts map[string]HostReport, settings *saltpeter.Settings, raise bool,
+) (output, feed int64, node string) {
 	return StorageLimits(hosts, settings, raise)
 }
 

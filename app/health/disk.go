@@ -31,8 +31,8 @@ const (
 	// maxReserveBytes is the size of the reserve file on a large disk. It is enough for a snapshot and for hours of
 	// claims, starts and results.
 	maxReserveBytes = 64 << 20
-	// minFreeForOutput is how many bytes must be free for output to be accepted. On a small disk, MinFreeDiskPercent percent is
-	// enough.
+	// minFreeForOutput is how many bytes must be free for output to be accepted. On a small disk, MinFreeDiskPercent
+	// percent is enough.
 	minFreeForOutput = 4 * maxReserveBytes
 )
 
@@ -56,7 +56,8 @@ func NewDiskGuard(dir string, stat func() (free, total uint64), log *slog.Logger
 // NearlyFull reports whether the disk is so full that output must not be accepted.
 func (g *DiskGuard) NearlyFull() bool { return g.nearlyFull.Load() }
 
-// LowOnSpace reports whether free space is below its target, in which case reclaimable space should be released immediately.
+// LowOnSpace reports whether free space is below its target, in which case reclaimable space should be released
+// immediately.
 func (g *DiskGuard) LowOnSpace() bool { return g.lowOnSpace.Load() }
 
 // Problem returns a message if this node is the leader, its disk is nearly full, and no other node can take over.
@@ -114,9 +115,9 @@ func targetFreeBytes(total uint64) uint64 {
 // the disk.
 const minOutputBytes = 16 << 20
 
-// OutputCapacity returns how many bytes of output the disk can hold in total, or 0 if its size is unknown. The outputBytes
-// argument is the space that output uses now. OutputRoom leaves snapshotBytes free for the next snapshot, which is
-// written while the older ones still exist.
+// OutputCapacity returns how many bytes of output the disk can hold in total, or 0 if its size is unknown. The
+// outputBytes argument is the space that output uses now. OutputRoom leaves snapshotBytes free for the next snapshot,
+// which is written while the older ones still exist.
 func (g *DiskGuard) OutputCapacity(outputBytes, snapshotBytes int64) uint64 {
 	free, total := g.Free()
 	if total == 0 {
@@ -137,7 +138,9 @@ const (
 // StorageLimits returns output_total and feed_total adjusted to the nodes' disks. A result of 0 means that the setting
 // applies unchanged. It also returns the node whose lack of space lowers output_total the most, if any. Large disks
 // raise output_total only if raise is set.
-func StorageLimits(hosts map[string]HostReport, settings *saltpeter.Settings, raise bool) (output, feed int64, node string) {
+func StorageLimits(
+	hosts map[string]HostReport, settings *saltpeter.Settings, raise bool,
+) (output, feed int64, node string) {
 	outputLimit, feedLimit := uint64(settings.OutputTotal), uint64(settings.FeedTotal) //nolint:gosec // never negative
 	// Start at the maximum, so that no stored output is deleted just because no node responded.
 	autoOutput := uint64(maxAutoOutputBytes)
@@ -239,8 +242,8 @@ func (g *DiskGuard) createReserve(size int64) {
 const diskFullProblem = "the leader's disk is nearly full and no node with free space can take over: " +
 	"output waits on the machines, and commands that printed something are not recorded as ended"
 
-// TransferIfNearlyFull runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter with free
-// space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
+// TransferIfNearlyFull runs until ctx ends. When this node's disk is nearly full, it transfers leadership to a voter
+// with free space. If there is none, this node remains the leader and [DiskGuard.Problem] reports that.
 func (g *DiskGuard) TransferIfNearlyFull(ctx context.Context, voters Voters) error {
 	defer g.noSuccessor.Store(false)
 	for sleep.For(ctx, diskCheckInterval) {

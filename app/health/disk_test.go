@@ -78,12 +78,13 @@ func TestStorageLimitsRaisedByLargeDisks(t *testing.T) {
 		output int64 // 0 means that the setting is unchanged
 		node   string
 	}{
-		"very large":          {map[string]HostReport{"a": host(900*gib, 1024*gib)}, 8 * gib, ""},
-		"the smallest counts": {map[string]HostReport{"a": host(900*gib, 1024*gib), "b": host(45*gib, 50*gib)}, 5 * gib, ""},
-		"not large":           {map[string]HostReport{"a": host(9*gib, 10*gib)}, 0, ""},
-		"large, and filled":   {map[string]HostReport{"a": host(4*gib, 1024*gib)}, 4*gib - 512*mib - 100*mib, "a"},
-		"of unknown size":     {map[string]HostReport{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 8 * gib, ""},
-		"nobody answers":      {nil, 8 * gib, ""},
+		"very large": {map[string]HostReport{"a": host(900*gib, 1024*gib)}, 8 * gib, ""},
+		"the smallest counts": {map[string]HostReport{"a": host(900*gib, 1024*gib), "b": host(45*gib, 50*gib)},
+			5 * gib, ""},
+		"not large":         {map[string]HostReport{"a": host(9*gib, 10*gib)}, 0, ""},
+		"large, and filled": {map[string]HostReport{"a": host(4*gib, 1024*gib)}, 4*gib - 512*mib - 100*mib, "a"},
+		"of unknown size":   {map[string]HostReport{"a": host(900*gib, 1024*gib), "b": host(0, 0)}, 8 * gib, ""},
+		"nobody answers":    {nil, 8 * gib, ""},
 	} {
 		if output, _, node := StorageLimits(tt.hosts, &settings, true); output != tt.output || node != tt.node {
 			t.Errorf("%s: %d MiB of output, by %q", name, output/mib, node)

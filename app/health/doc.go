@@ -6,6 +6,6 @@
 // If there is none, it remains the leader and reports that through the Problem methods, because a cluster that keeps
 // holding elections does no work.
 //
-// No goroutine outlives the call that started it. The Watch methods and [DiskGuard.TransferIfNearlyFull] run in the caller's
-// goroutine.
+// No goroutine outlives the call that started it. The Watch methods and [DiskGuard.TransferIfNearlyFull] run in the
+// caller's goroutine.
 package health

@@ -78,8 +78,8 @@ func (r Reports) QueryAll(ctx context.Context, members []cluster.Member) map[str
 	})
 }
 
-// Query requests one member's status. It measures the clock offset against the midpoint between request and response. It
-// discards a response that took longer than peer.StatusTimeout, as happens when this process was suspended.
+// Query requests one member's status. It measures the clock offset against the midpoint between request and response.
+// It discards a response that took longer than peer.StatusTimeout, as happens when this process was suspended.
 func (r Reports) Query(ctx context.Context, m cluster.Member) (report Report) {
 	wallStart, start := r.wall(), time.Now()
 	status, err := peer.Ask[peer.NodeStatus](ctx, r.peers, m.ID, peer.Status, nil)
@@ -104,8 +104,8 @@ func (r Reports) Hosts(ctx context.Context, members []cluster.Member) map[string
 	})
 }
 
-// AvailableSpace returns how many more bytes each member can store before its disk is nearly full, by node ID. Members that don't
-// respond are omitted.
+// AvailableSpace returns how many more bytes each member can store before its disk is nearly full, by node ID. Members
+// that don't respond are omitted.
 func (r Reports) AvailableSpace(ctx context.Context) map[string]uint64 {
 	out := map[string]uint64{}
 	for id, host := range r.Hosts(ctx, r.node.Members()) {

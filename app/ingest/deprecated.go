@@ -60,7 +60,8 @@ type Proofs = ProofVerifier
 //
 // Deprecated: Use [NewProofVerifier].
 func NewProofs(
-	settings func() *saltpeter.Settings, barrier func(context.Context) error, fileKeys, saltKeys wsgateway.IdentityVerifier,
+	settings func() *saltpeter.Settings, barrier func(context.Context) error,
+	fileKeys, saltKeys wsgateway.IdentityVerifier,
 ) *ProofVerifier {
 	return NewProofVerifier(settings, barrier, fileKeys, saltKeys)
 }

@@ -41,9 +41,9 @@ type LaunchKeys struct {
 	Log     *slog.Logger
 }
 
-// RecordNewestKey records in the replicated state that new launches use the newest key of this leader, which is the first in its
-// key file. Any node that publishes such a launch, even after a change of leader, uses that key. Until a key is
-// recorded, and while any member's version is too old to record one, launches use the first key of the node that
+// RecordNewestKey records in the replicated state that new launches use the newest key of this leader, which is the
+// first in its key file. Any node that publishes such a launch, even after a change of leader, uses that key. Until a
+// key is recorded, and while any member's version is too old to record one, launches use the first key of the node that
 // publishes them.
 func (k *LaunchKeys) RecordNewestKey(ctx context.Context, lead *commit.Leadership) error {
 	if k.State.View().NewestLaunchKey() == k.Keyring.NewestID() {
@@ -73,8 +73,8 @@ func (k *LaunchKeys) Secrets(id saltpeter.LaunchID) (token, pin string, err erro
 	return token, caPin.String(), nil
 }
 
-// LocalMachineKey returns the key with which a simulated machine proves its identity in a launch, and the key's name. All
-// nodes derive the same key. ok is false while any member runs a version that does not support derived keys.
+// LocalMachineKey returns the key with which a simulated machine proves its identity in a launch, and the key's name.
+// All nodes derive the same key. ok is false while any member runs a version that does not support derived keys.
 func (k *LaunchKeys) LocalMachineKey(
 	launch saltpeter.LaunchID, machine string,
 ) (name string, key ed25519.PrivateKey, ok bool) {
@@ -87,9 +87,9 @@ func (k *LaunchKeys) LocalMachineKey(
 	return name, key, ok
 }
 
-// CheckKeyFile returns an error, which stops the node, if the key file lacks a key that unfinished runs need. The wrappers of
-// those runs could not connect to this node's gateway. Watch first waits for a barrier, because a snapshot alone may be
-// too old to show which runs are unfinished.
+// CheckKeyFile returns an error, which stops the node, if the key file lacks a key that unfinished runs need. The
+// wrappers of those runs could not connect to this node's gateway. Watch first waits for a barrier, because a snapshot
+// alone may be too old to show which runs are unfinished.
 func (k *LaunchKeys) CheckKeyFile(ctx context.Context) error {
 	for {
 		if err := k.Barrier(ctx); err == nil {

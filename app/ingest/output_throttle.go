@@ -9,9 +9,9 @@ import (
 
 // The rate limit for small chunks of output.
 //
-// The state machine limits the bytes stored per machine and run (fsm.MaxStoredOutput), but a broken or hostile machine could
-// still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten chunks
-// per second, even while catching up, because it merges the small chunks that are waiting.
+// The state machine limits the bytes stored per machine and run (fsm.MaxStoredOutput), but a broken or hostile machine
+// could still fill the Raft log with tiny chunks. A correct wrapper stays far below this limit. It sends at most ten
+// chunks per second, even while catching up, because it merges the small chunks that are waiting.
 const (
 	freeChunks    = 1000                  // chunks per target before the limit applies; most commands have fewer
 	chunkInterval = 50 * time.Millisecond // average time between chunks at the limit

@@ -19,16 +19,18 @@ type ProofVerifier struct {
 	fileKeys, saltKeys wsgateway.IdentityVerifier
 }
 
-// NewProofVerifier returns a ProofVerifier. settings returns the active settings, and barrier blocks until this node has caught up
-// with the leader. fileKeys verifies simulated machines, and saltKeys verifies Salt minions.
+// NewProofVerifier returns a ProofVerifier. settings returns the active settings, and barrier blocks until this node
+// has caught up with the leader. fileKeys verifies simulated machines, and saltKeys verifies Salt minions.
 func NewProofVerifier(
-	settings func() *saltpeter.Settings, barrier func(context.Context) error, fileKeys, saltKeys wsgateway.IdentityVerifier,
+	settings func() *saltpeter.Settings, barrier func(context.Context) error,
+	fileKeys, saltKeys wsgateway.IdentityVerifier,
 ) *ProofVerifier {
 	return &ProofVerifier{settings: settings, barrier: barrier, fileKeys: fileKeys, saltKeys: saltKeys}
 }
 
-// Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify waits for a barrier and checks
-// again before it rejects a proof. Until then, this node's settings may predate the launch or lack some Salt masters.
+// Verify implements wsgateway.IdentityVerifier. A rejection is final for the wrapper, so Verify waits for a barrier and
+// checks again before it rejects a proof. Until then, this node's settings may predate the launch or lack some Salt
+// masters.
 func (p *ProofVerifier) Verify(ctx context.Context, machine string, proof *wire.Proof, transcript []byte) error {
 	err := p.activeVerifier().Verify(ctx, machine, proof, transcript)
 	if !errors.Is(err, wsgateway.ErrIdentityRefused) {

@@ -46,8 +46,8 @@ func nonMemberIDs(members []cluster.Member, nodes []fsm.NodeRecord) (ids []strin
 	return ids
 }
 
-// ForgetFormerMembers deletes the records of nodes that are not members. These are nodes that were removed, were lost with a
-// majority, or asked to join and were not admitted.
+// ForgetFormerMembers deletes the records of nodes that are not members. These are nodes that were removed, were lost
+// with a majority, or asked to join and were not admitted.
 //
 // It compares the records with the members, instead of relying on the removal to delete them, so that a crash can't
 // leave one behind. Membership changes are blocked meanwhile, because a joining node's record is written just before it
@@ -61,7 +61,8 @@ func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) er
 	}
 	err := a.Node.HoldMembers(ctx, func(members []cluster.Member) error {
 		for _, id := range nonMemberIDs(members, a.Roster.State.View().Nodes()) {
-			if _, err := a.Committer.ProposeWithMembers(ctx, members, cluster.Normal, env, &fsm.ForgetNode{ID: id}); err != nil {
+			if _, err := a.Committer.ProposeWithMembers(ctx, members, cluster.Normal, env,
+				&fsm.ForgetNode{ID: id}); err != nil {
 				return err
 			}
 			a.Log.Info("removed the record of a former member", "node", id)
@@ -75,9 +76,9 @@ func (a *Admitter) ForgetFormerMembers(ctx context.Context, env fsm.Envelope) er
 	return err
 }
 
-// ValidateJoin validates a joining node's name and version, which package cluster knows nothing about. It returns the reason for
-// rejecting the node, or "" to admit it. It also records both, so that the name is reserved and the node's capabilities
-// apply as soon as it is a member.
+// ValidateJoin validates a joining node's name and version, which package cluster knows nothing about. It returns the
+// reason for rejecting the node, or "" to admit it. It also records both, so that the name is reserved and the node's
+// capabilities apply as soon as it is a member.
 func (a *Admitter) ValidateJoin(ctx context.Context, req cluster.JoinRequest) (reason string, err error) {
 	if a.Membership.Recovering() {
 		return "", errors.New("a new epoch is about to begin")

@@ -174,8 +174,8 @@ func (m *Membership) Recovering() bool { return m.identity().Recovered }
 // IsFounder reports whether this node has to write the first entry of its cluster's log.
 func (m *Membership) IsFounder() bool { return m.identity().Found }
 
-// IsServing reports whether this node works as a member. Only then does it have wrappers, logs and a meaningful replicated
-// state.
+// IsServing reports whether this node works as a member. Only then does it have wrappers, logs and a meaningful
+// replicated state.
 func (m *Membership) IsServing() bool { return m.Standing == Standalone || m.Standing == Clustered }
 
 // IsStandalone reports whether this node is standalone, meaning that no other node connects to it.

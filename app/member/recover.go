@@ -16,8 +16,8 @@ type Recovery struct {
 	Pending bool // the node was already recovered, but has not started its new epoch yet
 }
 
-// InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant for
-// users are of type *saltpeter.Error.
+// InspectRecovery returns what [Recover] would do to the stopped node, without changing anything. Errors that are meant
+// for users are of type *saltpeter.Error.
 func InspectRecovery(n config.Node) (Recovery, error) {
 	id, raftDir, err := loadRecoverable(n)
 	if err != nil {

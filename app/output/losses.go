@@ -70,8 +70,8 @@ type LossTracker struct {
 // Losses returns a new tracker of lost segments, for use during one leader term.
 func (s Segments) Losses() *LossTracker { return &LossTracker{s, map[bool]map[fsm.LostSegment]int{}} }
 
-// AbandonLost checks once which segments all members lack, and proposes abandoning those that have been missing for enough
-// checks. A member that does not respond, or is too old for the request, is assumed to have every segment.
+// AbandonLost checks once which segments all members lack, and proposes abandoning those that have been missing for
+// enough checks. A member that does not respond, or is too old for the request, is assumed to have every segment.
 func (l *LossTracker) AbandonLost(ctx context.Context, leader Leadership) error {
 	s := l.segments
 	for _, feed := range []bool{false, true} {
@@ -129,8 +129,8 @@ func (s Segments) findMissingOnAll(ctx context.Context, feed bool, ids []string)
 	return missingOnAll
 }
 
-// CheckRemoval returns an error if the leaving member has the only copy of a segment, because the other members have yet
-// to fetch it. If the member does not respond, and so may never return, force allows the removal and that output is
+// CheckRemoval returns an error if the leaving member has the only copy of a segment, because the other members have
+// yet to fetch it. If the member does not respond, and so may never return, force allows the removal and that output is
 // lost.
 func (s Segments) CheckRemoval(ctx context.Context, leaving cluster.Member, force bool) error {
 	var remaining []string

@@ -35,7 +35,9 @@ func (s *searchNode) Scan(ctx context.Context, scan *grep.Scan) (int, error) {
 }
 
 func newSearchNode(t *testing.T) *searchNode {
-	n := &testNode{Store: apptest.NewStoreWithOptions(t, fsm.Options{Output: outlog.Options{SegmentBytes: 4 << 10}}), t: t}
+	n := &testNode{
+		Store: apptest.NewStoreWithOptions(t, fsm.Options{Output: outlog.Options{SegmentBytes: 4 << 10}}), t: t,
+	}
 	a, b := apptest.NewJob("a"), apptest.NewJob("b")
 	a.AllowOverlap, b.AllowOverlap = true, true
 	n.Activate(a, b)

@@ -56,15 +56,15 @@ func NewSegments(state *fsm.Store, peers *peer.Client, roster commit.Roster, log
 	return Segments{state: state, peers: peers, roster: roster, log: log}
 }
 
-// WithSpaceLimit returns a copy of s that postpones fetching instead of filling the disk. The available function returns how
-// many more bytes may be stored.
+// WithSpaceLimit returns a copy of s that postpones fetching instead of filling the disk. The available function
+// returns how many more bytes may be stored.
 func (s Segments) WithSpaceLimit(available func() uint64) Segments {
 	s.available = available
 	return s
 }
 
-// MissingCount returns the number of segments that this node is waiting for. A store that has all its segments but can't
-// read them counts as one.
+// MissingCount returns the number of segments that this node is waiting for. A store that has all its segments but
+// can't read them counts as one.
 func (s Segments) MissingCount() (n int) {
 	for _, feed := range []bool{false, true} {
 		if store := s.storeFor(feed); store != nil && !store.Complete() {
@@ -167,7 +167,9 @@ func (s Segments) fetchMissing(ctx context.Context, store outlog.SegmentStore, f
 	return remaining < len(missing)
 }
 
-func (s Segments) fetchSegment(ctx context.Context, store outlog.SegmentStore, feed bool, want outlog.SegmentInfo) error {
+func (s Segments) fetchSegment(
+	ctx context.Context, store outlog.SegmentStore, feed bool, want outlog.SegmentInfo,
+) error {
 	errs := []error{}
 	for _, id := range s.peers.OtherNodeIDs() {
 		stream := &segmentStream{ctx: ctx, peers: s.peers, peerID: id, req: segmentRequest{Feed: feed, No: want.No}}

@@ -136,8 +136,8 @@ func (s Store) Gaps(ref saltpeter.TargetRef) ([]saltpeter.Gap, error) {
 	return gaps, s.toSinkError(ref, err)
 }
 
-// toSinkError returns sinks.ErrOutputPending if this node has not fetched the segments yet, and sinks.ErrOutputGone if retention has
-// already deleted the target. Otherwise it returns err.
+// toSinkError returns sinks.ErrOutputPending if this node has not fetched the segments yet, and sinks.ErrOutputGone if
+// retention has already deleted the target. Otherwise it returns err.
 func (s Store) toSinkError(ref saltpeter.TargetRef, err error) error {
 	switch {
 	case errors.Is(err, outlog.ErrSegmentsMissing):

@@ -137,8 +137,8 @@ func (c *Client) AskBytes(ctx context.Context, id string, kind Kind, payload []b
 // Members returns all members, including this node.
 func (c *Client) Members() []cluster.Member { return c.cluster.Members() }
 
-// OtherNodeIDs returns the IDs of the other members. The leader comes first, because it is the least likely to be missing
-// data.
+// OtherNodeIDs returns the IDs of the other members. The leader comes first, because it is the least likely to be
+// missing data.
 func (c *Client) OtherNodeIDs() []string {
 	var ids []string
 	for _, m := range c.cluster.Members() {
@@ -154,8 +154,8 @@ func (c *Client) OtherNodeIDs() []string {
 	return ids
 }
 
-// AskAll runs call concurrently for each member, with a timeout of StatusTimeout. It returns the responses for which call
-// reported ok, by node ID.
+// AskAll runs call concurrently for each member, with a timeout of StatusTimeout. It returns the responses for which
+// call reported ok, by node ID.
 func AskAll[T any](
 	ctx context.Context, members []cluster.Member, call func(context.Context, cluster.Member) (resp T, ok bool),
 ) map[string]T {

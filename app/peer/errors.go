@@ -13,15 +13,15 @@ func NoLeaderError(err error) error {
 		Hint: "runs in progress continue; nothing new starts until a majority of the nodes is up"}
 }
 
-// OutcomeUnknownError returns the user-facing error for a request that may have been handled, or may still be handled later. The
-// error has no hint, because the API adds one.
+// OutcomeUnknownError returns the user-facing error for a request that may have been handled, or may still be handled
+// later. The error has no hint, because the API adds one.
 func OutcomeUnknownError(err error) error {
 	return &saltpeter.Error{Code: saltpeter.CodeTimeout, Message: "no leader confirmed the change in time", Err: err}
 }
 
-// ToUserError converts a cluster error into a user-facing error. It covers a missing leader, a node that is shutting down,
-// an unknown outcome and a request that is too large for a log entry, and returns other errors unchanged. retried means
-// that an earlier attempt may have been handled.
+// ToUserError converts a cluster error into a user-facing error. It covers a missing leader, a node that is shutting
+// down, an unknown outcome and a request that is too large for a log entry, and returns other errors unchanged. retried
+// means that an earlier attempt may have been handled.
 func ToUserError(err error, retried bool) error {
 	closed := errors.Is(err, cluster.ErrClosed)
 	leaderless := errors.Is(err, cluster.ErrNotLeader)

@@ -68,8 +68,8 @@ type leaderResponse struct {
 	localBody any
 }
 
-// NewLeaderHandler adapts a typed function to a LeaderHandler. A *saltpeter.Error from f is sent to the caller inside the
-// response. Any other error means that the request may be retried.
+// NewLeaderHandler adapts a typed function to a LeaderHandler. A *saltpeter.Error from f is sent to the caller inside
+// the response. Any other error means that the request may be retried.
 func NewLeaderHandler[Req, Resp any](f func(context.Context, Req) (Resp, error)) LeaderHandler {
 	return func(ctx context.Context, in any) (any, error) {
 		req, err := convertTo[Req](in)

@@ -55,7 +55,8 @@ func alwaysMember() error { return nil }
 // Nodes of different versions exchange these numbers, so they must not change.
 func TestKindNumbersAreStable(t *testing.T) {
 	for i, k := range []LeaderKind{
-		Hello, Start, Resume, Report, RefuseLock, Heartbeats, CommitCommand, RemoveMember, TransferLeadership, DiagnoseMinion,
+		Hello, Start, Resume, Report, RefuseLock, Heartbeats, CommitCommand, RemoveMember, TransferLeadership,
+		DiagnoseMinion,
 		ReloadFiles, UpdateStandbys, FinishPush,
 	} {
 		if int(k.Number) != i+1 {

@@ -52,8 +52,8 @@ func (c *Connections) newLocalLauncher(settings *saltpeter.Settings) *local.Laun
 	})
 }
 
-// CheckLocalWrapper runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine on
-// this host. See local.Launcher.Check.
+// CheckLocalWrapper runs the wrapper binary at path in check mode, to test whether it would work on a simulated machine
+// on this host. See local.Launcher.Check.
 func (c *Connections) CheckLocalWrapper(
 	ctx context.Context, path, machine string, urls []string, pin string,
 ) ([]byte, error) {

@@ -112,7 +112,9 @@ func addLocalMatches(result *api.Matched, found []saltpeter.ResolvedMachine) {
 
 // addSaltMatches asks the masters to match the expression in result, and adds the matching machines to result.
 func (c *Connections) addSaltMatches(ctx context.Context, result *api.Matched) error {
-	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.Expression{Type: result.TargetType, Text: result.Targets})
+	matches, failed, err := c.Client.MatchMinions(ctx, saltclient.Expression{
+		Type: result.TargetType, Text: result.Targets,
+	})
 	switch {
 	case errors.Is(err, saltclient.ErrExpression):
 		return saltpeter.Errorf(saltpeter.CodeConfig, "%s: %s: %s",

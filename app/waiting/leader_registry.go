@@ -203,8 +203,8 @@ func newestPerHost(entries []standbyEntry) []standbyEntry {
 	return newest
 }
 
-// Hand implements scheduler.StandbyWrappers. It sends a launch to the standby wrappers on its machines, and returns the targets
-// that definitely did not receive it.
+// Hand implements scheduler.StandbyWrappers. It sends a launch to the standby wrappers on its machines, and returns the
+// targets that definitely did not receive it.
 func (r *LeaderRegistry) Hand(
 	ctx context.Context, place string, launch *saltpeter.Launch, run saltpeter.LaunchedRun,
 ) (missed []uint32) {

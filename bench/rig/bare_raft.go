@@ -112,8 +112,8 @@ func (r *BareVoter) Close() error {
 }
 
 // bareRaftRole is the role of a bare prototype of a node, without a state machine. It batches the output chunks that
-// arrive over WebSockets into BareVoter entries, and acknowledges them cumulatively after the commit. An entry holds up to
-// 1,024 chunks or 256 KiB, and two entries can be in flight.
+// arrive over WebSockets into BareVoter entries, and acknowledges them cumulatively after the commit. An entry holds up
+// to 1,024 chunks or 256 KiB, and two entries can be in flight.
 type bareRaftRole struct {
 	bareServer
 	voter *BareVoter

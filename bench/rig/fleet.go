@@ -90,8 +90,8 @@ func (f *fleet) handlers() map[string]handler {
 	return handlers
 }
 
-// OpenSessionsRequest asks a fleet to open one session for each machine of a launch. Each session obtains its grant and then stays
-// open.
+// OpenSessionsRequest asks a fleet to open one session for each machine of a launch. Each session obtains its grant and
+// then stays open.
 type OpenSessionsRequest struct {
 	LaunchInfo
 	Parallel int
@@ -233,7 +233,9 @@ func (f *fleet) push(req PushRequest) (any, error) {
 	}
 	err := g.Wait()
 	stats := summarizeLatencies(latencies, req.ChunkSize)
-	return PushStats{Chunks: chunks.Load(), Bytes: chunks.Load() * uint64(req.ChunkSize), P50: stats.P50, P99: stats.P99}, err
+	return PushStats{
+		Chunks: chunks.Load(), Bytes: chunks.Load() * uint64(req.ChunkSize), P50: stats.P50, P99: stats.P99,
+	}, err
 }
 
 // PacedPushRequest asks a fleet to send one output chunk on every session at a fixed interval.

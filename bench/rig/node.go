@@ -39,7 +39,8 @@ const (
 	PublishInstantResults = "answer"
 	// PublishStandby expects a fleet to simulate a standby wrapper on every machine.
 	PublishStandby = "waits"
-	// PublishInProcessFleet simulates the wrappers in the node's own process. They connect to the gateways of all nodes in turn.
+	// PublishInProcessFleet simulates the wrappers in the node's own process. They connect to the gateways of all nodes
+	// in turn.
 	PublishInProcessFleet = "play"
 )
 

@@ -60,8 +60,8 @@ type ClaimStats struct {
 	Commands                     []ClaimCommand
 }
 
-// ClaimCommand describes one command that claims runs. It holds the size in bytes, and the times from the tick of the first
-// claim until the command was proposed and committed.
+// ClaimCommand describes one command that claims runs. It holds the size in bytes, and the times from the tick of the
+// first claim until the command was proposed and committed.
 type ClaimCommand struct {
 	Size                int
 	Proposed, Committed time.Duration

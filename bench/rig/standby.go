@@ -133,9 +133,10 @@ func (f *fleet) connectStandby(ctx context.Context, machine string) (*standbyWra
 		Build:   "bench",
 		Place:   standbyInstallPath,
 		Proof: &wire.Proof{
-			Kind:      wire.ProofFileKey,
-			Key:       wire.Bytes(f.key.Public().(ed25519.PublicKey)),
-			Signature: ed25519.Sign(f.key, wire.StandbyTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter)),
+			Kind: wire.ProofFileKey,
+			Key:  wire.Bytes(f.key.Public().(ed25519.PublicKey)),
+			Signature: ed25519.Sign(f.key,
+				wire.StandbyTranscript(f.spec.Cluster, machine, challenge.Challenge, exporter)),
 		},
 	}, wire.TypeRuns)
 }

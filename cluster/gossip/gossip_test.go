@@ -38,7 +38,9 @@ func newTestCluster(t *testing.T, names ...string) *testCluster {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	tc := &testCluster{t: t, members: map[string]string{}, subnet: vnet.ReserveLoopbackSubnet(), port: ln.Addr().(*net.TCPAddr).Port}
+	tc := &testCluster{
+		t: t, members: map[string]string{}, subnet: vnet.ReserveLoopbackSubnet(), port: ln.Addr().(*net.TCPAddr).Port,
+	}
 	for i, name := range names {
 		tc.members[name] = tc.host(i + 1)
 	}

@@ -298,7 +298,8 @@ func notifyLine(j *api.Job) string {
 		line += fmt.Sprintf(" · after %s in a row", units.Count(j.NotifyAfter, "failure"))
 	}
 	if j.FinishWithin > 0 {
-		line += " · if it is not done within " + units.FormatDuration(time.Duration(j.FinishWithin*float64(time.Second)))
+		line += " · if it is not done within " +
+			units.FormatDuration(time.Duration(j.FinishWithin*float64(time.Second)))
 	}
 	return line
 }

@@ -119,7 +119,9 @@ func TestCommandsFindOldRuns(t *testing.T) {
 		old = r
 		n.FinishTarget(r.Num, 0, saltpeter.Failed, 3)
 		// The run started late, and its output has been deleted.
-		n.UpdateRun(r.Num, func(r *saltpeter.Run) { r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true })
+		n.UpdateRun(r.Num, func(r *saltpeter.Run) {
+			r.ClaimedMillis, r.OutputDropped = r.ClaimedMillis+20*60_000, true
+		})
 	}
 	addr, day := serve(t, n), today.AddDate(0, 0, -20).Format(time.DateOnly)
 	for want, args := range map[string][]string{

@@ -144,7 +144,8 @@ func readKilledWrappers(e *rig.Evidence, path string) error {
 				if err != nil {
 					return err
 				}
-				e.KilledStandbyWrappers = append(e.KilledStandbyWrappers, rig.StandbyCrash{Machine: key.Machine, At: time.Unix(0, at)})
+				e.KilledStandbyWrappers = append(e.KilledStandbyWrappers,
+					rig.StandbyCrash{Machine: key.Machine, At: time.Unix(0, at)})
 			}
 		}
 		if key.Instance != "" {

@@ -113,7 +113,9 @@ func (s *Sweep) runChain(
 		cluster.Env = append(cluster.Env, "SP_FED=1")
 	}
 	ch := &chain{cluster: cluster, history: rig.NewHistory(), rand: rng, logf: logf}
-	ch.operator = &rig.Operator{Cluster: cluster, History: ch.history, KeyPrefix: "k", NoMaintenance: firstTrigger.needsOwnChain()}
+	ch.operator = &rig.Operator{
+		Cluster: cluster, History: ch.history, KeyPrefix: "k", NoMaintenance: firstTrigger.needsOwnChain(),
+	}
 	ch.bulkOperator = &rig.Operator{Cluster: cluster, History: ch.history, KeyPrefix: "f"}
 	violations, err := ch.run(ctx, results)
 	cluster.Kill()

@@ -155,7 +155,8 @@ func TestStoppedWrapperDoesNotExecute(t *testing.T) {
 	for _, id := range ids {
 		waitForTargetState(t, cluster, id, "not-started")
 	}
-	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end", cluster.CheckOnlyNodesRunning); err != nil {
+	if err := rig.WaitFor(t.Context(), 20*time.Second, "the wrappers to end",
+		cluster.CheckOnlyNodesRunning); err != nil {
 		t.Error(err)
 	}
 	if executions, err := rig.ReadExecutions(cluster.ExecutionLogDir()); err != nil || len(executions) > 0 {

@@ -102,7 +102,8 @@ func drainAndCheck(t *testing.T, cluster *rig.Cluster, history *rig.History, ope
 	if err := cluster.WaitIdle(t.Context(), 2*time.Minute); err != nil {
 		t.Fatal(err)
 	}
-	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end", cluster.CheckOnlyNodesRunning); err != nil {
+	if err := rig.WaitFor(t.Context(), 30*time.Second, "commands and wrappers to end",
+		cluster.CheckOnlyNodesRunning); err != nil {
 		t.Error(err)
 	}
 	evidence, err := collectEvidence(t.Context(), cluster, history, finalWindow)

@@ -14,7 +14,9 @@ import (
 
 func TestEveryTickStartsOnceWhenLeaderIsKilled(t *testing.T) {
 	ctx := t.Context()
-	job := &rig.Job{Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, Seconds: 1.5, AllowOverlap: true}
+	job := &rig.Job{
+		Name: "tick", Every: 1, Targets: "m1", Machines: 1, OutputBytes: 100, Seconds: 1.5, AllowOverlap: true,
+	}
 	cluster := startCluster(t, job)
 	history := rig.NewHistory()
 	history.JobsActiveAt = time.Now()

@@ -111,8 +111,8 @@ func (n *NameServer) buildReply(query []byte) []byte {
 	return reply
 }
 
-// CommandPrefix returns a command prefix that runs a program on h, like [Namespace.CommandPrefix], and makes the program resolve names
-// only through this server. It writes replacements for /etc/resolv.conf and /etc/hosts into dir.
+// CommandPrefix returns a command prefix that runs a program on h, like [Namespace.CommandPrefix], and makes the
+// program resolve names only through this server. It writes replacements for /etc/resolv.conf and /etc/hosts into dir.
 func (n *NameServer) CommandPrefix(h *Host, dir string) ([]string, error) {
 	resolvFile := filepath.Join(dir, "resolv.conf")
 	hostsFile := filepath.Join(dir, "hosts")

@@ -120,8 +120,8 @@ func (s *Switch) SetDisconnected(h *Host, disconnected bool) {
 	h.disconnected = disconnected
 }
 
-// SetDelay sets the function that returns the one-way delay between two hosts. The switch calls f with its lock held, so f
-// must not call the switch.
+// SetDelay sets the function that returns the one-way delay between two hosts. The switch calls f with its lock held,
+// so f must not call the switch.
 func (s *Switch) SetDelay(f func(from, to *Host) time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -18,10 +18,11 @@ type Evidence struct {
 	skips       map[string][]skipSeries // by job name
 	output      map[TargetKey][]byte
 	executions  map[TargetKey][]Execution
-	// KilledWrappers holds the wrappers that were armed to be killed. Key.Instance is the launch ID here, not the run ID.
+	// KilledWrappers holds the wrappers that were armed to be killed. Key.Instance is the launch ID here, not the run
+	// ID.
 	KilledWrappers map[TargetKey]bool
-	// KilledStandbyWrappers lists the standby wrappers that were killed. Such a kill affects every launch that the wrapper had
-	// accepted.
+	// KilledStandbyWrappers lists the standby wrappers that were killed. Such a kill affects every launch that the
+	// wrapper had accepted.
 	KilledStandbyWrappers []StandbyCrash
 
 	// nodeEvents holds the node events in each node's change feed, by node name. It is only collected if a member was
@@ -65,8 +66,8 @@ func (e *Evidence) Summary() string {
 	return summary
 }
 
-// MissingBytes returns the total number of bytes that the API reports as missing from the outputs that the test damaged on
-// all nodes.
+// MissingBytes returns the total number of bytes that the API reports as missing from the outputs that the test damaged
+// on all nodes.
 func (e *Evidence) MissingBytes() (n int) {
 	for _, gap := range e.gapBytes {
 		n += gap
@@ -278,7 +279,8 @@ func (c *checker) checkNotStarted(
 	case target.State == "unreachable" && c.minionMayHaveBeenDown(target.Machine, run):
 	case c.mayBeRestoredUnfinished(run):
 		// The launch token belonged to an earlier epoch.
-	case target.State == "not-started" && !job.AllowOverlap && c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run):
+	case target.State == "not-started" && !job.AllowOverlap &&
+		c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run):
 	case target.State == "not-started" && c.stoppedAfterFailures(job, run, target):
 	case target.State == "not-started" && c.retryHadToSkip(run, target):
 	case target.State == "not-started" && job.Lockfile != "":

@@ -208,8 +208,8 @@ func (c *Cluster) Leader(ctx context.Context) (*Node, error) {
 	return nil, errors.New("no leader")
 }
 
-// IsLeader reports whether the node considers itself the leader. It returns false if the node does not respond within two
-// seconds.
+// IsLeader reports whether the node considers itself the leader. It returns false if the node does not respond within
+// two seconds.
 func (n *Node) IsLeader(ctx context.Context) bool {
 	if !n.Alive() {
 		return false
@@ -245,7 +245,8 @@ func (n *Node) Init(ctx context.Context) error {
 	})
 }
 
-// CheckHealthy returns an error unless every node reports a healthy cluster that has a leader and in which all nodes vote.
+// CheckHealthy returns an error unless every node reports a healthy cluster that has a leader and in which all nodes
+// vote.
 func (c *Cluster) CheckHealthy(ctx context.Context) error {
 	for _, n := range c.Nodes {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)

@@ -152,8 +152,8 @@ func (c *Cluster) JoinArgs() []string {
 	return []string{"--join", strings.Join(addrs, ",")}
 }
 
-// Bootstrap initializes the cluster on the first node, and waits until the cluster is healthy and the jobs are active. The
-// nodes must already be running with the arguments from JoinArgs.
+// Bootstrap initializes the cluster on the first node, and waits until the cluster is healthy and the jobs are active.
+// The nodes must already be running with the arguments from JoinArgs.
 func (c *Cluster) Bootstrap(ctx context.Context) error {
 	if err := c.Nodes[0].Init(ctx); err != nil {
 		return err

@@ -18,8 +18,9 @@ type revision struct {
 	Digest string    `json:"digest"`
 }
 
-// FindRevertedConfigs returns a violation for each configuration that became active again after another had replaced it, and the
-// total number of revisions. Use it only in tests that never restore earlier files, so that any revert is a bug.
+// FindRevertedConfigs returns a violation for each configuration that became active again after another had replaced
+// it, and the total number of revisions. Use it only in tests that never restore earlier files, so that any revert is a
+// bug.
 func (c *Cluster) FindRevertedConfigs(ctx context.Context) (violations []Violation, revisions int, err error) {
 	list, err := List[revision](ctx, c, "/config/history")
 	if err != nil {
@@ -43,7 +44,8 @@ func (c *Cluster) FindRevertedConfigs(ctx context.Context) (violations []Violati
 // ErrWrongDefinition means that the active definition of a job is not the expected one.
 var ErrWrongDefinition = errors.New("another definition is active")
 
-// CheckActiveVersion returns an error unless the job's active definition has the given version. The job must set Edited.
+// CheckActiveVersion returns an error unless the job's active definition has the given version. The job must set
+// Edited.
 func (c *Cluster) CheckActiveVersion(ctx context.Context, job string, version int) error {
 	var definition struct {
 		Command string `json:"command"`

@@ -33,12 +33,14 @@ type Epoch struct {
 func (o *Operator) SaveBackup(ctx context.Context, withOutput bool) (*Epoch, error) {
 	e := &Epoch{captureStart: time.Now(), discardsChanges: true}
 	var err error
-	e.backup, err = o.Cluster.requestWithRetry(ctx, http.MethodGet, fmt.Sprintf("/snapshot?output=%t", withOutput), nil, nil)
+	e.backup, err = o.Cluster.requestWithRetry(ctx, http.MethodGet, fmt.Sprintf("/snapshot?output=%t", withOutput), nil,
+		nil)
 	e.captureEnd = time.Now()
 	return e, err
 }
 
-// LoseMajority calls kill, which must stop all nodes. It returns an Epoch that discards no changes, to be passed to WaitForRecovery.
+// LoseMajority calls kill, which must stop all nodes. It returns an Epoch that discards no changes, to be passed to
+// WaitForRecovery.
 func (o *Operator) LoseMajority(kill func() error) (*Epoch, error) {
 	e := &Epoch{captureStart: time.Now()}
 	err := kill()
@@ -46,8 +48,8 @@ func (o *Operator) LoseMajority(kill func() error) (*Epoch, error) {
 	return e, err
 }
 
-// RestoreBackup restores the epoch's backup, retrying until any node acknowledges it. Each request waits long enough for a
-// paused node to resume. Otherwise a half-finished restore could continue after another was acknowledged.
+// RestoreBackup restores the epoch's backup, retrying until any node acknowledges it. Each request waits long enough
+// for a paused node to resume. Otherwise a half-finished restore could continue after another was acknowledged.
 func (o *Operator) RestoreBackup(ctx context.Context, e *Epoch) error {
 	var err error
 	if e.runsBefore, err = List[Run](ctx, o.Cluster, "/runs"); err != nil {
@@ -100,8 +102,8 @@ func (o *Operator) enterEpoch(ctx context.Context, e *Epoch, activate func(n *No
 	return err
 }
 
-// EndEpochMaintenance ends the epoch's maintenance window. It first waits a few seconds, so that the checker can verify that nothing
-// starts during the window.
+// EndEpochMaintenance ends the epoch's maintenance window. It first waits a few seconds, so that the checker can verify
+// that nothing starts during the window.
 func (o *Operator) EndEpochMaintenance(ctx context.Context, e *Epoch) error {
 	time.Sleep(time.Until(e.activateAcked.Add(epochSlack + time.Second)))
 	return o.endMaintenance(ctx, e.window)

@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// ExpectedOutput returns the bytes that the test command writes. They are pseudorandom, and depend only on the arguments.
+// ExpectedOutput returns the bytes that the test command writes. They are pseudorandom, and depend only on the
+// arguments.
 func ExpectedOutput(instance, machine string, size int) []byte {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %s", instance, machine)
@@ -104,8 +105,8 @@ func addLogLine(executions map[TargetKey][]Execution, line logLine) error {
 	return fmt.Errorf("an end without a start: %+v", line)
 }
 
-// CountRunning returns the number of the job's commands that have started but not ended, according to the execution logs. It
-// only looks at line prefixes, because tests poll it while the cluster needs the same cores.
+// CountRunning returns the number of the job's commands that have started but not ended, according to the execution
+// logs. It only looks at line prefixes, because tests poll it while the cluster needs the same cores.
 func (c *Cluster) CountRunning(job string) (n int, err error) {
 	files, err := os.ReadDir(c.ExecutionLogDir())
 	for _, file := range files {
@@ -138,7 +139,8 @@ func (e *Evidence) CountEnded(job string, from, to time.Time) (n int) {
 	return n
 }
 
-// LongestPause returns the longest interval between from and to in which no command started, according to the execution logs.
+// LongestPause returns the longest interval between from and to in which no command started, according to the execution
+// logs.
 func (e *Evidence) LongestPause(from, to time.Time) (start, end time.Time) {
 	starts := []int64{from.UnixNano(), to.UnixNano()}
 	for _, executions := range e.executions {

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// MaintenanceWindow is a maintenance window from the operator's point of view. Each request took effect at some time between being
-// sent and being acknowledged.
+// MaintenanceWindow is a maintenance window from the operator's point of view. Each request took effect at some time
+// between being sent and being acknowledged.
 type MaintenanceWindow struct {
 	scope, name           string
 	startSent, startAcked time.Time
@@ -80,8 +80,8 @@ func (h *History) RecordNodeOutage(from, to time.Time) {
 	h.nodeOutages = append(h.nodeOutages, outage{from, to})
 }
 
-// RecordMinionOutage records a period during which a machine's minion was down. The period must begin before the minion was stopped,
-// and last until it was restarted.
+// RecordMinionOutage records a period during which a machine's minion was down. The period must begin before the minion
+// was stopped, and last until it was restarted.
 func (h *History) RecordMinionOutage(machine string, from, to time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -239,7 +239,8 @@ func (o *Operator) Drain(ctx context.Context, timeout time.Duration) (*Maintenan
 	return finalWindow, WaitFor(ctx, 20*time.Second, "commands and wrappers to end", o.Cluster.CheckOnlyNodesRunning)
 }
 
-// RunActions performs a user action every 1.5 seconds until ctx is done. It returns the errors of all actions that failed.
+// RunActions performs a user action every 1.5 seconds until ctx is done. It returns the errors of all actions that
+// failed.
 func (o *Operator) RunActions(ctx context.Context) error {
 	var errs []error
 	recordErr := func(err error) {
@@ -290,8 +291,8 @@ func (o *Operator) Pause() (release func()) {
 	return o.actionMu.Unlock
 }
 
-// RunShortMaintenance sets a short maintenance window on a job or a machine, chosen by turn. It ends the window even if ctx is
-// canceled in the meantime.
+// RunShortMaintenance sets a short maintenance window on a job or a machine, chosen by turn. It ends the window even if
+// ctx is canceled in the meantime.
 func (o *Operator) RunShortMaintenance(ctx context.Context, turn int) error {
 	scope, name := "job", "tick"
 	if turn%8 == 7 {
@@ -308,7 +309,8 @@ func (o *Operator) RunShortMaintenance(ctx context.Context, turn int) error {
 // CreateAndRevokeToken creates an API token and revokes it.
 func (o *Operator) CreateAndRevokeToken(ctx context.Context) error {
 	name := fmt.Sprintf("%s-%d", o.KeyPrefix, time.Now().UnixNano())
-	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, "/tokens", map[string]string{"name": name, "role": "viewer"},
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, "/tokens",
+		map[string]string{"name": name, "role": "viewer"},
 		nil)
 	if err == nil || isRejection(err) { // an earlier attempt may have created the token
 		_, err = o.Cluster.requestWithRetry(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)

@@ -29,8 +29,8 @@ type Job struct {
 	Timeout      int
 	BatchSize    int
 	Retries      int // maximum number of retries, each one second after the failure
-	// StopAfter is the number of failed machines after which a run starts no further machines. It requires a BatchSize of
-	// 1.
+	// StopAfter is the number of failed machines after which a run starts no further machines. It requires a BatchSize
+	// of 1.
 	StopAfter int
 	// OverlapByMachine skips the machines on which the previous run is still running, and starts on the others.
 	OverlapByMachine bool
@@ -118,7 +118,8 @@ func (j *Job) toYAML(c *Cluster) string {
 
 // command returns the job's command line. duration is the SECONDS or @FILE argument of testcommand.
 func (j *Job) command(c *Cluster, duration string) string {
-	return fmt.Sprintf("exec %s %s %d %s %d", c.Bin.TestCommand, c.ExecutionLogDir(), j.OutputBytes, duration, j.ExitCode)
+	return fmt.Sprintf("exec %s %s %d %s %d",
+		c.Bin.TestCommand, c.ExecutionLogDir(), j.OutputBytes, duration, j.ExitCode)
 }
 
 // NewExecJob describes a command that the operator runs on two machines without a job. The product stores such runs

@@ -49,8 +49,8 @@ func (o *Operator) RemoveNode(ctx context.Context, n *Node) error {
 	return err
 }
 
-// CheckForgotten returns an error unless the change feed reports that n's entry was deleted, in which case it records the
-// time. n must be the most recently removed node.
+// CheckForgotten returns an error unless the change feed reports that n's entry was deleted, in which case it records
+// the time. n must be the most recently removed node.
 func (o *Operator) CheckForgotten(ctx context.Context, n *Node) error {
 	var events []nodeEvent
 	body, err := o.Cluster.requestAnyNode(ctx, http.MethodGet, eventsPath, nil, nil)

@@ -59,7 +59,15 @@ func allTargetTypeJobs() []*rig.Job {
 	return append(jobs,
 		&rig.Job{Name: "steady", Targets: "m1", Machines: 1, Every: 2, OutputBytes: 500},
 		&rig.Job{Name: "long", Targets: "m4,m5", Machines: 2, Every: 20, OutputBytes: 20_000, Seconds: 12, ExitCode: 3},
-		&rig.Job{Name: "batches", TargetType: "glob", Targets: "m[123]", Machines: 3, Every: 30, OutputBytes: 100, BatchSize: 1},
+		&rig.Job{
+			Name:        "batches",
+			TargetType:  "glob",
+			Targets:     "m[123]",
+			Machines:    3,
+			Every:       30,
+			OutputBytes: 100,
+			BatchSize:   1,
+		},
 		&rig.Job{Name: rig.JobManual, Targets: "m1,m6", Machines: 2, OutputBytes: 300},
 	)
 }

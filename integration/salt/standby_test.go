@@ -38,7 +38,15 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 	env := newTestEnv(t, []*rig.Job{
 		{Name: "steady", TargetType: "glob", Targets: "m1", Machines: 1, Every: 2, OutputBytes: 500},
 		{Name: "all", TargetType: "glob", Targets: "m*", Machines: 6, Every: 15, OutputBytes: 2000, Seconds: 0.3},
-		{Name: "grain", TargetType: "grain", Targets: "role:web", Machines: 3, Every: 15, OutputBytes: 2000, Seconds: 0.3},
+		{
+			Name:        "grain",
+			TargetType:  "grain",
+			Targets:     "role:web",
+			Machines:    3,
+			Every:       15,
+			OutputBytes: 2000,
+			Seconds:     0.3,
+		},
 		{Name: "long", Targets: "m4,m5", Machines: 2, Every: 20, OutputBytes: 20_000, Seconds: 12, ExitCode: 3},
 		{Name: rig.JobManual, Targets: "m1,m6", Machines: 2, OutputBytes: 300},
 	})

@@ -15,8 +15,11 @@ import (
 	"strings"
 )
 
-// SupportedServers lists the servers that the test runs against, which are the newest release of each supported major version.
-var SupportedServers = []string{"elasticsearch-7.17.29", "elasticsearch-8.19.5", "opensearch-2.19.3", "opensearch-3.4.0"}
+// SupportedServers lists the servers that the test runs against, which are the newest release of each supported major
+// version.
+var SupportedServers = []string{
+	"elasticsearch-7.17.29", "elasticsearch-8.19.5", "opensearch-2.19.3", "opensearch-3.4.0",
+}
 
 // javaVersionRanges holds the oldest and newest Java version that each major server version runs on. A newest version
 // of 0 means that there is no upper limit.

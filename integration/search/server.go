@@ -220,8 +220,8 @@ func (s *Server) Stop() error {
 	return fmt.Errorf("%s does not end", s.Name)
 }
 
-// Request sends a request with body encoded as JSON, and decodes the response into out. Both body and out may be nil. Any
-// status other than 200 is an error.
+// Request sends a request with body encoded as JSON, and decodes the response into out. Both body and out may be nil.
+// Any status other than 200 is an error.
 func (s *Server) Request(ctx context.Context, method, path string, body, out any) error {
 	var reqBody io.Reader
 	if body != nil {

@@ -161,7 +161,8 @@ func (w *world) checkResults() {
 				recorded.State) {
 				fail("it was never executed")
 			}
-		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable, recorded.State.IsSkipped():
+		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable,
+			recorded.State.IsSkipped():
 			fail("it was executed")
 		case recorded.State == saltpeter.Lost:
 			if !exec.orphaned && exec.endedBy != "power" {

@@ -38,7 +38,12 @@ func workload(jobsPerSecond int) []*rig.Job {
 	}
 	for i := 2; i <= jobsPerSecond; i++ {
 		jobs = append(jobs, &rig.Job{
-			Name: fmt.Sprintf("every-%d", i), Every: 1, Targets: machine(i), Machines: 1, OutputBytes: 100, AllowOverlap: true,
+			Name:         fmt.Sprintf("every-%d", i),
+			Every:        1,
+			Targets:      machine(i),
+			Machines:     1,
+			OutputBytes:  100,
+			AllowOverlap: true,
 		})
 	}
 	for i := range outputJobCount {

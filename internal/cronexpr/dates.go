@@ -125,8 +125,8 @@ func (d *Dates) addToAllDays(it dateItem) {
 	}
 }
 
-// NameOf returns the name of the first list that contains the given day. If the day matches an item outside any named list,
-// On returns the text of that item. It returns "" if nothing matches.
+// NameOf returns the name of the first list that contains the given day. If the day matches an item outside any named
+// list, On returns the text of that item. It returns "" if nothing matches.
 func (d *Dates) NameOf(year, month, day int) string {
 	epochDay := monthStartDay(year, month) + int64(day) - 1
 	for _, list := range d.lists {
@@ -416,8 +416,8 @@ func (s *Schedule) Except() []string {
 	return s.filter.except.Names()
 }
 
-// SkipReason returns the reason why the schedule skips the day of at even though its fields match, such as "holidays" or
-// "every 2 weeks from 2026-01-10". It returns "" if the fields do not match or the day is not skipped.
+// SkipReason returns the reason why the schedule skips the day of at even though its fields match, such as "holidays"
+// or "every 2 weeks from 2026-01-10". It returns "" if the fields do not match or the day is not skipped.
 func (s *Schedule) SkipReason(at time.Time) string {
 	if s.filter == nil {
 		return ""

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// Description returns a short description of the schedule for use in a table, such as "every 10 s", "02:00 daily" or "Mon
-// 04:30". A more complex schedule is shown as its shortest expression. A time zone other than UTC is appended, as in
-// "02:00 daily (Europe/Bucharest)".
+// Description returns a short description of the schedule for use in a table, such as "every 10 s", "02:00 daily" or
+// "Mon 04:30". A more complex schedule is shown as its shortest expression. A time zone other than UTC is appended, as
+// in "02:00 daily (Europe/Bucharest)".
 func (s *Schedule) Description() string { return s.description }
 
 func (s *Schedule) describe() string {

@@ -31,8 +31,8 @@ type SkippedDay struct {
 // SkippedByEvery reports whether the day is skipped because of `every`, as most skipped days are.
 func (d SkippedDay) SkippedByEvery() bool { return strings.HasPrefix(d.For, "every ") }
 
-// Definition is a schedule as the user writes it. Zone is an IANA name, or "" for UTC. Match is "or" or "and", and may be
-// empty if the expression is unambiguous.
+// Definition is a schedule as the user writes it. Zone is an IANA name, or "" for UTC. Match is "or" or "and", and may
+// be empty if the expression is unambiguous.
 type Definition struct{ Expr, Zone, Match, Every, Except string }
 
 // maxExplained is the maximum number of times, and of skipped days, that an Explanation lists.

@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// AppendNormalized appends a normalized form of line to dst, so that lines with the same message compare equal. Numbers, IDs,
-// addresses and times become "#", the machine's own name becomes "<machine>", and white space is reduced to single
-// spaces.
+// AppendNormalized appends a normalized form of line to dst, so that lines with the same message compare equal.
+// Numbers, IDs, addresses and times become "#", the machine's own name becomes "<machine>", and white space is reduced
+// to single spaces.
 func AppendNormalized(dst []byte, line, machine string) []byte {
 	start := len(dst)
 	host, _, _ := strings.Cut(machine, ".")

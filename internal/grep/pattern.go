@@ -16,8 +16,8 @@ import (
 	"github.com/syscollective/saltpeter/internal/plain"
 )
 
-// MaxPatternBytes is the maximum length of a search text, in bytes. When a very long line is searched in parts, the parts
-// overlap by more than this.
+// MaxPatternBytes is the maximum length of a search text, in bytes. When a very long line is searched in parts, the
+// parts overlap by more than this.
 const MaxPatternBytes = 1000
 
 // Pattern is a compiled search that matches lines. It is safe for concurrent use.

@@ -147,8 +147,8 @@ func (r *Keyring) GossipKeys() [][]byte {
 	return keys
 }
 
-// NewestID returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal the
-// key.
+// NewestID returns the ID of the newest key, which this node signs with. The ID has 16 hex digits and does not reveal
+// the key.
 func (r *Keyring) NewestID() string { return r.sets[0].id }
 
 // HasKey reports whether the keyring has the key with the given ID. An empty ID selects the newest key.
@@ -167,8 +167,8 @@ func (r *Keyring) findSet(id string) (keySet, bool) {
 	return keySet{}, false
 }
 
-// LaunchCredentials returns the credentials for a launch under the key with the given ID: a start token, and the pin of that key's
-// gateway CA. An empty ID selects the newest key. ok is false if the keyring does not have the key.
+// LaunchCredentials returns the credentials for a launch under the key with the given ID: a start token, and the pin of
+// that key's gateway CA. An empty ID selects the newest key. ok is false if the keyring does not have the key.
 func (r *Keyring) LaunchCredentials(id string, epoch uint64, cluster, launch string) (token string, pin Pin, ok bool) {
 	ks, ok := r.findSet(id)
 	if !ok {

@@ -225,7 +225,8 @@ func TestStartTokens(t *testing.T) {
 
 func TestLaunchSelectsKeyByID(t *testing.T) {
 	old, both := mustKeyring(t, testKey(1)), mustKeyring(t, testKey(2), testKey(1))
-	if both.NewestID() == old.NewestID() || !both.HasKey(old.NewestID()) || !both.HasKey("") || old.HasKey(both.NewestID()) {
+	if both.NewestID() == old.NewestID() || !both.HasKey(old.NewestID()) || !both.HasKey("") ||
+		old.HasKey(both.NewestID()) {
 		t.Fatal("the rings don't know what they list")
 	}
 	token, pin, ok := both.LaunchCredentials(old.NewestID(), 4, "c", "l")

@@ -35,8 +35,8 @@ func (s *Store) NextCompaction() (from, to uint64, ok bool) {
 	return 0, 0, false
 }
 
-// NextDropCleanup returns the oldest segment with dead frames, but only if the drop frames in sealed segments add up to more
-// than one segment. Later drop frames must be kept for as long as that segment has dead frames.
+// NextDropCleanup returns the oldest segment with dead frames, but only if the drop frames in sealed segments add up to
+// more than one segment. Later drop frames must be kept for as long as that segment has dead frames.
 //
 // Compact the result once instead of looping until ok is false, because the next segment may then become the oldest.
 func (s *Store) NextDropCleanup() (from, to uint64, ok bool) {
@@ -124,7 +124,8 @@ func (s *Store) countMergeable(sealed []*segment) int {
 // with the same segment, which is empty if no frame is left.
 //
 // A node that is missing segments records the result as missing too. So does a node with a corrupt source segment, if
-// Options.PeersHaveCopies is set. Without Options.PeersHaveCopies the node keeps the sources, and CompactionErr reports the error.
+// Options.PeersHaveCopies is set. Without Options.PeersHaveCopies the node keeps the sources, and CompactionErr reports
+// the error.
 func (s *Store) Compact(from, to uint64) error {
 	if err := s.Failed(); err != nil {
 		return err
@@ -188,8 +189,8 @@ func (s *Store) abortCompaction(sources []*segment, out *segment, err error) err
 	return nil
 }
 
-// CompactionErr returns the errors that prevented compactions from reading their source segments, or nil. They are reported
-// here because a replicated command must not fail for that reason.
+// CompactionErr returns the errors that prevented compactions from reading their source segments, or nil. They are
+// reported here because a replicated command must not fail for that reason.
 func (s *Store) CompactionErr() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()

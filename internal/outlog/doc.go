@@ -15,8 +15,8 @@
 // # Concurrency
 //
 // The package starts no goroutines. The goroutine that applies Raft entries is the writer. Only the writer may call
-// Append, Drop, DropRun, Compact, DiscardLost, Trim, Restore and Manifest. All other methods may be called from any goroutine
-// at any time.
+// Append, Drop, DropRun, Compact, DiscardLost, Trim, Restore and Manifest. All other methods may be called from any
+// goroutine at any time.
 //
 // # Durability
 //

@@ -14,8 +14,8 @@ var (
 	// ErrMismatch means that a segment listed in this node's own manifest is absent from the disk or has different
 	// contents.
 	ErrMismatch = errors.New("output segments differ from the manifest")
-	// ErrSegmentsMissing means that this node was restored from a snapshot and does not have all segments yet. The caller
-	// should try another node.
+	// ErrSegmentsMissing means that this node was restored from a snapshot and does not have all segments yet. The
+	// caller should try another node.
 	ErrSegmentsMissing = errors.New("output not on this node yet")
 	// ErrNoOutput means that the key has no output, because none was appended or it was dropped.
 	ErrNoOutput = errors.New("no such output")

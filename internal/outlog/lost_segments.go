@@ -2,9 +2,9 @@ package outlog
 
 import "errors"
 
-// DiscardLost replaces segments that no node has with empty segments, discarding any part of them that is on this disk. Reads
-// work again once no other segment is missing. Lose is called from a replicated command, so all nodes end up with the
-// same segment list. Entries of lost that match no listed segment of the same generation are ignored.
+// DiscardLost replaces segments that no node has with empty segments, discarding any part of them that is on this disk.
+// Reads work again once no other segment is missing. Lose is called from a replicated command, so all nodes end up with
+// the same segment list. Entries of lost that match no listed segment of the same generation are ignored.
 //
 // Frames that were deleted by drop frames in the lost segments reappear in the index, but no caller reads or counts
 // them.
@@ -54,9 +54,9 @@ func (s *Store) replaceWithEmpty(info SegmentInfo) {
 	}
 }
 
-// DiscardLost drops segments that no node has. It also drops all older segments, because a feed must not have gaps. Their
-// records are counted as dropped. The caller must append at least one record afterward, and numbering continues from
-// that record.
+// DiscardLost drops segments that no node has. It also drops all older segments, because a feed must not have gaps.
+// Their records are counted as dropped. The caller must append at least one record afterward, and numbering continues
+// from that record.
 func (f *Feed) DiscardLost(lost []SegmentInfo) error {
 	s := f.Store
 	if err := s.Failed(); err != nil {

@@ -144,7 +144,9 @@ func TestPackedReadsMatchUnpacked(t *testing.T) {
 			}
 		}
 		pattern := rapid.StringMatching("[ab]{1,3}").Draw(t, "word")
-		for i, lines := range []LineMatcher{suffixMatcher(pattern), substringMatcher(pattern), substringMatcher(pattern)} {
+		for i, lines := range []LineMatcher{
+			suffixMatcher(pattern), substringMatcher(pattern), substringMatcher(pattern),
+		} {
 			afterSegment := func() {
 				if i == 1 {
 					pack(1+rng.Uint64N(4), true)

@@ -28,9 +28,9 @@ func (r *SegmentReader) Close() error {
 	return nil
 }
 
-// Segment opens the segment whose first number is no, to send it to a peer that is missing it. It returns ErrSegmentDropped if a
-// feed has dropped the segment, and ErrStale if compaction has merged it into an earlier one. It returns ErrSegmentsMissing if
-// this node is missing the segment too, or has not created it yet.
+// Segment opens the segment whose first number is no, to send it to a peer that is missing it. It returns
+// ErrSegmentDropped if a feed has dropped the segment, and ErrStale if compaction has merged it into an earlier one. It
+// returns ErrSegmentsMissing if this node is missing the segment too, or has not created it yet.
 func (s *Store) Segment(no uint64) (*SegmentReader, error) {
 	s.mu.RLock()
 	v, err := s.viewByNumber(no)

@@ -200,8 +200,8 @@ func TestRestoreKeepsSegmentsUnknownToPeer(t *testing.T) {
 	m.assertMatches(t, a)
 }
 
-// With Options.PeersHaveCopies, a node that cannot compact a damaged segment fetches the result instead. Other nodes can still
-// be restored from its manifest.
+// With Options.PeersHaveCopies, a node that cannot compact a damaged segment fetches the result instead. Other nodes
+// can still be restored from its manifest.
 func TestCompactFetchesResultOfDamagedSource(t *testing.T) {
 	opts := testOpts
 	opts.PeersHaveCopies = true

@@ -61,8 +61,8 @@ type SearchStats struct {
 // Search finds matching lines in the output that is stored at the time of the call, from the newest segment to the
 // oldest. It does not find dropped output, and holds no lock while it reads.
 //
-// It returns ErrSegmentsMissing while segments are missing, ErrStale if the store is restored during the search, and ctx.Err()
-// if ctx is done.
+// It returns ErrSegmentsMissing while segments are missing, ErrStale if the store is restored during the search, and
+// ctx.Err() if ctx is done.
 func (s *Store) Search(ctx context.Context, q *Query) (SearchStats, error) {
 	sr := &searcher{
 		store:             s,

@@ -16,8 +16,8 @@ type Options struct {
 	Origin string
 	// MaxOpenFiles is the number of idle files that are kept open. The default is 64.
 	MaxOpenFiles int
-	// PeersHaveCopies means that other nodes have the same segments. A damaged segment is then marked as missing and fetched
-	// from them. Otherwise it is kept, because most of its frames can still be read.
+	// PeersHaveCopies means that other nodes have the same segments. A damaged segment is then marked as missing and
+	// fetched from them. Otherwise it is kept, because most of its frames can still be read.
 	PeersHaveCopies bool
 }
 

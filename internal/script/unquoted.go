@@ -2,8 +2,8 @@ package script
 
 import "mvdan.cc/sh/v3/syntax"
 
-// FindUnquotedVariable returns the first variable that command uses outside quotes, where the shell splits its value into words. It
-// considers only variables for which include returns true, and returns "" if there is none.
+// FindUnquotedVariable returns the first variable that command uses outside quotes, where the shell splits its value
+// into words. It considers only variables for which include returns true, and returns "" if there is none.
 func FindUnquotedVariable(command string, include func(name string) bool) (found string) {
 	for _, stmt := range parseScript(command) {
 		syntax.Walk(stmt, func(n syntax.Node) bool {

@@ -11,8 +11,8 @@ import (
 	"sync"
 )
 
-// NewestField returns the highest code among the tagged fields that are set in v, and that field's name. The code is 0 if
-// all versions know every field that is set.
+// NewestField returns the highest code among the tagged fields that are set in v, and that field's name. The code is 0
+// if all versions know every field that is set.
 func NewestField(v any) (code int, name string) {
 	value := reflect.ValueOf(v)
 	if !value.IsValid() {

@@ -80,8 +80,8 @@ func (f *File) Put(data []byte) *Item {
 	return &Item{heap: slices.Clone(data), size: len(data)}
 }
 
-// Bytes returns the item's bytes, which the caller must not modify. Like ReadRange, it panics if the disk fails or returns
-// corrupted data. That is equivalent to losing memory, and the process can't continue.
+// Bytes returns the item's bytes, which the caller must not modify. Like ReadRange, it panics if the disk fails or
+// returns corrupted data. That is equivalent to losing memory, and the process can't continue.
 func (it *Item) Bytes() []byte {
 	if it.spill == nil {
 		return it.heap

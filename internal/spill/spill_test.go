@@ -31,7 +31,8 @@ func TestReadItemsFromFileAndHeap(t *testing.T) {
 		data := []byte("0123456789")
 		first, second := spill.Put(data), spill.Put(bytes.Repeat(data, 1000))
 		data[0] = 'x'
-		if got := string(first.Bytes()) + string(second.ReadRange(9995, 9998, PartChecksum([]byte("567")))); got != "0123456789567" {
+		if got := string(first.Bytes()) +
+			string(second.ReadRange(9995, 9998, PartChecksum([]byte("567")))); got != "0123456789567" {
 			t.Errorf("%s: %q", name, got)
 		}
 	}

@@ -22,8 +22,8 @@ type TimeSpec struct {
 	zone       *time.Location
 }
 
-// ParseTimeSpec parses a time in one of the forms that TimeSpecHint lists. The time is in zone, unless text names another
-// zone.
+// ParseTimeSpec parses a time in one of the forms that TimeSpecHint lists. The time is in zone, unless text names
+// another zone.
 func ParseTimeSpec(text string, now time.Time, zone *time.Location) (TimeSpec, error) {
 	text = strings.Join(strings.Fields(text), " ")
 	invalidErr := fmt.Errorf("%q is not a time", text)
@@ -120,8 +120,8 @@ func (m TimeSpec) findOccurrence(t time.Time, direction int) time.Time {
 	}
 }
 
-// ResolveRange resolves from and until to a time range. For recurring times, it returns the first range that has not ended yet.
-// For example, 22:00 to 06:00 is the current night, even after midnight.
+// ResolveRange resolves from and until to a time range. For recurring times, it returns the first range that has not
+// ended yet. For example, 22:00 to 06:00 is the current night, even after midnight.
 func ResolveRange(from, until TimeSpec, now time.Time) (start, end time.Time) {
 	if from.IsFixed() {
 		start = from.After(now)

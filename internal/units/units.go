@@ -151,8 +151,8 @@ func FormatDuration(d time.Duration) string {
 	return b.String()
 }
 
-// FormatRoundedDuration formats a duration rounded to its two largest units. For example, 1h29m59s is "1h30m". A negative duration
-// is "0".
+// FormatRoundedDuration formats a duration rounded to its two largest units. For example, 1h29m59s is "1h30m". A
+// negative duration is "0".
 func FormatRoundedDuration(d time.Duration) string {
 	if d < 0 {
 		return "0"

@@ -41,9 +41,9 @@ func SignWithFileKey(key ed25519.PrivateKey, transcript []byte) *Proof {
 	}
 }
 
-// SignWithSaltKey signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1 v1.5,
-// so neither kind of signature can pass for the other. The transcript's label distinguishes the proof from anything
-// else that the key signs.
+// SignWithSaltKey signs a transcript with a minion's Salt key, using RSA-PSS. Salt's own protocol signs with PKCS #1
+// v1.5, so neither kind of signature can pass for the other. The transcript's label distinguishes the proof from
+// anything else that the key signs.
 func SignWithSaltKey(key *rsa.PrivateKey, transcript []byte) (*Proof, error) {
 	digest := sha256.Sum256(transcript)
 	signature, err := rsa.SignPSS(rand.Reader, key, crypto.SHA256, digest[:], pssOptions())

@@ -106,8 +106,8 @@ func (l *Launcher) Ping(_ context.Context, machines []string) ([]string, error) 
 func (l *Launcher) Certain() bool { return true }
 
 // Publish starts one wrapper for each simulated machine in the launch, and waits until all have detached. The error
-// describes the first failure and counts the others. It is a *saltpeter.UnstartedError if the wrapper binary is missing or
-// cannot be executed.
+// describes the first failure and counts the others. It is a *saltpeter.UnstartedError if the wrapper binary is missing
+// or cannot be executed.
 func (l *Launcher) Publish(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, window time.Duration,
 ) error {

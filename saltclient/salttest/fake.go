@@ -365,8 +365,8 @@ func (m *FakeMaster) Health(ctx context.Context) (saltclient.Health, error) {
 	return h, nil
 }
 
-// Standings returns the nonzero KeyStatus field of each minion. It also sets Blank if the minion's UncachedOn field lists
-// this master.
+// Standings returns the nonzero KeyStatus field of each minion. It also sets Blank if the minion's UncachedOn field
+// lists this master.
 func (m *FakeMaster) Standings(ctx context.Context, minions []string) (map[string]saltclient.KeyStatus, error) {
 	if _, err := m.applyFault(ctx, "standings", nil); err != nil {
 		return nil, err

@@ -1,9 +1,9 @@
 // Package salttest provides a fake Salt for tests, including the faults observed in real Salt. It also provides
 // [RunContract], the test suite that every saltclient.Master must pass: the fake, the bridge and the salt-api client.
 //
-// A [Fleet] is a set of minions. Each [FakeMaster] is a master, and all masters share the minions as in an active-active Salt
-// setup. The fake starts no goroutines. A minion runs a job during Publish, and a delayed return becomes visible once
-// its time has come. Tests in a testing/synctest bubble are therefore deterministic.
+// A [Fleet] is a set of minions. Each [FakeMaster] is a master, and all masters share the minions as in an
+// active-active Salt setup. The fake starts no goroutines. A minion runs a job during Publish, and a delayed return
+// becomes visible once its time has come. Tests in a testing/synctest bubble are therefore deterministic.
 package salttest
 
 import (

@@ -233,7 +233,9 @@ func TestChannelRetriesForOneDay(t *testing.T) {
 			}
 		}
 		downErr := errors.New("it is down")
-		flaky := &scriptedSender{errs: []error{downErr, &RejectionError{Err: downErr, Wait: 5 * time.Minute}, downErr, nil}}
+		flaky := &scriptedSender{
+			errs: []error{downErr, &RejectionError{Err: downErr, Wait: 5 * time.Minute}, downErr, nil},
+		}
 		mustDeliver(flaky, alertEvent(1, saltpeter.AlertFailed, false))
 		if len(flaky.times) != 4 || flaky.times[1].Sub(flaky.times[0]) != time.Second ||
 			flaky.times[2].Sub(flaky.times[1]) != 5*time.Minute || len(problems) != 3 || len(rejected) != 0 {

@@ -96,7 +96,8 @@ func undeliveredError(mails []*mail.Msg, recipients []string) error {
 	for i, msg := range mails {
 		if err := msg.SendError(); err != nil && !msg.IsDelivered() {
 			reason, _, _ := strings.Cut(err.Error(), ", affected ") // the rest repeats the address and message ID
-			errs = append(errs, fmt.Errorf("not delivered to %s: %s", recipients[i], plain.SingleLine(reason, maxLineBytes)))
+			errs = append(errs,
+				fmt.Errorf("not delivered to %s: %s", recipients[i], plain.SingleLine(reason, maxLineBytes)))
 		}
 	}
 	if errs == nil {

@@ -73,7 +73,8 @@ func (s *Server) sendBulk(ctx context.Context, batch []*bulkItem) ([]itemResult,
 	case status == http.StatusRequestEntityTooLarge:
 		return nil, errTooLarge
 	case status != http.StatusOK:
-		return nil, fmt.Errorf("the server answers %d: %s", status, plain.SingleLine(errorReason(response), maxReasonBytes))
+		return nil, fmt.Errorf("the server answers %d: %s",
+			status, plain.SingleLine(errorReason(response), maxReasonBytes))
 	}
 	var decoded struct{ Items []map[string]itemResult }
 	if err := json.Unmarshal(response, &decoded); err != nil || len(decoded.Items) != len(batch) {

@@ -25,8 +25,8 @@ func growthPercent(liveBytes uint64) int {
 	return int(min(max(minGrowthBytes*100/max(liveBytes, 1), minGrowthPercent), maxGrowthPercent))
 }
 
-// SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the amount
-// of data that the node will load is not known yet. It does nothing if GOGC is set.
+// SetMinGrowth sets the GC target to the lowest percentage, which suits a heap of any size. It is for startup, when the
+// amount of data that the node will load is not known yet. It does nothing if GOGC is set.
 func SetMinGrowth() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(minGrowthPercent)

@@ -61,11 +61,15 @@ func TestLimit(t *testing.T) {
 		var limit fsm.DiskLimit
 		for _, step := range steps {
 			d := Disks{
-				Hosts: map[string]health.HostReport{}, Settings: saltpeter.DefaultSettings(), StoredBytes: step.stored * mib,
-				Now: time.Unix(1e9, 0).Add(time.Duration(step.minute) * time.Minute),
+				Hosts:       map[string]health.HostReport{},
+				Settings:    saltpeter.DefaultSettings(),
+				StoredBytes: step.stored * mib,
+				Now:         time.Unix(1e9, 0).Add(time.Duration(step.minute) * time.Minute),
 			}
 			for i, capacity := range step.capacities {
-				d.Hosts[fmt.Sprint("n", i)] = health.HostReport{OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34}
+				d.Hosts[fmt.Sprint("n", i)] = health.HostReport{
+					OutputRoom: capacity * mib, DiskAll: min(capacity, 1) << 34,
+				}
 			}
 			limit = d.Limit(limit)
 			if limit.Bytes != step.want*mib {

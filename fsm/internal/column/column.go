@@ -72,8 +72,8 @@ func Append(b []byte, values []uint64) []byte {
 	return encodingForAll(outliers).appendValues(b, outliers)
 }
 
-// AppendFixedWidth is like Append, but does not look for outliers and takes a third of the time. Use it for values that have
-// none.
+// AppendFixedWidth is like Append, but does not look for outliers and takes a third of the time. Use it for values that
+// have none.
 func AppendFixedWidth(b []byte, values []uint64) []byte {
 	if len(values) == 1 {
 		return Append(b, values)
@@ -243,8 +243,8 @@ func (c *Column) Fill(dst []uint64, from int) {
 	}
 }
 
-// CountValues passes the column's n numbers to yield in no particular order, each with a repeat count. The same value may be
-// passed more than once. A column of equal numbers needs only one call.
+// CountValues passes the column's n numbers to yield in no particular order, each with a repeat count. The same value
+// may be passed more than once. A column of equal numbers needs only one call.
 func (c *Column) CountValues(n int, yield func(value uint64, count int)) {
 	if c.width == 0 {
 		for k := 0; c.outliers != nil && k < c.outliers.count; k++ {
@@ -289,8 +289,8 @@ func (c *Column) Find(n int, set uint64, yield func(position int)) {
 	}
 }
 
-// AllBelow reports whether all n numbers of the column are less than limit. Usually the base and the width are enough to
-// decide that.
+// AllBelow reports whether all n numbers of the column are less than limit. Usually the base and the width are enough
+// to decide that.
 func (c *Column) AllBelow(n int, limit uint64) bool {
 	below := true
 	if c.outliers != nil || c.base >= limit || c.width > maxPackedWidth || limit-c.base < 1<<c.width {

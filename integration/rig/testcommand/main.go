@@ -6,9 +6,9 @@
 // Each machine has its own log, DIR/MACHINE, with lines of the form "start|end JOB INSTANCE MACHINE PID PPID
 // NANOSECONDS CODE".
 //
-// The output is BYTES bytes from a generator that is seeded with the instance and the machine (see rig.ExpectedOutput). It is
-// written over SECONDS, in one chunk every 100 ms, and in at least ten chunks. With @FILE, the command instead waits
-// until that file exists, and then for up to one more second, depending on the first byte of its output.
+// The output is BYTES bytes from a generator that is seeded with the instance and the machine (see rig.ExpectedOutput).
+// It is written over SECONDS, in one chunk every 100 ms, and in at least ten chunks. With @FILE, the command instead
+// waits until that file exists, and then for up to one more second, depending on the first byte of its output.
 package main
 
 import (

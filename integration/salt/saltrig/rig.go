@@ -78,8 +78,8 @@ func (m Master) DeleteCachedData(minion string) error {
 	return nil
 }
 
-// CopyCachedData copies a minion's grains and pillar in the master's cache to the minion IDs in others, so that the master has
-// wrong data for them.
+// CopyCachedData copies a minion's grains and pillar in the master's cache to the minion IDs in others, so that the
+// master has wrong data for them.
 func (m Master) CopyCachedData(minion string, others ...string) error {
 	copied := 0
 	for _, pathFormat := range minionCacheFiles {

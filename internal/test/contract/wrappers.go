@@ -20,7 +20,8 @@ type WrapperBackend interface {
 	Report(ctx context.Context, reports []saltpeter.Report) ([]saltpeter.ReportResponse, error)
 }
 
-// WrapperSecrets holds the secrets of the two wrappers in TestWrappers. A wrapper's nonce is the SHA-256 hash of its secret.
+// WrapperSecrets holds the secrets of the two wrappers in TestWrappers. A wrapper's nonce is the SHA-256 hash of its
+// secret.
 var WrapperSecrets = [2][]byte{[]byte("first"), []byte("second")}
 
 const (

@@ -9,9 +9,9 @@ import (
 // reservationPort is the port on which a test listens to reserve a loopback subnet. Nothing else uses this port.
 const reservationPort = 14999
 
-// ReserveLoopbackSubnet reserves a loopback subnet for a test that needs real sockets, and returns its first three octets, such as
-// "127.3.7". No other test on this host gets the same subnet, because the process listens on the subnet's address .254
-// until it exits. Loopback panics if it can't reserve any subnet.
+// ReserveLoopbackSubnet reserves a loopback subnet for a test that needs real sockets, and returns its first three
+// octets, such as "127.3.7". No other test on this host gets the same subnet, because the process listens on the
+// subnet's address .254 until it exits. Loopback panics if it can't reserve any subnet.
 func ReserveLoopbackSubnet() string {
 	var err error
 	for range 1000 {

@@ -1,6 +1,6 @@
 // Package crontab parses crontabs the way cron does and converts them to Saltpeter jobs. [Convert] turns each [Source]
-// into [Job] and [Note] values, and [EncodeYAML] writes the jobs as a configuration file. The package reads no files and no
-// clock, and starts no goroutines.
+// into [Job] and [Note] values, and [EncodeYAML] writes the jobs as a configuration file. The package reads no files
+// and no clock, and starts no goroutines.
 //
 // Each line that cron would run becomes a job that runs the same command at the same times as the same user. A line
 // that can't be converted, or that never worked under cron, is reported with its line number and the reason. Nothing is
@@ -173,7 +173,9 @@ func (r *reader) readText() {
 }
 
 func (r *reader) addNote(line int, skipped bool, format string, args ...any) {
-	r.notes = append(r.notes, Note{Source: r.src.Name, Line: line, Skipped: skipped, Text: fmt.Sprintf(format, args...)})
+	r.notes = append(r.notes, Note{
+		Source: r.src.Name, Line: line, Skipped: skipped, Text: fmt.Sprintf(format, args...),
+	})
 }
 
 // readComment saves a comment line for the job below it. It skips commented-out jobs and the usual header that names

@@ -42,7 +42,9 @@ func mergeEntries(entries []entry, reserved []string) (jobs []Job, notes []Note)
 			j := &jobs[jobIndex]
 			if slices.Contains(j.Machines, e.source.Machine) {
 				notes = append(notes, Note{
-					Source: e.source.Name, Line: e.line, Text: "says the same as " + j.Origins[0] + ": it is one job now",
+					Source: e.source.Name,
+					Line:   e.line,
+					Text:   "says the same as " + j.Origins[0] + ": it is one job now",
 				})
 				continue
 			}

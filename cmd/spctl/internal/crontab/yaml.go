@@ -8,7 +8,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// EncodeYAML encodes jobs as a configuration file. It quotes strings that EncodeYAML would otherwise parse as another type.
+// EncodeYAML encodes jobs as a configuration file. It quotes strings that EncodeYAML would otherwise parse as another
+// type.
 func EncodeYAML(jobs []Job) ([]byte, error) {
 	var out bytes.Buffer
 	for i := range jobs {

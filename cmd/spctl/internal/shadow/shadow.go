@@ -288,8 +288,8 @@ func (r *Result) MaxDelay() (longest time.Duration) {
 	return longest
 }
 
-// DeleteFunc removes the entries for which shouldDrop returns true. Callers use it for entries that can't be compared, and
-// for entries that this cluster wrote to the same logs or indices.
+// DeleteFunc removes the entries for which shouldDrop returns true. Callers use it for entries that can't be compared,
+// and for entries that this cluster wrote to the same logs or indices.
 func (r *Records) DeleteFunc(shouldDrop func(job string, e *Entry) bool) {
 	for job, entries := range r.Jobs {
 		r.Jobs[job] = slices.DeleteFunc(entries, func(e Entry) bool { return shouldDrop(job, &e) })

@@ -34,7 +34,9 @@ func parseEntries(t *testing.T, text string) (entries []Entry) {
 		if _, err := fmt.Sscanf(part, "%d:%f %s", &minute, &sec, &kindName); err != nil {
 			t.Fatalf("%q: %v", part, err)
 		}
-		kind := map[string]EntryKind{"start": Started, "machine": Launched, "overlap": Overlapped, "empty": NoTargets}[kindName]
+		kind := map[string]EntryKind{
+			"start": Started, "machine": Launched, "overlap": Overlapped, "empty": NoTargets,
+		}[kindName]
 		at := noon.Add(time.Duration(minute)*time.Minute + time.Duration(sec*float64(time.Second)))
 		run := fmt.Sprintf("j_%d", at.Unix())
 		if kind == Launched || kind == NoTargets {
