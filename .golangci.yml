@@ -10,6 +10,7 @@ linters:
     - errorlint
     - forbidigo
     - gocritic
+    - lll
     - misspell
     - nilerr
     - revive
@@ -18,6 +19,9 @@ linters:
     - usestdlibvars
     - wastedassign
   settings:
+    lll:
+      line-length: 120
+      tab-width: 4
     staticcheck:
       checks: [all, -QF1001, -QF1002, -QF1008, -QF1011, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022]
     misspell:

@@ -44,11 +44,12 @@ type Streams struct {
 	Out, Err io.Writer
 }
 
-const usage = `usage: sp_wrapper launch --id ID --machine MACHINE --cluster UUID --urls wss://…,… --token TOKEN --pin HEX
-                         [--window 1m] [--identity salt-key|ed25519-file|token] [--key FILE] [--state DIR]
-       sp_wrapper wait --machine MACHINE --cluster UUID --urls wss://…,… --pin HEX --identity salt-key|ed25519-file --key FILE
-                       [--state DIR] [--place NAME] [--spread 5s]
-       sp_wrapper check --urls wss://…,… --pin HEX [--cluster UUID] [--machine MACHINE] [--key FILE] [--state DIR] [--json]
+const usage = `usage: sp_wrapper launch --id ID --machine MACHINE --cluster UUID --urls wss://…,… --token TOKEN
+                         --pin HEX [--window 1m] [--identity salt-key|ed25519-file|token] [--key FILE] [--state DIR]
+       sp_wrapper wait --machine MACHINE --cluster UUID --urls wss://…,… --pin HEX
+                       --identity salt-key|ed25519-file --key FILE [--state DIR] [--place NAME] [--spread 5s]
+       sp_wrapper check --urls wss://…,… --pin HEX [--cluster UUID] [--machine MACHINE] [--key FILE]
+                        [--state DIR] [--json]
        sp_wrapper version
 `
 

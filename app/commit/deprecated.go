@@ -81,7 +81,7 @@ type LastPart = FinishPushRequest
 func AtLeader[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, err error) {
-	return ProposeViaLeader(ctx, c, actor, cmd)
+	return ProposeViaLeader[Result](ctx, c, actor, cmd)
 }
 
 // AtLeaderAgain is the former name of [ProposeViaLeaderWithRetryFlag].
@@ -90,7 +90,7 @@ func AtLeader[Result any](
 func AtLeaderAgain[Result any](
 	ctx context.Context, c *peer.Client, actor saltpeter.Actor, cmd fsm.Command,
 ) (res Result, retried bool, err error) {
-	return ProposeViaLeaderWithRetryFlag(ctx, c, actor, cmd)
+	return ProposeViaLeaderWithRetryFlag[Result](ctx, c, actor, cmd)
 }
 
 // Answer is the former name of [Committer.HandleRequest].

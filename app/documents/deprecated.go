@@ -7,10 +7,10 @@ import (
 	"github.com/syscollective/saltpeter/app/peer"
 )
 
-// TestChannelOnAllNodes is the former name of [TestChannelOnAllNodes].
+// TestEverywhere is the former name of [TestChannelOnAllNodes].
 //
 // Deprecated: Use [TestChannelOnAllNodes].
-func TestChannelOnAllNodes(
+func TestEverywhere(
 	ctx context.Context, peers *peer.Client, nameOf func(id string) string, channel string,
 ) []api.ChannelTest {
 	return TestChannelOnAllNodes(ctx, peers, nameOf, channel)

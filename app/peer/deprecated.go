@@ -13,7 +13,7 @@ const AnswerLimit = StatusTimeout
 func AskLeaderUntilKnown[Resp any](
 	ctx context.Context, c *Client, kind LeaderKind, req any,
 ) (resp Resp, retried bool, err error) {
-	return AskLeaderWithRetry(ctx, c, kind, req)
+	return AskLeaderWithRetry[Resp](ctx, c, kind, req)
 }
 
 // Others is the former name of [Client.OtherNodeIDs].

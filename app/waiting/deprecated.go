@@ -43,7 +43,7 @@ type Handing = Dispatch
 //
 // Deprecated: Use [LocalRegistry.FullUpdate].
 func (r *LocalRegistry) All(struct{}) (Update, error) {
-	return r.FullUpdate()
+	return r.FullUpdate(struct{}{})
 }
 
 // Hand is the former name of [LocalRegistry.Deliver].

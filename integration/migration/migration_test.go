@@ -98,7 +98,8 @@ func (h *testHost) writePythonConfig(python string) {
 	h.uiAddr = "127.0.0.1:" + uiPort
 	h.writeFile("wrapper", "#!/bin/sh\nexec "+python+" -m saltpeter.wrapper\n")
 	h.writeFile("etc/jobs.yaml", fmt.Sprintf(`
-tick: {sec: '*/2', min: '*', hour: '*', dom: '*', mon: '*', dow: '*', targets: m1, target_type: glob, command: echo hello}
+tick: {sec: '*/2', min: '*', hour: '*', dom: '*', mon: '*', dow: '*', targets: m1, target_type: glob,
+  command: echo hello}
 busy: {min: 0, hour: 0, dom: 1, mon: 1, dow: '*', targets: m1, target_type: glob, lockfile: %[1]s/busy.lock,
        command: 'touch %[1]s/began; for i in $(seq 1 25); do echo line $i; sleep 1; done; touch %[1]s/ended'}
 `, h.dir))

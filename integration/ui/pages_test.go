@@ -108,6 +108,8 @@ func axeViolations(page *tab, axe string) string {
 		for (const b of document.querySelectorAll('[popover]')) { b.popover = null; b.style.display = 'block'; }
 		`+axe+`;
 		const { violations } = await axe.run(document, { resultTypes: ['violations'] });
-		return violations.map((v) => v.id + ': ' + v.help + '\n' + v.nodes.map((n) => '  ' + n.html.slice(0, 200) + ' ' + (n.any[0]?.message ?? '')).slice(0, 5).join('\n')).join('\n');
+		return violations.map((v) => v.id + ': ' + v.help + '\n' + v.nodes
+			.map((n) => '  ' + n.html.slice(0, 200) + ' ' + (n.any[0]?.message ?? ''))
+			.slice(0, 5).join('\n')).join('\n');
 	})()`)
 }

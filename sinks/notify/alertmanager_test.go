@@ -59,7 +59,7 @@ func TestAlertmanagerUsesOneAlertPerJob(t *testing.T) {
 		got[0].Annotations["command"] == "" {
 		t.Errorf("%+v", got)
 	}
-	if err := alertmanager.Send(t.Context(), composer.TestLineNormalization("n", "am")); err == nil ||
+	if err := alertmanager.Send(t.Context(), composer.TestMessage("n", "am")); err == nil ||
 		!strings.Contains(err.Error(), "does not answer") || got[0].StartsAt == "" || got[0].StartsAt >= got[0].EndsAt {
 		t.Errorf("a test that nobody is told of: %v, %+v", err, got)
 	}

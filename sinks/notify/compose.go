@@ -86,8 +86,8 @@ func (c *Composer) newMessage(changes []Change) *Message {
 	return m
 }
 
-// TestLineNormalization returns a message for testing a channel. It reports no real alert.
-func (c *Composer) TestLineNormalization(node, channel string) *Message {
+// TestMessage returns a message for testing a channel. It reports no real alert.
+func (c *Composer) TestMessage(node, channel string) *Message {
 	now := time.Now()
 	return c.newMessage([]Change{{
 		ID:      rand.Text(),

@@ -15,9 +15,9 @@ type Refusal = RejectionError
 // Deprecated: Use [RunHistory].
 type Runs = RunHistory
 
-// Test is the former name of [Composer.TestLineNormalization].
+// Test is the former name of [Composer.TestMessage].
 //
-// Deprecated: Use [Composer.TestLineNormalization].
+// Deprecated: Use [Composer.TestMessage].
 func (c *Composer) Test(node, channel string) *Message {
-	return c.TestLineNormalization(node, channel)
+	return c.TestMessage(node, channel)
 }

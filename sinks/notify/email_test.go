@@ -174,7 +174,7 @@ func TestEmailSendsWithTLSAndAuth(t *testing.T) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if err := e.Send(t.Context(), newTestComposer("").TestLineNormalization("sp-1", "ops")); err == nil ||
+	if err := e.Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops")); err == nil ||
 		!strings.HasPrefix(err.Error(), "not delivered to gone@example.org: ") ||
 		len(backend.received["ops@example.org"]) != 2 {
 		t.Errorf("a test tells of a refused address: %v", err)
@@ -221,7 +221,7 @@ func TestEmailAuthMechanisms(t *testing.T) {
 		if test.tls {
 			e.TLS = &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}
 		}
-		err := e.Send(t.Context(), newTestComposer("").TestLineNormalization("sp-1", "ops"))
+		err := e.Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops"))
 		if (err == nil) != (test.wantErr == "") || (err != nil && !strings.Contains(err.Error(), test.wantErr)) ||
 			(err == nil && backend.user != `CORP\sp`) {
 			t.Errorf("%v offered, TLS %t: %v, user %q", test.offered, test.tls, err, backend.user)

@@ -36,7 +36,7 @@ func TestEmailLimitsReplies(t *testing.T) {
 		"554":                     strings.Repeat("554-"+line, 500) + "554 no\r\n",
 	} {
 		e := &Email{Server: serveText(t, greeting), From: "a@b", To: []string{"c@d"}}
-		err := e.Send(t.Context(), newTestComposer("").TestLineNormalization("sp-1", "ops"))
+		err := e.Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops"))
 		if err == nil || len(err.Error()) > 700 || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q in a short error, got %.800v", want, err)
 		}
@@ -67,7 +67,7 @@ func TestWebhookShortensMalformedResponse(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	err := newTestWebhook(server.URL).Send(t.Context(), newTestComposer("").TestLineNormalization("sp-1", "ops"))
+	err := newTestWebhook(server.URL).Send(t.Context(), newTestComposer("").TestMessage("sp-1", "ops"))
 	if err == nil || len(err.Error()) > 400 || !strings.Contains(err.Error(), "malformed") {
 		t.Errorf("%.500v", err)
 	}

@@ -180,7 +180,8 @@ func (d *demo) startScript(executable string) string {
 		join = append(join, fmt.Sprintf("%s.%d:%d", d.Subnet, i, d.NodePort))
 	}
 	return fmt.Sprintf(`#!/bin/sh
-exec $(command -v setsid) '%s' -c '%[2]s/config' --key-file '%[2]s/key' --join %[3]s --name "n$1" --bind "%[4]s.$1" --node-file '%[2]s/none.yaml' \
+exec $(command -v setsid) '%s' -c '%[2]s/config' --key-file '%[2]s/key' --join %[3]s \
+  --name "n$1" --bind "%[4]s.$1" --node-file '%[2]s/none.yaml' \
   --data-dir "%[2]s/n$1" --socket "%[2]s/n$1.sock" -l "%[2]s/log$1" --local-state '%[2]s/machines' \
   -p %[5]d -w %[6]d --node-port %[7]d --gossip-port %[8]d 2>> "%[2]s/n$1.log"
 `, executable, d.dir, strings.Join(join, ","), d.Subnet, d.APIPort, d.WrapperPort, d.NodePort, d.GossipPort)

@@ -14,8 +14,8 @@ var setupCommands = splitWords(`cd test [ true : exec eval export source . set s
 
 // commandRunners are programs that run another command or script. The job is named after that command instead.
 var commandRunners = splitWords(
-	`sh bash dash ksh zsh env nice ionice timeout flock sudo su runuser setsid nohup chronic time python python2 python3 perl php
-	ruby node java make bundle rake systemctl service docker podman salt-call`)
+	`sh bash dash ksh zsh env nice ionice timeout flock sudo su runuser setsid nohup chronic time python python2
+	python3 perl php ruby node java make bundle rake systemctl service docker podman salt-call`)
 
 // genericPrograms are too general to name a job, so their first argument is added to the name.
 var genericPrograms = splitWords(`find rm cp mv tar rsync curl wget mail date echo printf run-parts`)

@@ -117,8 +117,10 @@ func TestConvertMergesIdenticalEntries(t *testing.T) {
 		`"__mine_interval": {"function": "mine.update", "minutes": 60}}`
 	jobs, notes := convertPillar(t,
 		`{"web-2": {`+sharedSchedule+
-			`}, "web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n", "web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
-		"web-5": {}, "web-6": {"enabled": true}, "web-7": {"enabled": false, "patch": {"function": "a.b", "hours": 3}}, "web-8": {"patch": {"function": "state.apply", "hours": 2}}}`)
+			`}, "web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n",
+		"web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
+		"web-5": {}, "web-6": {"enabled": true}, "web-7": {"enabled": false, "patch": {"function": "a.b", "hours": 3}},
+		"web-8": {"patch": {"function": "state.apply", "hours": 2}}}`)
 	if strings.Count(jobs, "schedule:") != 2 || !strings.Contains(jobs, "targets:\n    - web-1\n    - web-2\n") ||
 		!strings.Contains(jobs, "patch-2:") || !strings.Contains(jobs, "- web-8") ||
 		notes != "p.sls: web-7: the whole schedule is disabled\n" {

@@ -28,7 +28,7 @@ const (
 	maxResponseSize = 64 << 20
 )
 
-// kindByMsgType maps the msg_type of each relevant document to its Kind. Other documents are not requested.
+// kindByMsgType maps the msg_type of each relevant document to its EntryKind. Other documents are not requested.
 var kindByMsgType = map[string]EntryKind{
 	"start": Started, "machine_start": Launched, "overlap": Overlapped, "no_machines": NoTargets,
 }
