@@ -106,6 +106,10 @@ func TestTimelineReportsOmittedRuns(t *testing.T) {
 	h := newHandler(t, f)
 	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-22", "omit 10 failed runs",
 		"60 of the 210 jobs"), "Skipped starts")
+	// The script hides every element that has the ID of the connection banner.
+	if n := strings.Count(assertPageContains(t, h, "/ui/timeline?date=2026-11-22"), `id="cut"`); n != 1 {
+		t.Errorf("%d elements have the ID of the connection banner", n)
+	}
 	assertOmits(t, assertPageContains(t, h, "/ui/timeline?date=2026-11-23", "Skipped starts",
 		`210 jobs are <a href="/ui/tonight">still to come`), "omit", "no start")
 }
