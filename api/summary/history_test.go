@@ -244,3 +244,12 @@ func TestTimelineOverRunLimitOmitsOnlyOldSuccesses(t *testing.T) {
 		t.Errorf("%+v (%v)", got, err)
 	}
 }
+
+func TestJobsWithLimitZeroOnlyCounts(t *testing.T) {
+	n := apitest.New()
+	n.AddJob("backup", nil)
+	list, err := newSummarizer(t, n).Jobs(t.Context(), summary.JobFilter{}, "", 0)
+	if err != nil || len(list.Jobs) != 0 || list.Counts["all"] != 1 {
+		t.Errorf("got %+v, %v", list, err)
+	}
+}

@@ -24,7 +24,7 @@ type JobFilter struct {
 var JobStates = []string{"failing", "running", "paused", "skipped", "hand"}
 
 // Jobs returns up to limit jobs that match filter, sorted by group and name. To get the next page, pass the result's
-// NextCursor as after.
+// NextCursor as after. If limit is 0, the result has only the counts.
 func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, after string, limit int) (api.JobList, error) {
 	out := api.JobList{Jobs: []api.JobSummary{}, Total: s.View.JobCount(), Counts: map[string]int{}}
 	all, err := s.allJobs(ctx)
@@ -43,6 +43,9 @@ func (s *Summarizer) Jobs(ctx context.Context, filter JobFilter, after string, l
 		}
 		return filter.State != "" && !slices.Contains(states, filter.State)
 	})
+	if limit == 0 {
+		return out, nil
+	}
 	for _, j := range jobs {
 		if j.sortKey <= after {
 			continue
