@@ -146,6 +146,10 @@ func TestEventsStreamUntilNewEpoch(t *testing.T) {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
+	// Read the last event too. Otherwise it may or may not be sent before the epoch ends.
+	if got := next(); got != "1-12" {
+		t.Errorf("got %s, want 1-12", got)
+	}
 	n.BeginEpoch()
 	if got := next(); got != "end" {
 		t.Errorf("got %s after the epoch's end", got)
