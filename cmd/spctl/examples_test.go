@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -142,6 +145,7 @@ func assertValidCommand(t *testing.T, source string, args []string) {
 	if strings.HasPrefix(line, "cluster recover") || strings.Contains(line, "--minions") { // these run other programs
 		return
 	}
+	args = withLocalSearchServer(t, args)
 	t.Chdir(t.TempDir())
 	n := apitest.SampleNode()
 	n.AddJob("backup", nil)
@@ -151,4 +155,34 @@ func assertValidCommand(t *testing.T, source string, args []string) {
 	if code, _, errs := runSpctl(ctx, n, serve(t, n), nil, args...); code == exitUsage {
 		t.Errorf("%s: spctl %s: %s", source, line, errs)
 	}
+}
+
+// withLocalSearchServer returns a copy of args in which --old-documents names a server that belongs to the test.
+func withLocalSearchServer(t *testing.T, args []string) []string {
+	t.Helper()
+	const flag = "--old-documents"
+	startServer := func() string {
+		srv := httptest.NewServer(http.NotFoundHandler())
+		t.Cleanup(srv.Close)
+		return srv.URL
+	}
+	args = slices.Clone(args)
+	for i, arg := range args {
+		switch {
+		case arg == flag && i+1 < len(args):
+			args[i+1] = startServer()
+		case strings.HasPrefix(arg, flag+"="):
+			args[i] = flag + "=" + startServer()
+		}
+	}
+	return args
+}
+
+func TestExampleDoesNotContactItsSearchServer(t *testing.T) {
+	named := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("the server that the example names received %s %s", r.Method, r.URL)
+	}))
+	defer named.Close()
+	assertValidCommand(t, "test", []string{"shadow", "report", "--old-documents", named.URL})
+	assertValidCommand(t, "test", []string{"shadow", "report", "--old-documents=" + named.URL})
 }
