@@ -32,10 +32,8 @@ else
 fi
 echo variables $(sed -n 's/^[[:space:]]*\(export[[:space:]]\{1,\}\)\{0,1\}\([A-Za-z_][A-Za-z0-9_]*\)=.*/\2/p' \
   /etc/environment /etc/default/locale 2>/dev/null)
-set -f
-echo limits $(cat /etc/security/limits.conf /etc/security/limits.d/*.conf 2>/dev/null |
-  sed -n 's/^[[:space:]]*\([^#[:space:]]\{1,\}\)[[:space:]].*/\1/p' | sort -u)
-set +f
+echo "limits $(cat /etc/security/limits.conf /etc/security/limits.d/*.conf 2>/dev/null |
+  sed -n 's/^[[:space:]]*\([^#[:space:]]\{1,\}\)[[:space:]].*/\1/p' | sort -u | tr '\n' ' ')"
 `
 
 // collectCrontabsScript runs describeHostScript and then prints the machine's crontabs. Each is base64-encoded on one

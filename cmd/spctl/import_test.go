@@ -2,7 +2,9 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -176,5 +178,25 @@ func TestParseScriptOutputRejectsMinionWithoutBase64(t *testing.T) {
 	_, err := new(crontabImport).parseScriptOutput("web-1", "zone UTC\nfile  \n")
 	if err == nil || !strings.Contains(err.Error(), "web-1 sent a crontab without its name") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// The script must expand the pattern for limits.d, but not the * that stands for all users in those files.
+func TestDescribeHostReadsLimitsDirectory(t *testing.T) {
+	etc := t.TempDir()
+	if err := os.MkdirAll(filepath.Join(etc, "security/limits.d"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	mustWriteFile(t, filepath.Join(etc, "security/limits.conf"), "# comment\n* soft core 0\n")
+	mustWriteFile(t, filepath.Join(etc, "security/limits.d/db.conf"), "postgres hard nofile 4096\n")
+	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", strings.ReplaceAll(describeHostScript, "/etc/", "./"))
+	cmd.Dir = etc
+	output, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, limits, _ := strings.Cut(string(output), "\nlimits")
+	if got := slices.Sorted(strings.FieldsSeq(limits)); !slices.Equal(got, []string{"*", "postgres"}) {
+		t.Errorf("got limits for %q", got)
 	}
 }
