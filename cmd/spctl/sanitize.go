@@ -2,6 +2,7 @@ package main
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"unicode"
 )
@@ -18,7 +19,6 @@ var (
 		"|\u009b[0-?]*[ -/]*[@-~]" +
 		"|[\u0090\u0098\u009d\u009e\u009f].*?(?:\x07|\u009c|\x1b\\\\|$)")
 	colorSequence = regexp.MustCompile("^\x1b\\[[0-9;:]*m$")
-	concealParam  = regexp.MustCompile(`(^|;)0*8(;|$)`) // the SGR parameter that makes text invisible
 )
 
 // sanitizeText applies sanitizeLine to each line of text.
@@ -39,7 +39,7 @@ func sanitizeLine(line string) string {
 	}
 	colored := false
 	line = escapeSequence.ReplaceAllStringFunc(line, func(s string) string {
-		if !colorSequence.MatchString(s) || concealParam.MatchString(s[2:len(s)-1]) {
+		if !colorSequence.MatchString(s) || concealsText(s[2:len(s)-1]) {
 			return ""
 		}
 		colored = true
@@ -59,6 +59,30 @@ func sanitizeLine(line string) string {
 		line += "\x1b[0m"
 	}
 	return line
+}
+
+// concealsText reports whether the parameters of a color sequence include 8, which makes text invisible. An 8 that is
+// part of a text or background color, as in 38;5;8, does not count.
+func concealsText(paramList string) bool {
+	params := strings.Split(paramList, ";")
+	for i, param := range params {
+		params[i] = strings.TrimLeft(param, "0")
+	}
+	for i := 0; i < len(params); i++ {
+		hasColor := (params[i] == "38" || params[i] == "48") && i+1 < len(params)
+		switch {
+		case params[i] == "8":
+			return true
+		case hasColor && params[i+1] == "5": // followed by a palette index
+			i += 2
+		case hasColor && params[i+1] == "2": // followed by red, green and blue
+			i += 4
+		case hasColor || params[i] == "58":
+			// Terminals differ in how they read other color formats and underline colors, so any 8 may conceal.
+			return slices.Contains(params[i:], "8")
+		}
+	}
+	return false
 }
 
 // isVisibleText reports whether r is safe to print as text: a printable character, a tab, a space of any width, or a

@@ -40,6 +40,27 @@ func TestSanitizeLine(t *testing.T) {
 	}
 }
 
+func TestSanitizeLineTellsConcealFromColorEight(t *testing.T) {
+	for params, wantKept := range map[string]bool{
+		"38;5;8":       true,
+		"1;48;05;08":   true,
+		"38;2;8;8;8":   true,
+		"38:5:8":       true,
+		"38;5":         true,
+		"1;08":         false,
+		"38;5;8;8":     false,
+		"38;2;1;2;3;8": false,
+		"38;5;38;5;8":  false,
+		"38;8":         false,
+		"58;5;8":       false,
+		"58;5;38;5;8":  false,
+	} {
+		if got := sanitizeLine("\x1b[" + params + "mx"); (got != "x") != wantKept {
+			t.Errorf("%s: got %q", params, got)
+		}
+	}
+}
+
 func FuzzSanitizeLine(f *testing.F) {
 	f.Add("a\x1b[31mb\rc\u009b2J")
 	f.Fuzz(func(t *testing.T, in string) {
