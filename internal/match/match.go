@@ -71,7 +71,7 @@ func filterByPattern(machines []string, targetType, expr, pattern string) ([]str
 func globToRegexp(glob string) string {
 	var b strings.Builder
 	for i := 0; i < len(glob); i++ {
-		switch c := glob[i]; c {
+		switch glob[i] {
 		case '*':
 			b.WriteString(`(?s:.*)`)
 		case '?':
@@ -81,7 +81,7 @@ func globToRegexp(glob string) string {
 			b.WriteString(class)
 			i += n - 1
 		default:
-			b.WriteString(regexp.QuoteMeta(string(c)))
+			b.WriteString(regexp.QuoteMeta(glob[i : i+1])) // copies a multi-byte character byte by byte
 		}
 	}
 	return b.String()
