@@ -39,6 +39,15 @@ func TestReserveCreatedAndReleased(t *testing.T) {
 	})
 }
 
+func TestReserveRetriedAfterFailure(t *testing.T) {
+	g := NewDiskGuard(t.TempDir(), nil, slog.New(slog.DiscardHandler))
+	g.createReserve(-1) // the allocation fails
+	g.createReserve(4096)
+	if f, err := os.Stat(g.reserveFile()); err != nil || f.Size() != 4096 {
+		t.Errorf("the second attempt did not create the reserve: %v", err)
+	}
+}
+
 // Output is blocked only while the disk is nearly full.
 func TestWatchDetectsNearlyFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
