@@ -98,7 +98,7 @@ func (r *runDriver) startDirectRun(
 	ctx context.Context, launch *saltpeter.Launch, job *saltpeter.Job, provedAt time.Time,
 ) {
 	batch := r.batchFor(launch.ID)
-	batch.direct = true
+	r.leader.silence.markDirect(batch)
 	r.leader.silence.watch(batch, r.num, launch.Targets, launch.Machines, r.leader.clock.now())
 	direct := &directRun{
 		leader:      r.leader,

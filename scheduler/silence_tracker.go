@@ -146,6 +146,13 @@ func (t *silenceTracker) setPublisher(batch *watchedBatch, p *publisher) {
 	batch.publisher = p
 }
 
+// markDirect records that the command of batch runs without a wrapper.
+func (t *silenceTracker) markDirect(batch *watchedBatch) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	batch.direct = true
+}
+
 // unreportedByPublisher returns the indexes of the targets on the given machines whose wrapper has not reported,
 // grouped by the publisher of their launch.
 func (t *silenceTracker) unreportedByPublisher(machines []string) map[*publisher][]uint32 {

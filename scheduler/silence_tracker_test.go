@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -214,6 +215,24 @@ func TestRecordPublishReschedulesCheck(t *testing.T) {
 			target.nextCheck != c.nextCheck || changed != (i == 2) {
 			t.Errorf("after %v: %+v, changed: %v", c.err, target, changed)
 		}
+	}
+}
+
+// An inherited batch is already watched when it is marked as direct, so a sweep may be reading it.
+func TestStartDirectRunChangesBatchUnderLock(t *testing.T) {
+	tracker, b := newTrackerWithBatch("a")
+	leader := &leadership{clock: newRunningClock(), silence: tracker}
+	driver := &runDriver{leader: leader, num: 1, batches: []*watchedBatch{b}}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // no polling is needed
+	tracker.mu.Lock()
+	leader.directRuns.Go(func() { driver.startDirectRun(ctx, &saltpeter.Launch{ID: b.launch}, nil, time.Time{}) })
+	time.Sleep(50 * time.Millisecond) // synctest can't wait for a goroutine that is blocked on a mutex
+	changedEarly := b.direct
+	tracker.mu.Unlock()
+	leader.directRuns.Wait()
+	if changedEarly || !b.direct {
+		t.Errorf("direct is %t while the tracker is locked, and %t afterwards", changedEarly, b.direct)
 	}
 }
 
