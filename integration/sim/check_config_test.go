@@ -25,7 +25,8 @@ func (w *world) checkConfig(log []*committedEntry) {
 		}
 		for i, cmd := range entry.cmds {
 			apply, ok := cmd.(*fsm.ApplyConfig)
-			if _, applied := entry.results[i].(fsm.Done); !ok || !applied || seenIDs[apply.ID] {
+			_, applied := entry.results[i].(fsm.Done)
+			if !ok || !applied || seenIDs[apply.ID] {
 				continue
 			}
 			seenIDs[apply.ID] = true
@@ -34,8 +35,8 @@ func (w *world) checkConfig(log []*committedEntry) {
 			// A single node's files may have changed while the node was down, and no other node has newer files.
 			singleNodeEdit := len(w.nodes) == 1 && filesChangedAt.After(lastActivation)
 			lastActivation = entry.appliedAt
-			if slices.Contains(digests, apply.FilesDigest) &&
-				filesChangedAt.Before(termStart[entry.term].Add(-configReadDelay)) && !singleNodeEdit {
+			changedBeforeTerm := filesChangedAt.Before(termStart[entry.term].Add(-configReadDelay))
+			if slices.Contains(digests, apply.FilesDigest) && changedBeforeTerm && !singleNodeEdit {
 				w.history.failf("config",
 					"%s put a configuration of an earlier revision into force at %d, in its term since %s; "+
 						"its files are those of %s",

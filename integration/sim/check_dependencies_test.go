@@ -31,12 +31,14 @@ func (w *world) checkAfterSuccess(view *fsm.View) {
 		view.RunsOfJob(j.after, 0, func(r *saltpeter.Run) bool {
 			starts := startsByParent[r.ID]
 			forAllMachines := len(r.Machines) == 0 || (r.Attempt != nil && r.Attempt.Whole)
-			if starts > 1 || (starts > 0 && !r.Followed) || (starts == 0 && r.Followed && !configEdited) {
+			tooManyStarts := starts > 1 || (starts > 0 && !r.Followed)
+			missingStart := starts == 0 && r.Followed && !configEdited
+			if tooManyStarts || missingStart {
 				w.history.failf("after", "%s (%s, followed %v) has started %s %d times",
 					r.ID, r.State, r.Followed, j.name, starts)
 			}
-			if starts == 0 && !configEdited && forAllMachines && r.State == saltpeter.RunOK && !r.TriedAgain() &&
-				!hasCorrectedResult(view, r) {
+			succeeded := r.State == saltpeter.RunOK && !r.TriedAgain()
+			if starts == 0 && !configEdited && forAllMachines && succeeded && !hasCorrectedResult(view, r) {
 				w.history.failf("after", "%s is ok and has not started %s", r.ID, j.name)
 			}
 			return true

@@ -63,8 +63,8 @@ func (w *window) coversJob(job string) bool {
 		(w.scope == saltpeter.ScopeGroup && w.name == "jobs")
 }
 
-// findForJob returns a window that blocks the job at millis, or nil. Pauses block only scheduled starts, so they count
-// only if includePauses is set.
+// findForJob returns a window that blocks the job at millis, or nil. Pauses block only scheduled starts and retries, so
+// they count only if includePauses is set.
 func (m *windowModel) findForJob(name string, includePauses bool, millis int64) *window {
 	for _, w := range m.windows {
 		if w.coversJob(name) && w.activeAt(millis) && (includePauses || !w.pause) {
@@ -163,13 +163,13 @@ func (w *world) checkLaunchMaintenance(
 				result.Launch.RunID, machineName, entry.index, *win)
 		}
 	}
-	// A run that waited for its first resource slot must not begin during maintenance either.
 	jobName := result.Launch.Job
 	usesResources := slices.ContainsFunc(w.plan.jobs, func(j testJob) bool {
 		return j.name == jobName && len(j.uses) > 0
 	})
-	if win := model.findForJob(jobName, false, entry.envelopes[i].Millis); usesResources && win != nil &&
-		entry.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
+	// A run that waited for its first resource slot must not begin during maintenance either.
+	win := model.findForJob(jobName, false, entry.envelopes[i].Millis)
+	if usesResources && win != nil && entry.cmds[i].(*fsm.LaunchBatch).Batch == 0 {
 		w.history.failf("G5", "%s was launched at %d under %+v", result.Launch.RunID, entry.index, *win)
 	}
 }

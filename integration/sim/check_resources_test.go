@@ -31,8 +31,8 @@ func (w *world) checkResourceLimits() {
 		// cluster-wide limit.
 		running := map[string]map[*execution]time.Time{}
 		for _, exec := range w.executions.execs { // ordered by start time
-			if i := slices.IndexFunc(w.plan.jobs, func(j testJob) bool { return j.name == exec.spec.Job }); i < 0 ||
-				!w.plan.jobs[i].usesResource(name) {
+			i := slices.IndexFunc(w.plan.jobs, func(j testJob) bool { return j.name == exec.spec.Job })
+			if i < 0 || !w.plan.jobs[i].usesResource(name) {
 				continue
 			}
 			machine := ""
@@ -96,22 +96,24 @@ func (w *world) checkQueuedStarts(view *fsm.View) {
 				w.history.countEvent("needless")
 				blocked := strings.HasPrefix(run.Text, "maintenance") || strings.HasPrefix(run.Text, "pause") ||
 					(j.queue == saltpeter.QueueReplace && strings.HasSuffix(run.Text, "is under maintenance"))
-				if !blocked && !(configEdited && strings.Contains(run.Text, "no longer there")) {
+				jobRemoved := configEdited && strings.Contains(run.Text, "no longer there")
+				if !blocked && !jobRemoved {
 					w.history.failf("wait", "%s was not started: %s", run.ID, run.Text)
 				}
 			}
 			if strings.Contains(run.Text, "start_within") {
 				w.history.countEvent("given-up")
-				if early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis)); j.startWithin == 0 ||
-					(early > 2*w.plan.maxClockOffset && !w.plan.clocksJump) {
+				early := due.Add(j.startWithin).Sub(time.UnixMilli(run.EndedMillis))
+				tooEarly := early > 2*w.plan.maxClockOffset && !w.plan.clocksJump
+				if j.startWithin == 0 || tooEarly {
 					w.history.failf("wait", "%s was given up %s too early: %s", run.ID, early, run.Text)
 				}
 			}
 			view.TargetsOf(run.Num, 0, func(target saltpeter.Target) bool {
 				delays := time.Duration(splaysBeforeLaunch(j, run, target)) * j.splay
 				late := time.UnixMilli(target.LaunchedMillis).Sub(due.Add(j.startWithin + delays))
-				if j.startWithin > 0 && target.LaunchedMillis != 0 && late > 2*w.plan.maxClockOffset+time.Second &&
-					!w.plan.clocksJump {
+				tooLate := late > 2*w.plan.maxClockOffset+time.Second && !w.plan.clocksJump
+				if j.startWithin > 0 && target.LaunchedMillis != 0 && tooLate {
 					w.history.failf("wait", "%s was launched on %s %s after start_within", run.ID, target.Machine, late)
 				}
 				if strings.Contains(target.Text, "start_within") {
@@ -151,15 +153,16 @@ func (w *world) checkAfterFailure(view *fsm.View) {
 			if starts > 0 {
 				w.history.countEvent("after-failure")
 			}
-			if starts > 1 ||
-				(starts > 0 && ((run.State == saltpeter.RunOK && !hasCorrectedResult(view, run)) || run.TriedAgain())) {
+			succeeded := func() bool { return run.State == saltpeter.RunOK && !hasCorrectedResult(view, run) }
+			unexpectedStart := starts == 1 && (succeeded() || run.TriedAgain())
+			if starts > 1 || unexpectedStart {
 				w.history.failf("after", "%s (%s) has started %s %d times after a failure",
 					run.ID, run.State, j.name, starts)
 			}
 			// If a newer run was claimed before this run ended, the newer run determines the result for the machine.
 			noNewerRun := (nextClaimedMillis == 0 || nextClaimedMillis > run.EndedMillis) && !w.plan.clocksJump
-			if starts == 0 && !configEdited && noNewerRun && run.State == saltpeter.RunFailed && !run.TriedAgain() &&
-				run.KilledBy == "" && !hasCorrectedResult(view, run) {
+			failed := run.State == saltpeter.RunFailed && !run.TriedAgain() && run.KilledBy == ""
+			if starts == 0 && !configEdited && noNewerRun && failed && !hasCorrectedResult(view, run) {
 				w.history.failf("after", "%s has failed and has not started %s", run.ID, j.name)
 			}
 			nextClaimedMillis = run.ClaimedMillis

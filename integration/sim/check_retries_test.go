@@ -54,8 +54,8 @@ func (w *world) checkRetries(view *fsm.View) {
 			number = attempt.Number
 		}
 		failed := (run.State == saltpeter.RunFailed && len(confirmed) > 0) || run.State == saltpeter.RunLaunchFailed
-		if failed && run.KilledBy == "" && number < status.Job.Retry.Times &&
-			(attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)) {
+		noRetryRecorded := attempt == nil || (attempt.Next == "" && attempt.Dropped == "" && attempt.RetryMillis == 0)
+		if failed && run.KilledBy == "" && number < status.Job.Retry.Times && noRetryRecorded {
 			w.history.failf("retry", "%s failed on %v, is not tried again and does not say why: %+v",
 				run.ID, confirmed, attempt)
 		}
@@ -99,7 +99,8 @@ func (w *world) checkRetryMachines(
 		t, _ := view.FindTarget(r.Num, m)
 		// The target was lost, and then its machine turned out to have rebooted, which ended the command.
 		restarted := t.Replaced && t.State == saltpeter.Failed
-		if !slices.Contains(confirmed, m) && !((retryLost || restarted) && slices.Contains(assumed, m)) {
+		retryableLoss := (retryLost || restarted) && slices.Contains(assumed, m)
+		if !slices.Contains(confirmed, m) && !retryableLoss {
 			w.history.failf("retry", "%s tries %s again, where %s did not fail for sure", retry.ID, m, r.ID)
 		}
 	}

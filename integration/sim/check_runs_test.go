@@ -93,7 +93,8 @@ func (w *world) checkSplay() {
 	splayByJob, usesResources := map[string]time.Duration{}, map[string]bool{}
 	for _, j := range w.plan.jobs {
 		_, limitsAll := w.plan.resources["*"]
-		splayByJob[j.name], usesResources[j.name] = j.splay, len(j.uses) > 0 || limitsAll
+		splayByJob[j.name] = j.splay
+		usesResources[j.name] = len(j.uses) > 0 || limitsAll
 	}
 	histories := w.historiesByTarget()
 	for key, exec := range w.executionsByTarget() {
@@ -132,8 +133,8 @@ func (w *world) checkLocks() {
 			continue
 		}
 		key := targetKey{exec.spec.Job, exec.machine}
-		if previous := last[key]; previous != nil &&
-			(previous.endedAt.IsZero() || exec.startedAt.Before(previous.endedAt)) {
+		previous := last[key]
+		if previous != nil && (previous.endedAt.IsZero() || exec.startedAt.Before(previous.endedAt)) {
 			w.history.failf("overlap", "%s and %s ran together on %s", previous.run, exec.run, exec.machine)
 		}
 		last[key] = exec
@@ -152,13 +153,14 @@ func (w *world) checkResults() {
 		}
 		switch {
 		case endedByReboot(recorded):
-			if (exec != nil && exec.endedAt.IsZero()) || w.bootCount(target.machine) < 2 {
+			stillRunning := exec != nil && exec.endedAt.IsZero()
+			if stillRunning || w.bootCount(target.machine) < 2 {
 				fail("it was not")
 			}
 			w.history.countEvent("restarted")
 		case exec == nil:
-			if slices.Contains([]saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut},
-				recorded.State) {
+			executedStates := []saltpeter.TargetState{saltpeter.OK, saltpeter.Failed, saltpeter.TimedOut}
+			if slices.Contains(executedStates, recorded.State) {
 				fail("it was never executed")
 			}
 		case recorded.State == saltpeter.NotStarted, recorded.State == saltpeter.Unreachable,
@@ -170,8 +172,8 @@ func (w *world) checkResults() {
 			}
 		case exec.endedBy == "itself" && len(exec.signals) == 0:
 			w.checkUnsignaledExit(exec, recorded, fail)
-		case recorded.State == saltpeter.OK && exec.code != 0, recorded.State == saltpeter.Failed &&
-			recorded.Code != exec.code:
+		case recorded.State == saltpeter.OK && exec.code != 0,
+			recorded.State == saltpeter.Failed && recorded.Code != exec.code:
 			fail("that is not how it ended")
 		}
 		if recorded.Presumed != (recorded.State == saltpeter.Lost) {
@@ -200,13 +202,12 @@ func (w *world) bootCount(name string) int {
 
 // checkUnsignaledExit checks the recorded result of a command that exited without receiving a signal.
 func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target, fail func(string)) {
-	switch {
-	case recorded.State == saltpeter.OK && exec.code == 0:
-	case recorded.State == saltpeter.Failed && exec.code != 0 && recorded.Code == exec.code:
-	case recorded.State == saltpeter.TimedOut && exec.spec.Timeout > 0 &&
-		exec.endedAt.Sub(exec.startedAt) >= exec.spec.Timeout:
-		// The command exited at the same time as its timeout expired.
-	default:
+	succeeded := recorded.State == saltpeter.OK && exec.code == 0
+	failed := recorded.State == saltpeter.Failed && exec.code != 0 && recorded.Code == exec.code
+	// A command may exit at the same time as its timeout expires.
+	timedOut := recorded.State == saltpeter.TimedOut &&
+		exec.spec.Timeout > 0 && exec.endedAt.Sub(exec.startedAt) >= exec.spec.Timeout
+	if !succeeded && !failed && !timedOut {
 		fail("it ended by itself, with another code")
 	}
 }
@@ -215,22 +216,21 @@ func (w *world) checkUnsignaledExit(exec *execution, recorded *saltpeter.Target,
 func (w *world) checkOutput(n *node) {
 	executions := w.executionsByTarget()
 	store := n.proc.Load().state.Output()
-	if !w.waitFor(2*time.Minute, "node "+n.name+" to have all segments",
-		func() bool { return len(store.Missing()) == 0 }) {
+	hasAllSegments := func() bool { return len(store.Missing()) == 0 }
+	if !w.waitFor(2*time.Minute, "node "+n.name+" to have all segments", hasAllSegments) {
 		return
 	}
 	for _, target := range w.commits.targetHistories() {
 		exec := executions[targetKey{target.run, target.machine}]
 		var frames []outlog.Frame
-		err := store.Frames(outlog.Key{Run: target.ref.Run, Target: target.ref.Target}, 0,
-			func(frame outlog.Frame) bool {
-				frame.Data = bytes.Clone(frame.Data)
-				frames = append(frames, frame)
-				return true
-			})
-		switch {
-		case errors.Is(err, outlog.ErrNoOutput) && target.latest.Stored == 0 && target.latest.LeftOut == 0:
-		case err != nil:
+		key := outlog.Key{Run: target.ref.Run, Target: target.ref.Target}
+		err := store.Frames(key, 0, func(frame outlog.Frame) bool {
+			frame.Data = bytes.Clone(frame.Data)
+			frames = append(frames, frame)
+			return true
+		})
+		noOutput := errors.Is(err, outlog.ErrNoOutput) && target.latest.Stored == 0 && target.latest.LeftOut == 0
+		if err != nil && !noOutput {
 			w.history.failf("G3", "output of %s on %s on node %s: %v", target.run, target.machine, n.name, err)
 			continue
 		}
@@ -271,8 +271,8 @@ func (w *world) compareOutput(target *targetHistory, exec *execution, frames []o
 		w.history.failf("G3", "%s on %s: %d bytes stored and %d left out, the replicated state says %d and %d",
 			target.run, target.machine, stored, truncated, target.latest.Stored, target.latest.LeftOut)
 	}
-	if target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest) &&
-		pos != len(exec.output) {
+	complete := target.latest.Done && target.latest.State != saltpeter.NotStarted && !endedByReboot(&target.latest)
+	if complete && pos != len(exec.output) {
 		w.history.failf("G3", "%s on %s: the replicated state accounts for %d bytes of %d",
 			target.run, target.machine, pos, len(exec.output))
 	}
@@ -285,14 +285,15 @@ func (w *world) checkSignals(log []*committedEntry, view *fsm.View) {
 	for _, entry := range log {
 		for i, cmd := range entry.cmds {
 			kill, ok := cmd.(*fsm.Kill)
-			if _, rejected := entry.results[i].(*fsm.Refusal); ok && !rejected && kills[kill.Run].IsZero() {
+			_, rejected := entry.results[i].(*fsm.Refusal)
+			if ok && !rejected && kills[kill.Run].IsZero() {
 				kills[kill.Run] = entry.appliedAt
 			}
 		}
 	}
 	view.Runs(0, func(r *saltpeter.Run) bool {
-		if killedAt := time.UnixMilli(r.KilledMillis).Add(-w.plan.maxClockOffset); strings.HasPrefix(r.KilledBy,
-			killedByNextStartPrefix) {
+		if strings.HasPrefix(r.KilledBy, killedByNextStartPrefix) {
+			killedAt := time.UnixMilli(r.KilledMillis).Add(-w.plan.maxClockOffset)
 			if w.plan.clocksJump {
 				killedAt = w.history.startedAt
 			}

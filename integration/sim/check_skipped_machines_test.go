@@ -35,7 +35,8 @@ func (w *world) checkStopAfterFailures(view *fsm.View) {
 		if skipped > 0 {
 			w.history.countEvent("stopped")
 		}
-		if failed > def.StopAfter.Machines || (skipped > 0 && failed+maybeFailed < def.StopAfter.Machines) {
+		stoppedEarly := skipped > 0 && failed+maybeFailed < def.StopAfter.Machines
+		if failed > def.StopAfter.Machines || stoppedEarly {
 			w.history.failf("stop",
 				"%s failed on %d machines (on %d for a while, or by a kill) and has left out %d; "+
 					"it was to stop after %d", r.ID, failed, maybeFailed, skipped, def.StopAfter.Machines)

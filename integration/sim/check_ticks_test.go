@@ -81,8 +81,9 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 				}
 				if !seen[c.ID] {
 					seen[c.ID] = true
-					out = append(out, w.applyRevision(current, defs, c, entry.envelopes[i].Millis/1000, entry.appliedAt,
-						lastDecided)...)
+					revisionTick := entry.envelopes[i].Millis / 1000
+					ended := w.applyRevision(current, defs, c, revisionTick, entry.appliedAt, lastDecided)
+					out = append(out, ended...)
 				}
 			}
 		}
@@ -95,9 +96,10 @@ func (w *world) schedulePeriods(log []*committedEntry) []*schedulePeriod {
 
 // applyRevision updates the current schedule periods for a new configuration revision, and returns the periods that the
 // revision ended.
-func (w *world) applyRevision(current map[string]*schedulePeriod, defs map[saltpeter.Digest]*saltpeter.Job,
-	revision *fsm.ApplyConfig, revisionTick int64, committedAt time.Time,
-	lastDecided map[string]int64) (ended []*schedulePeriod) {
+func (w *world) applyRevision(
+	current map[string]*schedulePeriod, defs map[saltpeter.Digest]*saltpeter.Job, revision *fsm.ApplyConfig,
+	revisionTick int64, committedAt time.Time, lastDecided map[string]int64,
+) (ended []*schedulePeriod) {
 	active := map[string]bool{}
 	for _, jobDigest := range revision.Jobs {
 		optionalUntil := max(revisionTick, committedAt.Add(w.plan.maxClockOffset).Unix()+1)
@@ -274,8 +276,8 @@ func (w *world) checkMissedTicks(log []*committedEntry) {
 					w.history.failf("G2", "ticks %d to %d of %s are recorded as missed, and lay in %+v",
 						claim.Tick, max(claim.Tick, claim.Last), claim.Job, *win)
 				}
-				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond - time.Duration(
-					max(claim.Tick, claim.Last))*time.Second
+				age := time.Duration(entry.envelopes[i].Millis)*time.Millisecond -
+					time.Duration(max(claim.Tick, claim.Last))*time.Second
 				if j := defs[claim.Digest]; j != nil && age < max(j.MisfireGrace, 2*time.Second) {
 					w.history.failf("G2", "ticks up to %d of %s were given up at an age of %s, the grace is %s",
 						max(claim.Tick, claim.Last), claim.Job, age, j.MisfireGrace)

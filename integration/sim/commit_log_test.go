@@ -113,7 +113,8 @@ func (c *commitLog) recordNewEntry(proc *nodeProcess, log *raft.Log, results []a
 	for _, cmd := range cmds {
 		env, body, decodeErr := fsm.Decode(cmd)
 		err = errors.Join(err, decodeErr)
-		commit.envelopes, commit.cmds = append(commit.envelopes, env), append(commit.cmds, body)
+		commit.envelopes = append(commit.envelopes, env)
+		commit.cmds = append(commit.cmds, body)
 	}
 	if err != nil {
 		c.w.history.failf("log", "entry %d can't be read: %v", log.Index, err)
@@ -162,12 +163,13 @@ func (c *commitLog) checkOverlap(commit *committedEntry, view *fsm.View) {
 			if r.State.Final() {
 				return true
 			}
-			switch forAllMachines := len(r.Machines) == 0; {
-			case forAllMachines && slices.Contains(newRuns, r.Num):
-				newFullRun = r.ID
-			case forAllMachines &&
-				(r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched])):
-				blockingRun = r.ID
+			if len(r.Machines) == 0 { // the run is for all machines
+				switch {
+				case slices.Contains(newRuns, r.Num):
+					newFullRun = r.ID
+				case r.State == saltpeter.RunClaimed || r.Counts.Unfinished() > int(r.Counts[saltpeter.Launched]):
+					blockingRun = r.ID
+				}
 			}
 			view.TargetsOf(r.Num, 0, func(t saltpeter.Target) bool {
 				if other := runByMachine[t.Machine]; other != "" && !t.State.Final() {
@@ -305,8 +307,10 @@ func (c *commitLog) updateTargetHistories(commit *committedEntry, view *fsm.View
 			c.w.history.logf("#%d %s on %s: %s → %s code %d assumed %v back %v %q",
 				commit.index, hist.run, hist.machine, hist.latest.State, t.State, t.Code, t.Presumed, t.Back, t.Text)
 		}
-		if (hist.latest.Done && !t.Done) || (hist.latest.State.Final() && !hist.latest.Presumed &&
-			(t.Code != hist.latest.Code || t.State != hist.latest.State)) {
+		wasConfirmed := hist.latest.State.Final() && !hist.latest.Presumed
+		resultChanged := t.Code != hist.latest.Code || t.State != hist.latest.State
+		reopened := hist.latest.Done && !t.Done
+		if reopened || (wasConfirmed && resultChanged) {
 			c.w.history.failf("G4", "%s on %s: a confirmed outcome changed at %d: %+v, was %+v",
 				hist.run, hist.machine, commit.index, t, hist.latest)
 		}

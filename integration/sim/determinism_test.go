@@ -68,7 +68,8 @@ func TestSameSeedSameRun(t *testing.T) {
 		firstSeed = 1
 	}
 	t.Log("building with a patched Go runtime; the first time, this takes minutes")
-	binary, matchedFirstTry := buildDeterministicBinary(t), 0
+	binary := buildDeterministicBinary(t)
+	matchedFirstTry := 0
 	for seed := firstSeed; seed < firstSeed+numSeeds; seed++ {
 		histories := [][]byte{runSeedInSubprocess(t, binary, seed)}
 		for len(histories) < 5 {

@@ -214,7 +214,9 @@ func (m *machine) startSession(opts *wrapper.Options, handover wrapper.Handover)
 	m.wrappers = append(m.wrappers, p)
 	bootID := fmt.Sprintf("%s-boot-%d", m.name, m.boots)
 	m.mu.Unlock()
-	opts.Machine, opts.Cluster, opts.Pin = m.name, clusterID, w.keyring.Pin()
+	opts.Machine = m.name
+	opts.Cluster = clusterID
+	opts.Pin = w.keyring.Pin()
 	for _, n := range w.launchNodes {
 		opts.URLs = append(opts.URLs, "wss://"+n.addr("8889")+"/v1/wrapper")
 	}
@@ -341,11 +343,12 @@ func (j journal) Orphans() ([]wrapper.Entry, error) {
 	defer m.mu.Unlock()
 	var out []wrapper.Entry
 	for ref, rec := range m.journal {
-		switch {
-		case !rec.writer.isKilled() && !rec.writer.exited.Load():
-		case rec.proc != nil && rec.proc.isAlive():
+		if !rec.writer.isKilled() && !rec.writer.exited.Load() {
+			continue
+		}
+		if rec.proc != nil && rec.proc.isAlive() {
 			out = append(out, rec.entry)
-		default:
+		} else {
 			delete(m.journal, ref)
 		}
 	}

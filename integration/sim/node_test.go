@@ -351,15 +351,14 @@ func (w *world) logger(name string) *slog.Logger {
 	if os.Getenv("SIM_LOG") != "debug" {
 		return nil
 	}
-	return slog.New(slog.NewTextHandler(historyWriter{w, name}, &slog.HandlerOptions{
-		Level: slog.LevelDebug,
-		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if a.Key == slog.TimeKey || a.Key == "goroutines" {
-				return slog.Attr{}
-			}
-			return a
-		},
-	}))
+	dropAttrs := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == slog.TimeKey || a.Key == "goroutines" {
+			return slog.Attr{}
+		}
+		return a
+	}
+	opts := &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: dropAttrs}
+	return slog.New(slog.NewTextHandler(historyWriter{w, name}, opts))
 }
 
 // historyWriter is an io.Writer that adds log lines to the world's history.

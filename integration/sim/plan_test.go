@@ -147,7 +147,8 @@ func newPlan(seed uint64) *plan {
 		p.numNodes = 1
 	}
 	p.maxClockOffset = []time.Duration{0, 0, 400 * time.Millisecond}[rng.IntN(3)]
-	if p.clocksJump = rng.IntN(5) == 0; p.clocksJump && rng.IntN(2) == 0 && p.numNodes > 1 {
+	p.clocksJump = rng.IntN(5) == 0
+	if p.clocksJump && rng.IntN(2) == 0 && p.numNodes > 1 {
 		p.firstNodeSkew = randDurationBetween(rng, time.Second, 90*time.Second) * time.Duration(1-2*rng.IntN(2))
 	}
 	for i := range 2 + rng.IntN(3) {
@@ -263,8 +264,11 @@ func (p *plan) generateResourcesAndQueues(rng *rand.Rand) {
 	}
 	var limits []string
 	for _, name := range sortedKeys(p.resources) {
-		limits = append(limits, fmt.Sprintf("'%s': %d%s",
-			name, p.resources[name].slots, map[bool]string{true: " per machine"}[p.resources[name].perMachine]))
+		limit := fmt.Sprintf("'%s': %d", name, p.resources[name].slots)
+		if p.resources[name].perMachine {
+			limit += " per machine"
+		}
+		limits = append(limits, limit)
 	}
 	p.settings = append(p.settings, "resources: {"+strings.Join(limits, ", ")+"}")
 	for i := range p.jobs {
@@ -314,7 +318,8 @@ func (p *plan) generateEvents(rng *rand.Rand) {
 			if !allowed(i) {
 				continue
 			}
-			if remaining -= eventKinds[i].weight; remaining < 0 {
+			remaining -= eventKinds[i].weight
+			if remaining < 0 {
 				p.events = append(p.events, event{
 					at:       randDurationBetween(rng, 3*time.Second, p.faultDuration),
 					kind:     eventKinds[i].name,

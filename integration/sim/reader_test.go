@@ -134,9 +134,11 @@ func (r *readChecker) checkOutputRead(n *node) {
 	r.w.executions.mu.Lock()
 	written := exec.output
 	r.w.executions.mu.Unlock()
-	switch {
-	case current.latest.LeftOut > 0:
+	if current.latest.LeftOut > 0 {
 		// Truncated output has gaps, so it is not a prefix of what the command wrote.
+		return
+	}
+	switch {
 	case !bytes.HasPrefix(written, got.Bytes()):
 		r.w.history.failf("G3", "%s on %s: %s gives output that was not written so", target.run, target.machine, n.name)
 	case uint64(got.Len()) < target.latest.Stored:

@@ -51,14 +51,15 @@ func (w *world) lastIndex() uint64 {
 func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 	for name, skew := range map[string]time.Duration{"ahead": 40 * time.Second, "behind": -40 * time.Second} {
 		t.Run(name, func(t *testing.T) {
-			runScenario(t, 3, []testJob{
+			jobs := []testJob{
 				{
 					name:      "often",
 					seconds:   "*/2",
 					script:    commandScript{onSIGTERM: "exit"},
 					extraYAML: []string{"targets: m1"},
 				},
-			}, func(t *testing.T, w *world) {
+			}
+			runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 				skewed := w.follower()
 				w.clocks.shift(skewed, skew)
 				startIndex := w.lastIndex()
@@ -86,9 +87,10 @@ func TestSkewedNodeGivesUpLeadership(t *testing.T) {
 // The leader's clock drifts in steps that are too small to count as jumps. The leader must transfer leadership before
 // the skew becomes large.
 func TestLeaderStepsDownOnClockDrift(t *testing.T) {
-	runScenario(t, 3, []testJob{
+	jobs := []testJob{
 		{name: "often", seconds: "*/2", script: commandScript{onSIGTERM: "exit"}, extraYAML: []string{"targets: m1"}},
-	}, func(t *testing.T, w *world) {
+	}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 		skewed := w.lastLeader.Load()
 		for range 5 {
 			w.clocks.shift(skewed, -1500*time.Millisecond)
@@ -109,14 +111,15 @@ func TestLeaderStepsDownOnClockDrift(t *testing.T) {
 func TestLeaderClockJumpSkipsNoTicks(t *testing.T) {
 	for name, jump := range map[string]time.Duration{"ahead": time.Hour, "back": -time.Hour} {
 		t.Run(name, func(t *testing.T) {
-			runScenario(t, 3, []testJob{
+			jobs := []testJob{
 				{
 					name:      "often",
 					seconds:   "*/2",
 					script:    commandScript{onSIGTERM: "exit"},
 					extraYAML: []string{"targets: m1"},
 				},
-			}, func(t *testing.T, w *world) {
+			}
+			runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 				skewed, startedAt := w.lastLeader.Load(), time.Now()
 				w.clocks.shift(skewed, jump)
 				w.sleep(30 * time.Second)
@@ -223,9 +226,13 @@ func TestOutputReadIsForwardedWhenSegmentsAreMissing(t *testing.T) {
 		}
 		w.sleep(40 * time.Second) // long enough for several snapshots
 		restarted.start()
-		missingOutput := func() bool { proc := restarted.proc.Load(); return proc != nil && hasMissingSegments(proc) }
-		for end := time.Now().Add(30 * time.Second); !missingOutput() &&
-			time.Now().Before(end); w.sleep(time.Millisecond) {
+		missingOutput := func() bool {
+			proc := restarted.proc.Load()
+			return proc != nil && hasMissingSegments(proc)
+		}
+		deadline := time.Now().Add(30 * time.Second)
+		for !missingOutput() && time.Now().Before(deadline) {
+			w.sleep(time.Millisecond)
 		}
 		if !missingOutput() {
 			t.Error("the node has never lacked output")

@@ -81,8 +81,8 @@ func TestQueuedStartSurvivesLeaderCrash(t *testing.T) {
 						return false
 					}
 					ran := queued.State == saltpeter.RunFailed
-					if queued.Tick%60 != 59 || maintenanceEnds != ran ||
-						(!maintenanceEnds && (queued.State != saltpeter.RunNoTargets || queued.Text == "")) {
+					skippedWithReason := queued.State == saltpeter.RunNoTargets && queued.Text != ""
+					if queued.Tick%60 != 59 || maintenanceEnds != ran || (!maintenanceEnds && !skippedWithReason) {
 						w.history.failf("wait", "the start that waited is %+v", queued)
 					}
 					return true

@@ -130,9 +130,10 @@ func TestCommandSurvivesHourLongOutage(t *testing.T) {
 
 // The launch lists only one node, and that node crashes and stays down. The result must arrive through the other nodes.
 func TestWrapperFailsOverToUnlistedNodes(t *testing.T) {
-	runScenario(t, 3, []testJob{
+	jobs := []testJob{
 		manualJob("long", commandScript{duration: 2 * time.Minute, outputBytes: 5000, onSIGTERM: "exit"}),
-	}, func(t *testing.T, w *world) {
+	}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 		first := w.lastLeader.Load()
 		w.launchNodes = []*node{first}
 		if w.startAndWaitForExec("long") == nil {
@@ -182,82 +183,83 @@ func TestBatchedRunSurvivesLeaderCrashes(t *testing.T) {
 // A wrapper that is paused for 90 seconds right after its grant must not run the command. When it resumes, its report
 // must replace the assumed result.
 func TestWrapperPausedAfterGrantDoesNotExecute(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("late", commandScript{duration: time.Second, onSIGTERM: "exit"})},
-		func(t *testing.T, w *world) {
-			var once atomic.Bool
-			pauseOnce := func(p *wrapperProcess) {
-				if once.CompareAndSwap(false, true) {
-					p.machine.gate.close()
-					w.net.Pause(p.machine.name)
-				}
+	jobs := []testJob{manualJob("late", commandScript{duration: time.Second, onSIGTERM: "exit"})}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
+		var once atomic.Bool
+		pauseOnce := func(p *wrapperProcess) {
+			if once.CompareAndSwap(false, true) {
+				p.machine.gate.close()
+				w.net.Pause(p.machine.name)
 			}
-			w.onGrant.Store(&pauseOnce)
-			w.operator.startJob(event{kind: "start"})
-			w.sleep(90 * time.Second)
-			if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
-				t.Errorf("after 90 s: %+v", got)
-			}
-			w.net.Resume("m1")
-			w.machineByName("m1").gate.open()
-			w.waitFor(30*time.Second, "the wrapper's report", func() bool {
-				got, _ := w.latestTarget("late")
-				return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
-			})
-			if n := len(w.executionsByTarget()); n != 0 {
-				t.Errorf("%d commands were executed", n)
-			}
+		}
+		w.onGrant.Store(&pauseOnce)
+		w.operator.startJob(event{kind: "start"})
+		w.sleep(90 * time.Second)
+		if got, ok := w.latestTarget("late"); !ok || got.State != saltpeter.Lost || !got.Presumed {
+			t.Errorf("after 90 s: %+v", got)
+		}
+		w.net.Resume("m1")
+		w.machineByName("m1").gate.open()
+		w.waitFor(30*time.Second, "the wrapper's report", func() bool {
+			got, _ := w.latestTarget("late")
+			return got.State == saltpeter.NotStarted && !got.Presumed && got.Replaced
 		})
+		if n := len(w.executionsByTarget()); n != 0 {
+			t.Errorf("%d commands were executed", n)
+		}
+	})
 }
 
 // A command without output is assumed lost while its machine is partitioned. Once its wrapper's heartbeats arrive
 // again, it must block overlapping runs again. After the machine reboots, it must block them only until the silence
 // timeout expires.
 func TestLostTargetReconnectsAndIsLostAgain(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("again", commandScript{duration: time.Hour, onSIGTERM: "exit"})},
-		func(t *testing.T, w *world) {
-			if w.startAndWaitForExec("again") == nil {
-				return
-			}
-			// Wait until the start of the command is recorded.
-			w.sleep(10 * time.Second)
-			m := w.machineByName("m1")
-			target := func() saltpeter.Target { got, _ := w.latestTarget("again"); return got }
-			w.forEachNodePath(m, w.net.CutBoth)
-			w.waitFor(2*time.Minute, "silence to become an outcome",
-				func() bool { return target().State == saltpeter.Lost })
-			w.net.HealAll()
-			if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
-				return
-			}
-			w.operator.startJob(event{kind: "start"})
-			if n := w.countRuns("again"); n != 1 {
-				t.Errorf("%d runs while the first may still run", n)
-			}
-			w.sleep(2 * time.Minute)
-			if !target().Back {
-				t.Error("back no more, though it reports")
-			}
-			m.reboot(time.Second)
-			rebootedAt := time.Now()
-			w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
-			if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost ||
-				!target().Presumed {
-				t.Errorf("after %s: %+v", d, target())
-			}
-			w.operator.startJob(event{kind: "start"})
-			w.waitFor(30*time.Second, "another run",
-				func() bool { return w.countRuns("again") == 2 && target().State == saltpeter.Started })
-			w.operator.killRun(event{choice2: 1})
-		})
+	jobs := []testJob{manualJob("again", commandScript{duration: time.Hour, onSIGTERM: "exit"})}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("again") == nil {
+			return
+		}
+		// Wait until the start of the command is recorded.
+		w.sleep(10 * time.Second)
+		m := w.machineByName("m1")
+		target := func() saltpeter.Target { got, _ := w.latestTarget("again"); return got }
+		w.forEachNodePath(m, w.net.CutBoth)
+		w.waitFor(2*time.Minute, "silence to become an outcome",
+			func() bool { return target().State == saltpeter.Lost })
+		w.net.HealAll()
+		if !w.waitFor(time.Minute, "its wrapper to be back", func() bool { return target().Back }) {
+			return
+		}
+		w.operator.startJob(event{kind: "start"})
+		if n := w.countRuns("again"); n != 1 {
+			t.Errorf("%d runs while the first may still run", n)
+		}
+		w.sleep(2 * time.Minute)
+		if !target().Back {
+			t.Error("back no more, though it reports")
+		}
+		m.reboot(time.Second)
+		rebootedAt := time.Now()
+		w.waitFor(90*time.Second, "its silence to be noticed", func() bool { return !target().Back })
+		if d := time.Since(rebootedAt); d < 50*time.Second || target().State != saltpeter.Lost ||
+			!target().Presumed {
+			t.Errorf("after %s: %+v", d, target())
+		}
+		w.operator.startJob(event{kind: "start"})
+		w.waitFor(30*time.Second, "another run",
+			func() bool { return w.countRuns("again") == 2 && target().State == saltpeter.Started })
+		w.operator.killRun(event{choice2: 1})
+	})
 }
 
 // The proposal of a manual run is committed, but the proposer gets an "outcome unknown" error. The repeated proposal
 // must return the same run.
 func TestManualRunStartsOnceAfterUnknownOutcome(t *testing.T) {
-	runScenario(t, 1, []testJob{
+	jobs := []testJob{
 		manualJob("once", commandScript{duration: time.Second, onSIGTERM: "exit"},
 			"allow_overlap: 'i know what i am doing!'"),
-	}, func(t *testing.T, w *world) {
+	}
+	runScenario(t, 1, jobs, func(t *testing.T, w *world) {
 		var proposals atomic.Int32
 		hideOutcome := func(cmd fsm.Command) error {
 			if _, ok := cmd.(*fsm.StartRun); ok && proposals.Add(1) <= 3 {
@@ -313,9 +315,10 @@ func TestFileMaintenanceIsReplicated(t *testing.T) {
 
 // Every node must reject a wrapper that tries to resume a run without the grant holder's secret.
 func TestResumeRejectsWrongSecret(t *testing.T) {
-	runScenario(t, 3, []testJob{
+	jobs := []testJob{
 		manualJob("mine", commandScript{duration: 30 * time.Second, outputBytes: 100, onSIGTERM: "exit"}),
-	}, func(t *testing.T, w *world) {
+	}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
 		if w.startAndWaitForExec("mine") == nil {
 			return
 		}
@@ -341,40 +344,40 @@ func TestResumeRejectsWrongSecret(t *testing.T) {
 func TestKillReachesCommand(t *testing.T) {
 	for _, partitioned := range []bool{false, true} {
 		t.Run(fmt.Sprintf("cut off %v", partitioned), func(t *testing.T) {
-			runScenario(t, 3, []testJob{manualJob("long", commandScript{duration: time.Hour, onSIGTERM: "exit"})},
-				func(t *testing.T, w *world) {
-					if w.startAndWaitForExec("long") == nil {
-						return
-					}
-					// Maintenance does not affect running commands.
-					w.operator.startMaintenance("all", "", client.Span{})
-					m := w.machineByName("m1")
-					if partitioned {
-						w.forEachNodePath(m, w.net.CutBoth)
-						// Force the wrapper to reconnect and resume with its secret.
-						w.forEachNodePath(m, w.net.Reset)
-					}
-					killedAt := time.Now()
-					w.operator.killRun(event{choice2: 1})
-					if partitioned {
-						w.sleep(45 * time.Second)
-						w.net.HealAll()
-					}
-					timeout := 2 * time.Second
-					if partitioned {
-						// The wrapper tries other nodes only periodically.
-						timeout = time.Minute + 30*time.Second
-					}
-					w.waitFor(timeout+time.Second, "the end of the command", func() bool {
-						got, _ := w.latestTarget("long")
-						return got.State == saltpeter.Killed && got.Code == 143 && !got.Presumed
-					})
-					for _, exec := range w.executionsByTarget() {
-						if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
-							t.Errorf("it ended by %s, %s after the kill", exec.endedBy, d)
-						}
-					}
+			jobs := []testJob{manualJob("long", commandScript{duration: time.Hour, onSIGTERM: "exit"})}
+			runScenario(t, 3, jobs, func(t *testing.T, w *world) {
+				if w.startAndWaitForExec("long") == nil {
+					return
+				}
+				// Maintenance does not affect running commands.
+				w.operator.startMaintenance("all", "", client.Span{})
+				m := w.machineByName("m1")
+				if partitioned {
+					w.forEachNodePath(m, w.net.CutBoth)
+					// Force the wrapper to reconnect and resume with its secret.
+					w.forEachNodePath(m, w.net.Reset)
+				}
+				killedAt := time.Now()
+				w.operator.killRun(event{choice2: 1})
+				if partitioned {
+					w.sleep(45 * time.Second)
+					w.net.HealAll()
+				}
+				timeout := 2 * time.Second
+				if partitioned {
+					// The wrapper tries other nodes only periodically.
+					timeout = time.Minute + 30*time.Second
+				}
+				w.waitFor(timeout+time.Second, "the end of the command", func() bool {
+					got, _ := w.latestTarget("long")
+					return got.State == saltpeter.Killed && got.Code == 143 && !got.Presumed
 				})
+				for _, exec := range w.executionsByTarget() {
+					if d := exec.endedAt.Sub(killedAt); exec.endedBy != "timeout or kill" || d > timeout {
+						t.Errorf("it ended by %s, %s after the kill", exec.endedBy, d)
+					}
+				}
+			})
 		})
 	}
 }
@@ -382,19 +385,19 @@ func TestKillReachesCommand(t *testing.T) {
 // Even if no gateway is notified of a committed kill, the kill must reach a command without output at its wrapper's
 // next heartbeat.
 func TestKillWithoutNotificationArrivesWithHeartbeat(t *testing.T) {
-	runScenario(t, 3, []testJob{manualJob("quiet", commandScript{duration: time.Hour, onSIGTERM: "exit"})},
-		func(t *testing.T, w *world) {
-			if w.startAndWaitForExec("quiet") == nil {
-				return
-			}
-			w.sleep(time.Minute)
-			w.dropKillNotifications.Store(true)
-			w.operator.killRun(event{choice2: 1})
-			w.waitFor(10*time.Second, "the end of the command", func() bool {
-				got, _ := w.latestTarget("quiet")
-				return got.State == saltpeter.Killed && !got.Presumed
-			})
+	jobs := []testJob{manualJob("quiet", commandScript{duration: time.Hour, onSIGTERM: "exit"})}
+	runScenario(t, 3, jobs, func(t *testing.T, w *world) {
+		if w.startAndWaitForExec("quiet") == nil {
+			return
+		}
+		w.sleep(time.Minute)
+		w.dropKillNotifications.Store(true)
+		w.operator.killRun(event{choice2: 1})
+		w.waitFor(10*time.Second, "the end of the command", func() bool {
+			got, _ := w.latestTarget("quiet")
+			return got.State == saltpeter.Killed && !got.Presumed
 		})
+	})
 }
 
 // resumeWithWrongSecret sends a resume request with a secret that is not the grant holder's, and returns the response.
