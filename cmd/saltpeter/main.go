@@ -69,8 +69,8 @@ func run() int {
 			"%s\n"+
 			"Other uses, each with --help:\n"+
 			"  saltpeter demo      try it: three nodes with sample jobs on this host\n"+
-			"  saltpeter recover   make this stopped node the only member of its cluster, after most are permanently "+
-			"lost\n", fs.FlagUsages())
+			"  saltpeter recover   make this stopped node the only member of its cluster, "+
+			"after most are permanently lost\n", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, os.Args[1:]); !ok {
 		return code

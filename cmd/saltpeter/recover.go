@@ -22,8 +22,8 @@ func runRecover(args []string) int {
 	dryRun := fs.Bool("dry-run", false, "show what would be done, change nothing")
 	fs.Usage = func() {
 		printStdout(
-			"saltpeter recover makes this host's stopped node the only member of its cluster, after most members are "+
-				"permanently lost.\n"+
+			"saltpeter recover makes this host's stopped node the only member of its cluster, "+
+				"after most members are permanently lost.\n"+
 				"It accepts the node's usual flags; --data-dir is the one that matters.\n\n%s", fs.FlagUsages())
 	}
 	if code, ok := parseFlags(fs, args); !ok {
@@ -58,13 +58,11 @@ func confirmAndRecover(node config.Node, assumeYes, dryRun bool) error {
 		}
 		printStdout("  %s  %s  %s\n", m.ID, m.Addr, status)
 	}
-	printStdout(
-		"Everything in this node's log is kept, even entries that no majority had. " +
-			"Entries that only the others had are LOST.\n" +
-			"At its next start a new epoch begins: unfinished runs end as 253 (restored), earlier scheduled times " +
-			"are " +
-			"not caught up,\n" +
-			"and maintenance is on. Other nodes must join with empty data directories.\n")
+	printStdout("Everything in this node's log is kept, even entries that no majority had. " +
+		"Entries that only the others had are LOST.\n" +
+		"At its next start a new epoch begins: unfinished runs end as 253 (restored), " +
+		"earlier scheduled times are not caught up,\n" +
+		"and maintenance is on. Other nodes must join with empty data directories.\n")
 	switch {
 	case dryRun:
 		printStdout("Nothing was changed (--dry-run).\n")

@@ -74,8 +74,8 @@ func TestLogWithoutReader(t *testing.T) {
 	_, rest, _ := strings.Cut(out.String(), "SigIgn:\t")
 	ignored, _, _ := strings.Cut(rest, "\n")
 	// Check only SIGPIPE, because the process that started the tests may ignore other signals.
-	if mask, parseErr := strconv.ParseUint(ignored, 16, 64); err != nil || parseErr != nil ||
-		mask>>(syscall.SIGPIPE-1)&1 != 0 {
+	mask, parseErr := strconv.ParseUint(ignored, 16, 64)
+	if err != nil || parseErr != nil || mask>>(syscall.SIGPIPE-1)&1 != 0 {
 		t.Errorf("%v; %s", errors.Join(err, parseErr), out.String())
 	}
 }

@@ -54,7 +54,8 @@ func (w *asyncWriter) run(out io.Writer) {
 func (w *asyncWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	switch line, first := w.enqueue(p); {
+	line, first := w.enqueue(p)
+	switch {
 	case line == nil:
 		w.dropped++
 	case first || !w.stalled:

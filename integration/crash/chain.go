@@ -227,9 +227,10 @@ func (ch *chain) drainAndCheck(ctx context.Context) ([]rig.Violation, error) {
 func (ch *chain) isExpectedLogError(v rig.Violation) bool {
 	clocksSkewed := !ch.history.ClockSkewEnd().IsZero()
 	outputLost := ch.history.HasLostOutput()
-	return (clocksSkewed &&
-		(strings.Contains(v.Text, "nothing is claimed") || strings.Contains(v.Text, "marks are in the future"))) ||
-		(outputLost && strings.Contains(v.Text, "marked output segments as lost"))
+	isAboutClock := strings.Contains(v.Text, "nothing is claimed") ||
+		strings.Contains(v.Text, "marks are in the future")
+	isAboutOutput := strings.Contains(v.Text, "marked output segments as lost")
+	return (clocksSkewed && isAboutClock) || (outputLost && isAboutOutput)
 }
 
 func (c Case) trigger() trigger {
@@ -257,8 +258,10 @@ func resumeStoppedWrappers(ctx context.Context, c *rig.Cluster) {
 			if i == len(seenAt) {
 				seenAt = append(seenAt, time.Now())
 			}
-			if hit.action == "stop" && !seenAt[i].IsZero() &&
-				(ctx.Err() != nil || time.Since(seenAt[i]) >= stopDuration) {
+			if hit.action != "stop" || seenAt[i].IsZero() {
+				continue
+			}
+			if ctx.Err() != nil || time.Since(seenAt[i]) >= stopDuration {
 				_ = syscall.Kill(hit.pid, syscall.SIGCONT)
 				seenAt[i] = time.Time{}
 			}

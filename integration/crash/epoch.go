@@ -83,8 +83,8 @@ func (ch *chain) restartThenArm(ctx context.Context, n *rig.Node, setting string
 	if err := n.Start(); err != nil {
 		return err
 	}
-	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
-		func() error { return n.CheckKnowsLeader(ctx) }); err != nil {
+	err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader", func() error { return n.CheckKnowsLeader(ctx) })
+	if err != nil {
 		return err
 	}
 	return armNode(n, setting)

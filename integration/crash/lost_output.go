@@ -24,8 +24,8 @@ const (
 )
 
 // loseOutput kills all nodes, deletes one output segment from all of them, and restarts them. In a three-node cluster
-// it also deletes a second segment from two nodes, and starts the third node late. The leader must not give up any
-// segment before that, because the third node may still have it.
+// it also deletes a second segment from two nodes, and starts the third node late. The leader must not declare any
+// segment lost before that, because the third node may still have it.
 func (ch *chain) loseOutput(ctx context.Context, p crashPoint, setting string) error {
 	if err := ch.waitForReadableOutput(ctx); err != nil { // an earlier attempt may have missed the point
 		return err
@@ -70,8 +70,9 @@ func (ch *chain) startThenArm(ctx context.Context, nodes []*rig.Node, p crashPoi
 		}
 	}
 	for _, n := range nodes {
-		if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
-			func() error { return n.CheckKnowsLeader(ctx) }); err != nil {
+		err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to know a leader",
+			func() error { return n.CheckKnowsLeader(ctx) })
+		if err != nil {
 			return err
 		}
 	}

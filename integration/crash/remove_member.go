@@ -55,8 +55,10 @@ func (ch *chain) rejoinRemovedNode(ctx context.Context) error {
 	if err := ch.background.Wait(); err != nil {
 		return err
 	}
-	if err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to be forgotten",
-		func() error { return ch.operator.CheckForgotten(ctx, n) }); err != nil {
+	err := rig.WaitFor(ctx, 40*time.Second, n.Name+" to be forgotten", func() error {
+		return ch.operator.CheckForgotten(ctx, n)
+	})
+	if err != nil {
 		return err
 	}
 	if err := os.RemoveAll(filepath.Join(n.Dir, "data")); err != nil {

@@ -115,7 +115,7 @@ func (ch *chain) crashNode(ctx context.Context, p crashPoint, testCase Case) (in
 		// are restarted.
 		for _, n := range ch.cluster.Nodes {
 			if n.Alive() && len(readHits(nodeCrashLogPath(n))) == hitsBefore[n] {
-				// ESRCH: the node has just hit the point
+				// ESRCH means that the node has just hit the point and died.
 				if err := armNode(n, ""); err != nil && !errors.Is(err, syscall.ESRCH) {
 					return 0, err
 				}

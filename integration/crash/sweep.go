@@ -51,9 +51,13 @@ func AllCases(sizes []int) []Case {
 			for k, action := range []string{"kill", "stop"} {
 				if p.isInWrapper() {
 					cases = append(cases, Case{p.name, action, size, false}, Case{p.name, action, size, true})
-				} else {
-					cases = append(cases, Case{p.name, action, size, withStandby && ((i+k)%2 == 0 || !withoutStandby)})
+					continue
 				}
+				standby := withStandby
+				if withStandby && withoutStandby {
+					standby = (i+k)%2 == 0
+				}
+				cases = append(cases, Case{p.name, action, size, standby})
 			}
 		}
 	}
@@ -65,14 +69,22 @@ func ParseCase(text string) (Case, error) {
 	rest, standby := strings.CutSuffix(text, ":waits")
 	fields := strings.Split(rest, ":")
 	var c Case
-	if len(fields) != 3 || (fields[1] != "kill" && fields[1] != "stop") || (fields[2] != "1" && fields[2] != "3") {
+	isWellFormed := len(fields) == 3 &&
+		slices.Contains([]string{"kill", "stop"}, fields[1]) &&
+		slices.Contains([]string{"1", "3"}, fields[2])
+	if !isWellFormed {
 		return c, fmt.Errorf("case %q: want POINT:kill|stop:1|3[:waits]", text)
 	}
 	p, ok := findPoint(fields[0])
 	if !ok {
 		return c, fmt.Errorf("case %q: there is no such point", text)
 	}
-	if withStandby, withoutStandby := p.reachableModes(); (standby && !withStandby) || (!standby && !withoutStandby) {
+	withStandby, withoutStandby := p.reachableModes()
+	isReachable := withoutStandby
+	if standby {
+		isReachable = withStandby
+	}
+	if !isReachable {
 		return c, fmt.Errorf("case %q: the point is not passed so", text)
 	}
 	c = Case{fields[0], fields[1], int(fields[2][0] - '0'), standby}

@@ -166,15 +166,20 @@ func assertGrantsFollowSyncs(t *testing.T, trace []traceEvent) {
 	proposedBeforeSync := make(map[string][]*proposal) // by thread ID
 	committed, granted := make(map[string]bool), make(map[string]bool)
 	for _, event := range trace {
+		switch event.kind {
+		case "sync":
+			proposedBeforeSync[event.threadID] = slices.Collect(maps.Values(proposals))
+		case "synced":
+			for _, p := range proposedBeforeSync[event.threadID] {
+				p.synced = true
+				committed[p.claim] = true
+			}
+		}
+		if event.kind != "mark" {
+			continue
+		}
 		fields := strings.Fields(event.text)
 		switch {
-		case event.kind == "sync":
-			proposedBeforeSync[event.threadID] = slices.Collect(maps.Values(proposals))
-		case event.kind == "synced":
-			for _, p := range proposedBeforeSync[event.threadID] {
-				p.synced, committed[p.claim] = true, true
-			}
-		case event.kind != "mark":
 		case fields[0] == "proposal" && fields[2] == "StartTarget":
 			proposals[fields[1]] = &proposal{claim: fields[3]}
 		case fields[0] == "outcome" && fields[2] == "StartTarget" && fields[3] == "ok":
@@ -219,9 +224,9 @@ func TestFailedSyncStopsNode(t *testing.T) {
 	node := cluster.Nodes[0]
 	trace := filepath.Join(cluster.Dir, "trace")
 	from := time.Now()
-	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(node.Pid()), "-e",
-		"trace=fdatasync,fsync,write",
-		"-e", "signal=none", "-e", "inject=fdatasync:error=EIO:when=3+", "-o", trace)
+	strace := exec.Command("strace", "-f", "-qq", "-s", "100", "-p", fmt.Sprint(node.Pid()),
+		"-e", "trace=fdatasync,fsync,write", "-e", "signal=none",
+		"-e", "inject=fdatasync:error=EIO:when=3+", "-o", trace)
 	if err := strace.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -258,11 +263,14 @@ func assertNothingAckedAfterFailure(t *testing.T, trace []traceEvent) {
 	lateProposals := make(map[string]bool)
 	storedBefore := 0
 	for _, event := range trace {
+		if event.kind == "failed" {
+			syncFailed = true
+		}
+		if event.kind != "mark" {
+			continue
+		}
 		fields := strings.Fields(event.text)
 		switch {
-		case event.kind == "failed":
-			syncFailed = true
-		case event.kind != "mark":
 		case fields[0] == "proposal" && syncFailed:
 			lateProposals[fields[1]] = true
 		case fields[0] == "outcome" && fields[3] == "ok" && lateProposals[fields[1]]:

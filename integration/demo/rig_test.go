@@ -252,8 +252,9 @@ func (d *demo) livePIDs() (pids []int) {
 	for _, pid := range allPIDs() {
 		environment, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 		group, err := syscall.Getpgid(pid)
-		if strings.Contains(commandLine(pid), d.dir+"/") || bytes.Contains(environment, []byte("TMPDIR="+d.dir)) ||
-			(err == nil && group == d.cmd.Process.Pid) {
+		usesDir := strings.Contains(commandLine(pid), d.dir+"/") || bytes.Contains(environment, []byte("TMPDIR="+d.dir))
+		inGroup := err == nil && group == d.cmd.Process.Pid
+		if usesDir || inGroup {
 			pids = append(pids, pid)
 		}
 	}

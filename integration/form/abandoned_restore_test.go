@@ -71,14 +71,14 @@ func TestRestoreIgnoresAbandonedUploads(t *testing.T) {
 		}
 		for _, machine := range []string{"m1", "m2", "m3"} {
 			var output bytes.Buffer
-			if err := tc.nodes[i].Output(t.Context(), bulkRun, machine, 0, false, &output); err != nil ||
-				!bytes.Equal(output.Bytes(), expectedBulkOutput(machine)) {
+			err := tc.nodes[i].Output(t.Context(), bulkRun, machine, 0, false, &output)
+			if err != nil || !bytes.Equal(output.Bytes(), expectedBulkOutput(machine)) {
 				t.Errorf("output of %s on n%d: %d bytes, %v", machine, i, output.Len(), err)
 			}
 		}
 	}
-	if got, err := tc.nodes[follower].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), true,
-		false); err != nil || got.Value.Epoch != 2 {
+	got, err = tc.nodes[follower].RestoreSnapshot(t.Context(), bytes.NewReader(newerBackup), true, false)
+	if err != nil || got.Value.Epoch != 2 {
 		t.Errorf("in the end: %+v, %v", got.Value, err)
 	}
 }

@@ -70,8 +70,8 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 		name := fmt.Sprint("round-", round)
 		secret := tc.createToken(round%3+1, name, "viewer")
 		for i := 1; i <= 3; i++ {
-			if identity, err := tc.tokenClient(i, secret).Whoami(t.Context()); err != nil ||
-				identity.Value.Name != name || identity.Value.Role != "viewer" {
+			identity, err := tc.tokenClient(i, secret).Whoami(t.Context())
+			if err != nil || identity.Value.Name != name || identity.Value.Role != "viewer" {
 				t.Fatalf("round %d, n%d: %+v, %v", round, i, identity.Value, err)
 			}
 		}
@@ -79,15 +79,15 @@ func TestTokensApplyOnEveryNode(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i := 1; i <= 3; i++ {
-			if identity, err := tc.tokenClient(i,
-				secret).Whoami(t.Context()); saltpeter.CodeOf(err) != saltpeter.CodeUnauthenticated {
+			identity, err := tc.tokenClient(i, secret).Whoami(t.Context())
+			if saltpeter.CodeOf(err) != saltpeter.CodeUnauthenticated {
 				t.Fatalf("round %d, n%d: a revoked token is %+v, %v", round, i, identity.Value, err)
 			}
 		}
 	}
 	viewer, operator := tc.createToken(1, "eye", "viewer"), tc.createToken(1, "ci", "operator")
-	if _, err := tc.tokenClient(follower, viewer).Start(t.Context(),
-		client.Start{Job: "long"}); saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
+	_, err := tc.tokenClient(follower, viewer).Start(t.Context(), client.Start{Job: "long"})
+	if saltpeter.CodeOf(err) != saltpeter.CodeForbidden {
 		t.Errorf("a viewer's start: %v", err)
 	}
 	tc.assertActorsRecorded(leader, follower, operator)
@@ -134,16 +134,16 @@ func (tc *testCluster) assertTokenWorksWithoutLeader(token string) {
 	if _, err := isolated.Runs(tc.t.Context(), url.Values{"consistency": {"stale"}}, 1); err != nil {
 		tc.t.Errorf("a stale read: %v", err)
 	}
-	if _, err := isolated.Start(tc.t.Context(),
-		client.Start{Job: "long"}); saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
+	_, err := isolated.Start(tc.t.Context(), client.Start{Job: "long"})
+	if saltpeter.CodeOf(err) != saltpeter.CodeNoLeader {
 		tc.t.Errorf("a write: %v", err)
 	}
 	for i := 2; i <= 3; i++ {
 		tc.startNode(i, tc.addr(1))
 	}
 	tc.waitHealthy(3)
-	if identity, err := tc.tokenClient(3, token).Whoami(tc.t.Context()); err != nil ||
-		identity.Value.Role != "operator" {
+	identity, err := tc.tokenClient(3, token).Whoami(tc.t.Context())
+	if err != nil || identity.Value.Role != "operator" {
 		tc.t.Errorf("after a restart: %+v, %v", identity.Value, err)
 	}
 }

@@ -140,8 +140,8 @@ func (tc *testCluster) assertLongRunOutput(run string) {
 			for k := 1; k <= 80; k++ {
 				fmt.Fprintf(&want, "line %d of %s\n", k, machine)
 			}
-			if err := n.Output(tc.t.Context(), run, machine, 0, false, &got); err != nil ||
-				!bytes.Equal(got.Bytes(), want.Bytes()) {
+			err := n.Output(tc.t.Context(), run, machine, 0, false, &got)
+			if err != nil || !bytes.Equal(got.Bytes(), want.Bytes()) {
 				tc.t.Errorf("output of %s on n%d: %d bytes of %d, %v", machine, i, got.Len(), want.Len(), err)
 			}
 		}
@@ -320,15 +320,15 @@ func TestNodeWithRolledBackDiskExits(t *testing.T) {
 	tc.startNode(i)
 	n := tc.nodes[i]
 	select {
-	case <-n.proc.Exited:
+	case <-n.process.Exited:
 	case <-time.After(20 * time.Second):
 		t.Fatal("it goes on")
 	}
 	delete(tc.nodes, i)
 	n.Close()
 	log, err := os.ReadFile(fmt.Sprintf("%s/n%d.log", tc.dir, i))
-	if err != nil || n.proc.Proc.ProcessState.ExitCode() == 0 ||
+	if err != nil || n.process.Proc.ProcessState.ExitCode() == 0 ||
 		!bytes.Contains(log, []byte("an older copy of this node's data directory")) {
-		t.Errorf("it ended with %d, %v", n.proc.Proc.ProcessState.ExitCode(), err)
+		t.Errorf("it ended with %d, %v", n.process.Proc.ProcessState.ExitCode(), err)
 	}
 }

@@ -124,8 +124,8 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 					continue
 				}
 				writes.Add(1)
-				if problem := probeHTTP(t, http.MethodPost, url+"/jobs/often/runs",
-					fmt.Sprintf("lossless-%d-%d", i, k)); problem == retryLater {
+				key := fmt.Sprintf("lossless-%d-%d", i, k)
+				if problem := probeHTTP(t, http.MethodPost, url+"/jobs/often/runs", key); problem == retryLater {
 					retryableWrites.Add(1)
 				} else if problem != "" {
 					t.Errorf("change: %s", problem)
@@ -148,12 +148,13 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	hostOverloaded := false
 	for line := range strings.Lines(log.String()) {
 		for i := 1; i <= 3; i++ {
-			switch {
-			case killed[i] || !strings.Contains(line, fmt.Sprintf("nodes/n%d is DOWN", i)):
-			case strings.Contains(line, "timeout"):
+			if killed[i] || !strings.Contains(line, fmt.Sprintf("nodes/n%d is DOWN", i)) {
+				continue
+			}
+			if strings.Contains(line, "timeout") {
 				// The node needed more than 250 ms to respond to a health check, so this host is overloaded.
 				hostOverloaded = true
-			default:
+			} else {
 				t.Errorf("n%d was taken out, and nothing was wrong with it: %s", i, line)
 			}
 		}
@@ -165,7 +166,7 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 	hung := leader%3 + 1
 	downMessage := fmt.Sprintf("nodes/n%d is DOWN", hung)
 	downCount := strings.Count(log.String(), downMessage)
-	if err := tc.nodes[hung].proc.Signal(syscall.SIGSTOP); err != nil {
+	if err := tc.nodes[hung].process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
 	hungAt := time.Now()
@@ -173,15 +174,16 @@ func TestHAProxyDropsNoRequests(t *testing.T) {
 		func(context.Context) (bool, error) { return strings.Count(log.String(), downMessage) > downCount, nil })
 	t.Logf("a node that hangs is out after %s", time.Since(hungAt).Round(time.Millisecond))
 	for range 30 { // a request that reached the hung node would wait for 75 s
-		if problem := probeHTTP(t, http.MethodGet, url+"/jobs", ""); problem != "" &&
-			(problem != retryLater || !hostOverloaded) {
+		problem := probeHTTP(t, http.MethodGet, url+"/jobs", "")
+		isTolerated := problem == retryLater && hostOverloaded
+		if problem != "" && !isTolerated {
 			t.Errorf("beside a node that hangs: %s", problem)
 		}
 	}
 	if elapsed := time.Since(hungAt); elapsed > time.Minute {
 		t.Errorf("beside a node that hangs 30 reads took %s", elapsed)
 	}
-	if err := tc.nodes[hung].proc.Signal(syscall.SIGCONT); err != nil {
+	if err := tc.nodes[hung].process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
 }

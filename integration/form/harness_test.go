@@ -46,7 +46,7 @@ type testCluster struct {
 // testNode is a node's process together with an API client for it.
 type testNode struct {
 	*client.Client
-	proc *rig.Node
+	process *rig.Node
 }
 
 // TestMain raises the parallelism regardless of the number of cores, because the clusters spend most of their time
@@ -112,18 +112,18 @@ func (tc *testCluster) logDir(i int) string  { return tc.Nodes[i-1].Dir + "/log"
 // startNode starts node i with the given join addresses, if any.
 func (tc *testCluster) startNode(i int, join ...string) {
 	tc.t.Helper()
-	n := &testNode{proc: tc.Nodes[i-1]}
-	n.proc.Args = []string{"--node-file", tc.dir + "/node.yaml", "--key-file", cmp.Or(tc.keyFiles[i], tc.dir+"/key")}
+	n := &testNode{process: tc.Nodes[i-1]}
+	n.process.Args = []string{"--node-file", tc.dir + "/node.yaml", "--key-file", cmp.Or(tc.keyFiles[i], tc.dir+"/key")}
 	if len(join) > 0 {
-		n.proc.Args = append(n.proc.Args, "--join", strings.Join(join, ","))
+		n.process.Args = append(n.process.Args, "--join", strings.Join(join, ","))
 	}
+	socket := fmt.Sprintf("%s/n%d.sock", tc.dir, i)
 	var err error
-	if n.Client, err = client.New(client.Config{
-		Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/n%d.sock", tc.dir, i)}},
-	}); err != nil {
+	n.Client, err = client.New(client.Config{Addrs: []client.Addr{{Socket: socket}}})
+	if err != nil {
 		tc.t.Fatal(err)
 	}
-	if err := n.proc.Start(); err != nil {
+	if err := n.process.Start(); err != nil {
 		tc.t.Fatal(err)
 	}
 	tc.nodes[i] = n
@@ -144,10 +144,10 @@ func (tc *testCluster) stopNode(i int, sig syscall.Signal) {
 	n := tc.nodes[i]
 	delete(tc.nodes, i)
 	n.Close()
-	if err := n.proc.Stop(sig, waitTimeout); err != nil {
-		tc.t.Error(err, n.proc.Stop(syscall.SIGKILL, 10*time.Second))
+	if err := n.process.Stop(sig, waitTimeout); err != nil {
+		tc.t.Error(err, n.process.Stop(syscall.SIGKILL, 10*time.Second))
 	}
-	if code := n.proc.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
+	if code := n.process.Proc.ProcessState.ExitCode(); sig == syscall.SIGTERM && code != 0 {
 		tc.t.Errorf("n%d ended with %d", i, code)
 	}
 }
@@ -197,8 +197,8 @@ func (tc *testCluster) waitHealthy(i int) (leader int) {
 		got, err := tc.nodes[i].Cluster(ctx)
 		last = got.Value
 		// A node that has just started does not know the leader's name yet.
-		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 &&
-			strings.HasPrefix(last.Leader, "n"), err
+		knowsLeaderName := strings.HasPrefix(last.Leader, "n")
+		return err == nil && last.Healthy && last.Voters == 3 && last.CanLose == 1 && knowsLeaderName, err
 	})
 	if _, err := fmt.Sscanf(last.Leader, "n%d", &leader); err != nil {
 		tc.t.Fatalf("leader %q", last.Leader)

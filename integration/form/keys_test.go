@@ -38,7 +38,7 @@ func (tc *testCluster) addGateJobs() (job string, openGate func()) {
 	}
 }
 
-// writeKeyFile gives node i its own key file with the given keys. The first key is the current one.
+// writeKeyFile writes a separate key file for node i. The first key in the list is the current one.
 func (tc *testCluster) writeKeyFile(i int, keyList ...keys.Key) {
 	tc.t.Helper()
 	var text strings.Builder
@@ -112,8 +112,8 @@ func TestKeyRotationDuringRun(t *testing.T) {
 	openGate()
 	tc.waitForSuccess(run)
 	var out bytes.Buffer
-	if err := tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out); err != nil ||
-		!strings.HasSuffix(out.String(), "waiting\nthrough\n") {
+	err = tc.nodes[1].Output(t.Context(), run, "m2", 0, false, &out)
+	if err != nil || !strings.HasSuffix(out.String(), "waiting\nthrough\n") {
 		t.Errorf("output %q, %v", out.String(), err)
 	}
 	tc.restartAllWithKeys(newKey)
@@ -133,7 +133,7 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	tc.startNode(i, tc.addr(1), tc.addr(2), tc.addr(3))
 	n := tc.nodes[i]
 	select {
-	case <-n.proc.Exited:
+	case <-n.process.Exited:
 	case <-time.After(15 * time.Second):
 		tc.t.Fatalf("n%d works without a key that it needs", i)
 	}
@@ -143,8 +143,8 @@ func (tc *testCluster) assertExitsWithoutOldKey(i int, run string, remainingKey 
 	if err != nil {
 		tc.t.Fatal(err)
 	}
-	if code := n.proc.Proc.ProcessState.ExitCode(); code != 1 ||
-		!strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
+	code := n.process.Proc.ProcessState.ExitCode()
+	if code != 1 || !strings.Contains(string(text), "does not list the key") || !strings.Contains(string(text), run) {
 		tc.t.Errorf("n%d ended with %d:\n%s", i, code, text[max(0, len(text)-2000):])
 	}
 }
@@ -178,8 +178,9 @@ func TestMemberMissesKeyRotation(t *testing.T) {
 		tc.waitFor(fmt.Sprintf("n%d to say why n3 is not there", i), func(ctx context.Context) (bool, error) {
 			got, err := tc.nodes[i].Health(ctx)
 			for _, c := range got.Value.Checks {
-				if c.Node == "n3" && strings.Contains(c.Text,
-					"answers, but it has none of this node's keys: it was down while the cluster's key was rotated") {
+				const want = "answers, but it has none of this node's keys: " +
+					"it was down while the cluster's key was rotated"
+				if c.Node == "n3" && strings.Contains(c.Text, want) {
 					return true, nil
 				}
 			}
@@ -188,8 +189,8 @@ func TestMemberMissesKeyRotation(t *testing.T) {
 	}
 	tc.waitFor("n3 to say what it lacks", func(ctx context.Context) (bool, error) {
 		got, err := tc.nodes[3].Status(ctx)
-		return strings.Contains(got.Value.Forming,
-			"copy the key file from one of them, and restart this node"), cmp.Or(err, errors.New(got.Value.Forming))
+		const want = "copy the key file from one of them, and restart this node"
+		return strings.Contains(got.Value.Forming, want), cmp.Or(err, errors.New(got.Value.Forming))
 	})
 	tc.stopNode(3, syscall.SIGTERM)
 	tc.keyFiles[3] = tc.keyFiles[1]

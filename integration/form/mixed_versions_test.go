@@ -71,8 +71,8 @@ func TestNewFeaturesWaitForOlderNode(t *testing.T) {
 			t.Fatal("files were taken that a member does not know")
 		}
 		text := fmt.Sprint(got.Value.Problems)
-		return strings.Contains(text, "node n3 ") && strings.Contains(text, "doesn't know shadow yet"), cmp.Or(err,
-			errors.New(text))
+		namesOldNode := strings.Contains(text, "node n3 ") && strings.Contains(text, "doesn't know shadow yet")
+		return namesOldNode, cmp.Or(err, errors.New(text))
 	})
 	tc.assertPushRejected(2, "n3")
 	tc.assertSameEvents()
@@ -116,7 +116,10 @@ func (tc *testCluster) assertSameEvents() {
 				return nil
 			})
 			eventsByNode[i] = events.String()
-			return (err == nil && i == 1) || errors.Is(err, errStopReading), err
+			if i == 1 {
+				return err == nil, err
+			}
+			return errors.Is(err, errStopReading), err
 		})
 	}
 	if eventsByNode[1] == "" || eventsByNode[1] != eventsByNode[2] || eventsByNode[1] != eventsByNode[3] {

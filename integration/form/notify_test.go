@@ -26,8 +26,9 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		var message struct {
 			Changes []struct{ ID, Job, Kind string }
 		}
-		if err := json.NewDecoder(r.Body).Decode(&message); err != nil || len(message.Changes) != 1 ||
-			message.Changes[0].Job != "fail" || message.Changes[0].Kind != "failed" {
+		err := json.NewDecoder(r.Body).Decode(&message)
+		changes := message.Changes
+		if err != nil || len(changes) != 1 || changes[0].Job != "fail" || changes[0].Kind != "failed" {
 			t.Errorf("%v: %+v", err, message)
 			return
 		}
@@ -45,10 +46,9 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		}
 	}))
 	t.Cleanup(receiver.Close)
-	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, []*rig.Job{
-		{Name: "fail", Every: 1, Targets: "m1", Machines: 1, ExitCode: 1},
-	},
-		fmt.Sprintf("  notify: [ops]\nsaltpeter_notify:\n  ops: {webhook: '%s'}\n", receiver.URL))
+	jobs := []*rig.Job{{Name: "fail", Every: 1, Targets: "m1", Machines: 1, ExitCode: 1}}
+	extraConfig := fmt.Sprintf("  notify: [ops]\nsaltpeter_notify:\n  ops: {webhook: '%s'}\n", receiver.URL)
+	cluster, err := rig.NewCluster(t.TempDir(), bin, 3, jobs, extraConfig)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,13 +71,16 @@ func TestNotificationSurvivesTwoLeaderKills(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatalf("nothing came after %d leaders died", killedLeaders)
 		}
-		if elapsed := time.Since(start); (killedLeaders > 0 && elapsed > 30*time.Second) ||
-			(firstID != "" && id != firstID) {
+		elapsed := time.Since(start)
+		isLate := killedLeaders > 0 && elapsed > 30*time.Second
+		hasNewID := firstID != "" && id != firstID
+		if isLate || hasNewID {
 			t.Errorf("after %d leaders died it came after %s, as %s, first %s", killedLeaders, elapsed, id, firstID)
 		} else {
 			t.Logf("after %d leaders died it came after %s", killedLeaders, elapsed.Round(time.Millisecond))
 		}
-		if firstID = id; killedLeaders == 2 {
+		firstID = id
+		if killedLeaders == 2 {
 			respond <- true
 			return
 		}

@@ -46,8 +46,8 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 				tc.stopNode(i, syscall.SIGTERM)
 			}
 			stoppedAt := time.Now()
-			if err := os.WriteFile(tc.dir+"/config/more.yaml", []byte("moved: {schedule: '0 0 1 1 *'"+jobSuffix),
-				0o644); err != nil {
+			edited := "moved: {schedule: '0 0 1 1 *'" + jobSuffix
+			if err := os.WriteFile(tc.dir+"/config/more.yaml", []byte(edited), 0o644); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Until(stoppedAt.Truncate(time.Second).Add(3 * time.Second))) // miss two ticks
@@ -67,10 +67,11 @@ func TestConfigEditWhileAllNodesStopped(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if s := skips.Items; len(s) != 1 || s[0].Reason != "changed" ||
-					!s[0].First.Time().Equal(last.Add(time.Second)) ||
-					s[0].Last.Time().Before(stoppedAt.Add(time.Second)) {
-					t.Errorf("%s ran last at %s, and then there is: %+v", job, last, s)
+				series := skips.Items
+				if len(series) != 1 || series[0].Reason != "changed" ||
+					!series[0].First.Time().Equal(last.Add(time.Second)) ||
+					series[0].Last.Time().Before(stoppedAt.Add(time.Second)) {
+					t.Errorf("%s ran last at %s, and then there is: %+v", job, last, series)
 				}
 			}
 			list, err := tc.nodes[1].Runs(t.Context(), url.Values{"job": {"tick"}}, 100)

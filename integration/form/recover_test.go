@@ -52,9 +52,9 @@ func TestRecoverFromLostMajority(t *testing.T) {
 	}
 	tc.stopNode(3, syscall.SIGKILL)
 	tc.runRecover(3, 1) // fails because there is no terminal for the confirmation
-	if got := tc.runRecover(3, 0, "--dry-run"); !strings.Contains(got, "3 members") ||
-		!strings.Contains(got, "Nothing was changed") {
-		t.Errorf("dry run: %s", got)
+	dryRun := tc.runRecover(3, 0, "--dry-run")
+	if !strings.Contains(dryRun, "3 members") || !strings.Contains(dryRun, "Nothing was changed") {
+		t.Errorf("dry run: %s", dryRun)
 	}
 	if got := tc.runRecover(3, 0, "-y"); !strings.Contains(got, "Recovered.") {
 		t.Errorf("recover: %s", got)

@@ -48,8 +48,8 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 		jobs += fmt.Sprintf(
 			"%s:\n  schedule: '*/%d * * * * *'\n  targets: '%s'\n  target_type: list\n  uses: db\n  overlap: wait\n"+
 				"  command: 'echo begin $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s; sleep 0.%d; "+
-				"echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n", names[i], 3+i, targets, commandLog,
-			4+i, commandLog)
+				"echo end $SP_JOB_INSTANCE $SP_MACHINE_ID >> %s'\n",
+			names[i], 3+i, targets, commandLog, 4+i, commandLog)
 	}
 	tc.writeExtraConfig(jobs)
 	tc.MachineCount = 6
@@ -96,7 +96,8 @@ func (tc *testCluster) checkResourceLimit(disturb func(leader int, awaitCommands
 	for i, job := range names {
 		ended += tc.assertEachTickRanOnce(job, int64(3+i), lineCounts)
 	}
-	if t.Logf("%d commands, %d at once", ended, maxRunning); ended != len(lineCounts)/2 {
+	t.Logf("%d commands, %d at once", ended, maxRunning)
+	if ended != len(lineCounts)/2 {
 		t.Errorf("%d commands ended in %d lines:\n%s", ended, len(lineCounts), text)
 	}
 }

@@ -68,9 +68,9 @@ func TestSaveAndRestore(t *testing.T) {
 		t.Errorf("save: %s", got)
 	}
 	tc.spctl(follower, 5, "snapshot", "save", file) // fails because the file exists
-	if got := tc.spctl(follower, 0, "snapshot", "inspect", file); !strings.Contains(got, "epoch 1") ||
-		!strings.Contains(got, "2 jobs") {
-		t.Errorf("inspect: %s", got)
+	out := tc.spctl(follower, 0, "snapshot", "inspect", file)
+	if !strings.Contains(out, "epoch 1") || !strings.Contains(out, "2 jobs") {
+		t.Errorf("inspect: %s", out)
 	}
 	var laterRun client.Answer[api.Run]
 	tc.waitFor("a run after the backup", func(ctx context.Context) (bool, error) {
@@ -80,17 +80,17 @@ func TestSaveAndRestore(t *testing.T) {
 	})
 	tc.stopNode(down, syscall.SIGKILL)
 
-	if got := tc.spctl(follower, 0, "snapshot", "restore", file, "--dry-run"); !strings.Contains(got,
-		"Nothing was changed") {
-		t.Errorf("dry run: %s", got)
+	out = tc.spctl(follower, 0, "snapshot", "restore", file, "--dry-run")
+	if !strings.Contains(out, "Nothing was changed") {
+		t.Errorf("dry run: %s", out)
 	}
 	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); err != nil {
 		t.Fatalf("a dry run changed something: %v", err)
 	}
 	tc.spctl(follower, 5, "snapshot", "restore", file) // fails because there is no terminal for the confirmation
-	if got := tc.spctl(follower, 0, "snapshot", "restore", file, "-y"); !strings.Contains(got,
-		"restored on 2/3 nodes (epoch 2") {
-		t.Errorf("restore: %s", got)
+	out = tc.spctl(follower, 0, "snapshot", "restore", file, "-y")
+	if !strings.Contains(out, "restored on 2/3 nodes (epoch 2") {
+		t.Errorf("restore: %s", out)
 	}
 	if _, err := tc.nodes[leader].Run(t.Context(), laterRun.Value.ID); saltpeter.CodeOf(err) != saltpeter.CodeNotFound {
 		t.Errorf("a run of after the backup: %v", err)
@@ -147,8 +147,9 @@ func (tc *testCluster) waitForLateResults(run string) {
 			if want.Len() == 0 {
 				want = output
 			}
-			if !bytes.Equal(output.Bytes(), want.Bytes()) || !strings.HasPrefix(output.String(),
-				"line 1 of "+machine) || !strings.HasSuffix(output.String(), "line 80 of "+machine+"\n") {
+			hasFirstLine := strings.HasPrefix(output.String(), "line 1 of "+machine)
+			hasLastLine := strings.HasSuffix(output.String(), "line 80 of "+machine+"\n")
+			if !bytes.Equal(output.Bytes(), want.Bytes()) || !hasFirstLine || !hasLastLine {
 				tc.t.Errorf("output of %s on n%d: %q", machine, i, output.String())
 			}
 		}

@@ -121,16 +121,16 @@ func (tc *testCluster) assertOlderBinaryRejected(olderBinary string) {
 	tc.startNode(3, tc.addr(1))
 	n := tc.nodes[3]
 	select {
-	case <-n.proc.Exited:
+	case <-n.process.Exited:
 	case <-time.After(30 * time.Second):
 		tc.t.Fatal("the older program goes on with a log that it does not know")
 	}
 	delete(tc.nodes, 3)
 	n.Close()
 	text, err := os.ReadFile(tc.dir + "/n3.log")
-	if err != nil || n.proc.Proc.ProcessState.Success() ||
+	if err != nil || n.process.Proc.ProcessState.Success() ||
 		!strings.Contains(string(text), "it is older than what the cluster has used") {
-		tc.t.Errorf("the older program ended with %v, %v", n.proc.Proc.ProcessState, err)
+		tc.t.Errorf("the older program ended with %v, %v", n.process.Proc.ProcessState, err)
 	}
 	tc.Nodes[3-1].Bin = ""
 	tc.startNode(3, tc.addr(1))

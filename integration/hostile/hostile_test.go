@@ -88,8 +88,8 @@ func startCluster(t *testing.T, dir string) *rig.Cluster {
 		{Name: "tick", Every: 1, Targets: "m2", Machines: 2, OutputBytes: 100, AllowOverlap: true},
 		{Name: "bad", Targets: "m1", Machines: 2, AllowOverlap: true},
 	}
-	cluster, err := rig.NewCluster(dir, bin, 3, jobs,
-		fmt.Sprintf("  output_limit: %d\n  output_total: 16MiB\n  feed_total: 32MiB\n", outputLimit))
+	settings := fmt.Sprintf("  output_limit: %d\n  output_total: 16MiB\n  feed_total: 32MiB\n", outputLimit)
+	cluster, err := rig.NewCluster(dir, bin, 3, jobs, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,9 +151,9 @@ func runFloodTest(t *testing.T, dir string) {
 	end := time.Now()
 	var messages, bytes, connections int64
 	for _, wrapper := range wrappers {
-		messages, bytes, connections = messages+wrapper.messagesSent.Load(), bytes+
-			wrapper.bytesSent.Load(), connections+
-			wrapper.connections.Load()
+		messages += wrapper.messagesSent.Load()
+		bytes += wrapper.bytesSent.Load()
+		connections += wrapper.connections.Load()
 	}
 	t.Logf("%d runs sent %d messages, %d MiB, on %d connections in %s",
 		numHostileRuns, messages, bytes>>20, connections, end.Sub(start).Round(time.Millisecond))
@@ -192,7 +192,8 @@ func startHostileRuns(t *testing.T, cluster *rig.Cluster) (wrappers []*hostileWr
 	var lines []string
 	err := rig.WaitFor(t.Context(), 20*time.Second, "launches", func() error {
 		text, err := os.ReadFile(cluster.Dir + "/launches")
-		if lines = strings.Split(strings.TrimSpace(string(text)), "\n"); err == nil && len(lines) < numHostileRuns {
+		lines = strings.Split(strings.TrimSpace(string(text)), "\n")
+		if err == nil && len(lines) < numHostileRuns {
 			err = fmt.Errorf("%d of %d", len(lines), numHostileRuns)
 		}
 		return err
@@ -247,17 +248,17 @@ func assertTicksSucceeded(t *testing.T, cluster *rig.Cluster, from, to time.Time
 func outputSizes(t *testing.T, cluster *rig.Cluster) map[string]int64 {
 	sizes := map[string]int64{}
 	for _, node := range cluster.Nodes {
-		err := filepath.WalkDir(filepath.Join(node.Dir, "data", "segments", "output"),
-			func(_ string, d fs.DirEntry, err error) error {
-				if err != nil || d.IsDir() {
-					return err
-				}
-				info, err := d.Info()
-				if err == nil {
-					sizes[node.Name] += info.Size()
-				}
+		outputDir := filepath.Join(node.Dir, "data", "segments", "output")
+		err := filepath.WalkDir(outputDir, func(_ string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() {
 				return err
-			})
+			}
+			info, err := d.Info()
+			if err == nil {
+				sizes[node.Name] += info.Size()
+			}
+			return err
+		})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -190,7 +190,7 @@ func (w *hostileWrapper) acquireGrant(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer c.CloseNow() //nolint:errcheck // it has served its turn
+	defer c.CloseNow() //nolint:errcheck // the connection is no longer needed
 	hello, err := c.newHello()
 	if err != nil {
 		return err
@@ -208,9 +208,10 @@ func (w *hostileWrapper) acquireGrant(ctx context.Context) error {
 func (w *hostileWrapper) flood(ctx context.Context) {
 	var group sync.WaitGroup
 	for _, url := range w.urls {
-		for _, sendTraffic := range []func(context.Context, *gatewayConn) error{
+		floods := []func(context.Context, *gatewayConn) error{
 			w.floodOutput, w.floodRepeatedMessages, w.floodInvalidMessages,
-		} {
+		}
+		for _, sendTraffic := range floods {
 			group.Go(func() {
 				for ctx.Err() == nil {
 					c, err := w.dial(ctx, url)

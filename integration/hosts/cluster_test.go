@@ -88,9 +88,9 @@ func (c *testCluster) addHost(n *rig.Node, addr string) *Host {
 		c.t.Fatal(err)
 	}
 	n.Addr, n.ExecPrefix = addr, h.CommandPrefix()
-	if c.clients[n], err = client.New(client.Config{
-		Addrs: []client.Addr{{Socket: fmt.Sprintf("%s/%s.sock", c.Dir, n.Name)}},
-	}); err != nil {
+	socket := fmt.Sprintf("%s/%s.sock", c.Dir, n.Name)
+	c.clients[n], err = client.New(client.Config{Addrs: []client.Addr{{Socket: socket}}})
+	if err != nil {
 		c.t.Fatal(err)
 	}
 	return h
@@ -167,8 +167,9 @@ func (c *testCluster) checkStatusText(ctx context.Context, n *rig.Node, want str
 	return err
 }
 
-// init initializes a cluster on node n. With force, it does so even if the other nodes may already have a cluster.
-func (c *testCluster) init(n *rig.Node, force bool) {
+// initCluster initializes a cluster on node n. With force, it does so even if the other nodes may already have a
+// cluster.
+func (c *testCluster) initCluster(n *rig.Node, force bool) {
 	c.t.Helper()
 	c.waitFor("a cluster on "+n.Name, func(ctx context.Context) error {
 		initialize := c.clients[n].InitCluster

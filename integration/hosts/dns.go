@@ -101,7 +101,8 @@ func (n *NameServer) buildReply(query []byte) []byte {
 		if ip, err := netip.ParseAddr(addr); err == nil && question.Type == dnsmessage.TypeA {
 			msg.Answers = append(msg.Answers, dnsmessage.Resource{
 				Header: dnsmessage.ResourceHeader{Name: question.Name, Class: dnsmessage.ClassINET},
-				Body:   &dnsmessage.AResource{A: ip.As4()}})
+				Body:   &dnsmessage.AResource{A: ip.As4()},
+			})
 		}
 	}
 	reply, err := msg.Pack()
@@ -116,9 +117,8 @@ func (n *NameServer) buildReply(query []byte) []byte {
 func (n *NameServer) CommandPrefix(h *Host, dir string) ([]string, error) {
 	resolvFile := filepath.Join(dir, "resolv.conf")
 	hostsFile := filepath.Join(dir, "hosts")
-	for path, text := range map[string]string{
-		resolvFile: "nameserver " + n.addr + "\n", hostsFile: "127.0.0.1 localhost\n",
-	} {
+	files := map[string]string{resolvFile: "nameserver " + n.addr + "\n", hostsFile: "127.0.0.1 localhost\n"}
+	for path, text := range files {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			return nil, fmt.Errorf("write what names are found by: %w", err)
 		}

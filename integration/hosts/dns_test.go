@@ -122,12 +122,12 @@ func (c *dnsCluster) formCluster() {
 	c.t.Helper()
 	c.startNodes(c.Nodes[:2]...)
 	c.waitForStatusText(c.Nodes[0], "not part of a cluster")
-	if _, err := c.clients[c.Nodes[0]].InitCluster(c.t.Context()); err == nil ||
-		!strings.Contains(err.Error(), c.Nodes[2].Addr+":8890 does not answer") {
+	_, err := c.clients[c.Nodes[0]].InitCluster(c.t.Context())
+	if err == nil || !strings.Contains(err.Error(), c.Nodes[2].Addr+":8890 does not answer") {
 		c.t.Errorf("a cluster is begun while n3 is away: %v", err)
 	}
 	c.startNodes(c.Nodes[2])
-	c.init(c.Nodes[0], false)
+	c.initCluster(c.Nodes[0], false)
 	c.t.Logf("three nodes %s after the cluster began", c.waitUntilHealthy())
 	c.waitFor("the jobs", c.WaitForJobs)
 	c.history.JobsActiveAt = time.Now()

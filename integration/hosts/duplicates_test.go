@@ -33,8 +33,8 @@ func TestDuplicateClustersAreReported(t *testing.T) {
 	isolated, start := cluster.Nodes[2], time.Now()
 	cluster.network.SetDisconnected(cluster.hosts[2], true)
 	cluster.startNodes(cluster.Nodes...)
-	cluster.init(cluster.Nodes[0], true)
-	cluster.init(isolated, true)
+	cluster.initCluster(cluster.Nodes[0], true)
+	cluster.initCluster(isolated, true)
 	for _, node := range []*rig.Node{cluster.Nodes[0], isolated} {
 		cluster.waitFor(node.Name+" to lead", func(ctx context.Context) error {
 			if !node.IsLeader(ctx) {
@@ -62,7 +62,7 @@ func TestDuplicateClustersAreReported(t *testing.T) {
 func TestCopiedNodeStaysOutOfCluster(t *testing.T) {
 	cluster := newClusterWithoutDNS(t)
 	cluster.startNodes(cluster.Nodes...)
-	cluster.init(cluster.Nodes[0], false)
+	cluster.initCluster(cluster.Nodes[0], false)
 	cluster.waitUntilHealthy()
 	leader := cluster.waitForLeader()
 	original := cluster.Nodes[0]

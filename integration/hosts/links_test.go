@@ -18,7 +18,7 @@ import (
 // longTestsEnabled reports whether SP_STEADY is set, which enables the longer versions of these tests.
 func longTestsEnabled() bool { return os.Getenv("SP_STEADY") != "" }
 
-// stableLeaderDuration returns how long one leader must stay in office. It is SP_STEADY seconds, or 4 seconds by
+// stableLeaderDuration returns how long the leader must stay the same. It is SP_STEADY seconds, or 4 seconds by
 // default.
 func stableLeaderDuration(t *testing.T) time.Duration {
 	t.Helper()
@@ -38,8 +38,8 @@ func (c *testCluster) waitForStableLeader(duration time.Duration) {
 	c.t.Helper()
 	var last api.ClusterInfo
 	since, changes := time.Now(), 0
-	for deadline := since.Add(time.Minute + 3*duration); time.Since(since) < duration; time.Sleep(
-		200 * time.Millisecond) {
+	deadline := since.Add(time.Minute + 3*duration)
+	for ; time.Since(since) < duration; time.Sleep(200 * time.Millisecond) {
 		current, err := c.clusterInfo(c.t.Context(), c.Nodes[0])
 		if err != nil || current.Leader == "" || current.Term != last.Term {
 			since, last = time.Now(), current
@@ -63,7 +63,7 @@ func TestSlowLinksKeepStableLeader(t *testing.T) {
 	cluster := newClusterWithoutDNS(t)
 	cluster.setRoundTripTime(100 * time.Millisecond)
 	cluster.startNodes(cluster.Nodes...)
-	cluster.init(cluster.Nodes[0], false)
+	cluster.initCluster(cluster.Nodes[0], false)
 	cluster.waitUntilHealthy()
 	cluster.waitForStableLeader(stableLeaderDuration(t))
 

@@ -96,8 +96,8 @@ func (s *Switch) Move(h *Host, addr string) error {
 	if err != nil {
 		return err
 	}
-	if err := h.Run("ip addr flush dev "+deviceName,
-		fmt.Sprintf("ip addr add %s/%d dev %s", addr, prefixLength, deviceName)); err != nil {
+	addAddress := fmt.Sprintf("ip addr add %s/%d dev %s", addr, prefixLength, deviceName)
+	if err := h.Run("ip addr flush dev "+deviceName, addAddress); err != nil {
 		return err
 	}
 	s.mu.Lock()

@@ -68,9 +68,13 @@ func TestMigrateFromPythonAndBack(t *testing.T) {
 
 	h.writeFile("etc/wrapper.yaml",
 		"saltpeter_config: {launcher: local, local_minions: [m1], auth: none, default_wrapper_path: "+bin.Wrapper+"}\n")
-	node := h.startDaemon("new.log", nil, bin.Node, "-c", filepath.Join(h.dir, "etc"), "--data-dir",
-		filepath.Join(h.dir, "data"), "--local-state", filepath.Join(h.dir, "machines"),
-		"--socket", filepath.Join(h.dir, "socket"), "--node-port", h.freePort(), "--gossip-port", h.freePort())
+	node := h.startDaemon("new.log", nil, bin.Node,
+		"-c", filepath.Join(h.dir, "etc"),
+		"--data-dir", filepath.Join(h.dir, "data"),
+		"--local-state", filepath.Join(h.dir, "machines"),
+		"--socket", filepath.Join(h.dir, "socket"),
+		"--node-port", h.freePort(),
+		"--gossip-port", h.freePort())
 	h.waitFor("the same jobs in the same web UI", func() error { return h.sendViaOldUI(`{"subscribe":["tick"]}`) })
 	h.waitFor("documents of the new program", h.hasStartsBy("new"))
 	h.waitFor("the old program's command to end by itself", h.fileExists("ended"))
@@ -98,8 +102,8 @@ func (h *testHost) writePythonConfig(python string) {
 	h.uiAddr = "127.0.0.1:" + uiPort
 	h.writeFile("wrapper", "#!/bin/sh\nexec "+python+" -m saltpeter.wrapper\n")
 	h.writeFile("etc/jobs.yaml", fmt.Sprintf(`
-tick: {sec: '*/2', min: '*', hour: '*', dom: '*', mon: '*', dow: '*', targets: m1, target_type: glob,
-  command: echo hello}
+tick: {sec: '*/2', min: '*', hour: '*', dom: '*', mon: '*', dow: '*', `+
+		`targets: m1, target_type: glob, command: echo hello}
 busy: {min: 0, hour: 0, dom: 1, mon: 1, dow: '*', targets: m1, target_type: glob, lockfile: %[1]s/busy.lock,
        command: 'touch %[1]s/began; for i in $(seq 1 25); do echo line $i; sleep 1; done; touch %[1]s/ended'}
 `, h.dir))

@@ -26,8 +26,8 @@ func installPythonSaltpeter(t *testing.T) (interpreter, sourceDir string) {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(cache, "saltpeter", "python-"+pythonSaltpeterVersion)
-	interpreter, sourceDir = filepath.Join(dir, "bin", "python"), filepath.Join(dir,
-		"saltpeter-"+pythonSaltpeterVersion)
+	interpreter = filepath.Join(dir, "bin", "python")
+	sourceDir = filepath.Join(dir, "saltpeter-"+pythonSaltpeterVersion)
 	if _, err := os.Stat(sourceDir); err == nil {
 		return interpreter, sourceDir
 	}

@@ -22,13 +22,10 @@ const repoRoot = "../.."
 // requiredMutations lists the patches that must exist, by file name without the extension.
 var requiredMutations = []string{
 	"second-nonce", "ack-before-commit", "mark-not-in-snapshot", "no-barrier", "new-id", "silence-not-reset",
-	"gap-accepted",
-	"local-maintenance", "winner-not-in-snapshot", "retention-takes-live-run", "resume-without-secret", "early-claim",
-	"gateway-grants",
-	"late-exec",
-	"forward-doubled", "stale-as-strong", "gossip-removes-voter", "older-term-publishes", "config-turned-back",
-	"snapshot-without-manifest",
-	"stops-late", "busy-machine-taken", "retry-doubled",
+	"gap-accepted", "local-maintenance", "winner-not-in-snapshot", "retention-takes-live-run",
+	"resume-without-secret", "early-claim", "gateway-grants", "late-exec", "forward-doubled", "stale-as-strong",
+	"gossip-removes-voter", "older-term-publishes", "config-turned-back", "snapshot-without-manifest", "stops-late",
+	"busy-machine-taken", "retry-doubled",
 }
 
 // mutation is a parsed patch file.
@@ -61,6 +58,7 @@ func readMutation(path string) (*mutation, error) {
 			}
 			m.tests = append(m.tests, namedTest{pkg, name})
 		case strings.HasPrefix(line, "--- a/"):
+			continue // the "+++" line names the file
 		case strings.HasPrefix(line, "+++ b/"):
 			file = strings.TrimSpace(line[len("+++ b/"):])
 		case strings.HasPrefix(line, "@@"):

@@ -18,8 +18,10 @@ func Build(dir, tags string) (Binaries, error) {
 		return Binaries{}, err
 	}
 	bin := Binaries{
-		filepath.Join(dir, "saltpeter"), filepath.Join(dir, "sp_wrapper"), filepath.Join(dir, "spctl"),
-		filepath.Join(dir, "testcommand"),
+		Node:        filepath.Join(dir, "saltpeter"),
+		Wrapper:     filepath.Join(dir, "sp_wrapper"),
+		CLI:         filepath.Join(dir, "spctl"),
+		TestCommand: filepath.Join(dir, "testcommand"),
 	}
 	cmd := exec.Command("go", "build", "-tags", tags, "-o", dir+"/",
 		"./cmd/saltpeter", "./cmd/sp_wrapper", "./cmd/spctl", "./integration/rig/testcommand")

@@ -152,23 +152,26 @@ func (c *checker) checkRun(run *Run) {
 	job := c.jobsByName[run.Job]
 	at := *run.Claimed
 	targets := c.Targets[run.ID]
-	switch {
-	case job == nil:
+	if job == nil {
 		c.report("G4", at, "run %s of a job that does not exist", run.ID)
 		return
+	}
+	// A retry may have fewer machines than its job. checkRetries checks which ones it has.
+	isRetryOfSubset := run.Cause == "retry" && 0 < len(targets) && len(targets) <= job.Machines
+	switch {
 	case run.State == "claimed" || run.State == "running":
 		c.report("end", at, "run %s is %s after everything came to rest", run.ID, run.State)
-	case run.State == "launch-failed" && run.Text == restoredText && c.mayBeRestoredUnfinished(run):
-		// The restore interrupted the run before some or all of its machines were known.
 	case run.State == "launch-failed":
-		c.report("G4", at, "run %s: launch-failed: %s", run.ID, run.Text)
+		// A restore can interrupt a run before some or all of its machines are known.
+		interruptedByRestore := run.Text == restoredText && c.mayBeRestoredUnfinished(run)
+		if !interruptedByRestore {
+			c.report("G4", at, "run %s: launch-failed: %s", run.ID, run.Text)
+		}
 	case run.State == "no-targets" && job.Machines > 0 && len(targets) == 0:
 		c.report("G4", at, "run %s found no machine: %s", run.ID, run.Text)
 	case run.State == "killed" && !c.history.killedRuns[run.ID]:
 		c.report("G8", at, "run %s was killed by nobody", run.ID)
-	case run.Cause == "retry" && 0 < len(targets) && len(targets) <= job.Machines:
-		// checkRetries checks the machines of a retry.
-	case len(targets) != job.Machines && !c.history.killedRuns[run.ID]:
+	case !isRetryOfSubset && len(targets) != job.Machines && !c.history.killedRuns[run.ID]:
 		c.report("G4", at, "run %s has %d machines, the job has %d", run.ID, len(targets), job.Machines)
 	}
 	if run.Scheduled != nil && at.Before(*run.Scheduled) {
@@ -203,19 +206,20 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 	at := *run.Claimed
 	executions := c.executions[key]
 	reportTarget := func(promise, format string, args ...any) {
-		c.report(promise, at, "%s on %s is %s: %s (%s)",
-			run.ID, target.Machine, target.State, fmt.Sprintf(format, args...), target.Text)
+		detail := fmt.Sprintf(format, args...)
+		c.report(promise, at, "%s on %s is %s: %s (%s)", run.ID, target.Machine, target.State, detail, target.Text)
 	}
 	if target.TwoHosts {
 		reportTarget("G4", "two hosts are said to use the id")
 	}
-	if run.Scheduled != nil && len(executions) > 0 &&
-		executions[0].Start.unixNano < run.Scheduled.Add(-c.history.skewAt(*run.Scheduled)).UnixNano() {
-		reportTarget("G2", "it was started before its tick")
-	}
-	if len(executions) > 0 &&
-		c.hadMaintenanceThroughout(target.Machine, *run.Claimed, time.Unix(0, executions[0].Start.unixNano)) {
-		reportTarget("G5", "it was started under the machine's maintenance")
+	if len(executions) > 0 {
+		startedAt := time.Unix(0, executions[0].Start.unixNano)
+		if run.Scheduled != nil && startedAt.Before(run.Scheduled.Add(-c.history.skewAt(*run.Scheduled))) {
+			reportTarget("G2", "it was started before its tick")
+		}
+		if c.hadMaintenanceThroughout(target.Machine, *run.Claimed, startedAt) {
+			reportTarget("G5", "it was started under the machine's maintenance")
+		}
 	}
 	ended := len(executions) > 0 && executions[0].end != nil
 	switch target.State {
@@ -239,8 +243,8 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
 	case "lost":
-		if !c.wrapperWasKilled(run, target) &&
-			!(target.Text == restoredText && target.Presumed && c.mayBeRestoredUnfinished(run)) {
+		lostInRestore := target.Text == restoredText && target.Presumed && c.mayBeRestoredUnfinished(run)
+		if !c.wrapperWasKilled(run, target) && !lostInRestore {
 			reportTarget("G4", "its wrapper was not hurt")
 		}
 		c.checkOutput(reportTarget, key, job, target, false)
@@ -259,9 +263,11 @@ func (c *checker) checkTarget(job *Job, run *Run, target *Target) {
 
 // minionMayHaveBeenDown reports whether the machine's minion may have been down at any time during run.
 func (c *checker) minionMayHaveBeenDown(machine string, run *Run) bool {
-	return slices.ContainsFunc(c.history.minionOutages[machine], func(away outage) bool {
-		return run.Claimed != nil && run.Ended != nil && away.from.Before(*run.Ended) &&
-			away.to.Add(outageSlack).After(*run.Claimed)
+	if run.Claimed == nil || run.Ended == nil {
+		return false
+	}
+	return slices.ContainsFunc(c.history.minionOutages[machine], func(o outage) bool {
+		return o.from.Before(*run.Ended) && o.to.Add(outageSlack).After(*run.Claimed)
 	})
 }
 
@@ -273,29 +279,45 @@ func (c *checker) checkNotStarted(
 	if startCount > 0 {
 		reportTarget("G4", "it was started")
 	}
-	switch {
-	case c.wrapperWasKilled(run, target):
-	case target.State == "maintenance" && c.mayHaveHadMaintenance(target.Machine, run):
-	case target.State == "unreachable" && c.minionMayHaveBeenDown(target.Machine, run):
-	case c.mayBeRestoredUnfinished(run):
-		// The launch token belonged to an earlier epoch.
-	case target.State == "not-started" && !job.AllowOverlap &&
-		c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run):
-	case target.State == "not-started" && c.stoppedAfterFailures(job, run, target):
-	case target.State == "not-started" && c.retryHadToSkip(run, target):
-	case target.State == "not-started" && job.Lockfile != "":
-	case target.State == "not-started" && !job.AllowOverlap && c.anyWrapperWasKilled(job.Name, target.Machine):
-		// A command whose wrapper was killed still holds the job's lock.
-	default:
+	if !c.hasReasonNotToStart(job, run, target) {
 		reportTarget("start", "nothing kept it from starting")
+	}
+}
+
+// hasReasonNotToStart reports whether a recorded fault or the job's settings explain why target never started.
+func (c *checker) hasReasonNotToStart(job *Job, run *Run, target *Target) bool {
+	// A restore invalidates the launch tokens of the runs that it interrupts.
+	if c.wrapperWasKilled(run, target) || c.mayBeRestoredUnfinished(run) {
+		return true
+	}
+	switch target.State {
+	case "maintenance":
+		return c.mayHaveHadMaintenance(target.Machine, run)
+	case "unreachable":
+		return c.minionMayHaveBeenDown(target.Machine, run)
+	case "not-started":
+		if c.stoppedAfterFailures(job, run, target) || c.retryHadToSkip(run, target) || job.Lockfile != "" {
+			return true
+		}
+		if job.AllowOverlap {
+			return false
+		}
+		// The job's lock may be held by a command from an earlier epoch, or by a command whose wrapper was killed.
+		return c.lockHeldFromEarlierEpoch(job.Name, target.Machine, run) ||
+			c.anyWrapperWasKilled(job.Name, target.Machine)
+	default:
+		return false
 	}
 }
 
 // mayHaveHadMaintenance reports whether the machine may have been under maintenance at any time during run.
 func (c *checker) mayHaveHadMaintenance(machine string, run *Run) bool {
 	for _, window := range c.history.windows {
-		if window.scope == "machine" && window.name == machine && window.startSent.Before(run.endedOr(time.Now())) &&
-			window.mayBeActiveAt(maxTime(*run.Claimed, window.startSent)) {
+		if window.scope != "machine" || window.name != machine {
+			continue
+		}
+		startedBeforeRunEnded := window.startSent.Before(run.endedOr(time.Now()))
+		if startedBeforeRunEnded && window.mayBeActiveAt(maxTime(*run.Claimed, window.startSent)) {
 			return true
 		}
 	}
@@ -333,11 +355,13 @@ type StandbyCrash struct {
 // wrapperWasKilled reports whether the target's wrapper was armed to be killed, or a standby wrapper on its machine was
 // killed during run.
 func (c *checker) wrapperWasKilled(run *Run, target *Target) bool {
-	return c.KilledWrappers[TargetKey{target.Launch, target.Machine}] ||
-		slices.ContainsFunc(c.KilledStandbyWrappers, func(crash StandbyCrash) bool {
-			return crash.Machine == target.Machine && run.Claimed != nil && crash.At.After(*run.Claimed) &&
-				crash.At.Before(run.endedOr(time.Now()))
-		})
+	if c.KilledWrappers[TargetKey{target.Launch, target.Machine}] {
+		return true
+	}
+	return slices.ContainsFunc(c.KilledStandbyWrappers, func(crash StandbyCrash) bool {
+		return crash.Machine == target.Machine && run.Claimed != nil &&
+			crash.At.After(*run.Claimed) && crash.At.Before(run.endedOr(time.Now()))
+	})
 }
 
 // anyWrapperWasKilled reports whether wrapperWasKilled is true for any run of the job on this machine.
@@ -362,19 +386,25 @@ func (c *checker) checkOutput(
 ) {
 	want := ExpectedOutput(key.Instance, key.Machine, job.OutputBytes)
 	got := c.output[key]
+	// isExplainedBy reports whether got is the expected output with the given number of bytes missing.
+	isExplainedBy := func(missingBytes int) bool {
+		total := len(got) + missingBytes
+		if total > len(want) || (wantComplete && total != len(want)) {
+			return false
+		}
+		return matchesWithGaps(want, got)
+	}
 	switch {
 	case c.gapBytes[key] > 0 && (target.LeftOut == 0 || c.restoredRuns[key.Instance]):
 		// The test deleted part of this output from all nodes.
-		if total := len(got) + c.gapBytes[key]; c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut ||
-			total > len(want) || (wantComplete && total != len(want)) || !matchesWithGaps(want, got) {
+		if c.gapBytes[key] > c.deletedBytes[key]+target.LeftOut || !isExplainedBy(c.gapBytes[key]) {
 			reportTarget("G3",
 				"%d bytes of output and %d said to be lacking, the command wrote %d, %d were taken and %d left out",
 				len(got), c.gapBytes[key], len(want), c.deletedBytes[key], target.LeftOut)
 		}
 	case target.LeftOut != 0 && c.restoredRuns[key.Instance]:
 		// The restored state did not contain part of this output.
-		if total := len(got) + target.LeftOut; total > len(want) || (wantComplete && total != len(want)) ||
-			!matchesWithGaps(want, got) {
+		if !isExplainedBy(target.LeftOut) {
 			reportTarget("G3", "%d bytes of output and %d left out, the command wrote %d",
 				len(got), target.LeftOut, len(want))
 		}

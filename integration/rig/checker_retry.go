@@ -24,15 +24,16 @@ func (c *checker) checkRetries(job *Job) {
 		}
 		var failed []string
 		for _, target := range c.Targets[run.ID] {
-			if !target.Presumed &&
-				slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, target.State) {
+			isRetryable := slices.Contains([]string{"failed", "timeout", "not-started", "unreachable"}, target.State)
+			if !target.Presumed && isRetryable {
 				failed = append(failed, target.Machine)
 			}
 		}
-		if run.State == "failed" && run.KilledBy == "" && run.Retry.Number < job.Retries && len(failed) > 0 &&
-			// a run that was collected early may not name its retry yet
-			len(retriesByParent[run.ID]) == 0 && run.Retry.Next == "" && run.Retry.Dropped == "" &&
-			run.Retry.At == nil {
+		needsRetry := run.State == "failed" && run.KilledBy == "" && run.Retry.Number < job.Retries && len(failed) > 0
+		// A run that was collected early may not name its retry yet, so the retry itself counts too.
+		wasRetried := len(retriesByParent[run.ID]) > 0 || run.Retry.Next != ""
+		isDroppedOrPending := run.Retry.Dropped != "" || run.Retry.At != nil
+		if needsRetry && !wasRetried && !isDroppedOrPending {
 			c.report("retry", *run.Claimed, "run %s failed on %v, is not tried again and does not say why",
 				run.ID, failed)
 		}
@@ -81,7 +82,9 @@ func (c *checker) checkDependentRuns(job *Job) {
 		if run.Job != job.After || c.restoredRuns[run.ID] || len(run.Subset) > 0 {
 			continue
 		}
-		if count := started[run.ID]; count > 1 || (count == 0 && run.State == "ok" && !c.hasLateResult(run)) {
+		count := started[run.ID]
+		isMissing := count == 0 && run.State == "ok" && !c.hasLateResult(run)
+		if count > 1 || isMissing {
 			c.report("after", *run.Claimed, "run %s is %s, and %s was started or skipped %d times for it",
 				run.ID, run.State, job.Name, count)
 		}

@@ -59,15 +59,16 @@ func (c *checker) skipReasonsByTick(job *Job) map[int64][]string {
 	for _, series := range c.skips[job.Name] {
 		ticks, uncertain := 0, 0
 		for tick := series.First.Unix(); tick <= series.Last.Unix(); tick++ {
-			switch {
-			case !job.isDue(tick):
-			case c.spansEpoch(series.First, series.Last) && c.decisionMayBeDiscarded(time.Unix(tick, 0)):
+			if !job.isDue(tick) {
+				continue
+			}
+			if c.spansEpoch(series.First, series.Last) && c.decisionMayBeDiscarded(time.Unix(tick, 0)) {
 				// A restore may have discarded a decision made between two skips of the series.
 				uncertain++
-			default:
-				reasons[tick] = append(reasons[tick], series.Reason)
-				ticks++
+				continue
 			}
+			reasons[tick] = append(reasons[tick], series.Reason)
+			ticks++
 		}
 		ticks += min(uncertain, max(series.Count-ticks, 0))
 		if c.history.skewAt(series.First) > 0 || c.history.skewAt(series.Last) > 0 {
@@ -97,34 +98,42 @@ func (c *checker) isValidSkipReason(job *Job, at time.Time, reason string) bool 
 	case "maintenance":
 		// A window must cover the tick, or the time at which the tick was decided.
 		return slices.ContainsFunc(c.history.windows, func(w *MaintenanceWindow) bool {
-			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) &&
-				(w.endAcked.IsZero() || w.endAcked.After(at))
+			notYetEnded := w.endAcked.IsZero() || w.endAcked.After(at)
+			return w.coversJob(job.Name) && w.startSent.Before(at.Add(time.Minute)) && notYetEnded
 		})
 	case "missed":
-		// Either the tick's grace period expired while no node could decide it, or it was blocked by the run of another
-		// tick from the same outage.
-		if c.history.skewAt(at) > 0 {
-			return true
-		}
-		if !job.AllowOverlap && slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
-			return d.from.Before(at.Add(maxClaimDelay)) && d.to.Add(outageSlack).After(at)
-		}) {
-			return true
-		}
-		grace := max(time.Duration(job.misfireGrace())*time.Second, 2*time.Second)
-		if slices.ContainsFunc(c.runs, func(r Run) bool {
-			return r.Scheduled != nil && r.Scheduled.Equal(at) && r.Claimed.Sub(at) > grace
-		}) {
-			// The host was so busy that everything due at that time was decided late.
-			return true
-		}
-		return slices.ContainsFunc(c.history.nodeOutages, func(d outage) bool {
-			return d.from.Before(at.Add(grace)) && d.to.Add(outageSlack).After(at.Add(grace)) &&
-				d.to.Sub(d.from)+outageSlack >= grace
-		})
+		return c.mayHaveMissedTick(job, at)
 	default:
 		return false
 	}
+}
+
+// mayHaveMissedTick reports whether a skewed clock, an outage or an overloaded host explains why the job's tick at the
+// given time was skipped as missed.
+func (c *checker) mayHaveMissedTick(job *Job, at time.Time) bool {
+	if c.history.skewAt(at) > 0 {
+		return true
+	}
+	// If the job forbids overlap, the run of another tick from the same outage may have blocked this tick.
+	includesTick := func(o outage) bool {
+		return o.from.Before(at.Add(maxClaimDelay)) && o.to.Add(outageSlack).After(at)
+	}
+	if !job.AllowOverlap && slices.ContainsFunc(c.history.nodeOutages, includesTick) {
+		return true
+	}
+	// The host may have been so busy that everything due at that time was decided late.
+	grace := max(time.Duration(job.misfireGrace())*time.Second, 2*time.Second)
+	wasClaimedLate := func(run Run) bool {
+		return run.Scheduled != nil && run.Scheduled.Equal(at) && run.Claimed.Sub(at) > grace
+	}
+	if slices.ContainsFunc(c.runs, wasClaimedLate) {
+		return true
+	}
+	// The grace period may have expired while no node could decide the tick.
+	graceEnd := at.Add(grace)
+	return slices.ContainsFunc(c.history.nodeOutages, func(o outage) bool {
+		return o.from.Before(graceEnd) && o.to.Add(outageSlack).After(graceEnd) && o.to.Sub(o.from)+outageSlack >= grace
+	})
 }
 
 // checkOverlaps checks that a job that forbids overlap never ran two commands at once on one machine.
@@ -140,10 +149,10 @@ func (c *checker) checkOverlaps(job *Job) {
 	for machine, executions := range byMachine {
 		slices.SortFunc(executions, func(a, b Execution) int { return int(a.Start.unixNano - b.Start.unixNano) })
 		for i := 1; i < len(executions); i++ {
-			if previous := executions[i-1]; previous.end != nil &&
-				previous.end.unixNano > executions[i].Start.unixNano {
-				c.report("overlap", time.Unix(0, executions[i].Start.unixNano), "%s on %s began while %s ran",
-					executions[i].Start.instance, machine, previous.Start.instance)
+			previous, current := executions[i-1], executions[i]
+			if previous.end != nil && previous.end.unixNano > current.Start.unixNano {
+				c.report("overlap", time.Unix(0, current.Start.unixNano), "%s on %s began while %s ran",
+					current.Start.instance, machine, previous.Start.instance)
 			}
 		}
 	}

@@ -17,8 +17,8 @@ func (c *checker) checkStopAfterFailures(job *Job) {
 	}
 	failed := make(map[string]int)
 	for key, executions := range c.executions {
-		if execution := executions[0]; execution.Start.Job == job.Name && execution.end != nil &&
-			execution.end.code != 0 {
+		execution := executions[0]
+		if execution.Start.Job == job.Name && execution.end != nil && execution.end.code != 0 {
 			failed[key.Instance]++
 		}
 	}
@@ -34,8 +34,9 @@ func (c *checker) checkStopAfterFailures(job *Job) {
 func (c *checker) stoppedAfterFailures(job *Job, run *Run, target *Target) bool {
 	failures := 0
 	for _, other := range c.Targets[run.ID] {
-		if (other.State != "ok" && other.State != "maintenance" &&
-			!strings.Contains(other.Text, stopAfterFailuresText)) || other.Replaced {
+		wasStopped := strings.Contains(other.Text, stopAfterFailuresText)
+		hasFailed := other.State != "ok" && other.State != "maintenance" && !wasStopped
+		if hasFailed || other.Replaced {
 			failures++
 		}
 	}
@@ -63,8 +64,11 @@ func (c *checker) checkOverlapSkip(
 			continue
 		}
 		executions := c.executions[TargetKey{blockerID, target.Machine}]
-		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) ||
-			time.Unix(0, executions[0].end.unixNano).Add(outageSlack).After(*run.Claimed) {
+		if len(executions) == 0 || executions[0].end == nil || c.wrapperWasKilled(&c.runs[blockerIndex], &other) {
+			return
+		}
+		blockerEnd := time.Unix(0, executions[0].end.unixNano)
+		if blockerEnd.Add(outageSlack).After(*run.Claimed) {
 			return
 		}
 	}

@@ -38,10 +38,14 @@ func validEvidence() Evidence {
 		Targets: map[string][]Target{
 			"a_10": {{Machine: "m1", State: "ok", Code: intPtr(0), Launch: "L1"}},
 			"a_30": {{Machine: "m1", State: "failed", Code: intPtr(3), Launch: "L2"}},
-			"b_1": {{Machine: "m1", State: "killed", Code: intPtr(143), Launch: "L3"},
-				{Machine: "m2", State: "killed", Code: intPtr(143), Launch: "L3"}},
-			"b_2": {{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Launch: "L4"},
-				{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4"}},
+			"b_1": {
+				{Machine: "m1", State: "killed", Code: intPtr(143), Launch: "L3"},
+				{Machine: "m2", State: "killed", Code: intPtr(143), Launch: "L3"},
+			},
+			"b_2": {
+				{Machine: "m1", State: "lost", Code: intPtr(253), Presumed: true, Launch: "L4"},
+				{Machine: "m2", State: "ok", Code: intPtr(0), Launch: "L4"},
+			},
 		},
 		skips: map[string][]skipSeries{
 			"a": {{Reason: "overlap", First: *atSecond(20), Last: *atSecond(20), Count: 1}},
@@ -166,9 +170,8 @@ func TestCheckReportsViolations(t *testing.T) {
 		}},
 		{"a machine that is left out for a run that is over", "overlap", func(e *Evidence) {
 			delete(e.executions, TargetKey{"a_30", "m1"})
-			e.jobs[0].OverlapByMachine, e.Targets["a_30"][0] = true, Target{
-				Machine: "m1", State: "overlap", Text: "a_10 still goes on here",
-			}
+			e.jobs[0].OverlapByMachine = true
+			e.Targets["a_30"][0] = Target{Machine: "m1", State: "overlap", Text: "a_10 still goes on here"}
 			e.executions[key][0].end.unixNano = atSecond(30).Add(-outageSlack - time.Second).UnixNano()
 		}},
 		{"a machine that is left out for no run", "overlap", func(e *Evidence) {
@@ -182,8 +185,8 @@ func TestCheckReportsViolations(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := validEvidence()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations,
-				func(v Violation) bool { return v.Promise == tt.promise }) {
+			violations := Check(e)
+			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
 				t.Errorf("no broken %s among %v", tt.promise, violations)
 			}
 		})

@@ -85,8 +85,11 @@ func (e *statusError) Error() string { return fmt.Sprintf("status %d: %s", e.cod
 // isRejection reports whether err is a client error that a retry would not change.
 func isRejection(err error) bool {
 	var statusErr *statusError
-	return errors.As(err, &statusErr) && statusErr.code >= 400 && statusErr.code < 500 &&
-		statusErr.code != http.StatusTooManyRequests && statusErr.code != http.StatusRequestTimeout
+	if !errors.As(err, &statusErr) {
+		return false
+	}
+	code := statusErr.code
+	return code >= 400 && code < 500 && code != http.StatusTooManyRequests && code != http.StatusRequestTimeout
 }
 
 // request sends one request to the node and returns the response body. A []byte body is sent unchanged, and any other
@@ -192,7 +195,8 @@ func List[T any](ctx context.Context, c *Cluster, path string) ([]T, error) {
 			return nil, err
 		}
 		all = append(all, p.Items...)
-		if cursor = p.Next; cursor == "" {
+		cursor = p.Next
+		if cursor == "" {
 			return all, nil
 		}
 	}

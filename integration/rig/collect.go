@@ -124,10 +124,11 @@ func (c *Cluster) collectTargets(ctx context.Context, e *Evidence) error {
 			targets[i] = targetPage.Items
 			outputs[i] = map[TargetKey][]byte{}
 			for _, target := range targetPage.Items {
-				if outputs[i][TargetKey{e.runs[i].ID, target.Machine}], err = read(
-					path + "/" + target.Machine + "/output?format=raw"); err != nil {
+				output, err := read(path + "/" + target.Machine + "/output?format=raw")
+				if err != nil {
 					return err
 				}
+				outputs[i][TargetKey{e.runs[i].ID, target.Machine}] = output
 			}
 			return nil
 		})

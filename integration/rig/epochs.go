@@ -17,9 +17,9 @@ const epochSlack = 3 * time.Second
 // Epoch records, from the operator's point of view, that the replicated state was replaced with an earlier one. That
 // state is either a restored backup or the state of the node that survived a lost majority.
 type Epoch struct {
-	// The state was captured between these two times.
+	// captureStart and captureEnd bound the time at which the earlier state was captured.
 	captureStart, captureEnd time.Time
-	// The state was activated, together with a maintenance window, between these two times.
+	// activateSent and activateAcked bound the time at which that state and its maintenance window became active.
 	activateSent, activateAcked time.Time
 	// discardsChanges is true if the changes between the capture and the activation are lost.
 	discardsChanges bool

@@ -93,8 +93,8 @@ func TestCheckReportsViolationsAfterRestore(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := evidenceWithRestore()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations,
-				func(v Violation) bool { return v.Promise == tt.promise }) {
+			violations := Check(e)
+			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == tt.promise }) {
 				t.Errorf("no broken %s among %v", tt.promise, violations)
 			}
 		})

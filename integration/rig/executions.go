@@ -82,7 +82,8 @@ func parseLogLine(text string) (line logLine, err error) {
 	text = strings.TrimSuffix(text, "\n")
 	n, err := fmt.Sscanf(text, "%s %s %s %s %d %d %d %d",
 		&event, &line.Job, &line.instance, &line.machine, &line.pid, &line.ppid, &line.unixNano, &line.code)
-	if err != nil || n != 8 || (event != "start" && event != "end") {
+	isKnownEvent := event == "start" || event == "end"
+	if err != nil || n != 8 || !isKnownEvent {
 		return line, fmt.Errorf("line %q: %w", text, err)
 	}
 	line.isEnd = event == "end"

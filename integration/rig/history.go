@@ -23,12 +23,15 @@ type MaintenanceWindow struct {
 
 // mayBeActiveAt reports whether the window may have been active at the given time.
 func (w *MaintenanceWindow) mayBeActiveAt(at time.Time) bool {
-	return !at.Before(w.startSent) && (w.endAcked.IsZero() || at.Before(w.endAcked))
+	mayNotHaveEnded := w.endAcked.IsZero() || at.Before(w.endAcked)
+	return !at.Before(w.startSent) && mayNotHaveEnded
 }
 
 // mustBeActiveAt reports whether the window was certainly active at the given time.
 func (w *MaintenanceWindow) mustBeActiveAt(at time.Time) bool {
-	return !w.startUnconfirmed && !at.Before(w.startAcked) && (w.endSent.IsZero() || at.Before(w.endSent))
+	hasStarted := !w.startUnconfirmed && !at.Before(w.startAcked)
+	hasNotEnded := w.endSent.IsZero() || at.Before(w.endSent)
+	return hasStarted && hasNotEnded
 }
 
 // History records the harness's requests, their responses and the injected faults. The checker verifies that the
@@ -309,9 +312,8 @@ func (o *Operator) RunShortMaintenance(ctx context.Context, turn int) error {
 // CreateAndRevokeToken creates an API token and revokes it.
 func (o *Operator) CreateAndRevokeToken(ctx context.Context) error {
 	name := fmt.Sprintf("%s-%d", o.KeyPrefix, time.Now().UnixNano())
-	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, "/tokens",
-		map[string]string{"name": name, "role": "viewer"},
-		nil)
+	body := map[string]string{"name": name, "role": "viewer"}
+	_, err := o.Cluster.requestWithRetry(ctx, http.MethodPost, "/tokens", body, nil)
 	if err == nil || isRejection(err) { // an earlier attempt may have created the token
 		_, err = o.Cluster.requestWithRetry(ctx, http.MethodDelete, "/tokens/"+name, nil, nil)
 	}

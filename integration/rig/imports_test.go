@@ -15,11 +15,12 @@ func TestRigImportsNoProductCode(t *testing.T) {
 	}
 	selfCount := 0
 	for _, pkg := range strings.Fields(string(out)) {
+		if strings.HasSuffix(pkg, "/internal/test/vnet") {
+			continue // this package is test code too
+		}
 		switch {
 		case strings.HasSuffix(pkg, "/integration/rig"):
 			selfCount++
-		case strings.HasSuffix(pkg, "/internal/test/vnet"):
-			// This package is test code too.
 		case strings.Contains(pkg, "syscollective/saltpeter"), strings.Contains(pkg, "gronx"):
 			t.Errorf("the checker's package imports %s", pkg)
 		}

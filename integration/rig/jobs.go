@@ -17,20 +17,19 @@ type Job struct {
 	TargetType  string // target_type, or "" for list
 	Machines    int    // number of machines that Targets matches
 	OutputBytes int
-	Seconds     float64
+	Seconds     float64 // how long each command runs
 	// UntilFile names a file in the cluster's directory. If it is set, commands ignore Seconds and end within a second
 	// after that file is created.
 	UntilFile    string
 	ExitCode     int
 	AllowOverlap bool
 	Lockfile     string
-	Grace        int // misfire_grace in seconds, or 0 for 60
-	NoGrace      bool
-	Timeout      int
+	Grace        int  // misfire_grace in seconds, or 0 for 60
+	NoGrace      bool // sets misfire_grace to 0
+	Timeout      int  // in seconds, or 0 for none
 	BatchSize    int
 	Retries      int // maximum number of retries, each one second after the failure
-	// StopAfter is the number of failed machines after which a run starts no further machines. It requires a BatchSize
-	// of 1.
+	// StopAfter is the number of failures after which a run starts no further machines. The batch size must be 1.
 	StopAfter int
 	// OverlapByMachine skips the machines on which the previous run is still running, and starts on the others.
 	OverlapByMachine bool

@@ -57,8 +57,8 @@ func TestCheckReportsUnexplainedGaps(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := evidenceWithLostOutput()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations,
-				func(v Violation) bool { return v.Promise == "G3" }) {
+			violations := Check(e)
+			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "G3" }) {
 				t.Errorf("found %v", violations)
 			}
 		})
@@ -111,8 +111,8 @@ func TestCheckReportsRemovalViolations(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			e := evidenceWithRemoval()
 			tt.corrupt(&e)
-			if violations := Check(e); !slices.ContainsFunc(violations,
-				func(v Violation) bool { return v.Promise == "members" }) {
+			violations := Check(e)
+			if !slices.ContainsFunc(violations, func(v Violation) bool { return v.Promise == "members" }) {
 				t.Errorf("found %v", violations)
 			}
 		})

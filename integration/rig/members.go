@@ -164,8 +164,8 @@ func (c *checker) removalBefore(event nodeEvent) (last *removal) {
 
 // nameUnusedAt reports whether, at the given time, the removed node was already forgotten and not yet replaced.
 func (r *removal) nameUnusedAt(at time.Time) bool {
-	return at.After(r.forgottenAt.Add(eventTimeSlack)) &&
-		(r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack)))
+	notYetReplaced := r.replacedAt.IsZero() || at.Before(r.replacedAt.Add(-eventTimeSlack))
+	return at.After(r.forgottenAt.Add(eventTimeSlack)) && notYetReplaced
 }
 
 // GetOnAllNodes requests path from every node, and returns an error unless all requests succeed.

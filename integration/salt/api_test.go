@@ -43,9 +43,11 @@ func TestClusterThroughSaltAPI(t *testing.T) {
 		}
 	})
 	env.runPhase("all well", 30*time.Second, nil)
-	env.runPhase("the leader is killed",
-		20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
-	env.runPhase("a master and its salt-api are killed",
-		30*time.Second, func() error { return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1")) })
+	env.runPhase("the leader is killed", 20*time.Second, func() error {
+		return env.killAndRestart(env.leader(), 3*time.Second)
+	})
+	env.runPhase("a master and its salt-api are killed", 30*time.Second, func() error {
+		return errors.Join(env.salt.Kill("m1-api"), env.salt.Kill("m1"))
+	})
 	env.stopAndVerify()
 }

@@ -48,10 +48,9 @@ print(json.dumps({"count": len(returned), "published": published, "last": max(re
 // the seconds until the last command started, as reported by the commands themselves.
 func (e *testEnv) measurePlainSaltBurst() (lastStart float64) {
 	e.t.Helper()
-	cmd := exec.CommandContext(e.ctx, e.salt.Python,
-		append([]string{
-			"-c", plainSaltScript, filepath.Join(e.salt.Masters[0].Conf, "master"), strconv.Itoa(burstJobs),
-		}, e.salt.IDs()...)...)
+	masterConfig := filepath.Join(e.salt.Masters[0].Conf, "master")
+	args := append([]string{"-c", plainSaltScript, masterConfig, strconv.Itoa(burstJobs)}, e.salt.IDs()...)
+	cmd := exec.CommandContext(e.ctx, e.salt.Python, args...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	e.must(err)

@@ -210,8 +210,8 @@ func (e *testEnv) startRun(job string) (run string) {
 // runSaltCommand runs one of Salt's programs with the configuration of master, and returns its output.
 func (e *testEnv) runSaltCommand(ctx context.Context, master saltrig.Master, program string, args ...string) string {
 	e.t.Helper()
-	out, err := exec.CommandContext(ctx, filepath.Join(e.salt.Bin, program),
-		append([]string{"-c", master.Conf}, args...)...).CombinedOutput()
+	cmd := exec.CommandContext(ctx, filepath.Join(e.salt.Bin, program), append([]string{"-c", master.Conf}, args...)...)
+	out, err := cmd.CombinedOutput()
 	if err != nil {
 		e.t.Fatalf("%s %q: %v: %s", program, args, err, out)
 	}

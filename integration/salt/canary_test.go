@@ -75,18 +75,18 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	noWrapperRun, noUserRun := env.startRun("nowhere"), env.startRun("no-such-job")
 	env.plantMarker(marker)
 	for _, id := range env.salt.IDs() {
-		if got := env.waitForState(run, id, "ok", "failed", "lost", "unreachable", "not-started"); got.State != "ok" ||
-			got.Stored != len("it is known\n") {
+		got := env.waitForState(run, id, "ok", "failed", "lost", "unreachable", "not-started")
+		if got.State != "ok" || got.Stored != len("it is known\n") {
 			t.Errorf("%s: %+v", id, got)
 		}
 	}
-	if got := env.waitForState(noUserRun, "m3", "ok", "failed", "not-started"); got.State != "not-started" &&
-		got.State != "failed" {
-		t.Errorf("without the user: %+v", got)
+	noUserTarget := env.waitForState(noUserRun, "m3", "ok", "failed", "not-started")
+	if noUserTarget.State != "not-started" && noUserTarget.State != "failed" {
+		t.Errorf("without the user: %+v", noUserTarget)
 	}
 	for _, id := range []string{"m1", "m2"} {
-		if got := env.waitForState(noWrapperRun, id, "ok", "failed", "not-started",
-			"unreachable"); got.State != "not-started" {
+		got := env.waitForState(noWrapperRun, id, "ok", "failed", "not-started", "unreachable")
+		if got.State != "not-started" {
 			t.Errorf("without the wrapper, %s: %+v", id, got)
 		}
 	}
@@ -101,8 +101,8 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	}
 	env.assertSecretNotOnDisk(secret, "afterwards")
 	for _, id := range []string{"m1", "m2"} {
-		if got := env.waitForState(localSecretRun, id, "ok", "failed", "not-started"); got.State != "ok" ||
-			got.Stored != len("it is ***\n") {
+		got := env.waitForState(localSecretRun, id, "ok", "failed", "not-started")
+		if got.State != "ok" || got.Stored != len("it is ***\n") {
 			t.Errorf("what tells a secret, on %s: %+v", id, got)
 		}
 	}

@@ -32,7 +32,7 @@ type testEnv struct {
 	cluster   *rig.Cluster
 	history   *rig.History
 	operator  *rig.Operator
-	ctx       context.Context //nolint:containedctx // of the test
+	ctx       context.Context //nolint:containedctx // lives as long as the test
 	startTime time.Time
 }
 
@@ -263,15 +263,17 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 	env := newTestEnv(t, allTargetTypeJobs())
 	env.setStandbyWrappers(standby)
 	env.runPhase("all well", 35*time.Second, nil)
-	env.runPhase("the leader is killed",
-		15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("the leader is killed", 15*time.Second, func() error {
+		return env.killAndRestart(env.leader(), 3*time.Second)
+	})
 	var master string
 	env.runPhase("a master is killed while it publishes", 20*time.Second, func() error {
 		master = env.injectDuringPublish(standby, env.salt.Kill)
 		return nil
 	})
-	env.runPhase("the leader is killed, with one master",
-		15*time.Second, func() error { return env.killAndRestart(env.leader(), time.Second) })
+	env.runPhase("the leader is killed, with one master", 15*time.Second, func() error {
+		return env.killAndRestart(env.leader(), time.Second)
+	})
 	env.runPhase("the master is back, one hangs while it publishes", 20*time.Second, func() error {
 		if err := env.salt.Start(master); err != nil {
 			return err
@@ -296,8 +298,9 @@ func testClusterWithFaults(t *testing.T, standby bool) {
 func TestSmokeOnSalt(t *testing.T) {
 	env := newTestEnv(t, allTargetTypeJobs())
 	env.runPhase("all well", 20*time.Second, nil)
-	env.runPhase("the leader is killed",
-		15*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("the leader is killed", 15*time.Second, func() error {
+		return env.killAndRestart(env.leader(), 3*time.Second)
+	})
 	env.runPhase("a master is killed", 25*time.Second, func() error { return env.salt.Kill("m1") })
 	env.stopAndVerify()
 }

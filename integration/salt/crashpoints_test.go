@@ -78,8 +78,8 @@ func TestCrashPointsOnSalt(t *testing.T) {
 const slowWrapperScript = `#!/bin/sh
 echo start >> %[1]s/wrappers
 if mkdir %[1]s/held 2> /dev/null; then
-  setsid sh -c 'until [ -e %[1]s/go ]; do sleep 0.1; done; shift; %[2]s run "$@"; echo $? > %[1]s/refused' \
-    sh "$@" < /dev/null > /dev/null 2>&1 &
+  setsid sh -c 'until [ -e %[1]s/go ]; do sleep 0.1; done; shift; %[2]s run "$@"; echo $? > %[1]s/refused' ` +
+	`sh "$@" < /dev/null > /dev/null 2>&1 &
   exit 0
 fi
 exec %[2]s "$@"
@@ -117,14 +117,15 @@ func TestMinionRestartedBetweenPublishes(t *testing.T) {
 	env.must(env.salt.Kill("mn01"))
 	env.must(env.salt.Start("mn01"))
 	waitForLines("wrappers", 2)
-	if target := env.waitForState(run, "m1", "ok", "failed", "not-started", "unreachable",
-		"lost"); target.State != "ok" {
+	target := env.waitForState(run, "m1", "ok", "failed", "not-started", "unreachable", "lost")
+	if target.State != "ok" {
 		t.Errorf("by the second wrapper: %+v", target)
 	}
 	env.must(os.WriteFile(pathOf("go"), nil, 0o644))
 	waitForLines("refused", 1)
 	waitForLines("ran", 1)
-	if target := env.getTarget(run, "m1"); target.State != "ok" || target.Presumed || target.TwoHosts {
+	target = env.getTarget(run, "m1")
+	if target.State != "ok" || target.Presumed || target.TwoHosts {
 		t.Errorf("after the first wrapper came, too: %+v", target)
 	}
 	env.must(env.cluster.StopAll())

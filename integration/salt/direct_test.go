@@ -18,8 +18,8 @@ import (
 // they start and when they end, each line with a single write.
 const directJobsConfig = `
 alone:
-  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; echo "out of $SP_JOB_NAME" ; echo err >&2;
-    sleep 8; echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; exit 3'
+  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; echo "out of $SP_JOB_NAME" ; ` +
+	`echo err >&2; sleep 8; echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; exit 3'
   targets: 'm*'
   target_type: glob
   use_wrapper: false
@@ -31,8 +31,8 @@ alone:
   dow: '*'
   year: '2099'
 endless:
-  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; sleep 60;
-    echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s'
+  command: 'echo "start $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s; sleep 60; ` +
+	`echo "end $SP_JOB_NAME $SP_JOB_INSTANCE_NAME $$" >> %[1]s'
   targets: m1,m4
   target_type: list
   use_wrapper: false

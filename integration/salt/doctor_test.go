@@ -25,8 +25,10 @@ import (
 // This test sets up the problems that Salt administrators meet most often, and checks that spctl doctor reports the
 // cause and the fix for each.
 func TestDoctorDiagnosesCommonProblems(t *testing.T) {
-	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}},
-		func(o *saltrig.Options) { o.Minions, o.IDs = 5, o.IDs[:5] })
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
+		o.Minions = 5
+		o.IDs = o.IDs[:5]
+	})
 	env.must(env.salt.Stop("mn02"))
 	env.replaceMinionKey(2)
 	for _, master := range env.salt.Masters {
@@ -73,9 +75,12 @@ func (e *testEnv) checkBrokenWrappers() {
 	binary, err := os.ReadFile(e.cluster.Bin.Wrapper)
 	e.must(err)
 	binary[18] ^= 0xff // corrupt the architecture field of the ELF header
-	e.must(errors.Join(os.MkdirAll(wrapperPath("folder"), 0o755), os.WriteFile(wrapperPath("mode"), binary, 0o644),
+	e.must(errors.Join(
+		os.MkdirAll(wrapperPath("folder"), 0o755),
+		os.WriteFile(wrapperPath("mode"), binary, 0o644),
 		os.WriteFile(wrapperPath("foreign"), binary, 0o755),
-		os.WriteFile(wrapperPath("older"), []byte("#!/bin/sh\necho 'usage: sp_wrapper' >&2\nexit 2\n"), 0o755)))
+		os.WriteFile(wrapperPath("older"), []byte("#!/bin/sh\necho 'usage: sp_wrapper' >&2\nexit 2\n"), 0o755),
+	))
 	silentListener, err := net.Listen("tcp", "127.28.28.28:8889") // never responds to a connection
 	e.must(err)
 	defer func() { e.must(silentListener.Close()) }()
@@ -129,9 +134,11 @@ func (e *testEnv) replaceMinionKey(i int) {
 	public, err := x509.MarshalPKIXPublicKey(&key.PublicKey)
 	e.must(err)
 	private := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	for name, text := range map[string][]byte{
-		"minion.pem": private, "minion.pub": pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}),
-	} {
+	keyFiles := map[string][]byte{
+		"minion.pem": private,
+		"minion.pub": pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}),
+	}
+	for name, text := range keyFiles {
 		name = filepath.Join(minion.PKI, name)
 		e.must(errors.Join(os.Remove(name), os.WriteFile(name, text, 0o400)))
 	}
@@ -153,8 +160,9 @@ func (e *testEnv) runDoctor(args ...string) map[string]string {
 	cmd := exec.CommandContext(e.ctx, e.cluster.Bin.CLI, append([]string{"doctor", "-o", "json"}, args...)...)
 	cmd.Env = append(os.Environ(), "SPCTL_ADDR=http://"+e.cluster.Nodes[2].Addr+":8888")
 	out, err := cmd.Output()
-	if exitErr, isExitErr := errors.AsType[*exec.ExitError](err); err != nil &&
-		(!isExitErr || exitErr.ExitCode() != 1) {
+	exitErr, isExitErr := errors.AsType[*exec.ExitError](err)
+	foundProblems := isExitErr && exitErr.ExitCode() == 1
+	if err != nil && !foundProblems {
 		e.t.Fatalf("spctl doctor %q: %v: %s", args, err, out)
 	}
 	var health struct {

@@ -78,8 +78,9 @@ func (e *testEnv) acceptSimulatedMachines() {
 func (e *testEnv) startSimulatedWrapper(launch publishedLaunch, i int) {
 	e.t.Helper()
 	args := []string{
-		"launch", "--state", filepath.Join(e.cluster.Dir, "machines", simulatedMachineName(i)), "--machine",
-		simulatedMachineName(i),
+		"launch",
+		"--state", filepath.Join(e.cluster.Dir, "machines", simulatedMachineName(i)),
+		"--machine", simulatedMachineName(i),
 	}
 	for _, flag := range []string{"--id", "--cluster", "--urls", "--token", "--pin", "--window"} {
 		args = append(args, flag, launch.flagValue(e.t, flag))

@@ -39,8 +39,10 @@ type pendingLaunch struct {
 // newPendingLaunch pauses the minion m1 and publishes a launch for it. The minion stays paused until resumeAndVerify.
 func newPendingLaunch(t *testing.T) *pendingLaunch {
 	t.Helper()
-	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}},
-		func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
+		o.Minions = 2
+		o.IDs = o.IDs[:2]
+	})
 	pending := &pendingLaunch{testEnv: env, executionLog: filepath.Join(env.cluster.Dir, "ran")}
 	env.writeJobs("coveted", map[string]map[string]any{
 		"coveted": {
@@ -75,8 +77,8 @@ func (p *pendingLaunch) resumeAndVerify() {
 		p.t.Error("the command ran for one that may not run it")
 	}
 	p.must(p.salt.Resume("mn01"))
-	if target := p.waitForState(p.runID, "m1", "ok", "failed", "not-started", "unreachable",
-		"lost"); target.State != "ok" || target.Text != "" || target.TwoHosts {
+	target := p.waitForState(p.runID, "m1", "ok", "failed", "not-started", "unreachable", "lost")
+	if target.State != "ok" || target.Text != "" || target.TwoHosts {
 		p.t.Errorf("the minion's own wrapper: %+v", target)
 	}
 	if text, err := os.ReadFile(p.executionLog); err != nil || strings.Count(string(text), "\n") != 1 {
@@ -166,7 +168,7 @@ func TestReplayedHelloIsRejected(t *testing.T) {
 	if resp := originalConn.mustReceive(); resp.Type != wire.TypeRuns || len(resp.Runs) != 1 {
 		t.Errorf("the hello on its own connection: %+v", resp)
 	}
-	originalConn.ws.CloseNow() //nolint:errcheck // it is open
+	originalConn.ws.CloseNow() //nolint:errcheck // the connection is open
 	pending.resumeAndVerify()
 }
 
@@ -193,10 +195,10 @@ func (p *pendingLaunch) connect(url string) *wrapperConn {
 		return conn, err
 	}
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialTLSContext: dial}}
-	c.ws, _, err = websocket.Dial(p.ctx, url+wire.Path,
-		&websocket.DialOptions{HTTPClient: client}) //nolint:bodyclose // the library's
+	options := &websocket.DialOptions{HTTPClient: client}
+	c.ws, _, err = websocket.Dial(p.ctx, url+wire.Path, options) //nolint:bodyclose // the library closes the body
 	p.must(err)
-	p.t.Cleanup(func() { c.ws.CloseNow() }) //nolint:errcheck // may be closed
+	p.t.Cleanup(func() { c.ws.CloseNow() }) //nolint:errcheck // it may already be closed
 	c.ws.SetReadLimit(wire.MaxBytesToWrapper)
 	c.challenge = c.mustReceive()
 	return c
@@ -225,8 +227,10 @@ func (p *pendingLaunch) newHello(c *wrapperConn) *wire.Message {
 		Token:   p.flagValue(p.t, "--token"),
 		Nonce:   nonce[:],
 	}
-	hello.Proof = p.mustProve(key, wire.Transcript(p.flagValue(p.t, "--cluster"), hello.Launch, hello.Machine,
-		hello.Nonce, c.challenge.Challenge, c.exporter))
+	clusterID := p.flagValue(p.t, "--cluster")
+	transcript := wire.Transcript(clusterID, hello.Launch, hello.Machine, hello.Nonce,
+		c.challenge.Challenge, c.exporter)
+	hello.Proof = p.mustProve(key, transcript)
 	return hello
 }
 

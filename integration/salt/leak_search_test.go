@@ -122,14 +122,15 @@ func (w *processWatcher) scan() {
 		wasCommand := w.isCommandProcess(pid)
 		for _, file := range []string{"cmdline", "environ"} {
 			content, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
-			switch {
-			case err != nil || !w.foundIn(content):
-			case wasCommand || w.isCommandProcess(pid):
-				w.allowedHits++
-			default:
-				cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
-				w.leaks[fmt.Sprintf("%s of %q", file, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))] = true
+			if err != nil || !w.foundIn(content) {
+				continue
 			}
+			if wasCommand || w.isCommandProcess(pid) {
+				w.allowedHits++
+				continue
+			}
+			cmdline, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+			w.leaks[fmt.Sprintf("%s of %q", file, bytes.ReplaceAll(cmdline, []byte{0}, []byte{' '}))] = true
 		}
 	}
 }

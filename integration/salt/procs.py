@@ -1,8 +1,11 @@
-"""Starts the rig's processes and finds all that has come of them.
+"""Starts the rig's processes, and finds and stops them along with all their descendants.
 
-Each leads a session of its own, whose number and start time are written down, and carries an environment variable that its
-children inherit. A process is the rig's if it is of such a session, carries the variable or is given a configuration of the rig: daemons rename themselves
-and lose the variable, wrappers that Salt starts leave the session, and somebody may have deleted what was written down.
+Each daemon leads its own session. Its PID and start time are recorded in a file, and it gets a marker environment
+variable that its children inherit.
+
+A process belongs to the rig if it is in one of these sessions, has the marker, or has one of the rig's configuration
+directories on its command line. No single test is enough. Daemons lose the marker when they change their process
+title, wrappers that Salt starts leave the session, and the PID files may have been deleted.
 """
 import ctypes
 import os
@@ -10,33 +13,42 @@ import signal
 import subprocess
 import time
 from pathlib import Path
+from typing import NamedTuple
 
-MARK = "SALTPETER_SALT_RIG"
+MARKER_VARIABLE = "SALTPETER_SALT_RIG"
 
 
-def stat(pid) -> tuple[str, int, str] | None:
-    """State, session and start time of a process."""
+class ProcessStat(NamedTuple):
+    """The fields of /proc/PID/stat that the rig uses."""
+
+    state: str
+    session: int
+    start_time: str
+
+
+def read_stat(pid) -> ProcessStat | None:
+    """Returns the state, session and start time of a process, or None if it does not exist."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rsplit(")", 1)[1].split()
     except OSError:
         return None
-    return fields[0], int(fields[3]), fields[19]
+    return ProcessStat(state=fields[0], session=int(fields[3]), start_time=fields[19])
 
 
-def alive(pid, started: str) -> bool:
-    """Reports whether the very process that started then still runs; numbers are used again."""
-    s = stat(pid)
-    return s is not None and s[0] != "Z" and s[2] == started
+def is_alive(pid, start_time: str) -> bool:
+    """Reports whether a process is still running. It also compares the start time, because PIDs are reused."""
+    stat = read_stat(pid)
+    return stat is not None and stat.state != "Z" and stat.start_time == start_time
 
 
-def adopt() -> None:
-    """Makes this process the parent of all orphans below it: in a container nobody else may reap them."""
+def become_subreaper() -> None:
+    """Makes this process the parent of its orphaned descendants. A container may have no init to reap them."""
     pr_set_child_subreaper = 36
     ctypes.CDLL(None).prctl(pr_set_child_subreaper, 1, 0, 0, 0)
 
 
-def reap() -> None:
-    """Takes leave of all children that have ended."""
+def reap_children() -> None:
+    """Reaps all child processes that have exited."""
     try:
         while os.waitpid(-1, os.WNOHANG)[0]:
             pass
@@ -44,101 +56,118 @@ def reap() -> None:
         pass
 
 
-class Procs:
-    """The processes of one rig, by name. root/pids/NAME holds "pid starttime"."""
+class ProcessManager:
+    """Manages the daemons of one rig by name. The file root/pids/NAME contains a daemon's PID and start time."""
 
     def __init__(self, root: Path):
-        self.root, self.pids, self.mark = root, root / "pids", f"{MARK}={root}"
+        self.root = root
+        self.pid_dir = root / "pids"
+        self.marker = f"{MARKER_VARIABLE}={root}"
 
     def names(self) -> list[str]:
-        """All that were started and not ended by us."""
-        return sorted(p.name for p in self.pids.glob("*"))
+        """Returns the names of the daemons that the rig has started and not yet stopped or killed."""
+        return sorted(path.name for path in self.pid_dir.glob("*"))
 
-    def _recorded(self, name: str) -> tuple[int, str] | None:
+    def _read_pid_file(self, name: str) -> tuple[int, str] | None:
+        """Returns the recorded PID and start time of a daemon, or None if there are none."""
         try:
-            pid, started = (self.pids / name).read_text().split()
+            pid, start_time = (self.pid_dir / name).read_text().split()
         except (OSError, ValueError):
             return None
-        return int(pid), started
+        return int(pid), start_time
 
     def pid(self, name: str) -> int | None:
-        """The process that was started under the name, if it still runs."""
-        rec = self._recorded(name)
-        return rec[0] if rec and alive(*rec) else None
+        """Returns the PID of the named daemon, or None if it is not running."""
+        record = self._read_pid_file(name)
+        return record[0] if record and is_alive(*record) else None
 
-    def members(self, names: list[str]) -> list[int]:
-        """All live processes of the sessions of these names."""
-        sessions = {rec[0] for n in names if (rec := self._recorded(n))}
-        return [p for p, s in _processes() if s[1] in sessions]
+    def session_pids(self, names: list[str]) -> list[int]:
+        """Returns the PIDs of all live processes in the sessions of the named daemons."""
+        records = [self._read_pid_file(name) for name in names]
+        sessions = {record[0] for record in records if record}
+        return [pid for pid, stat in _live_processes() if stat.session in sessions]
 
-    def marked(self) -> list[int]:
-        """All live processes that carry the rig's mark."""
-        return [p for p, _ in _processes() if p != os.getpid() and self._carries(p)]
+    def marked_pids(self) -> list[int]:
+        """Returns the PIDs of all other live processes that have the rig's marker or use its configuration."""
+        return [pid for pid, _ in _live_processes() if pid != os.getpid() and self._is_marked(pid)]
 
-    def _carries(self, pid: int) -> bool:
+    def _is_marked(self, pid: int) -> bool:
         try:
-            return (self.mark.encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
-                    or b"-c %s/" % str(self.root).encode() in Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" "))
+            if self.marker.encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
+                return True
+            command_line = Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ")
         except OSError:
             return False
+        return b"-c %s/" % str(self.root).encode() in command_line
 
     def start(self, name: str, argv: list, log: Path, env: dict[str, str]) -> bool:
-        """Starts a process unless it runs; what is left of an earlier one is ended first."""
+        """Starts a daemon unless it is running, and reports whether it did.
+
+        Processes that remain from an earlier daemon with the same name are killed first.
+        """
         if self.pid(name):
             return False
-        self._end([name])
-        self.pids.mkdir(parents=True, exist_ok=True)
-        key, _, value = self.mark.partition("=")
-        with open(log, "ab") as out:
-            p = subprocess.Popen([str(a) for a in argv], stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd="/",
-                                 start_new_session=True, env={**env, key: value})
-        (self.pids / name).write_text(f"{p.pid} {stat(p.pid)[2]}\n")
+        self.kill([name])
+        self.pid_dir.mkdir(parents=True, exist_ok=True)
+        with open(log, "ab") as log_file:
+            process = subprocess.Popen(
+                [str(arg) for arg in argv],
+                stdin=subprocess.DEVNULL,
+                stdout=log_file,
+                stderr=log_file,
+                cwd="/",
+                start_new_session=True,
+                env={**env, MARKER_VARIABLE: str(self.root)},
+            )
+        (self.pid_dir / name).write_text(f"{process.pid} {read_stat(process.pid).start_time}\n")
         return True
 
     def signal(self, names: list[str], sig: int) -> None:
-        """Sends a signal to all of their sessions."""
-        for p in self.members(names):
-            _kill(p, sig)
+        """Sends a signal to every process in the sessions of the named daemons."""
+        for pid in self.session_pids(names):
+            _send_signal(pid, sig)
 
-    def stop(self, names: list[str], wait: float = 20) -> None:
-        """Asks the leaders to end; after WAIT seconds ends all of their sessions."""
-        for n in names:
-            if pid := self.pid(n):
-                _kill(pid, signal.SIGTERM)
-                _kill(pid, signal.SIGCONT)
-        end = time.monotonic() + wait
-        while time.monotonic() < end and self.members(names):
+    def stop(self, names: list[str], timeout: float = 20) -> None:
+        """Sends SIGTERM to the named daemons, and kills whatever remains of their sessions after timeout seconds."""
+        for name in names:
+            pid = self.pid(name)
+            if pid:
+                _send_signal(pid, signal.SIGTERM)
+                _send_signal(pid, signal.SIGCONT)
+        deadline = time.monotonic() + timeout
+        while time.monotonic() < deadline and self.session_pids(names):
             time.sleep(0.1)
-        self._end(names)
-
-    def _end(self, names: list[str]) -> None:
-        """Kills their sessions, which may be forking meanwhile, and forgets them."""
-        while left := self.members(names):
-            for p in left:
-                _kill(p, signal.SIGKILL)
-            time.sleep(0.02)
-        for n in names:
-            (self.pids / n).unlink(missing_ok=True)
+        self.kill(names)
 
     def kill(self, names: list[str]) -> None:
-        """Ends their sessions at once."""
-        self._end(names)
+        """Kills every process in the sessions of the named daemons, and deletes their PID files."""
+        # Repeat until none are left, because the processes may be forking.
+        while remaining := self.session_pids(names):
+            for pid in remaining:
+                _send_signal(pid, signal.SIGKILL)
+            time.sleep(0.02)
+        for name in names:
+            (self.pid_dir / name).unlink(missing_ok=True)
 
     def kill_marked(self) -> None:
-        """Ends at once all that carries the mark."""
-        while left := self.marked():
-            for p in left:
-                _kill(p, signal.SIGKILL)
+        """Kills every process that has the rig's marker or uses its configuration."""
+        while remaining := self.marked_pids():
+            for pid in remaining:
+                _send_signal(pid, signal.SIGKILL)
             time.sleep(0.02)
 
 
-def _processes():
-    for p in os.listdir("/proc"):
-        if p.isdigit() and (s := stat(p)) and s[0] != "Z":
-            yield int(p), s
+def _live_processes():
+    """Yields the PID and ProcessStat of every process that is not a zombie."""
+    for entry in os.listdir("/proc"):
+        if not entry.isdigit():
+            continue
+        stat = read_stat(entry)
+        if stat and stat.state != "Z":
+            yield int(entry), stat
 
 
-def _kill(pid: int, sig: int) -> None:
+def _send_signal(pid: int, sig: int) -> None:
     try:
         os.kill(pid, sig)
     except ProcessLookupError:

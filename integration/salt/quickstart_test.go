@@ -56,8 +56,8 @@ func TestQuickstart(t *testing.T) {
 	}
 	dir := os.Getenv("QUICKSTART_HOST")
 	if dir == "" {
-		cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", os.Args[0], "-test.run",
-			"^TestQuickstart$", "-test.v", "-test.timeout", "15m")
+		cmd := exec.CommandContext(t.Context(), "unshare", "--mount", "--net", os.Args[0],
+			"-test.run", "^TestQuickstart$", "-test.v", "-test.timeout", "15m")
 		// The parent process creates the host's directory, because the child can't remove it while it is a mount point.
 		cmd.Env = append(os.Environ(), "QUICKSTART_PACKAGES="+buildPackages(t), "QUICKSTART_HOST="+t.TempDir())
 		cmd.Stdout, cmd.Stderr = t.Output(), t.Output()
@@ -86,7 +86,7 @@ func TestQuickstart(t *testing.T) {
 		text  string
 		times int
 	}{
-		// printed by spctl logs, and while following the run
+		// These are printed by spctl logs, and while following the run.
 		{"hello from web-1", 1}, {"hello from web-2", 1}, {"hello from db-1", 1},
 		{"disk of ", 2}, {"ok     wrapper", 2}, {"ok     gateway", 2},
 	} {
@@ -164,17 +164,18 @@ func stopNodes(t *testing.T) {
 	for _, procDir := range procDirs {
 		netNS, _ := os.Readlink(procDir + "/ns/net") // the process may have exited
 		comm, _ := os.ReadFile(procDir + "/comm")
-		if pid, err := strconv.Atoi(filepath.Base(procDir)); err == nil && netNS == testNetNS &&
-			string(comm) == "saltpeter\n" {
+		pid, err := strconv.Atoi(filepath.Base(procDir))
+		if err == nil && netNS == testNetNS && string(comm) == "saltpeter\n" {
 			if err := syscall.Kill(pid, syscall.SIGTERM); err != nil {
 				t.Error(err)
 			}
-			for deadline := time.Now().Add(20 * time.Second); syscall.Kill(pid, 0) == nil &&
-				!hasExited(procDir); time.Sleep(50 * time.Millisecond) {
+			deadline := time.Now().Add(20 * time.Second)
+			for syscall.Kill(pid, 0) == nil && !hasExited(procDir) {
 				if time.Now().After(deadline) {
 					t.Errorf("node %d does not end", pid)
 					break
 				}
+				time.Sleep(50 * time.Millisecond)
 			}
 		}
 	}

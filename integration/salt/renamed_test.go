@@ -19,17 +19,14 @@ import (
 // This test renames a minion while it runs a long command and a frequent job, and leaves its old key accepted. The long
 // command must succeed. Each run of the frequent job must execute only once, although the job matches both names.
 func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
-	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}},
-		func(o *saltrig.Options) { o.Minions, o.IDs = 2, o.IDs[:2] })
+	env := newTestEnv(t, []*rig.Job{{Name: rig.JobManual, Targets: "m1", Machines: 1}}, func(o *saltrig.Options) {
+		o.Minions = 2
+		o.IDs = o.IDs[:2]
+	})
 	env.setStandbyWrappers(true)
 	newJob := func(schedule, commandSuffix string) map[string]any { // matches only mn02, under both of its names
-		return map[string]any{
-			"schedule":    schedule,
-			"targets":     "m[2-9]",
-			"target_type": "glob",
-			"command": `echo "$SP_JOB_INSTANCE $SP_MACHINE_ID" >> ` + filepath.Join(env.cluster.Dir, "ran") +
-				commandSuffix,
-		}
+		command := `echo "$SP_JOB_INSTANCE $SP_MACHINE_ID" >> ` + filepath.Join(env.cluster.Dir, "ran") + commandSuffix
+		return map[string]any{"schedule": schedule, "targets": "m[2-9]", "target_type": "glob", "command": command}
 	}
 	env.writeJobs("renamed", map[string]map[string]any{
 		"queue": newJob("*/5 * * * * *", ""), "long": newJob("@yearly", "; sleep 30"),
@@ -39,8 +36,8 @@ func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
 	env.waitForState(longRun, "m2", "started")
 	env.renameMinion(env.salt.Minions[1], "m7")
 	env.waitForExecutions("queue", "m7", 4)
-	if target := env.waitForState(longRun, "m2", "ok", "failed", "lost", "not-started",
-		"unreachable"); target.State != "ok" {
+	target := env.waitForState(longRun, "m2", "ok", "failed", "lost", "not-started", "unreachable")
+	if target.State != "ok" {
 		t.Errorf("the long command: %+v", target)
 	}
 	text, err := os.ReadFile(filepath.Join(env.cluster.Dir, "ran"))
@@ -48,7 +45,8 @@ func TestRenamedMinionRunsEachJobOnce(t *testing.T) {
 	executions := map[string]int{}
 	for line := range strings.Lines(string(text)) {
 		run := strings.Fields(line)[0]
-		if executions[run]++; executions[run] > 1 {
+		executions[run]++
+		if executions[run] > 1 {
 			t.Errorf("%s was executed %d times:\n%s", run, executions[run], text)
 		}
 	}

@@ -1,15 +1,11 @@
 #!/usr/bin/env python3
-"""Runs Salt on this host: masters, each with a salt-api, and minions as ordinary processes on loopback addresses.
+"""Runs Salt masters, their salt-apis and minions as ordinary processes on this host's loopback addresses.
 
-  rig.py up [--version 3007] [--masters 2] [--minions 6] ...    start what isn't running; prints what there is as JSON
-  rig.py status | down | start NAME... | stop NAME... | kill NAME... | pause NAME... | resume NAME...
-  rig.py hold ...         the same for a test: up in a directory of its own, then commands as lines on stdin, one answer
-                          each ("ok" or "error: ..."); at the end of stdin everything is stopped and deleted
-  rig.py install VERSION  only make the virtual environment; prints its path
-  rig.py sweep            end and delete what holders left that were killed
+The masters are named m1, m2 and so on, their salt-apis m1-api and so on, and the minions mn01, mn02 and so on. All
+masters share one key and accept every minion, and every minion connects to every master. All state is stored under
+one directory, whose path must be short because it contains Unix sockets.
 
-Names: m1 and m1-api, m2 ..., mn01 ... (--ids gives minions other ids than their names). All masters have one key and accept
-all minions; every minion is connected to every master. State lies below one short directory, as paths of unix sockets must.
+Developers use the commands "up" and "down". Go tests use "hold", through the package saltrig.
 """
 import argparse
 import getpass
@@ -26,14 +22,38 @@ import tempfile
 import time
 from pathlib import Path
 
-from install import PINNED, InstallError, install
-from procs import Procs, adopt, alive, reap, stat
+from install import PINNED_VERSIONS, InstallError, install
+from procs import ProcessManager, become_subreaper, is_alive, read_stat, reap_children
 
-USER, PASSWORD, SECRET = "sp", "sp-pw", "test-secret"
-PUBLISH, RETURN, API = 14505, 14506, 14507      # ports, the same on every master's address
+HELP = """\
+Runs Salt on this host: masters, each with a salt-api, and minions as ordinary processes on loopback addresses.
 
-# Keys made beforehand: a fresh minion of 3008 with two masters makes two pairs at once and loses one of the masters.
-MAKE_KEYS = """
+  rig.py up [--version 3007] [--masters 2] [--minions 6] ...    start what isn't running; prints what there is as JSON
+  rig.py status | down | start NAME... | stop NAME... | kill NAME... | pause NAME... | resume NAME...
+  rig.py hold ...         the same for a test: up in a directory of its own, then commands as lines on stdin, one answer
+                          each ("ok" or "error: ..."); at the end of stdin everything is stopped and deleted
+  rig.py install VERSION  only make the virtual environment; prints its path
+  rig.py sweep            end and delete what holders left that were killed
+
+Names: m1 and m1-api, m2 ..., mn01 ... (--ids gives minions other ids than their names). \
+All masters have one key and accept
+all minions; every minion is connected to every master. \
+State lies below one short directory, as paths of unix sockets must.
+"""
+
+API_USER = "sp"
+API_PASSWORD = "sp-pw"
+API_SHARED_SECRET = "test-secret"
+
+# Every master uses the same ports, each on its own address.
+PUBLISH_PORT = 14505
+RETURN_PORT = 14506
+API_PORT = 14507
+
+# Generates a key pair for each name that has none. Arguments: DIRECTORY NAME...
+# The keys must exist before Salt starts. Otherwise a 3008 minion with two masters generates two pairs at once, and
+# loses one of the masters.
+GENERATE_KEYS_SCRIPT = """
 import os, sys
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives import serialization as ser
@@ -47,168 +67,251 @@ for name in sys.argv[2:]:
             f.write(key.public_key().public_bytes(ser.Encoding.PEM, ser.PublicFormat.SubjectPublicKeyInfo))
 """
 
-# Pings until every minion has answered through one master; the masters' caches know all of them then.
-WAIT_READY = """
+# Pings the minions through one master until all of them respond. After that, the master's cache contains them all.
+# Arguments: MASTER_CONFIG TIMEOUT MINION_ID...
+WAIT_FOR_MINIONS_SCRIPT = """
 import sys, time, salt.client, salt.config
-opts, want, end = salt.config.master_config(sys.argv[1]), set(sys.argv[3:]), time.time() + float(sys.argv[2])
+opts = salt.config.master_config(sys.argv[1])
+minions = set(sys.argv[3:])
+deadline = time.time() + float(sys.argv[2])
 while True:
     try:
-        got = salt.client.LocalClient(mopts=opts).cmd(list(want), "test.ping", tgt_type="list", timeout=2, gather_job_timeout=2)
-        left = want - {k for k, v in got.items() if v is True}
+        returns = salt.client.LocalClient(mopts=opts).cmd(
+            list(minions), "test.ping", tgt_type="list", timeout=2, gather_job_timeout=2)
+        missing = minions - {minion for minion, result in returns.items() if result is True}
     except Exception as err:
-        left = repr(err)
-    if not left or time.time() > end:
+        missing = repr(err)
+    if not missing or time.time() > deadline:
         break
     time.sleep(0.2)
-if left:
-    sys.exit(f"no answer from {left}")
+if missing:
+    sys.exit(f"no answer from {missing}")
 """
 
 
 class RigError(Exception):
-    """Says what is wrong with the rig or the command."""
+    """The rig could not be set up, or a command was invalid."""
 
 
-def say(*words) -> None:
+def log(*words) -> None:
     print("rig:", *words, file=sys.stderr, flush=True)
 
 
 class Rig:
-    """Masters and minions below one directory; params.json there holds what they were started with."""
+    """A set of masters and minions under the directory root. root/params.json records the options they started with."""
 
-    def __init__(self, root: Path, given: dict):
+    def __init__(self, root: Path, options: dict):
         self.root = root
-        self.params = {"version": "3007", "masters": 2, "minions": 6, "ids": [], "api": True, "states": "", "subnet": "",
-                       "master_opts": {}, "minion_opts": {}}
+        self.params = {
+            "version": "3007",
+            "masters": 2,
+            "minions": 6,
+            "ids": [],
+            "api": True,
+            "states": "",
+            "subnet": "",
+            "master_opts": {},
+            "minion_opts": {},
+        }
         if (root / "params.json").exists():
             self.params |= json.loads((root / "params.json").read_text())
-        self.params |= {k: v for k, v in given.items() if k in self.params and v is not None}
-        p = self.params
-        p["version"] = PINNED.get(p["version"], p["version"])
-        self.procs = Procs(root)
-        ids = p["ids"] + [f"mn{i:02d}" for i in range(len(p["ids"]) + 1, p["minions"] + 1)]
-        self.minions = {f"mn{i:02d}": ident for i, ident in enumerate(ids, 1)}
-        self.masters = [f"m{i}" for i in range(1, p["masters"] + 1)]
-        self.states = Path(p["states"] or root / "states")
+        self.params |= {key: value for key, value in options.items() if key in self.params and value is not None}
+        params = self.params
+        params["version"] = PINNED_VERSIONS.get(params["version"], params["version"])
+        self.processes = ProcessManager(root)
+        ids = params["ids"] + [f"mn{i:02d}" for i in range(len(params["ids"]) + 1, params["minions"] + 1)]
+        self.minions = {f"mn{i:02d}": minion_id for i, minion_id in enumerate(ids, 1)}  # name -> minion ID
+        self.masters = [f"m{i}" for i in range(1, params["masters"] + 1)]
+        self.states_dir = Path(params["states"] or root / "states")
         self.venv = Path()
 
     def address(self, master: str) -> str:
         return f"{self.params['subnet']}.{master[1:]}"
 
-    def daemons(self) -> list[str]:
-        masters = [n for m in self.masters for n in ((m, f"{m}-api") if self.params["api"] else (m,))]
-        return masters + list(self.minions)
+    def daemon_names(self) -> list[str]:
+        names = []
+        for master in self.masters:
+            names.append(master)
+            if self.params["api"]:
+                names.append(f"{master}-api")
+        return names + list(self.minions)
 
-    # ---- files
+    # Configuration files and keys
 
-    def _base(self, name: str, ident: str) -> dict:
-        """What masters and minions have in common."""
+    def _create_home(self, name: str, salt_id: str) -> dict:
+        """Creates a daemon's directories, and returns the settings that masters and minions have in common."""
         home = self.root / name
-        for sub in ("conf", "pki", "run", "logs", "cache"):
-            (home / sub).mkdir(parents=True, exist_ok=True)
-        return {"id": ident, "user": getpass.getuser(), "root_dir": str(home), "pki_dir": "pki", "cachedir": "cache",
-                "sock_dir": "run", "log_file": "logs/log", "log_level": "warning", "log_level_logfile": "warning"}
-
-    def _write(self, name: str, kind: str, conf: dict) -> None:
-        (self.root / name / "conf" / kind).write_text(json.dumps(conf, indent=1) + "\n")      # JSON is YAML
-
-    def configure(self) -> None:
-        """Writes all configuration, pillar and users."""
-        if len(str(self.root)) > 60:
-            raise RigError(f"{self.root} is too long a name: the path of a unix socket has at most 107 characters")
-        (self.root / "users.txt").write_text(f"{USER}:{PASSWORD}\n")
-        pillar = self.root / "pillar"
-        for d in (pillar, self.states / "_modules"):
-            d.mkdir(parents=True, exist_ok=True)
-        (pillar / "top.sls").write_text("base:\n  '*': [rig]\n")
-        (pillar / "rig.sls").write_text("rig: up\nrigid: {{ grains.id | tojson }}\n"
-                                        "tier: {{ 'front' if grains.n % 2 else 'back' }}\n")
-        for m in self.masters:
-            self._write(m, "master", self._master(m, pillar) | self.params["master_opts"])
-        addresses = [self.address(m) for m in self.masters]
-        for i, (name, ident) in enumerate(self.minions.items(), 1):
-            self._write(name, "minion", self._base(name, ident) | {
-                "master": addresses, "master_port": RETURN, "publish_port": PUBLISH, "pidfile": "run/minion.pid",
-                "acceptance_wait_time": 1, "mine_enabled": False, "enable_fqdns_grains": False, "enable_gpu_grains": False,
-                "grains": {"role": "web" if i % 2 else "db", "n": i}, "random_startup_delay": 0, "loop_interval": 1,
-                "disable_grains": ["zfs"],      # they read a manual page at every start
-                "sp_wrapper_state": str(self.root / name / "sp_wrapper"),   # the machines are one host: locks would meet
-            } | self.params["minion_opts"])
-
-    def _master(self, m: str, pillar: Path) -> dict:
-        rights = [".*", "@runner", "@wheel", "@jobs"]
-        return self._base(m, m) | {
-            "interface": self.address(m), "publish_port": PUBLISH, "ret_port": RETURN, "pidfile": "run/master.pid",
-            "api_pidfile": "run/api.pid", "api_logfile": "logs/api.log", "key_logfile": "logs/key.log", "token_dir": "tokens",
-            "fileserver_backend": ["roots"], "file_roots": {"base": [str(self.states)]},
-            "pillar_roots": {"base": [str(pillar)]}, "worker_threads": 3, "timeout": 3, "gather_job_timeout": 3,
-            "keep_jobs_seconds": 3600, "nodegroups": {"web": "G@role:web", "first": "L@" + ",".join(list(self.minions.values())[:2])},
-            "sharedsecret": SECRET,
-            "netapi_enable_clients": ["local", "local_async", "local_batch", "runner", "runner_async", "wheel", "wheel_async"],
-            "external_auth": {"sharedsecret": {USER: rights}, "file": {"^filename": str(self.root / "users.txt"), USER: rights}},
-            "rest_cherrypy": {"host": self.address(m), "port": API, "disable_ssl": True, "thread_pool": 30},
+        for subdir in ("conf", "pki", "run", "logs", "cache"):
+            (home / subdir).mkdir(parents=True, exist_ok=True)
+        return {
+            "id": salt_id,
+            "user": getpass.getuser(),
+            "root_dir": str(home),
+            "pki_dir": "pki",
+            "cachedir": "cache",
+            "sock_dir": "run",
+            "log_file": "logs/log",
+            "log_level": "warning",
+            "log_level_logfile": "warning",
         }
 
-    def keys(self) -> None:
-        """One pair for all masters and one for each minion, accepted by every master."""
-        keys = self.root / "keys"
-        keys.mkdir(exist_ok=True)
-        subprocess.run([self.venv / "bin/python", "-c", MAKE_KEYS, keys, "master", *self.minions], check=True)
-        for m in self.masters:
-            pki = self.root / m / "pki"
-            shutil.rmtree(pki / "minions", ignore_errors=True)      # an earlier `up` may have had others
-            (pki / "minions").mkdir()
+    def _write_config(self, name: str, kind: str, config: dict) -> None:
+        # JSON is valid YAML.
+        (self.root / name / "conf" / kind).write_text(json.dumps(config, indent=1) + "\n")
+
+    def configure(self) -> None:
+        """Writes the configuration of every daemon, the pillar, and the salt-api user file."""
+        if len(str(self.root)) > 60:
+            raise RigError(f"{self.root} is too long a name: the path of a unix socket has at most 107 characters")
+        (self.root / "users.txt").write_text(f"{API_USER}:{API_PASSWORD}\n")
+        pillar_dir = self.root / "pillar"
+        for directory in (pillar_dir, self.states_dir / "_modules"):
+            directory.mkdir(parents=True, exist_ok=True)
+        (pillar_dir / "top.sls").write_text("base:\n  '*': [rig]\n")
+        (pillar_dir / "rig.sls").write_text(
+            "rig: up\n"
+            "rigid: {{ grains.id | tojson }}\n"
+            "tier: {{ 'front' if grains.n % 2 else 'back' }}\n"
+        )
+        for master in self.masters:
+            config = self._create_home(master, master) | self._master_settings(master, pillar_dir)
+            self._write_config(master, "master", config | self.params["master_opts"])
+        for number, (name, minion_id) in enumerate(self.minions.items(), 1):
+            config = self._create_home(name, minion_id) | self._minion_settings(name, number)
+            self._write_config(name, "minion", config | self.params["minion_opts"])
+
+    def _master_settings(self, master: str, pillar_dir: Path) -> dict:
+        permissions = [".*", "@runner", "@wheel", "@jobs"]
+        return {
+            "interface": self.address(master),
+            "publish_port": PUBLISH_PORT,
+            "ret_port": RETURN_PORT,
+            "pidfile": "run/master.pid",
+            "api_pidfile": "run/api.pid",
+            "api_logfile": "logs/api.log",
+            "key_logfile": "logs/key.log",
+            "token_dir": "tokens",
+            "fileserver_backend": ["roots"],
+            "file_roots": {"base": [str(self.states_dir)]},
+            "pillar_roots": {"base": [str(pillar_dir)]},
+            "worker_threads": 3,
+            "timeout": 3,
+            "gather_job_timeout": 3,
+            "keep_jobs_seconds": 3600,
+            "nodegroups": {"web": "G@role:web", "first": "L@" + ",".join(list(self.minions.values())[:2])},
+            "sharedsecret": API_SHARED_SECRET,
+            "netapi_enable_clients": [
+                "local", "local_async", "local_batch", "runner", "runner_async", "wheel", "wheel_async",
+            ],
+            "external_auth": {
+                "sharedsecret": {API_USER: permissions},
+                "file": {"^filename": str(self.root / "users.txt"), API_USER: permissions},
+            },
+            "rest_cherrypy": {"host": self.address(master), "port": API_PORT, "disable_ssl": True, "thread_pool": 30},
+        }
+
+    def _minion_settings(self, name: str, number: int) -> dict:
+        return {
+            "master": [self.address(master) for master in self.masters],
+            "master_port": RETURN_PORT,
+            "publish_port": PUBLISH_PORT,
+            "pidfile": "run/minion.pid",
+            "acceptance_wait_time": 1,
+            "mine_enabled": False,
+            "enable_fqdns_grains": False,
+            "enable_gpu_grains": False,
+            "grains": {"role": "web" if number % 2 else "db", "n": number},
+            "random_startup_delay": 0,
+            "loop_interval": 1,
+            # The zfs grains read a manual page at every start.
+            "disable_grains": ["zfs"],
+            # The minions share one host, so each needs its own directory to keep the wrappers' locks apart.
+            "sp_wrapper_state": str(self.root / name / "sp_wrapper"),
+        }
+
+    def install_keys(self) -> None:
+        """Installs one key pair for all masters and one for each minion. Every master accepts every minion's key."""
+        key_dir = self.root / "keys"
+        key_dir.mkdir(exist_ok=True)
+        command = [self.venv / "bin/python", "-c", GENERATE_KEYS_SCRIPT, key_dir, "master", *self.minions]
+        subprocess.run(command, check=True)
+        for master in self.masters:
+            pki_dir = self.root / master / "pki"
+            shutil.rmtree(pki_dir / "minions", ignore_errors=True)  # an earlier "up" may have had other minions
+            (pki_dir / "minions").mkdir()
             for ext in ("pem", "pub"):
-                shutil.copy2(keys / f"master.{ext}", pki)
-            for name, ident in self.minions.items():
-                shutil.copy2(keys / f"{name}.pub", pki / "minions" / ident)
+                shutil.copy2(key_dir / f"master.{ext}", pki_dir)
+            for name, minion_id in self.minions.items():
+                shutil.copy2(key_dir / f"{name}.pub", pki_dir / "minions" / minion_id)
         for name in self.minions:
             for ext in ("pem", "pub"):
-                shutil.copy2(keys / f"{name}.{ext}", self.root / name / "pki" / f"minion.{ext}")
+                shutil.copy2(key_dir / f"{name}.{ext}", self.root / name / "pki" / f"minion.{ext}")
 
-    def choose_addresses(self) -> None:
-        """Finds a part of 127/8 where nobody has the ports."""
-        p = self.params
-        for subnet in [p["subnet"]] if p["subnet"] else [f"127.{random.randrange(60, 250)}.{random.randrange(1, 250)}" for _ in range(20)]:
-            p["subnet"] = subnet
-            if any(self.procs.pid(m) for m in self.masters) or all(_free(self.address(m)) for m in self.masters):
+    def choose_subnet(self) -> None:
+        """Chooses a subnet of 127.0.0.0/8 in which no other process uses the masters' ports."""
+        if self.params["subnet"]:
+            candidates = [self.params["subnet"]]
+        else:
+            candidates = [f"127.{random.randrange(60, 250)}.{random.randrange(1, 250)}" for _ in range(20)]
+        for subnet in candidates:
+            self.params["subnet"] = subnet
+            already_running = any(self.processes.pid(master) for master in self.masters)
+            if already_running or all(_ports_are_free(self.address(master)) for master in self.masters):
                 return
-        raise RigError(f"another process has port {PUBLISH}, {RETURN} or {API} on {p['subnet']}.*: `rig.py down` where it was started, or give --subnet")
+        raise RigError(
+            f"another process has port {PUBLISH_PORT}, {RETURN_PORT} or {API_PORT} on {self.params['subnet']}.*: "
+            "`rig.py down` where it was started, or give --subnet"
+        )
 
-    # ---- commands
+    # Commands
 
-    def up(self, wait: float) -> dict:
-        """Installs, configures, starts what isn't running and waits until all minions answer each master."""
-        self.venv = install(self.params["version"], say)
-        began = time.monotonic()
+    def up(self, timeout: float) -> dict:
+        """Installs and configures Salt, starts the daemons that are not running, and waits until they are ready."""
+        self.venv = install(self.params["version"], log)
+        start = time.monotonic()
         self.root.mkdir(parents=True, exist_ok=True, mode=0o755)
-        self.choose_addresses()
+        self.choose_subnet()
         (self.root / "params.json").write_text(json.dumps(self.params))
         self.configure()
-        self.keys()
-        self.start(self.daemons())
-        self.ready(wait)
-        say(f"ready after {time.monotonic() - began:.1f} s")
-        text = json.dumps(self.info(), indent=1)
-        (self.root / "rig.json").write_text(text + "\n")
+        self.install_keys()
+        self.start(self.daemon_names())
+        self.wait_until_ready(timeout)
+        log(f"ready after {time.monotonic() - start:.1f} s")
+        (self.root / "rig.json").write_text(json.dumps(self.info(), indent=1) + "\n")
         return self.info()
 
     def start(self, names: list[str]) -> None:
-        self.venv = self.venv if self.venv.name else install(self.params["version"], say)
-        env = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8",
-               "HOME": os.path.expanduser("~"), "PYTHONWARNINGS": "ignore"}
-        for n in names:
-            kind = "api" if n.endswith("-api") else "master" if n in self.masters else "minion"
-            home = self.root / n.removesuffix("-api")
-            if not self.procs.pid(n):   # Salt takes a zombie, where no init reaps it, for one that still runs
+        """Starts the named daemons, except those that are already running."""
+        if not self.venv.name:
+            self.venv = install(self.params["version"], log)
+        env = {
+            "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+            "LANG": "C.UTF-8",
+            "HOME": os.path.expanduser("~"),
+            "PYTHONWARNINGS": "ignore",
+        }
+        for name in names:
+            kind = self._daemon_kind(name)
+            home = self.root / name.removesuffix("-api")
+            if not self.processes.pid(name):
+                # If no init process reaps the previous daemon, Salt mistakes the zombie for a running daemon.
                 (home / "run" / f"process_responsibility_{kind}.pid").unlink(missing_ok=True)
-            # Without --disable-keepalive a minion has a parent that starts it again: it ends itself to get a master back.
-            argv = [self.venv / "bin" / f"salt-{kind}", "-c", home / "conf", *(["--disable-keepalive"] if kind == "master" else [])]
-            path = f"{self._salt_call(home)}:{env['PATH']}" if kind == "minion" else env["PATH"]
-            self.procs.start(n, argv, home / "logs" / f"{n}.out", env | {"PATH": path})
+            argv = [self.venv / "bin" / f"salt-{kind}", "-c", home / "conf"]
+            # Minions need the keepalive parent that restarts them, because they exit in order to reconnect to a master.
+            if kind == "master":
+                argv.append("--disable-keepalive")
+            path = env["PATH"]
+            if kind == "minion":
+                path = f"{self._write_salt_call_shim(home)}:{path}"
+            self.processes.start(name, argv, home / "logs" / f"{name}.out", env | {"PATH": path})
 
-    def _salt_call(self, home: Path) -> Path:
-        """Returns a directory with a salt-call that uses one minion's configuration, as on a real machine."""
+    def _daemon_kind(self, name: str) -> str:
+        if name.endswith("-api"):
+            return "api"
+        return "master" if name in self.masters else "minion"
+
+    def _write_salt_call_shim(self, home: Path) -> Path:
+        """Writes a salt-call that uses one minion's configuration, as on a real machine, and returns its directory."""
         script = home / "bin" / "salt-call"
         script.parent.mkdir(exist_ok=True)
         command = shlex.join([str(self.venv / "bin/salt-call"), "-c", str(home / "conf")])
@@ -216,84 +319,114 @@ class Rig:
         script.chmod(0o755)
         return script.parent
 
-    def ready(self, seconds: float) -> None:
-        """Waits until all minions have answered through each master and each salt-api takes connections."""
-        end = time.monotonic() + seconds
-        for m in self.masters:
-            got = subprocess.run([self.venv / "bin/python", "-c", WAIT_READY, self.root / m / "conf/master",
-                                  str(max(1.0, end - time.monotonic())), *self.minions.values()],
-                                 stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
-            if got.returncode:
-                self._not_ready(f"{m}: {got.stderr.strip()[-500:]}")
-            while self.params["api"] and not _connects(self.address(m), API):
-                if time.monotonic() > end:
-                    self._not_ready(f"{m}-api takes no connection")
+    def wait_until_ready(self, timeout: float) -> None:
+        """Waits until every minion has responded through every master, and every salt-api accepts connections."""
+        deadline = time.monotonic() + timeout
+        for master in self.masters:
+            remaining = max(1.0, deadline - time.monotonic())
+            command = [
+                self.venv / "bin/python", "-c", WAIT_FOR_MINIONS_SCRIPT,
+                self.root / master / "conf/master", str(remaining), *self.minions.values(),
+            ]
+            result = subprocess.run(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True)
+            if result.returncode:
+                raise self._not_ready_error(f"{master}: {result.stderr.strip()[-500:]}")
+            while self.params["api"] and not _accepts_connections(self.address(master), API_PORT):
+                if time.monotonic() > deadline:
+                    raise self._not_ready_error(f"{master}-api takes no connection")
                 time.sleep(0.1)
 
-    def _not_ready(self, why: str) -> None:
-        dead = [n for n in self.daemons() if not self.procs.pid(n)]
-        raise RigError(f"not ready: {why}; not running: {dead or 'none'}; logs are below {self.root}/*/logs")
+    def _not_ready_error(self, reason: str) -> RigError:
+        stopped = [name for name in self.daemon_names() if not self.processes.pid(name)]
+        return RigError(f"not ready: {reason}; not running: {stopped or 'none'}; logs are below {self.root}/*/logs")
 
     def info(self) -> dict:
-        """What a test or a person needs to use the rig."""
-        return {"version": self.params["version"], "dir": str(self.root), "python": str(self.venv / "bin/python"),
-                "bin": str(self.venv / "bin"), "states": str(self.states),
-                "masters": [{"name": m, "address": self.address(m), "conf": str(self.root / m / "conf"),
-                             "pki": str(self.root / m / "pki"),
-                             "api": f"http://{self.address(m)}:{API}" if self.params["api"] else ""} for m in self.masters],
-                "minions": [{"name": n, "id": i, "conf": str(self.root / n / "conf"), "pki": str(self.root / n / "pki")}
-                            for n, i in self.minions.items()],
-                "credentials": [{"username": USER, "password": SECRET, "eauth": "sharedsecret"},
-                                {"username": USER, "password": PASSWORD, "eauth": "file"}]}
+        """Returns the paths, addresses and credentials that a test or a developer needs to use the rig."""
+        masters = [
+            {
+                "name": master,
+                "address": self.address(master),
+                "conf": str(self.root / master / "conf"),
+                "pki": str(self.root / master / "pki"),
+                "api": f"http://{self.address(master)}:{API_PORT}" if self.params["api"] else "",
+            }
+            for master in self.masters
+        ]
+        minions = [
+            {
+                "name": name,
+                "id": minion_id,
+                "conf": str(self.root / name / "conf"),
+                "pki": str(self.root / name / "pki"),
+            }
+            for name, minion_id in self.minions.items()
+        ]
+        return {
+            "version": self.params["version"],
+            "dir": str(self.root),
+            "python": str(self.venv / "bin/python"),
+            "bin": str(self.venv / "bin"),
+            "states": str(self.states_dir),
+            "masters": masters,
+            "minions": minions,
+            "credentials": [
+                {"username": API_USER, "password": API_SHARED_SECRET, "eauth": "sharedsecret"},
+                {"username": API_USER, "password": API_PASSWORD, "eauth": "file"},
+            ],
+        }
 
     def status(self) -> dict:
-        out = {}
-        for n in self.daemons():
-            members = self.procs.members([n])
-            out[n] = {"pid": self.procs.pid(n), "processes": len(members), "rss_mb": sum(map(_rss, members))}
-        return out
+        """Returns the PID, the number of processes and the memory use of each daemon."""
+        status = {}
+        for name in self.daemon_names():
+            pids = self.processes.session_pids([name])
+            status[name] = {"pid": self.processes.pid(name), "processes": len(pids), "rss_mb": sum(map(_rss_mb, pids))}
+        return status
 
     def down(self) -> None:
-        """Ends everything: what was started, and what Salt started."""
-        started = self.procs.names()
-        self.procs.signal(started, signal.SIGCONT)
-        masters = [n for n in started if n.split("-")[0] in self.masters]
-        self.procs.stop([n for n in started if n not in masters], wait=8)
-        self.procs.stop(masters, wait=8)
-        self.procs.kill_marked()
+        """Stops all daemons, and every process that Salt started."""
+        started = self.processes.names()
+        self.processes.signal(started, signal.SIGCONT)
+        masters = [name for name in started if name.split("-")[0] in self.masters]
+        self.processes.stop([name for name in started if name not in masters], timeout=8)
+        self.processes.stop(masters, timeout=8)
+        self.processes.kill_marked()
 
-    def do(self, command: str, names: list[str]) -> None:
-        """One of the commands on parts of the rig."""
-        unknown = [n for n in names if n not in self.daemons()]
-        if unknown or not names:
-            raise RigError(f"unknown name {', '.join(unknown)}; there are {', '.join(self.daemons())}" if unknown else "which? " + ", ".join(self.daemons()))
+    def control_daemons(self, command: str, names: list[str]) -> None:
+        """Applies start, stop, kill, pause or resume to the named daemons."""
+        known = self.daemon_names()
+        unknown = [name for name in names if name not in known]
+        if unknown:
+            raise RigError(f"unknown name {', '.join(unknown)}; there are {', '.join(known)}")
+        if not names:
+            raise RigError("which? " + ", ".join(known))
         match command:
             case "start":
                 self.start(names)
             case "stop":
-                self.procs.stop(names)
+                self.processes.stop(names)
             case "kill":
-                self.procs.kill(names)
+                self.processes.kill(names)
             case "pause":
-                self.procs.signal(names, signal.SIGSTOP)
+                self.processes.signal(names, signal.SIGSTOP)
             case "resume":
-                self.procs.signal(names, signal.SIGCONT)
+                self.processes.signal(names, signal.SIGCONT)
             case _:
                 raise RigError(f"unknown command {command}")
 
 
-def _free(address: str) -> bool:
-    for port in (PUBLISH, RETURN, API):
-        with socket.socket() as s:
-            s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+def _ports_are_free(address: str) -> bool:
+    for port in (PUBLISH_PORT, RETURN_PORT, API_PORT):
+        with socket.socket() as sock:
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
-                s.bind((address, port))
+                sock.bind((address, port))
             except OSError:
                 return False
     return True
 
 
-def _connects(address: str, port: int) -> bool:
+def _accepts_connections(address: str, port: int) -> bool:
     try:
         socket.create_connection((address, port), timeout=1).close()
     except OSError:
@@ -301,24 +434,27 @@ def _connects(address: str, port: int) -> bool:
     return True
 
 
-def _rss(pid: int) -> int:
+def _rss_mb(pid: int) -> int:
+    """Returns the resident memory of a process in MiB, or 0 if the process is gone."""
     try:
-        return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGESIZE") >> 20
+        pages = int(Path(f"/proc/{pid}/statm").read_text().split()[1])
     except OSError:
         return 0
+    return (pages * os.sysconf("SC_PAGESIZE")) >> 20
 
 
-# ---- for tests
+# Commands for tests
 
-def hold(args) -> None:
-    """Brings a rig up for the one at the other end of stdin, and down when that has gone."""
-    sweep()
-    adopt()
-    os.setsid()     # what ends the test's process group must not end this one before it has cleaned up
-    for s in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(s, _interrupted)
+def supervise(args) -> None:
+    """Implements "hold". Starts a rig for a test, runs commands from stdin, and deletes the rig when stdin closes."""
+    remove_abandoned_rigs()
+    become_subreaper()
+    # Leave the test's process group, so that a signal to that group can't kill this process before it has cleaned up.
+    os.setsid()
+    for sig in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
+        signal.signal(sig, _raise_interrupt)
     root = Path(tempfile.mkdtemp(prefix="sp-salt-"))
-    (root / "holder").write_text(f"{os.getpid()} {stat(os.getpid())[2]}\n")
+    (root / "holder").write_text(f"{os.getpid()} {read_stat(os.getpid()).start_time}\n")
     root.chmod(0o755)
     rig = Rig(root, vars(args))
     try:
@@ -326,77 +462,87 @@ def hold(args) -> None:
         for line in sys.stdin:
             command, *names = line.split()
             try:
-                rig.do(command, names)
+                rig.control_daemons(command, names)
                 print("ok", flush=True)
             except (RigError, OSError) as err:
                 print(f"error: {err}", flush=True)
     except (KeyboardInterrupt, BrokenPipeError):
         pass
     except (RigError, InstallError) as err:
-        print(f"error: {_one_line(rig, err)}", flush=True)
+        print(f"error: {_format_error_with_logs(rig, err)}", flush=True)
         sys.exit(1)
     finally:
         rig.down()
-        reap()
+        reap_children()
         shutil.rmtree(root, ignore_errors=True)
 
 
-def _one_line(rig: Rig, err: Exception) -> str:
-    """An error with the ends of the logs, which are deleted with the rig."""
-    parts = [str(err)]
-    for log in sorted(rig.root.glob("*/logs/*")):
-        parts += [f"{log.parent.parent.name}/{log.name}: {ln}" for ln in log.read_text(errors="replace").splitlines()[-3:]]
-    return json.dumps("\n".join(parts))
+def _format_error_with_logs(rig: Rig, err: Exception) -> str:
+    """Returns err and the last lines of each log as a one-line JSON string. The logs are deleted with the rig."""
+    lines = [str(err)]
+    for path in sorted(rig.root.glob("*/logs/*")):
+        log_tail = path.read_text(errors="replace").splitlines()[-3:]
+        lines += [f"{path.parent.parent.name}/{path.name}: {line}" for line in log_tail]
+    return json.dumps("\n".join(lines))
 
 
-def _interrupted(*_):
+def _raise_interrupt(*_):
     raise KeyboardInterrupt
 
 
-def sweep() -> None:
-    """Ends and deletes what holders left that were killed."""
-    for holder in Path(tempfile.gettempdir()).glob("sp-salt-*/holder"):
+def remove_abandoned_rigs() -> None:
+    """Implements "sweep". Stops and deletes this user's rigs whose "hold" process was killed."""
+    for pid_file in Path(tempfile.gettempdir()).glob("sp-salt-*/holder"):
         try:
-            pid, started = holder.read_text().split()
-            if holder.stat().st_uid != os.getuid() or alive(pid, started):
+            pid, start_time = pid_file.read_text().split()
+            if pid_file.stat().st_uid != os.getuid() or is_alive(pid, start_time):
                 continue
         except (OSError, ValueError):
             continue
-        say("a holder was killed; ending what it left in", holder.parent)
-        Rig(holder.parent, {}).down()
-        shutil.rmtree(holder.parent, ignore_errors=True)
+        log("a holder was killed; ending what it left in", pid_file.parent)
+        Rig(pid_file.parent, {}).down()
+        shutil.rmtree(pid_file.parent, ignore_errors=True)
+
+
+def parse_args() -> argparse.Namespace:
+    commands = ["up", "down", "status", "start", "stop", "kill", "pause", "resume", "hold", "install", "sweep"]
+    default_dir = Path(tempfile.gettempdir()) / f"sp-salt-up-{os.getuid()}"
+    parser = argparse.ArgumentParser(description=HELP, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("command", choices=commands)
+    parser.add_argument("names", nargs="*", help="parts of the rig: m1, m1-api, mn01 ...; install: a version")
+    parser.add_argument("--dir", type=Path, default=default_dir, help="state (default %(default)s)")
+    parser.add_argument("--version", help=f"{', '.join(PINNED_VERSIONS)} or a full one (default 3007)")
+    parser.add_argument("--masters", type=int, help="default 2")
+    parser.add_argument("--minions", type=int, help="default 6")
+    parser.add_argument("--ids", type=json.loads, help="JSON list of the first minions' ids")
+    parser.add_argument("--api", action=argparse.BooleanOptionalAction,
+                        help="salt-api beside each master (default yes)")
+    parser.add_argument("--states", help="the masters' file_roots, with _modules below it (default below --dir)")
+    parser.add_argument("--subnet", help="first three numbers of the masters' addresses (default: one that is free)")
+    parser.add_argument("--master-opts", type=json.loads, help="JSON object laid over every master's configuration")
+    parser.add_argument("--minion-opts", type=json.loads, help="JSON object laid over every minion's configuration")
+    parser.add_argument("--timeout", type=float, default=300, help="seconds to wait for all minions (default 300)")
+    return parser.parse_args()
 
 
 def main() -> None:
-    ap = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    ap.add_argument("command", choices=["up", "down", "status", "start", "stop", "kill", "pause", "resume", "hold", "install", "sweep"])
-    ap.add_argument("names", nargs="*", help="parts of the rig: m1, m1-api, mn01 ...; install: a version")
-    ap.add_argument("--dir", type=Path, default=Path(tempfile.gettempdir()) / f"sp-salt-up-{os.getuid()}", help="state (default %(default)s)")
-    ap.add_argument("--version", help=f"{', '.join(PINNED)} or a full one (default 3007)")
-    ap.add_argument("--masters", type=int, help="default 2")
-    ap.add_argument("--minions", type=int, help="default 6")
-    ap.add_argument("--ids", type=json.loads, help="JSON list of the first minions' ids")
-    ap.add_argument("--api", action=argparse.BooleanOptionalAction, help="salt-api beside each master (default yes)")
-    ap.add_argument("--states", help="the masters' file_roots, with _modules below it (default below --dir)")
-    ap.add_argument("--subnet", help="first three numbers of the masters' addresses (default: one that is free)")
-    ap.add_argument("--master-opts", type=json.loads, help="JSON object laid over every master's configuration")
-    ap.add_argument("--minion-opts", type=json.loads, help="JSON object laid over every minion's configuration")
-    ap.add_argument("--timeout", type=float, default=300, help="seconds to wait for all minions (default 300)")
-    args = ap.parse_args()
+    args = parse_args()
     try:
-        run(args)
+        run_command(args)
     except (RigError, InstallError) as err:
         sys.exit(f"rig: {err}")
 
 
-def run(args) -> None:
+def run_command(args) -> None:
     if args.command == "hold":
-        return hold(args)
+        supervise(args)
+        return
     if args.command == "sweep":
-        return sweep()
+        remove_abandoned_rigs()
+        return
     if args.command == "install":
-        for version in args.names or PINNED:
-            print(install(PINNED.get(version, version), say))
+        for version in args.names or PINNED_VERSIONS:
+            print(install(PINNED_VERSIONS.get(version, version), log))
         return
     rig = Rig(args.dir.resolve(), vars(args))
     if args.command == "up":
@@ -407,11 +553,11 @@ def run(args) -> None:
     if args.command == "down":
         rig.down()
         shutil.rmtree(rig.root, ignore_errors=True)
-        say("stopped and deleted", rig.root)
+        log("stopped and deleted", rig.root)
     elif args.command == "status":
         print(json.dumps(rig.status(), indent=1))
     else:
-        rig.do(args.command, args.names)
+        rig.control_daemons(args.command, args.names)
 
 
 if __name__ == "__main__":

@@ -52,8 +52,9 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 	})
 	env.setStandbyWrappers(true)
 	env.runPhase("all well", 45*time.Second, nil)
-	env.runPhase("the leader is killed",
-		20*time.Second, func() error { return env.killAndRestart(env.leader(), 3*time.Second) })
+	env.runPhase("the leader is killed", 20*time.Second, func() error {
+		return env.killAndRestart(env.leader(), 3*time.Second)
+	})
 	env.must(env.salt.Kill("m1", "m2"))
 	outageStart := time.Now()
 	t.Log("all masters are away")
@@ -63,9 +64,8 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 	outageEnd := time.Now()
 	env.must(env.salt.Start("m1", "m2"))
 	env.runPhase("they are back", 30*time.Second, nil)
-	for job, interval := range map[string]time.Duration{
-		"steady": 2 * time.Second, "all": 15 * time.Second, "grain": 15 * time.Second,
-	} {
+	intervals := map[string]time.Duration{"steady": 2 * time.Second, "all": 15 * time.Second, "grain": 15 * time.Second}
+	for job, interval := range intervals {
 		runs, err := rig.List[rig.Run](env.ctx, env.cluster, "/jobs/"+job+"/runs")
 		env.must(err)
 		ticks := 0
@@ -73,7 +73,8 @@ func TestStandbyWrappersSurviveMasterOutage(t *testing.T) {
 			if run.Scheduled == nil || run.Scheduled.Before(outageStart) || !run.Scheduled.Before(outageEnd) {
 				continue
 			}
-			if ticks++; run.State != "ok" {
+			ticks++
+			if run.State != "ok" {
 				t.Errorf("%s is %s without a master: %s", run.ID, run.State, run.Text)
 			}
 		}

@@ -73,7 +73,9 @@ func TestTargetSelection(t *testing.T) {
 		"range":      {"targets": "%web", "target_type": "range"},
 	}
 	for _, job := range jobs {
-		job["command"], job["cwd"], job["user"] = "sleep 0.5", "/", "root"
+		job["command"] = "sleep 0.5"
+		job["cwd"] = "/"
+		job["user"] = "root"
 	}
 	env.writeJobs("who", jobs)
 	runs := map[string]string{}

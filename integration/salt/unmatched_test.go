@@ -52,8 +52,8 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		runs[name] = env.startRun(name)
 	}
 	for name, run := range runs {
-		if target := env.waitForState(run, "m2", "ok", "failed", "lost", "not-started", "unreachable",
-			"unmatched"); target.State != "ok" {
+		target := env.waitForState(run, "m2", "ok", "failed", "lost", "not-started", "unreachable", "unmatched")
+		if target.State != "ok" {
 			t.Errorf("%s on m2: %+v", name, target)
 		}
 		want := "unmatched"
@@ -64,9 +64,9 @@ func TestMinionRechecksTargetsAgainstOwnData(t *testing.T) {
 		case "nodegroup-false":
 			want = "lost"
 		}
-		if target := env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable",
-			"unmatched"); target.State != want ||
-			(!strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")) {
+		target = env.waitForState(run, "m1", "ok", "failed", "lost", "not-started", "unreachable", "unmatched")
+		lacksReason := !strings.HasPrefix(name, "nodegroup") && !strings.Contains(target.Text, "own data")
+		if target.State != want || lacksReason {
 			t.Errorf("%s on m1: %+v", name, target)
 		}
 	}

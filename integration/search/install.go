@@ -71,9 +71,10 @@ func findJava(minVersion, maxVersion int) (string, error) {
 	for _, home := range slices.Concat([]string{os.Getenv("JAVA_HOME")}, jvmDirs) {
 		text, err := os.ReadFile(filepath.Join(home, "release"))
 		if match := javaVersionPattern.FindSubmatch(text); err == nil && match != nil {
-			version, _ := strconv.Atoi(string(match[1])) //nolint:errcheck // digits
-			if version >= minVersion && (maxVersion == 0 || version <= maxVersion) &&
-				(bestHome == "" || version < bestVersion) {
+			version, _ := strconv.Atoi(string(match[1])) //nolint:errcheck // the pattern matches only digits
+			inRange := version >= minVersion && (maxVersion == 0 || version <= maxVersion)
+			oldestSoFar := bestHome == "" || version < bestVersion
+			if inRange && oldestSoFar {
 				bestHome, bestVersion = home, version
 			}
 		}

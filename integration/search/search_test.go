@@ -110,8 +110,9 @@ func newTestEnv(t *testing.T, bin rig.Binaries, serverName string) *testEnv {
 		t.Fatal(err)
 	}
 	env.logf("%s serves", serverName)
-	if env.cluster, err = rig.NewCluster(filepath.Join(dir, "cluster"), bin, 3, nil,
-		fmt.Sprintf("  %s: %s\n", productName(serverName), env.proxy.URL)); err != nil {
+	settings := fmt.Sprintf("  %s: %s\n", productName(serverName), env.proxy.URL)
+	env.cluster, err = rig.NewCluster(filepath.Join(dir, "cluster"), bin, 3, nil, settings)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range env.cluster.Nodes {

@@ -57,9 +57,8 @@ func New(ctx context.Context, name, dir string, settings map[string]string) (*Se
 		"network.host":   "127.0.0.1",
 		"http.port":      strconv.Itoa(s.port),
 		"transport.port": strconv.Itoa(transportPort),
-		"path.data": filepath.Join(dir,
-			"data"),
-		"path.logs": filepath.Join(dir, "logs"),
+		"path.data":      filepath.Join(dir, "data"),
+		"path.logs":      filepath.Join(dir, "logs"),
 	}
 	if _, err := os.Stat(filepath.Join(home, "modules", "x-pack-security")); err == nil {
 		config["xpack.security.enabled"] = "false"
@@ -101,7 +100,8 @@ func (s *Server) configure(home string, settings map[string]string) error {
 	}
 	err = errors.Join(
 		os.WriteFile(filepath.Join(configDir, "jvm.options"), []byte(strings.Join(keptOptions, "")), 0o644),
-		os.WriteFile(filepath.Join(configDir, productName(s.Name)+".yml"), []byte(text.String()), 0o644))
+		os.WriteFile(filepath.Join(configDir, productName(s.Name)+".yml"), []byte(text.String()), 0o644),
+	)
 	for _, dir := range []string{"data", "logs", "tmp"} {
 		err = errors.Join(err, os.MkdirAll(filepath.Join(s.Dir, dir), 0o755))
 	}
@@ -158,9 +158,12 @@ func (s *Server) Start(ctx context.Context) error {
 	cmd.Stdout = logFile
 	cmd.Stderr = logFile
 	cmd.Env = []string{
-		"PATH=" + os.Getenv("PATH"), "HOME=" + s.Dir, envPrefix + "_JAVA_HOME=" + javaHome,
+		"PATH=" + os.Getenv("PATH"),
+		"HOME=" + s.Dir,
+		envPrefix + "_JAVA_HOME=" + javaHome,
 		envPrefix + "_PATH_CONF=" + filepath.Join(s.Dir, "config"),
-		envPrefix + "_TMPDIR=" + filepath.Join(s.Dir, "tmp"), envPrefix + "_JAVA_OPTS=" + smallJVMOptions,
+		envPrefix + "_TMPDIR=" + filepath.Join(s.Dir, "tmp"),
+		envPrefix + "_JAVA_OPTS=" + smallJVMOptions,
 	}
 	// A new session also puts the server in its own process group, which Signal needs.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Credential: credential}

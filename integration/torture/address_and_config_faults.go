@@ -101,8 +101,8 @@ func (t *stressTest) divergeConfig(ctx context.Context, result *faultResult, h *
 			return err
 		}
 	}
-	if err := t.checkVersionStaysActive(ctx, result, activeVersion,
-		max(result.duration, minDivergedLeadTime)); err != nil {
+	duration := max(result.duration, minDivergedLeadTime)
+	if err := t.checkVersionStaysActive(ctx, result, activeVersion, duration); err != nil {
 		return err
 	}
 	if result.onLeader {
@@ -136,8 +136,8 @@ func (t *stressTest) checkVersionStaysActive(
 	if err != nil {
 		result.addViolation("%v", err)
 	}
-	for deadline := time.Now().Add(duration); time.Now().Before(deadline) &&
-		ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
+	deadline := time.Now().Add(duration)
+	for ; time.Now().Before(deadline) && ctx.Err() == nil; time.Sleep(200 * time.Millisecond) {
 		if err := t.cluster.CheckActiveVersion(ctx, jobEdited, version); errors.Is(err, rig.ErrWrongDefinition) {
 			result.addViolation("%v", err)
 			break

@@ -80,7 +80,8 @@ func (d *disk) fill() error {
 	defer f.Close()
 	size := int64(0)
 	for step := int64(1 << 30); step >= 4096; {
-		switch err := syscall.Fallocate(int(f.Fd()), 0, size, step); {
+		err := syscall.Fallocate(int(f.Fd()), 0, size, step)
+		switch {
 		case err == nil:
 			size += step
 		case errors.Is(err, syscall.ENOSPC):
@@ -99,9 +100,10 @@ func (d *disk) free() error { return os.Remove(d.ballastPath()) }
 // processes that were just killed may still have files open.
 func (d *disk) unmount() {
 	d.thaw()
-	for deadline := time.Now().Add(5 * time.Second); d.mounted &&
-		time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
+	deadline := time.Now().Add(5 * time.Second)
+	for d.mounted && time.Now().Before(deadline) {
 		d.mounted = hosts.Run("umount "+d.dir) != nil
+		time.Sleep(20 * time.Millisecond)
 	}
 }
 

@@ -140,10 +140,9 @@ func (t *stressTest) fillDisk(ctx context.Context, result *faultResult, h *host)
 // when they call exec.
 func (t *stressTest) failSyncs(ctx context.Context, result *faultResult, h *host) error {
 	t.traceCount++
-	strace := exec.Command("strace", "-f", "-b", "execve", "-qq", "-p", fmt.Sprint(h.Pid()), "-e",
-		"trace=fdatasync,fsync",
-		"-e", "signal=none", "-e", "inject=fdatasync,fsync:error=EIO", "-o", filepath.Join(t.cluster.Dir,
-			fmt.Sprintf("trace.%d", t.traceCount)))
+	tracePath := filepath.Join(t.cluster.Dir, fmt.Sprintf("trace.%d", t.traceCount))
+	strace := exec.Command("strace", "-f", "-b", "execve", "-qq", "-p", fmt.Sprint(h.Pid()),
+		"-e", "trace=fdatasync,fsync", "-e", "signal=none", "-e", "inject=fdatasync,fsync:error=EIO", "-o", tracePath)
 	if err := strace.Start(); err != nil {
 		return err
 	}

@@ -20,16 +20,16 @@ import (
 
 // options holds the command-line flags.
 type options struct {
-	seconds int
-	seed    uint64
-	jobs    int
-	dir     string
-	inner   bool
+	seconds       int
+	seed          uint64
+	jobsPerSecond int
+	dir           string
+	isInner       bool
 }
 
 // repeatCommand returns the make command that repeats this stress test.
 func (o options) repeatCommand() string {
-	return fmt.Sprintf("make torture SECONDS=%d SEED=%d JOBS=%d", o.seconds, o.seed, o.jobs)
+	return fmt.Sprintf("make torture SECONDS=%d SEED=%d JOBS=%d", o.seconds, o.seed, o.jobsPerSecond)
 }
 
 func main() { os.Exit(run()) }
@@ -40,10 +40,11 @@ func run() int {
 	flags.IntVar(&opts.seconds, "seconds", 600,
 		"how long nodes are hurt; every kind of fault comes once, whatever the time")
 	flags.Uint64Var(&opts.seed, "seed", 0, "seed of the plan (0: one is drawn)")
-	flags.IntVar(&opts.jobs, "jobs", 0, "jobs that are due every second (0: sixty, or what this host can carry now)")
+	flags.IntVar(&opts.jobsPerSecond, "jobs", 0,
+		"jobs that are due every second (0: sixty, or what this host can carry now)")
 	flags.StringVar(&opts.dir, "dir", "",
 		"where data goes (default: a temporary directory; short, since it holds unix sockets)")
-	flags.BoolVar(&opts.inner, "inner", false, "for this program's own use")
+	flags.BoolVar(&opts.isInner, "inner", false, "for this program's own use")
 	if err := flags.Parse(os.Args[1:]); err != nil {
 		return 2
 	}
@@ -52,7 +53,7 @@ func run() int {
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if opts.inner {
+	if opts.isInner {
 		return exitCode(runInner(ctx, opts))
 	}
 	if err := checkRequirements(); err != nil {
@@ -99,8 +100,8 @@ func runInner(ctx context.Context, opts options) error {
 	if err != nil {
 		return err
 	}
-	if opts.jobs == 0 {
-		if opts.jobs, err = estimateJobCapacity(bin.Wrapper); err != nil {
+	if opts.jobsPerSecond == 0 {
+		if opts.jobsPerSecond, err = estimateJobCapacity(bin.Wrapper); err != nil {
 			return err
 		}
 	}
@@ -111,7 +112,7 @@ func runInner(ctx context.Context, opts options) error {
 	if !raisePriority(filepath.Base(opts.dir)) {
 		t.logf("no control group can be made here: a busy host may cost the nodes their leader")
 	}
-	t.logf("seed %d, %d jobs every second, data in %s", opts.seed, opts.jobs, opts.dir)
+	t.logf("seed %d, %d jobs every second, data in %s", opts.seed, opts.jobsPerSecond, opts.dir)
 	results, err := t.run(ctx)
 	t.cleanup()
 	if ctx.Err() != nil {

@@ -57,8 +57,8 @@ func runOuter(ctx context.Context, opts options) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, "-inner", "-dir", opts.dir, "-seconds", fmt.Sprint(opts.seconds), "-seed",
-		fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobs))
+	cmd := exec.Command(self, "-inner", "-dir", opts.dir, "-seconds", fmt.Sprint(opts.seconds),
+		"-seed", fmt.Sprint(opts.seed), "-jobs", fmt.Sprint(opts.jobsPerSecond))
 	cmd.Stdout = os.Stdout
 	cmd.Stderr = os.Stderr
 	// Go makes all mounts private when it unshares the mount namespace.
@@ -78,10 +78,11 @@ func runOuter(ctx context.Context, opts options) error {
 	if err != nil && ctx.Err() == nil { // keep the data of a failed test
 		return fmt.Errorf("%w: %w", errInnerFailed, err)
 	}
-	if removeErr := os.RemoveAll(opts.dir); err == nil {
-		return removeErr
+	removeErr := os.RemoveAll(opts.dir)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errInnerFailed, err)
 	}
-	return fmt.Errorf("%w: %w", errInnerFailed, err)
+	return removeErr
 }
 
 // stopInner sends SIGTERM to the inner process so that it cleans up, and kills it if it has not exited after a minute.

@@ -29,8 +29,9 @@ func TestPlanIsRepeatableAndCoversBothRoles(t *testing.T) {
 			} else {
 				roles[f.kind] += 100
 			}
-			if (f.kind == faultShortFreeze && f.duration > 9*time.Second) ||
-				(f.kind == faultLongFreeze && f.duration < 12*time.Second) {
+			isTooLong := f.kind == faultShortFreeze && f.duration > 9*time.Second
+			isTooShort := f.kind == faultLongFreeze && f.duration < 12*time.Second
+			if isTooLong || isTooShort {
 				t.Errorf("%s for %s, the watchdog waits 10 s", f.kind, f.duration)
 			}
 		}

@@ -23,7 +23,7 @@ const (
 
 // raisePriority raises the CPU priority of this process and its future children, and moves them into a new cgroup if
 // the host allows it. It reports whether the move succeeded. Without a cgroup, a kernel that groups processes by
-// session gives each wrapper as much CPU time as all nodes together, regardless of niceness.
+// session allots each wrapper as much CPU time as all nodes together, regardless of niceness.
 func raisePriority(name string) (inCgroup bool) {
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, 0, nodeNiceness)
 	_ = os.WriteFile("/proc/self/autogroup", []byte("-15"), 0o644) // helps if no cgroup can be created

@@ -32,11 +32,11 @@ type stressTest struct {
 
 // newStressTest creates the cluster's files. It does not start any process.
 func newStressTest(opts options, bin rig.Binaries) (*stressTest, error) {
-	cluster, err := rig.NewCluster(opts.dir, bin, 3, workload(opts.jobs), "")
+	cluster, err := rig.NewCluster(opts.dir, bin, 3, workload(opts.jobsPerSecond), "")
 	if err != nil {
 		return nil, err
 	}
-	cluster.MachineCount = machineCount(opts.jobs)
+	cluster.MachineCount = machineCount(opts.jobsPerSecond)
 	t := &stressTest{
 		opts:      opts,
 		startedAt: time.Now(),
@@ -116,8 +116,8 @@ func (t *stressTest) startCluster(ctx context.Context) error {
 // runFaults injects faults one after another, until the time is up and every kind has occurred at least once.
 func (t *stressTest) runFaults(ctx context.Context) (results []*faultResult, err error) {
 	faultPlan := newPlan(t.opts.seed)
-	for start := time.Now(); len(results) < len(faultKinds) ||
-		time.Since(start) < time.Duration(t.opts.seconds)*time.Second; {
+	start := time.Now()
+	for len(results) < len(faultKinds) || time.Since(start) < time.Duration(t.opts.seconds)*time.Second {
 		result := &faultResult{fault: faultPlan.next()}
 		results = append(results, result)
 		if err := t.runFault(ctx, result); err != nil {

@@ -112,8 +112,8 @@ func sharedCluster(t *testing.T) *rig.Cluster {
 		}
 		webhooks := startWebhookServer()
 		cleanups = append(cleanups, webhooks.Close)
-		if err := os.WriteFile(filepath.Join(c.Dir, "config", "more.yaml"),
-			fmt.Appendf(nil, jobsYAML, dir, webhooks.URL, webhooks.URL), 0o644); err != nil {
+		jobs := fmt.Appendf(nil, jobsYAML, dir, webhooks.URL, webhooks.URL)
+		if err := os.WriteFile(filepath.Join(c.Dir, "config", "more.yaml"), jobs, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		cleanups = append([]func(){c.Kill}, cleanups...)
@@ -136,8 +136,8 @@ func sharedCluster(t *testing.T) *rig.Cluster {
 	for _, job := range []string{"patient", "counting", "tried"} {
 		err := rig.WaitFor(ctx, time.Minute, "the last run of "+job+" to end", func() error {
 			var unfinished struct{ Items []rig.Run }
-			if err := cachedCluster.Get(ctx, "/runs?state=unfinished&job="+job, &unfinished); err != nil ||
-				len(unfinished.Items) == 0 {
+			err := cachedCluster.Get(ctx, "/runs?state=unfinished&job="+job, &unfinished)
+			if err != nil || len(unfinished.Items) == 0 {
 				return err
 			}
 			return fmt.Errorf("%s is %s", unfinished.Items[0].ID, unfinished.Items[0].State)

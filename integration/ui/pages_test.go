@@ -83,8 +83,8 @@ func TestPagesFitAndAreAccessible(t *testing.T) {
 			for path := range pageHeadlines(run) {
 				page.navigate(nodeURL(cluster.Nodes[0], path))
 				page.waitFor("its headline", "document.querySelector('h1')")
-				if overflow := eval[int](page,
-					"document.documentElement.scrollWidth - document.documentElement.clientWidth"); overflow > 0 {
+				const overflowJS = "document.documentElement.scrollWidth - document.documentElement.clientWidth"
+				if overflow := eval[int](page, overflowJS); overflow > 0 {
 					t.Errorf("%s is %d pixels too wide", path, overflow)
 				}
 				if mode.noScript { // axe-core needs JavaScript
@@ -108,8 +108,8 @@ func axeViolations(page *tab, axe string) string {
 		for (const b of document.querySelectorAll('[popover]')) { b.popover = null; b.style.display = 'block'; }
 		`+axe+`;
 		const { violations } = await axe.run(document, { resultTypes: ['violations'] });
-		return violations.map((v) => v.id + ': ' + v.help + '\n' + v.nodes
-			.map((n) => '  ' + n.html.slice(0, 200) + ' ' + (n.any[0]?.message ?? ''))
-			.slice(0, 5).join('\n')).join('\n');
+		return violations.map((v) => v.id + ': ' + v.help + '\n' + `+
+		`v.nodes.map((n) => '  ' + n.html.slice(0, 200) + ' ' + (n.any[0]?.message ?? ''))`+
+		`.slice(0, 5).join('\n')).join('\n');
 	})()`)
 }

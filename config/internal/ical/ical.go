@@ -110,7 +110,8 @@ func (c *collector) addCalendar(cal *component) error {
 		if strings.EqualFold(id.param("RANGE"), "THISANDFUTURE") {
 			c.warnings.add(warnChangesSeries, e)
 		}
-		if allCanceled || isCanceled(e) || (isReplacement && canceledSeries[e.value("UID")]) {
+		inCanceledSeries := isReplacement && canceledSeries[e.value("UID")]
+		if allCanceled || isCanceled(e) || inCanceledSeries {
 			if !isReplacement {
 				c.warnings.add(warnCanceled, e)
 			}
@@ -146,7 +147,8 @@ func (c *collector) addEvent(e *component, zone *time.Location, replaced []dateT
 	if t.warning != nil {
 		c.warnings.add(t.warning, e)
 	}
-	if t.days > 0 && (looksLikeWorkingDay(e) || (calendarMarksDaysOff && !isMarkedDayOff(e))) {
+	lacksDayOffMark := calendarMarksDaysOff && !isMarkedDayOff(e)
+	if t.days > 0 && (looksLikeWorkingDay(e) || lacksDayOffMark) {
 		c.warnings.add(warnLikelyWorkingDay, e)
 	}
 	removed, err := c.removedDays(e, t, replaced)

@@ -173,16 +173,21 @@ type parser struct {
 
 func (p *parser) readLine(lineNumber int, line string) error {
 	prop, ok := parseProperty(line)
-	switch {
-	case len(p.open) == 0 && p.calendar != nil && strings.HasPrefix(prop.name, "X-"): // a comment appended by a cache
-	case len(p.open) == 0 && (prop.name != "BEGIN" || !strings.EqualFold(prop.value, "VCALENDAR")):
-		if p.calendar != nil {
-			return &Error{lineNumber, fmt.Sprintf("has %.40q after END:VCALENDAR", line), downloadHint}
+	beginsCalendar := prop.name == "BEGIN" && strings.EqualFold(prop.value, "VCALENDAR")
+	if len(p.open) == 0 && !beginsCalendar {
+		if p.calendar == nil {
+			return &Error{lineNumber, "is not an iCalendar file: it doesn't begin with BEGIN:VCALENDAR", downloadHint}
 		}
-		return &Error{lineNumber, "is not an iCalendar file: it doesn't begin with BEGIN:VCALENDAR", downloadHint}
+		if strings.HasPrefix(prop.name, "X-") {
+			return nil // a comment appended by a cache
+		}
+		return &Error{lineNumber, fmt.Sprintf("has %.40q after END:VCALENDAR", line), downloadHint}
+	}
+	switch {
 	case !ok && slices.Contains(dateProperties, prop.name):
 		return &Error{lineNumber, prop.name + " has no value", downloadHint}
-	case !ok: // usually the rest of a description that wasn't folded
+	case !ok:
+		return nil // usually the rest of a description that wasn't folded
 	case prop.name == "BEGIN":
 		return p.begin(lineNumber, strings.ToUpper(prop.value))
 	case prop.name == "END":
@@ -206,7 +211,9 @@ func (p *parser) storeProperty(c *component, prop property) {
 }
 
 func (p *parser) begin(lineNumber int, name string) error {
-	if (name == "VCALENDAR" && len(p.open) > 0) || (name == "VEVENT" && len(p.open) > 1) {
+	nestedCalendar := name == "VCALENDAR" && len(p.open) > 0
+	nestedEvent := name == "VEVENT" && len(p.open) > 1
+	if nestedCalendar || nestedEvent {
 		return p.missingEndError(lineNumber)
 	}
 	p.entries++

@@ -65,16 +65,17 @@ func parseRule(text string, t timing) (*rule, error) {
 	for part := range strings.SplitSeq(strings.ToUpper(removeSpaces(unescaper.Replace(text))), ";") {
 		key, value, _ := strings.Cut(part, "=")
 		r.hasBadLimit = r.hasBadLimit || badLimitPattern.MatchString(part)
-		switch {
-		case key == "UNTIL" && value != "":
+		if key == "UNTIL" && value != "" {
 			until, err := parseDateTime(property{value: value})
 			if err != nil {
 				return nil, fmt.Errorf("UNTIL: %w", err)
 			}
 			r.last = min(t.lastDayOf(until), maxDay)
-		case key == "BYHOUR", key == "BYMINUTE", key == "BYSECOND": // these don't select days
-		case value == "", strings.HasPrefix(key, "X-"), part == "RSCALE=GREGORIAN", part == "SKIP=OMIT":
-		default:
+			continue
+		}
+		isTimeOfDay := key == "BYHOUR" || key == "BYMINUTE" || key == "BYSECOND" // these don't select days
+		hasNoEffect := value == "" || strings.HasPrefix(key, "X-") || part == "RSCALE=GREGORIAN" || part == "SKIP=OMIT"
+		if !isTimeOfDay && !hasNoEffect {
 			parts = append(parts, part)
 		}
 	}
@@ -103,12 +104,16 @@ func parseRule(text string, t timing) (*rule, error) {
 
 // setFilters copies the filters from opts into r. Filters that opts omits are derived from the rule's first day.
 func (r *rule) setFilters(opts *rrule.ROption) error {
-	r.freq, r.interval, r.count, r.weekStart = opts.Freq, int64(max(opts.Interval, 1)), opts.Count, int64(
-		opts.Wkst.Day())
-	r.months, r.monthDays, r.yearDays = newIntSet(opts.Bymonth...), newIntSet(opts.Bymonthday...), newIntSet(
-		opts.Byyearday...)
-	r.weeks, r.easterDays, r.positions = newIntSet(opts.Byweekno...), newIntSet(opts.Byeaster...), newIntSet(
-		opts.Bysetpos...)
+	r.freq = opts.Freq
+	r.interval = int64(max(opts.Interval, 1))
+	r.count = opts.Count
+	r.weekStart = int64(opts.Wkst.Day())
+	r.months = newIntSet(opts.Bymonth...)
+	r.monthDays = newIntSet(opts.Bymonthday...)
+	r.yearDays = newIntSet(opts.Byyearday...)
+	r.weeks = newIntSet(opts.Byweekno...)
+	r.easterDays = newIntSet(opts.Byeaster...)
+	r.positions = newIntSet(opts.Bysetpos...)
 	var positions [7][]int
 	for _, day := range opts.Byweekday {
 		n := day.N()
@@ -154,7 +159,8 @@ func (r *rule) expand(budget *Reader, visit func(day int64)) (int, error) {
 	}
 	found := 0
 	var days []int64
-	interval := min(r.interval, 10_000_000) // avoids overflow; a longer interval would give the same days
+	// The cap avoids an overflow. Any longer interval selects the same days.
+	interval := min(r.interval, 10_000_000)
 	for n := int64(0); ; n += interval {
 		from, to := r.period(n)
 		if from > r.last {

@@ -198,11 +198,12 @@ func parseDateTime(p property) (dateTime, error) {
 	if endsDay {
 		s.wall += secondsPerDay
 	}
-	switch {
-	case s.isDate:
-	case isUTC:
+	if s.isDate {
+		return s, nil
+	}
+	if isUTC {
 		s.zone = time.UTC
-	default:
+	} else {
 		s.zone = loadZone(p.param("TZID"))
 	}
 	return s, nil

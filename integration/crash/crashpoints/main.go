@@ -31,7 +31,8 @@ func run() int {
 		return 2
 	}
 	var err error
-	if sweep.Cases, err = selectCases(*cases, *match); err == nil && sweep.Dir == "" {
+	sweep.Cases, err = selectCases(*cases, *match)
+	if err == nil && sweep.Dir == "" {
 		sweep.Dir, err = os.MkdirTemp("", "sp-crash.")
 	}
 	if err != nil {

@@ -118,8 +118,8 @@ func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 	s := &suite{pkg: pkg, covered: map[string][][2]int{}}
 	profile := filepath.Join(dir, "cover")
 	start := time.Now()
-	if out, err := exec.CommandContext(ctx, "go", "test", "-count=1", "-coverprofile", profile,
-		"./"+pkg).CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(ctx, "go", "test", "-count=1", "-coverprofile", profile, "./"+pkg)
+	if out, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("test %s as it is: %w\n%s", pkg, err, out)
 	}
 	s.duration = time.Since(start)
@@ -127,8 +127,8 @@ func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 	for line := range strings.Lines(string(text)) { // for example: module/pkg/file.go:12.3,15.20 2 1
 		name, rest, _ := strings.Cut(filepath.Base(line), ":")
 		var from, to, column, statements, hits int
-		if n, _ := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d",
-			&from, &column, &to, &column, &statements, &hits); n == 6 && hits > 0 {
+		n, _ := fmt.Sscanf(rest, "%d.%d,%d.%d %d %d", &from, &column, &to, &column, &statements, &hits)
+		if n == 6 && hits > 0 {
 			s.covered[name] = append(s.covered[name], [2]int{from, to})
 		}
 	}
@@ -138,15 +138,16 @@ func measureBaseline(ctx context.Context, dir, pkg string) (*suite, error) {
 // testMutant runs the package's tests with m applied, and records the result. It does not run them if no test covers
 // m's line.
 func (s *suite) testMutant(ctx context.Context, dir string, m mutant) {
-	if !slices.ContainsFunc(s.covered[filepath.Base(m.file)], func(span [2]int) bool {
-		return span[0] <= m.line && m.line <= span[1]
-	}) {
+	containsMutant := func(span [2]int) bool { return span[0] <= m.line && m.line <= span[1] }
+	if !slices.ContainsFunc(s.covered[filepath.Base(m.file)], containsMutant) {
 		s.recordResult(&s.uncovered, "not run: ", m)
 		return
 	}
 	failed, err := s.testsFail(ctx, dir, m)
+	if ctx.Err() != nil {
+		return
+	}
 	switch {
-	case ctx.Err() != nil:
 	case err != nil:
 		fmt.Fprintln(os.Stderr, "error:", err)
 	case failed:
@@ -174,8 +175,13 @@ func (s *suite) testsFail(ctx context.Context, dir string, m mutant) (bool, erro
 		return false, err
 	}
 	overlayJSON, err := json.Marshal(map[string]any{"Replace": map[string]string{path: mutatedFile}})
-	if err := errors.Join(err, os.MkdirAll(dir, 0o700), os.WriteFile(mutatedFile, m.source, 0o600),
-		os.WriteFile(overlay, overlayJSON, 0o600)); err != nil {
+	err = errors.Join(
+		err,
+		os.MkdirAll(dir, 0o700),
+		os.WriteFile(mutatedFile, m.source, 0o600),
+		os.WriteFile(overlay, overlayJSON, 0o600),
+	)
+	if err != nil {
 		return false, err
 	}
 	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-failfast", "-timeout",

@@ -47,12 +47,10 @@ func findMutants(pkg string) (mutants []mutant, err error) {
 			mutateNode(n, func(from, to token.Pos, description, before, after string) {
 				start := fset.Position(from)
 				end := fset.Position(to)
-				firstLine, _, _ := strings.Cut(string(text[start.Offset:end.Offset]), "\n")
-				mutants = append(mutants, mutant{
-					pkg, file, start.Line, firstLine + " " + description,
-					slices.Concat(text[:start.Offset], []byte(before), text[start.Offset:end.Offset], []byte(after),
-						text[end.Offset:]),
-				})
+				original := text[start.Offset:end.Offset]
+				firstLine, _, _ := strings.Cut(string(original), "\n")
+				source := slices.Concat(text[:start.Offset], []byte(before), original, []byte(after), text[end.Offset:])
+				mutants = append(mutants, mutant{pkg, file, start.Line, firstLine + " " + description, source})
 			})
 			return true
 		})

@@ -91,9 +91,13 @@ func newSubject(rig *saltrig.Rig, master saltclient.Master) *salttest.Subject {
 			{Expression: expression("compound", "N@web and mn*"), Minions: everyNthID(2, 2)},
 		},
 		InvalidExpressions: []saltclient.Expression{
-			expression("nodegroup", "nope"), expression("compound", "( and"), expression("compound", "mn02 and"),
+			expression("nodegroup", "nope"),
+			expression("compound", "( and"),
+			expression("compound", "mn02 and"),
 			expression("compound", "N@nope"),
-			expression("range", "%x"), expression("pcre", "mn("), expression("pillar_exact", "tier:front"),
+			expression("range", "%x"),
+			expression("pcre", "mn("),
+			expression("pillar_exact", "tier:front"),
 			expression("ipcidr", "nonsense"),
 		},
 		CountedJob: func(id saltpeter.LaunchID) (string, map[string]any) {
@@ -149,9 +153,8 @@ func testThroughput(t *testing.T, bridge *saltclient.Bridge, ids []string) {
 	const resolves, publishes, concurrency = 200, 200, 8
 	start := time.Now()
 	for range resolves {
-		if _, err := bridge.Resolve(ctx, saltclient.Expression{
-			Type: "compound", Text: []string{"G@role:web and not mn01"},
-		}); err != nil {
+		expression := saltclient.Expression{Type: "compound", Text: []string{"G@role:web and not mn01"}}
+		if _, err := bridge.Resolve(ctx, expression); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -206,13 +209,11 @@ func TestBridgeMatchesThousands(t *testing.T) {
 	for i, limit := range []time.Duration{20 * time.Second, 10 * time.Second} {
 		start := time.Now()
 		var wg sync.WaitGroup
-		for _, condition := range []string{
-			"I@tier:front", "G@os_family:*", "G@kernel:Linux", "P@n:1$", "S@127.0.0.0/8",
-		} {
+		conditions := []string{"I@tier:front", "G@os_family:*", "G@kernel:Linux", "P@n:1$", "S@127.0.0.0/8"}
+		for _, condition := range conditions {
 			wg.Go(func() {
-				got, err := bridge.Resolve(t.Context(), saltclient.Expression{
-					Type: "compound", Text: []string{"G@role:web and " + condition},
-				})
+				expression := saltclient.Expression{Type: "compound", Text: []string{"G@role:web and " + condition}}
+				got, err := bridge.Resolve(t.Context(), expression)
 				if err != nil || len(got.Minions) != len(ids)+1 {
 					t.Errorf("%s: %d, %v", condition, len(got.Minions), err)
 				}
@@ -284,8 +285,8 @@ func testBridgeRestart(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig
 		// Returns that arrived while the bridge was down are read from the job cache.
 		for {
 			got, err := bridge.Returns(ctx, id, rig.IDs(), publication.Output)
-			if err == nil && len(got) == len(rig.IDs()) &&
-				!slices.ContainsFunc(got, func(ret saltclient.Return) bool { return ret.Stdout != "done" }) {
+			notDone := func(ret saltclient.Return) bool { return ret.Stdout != "done" }
+			if err == nil && len(got) == len(rig.IDs()) && !slices.ContainsFunc(got, notDone) {
 				break
 			}
 			if ctx.Err() != nil {
@@ -303,8 +304,11 @@ func testConfigReload(t *testing.T, bridge *saltclient.Bridge, rig *saltrig.Rig)
 		t.Fatalf("before: %v", err)
 	}
 	dir := filepath.Join(rig.Masters[0].Conf, "master.d")
-	if err := errors.Join(os.MkdirAll(dir, 0o755),
-		os.WriteFile(filepath.Join(dir, "groups.conf"), []byte("nodegroups:\n  new: mn02\n"), 0o644)); err != nil {
+	err := errors.Join(
+		os.MkdirAll(dir, 0o755),
+		os.WriteFile(filepath.Join(dir, "groups.conf"), []byte("nodegroups:\n  new: mn02\n"), 0o644),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	deadline := time.Now().Add(10 * time.Second)

@@ -35,8 +35,8 @@ func TestInstallAndLaunchOnFreshMinions(t *testing.T) {
 
 func (e *saltEnv) newPublication(t *testing.T, useModule bool) *saltclient.Publication {
 	t.Helper()
-	p, err := e.newStarter(useModule).Publication(&saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())},
-		&saltpeter.Job{WrapperPath: e.wrapperPath}, time.Minute)
+	launch := &saltpeter.Launch{ID: saltpeter.LaunchIDAt(time.Now())}
+	p, err := e.newStarter(useModule).Publication(launch, &saltpeter.Job{WrapperPath: e.wrapperPath}, time.Minute)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -49,8 +49,9 @@ func (e *saltEnv) testMissingFilesAreReported(t *testing.T) {
 			Retcode int    `json:"retcode"`
 			Stderr  string `json:"stderr"`
 		}
-		if err := json.Unmarshal(got.Ret, &ret); err != nil || ret.Retcode != 127 ||
-			!strings.Contains(ret.Stderr, "not at "+e.wrapperPath+": salt MINION state.apply saltpeter.wrapper") {
+		wantHint := "not at " + e.wrapperPath + ": salt MINION state.apply saltpeter.wrapper"
+		err := json.Unmarshal(got.Ret, &ret)
+		if err != nil || ret.Retcode != 127 || !strings.Contains(ret.Stderr, wantHint) {
 			t.Errorf("%s without the wrapper: %v", id, got)
 		}
 	}
@@ -88,8 +89,8 @@ func (e *saltEnv) testStatesInstallWrapper(t *testing.T) {
 // and argument splitter. It replaces the shell with a program that prints its arguments.
 func (e *saltEnv) testRenderedArguments(t *testing.T) {
 	publication := e.newPublication(t, false)
-	publication.Kwargs["cmd"] = strings.Replace(publication.Kwargs["cmd"].(string), "/bin/sh -c",
-		"/usr/bin/python3 -c 'import json, sys; json.dump(sys.argv[1:], sys.stdout)'", 1)
+	const printArguments = "/usr/bin/python3 -c 'import json, sys; json.dump(sys.argv[1:], sys.stdout)'"
+	publication.Kwargs["cmd"] = strings.Replace(publication.Kwargs["cmd"].(string), "/bin/sh -c", printArguments, 1)
 	pkiDirs := map[string]string{}
 	for _, minion := range e.Minions {
 		pkiDirs[minion.ID] = minion.PKI

@@ -63,8 +63,13 @@ func startTestNode(t *testing.T, env *saltEnv) *testNode {
 		"hello": newJob(env.wrapperPath, "sleep 0.3; echo done by $PPID"),
 		"long":  newJob(env.wrapperPath, "sleep 6; echo done"),
 	})
-	if err := errors.Join(err, os.Mkdir(dir+"/config", 0o755), os.WriteFile(dir+"/config/a.yaml", conf, 0o644),
-		os.WriteFile(dir+"/node.yaml", []byte("{}"), 0o644)); err != nil {
+	err = errors.Join(
+		err,
+		os.Mkdir(dir+"/config", 0o755),
+		os.WriteFile(dir+"/config/a.yaml", conf, 0o644),
+		os.WriteFile(dir+"/node.yaml", []byte("{}"), 0o644),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	application, err := app.New(app.Options{
@@ -138,9 +143,8 @@ func freePort(t *testing.T) string {
 
 func nodeSettings(t *testing.T, dir, port string) config.Node {
 	t.Helper()
-	settings, err := config.NodeFromArgs("-c", dir+"/config", "-l", dir+"/log", "--data-dir", dir+"/data", "--socket",
-		dir+"/sock",
-		"--bind", "127.0.0.1", "--port", port, "--name", "n", "--node-file", dir+"/node.yaml")
+	settings, err := config.NodeFromArgs("-c", dir+"/config", "-l", dir+"/log", "--data-dir", dir+"/data",
+		"--socket", dir+"/sock", "--bind", "127.0.0.1", "--port", port, "--name", "n", "--node-file", dir+"/node.yaml")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,9 +184,8 @@ func (l testLauncher) Publish(
 ) error {
 	node := l.node
 	starter := node.salt.newStarter(node.useModule)
-	starter.Cluster, starter.URLs = node.clusterID, func(*saltpeter.Job) []string {
-		return []string{"wss://" + node.gatewayAddr}
-	}
+	starter.Cluster = node.clusterID
+	starter.URLs = func(*saltpeter.Job) []string { return []string{"wss://" + node.gatewayAddr} }
 	starter.Secrets = func(id saltpeter.LaunchID) (string, string, error) {
 		view := node.state.View()
 		token, pin, ok := node.keyring.LaunchCredentials(view.LaunchKey(id), view.Epoch(), node.clusterID, id.String())
@@ -267,8 +270,8 @@ func (n *testNode) testRun(t *testing.T, useModule bool) {
 	}
 	for id, m := range got {
 		var out strings.Builder
-		if err := n.client.Output(t.Context(), run, id, 0, false, &out); err != nil || m.State != "ok" ||
-			!strings.HasPrefix(out.String(), "done by ") {
+		err := n.client.Output(t.Context(), run, id, 0, false, &out)
+		if err != nil || m.State != "ok" || !strings.HasPrefix(out.String(), "done by ") {
 			t.Errorf("%s: %+v, %v, %q", id, m, err, out.String())
 		}
 	}
@@ -283,8 +286,8 @@ func (n *testNode) testImpersonationIsRejected(t *testing.T) {
 		p.Kwargs["cmd"] = strings.Replace(p.Kwargs["cmd"].(string), "{{ opts['id'] | string | quote }}", ids[2], 1)
 	}
 	defer func() { n.onlyMinion, n.editPublication = "", func(*saltclient.Publication) {} }()
-	if got := n.waitForResults(t, n.startRun(t, "hello", ids[2])); len(got) != 1 ||
-		got[ids[2]].State != "not-started" || got[ids[2]].Host != "" {
+	got := n.waitForResults(t, n.startRun(t, "hello", ids[2]))
+	if len(got) != 1 || got[ids[2]].State != "not-started" || got[ids[2]].Host != "" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -292,7 +295,8 @@ func (n *testNode) testImpersonationIsRejected(t *testing.T) {
 // testWrapperOutlivesMinion checks that a run succeeds if the minion is killed or stopped, and then restarted, while
 // the wrapper is running.
 func (n *testNode) testWrapperOutlivesMinion(t *testing.T) {
-	for _, n.useModule = range []bool{false, true} {
+	for _, useModule := range []bool{false, true} {
+		n.useModule = useModule
 		minion := n.salt.Minions[2]
 		run := n.startRun(t, "long", minion.ID)
 		waitFor(t, "the command", 20*time.Second, func() error {

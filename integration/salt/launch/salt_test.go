@@ -27,8 +27,8 @@ import json, sys, salt.client, salt.config
 p = json.load(sys.stdin)
 c = salt.client.LocalClient(mopts=salt.config.master_config(p["conf"]))
 if p["wait"]:
-    json.dump(c.cmd(p["tgt"], p["fun"], [], tgt_type="list", kwarg=p["kwarg"], full_return=True, timeout=20),
-              sys.stdout)
+    json.dump(c.cmd(p["tgt"], p["fun"], [], tgt_type="list", kwarg=p["kwarg"], ` +
+	`full_return=True, timeout=20), sys.stdout)
 else:
     json.dump(c.run_job(p["tgt"], p["fun"], [], tgt_type="list", jid=p["jid"], kwarg=p["kwarg"])["minions"], sys.stdout)
 `
@@ -64,8 +64,12 @@ func newSaltEnv(t *testing.T) *saltEnv {
 		t.Fatal(err)
 	}
 	statesDir := t.TempDir()
-	if err := errors.Join(os.Chmod(statesDir, 0o755), os.CopyFS(statesDir,
-		os.DirFS(filepath.Join(root, "deploy/salt"))), os.MkdirAll(statesDir+"/saltpeter/files", 0o755)); err != nil {
+	err = errors.Join(
+		os.Chmod(statesDir, 0o755),
+		os.CopyFS(statesDir, os.DirFS(filepath.Join(root, "deploy/salt"))),
+		os.MkdirAll(statesDir+"/saltpeter/files", 0o755),
+	)
+	if err != nil {
 		t.Fatal(err)
 	}
 	for _, arch := range []string{"amd64", "arm64"} {

@@ -70,8 +70,8 @@ var minionCacheFiles = []string{"minions/%s/data.p", "grains/%s.p", "pillar/%s.p
 // DeleteCachedData deletes a minion's grains and pillar from the master's cache.
 func (m Master) DeleteCachedData(minion string) error {
 	for _, pathFormat := range minionCacheFiles {
-		if err := os.Remove(filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(pathFormat, minion))); err != nil &&
-			!errors.Is(err, os.ErrNotExist) {
+		path := filepath.Join(filepath.Dir(m.PKI), "cache", fmt.Sprintf(pathFormat, minion))
+		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 	}
@@ -202,9 +202,8 @@ func (o Options) supervisorArgs() ([]string, error) {
 	if !o.API {
 		args = append(args, "--no-api")
 	}
-	for flag, value := range map[string]any{
-		"--ids": o.IDs, "--master-opts": o.MasterOpts, "--minion-opts": o.MinionOpts,
-	} {
+	jsonFlags := map[string]any{"--ids": o.IDs, "--master-opts": o.MasterOpts, "--minion-opts": o.MinionOpts}
+	for flag, value := range jsonFlags {
 		encoded, err := json.Marshal(value)
 		if err != nil {
 			return nil, err

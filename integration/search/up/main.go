@@ -43,10 +43,11 @@ func run(args []string) error {
 		return errors.Join(err, server.Stop())
 	}
 	product, _, _ := strings.Cut(args[0], "-")
-	fmt.Printf(
-		"%s serves on %s\n\n  saltpeter_config:\n    %s: %s\n\n"+
-			"The documents: curl '%s/saltpeter-*/_search?pretty&sort=@timestamp'\n"+
-			"Ctrl-C ends it, and deletes what it holds.\n", server.Name, server.URL, product, server.URL, server.URL)
+	fmt.Printf("%s serves on %s\n\n"+
+		"  saltpeter_config:\n    %s: %s\n\n"+
+		"The documents: curl '%s/saltpeter-*/_search?pretty&sort=@timestamp'\n"+
+		"Ctrl-C ends it, and deletes what it holds.\n",
+		server.Name, server.URL, product, server.URL, server.URL)
 	<-ctx.Done()
 	return server.Stop()
 }

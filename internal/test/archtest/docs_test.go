@@ -38,7 +38,7 @@ func TestPromisesNameExistingTests(t *testing.T) {
 }
 
 // Every link between documents must point to an existing file and section. A link to a Go file must name a declaration
-// in that file. For example, [`App.open`](app/app.go) requires that method in app.go.
+// in that file. For example, [`Type.method`](pkg/file.go) requires that method in file.go.
 func TestDocumentLinks(t *testing.T) {
 	count := 0
 	for _, pattern := range []string{"../../../*.md", "../../../docs/*.md", "../../../*/*.md", "../../../*/*/*.md"} {

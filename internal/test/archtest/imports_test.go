@@ -77,13 +77,10 @@ var allowedImports = map[string][]string{
 	"app/internal/retention": {"api", "app/health", "fsm", "internal/units"},
 
 	"cmd/saltpeter": {"api/client", "internal/keys", "internal/sleep", "app", "app/member", "config",
-		"internal/buildinfo", "internal/dnscache",
-		"integration/crash/seams"},
+		"internal/buildinfo", "internal/dnscache", "integration/crash/seams"},
 	"cmd/spctl": {"docs", "internal/script", "internal/zones", "internal/backup", "api", "api/client", "config",
-		"internal/cronexpr",
-		"internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep", "internal/suggest", "internal/units",
-		"internal/fileutil",
-		"internal/bounded"},
+		"internal/cronexpr", "internal/buildinfo", "internal/keys", "internal/plain", "internal/sleep",
+		"internal/suggest", "internal/units", "internal/fileutil", "internal/bounded"},
 	"cmd/sp_wrapper": {"wrapper", "internal/buildinfo", "integration/crash/wrapperseams"},
 }
 
@@ -91,9 +88,8 @@ var allowedImports = map[string][]string{
 // app.
 var appLayers = []string{
 	"app/internal/gctune", "app/internal/orphans", "app/internal/secret", "app/peer", "app/apptest", "app/commit",
-	"app/output", "app/documents", "app/health",
-	"app/internal/retention", "app/alerts", "app/ingest", "app/waiting", "app/member", "app/salt", "app/doctor",
-	"app/backup", "app/files",
+	"app/output", "app/documents", "app/health", "app/internal/retention", "app/alerts", "app/ingest", "app/waiting",
+	"app/member", "app/salt", "app/doctor", "app/backup", "app/files",
 }
 
 func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
@@ -103,7 +99,7 @@ func TestAppPackagesImportOnlyLowerLayers(t *testing.T) {
 		}
 		layer := slices.Index(appLayers, dir)
 		if layer < 0 {
-			t.Errorf("%s has no place in parts", dir)
+			t.Errorf("%s has no place in appLayers", dir)
 		}
 		for _, imported := range moduleImports(t, path) {
 			if imported == "app" ||
@@ -144,7 +140,7 @@ func TestImportsMatchAllowlist(t *testing.T) {
 			}
 			used[rule+" "+imported] = true
 			if !slices.Contains(allowedImports[rule], imported) {
-				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowed",
+				t.Errorf("%s imports %s, which %q may not: an internal package can be added to allowedImports",
 					path, imported, rule)
 			}
 		}

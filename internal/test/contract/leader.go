@@ -62,8 +62,8 @@ func TestLeader(t *testing.T, newLeader func(t *testing.T, j *saltpeter.Job) (Le
 			if err != nil || len(got) != 1 {
 				return fmt.Sprint(got, err)
 			}
-			return fmt.Sprint([]string{"", "run", "skipped", "decided", "stale", "early"}[got[0].Outcome], " ",
-				got[0].Run)
+			outcomes := []string{"", "run", "skipped", "decided", "stale", "early"}
+			return fmt.Sprint(outcomes[got[0].Outcome], " ", got[0].Run)
 		}
 		describeRun := func(run uint64, err error) string {
 			if err != nil {

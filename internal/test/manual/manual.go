@@ -31,13 +31,14 @@ func CheckTables(t testing.TB, file, command string, tables map[string]string) {
 		}
 		page = before + begin + table + end + after
 	}
-	switch {
-	case page == string(original):
-	case update != nil && update.Value.String() == "true":
-		if err := os.WriteFile(file, []byte(page), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	default:
+	if page == string(original) {
+		return
+	}
+	if update == nil || update.Value.String() != "true" {
 		t.Errorf("%s differs from the code: run %s", file, command)
+		return
+	}
+	if err := os.WriteFile(file, []byte(page), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }

@@ -222,7 +222,8 @@ func (p *pipe) consumeLocked(buf []byte, now time.Time) int {
 	for len(p.chunks) > 0 && n < len(buf) && !now.Before(p.chunks[0].arrivesAt) {
 		copied := copy(buf[n:], p.chunks[0].data)
 		n += copied
-		if p.chunks[0].data = p.chunks[0].data[copied:]; len(p.chunks[0].data) == 0 {
+		p.chunks[0].data = p.chunks[0].data[copied:]
+		if len(p.chunks[0].data) == 0 {
 			p.chunks = p.chunks[1:]
 		}
 	}

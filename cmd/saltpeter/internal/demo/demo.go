@@ -72,9 +72,11 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 		return 1, errors.Join(err, os.RemoveAll(d.dir))
 	}
 	err = runInterruptible(interrupts, func(ctx context.Context) error {
-		if err := d.startCluster(ctx); ctx.Err() != nil {
-			return nil //nolint:nilerr // it was told to end
-		} else if err != nil {
+		err := d.startCluster(ctx)
+		if ctx.Err() != nil {
+			return nil //nolint:nilerr // an interrupt is not an error
+		}
+		if err != nil {
 			return err
 		}
 		d.printInstructions()
@@ -91,7 +93,8 @@ func Run(opts Options, out io.Writer) (code int, err error) {
 	})
 	d.killAll()
 	d.client.Close()
-	switch removeErr := os.RemoveAll(d.dir); {
+	removeErr := os.RemoveAll(d.dir)
+	switch {
 	case shutdownErr != nil:
 		return 130, removeErr
 	case err != nil:
@@ -148,7 +151,7 @@ func (d *demo) prepare() error {
 		os.Mkdir(d.path("config"), 0o755),
 		os.WriteFile(d.path("config/demo.yaml"), sampleJobs, 0o644),
 		os.WriteFile(d.path("config/paths.yaml"), []byte(paths), 0o644),
-		// keeps the demo from reading this host's node settings
+		// An empty node file keeps the demo from reading this host's node settings.
 		os.WriteFile(d.path("none.yaml"), []byte("{}\n"), 0o644),
 		os.WriteFile(d.path("key"), []byte(keys.Generate().Hex()+"\n"), 0o600),
 		os.WriteFile(d.path("start"), []byte(d.startScript(executable)), 0o755),
@@ -180,8 +183,8 @@ func (d *demo) startScript(executable string) string {
 		join = append(join, fmt.Sprintf("%s.%d:%d", d.Subnet, i, d.NodePort))
 	}
 	return fmt.Sprintf(`#!/bin/sh
-exec $(command -v setsid) '%s' -c '%[2]s/config' --key-file '%[2]s/key' --join %[3]s \
-  --name "n$1" --bind "%[4]s.$1" --node-file '%[2]s/none.yaml' \
+exec $(command -v setsid) '%s' -c '%[2]s/config' --key-file '%[2]s/key' --join %[3]s `+
+		`--name "n$1" --bind "%[4]s.$1" --node-file '%[2]s/none.yaml' \
   --data-dir "%[2]s/n$1" --socket "%[2]s/n$1.sock" -l "%[2]s/log$1" --local-state '%[2]s/machines' \
   -p %[5]d -w %[6]d --node-port %[7]d --gossip-port %[8]d 2>> "%[2]s/n$1.log"
 `, executable, d.dir, strings.Join(join, ","), d.Subnet, d.APIPort, d.WrapperPort, d.NodePort, d.GossipPort)

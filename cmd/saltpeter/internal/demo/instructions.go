@@ -40,6 +40,6 @@ In another terminal:
   spctl config reload                # after you have put a file with jobs of your own into %[4]s/config
 
 Ctrl-C here kills the runs, then the nodes.
-`, urls[0], leader, d.processes[leader].Process.Pid, d.dir, strings.Join(urls, ","), d.binDir, strings.Repeat(" ",
-		20), d.Subnet)
+`, urls[0], leader, d.processes[leader].Process.Pid, d.dir, strings.Join(urls, ","), d.binDir,
+		strings.Repeat(" ", 20), d.Subnet)
 }

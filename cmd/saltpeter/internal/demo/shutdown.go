@@ -50,8 +50,11 @@ func (d *demo) killRuns(ctx context.Context) {
 		_, _ = d.client.Kill(ctx, runs.Items[i].ID, nil) // the run may have finished already
 	}
 	for {
-		if status, err := d.client.Status(ctx); err != nil || status.Value.Runs.Unfinished == 0 ||
-			!sleep.For(ctx, 250*time.Millisecond) {
+		status, err := d.client.Status(ctx)
+		if err != nil || status.Value.Runs.Unfinished == 0 {
+			return
+		}
+		if !sleep.For(ctx, 250*time.Millisecond) {
 			return
 		}
 	}

@@ -61,12 +61,14 @@ func cutStdin(text string) (command, input string, hasInput bool) {
 	var commandBuf, inputBuf strings.Builder
 	current := &commandBuf
 	for i := 0; i < len(text); i++ {
-		switch c := text[i]; {
+		c := text[i]
+		switch {
 		case c == '\\' && i+1 < len(text) && text[i+1] == '%':
 			current.WriteByte('%')
 			i++
 		case c == '%' && !hasInput:
-			hasInput, current = true, &inputBuf
+			hasInput = true
+			current = &inputBuf
 		case c == '%':
 			current.WriteByte('\n')
 		default:

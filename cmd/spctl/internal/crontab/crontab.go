@@ -131,7 +131,8 @@ func (r *reader) read() {
 	r.readText()
 	if reason := r.ignoreReason(); reason != "" {
 		jobCount := len(r.entries)
-		if r.entries, r.notes = nil, nil; jobCount > 0 {
+		r.entries, r.notes = nil, nil
+		if jobCount > 0 {
 			r.addNote(0, true, "%s ignores this file: %s%s", r.cronName(), reason, r.flavorHint())
 		}
 	}
@@ -148,27 +149,29 @@ func (r *reader) readText() {
 	r.detectFlavor(lines)
 	r.hasUserColumn = r.detectUserColumn(lines)
 	for i, line := range lines {
-		line = strings.TrimRight(line, "\r \t")
-		switch body := strings.TrimLeft(line, " \t"); {
-		case body == "":
+		body := strings.TrimLeft(strings.TrimRight(line, "\r \t"), " \t")
+		if body == "" {
 			r.comment = nil
-		case body[0] == '#':
-			r.readComment(body)
-		default:
-			if name, value, ok := parseAssignment(body); ok {
-				r.setVariable(i+1, name, value)
-				r.comment = nil
-				break
-			}
-			if isLastLine := i == len(lines)-1; isLastLine && r.src.InCronDir && r.flavor == Cronie {
-				r.addNote(i+1, true, "has no final newline, so cron ignores it")
-				break
-			} else if isLastLine {
-				r.addNote(i+1, false, "has no final newline, so cron ignored it: it is a job now")
-			}
-			r.readEntry(i+1, body)
-			r.comment = nil
+			continue
 		}
+		if body[0] == '#' {
+			r.readComment(body)
+			continue
+		}
+		if name, value, ok := parseAssignment(body); ok {
+			r.setVariable(i+1, name, value)
+			r.comment = nil
+			continue
+		}
+		if i == len(lines)-1 {
+			if r.src.InCronDir && r.flavor == Cronie {
+				r.addNote(i+1, true, "has no final newline, so cron ignores it")
+				continue
+			}
+			r.addNote(i+1, false, "has no final newline, so cron ignored it: it is a job now")
+		}
+		r.readEntry(i+1, body)
+		r.comment = nil
 	}
 }
 
@@ -183,8 +186,9 @@ func (r *reader) addNote(line int, skipped bool, format string, args ...any) {
 func (r *reader) readComment(body string) {
 	text := strings.TrimSpace(strings.TrimLeft(body, "#"))
 	lower := strings.ToLower(text)
+	isColumnHeader := strings.Contains(lower, "dom") && strings.Contains(lower, "dow")
 	_, _, err := r.cutSchedule(text)
-	if err == nil || text == "" || (strings.Contains(lower, "dom") && strings.Contains(lower, "dow")) {
+	if err == nil || text == "" || isColumnHeader {
 		return
 	}
 	r.comment = append(r.comment, text)
@@ -264,8 +268,10 @@ func (r *reader) cutFlags(line int, rest string) (command string, ok bool) {
 		letters += strings.TrimSpace(match[1:])
 		rest = rest[len(match):]
 	}
+	if letters == "" {
+		return rest, true
+	}
 	switch {
-	case letters == "":
 	case r.flavor == Debian && r.flavorCertain:
 		r.addNote(line, true, "never worked: Debian's cron treats -%s as the command", letters)
 		return "", false

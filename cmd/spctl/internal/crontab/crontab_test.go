@@ -212,8 +212,11 @@ func newCronMatcher(t *testing.T, fields [5]string) func(time.Time) bool {
 	return func(at time.Time) bool {
 		has := func(i, value int) bool { return sets[i]&(1<<value) != 0 }
 		dom, dow := has(2, at.Day()), has(4, int(at.Weekday()))
-		return has(0, at.Minute()) && has(1, at.Hour()) && has(3, int(at.Month())) &&
-			((dom && dow) || (either && (dom || dow)))
+		dayMatches := dom && dow
+		if either {
+			dayMatches = dom || dow
+		}
+		return has(0, at.Minute()) && has(1, at.Hour()) && has(3, int(at.Month())) && dayMatches
 	}
 }
 
@@ -250,8 +253,11 @@ func TestConvertSkipsFilesThatCronIgnores(t *testing.T) {
 			}
 			jobs, notes := Convert([]Source{src}, Options{Guess: cron})
 			wholeFileIgnored := want != "" && want != "ignores it"
-			if wholeFileIgnored == (len(jobs) > 0) || (want != "") != (len(notes) > 0) || len(notes) > 1 ||
-				(want != "" && !(notes[0].Skipped && strings.Contains(notes[0].Text, want))) {
+			notesOK := len(notes) == 0
+			if want != "" {
+				notesOK = len(notes) == 1 && notes[0].Skipped && strings.Contains(notes[0].Text, want)
+			}
+			if wholeFileIgnored == (len(jobs) > 0) || !notesOK {
 				t.Errorf("%s %q %+v under %s: %d jobs, %v, want %q",
 					tc.path, tc.text, tc.attrs, cron, len(jobs), notes, want)
 			}
@@ -351,8 +357,8 @@ func TestConvertReportsPAMSettings(t *testing.T) {
 		!strings.Contains(notes[1].String(), "(www-data)") {
 		t.Errorf("notes: %v", notes)
 	}
-	if _, notes := Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &Host{}}},
-		Options{}); len(notes) != 0 {
+	_, notes = Convert([]Source{{Name: "tab", Path: "/etc/crontab", Text: text, Host: &Host{}}}, Options{})
+	if len(notes) != 0 {
 		t.Errorf("of a machine that has nothing: %v", notes)
 	}
 }

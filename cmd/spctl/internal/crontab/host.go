@@ -18,7 +18,10 @@ type Host struct {
 // mayLimit reports whether an entry in limits.conf may apply to user.
 func (h *Host) mayLimit(user string) bool {
 	return slices.ContainsFunc(h.LimitedUsers, func(domain string) bool {
-		return domain == user || (user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:"))
+		if domain == user {
+			return true
+		}
+		return user != "root" && user != "" && strings.ContainsAny(domain[:1], "*@%:")
 	})
 }
 

@@ -39,14 +39,23 @@ func (r *reader) ignoreReason() string {
 		return ""
 	case isDebian && r.hasUserColumn && path.Clean(dir) != "/etc" && !debianFileNamePattern.MatchString(name):
 		return "its name has characters other than letters, digits, _ and -"
-	case name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") ||
-		slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) ||
-		(r.flavor != Cronie && strings.Contains(name, ".dpkg-")):
+	case r.isBackupName(name):
 		return "its name looks like a backup copy"
 	case isDebian && len(r.src.Text) > 0 && r.src.Text[len(r.src.Text)-1] != '\n':
 		return "its last line has no newline"
 	}
 	return r.insecureReason()
+}
+
+// isBackupName reports whether cron treats a file with this name as a hidden file or a backup copy.
+func (r *reader) isBackupName(name string) bool {
+	if name[0] == '.' || name[0] == '#' || strings.HasSuffix(name, "~") {
+		return true
+	}
+	if slices.Contains([]string{".rpmsave", ".rpmorig", ".rpmnew"}, path.Ext(name)) {
+		return true
+	}
+	return r.flavor != Cronie && strings.Contains(name, ".dpkg-")
 }
 
 // insecureReason returns the reason why cron would reject the file's owner, mode or link count, or "" if there is none.
@@ -87,22 +96,32 @@ func (r *reader) detectFlavor(lines []string) {
 	r.flavor = r.opts.Guess
 	r.flavorCertain = false
 	for _, line := range lines {
-		line = strings.TrimSpace(line)
-		_, rest, err := cutSchedule(resolveRandomTimes(line))
-		_, afterUser, _ := cutWord(rest)
-		hasFlags := flagsPattern.MatchString(rest) ||
-			(guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser))
-		if strings.HasPrefix(line, "RANDOM_DELAY") ||
-			(err == nil && (hasFlags || strings.Contains(line[:len(line)-len(rest)], "~"))) {
-			r.flavor, r.flavorCertain = Cronie, true
+		if usesCronieSyntax(strings.TrimSpace(line)) {
+			r.flavor = Cronie
+			r.flavorCertain = true
 		}
 	}
 }
 
+// usesCronieSyntax reports whether line has a feature that Debian's cron lacks: RANDOM_DELAY, flags before the
+// command, or a random time.
+func usesCronieSyntax(line string) bool {
+	if strings.HasPrefix(line, "RANDOM_DELAY") {
+		return true
+	}
+	_, rest, err := cutSchedule(resolveRandomTimes(line))
+	if err != nil {
+		return false
+	}
+	_, afterUser, _ := cutWord(rest)
+	hasFlagsAfterUser := guessUserColumn(rest) == columnPresent && flagsPattern.MatchString(afterUser)
+	return flagsPattern.MatchString(rest) || hasFlagsAfterUser || strings.Contains(line[:len(line)-len(rest)], "~")
+}
+
 const debianHint = " (if this crontab is from Debian or Ubuntu: --cron debian)"
 
-// flavorHint returns a message suffix that tells the user how to select the other cron implementation. It returns ""
-// unless the implementation was only guessed.
+// flavorHint returns a message suffix that explains how to select the other cron implementation. It returns "" unless
+// the implementation was only guessed.
 func (r *reader) flavorHint() string {
 	switch {
 	case r.flavorCertain:

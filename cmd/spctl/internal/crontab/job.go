@@ -66,15 +66,13 @@ func (e *entry) position() string { return fmt.Sprintf("%s:%d", e.source.Name, e
 
 func (e *entry) toJob() Job {
 	j := Job{
-		File:     outputFileName(e.source),
-		Comment:  e.comment,
-		Origins:  []string{e.position()},
-		Schedule: e.schedule.expr,
-		DayMatch: e.schedule.dayMatch,
-		Timezone: e.zone,
-		Machines: []string{
-			e.source.Machine,
-		},
+		File:            outputFileName(e.source),
+		Comment:         e.comment,
+		Origins:         []string{e.position()},
+		Schedule:        e.schedule.expr,
+		DayMatch:        e.schedule.dayMatch,
+		Timezone:        e.zone,
+		Machines:        []string{e.source.Machine},
 		Command:         e.command,
 		User:            e.user,
 		originalCommand: e.originalCommand,

@@ -10,15 +10,21 @@ import (
 )
 
 // setupCommands only prepare for a later command on the same line, so a job is never named after them.
-var setupCommands = splitWords(`cd test [ true : exec eval export source . set sleep`)
+var setupCommands = []string{
+	"cd", "test", "[", "true", ":", "exec", "eval", "export", "source", ".", "set", "sleep",
+}
 
 // commandRunners are programs that run another command or script. The job is named after that command instead.
-var commandRunners = splitWords(
-	`sh bash dash ksh zsh env nice ionice timeout flock sudo su runuser setsid nohup chronic time python python2
-	python3 perl php ruby node java make bundle rake systemctl service docker podman salt-call`)
+var commandRunners = []string{
+	"sh", "bash", "dash", "ksh", "zsh", "env", "nice", "ionice", "timeout", "flock", "sudo", "su", "runuser",
+	"setsid", "nohup", "chronic", "time", "python", "python2", "python3", "perl", "php", "ruby", "node", "java",
+	"make", "bundle", "rake", "systemctl", "service", "docker", "podman", "salt-call",
+}
 
 // genericPrograms are too general to name a job, so their first argument is added to the name.
-var genericPrograms = splitWords(`find rm cp mv tar rsync curl wget mail date echo printf run-parts`)
+var genericPrograms = []string{
+	"find", "rm", "cp", "mv", "tar", "rsync", "curl", "wget", "mail", "date", "echo", "printf", "run-parts",
+}
 
 // maxNameLength keeps generated job names short enough to type.
 const maxNameLength = 48
@@ -81,11 +87,14 @@ func callNameParts(call *syntax.CallExpr) (parts []string) {
 	}
 	for _, arg := range args {
 		base, _, _ := strings.Cut(path.Base(arg), "@")
-		base = strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(strings.TrimSuffix(base, ".sh"), ".py"),
-			".php"), ".pl")
-		if s := slugify(base); arg != "" && arg[0] != '-' && s != "" && !strings.ContainsAny(arg, "=*") &&
-			!slices.Contains(commandRunners, base) {
-			parts = append(parts, s)
+		for _, extension := range []string{".sh", ".py", ".php", ".pl"} {
+			base = strings.TrimSuffix(base, extension)
+		}
+		if arg == "" || arg[0] == '-' || strings.ContainsAny(arg, "=*") || slices.Contains(commandRunners, base) {
+			continue
+		}
+		if slug := slugify(base); slug != "" {
+			parts = append(parts, slug)
 		}
 	}
 	if len(parts) > 1 && slices.Contains(genericPrograms, parts[0]) {
@@ -110,7 +119,9 @@ func literalText(w *syntax.Word) string {
 func slugify(text string) string {
 	var b strings.Builder
 	for _, c := range text {
-		if (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_' || c == '-' {
+		isLetter := (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z')
+		isDigit := c >= '0' && c <= '9'
+		if isLetter || isDigit || c == '_' || c == '-' {
 			b.WriteRune(c)
 		} else {
 			b.WriteByte('-')

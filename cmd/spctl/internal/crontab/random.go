@@ -14,13 +14,14 @@ import (
 // still become one job.
 func resolveRandomTimes(body string) string {
 	h := fnv.New64a()
-	h.Write([]byte(body)) //nolint:errcheck // it never fails
+	h.Write([]byte(body)) //nolint:errcheck // writing to a hash never fails
 	rng := rand.New(rand.NewPCG(h.Sum64(), 0))
 	rest := body
 	fields := make([]string, len(fieldSpecs))
 	for i, spec := range fieldSpecs {
 		var found bool
-		if fields[i], rest, found = cutWord(rest); !found {
+		fields[i], rest, found = cutWord(rest)
+		if !found {
 			return body
 		}
 		fields[i] = spec.resolveRandom(fields[i], rng)

@@ -99,8 +99,8 @@ func (s *schedule) setDayMatch(body string, fields [5]string) {
 	}
 	s.dayMatch = "or"
 	s.dayMatchNote = fmt.Sprintf(
-		"runs on days that match either the day of month (%s) or the day of week (%s), as under cron: day_match: "+
-			"and would require both", original[2], original[4])
+		"runs on days that match either the day of month (%s) or the day of week (%s), as under cron: "+
+			"day_match: and would require both", original[2], original[4])
 }
 
 // translate converts a field to Saltpeter's syntax. A field that Saltpeter supports is only lowercased. Any other field
@@ -133,7 +133,9 @@ func (f fieldSpec) parseSet(field string) (set uint64, err error) {
 			return 0, errors.New("this random value (~) is not valid, and Debian's cron supports none")
 		}
 		if span == "*" {
-			first, last, isRange = strconv.Itoa(f.low), strconv.Itoa(f.high), true
+			first = strconv.Itoa(f.low)
+			last = strconv.Itoa(f.high)
+			isRange = true
 		}
 		from, err := f.parseValue(first)
 		if err != nil {

@@ -11,24 +11,29 @@ import (
 var spoolDirs = []string{"/var/spool/cron", "/var/spool/cron/crontabs", "/var/spool/cron/tabs", "/var/cron/tabs"}
 
 // commonUsers are user names that often appear in system crontabs.
-var commonUsers = splitWords(
-	`root www-data nobody daemon apache nginx httpd postgres mysql redis mongodb elasticsearch git svn backup munin
-	nagios icinga zabbix prometheus grafana jenkins gitlab-runner deploy ubuntu debian admin centos ec2-user list
-	logcheck amavis clamav postfix mail news uucp proxy man games sync irc gnats smmsp tomcat rabbitmq kafka
-	asterisk ntp puppet salt ansible vagrant app`)
+var commonUsers = []string{
+	"root", "www-data", "nobody", "daemon", "apache", "nginx", "httpd", "postgres", "mysql", "redis", "mongodb",
+	"elasticsearch", "git", "svn", "backup", "munin", "nagios", "icinga", "zabbix", "prometheus", "grafana",
+	"jenkins", "gitlab-runner", "deploy", "ubuntu", "debian", "admin", "centos", "ec2-user", "list", "logcheck",
+	"amavis", "clamav", "postfix", "mail", "news", "uucp", "proxy", "man", "games", "sync", "irc", "gnats", "smmsp",
+	"tomcat", "rabbitmq", "kafka", "asterisk", "ntp", "puppet", "salt", "ansible", "vagrant", "app",
+}
 
 // commonPrograms are programs and shell keywords that often begin a command. They are never treated as user names.
-var commonPrograms = splitWords(
-	`sh bash dash ksh zsh fish env cd test true false echo printf exec eval export source set if for while until case
-	time nice ionice chrt taskset timeout flock sleep sudo su runuser setsid nohup systemd-run chronic logger find
-	xargs ls cp mv rm ln mkdir touch chmod chown cat head tail sort grep sed awk cut date tar gzip bzip2 xz zip
-	rsync scp ssh curl wget python python2 python3 perl php ruby node java docker podman kubectl make mysqldump
-	mysql psql pg_dump redis-cli certbot systemctl service apt-get yum dnf run-parts logrotate mail sendmail ntpdate
-	hwclock sync reboot shutdown git svn bundle rake wp drush salt-call puppet chef-client ansible-playbook`)
+var commonPrograms = []string{
+	"sh", "bash", "dash", "ksh", "zsh", "fish", "env", "cd", "test", "true", "false", "echo", "printf", "exec",
+	"eval", "export", "source", "set", "if", "for", "while", "until", "case", "time", "nice", "ionice", "chrt",
+	"taskset", "timeout", "flock", "sleep", "sudo", "su", "runuser", "setsid", "nohup", "systemd-run", "chronic",
+	"logger", "find", "xargs", "ls", "cp", "mv", "rm", "ln", "mkdir", "touch", "chmod", "chown", "cat", "head",
+	"tail", "sort", "grep", "sed", "awk", "cut", "date", "tar", "gzip", "bzip2", "xz", "zip", "rsync", "scp", "ssh",
+	"curl", "wget", "python", "python2", "python3", "perl", "php", "ruby", "node", "java", "docker", "podman",
+	"kubectl", "make", "mysqldump", "mysql", "psql", "pg_dump", "redis-cli", "certbot", "systemctl", "service",
+	"apt-get", "yum", "dnf", "run-parts", "logrotate", "mail", "sendmail", "ntpdate", "hwclock", "sync", "reboot",
+	"shutdown", "git", "svn", "bundle", "rake", "wp", "drush", "salt-call", "puppet", "chef-client",
+	"ansible-playbook",
+}
 
 var userNamePattern = regexp.MustCompile(`^[a-z_][a-z0-9_-]{0,31}$`)
-
-func splitWords(list string) []string { return strings.Fields(list) }
 
 // detectUserColumn reports whether the crontab has a user name between the schedule and the command. The options decide
 // first, then the file's path. If neither does, it guesses from the majority of the lines.
@@ -55,9 +60,13 @@ func (r *reader) detectUserColumn(lines []string) bool {
 		}
 	}
 	if withUser > 0 && withoutUser > 0 {
+		majority := "none"
+		if withUser > withoutUser {
+			majority = "all"
+		}
 		r.addNote(0, false,
 			"some lines seem to name a user and others don't: read as if %s did; use --system or --personal to choose",
-			map[bool]string{true: "all", false: "none"}[withUser > withoutUser])
+			majority)
 	}
 	return withUser > withoutUser
 }

@@ -30,8 +30,9 @@ func parseAssignment(body string) (name, value string, ok bool) {
 		return "", "", false
 	}
 	value = strings.Trim(rest[1:], " \t")
-	if n := len(value); n > 1 && (value[0] == '"' || value[0] == '\'') && value[n-1] == value[0] {
-		value = value[1 : n-1]
+	startsWithQuote := len(value) > 1 && (value[0] == '"' || value[0] == '\'')
+	if startsWithQuote && value[len(value)-1] == value[0] {
+		value = value[1 : len(value)-1]
 	}
 	return name, value, name != ""
 }
@@ -94,9 +95,8 @@ func (r *reader) setZone(line int, value string) {
 
 // normalizeZone returns the timezone value for a job. That is "" for UTC and its aliases, because UTC is the default.
 func normalizeZone(name string) string {
-	if slices.Contains([]string{
-		"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal",
-	}, name) {
+	utcNames := []string{"UTC", "Etc/UTC", "Etc/UCT", "Etc/Zulu", "Etc/Universal", "UCT", "Zulu", "Universal"}
+	if slices.Contains(utcNames, name) {
 		return ""
 	}
 	return name

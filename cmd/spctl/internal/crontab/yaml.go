@@ -20,9 +20,8 @@ func EncodeYAML(jobs []Job) ([]byte, error) {
 		key.HeadComment = jobs[i].headComment()
 		enc := yaml.NewEncoder(&out)
 		enc.SetIndent(2)
-		if err := enc.Encode(&yaml.Node{
-			Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].yamlNode()},
-		}); err != nil {
+		document := &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{key, jobs[i].yamlNode()}}
+		if err := enc.Encode(document); err != nil {
 			return nil, fmt.Errorf("write job %s as YAML: %w", jobs[i].Name, err)
 		}
 		if err := enc.Close(); err != nil {
@@ -51,8 +50,9 @@ func (j *Job) yamlNode() *yaml.Node {
 			add(key, stringNode(value))
 		}
 	}
-	quoted := func(s string) *yaml.Node { n := stringNode(s); n.Style = yaml.SingleQuotedStyle; return n }
-	add("schedule", quoted(j.Schedule))
+	scheduleNode := stringNode(j.Schedule)
+	scheduleNode.Style = yaml.SingleQuotedStyle
+	add("schedule", scheduleNode)
 	addIfSet("every", j.Every)
 	addIfSet("day_match", j.DayMatch)
 	addIfSet("splay", j.Splay)

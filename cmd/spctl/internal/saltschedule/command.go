@@ -61,12 +61,16 @@ func (e *entry) buildCommand() (command, user, cwd string, env []crontab.Variabl
 // arguments that a job can't express.
 func shellCommand(args []any, kwargs map[string]any) (string, bool) {
 	for name, v := range kwargs {
-		_, isString := v.(string)
-		_, isMap := v.(map[string]any)
-		switch {
-		case name == "cmd" && isString, name == "runas" && isString, name == "cwd" && isString, name == "env" && isMap,
-			name == "python_shell" && v == true:
-		default:
+		var supported bool
+		switch name {
+		case "cmd", "runas", "cwd":
+			_, supported = v.(string)
+		case "env":
+			_, supported = v.(map[string]any)
+		case "python_shell":
+			supported = v == true
+		}
+		if !supported {
 			return "", false
 		}
 	}
@@ -98,10 +102,15 @@ var plainArgPattern = regexp.MustCompile(`^[A-Za-z_./][A-Za-z0-9_./:@%+,*-]*$`)
 
 var yamlKeywords = []string{"true", "false", "yes", "no", "on", "off", "null", "none", "y", "n"}
 
+// isPlainArg reports whether Salt's command line passes text on as a string, without quotes around it.
+func isPlainArg(text string) bool {
+	return plainArgPattern.MatchString(text) && !strings.HasSuffix(text, ":") &&
+		!slices.Contains(yamlKeywords, strings.ToLower(text))
+}
+
 // formatSaltArg formats v as an argument for Salt's command line, using JSON unless v is a plain string.
 func formatSaltArg(v any) string {
-	if text, ok := v.(string); ok && plainArgPattern.MatchString(text) && !strings.HasSuffix(text, ":") &&
-		!slices.Contains(yamlKeywords, strings.ToLower(text)) {
+	if text, ok := v.(string); ok && isPlainArg(text) {
 		return text
 	}
 	var text strings.Builder

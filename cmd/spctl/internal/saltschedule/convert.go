@@ -15,8 +15,8 @@ import (
 // handledKeys are the keys of a Salt schedule entry that are either converted or irrelevant to Saltpeter.
 var handledKeys = []string{
 	"function", "args", "kwargs", "seconds", "minutes", "hours", "days", "when", "cron", "once", "once_fmt", "splay",
-	"range", "skip_during_range", "maxrunning", "enabled",
-	"name", "jid_include", "metadata", "saved", "return_job", "dry_run",
+	"range", "skip_during_range", "maxrunning", "enabled", "name", "jid_include", "metadata", "saved", "return_job",
+	"dry_run",
 }
 
 // unsupportedKeyNotes holds the note to show for each well-known key that can't be converted.

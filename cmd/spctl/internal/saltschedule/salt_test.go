@@ -55,57 +55,58 @@ func TestConvertSchedules(t *testing.T) {
 		"minutes: 5, splay: {start: 10, end: 90}":                       "splay: 1m30s",
 		"hours: 1, splay: 600":                                          "splay: 10m",
 	} {
-		if jobs, notes := convertPillar(t, "schedule: {j: {function: test.ping, "+job+"}}"); !strings.Contains(jobs,
-			want) {
+		jobs, notes := convertPillar(t, "schedule: {j: {function: test.ping, "+job+"}}")
+		if !strings.Contains(jobs, want) {
 			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
 		}
 	}
 }
 
 func TestConvertCommands(t *testing.T) {
-	for job, want := range map[string]string{
-		"function: state.apply": "command: salt-call --retcode-passthrough state.apply\n",
-		"function: state.sls, args: [httpd, 'yes', '12', 3], kwargs: {test: True, saltenv: dev}": `state.sls httpd ` +
-			`'"yes"' '"12"' 3 saltenv=dev test=true`,
-		"function: state.apply, kwargs: {pillar: {a: [1, b]}}": `'pillar={"a":[1,` +
-			`"b"]}'`,
-		"function: cmd.run, args: ['df -h | mail root']": "command: df -h | " +
-			"mail root\n",
-		"function: cmd.run, args: [x], kwargs: {runas: www, cwd: /srv, env: {A: 1}}": "user: www\n" +
-			"  cwd: /srv\n  env:\n    A: \"1\"\n",
-		"function: cmd.run, args: [x], kwargs: {stdin: y}": "salt-call --retcode-passthrough cmd.run x 'stdin=\"y\"'",
-		"function: test.arg, args: [\"it's\", a=b]":        `test.arg '"it'\''s"' '"a=b"'`,
+	for _, tc := range []struct{ job, want string }{
+		{"function: state.apply", "command: salt-call --retcode-passthrough state.apply\n"},
+		{
+			"function: state.sls, args: [httpd, 'yes', '12', 3], kwargs: {test: True, saltenv: dev}",
+			`state.sls httpd '"yes"' '"12"' 3 saltenv=dev test=true`,
+		},
+		{"function: state.apply, kwargs: {pillar: {a: [1, b]}}", `'pillar={"a":[1,"b"]}'`},
+		{"function: cmd.run, args: ['df -h | mail root']", "command: df -h | mail root\n"},
+		{
+			"function: cmd.run, args: [x], kwargs: {runas: www, cwd: /srv, env: {A: 1}}",
+			"user: www\n  cwd: /srv\n  env:\n    A: \"1\"\n",
+		},
+		{
+			"function: cmd.run, args: [x], kwargs: {stdin: y}",
+			"salt-call --retcode-passthrough cmd.run x 'stdin=\"y\"'",
+		},
+		{"function: test.arg, args: [\"it's\", a=b]", `test.arg '"it'\''s"' '"a=b"'`},
 	} {
-		if jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+job+"}}"); !strings.Contains(jobs, want) {
-			t.Errorf("%s gives\n%s%swant %s", job, jobs, notes, want)
+		jobs, notes := convertPillar(t, "schedule: {j: {minutes: 1, "+tc.job+"}}")
+		if !strings.Contains(jobs, tc.want) {
+			t.Errorf("%s gives\n%s%swant %s", tc.job, jobs, notes, tc.want)
 		}
 	}
 }
 
 // Anything that can't be converted, or that behaves differently afterward, is reported in a note.
 func TestConvertNotes(t *testing.T) {
-	for text, want := range map[string]string{
-		"schedule: {j: {function: a.b, minutes: 50}}": "ran every 50m; " +
-			"the closest regular schedule runs every 1h",
-		"schedule: {j: {function: a.b, minutes: 1, enabled: False}}": "j: is disabled",
-		"schedule: {j: {function: a.b}}":                             "has no time",
-		"schedule: {j: {function: [a.b, c.d], minutes: 1}}": "has no function, " +
-			"or several",
-		"schedule: {j: {function: a.b, when: tomorrow}}": "neither a time " +
-			"of day",
-		"schedule: {j: {function: a.b, cron: '61 * * * *'}}":                                      "61",
-		"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}": "systemd unit",
-		"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}": "not a daily time " +
-			"range",
-		"schedule: {j: {function: a.b, when: 5:00pm, range: {start: 8:00am, end: 9:00am}}}": "range has no " +
-			"effect",
-		"{% if grains.os %}\nschedule: {}": "is a template",
-		"a: [":                             "p.sls",
-		"web-1: Minion did not return": "web-1: has no " +
-			"schedule",
+	for _, tc := range []struct{ text, want string }{
+		{"schedule: {j: {function: a.b, minutes: 50}}", "ran every 50m; the closest regular schedule runs every 1h"},
+		{"schedule: {j: {function: a.b, minutes: 1, enabled: False}}", "j: is disabled"},
+		{"schedule: {j: {function: a.b}}", "has no time"},
+		{"schedule: {j: {function: [a.b, c.d], minutes: 1}}", "has no function, or several"},
+		{"schedule: {j: {function: a.b, when: tomorrow}}", "neither a time of day"},
+		{"schedule: {j: {function: a.b, cron: '61 * * * *'}}", "61"},
+		{"schedule: {j: {function: a.b, minutes: 1, run_on_start: True, maxrunning: 3, magic: 1}}", "systemd unit"},
+		{"schedule: {j: {function: a.b, minutes: 1, range: {start: 8:00am, end: 7:00am}}}", "not a daily time range"},
+		{"schedule: {j: {function: a.b, when: 5:00pm, range: {start: 8:00am, end: 9:00am}}}", "range has no effect"},
+		{"{% if grains.os %}\nschedule: {}", "is a template"},
+		{"a: [", "p.sls"},
+		{"web-1: Minion did not return", "web-1: has no schedule"},
 	} {
-		if _, notes := convertPillar(t, text); !strings.Contains(notes, want) {
-			t.Errorf("%s gives the notes\n%s, want %q", text, notes, want)
+		_, notes := convertPillar(t, tc.text)
+		if !strings.Contains(notes, tc.want) {
+			t.Errorf("%s gives the notes\n%s, want %q", tc.text, notes, tc.want)
 		}
 	}
 }
@@ -115,12 +116,12 @@ func TestConvertNotes(t *testing.T) {
 func TestConvertMergesIdenticalEntries(t *testing.T) {
 	const sharedSchedule = `"schedule": {"patch": {"function": "state.apply", "hours": 1, "name": "patch"}, ` +
 		`"__mine_interval": {"function": "mine.update", "minutes": 60}}`
-	jobs, notes := convertPillar(t,
-		`{"web-2": {`+sharedSchedule+
-			`}, "web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n",
-		"web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
-		"web-5": {}, "web-6": {"enabled": true}, "web-7": {"enabled": false, "patch": {"function": "a.b", "hours": 3}},
-		"web-8": {"patch": {"function": "state.apply", "hours": 2}}}`)
+	jobs, notes := convertPillar(t, `{"web-2": {`+sharedSchedule+`}, `+
+		`"web-1": "schedule:\n  patch:\n    function: state.apply\n    hours: 1\n    name: patch\n", `+
+		`"web-3": {"schedule": {"patch": {"function": "state.apply", "hours": 2}}}, "web-4": {"schedule": {}},
+		"web-5": {}, "web-6": {"enabled": true}, `+
+		`"web-7": {"enabled": false, "patch": {"function": "a.b", "hours": 3}}, `+
+		`"web-8": {"patch": {"function": "state.apply", "hours": 2}}}`)
 	if strings.Count(jobs, "schedule:") != 2 || !strings.Contains(jobs, "targets:\n    - web-1\n    - web-2\n") ||
 		!strings.Contains(jobs, "patch-2:") || !strings.Contains(jobs, "- web-8") ||
 		notes != "p.sls: web-7: the whole schedule is disabled\n" {

@@ -105,7 +105,9 @@ func (c *converter) intervalTiming(e *entry, interval time.Duration) (timing, er
 		if len(hours) == 0 {
 			return t, errors.New("its range has no hour at which it would run")
 		}
-		if t.expr = "0 " + formatStep(n) + " * * *"; !allDay {
+		if allDay {
+			t.expr = "0 " + formatStep(n) + " * * *"
+		} else {
 			t.expr = "0 " + formatRanges(hours) + " * * *"
 		}
 	}
@@ -122,8 +124,8 @@ func nearestRegularInterval(interval time.Duration) (best time.Duration) {
 	}{{time.Second, 60}, {time.Minute, 60}, {time.Hour, 24}} {
 		for n := 1; n < unit.perCycle; n++ {
 			d := time.Duration(n) * unit.length
-			if distance := math.Abs(math.Log(float64(d) / float64(interval))); unit.perCycle%n == 0 &&
-				distance < bestDistance {
+			distance := math.Abs(math.Log(float64(d) / float64(interval)))
+			if unit.perCycle%n == 0 && distance < bestDistance {
 				best, bestDistance = d, distance
 			}
 		}
@@ -254,9 +256,9 @@ func parseWhen(text string) (day int, at time.Duration, err error) {
 	words := strings.Fields(text)
 	day = -1
 	if len(words) > 1 {
+		dayPrefix := strings.ToLower(strings.TrimSuffix(words[0], ","))
 		for d := time.Sunday; d <= time.Saturday; d++ {
-			if w := strings.ToLower(strings.TrimSuffix(words[0], ",")); len(w) >= 3 &&
-				strings.HasPrefix(strings.ToLower(d.String()), w) {
+			if len(dayPrefix) >= 3 && strings.HasPrefix(strings.ToLower(d.String()), dayPrefix) {
 				day = int(d)
 				words = words[1:]
 				break

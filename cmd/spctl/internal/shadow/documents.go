@@ -78,8 +78,8 @@ func ReadDocuments(ctx context.Context, server SearchServer, since time.Time) (*
 		return nil, fmt.Errorf("read the old documents: %w", err)
 	}
 	if page.ScrollID != "" {
-		_, _ = server.request(ctx, http.MethodDelete, "/_search/scroll",
-			map[string]any{"scroll_id": page.ScrollID}) //nolint:errcheck // it ends by itself
+		body := map[string]any{"scroll_id": page.ScrollID}
+		_, _ = server.request(ctx, http.MethodDelete, "/_search/scroll", body) //nolint:errcheck // it expires anyway
 	}
 	if len(records.Jobs) == 0 {
 		return nil, fmt.Errorf("the indices %s-* have no documents since %s",

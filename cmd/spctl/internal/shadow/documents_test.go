@@ -20,10 +20,10 @@ func TestReadDocuments(t *testing.T) {
 			w.WriteHeader(http.StatusForbidden)
 		case len(requests) == 1:
 			response = `{"_scroll_id":"1","hits":{"hits":[
-				{"_source":{"job_name":"j","job_instance":"j_2",
-					"@timestamp":"2026-12-22T12:01:00.051234+00:00","msg_type":"start"}},
-				{"_source":{"job_name":"j","job_instance":"j_1",
-					"@timestamp":"2026-12-22T12:00:00.051234+00:00","msg_type":"start"}}]}}`
+				{"_source":{"job_name":"j","job_instance":"j_2",` +
+				`"@timestamp":"2026-12-22T12:01:00.051234+00:00","msg_type":"start"}},
+				{"_source":{"job_name":"j","job_instance":"j_1",` +
+				`"@timestamp":"2026-12-22T12:00:00.051234+00:00","msg_type":"start"}}]}}`
 		case len(requests) == 2 && strings.Contains(string(body), `"scroll_id":"1"`):
 			response = `{"_scroll_id":"2","hits":{"hits":[{"_source":{"job_name":"j","job_instance":"j_1",` +
 				`"@timestamp":"2026-12-22T12:00:01+00:00","msg_type":"machine_start"}}]}}`
@@ -40,8 +40,8 @@ func TestReadDocuments(t *testing.T) {
 		got[2].Kind != Started {
 		t.Errorf("%+v", got)
 	}
-	if got := strings.Join(requests,
-		", "); got != "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll" {
+	const wantRequests = "POST /old-*/_search, POST /_search/scroll, POST /_search/scroll, DELETE /_search/scroll"
+	if got := strings.Join(requests, ", "); got != wantRequests {
 		t.Error(got)
 	}
 	_, err = ReadDocuments(t.Context(), SearchServer{

@@ -100,8 +100,8 @@ func parseLogLine(job string, line []byte, lastTime time.Time) (Entry, bool) {
 	if !isHeader {
 		run, hasPrefix := strings.CutPrefix(string(bytes.TrimRight(line, "\r\n")), "!!!!!! No targets matched for ")
 		run, hasSuffix := strings.CutSuffix(run, " !!!!!!")
-		return Entry{Kind: NoTargets, Run: run, At: lastTime}, hasPrefix && hasSuffix && isRunID(job, run) &&
-			!lastTime.IsZero()
+		ok := hasPrefix && hasSuffix && isRunID(job, run) && !lastTime.IsZero()
+		return Entry{Kind: NoTargets, Run: run, At: lastTime}, ok
 	}
 	for _, form := range [...]struct {
 		prefix string

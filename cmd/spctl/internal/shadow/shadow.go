@@ -179,11 +179,12 @@ func assignEntries(ticks []tickRuns, entries []Entry) {
 	var lastRun *pythonRun
 	for _, e := range entries {
 		i := sort.Search(len(ticks), func(i int) bool { return ticks[i].dueTime().After(e.At.Add(maxClockSkew)) }) - 1
+		belongsToLastRun := lastRun != nil && lastRun.id == e.Run
 		switch {
-		case (e.Kind == Launched || e.Kind == NoTargets) && lastRun != nil && lastRun.id == e.Run:
-			if e.Kind == NoTargets {
-				lastRun.noTargets = true
-			} else if lastRun.firstLaunchAt.IsZero() {
+		case e.Kind == NoTargets && belongsToLastRun:
+			lastRun.noTargets = true
+		case e.Kind == Launched && belongsToLastRun:
+			if lastRun.firstLaunchAt.IsZero() {
 				lastRun.firstLaunchAt = e.At
 			}
 		case e.Kind == Started:
@@ -202,9 +203,10 @@ func assignEntries(ticks []tickRuns, entries []Entry) {
 func reassignLateRuns(ticks []tickRuns) {
 	for i := 1; i < len(ticks); i++ {
 		tick, previous := &ticks[i], &ticks[i-1]
-		if len(tick.runs) > 1 && previous.Owner == OwnerPython && len(previous.runs) == 0 && !previous.overlapped &&
-			tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
-			previous.runs, tick.runs = tick.runs[:1:1], tick.runs[1:]
+		previousMissed := previous.Owner == OwnerPython && len(previous.runs) == 0 && !previous.overlapped
+		if previousMissed && len(tick.runs) > 1 && tick.runs[0].startedAt.Sub(previous.dueTime()) <= maxStartDelay {
+			previous.runs = tick.runs[:1:1]
+			tick.runs = tick.runs[1:]
 		}
 	}
 }
@@ -213,10 +215,12 @@ func reassignLateRuns(ticks []tickRuns) {
 // finding.
 func (r *Result) addFinding(f Finding) {
 	for i := range r.Findings {
-		if previous := &r.Findings[len(r.Findings)-1-i]; previous.lastTickIndex < f.lastTickIndex-1 {
+		previous := &r.Findings[len(r.Findings)-1-i]
+		if previous.lastTickIndex < f.lastTickIndex-1 {
 			break
-		} else if previous.What == f.What {
-			previous.Times = previous.Times + 1
+		}
+		if previous.What == f.What {
+			previous.Times++
 			previous.Last = f.Last
 			previous.Late = max(previous.Late, f.Late)
 			previous.lastTickIndex = f.lastTickIndex
@@ -235,11 +239,12 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *O
 		})
 	}
 	for i, run := range tick.runs {
-		switch delay := run.startedAt.Sub(tick.dueTime()); {
+		delay := run.startedAt.Sub(tick.dueTime())
+		longAfterFirstRun := i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow
+		switch {
 		case tick.Owner == OwnerCluster && delay <= duplicateWindow:
 			report(StartedByBoth, 0)
-		case tick.Owner != OwnerPython || delay > maxStartDelay ||
-			(i > 0 && run.startedAt.Sub(tick.runs[0].startedAt) > duplicateWindow):
+		case tick.Owner != OwnerPython || delay > maxStartDelay || longAfterFirstRun:
 			report(Manual, delay)
 		case i > 0:
 			report(Duplicate, 0)
@@ -249,7 +254,8 @@ func (r *Result) evaluateTick(job string, tickIndex int, tick *tickRuns, opts *O
 		return
 	}
 	r.Due++
-	switch started := len(tick.runs) > 0 && tick.runs[0].startedAt.Sub(tick.dueTime()) <= maxStartDelay; {
+	started := len(tick.runs) > 0 && tick.runs[0].startedAt.Sub(tick.dueTime()) <= maxStartDelay
+	switch {
 	case started:
 		r.Started++
 		run := tick.runs[0]
