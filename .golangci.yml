@@ -50,7 +50,7 @@ linters:
         - (*github.com/coder/websocket.Conn).CloseNow
         - (*github.com/syscollective/saltpeter/internal/outlog.SegmentReader).Close
         - (*github.com/syscollective/saltpeter/internal/test/vnet.listener).Close
-        - (*github.com/syscollective/saltpeter/cluster.portConn).Close
+        - (*github.com/syscollective/saltpeter/cluster.trackedConn).Close
         - fmt.Fprintln
         - fmt.Fprintf
         - fmt.Fprint

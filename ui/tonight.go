@@ -104,7 +104,7 @@ func (p *page) buildPlanPage(ctx context.Context, data *planData, from, to time.
 	busiest, rows := 1, 0
 	for _, h := range data.Plan.Hours {
 		busiest = max(busiest, h.Starts)
-		rows = rows + len(h.Listed)
+		rows += len(h.Listed)
 	}
 	for _, h := range data.Plan.Hours {
 		if h.Starts+h.Skipped+h.Still == 0 {

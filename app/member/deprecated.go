@@ -12,10 +12,10 @@ import (
 	"github.com/syscollective/saltpeter/fsm"
 )
 
-// Standing is the former name of [MemberState].
+// Standing is the former name of [State].
 //
-// Deprecated: Use [MemberState].
-type Standing = MemberState
+// Deprecated: Use [State].
+type Standing = State
 
 // Registrar is the former name of [Admitter].
 //

@@ -1,7 +1,7 @@
 // Package member manages a node's membership in its cluster: its identity, joining and leaving, and recovery as the
 // only remaining member.
 //
-// [Membership] holds this node's identity and [MemberState]. The state changes only across a restart, so any change
+// [Membership] holds this node's identity and [State]. The state changes only across a restart, so any change
 // makes [Membership.Run] return [ErrRestart]. Run owns the Membership's background goroutines. [Admitter] handles
 // membership changes on the leader, [Announcer] publishes this node's record, and [Overview] serves the cluster API.
 //

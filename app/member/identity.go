@@ -35,13 +35,13 @@ type identity struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
-// MemberState is a node's relationship to a cluster. It changes only when the node restarts.
-type MemberState int
+// State is a node's relationship to a cluster. It changes only when the node restarts.
+type State int
 
 // The possible member states.
 const (
 	// Standalone is a single-node cluster whose node port is closed.
-	Standalone MemberState = iota
+	Standalone State = iota
 	// Undecided is a node that ran alone and is now configured to join others. It stays idle, because the others may
 	// run the same jobs.
 	Undecided
@@ -53,7 +53,7 @@ const (
 	Removed
 )
 
-func (id *identity) state() MemberState {
+func (id *identity) state() State {
 	switch {
 	case id.Removed != "":
 		return Removed

@@ -33,7 +33,7 @@ func TestLoadIdentityPersistsInDataDir(t *testing.T) {
 func TestIdentityState(t *testing.T) {
 	tests := map[string]struct {
 		id   identity
-		want MemberState
+		want State
 	}{
 		"as before there were clusters": {identity{NodeID: "n", ClusterID: "c"}, Standalone},
 		"to be admitted":                {identity{NodeID: "n"}, Waiting},

@@ -16,7 +16,7 @@ import (
 	"github.com/syscollective/saltpeter/config"
 )
 
-// ErrRestart is returned by [Membership.Run] when the node's [MemberState] has changed because it was admitted, was
+// ErrRestart is returned by [Membership.Run] when the node's [State] has changed because it was admitted, was
 // removed or founded a cluster. The caller must then rebuild all of the node's components.
 var ErrRestart = errors.New("the node is restarting")
 
@@ -54,7 +54,7 @@ type Options struct {
 type Membership struct {
 	// NodeID, ClusterID and Standing hold the node's identity and state at startup. They change only on a restart.
 	NodeID, ClusterID string
-	Standing          MemberState
+	Standing          State
 
 	opts       Options
 	node       Cluster // nil until Attach
@@ -99,7 +99,7 @@ func (m *Membership) Attach(node Cluster) error {
 	return m.checkLogNotOutdated()
 }
 
-// Run maintains this node's membership until ctx ends. It returns [ErrRestart] if the node's [MemberState] has changed.
+// Run maintains this node's membership until ctx ends. It returns [ErrRestart] if the node's [State] has changed.
 func (m *Membership) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {

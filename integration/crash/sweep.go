@@ -177,8 +177,8 @@ func Report(w io.Writer, results []Result, seed uint64) (failed int) {
 	for _, result := range sorted {
 		fmt.Fprintf(table, "%s\t%s\t%d\t%t\t%d\t%d\n", result.Point, result.Action, result.Nodes, result.Standby,
 			result.Hits, len(result.Violations))
-		hits = hits + result.Hits
-		violations = violations + len(result.Violations)
+		hits += result.Hits
+		violations += len(result.Violations)
 	}
 	_ = table.Flush() // only w can fail, which is the caller's concern
 	for _, result := range sorted {
